@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"cni-migrate/node-program/internal/baseline"
+	"cni-migrate/node-program/internal/decision"
 	"cni-migrate/node-program/internal/flows"
 	"cni-migrate/node-program/internal/handover"
 	"cni-migrate/node-program/internal/host"
@@ -20,12 +21,14 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
-// Other threads visit the namespaces of pods. /proc/self must stay the node's, and shows those of the first thread.
+// init keeps the first thread for main. Other threads visit the namespaces of pods, and /proc/self shows those of the first.
 func init() { runtime.LockOSThread() }
 
 // The same for all callers. containerd would put K3s' programs first, and their iptables may use another backend.
 const path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin:" +
 	"/var/lib/rancher/k3s/data/current/bin:/var/lib/rancher/k3s/data/current/bin/aux"
+
+var state = store.Under("")
 
 // What is started on the node itself, and reads no order. Some work in the current folder.
 var jobs = map[string]func() error{
@@ -43,7 +46,7 @@ func run() error {
 	// An order runs to its end when its connection is lost.
 	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
 	if err := os.Setenv("PATH", path); err != nil {
-		return err
+		return fmt.Errorf("setting PATH: %w", err)
 	}
 	if os.Getenv("CNI_COMMAND") != "" {
 		return runHandover("plugin")
@@ -55,7 +58,9 @@ func run() error {
 	if job, isJob := jobs[name]; isJob {
 		return job()
 	}
-	for _, handlers := range []orders.Handlers{orders.OfProbe(probe.Node{}), orders.OfFlows(flows.Node{}), orders.OfHost(host.Node{}), orders.OfBaseline(baseline.Node{})} {
+	for _, handlers := range []orders.Handlers{
+		orders.OfProbe(probe.Node{}), orders.OfFlows(flows.Node{}), orders.OfHost(host.Node{State: state}), orders.OfBaseline(baseline.Node{}),
+	} {
 		if handlers[name] != nil {
 			return handlers.CarryOut(name, os.Stdin, os.Stdout)
 		}
@@ -64,8 +69,8 @@ func run() error {
 }
 
 func runHandover(name string) error {
-	node, err := handover.Open()
-	if err := errors.Join(err, os.MkdirAll(store.Live, 0o700)); err != nil {
+	node, err := handover.Open(state, decision.Kubelet)
+	if err != nil {
 		return err
 	}
 	switch name {

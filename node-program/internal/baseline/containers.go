@@ -2,6 +2,7 @@ package baseline
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -11,56 +12,67 @@ import (
 	"strings"
 	"time"
 
+	pathrs "github.com/cyphar/filepath-securejoin/pathrs-lite"
 	"golang.org/x/sys/unix"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/store"
 )
 
 const mostLogs, mostMessagesOfLog, mostWriters = 200, 100, 20
 
-// ReadContainers runs nothing of a container.
+// ReadContainers reads the containers' logs and files. It runs nothing of a container, and what one has done to its own files is no failure.
 func (Node) ReadContainers(order orders.ReadContainers) (orders.ReadContainersAnswer, error) {
-	return orders.ReadContainersAnswer{
-		LockMessages: lockMessages("/var/log/pods", time.UnixMilli(int64(order.SinceMs))),
-		Writers:      ruleWriters(),
-	}, nil
+	messages, logsErr := lockMessages("/var/log/pods", time.UnixMilli(int64(order.SinceMs)))
+	writers, writersErr := ruleWriters()
+	return orders.ReadContainersAnswer{LockMessages: messages, Writers: writers}, errs.Tolerate(errors.Join(logsErr, writersErr))
 }
 
-// partOf is nil for a link, a device or a pipe: opening those may do something, or never end. A negative size counts from the end.
-func partOf(path string, size int64) []byte {
-	status, err := os.Lstat(path)
+// partOf reads a part of the file that was opened with O_PATH. A negative size counts from the end.
+// It returns nil for a link, a device or a pipe: really opening those may do something, or never end.
+func partOf(handle *os.File, size int64) ([]byte, error) {
+	status, err := handle.Stat()
 	if err != nil || !status.Mode().IsRegular() {
-		return nil
+		return nil, err
 	}
-	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW, 0)
+	file, err := pathrs.Reopen(handle, os.O_RDONLY|unix.O_NONBLOCK)
 	if err != nil {
-		return nil
+		return nil, fmt.Errorf("opening %s: %w", handle.Name(), err)
 	}
-	defer func() { _ = file.Close() }()
+	defer file.Close()
 	from := int64(0)
 	if size < 0 {
 		from, size = max(0, status.Size()+size), -size
 	}
-	part, _ := io.ReadAll(io.NewSectionReader(file, from, size))
-	return part
+	part, err := io.ReadAll(io.NewSectionReader(file, from, size))
+	return part, errs.Wrap(err, "reading %s", handle.Name())
+}
+
+func endOf(log string) ([]byte, error) {
+	handle, err := os.OpenFile(log, unix.O_PATH|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return nil, store.IgnoreMissing(log, err)
+	}
+	defer handle.Close()
+	return partOf(handle, -256<<10)
 }
 
 // A line of the kubelet's logs: TIME stderr F TEXT.
 var lockMessage = regexp.MustCompile(`(?im)^(\S+) (?:stdout|stderr) [FP] (.*xtables lock.*)$`)
 
-func lockMessages(folder string, since time.Time) (messages []string) {
-	logs, _ := filepath.Glob(folder + "/*/*/*.log")
+func lockMessages(folder string, since time.Time) (messages []string, err error) {
+	logs, err := store.Glob(folder + "/*/*/*.log")
 	left := mostLogs
-	for _, log := range logs {
+	err = errors.Join(err, errs.Each(logs, func(log string) error {
 		if status, err := os.Stat(log); err != nil || status.ModTime().Before(since) || left == 0 {
-			continue
+			return store.IgnoreMissing(log, err)
 		}
 		left--
-		end := partOf(log, -256<<10)
+		end, err := endOf(log)
 		// That is much quicker than the pattern.
 		if !bytes.Contains(bytes.ToLower(end), []byte("xtables lock")) {
-			continue
+			return err
 		}
 		lines := lockMessage.FindAllStringSubmatch(string(end), -1)
 		for _, line := range lines[max(0, len(lines)-mostMessagesOfLog):] {
@@ -68,29 +80,9 @@ func lockMessages(folder string, since time.Time) (messages []string) {
 				messages = append(messages, fmt.Sprintf("%.200s", line[2]))
 			}
 		}
-	}
-	return messages
-}
-
-// realPath follows links below a container's root. The kernel itself would follow an absolute one into the node's files.
-func realPath(root, path string) (found string, isFound bool) {
-	found = "/"
-	for left, links := strings.Split(path, "/"), 0; len(left) > 0; {
-		next := filepath.Join(found, left[0])
-		left = left[1:]
-		target, err := os.Readlink(root + next)
-		if err != nil || next == "/" {
-			found = next
-			continue
-		}
-		if links++; links > 20 {
-			return "", false
-		}
-		if left = append(strings.Split(target, "/"), left...); filepath.IsAbs(target) {
-			found = "/"
-		}
-	}
-	return found, true
+		return err
+	}))
+	return messages, err
 }
 
 var (
@@ -99,39 +91,89 @@ var (
 	version      = regexp.MustCompile(`1\.[4-9]\.[0-9]{1,2}`)
 )
 
-// The version is read from the program's file.
-func iptablesIn(root string) (writer orders.Writer, hasOne bool) {
-	for _, folder := range []string{"/usr/sbin", "/sbin", "/usr/local/sbin", "/usr/bin"} {
-		if path, isFound := realPath(root, folder+"/iptables"); isFound {
-			if program := partOf(root+path, 4<<20); program != nil {
-				return orders.Writer{Version: string(version.Find(program)), Program: filepath.Base(path)}, true
-			}
-		}
+// programIn reads the name and the version of a program below a container's root, or returns nil if there is none.
+// Links are followed as the container would follow them. os.Root refuses absolute ones, and Debian's alternatives are such.
+func programIn(root *os.File, path string) (*orders.Writer, error) {
+	handle, err := pathrs.OpenatInRoot(root, path)
+	if err != nil {
+		return nil, errs.Wrap(errs.Ignore(err, unix.ENOENT, unix.ENOTDIR, unix.ELOOP), "opening %s in %s", path, root.Name())
 	}
-	return writer, false
+	defer handle.Close()
+	program, err := partOf(handle, 4<<20)
+	if program == nil || err != nil {
+		return nil, err
+	}
+	name, err := os.Readlink(fmt.Sprint("/proc/self/fd/", handle.Fd()))
+	if err != nil {
+		return nil, err
+	}
+	return &orders.Writer{Version: string(version.Find(program)), Program: filepath.Base(name)}, nil
 }
 
-// These containers are in the node's network, have CAP_NET_ADMIN, and contain an iptables.
-func ruleWriters() (writers []orders.Writer) {
-	namespace := func(process, kind string) string {
-		name, _ := os.Readlink(process + "/ns/" + kind)
-		return name
+// iptablesIn finds the iptables below a container's root, or returns nil.
+func iptablesIn(path string) (*orders.Writer, error) {
+	root, err := os.OpenFile(path, unix.O_PATH|unix.O_DIRECTORY, 0)
+	if err != nil {
+		return nil, store.IgnoreMissing(path, err)
 	}
-	processes, _ := filepath.Glob("/proc/[0-9]*")
+	defer root.Close()
+	for _, folder := range []string{"/usr/sbin", "/sbin", "/usr/local/sbin", "/usr/bin"} {
+		if writer, err := programIn(root, folder+"/iptables"); writer != nil || err != nil {
+			return writer, err
+		}
+	}
+	return nil, nil
+}
+
+// namespaceOf names a namespace of a process. One that has ended has none.
+func namespaceOf(process, kind string) (string, error) {
+	name, err := os.Readlink(process + "/ns/" + kind)
+	return name, store.IgnoreMissing(process+"/ns", err)
+}
+
+// podWithNetAdmin returns the UID of a process' pod if that process has CAP_NET_ADMIN in this network namespace, or else "".
+func podWithNetAdmin(process, network string) (string, error) {
+	cgroup, err := store.Text(process + "/cgroup")
+	pod := podOfCgroup.FindStringSubmatch(cgroup)
+	if pod == nil {
+		return "", err
+	}
+	status, statusErr := store.Text(process + "/status")
+	own, err := namespaceOf(process, "net")
+	held := capabilities.FindStringSubmatch(status)
+	if held == nil || own != network {
+		return "", errors.Join(statusErr, err)
+	}
+	if bits, err := strconv.ParseUint(held[1], 16, 64); bits&(1<<unix.CAP_NET_ADMIN) == 0 {
+		return "", errs.Wrap(err, "reading the capabilities of %s", process)
+	}
+	return strings.ReplaceAll(pod[1], "_", "-"), nil
+}
+
+// ruleWriters lists the containers that are in the node's network, have CAP_NET_ADMIN, and contain an iptables.
+func ruleWriters() (writers []orders.Writer, err error) {
+	network, err := namespaceOf("/proc/self", "net")
+	if err != nil {
+		return nil, err
+	}
+	processes, err := store.Glob("/proc/[0-9]*")
 	isSeen := map[string]bool{}
-	for _, process := range processes {
-		pod, held := podOfCgroup.FindStringSubmatch(store.Text(process+"/cgroup")), capabilities.FindStringSubmatch(store.Text(process+"/status"))
-		if pod == nil || held == nil || namespace(process, "net") != namespace("/proc/self", "net") || isSeen[namespace(process, "mnt")] {
-			continue
+	err = errors.Join(err, errs.Each(processes, func(process string) error {
+		uid, err := podWithNetAdmin(process, network)
+		if uid == "" {
+			return err
 		}
-		if bits, _ := strconv.ParseUint(held[1], 16, 64); bits&(1<<unix.CAP_NET_ADMIN) == 0 {
-			continue
+		mounts, err := namespaceOf(process, "mnt")
+		if mounts == "" || isSeen[mounts] {
+			return err
 		}
-		isSeen[namespace(process, "mnt")] = true
-		if writer, hasOne := iptablesIn(process + "/root"); hasOne && len(writers) < mostWriters {
-			writer.UID = strings.ReplaceAll(pod[1], "_", "-")
-			writers = append(writers, writer)
+		isSeen[mounts] = true
+		writer, err := iptablesIn(process + "/root")
+		if writer != nil && len(writers) < mostWriters {
+			writer.UID = uid
+			writers = append(writers, *writer)
 		}
-	}
-	return writers
+		return err
+	}))
+	return writers, err
 }

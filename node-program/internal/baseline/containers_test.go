@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/orders"
 )
 
 func write(t *testing.T, path, text string) {
@@ -31,28 +33,26 @@ func container(t *testing.T, links map[string]string) (root string) {
 	return root
 }
 
-func TestLinksStayBelowTheContainersRoot(t *testing.T) {
-	root := container(t, map[string]string{
-		"/sbin": "/usr/bin", "/usr/bin/iptables": "xtables-nft-multi", "/usr/bin/other": "/usr/bin/iptables",
-		"/usr/bin/out": "../../../../../etc/passwd", "/node": "/etc", "/loop": "/loop",
-	})
-	for path, wanted := range map[string]string{
-		"/sbin/iptables": "/usr/bin/xtables-nft-multi", "/usr/bin/other": "/usr/bin/xtables-nft-multi",
-		"/usr/bin/out": "/etc/passwd", "/node/passwd": "/etc/passwd", "/loop": "",
+func TestLinksAreFollowedAsInTheContainer(t *testing.T) {
+	for name, links := range map[string]map[string]string{
+		"relative":           {"/usr/bin/iptables": "xtables-nft-multi"},
+		"absolute":           {"/usr/bin/iptables": "/alternative", "/alternative": "/usr/bin/xtables-nft-multi"},
+		"through a folder":   {"/sbin": "/usr", "/usr/iptables": "bin/xtables-nft-multi"},
+		"above its own root": {"/usr/bin/iptables": "../../../../../usr/bin/xtables-nft-multi"},
 	} {
-		if found, _ := realPath(root, path); found != wanted {
-			t.Errorf("%s leads to %q", path, found)
+		writer, err := iptablesIn(container(t, links))
+		if err != nil || writer == nil || *writer != (orders.Writer{Version: "1.8.10", Program: "xtables-nft-multi"}) {
+			t.Errorf("%s: found %v, %v", name, writer, err)
 		}
-	}
-	if writer, _ := iptablesIn(root); writer.Version != "1.8.10" || writer.Program != "xtables-nft-multi" {
-		t.Errorf("found %v", writer)
 	}
 }
 
-func TestOnlyAFileIsTakenForIptables(t *testing.T) {
-	for _, target := range []string{"pipe", "none", "/etc/passwd"} {
-		if writer, hasOne := iptablesIn(container(t, map[string]string{"/usr/bin/iptables": target})); hasOne {
-			t.Errorf("%s is taken for %v", target, writer)
+func TestOnlyAFileOfTheContainerIsTakenForIptables(t *testing.T) {
+	outside := t.TempDir() + "/iptables"
+	write(t, outside, "iptables v1.8.7")
+	for _, target := range []string{"pipe", "none", "iptables", outside, "../../../../../../.." + outside} {
+		if writer, err := iptablesIn(container(t, map[string]string{"/usr/bin/iptables": target})); writer != nil || err != nil {
+			t.Errorf("%s is taken for %v, %v", target, writer, err)
 		}
 	}
 }
@@ -64,7 +64,7 @@ broken xtables lock
 2020-01-01T10:00:05.1Z stdout F something else
 2020-01-01T10:00:05.2Z stderr F Xtables lock held
 `)
-	if found := lockMessages(folder, time.Date(2020, 1, 1, 10, 0, 0, 0, time.UTC)); !slices.Equal(found, []string{"Xtables lock held"}) {
-		t.Errorf("found %q", found)
+	if found, err := lockMessages(folder, time.Date(2020, 1, 1, 10, 0, 0, 0, time.UTC)); err != nil || !slices.Equal(found, []string{"Xtables lock held"}) {
+		t.Errorf("found %q, %v", found, err)
 	}
 }

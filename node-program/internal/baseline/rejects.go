@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/orders"
 )
 
@@ -33,19 +34,22 @@ func (one saver) read(reduce string) (string, error) {
 	save, awk := exec.Command(one.program, "-c", "-t", "filter"), exec.Command("awk", "-v", "set="+one.set, reduce)
 	table, err := save.StdoutPipe()
 	awk.Stdin, save.Stderr = table, &said
-	if err := errors.Join(err, save.Start()); err != nil {
-		return "", err
+	if err == nil {
+		err = save.Start()
 	}
-	state, unreduced := awk.Output()
+	if err != nil {
+		return "", fmt.Errorf("running %s: %w", one.program, err)
+	}
+	state, err := awk.Output()
 	// Otherwise a saver would wait for an awk that has ended.
-	_ = table.Close()
+	table.Close()
 	if err := save.Wait(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, bytes.TrimSpace(said.Bytes()))
 	}
 	if awk.ProcessState.ExitCode() == isTorn {
 		return "", errTorn
 	}
-	return string(state), unreduced
+	return string(state), errs.Wrap(err, "running awk")
 }
 
 func readAll(savers []saver, reduce string) (state string, err error) {
@@ -69,16 +73,16 @@ func findSavers(script string) (savers []saver, err error) {
 		savers = append(savers, saver{set, program})
 	}
 	if err == nil && len(savers) == 0 {
-		err = errors.New("no iptables-save, and none that came with K3s")
+		return nil, errors.New("no iptables-save, and none that came with K3s")
 	}
-	return savers, err
+	return savers, errs.Wrap(err, "looking for iptables-save")
 }
 
-// Of this process, and of those that it has run.
+// cpuMs returns the CPU time of this process, and of those that it has run.
 func cpuMs() (ms int) {
 	for _, who := range []int{unix.RUSAGE_SELF, unix.RUSAGE_CHILDREN} {
 		var usage unix.Rusage
-		_ = unix.Getrusage(who, &usage)
+		_ = unix.Getrusage(who, &usage) //nolint:errcheck // it fails only for wrong arguments
 		ms += int((usage.Utime.Nano() + usage.Stime.Nano()) / 1e6)
 	}
 	return ms
@@ -86,7 +90,7 @@ func cpuMs() (ms int) {
 
 func nowMs() int { return int(time.Now().UnixMilli()) }
 
-// SampleRejects takes at most one sample a second, and fewer where they are dear.
+// SampleRejects samples the filter tables: at most once a second, and less often where that costs much.
 func (Node) SampleRejects(order orders.SampleRejects) (answer orders.SampleRejectsAnswer, _ error) {
 	answer.BeginMs = nowMs()
 	savers, err := findSavers(order.Savers)

@@ -3,6 +3,7 @@ package cilium
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,8 @@ import (
 	"net/url"
 	"slices"
 	"time"
+
+	"cni-migrate/node-program/internal/errs"
 )
 
 const socket = "/run/cilium/cilium.sock"
@@ -28,18 +31,29 @@ var client = &http.Client{Timeout: 90 * time.Second, Transport: &http.Transport{
 	},
 }}
 
+// asSilence turns the error of a connection to the agent into ErrSilent, unless the fault is this node's.
+func asSilence(err error) error {
+	if errs.IsLocalFault(err) {
+		return fmt.Errorf("asking Cilium's agent: %w", err)
+	}
+	return ErrSilent
+}
+
 func call(method, path string, body []byte) (status int, said []byte, err error) {
 	request, err := http.NewRequest(method, "http://localhost/v1"+path, bytes.NewReader(body))
 	if err != nil {
-		return 0, nil, err
+		return 0, nil, fmt.Errorf("making a request for Cilium's agent: %w", err)
 	}
 	request.Header.Set("Content-Type", "application/json")
 	response, err := client.Do(request)
 	if err != nil {
-		return 0, nil, ErrSilent
+		return 0, nil, asSilence(err)
 	}
-	said, err = io.ReadAll(io.LimitReader(response.Body, 16<<20))
-	return response.StatusCode, bytes.TrimSpace(said), errors.Join(err, response.Body.Close())
+	defer response.Body.Close()
+	if said, err = io.ReadAll(io.LimitReader(response.Body, 16<<20)); err != nil {
+		err = asSilence(err)
+	}
+	return response.StatusCode, bytes.TrimSpace(said), err
 }
 
 // MTUs are those that Cilium's own plugin gives a pod.
@@ -52,7 +66,10 @@ type MTUs struct {
 func ReadMTUs() (MTUs, error) {
 	var config struct{ Status MTUs }
 	_, said, err := call(http.MethodGet, "/config", nil)
-	if err != nil || json.Unmarshal(said, &config) != nil || config.Status.Link == 0 || config.Status.Route == 0 {
+	if err != nil {
+		return MTUs{}, fmt.Errorf("the agent does not tell its MTU: %w", err)
+	}
+	if json.Unmarshal(said, &config) != nil || config.Status.Link == 0 || config.Status.Route == 0 {
 		return MTUs{}, errors.New("the agent does not tell its MTU")
 	}
 	return config.Status, nil
@@ -62,11 +79,11 @@ func endpointOf(sandbox string) string {
 	return "/endpoint/cni-attachment-id:" + url.PathEscape(sandbox) + ":eth0"
 }
 
-// HasEndpoint fails with ErrSilent.
+// HasEndpoint tells whether the agent has an endpoint for the sandbox. It fails with ErrSilent.
 func HasEndpoint(sandbox string) (bool, error) {
-	status, _, _ := call(http.MethodGet, endpointOf(sandbox), nil)
+	status, _, err := call(http.MethodGet, endpointOf(sandbox), nil)
 	if status != http.StatusOK && status != http.StatusNotFound {
-		return false, ErrSilent
+		return false, cmp.Or(err, ErrSilent)
 	}
 	return status == http.StatusOK, nil
 }
@@ -83,36 +100,46 @@ func IsUnidentified(sandbox string) (bool, error) {
 	return json.Unmarshal(said, &endpoint) == nil && endpoint.Status.Identity.ID == initIdentity, err
 }
 
-func read(path string, into any) bool {
-	status, said, _ := call(http.MethodGet, path, nil)
-	return status == http.StatusOK && json.Unmarshal(said, into) == nil
+// read tells whether the agent has answered with such an object. One that is down or still starting has not.
+func read(path string, into any) (bool, error) {
+	status, said, err := call(http.MethodGet, path, nil)
+	return status == http.StatusOK && json.Unmarshal(said, into) == nil, errs.Ignore(err, ErrSilent)
 }
 
 // IsBuilt tells whether the kernel does what the agent knows. After its start, the programs of the agent before it still run.
-func IsBuilt() bool {
+func IsBuilt() (bool, error) {
 	type endpoint struct{ Status struct{ State string } }
 	var all []endpoint
-	return read("/endpoint", &all) && !slices.ContainsFunc(all, func(one endpoint) bool {
+	isAnswered, err := read("/endpoint", &all)
+	return isAnswered && !slices.ContainsFunc(all, func(one endpoint) bool {
 		return slices.Contains([]string{"restoring", "waiting-to-regenerate", "regenerating"}, one.Status.State)
-	})
+	}), err
 }
 
-// IdentityAt is 0 until the agent knows whose the address is, and the labels of that identity.
-func IdentityAt(address netip.Addr) int {
+// IdentityAt returns the identity of an address. That is 0 until the agent knows whose the address is, and the identity's labels.
+func IdentityAt(address netip.Addr) (int, error) {
 	var entries []struct{ Identity int }
-	if !read("/ip?cidr="+url.QueryEscape(netip.PrefixFrom(address, address.BitLen()).String()), &entries) || len(entries) != 1 {
-		return 0
+	isAnswered, err := read("/ip?cidr="+url.QueryEscape(netip.PrefixFrom(address, address.BitLen()).String()), &entries)
+	if !isAnswered || len(entries) != 1 || entries[0].Identity == initIdentity {
+		return 0, err
 	}
-	if identity := entries[0].Identity; identity != initIdentity && read(fmt.Sprint("/identity/", identity), &struct{}{}) {
-		return identity
+	if isKnown, err := read(fmt.Sprint("/identity/", entries[0].Identity), &struct{}{}); !isKnown {
+		return 0, err
 	}
-	return 0
+	return entries[0].Identity, nil
 }
 
-// ForgetEndpoint frees the address too. An agent that is down forgets the endpoint when it starts and misses the interface.
-func ForgetEndpoint(sandbox string) { _, _, _ = call(http.MethodDelete, endpointOf(sandbox), nil) }
+// ForgetEndpoint deletes an endpoint, and frees its address.
+// An agent that is down is no failure: it forgets the endpoint when it starts and misses the interface.
+func ForgetEndpoint(sandbox string) error {
+	status, said, err := call(http.MethodDelete, endpointOf(sandbox), nil)
+	if err != nil || status < http.StatusMultipleChoices || status == http.StatusNotFound {
+		return errs.Ignore(err, ErrSilent)
+	}
+	return fmt.Errorf("the agent does not delete the endpoint: %d %.300s", status, said)
+}
 
-// Endpoint is a pod as the agent is told of it.
+// Endpoint is a pod as the agent's API takes it.
 type Endpoint struct {
 	Sandbox   string `json:"container-id"`
 	Netns     string `json:"container-netns-path"`
@@ -148,23 +175,23 @@ func (endpoint Endpoint) Create(addresses []netip.Addr) error {
 		Datapath   struct{}          `json:"datapath-configuration"`
 	}{Endpoint: endpoint, Inside: "eth0", State: "waiting-for-identity", Addressing: addressing})
 	if err != nil {
-		return err
+		return fmt.Errorf("encoding the endpoint: %w", err)
 	}
 	status, said, err := call(http.MethodPut, "/endpoint/cilium-local:0", body)
 	if status == http.StatusCreated {
 		return nil
 	}
+	if err == nil {
+		err = fmt.Errorf("the agent refuses the endpoint: %d %.300s", status, said)
+	}
 	// The agent keeps an address that an endpoint has.
-	for _, address := range addresses {
-		_, _, _ = call(http.MethodDelete, fmt.Sprintf("/ipam/%s?pool=default", address), nil)
-	}
-	if err != nil {
-		return err
-	}
-	return fmt.Errorf("the agent refuses the endpoint: %d %.300s", status, said)
+	return errors.Join(err, errs.Each(addresses, func(address netip.Addr) error {
+		_, _, err := call(http.MethodDelete, fmt.Sprintf("/ipam/%s?pool=default", address), nil)
+		return errs.Ignore(err, ErrSilent)
+	}))
 }
 
-// An earlier attempt may have got this far. If another pod has the address, the agent refuses the endpoint.
+// reserve reserves an address, unless an earlier attempt has. If another pod has it, the agent refuses the endpoint.
 func reserve(address netip.Addr, owner string) error {
 	status, said, err := call(http.MethodPost, fmt.Sprintf("/ipam/%s?owner=%s&pool=default", address, url.QueryEscape(owner)), nil)
 	if err != nil || status == http.StatusOK || bytes.Contains(said, []byte("already allocated")) {

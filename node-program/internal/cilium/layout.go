@@ -6,6 +6,8 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/btf"
+
+	"cni-migrate/node-program/internal/errs"
 )
 
 // field is a member of a C struct, on a little-endian machine.
@@ -44,10 +46,14 @@ func (l layout) set(value []byte, name string, number uint64) {
 	}
 }
 
-// of prefers what the table itself says of its values. Without that, it only checks their size.
+// of returns the layout of a table's values. It prefers what the table itself says of them. Without that, it only checks their size.
 func (l layout) of(table *ebpf.Map) (layout, error) {
-	if own := ownType(table, l.name); own != nil {
+	own, err := ownType(table, l.name)
+	if own != nil {
 		return l.as(own)
+	}
+	if err := errs.Tolerate(err); err != nil {
+		return l, err
 	}
 	if int(table.ValueSize()) < l.leastBytes() {
 		return l, fmt.Errorf("%s has values of only %d bytes", table, table.ValueSize())
@@ -63,16 +69,22 @@ func (l layout) leastBytes() (least int) {
 	return least
 }
 
-func ownType(table *ebpf.Map, name string) (own *btf.Struct) {
+// ownType returns the struct of a table's values, or nil if the table has no type information for it.
+func ownType(table *ebpf.Map, name string) (*btf.Struct, error) {
 	handle, err := table.Handle()
 	if err != nil {
-		return nil
+		return nil, errs.Wrap(errs.Ignore(err, ebpf.ErrNotSupported), "opening the types of %s", table)
 	}
-	defer func() { _ = handle.Close() }()
-	if types, err := handle.Spec(nil); err != nil || types.TypeByName(name, &own) != nil || own.Size != table.ValueSize() {
-		return nil
+	defer handle.Close()
+	var own *btf.Struct
+	types, err := handle.Spec(nil)
+	if err == nil {
+		err = types.TypeByName(name, &own)
 	}
-	return own
+	if err != nil || own.Size != table.ValueSize() {
+		return nil, errs.Wrap(errs.Ignore(err, btf.ErrNotFound), "reading the types of %s", table)
+	}
+	return own, nil
 }
 
 func (l layout) as(own *btf.Struct) (layout, error) {

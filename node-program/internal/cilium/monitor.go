@@ -3,15 +3,17 @@ package cilium
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"syscall"
 
 	"github.com/cilium/ebpf"
 	"golang.org/x/sys/unix"
 
-	"cni-migrate/node-program/internal/kernel"
+	"cni-migrate/node-program/internal/errs"
 )
 
 // MonitorBytes is the room for what a monitor prints between two reads. Beyond it, the agent loses events.
@@ -24,18 +26,18 @@ type Monitor struct {
 	ended       chan struct{}
 }
 
-// StartMonitor fails with ErrSilent. Only its stderr says that it listens.
+// StartMonitor starts one, or fails with ErrSilent. Only its stderr says that it listens.
 func StartMonitor(withStderr bool, options ...string) (*Monitor, error) {
 	pid, err := agentPid()
 	if err != nil {
-		return nil, ErrSilent
+		return nil, err
 	}
 	var ends [2]int
 	if err := unix.Pipe2(ends[:], unix.O_CLOEXEC); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("making a pipe for cilium-dbg monitor: %w", err)
 	}
 	output := os.NewFile(uintptr(ends[1]), "monitor")
-	defer func() { _ = output.Close() }()
+	defer output.Close()
 	_, err = unix.FcntlInt(uintptr(ends[0]), unix.F_SETPIPE_SZ, MonitorBytes)
 	monitor, started := &Monitor{pipe: ends[0], agent: pid, ended: make(chan struct{})}, make(chan error)
 	start := func() (*exec.Cmd, error) {
@@ -49,31 +51,34 @@ func StartMonitor(withStderr bool, options ...string) (*Monitor, error) {
 		if withStderr {
 			command.Stderr = output
 		}
-		return command, command.Start()
+		return command, errs.Wrap(command.Start(), "running it")
 	}
 	go func() {
+		// The thread has changed its namespace, and ends with this goroutine.
+		runtime.LockOSThread()
 		defer close(monitor.ended)
-		_ = kernel.OnOwnThread(func() error {
-			command, err := start()
-			if err != nil {
-				started <- err
-				return nil
-			}
-			monitor.process = command.Process
-			started <- nil
-			return command.Wait()
-		})
+		command, err := start()
+		if err != nil {
+			started <- err
+			return
+		}
+		monitor.process = command.Process
+		started <- nil
+		// Stop kills it, and Runs tells that it has ended.
+		if err := command.Wait(); !errors.As(err, new(*exec.ExitError)) {
+			errs.Warn(errs.Wrap(err, "waiting for cilium-dbg monitor"))
+		}
 	}()
 	if err := <-started; err != nil {
-		return nil, errors.Join(err, unix.Close(ends[0]))
+		return nil, fmt.Errorf("starting cilium-dbg monitor: %w", errors.Join(err, unix.Close(ends[0])))
 	}
 	return monitor, nil
 }
 
-// Pid is that of cilium-dbg.
+// Pid returns that of cilium-dbg.
 func (monitor *Monitor) Pid() int { return monitor.process.Pid }
 
-// Runs is false too when its agent has ended: it would wait for the next, and keep the old container's files.
+// Runs tells whether the monitor and its agent still run. Without its agent, it would wait for the next, and keep the old container's files.
 func (monitor *Monitor) Runs() bool {
 	select {
 	case <-monitor.ended:
@@ -83,19 +88,24 @@ func (monitor *Monitor) Runs() bool {
 	}
 }
 
-// Read does not wait.
-func (monitor *Monitor) Read() []byte {
-	waiting, _ := unix.IoctlGetInt(monitor.pipe, unix.TIOCINQ)
+// Read returns what the monitor has printed since the last time. It does not wait.
+func (monitor *Monitor) Read() ([]byte, error) {
+	waiting, err := unix.IoctlGetInt(monitor.pipe, unix.TIOCINQ)
+	if err != nil || waiting == 0 {
+		return nil, errs.Wrap(err, "reading from cilium-dbg monitor")
+	}
 	said := make([]byte, waiting)
-	length, _ := unix.Read(monitor.pipe, said)
-	return said[:max(0, length)]
+	length, err := unix.Read(monitor.pipe, said)
+	return said[:max(0, length)], errs.Wrap(err, "reading from cilium-dbg monitor")
 }
 
-// Stop returns the rest.
-func (monitor *Monitor) Stop() []byte {
-	_ = monitor.process.Kill()
+// Stop ends the monitor, and returns the rest of what it has printed.
+func (monitor *Monitor) Stop() ([]byte, error) {
+	defer unix.Close(monitor.pipe)
+	if err := errs.Ignore(monitor.process.Kill(), os.ErrProcessDone); err != nil {
+		return nil, fmt.Errorf("ending cilium-dbg monitor: %w", err)
+	}
 	<-monitor.ended
-	defer func() { _ = unix.Close(monitor.pipe) }()
 	return monitor.Read()
 }
 
@@ -109,9 +119,9 @@ var harmlessReasons = []byte{139, 151, 158}
 func Dropped() (packets uint64, err error) {
 	table, err := ebpf.LoadPinnedMap("/sys/fs/bpf/tc/globals/cilium_metrics", nil)
 	if err != nil {
-		return 0, err
+		return 0, fmt.Errorf("opening cilium_metrics: %w", err)
 	}
-	defer func() { _ = table.Close() }()
+	defer table.Close()
 	// bpf/lib/metrics.h: a key begins with the reason, and each CPU's value with the packets.
 	if table.Type() != ebpf.PerCPUHash || table.ValueSize() != 16 {
 		return 0, errors.New("cilium_metrics has another layout")
@@ -126,5 +136,5 @@ func Dropped() (packets uint64, err error) {
 			}
 		}
 	}
-	return packets, entries.Err()
+	return packets, errs.Wrap(entries.Err(), "reading cilium_metrics")
 }

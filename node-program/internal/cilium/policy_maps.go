@@ -1,6 +1,7 @@
 package cilium
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -8,12 +9,15 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/errs"
 )
 
-// isInForce: on some endpoint. It waits until every endpoint is ready, too.
-func awaitPolicies(isInForce bool) error {
+// awaitPolicies waits until every endpoint is ready, and policies are in force on some endpoint or on none.
+func awaitPolicies(isInForce bool) (err error) {
 	for range 30 {
-		lines, err := Debug("endpoint list")
+		var lines []string
+		lines, err = Debug("endpoint list")
 		isBusy, isOn := err != nil, false
 		for _, line := range lines {
 			if line = strings.TrimRight(line, " \t"); line != "" && line[0] >= '0' && line[0] <= '9' {
@@ -26,17 +30,17 @@ func awaitPolicies(isInForce bool) error {
 		}
 		time.Sleep(500 * time.Millisecond)
 	}
-	return errors.New("policies are not in the expected state after 30 looks")
+	return errors.Join(errors.New("policies are not in the expected state after 30 looks"), err)
 }
 
 // WritePoliciesAgain makes the agent write the policy maps of all pods. It knows only what it has written itself, so policies
 // are switched off and on again, or on and off. For about two seconds everybody can reach these pods, or only who may.
 func WritePoliciesAgain() error {
-	pid, absent := agentPid()
+	pid, pidErr := agentPid()
 	config, err := Debug("config")
 	mode := regexp.MustCompile(`(?m)^PolicyEnforcement *: *(\w+)`).FindStringSubmatch(strings.Join(config, "\n"))
-	if absent != nil || err != nil || mode == nil {
-		return errors.New("no agent of Cilium tells whether it enforces policies")
+	if err := cmp.Or(pidErr, err); err != nil || mode == nil {
+		return errors.Join(errors.New("no agent of Cilium tells whether it enforces policies"), err)
 	}
 	other, isInForce := "never", mode[1] != "never"
 	if !isInForce {
@@ -46,16 +50,20 @@ func WritePoliciesAgain() error {
 		return err
 	}
 	// It must not stay switched. The kubelet starts the agent again, with the mode of its configuration.
-	restart := func() { _ = unix.Kill(pid, unix.SIGKILL) }
-	defer time.AfterFunc(2*time.Minute, restart).Stop()
-	_, _ = Debug("config PolicyEnforcement=" + other)
-	_ = awaitPolicies(!isInForce)
+	restart := func() error {
+		return errs.Wrap(errs.Ignore(unix.Kill(pid, unix.SIGKILL), unix.ESRCH), "ending the agent")
+	}
+	defer time.AfterFunc(2*time.Minute, func() { errs.Warn(restart()) }).Stop()
+	_, switchErr := Debug("config PolicyEnforcement=" + other)
+	if switchErr == nil {
+		// Where no policy selects a pod of this node, none comes into force.
+		errs.Warn(awaitPolicies(!isInForce))
+	}
 	if _, err = Debug("config PolicyEnforcement=" + mode[1]); err == nil {
 		err = awaitPolicies(isInForce)
 	}
 	if err != nil {
-		restart()
-		return fmt.Errorf("the agent was restarted, because it did not switch back: %w", err)
+		return errors.Join(switchErr, fmt.Errorf("the agent was restarted, because it did not switch back: %w", err), restart())
 	}
-	return nil
+	return switchErr
 }

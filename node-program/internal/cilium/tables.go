@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"math/bits"
 	"net/netip"
-	"path/filepath"
 	"reflect"
 
 	"github.com/cilium/ebpf"
 	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/errs"
+	"cni-migrate/node-program/internal/store"
 )
 
 // Kind is the direction of an entry, as Cilium numbers them.
@@ -57,20 +59,24 @@ func (tables Tables) with(pattern string, work func(*ebpf.Map) error) error {
 		family = 6
 	}
 	pattern = "/sys/fs/bpf/tc/globals/" + fmt.Sprintf(pattern, family)
-	first, _ := filepath.Glob(pattern)
-	later, _ := filepath.Glob(pattern + "_v[0-9]")
+	first, firstErr := store.Glob(pattern)
+	later, laterErr := store.Glob(pattern + "_v[0-9]")
+	if err := errors.Join(firstErr, laterErr); err != nil {
+		return err
+	}
 	paths := append(first, later...)
 	if len(paths) == 0 {
 		return fmt.Errorf("%s is missing", pattern)
 	}
 	table, err := ebpf.LoadPinnedMap(paths[len(paths)-1], nil)
 	if err != nil {
-		return err
+		return fmt.Errorf("opening %s: %w", paths[len(paths)-1], err)
 	}
-	return errors.Join(work(table), table.Close())
+	defer table.Close()
+	return work(table)
 }
 
-// each reads in batches. Key by key, it would begin anew whenever the last key has gone.
+// each visits a table's entries. It reads in batches: key by key, it would start again whenever the last key has gone.
 func each(table *ebpf.Map, leastKeyBytes, leastValueBytes int, visit func(key, value []byte)) error {
 	if int(table.KeySize()) < leastKeyBytes || int(table.ValueSize()) < leastValueBytes {
 		return fmt.Errorf("%s has smaller entries than expected", table)
@@ -87,7 +93,7 @@ func each(table *ebpf.Map, leastKeyBytes, leastValueBytes int, visit func(key, v
 		if errors.Is(err, ebpf.ErrKeyNotExist) {
 			return nil
 		} else if err != nil {
-			return err
+			return fmt.Errorf("reading %s: %w", table, err)
 		}
 	}
 }
@@ -97,11 +103,11 @@ func endAt(address, port []byte) netip.AddrPort {
 	return netip.AddrPortFrom(host, binary.BigEndian.Uint16(port))
 }
 
-// ReadServices adds to what the other family has found.
+// ReadServices adds this family's Services to what the other family has found.
 func (tables Tables) ReadServices(into Services) error {
 	size := tables.addressBytes()
 	// The key: address, port, slot, protocol, and a scope, which is 0 for the front that every client has.
-	fronts := tables.with("cilium_lb%d_services", func(table *ebpf.Map) error {
+	err := tables.with("cilium_lb%d_services", func(table *ebpf.Map) error {
 		own, err := serviceLayout.of(table)
 		if err != nil {
 			return err
@@ -113,7 +119,7 @@ func (tables Tables) ReadServices(into Services) error {
 		})
 	})
 	// The value: address, port, protocol.
-	return errors.Join(fronts, tables.with("cilium_lb%d_backends", func(table *ebpf.Map) error {
+	return errors.Join(err, tables.with("cilium_lb%d_backends", func(table *ebpf.Map) error {
 		return each(table, 4, size+3, func(key, value []byte) {
 			if value[size+2] == unix.IPPROTO_TCP {
 				into.Backends[endAt(value[:size], value[size:])] = binary.NativeEndian.Uint32(key)
@@ -122,7 +128,7 @@ func (tables Tables) ReadServices(into Services) error {
 	}))
 }
 
-// The key has the ports in the other order than the addresses. That of a Service has the server first.
+// key returns the entry's key. It has the ports in the other order than the addresses. That of a Service has the server first.
 func (entry Entry) key() []byte {
 	first, second := entry.Client, entry.Server
 	if entry.Kind == ToService {
@@ -188,28 +194,25 @@ func (tables Tables) Connections() (entries []Entry, err error) {
 	return entries, err
 }
 
-// NowS is the clock of Cilium's programs.
+// NowS reads the clock of Cilium's programs.
 func NowS() int {
 	var now unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now)
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) //nolint:errcheck // it fails only for wrong arguments
 	return int(now.Sec)
 }
 
-// Write leaves out the entries of the other family.
+// Write writes the entries of this family.
 func (tables Tables) Write(entries []Entry) error {
 	nowS := NowS()
 	return tables.eachOwn(entries, func(table *ebpf.Map, own layout, entry Entry) error {
-		return table.Put(entry.key(), entry.value(own, nowS))
+		return errs.Wrap(table.Put(entry.key(), entry.value(own, nowS)), "writing to %s", table)
 	})
 }
 
 // Delete undoes Write, also one that has failed.
 func (tables Tables) Delete(entries []Entry) error {
 	return tables.eachOwn(entries, func(table *ebpf.Map, _ layout, entry Entry) error {
-		if err := table.Delete(entry.key()); !errors.Is(err, ebpf.ErrKeyNotExist) {
-			return err
-		}
-		return nil
+		return errs.Wrap(errs.Ignore(table.Delete(entry.key()), ebpf.ErrKeyNotExist), "deleting from %s", table)
 	})
 }
 

@@ -1,20 +1,22 @@
 package connections
 
 import (
-	"cmp"
 	"errors"
+	"io/fs"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"cni-migrate/node-program/internal/cilium"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/store"
 )
 
-// Families are Cilium's tables for the cluster's families.
+// Families returns Cilium's tables for the cluster's families.
 func Families(settings orders.Settings) (all []cilium.Tables) {
 	for _, family := range settings.Families {
 		all = append(all, cilium.Tables{IsIPv6: family.Router.Is6()})
@@ -22,41 +24,44 @@ func Families(settings orders.Settings) (all []cilium.Tables) {
 	return all
 }
 
+// fitting returns the tables that may be read and written: none, unless they have our layout.
 // A run that an earlier release planned has not tried the tables, and has a release of Cilium that fits.
-func fitting(settings orders.Settings) []cilium.Tables {
-	if store.Exists(store.Tried) && !slices.Contains(strings.Split(store.Text(store.Tried), "\n"), "table "+cilium.Same) {
-		return nil
+func fitting(state store.State, settings orders.Settings) ([]cilium.Tables, error) {
+	tried, err := os.ReadFile(state.Tried)
+	if errors.Is(err, fs.ErrNotExist) || slices.Contains(strings.Split(string(tried), "\n"), "table "+cilium.Same) {
+		return Families(settings), nil
 	}
-	return Families(settings)
+	return nil, err
 }
 
-// Read plans with what it could read, also with an error. It changes nothing.
-func Read(settings orders.Settings, to orders.Network) (Plan, error) {
+// read plans with what it could read, also with an error. It changes nothing.
+func read(families []cilium.Tables, settings orders.Settings, to orders.Network) (Plan, error) {
 	services := cilium.Services{Fronts: map[netip.AddrPort]uint16{}, Backends: map[netip.AddrPort]uint32{}}
 	var entries []cilium.Entry
-	var unread error
-	for _, tables := range fitting(settings) {
+	tablesErr := errs.Each(families, func(tables cilium.Tables) error {
 		if to == orders.Cilium {
-			unread = errors.Join(unread, tables.ReadServices(services))
-			continue
+			return tables.ReadServices(services)
 		}
 		more, err := tables.Connections()
-		entries, unread = append(entries, more...), errors.Join(unread, err)
-	}
+		entries = append(entries, more...)
+		return err
+	})
 	tracked, err := kernel.ListTracked()
 	if to == orders.Cilium {
-		return ToCilium(settings, tracked, services), errors.Join(unread, err)
+		return ToCilium(settings, tracked, services), errors.Join(tablesErr, err)
 	}
-	return ToFlannel(settings, tracked, entries), errors.Join(unread, err)
+	return ToFlannel(settings, tracked, entries), errors.Join(tablesErr, err)
 }
 
 // Rehearse takes about as long as Prepare, and changes nothing. It returns how many entries Prepare would write besides.
-func Rehearse(settings orders.Settings, to orders.Network) int {
-	plan, _ := Read(settings, to)
-	for _, rule := range shield(settings) {
-		rule.Exists()
-	}
-	return len(plan.ForCilium) + len(plan.Before)
+func Rehearse(state store.State, settings orders.Settings, to orders.Network) (int, error) {
+	families, err := fitting(state, settings)
+	plan, readErr := read(families, settings, to)
+	err = errors.Join(err, readErr, errs.Each(shield(settings), func(rule kernel.Rule) error {
+		_, err := rule.Exists()
+		return err
+	}))
+	return len(plan.ForCilium) + len(plan.Before), err
 }
 
 // conntrack has not seen the packets that Cilium carried, and would call the next ones invalid.
@@ -64,42 +69,42 @@ var liberal = kernel.Sysctl{Name: "conntrack", Key: "net/netfilter/nf_conntrack_
 
 // Prepare does what comes before the moment, and gives up at the deadline.
 // A switch goes on after an error: then only some connections are reset.
-func Prepare(settings orders.Settings, to orders.Network, deadline time.Time) (Plan, error) {
+func Prepare(state store.State, settings orders.Settings, to orders.Network, deadline time.Time) (Plan, error) {
 	type reading struct {
 		plan Plan
 		err  error
 	}
-	var err error
+	families, err := fitting(state, settings)
 	if to == orders.Flannel {
-		err = liberal.Hold()
+		err = errors.Join(err, liberal.Hold())
 	}
-	read := make(chan reading, 1)
+	done := make(chan reading, 1)
 	go func() {
-		plan, err := Read(settings, to)
-		read <- reading{plan, err}
+		plan, err := read(families, settings, to)
+		done <- reading{plan, err}
 	}()
 	var got reading
 	select {
-	case got = <-read:
+	case got = <-done:
 	case <-time.After(time.Until(deadline)):
-		return Plan{}, errors.New("the open connections were not read in time")
+		return Plan{}, errors.Join(err, errors.New("the open connections were not read in time"))
 	}
 	plan := got.plan
 	if len(plan.ForCilium) > 0 {
-		for _, tables := range fitting(settings) {
+		for _, tables := range families {
 			err = errors.Join(err, tables.Write(plan.ForCilium))
 		}
 	}
 	if slices.ContainsFunc(slices.Concat(plan.Before, plan.LastMoment, plan.After), Change.replaces) {
-		err = errors.Join(err, raiseShield(settings))
+		err = errors.Join(err, raiseShield(state, settings))
 	}
 	return plan, errors.Join(got.err, err, Apply(plan.Before, deadline))
 }
 
 func (change Change) replaces() bool { return change.Old.Client.IsValid() }
 
-// Apply goes on after an entry that fails, and returns the first error.
-func Apply(changes []Change, deadline time.Time) (first error) {
+// Apply writes changes into conntrack until the deadline, and goes on after one that fails.
+func Apply(changes []Change, deadline time.Time) error {
 	if len(changes) == 0 {
 		return nil
 	}
@@ -107,17 +112,22 @@ func Apply(changes []Change, deadline time.Time) (first error) {
 	if err != nil {
 		return err
 	}
-	for _, change := range changes {
-		if time.Now().After(deadline) {
-			first = errors.New("not all open connections were handed over in time")
-			break
+	defer tracker.Close()
+	isLate := false
+	err = errs.Each(changes, func(change Change) error {
+		if isLate = time.Now().After(deadline); isLate {
+			return nil
 		}
-		first = cmp.Or(first, tracker.Put(change.Old, change.New))
+		return tracker.Put(change.Old, change.New)
+	})
+	if isLate {
+		return errors.Join(errors.New("not all open connections were handed over in time"), err)
 	}
-	return errors.Join(first, tracker.Close())
+	return err
 }
 
-// An entry is replaced by deleting and inserting it. A packet in between would be answered with a reset: these rules drop it.
+// shield returns the rules that drop a packet of a connection that conntrack does not know.
+// An entry is replaced by deleting and inserting it, and a packet in between would be answered with a reset.
 func shield(settings orders.Settings) (rules []kernel.Rule) {
 	for _, family := range settings.Families {
 		rules = append(rules, kernel.Rule{
@@ -128,14 +138,14 @@ func shield(settings orders.Settings) (rules []kernel.Rule) {
 	return rules
 }
 
-// Whoever comes next lowers a shield that a killed process has left.
-const shielded = store.Live + "/shielded"
+// shieldFile returns the path of a file that exists while the shield may be up. So the next process lowers one that a killed one has left.
+func shieldFile(state store.State) string { return state.Live + "/shielded" }
 
-func raiseShield(settings orders.Settings) error {
-	if store.Exists(shielded) {
-		return nil
+func raiseShield(state store.State, settings orders.Settings) error {
+	if isUp, err := store.Exists(shieldFile(state)); isUp || err != nil {
+		return err
 	}
-	err := store.Save(shielded)
+	err := store.Save(shieldFile(state))
 	for _, rule := range shield(settings) {
 		if err == nil {
 			err = rule.Insert()
@@ -144,13 +154,13 @@ func raiseShield(settings orders.Settings) error {
 	return err
 }
 
-// LowerShield ends a handover. Without a shield it starts no program.
-func LowerShield(settings orders.Settings) error {
-	if !store.Exists(shielded) {
-		return nil
+// LowerShield ends a handover. Without a shield it starts no program. After a failure, the next call tries again.
+func LowerShield(state store.State, settings orders.Settings) error {
+	if isUp, err := store.Exists(shieldFile(state)); !isUp {
+		return err
 	}
-	for _, rule := range shield(settings) {
-		rule.Remove()
+	if err := errs.Each(shield(settings), kernel.Rule.Remove); err != nil {
+		return err
 	}
-	return store.Remove(shielded)
+	return store.Remove(shieldFile(state))
 }

@@ -29,18 +29,19 @@ func (r ranges) isHere(end netip.AddrPort) bool {
 	return r.FamilyOf(end.Addr()).Own.Contains(end.Addr())
 }
 
-// The first two addresses of a node's range are its own.
+// isPod tells whether this is a pod of the node. The first two addresses of a node's range are its own.
 func (r ranges) isPod(end netip.AddrPort) bool {
 	return r.isHere(end) && r.FamilyOf(end.Addr()).Router.Less(end.Addr())
 }
 
+// leaves tells whether a pod's connection passes conntrack under Cilium too.
 // Cilium translates a Service's address before conntrack sees it. conntrack still sees packets to a backend that is no pod,
 // and without a tunnel those to other nodes' pods.
 func (r ranges) leaves(entry kernel.Tracked) bool {
 	return r.isPod(entry.Client) && (!r.inCluster(entry.Backend) || r.FlannelLink == "" && !r.isHere(entry.Backend))
 }
 
-// The kernel drops a masqueraded entry when its route takes another interface. One that was inserted stays.
+// pinMasqueraded plans to insert a masqueraded entry again. The kernel drops one when its route takes another interface. One that was inserted stays.
 func (r ranges) pinMasqueraded(plan *Plan, entry kernel.Tracked) {
 	if entry.Peer != entry.Client && r.inCluster(entry.Backend) {
 		plan.Before = append(plan.Before, Change{entry, entry})

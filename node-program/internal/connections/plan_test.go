@@ -25,7 +25,7 @@ func settings(flannelLink string) orders.Settings {
 
 var tunnel, direct = settings("flannel.1"), settings("")
 
-// The ends: client, server, and if they are translated, backend and peer.
+// tracked returns an open connection. The ends: client, server, and if they are translated, backend and peer.
 func tracked(ends ...string) kernel.Tracked {
 	ends = append(ends, []string{ends[1], ends[0]}[len(ends)-2:]...)
 	return kernel.Tracked{Client: end(ends[0]), Server: end(ends[1]), Backend: end(ends[2]), Peer: end(ends[3]), IsOpen: true}

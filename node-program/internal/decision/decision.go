@@ -4,6 +4,7 @@ package decision
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -13,11 +14,11 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"os"
 	"regexp"
 	"time"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/orders"
 )
 
@@ -51,13 +52,13 @@ var serverLine = regexp.MustCompile(`(?m)^\s*server: (\S+)`)
 // Open reads the keys. K3s renews them when it starts.
 func (keys Keys) Open() (API, error) { return keys.openAs(string(keys) + "/client-kubelet") }
 
-// openAs takes the client's certificate and key from CLIENT.crt and CLIENT.key.
+// openAs reads the client's certificate and key from CLIENT.crt and CLIENT.key.
 func (keys Keys) openAs(client string) (API, error) {
-	config, noConfig := os.ReadFile(string(keys) + "/kubelet.kubeconfig")
-	authority, noAuthority := os.ReadFile(string(keys) + "/server-ca.crt")
-	own, noOwn := tls.LoadX509KeyPair(client+".crt", client+".key")
-	if err := errors.Join(noConfig, noAuthority, noOwn); err != nil {
-		return API{}, err
+	config, configErr := os.ReadFile(string(keys) + "/kubelet.kubeconfig")
+	authority, authorityErr := os.ReadFile(string(keys) + "/server-ca.crt")
+	own, ownErr := tls.LoadX509KeyPair(client+".crt", client+".key")
+	if err := errors.Join(configErr, authorityErr, ownErr); err != nil {
+		return API{}, fmt.Errorf("reading K3s' keys: %w", err)
 	}
 	server, trusted := serverLine.FindSubmatch(config), x509.NewCertPool()
 	if server == nil || !trusted.AppendCertsFromPEM(authority) {
@@ -84,17 +85,18 @@ func (api API) get(ctx context.Context, path string, read func(*json.Decoder) er
 func (api API) call(ctx context.Context, method, path string, body []byte, read func(*json.Decoder) error) error {
 	request, err := http.NewRequestWithContext(ctx, method, api.server+path, bytes.NewReader(body))
 	if err != nil {
-		return err
+		return fmt.Errorf("making a request for the API: %w", err)
 	}
 	request.Header.Set("Content-Type", "application/json")
 	if method == http.MethodPatch {
 		request.Header.Set("Content-Type", "application/merge-patch+json")
 	}
 	response, err := api.client.Do(request)
-	if failed, isOfURL := errors.AsType[*url.Error](err); isOfURL {
-		return failed.Err
+	if err != nil {
+		// Without the URL, which is long.
+		return fmt.Errorf("asking the API: %w", cmp.Or(errors.Unwrap(err), err))
 	}
-	defer func() { _ = response.Body.Close() }()
+	defer response.Body.Close()
 	switch response.StatusCode {
 	case http.StatusOK, http.StatusCreated:
 		return read(json.NewDecoder(io.LimitReader(response.Body, mostBytes)))
@@ -105,6 +107,11 @@ func (api API) call(ctx context.Context, method, path string, body []byte, read 
 	default:
 		return fmt.Errorf("the API answers %s", response.Status)
 	}
+}
+
+// into returns a function that reads an answer into an object.
+func into(object any) func(*json.Decoder) error {
+	return func(body *json.Decoder) error { return errs.Wrap(body.Decode(object), "reading the API's answer") }
 }
 
 type configMap struct {
@@ -124,7 +131,7 @@ func (api API) Ask(ctx context.Context, patience time.Duration) (orders.Network,
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	var object configMap
-	if err := api.get(ctx, configMaps+"/"+name, func(body *json.Decoder) error { return body.Decode(&object) }); err != nil {
+	if err := api.get(ctx, configMaps+"/"+name, into(&object)); err != nil {
 		return "", err
 	}
 	return object.network()

@@ -87,12 +87,12 @@ func (api API) exchange(ctx context.Context, method, path string, sent, answer a
 	var body []byte
 	if sent != nil {
 		if body, err = json.Marshal(sent); err != nil {
-			return err
+			return fmt.Errorf("encoding a request: %w", err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return api.call(ctx, method, path, body, func(body *json.Decoder) error { return body.Decode(answer) })
+	return api.call(ctx, method, path, body, into(answer))
 }
 
 func (api API) taintEach(ctx context.Context, watch *json.Decoder) error {
@@ -123,7 +123,8 @@ func (api API) taintEach(ctx context.Context, watch *json.Decoder) error {
 	}
 }
 
-// mark fails with errChanged if the node is not as it was read: a patch replaces all of its taints. nil removes a key.
+// mark sets our label, annotation and taints on a node. nil removes a key.
+// It fails with errChanged if the node is not as it was read: a patch replaces all of its taints.
 func (api API) mark(ctx context.Context, one node, label, annotation any, taints ...map[string]any) error {
 	others := slices.DeleteFunc(one.Spec.Taints, func(taint map[string]any) bool { return taint["key"] == joined })
 	return api.exchange(ctx, http.MethodPatch, nodes+"/"+url.PathEscape(one.Metadata.Name), map[string]any{
@@ -136,7 +137,7 @@ func (api API) mark(ctx context.Context, one node, label, annotation any, taints
 	}, &struct{}{})
 }
 
-// taint is usually in time: a new node has the taint not-ready until its kubelet has reported, and a controller has seen that.
+// taint taints a node, and writes an Event. It is usually in time: a new node has the taint not-ready until its kubelet has reported, and a controller has seen that.
 // NoExecute would also end pods that have come before, but those may have run for days in a trial that an earlier release began.
 func (api API) taint(ctx context.Context, one node) error {
 	if err := api.mark(ctx, one, "true", advice, map[string]any{"key": joined, "effect": "NoSchedule"}); err != nil {

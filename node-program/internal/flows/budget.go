@@ -25,7 +25,7 @@ func (b *budget) pass(passed, spent time.Duration, isCalm bool) {
 	}
 }
 
-// A monitor's start is dear, so it begins only with some time in hand.
+// allows tells whether there is time to listen. A monitor's start costs much, so it begins only with some time in hand.
 func (b budget) allows(isListening bool) bool {
 	least, inHand := setAside, 2*time.Second
 	if b.sinceDrop < alertFor {

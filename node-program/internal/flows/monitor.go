@@ -49,8 +49,7 @@ func (l *listener) forgetQuestions() { l.asked, l.askedBefore = map[question]uin
 func (l *listener) readEnd(text string) (end netip.AddrPort, isKnown bool) {
 	end, err := netip.ParseAddrPort(text)
 	if err != nil {
-		address, _ := netip.ParseAddr(text)
-		end = netip.AddrPortFrom(address, 0)
+		end = netip.AddrPortFrom(addressIn(text), 0)
 	}
 	address := end.Addr()
 	return end, address.Is4() || l.isDualStack() && address.Zone() == "" && !address.Is4In6() && (address.IsGlobalUnicast() || address.IsMulticast())
@@ -77,7 +76,7 @@ func containsAny(line string, parts ...string) bool {
 
 var lostLine = regexp.MustCompile(`^CPU \d+: Lost `)
 
-// hear is false if the line says that events were lost.
+// hear adds a line to the table. It returns false if the line says that events were lost.
 func (l *listener) hear(line string) (isWhole bool) {
 	if strings.HasPrefix(line, "-> ") {
 		l.hearTrace(line)
@@ -184,6 +183,7 @@ func newWatcherLimits(list orders.WatchList) *watcherLimits {
 	return l
 }
 
+// rangeOf returns the narrowest range of the policies that has the address.
 // Hosts of one network differ in what the policies allow them, and no host's address is kept.
 func (l *watcherLimits) rangeOf(address netip.Addr) netip.Prefix {
 	narrowest := netip.PrefixFrom(address, 0).Masked()
@@ -206,7 +206,7 @@ func asListed(f flow) orders.Worked {
 	return orders.Worked{Client: listed(f.client), Server: listed(f.server), Protocol: f.protocol, Port: f.port}
 }
 
-// By the baseline's networks, so that nobody can push one of them out.
+// rename names a flow's ends by the baseline's networks, so that nobody can push one of them out.
 func (l *watcherLimits) rename(t *table, f flow) flow {
 	fromAnywhere, toAnywhere := f, f
 	fromAnywhere.client, toAnywhere.server = everywhere(f.client), everywhere(f.server)

@@ -1,12 +1,14 @@
 package flows
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/store"
 )
@@ -20,26 +22,33 @@ func NoteProbed(number int, targets ...orders.Target) {
 		text = fmt.Appendf(text, "\n-\t%s\t%s\t%d\t%s", target.Netns, target.Address, target.Port, target.Kind)
 	}
 	for _, one := range []noting{recorder, watcher} {
-		// It fails where that service does not run.
-		_ = store.Save(fmt.Sprintf("%s/probed.%d.%d", one.live(), os.Getpid(), number), string(text))
+		// The folder is missing where that service does not run. A note that fails must not stop the probe.
+		errs.Warn(errs.Ignore(store.Save(fmt.Sprintf("%s/probed.%d.%d", one.live(), os.Getpid(), number), string(text)), os.ErrNotExist))
 	}
 }
 
-// readProbed also removes old notes. conntrack remembers a connection for two minutes.
+// readProbed reads those notes, and removes old ones. conntrack remembers a connection for two minutes.
 // Of a namespace, a target has only the last part of the path.
-func (s noting) readProbed(nowS int) (targets []orders.Target) {
-	files, _ := filepath.Glob(s.live() + "/probed.*")
-	for _, file := range files {
-		atS, lines, _ := strings.Cut(store.Text(file), "\n")
+func (s noting) readProbed(nowS int) (targets []orders.Target, err error) {
+	files, err := store.Glob(s.live() + "/probed.*")
+	err = errors.Join(err, errs.Each(files, func(file string) error {
+		text, err := store.Text(file)
+		atS, lines, _ := strings.Cut(text, "\n")
 		if atS != "" && nowS-number(atS) > 150 {
-			_ = os.Remove(file)
-			continue
+			return store.Remove(file)
 		}
 		for line := range strings.SplitSeq(lines, "\n") {
 			if words := append(strings.Split(line, "\t"), ""); len(words) > 4 {
 				targets = append(targets, orders.Target{Netns: filepath.Base(words[1]), Address: words[2], Port: number(words[3]), Kind: words[4]})
 			}
 		}
-	}
-	return targets
+		return err
+	}))
+	return targets, err
+}
+
+// forgetProbed removes old notes while nothing else reads them.
+func (s noting) forgetProbed() error {
+	_, err := s.readProbed(nowS())
+	return err
 }

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/ti-mo/conntrack"
-	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
@@ -42,28 +42,35 @@ func (l *recorderLimits) takesRoom(t *table, f flow) bool {
 	return true
 }
 
-// Beside Cilium, conntrack sees only a part of the packets.
-func isFlannelAlone() bool { return store.Exists(flannelFile) && !kernel.Has("cilium_host") }
+// isFlannelAlone tells whether flannel runs, and Cilium does not. Beside Cilium, conntrack sees only a part of the packets.
+func isFlannelAlone() (bool, error) {
+	if hasFlannel, err := store.Exists(flannelFile); !hasFlannel {
+		return false, err
+	}
+	hasCilium, err := kernel.Has("cilium_host")
+	return !hasCilium && err == nil, err
+}
 
-// udpListeners has the sandboxes that have a UDP socket on each port.
-func udpListeners(running []pods.Pod) map[uint16][]string {
+// udpListeners returns the sandboxes that have a UDP socket on each port.
+func udpListeners(running []pods.Pod) (map[uint16][]string, error) {
 	listeners := map[uint16][]string{}
-	_ = kernel.OnOwnThread(func() error {
-		for _, pod := range running {
-			namespace, err := netns.GetFromPath(pod.Netns)
-			if err != nil || errors.Join(netns.Set(namespace), namespace.Close()) != nil {
-				continue
+	return listeners, kernel.OnOwnThread(func() error {
+		return errs.Each(running, func(pod pods.Pod) error {
+			if err := kernel.EnterNetns(pod.Netns); err != nil {
+				return errs.Ignore(err, kernel.ErrNoNetns)
 			}
-			for line := range strings.Lines(store.Text("/proc/thread-self/net/udp") + "\n" + store.Text("/proc/thread-self/net/udp6")) {
-				_, hex, _ := strings.Cut(append(strings.Fields(line), "", "")[1], ":")
-				if port, err := strconv.ParseUint(hex, 16, 16); err == nil && !slices.Contains(listeners[uint16(port)], pod.ID) {
-					listeners[uint16(port)] = append(listeners[uint16(port)], pod.ID)
+			return errs.Each([]string{"udp", "udp6"}, func(name string) error {
+				sockets, err := store.Text("/proc/thread-self/net/" + name)
+				for line := range strings.Lines(sockets) {
+					_, hex, _ := strings.Cut(append(strings.Fields(line), "", "")[1], ":")
+					if port, err := strconv.ParseUint(hex, 16, 16); err == nil && !slices.Contains(listeners[uint16(port)], pod.ID) {
+						listeners[uint16(port)] = append(listeners[uint16(port)], pod.ID)
+					}
 				}
-			}
-		}
-		return nil
+				return err
+			})
+		})
 	})
-	return listeners
 }
 
 // reading is one look at conntrack.
@@ -120,14 +127,21 @@ func readConntrack(t *table, naming orders.Naming, running []pods.Pod, probed []
 	if err != nil {
 		return err
 	}
-	r := reading{names, nowS(), map[orders.Target]bool{}, sync.OnceValue(func() map[uint16][]string { return udpListeners(running) })}
+	var listenersErr error
+	r := reading{names, nowS(), map[orders.Target]bool{}, sync.OnceValue(func() (listeners map[uint16][]string) {
+		listeners, listenersErr = udpListeners(running)
+		return listeners
+	})}
 	for _, target := range probed {
 		isKnock := target.Kind == "tcp" || target.Kind == "wary"
 		target.Kind = ""
 		r.isWhole[target] = r.isWhole[target] || !isKnock
 	}
-	r.readRoutes()
-	if err := kernel.EachConnection(r.note); err != nil {
+	if err := r.readRoutes(); err != nil {
+		return err
+	}
+	err = kernel.EachConnection(r.note)
+	if err := errors.Join(err, errs.Tolerate(listenersErr)); err != nil {
 		return err
 	}
 	// conntrack forgets a connection 10 s after a reset, and all others later.
@@ -136,81 +150,115 @@ func readConntrack(t *table, naming orders.Naming, running []pods.Pod, probed []
 }
 
 func readOnce(t *table, naming orders.Naming, probed []orders.Target) error {
-	running, _ := new(pods.Cache).List()
+	running, _, err := new(pods.Cache).List()
+	if err != nil {
+		return err
+	}
 	t.notePods(running, nowS())
 	return readConntrack(t, naming, running, probed)
 }
 
-// Record is the recorder's unit. It sends no packet.
+// recording is what the recorder's unit remembers from one second to the next.
+type recording struct {
+	table  *table
+	naming orders.Naming
+	known  pods.Cache
+	next   time.Time
+	worked time.Duration
+}
+
+func (r *recording) look(isLast bool) error {
+	if isAlone, err := isFlannelAlone(); !isAlone {
+		return errors.Join(err, recorder.forgetProbed())
+	}
+	// The pod of a Job may come and go between two readings.
+	running, hasChanged, listErr := r.known.List()
+	if hasChanged {
+		r.table.notePods(running, nowS())
+	}
+	if isLast || time.Now().Before(r.next) {
+		return listErr
+	}
+	probed, probedErr := recorder.readProbed(nowS())
+	err := errors.Join(listErr, probedErr, readConntrack(r.table, r.naming, running, probed), recorder.show(r.table))
+	// It rests 80 times as long as it has worked.
+	r.next, r.worked = time.Now().Add(min(max(80*(used()-r.worked), 4500*time.Millisecond), 10*time.Minute)), used()
+	return err
+}
+
+// Record runs the recorder's unit. It sends no packet.
 func Record() error {
-	given, exist := recorder.readSettings()
+	given, exist, err := recorder.readSettings()
 	if !exist {
-		return nil
+		return err
 	}
 	if err := os.MkdirAll(recorder.live(), 0o700); err != nil {
 		return err
 	}
-	var (
-		known  pods.Cache
-		next   time.Time
-		worked time.Duration
-	)
-	t := recorder.load(newRecorderLimits())
-	return recorder.run(given, t, func(isLast bool) {
-		if !isFlannelAlone() {
-			recorder.readProbed(nowS())
-			return
-		}
-		// The pod of a Job may come and go between two readings.
-		running, hasChanged := known.List()
-		if hasChanged {
-			t.notePods(running, nowS())
-		}
-		if isLast || time.Now().Before(next) {
-			return
-		}
-		warn(errors.Join(readConntrack(t, given.Naming, running, recorder.readProbed(nowS())), recorder.show(t)))
-		// It rests 80 times as long as it has worked.
-		next, worked = time.Now().Add(min(max(80*(used()-worked), 4500*time.Millisecond), 10*time.Minute)), used()
-	})
+	t, err := recorder.load(newRecorderLimits())
+	if err != nil {
+		return err
+	}
+	return recorder.run(given, t, (&recording{table: t, naming: given.Naming}).look)
 }
 
-// RecordFlows starts nothing unless flannel is alone on the node.
-func (Node) RecordFlows(order orders.RecordFlows) (answer orders.RecordFlowsAnswer, _ error) {
-	if answer.IsFlannelAlone = isFlannelAlone(); !answer.IsFlannelAlone {
-		return answer, nil
+// RecordFlows starts the recorder, if flannel is alone on the node.
+func (Node) RecordFlows(order orders.RecordFlows) (answer orders.RecordFlowsAnswer, err error) {
+	if answer.IsFlannelAlone, err = isFlannelAlone(); !answer.IsFlannelAlone {
+		return answer, err
 	}
 	if err := kernel.EachConnection(func(kernel.Connection) {}); err != nil {
 		return answer, err
 	}
-	recorder.unit().Stop()
+	if err := recorder.unit().Stop(); err != nil {
+		return answer, err
+	}
+	old, _, err := recorder.readSettings()
+	if err != nil {
+		return answer, err
+	}
 	wanted := settings{nowS() + (order.ForMs+999)/1000, order.KeptMs / 1000, order.Naming}
-	if old, _ := recorder.readSettings(); wanted.keepS == 0 && old.keepS != 0 && old.untilS > wanted.untilS {
+	if wanted.keepS == 0 && old.keepS != 0 && old.untilS > wanted.untilS {
 		wanted.untilS, wanted.keepS = old.untilS, old.keepS
 	}
 	return answer, recorder.install(wanted)
 }
 
-// FinishFlows answers with the table that it had if the last reading fails.
+func readLast(t *table, naming orders.Naming) error {
+	if isAlone, err := isFlannelAlone(); !isAlone {
+		return err
+	}
+	probed, err := recorder.readProbed(nowS())
+	if err != nil {
+		return err
+	}
+	return readOnce(t, naming, probed)
+}
+
+// FinishFlows takes a last reading, and answers with the table. If that reading fails, the table says when the one before it was.
 func (Node) FinishFlows(nothing) (answer orders.FinishFlowsAnswer, _ error) {
-	given, exist := recorder.readSettings()
+	given, exist, err := recorder.readSettings()
 	if !exist {
-		return answer, nil
+		return answer, err
 	}
-	recorder.unit().Stop()
-	t := recorder.load(newRecorderLimits())
-	if isFlannelAlone() {
-		warn(readOnce(t, given.Naming, recorder.readProbed(nowS())))
+	if err := recorder.unit().Stop(); err != nil {
+		return answer, err
 	}
+	t, err := recorder.load(newRecorderLimits())
+	if err != nil {
+		return answer, err
+	}
+	errs.Warn(readLast(t, given.Naming))
 	if answer.Table = given.report(t); given.keepS == 0 {
 		return answer, recorder.remove()
 	}
 	return answer, errors.Join(recorder.makeFolders(), recorder.show(t), recorder.unit().Restart())
 }
 
-// GlanceAtFlows writes nothing.
-func (Node) GlanceAtFlows(order orders.GlanceAtFlows) (answer orders.GlanceAtFlowsAnswer, err error) {
-	if isFlannelAlone() {
+// GlanceAtFlows answers with what conntrack has now. It writes nothing.
+func (Node) GlanceAtFlows(order orders.GlanceAtFlows) (answer orders.GlanceAtFlowsAnswer, _ error) {
+	isAlone, err := isFlannelAlone()
+	if isAlone {
 		t := newTable(newRecorderLimits(), "")
 		err = readOnce(t, order.Naming, nil)
 		answer.Table = settings{untilS: nowS()}.report(t)

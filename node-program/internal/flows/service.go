@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"cni-migrate/node-program/internal/kernel"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/service"
 	"cni-migrate/node-program/internal/store"
@@ -43,20 +43,20 @@ type settings struct {
 
 func nowS() int { return int(time.Now().Unix()) }
 
-func (s noting) readSettings() (read settings, exist bool) {
-	words := strings.Fields(store.Text(s.folder() + "/settings"))
+func (s noting) readSettings() (read settings, exist bool, err error) {
+	text, err := store.Text(s.folder() + "/settings")
+	words := strings.Fields(text)
 	if len(words) < 4 {
-		return read, false
+		return read, false, err
 	}
 	addresses := func(texts []string) (all []netip.Addr) {
 		for _, text := range texts {
-			address, _ := netip.ParseAddr(text)
-			all = append(all, address)
+			all = append(all, addressIn(text))
 		}
 		return all
 	}
 	naming := orders.Naming{Suffix: words[2], Own: addresses(strings.Split(words[3], ",")), Nodes: addresses(words[4:])}
-	return settings{number(words[0]), number(words[1]), naming}, true
+	return settings{number(words[0]), number(words[1]), naming}, true, nil
 }
 
 func (given settings) String() string {
@@ -74,7 +74,7 @@ func (s noting) makeFolders() error {
 }
 
 func (s noting) install(given settings) error {
-	return kernel.InOrder(
+	return errs.InOrder(
 		s.makeFolders,
 		func() error { return store.Put(s.folder()+"/settings", given.String(), 0o600) },
 		func() error { return service.Keep(s.name) },
@@ -90,14 +90,18 @@ func (s noting) remove() error {
 	return errors.Join(s.unit().Uninstall(), os.RemoveAll(s.folder()), os.RemoveAll(s.live()), service.Drop(s.name, ""))
 }
 
-// A release in shell has its newest pods in a file of their own.
-func (s noting) load(limits limits) *table {
-	pods := s.live() + "/pods"
-	defer func() { _ = os.Remove(pods) }()
-	return newTable(limits, cmp.Or(store.Text(s.live()+"/table"), store.Text(s.folder()+"/table"))+"\n"+store.Text(pods))
+// load reads the newest table. A release in shell has its newest pods in a file of their own, which it takes over.
+func (s noting) load(limits limits) (*table, error) {
+	shown, shownErr := store.Text(s.live() + "/table")
+	saved, savedErr := store.Text(s.folder() + "/table")
+	pods, podsErr := store.Text(s.live() + "/pods")
+	if err := errors.Join(shownErr, savedErr, podsErr); err != nil {
+		return nil, err
+	}
+	return newTable(limits, cmp.Or(shown, saved)+"\n"+pods), store.Remove(s.live() + "/pods")
 }
 
-// The table is written to /run, and to the disk only now and then, to spare SD cards.
+// show writes the table to /run. It goes to the disk only now and then, to spare SD cards.
 func (s noting) show(t *table) error {
 	return store.Save(s.live()+"/table", strings.TrimSpace(t.String()))
 }
@@ -110,14 +114,9 @@ func (given settings) report(t *table) string {
 	return fmt.Sprintf("clock %d %d %d\n%s", nowS(), given.untilS, given.keepS, t)
 }
 
-func warn(err error) {
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-	}
-}
-
 // run calls look every second, and a last time with isLast. Then it keeps the table for its time, and removes everything.
-func (s noting) run(given settings, t *table, look func(isLast bool)) error {
+// It goes on after a look that fails: the table counts the time without a reading.
+func (s noting) run(given settings, t *table, look func(isLast bool) error) error {
 	stopped := service.Stopped()
 	goesOn := func(pause time.Duration) bool {
 		select {
@@ -130,16 +129,16 @@ func (s noting) run(given settings, t *table, look func(isLast bool)) error {
 	isRunning := true
 	if nowS() < given.untilS {
 		for saved := time.Now(); isRunning && nowS() < given.untilS; isRunning = goesOn(time.Second) {
-			if look(false); time.Since(saved) > 5*time.Minute {
-				warn(s.save(t))
+			if errs.Warn(look(false)); time.Since(saved) > 5*time.Minute {
+				errs.Warn(s.save(t))
 				saved = time.Now()
 			}
 		}
-		look(true)
-		warn(s.save(t))
+		errs.Warn(look(true))
+		errs.Warn(s.save(t))
 	}
 	for ; isRunning && nowS() < given.untilS+given.keepS; isRunning = goesOn(time.Minute) {
-		s.readProbed(nowS())
+		errs.Warn(s.forgetProbed())
 	}
 	if !isRunning {
 		return nil
@@ -147,9 +146,9 @@ func (s noting) run(given settings, t *table, look func(isLast bool)) error {
 	return s.remove()
 }
 
-// used is the CPU time of this process, without its children's.
+// used returns the CPU time of this process, without its children's.
 func used() time.Duration {
 	var usage unix.Rusage
-	_ = unix.Getrusage(unix.RUSAGE_SELF, &usage)
+	_ = unix.Getrusage(unix.RUSAGE_SELF, &usage) //nolint:errcheck // it fails only for wrong arguments
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }

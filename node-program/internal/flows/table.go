@@ -66,9 +66,20 @@ type limits interface {
 
 const mostPods, mostProbed, mostNetworks = 1000, 1000, 200
 
+// number returns the number in a word of a table or the monitor, or 0. Those may be cut short, or be of another release.
 func number(text string) int {
-	value, _ := strconv.Atoi(text)
-	return value
+	if value, err := strconv.Atoi(text); err == nil {
+		return value
+	}
+	return 0
+}
+
+// addressIn returns the address in such a word, or an invalid one.
+func addressIn(text string) netip.Addr {
+	if address, err := netip.ParseAddr(text); err == nil {
+		return address
+	}
+	return netip.Addr{}
 }
 
 func newTable(limits limits, text string) *table {
@@ -78,7 +89,7 @@ func newTable(limits limits, text string) *table {
 	}
 	for line := range strings.Lines(text) {
 		words := append(strings.Fields(line), make([]string, 10)...)
-		address, _ := netip.ParseAddr(words[1])
+		address := addressIn(words[1])
 		switch words[0] {
 		case "record":
 			t.firstS, t.lastS, t.blindS, t.leftOut = number(words[1]), number(words[2]), number(words[3]), t.leftOut+number(words[4])
@@ -124,7 +135,7 @@ func (t *table) String() string {
 	return text.String()
 }
 
-// noteReading takes how much of the time since the last one it covers.
+// noteReading notes a reading, and how much of the time since the last one it covers.
 func (t *table) noteReading(nowS, coveredS int) {
 	if t.lastS != 0 {
 		t.blindS += max(0, nowS-t.lastS-coveredS)
@@ -147,7 +158,7 @@ func (t *table) add(f flow, when span) {
 	}
 }
 
-// A busy server has clients everywhere. Beyond its limit, they count as one network.
+// limitNetworks counts the networks beyond an end's limit as one. A busy server has clients everywhere.
 func (t *table) limitNetworks(f flow) flow {
 	limited := func(end, other string) string {
 		if everywhere(end) == end || t.networks[other][end] {
@@ -194,7 +205,8 @@ func (t *table) podsByListing() []netip.Addr {
 	return slices.SortedFunc(maps.Keys(t.pods), func(a, b netip.Addr) int { return t.pods[a].listing - t.pods[b].listing })
 }
 
-// Addresses of IPv6 never come round again. Pods that run are listed again at each change, so those that ended first go first.
+// forgetPods forgets the pods beyond the limit: addresses of IPv6 never come round again.
+// Pods that run are listed again at each change, so those that ended first go first.
 func (t *table) forgetPods() {
 	for _, address := range t.podsByListing()[:max(0, len(t.pods)-mostPods)] {
 		delete(t.pods, address)

@@ -11,6 +11,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"cni-migrate/node-program/internal/cilium"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
@@ -37,37 +38,42 @@ type watching struct {
 	dropped                uint64
 }
 
-func usedBy(pid int) time.Duration {
-	_, after, _ := strings.Cut(store.Text(fmt.Sprintf("/proc/%d/stat", pid)), ") ")
+// usedBy returns the CPU time of a process, or 0 if it has ended.
+func usedBy(pid int) (time.Duration, error) {
+	status, err := store.Text(fmt.Sprintf("/proc/%d/stat", pid))
+	_, after, _ := strings.Cut(status, ") ")
 	if words := strings.Fields(after); len(words) > 12 {
-		return time.Duration(number(words[11])+number(words[12])) * 10 * time.Millisecond
+		return time.Duration(number(words[11])+number(words[12])) * 10 * time.Millisecond, nil
 	}
-	return 0
+	return 0, err
 }
 
-func (w *watching) spent() time.Duration {
-	spent := used() - w.ownUsed
+func (w *watching) spent() (spent time.Duration, err error) {
+	spent = used() - w.ownUsed
 	w.ownUsed += spent
 	if w.monitor != nil {
-		more := max(0, usedBy(w.monitor.Pid())-w.monitorUsed)
+		var whole time.Duration
+		whole, err = usedBy(w.monitor.Pid())
+		more := max(0, whole-w.monitorUsed)
 		// Its start costs the agent nothing.
 		if spent += more; w.monitorUsed > 0 {
 			spent += time.Duration(agentsShare * float64(more))
 		}
 		w.monitorUsed += more
 	}
-	return spent
+	return spent, err
 }
 
-// senderAt is `-/-` for a pod that has ended.
+// senders returns a function that names the pod behind an interface. That says `-/-` for a pod that has ended.
 func (w *watching) senders() func(int) string {
 	names := map[int]string{}
 	return func(index int) string {
 		if names[index] == "" {
 			names[index] = "-/-"
-			link, err := netlink.LinkByIndex(index)
+			link, err := kernel.FindLinkAt(index)
+			errs.Warn(err)
 			for _, one := range w.pods {
-				if err == nil && (pods.Pod{ID: one.sandbox}).Lxc() == link.Attrs().Name {
+				if link != nil && (pods.Pod{ID: one.sandbox}).Lxc() == link.Attrs().Name {
 					names[index] = w.workload(one.name)
 				}
 			}
@@ -76,34 +82,38 @@ func (w *watching) senders() func(int) string {
 	}
 }
 
-func (w *watching) readNode() {
-	w.readRoutes()
+func (w *watching) readNode() error {
 	w.forgetQuestions()
 	w.senderAt = w.senders()
-	if link, err := netlink.LinkByName("cilium_host"); err == nil {
-		addresses, _ := netlink.AddrList(link, netlink.FAMILY_ALL)
+	link, err := kernel.FindLink("cilium_host")
+	if link != nil {
+		var addresses []netlink.Addr
+		addresses, err = kernel.Addresses(link, netlink.FAMILY_ALL)
 		for _, one := range addresses {
 			if address := kernel.Addr(one.IP); !address.IsLinkLocalUnicast() {
 				w.own[address] = true
 			}
 		}
 	}
+	return errors.Join(err, w.readRoutes())
 }
 
-// Another node may drop a probe, so the operator leaves it out.
-func (w *watching) readProbes() {
+// readProbes notes in the table what our probes try. Another node may drop a probe, so the operator leaves it out.
+func (w *watching) readProbes() error {
 	clients := map[string]string{"-": "-"}
 	for _, one := range w.pods {
 		clients[one.netns] = w.workload(one.name)
 	}
-	for _, target := range watcher.readProbed(w.nowS) {
+	targets, err := watcher.readProbed(w.nowS)
+	for _, target := range targets {
 		if client := clients[target.Netns]; client != "" {
 			w.noteProbed(client, target.Port)
 		}
 	}
+	return err
 }
 
-// hearAll is false if events were lost.
+// hearAll adds the monitor's lines to the table. It returns false if events were lost.
 func (w *watching) hearAll(said []byte) (isWhole bool) {
 	isWhole = len(said) < cilium.MonitorBytes*9/10
 	lines := strings.Split(w.rest+string(said), "\n")
@@ -115,71 +125,80 @@ func (w *watching) hearAll(said []byte) (isWhole bool) {
 	return isWhole
 }
 
-// listen tells whether the monitor has heard everything since the last look.
-func (w *watching) listen(goesOn bool) bool {
+// listen reads from the monitor, starts it or stops it. It tells whether that has heard everything since the last look.
+func (w *watching) listen(goesOn bool) (isWhole bool, err error) {
 	if w.monitor == nil {
-		// It fails while the agent is down.
 		if goesOn && time.Since(w.started) > 3*time.Second {
-			w.monitor, _ = cilium.StartMonitor(false, "--numeric", "--type", "drop", "--type", "trace")
+			w.monitor, err = cilium.StartMonitor(false, "--numeric", "--type", "drop", "--type", "trace")
 			w.started, w.monitorUsed, w.rest = time.Now(), 0, ""
 		}
-		return false
+		return false, errs.Ignore(err, cilium.ErrSilent)
 	}
-	runs := w.monitor.Runs()
-	if goesOn && runs {
-		return w.hearAll(w.monitor.Read())
+	runs, read := w.monitor.Runs(), w.monitor.Read
+	if !goesOn || !runs {
+		read, w.monitor = w.monitor.Stop, nil
 	}
-	said := w.monitor.Stop()
-	w.monitor = nil
-	return w.hearAll(said) && runs
+	said, err := read()
+	return w.hearAll(said) && runs && err == nil, err
 }
 
-func (w *watching) look(isLast bool) {
+func (w *watching) look(isLast bool) error {
 	passed, rows := time.Since(w.looked), len(w.flows)
 	w.looked, w.nowS = time.Now(), nowS()
 	isDue := time.Since(w.shown) > 9500*time.Millisecond
 	// Before the events: a pod's containers start after its network.
-	running, hasChanged := w.known.List()
+	running, hasChanged, err := w.known.List()
 	if hasChanged {
 		w.notePods(running, w.nowS)
 	}
 	if isDue {
-		w.readNode()
+		err = errors.Join(err, w.readNode())
 	}
-	dropped, uncounted := cilium.Dropped()
-	isCalm := uncounted == nil && dropped == w.dropped
+	// Where they can't be counted, as before Cilium runs, no time counts as calm.
+	dropped, countErr := cilium.Dropped()
+	isCalm := countErr == nil && dropped == w.dropped
 	w.dropped = dropped
-	w.pass(passed, w.spent(), isCalm)
+	spent, spentErr := w.spent()
+	w.pass(passed, spent, isCalm)
 
 	isAllowed := w.allows(w.monitor != nil)
 	// While it saves up, the kernel's counters show that no drop is missed.
 	coveredS := 0
-	if w.listen(isAllowed && !isLast) || isCalm && !isAllowed {
+	isWhole, listenErr := w.listen(isAllowed && !isLast)
+	if isWhole || isCalm && !isAllowed {
 		coveredS = int(passed.Seconds()) + 1
 	}
 	w.noteReading(w.nowS, coveredS)
 	// A table that is only rewritten must not eat all that it earns.
 	if isLast || w.credit > -time.Second && (isDue || len(w.flows) > rows) {
-		w.readProbes()
-		warn(watcher.show(w.table))
+		err = errors.Join(err, w.readProbes(), watcher.show(w.table))
 	}
 	if isDue {
 		w.shown = time.Now()
 	}
+	return errors.Join(err, spentErr, listenErr)
 }
 
-// Watch is the watcher's unit.
+// Watch runs the watcher's unit.
 func Watch() error {
-	given, exist := watcher.readSettings()
+	given, exist, err := watcher.readSettings()
 	if !exist {
-		return nil
-	}
-	var list orders.WatchList
-	if err := errors.Join(json.Unmarshal([]byte(store.Text(listFile)), &list), os.MkdirAll(watcher.live(), 0o700)); err != nil {
 		return err
 	}
+	text, err := os.ReadFile(listFile)
+	if err := errors.Join(err, os.MkdirAll(watcher.live(), 0o700)); err != nil {
+		return err
+	}
+	var list orders.WatchList
+	if err := json.Unmarshal(text, &list); err != nil {
+		return fmt.Errorf("reading %s: %w", listFile, err)
+	}
 	limits := newWatcherLimits(list)
-	names, err := newNamer(watcher.load(limits), given.Naming, subnetCopy)
+	t, err := watcher.load(limits)
+	if err != nil {
+		return err
+	}
+	names, err := newNamer(t, given.Naming, subnetCopy)
 	if err != nil {
 		return err
 	}
@@ -189,18 +208,24 @@ func Watch() error {
 
 func installWatcher(given settings, list orders.WatchList) error {
 	text, err := json.Marshal(list)
-	if err := errors.Join(err, store.Put(listFile, string(text), 0o600)); err != nil {
+	if err != nil {
+		return fmt.Errorf("encoding the watcher's list: %w", err)
+	}
+	if err := store.Put(listFile, string(text), 0o600); err != nil {
 		return err
 	}
 	return watcher.install(given)
 }
 
-// WatchFlows begins with an empty table.
+// WatchFlows starts the watcher with an empty table.
 func (Node) WatchFlows(order orders.WatchFlows) (nothing, error) {
-	watcher.unit().Stop()
 	subnet, err := os.ReadFile(flannelFile)
-	return nothing{}, kernel.InOrder(
-		func() error { return errors.Join(err, os.RemoveAll(watcher.folder()), os.RemoveAll(watcher.live())) },
+	if err != nil {
+		return nothing{}, err
+	}
+	return nothing{}, errs.InOrder(
+		watcher.unit().Stop,
+		func() error { return errors.Join(os.RemoveAll(watcher.folder()), os.RemoveAll(watcher.live())) },
 		watcher.makeFolders,
 		func() error { return store.Put(subnetCopy, string(subnet), 0o600) },
 		func() error {
@@ -209,13 +234,20 @@ func (Node) WatchFlows(order orders.WatchFlows) (nothing, error) {
 	)
 }
 
-// RenewWatcher also starts one that has stopped.
+// RenewWatcher replaces the watcher of another release, and starts one that has stopped.
 func (Node) RenewWatcher(order orders.RenewWatcher) (answer orders.RenewWatcherAnswer, _ error) {
-	given, exist := watcher.readSettings()
-	if !exist || store.Text(watcher.unit().File()) == watcher.unitText() && watcher.unit().IsActive() {
-		return answer, nil
+	given, exist, err := watcher.readSettings()
+	if !exist {
+		return answer, err
 	}
-	watcher.unit().Stop()
+	text, textErr := store.Text(watcher.unit().File())
+	isActive, err := watcher.unit().IsActive()
+	if err := errors.Join(textErr, err); err != nil || text == watcher.unitText() && isActive {
+		return answer, err
+	}
+	if err := watcher.unit().Stop(); err != nil {
+		return answer, err
+	}
 	// A release in shell reads its events every ten seconds. What it has not read counts as missed.
 	return orders.RenewWatcherAnswer{IsRenewed: true}, errors.Join(store.Remove(watcher.live()+"/events"), installWatcher(given, order.WatchList))
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 )
 
@@ -16,7 +17,7 @@ import (
 // K3s does not wait for this port itself. A server asks on 6443 whether its API is ready, and an agent opens the port first.
 const apiPort = 6444
 
-// refusals is a filter that drops the kernel's answer to a SYN for the closed port: a reset with the sequence number 0.
+// refusals returns a filter that drops the kernel's answer to a SYN for the closed port: a reset with the sequence number 0.
 func refusals() kernel.Filter {
 	// SKF_NET_OFF: offsets are from the IP header. The kernel's resets have no IP options.
 	const ip, tcp = 0xfff00000, 0xfff00000 + 20
@@ -41,7 +42,7 @@ func refusals() kernel.Filter {
 func muteAPIPort() error {
 	loopback, err := kernel.Link("lo")
 	if err == nil {
-		err = kernel.InOrder(func() error { return kernel.AddQueue(loopback) }, func() error { return refusals().Put(loopback) })
+		err = errs.InOrder(func() error { return kernel.AddQueue(loopback) }, func() error { return refusals().Put(loopback) })
 	}
 	if err != nil {
 		return fmt.Errorf("making connections to port %d wait while K3s restarts: %w", apiPort, err)
@@ -49,7 +50,7 @@ func muteAPIPort() error {
 	return nil
 }
 
-// unmuteAPIPort also removes the loopback's queue, unless that has filters of others.
+// unmuteAPIPort undoes muteAPIPort. It also removes the loopback's queue, unless that has filters of others.
 func unmuteAPIPort() error {
 	loopback, err := kernel.Link("lo")
 	if err != nil {
@@ -66,7 +67,7 @@ func unmuteAPIPort() error {
 	for _, parent := range []uint32{netlink.HANDLE_MIN_INGRESS, netlink.HANDLE_MIN_EGRESS} {
 		others, err := kernel.Whole(func() ([]netlink.Filter, error) { return netlink.FilterList(loopback, parent) })
 		if err != nil || len(others) > 0 {
-			return err
+			return errs.Wrap(err, "listing the tc filters of lo")
 		}
 	}
 	return kernel.RemoveQueue(loopback)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
@@ -16,29 +17,38 @@ import (
 // Commit keeps the node on Cilium from now on, because flannel may be gone.
 func (node *Node) Commit(nothing) (nothing, error) {
 	for _, file := range []string{ciliumsConflist, "/opt/cni/bin/cilium-cni", "/opt/cni/bin/loopback", "/opt/cni/bin/portmap"} {
-		if !store.Exists(file) {
-			return nothing{}, fmt.Errorf("%s is missing: without flannel, no pod could start", file)
+		if err := requireFile(file, file+" is missing: without flannel, no pod could start"); err != nil {
+			return nothing{}, err
 		}
 	}
 	note := func() error {
-		if store.Network() != orders.Cilium {
-			return errors.New("flannel carries the pods of this node")
+		if err := node.requireNetwork(orders.Cilium, "flannel carries the pods of this node"); err != nil {
+			return err
 		}
-		return store.Put(store.Committed, "", 0o600)
+		return store.Put(node.state.Committed, "", 0o600)
 	}
-	return node.withKeeper(plugInBehindCilium, func() error { return store.Switching.During(note) }, node.keepAddresses, func() error {
-		warn(muteAPIPort())
+	return node.withKeeper(plugInBehindCilium, func() error { return node.state.Switching.During(note) }, node.keepAddresses, func() error {
+		errs.Warn(muteAPIPort())
 		// No pod can hold the commit back. The last gate names one that keeps a route of flannel.
-		_ = pods.MendAll()
+		errs.Warn(pods.MendAll(node.state))
 		return nil
 	})
 }
 
-// The node's own connections to pods of other nodes have the address of flannel's interface. It stays for them, until the next boot.
+// requireFile fails with this reason unless the file exists.
+func requireFile(path, reason string) error {
+	if isThere, err := store.Exists(path); isThere || err != nil {
+		return err
+	}
+	return errors.New(reason)
+}
+
+// keepAddresses puts the address of flannel's interface on the loopback until the next boot,
+// if the node's own connections to pods of other nodes have it.
 func (node *Node) keepAddresses() error {
-	tracked, unread := kernel.ListTracked()
+	tracked, listErr := kernel.ListTracked()
 	loopback, err := kernel.Link("lo")
-	if err := errors.Join(unread, err); err != nil {
+	if err := errors.Join(listErr, err); err != nil {
 		return err
 	}
 	for _, family := range node.settings.Families {
@@ -52,37 +62,46 @@ func (node *Node) keepAddresses() error {
 
 func (node *Node) dropAddresses() error {
 	loopback, err := kernel.Link("lo")
-	for _, family := range node.settings.Families {
-		if err == nil {
-			err = kernel.TakeAddress(loopback, family.Own.Addr())
-		}
+	if err != nil {
+		return err
 	}
-	return err
+	return errs.Each(node.settings.Families, func(family orders.Family) error { return kernel.TakeAddress(loopback, family.Own.Addr()) })
 }
 
-// Uncommit needs flannel back.
-func (node *Node) Uncommit(nothing) (nothing, error) {
-	if !store.Exists(store.Committed) {
-		return nothing{}, unplugBehindCilium()
+func (node *Node) requireFlannel() error {
+	link := node.settings.FlannelLink
+	if link == "" {
+		return requireFile("/run/flannel/subnet.env", "subnet.env does not exist yet")
 	}
-	if link := node.settings.FlannelLink; link != "" && !kernel.Has(link) {
-		return nothing{}, fmt.Errorf("%s does not exist yet", link)
-	} else if link == "" && !store.Exists("/run/flannel/subnet.env") {
-		return nothing{}, errors.New("subnet.env does not exist yet")
+	if isThere, err := kernel.Has(link); isThere || err != nil {
+		return err
+	}
+	return fmt.Errorf("%s does not exist yet", link)
+}
+
+// Uncommit takes the node back to the trial. flannel must be back first.
+func (node *Node) Uncommit(nothing) (nothing, error) {
+	isCommitted, err := store.Exists(node.state.Committed)
+	if err != nil {
+		return nothing{}, err
+	}
+	if !isCommitted {
+		return nothing{}, node.unplugBehindCilium()
 	}
 	return node.withKeeper(
+		node.requireFlannel,
 		node.prepareFlannel,
 		func() error { return pods.Each(func(pod pods.Pod) error { return pod.BackToTrial(node.settings) }) },
 		node.dropAddresses,
-		unplugBehindCilium,
-		func() error { return store.Remove(store.Committed) },
-		func() error { return store.Sync(store.Folder) },
+		node.unplugBehindCilium,
+		func() error { return store.Remove(node.state.Committed) },
+		func() error { return store.Sync(node.state.Folder) },
 	)
 }
 
 // prepareFlannel gives flannel's plugin what it needs after a commit.
 func (node *Node) prepareFlannel() error {
-	return store.Switching.During(func() error {
-		return kernel.InOrder(node.makeBridge, func() error { return pods.SyncLeases(node.settings) })
+	return node.state.Switching.During(func() error {
+		return errs.InOrder(node.makeBridge, func() error { return pods.SyncLeases(node.state, node.settings) })
 	})
 }

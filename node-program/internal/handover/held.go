@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"cni-migrate/node-program/internal/cilium"
-	"cni-migrate/node-program/internal/kernel"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
 	"cni-migrate/node-program/internal/store"
@@ -22,11 +22,6 @@ import (
 // How a new pod waits in our CNI plugin. hold.go has the orders that release it.
 
 const (
-	// held has a file for each sandbox that our plugin has looked at. It is empty unless the pod waits for migrate.
-	held = store.Live + "/held"
-	// longestEnded has the longest wait, in ms, that has ended since migrate last asked.
-	longestEnded = store.Live + "/longest-wait"
-
 	lookEvery = 250 * time.Millisecond
 	// The last resort, at half the time that the kubelet allows. A static pod may never be in the API, and an agent may never come back.
 	longestWaitMs = 120_000
@@ -38,24 +33,6 @@ const (
 // errReloadWaits fails the sandbox. The kubelet then makes another, and the pod waits on.
 var errReloadWaits = errors.New("the pod waits until Cilium knows it, and containerd must first read its new CNI configuration")
 
-func readIfThere(path string) (string, error) {
-	text, err := os.ReadFile(path)
-	return strings.TrimSpace(string(text)), kernel.Ignore(err, fs.ErrNotExist)
-}
-
-// readNumber is 0 for a file that does not exist.
-func readNumber(path string) (int, error) {
-	text, err := readIfThere(path)
-	if text == "" {
-		return 0, err
-	}
-	number, err := strconv.Atoi(text)
-	if err != nil {
-		return 0, fmt.Errorf("reading %s: %w", path, err)
-	}
-	return number, nil
-}
-
 // heldPod is a file in held: ADDRESS SINCE_MS NAMESPACE.
 type heldPod struct {
 	file      string
@@ -64,17 +41,17 @@ type heldPod struct {
 	namespace string
 }
 
-func (pod heldPod) release() error { return kernel.Ignore(os.Truncate(pod.file, 0), fs.ErrNotExist) }
+func (pod heldPod) release() error { return errs.Ignore(os.Truncate(pod.file, 0), fs.ErrNotExist) }
 
-// listHeld needs store.Holding.
-func listHeld() (all []heldPod, err error) {
-	entries, err := os.ReadDir(held)
+// listHeld lists the pods that wait. It needs the lock Holding.
+func (node *Node) listHeld() (all []heldPod, err error) {
+	entries, err := os.ReadDir(node.state.Held)
 	if err != nil {
-		return nil, kernel.Ignore(err, fs.ErrNotExist)
+		return nil, errs.Ignore(err, fs.ErrNotExist)
 	}
 	for _, entry := range entries {
-		pod := heldPod{file: filepath.Join(held, entry.Name()), sinceMs: store.UptimeMs()}
-		text, err := readIfThere(pod.file)
+		pod := heldPod{file: filepath.Join(node.state.Held, entry.Name()), sinceMs: node.clock.NowMs()}
+		text, err := store.Text(pod.file)
 		if err != nil {
 			return nil, err
 		}
@@ -92,7 +69,7 @@ func listHeld() (all []heldPod, err error) {
 			return nil, fmt.Errorf("reading %s: %w", pod.file, err)
 		}
 		// The plugin may have been killed with containerd.
-		if store.UptimeMs() < pod.sinceMs+longestWaitMs {
+		if node.clock.NowMs() < pod.sinceMs+longestWaitMs {
 			all = append(all, pod)
 		}
 	}
@@ -102,6 +79,7 @@ func listHeld() (all []heldPod, err error) {
 // podWait is the wait of one sandbox.
 type podWait struct {
 	pods.Pod
+	node *Node
 	// The folder from which containerd has read the configuration of this call.
 	networks string
 	// When containerd made the pod's network namespace, just before it called the first plugin.
@@ -112,15 +90,15 @@ type podWait struct {
 	changed time.Time
 }
 
-// earlier has sinceMs from one sandbox of the pod to the next.
+// earlier returns the path of a file that has sinceMs from one sandbox of the pod to the next.
 func (wait *podWait) earlier() string {
-	return fmt.Sprintf("%s/waits-since-%x", store.Live, sha256.Sum256([]byte(wait.UID)))
+	return fmt.Sprintf("%s/waits-since-%x", wait.node.state.Live, sha256.Sum256([]byte(wait.UID)))
 }
 
 // waitUntilKnown keeps a pod from starting while an agent does not know it. Such a pod would pass the kubelet's probes, while that
 // agent's node drops its packets. The plugin may be called twice for one sandbox: by Cilium's configuration, and by the drop-in.
-func waitUntilKnown(pod pods.Pod, networks string) error {
-	file := filepath.Join(held, pod.ID)
+func (node *Node) waitUntilKnown(pod pods.Pod, networks string) error {
+	file := filepath.Join(node.state.Held, pod.ID)
 	if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -128,13 +106,13 @@ func waitUntilKnown(pod pods.Pod, networks string) error {
 	if err != nil {
 		return err
 	}
-	wait := &podWait{Pod: pod, networks: networks, called: netns.ModTime()}
-	if wait.sinceMs, err = readNumber(wait.earlier()); err != nil {
+	wait := &podWait{Pod: pod, node: node, networks: networks, called: netns.ModTime()}
+	if wait.sinceMs, err = store.Number(wait.earlier()); err != nil {
 		return err
 	} else if wait.sinceMs == 0 {
-		wait.sinceMs = store.UptimeMs() - max(0, int(time.Since(wait.called).Milliseconds()))
+		wait.sinceMs = node.clock.NowMs() - max(0, int(time.Since(wait.called).Milliseconds()))
 	}
-	err = kernel.InOrder(wait.forOwnAgent, func() error { return wait.forMigrate(file) })
+	err = errs.InOrder(wait.forOwnAgent, func() error { return wait.forMigrate(file) })
 	if errors.Is(err, errReloadWaits) {
 		return errors.Join(err, store.Save(wait.earlier(), wait.sinceMs))
 	}
@@ -153,8 +131,8 @@ func (wait *podWait) forOwnAgent() error {
 }
 
 func (wait *podWait) forMigrate(file string) error {
-	err := store.Holding.During(func() error {
-		if err := os.MkdirAll(held, 0o700); err != nil {
+	err := wait.node.state.Holding.During(func() error {
+		if err := os.MkdirAll(wait.node.state.Held, 0o700); err != nil {
 			return err
 		}
 		return os.WriteFile(file, fmt.Appendln(nil, wait.Addresses[0], wait.sinceMs, wait.Namespace), 0o600)
@@ -163,18 +141,21 @@ func (wait *podWait) forMigrate(file string) error {
 		return err
 	}
 	err = wait.while(func() (bool, error) {
-		untilMs, err := readNumber(holdsUntil)
-		if err != nil || store.UptimeMs() >= untilMs {
+		untilMs, err := store.Number(wait.node.state.HoldsUntil)
+		if err != nil || wait.node.clock.NowMs() >= untilMs {
 			return false, err
 		}
-		text, err := readIfThere(file)
+		text, err := store.Text(file)
 		return text != "", err
 	})
 	return errors.Join(err, heldPod{file: file}.release())
 }
 
 func (wait *podWait) while(isUnknown func() (bool, error)) error {
-	for ; store.Network() == orders.Cilium && store.UptimeMs() < wait.sinceMs+longestWaitMs; time.Sleep(lookEvery) {
+	for ; wait.node.clock.NowMs() < wait.sinceMs+longestWaitMs; time.Sleep(lookEvery) {
+		if network, err := wait.node.state.Network(); network != orders.Cilium {
+			return err
+		}
 		if mustWait, err := isUnknown(); err != nil || !mustWait {
 			return err
 		}
@@ -191,11 +172,11 @@ func (wait *podWait) while(isUnknown func() (bool, error)) error {
 	return nil
 }
 
-// firstChange is the earliest time of a change in the folder after this one that it still shows, or zero.
+// firstChange returns the earliest time of a change in the folder after this one that it still shows, or zero.
 func firstChange(folder string, after time.Time) (first time.Time, err error) {
 	entries, err := os.ReadDir(folder)
 	if err != nil {
-		return first, kernel.Ignore(err, fs.ErrNotExist)
+		return first, errs.Ignore(err, fs.ErrNotExist)
 	}
 	paths := []string{folder}
 	for _, entry := range entries {
@@ -218,11 +199,11 @@ func firstChange(folder string, after time.Time) (first time.Time, err error) {
 
 // record keeps the wait for migrate, which asks only in the commit.
 func (wait *podWait) record() error {
-	if !store.Exists(store.Committed) {
-		return nil
+	if isCommitted, err := store.Exists(wait.node.state.Committed); !isCommitted {
+		return err
 	}
-	return store.Holding.During(func() error {
-		longestMs, err := readNumber(longestEnded)
-		return errors.Join(err, store.Save(longestEnded, max(longestMs, store.UptimeMs()-wait.sinceMs)))
+	return wait.node.state.Holding.During(func() error {
+		longestMs, err := store.Number(wait.node.state.LongestWait)
+		return errors.Join(err, store.Save(wait.node.state.LongestWait, max(longestMs, wait.node.clock.NowMs()-wait.sinceMs)))
 	})
 }

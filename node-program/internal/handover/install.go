@@ -3,14 +3,13 @@ package handover
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
-
 	"cni-migrate/node-program/internal/connections"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
@@ -23,9 +22,10 @@ const (
 	unit    service.Unit = "cni-migrate-handover.service"
 )
 
-const unitText = `[Unit]
+func (node *Node) unitText() string {
+	return `[Unit]
 Description=cni-migrate: keeps this node on the pod network that the cluster has chosen
-RequiresMountsFor=` + store.Folder + ` ` + service.Programs + `
+RequiresMountsFor=` + node.state.Folder + ` ` + service.Programs + `
 Before=k3s.service k3s-agent.service
 [Service]
 ExecStartPre=` + service.Env + ` ` + current + ` boot
@@ -33,6 +33,7 @@ ExecStart=` + service.Env + ` ` + current + ` keep
 CPUWeight=1000
 Restart=always
 RestartSec=1`
+}
 
 func pluginIn(folder string) string { return filepath.Join(folder, "cni-migrate") }
 
@@ -40,66 +41,77 @@ func pluginIn(folder string) string { return filepath.Join(folder, "cni-migrate"
 func (node *Node) StandBy(order orders.StandBy) (nothing, error) {
 	node.settings = order.Settings
 	// A keeper that runs already may hold routes to nodes that have left. A node without one has no such file.
-	pinned, _ := store.Routes(orders.Flannel)
+	pinned, err := node.state.Routes(orders.Flannel)
+	// One that is broken is replaced.
+	if err := errs.Tolerate(errs.Ignore(err, fs.ErrNotExist)); err != nil {
+		return nothing{}, err
+	}
 	stale := slices.DeleteFunc(pinned, func(old orders.Route) bool {
 		return slices.ContainsFunc(order.FlannelRoutes, func(one orders.Route) bool { return one.To == old.To && one.Table == old.Table })
 	})
 	return node.withKeeper(
-		func() error { return store.StandBy(order) },
-		func() error { return store.Switching.During(func() error { return kernel.Unroute(stale) }) },
+		func() error { return node.state.StandBy(order) },
+		func() error { return node.state.Switching.During(func() error { return kernel.Unroute(stale) }) },
 		node.raiseFence,
-		func() error { return install(startKeeper) },
+		func() error { return node.install(node.startKeeper) },
 		// The keeper only notes what fails.
-		func() error { return store.Switching.During(node.converge) },
+		func() error { return node.state.Switching.During(node.converge) },
 		func() error {
 			if order.Network == orders.Cilium {
 				return plugInBehindCilium()
 			}
-			putK3sFirst()
+			// Where the kernel refuses, the move goes on without.
+			errs.Warn(node.putK3sFirst())
 			return nil
 		},
 	)
 }
 
 // install makes this program the node's. Others stay until nothing leads to them.
-func install(use func() error) error {
+func (node *Node) install(use func() error) error {
 	digest := filepath.Base(service.Path(""))
-	err := kernel.InOrder(
+	err := errs.InOrder(
 		func() error { return service.Keep("") },
 		func() error { return store.Link(current, digest) },
 		use,
-		func() error { return store.Put(store.Running, digest, 0o600) },
+		func() error { return store.Put(node.state.Running, digest, 0o600) },
 	)
 	if err != nil {
 		return err
 	}
-	others, _ := filepath.Glob(service.Programs + "/[0-9a-f]*")
+	others, err := store.Glob(service.Programs + "/[0-9a-f]*")
 	others = slices.DeleteFunc(others, func(path string) bool {
 		return len(filepath.Base(path)) != len(digest) || filepath.Base(path) == digest
 	})
 	// Up to 0.12.0 the program was a script there.
-	return store.Remove(append(others, store.Folder+"/program")...)
+	return errors.Join(err, store.Remove(append(others, node.state.Folder+"/program")...))
 }
 
-func startKeeper() error { return unit.Install(unitText) }
+func (node *Node) startKeeper() error { return unit.Install(node.unitText()) }
 
-// TakeOver leaves the node on its network: the kernel and the files hold all that a keeper knows.
+// TakeOver replaces another release's keeper and plugin.
+// It leaves the node on its network: the kernel and the files hold all that a keeper knows.
 func (node *Node) TakeOver(order orders.TakeOver) (nothing, error) {
 	// After the commit, K3s names another folder than the one that has our plugin.
-	folders, _ := filepath.Glob("/var/lib/rancher/k3s/data/*/bin")
+	folders, err := store.Glob("/var/lib/rancher/k3s/data/*/bin")
+	if err != nil {
+		return nothing{}, err
+	}
+	replacePlugin := func(folder string) error {
+		if isThere, err := store.Exists(pluginIn(folder)); !isThere {
+			return err
+		}
+		return store.Link(pluginIn(folder), current)
+	}
 	return node.withKeeper(func() error {
-		return install(func() error {
-			for _, folder := range append(folders, order.PluginFolder, "/var/lib/rancher/k3s/data/cni") {
-				if store.Exists(pluginIn(folder)) {
-					if err := store.Link(pluginIn(folder), current); err != nil {
-						return err
-					}
-				}
+		return node.install(func() error {
+			if err := errs.Each(append(folders, order.PluginFolder, "/var/lib/rancher/k3s/data/cni"), replacePlugin); err != nil {
+				return err
 			}
-			if !store.Exists(unit.File()) {
-				return nil
+			if hasUnit, err := store.Exists(unit.File()); !hasUnit {
+				return err
 			}
-			return startKeeper()
+			return node.startKeeper()
 		})
 	})
 }
@@ -108,72 +120,80 @@ func (node *Node) TakeOver(order orders.TakeOver) (nothing, error) {
 func (node *Node) PlugIn(order orders.PlugIn) (nothing, error) {
 	return node.withKeeper(
 		func() error {
-			if store.Exists(current) {
-				return nil
+			if isInstalled, err := store.Exists(current); isInstalled || err != nil {
+				return err
 			}
 			// The node was down when its keeper was to be replaced.
 			_, err := node.TakeOver(orders.TakeOver{PluginFolder: order.PluginFolder})
 			return err
 		},
 		func() error { return store.Link(pluginIn(order.PluginFolder), current) },
-		func() error { return store.Put(store.Conflist, order.Configuration, 0o600) },
+		func() error { return store.Put(node.state.Conflist, order.Configuration, 0o600) },
 	)
 }
 
-// StandDown undoes StandBy and PlugIn, also halves of them. Settings goes last, and run-program.sh then removes the folders.
+// StandDown undoes StandBy and PlugIn, also halves of them. It goes on after a part that fails.
+// Settings goes only if none has, and run-program.sh then removes the folders.
 func (node *Node) StandDown(order orders.StandDown) (nothing, error) {
 	if !node.hasKeeper() {
 		return nothing{}, nil
 	}
-	if order.Network == orders.Cilium && strings.Contains(store.Text(ciliumsConflist), `"cni-migrate"`) {
-		return nothing{}, fmt.Errorf("%s still names our plugin, and no pod could start without it", ciliumsConflist)
+	if order.Network == orders.Cilium {
+		configuration, err := store.Text(ciliumsConflist)
+		if err != nil {
+			return nothing{}, err
+		}
+		if strings.Contains(configuration, `"cni-migrate"`) {
+			return nothing{}, fmt.Errorf("%s still names our plugin, and no pod could start without it", ciliumsConflist)
+		}
 	}
-	unit.Stop()
+	// A keeper that runs would put everything back.
+	if err := unit.Stop(); err != nil {
+		return nothing{}, err
+	}
 	files := []string{looseBridge.File()}
-	for _, file := range []string{store.Conflist, pluginIn(order.PluginFolder)} {
+	for _, file := range []string{node.state.Conflist, pluginIn(order.PluginFolder)} {
 		files = append(files, file, store.Fresh(file))
 	}
-	return nothing{}, store.Switching.During(func() error {
-		return kernel.InOrder(
-			func() error { return store.Remove(files...) },
-			unplugBehindCilium,
-			unit.Uninstall,
-			func() error {
-				if order.Network == orders.Cilium {
-					return nil
-				}
-				return restoreFlannel(order.Routes)
-			},
-			node.unpin,
-			node.removeFence,
-			restoreWeights,
-			func() error {
-				for _, rule := range node.rules() {
-					rule.Remove()
-				}
-				return errors.Join(connections.LowerShield(node.settings), kernel.Ignore(netlink.RuleDel(pingRule()), unix.ENOENT))
-			},
-			func() error { return store.Remove(store.Settings) },
+	return nothing{}, node.state.Switching.During(func() error {
+		err := errors.Join(
+			store.Remove(files...),
+			node.unplugBehindCilium(),
+			unit.Uninstall(),
+			node.unpin(order),
+			node.removeFence(),
+			node.restoreWeights(),
+			errs.Each(node.rules(), kernel.Rule.Remove),
+			connections.LowerShield(node.state, node.settings),
+			kernel.RemoveRule(pingRule()),
 		)
+		if err != nil {
+			return err
+		}
+		return store.Remove(node.state.Settings)
 	})
 }
 
-func restoreFlannel(routes []orders.Route) (err error) {
-	if link, missing := netlink.LinkByName(router); missing == nil {
-		err = netlink.LinkDel(link)
+func restoreFlannel(routes []orders.Route) error {
+	link, routerErr := kernel.FindLink(router)
+	if link != nil {
+		routerErr = kernel.DeleteLink(link)
 	}
-	if kernel.Has(pods.Bridge) {
-		err = errors.Join(err, kernel.AsNewInterface(pods.Bridge))
+	hasBridge, bridgeErr := kernel.Has(pods.Bridge)
+	if hasBridge {
+		bridgeErr = kernel.AsNewInterface(pods.Bridge)
 	}
-	resolved, missing := kernel.Resolve(routes)
-	if err := errors.Join(err, missing, kernel.Replace(resolved)); err != nil {
-		return fmt.Errorf("flannel's routes can't be restored: %w", err)
-	}
-	return nil
+	resolved, err := kernel.Resolve(routes)
+	return errs.Wrap(errors.Join(routerErr, bridgeErr, err, kernel.Replace(resolved)), "flannel's routes can't be restored")
 }
 
-// The destinations are the same for both networks.
-func (node *Node) unpin() error {
-	routes, err := store.Routes(orders.Flannel)
+// unpin removes our routes, whose destinations are the same for both networks. On flannel, they stay until its own are back.
+func (node *Node) unpin(order orders.StandDown) error {
+	if order.Network == orders.Flannel {
+		if err := restoreFlannel(order.Routes); err != nil {
+			return err
+		}
+	}
+	routes, err := node.state.Routes(orders.Flannel)
 	return errors.Join(err, kernel.Unroute(routes))
 }

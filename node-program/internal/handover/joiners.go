@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"cni-migrate/node-program/internal/decision"
+	"cni-migrate/node-program/internal/errs"
 )
 
 // taintJoiners keeps pods off nodes that join, if this node is a server. decided: the cluster may have chosen another network.
@@ -23,12 +24,12 @@ func taintJoiners(decided bell) {
 			logged = ""
 		case err.Error() != logged:
 			logged = err.Error()
-			warn(fmt.Errorf("looking for nodes that join: %w", err))
+			errs.Warn(fmt.Errorf("looking for nodes that join: %w", err))
 		}
 	}
 }
 
-// context ends with the next ring.
+// context returns one that ends with the next ring.
 func (b bell) context() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {

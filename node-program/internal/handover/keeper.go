@@ -3,6 +3,7 @@ package handover
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"math"
 	"path/filepath"
 	"time"
@@ -10,27 +11,32 @@ import (
 	"github.com/fsnotify/fsnotify"
 
 	"cni-migrate/node-program/internal/cilium"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
 	"cni-migrate/node-program/internal/store"
 )
 
-// Boot comes before the keeper, and at a boot before K3s.
+// Boot makes the node's interfaces and rules. It comes before the keeper, and at a boot before K3s.
 func (node *Node) Boot() error {
 	// The uplink may come later. The keeper reports what lasts.
-	_ = node.raiseFence()
-	steps := []func() error{node.makeRouter, node.addRules}
-	if !store.Exists(store.Committed) {
-		steps = append(steps, node.makeBridge)
-	} else {
-		warn(muteAPIPort())
+	errs.Warn(node.raiseFence())
+	makeBridge := func() error {
+		isCommitted, err := store.Exists(node.state.Committed)
+		if isCommitted {
+			errs.Warn(muteAPIPort())
+		}
+		if isCommitted || err != nil {
+			return err
+		}
+		return node.makeBridge()
 	}
-	if _, err := node.withKeeper(steps...); err != nil {
+	if _, err := node.withKeeper(node.makeRouter, node.addRules, makeBridge); err != nil {
 		return err
 	}
 	// flannel's interface does come later.
-	_ = store.Switching.During(node.converge)
+	errs.Warn(kernel.IgnoreUnready(node.state.Switching.During(node.converge)))
 	return nil
 }
 
@@ -49,31 +55,33 @@ func (b bell) ring() {
 func (node *Node) Keep() error {
 	changed, told, decided, deaf := make(bell, 1), make(bell, 1), make(bell, 1), make(chan error, 3)
 	failed := func(err error) { deaf <- err }
-	if err := errors.Join(kernel.WatchNetwork(changed.ring, failed), watchFiles(changed, told, decided, failed)); err != nil {
+	if err := errors.Join(kernel.WatchNetwork(changed.ring, failed), node.watchFiles(changed, told, decided, failed)); err != nil {
 		return err
 	}
+	// A kernel may lack nftables. Then the keeper polls its rules.
 	hearsRules := kernel.WatchNftables(changed.ring, failed) == nil
-	cluster := follow(told, changed)
-	go mendAdopted()
+	cluster := node.follow(told, changed)
+	go node.mendAdopted()
 	go taintJoiners(decided)
 
-	notes := readNotes()
+	last := node.readLastError()
 	for {
-		beganMs := store.UptimeMs()
-		isPolled, unmended := node.mend(hearsRules)
-		isKnown, unheard := cluster.problem()
-		problem := cmp.Or(unmended, unheard)
+		beganMs := node.clock.NowMs()
+		isPolled, mendErr := node.mend(hearsRules)
+		standing, standingErr := node.state.Standing()
+		isKnown, clusterErr := cluster.problem()
+		err := cmp.Or(mendErr, standingErr, clusterErr)
 		// The keeper before this one may have noted an error of the API that goes on.
-		if problem != nil || isKnown {
-			notes.note(problem)
+		if err != nil || isKnown {
+			errs.Warn(last.note(err, node.clock.NowMs()))
 		}
 		next := time.Duration(math.MaxInt64)
-		if problem != nil || isPolled {
+		if err != nil || isPolled {
 			// It leaves a slow node time for its pods.
-			next = min(max(-3*store.Until(beganMs), time.Second), 3*time.Second)
+			next = min(max(-3*node.clock.Until(beganMs), time.Second), 3*time.Second)
 		}
-		if turnMs := store.Standing().TurnMs(); turnMs > beganMs {
-			next = min(next, store.Until(turnMs))
+		if turnMs := standing.TurnMs(); turnMs > beganMs {
+			next = min(next, node.clock.Until(turnMs))
 		}
 		select {
 		case <-changed:
@@ -84,68 +92,74 @@ func (node *Node) Keep() error {
 	}
 }
 
-// isPolled: no news would tell that a rule is gone.
+// mend is one round of the keeper. It goes on after a part that fails. isPolled: no notification would tell that a rule is gone.
 func (node *Node) mend(hearsRules bool) (isPolled bool, err error) {
-	err = store.Switching.During(node.converge)
-	if store.Network() == orders.Flannel {
+	err = node.state.Switching.During(node.converge)
+	network, networkErr := node.state.Network()
+	if network == orders.Flannel {
 		err = errors.Join(err, pods.KeepLinksUp())
 	} else {
-		// A firewall's reload removes them.
+		// A firewall's reload removes them. Where the kernel does not show a rule, or can't be asked, iptables decides.
+		isShown := func(isThere bool, err error) bool { return isThere && err == nil }
 		for _, rule := range node.rules() {
-			if hearsRules && rule.InNftables() {
+			if hearsRules && isShown(rule.InNftables()) {
 				continue
 			}
 			isPolled = true
-			if !rule.InLegacy() {
+			if !isShown(rule.InLegacy()) {
 				err = errors.Join(err, rule.Ensure())
 			}
 		}
 	}
-	return isPolled, errors.Join(err, looseBridge.Set(), node.raiseFence())
+	return isPolled, errors.Join(err, networkErr, looseBridge.Set(), node.raiseFence())
 }
 
-// Orders and the CNI plugin are other processes, and speak through files. told: the API must be asked again.
-func watchFiles(changed, told, decided bell, failed func(error)) error {
+// watchFiles rings when the node's files change. Orders and the CNI plugin are other processes, and speak through those.
+// told: the API must be asked again.
+func (node *Node) watchFiles(changed, told, decided bell, failed func(error)) error {
 	watcher, err := fsnotify.NewWatcher()
 	if err != nil {
-		return err
+		return fmt.Errorf("watching the node's files: %w", err)
 	}
 	go func() {
 		for {
 			select {
 			case event := <-watcher.Events:
-				if event.Name == store.Decision {
+				if event.Name == node.state.Decision {
 					decided.ring()
 				}
 				switch {
-				case event.Name == store.Proposal || event.Name == store.Decision || event.Name == store.Committed:
+				case event.Name == node.state.Proposal || event.Name == node.state.Decision || event.Name == node.state.Committed:
 					told.ring()
 					changed.ring()
-				case event.Name == store.Carrier || event.Name == store.Ahead || filepath.Dir(event.Name) == store.Folder:
+				case event.Name == node.state.Carrier || event.Name == node.state.Ahead || filepath.Dir(event.Name) == node.state.Folder:
 					changed.ring()
 				}
 			case err := <-watcher.Errors:
-				failed(err)
+				failed(fmt.Errorf("watching the node's files: %w", err))
 				return
 			}
 		}
 	}()
-	return errors.Join(watcher.Add(store.Live), watcher.Add(store.Folder))
+	return errs.Wrap(errors.Join(watcher.Add(node.state.Live), watcher.Add(node.state.Folder)), "watching the node's files")
 }
 
-// An earlier release may have adopted the pods. A rollback waits for this, as for a pod that starts.
-// verify names a pod for which it fails.
-func mendAdopted() {
-	for ; store.Exists(store.Conflist); time.Sleep(5 * time.Second) {
-		if _, err := cilium.ReadMTUs(); err != nil {
-			continue
+// mendAdopted mends the pods once the agent answers: an earlier release may have adopted them.
+// A rollback waits for this, as for a pod that starts. verify names a pod for which it fails.
+func (node *Node) mendAdopted() {
+	for ; ; time.Sleep(5 * time.Second) {
+		isAdopting, err := store.Exists(node.state.Conflist)
+		if errs.Warn(err); !isAdopting && err == nil {
+			return
 		}
-		warn(store.Starting.During(func() error {
-			if !store.Exists(store.Conflist) {
-				return nil
-			}
-			return pods.MendAll()
-		}))
-		return
+		if _, err := cilium.ReadMTUs(); err == nil {
+			break
+		}
 	}
+	errs.Warn(node.state.Starting.During(func() error {
+		if isAdopting, err := store.Exists(node.state.Conflist); !isAdopting {
+			return err
+		}
+		return pods.MendAll(node.state)
+	}))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
@@ -19,7 +20,7 @@ import (
 
 const router = "cilium_host"
 
-// Only the node's own pings look at this table, so they can try the tunnel before anything depends on it.
+// pingRule returns the rule for a table that only the node's own pings look at, so they can try the tunnel before anything depends on it.
 func pingRule() *netlink.Rule {
 	rule := netlink.NewRule()
 	rule.Family, rule.Priority, rule.IifName, rule.IPProto, rule.Table = netlink.FAMILY_V4, 197, "lo", unix.IPPROTO_ICMP, 197
@@ -32,34 +33,43 @@ func named(name string) netlink.LinkAttrs {
 	return attributes
 }
 
+// addIfMissing makes an interface, unless the node has one of its name.
+func addIfMissing(link netlink.Link) (isNew bool, err error) {
+	if isThere, err := kernel.Has(link.Attrs().Name); isThere || err != nil {
+		return false, err
+	}
+	return true, errs.Wrap(netlink.LinkAdd(link), "making %s", link.Attrs().Name)
+}
+
+// makeRouter makes Cilium's interface for the node, with the pods' gateway address.
 // Left alone, the agent takes a random address of the node's range, which a pod may have. It keeps one in scope link, and of
 // IPv6 a global one. Once Cilium has carried pods, it remembers the address in the API.
 func (node *Node) makeRouter() error {
-	if !kernel.Has(router) {
-		pair := netlink.NewVeth(named(router))
-		pair.PeerName = "cilium_net"
-		if err := netlink.LinkAdd(pair); err != nil {
-			return fmt.Errorf("%s can't be made: %w", router, err)
-		}
+	pair := netlink.NewVeth(named(router))
+	pair.PeerName = "cilium_net"
+	if _, err := addIfMissing(pair); err != nil {
+		return err
 	}
-	link, noLink := kernel.Link(router)
-	peer, noPeer := kernel.Link("cilium_net")
-	if err := errors.Join(noLink, noPeer); err != nil {
+	link, linkErr := kernel.Link(router)
+	peer, peerErr := kernel.Link(pair.PeerName)
+	decided, err := store.Text(node.state.Decision)
+	if err := errors.Join(linkErr, peerErr, err); err != nil {
 		return err
 	}
 	for _, family := range node.settings.Families {
 		scope := netlink.SCOPE_UNIVERSE
-		if family.Router.Is4() && store.Standing().Decision != orders.Cilium {
+		if family.Router.Is4() && orders.Network(decided) != orders.Cilium {
 			scope = netlink.SCOPE_LINK
 		}
 		if err := kernel.GiveAddress(link, kernel.Host(family.Router), scope); err != nil {
 			return err
 		}
 	}
-	return errors.Join(kernel.Ignore(netlink.RuleAdd(pingRule()), unix.EEXIST), netlink.LinkSetUp(peer), netlink.LinkSetUp(link))
+	return errors.Join(kernel.AddRule(pingRule()), kernel.SetUp(peer), kernel.SetUp(link))
 }
 
-// As Cilium has it by itself: masquerading takes no address in scope link. An interface without any address loses its routes.
+// makeRouterGlobal gives the gateway address the scope that Cilium would: masquerading takes no address in scope link.
+// Another address stands in meanwhile, because an interface without any loses its routes.
 func (node *Node) makeRouterGlobal() error {
 	link, err := kernel.Link(router)
 	if err != nil {
@@ -71,38 +81,43 @@ func (node *Node) makeRouterGlobal() error {
 	}
 	found, err := kernel.FindAddress(link, family.Router)
 	if err == nil && (found == nil || found.Scope != int(netlink.SCOPE_UNIVERSE)) {
-		err = errors.Join(give(family.Own.Addr()), kernel.TakeAddress(link, family.Router), give(family.Router))
+		err = errs.InOrder(
+			func() error { return give(family.Own.Addr()) },
+			func() error { return kernel.TakeAddress(link, family.Router) },
+			func() error { return give(family.Router) },
+		)
 	}
-	return errors.Join(err, kernel.TakeAddress(link, family.Own.Addr()))
+	if err != nil {
+		return err
+	}
+	return kernel.TakeAddress(link, family.Own.Addr())
 }
 
 // Under Cilium a pod's packets come from the bridge, and the route back is another.
 var looseBridge = kernel.Sysctl{Name: "bridge", Key: kernel.RPFilter(pods.Bridge), Value: "0"}
 
-// flannel's plugin makes the bridge only for a new pod. A fixed MAC address does not change with the ports.
+// makeBridge makes flannel's bridge, which its plugin does only for a new pod. A fixed MAC address does not change with the ports.
 func (node *Node) makeBridge() error {
-	isNew := !kernel.Has(pods.Bridge)
-	if isNew {
-		attributes := named(pods.Bridge)
-		attributes.MTU = node.settings.FlannelMTU
-		if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attributes}); err != nil {
-			return fmt.Errorf("%s can't be made: %w", pods.Bridge, err)
-		}
+	attributes := named(pods.Bridge)
+	attributes.MTU = node.settings.FlannelMTU
+	isNew, err := addIfMissing(&netlink.Bridge{LinkAttrs: attributes})
+	if err != nil {
+		return err
 	}
 	bridge, err := kernel.Link(pods.Bridge)
 	if err != nil {
 		return err
 	}
 	if isNew {
-		err = netlink.LinkSetHardwareAddr(bridge, bridge.Attrs().HardwareAddr)
+		err = errs.Wrap(netlink.LinkSetHardwareAddr(bridge, bridge.Attrs().HardwareAddr), "fixing the MAC address of %s", pods.Bridge)
 	}
 	for _, family := range node.settings.Families {
 		err = errors.Join(err, kernel.GiveAddress(bridge, netip.PrefixFrom(family.Router, family.Own.Bits()), netlink.SCOPE_UNIVERSE))
 	}
-	return errors.Join(err, looseBridge.Hold(), netlink.LinkSetUp(bridge))
+	return errors.Join(err, looseBridge.Hold(), kernel.SetUp(bridge))
 }
 
-// These do what Cilium does by marks, which kube-router disturbs.
+// rules returns those that do what Cilium does by marks, which kube-router disturbs.
 func (node *Node) rules() (rules []kernel.Rule) {
 	for _, family := range node.settings.Families {
 		rules = append(rules,
@@ -127,13 +142,9 @@ func (node *Node) rules() (rules []kernel.Rule) {
 
 const hostMark = 0xc00
 
-func (node *Node) addRules() (err error) {
-	for _, rule := range node.rules() {
-		err = errors.Join(err, rule.Ensure())
-	}
-	return err
-}
+func (node *Node) addRules() error { return errs.Each(node.rules(), kernel.Rule.Ensure) }
 
+// fence returns the filter that keeps the tunnel's packets from leaving in clear text.
 // With WireGuard, Cilium's program on the uplink takes the tunnel's packets to be encrypted. An agent that starts may have its
 // tunnel before that program. This filter stands behind it, and drops whole UDP packets to the tunnel's port.
 func (node *Node) fence() kernel.Filter {
@@ -164,18 +175,20 @@ func (node *Node) raiseFence() error {
 		return err
 	}
 	fence := node.fence()
-	if filters, _ := kernel.Filters(uplink, fence.Parent); slices.ContainsFunc(filters, fence.Is) {
+	filters, err := kernel.Filters(uplink, fence.Parent)
+	if slices.ContainsFunc(filters, fence.Is) {
 		return nil
 	}
-	return errors.Join(kernel.AddQueue(uplink), fence.Put(uplink))
+	return errors.Join(err, kernel.AddQueue(uplink), fence.Put(uplink))
 }
 
 func (node *Node) removeFence() error {
 	if node.settings.Fence.Port == 0 {
 		return nil
 	}
-	if uplink, err := netlink.LinkByName(node.settings.Fence.Device); err == nil {
-		return node.fence().Remove(uplink)
+	uplink, err := kernel.FindLink(node.settings.Fence.Device)
+	if uplink == nil {
+		return err
 	}
-	return nil
+	return node.fence().Remove(uplink)
 }

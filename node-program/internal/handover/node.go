@@ -5,41 +5,56 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"os"
 	"time"
 
 	"cni-migrate/node-program/internal/decision"
-	"cni-migrate/node-program/internal/kernel"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
 	"cni-migrate/node-program/internal/store"
 )
 
-// Node has no families while it has no keeper.
-type Node struct{ settings orders.Settings }
+// Node carries out the orders. Its settings have no families while it has no keeper.
+type Node struct {
+	state    store.State
+	keys     decision.Keys
+	clock    store.Clock
+	settings orders.Settings
+}
 
 type nothing = orders.Nothing
 
-// Open reads the node's settings.
-func Open() (*Node, error) {
-	settings, err := store.ReadSettings()
-	return &Node{settings}, kernel.Ignore(err, fs.ErrNotExist)
+// Open reads the node's settings, and makes the folder of its locks.
+func Open(state store.State, keys decision.Keys) (*Node, error) {
+	clock, clockErr := store.OpenClock()
+	settings, err := state.ReadSettings()
+	return &Node{state, keys, clock, settings}, errors.Join(clockErr, errs.Ignore(err, fs.ErrNotExist), os.MkdirAll(state.Live, 0o700))
 }
 
 func (node *Node) hasKeeper() bool { return len(node.settings.Families) > 0 }
 
+// requireNetwork fails with this reason unless that network carries the pods.
+func (node *Node) requireNetwork(wanted orders.Network, reason string) error {
+	if network, err := node.state.Network(); err != nil || network == wanted {
+		return err
+	}
+	return errors.New(reason)
+}
+
 var errNoKeeper = errors.New("this node has no keeper")
 
-// withKeeper is for orders that may arrive after the end of their run.
+// withKeeper runs the steps in order, if the node has a keeper. An order may arrive after the end of their run.
 func (node *Node) withKeeper(steps ...func() error) (nothing, error) {
 	if !node.hasKeeper() {
 		return nothing{}, errNoKeeper
 	}
-	return nothing{}, kernel.InOrder(steps...)
+	return nothing{}, errs.InOrder(steps...)
 }
 
-// Ask has more patience than the keeper, because no lease waits for it. migrate waits 30 s.
+// Ask reads the cluster's decision, and remembers it. It has more patience than the keeper, because no lease waits for it. migrate waits 30 s.
 func (node *Node) Ask(nothing) (answer orders.AskAnswer, err error) {
-	api, err := decision.Kubelet.Open()
+	api, err := node.keys.Open()
 	if err != nil {
 		return answer, err
 	}
@@ -47,17 +62,17 @@ func (node *Node) Ask(nothing) (answer orders.AskAnswer, err error) {
 	if answer.Network, err = api.Ask(context.Background(), 25*time.Second); err != nil {
 		return answer, err
 	}
-	return answer, store.Decide(answer.Network)
+	return answer, node.state.Decide(answer.Network)
 }
 
-func (node *Node) adoptAll() error { return pods.AdoptAll(node.settings) }
+func (node *Node) adoptAll() error { return pods.AdoptAll(node.state, node.settings) }
 
 // Adopt gives every running pod an endpoint.
 func (node *Node) Adopt(nothing) (nothing, error) {
-	return node.withKeeper(func() error { pods.RenumberAhead(); return nil }, node.adoptAll, restoreWeights)
+	return node.withKeeper(pods.RenumberAhead, node.adoptAll, node.restoreWeights)
 }
 
-// GetReady comes just before a switch to Cilium.
+// GetReady does what must come just before a switch to Cilium.
 func (node *Node) GetReady(nothing) (nothing, error) {
 	return node.withKeeper(looseBridge.Set, node.addRules, node.adoptAll, node.makeRouterGlobal)
 }
@@ -67,13 +82,13 @@ func (node *Node) Release(nothing) (nothing, error) {
 	if !node.hasKeeper() {
 		return nothing{}, nil
 	}
-	if store.Network() != orders.Flannel {
-		return nothing{}, errors.New("the pods of this node are still on Cilium")
-	}
-	if err := store.Remove(store.Conflist); err != nil {
+	if err := node.requireNetwork(orders.Flannel, "the pods of this node are still on Cilium"); err != nil {
 		return nothing{}, err
 	}
-	return nothing{}, store.Releasing.During(func() error {
+	if err := store.Remove(node.state.Conflist); err != nil {
+		return nothing{}, err
+	}
+	return nothing{}, node.state.Releasing.During(func() error {
 		return pods.Each(func(pod pods.Pod) error { return pod.Release(node.settings) })
 	})
 }

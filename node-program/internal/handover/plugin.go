@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"time"
@@ -12,9 +13,9 @@ import (
 	"github.com/containernetworking/cni/pkg/skel"
 	"github.com/containernetworking/cni/pkg/types"
 	"github.com/containernetworking/cni/pkg/version"
-	"github.com/vishvananda/netlink"
 
 	"cni-migrate/node-program/internal/cilium"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
@@ -24,14 +25,14 @@ import (
 // flannel's plugin makes the interface and gives the address, so there is one IPAM. Then the pod is adopted like the others.
 const delegate = "flannel"
 
-// Plugin is the CNI plugin for pods that start and end during the move. After an error, it ends the process.
+// Plugin runs the CNI plugin for pods that start and end during the move. After an error, it ends the process.
 func (node *Node) Plugin() {
 	skel.PluginMainFuncs(skel.CNIFuncs{
 		Add: func(call *skel.CmdArgs) error {
 			if result, isBehind := behindCilium(call); isBehind {
 				pod, err := podOf(call, result)
 				if err == nil {
-					err = waitUntilKnown(pod, filepath.Dir(ciliumsConflist))
+					err = node.waitUntilKnown(pod, filepath.Dir(ciliumsConflist))
 				}
 				if err := afterWait(err); err != nil {
 					return err
@@ -42,12 +43,13 @@ func (node *Node) Plugin() {
 			return node.addPod(call)
 		},
 		Del: func(call *skel.CmdArgs) error {
-			warn(store.Remove(filepath.Join(held, call.ContainerID)))
+			errs.Warn(store.Remove(filepath.Join(node.state.Held, call.ContainerID)))
 			if _, isBehind := behindCilium(call); isBehind {
 				return nil
 			}
-			cilium.ForgetEndpoint(call.ContainerID)
-			warn(store.Remove(filepath.Join(store.Started, call.ContainerID)))
+			// The pod's address must be freed all the same.
+			errs.Warn(cilium.ForgetEndpoint(call.ContainerID))
+			errs.Warn(store.Remove(filepath.Join(node.state.Started, call.ContainerID)))
 			return invoke.DelegateDel(context.Background(), delegate, call.StdinData, nil)
 		},
 		Check: func(call *skel.CmdArgs) error {
@@ -59,7 +61,7 @@ func (node *Node) Plugin() {
 	}, version.All, "cni-migrate")
 }
 
-// In the commit, Cilium's plugin starts the pods. This one then stands behind it, only to wait.
+// behindCilium tells whether this plugin stands behind Cilium's, only to wait. So it is in the commit, when that one starts the pods.
 func behindCilium(call *skel.CmdArgs) (result json.RawMessage, isBehind bool) {
 	var given struct {
 		OnlyWaits  bool
@@ -74,7 +76,7 @@ func afterWait(err error) error {
 	if errors.Is(err, errReloadWaits) {
 		return tryAgain(err)
 	}
-	warn(err)
+	errs.Warn(err)
 	return nil
 }
 
@@ -85,29 +87,35 @@ func tryAgain(err error) error {
 	return types.NewError(types.ErrTryAgainLater, "cni-migrate: "+err.Error(), "")
 }
 
-// As Cilium's own plugin does. After a boot, pods that failed at once would take the CPU that the agent needs to start.
-func waitForAgent(sandbox string) (err error) {
-	for limit := time.Now().Add(30 * time.Second); store.Network() == orders.Cilium; time.Sleep(250 * time.Millisecond) {
-		if _, err = cilium.HasEndpoint(sandbox); err == nil || time.Now().After(limit) {
+// waitForAgent waits until the agent answers, while Cilium carries the pods. Cilium's own plugin does the same:
+// after a boot, pods that failed at once would take the CPU that the agent needs to start.
+func (node *Node) waitForAgent(sandbox string) error {
+	for limit := time.Now().Add(30 * time.Second); ; time.Sleep(250 * time.Millisecond) {
+		if network, err := node.state.Network(); network != orders.Cilium {
+			return err
+		}
+		if _, err := cilium.HasEndpoint(sandbox); err == nil || time.Now().After(limit) {
 			return err
 		}
 	}
-	return nil
 }
 
 func (node *Node) addPod(call *skel.CmdArgs) error {
-	if err := waitForAgent(call.ContainerID); err != nil {
+	if err := node.waitForAgent(call.ContainerID); err != nil {
 		return tryAgain(err)
 	}
 	// The rollback waits for pods that are starting.
-	return store.Starting.During(func() error {
-		err := kernel.InOrder(
-			func() error { return os.MkdirAll(store.Started, 0o700) },
-			func() error { return os.WriteFile(filepath.Join(store.Started, call.ContainerID), nil, 0o600) },
+	return node.state.Starting.During(func() error {
+		err := errs.InOrder(
+			func() error { return os.MkdirAll(node.state.Started, 0o700) },
+			func() error { return os.WriteFile(filepath.Join(node.state.Started, call.ContainerID), nil, 0o600) },
+			func() error {
+				if isCommitted, err := store.Exists(node.state.Committed); !isCommitted {
+					return err
+				}
+				return node.prepareFlannel()
+			},
 		)
-		if err == nil && store.Exists(store.Committed) {
-			err = node.prepareFlannel()
-		}
 		if err != nil {
 			return tryAgain(err)
 		}
@@ -115,7 +123,11 @@ func (node *Node) addPod(call *skel.CmdArgs) error {
 		if err != nil {
 			return err
 		}
-		if store.Exists(store.Conflist) {
+		isAdopting, err := store.Exists(node.state.Conflist)
+		if err != nil {
+			return tryAgain(err)
+		}
+		if isAdopting {
 			pod, err := podOf(call, result)
 			if err == nil {
 				err = node.join(pod)
@@ -123,15 +135,15 @@ func (node *Node) addPod(call *skel.CmdArgs) error {
 			if err != nil {
 				return tryAgain(err)
 			}
-			if err := afterWait(waitUntilKnown(pod, filepath.Dir(store.Conflist))); err != nil {
+			if err := afterWait(node.waitUntilKnown(pod, filepath.Dir(node.state.Conflist))); err != nil {
 				return err
 			}
 		}
-		return result.Print()
+		return errs.Wrap(result.Print(), "writing the result")
 	})
 }
 
-// podOf takes the result of the plugins before ours, in any form that gives its JSON.
+// podOf returns the pod of a call. It takes the result of the plugins before ours, in any form that gives its JSON.
 func podOf(call *skel.CmdArgs, result any) (pods.Pod, error) {
 	var named struct {
 		types.CommonArgs
@@ -140,7 +152,7 @@ func podOf(call *skel.CmdArgs, result any) (pods.Pod, error) {
 	var read pods.Result
 	text, err := json.Marshal(result)
 	if err := errors.Join(err, json.Unmarshal(text, &read), types.LoadArgs(call.Args, &named)); err != nil {
-		return pods.Pod{}, err
+		return pods.Pod{}, fmt.Errorf("reading the pod's name and addresses: %w", err)
 	}
 	if len(read.Addresses()) == 0 {
 		return pods.Pod{}, errors.New("the pod was given no address")
@@ -151,23 +163,29 @@ func podOf(call *skel.CmdArgs, result any) (pods.Pod, error) {
 	}, nil
 }
 
-// While flannel carries the pods, they start without the agent too. They are adopted before the switch.
+// join puts a new pod on the network that carries the others.
+// While that is flannel, pods start without the agent too. They are adopted before the switch.
 func (node *Node) join(pod pods.Pod) error {
-	mtus, unadopted := cilium.ReadMTUs()
-	if unadopted == nil {
-		unadopted = pod.Adopt(node.settings, mtus, true)
+	mtus, adoptErr := cilium.ReadMTUs()
+	if adoptErr == nil {
+		adoptErr = pod.Adopt(node.state, node.settings, mtus, true)
 	}
 	// Under the lock, so that no switch comes between looking and acting.
-	return store.Switching.During(func() error {
-		// The keeper reports what fails.
-		_ = node.converge()
-		if store.Network() != orders.Cilium {
+	return node.state.Switching.During(func() error {
+		// The keeper reports what lasts.
+		errs.Warn(node.converge())
+		network, err := node.state.Network()
+		if err != nil {
+			return err
+		}
+		if network != orders.Cilium {
+			errs.Warn(adoptErr)
 			return pods.KeepLinksUp()
 		}
-		if unadopted != nil {
-			return unadopted
+		if adoptErr != nil {
+			return adoptErr
 		}
-		link, err := netlink.LinkByName(pod.Lxc())
+		link, err := kernel.Link(pod.Lxc())
 		if err != nil {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/connections"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/lease"
 	"cni-migrate/node-program/internal/orders"
@@ -19,52 +20,62 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
-func sleepUntil(atMs int) {
-	for left := store.Until(atMs); left > 0; left = store.Until(atMs) {
+func (node *Node) sleepUntil(atMs int) {
+	for left := node.clock.Until(atMs); left > 0; left = node.clock.Until(atMs) {
 		kernel.Sleep(left)
 	}
 }
 
 // Clock tells the node's uptime.
 func (node *Node) Clock(nothing) (orders.ClockAnswer, error) {
-	return orders.ClockAnswer{UptimeMs: store.UptimeMs()}, nil
+	return orders.ClockAnswer{UptimeMs: node.clock.NowMs()}, nil
 }
 
-// Measure tries what comes before a switch.
+// Measure tries what comes before a switch, and notes how long that takes.
 func (node *Node) Measure(order orders.Measure) (orders.MeasureAnswer, error) {
-	beganMs := store.UptimeMs()
-	entries := connections.Rehearse(node.settings, order.Network)
-	nowMs := store.UptimeMs()
+	beganMs := node.clock.NowMs()
+	entries, err := connections.Rehearse(node.state, node.settings, order.Network)
+	// The switch goes on without these connections too.
+	errs.Warn(err)
+	nowMs := node.clock.NowMs()
 	// Twice as long, because this has changed nothing. An entry takes less than 0.1 ms.
 	aheadMs := 250 + 2*(nowMs-beganMs) + entries/10
-	return orders.MeasureAnswer{AheadMs: aheadMs, UptimeMs: nowMs, TookMs: nowMs - beganMs}, store.Save(store.Ahead, aheadMs)
+	return orders.MeasureAnswer{AheadMs: aheadMs, UptimeMs: nowMs, TookMs: nowMs - beganMs}, store.Save(node.state.Ahead, aheadMs)
 }
 
 // Propose switches the node for the time of a lease.
 func (node *Node) Propose(order orders.Propose) (answer orders.ProposeAnswer, err error) {
-	err = store.Switching.During(func() error {
+	err = node.state.Switching.During(func() error {
 		// The order may have waited for a stand-down.
-		if !node.hasKeeper() || !store.Exists(store.Settings) {
-			return errNoKeeper
+		if isSetUp, err := store.Exists(node.state.Settings); !isSetUp || !node.hasKeeper() {
+			return cmp.Or(err, errNoKeeper)
 		}
-		standing := store.Standing()
-		wanted, err := standing.Accept(order, store.UptimeMs())
+		standing, err := node.state.Standing()
+		if err != nil && order.Network == orders.Flannel {
+			// The way back needs to know only that flannel is still there.
+			errs.Warn(err)
+			standing.IsCommitted, err = store.Exists(node.state.Committed)
+		}
 		if err != nil {
 			return err
 		}
-		if err := store.Propose(lease.Hold(wanted.To, wanted.AtMs, order.ForMs)); err != nil {
+		wanted, err := standing.Accept(order, node.clock.NowMs())
+		if err != nil {
+			return err
+		}
+		if err := node.state.Propose(lease.Hold(wanted.To, wanted.AtMs, order.ForMs)); err != nil {
 			return err
 		}
 		if wanted.To == orders.Flannel {
 			// Without the API, a node that was told to go back stays there. A full disk must not keep it from going.
-			warn(store.Decide(orders.Flannel))
+			errs.Warn(node.state.Decide(orders.Flannel))
 		}
 		// The moment suits the slowest node. Connections that open after a node has begun are not handed over.
-		sleepUntil(wanted.AtMs - max(standing.AheadMs, 1000))
+		node.sleepUntil(wanted.AtMs - max(standing.AheadMs, 1000))
 		answer.LateMs, err = node.switchTo(wanted)
-		if wanted.To == orders.Flannel && store.Network() == orders.Flannel {
+		if wanted.To == orders.Flannel && errors.As(err, new(unreadyError)) {
 			// flannel's interface may be missing, as after a boot. The keeper adds its routes when it comes.
-			warn(err)
+			errs.Warn(err)
 			return nil
 		}
 		return err
@@ -74,84 +85,100 @@ func (node *Node) Propose(order orders.Propose) (answer orders.ProposeAnswer, er
 
 // Renew prolongs a lease that has not run out.
 func (node *Node) Renew(order orders.Renew) (nothing, error) {
-	return nothing{}, store.Switching.During(func() error {
-		if store.Network() != order.Network {
-			return errors.New("the node has switched back by itself")
+	return nothing{}, node.state.Switching.During(func() error {
+		if err := node.requireNetwork(order.Network, "the node has switched back by itself"); err != nil {
+			return err
 		}
-		return store.Propose(lease.Hold(order.Network, store.UptimeMs(), order.ForMs))
+		return node.state.Propose(lease.Hold(order.Network, node.clock.NowMs(), order.ForMs))
 	})
 }
 
-// warn is for what must not stop a switch. It goes to the run's log, or to the node's journal.
-func warn(err error) {
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-	}
-}
-
-// converge brings the node to the network that must carry it, and mends its routes. It needs store.Switching.
+// converge brings the node to the network that must carry it, and mends its routes. It needs the lock Switching.
+// While it can't read which network that is, it mends the one that the node is on.
 func (node *Node) converge() error {
-	wanted := store.Standing().Wanted(store.UptimeMs())
-	if wanted.To == store.Network() {
-		routes, err := store.Routes(wanted.To)
-		return errors.Join(err, kernel.Route(routes), connections.LowerShield(node.settings))
+	network, err := node.state.Network()
+	if err != nil {
+		return err
+	}
+	standing, err := node.state.Standing()
+	wanted := standing.Wanted(node.clock.NowMs())
+	if err != nil && network != orders.Flannel && network != orders.Cilium {
+		return err
+	}
+	if err != nil || wanted.To == network {
+		routes, routesErr := node.state.Routes(network)
+		return errors.Join(err, routesErr, kernel.Route(routes), connections.LowerShield(node.state, node.settings))
 	}
 	lateMs, err := node.switchTo(wanted)
-	if store.Network() == wanted.To {
+	if err == nil || errors.As(err, new(unreadyError)) {
 		fmt.Fprintf(os.Stderr, "switched to %s in %d ms\n", wanted.To, lateMs)
 	}
-	// A large conntrack table has taken much.
+	// Reading a large conntrack table takes much memory, which the keeper would hold for the whole trial.
 	debug.FreeOSMemory()
 	return err
 }
 
-// switchTo does as much as it can, also after an error. lateMs: how long after the moment it had switched.
+// unreadyError is the error of a switch that is complete, but for routes whose interface is not ready.
+type unreadyError struct{ error }
+
+func (err unreadyError) Unwrap() error { return err.error }
+
+// switchTo switches the node, and does as much as it can after an error. lateMs: how long after the moment it had switched.
+// Connections that can't be handed over only get a warning: they are reset, and the node is on its new network all the same.
 func (node *Node) switchTo(wanted lease.Switch) (lateMs int, err error) {
-	listed, err := store.Routes(wanted.To)
+	listed, err := node.state.Routes(wanted.To)
 	if err != nil {
 		return 0, err
 	}
+	deadline := func() time.Time { return time.Now().Add(max(node.clock.Until(wanted.ByMs), time.Second)) }
 	var plan connections.Plan
 	// After a boot there are no connections.
-	if before := store.Network(); before != "" && before != wanted.To {
-		plan, err = connections.Prepare(node.settings, wanted.To, time.Now().Add(max(store.Until(wanted.ByMs), time.Second)))
-		warn(err)
+	if before, err := node.state.Network(); err != nil || before != "" && before != wanted.To {
+		errs.Warn(err)
+		plan, err = connections.Prepare(node.state, node.settings, wanted.To, deadline())
+		errs.Warn(err)
 	}
 	// No pod is added meanwhile: the plugin sets a new pod's filter under the same lock.
-	ends, unlisted := pods.Ends()
-	routes, missing := kernel.Resolve(listed)
-	err = kernel.Urgently(func() error {
+	ends, endsErr := pods.Ends()
+	routes, resolveErr := kernel.Resolve(listed)
+	var filtersErr, routesErr error
+	noteErr := kernel.Urgently(func() error {
 		if len(plan.LastMoment) > 0 {
-			sleepUntil(wanted.AtMs - 20 - len(plan.LastMoment)/10)
-			warn(connections.Apply(plan.LastMoment, time.Now().Add(max(store.Until(wanted.ByMs), time.Second))))
+			node.sleepUntil(wanted.AtMs - 20 - len(plan.LastMoment)/10)
+			errs.Warn(connections.Apply(plan.LastMoment, deadline()))
 		}
-		sleepUntil(wanted.AtMs)
+		node.sleepUntil(wanted.AtMs)
 		// So that the keeper finishes a switch that was cut short.
-		unnoted := store.Save(store.Carrier, "switching")
-		failed := flip(wanted.To, ends, routes)
-		lateMs = store.UptimeMs() - wanted.AtMs
+		err := store.Save(node.state.Carrier, "switching")
+		filtersErr, routesErr = flip(wanted.To, ends, routes)
+		lateMs = node.clock.NowMs() - wanted.AtMs
 		// Their connections stall meanwhile.
-		warn(connections.Apply(plan.After, time.Now().Add(5*time.Second)))
-		return errors.Join(unnoted, failed)
+		errs.Warn(connections.Apply(plan.After, time.Now().Add(5*time.Second)))
+		return err
 	})
-	if unlisted != nil {
-		return lateMs, unlisted
+	// The keeper's next round lowers a shield that stays, and reports it if it can't.
+	errs.Warn(connections.LowerShield(node.state, node.settings))
+	routesErr = errors.Join(resolveErr, routesErr)
+	// The keeper mends routes in each round, but filters only in a switch. So without all filters, the node is still switching.
+	if err = errors.Join(endsErr, filtersErr); err == nil {
+		err = store.Save(node.state.Carrier, wanted.To)
 	}
-	return lateMs, errors.Join(missing, err, connections.LowerShield(node.settings), store.Save(store.Carrier, wanted.To))
+	if err = errors.Join(noteErr, err); err == nil && routesErr != nil && kernel.IgnoreUnready(routesErr) == nil {
+		return lateMs, unreadyError{routesErr}
+	}
+	return lateMs, errors.Join(routesErr, err)
 }
 
-// The interfaces stay on the bridge, which hands the node what Cilium passes up. So a switch changes no interface.
-func flip(to orders.Network, ends []netlink.Link, routes []netlink.Route) (first error) {
+// flip changes the pods' filters and the routes. It changes no interface: those stay on the bridge,
+// which hands the node what Cilium passes up.
+func flip(to orders.Network, ends []netlink.Link, routes []netlink.Route) (filtersErr, routesErr error) {
 	if to == orders.Cilium {
-		for _, link := range ends {
-			first = cmp.Or(first, pods.Bypass.Remove(link))
-		}
-		return errors.Join(first, kernel.Replace(routes))
+		filtersErr = errs.Each(ends, pods.Bypass.Remove)
+		return filtersErr, kernel.Replace(routes)
 	}
-	unrouted := kernel.Replace(routes)
-	for _, link := range ends {
+	routesErr = kernel.Replace(routes)
+	return errs.Each(ends, func(link netlink.Link) error {
 		// The pod has ended, or has no queue yet and so no program of Cilium.
-		first = cmp.Or(first, kernel.Ignore(pods.Bypass.Put(link), unix.ENODEV, unix.EINVAL))
-	}
-	return errors.Join(unrouted, first)
+		return kernel.UnlessGone(link.Attrs().Name, errs.Ignore(pods.Bypass.Put(link), unix.ENODEV, unix.EINVAL))
+	}), routesErr
 }

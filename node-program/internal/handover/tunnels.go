@@ -1,10 +1,14 @@
 package handover
 
 import (
+	"errors"
 	"net/netip"
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/store"
@@ -13,35 +17,61 @@ import (
 // Of IPv4 and ICMP.
 const headerBytes = 28
 
-func encryptedBytes() int { return store.Number("/sys/class/net/cilium_wg0/statistics/tx_bytes") }
-
-func answers(from, to netip.Addr, payloadBytes int) bool {
-	isAnswered, _ := kernel.Ping(from, to, payloadBytes, time.Now().Add(time.Second))
-	return isAnswered
+func encryptedBytes() (int, error) {
+	return store.Number("/sys/class/net/cilium_wg0/statistics/tx_bytes")
 }
 
-// A packet as large as a pod's goes through Cilium's tunnel to each peer's router: layout.ts has the route.
+// answers tells whether a ping is answered within a second. None is if the node lacks the address to send it from.
+func answers(from, to netip.Addr, payloadBytes int) (bool, error) {
+	isAnswered, err := kernel.Ping(from, to, payloadBytes, time.Now().Add(time.Second))
+	return isAnswered, errs.Ignore(err, unix.EADDRNOTAVAIL)
+}
+
+// tryTunnel sends a packet as large as a pod's through Cilium's tunnel to a peer's router: layout.ts has the route.
 // One to its address on flannel shows whether that node answers pings.
-func (node *Node) tryTunnels() []orders.Tunnel {
-	if !node.hasKeeper() || !kernel.Has("cilium_vxlan") {
-		return nil
+func (node *Node) tryTunnel(peer orders.Peer, encryptedBefore int) (result string, err error) {
+	mtu := node.settings.CiliumMTU
+	isAnswered, err := answers(node.settings.Families[0].Router, peer.Router, mtu-headerBytes)
+	if err != nil {
+		return "unknown", err
 	}
-	peers, mtu, before := store.Peers(), node.settings.CiliumMTU, encryptedBytes()
+	if !isAnswered {
+		if isAnswered, err := answers(netip.Addr{}, peer.Flannel, 0); !isAnswered {
+			return "unknown", err
+		}
+		return "stuck", nil
+	}
+	if node.settings.Fence.Port == 0 {
+		return "passed", nil
+	}
+	switch encrypted, err := encryptedBytes(); {
+	case err != nil:
+		return "unknown", err
+	case encrypted < encryptedBefore+mtu:
+		return "clear", nil
+	}
+	return "passed", nil
+}
+
+// tryTunnels tries those to all peers at the same time.
+func (node *Node) tryTunnels() ([]orders.Tunnel, error) {
+	if hasTunnel, err := kernel.Has("cilium_vxlan"); !hasTunnel || !node.hasKeeper() {
+		return nil, err
+	}
+	peers, peersErr := node.state.Peers()
+	before, err := encryptedBytes()
+	if err := errors.Join(peersErr, err); err != nil {
+		return nil, err
+	}
 	tunnels := make([]orders.Tunnel, len(peers))
 	var trying sync.WaitGroup
 	for at, peer := range peers {
 		trying.Go(func() {
-			result := "unknown"
-			if answers(node.settings.Families[0].Router, peer.Router, mtu-headerBytes) {
-				if result = "passed"; node.settings.Fence.Port != 0 && encryptedBytes() < before+mtu {
-					result = "clear"
-				}
-			} else if answers(netip.Addr{}, peer.Flannel, 0) {
-				result = "stuck"
-			}
+			result, err := node.tryTunnel(peer, before)
+			errs.Warn(err)
 			tunnels[at] = orders.Tunnel{Peer: peer.Router, Result: result}
 		})
 	}
 	trying.Wait()
-	return tunnels
+	return tunnels, nil
 }

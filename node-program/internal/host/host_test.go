@@ -5,21 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/cilium/ebpf"
-	"github.com/cilium/ebpf/asm"
-	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
-
-	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/nettest"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func expect(t *testing.T, got, wanted string) {
 	t.Helper()
@@ -28,20 +15,12 @@ func expect(t *testing.T, got, wanted string) {
 	}
 }
 
-// Each is `LINK DIRECTION PROGRAM`.
+// attach adds filters. Each is `LINK DIRECTION PROGRAM`.
 func attach(t *testing.T, priority uint16, filters ...string) {
-	program, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return()}})
-	must(t, err)
 	for at, one := range filters {
 		words := strings.Fields(one)
-		link, err := kernel.Link(words[0])
-		must(t, err)
-		must(t, kernel.AddQueue(link))
-		parent := map[string]uint32{"ingress": netlink.HANDLE_MIN_INGRESS, "egress": netlink.HANDLE_MIN_EGRESS}[words[1]]
-		place := netlink.FilterAttrs{LinkIndex: link.Attrs().Index, Parent: parent, Handle: 1, Priority: priority + uint16(at), Protocol: unix.ETH_P_ALL}
-		must(t, netlink.FilterAdd(&netlink.BpfFilter{FilterAttrs: place, Fd: program.FD(), Name: words[2], DirectAction: true}))
+		nettest.Attach(t, words[0], words[1], words[2], priority+uint16(at))
 	}
-	must(t, program.Close())
 }
 
 func attached(t *testing.T) string {
@@ -58,11 +37,11 @@ func onNode(t *testing.T, script string) {
 func TestAGuardRemovesOnlyCiliumsNewFilters(t *testing.T) {
 	onNode(t, "touch holds-agent")
 	attach(t, 1, "eth0 ingress bpf_overlay.o:[from-overlay]")
-	must(t, Save())
+	nettest.Must(t, Save())
 	attach(t, 2, "eth0 ingress cil_from_netdev-eth0", "eth0 ingress theirs.o:[main]", "eth1 egress cil_to_netdev-eth1")
-	must(t, Restore())
+	nettest.Must(t, Restore())
 	expect(t, attached(t), "eth0 ingress bpf_overlay.o:[from-overlay]\neth0 ingress theirs.o:[main]\n")
-	must(t, removeFromLinks())
+	nettest.Must(t, removeFromLinks())
 	expect(t, attached(t), "eth0 ingress theirs.o:[main]\n")
 }
 
@@ -73,7 +52,7 @@ func TestOnlyDevicesOnWhichCiliumServesServicesLoseTheirFilters(t *testing.T) {
 	}
 	attach(t, 1, "eth0 ingress cil_from_netdev-eth0", "eth0 egress cil_to_netdev-eth0", "eth0 egress theirs.o", "eth1 ingress cil_from_netdev-eth1")
 	_, err := Node{}.FreeDevices(nothing{})
-	must(t, err)
+	nettest.Must(t, err)
 	expect(t, attached(t), "eth0 egress theirs.o\neth1 ingress cil_from_netdev-eth1\n")
 }
 
@@ -90,8 +69,8 @@ func TestRoutesComeBackWholeOnAnInterfaceThatWasMadeAnew(t *testing.T) {
 		ip -6 route add default via 2001:db8::1 pref high`)
 	const show = `ip route show table all | grep -v 'table local\|fe80::/64\|ff00::' | sed 's/ linkdown//' | sort`
 	before := nettest.Sh(t, show)
-	must(t, Save())
+	nettest.Must(t, Save())
 	nettest.Sh(t, "ip link delete up0; ip route delete blackhole 10.4.0.0/16\n"+made)
-	must(t, Restore())
+	nettest.Must(t, Restore())
 	expect(t, nettest.Sh(t, show), before)
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -12,106 +11,121 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/store"
 )
 
-// CiliumLeftovers goes on after a part that fails.
+// CiliumLeftovers removes what an uninstalled Cilium has left. It goes on after a part that fails.
 func (Node) CiliumLeftovers(order orders.CiliumLeftovers) (nothing, error) {
-	err := errors.Join(removeFromLinks(), removeRules(), removeFiles(order))
+	err := errors.Join(removeFromLinks(), inEachFamily(removeRules), removeFiles(order))
 	// An agent that was still ending may have made its links again.
-	links, unlisted := kernel.Links()
+	links, listErr := kernel.Links()
 	if left := slices.DeleteFunc(links, func(link netlink.Link) bool { return !isCiliums(link.Attrs().Name) }); len(left) > 0 {
 		err = errors.Join(err, fmt.Errorf("%d links of Cilium are still there", len(left)))
 	}
-	return nothing{}, errors.Join(err, unlisted)
+	return nothing{}, errors.Join(err, listErr)
 }
 
 func removeFromLinks() error {
 	links, err := kernel.Links()
-	for _, link := range links {
+	return errors.Join(err, errs.Each(links, func(link netlink.Link) error {
 		if isCiliums(link.Attrs().Name) {
-			// It may have gone with its peer.
-			_ = netlink.LinkDel(link)
-			continue
+			return kernel.DeleteLink(link)
 		}
-		for _, one := range filtersOf(link) {
-			err = errors.Join(err, one.Remove(link))
-		}
-	}
-	return err
+		filters, err := filtersOf(link)
+		return errors.Join(err, errs.Each(filters, filter.remove))
+	}))
 }
 
-func removeRules() (err error) {
-	for family := range families {
-		if hasRuleForLocal(family, 100) && !hasRuleForLocal(family, 0) {
-			if err := putLocalFirst(family); err != nil {
-				return err
-			}
-		}
-		for _, rule := range rulesOf(family) {
-			if isCiliumsRule(rule) {
-				err = errors.Join(err, removeRule(family, rule))
-			}
-		}
-		// The routes of tables 200 and 202 go with Cilium's links. An operator may have other routes in these tables.
-		err = errors.Join(err, removeRoutes(routesIn(family, 2004)), removeRoutes(routesIn(family, 2005)))
+func removeRules(family int) error {
+	rules, err := kernel.Rules(family)
+	if err == nil && hasRuleForLocal(rules, 100) && !hasRuleForLocal(rules, 0) {
+		err = putLocalFirst(family)
 	}
-	return err
+	// Cilium's rule for local addresses may be the only one.
+	if err != nil {
+		return err
+	}
+	rules = slices.DeleteFunc(rules, func(rule netlink.Rule) bool { return !isCiliumsRule(rule) })
+	err = errs.Each(rules, func(rule netlink.Rule) error { return removeRule(family, rule) })
+	// The routes of tables 200 and 202 go with Cilium's links. An operator may have other routes in these tables.
+	return errors.Join(err, errs.Each([]int{2004, 2005}, func(table int) error {
+		routes, err := kernel.Routes(family, table)
+		return errors.Join(err, removeRoutes(routes))
+	}))
 }
 
-func removeFiles(order orders.CiliumLeftovers) (err error) {
+// removeAll removes a file or a folder. What a pod that still ends has mounted stays until the next boot.
+func removeAll(path string) error {
+	return errs.Ignore(os.RemoveAll(path), unix.EBUSY, unix.ENOTEMPTY, unix.EROFS)
+}
+
+// removeRunFolder removes /run/cilium once its cgroups are unmounted. Under a mount that stayed, the node's empty cgroups would be removed.
+func removeRunFolder() (err error) {
 	const cgroups = "/run/cilium/cgroupv2"
+	for err == nil {
+		err = unix.Unmount(cgroups, unix.MNT_DETACH)
+	}
+	if errs.Ignore(err, unix.EINVAL, unix.ENOENT, unix.ENOTDIR) != nil {
+		return fmt.Errorf("unmounting %s: %w", cgroups, err)
+	}
+	return removeAll("/run/cilium")
+}
+
+// renameBack gives a CNI configuration that Cilium has renamed its name back, unless that is taken.
+func renameBack(path string) error {
+	original := strings.TrimSuffix(path, ".cilium_bak")
+	isTaken, err := store.Exists(original)
+	if err != nil {
+		return err
+	}
+	if isTaken {
+		return store.Remove(path)
+	}
+	return os.Rename(path, original)
+}
+
+func removeFiles(order orders.CiliumLeftovers) error {
 	notKept := func(paths ...string) []string {
 		return slices.DeleteFunc(paths, func(path string) bool { return slices.Contains(order.Kept, path) })
 	}
-	// Under a mount that stayed, the node's empty cgroups would be removed.
-	for unix.Unmount(cgroups, unix.MNT_DETACH) == nil {
-	}
-	tables, _ := filepath.Glob("/sys/fs/bpf/tc/globals/cilium_*")
-	for _, path := range append(tables, pinned, "/run/cilium", "/var/lib/cilium", "/etc/sysctl.d/99-zzz-override_cilium.held-by-cni-migrate") {
-		// What a pod that still ends has mounted stays until the next boot.
-		err = errors.Join(err, kernel.Ignore(os.RemoveAll(path), unix.EBUSY, unix.ENOTEMPTY, unix.EROFS))
-	}
-	err = errors.Join(err, kernel.Ignore(store.Remove(notKept(order.Files...)...), unix.EROFS))
-	for _, folder := range []string{"/etc/cni/net.d", "/var/lib/rancher/k3s/agent/etc/cni/net.d"} {
-		renamed, _ := filepath.Glob(folder + "/*.cilium_bak")
-		for _, path := range notKept(renamed...) {
-			if original := strings.TrimSuffix(path, ".cilium_bak"); store.Exists(original) {
-				err = errors.Join(err, os.Remove(path))
-			} else {
-				err = errors.Join(err, os.Rename(path, original))
-			}
-		}
-	}
-	// Only if they are empty.
-	for _, folder := range notKept("/sys/fs/bpf/tc/globals", "/sys/fs/bpf/tc", "/opt/cni/bin", "/opt/cni", "/etc/cni/net.d", "/etc/cni") {
-		_ = unix.Rmdir(folder)
-	}
-	return err
+	tables, err := store.Glob("/sys/fs/bpf/tc/globals/cilium_*")
+	return errors.Join(
+		err,
+		removeRunFolder(),
+		errs.Each(append(tables, pinned, "/var/lib/cilium", "/etc/sysctl.d/99-zzz-override_cilium.held-by-cni-migrate"), removeAll),
+		errs.Ignore(store.Remove(notKept(order.Files...)...), unix.EROFS),
+		errs.Each([]string{"/etc/cni/net.d", "/var/lib/rancher/k3s/agent/etc/cni/net.d"}, func(folder string) error {
+			renamed, err := store.Glob(folder + "/*.cilium_bak")
+			return errors.Join(err, errs.Each(notKept(renamed...), renameBack))
+		}),
+		store.RemoveIfEmpty(notKept("/sys/fs/bpf/tc/globals", "/sys/fs/bpf/tc", "/opt/cni/bin", "/opt/cni", "/etc/cni/net.d", "/etc/cni")...),
+	)
 }
 
-// EmptyRawTable deletes the table that Cilium's first rule has made: iptables never deletes one. A kernel may lack nftables.
+// EmptyRawTable deletes the table that Cilium's first rule has made, if it is empty: iptables never deletes one.
 func (Node) EmptyRawTable(nothing) (nothing, error) {
 	var conn nftables.Conn
-	tables, _ := conn.ListTables()
-	chains, unlisted := conn.ListChains()
-	for _, table := range tables {
-		isUsed := func(chain *nftables.Chain) bool {
-			if chain.Table.Name != table.Name || chain.Table.Family != table.Family {
-				return false
-			}
-			rules, err := conn.GetRules(table, chain)
+	tables, tablesErr := conn.ListTables()
+	chains, chainsErr := conn.ListChains()
+	if err := errors.Join(tablesErr, chainsErr); err != nil {
+		// A kernel may lack nftables, and the library may not know all that others have put there.
+		return nothing{}, errs.Tolerate(errs.Wrap(kernel.IgnoreUnsupported(err), "listing the tables of nftables"))
+	}
+	return nothing{}, errs.Each(tables, func(table *nftables.Table) error {
+		isSomebodys := func(chain *nftables.Chain) bool {
 			isPlain := (chain.Name == "PREROUTING" || chain.Name == "OUTPUT") && chain.Policy != nil && *chain.Policy == nftables.ChainPolicyAccept
-			return err != nil || len(rules) > 0 || !isPlain
+			return chain.Table.Name == table.Name && chain.Table.Family == table.Family && !isPlain
 		}
 		if table.Name != "raw" || table.Family != nftables.TableFamilyIPv4 && table.Family != nftables.TableFamilyIPv6 {
-			continue
+			return nil
 		}
-		if sets, err := conn.GetSets(table); unlisted == nil && err == nil && len(sets) == 0 && !slices.ContainsFunc(chains, isUsed) {
-			conn.DelTable(table)
+		if isUsed, err := kernel.HasRulesOrSets(uint8(table.Family), table.Name); isUsed || err != nil || slices.ContainsFunc(chains, isSomebodys) {
+			return err
 		}
-	}
-	return nothing{}, conn.Flush()
+		conn.DelTable(table)
+		return errs.Wrap(errs.Ignore(conn.Flush(), unix.ENOENT), "deleting the table raw")
+	})
 }

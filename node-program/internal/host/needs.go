@@ -8,14 +8,13 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
-	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/decision"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
@@ -36,21 +35,25 @@ func (Node) TryNeeds(nothing) (answer orders.TryNeedsAnswer, err error) {
 	if err != nil {
 		return answer, err
 	}
-	defer func() { _ = os.RemoveAll(folder) }()
+	defer func() { errs.Warn(os.RemoveAll(folder)) }()
 	unit := service.Unit("cni-migrate-" + filepath.Base(folder) + ".service")
-	failed := unit.Run("needs", folder, "--wait", "--property=RuntimeMaxSec=50")
-	if json.Unmarshal([]byte(store.Text(filepath.Join(folder, unmetFile))), &answer.Unmet) != nil {
-		answer.Unmet = []string{fmt.Sprintf("run a program of %s that writes to %s: %.150v. See: journalctl -u %s", service.Programs, stateFolder, failed, unit)}
+	runErr := unit.Run("needs", folder, "--wait", "--property=RuntimeMaxSec=50")
+	text, err := store.Text(filepath.Join(folder, unmetFile))
+	if err != nil {
+		return answer, err
 	}
-	return answer, nil
+	if json.Unmarshal([]byte(text), &answer.Unmet) != nil {
+		answer.Unmet = []string{fmt.Sprintf("run a program of %s that writes to %s: %.150v. See: journalctl -u %s", service.Programs, stateFolder, runErr, unit)}
+	}
+	return answer, nil //nolint:nilerr // a unit that has failed is the answer
 }
 
-// Needs changes only a network namespace of its own.
+// Needs tries what a guard and a keeper do, and writes what fails into the current folder. It changes only a network namespace of its own.
 func Needs() error {
 	unmet := []string{}
 	need := func(what string, err error) {
 		if err != nil {
-			unmet = append(unmet, fmt.Sprintf("%s: %.250s", what, strings.ReplaceAll(err.Error(), "\n", "; ")))
+			unmet = append(unmet, fmt.Sprintf("%s: %.250s", what, errs.OneLine(err)))
 		}
 	}
 	need("write to /run", errors.Join(store.Save("/run/cni-migrate-needs"), store.Remove("/run/cni-migrate-needs")))
@@ -61,17 +64,27 @@ func Needs() error {
 	need("enter a pod's network", kernel.OnOwnThread(tryPod))
 	need("make a network namespace", kernel.OnOwnThread(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			return err
+			return fmt.Errorf("unshare: %w", err)
 		}
 		need("change links, routes and tc filters", tryLinks())
 		need("write a sysctl", os.WriteFile("/proc/sys/net/ipv4/conf/all/rp_filter", []byte("2"), 0))
 		// From a file of ours, as a guard does. No K3s writes here, so either backend will do.
-		need("let iptables read a file in "+stateFolder, errors.Join(
-			os.WriteFile("rules", []byte("*filter\n-A INPUT -j ACCEPT\nCOMMIT\n"), 0o600), kernel.Run("iptables-restore", "rules")))
+		need("let iptables read a file in "+stateFolder, tryRestore())
 		return nil
 	}))
 	text, err := json.Marshal(unmet)
-	return errors.Join(err, os.WriteFile(unmetFile, text, 0o600))
+	if err != nil {
+		return fmt.Errorf("encoding the unmet needs: %w", err)
+	}
+	return os.WriteFile(unmetFile, text, 0o600)
+}
+
+func tryRestore() error {
+	if err := os.WriteFile("rules", []byte("*filter\n-A INPUT -j ACCEPT\nCOMMIT\n"), 0o600); err != nil {
+		return err
+	}
+	_, err := kernel.Run("iptables-restore", "rules")
+	return err
 }
 
 func tryKeys() error {
@@ -85,19 +98,20 @@ func tryKeys() error {
 func tryTable() error {
 	table, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.Hash, KeySize: 4, ValueSize: 4, MaxEntries: 1})
 	if err != nil {
-		return err
+		return fmt.Errorf("making one: %w", err)
 	}
-	return errors.Join(table.Put(uint32(1), uint32(1)), table.Close())
+	defer table.Close()
+	return errs.Wrap(table.Put(uint32(1), uint32(1)), "writing to one")
 }
 
+// tryPod enters the network of the first pod that has not ended meanwhile.
 func tryPod() error {
-	for _, pod := range pods.List() {
-		namespace, err := netns.GetFromPath(pod.Netns)
-		if err == nil {
-			err = errors.Join(netns.Set(namespace), namespace.Close())
-		}
-		// It may have ended meanwhile.
-		if store.Exists(pod.Netns) {
+	running, err := pods.List()
+	if err != nil {
+		return err
+	}
+	for _, pod := range running {
+		if err := kernel.EnterNetns(pod.Netns); !errors.Is(err, kernel.ErrNoNetns) {
 			return err
 		}
 	}
@@ -110,10 +124,11 @@ func tryLinks() error {
 		Parent: netlink.HANDLE_MIN_INGRESS, Handle: 1, Priority: 1, Protocol: unix.ETH_P_ALL,
 		Program: []unix.SockFilter{{Code: unix.BPF_RET | unix.BPF_K}},
 	}
-	return kernel.InOrder(
-		func() error { return netlink.LinkAdd(link) },
+	return errs.InOrder(
+		func() error { return errs.Wrap(netlink.LinkAdd(link), "making a veth") },
 		func() error {
-			return netlink.RouteAdd(&netlink.Route{Dst: kernel.IPNet(netip.MustParsePrefix("192.0.2.0/24")), LinkIndex: link.Index})
+			route := &netlink.Route{Dst: kernel.IPNet(netip.MustParsePrefix("192.0.2.0/24")), LinkIndex: link.Index}
+			return errs.Wrap(netlink.RouteAdd(route), "adding a route")
 		},
 		func() error { return kernel.AddQueue(link) },
 		func() error { return passing.Put(link) },

@@ -2,6 +2,7 @@ package host
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net/netip"
 	"regexp"
@@ -11,6 +12,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 )
 
@@ -77,7 +79,7 @@ func readRoute(message []byte, names map[int]string) (r route, isHosts bool) {
 	return r, !slices.ContainsFunc(r.Links, func(name string) bool { return name == "" || isPassing(name) })
 }
 
-// Those without a gateway come first: the others need them.
+// hostsRoutes lists the node's own routes. Those without a gateway come first: the others need them.
 func hostsRoutes() (routes []route, err error) {
 	links, err := kernel.Links()
 	if err != nil {
@@ -102,7 +104,7 @@ func hostsRoutes() (routes []route, err error) {
 			}
 		}
 	}
-	return append(routes, further...), err
+	return append(routes, further...), errs.Wrap(err, "listing the routes")
 }
 
 func (r route) key() string { return fmt.Sprint(string(r.Message), r.Links) }
@@ -124,7 +126,7 @@ func (r route) put() error {
 	request := nl.NewNetlinkRequest(unix.RTM_NEWROUTE, unix.NLM_F_CREATE|unix.NLM_F_ACK|how)
 	request.AddRawData(message)
 	_, err := request.Execute(unix.NETLINK_ROUTE, 0)
-	return kernel.Ignore(err, unix.EEXIST)
+	return errs.Wrap(errs.Ignore(err, unix.EEXIST), "writing it")
 }
 
 type address struct {
@@ -132,14 +134,13 @@ type address struct {
 	netlink.Addr
 }
 
-// Without addresses that may belong to another server by now, such as kube-vip's: one with a prefix of /32 or /128 beside a
+// addressesOf lists the node's own addresses on an interface.
+// It leaves out those that may belong to another server by now, such as kube-vip's: one with a prefix of /32 or /128 beside a
 // wider one on its link. The node's own address is the wide one, or the only one, or has a lifetime from DHCP.
 func addressesOf(link netlink.Link) (own []address, err error) {
 	for family := range families {
-		all, unlisted := kernel.Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(link, family) })
-		if unlisted != nil {
-			err = unlisted
-		}
+		all, listErr := kernel.Addresses(link, family)
+		err = errors.Join(err, listErr)
 		all = slices.DeleteFunc(all, func(one netlink.Addr) bool { return one.Scope != unix.RT_SCOPE_UNIVERSE })
 		isNarrow := func(one netlink.Addr) bool {
 			return kernel.Prefix(one.IPNet).IsSingleIP() && one.Flags&unix.IFA_F_PERMANENT != 0

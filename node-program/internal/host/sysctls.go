@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/store"
 )
@@ -23,27 +23,29 @@ var setByCilium = regexp.MustCompile(`^(` + strings.Join([]string{
 	`kernel\.timer_migration 0`,
 }, "|") + `)$`)
 
-// saved has lines of NAME VALUE. In a name, the dot of an interface is a slash.
+// restoreSysctls sets back those that have Cilium's value. saved has lines of NAME VALUE. In a name, the dot of an interface is a slash.
 func restoreSysctls(saved []string, report func(what string, err error)) {
 	for _, line := range saved {
 		name, former, _ := strings.Cut(strings.TrimSpace(line), " ")
 		path := "/proc/sys/" + strings.NewReplacer(".", "/", "/", ".").Replace(name)
-		if present := store.Text(path); present != former && setByCilium.MatchString(name+" "+present) {
-			report("set "+name+" back to "+cmp.Or(former, "nothing"), os.WriteFile(path, []byte(former+"\n"), 0))
+		what := "set " + name + " back to " + cmp.Or(former, "nothing")
+		// A container may not read them all. Cilium has not set those either.
+		if present, err := store.Text(path); errs.Tolerate(err) != nil {
+			report(what, err)
+		} else if present != former && setByCilium.MatchString(name+" "+present) {
+			// Its interface may go meanwhile.
+			report(what, errs.Ignore(os.WriteFile(path, []byte(former+"\n"), 0), os.ErrNotExist))
 		}
 	}
 }
 
-func restoreGuardedSysctls() {
-	restoreSysctls(slices.Collect(strings.Lines(store.Text(savedSysctls))), try)
-}
-
-// RestoreSysctls fails if the kernel refuses one, after it has tried all.
-func (Node) RestoreSysctls(order orders.RestoreSysctls) (_ nothing, failed error) {
+// RestoreSysctls sets back the sysctls that have Cilium's value. It fails if the kernel refuses one, after it has tried all.
+func (Node) RestoreSysctls(order orders.RestoreSysctls) (nothing, error) {
+	var failures []error
 	restoreSysctls(order.Saved, func(what string, err error) {
 		if err != nil {
-			failed = errors.Join(failed, fmt.Errorf("failed: %s (%w)", what, err))
+			failures = append(failures, fmt.Errorf("failed: %s (%w)", what, err))
 		}
 	})
-	return nothing{}, failed
+	return nothing{}, errors.Join(failures...)
 }

@@ -2,12 +2,15 @@ package kernel
 
 import (
 	"errors"
+	"fmt"
 	"net/netip"
 
 	"github.com/mdlayher/netlink"
 	"github.com/ti-mo/conntrack"
 	"github.com/ti-mo/netfilter"
 	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/errs"
 )
 
 // Tracked is a TCP connection in conntrack. Its server sees Peer as the client, and is itself Backend.
@@ -24,8 +27,9 @@ const established = 3
 func ListTracked() ([]Tracked, error) {
 	socket, err := conntrack.Dial(nil)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("opening conntrack: %w", err)
 	}
+	defer socket.Close()
 	flows, err := socket.Dump(nil)
 	var all []Tracked
 	for _, flow := range flows {
@@ -42,16 +46,16 @@ func ListTracked() ([]Tracked, error) {
 			IsOpen:  flow.ProtoInfo.TCP.State == established && flow.Status.Assured() && flow.Zone == 0 && forth.Zone == 0 && back.Zone == 0,
 		})
 	}
-	return all, errors.Join(err, socket.Close())
+	return all, errs.Wrap(err, "listing conntrack's connections")
 }
 
 // Tracker writes into conntrack. The library that reads it can't ask for a translation.
 type Tracker struct{ *netlink.Conn }
 
-// OpenTracker must be followed by Close.
+// OpenTracker opens a socket, which the caller must close.
 func OpenTracker() (Tracker, error) {
 	socket, err := netlink.Dial(unix.NETLINK_NETFILTER, nil)
-	return Tracker{socket}, err
+	return Tracker{socket}, errs.Wrap(err, "opening conntrack")
 }
 
 // linux/netfilter/nfnetlink_conntrack.h
@@ -91,10 +95,11 @@ func translation(kind uint16, to netip.AddrPort) netfilter.Attribute {
 }
 
 func request(message netfilter.MessageType, flags netlink.HeaderFlags, entry Tracked, more ...netfilter.Attribute) (netlink.Message, error) {
-	return netfilter.MarshalNetlink(netfilter.Header{
+	encoded, err := netfilter.MarshalNetlink(netfilter.Header{
 		SubsystemID: netfilter.NFSubsysCTNetlink, MessageType: message, Family: netfilter.ProtoFamily(FamilyOf(entry.Client.Addr())),
 		Flags: netlink.Request | netlink.Acknowledge | flags,
 	}, append([]netfilter.Attribute{tuple(ctaTupleOrig, entry.Client, entry.Server)}, more...))
+	return encoded, errs.Wrap(err, "encoding the entry")
 }
 
 // Put adds an established connection, unless either direction is known. It deletes old first, unless that is zero.
@@ -109,14 +114,13 @@ func (tracker Tracker) Put(old, entry Tracked) error {
 	if err == nil {
 		_, err = tracker.SendMessages(messages)
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		for range messages {
+			_, answerErr := tracker.Receive()
+			err = errors.Join(err, errs.Ignore(answerErr, unix.ENOENT, unix.EEXIST))
+		}
 	}
-	for range messages {
-		_, refused := tracker.Receive()
-		err = errors.Join(err, Ignore(refused, unix.ENOENT, unix.EEXIST))
-	}
-	return err
+	return errs.Wrap(err, "telling conntrack of %s to %s", entry.Client, entry.Server)
 }
 
 func insertion(entry Tracked) (netlink.Message, error) {

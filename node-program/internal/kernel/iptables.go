@@ -3,8 +3,8 @@ package kernel
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -12,6 +12,9 @@ import (
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/errs"
+	"cni-migrate/node-program/internal/store"
 )
 
 const comment = "cni-migrate"
@@ -30,83 +33,104 @@ func (rule Rule) run(verb string) error {
 		program = "ip6tables"
 	}
 	words := fmt.Sprintln("-w 2 -t", rule.Table, verb, rule.Chain, rule.Match, "-m comment --comment", comment, "-j", rule.Target)
-	return Run(program, strings.Fields(words)...)
+	_, err := Run(program, strings.Fields(words)...)
+	return errs.Wrap(err, "%s our rule in %s of %s", map[string]string{"-C": "looking for", "-I": "inserting", "-A": "adding", "-D": "removing"}[verb], rule.Chain, rule.Table)
 }
 
-// Run starts a program of the host. Its error has what that said.
-func Run(program string, arguments ...string) error {
-	if said, err := exec.Command(program, arguments...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", program, err, bytes.TrimSpace(said))
+// The exit code of iptables when it did not get the lock, or the rules changed under it.
+const exitBusy = 4
+
+// isAbsent tells whether iptables has failed because there is no such rule. So it is too on a host that lacks the program,
+// the match (exit code 2) or the table (3).
+func isAbsent(err error) bool {
+	return errors.Is(err, exec.ErrNotFound) || ExitCode(err) > 0 && ExitCode(err) < exitBusy
+}
+
+// Exists asks the host's program whether the rule is there.
+func (rule Rule) Exists() (bool, error) {
+	err := rule.run("-C")
+	if isAbsent(err) {
+		return false, nil
 	}
-	return nil
+	return err == nil, err
 }
 
-// Exists asks the host's program.
-func (rule Rule) Exists() bool { return rule.run("-C") == nil }
-
-// Insert puts it first in its chain.
+// Insert puts the rule first in its chain.
 func (rule Rule) Insert() error { return rule.run("-I") }
 
-// Ensure puts it last in its chain, unless it is there.
+// Ensure puts the rule last in its chain, unless it is known to be there. A second copy does no harm.
 func (rule Rule) Ensure() error {
-	if rule.Exists() {
+	isThere, err := rule.Exists()
+	if isThere {
 		return nil
 	}
+	errs.Warn(err)
 	return rule.run("-A")
 }
 
-// Remove removes each copy.
-func (rule Rule) Remove() {
-	for rule.run("-D") == nil {
+// Remove removes each copy of the rule. It tries three times while iptables is busy.
+func (rule Rule) Remove() error {
+	for triesLeft := 3; ; {
+		switch err := rule.run("-D"); {
+		case err == nil:
+		case isAbsent(err):
+			return nil
+		case ExitCode(err) == exitBusy && triesLeft > 1:
+			triesLeft--
+		default:
+			return err
+		}
 	}
 }
 
 // InNftables looks for our comment in the rule's chain, and starts no program.
-func (rule Rule) InNftables() bool {
+func (rule Rule) InNftables() (bool, error) {
 	family := uint8(unix.NFPROTO_IPV4)
 	if rule.IsIPv6 {
 		family = unix.NFPROTO_IPV6
 	}
-	request := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_NFTABLES<<8|unix.NFT_MSG_GETRULE, unix.NLM_F_DUMP)
-	request.AddData(&nl.Nfgenmsg{NfgenFamily: family})
-	request.AddData(nl.NewRtAttr(unix.NFTA_RULE_TABLE, nl.ZeroTerminated(rule.Table)))
-	request.AddData(nl.NewRtAttr(unix.NFTA_RULE_CHAIN, nl.ZeroTerminated(rule.Chain)))
-	rules, _ := request.Execute(unix.NETLINK_NETFILTER, 0)
-	return slices.ContainsFunc(rules, hasComment)
+	rules, err := dumpNftables(unix.NFT_MSG_GETRULE, family, rule.Table, rule.Chain)
+	return slices.ContainsFunc(rules, hasComment), err
 }
 
 func hasComment(rules []byte) bool { return bytes.Contains(rules, nl.ZeroTerminated(comment)) }
 
-// InLegacy does the same for iptables-legacy. The structs are ipt_getinfo and ipt_get_entries of linux/netfilter_ipv4/ip_tables.h.
-func (rule Rule) InLegacy() bool {
+// InLegacy looks for our comment in iptables-legacy. The structs are ipt_getinfo and ipt_get_entries of linux/netfilter_ipv4/ip_tables.h.
+func (rule Rule) InLegacy() (bool, error) {
 	const getInfo, getEntries, hooksAt, endsAt, sizeAt, entriesAt = 64, 65, 36, 56, 80, 40
 	domain, level, names := unix.AF_INET, unix.SOL_IP, "/proc/net/ip_tables_names"
 	if rule.IsIPv6 {
 		domain, level, names = unix.AF_INET6, unix.SOL_IPV6, "/proc/net/ip6_tables_names"
 	}
 	// Asking for a table would make it.
-	if tables, _ := os.ReadFile(names); !slices.Contains(strings.Fields(string(tables)), rule.Table) {
-		return false
+	if tables, err := store.Text(names); !slices.Contains(strings.Fields(tables), rule.Table) {
+		return false, err
 	}
 	socket, err := unix.Socket(domain, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW)
 	if err != nil {
-		return false
+		return false, fmt.Errorf("opening a socket for iptables-legacy: %w", err)
 	}
-	defer func() { _ = unix.Close(socket) }()
-	get := func(option int, buffer []byte) bool {
+	defer unix.Close(socket)
+	get := func(option int, buffer []byte) error {
 		copy(buffer, rule.Table)
 		length := uint32(len(buffer))
 		_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(socket), uintptr(level), uintptr(option),
 			uintptr(unsafe.Pointer(&buffer[0])), uintptr(unsafe.Pointer(&length)), 0)
-		return errno == 0
+		if errno != 0 {
+			return fmt.Errorf("reading the table %s of iptables-legacy: %w", rule.Table, errno)
+		}
+		return nil
 	}
 	info := make([]byte, sizeAt+4)
-	if !get(getInfo, info) {
-		return false
+	if err := get(getInfo, info); err != nil {
+		return false, err
 	}
 	at := func(offset int) int { return int(binary.NativeEndian.Uint32(info[offset:])) }
 	table := make([]byte, entriesAt+at(sizeAt))
 	copy(table[32:], info[sizeAt:])
+	if err := get(getEntries, table); err != nil {
+		return false, err
+	}
 	hook := 4 * slices.Index([]string{"PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING"}, rule.Chain)
-	return get(getEntries, table) && hasComment(table[entriesAt+at(hooksAt+hook):entriesAt+at(endsAt+hook)])
+	return hasComment(table[entriesAt+at(hooksAt+hook) : entriesAt+at(endsAt+hook)]), nil
 }

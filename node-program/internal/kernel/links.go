@@ -4,20 +4,22 @@ package kernel
 import (
 	"errors"
 	"fmt"
-	"net"
-	"net/netip"
-	"os"
-	"runtime"
 	"strings"
 	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/errs"
+	"cni-migrate/node-program/internal/store"
 )
 
-// Whole repeats a dump that a change has interrupted.
+// Whole repeats a dump that a change has interrupted: at first at once, and then with pauses for a second.
 func Whole[T any](dump func() (T, error)) (all T, err error) {
-	for range 30 {
+	for try := range 80 {
+		if try >= 30 {
+			time.Sleep(20 * time.Millisecond)
+		}
 		if all, err = dump(); !errors.Is(err, netlink.ErrDumpInterrupted) {
 			break
 		}
@@ -25,146 +27,98 @@ func Whole[T any](dump func() (T, error)) (all T, err error) {
 	return all, err
 }
 
-// Links lists the node's interfaces.
-func Links() ([]netlink.Link, error) { return Whole(netlink.LinkList) }
+// IgnoreUnsupported returns nil if a dump has failed because the kernel lacks the family or the feature, and so has nothing of it.
+// netfilter says so with EINVAL.
+func IgnoreUnsupported(err error) error {
+	return errs.Ignore(err, unix.EAFNOSUPPORT, unix.EPROTONOSUPPORT, unix.EOPNOTSUPP, unix.EINVAL)
+}
 
-// Link finds one of them.
+// Links lists the node's interfaces.
+func Links() ([]netlink.Link, error) {
+	links, err := Whole(netlink.LinkList)
+	return links, errs.Wrap(err, "listing the interfaces")
+}
+
+// AsErrno turns the library's error for a missing interface into ENODEV, which the kernel gives for a change of one.
+func AsErrno(err error) error {
+	if errors.As(err, new(netlink.LinkNotFoundError)) {
+		return unix.ENODEV
+	}
+	return err
+}
+
+// Link returns an interface that must exist. Otherwise it fails with ENODEV.
 func Link(name string) (netlink.Link, error) {
 	link, err := netlink.LinkByName(name)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
+		return nil, fmt.Errorf("looking up %s: %w", name, AsErrno(err))
+	}
+	return link, nil
+}
+
+// FindLink returns an interface, or nil if the node has none of that name.
+func FindLink(name string) (netlink.Link, error) {
+	link, err := Link(name)
+	return link, errs.Ignore(err, unix.ENODEV)
+}
+
+// FindLinkAt returns an interface, or nil if the node has none with that index.
+func FindLinkAt(index int) (netlink.Link, error) {
+	if index <= 0 {
+		return nil, nil
+	}
+	link, err := netlink.LinkByIndex(index)
+	if err != nil {
+		return nil, errs.Wrap(errs.Ignore(AsErrno(err), unix.ENODEV), "looking up interface %d", index)
 	}
 	return link, nil
 }
 
 // Has tells whether the node has this interface.
-func Has(name string) bool {
-	_, err := netlink.LinkByName(name)
-	return err == nil
+func Has(name string) (bool, error) {
+	link, err := FindLink(name)
+	return link != nil, err
 }
 
-// Ignore turns these errors into a success.
-func Ignore(err error, harmless ...error) error {
-	for _, one := range harmless {
-		if errors.Is(err, one) {
-			return nil
-		}
+// UnlessGone returns the error of some work on an interface, or nil if that interface has gone meanwhile.
+func UnlessGone(name string, err error) error {
+	if err == nil {
+		return nil
 	}
-	return err
-}
-
-// InOrder stops at the first step that fails.
-func InOrder(steps ...func() error) error {
-	for _, step := range steps {
-		if err := step(); err != nil {
-			return err
-		}
+	if isThere, lookErr := Has(name); isThere || lookErr != nil {
+		return errors.Join(err, lookErr)
 	}
 	return nil
 }
 
-// Host is the range that has only this address.
-func Host(address netip.Addr) netip.Prefix { return netip.PrefixFrom(address, address.BitLen()) }
-
-// IPNet is a range as netlink takes it.
-func IPNet(prefix netip.Prefix) *net.IPNet {
-	return &net.IPNet{IP: prefix.Addr().AsSlice(), Mask: net.CIDRMask(prefix.Bits(), prefix.Addr().BitLen())}
+// SetUp sets an interface up.
+func SetUp(link netlink.Link) error {
+	return errs.Wrap(netlink.LinkSetUp(link), "setting %s up", link.Attrs().Name)
 }
 
-// Addr is invalid for a nil address.
-func Addr(ip net.IP) netip.Addr {
-	address, _ := netip.AddrFromSlice(ip)
-	return address.Unmap()
+// DeleteLink deletes an interface. One that has gone, as with its peer, is no failure.
+func DeleteLink(link netlink.Link) error {
+	return errs.Wrap(errs.Ignore(netlink.LinkDel(link), unix.ENODEV), "deleting %s", link.Attrs().Name)
 }
 
-// Prefix is the reverse of IPNet.
-func Prefix(network *net.IPNet) netip.Prefix {
-	if network == nil {
-		return netip.Prefix{}
-	}
-	bits, _ := network.Mask.Size()
-	return netip.PrefixFrom(Addr(network.IP), bits)
-}
-
-// FamilyOf is netlink's number for the family of an address.
-func FamilyOf(address netip.Addr) int {
-	if address.Is4() {
-		return netlink.FAMILY_V4
-	}
-	return netlink.FAMILY_V6
-}
-
-// FindAddress returns nil if the interface lacks it.
-func FindAddress(link netlink.Link, address netip.Addr) (*netlink.Addr, error) {
-	all, err := Whole(func() ([]netlink.Addr, error) { return netlink.AddrList(link, FamilyOf(address)) })
-	for _, one := range all {
-		if Addr(one.IP) == address {
-			return &one, err
-		}
-	}
-	return nil, err
-}
-
-// GiveAddress leaves one alone that the interface has, whatever its scope and length.
-func GiveAddress(link netlink.Link, address netip.Prefix, scope netlink.Scope) error {
-	if found, err := FindAddress(link, address.Addr()); found != nil || err != nil {
-		return err
-	}
-	given := &netlink.Addr{IPNet: IPNet(address), Scope: int(scope)}
-	if address.Addr().Is6() {
-		given.Flags = unix.IFA_F_NODAD
-	}
-	if err := netlink.AddrAdd(link, given); err != nil {
-		return fmt.Errorf("%s can't get %s: %w", link.Attrs().Name, address, err)
-	}
-	return nil
-}
-
-// TakeAddress removes a single address, if the interface has it.
-func TakeAddress(link netlink.Link, address netip.Addr) error {
-	return Ignore(netlink.AddrDel(link, &netlink.Addr{IPNet: IPNet(Host(address))}), unix.EADDRNOTAVAIL)
-}
-
-// LetWatchersRead waits up to a second until those who watch interfaces have read their news.
+// LetWatchersRead waits up to a second until the programs that watch interfaces have read their notifications.
 // If flannel's socket overflows, K3s crashes (flannel#2549). It holds the changes of about ten interfaces.
 func LetWatchersRead() {
-	for limit := time.Now().Add(time.Second); hasUnreadNews() && time.Now().Before(limit); {
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
-func hasUnreadNews() bool {
-	sockets, _ := os.ReadFile("/proc/net/netlink")
-	for line := range strings.Lines(string(sockets)) {
-		// sk Eth Pid Groups Rmem
-		if words := strings.Fields(line); len(words) > 4 && words[1] == "0" && words[3] == "00000001" && words[4] != "0" {
-			return true
+	for limit := time.Now().Add(time.Second); time.Now().Before(limit); time.Sleep(5 * time.Millisecond) {
+		if isBehind, err := isWatcherBehind(); !isBehind {
+			errs.Warn(err)
+			return
 		}
 	}
-	return false
 }
 
-// OnOwnThread is for work that changes its thread. That thread ends with it.
-func OnOwnThread(work func() error) error {
-	ended := make(chan error)
-	go func() {
-		runtime.LockOSThread()
-		ended <- work()
-	}()
-	return <-ended
-}
-
-// Urgently keeps the work from waiting for a CPU that pods keep busy. Where that is not allowed, it waits.
-func Urgently(work func() error) error {
-	return OnOwnThread(func() error {
-		_ = unix.SchedSetAttr(0, &unix.SchedAttr{Policy: unix.SCHED_FIFO, Priority: 1}, 0)
-		return work()
-	})
-}
-
-// Sleep is the kernel's own. Go's timers wake a thread through another, which has no priority.
-func Sleep(duration time.Duration) {
-	left := unix.NsecToTimespec(max(0, duration.Nanoseconds()))
-	for errors.Is(unix.Nanosleep(&left, &left), unix.EINTR) {
+func isWatcherBehind() (bool, error) {
+	sockets, err := store.Text("/proc/net/netlink")
+	for line := range strings.Lines(sockets) {
+		// sk Eth Pid Groups Rmem
+		if words := strings.Fields(line); len(words) > 4 && words[1] == "0" && words[3] == "00000001" && words[4] != "0" {
+			return true, nil
+		}
 	}
+	return false, err
 }

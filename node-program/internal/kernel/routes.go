@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/orders"
 )
 
@@ -18,10 +21,10 @@ func Resolve(routes []orders.Route) (resolved []netlink.Route, err error) {
 	for _, route := range routes {
 		index, isKnown := indexes[route.Device]
 		if !isKnown && route.Device != "" {
-			if link, missing := Link(route.Device); missing == nil {
+			if link, lookErr := Link(route.Device); lookErr == nil {
 				index = link.Attrs().Index
 			} else {
-				err = errors.Join(err, fmt.Errorf("no route through %w", missing))
+				err = errors.Join(err, fmt.Errorf("no route through %s: %w", route.Device, lookErr))
 			}
 			indexes[route.Device] = index
 		}
@@ -43,19 +46,45 @@ func Resolve(routes []orders.Route) (resolved []netlink.Route, err error) {
 	return resolved, err
 }
 
-// Replace goes on after a route that fails, and returns the first error.
-func Replace(routes []netlink.Route) (first error) {
+// IgnoreUnready returns nil if routes have failed only because an interface is missing, is down or lacks its address, as after a boot.
+func IgnoreUnready(err error) error {
+	return errs.Ignore(err, unix.ENODEV, unix.ENETDOWN, unix.ENETUNREACH, unix.EHOSTUNREACH, unix.EINVAL)
+}
+
+// Replace writes routes, and goes on after one that fails.
+func Replace(routes []netlink.Route) error {
 	socket, err := netlink.NewHandle(unix.NETLINK_ROUTE)
 	if err != nil {
-		return err
+		return fmt.Errorf("opening a socket for routes: %w", err)
 	}
 	defer socket.Close()
-	for _, route := range routes {
-		if err := socket.RouteReplace(&route); err != nil && first == nil {
-			first = fmt.Errorf("the route to %s: %w", route.Dst, err)
-		}
-	}
-	return first
+	return errs.Each(routes, func(route netlink.Route) error {
+		return errs.Wrap(socket.RouteReplace(&route), "writing the route to %s", route.Dst)
+	})
+}
+
+// Routes lists those of a family in a table.
+func Routes(family, table int) ([]netlink.Route, error) {
+	routes, err := Whole(func() ([]netlink.Route, error) {
+		return netlink.RouteListFiltered(family, &netlink.Route{Table: table}, netlink.RT_FILTER_TABLE)
+	})
+	return routes, errs.Wrap(IgnoreUnsupported(err), "listing the routes of table %d", table)
+}
+
+// Rules lists the routing rules of a family. A kernel without IPv6 has none of that.
+func Rules(family int) ([]netlink.Rule, error) {
+	rules, err := Whole(func() ([]netlink.Rule, error) { return netlink.RuleList(family) })
+	return rules, errs.Wrap(IgnoreUnsupported(err), "listing the routing rules")
+}
+
+// AddRule adds a routing rule, unless it is there.
+func AddRule(rule *netlink.Rule) error {
+	return errs.Wrap(errs.Ignore(netlink.RuleAdd(rule), unix.EEXIST), "adding the routing rule %d", rule.Priority)
+}
+
+// RemoveRule removes a routing rule, if it is there.
+func RemoveRule(rule *netlink.Rule) error {
+	return errs.Wrap(errs.Ignore(netlink.RuleDel(rule), unix.ENOENT), "removing the routing rule %d", rule.Priority)
 }
 
 type place struct {
@@ -73,7 +102,7 @@ func present(routes []orders.Route) (map[place]netlink.Route, error) {
 	for _, route := range routes {
 		wanted[place{route.To, cmp.Or(route.Table, unix.RT_TABLE_MAIN), cmp.Or(route.Protocol, unix.RTPROT_BOOT)}] = true
 	}
-	return Whole(func() (map[place]netlink.Route, error) {
+	found, err := Whole(func() (map[place]netlink.Route, error) {
 		found := map[place]netlink.Route{}
 		return found, netlink.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, netlink.RT_FILTER_TABLE, func(route netlink.Route) bool {
 			if wanted[placeOf(route)] {
@@ -82,6 +111,7 @@ func present(routes []orders.Route) (map[place]netlink.Route, error) {
 			return true
 		})
 	})
+	return found, errs.Wrap(err, "listing the routes")
 }
 
 // Route writes only the routes that differ: each change of one would wake the keeper again.
@@ -90,7 +120,7 @@ func Route(routes []orders.Route) error {
 	if err != nil {
 		return err
 	}
-	wanted, missing := Resolve(routes)
+	wanted, err := Resolve(routes)
 	var differing []netlink.Route
 	for _, route := range wanted {
 		now, isThere := found[placeOf(route)]
@@ -99,15 +129,14 @@ func Route(routes []orders.Route) error {
 			differing = append(differing, route)
 		}
 	}
-	return errors.Join(missing, Replace(differing))
+	return errors.Join(err, Replace(differing))
 }
 
-// Unroute goes by destinations, not by the protocol's number alone: FRR has ours too.
+// Unroute removes routes. It goes by destinations, not by the protocol's number alone: FRR has ours too.
 func Unroute(routes []orders.Route) error {
 	found, err := present(routes)
-	for _, route := range found {
-		gone := netlink.RouteDel(&netlink.Route{Dst: route.Dst, Table: route.Table, Protocol: route.Protocol, Scope: route.Scope})
-		err = errors.Join(err, Ignore(gone, unix.ESRCH))
-	}
-	return err
+	return errors.Join(err, errs.Each(slices.Collect(maps.Values(found)), func(route netlink.Route) error {
+		err := netlink.RouteDel(&netlink.Route{Dst: route.Dst, Table: route.Table, Protocol: route.Protocol, Scope: route.Scope})
+		return errs.Wrap(errs.Ignore(err, unix.ESRCH), "removing the route to %s", route.Dst)
+	}))
 }

@@ -18,7 +18,7 @@ type Proposal struct {
 	LatestMs int
 }
 
-// Hold gives the switch back what is left of the longest lease.
+// Hold returns a lease. The switch back gets what is left of the longest one.
 func Hold(network orders.Network, fromMs, forMs int) Proposal {
 	return Proposal{Network: network, FromMs: fromMs, UntilMs: fromMs + forMs, LatestMs: fromMs + max(forMs, longestMs)}
 }
@@ -43,12 +43,12 @@ type Switch struct {
 // IsLeased tells whether the proposal holds.
 func (standing Standing) IsLeased(nowMs int) bool { return nowMs < standing.Proposal.UntilMs }
 
-// TurnMs is when the keeper begins to prepare the switch back.
+// TurnMs returns when the keeper begins to prepare the switch back.
 func (standing Standing) TurnMs() int {
 	return standing.Proposal.UntilMs - 1500 - min(standing.AheadMs/2, 2500)
 }
 
-// Wanted is the switch that a node on another network must make.
+// Wanted returns the switch that a node on another network must make.
 func (standing Standing) Wanted(nowMs int) Switch {
 	proposal := standing.Proposal
 	wanted := Switch{To: standing.Decision, AtMs: nowMs, ByMs: nowMs + 5000 + min(standing.AheadMs, 3000)}
@@ -71,7 +71,8 @@ func (standing Standing) Wanted(nowMs int) Switch {
 	return wanted
 }
 
-// Accept never refuses an order for flannel while flannel stands by. One that was held up may come after that.
+// Accept returns the switch that an order asks for, or refuses it.
+// It never refuses one for flannel while flannel stands by. One that was held up may come after that.
 func (standing Standing) Accept(order orders.Propose, nowMs int) (Switch, error) {
 	isTooEarly := order.AtMs-nowMs > order.EarlyMs
 	if order.Network == orders.Cilium {

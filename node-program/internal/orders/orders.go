@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+
+	"cni-migrate/node-program/internal/errs"
 )
 
 // Network carries the pods: flannel or cilium.
@@ -34,7 +36,7 @@ func handle[Given, Answer any](carryOut func(Given) (Answer, error)) handler {
 	}
 }
 
-// CarryOut does nothing unless the order has arrived whole.
+// CarryOut reads an order, carries it out and writes the answer. It does nothing unless the order has arrived whole.
 func (handlers Handlers) CarryOut(name string, input io.Reader, output io.Writer) error {
 	carryOut, isKnown := handlers[name]
 	if !isKnown {
@@ -47,10 +49,10 @@ func (handlers Handlers) CarryOut(name string, input io.Reader, output io.Writer
 		return err
 	}
 	// This version writes an empty list as one, not as null.
-	return answers.MarshalEncode(jsontext.NewEncoder(output, jsontext.AllowInvalidUTF8(true)), answer)
+	return errs.Wrap(answers.MarshalEncode(jsontext.NewEncoder(output, jsontext.AllowInvalidUTF8(true)), answer), "writing the answer")
 }
 
-// UnmarshalText refuses any other word, so that none reaches a path or a file.
+// UnmarshalText reads a network's name. It refuses any other word, so that none reaches a path or a file.
 func (network *Network) UnmarshalText(text []byte) error {
 	named := Network(text)
 	if named != Flannel && named != Cilium {

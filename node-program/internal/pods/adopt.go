@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/cilium"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/store"
@@ -23,26 +24,30 @@ var Bypass = kernel.Filter{
 }
 
 // Adopt gives the pod an endpoint. flannel goes on carrying it. waits: see cilium.Endpoint.
-func (pod Pod) Adopt(settings orders.Settings, mtus cilium.MTUs, waits bool) error {
+func (pod Pod) Adopt(state store.State, settings orders.Settings, mtus cilium.MTUs, waits bool) error {
 	isKnown, err := cilium.HasEndpoint(pod.ID)
 	if err != nil {
 		return err
 	}
-	if isKnown && !pod.isHalfReleased() {
-		link, err := kernel.Link(pod.Lxc())
+	if isKnown {
+		isHalfReleased, err := pod.isHalfReleased(state)
 		if err != nil {
 			return err
 		}
-		return pod.asCiliums(link, mtus)
-	}
-	if isKnown {
+		if !isHalfReleased {
+			link, err := kernel.Link(pod.Lxc())
+			if err != nil {
+				return err
+			}
+			return pod.asCiliums(state, link, mtus)
+		}
 		if err := pod.Release(settings); err != nil {
 			return err
 		}
 	}
 	var link, bridge netlink.Link
 	var mac string
-	return kernel.InOrder(
+	return errs.InOrder(
 		func() error {
 			return pod.enter(func(in inside) (err error) {
 				mac = in.eth0.Attrs().HardwareAddr.String()
@@ -54,8 +59,8 @@ func (pod Pod) Adopt(settings orders.Settings, mtus cilium.MTUs, waits bool) err
 		func() error { return pod.takeName(link) },
 		// The pod has the bridge's address in its ARP cache. The kernel drops frames for another, once they skip the bridge.
 		// After the renaming: a rollback finds the pod by that name.
-		func() error { return netlink.LinkSetHardwareAddr(link, bridge.Attrs().HardwareAddr) },
-		func() error { return pod.asCiliums(link, mtus) },
+		func() error { return setMAC(link, bridge.Attrs().HardwareAddr) },
+		func() error { return pod.asCiliums(state, link, mtus) },
 		kernel.Sysctl{Key: kernel.RPFilter(pod.Lxc()), Value: "0"}.Set,
 		func() error { return addBypass(link) },
 		func() error {
@@ -75,7 +80,7 @@ func (pod Pod) takeName(link netlink.Link) error {
 		return nil
 	}
 	if err := netlink.LinkSetAlias(link, fmt.Sprint(was.Name, " ", was.HardwareAddr)); err != nil {
-		return err
+		return fmt.Errorf("noting the name of %s in its alias: %w", was.Name, err)
 	}
 	return pod.rename(link, pod.Lxc())
 }
@@ -90,56 +95,64 @@ func addBypass(link netlink.Link) error {
 	return Bypass.Put(link)
 }
 
-// Of a pod that has an endpoint. The agent does not notice that its interface has another name, address or no program.
-func (pod Pod) isHalfReleased() bool {
-	if store.Network() != orders.Flannel {
-		return false
+// isHalfReleased tells whether a release of this pod, which has an endpoint, was cut short.
+// The agent does not notice that its interface has another name, address or no program.
+func (pod Pod) isHalfReleased(state store.State) (bool, error) {
+	if network, err := state.Network(); network != orders.Flannel {
+		return false, err
 	}
-	link, err := netlink.LinkByName(pod.Lxc())
-	if err != nil {
-		return true
+	link, err := kernel.FindLink(pod.Lxc())
+	if link == nil {
+		return true, err
 	}
 	// Its former address may be the bridge's, which an adoption gives it too.
 	if _, mac := former(link); bytes.Equal(mac, link.Attrs().HardwareAddr) {
-		if bridge, err := netlink.LinkByName(Bridge); err != nil || !bytes.Equal(mac, bridge.Attrs().HardwareAddr) {
-			return true
+		if bridge, err := kernel.FindLink(Bridge); bridge == nil || !bytes.Equal(mac, bridge.Attrs().HardwareAddr) {
+			return true, err
 		}
 	}
 	queue, err := kernel.QueueKind(link)
-	return err == nil && queue != "clsact"
+	return queue != "clsact", err
 }
 
 // Program returns the number of Cilium's program for the pod's packets, or 0, and whether our filter gets them first.
-func (pod Pod) Program() (id int, isBypassed bool) {
-	link, err := netlink.LinkByName(pod.Lxc())
-	if err != nil {
-		return 0, false
+func (pod Pod) Program() (id int, isBypassed bool, err error) {
+	link, err := kernel.FindLink(pod.Lxc())
+	if link == nil {
+		return 0, false, err
 	}
-	filters, _ := kernel.Filters(link, netlink.HANDLE_MIN_INGRESS)
+	filters, err := kernel.Filters(link, netlink.HANDLE_MIN_INGRESS)
 	for _, filter := range filters {
 		isBypassed = isBypassed || Bypass.Is(filter)
 		if strings.Contains(filter.Name, "cil_from_cont") {
-			return filter.Id, isBypassed
+			return filter.Id, isBypassed, err
 		}
 	}
-	return 0, false
+	return 0, false, err
 }
 
-// AdoptAll fails until every pod has its endpoint and Cilium's program. A pod that ends meanwhile is no failure.
-func AdoptAll(settings orders.Settings) error {
+func (pod Pod) checkProgram() error {
+	if id, _, err := pod.Program(); id != 0 || err != nil {
+		return err
+	}
+	return errors.New("the agent has not loaded its program yet")
+}
+
+// AdoptAll adopts the running pods, and fails until each has its endpoint and Cilium's program. A pod that ends meanwhile is no failure.
+func AdoptAll(state store.State, settings orders.Settings) error {
 	mtus, err := cilium.ReadMTUs()
 	if err != nil {
 		return err
 	}
 	return Each(func(pod Pod) error {
-		err := pod.Adopt(settings, mtus, false)
-		if id, _ := pod.Program(); err == nil && id == 0 {
-			err = errors.New("the agent has not loaded its program yet")
+		err := errs.InOrder(func() error { return pod.Adopt(state, settings, mtus, false) }, pod.checkProgram)
+		isRunning, lookErr := store.Exists(resultOf(pod.ID))
+		if isRunning && err != nil {
+			isRunning = !hasEnded(pod.enter(func(inside) error { return nil }))
 		}
-		if !store.Exists(resultOf(pod.ID)) || err != nil && pod.enter(func(inside) error { return nil }) != nil {
-			cilium.ForgetEndpoint(pod.ID)
-			return nil
+		if isRunning || lookErr != nil {
+			return errors.Join(err, lookErr)
 		}
-		return err
+		return errs.Tolerate(cilium.ForgetEndpoint(pod.ID))
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/store"
 )
@@ -18,26 +19,57 @@ const (
 	delegations = "/var/lib/cni/flannel"
 )
 
-func holderOf(lease string) string {
-	id, _, _ := strings.Cut(store.Text(lease), "\r")
-	return id
+func holderOf(lease string) (string, error) {
+	text, err := store.Text(lease)
+	id, _, _ := strings.Cut(text, "\r")
+	return id, err
+}
+
+func isAddress(name string) bool {
+	_, err := netip.ParseAddr(name)
+	return err == nil
+}
+
+// freeIfEnded removes a lease whose pod is known to have ended.
+func freeIfEnded(state store.State, lease string) error {
+	id, err := holderOf(lease)
+	// host-local may be writing an empty one just now.
+	if !sandboxID.MatchString(id) {
+		return err
+	}
+	for _, sign := range []string{resultOf(id), filepath.Join(state.Started, id)} {
+		if isThere, err := store.Exists(sign); isThere || err != nil {
+			return err
+		}
+	}
+	return store.Remove(lease, filepath.Join(delegations, id))
+}
+
+// lease writes the files that flannel's plugin would have written for the pod.
+func (pod Pod) lease(delegation []byte) error {
+	err := errs.Each(pod.Addresses, func(address netip.Addr) error {
+		lease := filepath.Join(leases, address.String())
+		if holder, err := holderOf(lease); holder == pod.ID || err != nil {
+			return err
+		}
+		return os.WriteFile(lease, []byte(pod.ID+"\r\neth0"), 0o600)
+	})
+	file := filepath.Join(delegations, pod.ID)
+	if isThere, lookErr := store.Exists(file); isThere || lookErr != nil {
+		return errors.Join(err, lookErr)
+	}
+	return errors.Join(err, os.WriteFile(file, delegation, 0o600))
 }
 
 // SyncLeases tells flannel's IPAM of the pods that started and ended while Cilium's gave out the addresses.
-func SyncLeases(settings orders.Settings) error {
+func SyncLeases(state store.State, settings orders.Settings) error {
 	if err := errors.Join(os.MkdirAll(leases, 0o700), os.MkdirAll(delegations, 0o700)); err != nil {
 		return err
 	}
 	files, err := os.ReadDir(leases)
 	for _, file := range files {
-		lease := filepath.Join(leases, file.Name())
-		id := holderOf(lease)
-		// host-local may be writing an empty one just now.
-		if _, other := netip.ParseAddr(file.Name()); other != nil || !sandboxID.MatchString(id) {
-			continue
-		}
-		if !store.Exists(resultOf(id)) && !store.Exists(filepath.Join(store.Started, id)) {
-			err = errors.Join(err, store.Remove(lease, filepath.Join(delegations, id)))
+		if isAddress(file.Name()) {
+			err = errors.Join(err, freeIfEnded(state, filepath.Join(leases, file.Name())))
 		}
 	}
 	var ranges []string
@@ -46,15 +78,7 @@ func SyncLeases(settings orders.Settings) error {
 	}
 	delegation := fmt.Appendf(nil, `{"cniVersion":"1.0.0","name":"cbr0","type":"bridge","ipam":{"type":"host-local","ranges":[%s]}}`,
 		strings.Join(ranges, ","))
-	for _, pod := range List() {
-		for _, address := range pod.Addresses {
-			if lease := filepath.Join(leases, address.String()); holderOf(lease) != pod.ID {
-				err = errors.Join(err, os.WriteFile(lease, []byte(pod.ID+"\r\neth0"), 0o600))
-			}
-		}
-		if file := filepath.Join(delegations, pod.ID); !store.Exists(file) {
-			err = errors.Join(err, os.WriteFile(file, delegation, 0o600))
-		}
-	}
-	return err
+	running, listErr := List()
+	err = errors.Join(err, listErr, errs.Each(running, func(pod Pod) error { return pod.lease(delegation) }))
+	return errs.Wrap(err, "updating flannel's leases")
 }

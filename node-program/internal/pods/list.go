@@ -8,12 +8,11 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"sync"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -27,7 +26,7 @@ type Pod struct {
 	Addresses []netip.Addr
 }
 
-// Lxc is the name that Cilium's plugin would give the node's end of its veth. Cilium's iptables rules go by that.
+// Lxc returns the name that Cilium's plugin would give the node's end of its veth. Cilium's iptables rules go by that.
 func (pod Pod) Lxc() string {
 	return fmt.Sprintf("lxc%x", sha256.Sum256([]byte(pod.ID+":eth0")))[:15]
 }
@@ -79,21 +78,40 @@ func parse(cached []byte) (pod Pod, isPod bool) {
 	return pod, sandboxID.MatchString(pod.ID) && pod.Netns != "" && pod.Name != "" && len(pod.Addresses) > 0
 }
 
-// List goes by what containerd remembers of each pod's network.
-func List() (all []Pod) {
-	files, _ := filepath.Glob(resultOf("*"))
-	for _, file := range files {
-		cached, _ := os.ReadFile(file)
-		if pod, isPod := parse(cached); isPod && store.Exists(pod.Netns) {
+// read reads one of containerd's files. One that has gone meanwhile is no pod.
+func read(file string) (pod Pod, isPod bool, err error) {
+	cached, err := os.ReadFile(file)
+	if err != nil {
+		return pod, false, store.IgnoreMissing(file, err)
+	}
+	pod, isPod = parse(cached)
+	return pod, isPod, nil
+}
+
+// readRunning reads one of containerd's files. One whose network namespace has gone is no pod.
+func readRunning(file string) (pod Pod, isPod bool, err error) {
+	if pod, isPod, err = read(file); isPod {
+		isPod, err = store.Exists(pod.Netns)
+	}
+	return pod, isPod, err
+}
+
+// List lists the running pods, by what containerd remembers of their networks. With an error, it returns those that it could read.
+func List() (all []Pod, err error) {
+	files, err := store.Glob(resultOf("*"))
+	err = errors.Join(err, errs.Each(files, func(file string) error {
+		pod, isPod, err := readRunning(file)
+		if isPod {
 			all = append(all, pod)
 		}
-	}
-	return all
+		return err
+	}))
+	return all, errs.Wrap(err, "listing the pods")
 }
 
 // Each works on four pods at a time, as many as the agent builds. Its error has one line for each pod that failed.
 func Each(work func(Pod) error) error {
-	all := List()
+	all, err := List()
 	failures := make([]error, len(all))
 	places := make(chan struct{}, 4)
 	var workers sync.WaitGroup
@@ -101,11 +119,11 @@ func Each(work func(Pod) error) error {
 		places <- struct{}{}
 		workers.Go(func() {
 			if err := work(pod); err != nil {
-				failures[at] = fmt.Errorf("%s: %s", pod, strings.ReplaceAll(err.Error(), "\n", "; "))
+				failures[at] = fmt.Errorf("%s: %s", pod, errs.OneLine(err))
 			}
 			<-places
 		})
 	}
 	workers.Wait()
-	return errors.Join(failures...)
+	return errors.Join(err, errors.Join(failures...))
 }

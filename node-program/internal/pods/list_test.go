@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// In libcni's order. containerd hands it the pod's annotations.
+// cached returns a file of libcni, in its order. containerd hands it the pod's annotations.
 func cached(annotations, ips string) string {
 	return `{"kind":"cniCacheV1","containerId":"a1","config":"e30=","ifName":"eth0",` +
 		`"cniArgs":[["K8S_POD_NAMESPACE","shop"],["K8S_POD_NAME","web-0"],["K8S_POD_UID","f0"]],` +

@@ -12,36 +12,35 @@ import (
 
 	"github.com/containernetworking/cni/pkg/invoke"
 
-	"cni-migrate/node-program/internal/kernel"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/store"
 )
 
 // MapPortsAgain makes every running pod one of this CNI network, with portmap's rules for its host ports.
 func MapPortsAgain(network string) error {
 	// What containerd remembers of pods that started without portmap. A rollback to flannel finds pods by this name.
-	files, _ := filepath.Glob(results + "/cilium-*-eth0")
-	for _, file := range files {
+	files, err := store.Glob(results + "/cilium-*-eth0")
+	err = errors.Join(err, errs.Each(files, func(file string) error {
 		renamed := filepath.Join(results, network+strings.TrimPrefix(filepath.Base(file), "cilium"))
-		if err := kernel.Ignore(os.Rename(file, renamed), fs.ErrNotExist); err != nil {
+		return errs.Ignore(os.Rename(file, renamed), fs.ErrNotExist)
+	}))
+	files, listErr := store.Glob(filepath.Join(results, network+"-*-eth0"))
+	return errors.Join(err, listErr, errs.Each(files, func(file string) error {
+		cached, err := os.ReadFile(file)
+		pod, isPod := parse(cached)
+		if !isPod {
+			return store.IgnoreMissing(file, err)
+		}
+		isRunning, err := store.Exists(pod.Netns)
+		if err != nil {
 			return err
 		}
-	}
-	files, _ = filepath.Glob(filepath.Join(results, network+"-*-eth0"))
-	for _, file := range files {
-		cached, _ := os.ReadFile(file)
-		pod, isPod := parse(cached)
-		if isPod && !store.Exists(pod.Netns) {
+		if !isRunning {
 			// The pod has ended under the other name.
-			if err := store.Remove(file); err != nil {
-				return err
-			}
-		} else if isPod {
-			if err := pod.mapPorts(network, cached); err != nil {
-				return fmt.Errorf("portmap refuses %s: %w", pod, err)
-			}
+			return store.Remove(file)
 		}
-	}
-	return nil
+		return errs.Wrap(pod.mapPorts(network, cached), "portmap refuses %s", pod)
+	}))
 }
 
 func (pod Pod) mapPorts(network string, cached []byte) error {
@@ -51,7 +50,7 @@ func (pod Pod) mapPorts(network string, cached []byte) error {
 		Result         Result
 	}
 	if err := json.Unmarshal(cached, &file); err != nil || len(file.CapabilityArgs.PortMappings) == 0 {
-		return err
+		return errs.Wrap(err, "reading its host ports")
 	}
 	var ips []object
 	for _, ip := range file.Result.IPs {
@@ -62,6 +61,9 @@ func (pod Pod) mapPorts(network string, cached []byte) error {
 		"runtimeConfig": object{"portMappings": file.CapabilityArgs.PortMappings},
 		"prevResult":    object{"cniVersion": "0.3.1", "ips": ips},
 	})
+	if err != nil {
+		return fmt.Errorf("encoding its host ports: %w", err)
+	}
 	call := &invoke.Args{Command: "ADD", ContainerID: pod.ID, NetNS: pod.Netns, IfName: "eth0", Path: "/opt/cni/bin"}
-	return errors.Join(err, invoke.ExecPluginWithoutResult(context.Background(), "/opt/cni/bin/portmap", configuration, call, nil))
+	return errs.Wrap(invoke.ExecPluginWithoutResult(context.Background(), "/opt/cni/bin/portmap", configuration, call, nil), "running portmap")
 }

@@ -9,27 +9,32 @@ import (
 	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/cilium"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 )
 
 // Release gives the pod back to flannel, from any point of an adoption or a release. A pod that ends meanwhile is no failure.
 func (pod Pod) Release(settings orders.Settings) error {
-	if link, err := netlink.LinkByName(pod.Lxc()); err == nil {
-		if err := pod.giveBack(link, settings); err != nil && kernel.Has(pod.Lxc()) {
+	link, err := kernel.FindLink(pod.Lxc())
+	if err != nil {
+		return err
+	}
+	if link != nil {
+		if err := kernel.UnlessGone(pod.Lxc(), pod.giveBack(link, settings)); err != nil {
 			return fmt.Errorf("%s can't be given back to flannel: %w", pod.Lxc(), err)
 		}
 		return pod.leaveCilium(link.Attrs().Index)
 	}
 	index := 0
-	_ = pod.enter(func(in inside) error {
+	err = pod.tryInside(func(in inside) error {
 		link, err := in.nodeEnd()
 		if err == nil {
 			index = link.Attrs().Index
 		}
 		return err
 	})
-	return pod.leaveCilium(index)
+	return errors.Join(err, pod.leaveCilium(index))
 }
 
 func (pod Pod) giveBack(link netlink.Link, settings orders.Settings) error {
@@ -42,45 +47,48 @@ func (pod Pod) giveBack(link netlink.Link, settings orders.Settings) error {
 		return err
 	}
 	if mac != nil {
-		if err := netlink.LinkSetHardwareAddr(link, mac); err != nil {
+		if err := setMAC(link, mac); err != nil {
 			return err
 		}
 	}
 	return pod.rename(link, name)
 }
 
-// After the renaming: the agent sets the interface down, if it finds it by its name.
+// leaveCilium removes the endpoint, and what Cilium has put on the interface with this index.
+// It comes after the renaming: the agent sets the interface down, if it finds it by its name.
 func (pod Pod) leaveCilium(index int) error {
-	cilium.ForgetEndpoint(pod.ID)
-	link, err := netlink.LinkByIndex(index)
-	if err != nil {
-		return nil
+	forgetErr := errs.Tolerate(cilium.ForgetEndpoint(pod.ID))
+	link, err := kernel.FindLinkAt(index)
+	if link == nil {
+		return errors.Join(forgetErr, err)
 	}
-	err = kernel.InOrder(
+	name := link.Attrs().Name
+	err = errs.InOrder(
 		// Cilium's filter and the bypass go at once, with their queue. Until now the agent could attach its program again.
 		func() error { return pod.restoreQueue(link) },
 		func() error {
 			// Only an interface that has had Cilium's name has an alias, or lacks the host's rp_filter.
-			if name, _ := former(link); name != link.Attrs().Name && link.Attrs().Name != fmt.Sprintf("veth%.8s", pod.ID) {
+			if formerName, _ := former(link); formerName != name && name != fmt.Sprintf("veth%.8s", pod.ID) {
 				return nil
 			}
-			return kernel.InOrder(
-				func() error { return kernel.AsNewInterface(link.Attrs().Name) },
-				func() error { return netlink.LinkSetUp(link) },
-				func() error { return netlink.LinkSetAlias(link, "") },
+			return errs.InOrder(
+				func() error { return kernel.AsNewInterface(name) },
+				func() error { return kernel.SetUp(link) },
+				func() error { return errs.Wrap(netlink.LinkSetAlias(link, ""), "removing the alias of %s", name) },
 			)
 		},
 	)
-	if !kernel.Has(link.Attrs().Name) {
-		return nil
-	}
-	return err
+	return errors.Join(forgetErr, kernel.UnlessGone(name, err))
 }
 
-// The CNI plugin "bandwidth" sends a pod's packets through an interface that limits them, which is still there.
+// restoreQueue gives the interface the queue that it had on flannel: none, or that of the CNI plugin "bandwidth".
+// That one sends a pod's packets through an interface that limits them, which is still there.
 func (pod Pod) restoreQueue(link netlink.Link) error {
-	limiter, err := netlink.LinkByName(fmt.Sprintf("bwp%x", sha512.Sum512([]byte("cbr0"+pod.ID)))[:15])
+	limiter, err := kernel.FindLink(fmt.Sprintf("bwp%x", sha512.Sum512([]byte("cbr0"+pod.ID)))[:15])
 	if err != nil {
+		return err
+	}
+	if limiter == nil {
 		if queue, err := kernel.QueueKind(link); queue != "clsact" {
 			return err
 		}
@@ -92,8 +100,5 @@ func (pod Pod) restoreQueue(link netlink.Link) error {
 		ClassId:     netlink.MakeHandle(1, 1),
 		Actions:     []netlink.Action{netlink.NewMirredAction(limiter.Attrs().Index)},
 	}))
-	if err != nil {
-		return fmt.Errorf("its bandwidth limit can't be restored: %w", err)
-	}
-	return nil
+	return errs.Wrap(err, "restoring its bandwidth limit")
 }

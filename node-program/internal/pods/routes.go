@@ -70,7 +70,7 @@ func (v view) subnetRoute(to netip.Prefix, source netip.Addr) netlink.Route {
 	return route
 }
 
-// kindOf also returns the route as it is written, with its MTU.
+// kindOf returns a route's kind, and the route as it is written, with its MTU.
 func (v view) kindOf(route netlink.Route) (kind, netlink.Route) {
 	to, via := kernel.Prefix(route.Dst), kernel.Addr(route.Gw)
 	found, model := toRange, v.plainRoute(to, via)
@@ -113,7 +113,7 @@ func withMTU(route netlink.Route, mtu int) netlink.Route {
 	return route
 }
 
-// isPlain is false for a pod with routes or rules of its own, as for a VPN. It may depend on flannel's routes.
+// isPlain tells whether the pod has no routes or rules of its own, as for a VPN. Those may depend on flannel's routes.
 // The altname comes last: a route to a range that is there afterwards is the pod's own.
 func (v view) isPlain(all map[kind][]netlink.Route) bool {
 	usualRules, usualRanges := 3, 1
@@ -134,6 +134,7 @@ func (v view) isPlain(all map[kind][]netlink.Route) bool {
 	return len(all[toGateway]) == 0 || len(all[toGateway]) == 1 && goesTo(all[toGateway], gateway)
 }
 
+// toCilium returns the edits that make the routes as Cilium's.
 // Cilium limits packets by the default route, and takes any that fit the node's interfaces. The agent keeps only that route's
 // MTU up to date, so flannel's routes to the subnet and to the cluster go.
 // The subnet's route stays until the commit. On flannel, the node would route between its pods without it, and its ICMP
@@ -159,7 +160,7 @@ func (v view) toCilium(mtus cilium.MTUs, isCommitted bool) (edits []edit) {
 	return edits
 }
 
-// toTrial undoes what the commit has changed.
+// toTrial returns the edits that undo what the commit has changed.
 func (v view) toTrial(family orders.Family, mtu int) []edit {
 	gateway := kernel.Host(family.Router)
 	if !goesTo(v.byKind()[toGateway], gateway) {
@@ -168,7 +169,7 @@ func (v view) toTrial(family orders.Family, mtu int) []edit {
 	return []edit{{add, withMTU(v.subnetRoute(family.Own, v.address), mtu)}, {remove, v.plainRoute(gateway, netip.Addr{})}}
 }
 
-// toFlannel leaves an MTU that is less than Cilium's: the pod's owner has chosen it.
+// toFlannel returns the edits that make the routes as flannel's. It leaves an MTU that is less than Cilium's: the pod's owner has chosen it.
 func (v view) toFlannel(family orders.Family, ciliumMTU int) (edits []edit) {
 	all := v.byKind()
 	for _, route := range slices.Concat(all[byDefault], all[toRange], all[toSubnet]) {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 	"golang.org/x/sys/unix"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/flows"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
@@ -22,7 +23,7 @@ import (
 
 func milliseconds(ms int) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// ConnectProbe also keeps the last line of a web server's answer.
+// ConnectProbe tries all targets at the same time. It keeps the last line of a web server's answer.
 func (Node) ConnectProbe(order orders.ConnectProbe) (answer orders.ConnectProbeAnswer, _ error) {
 	flows.NoteProbed(0, order.Targets...)
 	answer.Attempts = together(order.Targets, func(target orders.Target) orders.Attempt {
@@ -31,7 +32,7 @@ func (Node) ConnectProbe(order orders.ConnectProbe) (answer orders.ConnectProbeA
 	return answer, nil
 }
 
-// The duration of one that connects is that of its handshake.
+// attempt tries a target once. The duration of one that connects is that of its handshake.
 func attempt(target orders.Target, limit time.Duration, readsAnswer bool) orders.Attempt {
 	began := time.Now()
 	sinceMs := func() int { return int(time.Since(began).Milliseconds()) }
@@ -47,13 +48,13 @@ func attempt(target orders.Target, limit time.Duration, readsAnswer bool) orders
 	if err != nil {
 		return result
 	}
-	defer func() { _ = conn.Close() }()
+	defer conn.Close()
 	switch {
 	case isDNS:
 		result.Outcome = askName(conn, name)
 		result.DurationMs = sinceMs()
-	case target.Kind == "forbidden" && !endsInOrder(conn.(*net.TCPConn)):
-		result.Outcome = "half-open"
+	case target.Kind == "forbidden":
+		result.Outcome = closeOutcome(conn.(*net.TCPConn))
 	case target.Kind == "http":
 		answer := bufio.NewReaderSize(conn, 400)
 		if result.Outcome = request(conn, answer, target); result.Outcome == "timeout" {
@@ -76,8 +77,8 @@ func askName(conn net.Conn, name string) string {
 		Header:    dnsmessage.Header{ID: id, RecursionDesired: true},
 		Questions: []dnsmessage.Question{{Name: asked, Type: dnsmessage.TypeA, Class: dnsmessage.ClassINET}},
 	}
-	packet, unpacked := question.Pack()
-	if errors.Join(err, unpacked) != nil {
+	packet, packErr := question.Pack()
+	if errors.Join(err, packErr) != nil {
 		return "other"
 	}
 	answer, length := make([]byte, 512), 0
@@ -93,25 +94,29 @@ func askName(conn net.Conn, name string) string {
 	return "ok"
 }
 
-// request waits for the first byte of the answer.
+// request asks a web server, and waits for the first byte of the answer.
 func request(conn net.Conn, answer *bufio.Reader, target orders.Target) string {
 	host := net.JoinHostPort(target.Address, strconv.Itoa(target.Port))
 	// A server may have answered and closed already.
-	_, _ = fmt.Fprintf(conn, "GET / HTTP/1.0\r\nHost: %s\r\nUser-Agent: cni-migrate\r\n\r\n", host)
-	_, err := answer.Peek(1)
-	if outcome := outcomeOf(err); outcome == "ok" || outcome == "timeout" {
+	_, err := fmt.Fprintf(conn, "GET / HTTP/1.0\r\nHost: %s\r\nUser-Agent: cni-migrate\r\n\r\n", host)
+	if !errs.IsLocalFault(err) {
+		_, err = answer.Peek(1)
+	}
+	if outcome := outcomeOf(err); outcome == "ok" || outcome == "timeout" || errs.IsLocalFault(err) {
 		return outcome
 	}
 	return "reset"
 }
 
-// Only servers that answer in HTTP get HTTP requests later.
+// lastLine reads the last line of an answer in HTTP. Only servers that answer in HTTP get HTTP requests later.
 func lastLine(conn net.Conn, answer *bufio.Reader) (outcome string, said *string) {
 	until := time.Now().Add(2 * time.Second)
 	for number := 0; number <= 64 && time.Now().Before(until); number++ {
-		_ = conn.SetReadDeadline(time.Now().Add(300 * time.Millisecond))
+		if conn.SetReadDeadline(time.Now().Add(300*time.Millisecond)) != nil {
+			return "other", nil
+		}
 		line, err := answer.ReadSlice('\n')
-		if number == 0 && !strings.HasPrefix(string(line), "HTTP/") {
+		if errs.IsLocalFault(err) || number == 0 && !strings.HasPrefix(string(line), "HTTP/") {
 			return "other", nil
 		}
 		if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
@@ -131,26 +136,33 @@ func printable(letter rune) rune {
 	return letter
 }
 
-// The kernel tells nobody when bytes are acknowledged. So this looks, until one of them holds or the time is over.
-func awaitState(conn *net.TCPConn, limit time.Duration, holds func(*unix.TCPInfo) bool) bool {
+// awaitState polls a connection's state until it holds or the time is over. The kernel tells nobody when bytes are acknowledged.
+func awaitState(conn *net.TCPConn, limit time.Duration, holds func(*unix.TCPInfo) bool) (bool, error) {
 	socket, err := conn.SyscallConn()
 	for until := time.Now().Add(limit); err == nil && time.Now().Before(until); time.Sleep(20 * time.Millisecond) {
 		var state *unix.TCPInfo
-		_ = socket.Control(func(fd uintptr) { state, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) })
-		if state != nil && err == nil && holds(state) {
-			return true
+		controlErr := socket.Control(func(fd uintptr) { state, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) })
+		if err = errors.Join(err, controlErr); err == nil && holds(state) {
+			return true, nil
 		}
 	}
-	return false
+	return false, errs.Wrap(err, "reading a connection's state")
 }
 
-// The other end acknowledges a FIN at once if more than a handshake arrives.
-func endsInOrder(conn *net.TCPConn) bool {
-	return conn.CloseWrite() != nil ||
-		awaitState(conn, 500*time.Millisecond, func(state *unix.TCPInfo) bool { return state.State != unix.BPF_TCP_FIN_WAIT1 })
+// closeOutcome closes our half of a connection. The other end acknowledges that at once if more than a handshake arrives.
+func closeOutcome(conn *net.TCPConn) string {
+	// It fails after a reset, which is an answer too.
+	if conn.CloseWrite() != nil {
+		return "ok"
+	}
+	isAnswered, err := awaitState(conn, 500*time.Millisecond, func(state *unix.TCPInfo) bool { return state.State != unix.BPF_TCP_FIN_WAIT1 })
+	if isAnswered || err != nil {
+		return outcomeOf(err)
+	}
+	return "half-open"
 }
 
-// LargePackets needs only the other end's kernel: its program need not read the bytes.
+// LargePackets tries whether large packets reach each target's kernel. Its program need not read the bytes.
 func (Node) LargePackets(order orders.LargePackets) (answer orders.LargePacketsAnswer, _ error) {
 	for at := range order.Targets {
 		order.Targets[at].Kind = "whole"
@@ -167,7 +179,7 @@ func sendLarge(target orders.Target) string {
 	defer cancel()
 	conn, err := dial(ctx, target, "tcp", false)
 	if err == nil {
-		defer func() { _ = conn.Close() }()
+		defer conn.Close()
 		// The line has no end, so a web server waits.
 		_, err = io.WriteString(conn, "GET /?"+strings.Repeat("0", 5994))
 	}
@@ -178,7 +190,7 @@ func sendLarge(target orders.Target) string {
 		return "unknown"
 	}
 	result := "stuck"
-	awaitState(conn.(*net.TCPConn), 3*time.Second, func(state *unix.TCPInfo) bool {
+	_, err = awaitState(conn.(*net.TCPConn), 3*time.Second, func(state *unix.TCPInfo) bool {
 		if state.Bytes_acked > 6000 {
 			result = "passed"
 		} else if state.State == unix.BPF_TCP_CLOSE {
@@ -186,16 +198,22 @@ func sendLarge(target orders.Target) string {
 		}
 		return result != "stuck"
 	})
+	if err != nil {
+		return "unknown"
+	}
 	return result
 }
 
-// TryFreshPod knocks, which reaches neither the server's program nor the recorder of flows.
+// TryFreshPod waits for a new pod's network, and knocks from there. A knock reaches neither the server's program nor the recorder of flows.
 func (Node) TryFreshPod(order orders.TryFreshPod) (answer orders.TryFreshPodAnswer, _ error) {
 	const pause = 100 * time.Millisecond
 	target := orders.Target{Address: order.Address.String(), Port: order.Port, Kind: "tcp"}
 	var known pods.Cache
 	for until := time.Now().Add(milliseconds(order.NetworkWithinMs)); time.Now().Before(until); time.Sleep(pause) {
-		all, _ := known.List()
+		all, _, err := known.List()
+		if err != nil {
+			return answer, err
+		}
 		for _, pod := range all {
 			if pod.UID == order.UID {
 				target.Netns = pod.Netns
@@ -207,7 +225,10 @@ func (Node) TryFreshPod(order orders.TryFreshPod) (answer orders.TryFreshPodAnsw
 		}
 	}
 	until := time.Now().Add(milliseconds(order.ForMs))
-	for inARow := 0; inARow < 10 && time.Now().Before(until) && store.Exists(target.Netns); time.Sleep(pause) {
+	for inARow := 0; inARow < 10 && time.Now().Before(until); time.Sleep(pause) {
+		if isRunning, err := store.Exists(target.Netns); !isRunning {
+			return answer, err
+		}
 		one := attempt(target, time.Second, false)
 		answer.Attempts = append(answer.Attempts, one)
 		if inARow++; one.Outcome != "ok" {

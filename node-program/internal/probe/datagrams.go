@@ -8,9 +8,9 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/flows"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
@@ -23,16 +23,16 @@ type counter struct {
 }
 
 func (c counter) with(work func(*nftables.Conn) error) error {
-	namespace, err := netns.GetFromPath(c.Netns)
+	namespace, err := kernel.OpenNetns(c.Netns)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = namespace.Close() }()
+	defer namespace.Close()
 	conn, err := nftables.New(nftables.WithNetNSFd(int(namespace)))
-	if err != nil {
-		return err
+	if err == nil {
+		err = errors.Join(work(conn), conn.Flush())
 	}
-	return errors.Join(work(conn), conn.Flush())
+	return errs.Wrap(err, "using nftables in %s", c.Netns)
 }
 
 func (c counter) put(conn *nftables.Conn) error {
@@ -52,16 +52,16 @@ func (c counter) put(conn *nftables.Conn) error {
 		// The kernel answers each rule, and a socket has room for only so many answers.
 		if number%32 == 31 {
 			if err := conn.Flush(); err != nil {
-				return err
+				return fmt.Errorf("adding rules: %w", err)
 			}
 		}
 	}
 	return nil
 }
 
-// A pod with NET_ADMIN can change the table. Only its own marks count.
-func (c counter) take() (counts []orders.Count) {
-	_ = c.with(func(conn *nftables.Conn) error {
+// take reads the counts, and removes the table. A pod with NET_ADMIN can change that, so only its own marks count.
+func (c counter) take() (counts []orders.Count, err error) {
+	err = c.with(func(conn *nftables.Conn) error {
 		rules, err := conn.GetRules(c.chain.Table, c.chain)
 		for _, rule := range rules {
 			if len(rule.Exprs) != 6 {
@@ -73,12 +73,12 @@ func (c counter) take() (counts []orders.Count) {
 			}
 		}
 		conn.DelTable(c.chain.Table)
-		return err
+		return errs.Wrap(err, "reading the counts")
 	})
-	return counts
+	return counts, errs.Tolerate(errs.Ignore(err, kernel.ErrNoNetns))
 }
 
-// ExpectDatagrams answers with the namespaces that count.
+// ExpectDatagrams begins to count in the pods, and answers with the namespaces that count.
 func (Node) ExpectDatagrams(order orders.ExpectDatagrams) (orders.ExpectDatagramsAnswer, error) {
 	table := &nftables.Table{Name: "cni_migrate_" + order.Token, Family: nftables.TableFamilyIPv4}
 	if order.IsIPv6 {
@@ -87,30 +87,34 @@ func (Node) ExpectDatagrams(order orders.ExpectDatagrams) (orders.ExpectDatagram
 	chain := &nftables.Chain{
 		Table: table, Name: "input", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityRef(-450),
 	}
-	return hold(order, order.Token, order.ForMs, func() (answer orders.ExpectDatagramsAnswer, end func() orders.CountDatagramsAnswer, _ error) {
-		counts := together(order.Sinks, func(sink orders.Sink) bool {
+	end := func() (answer orders.CountDatagramsAnswer, _ error) {
+		counted, err := tryTogether(order.Sinks, func(sink orders.Sink) ([]orders.Count, error) { return counter{sink, chain}.take() })
+		answer.Counted = slices.Concat(counted...)
+		return answer, err
+	}
+	return hold(order, order.Token, order.ForMs, func() (answer orders.ExpectDatagramsAnswer, _ ender[orders.CountDatagramsAnswer], _ error) {
+		// A pod may have ended, and a kernel may lack nftables.
+		failures := together(order.Sinks, func(sink orders.Sink) error {
 			one := counter{sink, chain}
-			return one.with(one.put) == nil
+			return one.with(one.put)
 		})
 		for at, sink := range order.Sinks {
-			if counts[at] {
+			if errs.Warn(errs.Ignore(failures[at], kernel.ErrNoNetns)); failures[at] == nil {
 				answer.Expecting = append(answer.Expecting, sink.Netns)
 			}
 		}
-		return answer, func() orders.CountDatagramsAnswer {
-			counted := together(order.Sinks, func(sink orders.Sink) []orders.Count { return counter{sink, chain}.take() })
-			return orders.CountDatagramsAnswer{Counted: slices.Concat(counted...)}
-		}, nil
+		return answer, end, nil
 	})
 }
 
 // CountDatagrams ends the counting.
 func (Node) CountDatagrams(order orders.CountDatagrams) (orders.CountDatagramsAnswer, error) {
 	answer, err := release[orders.CountDatagramsAnswer](order.Token)
-	return answer, kernel.Ignore(err, errEnded)
+	return answer, errs.Ignore(err, errEnded)
 }
 
-// SendDatagrams uses one socket for all sizes, so that a Service gives them to one pod. What the sender's kernel refuses is lost.
+// SendDatagrams sends from each source. It uses one socket for all sizes, so that a Service gives them to one pod.
+// What the sender's routes or rules refuse counts as sent, and is lost.
 func (Node) SendDatagrams(order orders.SendDatagrams) (answer orders.SendDatagramsAnswer, _ error) {
 	var targets []orders.Target
 	for _, source := range order.Sources {
@@ -121,12 +125,20 @@ func (Node) SendDatagrams(order orders.SendDatagrams) (answer orders.SendDatagra
 	defer cancel()
 	answer.Sent = slices.Concat(together(order.Sources, func(source orders.Source) (sent []string) {
 		conn, err := dial(ctx, source.Target, "udp", false)
-		if errors.Is(err, errNoNetns) {
+		if errors.Is(err, kernel.ErrNoNetns) {
 			return nil
 		}
+		if err == nil {
+			defer conn.Close()
+		}
 		for _, one := range source.Datagrams {
-			if sent = append(sent, one.Mark); err == nil {
-				_, _ = fmt.Fprintf(conn, "%-*s", one.Bytes, one.Mark)
+			if conn != nil {
+				_, err = fmt.Fprintf(conn, "%-*s", one.Bytes, one.Mark)
+			}
+			if errs.IsLocalFault(err) {
+				errs.Warn(err)
+			} else {
+				sent = append(sent, one.Mark)
 			}
 		}
 		return sent

@@ -14,6 +14,8 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
+	"cni-migrate/node-program/internal/errs"
+	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 )
 
@@ -25,8 +27,6 @@ type nothing = orders.Nothing
 // ofNode stands for the node's own network namespace.
 const ofNode = "-"
 
-var errNoNetns = errors.New("there is no such network namespace")
-
 // enter moves this goroutine into a network namespace. Nothing stays open: a deleted pod's must be able to go.
 func enter(path string) (leave func(), err error) {
 	if path == ofNode {
@@ -34,7 +34,7 @@ func enter(path string) (leave func(), err error) {
 	}
 	home, err := netns.GetFromPath("/proc/self/ns/net")
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("opening the node's namespace: %w", err)
 	}
 	runtime.LockOSThread()
 	leave = sync.OnceFunc(func() {
@@ -42,48 +42,49 @@ func enter(path string) (leave func(), err error) {
 		if netns.Set(home) == nil {
 			runtime.UnlockOSThread()
 		}
-		_ = home.Close()
+		home.Close()
 	})
-	there, err := netns.GetFromPath(path)
-	if err == nil {
-		err = errors.Join(netns.Set(there), there.Close())
-	}
-	if err != nil {
+	if err := kernel.EnterNetns(path); err != nil {
 		leave()
-		return nil, fmt.Errorf("%w: %v", errNoNetns, err)
+		return nil, err
 	}
 	return leave, nil
 }
 
-// Only the socket is made inside, so no thread waits for an answer. address has no name in it.
+// dialAddress connects from a namespace. Only the socket is made inside, so no thread waits for an answer. address has no name in it.
 func dialAddress(ctx context.Context, path, network, address string, isKnock bool) (net.Conn, error) {
 	leave, err := enter(path)
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
-	dialer := net.Dialer{KeepAlive: -1, Control: func(_, _ string, socket syscall.RawConn) (refused error) {
+	dialer := net.Dialer{KeepAlive: -1, Control: func(_, _ string, socket syscall.RawConn) (err error) {
 		leave()
 		if !isKnock {
 			return nil
 		}
 		// The answer to a knock's SYN gets a reset, not an ACK, so the server's program sees nothing.
 		// TCP_DEFER_ACCEPT makes Linux hold that ACK back for 0.2 s.
-		err := socket.Control(func(fd uintptr) {
-			refused = errors.Join(
+		controlErr := socket.Control(func(fd uintptr) {
+			err = errors.Join(
 				unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 1),
 				unix.SetsockoptLinger(int(fd), unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1}))
 		})
-		return errors.Join(err, refused)
+		return errs.Wrap(errors.Join(controlErr, err), "preparing a knock")
 	}}
 	conn, err := dialer.DialContext(ctx, network, address)
-	if deadline, has := ctx.Deadline(); has && err == nil {
-		_ = conn.SetDeadline(deadline)
+	if err != nil {
+		return nil, err
 	}
-	return conn, err
+	if deadline, has := ctx.Deadline(); has {
+		if err := conn.SetDeadline(deadline); err != nil {
+			return nil, errors.Join(err, conn.Close())
+		}
+	}
+	return conn, nil
 }
 
-// dial asks the node's name servers for a name, from the same place, and tries its addresses in turn.
+// dial connects to a target. It asks the node's name servers for a name, from the same place, and tries its addresses in turn.
 func dial(ctx context.Context, target orders.Target, network string, isKnock bool) (conn net.Conn, err error) {
 	address, err := netip.ParseAddr(target.Address)
 	addresses := []netip.Addr{address}
@@ -104,13 +105,13 @@ func dial(ctx context.Context, target orders.Target, network string, isKnock boo
 	return conn, err
 }
 
-// outcomeOf has the words of attemptClasses in src/cluster/probes/facts.ts.
+// outcomeOf names an error in the words of attemptClasses in src/cluster/probes/facts.ts.
 func outcomeOf(err error) string {
 	var timed interface{ Timeout() bool }
 	switch {
 	case err == nil:
 		return "ok"
-	case errors.Is(err, errNoNetns):
+	case errors.Is(err, kernel.ErrNoNetns):
 		return "no-netns"
 	case errors.As(err, &timed) && timed.Timeout():
 		return "timeout"
@@ -135,4 +136,15 @@ func together[One, Result any](all []One, work func(One) Result) []Result {
 	}
 	workers.Wait()
 	return results
+}
+
+// tryTogether works on all at the same time, and joins the errors.
+func tryTogether[One, Result any](all []One, work func(One) (Result, error)) ([]Result, error) {
+	results, failures := make([]Result, len(all)), make([]error, len(all))
+	var workers sync.WaitGroup
+	for at, one := range all {
+		workers.Go(func() { results[at], failures[at] = work(one) })
+	}
+	workers.Wait()
+	return results, errors.Join(failures...)
 }

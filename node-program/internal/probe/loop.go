@@ -1,6 +1,7 @@
 package probe
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/flows"
-	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/service"
 	"cni-migrate/node-program/internal/store"
@@ -22,37 +23,54 @@ const (
 	mostResultBytes                            = 64 << 20
 )
 
-// FollowTargets returns when the probe runs. It replaces one of a release in shell, and keeps the results.
+// FollowTargets starts the probe, or gives it new targets, and returns when it runs.
+// It replaces one of a release in shell, and keeps the results.
 func (Node) FollowTargets(order orders.FollowTargets) (nothing, error) {
 	text, err := json.Marshal(order)
-	if err := errors.Join(err, os.MkdirAll(order.Folder, 0o700), store.Save(filepath.Join(order.Folder, orderFile), string(text))); err != nil {
+	if err != nil {
+		return nothing{}, fmt.Errorf("encoding the order: %w", err)
+	}
+	if err := errors.Join(os.MkdirAll(order.Folder, 0o700), store.Save(filepath.Join(order.Folder, orderFile), string(text))); err != nil {
 		return nothing{}, err
 	}
 	unit, began := service.Unit(order.Unit+".service"), filepath.Join(order.Folder, beganFile)
-	if unit.IsActive() {
-		if store.Exists(began) {
-			return nothing{}, nil
+	isActive, err := unit.IsActive()
+	if isActive {
+		if hasBegun, err := store.Exists(began); hasBegun || err != nil {
+			return nothing{}, err
 		}
-		unit.Stop()
+		err = unit.Stop()
 	}
-	if err := errors.Join(store.Remove(began), unit.Run("probe", order.Folder, fmt.Sprintf("--property=RuntimeMaxSec=%dms", order.LifetimeMs))); err != nil {
+	if err != nil {
 		return nothing{}, err
 	}
-	for until := time.Now().Add(15 * time.Second); !store.Exists(began); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(until) {
-			return nothing{}, fmt.Errorf("the probe does not start: journalctl -u %s", unit)
-		}
-	}
-	return nothing{}, nil
+	return nothing{}, errs.InOrder(
+		func() error { return store.Remove(began) },
+		func() error {
+			return unit.Run("probe", order.Folder, fmt.Sprintf("--property=RuntimeMaxSec=%dms", order.LifetimeMs))
+		},
+		func() error {
+			for until := time.Now().Add(15 * time.Second); time.Now().Before(until); time.Sleep(10 * time.Millisecond) {
+				if hasBegun, err := store.Exists(began); hasBegun || err != nil {
+					return err
+				}
+			}
+			return fmt.Errorf("the probe does not start: journalctl -u %s", unit)
+		},
+	)
 }
 
 // FinishProbe lets no new attempt begin, and waits for the others.
 func (Node) FinishProbe(order orders.FinishProbe) (nothing, error) {
-	err := os.WriteFile(filepath.Join(order.Folder, endFile), nil, 0o600)
-	for until := after(order.WithinMs); err == nil && time.Now().Before(until) && service.Unit(order.Unit+".service").IsActive(); {
-		time.Sleep(100 * time.Millisecond)
+	if err := os.WriteFile(filepath.Join(order.Folder, endFile), nil, 0o600); err != nil {
+		return nothing{}, errs.Ignore(err, os.ErrNotExist)
 	}
-	return nothing{}, kernel.Ignore(err, os.ErrNotExist)
+	for until := after(order.WithinMs); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
+		if isActive, err := service.Unit(order.Unit + ".service").IsActive(); !isActive {
+			return nothing{}, err
+		}
+	}
+	return nothing{}, nil
 }
 
 // results gathers the attempts of a round for one write.
@@ -80,16 +98,23 @@ func (all *results) moveTo(file *os.File) error {
 	return err
 }
 
-func isFull(file *os.File) bool {
-	status, err := file.Stat()
-	return err != nil || status.Size() >= mostResultBytes
+// isOver tells whether the probe must end, or its file is full. While that can't be read, it goes on: systemd ends it in time.
+func isOver(results *os.File) bool {
+	mustEnd, endErr := store.Exists(endFile)
+	status, err := results.Stat()
+	errs.Warn(errors.Join(endErr, err))
+	return mustEnd || err == nil && status.Size() >= mostResultBytes
 }
 
-// Loop is the probe's unit. When it is told to end, it waits for the attempts that have begun: the slowest are those that fail.
+// Loop runs the probe's unit. At its end, it waits for the attempts that have begun: the slowest are those that fail.
 func Loop() error {
 	stopped := service.Stopped()
 	file, err := os.OpenFile(resultsFile, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
-	if err := errors.Join(err, os.WriteFile(beganFile, nil, 0o600)); err != nil {
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if err := os.WriteFile(beganFile, nil, 0o600); err != nil {
 		return err
 	}
 	var (
@@ -100,11 +125,14 @@ func Loop() error {
 		gathered results
 		running  sync.WaitGroup
 	)
-	for next := time.Now(); !store.Exists(endFile) && !isFull(file); {
-		if text := store.Text(orderFile); text != known || known == "" {
+	for next := time.Now(); !isOver(file); {
+		if text, err := store.Text(orderFile); err != nil && known != "" {
+			// It goes on with the targets that it has.
+			errs.Warn(err)
+		} else if text != known || known == "" {
 			// Attempts that run have their own copy of a target.
 			if order = (orders.FollowTargets{}); json.Unmarshal([]byte(text), &order) != nil {
-				return errors.New("the probe's order is gone")
+				return cmp.Or(err, errors.New("the probe's order is gone"))
 			}
 			known, changes, noted = text, changes+1, time.Time{}
 		}
@@ -126,7 +154,7 @@ func Loop() error {
 		case <-time.After(time.Until(next)):
 		}
 		// A disk may have room again later.
-		_ = gathered.moveTo(file)
+		errs.Warn(gathered.moveTo(file))
 	}
 	running.Wait()
 	return gathered.moveTo(file)

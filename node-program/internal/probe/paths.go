@@ -2,6 +2,7 @@ package probe
 
 import (
 	"context"
+	"errors"
 	"io"
 	"maps"
 	"net"
@@ -11,6 +12,9 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
 )
@@ -23,12 +27,17 @@ type arrivals struct {
 	seen     map[orders.Arrival]bool
 	expected int
 	complete chan struct{}
+	// err is set if a datagram may have arrived unseen.
+	err error
 }
 
 func (all *arrivals) read(socket net.PacketConn, port int, token string) {
 	for datagram := make([]byte, 512); ; {
 		length, _, err := socket.ReadFrom(datagram)
 		if err != nil {
+			all.Lock()
+			all.err = errors.Join(all.err, errs.Ignore(err, net.ErrClosed))
+			all.Unlock()
 			return
 		}
 		from, isOurs := strings.CutPrefix(string(datagram[:length]), token+" ")
@@ -42,43 +51,52 @@ func (all *arrivals) read(socket net.PacketConn, port int, token string) {
 	}
 }
 
-// ListenOnPaths leaves out a port that is in use.
+// listen listens on a port, and notes the datagrams that arrive there.
+func (all *arrivals) listen(address netip.Addr, port orders.Port, token string) (io.Closer, error) {
+	at := netip.AddrPortFrom(address, uint16(port.Port)).String()
+	if port.Protocol == "tcp" {
+		return net.Listen("tcp", at)
+	}
+	socket, err := net.ListenPacket("udp", at)
+	if err == nil {
+		go all.read(socket, port.Port, token)
+	}
+	return socket, err
+}
+
+// ListenOnPaths listens on the node's address, and answers with the ports that it got. One may be in use.
 func (Node) ListenOnPaths(order orders.ListenOnPaths) (orders.ListenOnPathsAnswer, error) {
-	return hold(order, order.Token, order.ForMs, func() (answer orders.ListenOnPathsAnswer, end func() orders.EndPathsAnswer, _ error) {
+	return hold(order, order.Token, order.ForMs, func() (answer orders.ListenOnPathsAnswer, _ ender[orders.EndPathsAnswer], _ error) {
 		arrived := &arrivals{seen: map[orders.Arrival]bool{}, expected: order.Expected, complete: make(chan struct{})}
 		var sockets []io.Closer
 		for _, port := range order.Ports {
-			at := netip.AddrPortFrom(order.Address, uint16(port.Port)).String()
-			if port.Protocol == "tcp" {
-				if socket, err := net.Listen("tcp", at); err == nil {
-					sockets, answer.Listening = append(sockets, socket), append(answer.Listening, port)
-				}
-			} else if socket, err := net.ListenPacket("udp", at); err == nil {
+			socket, err := arrived.listen(order.Address, port, order.Token)
+			if err == nil {
 				sockets, answer.Listening = append(sockets, socket), append(answer.Listening, port)
-				go arrived.read(socket, port.Port, order.Token)
+			}
+			if err := errs.Tolerate(errs.Ignore(err, unix.EADDRINUSE)); err != nil {
+				return answer, nil, err
 			}
 		}
-		return answer, func() orders.EndPathsAnswer {
+		return answer, func() (orders.EndPathsAnswer, error) {
 			if order.Expected > 0 {
 				select {
 				case <-arrived.complete:
 				case <-time.After(time.Second):
 				}
 			}
-			for _, socket := range sockets {
-				_ = socket.Close()
-			}
+			err := errs.Each(sockets, io.Closer.Close)
 			arrived.Lock()
 			defer arrived.Unlock()
-			return orders.EndPathsAnswer{HasLasted: true, Arrived: slices.Collect(maps.Keys(arrived.seen))}
+			return orders.EndPathsAnswer{HasLasted: true, Arrived: slices.Collect(maps.Keys(arrived.seen))}, errors.Join(err, arrived.err)
 		}, nil
 	})
 }
 
-// EndPaths returns when the ports are free again.
+// EndPaths tells which datagrams have arrived, and returns when the ports are free again.
 func (Node) EndPaths(order orders.EndPaths) (orders.EndPathsAnswer, error) {
 	answer, err := release[orders.EndPathsAnswer](order.Token)
-	return answer, kernel.Ignore(err, errEnded)
+	return answer, errs.Ignore(err, errEnded)
 }
 
 // TryPaths tries all at the same time.
@@ -86,39 +104,49 @@ func (Node) TryPaths(order orders.TryPaths) (answer orders.TryPathsAnswer, _ err
 	ctx, cancel := context.WithDeadline(context.Background(), after(order.AttemptMs))
 	defer cancel()
 	answer.Tried = together(order.Paths, func(path orders.Path) orders.Tried {
-		to := netip.AddrPortFrom(path.Address, uint16(path.Port)).String()
-		switch path.Protocol {
-		case "udp":
-			// A single lost packet must not decide.
-			for range 3 {
-				if conn, err := dialAddress(ctx, ofNode, "udp", to, false); err == nil {
-					_, _ = io.WriteString(conn, order.Token+" "+order.Node)
-					_ = conn.Close()
-				}
-				time.Sleep(30 * time.Millisecond)
-			}
-			return orders.Tried{ID: path.ID, Outcome: "sent"}
-		case "icmp":
-			return orders.Tried{ID: path.ID, Outcome: ping(path.Address, after(order.AttemptMs))}
-		}
-		conn, err := dialAddress(ctx, ofNode, "tcp", to, true)
-		outcome := outcomeOf(err)
-		if err == nil {
-			outcome, _ = "open", conn.Close()
-		} else if outcome != "timeout" && outcome != "refused" {
-			outcome = "unreachable"
+		outcome, err := tryPath(ctx, path, order)
+		if err != nil {
+			errs.Warn(err)
+			outcome = "not-tried"
 		}
 		return orders.Tried{ID: path.ID, Outcome: outcome}
 	})
 	return answer, nil
 }
 
-// ping asks once a second.
-func ping(to netip.Addr, until time.Time) string {
-	if isAnswered, err := kernel.Ping(netip.Addr{}, to, 0, until); err != nil {
-		return "not-tried"
-	} else if isAnswered {
-		return "open"
+// tryPath tries one path. It fails if this node could not even try.
+func tryPath(ctx context.Context, path orders.Path, order orders.TryPaths) (outcome string, err error) {
+	to := netip.AddrPortFrom(path.Address, uint16(path.Port)).String()
+	switch path.Protocol {
+	case "udp":
+		// A single lost packet must not decide. One that a route or a rule refuses is lost.
+		for range 3 {
+			conn, err := dialAddress(ctx, ofNode, "udp", to, false)
+			if err == nil {
+				_, err = io.WriteString(conn, order.Token+" "+order.Node)
+				conn.Close()
+			}
+			if errs.IsLocalFault(err) {
+				return "", errs.Wrap(err, "sending a datagram")
+			}
+			time.Sleep(30 * time.Millisecond)
+		}
+		return "sent", nil
+	case "icmp":
+		if isAnswered, err := kernel.Ping(netip.Addr{}, path.Address, 0, after(order.AttemptMs)); !isAnswered {
+			return "timeout", err
+		}
+		return "open", nil
 	}
-	return "timeout"
+	conn, err := dialAddress(ctx, ofNode, "tcp", to, true)
+	switch outcome := outcomeOf(err); {
+	case err == nil:
+		conn.Close()
+		return "open", nil
+	case errs.IsLocalFault(err):
+		return "", err
+	case outcome == "timeout" || outcome == "refused":
+		return outcome, nil
+	}
+	return "unreachable", nil
 }

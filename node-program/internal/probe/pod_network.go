@@ -16,7 +16,10 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"cni-migrate/node-program/internal/errs"
+	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/pods"
 )
 
 // A pod's owner chooses how many of each there are.
@@ -36,26 +39,47 @@ var (
 	familyNames   = map[nftables.TableFamily]string{nftables.TableFamilyIPv4: "ip", nftables.TableFamilyIPv6: "ip6", nftables.TableFamilyINet: "inet"}
 )
 
-// LookIntoPods answers in the order of the namespaces.
-func (Node) LookIntoPods(order orders.LookIntoPods) (orders.LookIntoPodsAnswer, error) {
-	return orders.LookIntoPodsAnswer{Networks: together(order.Pods, func(pod orders.Looked) (network orders.PodNetwork) {
-		leave, err := enter(pod.Netns)
-		if err != nil {
-			return network
-		}
-		defer leave()
-		for _, destination := range pod.Destinations {
-			for range order.Times {
-				network.Routes = append(network.Routes, orders.RouteKind{Destination: destination, Kind: routeKind(destination)})
-			}
-		}
-		network.Exists, network.Sockets, network.Neighbours = true, sockets(), few(neighbours())
-		network.Rules, network.Groups, network.Tables = few(rules()), few(groups()), few(tables())
-		return network
-	})}, nil
+// ReadAttachments lists the pods that have just got a network. It sends nothing else of a pod: its annotations may be secret.
+func (Node) ReadAttachments(order orders.ReadAttachments) (answer orders.ReadAttachmentsAnswer, _ error) {
+	all, err := pods.Since(after(-order.WithinMs))
+	for _, pod := range all {
+		answer.Pods = append(answer.Pods, orders.Attachment{Name: pod.String(), IP: pod.Addresses[0], Netns: pod.Netns})
+	}
+	return answer, err
 }
 
-func few[One any](all []One) []One { return all[:min(len(all), mostListed)] }
+// LookIntoPods reads the networks of pods, and answers in the order of the namespaces.
+func (Node) LookIntoPods(order orders.LookIntoPods) (answer orders.LookIntoPodsAnswer, err error) {
+	answer.Networks, err = tryTogether(order.Pods, func(pod orders.Looked) (orders.PodNetwork, error) {
+		network, err := lookInto(pod, order.Times)
+		return network, errs.Tolerate(errs.Wrap(errs.Ignore(err, kernel.ErrNoNetns), "looking into %s", pod.Netns))
+	})
+	return answer, err
+}
+
+func lookInto(pod orders.Looked, times int) (network orders.PodNetwork, err error) {
+	leave, err := enter(pod.Netns)
+	if err != nil {
+		return network, err
+	}
+	defer leave()
+	for _, destination := range pod.Destinations {
+		for range times {
+			network.Routes = append(network.Routes, orders.RouteKind{Destination: destination, Kind: routeKind(destination)})
+		}
+	}
+	network.Exists = true
+	network.Sockets, err = sockets()
+	err = errors.Join(err, few(&network.Neighbours, neighbours), few(&network.Rules, rules), few(&network.Groups, groups), few(&network.Tables, tables))
+	return network, err
+}
+
+// few keeps the first of what is listed.
+func few[One any](into *[]One, list func() ([]One, error)) error {
+	all, err := list()
+	*into = all[:min(len(all), mostListed)]
+	return err
+}
 
 func routeKind(address string) (kind string) {
 	var errno unix.Errno
@@ -67,20 +91,21 @@ func routeKind(address string) (kind string) {
 	return cmp.Or(kind, "other")
 }
 
-func neighbours() (all []orders.Neighbour) {
-	listed, _ := netlink.NeighList(0, netlink.FAMILY_ALL)
+func neighbours() (all []orders.Neighbour, err error) {
+	listed, err := kernel.Whole(func() ([]netlink.Neigh, error) { return netlink.NeighList(0, netlink.FAMILY_ALL) })
 	for _, one := range listed {
 		if state := neighbourStates[one.State]; state != "" && one.IP != nil {
 			all = append(all, orders.Neighbour{Address: one.IP.String(), State: state})
 		}
 	}
-	return all
+	return all, errs.Wrap(err, "listing the neighbours")
 }
 
-// As `ip rule` prints them, but that all which refuse end in "no table".
-func rules() (all []string) {
+// rules lists the routing rules as `ip rule` prints them, but that all which refuse end in "no table".
+func rules() (all []string, err error) {
 	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
-		listed, _ := netlink.RuleList(family)
+		listed, listErr := kernel.Rules(family)
+		err = errors.Join(err, listErr)
 		for _, rule := range listed {
 			text := fmt.Sprintf("%d:", rule.Priority)
 			add := func(isSet bool, words ...any) {
@@ -110,40 +135,41 @@ func rules() (all []string) {
 			all = append(all, text)
 		}
 	}
-	return all
+	return all, err
 }
 
-// eachRow reads a file of this thread's network namespace.
-func eachRow(name string, visit func(words []string)) {
+// eachRow reads a file of this thread's network namespace. A kernel that lacks the feature lacks the file.
+func eachRow(name string, visit func(words []string)) error {
 	file, err := os.Open("/proc/thread-self/net/" + name)
 	if err != nil {
-		return
+		return errs.Ignore(err, os.ErrNotExist)
 	}
-	defer func() { _ = file.Close() }()
-	for rows := bufio.NewScanner(file); rows.Scan(); {
+	defer file.Close()
+	rows := bufio.NewScanner(file)
+	for rows.Scan() {
 		if words := strings.Fields(rows.Text()); len(words) > 0 {
 			visit(words)
 		}
 	}
+	return errs.Wrap(rows.Err(), "reading %s", name)
 }
 
-func groups() (all []string) {
-	eachRow("igmp", func(words []string) {
+func groups() (all []string, err error) {
+	err = errors.Join(eachRow("igmp", func(words []string) {
 		if group, err := strconv.ParseUint(words[0], 16, 32); err == nil && len(words[0]) == 8 {
 			all = append(all, net.IP(binary.NativeEndian.AppendUint32(nil, uint32(group))).String())
 		}
-	})
-	eachRow("igmp6", func(words []string) {
-		if group, _ := hex.DecodeString(words[min(2, len(words)-1)]); len(group) == net.IPv6len {
+	}), eachRow("igmp6", func(words []string) {
+		if group, err := hex.DecodeString(words[min(2, len(words)-1)]); err == nil && len(group) == net.IPv6len {
 			all = append(all, net.IP(group).String())
 		}
-	})
-	return all
+	}))
+	return all, err
 }
 
-func sockets() (count orders.Sockets) {
-	for _, name := range []string{"tcp", "tcp6", "udp", "udp6"} {
-		eachRow(name, func(words []string) {
+func sockets() (count orders.Sockets, err error) {
+	err = errs.Each([]string{"tcp", "tcp6", "udp", "udp6"}, func(name string) error {
+		return eachRow(name, func(words []string) {
 			switch {
 			case len(words) < 4 || words[0] == "sl":
 			case name[0] == 'u':
@@ -156,17 +182,17 @@ func sockets() (count orders.Sockets) {
 				count.TCP++
 			}
 		})
-	}
-	return count
+	})
+	return count, err
 }
 
-func tables() (all []string) {
-	for _, name := range []string{"ip_tables_names", "ip6_tables_names"} {
-		eachRow(name, func(words []string) { all = append(all, words[0]) })
-	}
-	listed, _ := new(nftables.Conn).ListTables()
+func tables() (all []string, err error) {
+	legacyErr := errs.Each([]string{"ip_tables_names", "ip6_tables_names"}, func(name string) error {
+		return eachRow(name, func(words []string) { all = append(all, words[0]) })
+	})
+	listed, err := new(nftables.Conn).ListTables()
 	for _, table := range listed {
 		all = append(all, fmt.Sprint("nft table ", cmp.Or(familyNames[table.Family], "other"), " ", table.Name))
 	}
-	return all
+	return all, errors.Join(legacyErr, errs.Wrap(kernel.IgnoreUnsupported(err), "listing the tables of nftables"))
 }

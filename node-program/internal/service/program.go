@@ -3,16 +3,18 @@ package service
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/fsnotify/fsnotify"
 	"golang.org/x/sys/unix"
 
-	"cni-migrate/node-program/internal/kernel"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -20,44 +22,44 @@ import (
 // Each user has a hard link of its own there, SHA-256.USER, and removes only that. The keeper's is the SHA-256 alone.
 const Programs = "/var/lib/rancher/k3s/data/cni-migrate"
 
-// Path is the name that this program has for a user. The keeper is the empty one.
+// Path returns the name that this program has for a user. The keeper is the empty one.
 func Path(user string) string {
 	digest, _, _ := strings.Cut(filepath.Base(os.Args[0]), ".")
 	return strings.TrimSuffix(filepath.Join(Programs, digest)+"."+user, ".")
 }
 
-// Keep gives it that name.
+// Keep gives this program its name for a user.
 func Keep(user string) error {
 	err := unix.Linkat(unix.AT_FDCWD, "/proc/self/exe", unix.AT_FDCWD, Path(user), unix.AT_SYMLINK_FOLLOW)
-	if err := kernel.Ignore(err, fs.ErrExist); err != nil {
+	if err := errs.Ignore(err, fs.ErrExist); err != nil {
 		return &fs.PathError{Op: "link", Path: Path(user), Err: err}
 	}
 	return store.Sync(Programs)
 }
 
 // Drop removes a user's names, of any release, except one.
-func Drop(user, except string) (err error) {
-	names, _ := filepath.Glob(Programs + "/*." + user)
-	for _, name := range names {
-		if name != except {
-			err = errors.Join(err, store.Remove(name))
-		}
-	}
-	// It fails while somebody has a name there.
-	_ = os.Remove(Programs)
-	return err
+func Drop(user, except string) error {
+	names, err := store.Glob(Programs + "/*." + user)
+	names = slices.DeleteFunc(names, func(name string) bool { return name == except })
+	return errors.Join(err, store.Remove(names...), store.RemoveIfEmpty(Programs))
 }
 
 // Expire ends a visit after an hour, or when the login's processes are ended. It returns once somebody else has ended it.
 func Expire() error {
-	_, _ = unix.Setsid()
+	// It fails for the leader of a process group.
+	if _, err := unix.Setsid(); errs.Ignore(err, unix.EPERM) != nil {
+		return fmt.Errorf("leaving the login's session: %w", err)
+	}
 	stopped, late := Stopped(), time.After(time.Hour)
 	var changed chan fsnotify.Event
-	// A host may have no watches left.
+	// A host may have no watches left. Then only the time ends it.
 	if watcher, err := fsnotify.NewWatcher(); err == nil && watcher.Add(Programs) == nil {
 		changed = watcher.Events
 	}
-	for store.Exists(Path("visit")) {
+	for {
+		if isVisited, err := store.Exists(Path("visit")); !isVisited {
+			return err
+		}
 		select {
 		case <-changed:
 		case <-stopped:
@@ -66,5 +68,4 @@ func Expire() error {
 			return Drop("visit", "")
 		}
 	}
-	return nil
 }

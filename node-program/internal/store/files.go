@@ -8,61 +8,85 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/errs"
 )
 
-const (
-	// Folder outlasts a boot, and Live does not.
-	Folder = "/var/lib/cni-migrate/handover"
-	Live   = "/run/cni-migrate-handover"
+var isOfProcess = regexp.MustCompile(`^/proc/[0-9]+/`).MatchString
 
-	// Decision is what the cluster's ConfigMap said last.
-	Decision = Folder + "/decision"
-	// Committed exists once flannel may be gone: the node stays on Cilium.
-	Committed = Folder + "/committed"
-	// Running is the SHA-256 of the program that the keeper and the CNI plugin run.
-	Running = Folder + "/running"
-	// Tried has a line for each thing that was tried of Cilium's release, with its result.
-	Tried = Folder + "/tried"
+// IgnoreMissing returns nil if the error says that there is no such file.
+// For the files of a process that is ending, the kernel also says so with ESRCH and EACCES.
+func IgnoreMissing(path string, err error) error {
+	if isOfProcess(path) {
+		err = errs.Ignore(err, unix.ESRCH, unix.EACCES)
+	}
+	return errs.Ignore(err, fs.ErrNotExist, unix.ENOTDIR)
+}
 
-	// Carrier is the network that carries the pods now, or "switching".
-	Carrier = Live + "/network"
-	// Started has a file for each pod that our plugin has started. containerd notes a pod only afterwards.
-	Started = Live + "/started"
-
-	// Conflist exists while pods that start are adopted. containerd takes the first configuration by name.
-	Conflist = "/var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist"
-)
-
-// Exists follows links.
-func Exists(path string) bool {
+// Exists tells whether there is such a file. It follows links.
+func Exists(path string) (bool, error) {
 	_, err := os.Stat(path)
-	return err == nil
+	return err == nil, IgnoreMissing(path, err)
 }
 
-// Text is empty for a file that can't be read.
-func Text(path string) string {
-	text, _ := os.ReadFile(path)
-	return strings.TrimSpace(string(text))
+// Text reads a file, without the white space around it. A missing file has no text.
+func Text(path string) (string, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return "", IgnoreMissing(path, err)
+	}
+	return strings.TrimSpace(string(text)), nil
 }
 
-// Number is 0 for a file that has none.
-func Number(path string) int {
-	number, _ := strconv.Atoi(Text(path))
-	return number
+// Number reads a file that has one. It returns 0 for a missing or empty file.
+func Number(path string) (int, error) {
+	text, err := Text(path)
+	if text == "" {
+		return 0, err
+	}
+	number, err := strconv.Atoi(text)
+	return number, errs.Wrap(err, "reading %s", path)
 }
 
-// Save replaces a file of Live in one step.
+// Glob lists the paths that match, also with an error. filepath.Glob would take a folder that it can't read for an empty one.
+func Glob(pattern string) (paths []string, err error) {
+	const wildcards = "*?["
+	folders, name := []string{filepath.Dir(pattern)}, filepath.Base(pattern)
+	if strings.ContainsAny(folders[0], wildcards) {
+		folders, err = Glob(folders[0])
+	}
+	err = errors.Join(err, errs.Each(folders, func(folder string) error {
+		entries, err := os.ReadDir(folder)
+		for _, entry := range entries {
+			matches, err := filepath.Match(name, entry.Name())
+			if err != nil {
+				return fmt.Errorf("matching %s: %w", pattern, err)
+			}
+			if matches {
+				paths = append(paths, filepath.Join(folder, entry.Name()))
+			}
+		}
+		return IgnoreMissing(folder, err)
+	}))
+	return paths, err
+}
+
+// Save replaces a file in one step. It does not wait for the disk, so it is for what need not outlast a boot.
 func Save(path string, words ...any) error {
 	fresh := fmt.Sprintf("%s.%d", path, os.Getpid())
-	if err := os.WriteFile(fresh, fmt.Appendln(nil, words...), 0o600); err != nil {
-		return err
+	err := os.WriteFile(fresh, fmt.Appendln(nil, words...), 0o600)
+	if err == nil {
+		err = os.Rename(fresh, path)
 	}
-	return os.Rename(fresh, path)
+	if err != nil {
+		return errors.Join(err, Remove(fresh))
+	}
+	return nil
 }
 
 // Put replaces a file in one step, and returns when that is on the disk.
@@ -78,7 +102,7 @@ func Put(path, text string, mode fs.FileMode) error {
 	return moveIn(path)
 }
 
-// Link is Put for a symbolic link.
+// Link replaces a symbolic link as Put replaces a file.
 func Link(path, target string) error {
 	if err := errors.Join(Remove(Fresh(path)), os.Symlink(target, Fresh(path))); err != nil {
 		return err
@@ -86,7 +110,7 @@ func Link(path, target string) error {
 	return moveIn(path)
 }
 
-// Fresh is what a Put or a Link leaves that was cut short.
+// Fresh returns the name that a Put or a Link leaves if it is cut short.
 func Fresh(path string) string { return path + ".new" }
 
 func moveIn(path string) error {
@@ -105,58 +129,15 @@ func Sync(folder string) error {
 	return errors.Join(file.Sync(), file.Close())
 }
 
-// Remove takes a missing file for removed.
-func Remove(paths ...string) (err error) {
-	for _, path := range paths {
-		if one := os.Remove(path); !errors.Is(one, fs.ErrNotExist) {
-			err = errors.Join(err, one)
-		}
-	}
-	return err
+// Remove removes all the files that it can. A missing one is no failure.
+func Remove(paths ...string) error {
+	return errs.Each(paths, func(path string) error { return errs.Ignore(os.Remove(path), fs.ErrNotExist) })
 }
 
-// Lock is a kind of flock on a file of Live.
-type Lock struct {
-	name string
-	how  int
+// RemoveIfEmpty removes folders, but none that has files, is a link or a mount, or that the host protects.
+func RemoveIfEmpty(folders ...string) error {
+	return errs.Each(folders, func(folder string) error {
+		err := errs.Ignore(unix.Rmdir(folder), fs.ErrNotExist, fs.ErrExist, fs.ErrPermission, unix.ENOTDIR, unix.EBUSY, unix.EROFS)
+		return errs.Wrap(err, "removing %s", folder)
+	})
 }
-
-var (
-	// Switching is held from looking at the node's network to acting on it.
-	Switching = Lock{"lock", unix.LOCK_EX}
-	// Deciding is held by who writes Decision. Switching may be held already.
-	Deciding = Lock{"deciding", unix.LOCK_EX}
-	// Holding is held by who reads or writes which new pods wait.
-	Holding = Lock{"holding", unix.LOCK_EX}
-	// Starting is held by all who work on a pod that starts, and Releasing waits for them.
-	Starting  = Lock{"starting", unix.LOCK_SH}
-	Releasing = Lock{"starting", unix.LOCK_EX}
-)
-
-// During waits for the lock, and holds it for the work.
-func (lock Lock) During(work func() error) error {
-	fd, err := unix.Open(filepath.Join(Live, lock.name), unix.O_RDONLY|unix.O_CREAT|unix.O_CLOEXEC, 0o600)
-	if err != nil {
-		return fmt.Errorf("%s/%s: %w", Live, lock.name, err)
-	}
-	defer func() { _ = unix.Close(fd) }()
-	for err = unix.EINTR; errors.Is(err, unix.EINTR); {
-		err = unix.Flock(fd, lock.how)
-	}
-	if err != nil {
-		return err
-	}
-	return work()
-}
-
-// UptimeMs is the clock of all these files. In LXC it is not the kernel's CLOCK_BOOTTIME.
-func UptimeMs() int {
-	var seconds, hundredths int
-	if _, err := fmt.Sscanf(Text("/proc/uptime"), "%d.%d", &seconds, &hundredths); err != nil {
-		panic(fmt.Errorf("/proc/uptime: %w", err))
-	}
-	return seconds*1000 + hundredths*10
-}
-
-// Until is the time that is left until this uptime.
-func Until(atMs int) time.Duration { return time.Duration(atMs-UptimeMs()) * time.Millisecond }

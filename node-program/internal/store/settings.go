@@ -11,23 +11,19 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/orders"
 )
 
-// Settings exists from the first change of a move to the last. Its lines:
-//
-//	ROUTER OWN_RANGE FLANNEL_MTU CLUSTER_RANGE
-//	FLANNEL_LINK CILIUM_MTU, and with WireGuard FENCE_DEVICE FENCE_PORT. "-" is no link.
-//	ROUTER OWN_RANGE CLUSTER_RANGE of IPv6, if the cluster is dual-stack
-const Settings = Folder + "/settings"
+func (state State) peersFile() string { return state.Folder + "/peers" }
 
-const peersFile = Folder + "/peers"
-
-func routesFile(network orders.Network) string { return Folder + "/routes-" + string(network) }
+func (state State) routesFile(network orders.Network) string {
+	return state.Folder + "/routes-" + string(network)
+}
 
 // StandBy writes all that a keeper needs, and Settings last.
-func StandBy(order orders.StandBy) error {
-	if err := os.MkdirAll(Folder, 0o700); err != nil {
+func (state State) StandBy(order orders.StandBy) error {
+	if err := os.MkdirAll(state.Folder, 0o700); err != nil {
 		return err
 	}
 	var peers []string
@@ -35,20 +31,20 @@ func StandBy(order orders.StandBy) error {
 		peers = append(peers, fmt.Sprint(peer.Router, " ", peer.Flannel))
 	}
 	files := [][2]string{
-		{routesFile(orders.Flannel), routesText(order.FlannelRoutes)},
-		{routesFile(orders.Cilium), routesText(order.CiliumRoutes)},
-		{peersFile, strings.Join(peers, "\n")},
+		{state.routesFile(orders.Flannel), routesText(order.FlannelRoutes)},
+		{state.routesFile(orders.Cilium), routesText(order.CiliumRoutes)},
+		{state.peersFile(), strings.Join(peers, "\n")},
 	}
 	if order.Tried != "" {
-		files = append(files, [2]string{Tried, order.Tried})
+		files = append(files, [2]string{state.Tried, order.Tried})
 	}
 	if order.Network == orders.Cilium {
-		files = append(files, [2]string{Committed, ""})
+		files = append(files, [2]string{state.Committed, ""})
 	}
-	if err := Decide(order.Network); err != nil {
+	if err := state.Decide(order.Network); err != nil {
 		return err
 	}
-	for _, file := range append(files, [2]string{Settings, settingsText(order.Settings)}) {
+	for _, file := range append(files, [2]string{state.Settings, settingsText(order.Settings)}) {
 		if err := Put(file[0], file[1], 0o600); err != nil {
 			return err
 		}
@@ -56,6 +52,11 @@ func StandBy(order orders.StandBy) error {
 	return nil
 }
 
+// settingsText returns these lines:
+//
+//	ROUTER OWN_RANGE FLANNEL_MTU CLUSTER_RANGE
+//	FLANNEL_LINK CILIUM_MTU, and with WireGuard FENCE_DEVICE FENCE_PORT. "-" is no link.
+//	ROUTER OWN_RANGE CLUSTER_RANGE of IPv6, if the cluster is dual-stack
 func settingsText(settings orders.Settings) string {
 	first := settings.Families[0]
 	text := fmt.Sprintf("%s %s %d %s\n%s %d",
@@ -69,23 +70,26 @@ func settingsText(settings orders.Settings) string {
 	return text
 }
 
-// ReadSettings fails with fs.ErrNotExist on a node without a keeper.
-func ReadSettings() (orders.Settings, error) { return read(Settings, parseSettings) }
+// ReadSettings reads the settings. It fails with fs.ErrNotExist on a node without a keeper.
+func (state State) ReadSettings() (orders.Settings, error) {
+	return read(state.Settings, parseSettings)
+}
 
-// Peers are the nodes to which this one tries its tunnel.
-func Peers() (peers []orders.Peer) {
-	for line := range strings.Lines(Text(peersFile)) {
+// Peers reads the nodes to which this one tries its tunnel. A run of 0.15.0 or earlier has none.
+func (state State) Peers() (peers []orders.Peer, err error) {
+	text, err := Text(state.peersFile())
+	for line := range strings.Lines(text) {
 		w := &words{left: strings.Fields(line)}
 		if peer := (orders.Peer{Router: next(w, netip.ParseAddr), Flannel: next(w, netip.ParseAddr)}); w.err == nil {
 			peers = append(peers, peer)
 		}
 	}
-	return peers
+	return peers, err
 }
 
 // Routes reads the routes that a network needs.
-func Routes(network orders.Network) ([]orders.Route, error) {
-	return read(routesFile(network), parseRoutes)
+func (state State) Routes(network orders.Network) ([]orders.Route, error) {
+	return read(state.routesFile(network), parseRoutes)
 }
 
 func read[T any](path string, parse func(string) (T, error)) (parsed T, err error) {
@@ -93,10 +97,8 @@ func read[T any](path string, parse func(string) (T, error)) (parsed T, err erro
 	if err != nil {
 		return parsed, err
 	}
-	if parsed, err = parse(string(text)); err != nil {
-		err = fmt.Errorf("%s: %w", path, err)
-	}
-	return parsed, err
+	parsed, err = parse(string(text))
+	return parsed, errs.Wrap(err, "reading %s", path)
 }
 
 // words hands out the words of a line, and keeps the errors.
@@ -142,7 +144,7 @@ func parseSettings(text string) (orders.Settings, error) {
 	return settings, w.err
 }
 
-// routesText is input for ip -batch, so that a person can do without this program.
+// routesText returns input for ip -batch, so that a person can do without this program.
 func routesText(routes []orders.Route) string {
 	var lines []string
 	for _, route := range routes {
@@ -199,5 +201,6 @@ func parseDestination(text string) (netip.Prefix, error) {
 	if address, err := netip.ParseAddr(text); err == nil {
 		return netip.PrefixFrom(address, address.BitLen()), nil
 	}
-	return netip.ParsePrefix(text)
+	prefix, err := netip.ParsePrefix(text)
+	return prefix, errs.Wrap(err, "reading a route's destination")
 }

@@ -27,7 +27,7 @@ func TestSettings(t *testing.T) {
 			t.Errorf("%q: %q, %v", stored, got, err)
 		}
 	}
-	if settings, _ := parseSettings(first + "- 1500\n"); settings.FlannelLink != "" || settings.CiliumMTU != 1500 || settings.FlannelMTU != 1450 {
+	if settings, err := parseSettings(first + "- 1500\n"); err != nil || settings.FlannelLink != "" || settings.CiliumMTU != 1500 || settings.FlannelMTU != 1450 {
 		t.Errorf("host-gw: %+v", settings)
 	}
 	for _, broken := range []string{"", "10.42.1.1 10.42.1.0/24", first + "flannel.1", first + "flannel.1 1450 eth0"} {

@@ -40,7 +40,7 @@ declare module '../facts/facts.ts' {
   }
 }
 
-/** node-program/internal/handover/notes.go has the form. The first word is the uptime now. */
+/** node-program/internal/handover/last_error.go has the form. The first word is the uptime now. */
 function errorOf([, now, first, last, state, ...words]: readonly string[]): Handover['error'] {
   const [lastedMs, agoMs] = [Number(last) - Number(first), Number(now) - Number(last)]
   return { text: words.join(' ').trim(), lastedMs, agoMs, isOver: state === 'over' }

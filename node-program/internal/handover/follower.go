@@ -14,13 +14,14 @@ import (
 
 // follower writes the cluster's decision to the node's file, where the keeper finds it. So no lease waits for the API.
 type follower struct {
+	node *Node
 	// Nil until the API has been asked.
 	last    atomic.Pointer[error]
 	changed bell
 }
 
-func follow(told, changed bell) *follower {
-	f := &follower{changed: changed}
+func (node *Node) follow(told, changed bell) *follower {
+	f := &follower{node: node, changed: changed}
 	go func() {
 		for {
 			// An order to go back changes the node's file and not the ConfigMap, so no watch would tell that they differ.
@@ -38,7 +39,7 @@ func follow(told, changed bell) *follower {
 	return f
 }
 
-func (f *follower) problem() (isKnown bool, unheard error) {
+func (f *follower) problem() (isKnown bool, err error) {
 	if last := f.last.Load(); last != nil {
 		return true, *last
 	}
@@ -51,14 +52,19 @@ func (f *follower) report(err error) {
 	}
 }
 
-// listen returns when the API must be asked again.
+// listen asks the API, and then watches it. It returns when the API must be asked again.
 func (f *follower) listen(ctx context.Context) error {
-	if store.Exists(store.Committed) {
+	node := f.node
+	isCommitted, err := store.Exists(node.state.Committed)
+	if err != nil {
+		return err
+	}
+	if isCommitted {
 		f.report(nil)
 		<-ctx.Done()
 		return nil
 	}
-	api, err := decision.Kubelet.Open()
+	api, err := node.keys.Open()
 	if err != nil {
 		return err
 	}
@@ -68,17 +74,21 @@ func (f *follower) listen(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := store.Decide(network); err != nil {
+	if err := node.state.Decide(network); err != nil {
+		return err
+	}
+	standing, err := node.state.Standing()
+	if err != nil {
 		return err
 	}
 	// It takes 10 s to notice that a watch is dead. A lease may end before that, so meanwhile the node asks every second.
-	if store.Standing().IsLeased(store.UptimeMs()) {
+	if standing.IsLeased(node.clock.NowMs()) {
 		f.report(nil)
 		return nil
 	}
 	err = api.Watch(ctx, func(network orders.Network) error {
 		f.report(nil)
-		return store.Decide(network)
+		return node.state.Decide(network)
 	})
 	if errors.Is(err, decision.ErrForbidden) {
 		f.report(nil)

@@ -8,6 +8,7 @@ import (
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/nettest"
 	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/store"
 )
 
 func TestADualStackPodIsAsCiliumsAndThenAsItWas(t *testing.T) {
@@ -33,7 +34,7 @@ default via fd00:42::1 dev eth0 metric 1024 mtu 1450
 mtu 1500
 altname cilium_cni:eth0
 `
-	if err := pod.asCiliums(link, mtus); err != nil || shape() != ciliums {
+	if err := pod.asCiliums(store.Under(t.TempDir()), link, mtus); err != nil || shape() != ciliums {
 		t.Fatalf("%v\n%s", err, shape())
 	}
 	ipv4 := orders.Family{Router: address("10.42.0.1"), Own: to("10.42.0.0/24"), Cluster: to("10.42.0.0/16")}

@@ -2,13 +2,14 @@ package kernel
 
 import (
 	"encoding/binary"
-	"errors"
 	"net/netip"
 	"slices"
 
 	"github.com/ti-mo/conntrack"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/errs"
 )
 
 // Connection is an entry of conntrack, of any protocol. The ends are as those of Tracked.
@@ -18,7 +19,7 @@ type Connection struct {
 	Status                        conntrack.Status
 }
 
-// Attribute finds the value of one in a netlink message. nil: there is none.
+// Attribute returns the value of an attribute in a netlink message, or nil if there is none.
 func Attribute(attributes []byte, kind uint16) []byte {
 	for len(attributes) >= 4 {
 		length := int(binary.NativeEndian.Uint16(attributes))
@@ -53,7 +54,8 @@ func readTuple(tuple []byte) (protocol int, from, to netip.AddrPort) {
 	return protocol, end(0), end(1)
 }
 
-// EachConnection holds one entry at a time. The libraries hold all, which takes 100 MB or more in a flood.
+// EachConnection visits the entries of conntrack, and holds one at a time. The libraries hold all, which takes 100 MB or more in a flood.
+// It does not repeat a dump during which entries came and went: they always do.
 func EachConnection(visit func(Connection)) error {
 	request := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_CTNETLINK<<8|nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP)
 	request.AddData(&nl.Nfgenmsg{})
@@ -68,8 +70,5 @@ func EachConnection(visit func(Connection)) error {
 		}
 		return true
 	})
-	if err = Ignore(err, nl.ErrDumpInterrupted); err != nil {
-		return errors.New("conntrack lists no connections: " + err.Error())
-	}
-	return nil
+	return errs.Wrap(errs.Ignore(err, nl.ErrDumpInterrupted), "conntrack lists no connections")
 }

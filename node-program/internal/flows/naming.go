@@ -2,6 +2,7 @@ package flows
 
 import (
 	"errors"
+	"fmt"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -53,23 +54,35 @@ var flannelRange = regexp.MustCompile(`(?m)^FLANNEL_(?:IPV6_)?(NETWORK|SUBNET)=(
 
 func newNamer(t *table, naming orders.Naming, subnetFile string) (*namer, error) {
 	suffix, err := regexp.Compile(naming.Suffix)
+	if err != nil {
+		return nil, fmt.Errorf("reading the suffix of pods' names: %w", err)
+	}
+	subnets, err := store.Text(subnetFile)
+	if err != nil {
+		return nil, err
+	}
 	n := &namer{table: t, Naming: naming, suffix: suffix, cluster: map[int]netip.Prefix{}, subnet: map[int]netip.Prefix{}}
-	for _, found := range flannelRange.FindAllStringSubmatch(store.Text(subnetFile), -1) {
-		prefix, _ := netip.ParsePrefix(found[2])
-		map[string]map[int]netip.Prefix{"NETWORK": n.cluster, "SUBNET": n.subnet}[found[1]][prefix.Addr().BitLen()] = prefix.Masked()
+	for _, found := range flannelRange.FindAllStringSubmatch(subnets, -1) {
+		if prefix, err := netip.ParsePrefix(found[2]); err == nil {
+			map[string]map[int]netip.Prefix{"NETWORK": n.cluster, "SUBNET": n.subnet}[found[1]][prefix.Addr().BitLen()] = prefix.Masked()
+		}
 	}
 	if !n.subnet[32].IsValid() || len(naming.Own) == 0 {
 		return nil, errors.New(subnetFile + " names no range")
 	}
-	return n, err
+	return n, nil
 }
 
 func (n *namer) isDualStack() bool { return len(n.Own) > 1 }
 
 func (n *namer) workload(name string) string { return n.suffix.ReplaceAllLiteralString(name, "") }
 
-func (n *namer) readRoutes() {
-	all, _ := kernel.Whole(func() ([]netlink.Route, error) { return netlink.RouteList(nil, netlink.FAMILY_ALL) })
+// readRoutes reads the routes that lead to a pod. After a failure, it keeps those that it had.
+func (n *namer) readRoutes() error {
+	all, err := kernel.Routes(netlink.FAMILY_ALL, unix.RT_TABLE_MAIN)
+	if err != nil {
+		return err
+	}
 	n.routes = nil
 	for _, route := range all {
 		if to, via := kernel.Prefix(route.Dst), n.pods[kernel.Addr(route.Gw)]; via != nil && to.Bits() > 0 {
@@ -77,6 +90,7 @@ func (n *namer) readRoutes() {
 		}
 	}
 	slices.SortStableFunc(n.routes, func(a, b routed) int { return b.to.Bits() - a.to.Bits() })
+	return nil
 }
 
 var (
@@ -123,7 +137,7 @@ func (n *namer) endOf(address netip.Addr) (string, kind) {
 	return networkOf(address), outside
 }
 
-// A /24, or of IPv6 a /48: what one customer gets.
+// networkOf returns the end for an address outside: its /24, or of IPv6 a /48: what one customer gets.
 func networkOf(address netip.Addr) string {
 	bits := 48
 	if address.Is4() {

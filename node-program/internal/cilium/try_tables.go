@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"cni-migrate/node-program/internal/errs"
 )
 
 // The layout of Cilium's tables is no stable interface. Its own cilium-dbg must read them as we do.
@@ -22,46 +24,47 @@ const (
 
 // TryTables reads a Service, writes entries as a switch would, and deletes them. It fails only if nothing could be tried.
 func TryTables(families []Tables, front netip.AddrPort) (string, error) {
-	slots, err := Debug("bpf lb list --frontends")
-	if errors.Is(err, ErrSilent) {
+	slots, slotsErr := Debug("bpf lb list --frontends")
+	if errors.Is(slotsErr, ErrSilent) {
+		return "", slotsErr
+	}
+	listed, err := Debug("bpf lb list")
+	services := Services{map[netip.AddrPort]uint16{}, map[netip.AddrPort]uint32{}}
+	readErr := errs.Each(families, func(tables Tables) error { return tables.ReadServices(services) })
+	// A release that lacks a command or a table does not fit. That is a result.
+	if err := errs.Tolerate(errors.Join(slotsErr, err, readErr)); err != nil {
 		return "", err
 	}
-	// A release that lacks a command has no lines.
-	listed, _ := Debug("bpf lb list")
-	services := Services{map[netip.AddrPort]uint16{}, map[netip.AddrPort]uint32{}}
-	for _, tables := range families {
-		if tables.ReadServices(services) != nil {
-			return servicesUnread, nil
-		}
-	}
 	backend, isAlike := firstBackend(services, front, slots, listed)
-	if !isAlike {
+	if readErr != nil || !isAlike {
 		return servicesUnread, nil
 	}
 	entries := madeUp(services, front, backend, len(families) > 1)
 	result := Same
-	for _, tables := range families {
-		if tables.Write(entries) != nil {
-			result = refused
-		}
+	writeErr := errs.Each(families, func(tables Tables) error { return tables.Write(entries) })
+	if writeErr != nil {
+		result = refused
 	}
-	listed, _ = Debug("bpf ct list global")
-	for _, tables := range families {
-		if err := tables.Delete(entries); err != nil && result != refused {
-			return "", err
-		}
+	listed, listErr := Debug("bpf ct list global")
+	deleteErr := errs.Each(families, func(tables Tables) error { return tables.Delete(entries) })
+	if deleteErr != nil && result != refused {
+		return "", deleteErr
+	}
+	if err := errs.Tolerate(errors.Join(writeErr, listErr, deleteErr)); err != nil {
+		return "", err
 	}
 	if result == Same && slices.ContainsFunc(entries, func(entry Entry) bool { return !isListed(entry, listed, NowS()) }) {
 		result = differs
 	}
 	// An agent that has ended meanwhile would pass for one that does not fit.
 	if _, err := agentPid(); err != nil {
-		return "", ErrSilent
+		return "", err
 	}
 	return result, nil
 }
 
-// Of the lines "10.43.0.1:443/TCP (1)  BACKEND_ID …" and "10.43.0.1:443/TCP (1)  10.0.0.5:6443/TCP (SERVICE_ID) (1)".
+// firstBackend returns a Service's first backend, and whether cilium-dbg has our numbers for both.
+// It reads the lines "10.43.0.1:443/TCP (1)  BACKEND_ID …" and "10.43.0.1:443/TCP (1)  10.0.0.5:6443/TCP (SERVICE_ID) (1)".
 func firstBackend(services Services, front netip.AddrPort, slots, listed []string) (backend netip.AddrPort, isAlike bool) {
 	firstSlot := func(lines []string) []string {
 		for _, line := range lines {
@@ -76,7 +79,7 @@ func firstBackend(services Services, front netip.AddrPort, slots, listed []strin
 	return backend, err == nil && slot[0] == fmt.Sprint(services.Backends[backend]) && service[1] == fmt.Sprintf("(%d)", services.Fronts[front])
 }
 
-// No machine has these addresses (RFC 5737, RFC 3849).
+// madeUp returns entries of each kind. No machine has their addresses (RFC 5737, RFC 3849).
 func madeUp(services Services, front, backend netip.AddrPort, isDualStack bool) []Entry {
 	end := netip.MustParseAddrPort
 	entries := []Entry{
@@ -92,7 +95,7 @@ func madeUp(services Services, front, backend netip.AddrPort, isDualStack bool) 
 
 var expires = regexp.MustCompile(` expires=(\d+) `)
 
-// This list has no brackets around an address.
+// isListed tells whether cilium-dbg lists the entry as we wrote it. This list has no brackets around an address.
 func isListed(entry Entry, lines []string, nowS int) bool {
 	kind := map[Kind]string{Out: "OUT", In: "IN", ToService: "SVC"}[entry.Kind]
 	head := fmt.Sprintf("TCP %s %s:%d -> %s:%d ", kind, entry.Client.Addr(), entry.Client.Port(), entry.Server.Addr(), entry.Server.Port())
@@ -112,6 +115,6 @@ func isListed(entry Entry, lines []string, nowS int) bool {
 	if found == nil {
 		return false
 	}
-	untilS, _ := strconv.Atoi(found[1])
-	return untilS > nowS && untilS <= nowS+LifetimeS
+	untilS, err := strconv.Atoi(found[1])
+	return err == nil && untilS > nowS && untilS <= nowS+LifetimeS
 }

@@ -1,0 +1,206 @@
+package pods
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/cilium"
+	"cni-migrate/node-program/internal/errs"
+	"cni-migrate/node-program/internal/kernel"
+	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/store"
+)
+
+// From 1.19.5 on, the agent updates the MTU only of interfaces with this name.
+const altname = "cilium_cni:eth0"
+
+// views reads the pod's routes and rules. It reads all families before anything changes: a link's new MTU changes that of its IPv6 routes.
+func (in inside) views(pod Pod) (views []view, err error) {
+	for _, address := range pod.Addresses {
+		family := kernel.FamilyOf(address)
+		routes, routesErr := kernel.Whole(func() ([]netlink.Route, error) { return in.RouteList(nil, family) })
+		rules, rulesErr := kernel.Whole(func() ([]netlink.Rule, error) { return in.RuleList(family) })
+		if err := errors.Join(routesErr, rulesErr); err != nil {
+			return nil, fmt.Errorf("listing its routes and rules: %w", err)
+		}
+		views = append(views, view{address, in.eth0.Attrs().Index, routes, len(rules), slices.Contains(in.eth0.Attrs().AltNames, altname)})
+	}
+	return views, nil
+}
+
+// apply makes the edits, and goes on after one that fails.
+func (in inside) apply(edits []edit) error {
+	return errs.Each(edits, func(one edit) error {
+		do := map[verb]func(*netlink.Route) error{add: in.RouteAdd, change: in.RouteChange, remove: in.RouteDel}[one.verb]
+		// The keeper and an order may work on one pod at once.
+		return errs.Wrap(errs.Ignore(do(&one.route), unix.EEXIST, unix.ESRCH), "changing its route to %s", one.route.Dst)
+	})
+}
+
+func (in inside) setMTU(mtu int) error {
+	return errs.Wrap(in.LinkSetMTU(in.eth0, mtu), "setting the MTU of its eth0")
+}
+
+func setMTU(link netlink.Link, mtu int) error {
+	return errs.Wrap(netlink.LinkSetMTU(link, mtu), "setting the MTU of %s", link.Attrs().Name)
+}
+
+// isCommitted tells whether the trial is over. After the move, the node has no files.
+func isCommitted(state store.State) (bool, error) {
+	if isMarked, err := store.Exists(state.Committed); isMarked || err != nil {
+		return isMarked, err
+	}
+	hasKeeper, err := store.Exists(state.Settings)
+	return !hasKeeper, err
+}
+
+// asCiliums gives the pod the MTUs and routes that Cilium's plugin would.
+// flannel's veth is too small for Cilium, which drops what does not fit without telling the sender.
+// The pod's end comes first, so that no packet is too large meanwhile.
+func (pod Pod) asCiliums(state store.State, link netlink.Link, mtus cilium.MTUs) error {
+	isCommitted, err := isCommitted(state)
+	if err != nil {
+		return err
+	}
+	err = pod.enter(func(in inside) error {
+		views, err := in.views(pod)
+		if err != nil {
+			return err
+		}
+		first := views[0]
+		steps := []func() error{func() error { return in.apply(first.toCilium(mtus, isCommitted)) }}
+		if in.eth0.Attrs().MTU != mtus.Link {
+			steps = append(steps, func() error { return in.setMTU(mtus.Link) })
+		}
+		for _, other := range views[1:] {
+			steps = append(steps, func() error { return in.apply(other.toCilium(mtus, isCommitted)) })
+		}
+		if !first.isNamed {
+			steps = append(steps, func() error {
+				return errs.Wrap(errs.Ignore(in.LinkAddAltName(in.eth0, altname), unix.EEXIST), "giving its eth0 Cilium's altname")
+			})
+		}
+		return errs.InOrder(steps...)
+	})
+	if err != nil || link.Attrs().MTU == mtus.Link {
+		return err
+	}
+	kernel.LetWatchersRead()
+	return setMTU(link, mtus.Link)
+}
+
+// asFlannels gives the pod the MTU and routes that flannel's plugin would.
+func (pod Pod) asFlannels(link netlink.Link, settings orders.Settings) error {
+	mtu := settings.FlannelMTU
+	tunnel, err := kernel.FindLink(cmp.Or(settings.FlannelLink, "-"))
+	if err != nil {
+		return err
+	}
+	if tunnel != nil {
+		mtu = tunnel.Attrs().MTU
+	}
+	if err := setMTU(link, mtu); err != nil {
+		return err
+	}
+	return pod.tryInside(func(in inside) error {
+		views, err := in.views(pod)
+		err = errors.Join(err, in.setMTU(mtu))
+		if slices.Contains(in.eth0.Attrs().AltNames, altname) {
+			err = errors.Join(err, errs.Wrap(in.LinkDelAltName(in.eth0, altname), "taking Cilium's altname from its eth0"))
+		}
+		for _, one := range views {
+			err = errors.Join(err, in.apply(one.toFlannel(settings.FamilyOf(one.address), settings.CiliumMTU)))
+		}
+		// After a commit they have the MAC address of a bridge that is gone, and of this interface.
+		_, forgetErr := in.forgetNeighbours(^(netlink.NUD_PERMANENT | netlink.NUD_NOARP))
+		return errors.Join(err, forgetErr)
+	})
+}
+
+// movedEnd returns the node's end of the veth if flannel started the pod and it is adopted, or else nil.
+func (pod Pod) movedEnd() (netlink.Link, error) {
+	link, err := kernel.FindLink(pod.Lxc())
+	if link == nil || link.Attrs().Alias == "" {
+		return nil, err
+	}
+	return link, nil
+}
+
+// MendAll gives the moved pods Cilium's MTUs and routes. A pod that ends meanwhile is no failure.
+func MendAll(state store.State) error {
+	mtus, err := cilium.ReadMTUs()
+	if err != nil {
+		return err
+	}
+	return Each(func(pod Pod) error {
+		link, err := pod.movedEnd()
+		if link == nil {
+			return err
+		}
+		return kernel.UnlessGone(pod.Lxc(), pod.asCiliums(state, link, mtus))
+	})
+}
+
+// Moved lists the moved pods, by whether MendAll would leave them as they are.
+func Moved(state store.State) (like, unlike []string, err error) {
+	mtus, mtusErr := cilium.ReadMTUs()
+	isCommitted, commitErr := isCommitted(state)
+	running, listErr := List()
+	if err := errors.Join(mtusErr, commitErr, listErr); err != nil {
+		return nil, nil, err
+	}
+	err = errs.Each(running, func(pod Pod) error {
+		link, err := pod.movedEnd()
+		if link == nil {
+			return err
+		}
+		isLike := false
+		err = pod.tryInside(func(in inside) error {
+			views, err := in.views(pod)
+			isLike = err == nil && link.Attrs().MTU == mtus.Link && in.eth0.Attrs().MTU == mtus.Link &&
+				!slices.ContainsFunc(views, func(one view) bool { return !one.isNamed || len(one.toCilium(mtus, isCommitted)) > 0 })
+			return err
+		})
+		if isLike {
+			like = append(like, pod.String())
+			return err
+		}
+		// It may have ended meanwhile.
+		link, lookErr := pod.movedEnd()
+		if link != nil {
+			unlike = append(unlike, pod.String())
+		}
+		return errors.Join(err, lookErr)
+	})
+	return like, unlike, err
+}
+
+// BackToTrial undoes the commit for one pod. It needs no agent.
+// The bridge was deleted since, and Cilium's plugin has started pods without it.
+func (pod Pod) BackToTrial(settings orders.Settings) error {
+	link, err := kernel.FindLink(pod.Lxc())
+	if link == nil {
+		return err
+	}
+	if link.Attrs().MasterIndex == 0 {
+		kernel.LetWatchersRead()
+		if err := kernel.UnlessGone(pod.Lxc(), joinBridge(link)); err != nil {
+			return err
+		}
+	}
+	if link, err := pod.movedEnd(); link == nil {
+		return err
+	}
+	return pod.tryInside(func(in inside) error {
+		views, err := in.views(pod)
+		for _, one := range views {
+			err = errors.Join(err, in.apply(one.toTrial(settings.FamilyOf(one.address), settings.CiliumMTU)))
+		}
+		return err
+	})
+}

@@ -1,0 +1,127 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/errs"
+	"cni-migrate/node-program/internal/lease"
+	"cni-migrate/node-program/internal/orders"
+)
+
+// State has the paths of a node's files, and its locks.
+type State struct {
+	// Folder outlasts a boot, and Live does not.
+	Folder, Live string
+
+	// Settings exists from the first change of a move to the last. settingsText has its form.
+	Settings string
+	// Decision is what the cluster's ConfigMap said last.
+	Decision string
+	// Committed exists once flannel may be gone: the node stays on Cilium.
+	Committed string
+	// Running is the SHA-256 of the program that the keeper and the CNI plugin run.
+	Running string
+	// Tried has a line for each thing that was tried of Cilium's release, with its result.
+	Tried string
+
+	// Carrier is the network that carries the pods now, or "switching".
+	Carrier string
+	// Proposal has a network and the end of its lease. Second line: its beginning, and lease.Proposal.LatestMs.
+	Proposal string
+	// Ahead has lease.Standing.AheadMs.
+	Ahead string
+	// Started has a file for each pod that our plugin has started. containerd notes a pod only afterwards.
+	Started string
+	// Held has a file for each sandbox that our plugin has looked at. It is empty unless the pod waits for migrate.
+	Held string
+	// HoldsUntil has the uptime up to which pods wait for migrate to release them.
+	HoldsUntil string
+	// Holder has the process id of the latest order to hold. An earlier one that still waits then ends.
+	Holder string
+	// LongestWait has the longest wait of a pod, in ms, that has ended since migrate last asked.
+	LongestWait string
+
+	// Conflist exists while pods that start are adopted. containerd takes the first configuration by name.
+	Conflist string
+
+	// Switching is held from looking at the node's network to acting on it.
+	Switching Lock
+	// Deciding is held while Decision is written. Switching may be held already.
+	Deciding Lock
+	// Holding is held while it is read or written which new pods wait.
+	Holding Lock
+	// Starting is held by all who work on a pod that starts, and Releasing waits for them.
+	Starting, Releasing Lock
+}
+
+// Under returns the state whose files are below this folder. On a node, that is "".
+func Under(root string) State {
+	folder, live := root+"/var/lib/cni-migrate/handover", root+"/run/cni-migrate-handover"
+	return State{
+		Folder:      folder,
+		Live:        live,
+		Settings:    folder + "/settings",
+		Decision:    folder + "/decision",
+		Committed:   folder + "/committed",
+		Running:     folder + "/running",
+		Tried:       folder + "/tried",
+		Carrier:     live + "/network",
+		Proposal:    live + "/proposal",
+		Ahead:       live + "/ahead",
+		Started:     live + "/started",
+		Held:        live + "/held",
+		HoldsUntil:  live + "/holds-until",
+		Holder:      live + "/holder",
+		LongestWait: live + "/longest-wait",
+		Conflist:    root + "/var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist",
+		Switching:   Lock{live + "/lock", unix.LOCK_EX},
+		Deciding:    Lock{live + "/deciding", unix.LOCK_EX},
+		Holding:     Lock{live + "/holding", unix.LOCK_EX},
+		Starting:    Lock{live + "/starting", unix.LOCK_SH},
+		Releasing:   Lock{live + "/starting", unix.LOCK_EX},
+	}
+}
+
+// Network reads what carries the pods now. It is neither of the two after a boot, and during a switch.
+func (state State) Network() (orders.Network, error) {
+	text, err := Text(state.Carrier)
+	return orders.Network(text), err
+}
+
+// Standing reads the decision, the commit and the lease. With an error, it returns those that it could read.
+func (state State) Standing() (lease.Standing, error) {
+	decision, decisionErr := Text(state.Decision)
+	isCommitted, commitErr := Exists(state.Committed)
+	proposal, proposalErr := Text(state.Proposal)
+	// Without it, the node only begins a switch later.
+	aheadMs, err := Number(state.Ahead)
+	errs.Warn(err)
+	standing := lease.Standing{Decision: orders.Network(decision), IsCommitted: isCommitted, Proposal: parseProposal(proposal), AheadMs: aheadMs}
+	return standing, errors.Join(decisionErr, commitErr, proposalErr)
+}
+
+func parseProposal(text string) (proposal lease.Proposal) {
+	// An earlier release wrote only the first line.
+	if count, err := fmt.Sscan(text, &proposal.Network, &proposal.UntilMs, &proposal.FromMs, &proposal.LatestMs); err != nil && count == 2 {
+		proposal.LatestMs = proposal.UntilMs + 3000
+	}
+	return proposal
+}
+
+// Propose notes a lease.
+func (state State) Propose(proposal lease.Proposal) error {
+	return Save(state.Proposal, fmt.Sprintf("%s %d\n%d %d", proposal.Network, proposal.UntilMs, proposal.FromMs, proposal.LatestMs))
+}
+
+// Decide remembers the decision for a boot without the API. It also replaces one that can't be read.
+func (state State) Decide(network orders.Network) error {
+	return state.Deciding.During(func() error {
+		if known, err := Text(state.Decision); err == nil && known == string(network) {
+			return nil
+		}
+		return Put(state.Decision, string(network), 0o600)
+	})
+}
