@@ -1,11 +1,11 @@
 /**
- * Checks the nodes' program: gofmt, go vet, staticcheck, its tests under the race detector, and its digests.
+ * Checks the nodes' program: golangci-lint, its tests under the race detector, and its digests.
  * With `arm64`: only the tests that need no kernel, built for that CPU and emulated by qemu-user.
  */
 import { dirname } from 'node:path'
 import { architectures, compile, goEnvironment, programDigests, sourceFolder } from '../src/access/program/builds.ts'
 import { findGo } from '../src/access/program/toolchain.ts'
-import { mustRun, runInTerminal } from '../src/base/program.ts'
+import { runInTerminal } from '../src/base/program.ts'
 import { exitWithReason } from './setup/prepare.ts'
 import { probeMachine } from './setup/probe.ts'
 
@@ -28,11 +28,10 @@ if (isEmulated) {
 } else {
   for (const one of architectures)
     if ((await compile(one, console.log)) !== programDigests[one]) failed.push(`the digest for ${one}: npm run program`)
-  const unformatted = await mustRun([go, 'run', 'cmd/gofmt', '-l', sourceFolder()], { env })
-  if (unformatted !== '') failed.push(`gofmt: ${unformatted.trim().replaceAll('\n', ', ')}`)
-  await check('vet ./...')
-  await check('tool -modfile=tools/go.mod staticcheck ./...')
-  await check('test -race ./...', { CGO_ENABLED: '1' })
+  // Built by this release of Go. It refuses code for a later one than its own, and conda-forge's build lags behind.
+  await check('tool -modfile=tools/go.mod golangci-lint run')
+  // Go's cache of results would not know that the tests with faults build the program themselves.
+  await check('test -race -count=1 ./...', { CGO_ENABLED: '1' })
 }
 for (const what of failed) console.error(`Failed: ${what}`)
 process.exitCode = failed.length

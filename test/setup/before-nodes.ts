@@ -1,6 +1,7 @@
 /** Vitest runs this before any test with nodes, also when one file is run by hand. It installs no package. */
 import { InputError } from '../../src/base/errors.ts'
 import { buildProgram } from '../support/program.ts'
+import { buildWithRaceDetector } from '../support/race-detector.ts'
 import { neededChanges } from './needs.ts'
 import { exitWithReason } from './prepare.ts'
 import { probeMachine } from './probe.ts'
@@ -18,4 +19,5 @@ export default async function setup(): Promise<void> {
   await requirePrepared().catch(exitWithReason)
   // Here, because no test's time limit has room for a build.
   await buildProgram()
+  await buildWithRaceDetector()
 }

@@ -58,7 +58,7 @@ pod6 s1 web-s1 fd00:42::2; pod6 a1 web-a1 fd00:42:0:1::2; pod6 a1 dns fd00:42:0:
 async function cluster({ dualStack = false } = {}) {
   const facts = twoNodesWithUdp()
   if (dualStack) onNetwork('vxlan', { dualStack }, facts).kube.services[0].clusterIp6 = 'fd00:43::53'
-  const { nodes, sh } = await someNamespaces(['s1', 'a1'], setup + (dualStack ? secondFamily : ''))
+  const { nodes, sh } = await someNamespaces(['s1', 'a1'], setup + (dualStack ? secondFamily : ''), { findsRaces: true })
   // A node asks for its neighbours only once its link-local addresses are proved.
   for (const node of ['s1', 'a1'])
     if (dualStack) await expect.poll(() => sh(node, 'ip -6 addr show tentative')).toBe('')

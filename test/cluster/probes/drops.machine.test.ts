@@ -15,7 +15,7 @@ ${agent}`
 
 describe('drops', () => {
   test('are read while the work lasts, and then the monitor ends', async () => {
-    const { nodes, sh } = await someNamespaces(['s1'], withAgent(agentSocket))
+    const { nodes, sh } = await someNamespaces(['s1'], withAgent(agentSocket), { findsRaces: true })
     const [result, seen] = await watchingDrops(nodes, async () => {
       // The line has passed the monitor once that has taken more than its buffers hold.
       await sh('s1', `{ echo '${line}'; yes '' | head -c 300000; } >/run/dropped`)
@@ -36,7 +36,7 @@ describe('drops', () => {
   })
 
   test('take 1 MB at most', async () => {
-    const { nodes, sh } = await someNamespaces(['s1'], withAgent(agentSocket))
+    const { nodes, sh } = await someNamespaces(['s1'], withAgent(agentSocket), { findsRaces: true })
     const [, { drops }] = await watchingDrops(nodes, async () => {
       await sh('s1', `yes '${line}' | head -n 7100 >/run/dropped; yes '${line}' >/run/dropped 2>&1 &`)
     })

@@ -1,15 +1,16 @@
 /** Two nodes and their pods as network namespaces, which last from one command to the next. Needs root. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { onTestFinished } from 'vitest'
+import { expect, onTestFinished } from 'vitest'
 import { visited } from '../../support/program.ts'
+import { raceOptions, showRaces, withRaceDetector } from '../../support/race-detector.ts'
 import { ended } from '../collect/machine.ts'
 
 /** For every node but the first. */
 const ownRun = 'mkdir -p /mnt/$0/netns; mount --rbind /run/netns /mnt/$0/netns; mount --rbind /mnt/$0 /run; exec "$@"'
 
 /** Runs `setup` in namespaces with an empty /run, /mnt and /var/lib. It makes the nodes with `ip netns add`. All ends with the test. */
-export async function someNamespaces(names: string[], setup: string) {
+export async function someNamespaces(names: string[], setup: string, { findsRaces = false } = {}) {
   const script = `set -e
 export PATH=$PATH:/usr/sbin:/sbin
 for folder in /run /mnt /var/lib; do mount -t tmpfs tmpfs $folder; done
@@ -29,6 +30,7 @@ echo ready; read _`
     'nsenter',
     `--net=/run/netns/${netns}`,
     'env',
+    `GORACE=${raceOptions}`,
     `PATH=/mnt/bin:${process.env.PATH}:/usr/sbin:/sbin`,
   ]
   const bare = (name: string) => ({ name, run: ({ argv, stdin = '' }) => ended([...enter(name), ...argv], stdin) })
@@ -37,5 +39,6 @@ echo ready; read _`
     if (outcome.kind !== 'exited' || outcome.code !== 0) throw new Error(outcome.stderr)
     return outcome.stdout
   }
-  return { nodes: visited(names, bare), bare, sh }
+  if (findsRaces) onTestFinished(async () => expect(await sh(names[0], showRaces)).toBe(''))
+  return { nodes: visited(names, (name) => (findsRaces ? withRaceDetector(bare(name)) : bare(name))), bare, sh }
 }

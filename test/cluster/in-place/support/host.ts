@@ -3,11 +3,12 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { text } from 'node:stream/consumers'
 import { onTestFinished } from 'vitest'
+import { raceOptions } from '../../../support/race-detector.ts'
 import { connect } from './calls.ts'
 
 export const support = import.meta.dirname
 export const standin = `${support}/../../../../standin`
-const env = { PATH: '/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin' }
+const env = { PATH: '/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin', GORACE: raceOptions }
 
 /** @param built the folder that has the programs of this one as JavaScript */
 export async function makeHost(built: string) {

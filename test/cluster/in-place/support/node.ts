@@ -1,9 +1,11 @@
 /** A K3s node in namespaces: flannel's interfaces and routes, rules like kube-router's, and the real program of the handover. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { expect, onTestFinished } from 'vitest'
 import { adoptingConflist } from '../../../../src/cluster/in-place/adopted.ts'
 import { flannelRoutes, routerOf, standByOrder } from '../../../../src/cluster/in-place/layout.ts'
 import { orderCommand, tell } from '../../../../src/cluster/in-place/program.ts'
 import { visited } from '../../../support/program.ts'
+import { showRaces, withRaceDetector } from '../../../support/race-detector.ts'
 import { type Host, makeHost, standin, support } from './host.ts'
 
 export const clusterRange = '10.42.0.0/16'
@@ -73,6 +75,10 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
   await host.sh(`ip address add ${own.address}/24 dev eth0 && ip link set eth0 up && ip route add default via ${lanAddress}
     ${flannelUp(own, other)}`)
 
+  // The second node runs the build with the race detector. Tests that repeat an order many times use the first.
+  const withBuild = number === 1 ? withRaceDetector : (one) => one
+  onTestFinished(async () => expect(await host.sh(showRaces)).toBe(''))
+
   const lineOf = (file: string) => (existsSync(host.path(file)) ? readFileSync(host.path(file), 'utf8').trim() : null)
   let peer: ReturnType<Host['start']> | undefined
   const node = {
@@ -97,7 +103,7 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
 
     /** For the product's own functions, which send commands over SSH. `before`: a command that runs each order. */
     world: (before: string[] = []) => ({
-      nodes: visited([own.name], (name) => ({
+      nodes: visited([own.name], (name) => withBuild({
         name,
         async run({ argv, stdin }) {
           const { code, ...said } = await host.run(argv.includes('handover') ? [...before, ...argv] : argv, stdin)

@@ -9,8 +9,8 @@ stop() {
   rm -f "/run/$unit.pid"
 }
 start() {
-  env -i PATH=/usr/bin:/bin sh -c "$(sed -n 's/^ExecStartPre=//p' "$file")" >> "/run/$unit.log" 2>&1 || return
-  setsid -f env -i PATH=/usr/bin:/bin sh -c "echo \$\$ > /run/$unit.pid; exec $(sed -n 's/^ExecStart=//p' "$file")" \
+  env -i PATH=/usr/bin:/bin GORACE="${GORACE-}" sh -c "$(sed -n 's/^ExecStartPre=//p' "$file")" >> "/run/$unit.log" 2>&1 || return
+  setsid -f env -i PATH=/usr/bin:/bin GORACE="${GORACE-}" sh -c "echo \$\$ > /run/$unit.pid; exec $(sed -n 's/^ExecStart=//p' "$file")" \
     >> "/run/$unit.log" 2>&1 </dev/null
   # Not until it is active: a unit may have ended by then.
   until [ -s "/run/$unit.pid" ]; do sleep 0.01; done
