@@ -1,5 +1,5 @@
 // The program that migrate puts on each node: docs/design.md#the-nodes-program.
-// systemd runs it as a service, containerd as a CNI plugin, and migrate with the name of an order.
+// systemd runs it as a service, containerd as a CNI plugin, and migrate with the name of a request.
 package main
 
 import (
@@ -15,8 +15,8 @@ import (
 	"cni-migrate/node-program/internal/flows"
 	"cni-migrate/node-program/internal/handover"
 	"cni-migrate/node-program/internal/host"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/probe"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/service"
 	"cni-migrate/node-program/internal/store"
 )
@@ -30,7 +30,7 @@ const path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/
 
 var state = store.Under("")
 
-// What is started on the node itself, and reads no order. Some work in the current folder.
+// What is started on the node itself, and reads no request. Some work in the current folder.
 var jobs = map[string]func() error{
 	"expire":        service.Expire,
 	"probe":         probe.Loop,
@@ -43,7 +43,7 @@ var jobs = map[string]func() error{
 
 func run() error {
 	syscall.Umask(0o077)
-	// An order runs to its end when its connection is lost.
+	// A request runs to its end when its connection is lost.
 	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
 	if err := os.Setenv("PATH", path); err != nil {
 		return fmt.Errorf("setting PATH: %w", err)
@@ -58,8 +58,8 @@ func run() error {
 	if job, isJob := jobs[name]; isJob {
 		return job()
 	}
-	for _, handlers := range []orders.Handlers{
-		orders.OfProbe(probe.Node{}), orders.OfFlows(flows.Node{}), orders.OfHost(host.Node{State: state}), orders.OfBaseline(baseline.Node{}),
+	for _, handlers := range []requests.Handlers{
+		requests.OfProbe(probe.Node{}), requests.OfFlows(flows.Node{}), requests.OfHost(host.Node{State: state}), requests.OfBaseline(baseline.Node{}),
 	} {
 		if handlers[name] != nil {
 			return handlers.CarryOut(name, os.Stdin, os.Stdout)
@@ -82,7 +82,7 @@ func runHandover(name string) error {
 	case "keep":
 		return node.Keep()
 	default:
-		return orders.OfHandover(node).CarryOut(name, os.Stdin, os.Stdout)
+		return requests.OfHandover(node).CarryOut(name, os.Stdin, os.Stdout)
 	}
 }
 

@@ -1,5 +1,5 @@
 /**
- * Mends what an earlier release of migrate left wrong in a cluster that it has moved. No pod restarts, and K3s is not touched.
+ * Repairs what an earlier release of migrate left wrong in a cluster that it has moved. No pod restarts, and K3s is not touched.
  * It also removes what is left of flannel, kube-router and the move. Only the steps that the cluster needs change anything.
  */
 import { defineRunbook, phase, type RunbookContext } from '../src/library/authoring.ts'
@@ -8,7 +8,7 @@ import { evidenceBefore, safety, verification } from './shared.ts'
 
 const goal = 'services'
 
-const mending = [builtin['pods-mended'](), builtin['nodes-reachable']()]
+const repairing = [builtin['pods-mended'](), builtin['nodes-reachable']()]
 const cleaning = [
   builtin['kube-router-rules'](),
   builtin['flannel-files'](),
@@ -33,8 +33,8 @@ export const afterUpdate = defineRunbook({
     ]),
     evidenceBefore,
     safety,
-    phase('mend', 'Repair', [mending, hasLeftovers(context) ? cleaning : []]),
+    phase('mend', 'Repair', [repairing, hasLeftovers(context) ? cleaning : []]),
     phase('validate', 'Validate', [verification({ ifOpened: 'warns' })]),
   ],
-  finished: (context) => isDone(context, mending) && !hasLeftovers(context),
+  finished: (context) => isDone(context, repairing) && !hasLeftovers(context),
 })

@@ -13,8 +13,8 @@ import { hasPassed } from '../in-place/steps.ts'
 import { addWorkload, applyAndWait, fewestPods } from '../in-place/workload.ts'
 import { leftovers, ofFlannel, probed } from './judges.ts'
 import type { Judged, PlannedPart } from './report.ts'
-import { type Strike, storyOf } from './story.ts'
-import { joinerOf, keepJoinerOut, mendInventory, soonOn, strike, withoutJoiner } from './strikes.ts'
+import { type Strike, scenarioOf } from './scenario.ts'
+import { joinerOf, keepJoinerOut, repairInventory, soonOn, strike, withoutJoiner } from './strikes.ts'
 
 /** From then on a restarted K3s has reported its pods, and updated Services (src/cluster/k3s-restart). */
 const settledAfterMs = 30_000
@@ -34,7 +34,12 @@ interface Struck extends Strike {
 }
 
 /** Types `run`, and whenever that stops, the command that it names. It may stop only if something has struck it. */
-async function moveThrough(lab: Lab, operator: Operator, story: readonly Strike[], struck: Struck[]): Promise<number> {
+async function moveThrough(
+  lab: Lab,
+  operator: Operator,
+  scenario: readonly Strike[],
+  struck: Struck[],
+): Promise<number> {
   const has = (kind: Strike['kind']) => struck.some((one) => one.kind === kind)
   let command = 'run'
   for (let stops = 0; ; ) {
@@ -44,7 +49,7 @@ async function moveThrough(lab: Lab, operator: Operator, story: readonly Strike[
       isRunning = false
     })
     while (isRunning) {
-      const next = story[struck.length]
+      const next = scenario[struck.length]
       const isDue = next !== undefined && hasPassed(operator, next.after)
       await pause(isDue ? next.delayMs : 200)
       if (!isDue || !isRunning) continue
@@ -56,8 +61,8 @@ async function moveThrough(lab: Lab, operator: Operator, story: readonly Strike[
     const { code, said } = await running
     const end = said.slice(-3_000)
     if (code === 0 && /the run is finished/.test(end)) {
-      if (struck.length === story.length) return stops
-      throw new Error(`the move finished before ${story[struck.length]?.kind}`)
+      if (struck.length === scenario.length) return stops
+      throw new Error(`the move finished before ${scenario[struck.length]?.kind}`)
     }
     say(`migrate ended with ${code}:\n${end.trimEnd().split('\n').slice(-6).join('\n')}`)
     if (code !== 0 && struck.length === before) throw new Error(`migrate stopped, though nothing struck:\n${end}`)
@@ -67,7 +72,7 @@ async function moveThrough(lab: Lab, operator: Operator, story: readonly Strike[
       throw new Error(`migrate did not say how to go on:\n${end}`)
     command = named ?? 'resume'
     const hasJoiner = has('a node joins') && !has('that node is deleted')
-    await mendInventory(lab, operator, hasJoiner ? lab.nodes : withoutJoiner(lab).nodes)
+    await repairInventory(lab, operator, hasJoiner ? lab.nodes : withoutJoiner(lab).nodes)
   }
 }
 
@@ -109,7 +114,7 @@ async function keepDeploying(lab: Lab, seed: number, over: AbortSignal): Promise
 
 export async function livingPart(whole: Lab, operator: Operator, seed: number): Promise<PlannedPart> {
   await prepare(whole, operator)
-  const [lab, story] = [withoutJoiner(whole), storyOf(seed)]
+  const [lab, scenario] = [withoutJoiner(whole), scenarioOf(seed)]
   const struck: Struck[] = []
   let [answers, rollouts, stops]: [Answer[], number, number] = [[], 0, 0]
   /** What a plain restart of K3s costs is not the move's: pods with a readiness probe drop out, and kube-router stands still. */
@@ -120,7 +125,7 @@ export async function livingPart(whole: Lab, operator: Operator, seed: number): 
 
   async function live(): Promise<void> {
     const over = new AbortController()
-    const moved = moveThrough(whole, operator, story, struck).finally(() => over.abort())
+    const moved = moveThrough(whole, operator, scenario, struck).finally(() => over.abort())
     ;[stops, rollouts] = await Promise.all([moved, keepDeploying(lab, seed, over.signal)])
   }
   const unnoticed = () =>
@@ -160,7 +165,7 @@ export async function livingPart(whole: Lab, operator: Operator, seed: number): 
   }
   return {
     id: 'living',
-    title: story.map(({ kind, after }) => `${kind} (${after})`).join(', '),
+    title: scenario.map(({ kind, after }) => `${kind} (${after})`).join(', '),
     checks: [unnoticed, requestsAnswered, allEnded, leftovers(lab, ofFlannel)],
   }
 }

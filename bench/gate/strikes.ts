@@ -1,4 +1,4 @@
-/** Does to the cluster what a story says, and to the operator's folder what its owner then would. */
+/** Does to the cluster what a scenario says, and to the operator's folder what its owner then would. */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parse, stringify } from 'yaml'
@@ -10,7 +10,7 @@ import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
 import { onNode } from '../../test/lab/support/lab-access.ts'
 import { ask } from '../in-place/api.ts'
 import { sidesOf } from '../in-place/workload.ts'
-import type { Kind, Strike } from './story.ts'
+import type { Kind, Strike } from './scenario.ts'
 
 export type LabNode = Lab['nodes'][number]
 
@@ -84,7 +84,7 @@ export const strike = (lab: Lab, operator: Operator, { kind, side }: Strike): Pr
   strikes[kind](lab, sidesOf(withoutJoiner(lab))[side], operator)
 
 /** What the manual says to do before `resume`. @param nodes those that the cluster has now */
-export async function mendInventory(lab: Lab, operator: Operator, nodes: Lab['nodes']): Promise<void> {
+export async function repairInventory(lab: Lab, operator: Operator, nodes: Lab['nodes']): Promise<void> {
   await apiHas(lab, '/readyz')
   if (!operator.hasInventory()) return await operator.init({ podCidr: 'keep' })
   const file = join(operator.home, 'inventory.yaml')

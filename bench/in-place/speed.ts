@@ -12,7 +12,7 @@ import { openBuilds } from '../../src/access/program/builds.ts'
 import { exitCodes } from '../../src/base/errors.ts'
 import { adoptingConflist } from '../../src/cluster/in-place/adopted.ts'
 import { decisionObjects } from '../../src/cluster/in-place/decision.ts'
-import { layoutSchema, standByOrder } from '../../src/cluster/in-place/layout.ts'
+import { layoutSchema, standByRequest } from '../../src/cluster/in-place/layout.ts'
 import { helmChartObject } from '../../src/cluster/release/installers.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
@@ -48,7 +48,7 @@ async function writeFiles(): Promise<void> {
   for (const { target, change } of tasksOf('keeper')) {
     const layout = layoutSchema.parse(change)
     const address = lab.nodes.find(({ name }) => name === target)?.address
-    write(`stand-by-${address}`, JSON.stringify(standByOrder(layout, 'flannel')))
+    write(`stand-by-${address}`, JSON.stringify(standByRequest(layout, 'flannel')))
     write('plug-in', JSON.stringify({ pluginFolder: layout.pluginFolder, configuration: adoptingConflist }))
   }
   write('decision.json', JSON.stringify({ apiVersion: 'v1', kind: 'List', items: decisionObjects('flannel') }))

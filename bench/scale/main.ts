@@ -18,7 +18,9 @@ import { readDurations } from './real-run.ts'
 type Counted = 'agents' | 'pods' | 'commands' | 'requests' | 'objects' | 'screenLines'
 type Timed = 'planMs' | 'runMs' | 'estimateMs' | 'operatorMs' | 'simulatorMs'
 type Sized = 'mostBytes' | 'clusterBytes' | 'sentBytes' | 'receivedBytes' | 'planBytes' | 'journalBytes'
-export type Figures = Record<Counted | Timed | Sized, number> & { steps: Record<string, Record<'ms' | 'commands' | 'requests', number>> }
+export type Figures = Record<Counted | Timed | Sized, number> & {
+  steps: Record<string, Record<'ms' | 'commands' | 'requests', number>>
+}
 
 const sizes = process.argv.length > 2 ? process.argv.slice(2) : ['10', '100', '250']
 const all: Figures[] = []
@@ -33,7 +35,9 @@ const row = (title: string, of: (one: Figures) => number, unit = 1, digits = 0) 
   title,
   ...all.map((one) => (of(one) / unit).toFixed(digits)),
 ]
-const longSteps = Object.keys(all[0]?.steps ?? {}).filter((id) => all.some(({ steps }) => (steps[id]?.ms ?? 0) >= 20_000))
+const longSteps = Object.keys(all[0]?.steps ?? {}).filter((id) =>
+  all.some(({ steps }) => (steps[id]?.ms ?? 0) >= 20_000),
+)
 const rows = [
   row('agents', (one) => one.agents),
   row('pods', (one) => one.pods),

@@ -14,7 +14,7 @@ export interface Durations {
   beforeMs: Record<string, number>
   /** A step's longest task. */
   taskMs: Record<string, number>
-  /** The median of each of our scripts and orders. */
+  /** The median of each of our scripts and requests. */
   commandMs: Record<string, number>
   /** A restart of Cilium's agent: the step `cilium-alone`, divided by the nodes. */
   agentMs: number

@@ -37,8 +37,8 @@ adopt() { on "$1" "$program plug-in" <plug-in && again on "$1" "echo {} | $progr
 both adopt
 
 now switch
-order='{"network":"cilium","atMs":%d,"forMs":10000,"earlyMs":5000,"lateMs":3000}'
-both run "printf '$order' \$((\$(cut -d' ' -f1 /proc/uptime | tr -d .)0 + 500)) | $program propose"
+request='{"network":"cilium","atMs":%d,"forMs":10000,"earlyMs":5000,"lateMs":3000}'
+both run "printf '$request' \$((\$(cut -d' ' -f1 /proc/uptime | tr -d .)0 + 500)) | $program propose"
 kubectl patch configmap cni-migrate-handover -p "'{\"data\":{\"network\":\"cilium\"}}'"
 
 now commit
@@ -55,8 +55,8 @@ both run 'ip link delete flannel.1; ip link delete cni0
 iptables-save | grep -Ev "KUBE-ROUTER|KUBE-NWPLCY|KUBE-POD-FW|FLANNEL" | iptables-restore'
 on "$server" 'k3s kubectl -n kube-system patch helmchart cilium --type merge -p "$(cat)"' <values.json
 agents_ready 2
-order='{"network":"cilium","pluginFolder":"/var/lib/rancher/k3s/data/cni"}'
-both run "echo '$order' | $program stand-down && rm -r ${program%/*} /var/lib/cni-migrate/handover /run/cni-migrate-handover"
+request='{"network":"cilium","pluginFolder":"/var/lib/rancher/k3s/data/cni"}'
+both run "echo '$request' | $program stand-down && rm -r ${program%/*} /var/lib/cni-migrate/handover /run/cni-migrate-handover"
 kubectl delete configmap,role,rolebinding cni-migrate-handover
 kubectl label node --all cni-migrate.io/cilium-
 now end

@@ -40,8 +40,8 @@ await Promise.all(places.map(({ name, layout }) => standingBy.apply(world, name,
 
 async function now(network: Network): Promise<void> {
   const ever = 999_999_999_999
-  const order = { network, atMs: 0, forMs: ever, earlyMs: ever, lateMs: ever }
-  await Promise.all(world.nodes.names.map((node) => tell(world, node, 'propose', order, 60_000)))
+  const request = { network, atMs: 0, forMs: ever, earlyMs: ever, lateMs: ever }
+  await Promise.all(world.nodes.names.map((node) => tell(world, node, 'propose', request, 60_000)))
   await decide(world.kube, network)
 }
 

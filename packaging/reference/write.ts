@@ -4,7 +4,7 @@ import { readResults } from '../../bench/gate/result.ts'
 import { commandTables } from './commands.ts'
 import { findingTable } from './findings.ts'
 import { figureTables, headline, proofsOf, triedTable } from './gate.ts'
-import { goOrders } from './go-orders.ts'
+import { goRequests } from './go-requests.ts'
 import { jsonSchemaText, keyTables } from './inventory.ts'
 import { jsonSchemas } from './json-schemas.ts'
 import { withGenerated } from './markdown.ts'
@@ -21,7 +21,7 @@ const page = (path: string, text: string): Generated => [
 
 export const generatedFiles = async (): Promise<Generated[]> => [
   ['src/cli/runbooks.json', `${JSON.stringify(describedRunbooks(), null, 2)}\n`],
-  ['node-program/internal/orders/generated.go', goOrders()],
+  ['node-program/internal/requests/generated.go', goRequests()],
   ['inventory/schema.json', jsonSchemaText()],
   ...jsonSchemas().map(([file, text]): Generated => [`schema/${file}`, text]),
   page('docs/inventory.md', keyTables()),

@@ -13,8 +13,8 @@ import {
   type LabOptions,
   type LabSummary,
   list,
-  mendNode,
   power,
+  repairNode,
   runFromOperator,
   up,
 } from '../lab/lab.ts'
@@ -88,8 +88,8 @@ export function labCommand(): Command {
     .argument('[what]', 'power-off, power-on, cut-off, or a fault as NAME or NAME=VALUE')
     .addOption(new Option('--mend <fault>', 'end this fault').choices(['cut-off', ...Object.keys(faults)]))
     .addHelpText('after', `\nFaults:\n${faultTable()}`)
-    .action(async (node: string, what: string | undefined, options: { name: string; mend?: Mendable }) => {
-      printLine(await breakOrMend(options.name, node, what, options.mend))
+    .action(async (node: string, what: string | undefined, options: { name: string; mend?: Repairable }) => {
+      printLine(await breakOrRepair(options.name, node, what, options.mend))
     })
 
   ofOneLab('down', 'remove a lab completely, also an incomplete one').action(async (options: { name: string }) => {
@@ -104,16 +104,21 @@ type UpFlags = Required<Pick<LabOptions, 'name' | 'scenario'>> &
   Pick<LabOptions, 'servers' | 'agents' | 'datastore' | 'iptables' | 'vm' | 'host' | 'flannelBackend' | 'dualStack'> &
   K3sFlags & { json?: true }
 
-type Mendable = FaultName | 'cut-off'
+type Repairable = FaultName | 'cut-off'
 
-async function breakOrMend(lab: string, node: string, what: string | undefined, mend?: Mendable): Promise<string> {
-  if ((what === undefined) === (mend === undefined)) {
+async function breakOrRepair(
+  lab: string,
+  node: string,
+  what: string | undefined,
+  repair?: Repairable,
+): Promise<string> {
+  if ((what === undefined) === (repair === undefined)) {
     throw new InputError('name either a fault or --mend FAULT', { next: 'To see all faults: migrate lab break --help' })
   }
-  if (mend !== undefined) {
-    if (mend === 'cut-off') await cable(lab, node, 'in')
-    else mendNode(lab, node, mend)
-    return `${node}: ${mend} has ended`
+  if (repair !== undefined) {
+    if (repair === 'cut-off') await cable(lab, node, 'in')
+    else repairNode(lab, node, repair)
+    return `${node}: ${repair} has ended`
   }
   if (what === 'power-off') {
     await power(lab, node, 'off')

@@ -78,7 +78,7 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
     for (const note of await notesOn(plan, facts, inventory))
       process.stdout.write(`${wrap(note, terminal.width).join('\n')}\n`)
   }
-  if (plan.steps.length === 0 && needsMending(facts, inventory))
+  if (plan.steps.length === 0 && needsRepairing(facts, inventory))
     printNote('The move, or an earlier release, may have left something to repair: migrate plan --runbook after-update')
   if (output !== undefined) {
     await writeNamed(output, () => writePlanFile(output, { plan, facts }))
@@ -104,7 +104,7 @@ async function showSaved(path: string, inventory: Inventory, flags: PlanFlags, o
   }
 }
 
-const needsMending = (facts: Facts, inventory: Inventory): boolean =>
+const needsRepairing = (facts: Facts, inventory: Inventory): boolean =>
   standingOf(facts).state === 'cilium' && !runbookOf('after-update', inventory).finished(facts, {})
 
 const betterMove = 'Better: with cilium.podCidr: keep, no pod restarts. See migrate plan --compare'

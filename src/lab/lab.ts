@@ -316,7 +316,7 @@ export function breakNode(name: string, node: string, fault: Fault): void {
 }
 
 /** Removes a fault from a node. @throws InputError when the node does not have it */
-export function mendNode(name: string, node: string, fault: FaultName): void {
+export function repairNode(name: string, node: string, fault: FaultName): void {
   const lab = stateOf(name)
   const file = `${faultsDir(name, nodeOf(lab, node).name)}/${fault}`
   if (!existsSync(file)) {

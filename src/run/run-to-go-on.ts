@@ -108,7 +108,7 @@ function afterEdit(run: RunFiles, state: RunState, keys: readonly string[], canG
     .join('. ')
 }
 
-/** A node that was replaced under its name changes nothing in the inventory, and neither does mending what blocked a new one. */
+/** A node that was replaced under its name changes nothing in the inventory, and neither does repairing what blocked a new one. */
 const waitsForNewNode = ({ findings }: Plan, { stopped }: RunState): boolean =>
   findings.some(isBlocking) || stopped?.includes(lacksKeeper) === true
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { staying } from '../../src/access/program/stay.ts'
-import { askProbe } from '../../src/cluster/probes/orders.ts'
+import { askProbe } from '../../src/cluster/probes/requests.ts'
 import { someNamespaces } from '../cluster/probes/some-namespaces.ts'
 import { digest, programs, visited } from '../support/program.ts'
 
@@ -22,7 +22,7 @@ async function oneNode(setup = '') {
 }
 
 describe("the nodes' program", { timeout: 60_000 }, () => {
-  test('is sent once for orders that come together, and leaves with the connections', async () => {
+  test('is sent once for requests that come together, and leaves with the connections', async () => {
     const { visit, sent, left } = await oneNode()
     const nodes = visit()
     await Promise.all([1, 2, 3].map(() => ask(nodes.get('s1'))))

@@ -80,11 +80,11 @@ test('a torn last line is moved to a file beside the journal', async () => {
   await journal.append({ kind: 'stop-requested' })
   const good = await readFile(path)
   await writeFile(path, Buffer.concat([good, Buffer.from('{"seq":1,"ti')]))
-  const { journal: mended, torn } = await openJournal(journalFile(path), clock)
+  const { journal: repaired, torn } = await openJournal(journalFile(path), clock)
   expect(torn?.asideName).toMatch(/^journal\.torn-\d{4}-/)
   expect(await readFile(path)).toEqual(good)
   expect(await readFile(join(dir, torn?.asideName ?? ''), 'utf8')).toBe('{"seq":1,"ti')
-  await mended.append({ kind: 'run-finished' })
+  await repaired.append({ kind: 'run-finished' })
   expect((await readdir(dir)).length).toBe(2)
 })
 

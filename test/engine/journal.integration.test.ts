@@ -62,8 +62,8 @@ test('cut at any byte: the torn last line is moved to a file and reported, and t
     expect(await machine.resume({ plan: whole.plan, initialFacts: whole.initial }), `cut at ${length}`).toBe('finished')
     const goodBytes = bytes.slice(0, length).lastIndexOf(10) + 1
     expect([...machine.journal.aside.values()]).toEqual(goodBytes === length ? [] : [bytes.slice(goodBytes, length)])
-    const mended = machine.events.filter(({ kind }) => kind === 'journal-mended')
-    expect(mended).toHaveLength(goodBytes === length ? 0 : 1)
+    const repaired = machine.events.filter(({ kind }) => kind === 'journal-mended')
+    expect(repaired).toHaveLength(goodBytes === length ? 0 : 1)
     expect(machine.world.snapshot()).toEqual(whole.world.snapshot())
   }
 })

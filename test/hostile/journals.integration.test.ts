@@ -54,7 +54,7 @@ const damaged = fc.oneof(
   fc.uint8Array({ maxLength: 40 }).map((more) => Buffer.concat([bytes, more])),
 )
 
-/** What was written is what is read, or less of its end, or an error: never another story. */
+/** What was written is what is read, or less of its end, or an error: never another history. */
 hostile('journals: bytes', damaged, async (input) => {
   const read1 = await read(input)
   if (read1 !== null) expect(read1).toEqual((await read(bytes))?.slice(0, read1.length))

@@ -32,7 +32,7 @@ const findings = (['blocks', 'warns', 'unknown', 'fine'] as const).map((level) =
 }))
 
 const task = { stepId: planFixture.steps[0]?.stepId ?? '', target: 's1' }
-const story: EngineEvent[] = [
+const history: EngineEvent[] = [
   { kind: 'run-started', runId: 'r1', plan: planFixture, resumed: true },
   { kind: 'lock-taken', places: ['a', 'b'], unasked: ['c'], tookOver: true },
   { kind: 'journal-mended', line: 1, asideName: 'torn' },
@@ -98,7 +98,7 @@ const texts = fc.oneof(
   plans.map((plan) => () => wholeText(plan)),
   plans.map((plan) => () => planMarkdown(plan)),
   poisoned(findings).map((list) => () => preflightText(list, { ...options, verbose: true }).join('\n')),
-  poisoned(story).map((list) => () => rendered(list)),
+  poisoned(history).map((list) => () => rendered(list)),
   evidences.map(
     (evidence) => () =>
       [

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { z } from 'zod'
-import { breakNode, type Lab, mendNode, power } from '../../src/lab/lab.ts'
+import { breakNode, type Lab, power, repairNode } from '../../src/lab/lab.ts'
 import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { migrate, migrateUntil, mustMigrate } from './support/migrate.ts'
@@ -29,7 +29,7 @@ async function expectEnd(ending: ReturnType<typeof migrate>, codes: readonly num
 test('a snapshot that fails but exits with 0 stops the run', async () => {
   breakNode(name, 's3', { name: 'snapshot-fails', value: '' })
   await expectEnd(migrate(lab, ['run', '--yes']), [1], /snapshot.*next: /s)
-  mendNode(name, 's3', 'snapshot-fails')
+  repairNode(name, 's3', 'snapshot-fails')
 })
 
 test('without a server that never comes back nothing is changed, until a new plan leaves it out', async () => {

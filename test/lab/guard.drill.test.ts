@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { breakNode, find, type Lab, mendNode } from '../../src/lab/lab.ts'
+import { breakNode, find, type Lab, repairNode } from '../../src/lab/lab.ts'
 import { type ClusterState, differences, settledState } from './support/cluster-state.ts'
 import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
@@ -37,8 +37,8 @@ async function incident(nodes: readonly string[], ...command: string[]) {
   expect(said).toMatch(/next: .*migrate resume/i)
 }
 
-const mend = (nodes: readonly string[]) => {
-  for (const node of nodes) mendNode(name, node, 'cilium-crash')
+const repair = (nodes: readonly string[]) => {
+  for (const node of nodes) repairNode(name, node, 'cilium-crash')
 }
 
 /** No timer, no receipt, nothing held down. */
@@ -77,7 +77,7 @@ test('the same happens in a second run, node by node', async () => {
 })
 
 test('with the cause repaired, a resume lets the agents start again, moves a node, and leaves no guard', async () => {
-  mend(cut)
+  repair(cut)
   await migrateUntil(lab, 'step.afterCheckpoint:uncordon-1', 'resume', '--yes')
   const left =
     'ls -d /var/lib/cni-migrate/*/guard /etc/systemd/system/cni-migrate*guard* 2>/dev/null; [ -d /run/cilium ]'
@@ -87,7 +87,7 @@ test('with the cause repaired, a resume lets the agents start again, moves a nod
 test('a server that is cut off when its agent is recreated comes back, and a rollback moves pods back', async () => {
   await incident(['s1'], 'resume')
   await mustMigrate(lab, 'rollback', '--yes')
-  mend(['s1'])
+  repair(['s1'])
   await expectNoGuards()
   expect(differences(before, await settledState(lab))).toEqual([])
 })

@@ -5,7 +5,7 @@ import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { migrate, mustMigrate } from './support/migrate.ts'
 import { symptomOf } from './support/symptoms.ts'
 
-// The report's cluster from the first look to the proof: one story, so one lab and these tests in their order.
+// The report's cluster from the first look to the proof: one scenario, so one lab and these tests in their order.
 const name = 'home'
 let lab: Lab
 

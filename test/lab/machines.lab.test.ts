@@ -16,7 +16,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { mustRun, run } from '../../src/base/program.ts'
 import { prepareHost, waitUntil } from '../../src/lab/host.ts'
-import { breakNode, down, find, type Lab, list, mendNode, power, up } from '../../src/lab/lab.ts'
+import { breakNode, down, find, type Lab, list, power, repairNode, up } from '../../src/lab/lab.ts'
 import { places } from '../../src/lab/layout.ts'
 import { ensureRootfs } from '../../src/lab/rootfs.ts'
 
@@ -178,9 +178,9 @@ describe('a lab that is up', () => {
     breakNode(name, 's1', { name: 'reject-gap', value: '3' })
     expect((await lab.exec('s1', ['cat', '/var/lib/migrate-lab/faults/reject-gap'])).stdout).toBe('3')
     expect(faults()).toEqual(['reject-gap'])
-    mendNode(name, 's1', 'reject-gap')
+    repairNode(name, 's1', 'reject-gap')
     expect(faults()).toEqual([])
-    expect(() => mendNode(name, 's1', 'reject-gap')).toThrow(/does not have the fault/)
+    expect(() => repairNode(name, 's1', 'reject-gap')).toThrow(/does not have the fault/)
   })
 
   test('refuses a second lab of its name', async () => {

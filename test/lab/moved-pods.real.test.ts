@@ -50,7 +50,7 @@ const stays = [
 const unexplained = (found: object, ...more: string[]) =>
   Object.entries(found).filter(([key]) => ![...stays, ...more].includes(key))
 
-test("pods that 0.6.0 moved are mended to be as Cilium's own, and the rollback makes both flannel's", async () => {
+test("pods that 0.6.0 moved are repaired to be as Cilium's own, and the rollback makes both flannel's", async () => {
   const [moved] = await nearPods()
   const flannels = await likenessOf(lab, moved)
   const earlier = await operatorOf(lab, join(await checkOut('19fe9a13'), 'src/cli/main.js'))

@@ -111,7 +111,7 @@ async function letAllIn(namespace: string, app: string, verb: 'update' | 'delete
 
 const kubectl = (...args: string[]) => onNode(lab, serverOf(lab), `k3s kubectl ${args.join(' ')}`)
 
-/** The bridge plugin as flannel has it called, in place of Cilium's, whose agent mends the configuration at once. */
+/** The bridge plugin as flannel has it called, in place of Cilium's, whose agent repairs the configuration at once. */
 const oldPlugin = `#!/bin/sh
 cat >/dev/null
 echo '${JSON.stringify({

@@ -14,7 +14,7 @@ if (!gate || !record || !servers) throw new Error('fixture')
 const stepId = servers.stepId
 
 /** A run that meets everything a run can meet. Each event stands for one moment of the clock, 4 s apart. */
-const story: EngineEvent[] = [
+const history: EngineEvent[] = [
   { kind: 'run-started', runId: 'r1', plan: planFixture, resumed: true },
   { kind: 'lock-taken', places: ['lock', 'node s1'], unasked: ['lease'], tookOver: true },
   { kind: 'journal-mended', line: 12, asideName: 'journal.torn-1' },
@@ -61,7 +61,7 @@ test('plain: one timestamped line for each thing; a wait says for what and how l
   const { tick, now } = clock()
   let text = ''
   const renderer = plainRenderer((part) => (text += part), now)
-  for (const event of story) {
+  for (const event of history) {
     tick()
     renderer.handle(event)
   }
@@ -103,20 +103,20 @@ test('json: one event a line, each by its schema; diffs are left to the plan', (
   const lines: string[] = []
   const { tick, now } = clock()
   const renderer = jsonRenderer((line) => lines.push(line), now)
-  for (const event of story) {
+  for (const event of history) {
     tick()
     renderer.handle(event)
   }
-  expect(lines).toHaveLength(story.length)
+  expect(lines).toHaveLength(history.length)
   expect(lines.every((line) => line.indexOf('\n') === line.length - 1)).toBe(true)
   const kinds = lines.map((line) => JSON.parse(line).kind)
-  expect(kinds).toEqual(story.map(({ kind }) => kind))
+  expect(kinds).toEqual(history.map(({ kind }) => kind))
   expect(JSON.parse(lines[0] ?? '')).toMatchObject({ runId: 'r1', planId: planFixture.id, steps: expect.any(Array) })
   expect(lines.join('')).not.toContain('KUBE-POD-FW')
 })
 
-test('json: the story has every kind of event, and what is not by the schema is refused', () => {
-  const kinds = new Set(story.map(({ kind }) => kind))
+test('json: the history has every kind of event, and what is not by the schema is refused', () => {
+  const kinds = new Set(history.map(({ kind }) => kind))
   for (const kind of kinds) {
     expect(() => eventLineSchema(kind).parse({ kind, time: '2026-11-21T22:00:00.000Z', surplus: 1 })).toThrow()
   }
@@ -130,7 +130,7 @@ test('live: each step ends as a list of how its targets ended, and the cursor is
     text += part.toString()
   })
   const renderer = liveRenderer(stream as unknown as NodeJS.WriteStream, Date.now)
-  for (const event of story) renderer.handle(event)
+  for (const event of history) renderer.handle(event)
   await renderer.close()
   const shown = stripVTControlCharacters(text)
   for (const line of ['✔ s1: done after 7.2 s', '✔ s2: no change needed', '✖ s3: UNKNOWN RESULT: connection lost']) {

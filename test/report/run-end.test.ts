@@ -14,21 +14,21 @@ const plan = {
   ),
 }
 
-type Story = [second: number, JournalRecord][]
-const begun: Story = [
+type History = [second: number, JournalRecord][]
+const begun: History = [
   [0, { kind: 'run-started', runId: 'r', planId: 'p', planDigest: 'd', runbook: 'b', params: {}, operator: 'o' }],
   [1, { kind: 'recorded', stepId: 'record-before', name: 'before', file: 'records/before.json', sha256: 'd' }],
 ]
-const apiStopped: Story = [
+const apiStopped: History = [
   [5, { kind: 'step-started', stepId: 'stop-servers' }],
   [5, { kind: 'intent', taskId: 't', stepId: 'stop-servers', target: 's1', change: {}, undo: { how: 'start it' } }],
 ]
-const rest: Story = [
+const rest: History = [
   [10, { kind: 'step-started', stepId: 'set-flags' }],
   [20, { kind: 'step-started', stepId: 'recreate-pods' }],
   [30, { kind: 'run-finished' }],
 ]
-const rollback = (to: string | null): Story => [
+const rollback = (to: string | null): History => [
   [40, { kind: 'rollback-started', to, operator: 'o' }],
   [60, { kind: 'rollback-finished', to }],
 ]
@@ -44,8 +44,8 @@ const probed = (id: string, from = 0, to = 0, seconds = 30): Attempt[] =>
     outcome: n / 2 >= from && n / 2 < to ? 'timeout' : 'ok',
   }))
 
-function end(story: Story, attempts: Attempt[], beforehand: string[] = [], run = plan): string[] {
-  const journal = story.map(
+function end(history: History, attempts: Attempt[], beforehand: string[] = [], run = plan): string[] {
+  const journal = history.map(
     ([second, record], seq): JournalEntry => ({
       seq,
       prev: '',
@@ -61,7 +61,7 @@ function end(story: Story, attempts: Attempt[], beforehand: string[] = [], run =
 const next = 'Next: migrate verify (compares with before), migrate report (all details)'
 
 test('a run ends with what was interrupted, for how long, and what to do next', () => {
-  const healthy: Story = [[9, { kind: 'gate-passed', stepId: 'healthy', findings: [] }]]
+  const healthy: History = [[9, { kind: 'gate-passed', stepId: 'healthy', findings: [] }]]
   const attempts = [
     ...probed('a/x>shop/web:80', 21, 25),
     ...probed('a/x>shop/db:5432'),
@@ -98,10 +98,10 @@ test('when nothing was interrupted, one line says so, but only if it was measure
 })
 
 test('a rollback does not repeat the outages of its run', () => {
-  const story = [...begun, ...rest, ...rollback(null)]
-  expect(end(story, probed('a/x>b/y:80', 21, 25, 60))[0]).toMatch(/^No interruption on/)
-  expect(end(story, probed('a/x>b/y:80', 41, 44, 60))).toContain('Longest: 3 s to b/y:80')
-  expect(end(story, probed('a/x>b/y:80', 21, 25, 30))[0], 'the probe had ended').toBe(
+  const history = [...begun, ...rest, ...rollback(null)]
+  expect(end(history, probed('a/x>b/y:80', 21, 25, 60))[0]).toMatch(/^No interruption on/)
+  expect(end(history, probed('a/x>b/y:80', 41, 44, 60))).toContain('Longest: 3 s to b/y:80')
+  expect(end(history, probed('a/x>b/y:80', 21, 25, 30))[0], 'the probe had ended').toBe(
     'Interruptions were not measured.',
   )
 })
@@ -132,7 +132,7 @@ test('a run that has given Cilium its last values says how to hand it over, and 
 })
 
 test('the end gives the longest wait of a new pod, and a rollback only its own', () => {
-  const waited = (second: number, ms: number): Story => [
+  const waited = (second: number, ms: number): History => [
     [second, { kind: 'noted', stepId: 'commit-agents', target: 'a1', key: `new pods waited ${ms} 1`, message: '' }],
   ]
   const run = [...begun, ...waited(2, 17_000), ...waited(3, 9_000), ...rest]

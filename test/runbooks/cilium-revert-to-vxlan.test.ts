@@ -40,7 +40,7 @@ const withoutKubeProxy = (facts: Facts) => {
     node.annotations['k3s.io/node-args'] = JSON.stringify(['server', '--disable-kube-proxy', 'true'])
 }
 
-test('pods that nobody reaches and nodes that are not Ready are no reason not to mend them', () => {
+test('pods that nobody reaches and nodes that are not Ready are no reason not to repair them', () => {
   const facts = halfway()
   for (const node of facts.kube.nodes) node.ready = false
   for (const pod of facts.kube.pods) pod.ready = false

@@ -77,7 +77,7 @@ export interface SeedResult {
   states: string[]
   processes: number
   /** What each process did and how it ended, for whoever replays a seed. */
-  story: string[]
+  history: string[]
 }
 
 interface Schedule {
@@ -126,13 +126,13 @@ export async function runSeed(
   simulation.onSecondOperator = () => secondOperator(simulation, base)
   const broken: string[] = []
   const states = new Set<string>()
-  const story: string[] = []
+  const history: string[] = []
   const step = async (one: Simulation, what: 'forward' | 'back', drift: 'accept' | 'stop') => {
     const ended = await play(one, base, what, drift, alter).catch((error: unknown) => {
       broken.push(`an error that no operator is to see: ${error instanceof Error ? error.stack : error}`.slice(0, 600))
       return { error: String(error) }
     })
-    story.push(`${what} until instant ${one.instants}: ${short(ended)}`)
+    history.push(`${what} until instant ${one.instants}: ${short(ended)}`)
     const state = await runState(one)
     states.add(
       `${state.direction} ${state.checkpoints.at(-1)} ${[...state.steps.values()].flatMap((s) => [...s.tasks.values()].map((t) => t.status)).join(' ')}`,
@@ -168,7 +168,7 @@ export async function runSeed(
         return
       }
     }
-    broken.push(`${promise}: did not come to its end: ${story.slice(-2).join(' | ')}`)
+    broken.push(`${promise}: did not come to its end: ${history.slice(-2).join(' | ')}`)
   }
   const origin = endStateOf(base.simulation.state)
   const { direction, finished, runId } = await runState(simulation)
@@ -177,5 +177,5 @@ export async function runSeed(
   const reached = simulation.trace.flatMap((entry) => (entry.kind === 'fault' ? [entry.fault] : []))
   const cutOffs = Object.values(simulation.state.nodes).reduce((sum, node) => sum + node.cutOffs.length, 0)
   const processes = simulation.trace.filter((entry) => entry.kind === 'process' && entry.event === 'begins').length
-  return { seed, faults, broken: [...new Set(broken)], reached, cutOffs, states: [...states], processes, story }
+  return { seed, faults, broken: [...new Set(broken)], reached, cutOffs, states: [...states], processes, history }
 }

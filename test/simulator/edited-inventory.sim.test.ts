@@ -121,7 +121,7 @@ test('what was excluded since is spared, also beside a mistake', async () => {
 test.each([
   ['nodes', wrongNode],
   ['ssh', `${text}ssh: { proxyjump: bastion }\n`],
-])("a mistake under %s is never guessed at: only the run's copy mends it", async (key, edited) => {
+])("a mistake under %s is never guessed at: only the run's copy repairs it", async (key, edited) => {
   write(edited)
   expect(networksOf(await goBack('proved'))).toEqual(onFlannel)
   loseFolder()

@@ -108,7 +108,7 @@ describe('in the switch', () => {
     await expectToReach(simulation, 'back', 'proved', 'rolled back')
   })
 
-  test('a node that alone has got the order switches back by itself', async () => {
+  test('a node that alone has got the request switches back by itself', async () => {
     const simulation = at('proved')
     whenSent(simulation, 'propose', kill)
     expect(await go(simulation, 'forward')).toBe('killed')
@@ -155,7 +155,7 @@ describe('with a slow node', () => {
     expect(longestApartMs(simulation)).toBeLessThan(500)
   })
 
-  test.each([1_000, 3_900])('that takes %d ms and then misses the order, the lease bounds the damage', async (ms) => {
+  test.each([1_000, 3_900])('that takes %d ms and then misses the request, the lease bounds the damage', async (ms) => {
     const simulation = at('proved')
     const slow = slowBy((command) => (command === 'propose' ? 60_000 : ms))
     expect(await go(simulation, 'forward', 'switch', slow)).toMatch('a1 did not answer within')
@@ -208,7 +208,7 @@ describe('a node loses power in the trial', () => {
 })
 
 describe('P18 catches a planted mistake', () => {
-  /** In the arguments and the input of each order. */
+  /** In the arguments and the input of each request. */
   const replacing =
     (word: string, other: string): Alter =>
     (context) => {

@@ -45,7 +45,11 @@ const asSlowAsReal: Alter = (context) => {
     await journal.append(line)
     if (kind !== 'checkpoint') return
     const { commands, requests } = simulation.counts
-    steps[stepId] = { ms: clock.nowMs() - checkpointMs, commands: commands - counted.commands, requests: requests - counted.requests }
+    steps[stepId] = {
+      ms: clock.nowMs() - checkpointMs,
+      commands: commands - counted.commands,
+      requests: requests - counted.requests,
+    }
     counted = { ...simulation.counts }
     checkpointMs = clock.nowMs()
   }

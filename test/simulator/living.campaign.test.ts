@@ -1,4 +1,4 @@
-/** Nodes come and go during a move in place. LIVING_SEEDS=1000 plays more stories. */
+/** Nodes come and go during a move in place. LIVING_SEEDS=1000 plays more scenarios. */
 import { expect, test } from 'vitest'
 import { joinerKey } from '../../src/cluster/in-place/joiner-taint.ts'
 import { isBlocking } from '../../src/engine/model.ts'
@@ -48,14 +48,14 @@ const marked = ({ state }: Simulation) =>
     joinerKey in labels || taints.some(({ key }) => key === joinerKey) ? name : [],
   )
 
-async function expectEnds(simulation: Simulation, first: Base, go, story = '') {
+async function expectEnds(simulation: Simulation, first: Base, go, scenario = '') {
   const pods = ofPods(simulation)
   for (const [way, network] of [
     ['forward', 'cilium'],
     ['back', 'flannel'],
   ]) {
     const one = simulation.fork()
-    const when = `${story}\nat last ${way}`
+    const when = `${scenario}\nat last ${way}`
     expect(await go(one, way), when).toBe('arrived')
     await settle(one)
     const { pods: lines, reach } = endStateOf(one.state)
@@ -203,7 +203,7 @@ const seeds = Array.from(
   (_, at) => at + Number(process.env.LIVING_FROM ?? 1),
 )
 
-test.each(seeds)('story %d: the cluster lives and the folder is lost, in both directions', async (seed) => {
+test.each(seeds)('scenario %d: the cluster lives and the folder is lost, in both directions', async (seed) => {
   const random = { random: seed * 7_919 }
   const { simulation: begun, first } = oneOf(random, beginnings)
   const simulation = begun.fork()
@@ -215,7 +215,7 @@ test.each(seeds)('story %d: the cluster lives and the folder is lost, in both di
     go = (await takeOver(simulation, first, inventoryOf(state.nodes.a2 ? large : small))).go
   }
   const life = lifeOf(simulation, random)
-  const story: string[] = []
+  const scenario: string[] = []
   for (let round = 0; round < 4; round++) {
     const { checkpoints, direction, rollbackTo } = await runState(simulation)
     const chosen = places[between(random, 0, places.length - 1)]
@@ -229,7 +229,7 @@ test.each(seeds)('story %d: the cluster lives and the folder is lost, in both di
     let mayStop = false
     const happen = (event, process?) => {
       due = due.filter((one) => one !== event)
-      story.push(`  ${event.kind}, ${process ? `in ${event.step}` : 'while nobody works'}`)
+      scenario.push(`  ${event.kind}, ${process ? `in ${event.step}` : 'while nobody works'}`)
       if (event.kind === 'a kill') return process?.die()
       mayStop = life[event.kind]() || mayStop
       reconcile(state)
@@ -241,20 +241,20 @@ test.each(seeds)('story %d: the cluster lives and the folder is lost, in both di
         if (event.at <= simulation.instants) happen(event, process)
       }
     }
-    story.push(`${way} to ${stepId}`)
+    scenario.push(`${way} to ${stepId}`)
     const ended = await go(simulation, way, stepId)
     simulation.onInstant = () => undefined
-    story.push(`  ${ended}`)
-    if (!mayStop) expect(ended, story.join('\n')).toMatch(/^(arrived|killed)$/)
+    scenario.push(`  ${ended}`)
+    if (!mayStop) expect(ended, scenario.join('\n')).toMatch(/^(arrived|killed)$/)
     for (const event of due) happen(event)
     await simulation.idle(80_000)
     // A rollback refuses a node that has joined without flannel, and says to take it out.
     if (chance.includes('joins') && !state.nodes.a2.runs.flannel) remove(simulation)
     if (chance.includes('node') || between(random, 0, 3) === 0) {
-      story.push('  planned again, without the folder')
+      scenario.push('  planned again, without the folder')
       await startOver()
     }
   }
   await startOver()
-  await expectEnds(simulation, first, go, story.join('\n'))
+  await expectEnds(simulation, first, go, scenario.join('\n'))
 })

@@ -77,7 +77,7 @@ if (values.seed === undefined) {
   const given = values.faults === undefined ? undefined : parseFaults(values.faults)
   const result = await runSeed(await scenarioOf(seed), seed, given)
   say(`faults: ${formatFaults(result.faults)}`)
-  for (const line of result.story) say(line)
+  for (const line of result.history) say(line)
   say(result.broken.length === 0 ? 'every promise was kept' : result.broken.join('\n'))
   if (result.broken.length > 0) process.exitCode = 1
 }

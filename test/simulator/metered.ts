@@ -7,7 +7,7 @@ export interface Line {
   /** In each direction. All nodes share it. */
   bitsPerSecond: number
   roundTripMs: number
-  /** By the name of a script or order: the least time that it takes on its node. */
+  /** By the name of a script or request: the least time that it takes on its node. */
   commandMs: Readonly<Record<string, number>>
 }
 

@@ -27,5 +27,5 @@ test('the same seed gives the same run', async () => {
   const prepared = await prepareScenario(scenarios[0])
   const [first, second] = [await runSeed(prepared, 12), await runSeed(prepared, 12)]
   expect(second).toEqual(first)
-  expect((await runSeed(prepared, 16)).story).not.toEqual(first.story)
+  expect((await runSeed(prepared, 16)).history).not.toEqual(first.history)
 })

@@ -134,10 +134,10 @@ describe('in the trial', () => {
     const sentBefore = trace.length
     const { notes, alter } = listening(simulation)
     expect(await go(simulation, 'back', 'proved', alter)).toBe('arrived')
-    const orders = trace
+    const requests = trace
       .slice(sentBefore)
       .flatMap((one) => (one.kind === 'sent' ? one.words.filter((word) => /^(take-over|propose)$/.test(word)) : []))
-    expect(orders).toEqual(['take-over', 'take-over', 'take-over', 'propose', 'propose', 'propose'])
+    expect(requests).toEqual(['take-over', 'take-over', 'take-over', 'propose', 'propose', 'propose'])
     await simulation.idle(downMs + 60_000)
     expect(await go(simulation, 'forward', 'proved', alter)).toBe('arrived')
     expect(notes.at(-1)?.message).toBe(`a1: replaced the keeper with that of migrate ${toolVersion()}`)

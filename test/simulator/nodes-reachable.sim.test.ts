@@ -19,17 +19,17 @@ test('a moved cluster gets the value beside ServiceLB, every agent restarts, and
   const installed = () => parse(simulation.state.cilium.release?.values ?? '')
   const agents = () => Object.entries(simulation.state.cilium.agents).map(([node, { serial }]) => `${node} ${serial}`)
   const [before, oldAgents] = [installed(), agents()]
-  const mend = {
+  const repair = {
     ...move,
-    run: { ...run, ...(await planNow(simulation, inventory, 'after-update', {})), runId: 'mend' },
+    run: { ...run, ...(await planNow(simulation, inventory, 'after-update', {})), runId: 'repair' },
   }
-  expect(await play(simulation, mend, 'forward', 'stop', unaltered)).toBe('finished')
+  expect(await play(simulation, repair, 'forward', 'stop', unaltered)).toBe('finished')
   expect(installed()).toEqual({ ...before, defaultLBServiceIPAM: 'none' })
   const newAgents = agents()
   expect(newAgents.filter((name) => !oldAgents.includes(name))).toHaveLength(oldAgents.length)
   expect((await planNow(simulation, inventory, 'after-update', {})).plan.steps).toEqual([])
 
-  expect(await play(simulation, mend, 'back', 'stop', unaltered)).toBe('rolled-back')
+  expect(await play(simulation, repair, 'back', 'stop', unaltered)).toBe('rolled-back')
   expect(installed()).toEqual(before)
   expect(agents().filter((name) => !newAgents.includes(name))).toHaveLength(oldAgents.length)
   expect(podsUndisturbed.broken({ base: move, trace: simulation.trace, simulation })).toEqual([])

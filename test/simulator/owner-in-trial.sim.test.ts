@@ -1,6 +1,6 @@
 /** What the owner does in a trial is no fault of the move. */
 import { expect, test } from 'vitest'
-import { runStory } from '../../src/report/run-story.ts'
+import { runHistory } from '../../src/report/run-history.ts'
 import { prepare } from './base.ts'
 import { inPlace } from './campaign.ts'
 import { reconcile } from './cluster/evolve.ts'
@@ -80,5 +80,5 @@ test('the report does not take a take-over for a kill', async () => {
   const simulation = inTrial.fork()
   const { go, planned } = await takeOver(simulation, base)
   expect(await go(simulation, 'back', 'proved')).toBe('arrived')
-  expect(runStory(planned.plan, journalOf(simulation)).pauses).toMatchObject([{ reason: 'the move was taken over' }])
+  expect(runHistory(planned.plan, journalOf(simulation)).pauses).toMatchObject([{ reason: 'the move was taken over' }])
 })

@@ -1,11 +1,11 @@
-/** OWNER_SEEDS=1000 plays more stories, from OWNER_FROM on. */
+/** OWNER_SEEDS=1000 plays more scenarios, from OWNER_FROM on. */
 import { describe, expect, test } from 'vitest'
 import { runbooks } from '../../runbooks/runbooks.ts'
 import { standingBy } from '../../src/cluster/in-place/standby.ts'
 import { fromAnyState } from '../../src/library/for-engine.ts'
 import { differences, endStateOf } from './end-state.ts'
 import { deeds, deployed, rest } from './owner/deeds.ts'
-import { beginnings, movedFormerly, playStory, storyOf } from './owner/stories.ts'
+import { beginnings, movedFormerly, playScenario, scenarioOf } from './owner/scenarios.ts'
 import { sight } from './sighting.ts'
 
 const seeds = Array.from(
@@ -13,8 +13,10 @@ const seeds = Array.from(
   (_, at) => at + Number(process.env.OWNER_FROM ?? 1),
 )
 
-test.each(seeds)('story %d: each command refuses with nothing changed, or leaves a working cluster', async (seed) => {
-  await playStory(storyOf(seed))
+test.each(
+  seeds,
+)('scenario %d: each command refuses with nothing changed, or leaves a working cluster', async (seed) => {
+  await playScenario(scenarioOf(seed))
 })
 
 const secondRun = ['moved', 'adds a value to the inventory', 'run']
@@ -28,13 +30,13 @@ const noPreflight = { context: ({ checkRollback: _, ...context }) => context }
 
 test('after the move, a new value in the inventory changes only that value', async () => {
   const { version, values } = deployed(beginnings.moved.state)
-  const site = await playStory(secondRun.toSpliced(1, 0, 'writes another version'))
+  const site = await playScenario(secondRun.toSpliced(1, 0, 'writes another version'))
   expect(deployed(site.state)).toEqual({ version, values: { ...values, prometheus: { enabled: true } } })
   expect((await site.plan()).plan.steps).toEqual([])
 })
 
 test('a saved plan that has run is refused before its first change', async () => {
-  const site = await playStory(secondRun)
+  const site = await playScenario(secondRun)
   expect(await site.type('run plan.json')).toMatch("Cilium's values have changed since plan")
 })
 
@@ -42,13 +44,13 @@ test.each([
   ['moved', 'switches kube-proxy off', 'run --runbook cilium-to-flannel', 'rollback --to cilium-uninstalled'],
   [...secondRun, 'switches kube-proxy off', 'run plan.json'],
   ['prepared', "loses the runs' folder", 'upgrades Cilium', 'resume --until proved'],
-])('a rare story ends well: %s, %s, %s, %s', async (...story) => {
-  await playStory(story)
+])('a rare scenario ends well: %s, %s, %s, %s', async (...scenario) => {
+  await playScenario(scenario)
 })
 
-describe('the stories find what a repair prevents', () => {
+describe('the scenarios find what a repair prevents', () => {
   test('a second move', () =>
-    expect(playStory(secondRun.with(0, 'moved formerly'), noStartStates)).rejects.toThrow(/^[^\n]*is cut off/))
+    expect(playScenario(secondRun.with(0, 'moved formerly'), noStartStates)).rejects.toThrow(/^[^\n]*is cut off/))
 
   test.each([
     ['switches kube-proxy off', /^[^\n]*has no Services/],
@@ -57,8 +59,8 @@ describe('the stories find what a repair prevents', () => {
     ['gives Flux a HelmRelease', /^it acted behind the back of Flux/],
     ['writes a CiliumNetworkPolicy', /^the owner's policy is no longer enforced/],
   ])('a late rollback after the owner %s', async (deed, harm) => {
-    await expect(playStory(['moved', deed, 'rollback'], noPreflight)).rejects.toThrow(harm)
-    expect(deployed((await playStory(['moved', deed, 'rollback'])).state)).toBeNull()
+    await expect(playScenario(['moved', deed, 'rollback'], noPreflight)).rejects.toThrow(harm)
+    expect(deployed((await playScenario(['moved', deed, 'rollback'])).state)).toBeNull()
   })
 })
 

@@ -106,7 +106,7 @@ describe('without the folder, another machine finishes the move or rolls it back
     await expectBothWays(simulation)
   })
 
-  test('after a kill between the two orders that bring a keeper back', async () => {
+  test('after a kill between the two requests that bring a keeper back', async () => {
     const simulation = at('admission-ends')
     whenSent(simulation, 'stand-by', (process) => process.die())
     expect(await arrive(simulation, base, 'back')).toBe('killed')

@@ -15,7 +15,10 @@ export const raceOptions = `atexit_sleep_ms=0 log_path=${reports}`
 /** It shares Go's cache with `go test -race`. */
 export async function buildWithRaceDetector(): Promise<void> {
   const env = { ...goEnvironment, GOOS: 'linux', CGO_ENABLED: '1' }
-  await mustRun([await findGo(console.log), 'build', '-race', '-ldflags=-s -w', '-o', built], { cwd: sourceFolder(), env })
+  await mustRun([await findGo(console.log), 'build', '-race', '-ldflags=-s -w', '-o', built], {
+    cwd: sourceFolder(),
+    env,
+  })
 }
 
 export const withRaceDetector = (node: Pick<Node, 'name' | 'run'>): Pick<Node, 'name' | 'run'> => ({

@@ -16,17 +16,17 @@ import (
 	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/errs"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
 const mostLogs, mostMessagesOfLog, mostWriters = 200, 100, 20
 
 // ReadContainers reads the containers' logs and files. It runs nothing of a container, and what one has done to its own files is no failure.
-func (Node) ReadContainers(order orders.ReadContainers) (orders.ReadContainersAnswer, error) {
-	messages, logsErr := lockMessages("/var/log/pods", time.UnixMilli(int64(order.SinceMs)))
+func (Node) ReadContainers(request requests.ReadContainers) (requests.ReadContainersAnswer, error) {
+	messages, logsErr := lockMessages("/var/log/pods", time.UnixMilli(int64(request.SinceMs)))
 	writers, writersErr := ruleWriters()
-	return orders.ReadContainersAnswer{LockMessages: messages, Writers: writers}, errs.Tolerate(errors.Join(logsErr, writersErr))
+	return requests.ReadContainersAnswer{LockMessages: messages, Writers: writers}, errs.Tolerate(errors.Join(logsErr, writersErr))
 }
 
 // partOf reads a part of the file that was opened with O_PATH. A negative size counts from the end.
@@ -93,7 +93,7 @@ var (
 
 // programIn reads the name and the version of a program below a container's root, or returns nil if there is none.
 // Links are followed as the container would follow them. os.Root refuses absolute ones, and Debian's alternatives are such.
-func programIn(root *os.File, path string) (*orders.Writer, error) {
+func programIn(root *os.File, path string) (*requests.Writer, error) {
 	handle, err := pathrs.OpenatInRoot(root, path)
 	if err != nil {
 		return nil, errs.Wrap(errs.Ignore(err, unix.ENOENT, unix.ENOTDIR, unix.ELOOP), "opening %s in %s", path, root.Name())
@@ -107,11 +107,11 @@ func programIn(root *os.File, path string) (*orders.Writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &orders.Writer{Version: string(version.Find(program)), Program: filepath.Base(name)}, nil
+	return &requests.Writer{Version: string(version.Find(program)), Program: filepath.Base(name)}, nil
 }
 
 // iptablesIn finds the iptables below a container's root, or returns nil.
-func iptablesIn(path string) (*orders.Writer, error) {
+func iptablesIn(path string) (*requests.Writer, error) {
 	root, err := os.OpenFile(path, unix.O_PATH|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return nil, store.IgnoreMissing(path, err)
@@ -151,7 +151,7 @@ func podWithNetAdmin(process, network string) (string, error) {
 }
 
 // ruleWriters lists the containers that are in the node's network, have CAP_NET_ADMIN, and contain an iptables.
-func ruleWriters() (writers []orders.Writer, err error) {
+func ruleWriters() (writers []requests.Writer, err error) {
 	network, err := namespaceOf("/proc/self", "net")
 	if err != nil {
 		return nil, err

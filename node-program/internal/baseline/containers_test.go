@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 func write(t *testing.T, path, text string) {
@@ -41,7 +41,7 @@ func TestLinksAreFollowedAsInTheContainer(t *testing.T) {
 		"above its own root": {"/usr/bin/iptables": "../../../../../usr/bin/xtables-nft-multi"},
 	} {
 		writer, err := iptablesIn(container(t, links))
-		if err != nil || writer == nil || *writer != (orders.Writer{Version: "1.8.10", Program: "xtables-nft-multi"}) {
+		if err != nil || writer == nil || *writer != (requests.Writer{Version: "1.8.10", Program: "xtables-nft-multi"}) {
 			t.Errorf("%s: found %v, %v", name, writer, err)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/errs"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 var usedMetrics = regexp.MustCompile(`(?m)^kubeproxy_sync_proxy_rules_(duration_seconds_bucket|last_timestamp_seconds|endpoint_changes_pending)[{ ].*\n`)
@@ -32,11 +32,11 @@ func page(path string) (string, error) {
 }
 
 // ReadKubeProxy reads kube-proxy's mode and metrics. It leaves out the other metrics of K3s, which are megabytes.
-func (Node) ReadKubeProxy(orders.Nothing) (orders.ReadKubeProxyAnswer, error) {
+func (Node) ReadKubeProxy(requests.Nothing) (requests.ReadKubeProxyAnswer, error) {
 	atMs := nowMs()
 	metrics, metricsErr := page("/metrics")
 	mode, modeErr := page("/proxyMode")
-	return orders.ReadKubeProxyAnswer{
+	return requests.ReadKubeProxyAnswer{
 		AtMs:    atMs,
 		Metrics: strings.Join(usedMetrics.FindAllString(metrics, 1000), ""),
 		Mode:    regexp.MustCompile(`^[a-z]{1,20}`).FindString(mode),

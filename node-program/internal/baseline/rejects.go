@@ -13,10 +13,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/errs"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
-// Node carries out the orders.
+// Node carries out the requests.
 type Node struct{}
 
 // At most 2 % of a core.
@@ -91,36 +91,36 @@ func cpuMs() (ms int) {
 func nowMs() int { return int(time.Now().UnixMilli()) }
 
 // SampleRejects samples the filter tables: at most once a second, and less often where that costs much.
-func (Node) SampleRejects(order orders.SampleRejects) (answer orders.SampleRejectsAnswer, _ error) {
+func (Node) SampleRejects(request requests.SampleRejects) (answer requests.SampleRejectsAnswer, _ error) {
 	answer.BeginMs = nowMs()
-	savers, err := findSavers(order.Savers)
+	savers, err := findSavers(request.Savers)
 	if err != nil {
 		return answer, err
 	}
 	var last *string
 	for {
 		atMs, beforeMs := nowMs(), answer.CPUMs
-		state, err := readAll(savers, order.Reduce)
+		state, err := readAll(savers, request.Reduce)
 		switch {
 		case errors.Is(err, errTorn):
 			// The next sample has its packets, unless a sync comes first.
 		case err != nil:
 			answer.Failures = append(answer.Failures, fmt.Sprintf("%.100s", err))
 		case last != nil && state == *last:
-			answer.Samples = append(answer.Samples, orders.Sample{AtMs: atMs})
+			answer.Samples = append(answer.Samples, requests.Sample{AtMs: atMs})
 		default:
 			if last == nil && state != "" {
-				// The other rule sets have nothing of kube-router's. The next order reads them again.
+				// The other rule sets have nothing of kube-router's. The next request reads them again.
 				savers = slices.DeleteFunc(savers, func(one saver) bool { return !strings.Contains(state, "G "+one.set+" ") })
 			}
 			last = &state
-			answer.Samples = append(answer.Samples, orders.Sample{AtMs: atMs, State: last})
+			answer.Samples = append(answer.Samples, requests.Sample{AtMs: atMs, State: last})
 		}
 		answer.CPUMs = cpuMs()
 		costMs := answer.CPUMs - beforeMs
-		// The limit holds for this sample, and for all since the first order with the next one.
-		wholeMs := answer.BeginMs - order.SinceMs + msPerCPUMs*(order.SpentMs+answer.CPUMs+costMs)
-		if answer.DueMs = max(atMs+1000, atMs+msPerCPUMs*costMs, wholeMs); answer.DueMs-answer.BeginMs >= order.LengthMs {
+		// The limit holds for this sample, and for all since the first request with the next one.
+		wholeMs := answer.BeginMs - request.SinceMs + msPerCPUMs*(request.SpentMs+answer.CPUMs+costMs)
+		if answer.DueMs = max(atMs+1000, atMs+msPerCPUMs*costMs, wholeMs); answer.DueMs-answer.BeginMs >= request.LengthMs {
 			answer.EndMs = nowMs()
 			return answer, nil
 		}

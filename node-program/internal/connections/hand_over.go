@@ -12,12 +12,12 @@ import (
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
 // Families returns Cilium's tables for the cluster's families.
-func Families(settings orders.Settings) (all []cilium.Tables) {
+func Families(settings requests.Settings) (all []cilium.Tables) {
 	for _, family := range settings.Families {
 		all = append(all, cilium.Tables{IsIPv6: family.Router.Is6()})
 	}
@@ -26,7 +26,7 @@ func Families(settings orders.Settings) (all []cilium.Tables) {
 
 // fitting returns the tables that may be read and written: none, unless they have our layout.
 // A run that an earlier release planned has not tried the tables, and has a release of Cilium that fits.
-func fitting(state store.State, settings orders.Settings) ([]cilium.Tables, error) {
+func fitting(state store.State, settings requests.Settings) ([]cilium.Tables, error) {
 	tried, err := os.ReadFile(state.Tried)
 	if errors.Is(err, fs.ErrNotExist) || slices.Contains(strings.Split(string(tried), "\n"), "table "+cilium.Same) {
 		return Families(settings), nil
@@ -35,11 +35,11 @@ func fitting(state store.State, settings orders.Settings) ([]cilium.Tables, erro
 }
 
 // read plans with what it could read, also with an error. It changes nothing.
-func read(families []cilium.Tables, settings orders.Settings, to orders.Network) (Plan, error) {
+func read(families []cilium.Tables, settings requests.Settings, to requests.Network) (Plan, error) {
 	services := cilium.Services{Fronts: map[netip.AddrPort]uint16{}, Backends: map[netip.AddrPort]uint32{}}
 	var entries []cilium.Entry
 	tablesErr := errs.Each(families, func(tables cilium.Tables) error {
-		if to == orders.Cilium {
+		if to == requests.Cilium {
 			return tables.ReadServices(services)
 		}
 		more, err := tables.Connections()
@@ -47,14 +47,14 @@ func read(families []cilium.Tables, settings orders.Settings, to orders.Network)
 		return err
 	})
 	tracked, err := kernel.ListTracked()
-	if to == orders.Cilium {
+	if to == requests.Cilium {
 		return ToCilium(settings, tracked, services), errors.Join(tablesErr, err)
 	}
 	return ToFlannel(settings, tracked, entries), errors.Join(tablesErr, err)
 }
 
 // Rehearse takes about as long as Prepare, and changes nothing. It returns how many entries Prepare would write besides.
-func Rehearse(state store.State, settings orders.Settings, to orders.Network) (int, error) {
+func Rehearse(state store.State, settings requests.Settings, to requests.Network) (int, error) {
 	families, err := fitting(state, settings)
 	plan, readErr := read(families, settings, to)
 	err = errors.Join(err, readErr, errs.Each(shield(settings), func(rule kernel.Rule) error {
@@ -69,13 +69,13 @@ var liberal = kernel.Sysctl{Name: "conntrack", Key: "net/netfilter/nf_conntrack_
 
 // Prepare does what comes before the moment, and gives up at the deadline.
 // A switch goes on after an error: then only some connections are reset.
-func Prepare(state store.State, settings orders.Settings, to orders.Network, deadline time.Time) (Plan, error) {
+func Prepare(state store.State, settings requests.Settings, to requests.Network, deadline time.Time) (Plan, error) {
 	type reading struct {
 		plan Plan
 		err  error
 	}
 	families, err := fitting(state, settings)
-	if to == orders.Flannel {
+	if to == requests.Flannel {
 		err = errors.Join(err, liberal.Hold())
 	}
 	done := make(chan reading, 1)
@@ -128,7 +128,7 @@ func Apply(changes []Change, deadline time.Time) error {
 
 // shield returns the rules that drop a packet of a connection that conntrack does not know.
 // An entry is replaced by deleting and inserting it, and a packet in between would be answered with a reset.
-func shield(settings orders.Settings) (rules []kernel.Rule) {
+func shield(settings requests.Settings) (rules []kernel.Rule) {
 	for _, family := range settings.Families {
 		rules = append(rules, kernel.Rule{
 			IsIPv6: family.Router.Is6(), Table: "mangle", Chain: "PREROUTING",
@@ -141,7 +141,7 @@ func shield(settings orders.Settings) (rules []kernel.Rule) {
 // shieldFile returns the path of a file that exists while the shield may be up. So the next process lowers one that a killed one has left.
 func shieldFile(state store.State) string { return state.Live + "/shielded" }
 
-func raiseShield(state store.State, settings orders.Settings) error {
+func raiseShield(state store.State, settings requests.Settings) error {
 	if isUp, err := store.Exists(shieldFile(state)); isUp || err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func raiseShield(state store.State, settings orders.Settings) error {
 }
 
 // LowerShield ends a handover. Without a shield it starts no program. After a failure, the next call tries again.
-func LowerShield(state store.State, settings orders.Settings) error {
+func LowerShield(state store.State, settings requests.Settings) error {
 	if isUp, err := store.Exists(shieldFile(state)); !isUp {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 // Change puts an entry into conntrack. Old is zero, or the entry whose place it takes.
@@ -20,7 +20,7 @@ type Plan struct {
 	Before, LastMoment, After []Change
 }
 
-type ranges struct{ orders.Settings }
+type ranges struct{ requests.Settings }
 
 func (r ranges) inCluster(end netip.AddrPort) bool {
 	return r.FamilyOf(end.Addr()).Cluster.Contains(end.Addr())
@@ -55,7 +55,7 @@ func withServer(entry kernel.Tracked, server netip.AddrPort) Change {
 }
 
 // ToCilium plans from conntrack's entries.
-func ToCilium(settings orders.Settings, tracked []kernel.Tracked, services cilium.Services) (plan Plan) {
+func ToCilium(settings requests.Settings, tracked []kernel.Tracked, services cilium.Services) (plan Plan) {
 	r := ranges{settings}
 	for _, entry := range tracked {
 		if !entry.IsOpen {
@@ -119,7 +119,7 @@ func carriedOf(entries []cilium.Entry) carried {
 }
 
 // ToFlannel plans from the entries of both.
-func ToFlannel(settings orders.Settings, tracked []kernel.Tracked, entries []cilium.Entry) (plan Plan) {
+func ToFlannel(settings requests.Settings, tracked []kernel.Tracked, entries []cilium.Entry) (plan Plan) {
 	r, all, known := ranges{settings}, carriedOf(entries), map[pair]bool{}
 	for _, entry := range tracked {
 		known[pair{entry.Client, entry.Server}], known[pair{entry.Peer, entry.Backend}] = true, true

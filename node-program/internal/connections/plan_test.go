@@ -9,16 +9,16 @@ import (
 
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 var end = netip.MustParseAddrPort
 
-func settings(flannelLink string) orders.Settings {
-	family := func(router, own, cluster string) orders.Family {
-		return orders.Family{Router: netip.MustParseAddr(router), Own: netip.MustParsePrefix(own), Cluster: netip.MustParsePrefix(cluster)}
+func settings(flannelLink string) requests.Settings {
+	family := func(router, own, cluster string) requests.Family {
+		return requests.Family{Router: netip.MustParseAddr(router), Own: netip.MustParsePrefix(own), Cluster: netip.MustParsePrefix(cluster)}
 	}
-	return orders.Settings{FlannelLink: flannelLink, Families: []orders.Family{
+	return requests.Settings{FlannelLink: flannelLink, Families: []requests.Family{
 		family("10.42.0.1", "10.42.0.0/24", "10.42.0.0/16"), family("fd00:42::1", "fd00:42::/64", "fd00:42::/56"),
 	}}
 }
@@ -67,7 +67,7 @@ func expect(t *testing.T, plan Plan, want ...string) {
 	}
 }
 
-func toCilium(node orders.Settings, entries ...kernel.Tracked) Plan {
+func toCilium(node requests.Settings, entries ...kernel.Tracked) Plan {
 	return ToCilium(node, entries, services)
 }
 
@@ -90,7 +90,7 @@ func TestAServiceKeepsItsBackend(t *testing.T) {
 }
 
 func TestWhatStillPassesConntrackIsTrackedWithItsBackendAfterTheSwitch(t *testing.T) {
-	afterwards := func(node orders.Settings, entries ...kernel.Tracked) Plan {
+	afterwards := func(node requests.Settings, entries ...kernel.Tracked) Plan {
 		plan := toCilium(node, entries...)
 		plan.ForCilium = nil
 		return plan

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"cni-migrate/node-program/internal/errs"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 const (
@@ -119,7 +119,7 @@ type configMap struct {
 	Data     struct{ Network string }
 }
 
-func (object configMap) network() (network orders.Network, err error) {
+func (object configMap) network() (network requests.Network, err error) {
 	if network.UnmarshalText([]byte(object.Data.Network)) != nil {
 		return "", errors.New("the ConfigMap names no network")
 	}
@@ -127,7 +127,7 @@ func (object configMap) network() (network orders.Network, err error) {
 }
 
 // Ask reads the decision once.
-func (api API) Ask(ctx context.Context, patience time.Duration) (orders.Network, error) {
+func (api API) Ask(ctx context.Context, patience time.Duration) (requests.Network, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	var object configMap
@@ -138,7 +138,7 @@ func (api API) Ask(ctx context.Context, patience time.Duration) (orders.Network,
 }
 
 // Watch tells the decision, and then each new one. It returns nil when a watch that had begun ends, however that happens.
-func (api API) Watch(ctx context.Context, told func(orders.Network) error) error {
+func (api API) Watch(ctx context.Context, told func(requests.Network) error) error {
 	return api.get(ctx, configMaps+"?watch=1&fieldSelector=metadata.name%3D"+name, func(body *json.Decoder) error {
 		for {
 			var event struct {

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 // A node that joins has flannel, and while Cilium carries the others, their policies refuse its pods. A taint keeps pods off it.
@@ -60,7 +60,7 @@ func (keys Keys) KeepJoinersEmpty(ctx context.Context, admin string) error {
 	}
 	defer api.Close()
 	decision, err := api.decision(ctx)
-	if err == nil && decision.Data.Network == string(orders.Cilium) {
+	if err == nil && decision.Data.Network == string(requests.Cilium) {
 		// The API sends nothing of the other nodes, so this costs nothing until one joins.
 		err = api.get(ctx, nodes+"?watch=1&labelSelector="+url.QueryEscape("!"+admitted+",!"+joined), func(body *json.Decoder) error {
 			return api.taintEach(ctx, body)
@@ -113,7 +113,7 @@ func (api API) taintEach(ctx context.Context, watch *json.Decoder) error {
 			return err
 		}
 		// An older node is no joiner, whatever has become of its label.
-		if decision.Data.Network != string(orders.Cilium) || !event.Object.Metadata.CreationTimestamp.After(decision.Metadata.CreationTimestamp) {
+		if decision.Data.Network != string(requests.Cilium) || !event.Object.Metadata.CreationTimestamp.After(decision.Metadata.CreationTimestamp) {
 			continue
 		}
 		// After a conflict, the watch brings the node as it is now, unless another server has tainted it.

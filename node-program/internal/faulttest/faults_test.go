@@ -1,4 +1,4 @@
-// Package faulttest runs the built program under each order, and makes one system call after the other fail.
+// Package faulttest runs the built program under each request, and makes one system call after the other fail.
 // The program must then fail and say what it was doing, or leave the node and answer as it does without the fault.
 package faulttest
 
@@ -16,17 +16,17 @@ import (
 	"cni-migrate/node-program/internal/nettest"
 )
 
-// scenario is one order on a node on which it has work to do.
+// scenario is one request on a node on which it has work to do.
 type scenario struct {
-	// name is that of the order or the job, and given is its JSON.
+	// name is that of the request or the job, and given is its JSON.
 	name, given string
-	// prepare brings the node to where it begins, from wherever a fault has left it. What begins with `ask ` is an order.
+	// prepare brings the node to where it begins, from wherever a fault has left it. What begins with `ask ` is a request.
 	prepare []string
-	// shows must match a line that the order adds to the node's state or to its answer, or with "-" one that it removes.
+	// shows must match a line that the request adds to the node's state or to its answer, or with "-" one that it removes.
 	shows string
 	// admits matches an answer that itself says that something is not known.
 	admits string
-	// mayDiffer matches the lines that the order promises only to try. If one differs, there must be a warning.
+	// mayDiffer matches the lines that the request promises only to try. If one differs, there must be a warning.
 	mayDiffer string
 }
 
@@ -40,22 +40,22 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func TestEveryOrderHasAScenario(t *testing.T) {
-	generated, err := os.ReadFile("../orders/generated.go")
+func TestEveryRequestHasAScenario(t *testing.T) {
+	generated, err := os.ReadFile("../requests/generated.go")
 	nettest.Must(t, err)
 	names := regexp.MustCompile(`"([a-z-]+)": +handle\(`).FindAllStringSubmatch(string(generated), -1)
 	if len(names) == 0 || len(names) != strings.Count(string(generated), "handle(") {
-		t.Fatalf("only %d orders were found", len(names))
+		t.Fatalf("only %d requests were found", len(names))
 	}
 	all := slices.Concat(slices.Collect(maps.Values(scenarios))...)
 	for _, name := range names {
 		if !slices.ContainsFunc(all, func(one scenario) bool { return one.name == name[1] }) {
-			t.Errorf("the order %s has no scenario: add one to scenarios_test.go", name[1])
+			t.Errorf("the request %s has no scenario: add one to scenarios_test.go", name[1])
 		}
 	}
 }
 
-func TestNoOrderReportsASuccessThatItDidNotHave(t *testing.T) {
+func TestNoRequestReportsASuccessThatItDidNotHave(t *testing.T) {
 	nettest.NeedKernel(t)
 	if os.Getenv(builtAt) == "" {
 		built := t.TempDir() + "/program"

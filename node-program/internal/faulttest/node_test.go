@@ -112,16 +112,16 @@ func startNode(t *testing.T, built string) *node {
 	return node
 }
 
-// prepare runs steps without faults: `ask ORDER JSON`, `attach LINK DIRECTION PROGRAM`, `write PATH TEXT`, `remove PATH…`, or a script.
+// prepare runs steps without faults: `ask REQUEST JSON`, `attach LINK DIRECTION PROGRAM`, `write PATH TEXT`, `remove PATH…`, or a script.
 func (node *node) prepare(steps []string) {
 	for _, step := range steps {
 		verb, rest, _ := strings.Cut(step, " ")
 		first, text, _ := strings.Cut(rest, " ")
 		switch words := strings.Fields(rest); verb {
 		case "ask":
-			order := exec.Command(program, first)
-			order.Dir, order.Stdin = "/run/guard", strings.NewReader(cmp.Or(text, "{}"))
-			if said, err := order.CombinedOutput(); err != nil {
+			request := exec.Command(program, first)
+			request.Dir, request.Stdin = "/run/guard", strings.NewReader(cmp.Or(text, "{}"))
+			if said, err := request.CombinedOutput(); err != nil {
 				node.t.Fatalf("%s: %v: %s", step, err, said)
 			}
 		case "attach":
@@ -153,7 +153,7 @@ var changesByItself = regexp.MustCompile(`(?m)^\d+: |^#.*|\[\d+:\d+\]|\bid \d+|r
 	`/(ahead|holds-until|holder):.*|/proposal:\d.*|(/proposal:\w+) \d+|` +
 	`link/ether (0[^2]|[^0]|02:(0[^0]|[^0]))\S+|state \w+|NO-CARRIER,|,LOWER_UP|,M-DOWN| linkdown`)
 
-// state returns the lines of all that orders change on the node, and of an answer.
+// state returns the lines of all that requests change on the node, and of an answer.
 func (node *node) state(answer string) string {
 	// A table of flows has its lines in any order.
 	var withTable struct{ Table string }

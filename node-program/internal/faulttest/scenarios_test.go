@@ -31,7 +31,7 @@ var ofHandover = []scenario{
 	{
 		name: "boot", shows: `^\+-A POSTROUTING`,
 		prepare: []string{"ask stand-down " + standDown, "ask stand-by " + standBy},
-		// The keeper comes next, and mends these.
+		// The keeper comes next, and repairs these.
 		mayDiffer: `handover/(network|lock)|handle 0xc2`,
 	},
 	{name: "plug-in", given: plugIn, prepare: []string{"remove " + plugins + "/cni-migrate /var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist"}, shows: `^\+.*conflist:ours`},
@@ -97,7 +97,7 @@ var (
 			name: "portmap-again", given: `{"network":"cbr0"}`, shows: `^\+.*portmap:a1`,
 			prepare: []string{"remove /run/units/portmap /var/lib/cni/results", "write /var/lib/cni/results/cilium-a1-eth0 " + cached},
 		},
-		{name: "mend-pods", given: "{}", prepare: []string{asMoved}, shows: `^\+lxc.* mtu 1500`},
+		{name: "repair-pods", given: "{}", prepare: []string{asMoved}, shows: `^\+lxc.* mtu 1500`},
 		{name: "look-at-moved", given: "{}", shows: `"like":\["shop/web"\]`},
 		{name: "guard-save", prepare: []string{"attach uplink egress cil_to_netdev", "remove /run/guard/network", "write /run/guard/holds-agent"}, shows: `^\+run/guard/network:.*uplink egress`},
 		{

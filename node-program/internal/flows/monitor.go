@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 // Pure: what the lines of `cilium-dbg monitor --numeric` add to a table.
@@ -166,17 +166,17 @@ func (l *listener) hearDrop(line string) {
 // watcherLimits give what worked on flannel room that nothing else can take.
 // Of the drops, each such flow has a share, and so has each sender of others.
 type watcherLimits struct {
-	orders.WatchList
-	worked      map[orders.Worked]bool
+	requests.WatchList
+	worked      map[requests.Worked]bool
 	workedPorts map[[2]int]bool
 	rows        map[room]int
-	drops       map[orders.Worked]int
+	drops       map[requests.Worked]int
 }
 
 type room struct{ hasWorked, isAnswered bool }
 
-func newWatcherLimits(list orders.WatchList) *watcherLimits {
-	l := &watcherLimits{list, map[orders.Worked]bool{}, map[[2]int]bool{}, map[room]int{}, map[orders.Worked]int{}}
+func newWatcherLimits(list requests.WatchList) *watcherLimits {
+	l := &watcherLimits{list, map[requests.Worked]bool{}, map[[2]int]bool{}, map[room]int{}, map[requests.Worked]int{}}
 	for _, one := range list.Worked {
 		l.worked[one], l.workedPorts[[2]int{number(strings.TrimSuffix(one.Protocol, "v6")), one.Port}] = true, true
 	}
@@ -195,7 +195,7 @@ func (l *watcherLimits) rangeOf(address netip.Addr) netip.Prefix {
 	return narrowest
 }
 
-func asListed(f flow) orders.Worked {
+func asListed(f flow) requests.Worked {
 	listed := func(end string) string {
 		if strings.HasPrefix(end, "at:") {
 			return "at"
@@ -203,7 +203,7 @@ func asListed(f flow) orders.Worked {
 		network, _ := splitNetwork(end)
 		return network
 	}
-	return orders.Worked{Client: listed(f.client), Server: listed(f.server), Protocol: f.protocol, Port: f.port}
+	return requests.Worked{Client: listed(f.client), Server: listed(f.server), Protocol: f.protocol, Port: f.port}
 }
 
 // rename names a flow's ends by the baseline's networks, so that nobody can push one of them out.
@@ -228,7 +228,7 @@ func (l *watcherLimits) takesRoom(t *table, f flow) bool {
 	share, mostDrops, mostRows := asListed(f), 250, 1000
 	in := room{l.worked[share] && (forger == "" || slices.Contains(l.Routers, forger)), f.isAnswered}
 	if !in.hasWorked {
-		share, mostDrops = orders.Worked{Client: cmp.Or(forger, f.client)}, 100
+		share, mostDrops = requests.Worked{Client: cmp.Or(forger, f.client)}, 100
 		if strings.HasPrefix(share.Client, "net:") {
 			share.Client = "outside"
 		}

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -35,7 +35,7 @@ func (k kind) isPod() bool { return k == here || k == there }
 // namer gives an address its end in a table.
 type namer struct {
 	*table
-	orders.Naming
+	requests.Naming
 	suffix *regexp.Regexp
 	// By the length of an address: the pod ranges of all nodes, and of this one.
 	cluster, subnet map[int]netip.Prefix
@@ -52,7 +52,7 @@ const flannelFile = "/run/flannel/subnet.env"
 
 var flannelRange = regexp.MustCompile(`(?m)^FLANNEL_(?:IPV6_)?(NETWORK|SUBNET)=(\S+)`)
 
-func newNamer(t *table, naming orders.Naming, subnetFile string) (*namer, error) {
+func newNamer(t *table, naming requests.Naming, subnetFile string) (*namer, error) {
 	suffix, err := regexp.Compile(naming.Suffix)
 	if err != nil {
 		return nil, fmt.Errorf("reading the suffix of pods' names: %w", err)

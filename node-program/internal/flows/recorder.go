@@ -15,8 +15,8 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -78,7 +78,7 @@ type reading struct {
 	*namer
 	nowS int
 	// By namespace, address and port: whether our probe makes whole connections.
-	isWhole   map[orders.Target]bool
+	isWhole   map[requests.Target]bool
 	listeners func() map[uint16][]string
 }
 
@@ -105,7 +105,7 @@ func (r reading) note(one kernel.Connection) {
 	} else if r.pods[from] != nil {
 		sender = *r.pods[from]
 	}
-	tried := orders.Target{Netns: sender.netns, Address: one.Server.Addr().String(), Port: int(one.Server.Port())}
+	tried := requests.Target{Netns: sender.netns, Address: one.Server.Addr().String(), Port: int(one.Server.Port())}
 	if isWhole, isProbed := r.isWhole[tried]; isProbed && (isWhole || !isAnswered) {
 		return
 	}
@@ -122,13 +122,13 @@ func (r reading) note(one kernel.Connection) {
 	r.add(flow{client, server, protocolText(one.Protocol, from), int(one.Backend.Port()), front, isAnswered, isMasqueraded}, span{r.nowS, r.nowS})
 }
 
-func readConntrack(t *table, naming orders.Naming, running []pods.Pod, probed []orders.Target) error {
+func readConntrack(t *table, naming requests.Naming, running []pods.Pod, probed []requests.Target) error {
 	names, err := newNamer(t, naming, flannelFile)
 	if err != nil {
 		return err
 	}
 	var listenersErr error
-	r := reading{names, nowS(), map[orders.Target]bool{}, sync.OnceValue(func() (listeners map[uint16][]string) {
+	r := reading{names, nowS(), map[requests.Target]bool{}, sync.OnceValue(func() (listeners map[uint16][]string) {
 		listeners, listenersErr = udpListeners(running)
 		return listeners
 	})}
@@ -149,7 +149,7 @@ func readConntrack(t *table, naming orders.Naming, running []pods.Pod, probed []
 	return nil
 }
 
-func readOnce(t *table, naming orders.Naming, probed []orders.Target) error {
+func readOnce(t *table, naming requests.Naming, probed []requests.Target) error {
 	running, _, err := new(pods.Cache).List()
 	if err != nil {
 		return err
@@ -161,7 +161,7 @@ func readOnce(t *table, naming orders.Naming, probed []orders.Target) error {
 // recording is what the recorder's unit remembers from one second to the next.
 type recording struct {
 	table  *table
-	naming orders.Naming
+	naming requests.Naming
 	known  pods.Cache
 	next   time.Time
 	worked time.Duration
@@ -203,7 +203,7 @@ func Record() error {
 }
 
 // RecordFlows starts the recorder, if flannel is alone on the node.
-func (Node) RecordFlows(order orders.RecordFlows) (answer orders.RecordFlowsAnswer, err error) {
+func (Node) RecordFlows(request requests.RecordFlows) (answer requests.RecordFlowsAnswer, err error) {
 	if answer.IsFlannelAlone, err = isFlannelAlone(); !answer.IsFlannelAlone {
 		return answer, err
 	}
@@ -217,14 +217,14 @@ func (Node) RecordFlows(order orders.RecordFlows) (answer orders.RecordFlowsAnsw
 	if err != nil {
 		return answer, err
 	}
-	wanted := settings{nowS() + (order.ForMs+999)/1000, order.KeptMs / 1000, order.Naming}
+	wanted := settings{nowS() + (request.ForMs+999)/1000, request.KeptMs / 1000, request.Naming}
 	if wanted.keepS == 0 && old.keepS != 0 && old.untilS > wanted.untilS {
 		wanted.untilS, wanted.keepS = old.untilS, old.keepS
 	}
 	return answer, recorder.install(wanted)
 }
 
-func readLast(t *table, naming orders.Naming) error {
+func readLast(t *table, naming requests.Naming) error {
 	if isAlone, err := isFlannelAlone(); !isAlone {
 		return err
 	}
@@ -236,7 +236,7 @@ func readLast(t *table, naming orders.Naming) error {
 }
 
 // FinishFlows takes a last reading, and answers with the table. If that reading fails, the table says when the one before it was.
-func (Node) FinishFlows(nothing) (answer orders.FinishFlowsAnswer, _ error) {
+func (Node) FinishFlows(nothing) (answer requests.FinishFlowsAnswer, _ error) {
 	given, exist, err := recorder.readSettings()
 	if !exist {
 		return answer, err
@@ -256,11 +256,11 @@ func (Node) FinishFlows(nothing) (answer orders.FinishFlowsAnswer, _ error) {
 }
 
 // GlanceAtFlows answers with what conntrack has now. It writes nothing.
-func (Node) GlanceAtFlows(order orders.GlanceAtFlows) (answer orders.GlanceAtFlowsAnswer, _ error) {
+func (Node) GlanceAtFlows(request requests.GlanceAtFlows) (answer requests.GlanceAtFlowsAnswer, _ error) {
 	isAlone, err := isFlannelAlone()
 	if isAlone {
 		t := newTable(newRecorderLimits(), "")
-		err = readOnce(t, order.Naming, nil)
+		err = readOnce(t, request.Naming, nil)
 		answer.Table = settings{untilS: nowS()}.report(t)
 	}
 	return answer, err

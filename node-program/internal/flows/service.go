@@ -12,15 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/errs"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/service"
 	"cni-migrate/node-program/internal/store"
 )
 
-// Node carries out the orders.
+// Node carries out the requests.
 type Node struct{}
 
-type nothing = orders.Nothing
+type nothing = requests.Nothing
 
 // noting is what the recorder and the watcher have in common. src/cluster/flows/service.sh reads and removes either.
 type noting struct{ name, job, description string }
@@ -38,7 +38,7 @@ func (s noting) unit() service.Unit { return service.Unit("cni-migrate-" + s.nam
 // the node's addresses, with a comma between them; those of all nodes.
 type settings struct {
 	untilS, keepS int
-	orders.Naming
+	requests.Naming
 }
 
 func nowS() int { return int(time.Now().Unix()) }
@@ -55,7 +55,7 @@ func (s noting) readSettings() (read settings, exist bool, err error) {
 		}
 		return all
 	}
-	naming := orders.Naming{Suffix: words[2], Own: addresses(strings.Split(words[3], ",")), Nodes: addresses(words[4:])}
+	naming := requests.Naming{Suffix: words[2], Own: addresses(strings.Split(words[3], ",")), Nodes: addresses(words[4:])}
 	return settings{number(words[0]), number(words[1]), naming}, true, nil
 }
 

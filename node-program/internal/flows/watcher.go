@@ -13,8 +13,8 @@ import (
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -189,7 +189,7 @@ func Watch() error {
 	if err := errors.Join(err, os.MkdirAll(watcher.live(), 0o700)); err != nil {
 		return err
 	}
-	var list orders.WatchList
+	var list requests.WatchList
 	if err := json.Unmarshal(text, &list); err != nil {
 		return fmt.Errorf("reading %s: %w", listFile, err)
 	}
@@ -206,7 +206,7 @@ func Watch() error {
 	return watcher.run(given, w.table, w.look)
 }
 
-func installWatcher(given settings, list orders.WatchList) error {
+func installWatcher(given settings, list requests.WatchList) error {
 	text, err := json.Marshal(list)
 	if err != nil {
 		return fmt.Errorf("encoding the watcher's list: %w", err)
@@ -218,7 +218,7 @@ func installWatcher(given settings, list orders.WatchList) error {
 }
 
 // WatchFlows starts the watcher with an empty table.
-func (Node) WatchFlows(order orders.WatchFlows) (nothing, error) {
+func (Node) WatchFlows(request requests.WatchFlows) (nothing, error) {
 	subnet, err := os.ReadFile(flannelFile)
 	if err != nil {
 		return nothing{}, err
@@ -229,13 +229,13 @@ func (Node) WatchFlows(order orders.WatchFlows) (nothing, error) {
 		watcher.makeFolders,
 		func() error { return store.Put(subnetCopy, string(subnet), 0o600) },
 		func() error {
-			return installWatcher(settings{untilS: nowS() + order.ForMs/1000, Naming: order.Naming}, order.WatchList)
+			return installWatcher(settings{untilS: nowS() + request.ForMs/1000, Naming: request.Naming}, request.WatchList)
 		},
 	)
 }
 
 // RenewWatcher replaces the watcher of another release, and starts one that has stopped.
-func (Node) RenewWatcher(order orders.RenewWatcher) (answer orders.RenewWatcherAnswer, _ error) {
+func (Node) RenewWatcher(request requests.RenewWatcher) (answer requests.RenewWatcherAnswer, _ error) {
 	given, exist, err := watcher.readSettings()
 	if !exist {
 		return answer, err
@@ -249,5 +249,5 @@ func (Node) RenewWatcher(order orders.RenewWatcher) (answer orders.RenewWatcherA
 		return answer, err
 	}
 	// A release in shell reads its events every ten seconds. What it has not read counts as missed.
-	return orders.RenewWatcherAnswer{IsRenewed: true}, errors.Join(store.Remove(watcher.live()+"/events"), installWatcher(given, order.WatchList))
+	return requests.RenewWatcherAnswer{IsRenewed: true}, errors.Join(store.Remove(watcher.live()+"/events"), installWatcher(given, request.WatchList))
 }

@@ -9,8 +9,8 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -22,7 +22,7 @@ func (node *Node) Commit(nothing) (nothing, error) {
 		}
 	}
 	note := func() error {
-		if err := node.requireNetwork(orders.Cilium, "flannel carries the pods of this node"); err != nil {
+		if err := node.requireNetwork(requests.Cilium, "flannel carries the pods of this node"); err != nil {
 			return err
 		}
 		return store.Put(node.state.Committed, "", 0o600)
@@ -30,7 +30,7 @@ func (node *Node) Commit(nothing) (nothing, error) {
 	return node.withKeeper(plugInBehindCilium, func() error { return node.state.Switching.During(note) }, node.keepAddresses, func() error {
 		errs.Warn(muteAPIPort())
 		// No pod can hold the commit back. The last gate names one that keeps a route of flannel.
-		errs.Warn(pods.MendAll(node.state))
+		errs.Warn(pods.RepairAll(node.state))
 		return nil
 	})
 }
@@ -65,7 +65,7 @@ func (node *Node) dropAddresses() error {
 	if err != nil {
 		return err
 	}
-	return errs.Each(node.settings.Families, func(family orders.Family) error { return kernel.TakeAddress(loopback, family.Own.Addr()) })
+	return errs.Each(node.settings.Families, func(family requests.Family) error { return kernel.TakeAddress(loopback, family.Own.Addr()) })
 }
 
 func (node *Node) requireFlannel() error {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"cni-migrate/node-program/internal/decision"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -24,7 +24,7 @@ func (node *Node) follow(told, changed bell) *follower {
 	f := &follower{node: node, changed: changed}
 	go func() {
 		for {
-			// An order to go back changes the node's file and not the ConfigMap, so no watch would tell that they differ.
+			// A request to go back changes the node's file and not the ConfigMap, so no watch would tell that they differ.
 			ctx, cancel := told.context()
 			if err := f.listen(ctx); ctx.Err() == nil && err != nil {
 				f.report(fmt.Errorf("can't read the ConfigMap cni-migrate-handover: %w", err))
@@ -86,7 +86,7 @@ func (f *follower) listen(ctx context.Context) error {
 		f.report(nil)
 		return nil
 	}
-	err = api.Watch(ctx, func(network orders.Network) error {
+	err = api.Watch(ctx, func(network requests.Network) error {
 		f.report(nil)
 		return node.state.Decide(network)
 	})

@@ -14,12 +14,12 @@ import (
 
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/errs"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
-// How a new pod waits in our CNI plugin. hold.go has the orders that release it.
+// How a new pod waits in our CNI plugin. hold.go has the requests that release it.
 
 const (
 	lookEvery = 250 * time.Millisecond
@@ -153,7 +153,7 @@ func (wait *podWait) forMigrate(file string) error {
 
 func (wait *podWait) while(isUnknown func() (bool, error)) error {
 	for ; wait.node.clock.NowMs() < wait.sinceMs+longestWaitMs; time.Sleep(lookEvery) {
-		if network, err := wait.node.state.Network(); network != orders.Cilium {
+		if network, err := wait.node.state.Network(); network != requests.Cilium {
 			return err
 		}
 		if mustWait, err := isUnknown(); err != nil || !mustWait {

@@ -11,7 +11,7 @@ import (
 
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/errs"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -63,24 +63,24 @@ func reloadNetworks() error {
 
 // Hold releases the pods with these addresses, and answers which others wait.
 // While it has nothing to report it waits, so that migrate need not ask every node all the time.
-func (node *Node) Hold(order orders.Hold) (answer orders.HoldAnswer, err error) {
-	if _, err := node.withKeeper(func() error { return node.state.Holding.During(func() error { return node.beginHold(order) }) }); err != nil {
+func (node *Node) Hold(request requests.Hold) (answer requests.HoldAnswer, err error) {
+	if _, err := node.withKeeper(func() error { return node.state.Holding.During(func() error { return node.beginHold(request) }) }); err != nil {
 		return answer, err
 	}
-	limit := time.Now().Add(time.Duration(order.WaitMs) * time.Millisecond)
+	limit := time.Now().Add(time.Duration(request.WaitMs) * time.Millisecond)
 	for isOver := false; ; time.Sleep(lookEvery) {
 		err = node.state.Holding.During(func() error {
 			latest, err := store.Text(node.state.Holder)
 			if isOver = latest != strconv.Itoa(os.Getpid()); err != nil || isOver {
 				return err
 			}
-			if answer, err = node.releaseHeld(order); err != nil {
+			if answer, err = node.releaseHeld(request); err != nil {
 				return err
 			}
 			if isOver = len(answer.Waiting) > 0 || answer.LongestWaitMs > 0 || time.Now().After(limit); !isOver {
 				return nil
 			}
-			return store.Save(node.state.HoldsUntil, node.clock.NowMs()+order.ForMs)
+			return store.Save(node.state.HoldsUntil, node.clock.NowMs()+request.ForMs)
 		})
 		if err != nil || isOver {
 			return answer, err
@@ -88,10 +88,10 @@ func (node *Node) Hold(order orders.Hold) (answer orders.HoldAnswer, err error) 
 	}
 }
 
-func (node *Node) beginHold(order orders.Hold) error {
+func (node *Node) beginHold(request requests.Hold) error {
 	forMs := 0
-	if order.ForMs > 0 {
-		forMs = order.WaitMs + order.ForMs
+	if request.ForMs > 0 {
+		forMs = request.WaitMs + request.ForMs
 		isHolding, holdErr := store.Exists(node.state.HoldsUntil)
 		hasDropIn, err := store.Exists(dropIn)
 		if err := errors.Join(holdErr, err); err != nil {
@@ -106,17 +106,17 @@ func (node *Node) beginHold(order orders.Hold) error {
 	return errors.Join(store.Save(node.state.Holder, os.Getpid()), store.Save(node.state.HoldsUntil, node.clock.NowMs()+forMs))
 }
 
-// releaseHeld releases the pods of the order, and lists the others. It needs the lock Holding.
+// releaseHeld releases the pods of the request, and lists the others. It needs the lock Holding.
 // The longest wait is that of the pods that wait now, or have started since the last answer.
-func (node *Node) releaseHeld(order orders.Hold) (answer orders.HoldAnswer, err error) {
+func (node *Node) releaseHeld(request requests.Hold) (answer requests.HoldAnswer, err error) {
 	all, err := node.listHeld()
 	if err != nil {
 		return answer, err
 	}
 	for _, pod := range all {
 		answer.LongestWaitMs = max(answer.LongestWaitMs, node.clock.NowMs()-pod.sinceMs)
-		if !slices.Contains(order.Released, pod.address) {
-			answer.Waiting = append(answer.Waiting, orders.HeldPod{Address: pod.address, Namespace: pod.namespace})
+		if !slices.Contains(request.Released, pod.address) {
+			answer.Waiting = append(answer.Waiting, requests.HeldPod{Address: pod.address, Namespace: pod.namespace})
 		} else if err := pod.release(); err != nil {
 			return answer, err
 		}
@@ -127,13 +127,13 @@ func (node *Node) releaseHeld(order orders.Hold) (answer orders.HoldAnswer, err 
 }
 
 // Identify answers which identities this node's policies give the addresses.
-func (node *Node) Identify(order orders.Identify) (orders.IdentifyAnswer, error) {
-	answer, ended := orders.IdentifyAnswer{Identities: make([]int, len(order.Addresses))}, make(chan error, 1)
+func (node *Node) Identify(request requests.Identify) (requests.IdentifyAnswer, error) {
+	answer, ended := requests.IdentifyAnswer{Identities: make([]int, len(request.Addresses))}, make(chan error, 1)
 	go func() {
 		var err error
 		answer.IsBuilt, err = cilium.IsBuilt()
-		for at := 0; answer.IsBuilt && err == nil && at < len(order.Addresses); at++ {
-			answer.Identities[at], err = cilium.IdentityAt(order.Addresses[at])
+		for at := 0; answer.IsBuilt && err == nil && at < len(request.Addresses); at++ {
+			answer.Identities[at], err = cilium.IdentityAt(request.Addresses[at])
 		}
 		ended <- err
 	}()
@@ -141,6 +141,6 @@ func (node *Node) Identify(order orders.Identify) (orders.IdentifyAnswer, error)
 	case err := <-ended:
 		return answer, err
 	case <-time.After(agentPatience):
-		return orders.IdentifyAnswer{Identities: make([]int, len(order.Addresses))}, nil
+		return requests.IdentifyAnswer{Identities: make([]int, len(request.Addresses))}, nil
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"cni-migrate/node-program/internal/connections"
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/service"
 	"cni-migrate/node-program/internal/store"
 )
@@ -38,26 +38,26 @@ RestartSec=1`
 func pluginIn(folder string) string { return filepath.Join(folder, "cni-migrate") }
 
 // StandBy starts the keeper.
-func (node *Node) StandBy(order orders.StandBy) (nothing, error) {
-	node.settings = order.Settings
+func (node *Node) StandBy(request requests.StandBy) (nothing, error) {
+	node.settings = request.Settings
 	// A keeper that runs already may hold routes to nodes that have left. A node without one has no such file.
-	pinned, err := node.state.Routes(orders.Flannel)
+	pinned, err := node.state.Routes(requests.Flannel)
 	// One that is broken is replaced.
 	if err := errs.Tolerate(errs.Ignore(err, fs.ErrNotExist)); err != nil {
 		return nothing{}, err
 	}
-	stale := slices.DeleteFunc(pinned, func(old orders.Route) bool {
-		return slices.ContainsFunc(order.FlannelRoutes, func(one orders.Route) bool { return one.To == old.To && one.Table == old.Table })
+	stale := slices.DeleteFunc(pinned, func(old requests.Route) bool {
+		return slices.ContainsFunc(request.FlannelRoutes, func(one requests.Route) bool { return one.To == old.To && one.Table == old.Table })
 	})
 	return node.withKeeper(
-		func() error { return node.state.StandBy(order) },
+		func() error { return node.state.StandBy(request) },
 		func() error { return node.state.Switching.During(func() error { return kernel.Unroute(stale) }) },
 		node.raiseFence,
 		func() error { return node.install(node.startKeeper) },
 		// The keeper only notes what fails.
 		func() error { return node.state.Switching.During(node.converge) },
 		func() error {
-			if order.Network == orders.Cilium {
+			if request.Network == requests.Cilium {
 				return plugInBehindCilium()
 			}
 			// Where the kernel refuses, the move goes on without.
@@ -91,7 +91,7 @@ func (node *Node) startKeeper() error { return unit.Install(node.unitText()) }
 
 // TakeOver replaces another release's keeper and plugin.
 // It leaves the node on its network: the kernel and the files hold all that a keeper knows.
-func (node *Node) TakeOver(order orders.TakeOver) (nothing, error) {
+func (node *Node) TakeOver(request requests.TakeOver) (nothing, error) {
 	// After the commit, K3s names another folder than the one that has our plugin.
 	folders, err := store.Glob("/var/lib/rancher/k3s/data/*/bin")
 	if err != nil {
@@ -105,7 +105,7 @@ func (node *Node) TakeOver(order orders.TakeOver) (nothing, error) {
 	}
 	return node.withKeeper(func() error {
 		return node.install(func() error {
-			if err := errs.Each(append(folders, order.PluginFolder, "/var/lib/rancher/k3s/data/cni"), replacePlugin); err != nil {
+			if err := errs.Each(append(folders, request.PluginFolder, "/var/lib/rancher/k3s/data/cni"), replacePlugin); err != nil {
 				return err
 			}
 			if hasUnit, err := store.Exists(unit.File()); !hasUnit {
@@ -117,28 +117,28 @@ func (node *Node) TakeOver(order orders.TakeOver) (nothing, error) {
 }
 
 // PlugIn makes containerd call this program for pods that start and end.
-func (node *Node) PlugIn(order orders.PlugIn) (nothing, error) {
+func (node *Node) PlugIn(request requests.PlugIn) (nothing, error) {
 	return node.withKeeper(
 		func() error {
 			if isInstalled, err := store.Exists(current); isInstalled || err != nil {
 				return err
 			}
 			// The node was down when its keeper was to be replaced.
-			_, err := node.TakeOver(orders.TakeOver{PluginFolder: order.PluginFolder})
+			_, err := node.TakeOver(requests.TakeOver{PluginFolder: request.PluginFolder})
 			return err
 		},
-		func() error { return store.Link(pluginIn(order.PluginFolder), current) },
-		func() error { return store.Put(node.state.Conflist, order.Configuration, 0o600) },
+		func() error { return store.Link(pluginIn(request.PluginFolder), current) },
+		func() error { return store.Put(node.state.Conflist, request.Configuration, 0o600) },
 	)
 }
 
 // StandDown undoes StandBy and PlugIn, also halves of them. It goes on after a part that fails.
 // Settings goes only if none has, and run-program.sh then removes the folders.
-func (node *Node) StandDown(order orders.StandDown) (nothing, error) {
+func (node *Node) StandDown(request requests.StandDown) (nothing, error) {
 	if !node.hasKeeper() {
 		return nothing{}, nil
 	}
-	if order.Network == orders.Cilium {
+	if request.Network == requests.Cilium {
 		configuration, err := store.Text(ciliumsConflist)
 		if err != nil {
 			return nothing{}, err
@@ -152,7 +152,7 @@ func (node *Node) StandDown(order orders.StandDown) (nothing, error) {
 		return nothing{}, err
 	}
 	files := []string{looseBridge.File()}
-	for _, file := range []string{node.state.Conflist, pluginIn(order.PluginFolder)} {
+	for _, file := range []string{node.state.Conflist, pluginIn(request.PluginFolder)} {
 		files = append(files, file, store.Fresh(file))
 	}
 	return nothing{}, node.state.Switching.During(func() error {
@@ -160,7 +160,7 @@ func (node *Node) StandDown(order orders.StandDown) (nothing, error) {
 			store.Remove(files...),
 			node.unplugBehindCilium(),
 			unit.Uninstall(),
-			node.unpin(order),
+			node.unpin(request),
 			node.removeFence(),
 			node.restoreWeights(),
 			errs.Each(node.rules(), kernel.Rule.Remove),
@@ -174,7 +174,7 @@ func (node *Node) StandDown(order orders.StandDown) (nothing, error) {
 	})
 }
 
-func restoreFlannel(routes []orders.Route) error {
+func restoreFlannel(routes []requests.Route) error {
 	link, routerErr := kernel.FindLink(router)
 	if link != nil {
 		routerErr = kernel.DeleteLink(link)
@@ -188,12 +188,12 @@ func restoreFlannel(routes []orders.Route) error {
 }
 
 // unpin removes our routes, whose destinations are the same for both networks. On flannel, they stay until its own are back.
-func (node *Node) unpin(order orders.StandDown) error {
-	if order.Network == orders.Flannel {
-		if err := restoreFlannel(order.Routes); err != nil {
+func (node *Node) unpin(request requests.StandDown) error {
+	if request.Network == requests.Flannel {
+		if err := restoreFlannel(request.Routes); err != nil {
 			return err
 		}
 	}
-	routes, err := node.state.Routes(orders.Flannel)
+	routes, err := node.state.Routes(requests.Flannel)
 	return errors.Join(err, kernel.Unroute(routes))
 }

@@ -13,8 +13,8 @@ import (
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -50,7 +50,7 @@ func (b bell) ring() {
 	}
 }
 
-// Keep follows the cluster, ends a lease that nobody renews, and mends what others take away.
+// Keep follows the cluster, ends a lease that nobody renews, and repairs what others take away.
 // It sleeps until something changes, and ends only if it can't hear of changes any more.
 func (node *Node) Keep() error {
 	changed, told, decided, deaf := make(bell, 1), make(bell, 1), make(bell, 1), make(chan error, 3)
@@ -61,16 +61,16 @@ func (node *Node) Keep() error {
 	// A kernel may lack nftables. Then the keeper polls its rules.
 	hearsRules := kernel.WatchNftables(changed.ring, failed) == nil
 	cluster := node.follow(told, changed)
-	go node.mendAdopted()
+	go node.repairAdopted()
 	go taintJoiners(decided)
 
 	last := node.readLastError()
 	for {
 		beganMs := node.clock.NowMs()
-		isPolled, mendErr := node.mend(hearsRules)
+		isPolled, repairErr := node.repair(hearsRules)
 		standing, standingErr := node.state.Standing()
 		isKnown, clusterErr := cluster.problem()
-		err := cmp.Or(mendErr, standingErr, clusterErr)
+		err := cmp.Or(repairErr, standingErr, clusterErr)
 		// The keeper before this one may have noted an error of the API that goes on.
 		if err != nil || isKnown {
 			errs.Warn(last.note(err, node.clock.NowMs()))
@@ -92,11 +92,11 @@ func (node *Node) Keep() error {
 	}
 }
 
-// mend is one round of the keeper. It goes on after a part that fails. isPolled: no notification would tell that a rule is gone.
-func (node *Node) mend(hearsRules bool) (isPolled bool, err error) {
+// repair is one round of the keeper. It goes on after a part that fails. isPolled: no notification would tell that a rule is gone.
+func (node *Node) repair(hearsRules bool) (isPolled bool, err error) {
 	err = node.state.Switching.During(node.converge)
 	network, networkErr := node.state.Network()
-	if network == orders.Flannel {
+	if network == requests.Flannel {
 		err = errors.Join(err, pods.KeepLinksUp())
 	} else {
 		// A firewall's reload removes them. Where the kernel does not show a rule, or can't be asked, iptables decides.
@@ -114,7 +114,7 @@ func (node *Node) mend(hearsRules bool) (isPolled bool, err error) {
 	return isPolled, errors.Join(err, networkErr, looseBridge.Set(), node.raiseFence())
 }
 
-// watchFiles rings when the node's files change. Orders and the CNI plugin are other processes, and speak through those.
+// watchFiles rings when the node's files change. Requests and the CNI plugin are other processes, and speak through those.
 // told: the API must be asked again.
 func (node *Node) watchFiles(changed, told, decided bell, failed func(error)) error {
 	watcher, err := fsnotify.NewWatcher()
@@ -144,9 +144,9 @@ func (node *Node) watchFiles(changed, told, decided bell, failed func(error)) er
 	return errs.Wrap(errors.Join(watcher.Add(node.state.Live), watcher.Add(node.state.Folder)), "watching the node's files")
 }
 
-// mendAdopted mends the pods once the agent answers: an earlier release may have adopted them.
+// repairAdopted repairs the pods once the agent answers: an earlier release may have adopted them.
 // A rollback waits for this, as for a pod that starts. verify names a pod for which it fails.
-func (node *Node) mendAdopted() {
+func (node *Node) repairAdopted() {
 	for ; ; time.Sleep(5 * time.Second) {
 		isAdopting, err := store.Exists(node.state.Conflist)
 		if errs.Warn(err); !isAdopting && err == nil {
@@ -160,6 +160,6 @@ func (node *Node) mendAdopted() {
 		if isAdopting, err := store.Exists(node.state.Conflist); !isAdopting {
 			return err
 		}
-		return pods.MendAll(node.state)
+		return pods.RepairAll(node.state)
 	}))
 }

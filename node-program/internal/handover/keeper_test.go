@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"cni-migrate/node-program/internal/nettest"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -17,7 +17,7 @@ func TestTheKeeperEndsALeaseAtItsTime(t *testing.T) {
 	onNode(t, func(node testNode) {
 		node.startKeeper()
 		endMs := node.clock.NowMs() + 2000
-		nettest.Must(t, node.propose(orders.Cilium, 0, 2000))
+		nettest.Must(t, node.propose(requests.Cilium, 0, 2000))
 		node.awaitOn("flannel")
 		if earlyMs := endMs - node.clock.NowMs(); earlyMs > 0 {
 			t.Errorf("it switched back %d ms early", earlyMs)
@@ -31,7 +31,7 @@ func TestTheKeeperFollowsTheDecisionAndPutsBackWhatOthersRemove(t *testing.T) {
 		nettest.Sh(t, "ip link set "+lxc+" down")
 		nettest.Await(func() bool { return nettest.Sh(t, "ip link show "+lxc+" up") != "" })
 
-		nettest.Must(t, node.state.Decide(orders.Cilium))
+		nettest.Must(t, node.state.Decide(requests.Cilium))
 		node.awaitOn("cilium")
 		nettest.Sh(t, "ip route flush proto 197; iptables -t nat -F")
 		node.awaitOn("cilium")
@@ -48,9 +48,9 @@ func TestTheKeeperFinishesASwitchThatWasCutShort(t *testing.T) {
 	})
 }
 
-func TestAKeeperThatCannotReadTheDecisionStaysMendsAndSaysSo(t *testing.T) {
+func TestAKeeperThatCannotReadTheDecisionStaysRepairsAndSaysSo(t *testing.T) {
 	onNode(t, func(node testNode) {
-		nettest.Must(t, node.state.Decide(orders.Cilium))
+		nettest.Must(t, node.state.Decide(requests.Cilium))
 		node.startKeeper()
 		node.awaitOn("cilium")
 		node.makeUnreadable(node.state.Decision)
@@ -60,7 +60,7 @@ func TestAKeeperThatCannotReadTheDecisionStaysMendsAndSaysSo(t *testing.T) {
 		nettest.Sh(t, "ip route flush proto 197")
 		node.awaitOn("cilium")
 
-		nettest.Must(t, node.state.Decide(orders.Flannel))
+		nettest.Must(t, node.state.Decide(requests.Flannel))
 		node.awaitOn("flannel")
 	})
 }

@@ -11,8 +11,8 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -58,7 +58,7 @@ func (node *Node) makeRouter() error {
 	}
 	for _, family := range node.settings.Families {
 		scope := netlink.SCOPE_UNIVERSE
-		if family.Router.Is4() && orders.Network(decided) != orders.Cilium {
+		if family.Router.Is4() && requests.Network(decided) != requests.Cilium {
 			scope = netlink.SCOPE_LINK
 		}
 		if err := kernel.GiveAddress(link, kernel.Host(family.Router), scope); err != nil {

@@ -1,4 +1,4 @@
-// Package handover is all that a node does in a move in place: the orders, the keeper and the CNI plugin.
+// Package handover is all that a node does in a move in place: the requests, the keeper and the CNI plugin.
 package handover
 
 import (
@@ -10,20 +10,20 @@ import (
 
 	"cni-migrate/node-program/internal/decision"
 	"cni-migrate/node-program/internal/errs"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
-// Node carries out the orders. Its settings have no families while it has no keeper.
+// Node carries out the requests. Its settings have no families while it has no keeper.
 type Node struct {
 	state    store.State
 	keys     decision.Keys
 	clock    store.Clock
-	settings orders.Settings
+	settings requests.Settings
 }
 
-type nothing = orders.Nothing
+type nothing = requests.Nothing
 
 // Open reads the node's settings, and makes the folder of its locks.
 func Open(state store.State, keys decision.Keys) (*Node, error) {
@@ -35,7 +35,7 @@ func Open(state store.State, keys decision.Keys) (*Node, error) {
 func (node *Node) hasKeeper() bool { return len(node.settings.Families) > 0 }
 
 // requireNetwork fails with this reason unless that network carries the pods.
-func (node *Node) requireNetwork(wanted orders.Network, reason string) error {
+func (node *Node) requireNetwork(wanted requests.Network, reason string) error {
 	if network, err := node.state.Network(); err != nil || network == wanted {
 		return err
 	}
@@ -44,7 +44,7 @@ func (node *Node) requireNetwork(wanted orders.Network, reason string) error {
 
 var errNoKeeper = errors.New("this node has no keeper")
 
-// withKeeper runs the steps in order, if the node has a keeper. An order may arrive after the end of their run.
+// withKeeper runs the steps in order, if the node has a keeper. A request may arrive after the end of their run.
 func (node *Node) withKeeper(steps ...func() error) (nothing, error) {
 	if !node.hasKeeper() {
 		return nothing{}, errNoKeeper
@@ -53,7 +53,7 @@ func (node *Node) withKeeper(steps ...func() error) (nothing, error) {
 }
 
 // Ask reads the cluster's decision, and remembers it. It has more patience than the keeper, because no lease waits for it. migrate waits 30 s.
-func (node *Node) Ask(nothing) (answer orders.AskAnswer, err error) {
+func (node *Node) Ask(nothing) (answer requests.AskAnswer, err error) {
 	api, err := node.keys.Open()
 	if err != nil {
 		return answer, err
@@ -82,7 +82,7 @@ func (node *Node) Release(nothing) (nothing, error) {
 	if !node.hasKeeper() {
 		return nothing{}, nil
 	}
-	if err := node.requireNetwork(orders.Flannel, "the pods of this node are still on Cilium"); err != nil {
+	if err := node.requireNetwork(requests.Flannel, "the pods of this node are still on Cilium"); err != nil {
 		return nothing{}, err
 	}
 	if err := store.Remove(node.state.Conflist); err != nil {

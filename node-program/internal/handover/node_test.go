@@ -9,7 +9,7 @@ import (
 
 	"cni-migrate/node-program/internal/decision"
 	"cni-migrate/node-program/internal/nettest"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -29,14 +29,14 @@ func onNode(t *testing.T, test func(node testNode)) {
 		// Not t.TempDir: a keeper writes there until the process ends.
 		state := store.Under("/run/node")
 		nettest.Must(t, os.MkdirAll(state.Live, 0o700))
-		nettest.Must(t, state.StandBy(orders.StandBy{
-			Network: orders.Flannel,
-			Settings: orders.Settings{
-				Families:   []orders.Family{{Router: address("10.42.0.1"), Own: to("10.42.0.0/24"), Cluster: to("10.42.0.0/16")}},
+		nettest.Must(t, state.StandBy(requests.StandBy{
+			Network: requests.Flannel,
+			Settings: requests.Settings{
+				Families:   []requests.Family{{Router: address("10.42.0.1"), Own: to("10.42.0.0/24"), Cluster: to("10.42.0.0/16")}},
 				FlannelMTU: 1450, CiliumMTU: 1450, FlannelLink: "flannel.1",
 			},
-			FlannelRoutes: []orders.Route{{To: to("10.42.1.0/25"), Protocol: 197, Device: "flannel.1"}},
-			CiliumRoutes:  []orders.Route{{To: to("10.42.1.0/25"), Protocol: 197, Device: router}},
+			FlannelRoutes: []requests.Route{{To: to("10.42.1.0/25"), Protocol: 197, Device: "flannel.1"}},
+			CiliumRoutes:  []requests.Route{{To: to("10.42.1.0/25"), Protocol: 197, Device: router}},
 		}))
 		node, err := Open(state, decision.Keys("/run/no-keys"))
 		nettest.Must(t, err)
@@ -70,8 +70,8 @@ func (node testNode) expectOn(network string) {
 	}
 }
 
-func (node testNode) propose(network orders.Network, inMs, forMs int) error {
-	_, err := node.Propose(orders.Propose{Network: network, AtMs: node.clock.NowMs() + inMs, ForMs: forMs, EarlyMs: 600_000, LateMs: 600_000})
+func (node testNode) propose(network requests.Network, inMs, forMs int) error {
+	_, err := node.Propose(requests.Propose{Network: network, AtMs: node.clock.NowMs() + inMs, ForMs: forMs, EarlyMs: 600_000, LateMs: 600_000})
 	return err
 }
 

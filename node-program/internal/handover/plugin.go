@@ -17,8 +17,8 @@ import (
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -91,7 +91,7 @@ func tryAgain(err error) error {
 // after a boot, pods that failed at once would take the CPU that the agent needs to start.
 func (node *Node) waitForAgent(sandbox string) error {
 	for limit := time.Now().Add(30 * time.Second); ; time.Sleep(250 * time.Millisecond) {
-		if network, err := node.state.Network(); network != orders.Cilium {
+		if network, err := node.state.Network(); network != requests.Cilium {
 			return err
 		}
 		if _, err := cilium.HasEndpoint(sandbox); err == nil || time.Now().After(limit) {
@@ -178,7 +178,7 @@ func (node *Node) join(pod pods.Pod) error {
 		if err != nil {
 			return err
 		}
-		if network != orders.Cilium {
+		if network != requests.Cilium {
 			errs.Warn(adoptErr)
 			return pods.KeepLinksUp()
 		}

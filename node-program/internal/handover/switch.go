@@ -15,8 +15,8 @@ import (
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/lease"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -27,31 +27,31 @@ func (node *Node) sleepUntil(atMs int) {
 }
 
 // Clock tells the node's uptime.
-func (node *Node) Clock(nothing) (orders.ClockAnswer, error) {
-	return orders.ClockAnswer{UptimeMs: node.clock.NowMs()}, nil
+func (node *Node) Clock(nothing) (requests.ClockAnswer, error) {
+	return requests.ClockAnswer{UptimeMs: node.clock.NowMs()}, nil
 }
 
 // Measure tries what comes before a switch, and notes how long that takes.
-func (node *Node) Measure(order orders.Measure) (orders.MeasureAnswer, error) {
+func (node *Node) Measure(request requests.Measure) (requests.MeasureAnswer, error) {
 	beganMs := node.clock.NowMs()
-	entries, err := connections.Rehearse(node.state, node.settings, order.Network)
+	entries, err := connections.Rehearse(node.state, node.settings, request.Network)
 	// The switch goes on without these connections too.
 	errs.Warn(err)
 	nowMs := node.clock.NowMs()
 	// Twice as long, because this has changed nothing. An entry takes less than 0.1 ms.
 	aheadMs := 250 + 2*(nowMs-beganMs) + entries/10
-	return orders.MeasureAnswer{AheadMs: aheadMs, UptimeMs: nowMs, TookMs: nowMs - beganMs}, store.Save(node.state.Ahead, aheadMs)
+	return requests.MeasureAnswer{AheadMs: aheadMs, UptimeMs: nowMs, TookMs: nowMs - beganMs}, store.Save(node.state.Ahead, aheadMs)
 }
 
 // Propose switches the node for the time of a lease.
-func (node *Node) Propose(order orders.Propose) (answer orders.ProposeAnswer, err error) {
+func (node *Node) Propose(request requests.Propose) (answer requests.ProposeAnswer, err error) {
 	err = node.state.Switching.During(func() error {
-		// The order may have waited for a stand-down.
+		// The request may have waited for a stand-down.
 		if isSetUp, err := store.Exists(node.state.Settings); !isSetUp || !node.hasKeeper() {
 			return cmp.Or(err, errNoKeeper)
 		}
 		standing, err := node.state.Standing()
-		if err != nil && order.Network == orders.Flannel {
+		if err != nil && request.Network == requests.Flannel {
 			// The way back needs to know only that flannel is still there.
 			errs.Warn(err)
 			standing.IsCommitted, err = store.Exists(node.state.Committed)
@@ -59,21 +59,21 @@ func (node *Node) Propose(order orders.Propose) (answer orders.ProposeAnswer, er
 		if err != nil {
 			return err
 		}
-		wanted, err := standing.Accept(order, node.clock.NowMs())
+		wanted, err := standing.Accept(request, node.clock.NowMs())
 		if err != nil {
 			return err
 		}
-		if err := node.state.Propose(lease.Hold(wanted.To, wanted.AtMs, order.ForMs)); err != nil {
+		if err := node.state.Propose(lease.Hold(wanted.To, wanted.AtMs, request.ForMs)); err != nil {
 			return err
 		}
-		if wanted.To == orders.Flannel {
+		if wanted.To == requests.Flannel {
 			// Without the API, a node that was told to go back stays there. A full disk must not keep it from going.
-			errs.Warn(node.state.Decide(orders.Flannel))
+			errs.Warn(node.state.Decide(requests.Flannel))
 		}
 		// The moment suits the slowest node. Connections that open after a node has begun are not handed over.
 		node.sleepUntil(wanted.AtMs - max(standing.AheadMs, 1000))
 		answer.LateMs, err = node.switchTo(wanted)
-		if wanted.To == orders.Flannel && errors.As(err, new(unreadyError)) {
+		if wanted.To == requests.Flannel && errors.As(err, new(unreadyError)) {
 			// flannel's interface may be missing, as after a boot. The keeper adds its routes when it comes.
 			errs.Warn(err)
 			return nil
@@ -84,17 +84,17 @@ func (node *Node) Propose(order orders.Propose) (answer orders.ProposeAnswer, er
 }
 
 // Renew prolongs a lease that has not run out.
-func (node *Node) Renew(order orders.Renew) (nothing, error) {
+func (node *Node) Renew(request requests.Renew) (nothing, error) {
 	return nothing{}, node.state.Switching.During(func() error {
-		if err := node.requireNetwork(order.Network, "the node has switched back by itself"); err != nil {
+		if err := node.requireNetwork(request.Network, "the node has switched back by itself"); err != nil {
 			return err
 		}
-		return node.state.Propose(lease.Hold(order.Network, node.clock.NowMs(), order.ForMs))
+		return node.state.Propose(lease.Hold(request.Network, node.clock.NowMs(), request.ForMs))
 	})
 }
 
-// converge brings the node to the network that must carry it, and mends its routes. It needs the lock Switching.
-// While it can't read which network that is, it mends the one that the node is on.
+// converge brings the node to the network that must carry it, and repairs its routes. It needs the lock Switching.
+// While it can't read which network that is, it repairs the one that the node is on.
 func (node *Node) converge() error {
 	network, err := node.state.Network()
 	if err != nil {
@@ -102,7 +102,7 @@ func (node *Node) converge() error {
 	}
 	standing, err := node.state.Standing()
 	wanted := standing.Wanted(node.clock.NowMs())
-	if err != nil && network != orders.Flannel && network != orders.Cilium {
+	if err != nil && network != requests.Flannel && network != requests.Cilium {
 		return err
 	}
 	if err != nil || wanted.To == network {
@@ -159,7 +159,7 @@ func (node *Node) switchTo(wanted lease.Switch) (lateMs int, err error) {
 	// The keeper's next round lowers a shield that stays, and reports it if it can't.
 	errs.Warn(connections.LowerShield(node.state, node.settings))
 	routesErr = errors.Join(resolveErr, routesErr)
-	// The keeper mends routes in each round, but filters only in a switch. So without all filters, the node is still switching.
+	// The keeper repairs routes in each round, but filters only in a switch. So without all filters, the node is still switching.
 	if err = errors.Join(endsErr, filtersErr); err == nil {
 		err = store.Save(node.state.Carrier, wanted.To)
 	}
@@ -171,8 +171,8 @@ func (node *Node) switchTo(wanted lease.Switch) (lateMs int, err error) {
 
 // flip changes the pods' filters and the routes. It changes no interface: those stay on the bridge,
 // which hands the node what Cilium passes up.
-func flip(to orders.Network, ends []netlink.Link, routes []netlink.Route) (filtersErr, routesErr error) {
-	if to == orders.Cilium {
+func flip(to requests.Network, ends []netlink.Link, routes []netlink.Route) (filtersErr, routesErr error) {
+	if to == requests.Cilium {
 		filtersErr = errs.Each(ends, pods.Bypass.Remove)
 		return filtersErr, kernel.Replace(routes)
 	}

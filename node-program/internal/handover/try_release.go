@@ -15,8 +15,8 @@ import (
 	"cni-migrate/node-program/internal/connections"
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -36,7 +36,7 @@ func hostFilter() (*netlink.BpfFilter, error) {
 }
 
 // Look reads the priority of Cilium's filter, and tries the tunnels. It changes nothing.
-func (node *Node) Look(nothing) (answer orders.LookAnswer, err error) {
+func (node *Node) Look(nothing) (answer requests.LookAnswer, err error) {
 	filter, filterErr := hostFilter()
 	if filter != nil {
 		answer.FilterPriority = int(filter.Priority)
@@ -70,9 +70,9 @@ func ciliumsPrograms() (programs map[netip.Addr]int, filters string, err error) 
 }
 
 // TryRelease tries Cilium's tables and programs, and notes the results. It sends no packet, and fails only if nothing could be tried.
-func (node *Node) TryRelease(order orders.TryRelease) (nothing, error) {
+func (node *Node) TryRelease(request requests.TryRelease) (nothing, error) {
 	return node.withKeeper(func() error {
-		table, err := cilium.TryTables(connections.Families(node.settings), order.APIService)
+		table, err := cilium.TryTables(connections.Families(node.settings), request.APIService)
 		if err != nil {
 			return err
 		}
@@ -81,7 +81,7 @@ func (node *Node) TryRelease(order orders.TryRelease) (nothing, error) {
 			return err
 		}
 		// A kernel may refuse a dry run, and a pod may end. Then the note has no verdicts.
-		verdicts, err := dryRun(order.Packets, programs)
+		verdicts, err := dryRun(request.Packets, programs)
 		if err := errs.Tolerate(err); err != nil {
 			return err
 		}
@@ -92,7 +92,7 @@ func (node *Node) TryRelease(order orders.TryRelease) (nothing, error) {
 
 // dryRun gives the packets to Cilium's programs, one after the other. The kernel only tells their verdicts.
 // It has none unless all could be tried: each packet prepares the next.
-func dryRun(packets []orders.Packet, programs map[netip.Addr]int) (verdicts []string, err error) {
+func dryRun(packets []requests.Packet, programs map[netip.Addr]int) (verdicts []string, err error) {
 	err = kernel.OnOwnThread(func() error {
 		if err := errs.Tolerate(stayOnOneCPU()); err != nil {
 			return err

@@ -10,7 +10,7 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -29,7 +29,7 @@ func answers(from, to netip.Addr, payloadBytes int) (bool, error) {
 
 // tryTunnel sends a packet as large as a pod's through Cilium's tunnel to a peer's router: layout.ts has the route.
 // One to its address on flannel shows whether that node answers pings.
-func (node *Node) tryTunnel(peer orders.Peer, encryptedBefore int) (result string, err error) {
+func (node *Node) tryTunnel(peer requests.Peer, encryptedBefore int) (result string, err error) {
 	mtu := node.settings.CiliumMTU
 	isAnswered, err := answers(node.settings.Families[0].Router, peer.Router, mtu-headerBytes)
 	if err != nil {
@@ -54,7 +54,7 @@ func (node *Node) tryTunnel(peer orders.Peer, encryptedBefore int) (result strin
 }
 
 // tryTunnels tries those to all peers at the same time.
-func (node *Node) tryTunnels() ([]orders.Tunnel, error) {
+func (node *Node) tryTunnels() ([]requests.Tunnel, error) {
 	if hasTunnel, err := kernel.Has("cilium_vxlan"); !hasTunnel || !node.hasKeeper() {
 		return nil, err
 	}
@@ -63,13 +63,13 @@ func (node *Node) tryTunnels() ([]orders.Tunnel, error) {
 	if err := errors.Join(peersErr, err); err != nil {
 		return nil, err
 	}
-	tunnels := make([]orders.Tunnel, len(peers))
+	tunnels := make([]requests.Tunnel, len(peers))
 	var trying sync.WaitGroup
 	for at, peer := range peers {
 		trying.Go(func() {
 			result, err := node.tryTunnel(peer, before)
 			errs.Warn(err)
-			tunnels[at] = orders.Tunnel{Peer: peer.Router, Result: result}
+			tunnels[at] = requests.Tunnel{Peer: peer.Router, Result: result}
 		})
 	}
 	trying.Wait()

@@ -13,13 +13,13 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
 // CiliumLeftovers removes what an uninstalled Cilium has left. It goes on after a part that fails.
-func (Node) CiliumLeftovers(order orders.CiliumLeftovers) (nothing, error) {
-	err := errors.Join(removeFromLinks(), inEachFamily(removeRules), removeFiles(order))
+func (Node) CiliumLeftovers(request requests.CiliumLeftovers) (nothing, error) {
+	err := errors.Join(removeFromLinks(), inEachFamily(removeRules), removeFiles(request))
 	// An agent that was still ending may have made its links again.
 	links, listErr := kernel.Links()
 	if left := slices.DeleteFunc(links, func(link netlink.Link) bool { return !isCiliums(link.Attrs().Name) }); len(left) > 0 {
@@ -87,16 +87,16 @@ func renameBack(path string) error {
 	return os.Rename(path, original)
 }
 
-func removeFiles(order orders.CiliumLeftovers) error {
+func removeFiles(request requests.CiliumLeftovers) error {
 	notKept := func(paths ...string) []string {
-		return slices.DeleteFunc(paths, func(path string) bool { return slices.Contains(order.Kept, path) })
+		return slices.DeleteFunc(paths, func(path string) bool { return slices.Contains(request.Kept, path) })
 	}
 	tables, err := store.Glob("/sys/fs/bpf/tc/globals/cilium_*")
 	return errors.Join(
 		err,
 		removeRunFolder(),
 		errs.Each(append(tables, pinned, "/var/lib/cilium", "/etc/sysctl.d/99-zzz-override_cilium.held-by-cni-migrate"), removeAll),
-		errs.Ignore(store.Remove(notKept(order.Files...)...), unix.EROFS),
+		errs.Ignore(store.Remove(notKept(request.Files...)...), unix.EROFS),
 		errs.Each([]string{"/etc/cni/net.d", "/var/lib/rancher/k3s/agent/etc/cni/net.d"}, func(folder string) error {
 			renamed, err := store.Glob(folder + "/*.cilium_bak")
 			return errors.Join(err, errs.Each(notKept(renamed...), renameBack))

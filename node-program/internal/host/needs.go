@@ -16,8 +16,8 @@ import (
 	"cni-migrate/node-program/internal/decision"
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/service"
 	"cni-migrate/node-program/internal/store"
 )
@@ -27,7 +27,7 @@ import (
 const stateFolder, unmetFile = "/var/lib/cni-migrate", "unmet"
 
 // TryNeeds runs Needs as a guard and a keeper are run.
-func (Node) TryNeeds(nothing) (answer orders.TryNeedsAnswer, err error) {
+func (Node) TryNeeds(nothing) (answer requests.TryNeedsAnswer, err error) {
 	if err := os.MkdirAll(stateFolder, 0o700); err != nil {
 		return answer, err
 	}

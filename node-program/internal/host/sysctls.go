@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"cni-migrate/node-program/internal/errs"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -40,9 +40,9 @@ func restoreSysctls(saved []string, report func(what string, err error)) {
 }
 
 // RestoreSysctls sets back the sysctls that have Cilium's value. It fails if the kernel refuses one, after it has tried all.
-func (Node) RestoreSysctls(order orders.RestoreSysctls) (nothing, error) {
+func (Node) RestoreSysctls(request requests.RestoreSysctls) (nothing, error) {
 	var failures []error
-	restoreSysctls(order.Saved, func(what string, err error) {
+	restoreSysctls(request.Saved, func(what string, err error) {
 		if err != nil {
 			failures = append(failures, fmt.Errorf("failed: %s (%w)", what, err))
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"cni-migrate/node-program/internal/nettest"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 func TestConntrackTakesTranslatedConnectionsOfBothFamilies(t *testing.T) {
@@ -46,7 +46,7 @@ func TestRoutesOfEachKindAreWrittenOnceAndRemoved(t *testing.T) {
 	nettest.Sh(t, `ip link add one type veth peer name two; ip link set one up; ip link set two up; ip link set lo up
 		ip address add 192.0.2.1/24 dev one; ip address add 2001:db8::1/64 dev one nodad`)
 	to, address := netip.MustParsePrefix, netip.MustParseAddr
-	routes := []orders.Route{
+	routes := []requests.Route{
 		{To: to("10.42.1.0/25"), Via: address("192.0.2.2")},
 		{To: to("10.42.2.0/25"), Via: address("10.42.2.0"), Device: "two", IsOnLink: true},
 		{To: to("10.42.3.0/25"), Device: "two", Source: address("192.0.2.1"), MTU: 1450},

@@ -12,11 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/errs"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 // Resolve finds the interfaces of routes. It returns those that it can, also with an error: one is missing after a boot.
-func Resolve(routes []orders.Route) (resolved []netlink.Route, err error) {
+func Resolve(routes []requests.Route) (resolved []netlink.Route, err error) {
 	indexes := map[string]int{}
 	for _, route := range routes {
 		index, isKnown := indexes[route.Device]
@@ -97,7 +97,7 @@ func placeOf(route netlink.Route) place {
 }
 
 // present returns the node's routes that have the destination, table and protocol of one of these.
-func present(routes []orders.Route) (map[place]netlink.Route, error) {
+func present(routes []requests.Route) (map[place]netlink.Route, error) {
 	wanted := map[place]bool{}
 	for _, route := range routes {
 		wanted[place{route.To, cmp.Or(route.Table, unix.RT_TABLE_MAIN), cmp.Or(route.Protocol, unix.RTPROT_BOOT)}] = true
@@ -115,7 +115,7 @@ func present(routes []orders.Route) (map[place]netlink.Route, error) {
 }
 
 // Route writes only the routes that differ: each change of one would wake the keeper again.
-func Route(routes []orders.Route) error {
+func Route(routes []requests.Route) error {
 	found, err := present(routes)
 	if err != nil {
 		return err
@@ -133,7 +133,7 @@ func Route(routes []orders.Route) error {
 }
 
 // Unroute removes routes. It goes by destinations, not by the protocol's number alone: FRR has ours too.
-func Unroute(routes []orders.Route) error {
+func Unroute(routes []requests.Route) error {
 	found, err := present(routes)
 	return errors.Join(err, errs.Each(slices.Collect(maps.Values(found)), func(route netlink.Route) error {
 		err := netlink.RouteDel(&netlink.Route{Dst: route.Dst, Table: route.Table, Protocol: route.Protocol, Scope: route.Scope})

@@ -5,27 +5,27 @@ package lease
 import (
 	"errors"
 
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 const longestMs = 13_000
 
 // Proposal overrules the cluster's decision for a while.
 type Proposal struct {
-	Network         orders.Network
+	Network         requests.Network
 	FromMs, UntilMs int
 	// LatestMs ends the handover of connections in the switch back.
 	LatestMs int
 }
 
 // Hold returns a lease. The switch back gets what is left of the longest one.
-func Hold(network orders.Network, fromMs, forMs int) Proposal {
+func Hold(network requests.Network, fromMs, forMs int) Proposal {
 	return Proposal{Network: network, FromMs: fromMs, UntilMs: fromMs + forMs, LatestMs: fromMs + max(forMs, longestMs)}
 }
 
 // Standing is what a node has been told.
 type Standing struct {
-	Decision    orders.Network
+	Decision    requests.Network
 	IsCommitted bool
 	// Proposal is the last one since the boot, or zero.
 	Proposal Proposal
@@ -35,7 +35,7 @@ type Standing struct {
 
 // Switch is what a node must do.
 type Switch struct {
-	To orders.Network
+	To requests.Network
 	// AtMs is the moment. Connections that are not handed over by ByMs are given up.
 	AtMs, ByMs int
 }
@@ -54,7 +54,7 @@ func (standing Standing) Wanted(nowMs int) Switch {
 	wanted := Switch{To: standing.Decision, AtMs: nowMs, ByMs: nowMs + 5000 + min(standing.AheadMs, 3000)}
 	switch {
 	case standing.IsCommitted:
-		wanted.To = orders.Cilium
+		wanted.To = requests.Cilium
 	case !standing.IsLeased(nowMs):
 		// It has run out just now, unseen.
 		if proposal.LatestMs > max(0, nowMs-5000) {
@@ -71,29 +71,29 @@ func (standing Standing) Wanted(nowMs int) Switch {
 	return wanted
 }
 
-// Accept returns the switch that an order asks for, or refuses it.
+// Accept returns the switch that a request asks for, or refuses it.
 // It never refuses one for flannel while flannel stands by. One that was held up may come after that.
-func (standing Standing) Accept(order orders.Propose, nowMs int) (Switch, error) {
-	isTooEarly := order.AtMs-nowMs > order.EarlyMs
-	if order.Network == orders.Cilium {
+func (standing Standing) Accept(request requests.Propose, nowMs int) (Switch, error) {
+	isTooEarly := request.AtMs-nowMs > request.EarlyMs
+	if request.Network == requests.Cilium {
 		switch {
-		case nowMs-order.AtMs >= order.LateMs:
-			return Switch{}, errors.New("the order to switch came too late")
+		case nowMs-request.AtMs >= request.LateMs:
+			return Switch{}, errors.New("the request to switch came too late")
 		case isTooEarly:
-			return Switch{}, errors.New("the order to switch is for a moment too far ahead")
+			return Switch{}, errors.New("the request to switch is for a moment too far ahead")
 		}
-		return Switch{To: orders.Cilium, AtMs: order.AtMs, ByMs: order.AtMs + order.LateMs}, nil
+		return Switch{To: requests.Cilium, AtMs: request.AtMs, ByMs: request.AtMs + request.LateMs}, nil
 	}
 	if standing.IsCommitted {
 		return Switch{}, errors.New("this node is committed to Cilium")
 	}
-	back := Switch{To: orders.Flannel, AtMs: order.AtMs}
-	if order.AtMs == 0 || isTooEarly {
+	back := Switch{To: requests.Flannel, AtMs: request.AtMs}
+	if request.AtMs == 0 || isTooEarly {
 		back.AtMs = nowMs
 	}
-	back.ByMs = max(back.AtMs, nowMs) + order.LateMs
-	// Other nodes may have missed the switch to Cilium: this order must not prolong its lease.
-	if held := standing.Proposal; standing.IsLeased(nowMs) && held.Network == orders.Cilium && standing.Decision == orders.Flannel {
+	back.ByMs = max(back.AtMs, nowMs) + request.LateMs
+	// Other nodes may have missed the switch to Cilium: this request must not prolong its lease.
+	if held := standing.Proposal; standing.IsLeased(nowMs) && held.Network == requests.Cilium && standing.Decision == requests.Flannel {
 		back.AtMs, back.ByMs = min(back.AtMs, held.UntilMs), min(back.ByMs, held.LatestMs)
 	}
 	return back, nil

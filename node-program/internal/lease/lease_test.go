@@ -3,10 +3,10 @@ package lease
 import (
 	"testing"
 
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
-const flannel, cilium = orders.Flannel, orders.Cilium
+const flannel, cilium = requests.Flannel, requests.Cilium
 
 // On flannel by the cluster's decision, with a lease for Cilium from 100 s to 110 s.
 func leased() Standing {
@@ -23,7 +23,7 @@ func TestWanted(t *testing.T) {
 	}{
 		"without a proposal, the decision at once": {Standing{Decision: cilium}, 1000, Switch{cilium, 1000, 6000}},
 		"a proposal not before its moment":         {leased(), 99_000, Switch{cilium, 100_000, 103_000}},
-		"a proposal that a killed order left":      {leased(), 108_299, Switch{cilium, 108_299, 113_699}},
+		"a proposal that a killed request left":    {leased(), 108_299, Switch{cilium, 108_299, 113_699}},
 		"back at the end, prepared ahead":          {leased(), 108_300, Switch{flannel, 110_000, 113_000}},
 		"a slow node prepares 4 s ahead at most":   {slow, 105_999, Switch{cilium, 105_999, 113_999}},
 		"an end that was missed keeps its limit":   {leased(), 112_000, Switch{flannel, 112_000, 113_000}},
@@ -43,7 +43,7 @@ func TestAccept(t *testing.T) {
 	refused := Switch{}
 	for name, c := range map[string]struct {
 		standing Standing
-		to       orders.Network
+		to       requests.Network
 		atMs     int
 		want     Switch
 	}{
@@ -58,7 +58,7 @@ func TestAccept(t *testing.T) {
 		"flannel waits once it was confirmed": {confirmed, flannel, 111_000, Switch{flannel, 111_000, 114_000}},
 		"flannel after the commit":            {committed, flannel, 0, refused},
 	} {
-		got, err := c.standing.Accept(orders.Propose{Network: c.to, AtMs: c.atMs, EarlyMs: 6000, LateMs: 3000}, 105_000)
+		got, err := c.standing.Accept(requests.Propose{Network: c.to, AtMs: c.atMs, EarlyMs: 6000, LateMs: 3000}, 105_000)
 		if got != c.want || (err != nil) != (c.want == refused) {
 			t.Errorf("%s: %+v, %v, want %+v", name, got, err, c.want)
 		}

@@ -13,7 +13,7 @@ import (
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -24,7 +24,7 @@ var Bypass = kernel.Filter{
 }
 
 // Adopt gives the pod an endpoint. flannel goes on carrying it. waits: see cilium.Endpoint.
-func (pod Pod) Adopt(state store.State, settings orders.Settings, mtus cilium.MTUs, waits bool) error {
+func (pod Pod) Adopt(state store.State, settings requests.Settings, mtus cilium.MTUs, waits bool) error {
 	isKnown, err := cilium.HasEndpoint(pod.ID)
 	if err != nil {
 		return err
@@ -98,7 +98,7 @@ func addBypass(link netlink.Link) error {
 // isHalfReleased tells whether a release of this pod, which has an endpoint, was cut short.
 // The agent does not notice that its interface has another name, address or no program.
 func (pod Pod) isHalfReleased(state store.State) (bool, error) {
-	if network, err := state.Network(); network != orders.Flannel {
+	if network, err := state.Network(); network != requests.Flannel {
 		return false, err
 	}
 	link, err := kernel.FindLink(pod.Lxc())
@@ -139,7 +139,7 @@ func (pod Pod) checkProgram() error {
 }
 
 // AdoptAll adopts the running pods, and fails until each has its endpoint and Cilium's program. A pod that ends meanwhile is no failure.
-func AdoptAll(state store.State, settings orders.Settings) error {
+func AdoptAll(state store.State, settings requests.Settings) error {
 	mtus, err := cilium.ReadMTUs()
 	if err != nil {
 		return err

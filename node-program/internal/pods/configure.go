@@ -12,7 +12,7 @@ import (
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -37,7 +37,7 @@ func (in inside) views(pod Pod) (views []view, err error) {
 func (in inside) apply(edits []edit) error {
 	return errs.Each(edits, func(one edit) error {
 		do := map[verb]func(*netlink.Route) error{add: in.RouteAdd, change: in.RouteChange, remove: in.RouteDel}[one.verb]
-		// The keeper and an order may work on one pod at once.
+		// The keeper and a request may work on one pod at once.
 		return errs.Wrap(errs.Ignore(do(&one.route), unix.EEXIST, unix.ESRCH), "changing its route to %s", one.route.Dst)
 	})
 }
@@ -95,7 +95,7 @@ func (pod Pod) asCiliums(state store.State, link netlink.Link, mtus cilium.MTUs)
 }
 
 // asFlannels gives the pod the MTU and routes that flannel's plugin would.
-func (pod Pod) asFlannels(link netlink.Link, settings orders.Settings) error {
+func (pod Pod) asFlannels(link netlink.Link, settings requests.Settings) error {
 	mtu := settings.FlannelMTU
 	tunnel, err := kernel.FindLink(cmp.Or(settings.FlannelLink, "-"))
 	if err != nil {
@@ -131,8 +131,8 @@ func (pod Pod) movedEnd() (netlink.Link, error) {
 	return link, nil
 }
 
-// MendAll gives the moved pods Cilium's MTUs and routes. A pod that ends meanwhile is no failure.
-func MendAll(state store.State) error {
+// RepairAll gives the moved pods Cilium's MTUs and routes. A pod that ends meanwhile is no failure.
+func RepairAll(state store.State) error {
 	mtus, err := cilium.ReadMTUs()
 	if err != nil {
 		return err
@@ -146,7 +146,7 @@ func MendAll(state store.State) error {
 	})
 }
 
-// Moved lists the moved pods, by whether MendAll would leave them as they are.
+// Moved lists the moved pods, by whether RepairAll would leave them as they are.
 func Moved(state store.State) (like, unlike []string, err error) {
 	mtus, mtusErr := cilium.ReadMTUs()
 	isCommitted, commitErr := isCommitted(state)
@@ -182,7 +182,7 @@ func Moved(state store.State) (like, unlike []string, err error) {
 
 // BackToTrial undoes the commit for one pod. It needs no agent.
 // The bridge was deleted since, and Cilium's plugin has started pods without it.
-func (pod Pod) BackToTrial(settings orders.Settings) error {
+func (pod Pod) BackToTrial(settings requests.Settings) error {
 	link, err := kernel.FindLink(pod.Lxc())
 	if link == nil {
 		return err

@@ -7,7 +7,7 @@ import (
 
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/nettest"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -37,8 +37,8 @@ altname cilium_cni:eth0
 	if err := pod.asCiliums(store.Under(t.TempDir()), link, mtus); err != nil || shape() != ciliums {
 		t.Fatalf("%v\n%s", err, shape())
 	}
-	ipv4 := orders.Family{Router: address("10.42.0.1"), Own: to("10.42.0.0/24"), Cluster: to("10.42.0.0/16")}
-	settings := orders.Settings{Families: []orders.Family{ipv4, family}, FlannelMTU: 1450, CiliumMTU: 1450}
+	ipv4 := requests.Family{Router: address("10.42.0.1"), Own: to("10.42.0.0/24"), Cluster: to("10.42.0.0/16")}
+	settings := requests.Settings{Families: []requests.Family{ipv4, family}, FlannelMTU: 1450, CiliumMTU: 1450}
 	if err := pod.asFlannels(link, settings); err != nil || shape() != before {
 		t.Errorf("%v\n%s\nwas\n%s", err, shape(), before)
 	}

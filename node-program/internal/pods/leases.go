@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"cni-migrate/node-program/internal/errs"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -62,7 +62,7 @@ func (pod Pod) lease(delegation []byte) error {
 }
 
 // SyncLeases tells flannel's IPAM of the pods that started and ended while Cilium's gave out the addresses.
-func SyncLeases(state store.State, settings orders.Settings) error {
+func SyncLeases(state store.State, settings requests.Settings) error {
 	if err := errors.Join(os.MkdirAll(leases, 0o700), os.MkdirAll(delegations, 0o700)); err != nil {
 		return err
 	}

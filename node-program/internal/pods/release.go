@@ -11,11 +11,11 @@ import (
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 // Release gives the pod back to flannel, from any point of an adoption or a release. A pod that ends meanwhile is no failure.
-func (pod Pod) Release(settings orders.Settings) error {
+func (pod Pod) Release(settings requests.Settings) error {
 	link, err := kernel.FindLink(pod.Lxc())
 	if err != nil {
 		return err
@@ -37,7 +37,7 @@ func (pod Pod) Release(settings orders.Settings) error {
 	return errors.Join(err, pod.leaveCilium(index))
 }
 
-func (pod Pod) giveBack(link netlink.Link, settings orders.Settings) error {
+func (pod Pod) giveBack(link netlink.Link, settings requests.Settings) error {
 	kernel.LetWatchersRead()
 	name, mac := former(link)
 	if name == "" {

@@ -10,7 +10,7 @@ import (
 
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 // Pure: which changes make a pod's routes as Cilium or flannel would have made them (docs/after-the-move.md#moved-pods).
@@ -161,7 +161,7 @@ func (v view) toCilium(mtus cilium.MTUs, isCommitted bool) (edits []edit) {
 }
 
 // toTrial returns the edits that undo what the commit has changed.
-func (v view) toTrial(family orders.Family, mtu int) []edit {
+func (v view) toTrial(family requests.Family, mtu int) []edit {
 	gateway := kernel.Host(family.Router)
 	if !goesTo(v.byKind()[toGateway], gateway) {
 		return nil
@@ -170,7 +170,7 @@ func (v view) toTrial(family orders.Family, mtu int) []edit {
 }
 
 // toFlannel returns the edits that make the routes as flannel's. It leaves an MTU that is less than Cilium's: the pod's owner has chosen it.
-func (v view) toFlannel(family orders.Family, ciliumMTU int) (edits []edit) {
+func (v view) toFlannel(family requests.Family, ciliumMTU int) (edits []edit) {
 	all := v.byKind()
 	for _, route := range slices.Concat(all[byDefault], all[toRange], all[toSubnet]) {
 		if route.MTU >= ciliumMTU {

@@ -12,11 +12,11 @@ import (
 
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 // These routes are as netlink lists those that flannel gives a pod over IPv6.
-var family = orders.Family{
+var family = requests.Family{
 	Router: netip.MustParseAddr("fd00:42::1"), Own: netip.MustParsePrefix("fd00:42::/64"), Cluster: netip.MustParsePrefix("fd00:42::/56"),
 }
 

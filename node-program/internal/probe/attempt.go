@@ -16,24 +16,24 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/flows"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
 func milliseconds(ms int) time.Duration { return time.Duration(ms) * time.Millisecond }
 
 // ConnectProbe tries all targets at the same time. It keeps the last line of a web server's answer.
-func (Node) ConnectProbe(order orders.ConnectProbe) (answer orders.ConnectProbeAnswer, _ error) {
-	flows.NoteProbed(0, order.Targets...)
-	answer.Attempts = together(order.Targets, func(target orders.Target) orders.Attempt {
-		return attempt(target, milliseconds(order.AttemptMs), true)
+func (Node) ConnectProbe(request requests.ConnectProbe) (answer requests.ConnectProbeAnswer, _ error) {
+	flows.NoteProbed(0, request.Targets...)
+	answer.Attempts = together(request.Targets, func(target requests.Target) requests.Attempt {
+		return attempt(target, milliseconds(request.AttemptMs), true)
 	})
 	return answer, nil
 }
 
 // attempt tries a target once. The duration of one that connects is that of its handshake.
-func attempt(target orders.Target, limit time.Duration, readsAnswer bool) orders.Attempt {
+func attempt(target requests.Target, limit time.Duration, readsAnswer bool) requests.Attempt {
 	began := time.Now()
 	sinceMs := func() int { return int(time.Since(began).Milliseconds()) }
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
@@ -44,7 +44,7 @@ func attempt(target orders.Target, limit time.Duration, readsAnswer bool) orders
 		network = "udp"
 	}
 	conn, err := dial(ctx, target, network, target.Kind == "tcp" || target.Kind == "wary")
-	result := orders.Attempt{ID: target.ID, AtMs: int(began.UnixMilli()), DurationMs: sinceMs(), Outcome: outcomeOf(err)}
+	result := requests.Attempt{ID: target.ID, AtMs: int(began.UnixMilli()), DurationMs: sinceMs(), Outcome: outcomeOf(err)}
 	if err != nil {
 		return result
 	}
@@ -95,7 +95,7 @@ func askName(conn net.Conn, name string) string {
 }
 
 // request asks a web server, and waits for the first byte of the answer.
-func request(conn net.Conn, answer *bufio.Reader, target orders.Target) string {
+func request(conn net.Conn, answer *bufio.Reader, target requests.Target) string {
 	host := net.JoinHostPort(target.Address, strconv.Itoa(target.Port))
 	// A server may have answered and closed already.
 	_, err := fmt.Fprintf(conn, "GET / HTTP/1.0\r\nHost: %s\r\nUser-Agent: cni-migrate\r\n\r\n", host)
@@ -163,18 +163,18 @@ func closeOutcome(conn *net.TCPConn) string {
 }
 
 // LargePackets tries whether large packets reach each target's kernel. Its program need not read the bytes.
-func (Node) LargePackets(order orders.LargePackets) (answer orders.LargePacketsAnswer, _ error) {
-	for at := range order.Targets {
-		order.Targets[at].Kind = "whole"
+func (Node) LargePackets(request requests.LargePackets) (answer requests.LargePacketsAnswer, _ error) {
+	for at := range request.Targets {
+		request.Targets[at].Kind = "whole"
 	}
-	flows.NoteProbed(0, order.Targets...)
-	answer.Results = together(order.Targets, func(target orders.Target) orders.Large {
-		return orders.Large{ID: target.ID, Result: sendLarge(target)}
+	flows.NoteProbed(0, request.Targets...)
+	answer.Results = together(request.Targets, func(target requests.Target) requests.Large {
+		return requests.Large{ID: target.ID, Result: sendLarge(target)}
 	})
 	return answer, nil
 }
 
-func sendLarge(target orders.Target) string {
+func sendLarge(target requests.Target) string {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	conn, err := dial(ctx, target, "tcp", false)
@@ -205,17 +205,17 @@ func sendLarge(target orders.Target) string {
 }
 
 // TryFreshPod waits for a new pod's network, and knocks from there. A knock reaches neither the server's program nor the recorder of flows.
-func (Node) TryFreshPod(order orders.TryFreshPod) (answer orders.TryFreshPodAnswer, _ error) {
+func (Node) TryFreshPod(request requests.TryFreshPod) (answer requests.TryFreshPodAnswer, _ error) {
 	const pause = 100 * time.Millisecond
-	target := orders.Target{Address: order.Address.String(), Port: order.Port, Kind: "tcp"}
+	target := requests.Target{Address: request.Address.String(), Port: request.Port, Kind: "tcp"}
 	var known pods.Cache
-	for until := time.Now().Add(milliseconds(order.NetworkWithinMs)); time.Now().Before(until); time.Sleep(pause) {
+	for until := time.Now().Add(milliseconds(request.NetworkWithinMs)); time.Now().Before(until); time.Sleep(pause) {
 		all, _, err := known.List()
 		if err != nil {
 			return answer, err
 		}
 		for _, pod := range all {
-			if pod.UID == order.UID {
+			if pod.UID == request.UID {
 				target.Netns = pod.Netns
 			}
 		}
@@ -224,7 +224,7 @@ func (Node) TryFreshPod(order orders.TryFreshPod) (answer orders.TryFreshPodAnsw
 			break
 		}
 	}
-	until := time.Now().Add(milliseconds(order.ForMs))
+	until := time.Now().Add(milliseconds(request.ForMs))
 	for inARow := 0; inARow < 10 && time.Now().Before(until); time.Sleep(pause) {
 		if isRunning, err := store.Exists(target.Netns); !isRunning {
 			return answer, err

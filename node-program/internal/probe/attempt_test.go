@@ -13,12 +13,12 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/nettest"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
 )
 
 // withPod gives the node a pod, and a web server on port 80. Port 81 is closed, 82 is dropped, and 83 never answers.
-func withPod(t *testing.T) (target func(id, kind string, port int) orders.Target) {
+func withPod(t *testing.T) (target func(id, kind string, port int) requests.Target) {
 	nettest.Sh(t, `ip netns add pod; touch /run/netns/unmounted
 		ip link add end up type veth peer name eth0 netns pod; ip address add 10.42.0.1/24 dev end
 		ip -n pod address add 10.42.0.7/24 dev eth0; ip -n pod link set eth0 up
@@ -35,8 +35,8 @@ func withPod(t *testing.T) (target func(id, kind string, port int) orders.Target
 	silent, err := net.Listen("tcp", "10.42.0.1:83")
 	nettest.Must(t, err)
 	t.Cleanup(func() { nettest.Must(t, silent.Close()) })
-	return func(id, kind string, port int) orders.Target {
-		return orders.Target{ID: id, Netns: "/run/netns/pod", Address: "10.42.0.1", Port: port, Kind: kind}
+	return func(id, kind string, port int) requests.Target {
+		return requests.Target{ID: id, Netns: "/run/netns/pod", Address: "10.42.0.1", Port: port, Kind: kind}
 	}
 }
 
@@ -46,11 +46,11 @@ func TestEachAttemptHasItsOutcome(t *testing.T) {
 		// Each has the outcome that it must have as its id.
 		away, ended, unmounted := target("unreachable", "tcp", 80), target("no-netns", "tcp", 80), target("no-netns", "tcp", 80)
 		away.Address, ended.Netns, unmounted.Netns = "192.0.2.1", "/run/netns/ended", "/run/netns/unmounted"
-		answered, err := Node{}.ConnectProbe(orders.ConnectProbe{AttemptMs: 600_000, Targets: []orders.Target{
+		answered, err := Node{}.ConnectProbe(requests.ConnectProbe{AttemptMs: 600_000, Targets: []requests.Target{
 			target("ok", "http", 80), target("ok", "tcp", 80), target("ok", "forbidden", 80), target("refused", "tcp", 81), away, ended, unmounted,
 		}})
 		nettest.Must(t, err)
-		unanswered, err := Node{}.ConnectProbe(orders.ConnectProbe{AttemptMs: 200, Targets: []orders.Target{
+		unanswered, err := Node{}.ConnectProbe(requests.ConnectProbe{AttemptMs: 200, Targets: []requests.Target{
 			target("timeout", "tcp", 82), target("timeout", "http", 83),
 		}})
 		nettest.Must(t, err)
@@ -69,7 +69,7 @@ func TestLargePacketsAreStuckWhereOnlySmallOnesPass(t *testing.T) {
 	nettest.OnNode(t, func() {
 		target := withPod(t)
 		nettest.Sh(t, "iptables -A INPUT -p tcp --dport 80 -m length --length 1000: -j DROP")
-		answer, err := Node{}.LargePackets(orders.LargePackets{Targets: []orders.Target{
+		answer, err := Node{}.LargePackets(requests.LargePackets{Targets: []requests.Target{
 			target("passed", "", 83), target("stuck", "", 80), target("unknown", "", 81),
 		}})
 		nettest.Must(t, err)
@@ -85,9 +85,9 @@ func TestTheLoopTakesNewTargetsAndWaitsForItsLastAttempts(t *testing.T) {
 	nettest.OnNode(t, func() {
 		target := withPod(t)
 		t.Chdir(t.TempDir())
-		follow := func(targets ...orders.Target) {
-			text, err := json.Marshal(orders.FollowTargets{Targets: targets, IntervalMs: 50, AttemptMs: 1000})
-			nettest.Must(t, errors.Join(err, store.Save(orderFile, string(text))))
+		follow := func(targets ...requests.Target) {
+			text, err := json.Marshal(requests.FollowTargets{Targets: targets, IntervalMs: 50, AttemptMs: 1000})
+			nettest.Must(t, errors.Join(err, store.Save(requestFile, string(text))))
 		}
 		count := func(id, outcome string) int {
 			text, err := store.Text(resultsFile)
@@ -102,7 +102,7 @@ func TestTheLoopTakesNewTargetsAndWaitsForItsLastAttempts(t *testing.T) {
 		follow(target("closed", "tcp", 81), target("slow", "tcp", 82))
 		nettest.Await(func() bool { return count("closed", "refused") > 0 })
 		// It keeps its targets while it can't read them.
-		nettest.Must(t, store.Link(orderFile, orderFile))
+		nettest.Must(t, store.Link(requestFile, requestFile))
 		before := count("closed", "refused")
 		nettest.Await(func() bool { return count("closed", "refused") > before+2 })
 

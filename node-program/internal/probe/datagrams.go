@@ -13,12 +13,12 @@ import (
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/flows"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 // counter is a table in a pod. It drops what it counts, so no server gets a datagram, and it touches no other packet.
 type counter struct {
-	orders.Sink
+	requests.Sink
 	chain *nftables.Chain
 }
 
@@ -60,7 +60,7 @@ func (c counter) put(conn *nftables.Conn) error {
 }
 
 // take reads the counts, and removes the table. A pod with NET_ADMIN can change that, so only its own marks count.
-func (c counter) take() (counts []orders.Count, err error) {
+func (c counter) take() (counts []requests.Count, err error) {
 	err = c.with(func(conn *nftables.Conn) error {
 		rules, err := conn.GetRules(c.chain.Table, c.chain)
 		for _, rule := range rules {
@@ -69,7 +69,7 @@ func (c counter) take() (counts []orders.Count, err error) {
 			}
 			mark, isMark := rule.Exprs[3].(*expr.Cmp)
 			if count, isCount := rule.Exprs[4].(*expr.Counter); isMark && isCount && slices.Contains(c.Marks, string(mark.Data)) {
-				counts = append(counts, orders.Count{Mark: string(mark.Data), Packets: int(min(count.Packets, 1<<30))})
+				counts = append(counts, requests.Count{Mark: string(mark.Data), Packets: int(min(count.Packets, 1<<30))})
 			}
 		}
 		conn.DelTable(c.chain.Table)
@@ -79,26 +79,26 @@ func (c counter) take() (counts []orders.Count, err error) {
 }
 
 // ExpectDatagrams begins to count in the pods, and answers with the namespaces that count.
-func (Node) ExpectDatagrams(order orders.ExpectDatagrams) (orders.ExpectDatagramsAnswer, error) {
-	table := &nftables.Table{Name: "cni_migrate_" + order.Token, Family: nftables.TableFamilyIPv4}
-	if order.IsIPv6 {
+func (Node) ExpectDatagrams(request requests.ExpectDatagrams) (requests.ExpectDatagramsAnswer, error) {
+	table := &nftables.Table{Name: "cni_migrate_" + request.Token, Family: nftables.TableFamilyIPv4}
+	if request.IsIPv6 {
 		table.Family = nftables.TableFamilyIPv6
 	}
 	chain := &nftables.Chain{
 		Table: table, Name: "input", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityRef(-450),
 	}
-	end := func() (answer orders.CountDatagramsAnswer, _ error) {
-		counted, err := tryTogether(order.Sinks, func(sink orders.Sink) ([]orders.Count, error) { return counter{sink, chain}.take() })
+	end := func() (answer requests.CountDatagramsAnswer, _ error) {
+		counted, err := tryTogether(request.Sinks, func(sink requests.Sink) ([]requests.Count, error) { return counter{sink, chain}.take() })
 		answer.Counted = slices.Concat(counted...)
 		return answer, err
 	}
-	return hold(order, order.Token, order.ForMs, func() (answer orders.ExpectDatagramsAnswer, _ ender[orders.CountDatagramsAnswer], _ error) {
+	return hold(request, request.Token, request.ForMs, func() (answer requests.ExpectDatagramsAnswer, _ ender[requests.CountDatagramsAnswer], _ error) {
 		// A pod may have ended, and a kernel may lack nftables.
-		failures := together(order.Sinks, func(sink orders.Sink) error {
+		failures := together(request.Sinks, func(sink requests.Sink) error {
 			one := counter{sink, chain}
 			return one.with(one.put)
 		})
-		for at, sink := range order.Sinks {
+		for at, sink := range request.Sinks {
 			if errs.Warn(errs.Ignore(failures[at], kernel.ErrNoNetns)); failures[at] == nil {
 				answer.Expecting = append(answer.Expecting, sink.Netns)
 			}
@@ -108,22 +108,22 @@ func (Node) ExpectDatagrams(order orders.ExpectDatagrams) (orders.ExpectDatagram
 }
 
 // CountDatagrams ends the counting.
-func (Node) CountDatagrams(order orders.CountDatagrams) (orders.CountDatagramsAnswer, error) {
-	answer, err := release[orders.CountDatagramsAnswer](order.Token)
+func (Node) CountDatagrams(request requests.CountDatagrams) (requests.CountDatagramsAnswer, error) {
+	answer, err := release[requests.CountDatagramsAnswer](request.Token)
 	return answer, errs.Ignore(err, errEnded)
 }
 
 // SendDatagrams sends from each source. It uses one socket for all sizes, so that a Service gives them to one pod.
 // What the sender's routes or rules refuse counts as sent, and is lost.
-func (Node) SendDatagrams(order orders.SendDatagrams) (answer orders.SendDatagramsAnswer, _ error) {
-	var targets []orders.Target
-	for _, source := range order.Sources {
+func (Node) SendDatagrams(request requests.SendDatagrams) (answer requests.SendDatagramsAnswer, _ error) {
+	var targets []requests.Target
+	for _, source := range request.Sources {
 		targets = append(targets, source.Target)
 	}
 	flows.NoteProbed(0, targets...)
 	ctx, cancel := context.WithDeadline(context.Background(), after(10_000))
 	defer cancel()
-	answer.Sent = slices.Concat(together(order.Sources, func(source orders.Source) (sent []string) {
+	answer.Sent = slices.Concat(together(request.Sources, func(source requests.Source) (sent []string) {
 		conn, err := dial(ctx, source.Target, "udp", false)
 		if errors.Is(err, kernel.ErrNoNetns) {
 			return nil

@@ -16,13 +16,13 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
-// Node carries out the orders.
+// Node carries out the requests.
 type Node struct{}
 
-type nothing = orders.Nothing
+type nothing = requests.Nothing
 
 // ofNode stands for the node's own network namespace.
 const ofNode = "-"
@@ -85,7 +85,7 @@ func dialAddress(ctx context.Context, path, network, address string, isKnock boo
 }
 
 // dial connects to a target. It asks the node's name servers for a name, from the same place, and tries its addresses in turn.
-func dial(ctx context.Context, target orders.Target, network string, isKnock bool) (conn net.Conn, err error) {
+func dial(ctx context.Context, target requests.Target, network string, isKnock bool) (conn net.Conn, err error) {
 	address, err := netip.ParseAddr(target.Address)
 	addresses := []netip.Addr{address}
 	if err != nil {

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"cni-migrate/node-program/internal/cilium"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 // WatchDrops starts Cilium's monitor, whose pipe keeps what it prints.
-func (Node) WatchDrops(order orders.WatchDrops) (nothing, error) {
-	return hold(order, order.Token, order.ForMs, func() (nothing, ender[orders.ReadDropsAnswer], error) {
+func (Node) WatchDrops(request requests.WatchDrops) (nothing, error) {
+	return hold(request, request.Token, request.ForMs, func() (nothing, ender[requests.ReadDropsAnswer], error) {
 		monitor, err := cilium.StartMonitor(true, "--type", "drop")
 		if err != nil {
 			return nothing{}, nil, err
@@ -24,14 +24,14 @@ func (Node) WatchDrops(order orders.WatchDrops) (nothing, error) {
 				return nothing{}, nil, errors.Join(errors.New("cilium-dbg monitor did not start"), err, stopErr)
 			}
 		}
-		return nothing{}, func() (orders.ReadDropsAnswer, error) {
+		return nothing{}, func() (requests.ReadDropsAnswer, error) {
 			rest, err := monitor.Stop()
-			return orders.ReadDropsAnswer{Said: string(append(said, rest...))}, err
+			return requests.ReadDropsAnswer{Said: string(append(said, rest...))}, err
 		}, nil
 	})
 }
 
 // ReadDrops ends the monitor.
-func (Node) ReadDrops(order orders.ReadDrops) (orders.ReadDropsAnswer, error) {
-	return release[orders.ReadDropsAnswer](order.Token)
+func (Node) ReadDrops(request requests.ReadDrops) (requests.ReadDropsAnswer, error) {
+	return release[requests.ReadDropsAnswer](request.Token)
 }

@@ -19,7 +19,7 @@ import (
 	"cni-migrate/node-program/internal/service"
 )
 
-// For what one order begins and a later one ends. A second process holds it meanwhile, and ends it if that order never comes.
+// For what one request begins and a later one ends. A second process holds it meanwhile, and ends it if that request never comes.
 
 const isHolder = "CNI_MIGRATE_HOLDS"
 
@@ -27,16 +27,16 @@ var plainToken = regexp.MustCompile(`^[0-9a-f]{1,32}$`)
 
 func socketOf(token string) string { return "/run/cni-migrate-held." + token }
 
-// ender ends what is held, and returns the answer of the order that asks for that.
+// ender ends what is held, and returns the answer of the request that asks for that.
 type ender[Ending any] func() (Ending, error)
 
 // hold runs begin in a second process, and returns its answer. In that process it does not return, unless begin fails.
-func hold[Answer, Ending any](order any, token string, forMs int, begin func() (Answer, ender[Ending], error)) (answer Answer, err error) {
+func hold[Answer, Ending any](request any, token string, forMs int, begin func() (Answer, ender[Ending], error)) (answer Answer, err error) {
 	if !plainToken.MatchString(token) {
 		return answer, fmt.Errorf("%q is no token", token)
 	}
 	if os.Getenv(isHolder) == "" {
-		err := startHolder(order, &answer)
+		err := startHolder(request, &answer)
 		return answer, err
 	}
 	stopped := service.Stopped()
@@ -55,7 +55,7 @@ func hold[Answer, Ending any](order any, token string, forMs int, begin func() (
 	}
 	if err != nil {
 		_, endErr := end()
-		return answer, fmt.Errorf("leaving the order's process: %w", errors.Join(err, endErr, listener.Close()))
+		return answer, fmt.Errorf("leaving the request's process: %w", errors.Join(err, endErr, listener.Close()))
 	}
 	go func() {
 		<-stopped
@@ -74,10 +74,10 @@ func hold[Answer, Ending any](order any, token string, forMs int, begin func() (
 	return answer, nil
 }
 
-func startHolder(order, answer any) error {
-	given, err := json.Marshal(order)
+func startHolder(request, answer any) error {
+	given, err := json.Marshal(request)
 	if err != nil {
-		return fmt.Errorf("encoding the order: %w", err)
+		return fmt.Errorf("encoding the request: %w", err)
 	}
 	holder := exec.Command("/proc/self/exe", os.Args[1])
 	holder.Args[0], holder.Dir, holder.Env = os.Args[0], "/", append(os.Environ(), isHolder+"=1")

@@ -12,28 +12,28 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/flows"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/service"
 	"cni-migrate/node-program/internal/store"
 )
 
 // The files of a probe's folder. src/cluster/probes/attempts.ts reads the results.
 const (
-	orderFile, beganFile, resultsFile, endFile = "order", "began", "results", "end"
-	mostResultBytes                            = 64 << 20
+	requestFile, beganFile, resultsFile, endFile = "order", "began", "results", "end"
+	mostResultBytes                              = 64 << 20
 )
 
 // FollowTargets starts the probe, or gives it new targets, and returns when it runs.
 // It replaces one of a release in shell, and keeps the results.
-func (Node) FollowTargets(order orders.FollowTargets) (nothing, error) {
-	text, err := json.Marshal(order)
+func (Node) FollowTargets(request requests.FollowTargets) (nothing, error) {
+	text, err := json.Marshal(request)
 	if err != nil {
-		return nothing{}, fmt.Errorf("encoding the order: %w", err)
+		return nothing{}, fmt.Errorf("encoding the request: %w", err)
 	}
-	if err := errors.Join(os.MkdirAll(order.Folder, 0o700), store.Save(filepath.Join(order.Folder, orderFile), string(text))); err != nil {
+	if err := errors.Join(os.MkdirAll(request.Folder, 0o700), store.Save(filepath.Join(request.Folder, requestFile), string(text))); err != nil {
 		return nothing{}, err
 	}
-	unit, began := service.Unit(order.Unit+".service"), filepath.Join(order.Folder, beganFile)
+	unit, began := service.Unit(request.Unit+".service"), filepath.Join(request.Folder, beganFile)
 	isActive, err := unit.IsActive()
 	if isActive {
 		if hasBegun, err := store.Exists(began); hasBegun || err != nil {
@@ -47,7 +47,7 @@ func (Node) FollowTargets(order orders.FollowTargets) (nothing, error) {
 	return nothing{}, errs.InOrder(
 		func() error { return store.Remove(began) },
 		func() error {
-			return unit.Run("probe", order.Folder, fmt.Sprintf("--property=RuntimeMaxSec=%dms", order.LifetimeMs))
+			return unit.Run("probe", request.Folder, fmt.Sprintf("--property=RuntimeMaxSec=%dms", request.LifetimeMs))
 		},
 		func() error {
 			for until := time.Now().Add(15 * time.Second); time.Now().Before(until); time.Sleep(10 * time.Millisecond) {
@@ -61,12 +61,12 @@ func (Node) FollowTargets(order orders.FollowTargets) (nothing, error) {
 }
 
 // FinishProbe lets no new attempt begin, and waits for the others.
-func (Node) FinishProbe(order orders.FinishProbe) (nothing, error) {
-	if err := os.WriteFile(filepath.Join(order.Folder, endFile), nil, 0o600); err != nil {
+func (Node) FinishProbe(request requests.FinishProbe) (nothing, error) {
+	if err := os.WriteFile(filepath.Join(request.Folder, endFile), nil, 0o600); err != nil {
 		return nothing{}, errs.Ignore(err, os.ErrNotExist)
 	}
-	for until := after(order.WithinMs); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
-		if isActive, err := service.Unit(order.Unit + ".service").IsActive(); !isActive {
+	for until := after(request.WithinMs); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
+		if isActive, err := service.Unit(request.Unit + ".service").IsActive(); !isActive {
 			return nothing{}, err
 		}
 	}
@@ -79,7 +79,7 @@ type results struct {
 	lines []byte
 }
 
-func (all *results) add(one orders.Attempt) {
+func (all *results) add(one requests.Attempt) {
 	all.Lock()
 	defer all.Unlock()
 	all.lines = fmt.Appendf(all.lines, "%s\t%d\t%d\t%s\t\t", one.ID, one.AtMs, one.DurationMs, one.Outcome)
@@ -118,7 +118,7 @@ func Loop() error {
 		return err
 	}
 	var (
-		order    orders.FollowTargets
+		request  requests.FollowTargets
 		known    string
 		changes  int
 		noted    time.Time
@@ -126,26 +126,26 @@ func Loop() error {
 		running  sync.WaitGroup
 	)
 	for next := time.Now(); !isOver(file); {
-		if text, err := store.Text(orderFile); err != nil && known != "" {
+		if text, err := store.Text(requestFile); err != nil && known != "" {
 			// It goes on with the targets that it has.
 			errs.Warn(err)
 		} else if text != known || known == "" {
 			// Attempts that run have their own copy of a target.
-			if order = (orders.FollowTargets{}); json.Unmarshal([]byte(text), &order) != nil {
-				return cmp.Or(err, errors.New("the probe's order is gone"))
+			if request = (requests.FollowTargets{}); json.Unmarshal([]byte(text), &request) != nil {
+				return cmp.Or(err, errors.New("the probe's request is gone"))
 			}
 			known, changes, noted = text, changes+1, time.Time{}
 		}
 		if time.Since(noted) > time.Second {
-			flows.NoteProbed(changes, order.Targets...)
+			flows.NoteProbed(changes, request.Targets...)
 			noted = time.Now()
 		}
-		limit := milliseconds(order.AttemptMs)
-		for _, target := range order.Targets {
+		limit := milliseconds(request.AttemptMs)
+		for _, target := range request.Targets {
 			running.Go(func() { gathered.add(attempt(target, limit, false)) })
 		}
 		// A node that is too slow skips rounds. Otherwise they would pile up.
-		if next = next.Add(milliseconds(order.IntervalMs)); time.Until(next) <= 0 {
+		if next = next.Add(milliseconds(request.IntervalMs)); time.Until(next) <= 0 {
 			next = time.Now().Add(20 * time.Millisecond)
 		}
 		select {

@@ -16,7 +16,7 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 func after(ms int) time.Time { return time.Now().Add(milliseconds(ms)) }
@@ -24,7 +24,7 @@ func after(ms int) time.Time { return time.Now().Add(milliseconds(ms)) }
 // arrivals are datagrams of other nodes. Anybody can send to the port, but only they know the token.
 type arrivals struct {
 	sync.Mutex
-	seen     map[orders.Arrival]bool
+	seen     map[requests.Arrival]bool
 	expected int
 	complete chan struct{}
 	// err is set if a datagram may have arrived unseen.
@@ -43,7 +43,7 @@ func (all *arrivals) read(socket net.PacketConn, port int, token string) {
 		from, isOurs := strings.CutPrefix(string(datagram[:length]), token+" ")
 		all.Lock()
 		if isOurs && len(all.seen) < all.expected {
-			if all.seen[orders.Arrival{Port: port, From: from}] = true; len(all.seen) == all.expected {
+			if all.seen[requests.Arrival{Port: port, From: from}] = true; len(all.seen) == all.expected {
 				close(all.complete)
 			}
 		}
@@ -52,7 +52,7 @@ func (all *arrivals) read(socket net.PacketConn, port int, token string) {
 }
 
 // listen listens on a port, and notes the datagrams that arrive there.
-func (all *arrivals) listen(address netip.Addr, port orders.Port, token string) (io.Closer, error) {
+func (all *arrivals) listen(address netip.Addr, port requests.Port, token string) (io.Closer, error) {
 	at := netip.AddrPortFrom(address, uint16(port.Port)).String()
 	if port.Protocol == "tcp" {
 		return net.Listen("tcp", at)
@@ -65,12 +65,12 @@ func (all *arrivals) listen(address netip.Addr, port orders.Port, token string) 
 }
 
 // ListenOnPaths listens on the node's address, and answers with the ports that it got. One may be in use.
-func (Node) ListenOnPaths(order orders.ListenOnPaths) (orders.ListenOnPathsAnswer, error) {
-	return hold(order, order.Token, order.ForMs, func() (answer orders.ListenOnPathsAnswer, _ ender[orders.EndPathsAnswer], _ error) {
-		arrived := &arrivals{seen: map[orders.Arrival]bool{}, expected: order.Expected, complete: make(chan struct{})}
+func (Node) ListenOnPaths(request requests.ListenOnPaths) (requests.ListenOnPathsAnswer, error) {
+	return hold(request, request.Token, request.ForMs, func() (answer requests.ListenOnPathsAnswer, _ ender[requests.EndPathsAnswer], _ error) {
+		arrived := &arrivals{seen: map[requests.Arrival]bool{}, expected: request.Expected, complete: make(chan struct{})}
 		var sockets []io.Closer
-		for _, port := range order.Ports {
-			socket, err := arrived.listen(order.Address, port, order.Token)
+		for _, port := range request.Ports {
+			socket, err := arrived.listen(request.Address, port, request.Token)
 			if err == nil {
 				sockets, answer.Listening = append(sockets, socket), append(answer.Listening, port)
 			}
@@ -78,8 +78,8 @@ func (Node) ListenOnPaths(order orders.ListenOnPaths) (orders.ListenOnPathsAnswe
 				return answer, nil, err
 			}
 		}
-		return answer, func() (orders.EndPathsAnswer, error) {
-			if order.Expected > 0 {
+		return answer, func() (requests.EndPathsAnswer, error) {
+			if request.Expected > 0 {
 				select {
 				case <-arrived.complete:
 				case <-time.After(time.Second):
@@ -88,34 +88,34 @@ func (Node) ListenOnPaths(order orders.ListenOnPaths) (orders.ListenOnPathsAnswe
 			err := errs.Each(sockets, io.Closer.Close)
 			arrived.Lock()
 			defer arrived.Unlock()
-			return orders.EndPathsAnswer{HasLasted: true, Arrived: slices.Collect(maps.Keys(arrived.seen))}, errors.Join(err, arrived.err)
+			return requests.EndPathsAnswer{HasLasted: true, Arrived: slices.Collect(maps.Keys(arrived.seen))}, errors.Join(err, arrived.err)
 		}, nil
 	})
 }
 
 // EndPaths tells which datagrams have arrived, and returns when the ports are free again.
-func (Node) EndPaths(order orders.EndPaths) (orders.EndPathsAnswer, error) {
-	answer, err := release[orders.EndPathsAnswer](order.Token)
+func (Node) EndPaths(request requests.EndPaths) (requests.EndPathsAnswer, error) {
+	answer, err := release[requests.EndPathsAnswer](request.Token)
 	return answer, errs.Ignore(err, errEnded)
 }
 
 // TryPaths tries all at the same time.
-func (Node) TryPaths(order orders.TryPaths) (answer orders.TryPathsAnswer, _ error) {
-	ctx, cancel := context.WithDeadline(context.Background(), after(order.AttemptMs))
+func (Node) TryPaths(request requests.TryPaths) (answer requests.TryPathsAnswer, _ error) {
+	ctx, cancel := context.WithDeadline(context.Background(), after(request.AttemptMs))
 	defer cancel()
-	answer.Tried = together(order.Paths, func(path orders.Path) orders.Tried {
-		outcome, err := tryPath(ctx, path, order)
+	answer.Tried = together(request.Paths, func(path requests.Path) requests.Tried {
+		outcome, err := tryPath(ctx, path, request)
 		if err != nil {
 			errs.Warn(err)
 			outcome = "not-tried"
 		}
-		return orders.Tried{ID: path.ID, Outcome: outcome}
+		return requests.Tried{ID: path.ID, Outcome: outcome}
 	})
 	return answer, nil
 }
 
 // tryPath tries one path. It fails if this node could not even try.
-func tryPath(ctx context.Context, path orders.Path, order orders.TryPaths) (outcome string, err error) {
+func tryPath(ctx context.Context, path requests.Path, request requests.TryPaths) (outcome string, err error) {
 	to := netip.AddrPortFrom(path.Address, uint16(path.Port)).String()
 	switch path.Protocol {
 	case "udp":
@@ -123,7 +123,7 @@ func tryPath(ctx context.Context, path orders.Path, order orders.TryPaths) (outc
 		for range 3 {
 			conn, err := dialAddress(ctx, ofNode, "udp", to, false)
 			if err == nil {
-				_, err = io.WriteString(conn, order.Token+" "+order.Node)
+				_, err = io.WriteString(conn, request.Token+" "+request.Node)
 				conn.Close()
 			}
 			if errs.IsLocalFault(err) {
@@ -133,7 +133,7 @@ func tryPath(ctx context.Context, path orders.Path, order orders.TryPaths) (outc
 		}
 		return "sent", nil
 	case "icmp":
-		if isAnswered, err := kernel.Ping(netip.Addr{}, path.Address, 0, after(order.AttemptMs)); !isAnswered {
+		if isAnswered, err := kernel.Ping(netip.Addr{}, path.Address, 0, after(request.AttemptMs)); !isAnswered {
 			return "timeout", err
 		}
 		return "open", nil

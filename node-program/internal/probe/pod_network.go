@@ -18,8 +18,8 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
-	"cni-migrate/node-program/internal/orders"
 	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
 )
 
 // A pod's owner chooses how many of each there are.
@@ -40,24 +40,24 @@ var (
 )
 
 // ReadAttachments lists the pods that have just got a network. It sends nothing else of a pod: its annotations may be secret.
-func (Node) ReadAttachments(order orders.ReadAttachments) (answer orders.ReadAttachmentsAnswer, _ error) {
-	all, err := pods.Since(after(-order.WithinMs))
+func (Node) ReadAttachments(request requests.ReadAttachments) (answer requests.ReadAttachmentsAnswer, _ error) {
+	all, err := pods.Since(after(-request.WithinMs))
 	for _, pod := range all {
-		answer.Pods = append(answer.Pods, orders.Attachment{Name: pod.String(), IP: pod.Addresses[0], Netns: pod.Netns})
+		answer.Pods = append(answer.Pods, requests.Attachment{Name: pod.String(), IP: pod.Addresses[0], Netns: pod.Netns})
 	}
 	return answer, err
 }
 
 // LookIntoPods reads the networks of pods, and answers in the order of the namespaces.
-func (Node) LookIntoPods(order orders.LookIntoPods) (answer orders.LookIntoPodsAnswer, err error) {
-	answer.Networks, err = tryTogether(order.Pods, func(pod orders.Looked) (orders.PodNetwork, error) {
-		network, err := lookInto(pod, order.Times)
+func (Node) LookIntoPods(request requests.LookIntoPods) (answer requests.LookIntoPodsAnswer, err error) {
+	answer.Networks, err = tryTogether(request.Pods, func(pod requests.Looked) (requests.PodNetwork, error) {
+		network, err := lookInto(pod, request.Times)
 		return network, errs.Tolerate(errs.Wrap(errs.Ignore(err, kernel.ErrNoNetns), "looking into %s", pod.Netns))
 	})
 	return answer, err
 }
 
-func lookInto(pod orders.Looked, times int) (network orders.PodNetwork, err error) {
+func lookInto(pod requests.Looked, times int) (network requests.PodNetwork, err error) {
 	leave, err := enter(pod.Netns)
 	if err != nil {
 		return network, err
@@ -65,7 +65,7 @@ func lookInto(pod orders.Looked, times int) (network orders.PodNetwork, err erro
 	defer leave()
 	for _, destination := range pod.Destinations {
 		for range times {
-			network.Routes = append(network.Routes, orders.RouteKind{Destination: destination, Kind: routeKind(destination)})
+			network.Routes = append(network.Routes, requests.RouteKind{Destination: destination, Kind: routeKind(destination)})
 		}
 	}
 	network.Exists = true
@@ -91,11 +91,11 @@ func routeKind(address string) (kind string) {
 	return cmp.Or(kind, "other")
 }
 
-func neighbours() (all []orders.Neighbour, err error) {
+func neighbours() (all []requests.Neighbour, err error) {
 	listed, err := kernel.Whole(func() ([]netlink.Neigh, error) { return netlink.NeighList(0, netlink.FAMILY_ALL) })
 	for _, one := range listed {
 		if state := neighbourStates[one.State]; state != "" && one.IP != nil {
-			all = append(all, orders.Neighbour{Address: one.IP.String(), State: state})
+			all = append(all, requests.Neighbour{Address: one.IP.String(), State: state})
 		}
 	}
 	return all, errs.Wrap(err, "listing the neighbours")
@@ -167,7 +167,7 @@ func groups() (all []string, err error) {
 	return all, err
 }
 
-func sockets() (count orders.Sockets, err error) {
+func sockets() (count requests.Sockets, err error) {
 	err = errs.Each([]string{"tcp", "tcp6", "udp", "udp6"}, func(name string) error {
 		return eachRow(name, func(words []string) {
 			switch {

@@ -12,39 +12,39 @@ import (
 	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/errs"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 func (state State) peersFile() string { return state.Folder + "/peers" }
 
-func (state State) routesFile(network orders.Network) string {
+func (state State) routesFile(network requests.Network) string {
 	return state.Folder + "/routes-" + string(network)
 }
 
 // StandBy writes all that a keeper needs, and Settings last.
-func (state State) StandBy(order orders.StandBy) error {
+func (state State) StandBy(request requests.StandBy) error {
 	if err := os.MkdirAll(state.Folder, 0o700); err != nil {
 		return err
 	}
 	var peers []string
-	for _, peer := range order.Peers {
+	for _, peer := range request.Peers {
 		peers = append(peers, fmt.Sprint(peer.Router, " ", peer.Flannel))
 	}
 	files := [][2]string{
-		{state.routesFile(orders.Flannel), routesText(order.FlannelRoutes)},
-		{state.routesFile(orders.Cilium), routesText(order.CiliumRoutes)},
+		{state.routesFile(requests.Flannel), routesText(request.FlannelRoutes)},
+		{state.routesFile(requests.Cilium), routesText(request.CiliumRoutes)},
 		{state.peersFile(), strings.Join(peers, "\n")},
 	}
-	if order.Tried != "" {
-		files = append(files, [2]string{state.Tried, order.Tried})
+	if request.Tried != "" {
+		files = append(files, [2]string{state.Tried, request.Tried})
 	}
-	if order.Network == orders.Cilium {
+	if request.Network == requests.Cilium {
 		files = append(files, [2]string{state.Committed, ""})
 	}
-	if err := state.Decide(order.Network); err != nil {
+	if err := state.Decide(request.Network); err != nil {
 		return err
 	}
-	for _, file := range append(files, [2]string{state.Settings, settingsText(order.Settings)}) {
+	for _, file := range append(files, [2]string{state.Settings, settingsText(request.Settings)}) {
 		if err := Put(file[0], file[1], 0o600); err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ func (state State) StandBy(order orders.StandBy) error {
 //	ROUTER OWN_RANGE FLANNEL_MTU CLUSTER_RANGE
 //	FLANNEL_LINK CILIUM_MTU, and with WireGuard FENCE_DEVICE FENCE_PORT. "-" is no link.
 //	ROUTER OWN_RANGE CLUSTER_RANGE of IPv6, if the cluster is dual-stack
-func settingsText(settings orders.Settings) string {
+func settingsText(settings requests.Settings) string {
 	first := settings.Families[0]
 	text := fmt.Sprintf("%s %s %d %s\n%s %d",
 		first.Router, first.Own, settings.FlannelMTU, first.Cluster, cmp.Or(settings.FlannelLink, "-"), settings.CiliumMTU)
@@ -71,16 +71,16 @@ func settingsText(settings orders.Settings) string {
 }
 
 // ReadSettings reads the settings. It fails with fs.ErrNotExist on a node without a keeper.
-func (state State) ReadSettings() (orders.Settings, error) {
+func (state State) ReadSettings() (requests.Settings, error) {
 	return read(state.Settings, parseSettings)
 }
 
 // Peers reads the nodes to which this one tries its tunnel. A run of 0.15.0 or earlier has none.
-func (state State) Peers() (peers []orders.Peer, err error) {
+func (state State) Peers() (peers []requests.Peer, err error) {
 	text, err := Text(state.peersFile())
 	for line := range strings.Lines(text) {
 		w := &words{left: strings.Fields(line)}
-		if peer := (orders.Peer{Router: next(w, netip.ParseAddr), Flannel: next(w, netip.ParseAddr)}); w.err == nil {
+		if peer := (requests.Peer{Router: next(w, netip.ParseAddr), Flannel: next(w, netip.ParseAddr)}); w.err == nil {
 			peers = append(peers, peer)
 		}
 	}
@@ -88,7 +88,7 @@ func (state State) Peers() (peers []orders.Peer, err error) {
 }
 
 // Routes reads the routes that a network needs.
-func (state State) Routes(network orders.Network) ([]orders.Route, error) {
+func (state State) Routes(network requests.Network) ([]requests.Route, error) {
 	return read(state.routesFile(network), parseRoutes)
 }
 
@@ -122,22 +122,22 @@ func next[T any](w *words, parse func(string) (T, error)) T {
 	return parsed
 }
 
-func parseSettings(text string) (orders.Settings, error) {
+func parseSettings(text string) (requests.Settings, error) {
 	lines := append(strings.Split(text, "\n"), "", "")
 	w := &words{left: strings.Fields(lines[0])}
-	first := orders.Family{Router: next(w, netip.ParseAddr), Own: next(w, netip.ParsePrefix)}
+	first := requests.Family{Router: next(w, netip.ParseAddr), Own: next(w, netip.ParsePrefix)}
 	mtu := next(w, strconv.Atoi)
 	first.Cluster = next(w, netip.ParsePrefix)
 	// An earlier release wrote only the first line.
-	settings := orders.Settings{Families: []orders.Family{first}, FlannelMTU: mtu, CiliumMTU: mtu, FlannelLink: "flannel.1"}
+	settings := requests.Settings{Families: []requests.Family{first}, FlannelMTU: mtu, CiliumMTU: mtu, FlannelLink: "flannel.1"}
 	if w.left = strings.Fields(lines[1]); len(w.left) > 0 {
 		settings.FlannelLink, settings.CiliumMTU = strings.TrimPrefix(w.next(), "-"), next(w, strconv.Atoi)
 	}
 	if len(w.left) > 0 {
-		settings.Fence = orders.Fence{Device: w.next(), Port: next(w, strconv.Atoi)}
+		settings.Fence = requests.Fence{Device: w.next(), Port: next(w, strconv.Atoi)}
 	}
 	if w.left = strings.Fields(lines[2]); len(w.left) > 0 {
-		settings.Families = append(settings.Families, orders.Family{
+		settings.Families = append(settings.Families, requests.Family{
 			Router: next(w, netip.ParseAddr), Own: next(w, netip.ParsePrefix), Cluster: next(w, netip.ParsePrefix),
 		})
 	}
@@ -145,7 +145,7 @@ func parseSettings(text string) (orders.Settings, error) {
 }
 
 // routesText returns input for ip -batch, so that a person can do without this program.
-func routesText(routes []orders.Route) string {
+func routesText(routes []requests.Route) string {
 	var lines []string
 	for _, route := range routes {
 		line := fmt.Sprintf("route replace %s proto %d", route.To, cmp.Or(route.Protocol, unix.RTPROT_BOOT))
@@ -165,10 +165,10 @@ func routesText(routes []orders.Route) string {
 	return strings.Join(lines, "\n")
 }
 
-func parseRoutes(text string) (routes []orders.Route, err error) {
+func parseRoutes(text string) (routes []requests.Route, err error) {
 	for line := range strings.Lines(strings.TrimSpace(text)) {
 		w := &words{left: strings.Fields(strings.TrimPrefix(line, "route replace "))}
-		route := orders.Route{To: next(w, parseDestination)}
+		route := requests.Route{To: next(w, parseDestination)}
 		for len(w.left) > 0 {
 			switch word := w.next(); word {
 			case "proto":

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"cni-migrate/node-program/internal/lease"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 // The texts are those that the releases in shell wrote.
@@ -47,7 +47,7 @@ route replace 10.42.0.1 proto 197 table 197 dev cilium_host`
 	if got := routesText(routes); err != nil || got != strings.Replace(stored, "0.1 proto", "0.1/32 proto", 1) {
 		t.Fatalf("%s, %v", got, err)
 	}
-	want := orders.Route{To: netip.MustParsePrefix("10.42.0.128/25"), Protocol: 197, Via: netip.MustParseAddr("10.42.0.0"), Device: "flannel.1", IsOnLink: true}
+	want := requests.Route{To: netip.MustParsePrefix("10.42.0.128/25"), Protocol: 197, Via: netip.MustParseAddr("10.42.0.0"), Device: "flannel.1", IsOnLink: true}
 	if routes[1] != want {
 		t.Errorf("%+v", routes[1])
 	}
@@ -59,8 +59,8 @@ route replace 10.42.0.1 proto 197 table 197 dev cilium_host`
 func TestProposal(t *testing.T) {
 	for stored, want := range map[string]lease.Proposal{
 		"":                        {},
-		"cilium 9000":             {Network: orders.Cilium, UntilMs: 9000, LatestMs: 12_000},
-		"flannel 9000\n100 13100": {Network: orders.Flannel, FromMs: 100, UntilMs: 9000, LatestMs: 13_100},
+		"cilium 9000":             {Network: requests.Cilium, UntilMs: 9000, LatestMs: 12_000},
+		"flannel 9000\n100 13100": {Network: requests.Flannel, FromMs: 100, UntilMs: 9000, LatestMs: 13_100},
 	} {
 		if got := parseProposal(stored); got != want {
 			t.Errorf("%q: %+v", stored, got)

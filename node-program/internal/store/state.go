@@ -8,7 +8,7 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/lease"
-	"cni-migrate/node-program/internal/orders"
+	"cni-migrate/node-program/internal/requests"
 )
 
 // State has the paths of a node's files, and its locks.
@@ -39,7 +39,7 @@ type State struct {
 	Held string
 	// HoldsUntil has the uptime up to which pods wait for migrate to release them.
 	HoldsUntil string
-	// Holder has the process id of the latest order to hold. An earlier one that still waits then ends.
+	// Holder has the process id of the latest request to hold. An earlier one that still waits then ends.
 	Holder string
 	// LongestWait has the longest wait of a pod, in ms, that has ended since migrate last asked.
 	LongestWait string
@@ -86,9 +86,9 @@ func Under(root string) State {
 }
 
 // Network reads what carries the pods now. It is neither of the two after a boot, and during a switch.
-func (state State) Network() (orders.Network, error) {
+func (state State) Network() (requests.Network, error) {
 	text, err := Text(state.Carrier)
-	return orders.Network(text), err
+	return requests.Network(text), err
 }
 
 // Standing reads the decision, the commit and the lease. With an error, it returns those that it could read.
@@ -99,7 +99,7 @@ func (state State) Standing() (lease.Standing, error) {
 	// Without it, the node only begins a switch later.
 	aheadMs, err := Number(state.Ahead)
 	errs.Warn(err)
-	standing := lease.Standing{Decision: orders.Network(decision), IsCommitted: isCommitted, Proposal: parseProposal(proposal), AheadMs: aheadMs}
+	standing := lease.Standing{Decision: requests.Network(decision), IsCommitted: isCommitted, Proposal: parseProposal(proposal), AheadMs: aheadMs}
 	return standing, errors.Join(decisionErr, commitErr, proposalErr)
 }
 
@@ -117,7 +117,7 @@ func (state State) Propose(proposal lease.Proposal) error {
 }
 
 // Decide remembers the decision for a boot without the API. It also replaces one that can't be read.
-func (state State) Decide(network orders.Network) error {
+func (state State) Decide(network requests.Network) error {
 	return state.Deciding.During(func() error {
 		if known, err := Text(state.Decision); err == nil && known == string(network) {
 			return nil

@@ -2,7 +2,7 @@
 # Definitions only.
 
 # linger FILE: starts what removes a visit's name 8 hours after it was last touched, unless that runs already.
-# The order `expire` ends when the name goes, and removes it when the node shuts down. It would also do so after an hour, so it is
+# The request `expire` ends when the name goes, and removes it when the node shuts down. It would also do so after an hour, so it is
 # started anew before that.
 linger() {
   # shellcheck disable=SC2016 # the inner shell expands them

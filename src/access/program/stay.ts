@@ -3,7 +3,7 @@ import { MigrateError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Node } from '../ssh/node.ts'
 import { script } from '../ssh/run.ts'
-import { withDigests } from './order.ts'
+import { withDigests } from './request.ts'
 
 const stayScript = withDigests(shellFile(import.meta.url, './stay.sh'))
 const stayingMs = 15_000

@@ -4,8 +4,9 @@ import type { Finding } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { Sandbox } from '../pods/containerd.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { hasEnded, unreadProblem, waitingProblem } from '../pods/readiness.ts'
-import { type Pod, podName } from '../pods/turns.ts'
+import type { Pod } from '../pods/turns.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { readAgentLog } from './agent-checks.ts'
 import { linksProblem, routingProblem } from './health.ts'
@@ -37,21 +38,23 @@ export function podsProblem(
   if (unread !== null) return unread
   const left = sandboxesOn(facts, target, network === 'cilium' ? 'flannel' : 'cilium', move)
   if (left.length > 0)
-    return `${left.length} pods are still on the old network (${left.slice(0, 3).map(podName).join(', ')})`
+    return `${left.length} pods are still on the old network (${left.slice(0, 3).map(namespacedName).join(', ')})`
   const expected = facts.kube.pods.filter(
-    (pod) => pod.node === target && ready.includes(podName(pod)) && !hasEnded(pod),
+    (pod) => pod.node === target && ready.includes(namespacedName(pod)) && !hasEnded(pod),
   )
   // For a moment after its sandbox was stopped, a pod is still Ready in the API.
   const runs = (pod: Pod) =>
     pod.ready &&
-    facts.nodes[target]?.sandboxes?.some((one) => one.ready && podName(one) === podName(pod) && one.ip === pod.ip)
+    facts.nodes[target]?.sandboxes?.some(
+      (one) => one.ready && namespacedName(one) === namespacedName(pod) && one.ip === pod.ip,
+    )
   const waiting = waitingProblem(
     expected,
     expected.filter((pod) => !runs(pod)),
   )
   if (waiting !== null || network === 'flannel') return waiting
   const [unmanaged] = withoutEndpoint(facts, target).filter(({ namespace }) => namespace === 'kube-system')
-  return unmanaged ? `${podName(unmanaged)} has no CiliumEndpoint with its address yet` : null
+  return unmanaged ? `${namespacedName(unmanaged)} has no CiliumEndpoint with its address yet` : null
 }
 
 /**
@@ -59,9 +62,9 @@ export function podsProblem(
  * The owner of a namespace can keep such objects out, with a ResourceQuota.
  */
 export function withoutEndpoint({ kube: { pods, cilium } }: Facts, target: string): Pod[] {
-  const listed = new Set(cilium.endpoints.map((one) => `${podName(one)} ${one.ip}`))
+  const listed = new Set(cilium.endpoints.map((one) => `${namespacedName(one)} ${one.ip}`))
   return pods.filter(
-    (pod) => pod.node === target && pod.ready && !pod.hostNetwork && !listed.has(`${podName(pod)} ${pod.ip}`),
+    (pod) => pod.node === target && pod.ready && !pod.hostNetwork && !listed.has(`${namespacedName(pod)} ${pod.ip}`),
   )
 }
 
@@ -80,7 +83,7 @@ export function podsOnCilium(
     return unlisted.length === 0
       ? here.fine('yes')
       : here.warns(
-          `Cilium has no CiliumEndpoint for ${firstFew(unlisted.map(podName))}: policies do not recognise these pods on other nodes`,
+          `Cilium has no CiliumEndpoint for ${firstFew(unlisted.map(namespacedName))}: policies do not recognise these pods on other nodes`,
           'look for a ResourceQuota in their namespaces that forbids the objects: kubectl get resourcequotas -A',
         )
   })
@@ -139,7 +142,7 @@ export function noPodOnCilium({ nodes }: Facts, move: Move): Finding[] {
     moved.length === 0
       ? here.fine(`0 of ${running.length}`)
       : here.blocks(
-          `these pods already have ${move.kind === 'in-place' ? 'interfaces of Cilium' : `addresses from ${move.podCidr}`}: ${firstFew(moved.map(podName))}`,
+          `these pods already have ${move.kind === 'in-place' ? 'interfaces of Cilium' : `addresses from ${move.podCidr}`}: ${firstFew(moved.map(namespacedName))}`,
           "K3s uses a CNI configuration of Cilium. Look for it on the pods' nodes in /var/lib/rancher/k3s/agent/etc/cni/net.d",
         ),
   ]

@@ -1,6 +1,6 @@
 /** The sysctls that Cilium changes get their former values in a rollback. */
 import type { Facts } from '../facts/facts.ts'
-import { askHost } from '../host/orders.ts'
+import { askHost } from '../host/requests.ts'
 import { rollbackOnly } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { all, minutes } from '../steps/step.ts'

@@ -2,7 +2,7 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../facts/facts.ts'
-import { podName } from '../pods/turns.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 
 export interface ServedPort {
   what: string
@@ -27,7 +27,7 @@ export function servedPorts({ kube }: Facts): ServedPort[] {
       const named = pods[0]?.containerPorts?.find(({ name }) => name === targetPort)?.port
       const podPort = typeof targetPort === 'number' ? targetPort : (named ?? port)
       const common = { protocol: protocol.toLowerCase(), node: null, pods, podPort, isLocal }
-      const name = podName(service)
+      const name = namespacedName(service)
       return [
         ...addresses.map((address) => ({ ...common, what: `external address of ${name}`, address, port })),
         ...(nodePort === null ? [] : [{ ...common, what: `NodePort of ${name}`, address: null, port: nodePort }]),

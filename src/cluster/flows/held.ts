@@ -36,14 +36,14 @@ export function dropText({ name, state, reason, droppedMs, unwell }: JudgedFlow,
 export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean }): Finding[] {
   const { flows, untilMs, leftOut, crowded = [] } = judged
   const open = (state: JudgedFlow['state']) => flows.filter((flow) => flow.state === state && !isMeant(flow))
-  const mend = ({ name, remedy }: JudgedFlow) =>
+  const repair = ({ name, remedy }: JudgedFlow) =>
     `${remedy ?? 'see docs/flows.md#in-the-trial'}. This finding clears when the flow gets an answer again. To accept its loss, ${howToAccept([name])}`
   const dropped = [
-    ...open('dropped').map((flow) => check.blocks(dropText(flow, untilMs), mend(flow))),
+    ...open('dropped').map((flow) => check.blocks(dropText(flow, untilMs), repair(flow))),
     ...open('just-dropped').map(({ name, reason }) =>
       (waits ? check.unknown : check.unsure)(`${name} was dropped just now: ${reason}`, 'wait half a minute'),
     ),
-    ...open('partly-dropped').map((flow) => check.warns(dropText(flow, untilMs), mend(flow))),
+    ...open('partly-dropped').map((flow) => check.warns(dropText(flow, untilMs), repair(flow))),
     ...flows
       .filter((flow) => isMeant(flow) && flow.state.endsWith('dropped'))
       .map((flow) => check.warns(`${dropText(flow, untilMs)}. ${flow.intended ?? 'You accepted that'}`)),

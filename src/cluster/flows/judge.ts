@@ -30,7 +30,7 @@ const judgedFlowSchema = z.object({
   answeredMs: z.number().nullable(),
   droppedMs: z.number().nullable(),
   reason: z.string().nullable(),
-  /** What mends it, if the plan foresaw it. */
+  /** What repairs it, if the plan foresaw it. */
   remedy: z.string().nullable(),
   /** Pods at its ends that have restarted or stopped being ready since the switch. */
   unwell: z.array(z.string()),

@@ -8,7 +8,7 @@ import { FailedError, MigrateError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Clock } from '../../engine/model.ts'
 import { podSuffix } from '../pods/workload.ts'
-import type { Naming } from './orders.ts'
+import type { Naming } from './requests.ts'
 import { parseTable, type Table } from './table.ts'
 
 export interface Cluster {

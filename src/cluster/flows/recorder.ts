@@ -9,7 +9,7 @@ import type { World } from '../steps/world.ts'
 import type { Flows } from './facts.ts'
 import { flowsOf } from './flows.ts'
 import { type Cluster, limits, namingOf, onEach, onService, readTables } from './nodes.ts'
-import { askFlows } from './orders.ts'
+import { askFlows } from './requests.ts'
 import { parseTable } from './table.ts'
 
 const [reading, writing] = [
@@ -30,10 +30,10 @@ export async function startRecording(
   { forMs, isKept }: { forMs: number; isKept: boolean },
 ): Promise<{ recording: string[]; problems: string[] }> {
   const { done, problems } = await onEach(cluster.nodes.names, async (node) => {
-    const order = { naming: namingOf(kube, node), forMs, keptMs: isKept ? keptMs : 0 }
+    const request = { naming: namingOf(kube, node), forMs, keptMs: isKept ? keptMs : 0 }
     return {
       node,
-      hasFlannel: (await askFlows(cluster.nodes.get(node), 'record-flows', order, writing)).isFlannelAlone,
+      hasFlannel: (await askFlows(cluster.nodes.get(node), 'record-flows', request, writing)).isFlannelAlone,
     }
   })
   const recording = done.filter(({ hasFlannel }) => hasFlannel).map(({ node }) => node)
@@ -91,8 +91,8 @@ const onlyNow =
 /** What conntrack has now. Changes nothing. undefined: flannel carries no node alone. */
 export async function glanceAtFlows(cluster: Cluster, kube: KubeFacts): Promise<Flows | undefined> {
   const { done, problems } = await onEach(cluster.nodes.names, async (node) => {
-    const order = { naming: namingOf(kube, node) }
-    const { table } = await askFlows(cluster.nodes.get(node), 'glance-at-flows', order, reading)
+    const request = { naming: namingOf(kube, node) }
+    const { table } = await askFlows(cluster.nodes.get(node), 'glance-at-flows', request, reading)
     return [parseTable(node, table, cluster.clock.nowMs()) ?? []].flat()
   })
   const tables = done.flat()

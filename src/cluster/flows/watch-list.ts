@@ -4,7 +4,7 @@ import type { Facts } from '../facts/facts.ts'
 import { blocksOf } from '../policies/ends.ts'
 import type { FlowEnd, RecordedFlow } from './facts.ts'
 import { podsByWorkload, routersOf, suspectFinder } from './foresee.ts'
-import type { WatchList } from './orders.ts'
+import type { WatchList } from './requests.ts'
 
 export type Planned = Pick<Facts, 'kube' | 'flows'>
 

@@ -9,8 +9,8 @@ import { readKube, type World } from '../steps/world.ts'
 import type { Traffic } from './facts.ts'
 import { gapsOf, namedRows } from './flows.ts'
 import { type Cluster, limits, namingOf, onService, readTables } from './nodes.ts'
-import { askFlows } from './orders.ts'
 import { removeRecorder } from './recorder.ts'
+import { askFlows } from './requests.ts'
 import { type Planned, watchList } from './watch-list.ts'
 
 const writing = { mode: 'write', ...limits } as const
@@ -26,8 +26,8 @@ async function inPlaceOfRecorder<Answer>(cluster: Cluster, node: string, begun: 
 }
 
 export async function startWatcher(cluster: Cluster, node: string, kube: KubeFacts, planned: Planned): Promise<void> {
-  const order = { naming: namingOf(kube, node), forMs: longestMs, watchList: watchList(planned) }
-  await inPlaceOfRecorder(cluster, node, askFlows(cluster.nodes.get(node), 'watch-flows', order, writing))
+  const request = { naming: namingOf(kube, node), forMs: longestMs, watchList: watchList(planned) }
+  await inPlaceOfRecorder(cluster, node, askFlows(cluster.nodes.get(node), 'watch-flows', request, writing))
 }
 
 /** @returns whether the node had another release's watcher */
@@ -55,7 +55,8 @@ export const watched = (planned: Planned): Change => ({
   name: 'flows.watched',
   diff: () => ({ watching: true }),
   render: () => ({ summary: 'start the service cni-migrate-drops' }),
-  apply: async (world, target, _change, task) => await startWatcher(world, target, await readKube(together(world, task)), planned),
+  apply: async (world, target, _change, task) =>
+    await startWatcher(world, target, await readKube(together(world, task)), planned),
   renewal: { of: 'the service cni-migrate-drops', run: (world, target) => renewWatcher(world, target, planned) },
   undo: { how: 'remove the service and its files', run: removeWatcher },
 })

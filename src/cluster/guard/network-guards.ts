@@ -1,4 +1,4 @@
-import { withDigests } from '../../access/program/order.ts'
+import { withDigests } from '../../access/program/request.ts'
 import { CommandFailedError } from '../../access/ssh/errors.ts'
 import type { Node, Nodes } from '../../access/ssh/node.ts'
 import { mustRun, script } from '../../access/ssh/run.ts'

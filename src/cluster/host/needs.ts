@@ -5,7 +5,7 @@ import type { Facts } from '../facts/facts.ts'
 import type { StepTable } from '../steps/declare.ts'
 import { minutes, onEveryNode } from '../steps/step.ts'
 import type { World } from '../steps/world.ts'
-import { askHost } from './orders.ts'
+import { askHost } from './requests.ts'
 
 const needsTried: Operation<Facts, World, undefined, { tries: true }> = {
   name: 'host.needs-tried',

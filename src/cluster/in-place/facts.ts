@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
 import type { Family } from '../facts/family.ts'
-import { networks, orders, tunnelResult } from './orders.ts'
+import { networks, requests, tunnelResult } from './requests.ts'
 
 export type Network = (typeof networks)[number]
 
@@ -27,7 +27,7 @@ export const handoverSchema = z
     tunnels: z.record(z.string(), tunnelResult),
     /** Of Cilium's tc filter on cilium_host. Only before the switch. */
     filterPriority: z.int().exactOptional(),
-    /** What the order try-release tried, each with its results. Absent until it has run. */
+    /** What the request try-release tried, each with its results. Absent until it has run. */
     tried: z.record(z.string(), z.array(z.string().regex(/^[-a-z]{1,20}$/))).exactOptional(),
   })
   .nullable()
@@ -60,7 +60,7 @@ export const handoverFamily: Family<Handover | null> = {
       said.map((one) => one[2]),
     ])
     const [error] = all('error')
-    const { filterPriority, tunnels = [] } = orders.look.answer.parse(
+    const { filterPriority, tunnels = [] } = requests.look.answer.parse(
       JSON.parse(word('look') || '{"filterPriority":0}'),
     )
     return handoverSchema.parse({

@@ -7,8 +7,8 @@ import { within } from '../../base/within.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { World } from '../steps/world.ts'
 import { hasPolicies, nodesThatMustKnow } from './must-know.ts'
-import type { Given, HeldPod } from './orders.ts'
 import { tell } from './program.ts'
+import type { Given, HeldPod } from './requests.ts'
 
 /** A pod waits so long for a release when no task is at work: between two steps, or when migrate has died. */
 const leaseMs = 15_000
@@ -75,8 +75,8 @@ export class Hold {
   /** For when every agent knows all pods. */
   async lift(): Promise<void> {
     if (this.isActive) return
-    await Promise.all(this.nodes.map((node) => this.order(node, { forMs: 0, waitMs: 0, released: [] })))
-    // Their orders have ended, and must not be taken for a hold.
+    await Promise.all(this.nodes.map((node) => this.request(node, { forMs: 0, waitMs: 0, released: [] })))
+    // Their requests have ended, and must not be taken for a hold.
     this.serving.clear()
   }
 
@@ -114,7 +114,7 @@ export class Hold {
   }
 
   /** @returns the pods that wait */
-  private async order(node: string, given: Given<'hold'>): Promise<HeldPod[] | null> {
+  private async request(node: string, given: Given<'hold'>): Promise<HeldPod[] | null> {
     const answer = await this.answerOf(node, () => tell(this.world, node, 'hold', given, given.waitMs + timeoutMs))
     if (answer === null) return null
     if (answer.longestWaitMs > this.longest.ms) this.longest = { ms: answer.longestWaitMs, node }
@@ -128,13 +128,13 @@ export class Hold {
     return begun
   }
 
-  /** An order that waits on its node outlasts the task, so the next task usually finds this loop still running. */
+  /** A request that waits on its node outlasts the task, so the next task usually finds this loop still running. */
   private async serve(node: string, own: Promise<void>, hasBegun: () => void): Promise<void> {
     let [pods, released, waitMs]: [Waiting[], string[], number] = [[], [], 0]
     const isOwn = () => this.serving.get(node) === own
     try {
       for (; this.isActive && isOwn() && this.nodes.includes(node); waitMs = idleMs) {
-        const waiting = await this.order(node, { forMs: this.isNeeded ? leaseMs : 0, waitMs, released })
+        const waiting = await this.request(node, { forMs: this.isNeeded ? leaseMs : 0, waitMs, released })
         hasBegun()
         const before = new Map(pods.map((pod) => [pod.address, pod]))
         pods = (waiting ?? pods).map(

@@ -11,7 +11,7 @@ import { clusterDevice } from '../host/cluster-device.ts'
 import { ciliumOverheadBytes } from '../values/like-flannel.ts'
 import { tunnelMtu } from '../values/values.ts'
 import type { Network } from './facts.ts'
-import type { Given, Route } from './orders.ts'
+import type { Given, Route } from './requests.ts'
 
 const familyOf = (range: z.ZodType<string>, address: z.ZodType<string>) =>
   z.object({
@@ -127,7 +127,7 @@ export function flannelRoutes(layout: Layout): Route[] {
 /** Each node tries its tunnel to so many others. WireGuard has keys for each pair, so it is tried to all. */
 const mostPeers = 8
 
-export function standByOrder(layout: Layout, network: Network, tried = ''): Given<'stand-by'> {
+export function standByRequest(layout: Layout, network: Network, tried = ''): Given<'stand-by'> {
   const { mtu, backend = 'vxlan', fence } = layout
   const [flannelLink] = backends[backend].links ?? []
   const peers = layout.gateways ? [] : layout.others.slice(0, fence ? undefined : mostPeers)

@@ -8,7 +8,7 @@ import { readAgentLog } from '../cilium/agent-checks.ts'
 import { isOnK3sRange } from '../cilium/kept-range.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
 import type { Family } from '../facts/family.ts'
-import { askHost } from '../host/orders.ts'
+import { askHost } from '../host/requests.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import type { World } from '../steps/world.ts'
 
@@ -56,7 +56,7 @@ export function movedPodsAlike({ nodes }: Facts): Finding[] {
 }
 
 /** `pods: null`: it is not known which need it. */
-export const podsMended: Operation<Facts, World, undefined, { pods: string[] | null }> = {
+export const podsRepaired: Operation<Facts, World, undefined, { pods: string[] | null }> = {
   name: 'handover.pods-mended',
   reads: ['moved'],
   diff(facts, target) {
@@ -75,7 +75,7 @@ export const podsMended: Operation<Facts, World, undefined, { pods: string[] | n
     notes: [pods ? firstFew(pods, 10) : 'it could not be read which of them need it'],
   }),
   async apply(world, target, _change, task) {
-    await askHost(world.nodes.get(target), 'mend-pods', {}, { mode: 'write', timeoutMs: task.remainingMs() })
+    await askHost(world.nodes.get(target), 'repair-pods', {}, { mode: 'write', timeoutMs: task.remainingMs() })
   },
   async verify(world, target) {
     const moved = (await world.look(['moved'], [target])).nodes[target]?.moved

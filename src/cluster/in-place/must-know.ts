@@ -4,7 +4,7 @@ import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
 import type { Facts } from '../facts/facts.ts'
 import { selects } from '../policies/cilium-rules.ts'
 import { type Direction, judgeOf, matches, type Policy, rulesOf } from '../policies/verdict.ts'
-import type { HeldPod } from './orders.ts'
+import type { HeldPod } from './requests.ts'
 
 /*
  * A node takes a pod that it does not know for a host outside the cluster. That matters only where a policy of one of its own

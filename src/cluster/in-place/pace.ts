@@ -15,7 +15,7 @@ import type { Network } from './facts.ts'
 export const answerMs = { least: 5_000, most: 8_000 }
 /** The lease. The longest leaves 2 s of P18 for the switch back; node-program/internal/lease knows it too. */
 export const holdMs = { least: 10_000, most: 13_000 }
-/** From the order to the moment. The way back does not wait long for a slow node, which is late then. */
+/** From the request to the moment. The way back does not wait long for a slow node, which is late then. */
 const longestLeadMs = { cilium: 30_000, flannel: 8_000 }
 
 export interface NodePace {

@@ -17,7 +17,7 @@ const passingErrorMs = 60_000
 /** There is nothing to decide, so it is no warning. `verify` prints it all the same. */
 export const keeperRecovered = about('keeper-recovered', 'the keeper works again')
 
-/** Only the keeper switches a node back and mends its routes, and nobody watches it. */
+/** Only the keeper switches a node back and repairs its routes, and nobody watches it. */
 export function keepersWork({ nodes }: Facts): Finding[] {
   return Object.values(nodes).flatMap(({ name, handover }) => {
     if (!handover) return []

@@ -34,9 +34,7 @@ export const releaseTried: Operation<Facts, World, undefined, Record<never, neve
     summary: "write three entries into Cilium's connection table, read them back and delete them; dry-run its programs",
   }),
   apply: (world, target, _change, task) =>
-    waitFor(world, task, `Cilium's agent on ${target}`, () =>
-      tryOn(world, target, task).then(() => null),
-    ),
+    waitFor(world, task, `Cilium's agent on ${target}`, () => tryOn(world, target, task).then(() => null)),
   async verify(world, target) {
     const isOwn = (finding: Finding) => finding.target === target && isBlocking(finding)
     const facts = await world.look(['handover'], [target])

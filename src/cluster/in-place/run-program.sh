@@ -1,6 +1,6 @@
 # shellcheck shell=sh
-# Gives the order $1 to this release's program. stdin: its JSON. Changes the node.
-# Ends with 96 if the node has no keeper, and the order makes none.
+# Sends the request $1 to this release's program. stdin: its JSON. Changes the node.
+# Ends with 96 if the node has no keeper, and the request makes none.
 
 . ./places.sh
 status=96

@@ -14,7 +14,15 @@ import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { adoptingConflist } from './adopted.ts'
 import { handoverOf, type Network, withHandover } from './facts.ts'
-import { flannelRoutes, type Layout, layoutSchema, pinnedRoutes, routerOf, routeText, standByOrder } from './layout.ts'
+import {
+  flannelRoutes,
+  type Layout,
+  layoutSchema,
+  pinnedRoutes,
+  routerOf,
+  routeText,
+  standByRequest,
+} from './layout.ts'
 import { type Telling, tell } from './program.ts'
 
 /*
@@ -43,12 +51,12 @@ export async function renewKeeper(world: Telling, target: string, pluginFolder?:
 }
 
 async function standBy(world: World, target: string, keeper: Keeper, network: Network, task: TaskContext) {
-  await tell(world, target, 'stand-by', standByOrder(keeper, network, keeper.tried), task.remainingMs())
+  await tell(world, target, 'stand-by', standByRequest(keeper, network, keeper.tried), task.remainingMs())
 }
 
 async function standDown(world: World, target: string, layout: Layout, network: Network): Promise<void> {
-  const order = { network, pluginFolder: layout.pluginFolder, routes: flannelRoutes(layout) }
-  await tell(world, target, 'stand-down', order, timeoutMs)
+  const request = { network, pluginFolder: layout.pluginFolder, routes: flannelRoutes(layout) }
+  await tell(world, target, 'stand-down', request, timeoutMs)
   await mustBeGone(world, target)
 }
 
@@ -150,8 +158,8 @@ export const stoodDown: Operation<Facts, World, Layout | null, Keeper> = {
     how: 'install the service and its CNI plugin again, and pin the routes to Cilium',
     async run(world, target, layout, task) {
       await standBy(world, target, layout, 'cilium', task)
-      const order = { pluginFolder: layout.pluginFolder, configuration: adoptingConflist }
-      await tell(world, target, 'plug-in', order, timeoutMs)
+      const request = { pluginFolder: layout.pluginFolder, configuration: adoptingConflist }
+      await tell(world, target, 'plug-in', request, timeoutMs)
     },
   },
 }

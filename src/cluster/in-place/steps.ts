@@ -15,7 +15,7 @@ import { addressesInReach, nodesFit, podsAdoptable, releaseProved, settingsFit }
 import { committed } from './committed.ts'
 import { decisionGone, decisionMade } from './decision.ts'
 import { layoutOf } from './layout.ts'
-import { movedPodsAlike, podsMended } from './moved-pods.ts'
+import { movedPodsAlike, podsRepaired } from './moved-pods.ts'
 import { newPodsHeld } from './new-pods.ts'
 import { holdMs, nodesQuick } from './pace.ts'
 import { policyMapsAgree } from './policy-proof.ts'
@@ -200,7 +200,7 @@ export const handoverSteps = {
     ...onEveryNode,
     title: 'Give the moved pods the same MTU and routes as new pods',
     why: "Up to 0.6.0, migrate left them flannel's smaller MTU, and large UDP packets are lost.",
-    operation: bind(podsMended, () => undefined),
+    operation: bind(podsRepaired, () => undefined),
     risk: 'none: no pod restarts, and its connections stay',
     timeoutMs: minutes(5),
     takesMs: 5_000,

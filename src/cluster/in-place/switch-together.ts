@@ -10,9 +10,9 @@ import type { World } from '../steps/world.ts'
 import { decide } from './decision.ts'
 import type { Network } from './facts.ts'
 import { untaintJoiners } from './joiner-taint.ts'
-import type { Answer, Given, OrderName } from './orders.ts'
 import { answerMs, type NodePace, type Timing, timingOf, whyTooSlow } from './pace.ts'
 import { NoKeeperError, tell } from './program.ts'
+import type { Answer, Given, RequestName } from './requests.ts'
 
 /*
  * Nodes on different networks don't reach each other: kube-router sees half of each connection, and drops it as
@@ -31,7 +31,7 @@ const longestTurnsMs = 2_000
 type Switching = Pick<World, 'inventory' | 'nodes' | 'kube' | 'clock'>
 
 /** Also limits the time for opening a connection, which a command's own limit leaves out. */
-async function tellSoon<Name extends OrderName>(
+async function tellSoon<Name extends RequestName>(
   world: Switching,
   node: string,
   name: Name,
@@ -63,7 +63,7 @@ function readClocks(world: Switching, nodes: readonly string[], withinMs: (node:
   })
 }
 
-/** Times what a node does before a switch. All at once, as the order will be. */
+/** Times what a node does before a switch. All at once, as the request will be. */
 function rehearse(world: Switching, clocks: readonly NodeClock[], network: Network) {
   const { clock } = world
   return clocks.map(async ({ node, offsetMs, commandMs }): Promise<NodePace> => {
@@ -86,8 +86,8 @@ function propose(world: Switching, paces: readonly NodePace[], network: Network,
   // An offset may be too small by the time that an answer takes, but not too large: unless the node has booted since.
   const earlyMs = timing.leadMs + timing.answerMs
   return paces.map(async ({ node, offsetMs }) => {
-    const order = { network, atMs: atMs + offsetMs, forMs: timing.holdMs, earlyMs, lateMs: timing.lateMs }
-    return { node, ...(await tellSoon(world, node, 'propose', order, earlyMs)) }
+    const request = { network, atMs: atMs + offsetMs, forMs: timing.holdMs, earlyMs, lateMs: timing.lateMs }
+    return { node, ...(await tellSoon(world, node, 'propose', request, earlyMs)) }
   })
 }
 
@@ -170,7 +170,7 @@ export async function switchToCilium(
   task.signal.throwIfAborted()
   const timing = timingOf(paces, 'cilium')
   const proposals = propose(world, paces, 'cilium', timing)
-  // No order may still be on its way when the caller switches back.
+  // No request may still be on its way when the caller switches back.
   await Promise.allSettled(proposals)
   const switched = await Promise.all(proposals)
   const renewAll = () => Promise.all(names.map((node) => renew(world, node, 'cilium', timing)))

@@ -6,7 +6,7 @@ import { stageOf } from '../cilium/health.ts'
 import { ciliumLinkOf } from '../cilium/kept-range.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { Sandbox } from '../pods/containerd.ts'
-import { podName } from '../pods/turns.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { about, firstFew } from '../steps/finding.ts'
 
 export const trialFinding: Finding = about('in-trial', 'the cluster is in the trial').fine(
@@ -28,8 +28,8 @@ export function everyPodHasEndpoint({ kube, nodes }: Facts): Finding[] {
     // Pods end while the cluster is read. The ports of the bridge are read last.
     const isThere = ({ id }: Sandbox) =>
       handover?.bridged.some((link) => link === ciliumLinkOf(id) || !link.startsWith('lxc'))
-    const running = new Set(sandboxes?.filter((one) => one.ready && isThere(one)).map(podName))
-    const pods = kube.pods.filter((pod) => pod.node === name && pod.ready && !pod.hostNetwork).map(podName)
+    const running = new Set(sandboxes?.filter((one) => one.ready && isThere(one)).map(namespacedName))
+    const pods = kube.pods.filter((pod) => pod.node === name && pod.ready && !pod.hostNetwork).map(namespacedName)
     const without = pods.filter((pod) => running.has(pod) && !known.has(pod))
     return without.length === 0
       ? here.fine('yes')

@@ -9,8 +9,9 @@ import { shellFile } from '../../base/shell-file.ts'
 import type { Rendering, TaskContext } from '../../engine/model.ts'
 import type { Facts, FamilyName } from '../facts/facts.ts'
 import type { Sandbox } from '../pods/containerd.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { hasEnded, unreadProblem, waitingProblem } from '../pods/readiness.ts'
-import { isDns, isReplica, type Pod, podName, turnsOf } from '../pods/turns.ts'
+import { isDns, isReplica, type Pod, turnsOf } from '../pods/turns.ts'
 import { type Pair, pair } from '../probes/pairs.ts'
 import { measure } from '../probes/reachability.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
@@ -43,14 +44,14 @@ export interface PodsChange {
 export const changeOf = (facts: Facts, target: string, sandboxes: readonly Sandbox[]): PodsChange => ({
   sandboxes: turnsOf(podsOn(facts, target), sandboxes)
     .flatMap((turn) => turn.sandboxes)
-    .map((one) => ({ id: one.id, pod: podName(one) })),
+    .map((one) => ({ id: one.id, pod: namespacedName(one) })),
   ready: readyPods(facts, target),
 })
 
 export const readyPods = (facts: Facts, target: string): string[] =>
   podsOn(facts, target)
     .filter((pod) => pod.ready && !pod.hostNetwork)
-    .map(podName)
+    .map(namespacedName)
 
 export function renderPods({ sandboxes }: PodsChange): Rendering {
   const [pods, whose] = sandboxes.length === 1 ? ['pod', 'its sandbox'] : ['pods', 'their sandboxes']
@@ -137,22 +138,22 @@ export async function recreatePods(world: World, target: string, move: Move, tas
 async function stopInTurns(world: World, target: string, move: Move, facts: Facts, task: TaskContext): Promise<void> {
   const pods = podsOn(facts, target)
   const sandboxes = move.pick(facts)
-  const stopping = new Set(sandboxes.map(podName))
-  const wasReady = (pod: Pod) => move.ready.includes(podName(pod))
-  const serving = pods.filter((pod) => isReplica(pod) && wasReady(pod) && stopping.has(podName(pod)))
+  const stopping = new Set(sandboxes.map(namespacedName))
+  const wasReady = (pod: Pod) => move.ready.includes(namespacedName(pod))
+  const serving = pods.filter((pod) => isReplica(pod) && wasReady(pod) && stopping.has(namespacedName(pod)))
   const ports = serving.flatMap((pod) =>
-    pod.ports.slice(0, mostPorts).map((port) => pair(`node:${target}`, podName(pod), port)),
+    pod.ports.slice(0, mostPorts).map((port) => pair(`node:${target}`, namespacedName(pod), port)),
   )
   const openBefore = await answering(world, ports, facts)
   // Whose containers do not always start again would be done, and not try again.
-  const ending = new Set(pods.filter(({ restartPolicy }) => restartPolicy !== 'Always').map(podName))
+  const ending = new Set(pods.filter(({ restartPolicy }) => restartPolicy !== 'Always').map(namespacedName))
   for (const turn of turnsOf(pods, sandboxes)) {
     // One that is not ready and not stopped here may have been stopped just before a resume.
-    const needed = turn.after.filter((pod) => wasReady(pod) || !stopping.has(podName(pod)))
+    const needed = turn.after.filter((pod) => wasReady(pod) || !stopping.has(namespacedName(pod)))
     await waitUntilServing(world, target, move, needed, openBefore, task)
-    task.say(`recreating ${fewNames(turn.sandboxes.map(podName))}`)
+    task.say(`recreating ${fewNames(turn.sandboxes.map(namespacedName))}`)
     const ids = turn.sandboxes.map(({ id }) => id)
-    const atOnce = new Set(turn.sandboxes.filter((one) => ending.has(podName(one))).map(({ id }) => id))
+    const atOnce = new Set(turn.sandboxes.filter((one) => ending.has(namespacedName(one))).map(({ id }) => id))
     await followMeanwhile(world, target, task, () => stopSandboxes(world, target, ids, task, atOnce))
   }
   // The next node may have their other replicas.
@@ -190,19 +191,19 @@ async function waitUntilServing(
   task: TaskContext,
 ): Promise<void> {
   if (needed.length === 0) return
-  const names = new Set(needed.map(podName))
-  const mustBeReady = (pod: Pod) => move.ready.includes(podName(pod)) && (move.isConnected || isDns(pod))
+  const names = new Set(needed.map(namespacedName))
+  const mustBeReady = (pod: Pod) => move.ready.includes(namespacedName(pod)) && (move.isConnected || isDns(pod))
   let untilMs: number | undefined
   const problem = async (facts: Facts): Promise<string | null> => {
-    const pods = podsOn(facts, target).filter((pod) => names.has(podName(pod)) && !hasEnded(pod))
+    const pods = podsOn(facts, target).filter((pod) => names.has(namespacedName(pod)) && !hasEnded(pod))
     const waiting = pods.filter((pod) => !(pod.ready && move.hasMoved(facts, pod)))
     const notReady = unreadProblem(facts, target) ?? waitingProblem(pods, waiting.filter(mustBeReady))
     if (notReady !== null) return notReady
     untilMs ??= world.clock.nowMs() + patienceMs
-    const expected = openBefore.filter(({ to }) => pods.some((pod) => podName(pod) === to))
+    const expected = openBefore.filter(({ to }) => pods.some((pod) => namespacedName(pod) === to))
     const answered = new Set((await answering(world, expected, facts)).map(({ to }) => to))
     const silent = expected.map(({ to }) => to).filter((to) => !answered.has(to))
-    const late = fewNames([...new Set([...waiting.map(podName), ...silent])])
+    const late = fewNames([...new Set([...waiting.map(namespacedName), ...silent])])
     if (late === '') return null
     if (world.clock.nowMs() < untilMs) return `not serving yet: ${late}`
     await task.note(`late ${late}`, `${target}: went on after ${patienceMs / 1000} s, but not serving yet: ${late}`)

@@ -11,7 +11,7 @@ import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelLease } from '../flannel/files.ts'
 import type { Sandbox } from '../pods/containerd.ts'
-import { podName } from '../pods/turns.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import type { World } from '../steps/world.ts'
 import { readLeftovers, removeLeftovers } from './pod-leftovers.ts'
@@ -102,7 +102,7 @@ export const failingPods = (facts: Facts, target: string): string[] =>
       ({ node, waiting }) =>
         node === target && /CrashLoopBackOff|ImagePull|InvalidImageName|CreateContainer/.test(waiting ?? ''),
     )
-    .map(podName)
+    .map(namespacedName)
 
 /** Its step comes before K3s is stopped, so a rollback does this when K3s runs flannel again. */
 export const podsToFlannelOnRollback = onRollback({

@@ -2,8 +2,9 @@ import type { Operation, TaskContext } from '../../engine/model.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
 import { flannelDelegate } from '../flannel/files.ts'
 import type { Sandbox } from '../pods/containerd.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { hasEnded, unreadProblem, waitingProblem } from '../pods/readiness.ts'
-import { type Pod, podName } from '../pods/turns.ts'
+import type { Pod } from '../pods/turns.ts'
 import type { World } from '../steps/world.ts'
 import { hasLeftovers, readLeftovers, removeLeftovers, withoutLeftovers } from './pod-leftovers.ts'
 import { changeOf, type PodsChange, recreatePods, renderPods, waitForPods, withoutSandboxes } from './recreate.ts'
@@ -25,7 +26,8 @@ const sandboxesElsewhere = (facts: Facts, target: string): Sandbox[] =>
 const runsOnFlannel = (facts: Facts, target: string, pod: Pod): boolean =>
   pod.ready &&
   (facts.nodes[target]?.sandboxes ?? []).some(
-    (one) => one.ready && podName(one) === podName(pod) && one.ip === pod.ip && isOnFlannel(facts, target, one),
+    (one) =>
+      one.ready && namespacedName(one) === namespacedName(pod) && one.ip === pod.ip && isOnFlannel(facts, target, one),
   )
 
 const reads = ['sandboxes', 'kube', 'cni'] as const
@@ -40,7 +42,7 @@ export function podsOnFlannelProblem(facts: Facts, target: string, ready: readon
   const left = sandboxesElsewhere(facts, target)
   if (left.length > 0) return `${left.length} pods are still on the old network`
   const expected = facts.kube.pods.filter(
-    (pod) => pod.node === target && ready.includes(podName(pod)) && !hasEnded(pod),
+    (pod) => pod.node === target && ready.includes(namespacedName(pod)) && !hasEnded(pod),
   )
   return waitingProblem(
     expected,

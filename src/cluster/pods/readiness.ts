@@ -1,6 +1,8 @@
 /** Why a node's pods are not ready, in a phrase that a person reads while waiting. Pure. */
+
 import type { Facts } from '../facts/facts.ts'
-import { type Pod, podName } from './turns.ts'
+import { namespacedName } from './namespaced-name.ts'
+import type { Pod } from './turns.ts'
 
 export const hasEnded = ({ phase }: Pod): boolean => phase === 'Succeeded' || phase === 'Failed'
 
@@ -16,5 +18,5 @@ export function waitingProblem(expected: readonly Pod[], waiting: readonly Pod[]
   if (first === undefined) return null
   const runs = first.ready ? 'the API does not know its new sandbox yet' : 'it runs, but is not ready'
   const why = first.waiting ?? (first.phase === 'Running' ? runs : first.phase)
-  return `${expected.length - waiting.length} of ${expected.length} pods are ready; ${podName(first)}: ${why}`
+  return `${expected.length - waiting.length} of ${expected.length} pods are ready; ${namespacedName(first)}: ${why}`
 }

@@ -1,11 +1,11 @@
 /** The order in which a node's pods restart, so that DNS and each workload keep a pod that serves. */
+
 import type { Facts } from '../facts/facts.ts'
 import type { Sandbox } from './containerd.ts'
+import { namespacedName } from './namespaced-name.ts'
 import { workloadForKubectl } from './workload.ts'
 
 export type Pod = Facts['kube']['pods'][number]
-
-export const podName = ({ namespace, name }: { namespace: string; name: string }): string => `${namespace}/${name}`
 
 /** Anyone can set the label on pods of their own namespace. */
 export const isOfServiceLb = ({ labels }: Pod): boolean => 'svccontroller.k3s.cattle.io/svcname' in labels
@@ -33,25 +33,27 @@ export interface Turn {
  * @param sandboxes those to stop
  */
 export function turnsOf(pods: readonly Pod[], sandboxes: readonly Sandbox[]): Turn[] {
-  const stopping = new Set(sandboxes.map(podName))
-  const dns = new Set(pods.filter(isDns).map(podName))
-  const secondHalf = secondHalves(pods.filter((pod) => pod.ready && isReplica(pod) && stopping.has(podName(pod))))
+  const stopping = new Set(sandboxes.map(namespacedName))
+  const dns = new Set(pods.filter(isDns).map(namespacedName))
+  const secondHalf = secondHalves(
+    pods.filter((pod) => pod.ready && isReplica(pod) && stopping.has(namespacedName(pod))),
+  )
   const turnOf = (name: string) => (dns.has(name) ? 0 : 2) + (secondHalf.has(name) ? 1 : 0)
-  const byTurn = Map.groupBy(sandboxes.toSorted(byName), (one) => turnOf(podName(one)))
+  const byTurn = Map.groupBy(sandboxes.toSorted(byName), (one) => turnOf(namespacedName(one)))
   return [...byTurn]
     .sort(([a], [b]) => a - b)
     .map(([turn, own]) => {
-      const names = new Set(own.map(podName))
-      const workloads = new Set(pods.filter((pod) => names.has(podName(pod))).map(replicaKey))
+      const names = new Set(own.map(namespacedName))
+      const workloads = new Set(pods.filter((pod) => names.has(namespacedName(pod))).map(replicaKey))
       const isEarlier = (name: string) => !stopping.has(name) || turnOf(name) < turn
       const isNeeded = (pod: Pod) => isReplica(pod) && (isDns(pod) || workloads.has(replicaKey(pod)))
-      return { sandboxes: own, after: pods.filter((pod) => isEarlier(podName(pod)) && isNeeded(pod)) }
+      return { sandboxes: own, after: pods.filter((pod) => isEarlier(namespacedName(pod)) && isNeeded(pod)) }
     })
 }
 
 function secondHalves(replicas: readonly Pod[]): Set<string> {
   const workloads = [...Map.groupBy(replicas.toSorted(byName), replicaKey).values()]
-  return new Set(workloads.flatMap((own) => own.slice(Math.ceil(own.length / 2))).map(podName))
+  return new Set(workloads.flatMap((own) => own.slice(Math.ceil(own.length / 2))).map(namespacedName))
 }
 
-const byName = (a: Pod | Sandbox, b: Pod | Sandbox): number => (podName(a) < podName(b) ? -1 : 1)
+const byName = (a: Pod | Sandbox, b: Pod | Sandbox): number => (namespacedName(a) < namespacedName(b) ? -1 : 1)

@@ -1,7 +1,7 @@
 /** What the owner's policies have changed between two readings. That is no effect of the move. Pure. */
 import type { CiliumRule } from '../../access/kube/cilium-policy.ts'
 import type { Facts } from '../facts/facts.ts'
-import { podName } from '../pods/turns.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { flowNameOf } from '../pods/workload.ts'
 import { firstFew } from '../steps/finding.ts'
 import { ruleName, selects, sidesOf } from './cilium-rules.ts'
@@ -36,13 +36,13 @@ export function closedSince(before: Facts, now: Facts): (flows: readonly Flow[])
   const { selecting } = judgeOf(now.kube)
   const { added, removed } = changedRules(before, now)
   const earlier = new Map(
-    [flowNameOf, podName].flatMap((key) => before.kube.pods.map((pod) => [key(pod), pod] as const)),
+    [flowNameOf, namespacedName].flatMap((key) => before.kube.pods.map((pod) => [key(pod), pod] as const)),
   )
 
   /** With the labels that its workload had. */
   function asBefore(end: End): End {
     if (end.kind !== 'pod') return end
-    const { labels } = earlier.get(podName(end.pod)) ?? earlier.get(flowNameOf(end.pod)) ?? end.pod
+    const { labels } = earlier.get(namespacedName(end.pod)) ?? earlier.get(flowNameOf(end.pod)) ?? end.pod
     return { kind: 'pod', pod: { ...end.pod, labels } }
   }
   const isNewlyDenied = (flow: Flow): boolean =>
@@ -58,7 +58,7 @@ export function closedSince(before: Facts, now: Facts): (flows: readonly Flow[])
       .flatMap(sidesOf)
       .flatMap(([end, direction]) => (end.kind === 'pod' ? selecting(end.pod, direction) : []))
     if (policies.length > 0)
-      return `Since a change of yours, NetworkPolicies forbid it: ${listed(policies.map(podName))}`
+      return `Since a change of yours, NetworkPolicies forbid it: ${listed(policies.map(namespacedName))}`
     const rules = flows.flatMap(sidesOf).flatMap(([end, direction]) => {
       // Beside a NetworkPolicy, a rule that denies nothing can only allow more.
       const isIsolated = end.kind === 'pod' && selecting(end.pod, direction).length > 0

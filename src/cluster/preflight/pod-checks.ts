@@ -3,7 +3,8 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { standingOf } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
-import { type Pod, podName } from '../pods/turns.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
+import type { Pod } from '../pods/turns.ts'
 import { workloadForKubectl } from '../pods/workload.ts'
 import { cilium } from '../policies/enforcers.ts'
 import { type End, policyVerdict } from '../policies/verdict.ts'
@@ -30,12 +31,12 @@ export function budgetsAllow(facts: Facts): Finding[] {
       ),
     ]
   // Longhorn names each budget as its pod.
-  const longhorns = new Set(facts.kube.pods.filter(isLonghorns).map(podName))
+  const longhorns = new Set(facts.kube.pods.filter(isLonghorns).map(namespacedName))
   const found = disruptionBudgets
-    .filter((budget) => budget.allowed === 0 && !longhorns.has(podName(budget)))
+    .filter((budget) => budget.allowed === 0 && !longhorns.has(namespacedName(budget)))
     .map((budget) =>
       check.warns(
-        `${podName(budget)} allows no disruption now (${budget.healthy} healthy, ${budget.wanted} wanted), but pods restart without regard to it`,
+        `${namespacedName(budget)} allows no disruption now (${budget.healthy} healthy, ${budget.wanted} wanted), but pods restart without regard to it`,
         `${isOneNode(facts) ? '' : 'add a replica on another node first, or '}announce that these pods will be down for a few seconds`,
       ),
     )
@@ -55,7 +56,7 @@ export function podsEndSoon(facts: Facts): Finding[] {
     ? [check.fine('their grace periods are shorter')]
     : [
         check.warns(
-          `each of these may take longer to terminate, and takes no new connections meanwhile: ${firstFew(slow.map((pod) => `${podName(pod)} (${pod.graceSeconds} s)`))}`,
+          `each of these may take longer to terminate, and takes no new connections meanwhile: ${firstFew(slow.map((pod) => `${namespacedName(pod)} (${pod.graceSeconds} s)`))}`,
           'tell their users, or set a shorter terminationGracePeriodSeconds before',
         ),
       ]
@@ -80,7 +81,7 @@ export function podsStartAgain(facts: Facts): Finding[] {
       ? []
       : [
           check.warns(
-            `restartPolicy is Never, so these pods will end as Failed: ${firstFew(others.map(podName))}`,
+            `restartPolicy is Never, so these pods will end as Failed: ${firstFew(others.map(namespacedName))}`,
             'wait until they are done. Or create them again after the run',
           ),
         ]),
@@ -88,7 +89,7 @@ export function podsStartAgain(facts: Facts): Finding[] {
       ? []
       : [
           check.warns(
-            `restartPolicy is Never, so these pods of Jobs will fail, and their Jobs start over or give up: ${firstFew(ofJobs.map(podName))}`,
+            `restartPolicy is Never, so these pods of Jobs will fail, and their Jobs start over or give up: ${firstFew(ofJobs.map(namespacedName))}`,
             'wait until these Jobs are done. The run suspends CronJobs, but not Jobs that run already',
           ),
         ]),
@@ -143,7 +144,7 @@ function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
   const found = webhooks.flatMap(({ configuration, name, service, resources }) => {
     if (service === null) return []
     const pods = podsOf(facts, service)
-    const webhook = `the webhook ${name} of ${configuration}, served by ${podName(service)},`
+    const webhook = `the webhook ${name} of ${configuration}, served by ${namespacedName(service)},`
     const shutOut = pods.filter((pod) => shutsOutServers(facts, pod))
     if (shutOut.length > 0)
       return check.blocks(
@@ -169,7 +170,7 @@ function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
 }
 
 function podsOf(facts: Facts, service: { namespace: string; name: string }): Pod[] {
-  const known = facts.kube.services.find((one) => podName(one) === podName(service))
+  const known = facts.kube.services.find((one) => namespacedName(one) === namespacedName(service))
   return known === undefined ? [] : podsBehind(facts.kube.pods, known)
 }
 
@@ -323,7 +324,7 @@ export function gitopsPaused(
   if (applications.length > 0 && !isStopped && mayUndo)
     found.push(
       check.warns(
-        `Argo CD syncs by itself: ${firstFew(applications.map(podName))}`,
+        `Argo CD syncs by itself: ${firstFew(applications.map(namespacedName))}`,
         `stop it until the move is done: kubectl -n ${controller} --replicas 0`,
       ),
     )
@@ -331,7 +332,7 @@ export function gitopsPaused(
   if (fleet !== undefined && mayUndo)
     found.push(
       check.warns(
-        `Fleet syncs by itself: ${podName(fleet)}`,
+        `Fleet syncs by itself: ${namespacedName(fleet)}`,
         `stop it until the move is done: kubectl -n ${fleet.namespace} scale ${workloadForKubectl(fleet)} --replicas 0`,
       ),
     )
@@ -340,7 +341,7 @@ export function gitopsPaused(
   if (cilium.length > 0 && standingOf(facts).cilium === null)
     found.push(
       check.warns(
-        `Flux has a HelmRelease ${cilium.map(podName).join(', ')}: after the run it would replace Cilium's values by its own`,
+        `Flux has a HelmRelease ${cilium.map(namespacedName).join(', ')}: after the run it would replace Cilium's values by its own`,
         'give that HelmRelease the values of the plan before Flux is resumed',
       ),
     )

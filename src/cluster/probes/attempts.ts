@@ -1,5 +1,5 @@
 import { attemptClasses } from './facts.ts'
-import type { Attempt } from './orders.ts'
+import type { Attempt } from './requests.ts'
 
 export type { Attempt }
 

@@ -1,11 +1,12 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { firstFew } from '../steps/finding.ts'
 import { allPairsTried, pairsCompared } from './connectivity.ts'
 import { intentionsOf, isUnintended, orAccept, weighed } from './intended.ts'
 import { podsOf } from './pair-policies.ts'
-import { type Path, podName, podOf, sandboxOf } from './pairs.ts'
+import { type Path, podOf, sandboxOf } from './pairs.ts'
 import { isShortLived } from './representatives.ts'
 import { trafficPathsLost } from './traffic-paths-kept.ts'
 
@@ -28,7 +29,7 @@ export function podsAwaited(before: Facts, now: Facts): Finding[] {
   const theirs = paths.filter((one) => endsOf(one).some((end) => awaited.some(({ uid }) => uid === end?.uid)))
   return [
     allPairsTried.blocks(
-      `these pods were ready before and are not now, so their connections were not tried: ${firstFew(awaited.map(podName), 10)}`,
+      `these pods were ready before and are not now, so their connections were not tried: ${firstFew(awaited.map(namespacedName), 10)}`,
       `see why: kubectl describe pod -n NAMESPACE NAME. If a pod fails for a reason of its own, delete it, then: migrate resume. ${orAccept(theirs)}`,
     ),
   ]

@@ -1,10 +1,12 @@
 /** Every pair that can be chosen, with what policies say of it. Pure. */
+
 import { isIP } from 'node:net'
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../facts/ipv6.ts'
 import { serversOf } from '../k3s/flag-checks.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../policies/enforcers.ts'
 import { type End, type Flow, judgeOf, type Verdict } from '../policies/verdict.ts'
@@ -18,7 +20,6 @@ import {
   type Path,
   type ProbeKind,
   pair,
-  podName,
 } from './pairs.ts'
 import { compareText } from './pick.ts'
 import { isDns, isShortLived, listenersOf, representativePods, sourcesOf } from './representatives.ts'
@@ -55,7 +56,12 @@ export function portsToAsk(facts: Facts): Pair[] {
     pod.ports
       .slice(0, portsOfPod)
       .map((port) =>
-        pair(`node:${pod.node}`, podName(pod), port, looksLikeHttp(facts, { to: podName(pod), port }) ? 'http' : 'tcp'),
+        pair(
+          `node:${pod.node}`,
+          namespacedName(pod),
+          port,
+          looksLikeHttp(facts, { to: namespacedName(pod), port }) ? 'http' : 'tcp',
+        ),
       )
   const ofPods = representativePods(listenersOf(facts), facts).flatMap(portsOf)
   // Many servers listen on IPv4 alone.
@@ -103,7 +109,7 @@ function viewOf(both: Facts, known: Known, family: Pick<Pair, 'ipv6'>): View {
     facts,
     sources: representativePods(sourcesOf(facts), facts, recordedAs('from')),
     servers: known.servers ?? representativePods(listenersOf(facts), facts, recordedAs('to')),
-    answerAt: (pod, port) => answering?.get(destinationText({ to: podName(pod), port, ...family })),
+    answerAt: (pod, port) => answering?.get(destinationText({ to: namespacedName(pod), port, ...family })),
     verdictOf: judgeOf(facts.kube, enforcer).verdict,
   }
 }
@@ -132,7 +138,7 @@ function toPods({ facts, answerAt, sources, servers, verdictOf }: View): Candida
       const verdict = verdictOf({ from: { kind: 'pod', pod: from }, to, port, protocol: 'TCP' })
       const sort = from.node === toNode ? ('same-node' as const) : ('cross-node' as const)
       return candidate(
-        pair(podName(from), podName(pod), port, kind),
+        pair(namespacedName(from), namespacedName(pod), port, kind),
         { fromNode: from.node ?? '', toNode, sort, ...verdict },
         [`nodes ${from.node}>${toNode}`, `namespaces ${from.namespace}>${pod.namespace}`],
       )
@@ -149,7 +155,7 @@ function toPods({ facts, answerAt, sources, servers, verdictOf }: View): Candida
               .allowed === true,
         )
       const one = candidate(
-        pair(`node:${name}`, podName(pod), port, kind),
+        pair(`node:${name}`, namespacedName(pod), port, kind),
         { fromNode: name, toNode, sort: 'node', ...verdict },
         [`nodes ${name}>${toNode}`, name === toNode ? 'own node' : 'other node'],
       )
@@ -162,7 +168,7 @@ function toPods({ facts, answerAt, sources, servers, verdictOf }: View): Candida
 /** `allowed` is null for a Service without pods, and if policies allow only some of them. */
 function toServices({ facts, answerAt, sources, verdictOf }: View): Candidate[] {
   return facts.kube.services.flatMap((service) => {
-    const name = podName(service)
+    const name = namespacedName(service)
     const sort = isDns(service) ? ('dns' as const) : name === 'default/kubernetes' ? ('api' as const) : 'service'
     const protocol = sort === 'dns' ? 'UDP' : 'TCP'
     const port = service.ports.find((one) => one.protocol === protocol)
@@ -182,7 +188,7 @@ function toServices({ facts, answerAt, sources, verdictOf }: View): Candidate[] 
       )
       const to = sort === 'dns' ? `dns:${name}` : `service:${name}`
       return candidate(
-        pair(podName(from), to, port.port, kind),
+        pair(namespacedName(from), to, port.port, kind),
         { fromNode: from.node ?? '', toNode, sort, ...verdict },
         [`node ${from.node}`, `namespace ${from.namespace}`],
       )
@@ -206,7 +212,7 @@ function toHostPorts({ facts, verdictOf }: View): Candidate[] {
           { fromNode: name, toNode, sort: 'host-port', ...verdict, allowed },
           [`nodes ${name}>${toNode}`],
         )
-        return { ...one, direct: pair(one.from, podName(pod), port) }
+        return { ...one, direct: pair(one.from, namespacedName(pod), port) }
       })
     }),
   )
@@ -248,7 +254,7 @@ function toExternal({ sources, verdictOf }: View, externalTargets: readonly stri
       // The addresses behind a DNS name are not known here.
       const allowed = isIP(host) !== 0 || !verdict.fromSelected ? verdict.allowed : null
       return candidate(
-        pair(podName(from), `external:${host}`, port),
+        pair(namespacedName(from), `external:${host}`, port),
         { fromNode: from.node ?? '', toNode: null, sort: 'external', ...verdict, allowed },
         [`node ${from.node}`],
       )
@@ -260,7 +266,7 @@ const nodeNames = (facts: Facts) => Object.keys(facts.nodes).toSorted(compareTex
 const hostServers = (facts: Facts) =>
   facts.kube.pods
     .filter((pod) => pod.hostNetwork && pod.phase === 'Running' && pod.ready && !isShortLived(pod))
-    .toSorted((a, b) => compareText(podName(a), podName(b)))
+    .toSorted((a, b) => compareText(namespacedName(a), namespacedName(b)))
     .slice(0, mostHostPods)
 
 /** kube-router enforces policies as long as any node has it switched on. */

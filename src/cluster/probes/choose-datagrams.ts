@@ -6,10 +6,10 @@ import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../facts/ipv6.ts'
 import { backendOf, backends } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
 import type { Datagrams } from './facts.ts'
 import { nextNode } from './node-paths.ts'
-import { podName } from './pairs.ts'
 import { compareText } from './pick.ts'
 import { podOfEachNode, sourcesOf } from './representatives.ts'
 
@@ -43,7 +43,7 @@ function sizesOf(facts: Facts): { all: number[]; forPorts: number[] } {
   }
 }
 
-const receiverOf = (pod: KubePod, port: number): Receiver => ({ pod: podName(pod), node: pod.node ?? '', port })
+const receiverOf = (pod: KubePod, port: number): Receiver => ({ pod: namespacedName(pod), node: pod.node ?? '', port })
 const udpPortsOf = ({ containerPorts = [] }: KubePod) => containerPorts.filter(({ protocol }) => protocol === 'UDP')
 const sourceId = (from: string, fromNode: string): string => (from.startsWith('node:') ? from : `pod on ${fromNode}`)
 
@@ -57,7 +57,7 @@ function direct(facts: Facts, pods: readonly KubePod[]): DatagramPath[] {
     [...new Set([fromNode, nextNode(names, fromNode)])].flatMap((toNode) => {
       const [source, pod] = [sources.get(fromNode), destinations.get(toNode)]
       if (!pod) return []
-      const [to, port] = [podName(pod), udpPortsOf(pod)[0]?.port ?? discardPort]
+      const [to, port] = [namespacedName(pod), udpPortsOf(pod)[0]?.port ?? discardPort]
       const path = (kind: Datagrams['kind'], from: string): DatagramPath => ({
         id: `${sourceId(from, fromNode)} > pod on ${toNode}`,
         kind,
@@ -69,7 +69,7 @@ function direct(facts: Facts, pods: readonly KubePod[]): DatagramPath[] {
         receivers: [receiverOf(pod, port)],
         sentBytes,
       })
-      const fromPod = source && source !== pod ? [path('pod-to-pod', podName(source))] : []
+      const fromPod = source && source !== pod ? [path('pod-to-pod', namespacedName(source))] : []
       return [path('node-to-pod', `node:${fromNode}`), ...fromPod]
     }),
   )
@@ -106,11 +106,11 @@ function portsOf(facts: Facts, pods: readonly KubePod[]): Port[] {
         const node = receivers[0]?.node
         const at = (kind: Port['kind'], place: string | null | undefined, what: string, port: number | null) =>
           node && place && port
-            ? [{ kind, to: `${kind}:${place}`, what: `${what} of ${podName(service)}`, port, receivers }]
+            ? [{ kind, to: `${kind}:${place}`, what: `${what} of ${namespacedName(service)}`, port, receivers }]
             : []
         const hasClusterIp = service.clusterIp && service.clusterIp !== 'None'
         return [
-          ...at('service', hasClusterIp ? podName(service) : null, 'ClusterIP', served.port),
+          ...at('service', hasClusterIp ? namespacedName(service) : null, 'ClusterIP', served.port),
           ...at('node-port', node, 'NodePort', served.nodePort),
           ...at('load-balancer', service.addresses?.[0], 'external address', served.port),
         ]
@@ -121,7 +121,7 @@ function portsOf(facts: Facts, pods: readonly KubePod[]): Port[] {
     .filter((pod) => !isOfServiceLb(pod))
     .flatMap((pod) =>
       udpPortsOf(pod).flatMap(({ port, hostPort }): Port[] => {
-        const [to, what] = [`host-port:${pod.node}`, `host port of ${podName(pod)}`]
+        const [to, what] = [`host-port:${pod.node}`, `host port of ${namespacedName(pod)}`]
         return hostPort === null
           ? []
           : [{ kind: 'host-port', to, what, port: hostPort, receivers: [receiverOf(pod, port)] }]
@@ -138,9 +138,9 @@ function throughPorts(facts: Facts, pods: readonly KubePod[]): DatagramPath[] {
     const fromNode = nextNode(Object.keys(facts.nodes), port.receivers[0]?.node ?? '')
     const id = `${port.kind} ${port.kind === 'host-port' ? port.to : port.what} ${port.port}`
     if (port.kind !== 'service') return [{ ...port, id, from: `node:${fromNode}`, fromNode, sentBytes: sizes.forPorts }]
-    const clients = pods.filter((pod) => !port.receivers.some((one) => one.pod === podName(pod)))
+    const clients = pods.filter((pod) => !port.receivers.some((one) => one.pod === namespacedName(pod)))
     const source = podOfEachNode(facts, clients, 'Egress').get(fromNode)
-    return source ? [{ ...port, id, from: podName(source), fromNode, sentBytes: sizes.all }] : []
+    return source ? [{ ...port, id, from: namespacedName(source), fromNode, sentBytes: sizes.all }] : []
   })
 }
 

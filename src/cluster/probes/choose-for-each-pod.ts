@@ -1,11 +1,13 @@
 /** Chooses among the same candidates as choose-pairs.ts, but so that a policy which fails at a single pod is found. Pure. */
+
 import type { Facts } from '../facts/facts.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { ciliumOf, kubeRouter } from '../policies/enforcers.ts'
 import { type Candidate, candidates } from './candidates.ts'
 import type { ProbedState } from './facts.ts'
 import { nextNode } from './node-paths.ts'
 import { pairAllowed } from './pair-policies.ts'
-import { destinationText, type Pair, pair, podName, uniquePairs } from './pairs.ts'
+import { destinationText, type Pair, pair, uniquePairs } from './pairs.ts'
 import { pickVaried } from './pick.ts'
 import { listenersOf } from './representatives.ts'
 
@@ -19,7 +21,7 @@ const serversOf = (facts: Facts) => listenersOf(facts).slice(0, 200)
 
 /** Ports of pods, to be tried from their own node, which policies never stop. It shows whether anything answers there. */
 export const serversToTry = (facts: Facts): Pair[] =>
-  serversOf(facts).map((pod) => pair(`node:${pod.node}`, podName(pod), pod.ports[0] ?? 0))
+  serversOf(facts).map((pod) => pair(`node:${pod.node}`, namespacedName(pod), pod.ports[0] ?? 0))
 
 /**
  * Pairs to every pod that answers and from every pod, DNS from every namespace, and each host port from the next node.

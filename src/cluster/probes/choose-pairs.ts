@@ -1,9 +1,11 @@
 /** Chooses the pairs that stand for the cluster: for a baseline, a run, the switch and `verify`. Pure. */
+
 import type { Facts } from '../facts/facts.ts'
 import { isDualStack } from '../facts/ipv6.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { type Candidate, type ChosenPair, candidates, withoutTraits } from './candidates.ts'
 import { nextNode } from './node-paths.ts'
-import { overIpv6, type Pair, type PairSort, type Path, pair, pairId, podName, uniquePairs } from './pairs.ts'
+import { overIpv6, type Pair, type PairSort, type Path, pair, pairId, uniquePairs } from './pairs.ts'
 import { compareText, pickVaried } from './pick.ts'
 import { representativePods, sourcesOf } from './representatives.ts'
 
@@ -89,7 +91,10 @@ function toNodesOverIpv6(facts: Facts, share: number, recorded: readonly Path[])
     recorded.map(({ from }) => from),
   )
   const toNodes = sources.flatMap((from) =>
-    names.map((name) => ({ ...pair(podName(from), `node:${name}`, kubeletPort), traits: [`${from.node}>${name}`] })),
+    names.map((name) => ({
+      ...pair(namespacedName(from), `node:${name}`, kubeletPort),
+      traits: [`${from.node}>${name}`],
+    })),
   )
   const toNodePorts = facts.kube.services
     .filter(({ clusterIp6 }) => clusterIp6 !== undefined)

@@ -4,8 +4,8 @@ import { mustRun, mustWrite, script } from '../../access/ssh/run.ts'
 import { runFolder, unitName } from '../../access/ssh/state-folder.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import { askProbe } from './orders.ts'
 import type { Target } from './pairs.ts'
+import { askProbe } from './requests.ts'
 
 const stopScript = shellFile(import.meta.url, './stop-probe.sh')
 const forgetScript = shellFile(import.meta.url, './forget-probe.sh')
@@ -46,8 +46,8 @@ export async function probeContinuously(
   targets: readonly Target[],
   pace: Pace,
 ): Promise<void> {
-  const order = { folder: probeFolder(run), unit: unitOf(run), targets, ...pace }
-  await askProbe(node, 'follow-targets', order, { mode: 'write', timeoutMs })
+  const request = { folder: probeFolder(run), unit: unitOf(run), targets, ...pace }
+  await askProbe(node, 'follow-targets', request, { mode: 'write', timeoutMs })
 }
 
 /**
@@ -55,8 +55,8 @@ export async function probeContinuously(
  * attempts would be missing, and those are the ones that fail.
  */
 export async function finishProbe(node: Node, run: string, { intervalMs, attemptMs }: Pace): Promise<void> {
-  const order = { folder: probeFolder(run), unit: unitOf(run), withinMs: intervalMs + attemptMs + 1000 }
-  await askProbe(node, 'finish-probe', order, { mode: 'write', timeoutMs: order.withinMs + timeoutMs })
+  const request = { folder: probeFolder(run), unit: unitOf(run), withinMs: intervalMs + attemptMs + 1000 }
+  await askProbe(node, 'finish-probe', request, { mode: 'write', timeoutMs: request.withinMs + timeoutMs })
 }
 
 /** Stops the probe on a node. Its results stay there. Returns whether there are any. Can be repeated. */

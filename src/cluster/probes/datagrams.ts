@@ -5,8 +5,8 @@ import type { Facts } from '../facts/facts.ts'
 import { probePaceOf } from '../host/pace.ts'
 import { chooseDatagrams, type DatagramPath } from './choose-datagrams.ts'
 import type { Datagrams } from './facts.ts'
-import { askProbe } from './orders.ts'
 import { locate, overIpv6, pair, pairId } from './pairs.ts'
+import { askProbe } from './requests.ts'
 
 const usualTimeoutMs = 20_000
 /** How long the pods count, if nobody asks for the count. */
@@ -73,8 +73,8 @@ async function tryFamily(nodes: Nodes, facts: Facts, isIpv6: boolean, paths: rea
   const all = located(paths, facts, token)
   const counting = sinksOf(all)
   const expecting = await onNodes(nodes, facts, counting, async (node, own, how) => {
-    const order = { token, forMs: countingMs, isIpv6, sinks: own.map(({ netns, marks }) => ({ netns, marks })) }
-    const answer = await askProbe(node, 'expect-datagrams', order, how)
+    const request = { token, forMs: countingMs, isIpv6, sinks: own.map(({ netns, marks }) => ({ netns, marks })) }
+    const answer = await askProbe(node, 'expect-datagrams', request, how)
     return answer.expecting.map((netns) => placeText({ node: node.name, netns }))
   })
   const sending = all

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import type { Node, Nodes } from '../../access/ssh/node.ts'
 import { MigrateError } from '../../base/errors.ts'
-import { askProbe } from './orders.ts'
+import { askProbe } from './requests.ts'
 
 /** A megabyte grows as JSON. */
 const how = { mode: 'read', timeoutMs: 5_000, maxOutputBytes: 2 * 1024 ** 2 } as const

@@ -3,8 +3,9 @@ import { podsBehind } from '../../access/kube/services.ts'
 import type { Connect } from '../../access/tcp.ts'
 import type { Facts } from '../facts/facts.ts'
 import { virtualApiAddresses } from '../k3s/virtual-address.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import type { EntrancesFacts, TrafficPath } from './facts.ts'
-import { nodeAddress, nodeAt, podName } from './pairs.ts'
+import { nodeAddress, nodeAt } from './pairs.ts'
 import { pickVaried } from './pick.ts'
 import { isExcluded, isWary } from './spared.ts'
 
@@ -39,8 +40,8 @@ function entranceAt(facts: Facts, kind: Kind, what: string, address: string, por
 /** Where clients outside the cluster connect over TCP: NodePorts on every node, host ports, external and load balancer addresses, and the API's virtual one. */
 export function entrancesOf(facts: Facts): Entrance[] {
   const nodes = facts.kube.nodes.flatMap(({ name }) => nodeAddress(name, facts) ?? [])
-  const of = (kind: Kind, owner: Parameters<typeof podName>[0], address: string, port: number) =>
-    entranceAt(facts, kind, `${names[kind]} of ${podName(owner)}`, address, port)
+  const of = (kind: Kind, owner: Parameters<typeof namespacedName>[0], address: string, port: number) =>
+    entranceAt(facts, kind, `${names[kind]} of ${namespacedName(owner)}`, address, port)
   const ofServices = facts.kube.services.flatMap((service) => {
     const local = service.localOnly && { localPods: podsBehind(facts.kube.pods, service).filter(({ ready }) => ready) }
     return service.ports

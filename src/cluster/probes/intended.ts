@@ -7,12 +7,12 @@ import type { Finding } from '../../engine/model.ts'
 import { howToAccept, isAccepted } from '../facts/accepted.ts'
 import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf } from '../facts/ipv6.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { hasEnded } from '../pods/readiness.ts'
 import { flowNameOf } from '../pods/workload.ts'
 import { changedRules, closedSince } from '../policies/changed-since.ts'
 import { isUnderRules } from '../policies/cilium-rules.ts'
 import { type About, firstFew } from '../steps/finding.ts'
-import { podName } from './pairs.ts'
 import { type AnyPath, destinationOf, hopsOf, legsOf, protocolOf } from './path-ends.ts'
 import { isDns } from './representatives.ts'
 
@@ -40,7 +40,8 @@ const nameWith = (path: AnyPath, server: string, port: number): string =>
 /** Pods that are not ready count: the network may be why. */
 const hasPods = ({ kube }: Facts, name: string): boolean =>
   kube.services.some(
-    (one) => podName(one) === name && podsBehind(kube.pods, one).some((pod) => !pod.terminating && !hasEnded(pod)),
+    (one) =>
+      namespacedName(one) === name && podsBehind(kube.pods, one).some((pod) => !pod.terminating && !hasEnded(pod)),
   )
 
 export function intentionsOf(before: Facts, now: Facts): Intentions {
@@ -55,7 +56,11 @@ export function intentionsOf(before: Facts, now: Facts): Intentions {
     if (!['host-port', 'node-port', 'load-balancer'].includes(scheme)) return nameWith(path, name, path.port)
     const { service, backends } = hopsOf(path, now).at(-1) ?? hopsOf(path, before).at(-1) ?? {}
     const end = backends?.[0]?.end
-    return nameWith(path, service ? podName(service) : end?.kind === 'pod' ? flowNameOf(end.pod) : name, path.port)
+    return nameWith(
+      path,
+      service ? namespacedName(service) : end?.kind === 'pod' ? flowNameOf(end.pod) : name,
+      path.port,
+    )
   }
 
   function isLetGo(path: AnyPath): boolean {
@@ -71,7 +76,7 @@ export function intentionsOf(before: Facts, now: Facts): Intentions {
   function whyClosed(path: AnyPath): string | null {
     if (isLetGo(path)) return 'You accepted that'
     const stopped = hopsOf(path, before)
-      .flatMap(({ service }) => (service && !isDns(service) ? podName(service) : []))
+      .flatMap(({ service }) => (service && !isDns(service) ? namespacedName(service) : []))
       .find((name) => hasPods(before, name) && !hasPods(now, name))
     return stopped ? `The application behind ${stopped} was scaled to 0 or removed` : closedBy(flowsOf(path))
   }

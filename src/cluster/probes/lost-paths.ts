@@ -2,13 +2,14 @@
 
 import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf } from '../facts/ipv6.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
 import { firstFew } from '../steps/finding.ts'
 import { pairsCompared } from './connectivity.ts'
 import { lossesOf, lostSizes } from './datagrams-kept.ts'
 import type { Drop, Drops, PacketEnd } from './drops.ts'
 import { backendsOf } from './pair-policies.ts'
-import { nodeAddress, type Path, podName, socketText } from './pairs.ts'
+import { nodeAddress, type Path, socketText } from './pairs.ts'
 import { outcomeText, sourceText, trafficPathsLost } from './traffic-paths-kept.ts'
 
 export interface LostPath extends Path {
@@ -45,7 +46,7 @@ export function lostPaths(before: Facts, now: Facts): LostPath[] {
 const servicesOf = ({ what, address, port, protocol }: LostPath, { kube }: Facts) =>
   kube.services.flatMap((service) => {
     const isAt = service.clusterIp === address || service.addresses?.includes(address ?? '')
-    const isNodePort = what === `NodePort of ${podName(service)}`
+    const isNodePort = what === `NodePort of ${namespacedName(service)}`
     return service.ports
       .filter((one) => one.protocol === protocol && (isNodePort ? one.nodePort === port : isAt && one.port === port))
       .map((served) => ({ service, served }))
@@ -76,7 +77,7 @@ function dropsOn(path: LostPath, drops: readonly Drop[], now: Facts): Drop[] {
   const ends = endsOf(path, now)
   // ServiceLB's pods pass packets on under their own address.
   const pods = now.kube.pods.filter((pod) => !pod.hostNetwork && !isOfServiceLb(pod))
-  const ofOthers = new Set(pods.filter((pod) => podName(pod) !== path.from).map(({ ip }) => ip))
+  const ofOthers = new Set(pods.filter((pod) => namespacedName(pod) !== path.from).map(({ ip }) => ip))
   const isOn = (client: PacketEnd, server: PacketEnd) =>
     !ofOthers.has(client.address) &&
     ends.some(({ address, port }) => address === server.address && (server.port === null || port === server.port))

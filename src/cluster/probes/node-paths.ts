@@ -12,7 +12,7 @@ import { clusterPace } from '../host/pace.ts'
 import { wireguardPort } from '../values/like-flannel.ts'
 import { portsOfValues } from '../values/ports.ts'
 import type { PathsFacts } from './facts.ts'
-import { askProbe } from './orders.ts'
+import { askProbe } from './requests.ts'
 
 /** On a node of the usual pace: for a command, for one attempt, and for listeners that nobody ends. */
 const [timeoutMs, attemptMs, listenMs] = [20_000, 3_000, 30_000]

@@ -4,10 +4,11 @@ import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf } from '../facts/ipv6.ts'
 import { isFlannelTunnel } from '../flannel/names.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { decidersOf } from '../policies/compare.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../policies/enforcers.ts'
 import { type End, type Flow, judgeOf, policyVerdict, type Verdict } from '../policies/verdict.ts'
-import { type Judged, nodeAddress, type Pair, type Path, podName, podOf, withoutQuestion } from './pairs.ts'
+import { type Judged, nodeAddress, type Pair, type Path, podOf, withoutQuestion } from './pairs.ts'
 
 /** One flow for each pod that may answer a pair. Empty: an end does not exist, or is external. */
 export function flowsOf(both: Facts, pair: Path): Flow[] {
@@ -62,7 +63,7 @@ export function policiesThatDiffer(facts: Facts, pair: Path, later: Enforcer): s
     const differ = judges.today.verdict(flow).allowed !== false && judges.later.verdict(flow).allowed === false
     return differ ? [...decidersOf(judges, flow)] : []
   })
-  return [...new Set(policies.map(podName))].sort()
+  return [...new Set(policies.map(namespacedName))].sort()
 }
 
 /** The pods at both ends of a pair. Empty: one end does not exist. */
@@ -84,7 +85,7 @@ function destinationsOf(facts: Facts, to: string, port: number): Backend[] {
     const end = podEnd(facts, to)
     return end ? [{ end, port }] : []
   }
-  const service = facts.kube.services.find((one) => podName(one) === name)
+  const service = facts.kube.services.find((one) => namespacedName(one) === name)
   const protocol = scheme === 'dns' ? 'UDP' : 'TCP'
   const servicePort = service?.ports.find((one) => one.port === port && one.protocol === protocol)
   return service && servicePort ? backendsOf(service, servicePort, facts) : []

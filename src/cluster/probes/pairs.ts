@@ -2,6 +2,7 @@ import { z } from 'zod'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf } from '../facts/ipv6.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { isExcluded, isExcludedStop, isWary } from './spared.ts'
 
 /** Who connects to whom, by name, because addresses change when pods are recreated. Whatever is tried or stored extends it. */
@@ -50,8 +51,6 @@ export interface Target {
   kind: ProbeKind | 'forbidden' | 'wary' | `dns:${string}`
 }
 
-export const podName = (pod: Pick<KubePod, 'namespace' | 'name'>) => `${pod.namespace}/${pod.name}`
-
 export const pairId = ({ from, to, port, ipv6 }: Path): string => `${from}>${to}:${port}${ipv6 ? '/ipv6' : ''}`
 
 export const uniquePairs = <P extends Pair>(all: readonly P[]): P[] => [
@@ -84,7 +83,7 @@ const harmless = /^[A-Za-z0-9_.:/>@-]{1,600}$/
 
 /** The targets of each node. Pairs with an end that does not exist now, or that the inventory excludes, are left out. */
 export function locate(pairs: readonly Judged[], facts: Facts): Map<string, Target[]> {
-  const pods = new Map(facts.kube.pods.map((pod) => [podName(pod), pod]))
+  const pods = new Map(facts.kube.pods.map((pod) => [namespacedName(pod), pod]))
   const services = new Map(facts.kube.services.map((service) => [`${service.namespace}/${service.name}`, service]))
   const targets = new Map<string, Target[]>(Object.keys(facts.nodes).map((name) => [name, []]))
   // Many pairs have the same destination, and each look at one goes through all pods.
@@ -172,4 +171,4 @@ export function nodeAddress(name: string, facts: Facts): string | null {
 export const nodeAt = ({ kube }: Facts, address: string | null): string | undefined =>
   kube.nodes.find(({ internalIp }) => internalIp === address)?.name
 
-export const podOf = ({ kube }: Facts, name: string) => kube.pods.find((pod) => podName(pod) === name)
+export const podOf = ({ kube }: Facts, name: string) => kube.pods.find((pod) => namespacedName(pod) === name)

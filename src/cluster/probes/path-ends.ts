@@ -1,14 +1,16 @@
 /** The Services and pods that a path of any kind leads through. Pure. */
+
 import { isIP } from 'node:net'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { hasEnded } from '../pods/readiness.ts'
 import type { End, Flow } from '../policies/verdict.ts'
 import { apiBackends } from './candidates.ts'
 import { outside } from './entrances.ts'
 import type { TrafficPath } from './facts.ts'
 import { type Backend, backendsOf, nodeEnd, sourceOf } from './pair-policies.ts'
-import { nodeAt, type Path, podName, podOf } from './pairs.ts'
+import { nodeAt, type Path, podOf } from './pairs.ts'
 
 type Service = Facts['kube']['services'][number]
 
@@ -46,7 +48,7 @@ export function hopsOf(path: AnyPath, facts: Facts): Hop[] {
     }
     return []
   }
-  const named = (wanted: string) => ofService((service, one) => podName(service) === wanted && one.port === port)
+  const named = (wanted: string) => ofService((service, one) => namespacedName(service) === wanted && one.port === port)
   const at = (address: string) =>
     ofService(({ addresses = [] }, one) => addresses.includes(address) && one.port === port)
   function ofPod(pod: KubePod | undefined, own: number): Hop[] {
@@ -78,7 +80,7 @@ export function hopsOf(path: AnyPath, facts: Facts): Hop[] {
     case 'ingress': {
       const address = path.address ?? ''
       const [controller] = [...at(address), ...hopsOf({ ...path, to: `host-port:${nodeAt(facts, address)}` }, facts)]
-      const behind = ofService((service) => podName(service) === path.service)
+      const behind = ofService((service) => namespacedName(service) === path.service)
       return [controller ?? { backends: [{ end: endAt(address, facts), port }] }, ...behind]
     }
     default:

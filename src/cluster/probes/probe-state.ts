@@ -2,13 +2,14 @@ import type { KubeApi } from '../../access/kube/api.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../facts/facts.ts'
 import { probePaceOf } from '../host/pace.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { ruleName } from '../policies/cilium-rules.ts'
 import type { AttemptClass } from './attempts.ts'
 import { chooseForEachPod, type StatePair, serversToTry } from './choose-for-each-pod.ts'
 import type { largeResults, ProbedState } from './facts.ts'
-import { askProbe } from './orders.ts'
-import { destinationText, locate, type Pair, podName, type Target, uniquePairs } from './pairs.ts'
+import { destinationText, locate, type Pair, type Target, uniquePairs } from './pairs.ts'
 import { measure, measureRepeatedly } from './reachability.ts'
+import { askProbe } from './requests.ts'
 import { isWary, looksLikeHttp } from './spared.ts'
 
 /** A pair and the outcomes of its attempts. */
@@ -56,7 +57,7 @@ export async function probeState(nodes: Nodes, kube: KubeApi, facts: Facts): Pro
 async function endedPods(kube: KubeApi, facts: Facts): Promise<Set<string>> {
   const now = await kube.list({ apiVersion: 'v1', kind: 'Pod' })
   const living = new Set(now.flatMap(({ metadata }) => (metadata.deletionTimestamp ? [] : metadata.uid)))
-  return new Set(facts.kube.pods.filter(({ uid }) => !living.has(uid)).map(podName))
+  return new Set(facts.kube.pods.filter(({ uid }) => !living.has(uid)).map(namespacedName))
 }
 
 /** Sends large data from each node to each other one, through pairs that connect. Their servers see these connections. */

@@ -2,8 +2,8 @@ import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../facts/facts.ts'
 import { probePaceOf } from '../host/pace.ts'
 import type { ReachabilityFacts } from './facts.ts'
-import { askProbe } from './orders.ts'
 import { type Judged, locate, pairId } from './pairs.ts'
+import { askProbe } from './requests.ts'
 
 /** An attempt that takes longer has failed, unless the caller waits longer. */
 const usualAttemptMs = 1000
@@ -31,8 +31,8 @@ export async function measure(
       if (list.length === 0) return []
       const pace = probePaceOf(facts, name)
       const how = { mode: 'read', timeoutMs: (attemptMs + slackMs) * pace } as const
-      const order = { targets: list, attemptMs: attemptMs * pace }
-      const { attempts } = await askProbe(nodes.get(name), 'connect-probe', order, how)
+      const request = { targets: list, attemptMs: attemptMs * pace }
+      const { attempts } = await askProbe(nodes.get(name), 'connect-probe', request, how)
       const addresses = new Map(list.map((target) => [target.id, target.address]))
       return attempts.flatMap((attempt): Measured[] => {
         const pair = byId.get(attempt.id)
@@ -44,8 +44,8 @@ export async function measure(
       })
     }),
   )
-  const order = new Map(pairs.map(({ id }, index) => [id, index]))
-  const place = (one: Measured) => order.get(pairId(one)) ?? 0
+  const request = new Map(pairs.map(({ id }, index) => [id, index]))
+  const place = (one: Measured) => request.get(pairId(one)) ?? 0
   return results.flat().toSorted((a, b) => place(a) - place(b))
 }
 

@@ -1,16 +1,19 @@
 /** The pods between which connections can be tried, and the few that stand for many. Pure. */
+
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { type Direction, type Policy, policiesOf } from '../policies/verdict.ts'
 import { firstFew } from '../steps/finding.ts'
-import { podName, sandboxOf } from './pairs.ts'
+import { sandboxOf } from './pairs.ts'
 import { compareText, pickVaried } from './pick.ts'
 import { isExcludedStop } from './spared.ts'
 
 /** Where the pods of `migrate watch` run. */
 export const watchNamespace = 'cni-migrate'
 
-export const isDns = (service: { namespace: string; name: string }) => podName(service) === 'kube-system/kube-dns'
+export const isDns = (service: { namespace: string; name: string }) =>
+  namespacedName(service) === 'kube-system/kube-dns'
 
 /** The pods from which connections can be tried. */
 export const sourcesOf = (facts: Facts): KubePod[] => facts.kube.pods.filter((pod) => isSource(pod, facts))
@@ -24,7 +27,7 @@ export function podOfEachNode(facts: Facts, pods: readonly KubePod[], direction:
   const isSelected = (pod: KubePod) => policiesOf(facts.kube.policies, pod, direction).length > 0
   const worstFirst = pods
     .map((pod) => ({ pod, drawback: (isSelected(pod) ? 2 : 0) + (pod.hostPorts.length > 0 ? 1 : 0) }))
-    .toSorted((a, b) => b.drawback - a.drawback || compareText(podName(b.pod), podName(a.pod)))
+    .toSorted((a, b) => b.drawback - a.drawback || compareText(namespacedName(b.pod), namespacedName(a.pod)))
   // The last one of a node stays.
   return new Map(worstFirst.map(({ pod }) => [pod.node ?? '', pod]))
 }
@@ -61,7 +64,7 @@ function representativesOf(pods: readonly KubePod[], { kube }: Facts): Represent
   const byNamespace = Map.groupBy(kube.policies, ({ namespace }) => namespace)
   return pods.map((pod) => {
     const policies = selecting(byNamespace.get(pod.namespace) ?? [], pod)
-      .map(podName)
+      .map(namespacedName)
       .sort()
     const traits = [
       `${pod.namespace} on ${pod.node}`,
@@ -69,7 +72,7 @@ function representativesOf(pods: readonly KubePod[], { kube }: Facts): Represent
       `${pod.node}`,
       `selected by ${policies.join(' ')}`,
     ]
-    return { pod, id: podName(pod), policies, traits }
+    return { pod, id: namespacedName(pod), policies, traits }
   })
 }
 

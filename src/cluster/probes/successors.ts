@@ -1,8 +1,8 @@
 /** A comparison follows workloads: a pod that was replaced is compared with the one that took its place. Pure. */
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { workloadOf } from '../pods/workload.ts'
-import { podName } from './pairs.ts'
 
 /** A younger pod may be of a rollout that goes on, and end while it is tried. */
 const settledMs = 60_000
@@ -15,21 +15,21 @@ function placeOf(pod: KubePod): string | null {
 
 /** By the name of each pod that is gone. One of its own node comes first. */
 function successors(before: Facts['kube'], now: Facts['kube']): Map<string, KubePod> {
-  const [were, are] = [new Set(before.pods.map(podName)), new Set(now.pods.map(podName))]
+  const [were, are] = [new Set(before.pods.map(namespacedName)), new Set(now.pods.map(namespacedName))]
   const isSettled = ({ ready, terminating, startedMs }: KubePod) =>
     ready && !terminating && startedMs !== null && (now.askedMs ?? 0) - startedMs >= settledMs
   const free = Map.groupBy(
-    now.pods.filter((pod) => !were.has(podName(pod)) && isSettled(pod)),
+    now.pods.filter((pod) => !were.has(namespacedName(pod)) && isSettled(pod)),
     placeOf,
   )
   free.delete(null)
   const found = new Map<string, KubePod>()
   for (const needsOwnNode of [true, false]) {
-    for (const pod of before.pods.filter((one) => !are.has(podName(one)) && !found.has(podName(one)))) {
+    for (const pod of before.pods.filter((one) => !are.has(namespacedName(one)) && !found.has(namespacedName(one)))) {
       const candidates = free.get(placeOf(pod)) ?? []
       const at = candidates.findIndex(({ node }) => !needsOwnNode || node === pod.node)
       const [next] = at === -1 ? [] : candidates.splice(at, 1)
-      if (next) found.set(podName(pod), next)
+      if (next) found.set(namespacedName(pod), next)
     }
   }
   return found
@@ -39,15 +39,15 @@ function successors(before: Facts['kube'], now: Facts['kube']): Map<string, Kube
 export function followed(before: Facts, now: Facts): Facts {
   const next = successors(before.kube, now.kube)
   if (next.size === 0) return before
-  const nodeOf = new Map(before.kube.pods.map((pod) => [podName(pod), pod.node]))
+  const nodeOf = new Map(before.kube.pods.map((pod) => [namespacedName(pod), pod.node]))
   const renamed = (end: string) => {
     const pod = next.get(end)
-    return pod ? podName(pod) : end
+    return pod ? namespacedName(pod) : end
   }
   // Policies always let a pod's own node in, and may refuse another.
   const isOtherPath = ({ from, to }: { from: string; to: string }) =>
     from.startsWith('node:') && next.get(to)?.node !== nodeOf.get(to)
-  const pods = before.kube.pods.map((pod) => ({ ...pod, name: next.get(podName(pod))?.name ?? pod.name }))
+  const pods = before.kube.pods.map((pod) => ({ ...pod, name: next.get(namespacedName(pod))?.name ?? pod.name }))
   const reachability = before.reachability?.map((pair) =>
     isOtherPath(pair) ? pair : { ...pair, from: renamed(pair.from), to: renamed(pair.to) },
   )

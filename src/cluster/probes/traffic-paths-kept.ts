@@ -3,6 +3,7 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { serviceLbRuns } from '../k3s/service-flags.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { about, type Check, firstFew } from '../steps/finding.ts'
 import { mostExtensions } from './api-extensions.ts'
 import { compared } from './compared.ts'
@@ -11,7 +12,7 @@ import { pathKinds, type TrafficPath } from './facts.ts'
 import { foretold, foretoldLosses } from './foretold.ts'
 import { mostIngressRequests } from './ingresses.ts'
 import { intendedFindings, intentionsOf, isUnintended, orAccept, type Weighed, weighed } from './intended.ts'
-import { nodeAt, podName } from './pairs.ts'
+import { nodeAt } from './pairs.ts'
 
 /** Why a path is lost, where the facts show it. */
 export interface Cause {
@@ -88,7 +89,7 @@ const keepsRoute = (now: TrafficPath, before: TrafficPath): boolean =>
 
 /** A load balancer withdraws an address when its pods fail. That is no Service that its owner removed. */
 function isWithdrawn({ kind, what, address, port }: TrafficPath, facts: Facts): boolean {
-  const service = facts.kube.services.find((one) => what.endsWith(` of ${podName(one)}`))
+  const service = facts.kube.services.find((one) => what.endsWith(` of ${namespacedName(one)}`))
   if (kind !== 'load-balancer' || service?.type !== 'LoadBalancer') return false
   const { addresses = [], ports, localOnly } = service
   if (addresses.includes(address ?? '') || !ports.some((one) => one.port === port)) return false

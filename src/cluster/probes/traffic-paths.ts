@@ -5,12 +5,13 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../facts/facts.ts'
 import { serversOf } from '../k3s/flag-checks.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { askExtension, readExtensions } from './api-extensions.ts'
 import { chooseEntrances, type Entrance, entrancesOf, isClosedToOthers } from './entrances.ts'
 import type { TrafficPath } from './facts.ts'
 import { tryIngresses } from './ingresses.ts'
 import { nextNode, peersOf } from './node-paths.ts'
-import { type Pair, pair, podName, uniquePairs } from './pairs.ts'
+import { type Pair, pair, uniquePairs } from './pairs.ts'
 import { pickVaried } from './pick.ts'
 import { measureRepeatedly } from './reachability.ts'
 import { listenersOf, podOfEachNode, sourcesOf } from './representatives.ts'
@@ -36,7 +37,7 @@ function nodesThatTry(entrance: Entrance, names: readonly string[]): string[] {
 
 /** Makes the paths that begin at a node, or at one of its pods. None if it has no such pod. */
 function pathsFrom(fromNode: string, source: KubePod | 'host' | undefined) {
-  const from = source === 'host' ? `node:${fromNode}` : source && podName(source)
+  const from = source === 'host' ? `node:${fromNode}` : source && namespacedName(source)
   return (pathKind: PathPair['pathKind'], what: string, to: string, port: number): PathPair[] =>
     from === undefined ? [] : [{ ...pair(from, to, port), fromNode, pathKind, what }]
 }
@@ -44,8 +45,10 @@ function pathsFrom(fromNode: string, source: KubePod | 'host' | undefined) {
 /** The recorded paths whose destinations are still there, each from its own pod while that runs. */
 function stillThere(facts: Facts, recorded: readonly TrafficPath[]): PathPair[] {
   const pods = sourcesOf(facts)
-  const [own, standIns] = [new Map(pods.map((pod) => [podName(pod), pod])), podOfEachNode(facts, pods, 'Egress')]
-  const listening = new Set(listenersOf(facts).flatMap((pod) => pod.ports.map((port) => `${podName(pod)} ${port}`)))
+  const [own, standIns] = [new Map(pods.map((pod) => [namespacedName(pod), pod])), podOfEachNode(facts, pods, 'Egress')]
+  const listening = new Set(
+    listenersOf(facts).flatMap((pod) => pod.ports.map((port) => `${namespacedName(pod)} ${port}`)),
+  )
   const entrances = new Map(entrancesOf(facts).map((one) => [`${one.to} ${one.port}`, one]))
   return recorded.flatMap(({ kind, from, fromNode, to, what, port }) => {
     const entrance = entrances.get(`${to} ${port}`)
@@ -75,7 +78,9 @@ export function chooseTrafficPaths(facts: Facts, recorded: readonly TrafficPath[
       ...servers.flatMap((to) => fromPod('pod-to-node', `API of ${to}`, `node:${to}`, apiPort)),
       ...near.flatMap((to) => {
         const pod = destinations.get(to)
-        return pod ? pathsFrom(name, 'host')('node-to-pod', podName(pod), podName(pod), pod.ports[0] ?? 0) : []
+        return pod
+          ? pathsFrom(name, 'host')('node-to-pod', namespacedName(pod), namespacedName(pod), pod.ports[0] ?? 0)
+          : []
       }),
     ]
   })

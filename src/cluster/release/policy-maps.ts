@@ -1,7 +1,7 @@
 import type { Finding, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import { askHost } from '../host/orders.ts'
 import { apiAskedMs } from '../host/pace.ts'
+import { askHost } from '../host/requests.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { together } from '../steps/shared-reads.ts'
 import { waitFor } from '../steps/wait-for.ts'

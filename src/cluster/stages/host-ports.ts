@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import type { Outage } from '../../engine/model.ts'
 import { flannelNetwork } from '../flannel/names.ts'
-import { askHost } from '../host/orders.ts'
+import { askHost } from '../host/requests.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import type { Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'

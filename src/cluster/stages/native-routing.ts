@@ -1,7 +1,7 @@
 /** From the tunnel to native routing. */
 
 import type { Outage } from '../../engine/model.ts'
-import { askHost } from '../host/orders.ts'
+import { askHost } from '../host/requests.ts'
 import { oneSegment } from '../preflight/network-checks.ts'
 import { type PlanningContext, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
@@ -66,8 +66,8 @@ const routesMeanwhile = (what: 'add' | 'delete') =>
         ? "copy the routes to other nodes' pods into the routing table 198, and look there first"
         : 'delete the routing table 198 and its rule',
     async run({ nodes }, target) {
-      const order = what === 'add' ? 'copy-routes' : 'drop-copied-routes'
-      await askHost(nodes.get(target), order, {}, { mode: 'write', timeoutMs: 60_000 })
+      const request = what === 'add' ? 'copy-routes' : 'drop-copied-routes'
+      await askHost(nodes.get(target), request, {}, { mode: 'write', timeoutMs: 60_000 })
     },
   })
 

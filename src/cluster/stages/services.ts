@@ -2,7 +2,7 @@
 import type { Finding, Outage } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
-import { askHost } from '../host/orders.ts'
+import { askHost } from '../host/requests.ts'
 import { flagsEditable } from '../k3s/flag-checks.ts'
 import { kubeProxyRuns, withoutKubeProxy } from '../k3s/service-flags.ts'
 import { hostPorts } from '../preflight/host-ports.ts'

@@ -11,7 +11,7 @@ import { nodesSpared, noKnownBug, protectingValues, type Release } from './node-
 import { valueAt } from './value-checks.ts'
 
 /*
- * Commit 6b93e7a187 mends the ipBlock (cilium#46456), and 67c619cb0a the crash. The last faulty releases are inferred
+ * Commit 6b93e7a187 repairs the ipBlock (cilium#46456), and 67c619cb0a the crash. The last faulty releases are inferred
  * from reports.
  */
 

@@ -1,6 +1,6 @@
 /**
  * From 1.19 on, Cilium drops packets to all other ports of a load balancer's address, and ServiceLB publishes those of the nodes.
- * No release is known to mend that wholly: docs/versions.md#known-faults
+ * No release is known to repair that wholly: docs/versions.md#known-faults
  */
 import semver from 'semver'
 import { parseYaml } from '../../base/yaml-text.ts'
@@ -144,7 +144,7 @@ function installedRelease({ kube }: Pick<Facts, 'kube'>, version: string): Relea
 }
 
 /** A run of an earlier release has installed Cilium without the value, or somebody has taken it out. */
-function mending(facts: Facts): string {
+function repairing(facts: Facts): string {
   if (!flannelRuns(facts))
     return 'add that value where your own tool keeps the values. Without one: migrate plan --runbook after-update'
   return Object.values(facts.nodes).some(({ handover }) => handover)
@@ -155,7 +155,7 @@ function mending(facts: Facts): string {
 /** Of the installed release. */
 export function nodesSparedNow(facts: Facts, version: string): Finding[] {
   const release = installedRelease(facts, version)
-  return release === null ? [] : judged(facts, release, mending(facts))
+  return release === null ? [] : judged(facts, release, repairing(facts))
 }
 
 /** The protecting values that the installed release lacks. */

@@ -5,7 +5,8 @@ import { readAgentLog } from '../cilium/agent-checks.ts'
 import type { RoutingMode } from '../cilium/health.ts'
 import { routingProblem } from '../cilium/health.ts'
 import type { Facts } from '../facts/facts.ts'
-import { isOfServiceLb, podName } from '../pods/turns.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
+import { isOfServiceLb } from '../pods/turns.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import { encryptionKept } from './like-flannel.ts'
 import { runningPodsFitTunnel } from './mtu-checks.ts'
@@ -70,7 +71,7 @@ function movedPodsForward({ kube }: Facts): Finding {
   const here = about('moved-pods-forward', 'moved pods pass on packets of the full size')
   const routers = kube.pods.filter((pod) => pod.managesNetwork && !pod.hostNetwork && !isOfServiceLb(pod))
   return here[routers.length > 0 ? 'warns' : 'notes'](
-    `without the tunnel, a moved pod with routes of its own, such as ${firstFew(routers.map(podName)) || 'a VPN gateway'}, loses large packets that it passes on to pods or its node`,
+    `without the tunnel, a moved pod with routes of its own, such as ${firstFew(routers.map(namespacedName)) || 'a VPN gateway'}, loses large packets that it passes on to pods or its node`,
     'after the run, recreate such pods. If an earlier release of migrate moved this cluster, first: migrate run --runbook after-update',
   )
 }

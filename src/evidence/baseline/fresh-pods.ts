@@ -4,10 +4,10 @@ import { podFacts, pod as podSchema } from '../../access/kube/objects.ts'
 import { changes } from '../../access/kube/watch.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { policyVerdict } from '../../cluster/policies/verdict.ts'
 import { type ChosenPair, enforcerOf } from '../../cluster/probes/candidates.ts'
-import { askProbe } from '../../cluster/probes/orders.ts'
-import { podName } from '../../cluster/probes/pairs.ts'
+import { askProbe } from '../../cluster/probes/requests.ts'
 import { isExcluded, isExcludedStop } from '../../cluster/probes/spared.ts'
 import type { FreshPod } from './evidence.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
@@ -28,7 +28,7 @@ type Target = Pick<FreshPod, 'to' | 'port'> & { address: string }
  */
 export function targetOf(from: KubePod, matrix: readonly ChosenPair[], facts: Facts): Target | null {
   if (isExcludedStop(facts, { namespace: from.namespace })) return null
-  const pods = new Map(facts.kube.pods.map((pod) => [podName(pod), pod]))
+  const pods = new Map(facts.kube.pods.map((pod) => [namespacedName(pod), pod]))
   const enforcer = enforcerOf(facts)
   for (const { to, port } of matrix.filter(({ ipv6 }) => !ipv6)) {
     const pod = pods.get(to)
@@ -70,14 +70,16 @@ export async function watchFreshPods(
 
   async function connect(pod: KubePod & { node: string }, { address, ...target }: Target): Promise<FreshPod | null> {
     running.set(pod.node, (running.get(pod.node) ?? 0) + 1)
-    const order = { uid: pod.uid, address, port: target.port, networkWithinMs, forMs: tryForMs }
+    const request = { uid: pod.uid, address, port: target.port, networkWithinMs, forMs: tryForMs }
     const how = { mode: 'read', timeoutMs: networkWithinMs + tryForMs + slackMs } as const
     const offsetMs = facts.nodes[pod.node]?.host.clockOffsetMs ?? 0
     try {
-      const attempts = (await askProbe(nodes.get(pod.node), 'try-fresh-pod', order, how)).attempts
+      const attempts = (await askProbe(nodes.get(pod.node), 'try-fresh-pod', request, how)).attempts
         .filter(({ outcome }) => outcome !== 'no-netns')
         .map(({ atMs, durationMs, outcome }): FreshPod['attempts'][number] => [atMs - offsetMs, durationMs, outcome])
-      return attempts.length === 0 ? null : { pod: podName(pod), node: pod.node, owner: pod.owner, ...target, attempts }
+      return attempts.length === 0
+        ? null
+        : { pod: namespacedName(pod), node: pod.node, owner: pod.owner, ...target, attempts }
     } catch (error) {
       problems.add(messageOf(error))
       return null

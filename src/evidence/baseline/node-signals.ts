@@ -8,8 +8,8 @@ import { parseSections, type Sections, sectionsScript } from '../../cluster/fact
 import { type NetfilterFacts, type RulesetName, rulesetNames } from '../../cluster/netfilter/facts.ts'
 import { malformedRules, ruleCounts } from '../../cluster/preflight/netfilter-checks.ts'
 import type { NodeSignals } from './evidence.ts'
-import { askBaseline, type baselineOrders } from './orders.ts'
 import { between, bucketsOf, type Metric, parseMetrics, quantile } from './prometheus.ts'
+import { askBaseline, type baselineRequests } from './requests.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
 
 const signalsScript = shellFile(import.meta.url, './node-signals.sh')
@@ -18,7 +18,7 @@ const everyMs = 10_000
 const timeoutMs = 30_000
 
 type Pods = KubeFacts['pods']
-type Containers = z.infer<(typeof baselineOrders)['read-containers']['answer']>
+type Containers = z.infer<(typeof baselineRequests)['read-containers']['answer']>
 
 interface WatchSignalsOptions extends WatchTime {
   /** The node's address in the inventory. */
@@ -69,9 +69,12 @@ export async function watchSignals(node: Node, options: WatchSignalsOptions): Pr
     problems.push(`${node.name}: the journal cannot be read`)
   const how = { mode: 'read', timeoutMs, maxOutputBytes: 8 * 1024 ** 2 } as const
   const containers = await askBaseline(node, 'read-containers', { sinceMs: fromMs }, how).catch(problem)
-  const collected = await collect(node, ['netfilter'], { address: options.address, nodeNames: [], clock, wholeRules: true }).catch(
-    problem,
-  )
+  const collected = await collect(node, ['netfilter'], {
+    address: options.address,
+    nodeNames: [],
+    clock,
+    wholeRules: true,
+  }).catch(problem)
   const pods = (await options.pods().catch(problem)) ?? []
   return {
     kubeProxy: first && last && first.metrics.length > 0 ? kubeProxyOf(first, last, pendingChanges) : null,

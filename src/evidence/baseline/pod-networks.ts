@@ -2,9 +2,10 @@ import { isIP } from 'node:net'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Node, Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
-import { askProbe, type PodLook } from '../../cluster/probes/orders.ts'
-import { podName, sandboxOf } from '../../cluster/probes/pairs.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { sandboxOf } from '../../cluster/probes/pairs.ts'
 import { compareText } from '../../cluster/probes/pick.ts'
+import { askProbe, type PodLook } from '../../cluster/probes/requests.ts'
 import type { Evidence, PodNetwork, Series } from './evidence.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
 
@@ -18,7 +19,7 @@ const mostDestinations = 3
  * connect although no policy denies it. If nothing fails, one pod of each node.
  */
 export function podsToLookInto(series: readonly Series[], facts: Facts): { pods: KubePod[]; destinations: string[] } {
-  const pods = new Map(facts.kube.pods.map((pod) => [podName(pod), pod]))
+  const pods = new Map(facts.kube.pods.map((pod) => [namespacedName(pod), pod]))
   const tried = series.filter(
     ({ from, allowed, attempts }) => allowed !== false && pods.has(from) && attempts.length > 0,
   )

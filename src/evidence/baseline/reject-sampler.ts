@@ -4,8 +4,8 @@ import type { Node } from '../../access/ssh/node.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { clockOffsetMs } from '../../cluster/facts/family.ts'
 import type { RejectSamples } from './evidence.ts'
-import { askBaseline, type baselineOrders } from './orders.ts'
 import { difference, parseSamples, type RejectSample } from './reject-samples.ts'
+import { askBaseline, type baselineRequests } from './requests.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
 
 /** Only the host's own iptables can read its rules. */
@@ -14,7 +14,7 @@ export const readingRules = {
   reduce: shellFile(import.meta.url, './reject-counters.awk'),
 }
 
-type Slice = z.infer<(typeof baselineOrders)['sample-rejects']['answer']>
+type Slice = z.infer<(typeof baselineRequests)['sample-rejects']['answer']>
 
 /**
  * Each command on the node samples for this long. Progress is reported that often, and sampling ends then even if the operator's
@@ -70,7 +70,7 @@ export async function sampleRejects(node: Node, options: SampleRejectsOptions): 
   return tally.result(cpuMs / Math.max(clock.nowMs() - startedMs, 1))
 }
 
-/** After an abort, it does not wait for the node. The order there ends by itself. */
+/** After an abort, it does not wait for the node. The request there ends by itself. */
 async function unlessAborted(running: Promise<Slice>, signal?: AbortSignal): Promise<Slice | null> {
   const { promise: aborted, resolve } = Promise.withResolvers<null>()
   const stop = () => resolve(null)

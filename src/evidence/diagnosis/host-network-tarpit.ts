@@ -1,4 +1,4 @@
-import { podName } from '../../cluster/probes/pairs.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import type { Evidence, Series } from '../baseline/evidence.ts'
 import { type LatencyMode, latencyModes } from '../baseline/patterns.ts'
 import { confidenceOf, type Detail, type Figure, notFound, point, type Rule } from './diagnosis.ts'
@@ -21,7 +21,7 @@ interface Path {
 
 function pathOf(evidence: Evidence, rule: HostNetworkRule): Path {
   const nodes = new Set(rule.sources.flatMap(({ node }) => node ?? []))
-  const backends = new Map(rule.backends.map((pod) => [podName(pod), pod]))
+  const backends = new Map(rule.backends.map((pod) => [namespacedName(pod), pod]))
   // Denied pairs too: the fault is that these are denied.
   const direct = evidence.series
     .filter(({ from, fromNode, to, port }) => {
@@ -43,7 +43,7 @@ function pathOf(evidence: Evidence, rule: HostNetworkRule): Path {
 /** The node of the hostNetwork pod that a pair leads to, by the pod's name or by its node's address and port. null: none. */
 function entryNode({ facts }: Evidence, { sources }: HostNetworkRule, series: Series): string | null {
   const source = sources.find((pod) => {
-    if (series.to === podName(pod)) return true
+    if (series.to === namespacedName(pod)) return true
     const ports = [...pod.hostPorts, ...pod.ports]
     const node = facts.kube.nodes.find(({ name }) => name === pod.node)
     return ports.includes(series.port) && node?.internalIp === series.address
@@ -129,7 +129,9 @@ export const hostNetworkTarpit: Rule = {
     const judged = paths.map((path) => judgePath(evidence, path))
     const notMeasured = paths
       .filter(({ cross, entries }) => cross.length === 0 && entries.length === 0)
-      .map(({ rule }) => `connections from hostNetwork pods that ${podName(rule.policy)} selects: none was tried`)
+      .map(
+        ({ rule }) => `connections from hostNetwork pods that ${namespacedName(rule.policy)} selects: none was tried`,
+      )
     // The rule with the highest first figure: most failures, or most slow requests.
     const found = judged.flatMap((one) => one ?? []).toSorted((a, b) => b.figures[0].value - a.figures[0].value)[0]
     return found === undefined ? { ...notFound, notMeasured } : { diagnosis: found, notMeasured }
@@ -147,7 +149,7 @@ function judgePath(evidence: Evidence, path: Path) {
     point(
       'all pods that the selector names use the host network',
       true,
-      `${rule.sources.length}: ${rule.sources.slice(0, 4).map(podName).join(', ')}`,
+      `${rule.sources.length}: ${rule.sources.slice(0, 4).map(namespacedName).join(', ')}`,
     ),
     point('their nodes cannot connect to backends on other nodes', crossFails, `${shareText(far)} failed`),
     point(
@@ -171,11 +173,11 @@ function judgePath(evidence: Evidence, path: Path) {
   return {
     rule: 'host-network-tarpit',
     title: 'a NetworkPolicy selects hostNetwork pods by label, and that never matches',
-    what: `The policy ${podName(rule.policy)} allows pods by label, but all those pods use the host network. Their packets come from a node's address, so the rule never matches. They reach backends on their own node, and none on other nodes. A proxy among them waits for a backend that does not answer and then tries the next, so requests are either fast or take seconds.`,
+    what: `The policy ${namespacedName(rule.policy)} allows pods by label, but all those pods use the host network. Their packets come from a node's address, so the rule never matches. They reach backends on their own node, and none on other nodes. A proxy among them waits for a backend that does not answer and then tries the next, so requests are either fast or take seconds.`,
     where: [
-      `policy ${podName(rule.policy)}`,
-      ...rule.sources.slice(0, 4).map((pod) => `${podName(pod)} (${pod.node ?? '-'})`),
-      ...rule.backends.slice(0, 4).map((pod) => `backend ${podName(pod)} (${pod.node ?? '-'})`),
+      `policy ${namespacedName(rule.policy)}`,
+      ...rule.sources.slice(0, 4).map((pod) => `${namespacedName(pod)} (${pod.node ?? '-'})`),
+      ...rule.backends.slice(0, 4).map((pod) => `backend ${namespacedName(pod)} (${pod.node ?? '-'})`),
     ],
     sinceMs: null,
     confidence,

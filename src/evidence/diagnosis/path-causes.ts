@@ -3,13 +3,14 @@
 import { podsBehind } from '../../access/kube/services.ts'
 import { isInCidr } from '../../cluster/facts/cidr.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { sidesOf } from '../../cluster/policies/cilium-rules.ts'
 import { ciliumOf, kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { judgeOf } from '../../cluster/policies/verdict.ts'
 import { forFirewalld } from '../../cluster/preflight/firewalls.ts'
 import { outside } from '../../cluster/probes/entrances.ts'
 import type { TrafficPath } from '../../cluster/probes/facts.ts'
-import { nodeAt, podName, podOf } from '../../cluster/probes/pairs.ts'
+import { nodeAt, podOf } from '../../cluster/probes/pairs.ts'
 import { hopsOf, legsOf } from '../../cluster/probes/path-ends.ts'
 import type { Cause, Explain } from '../../cluster/probes/traffic-paths-kept.ts'
 import { firstFew } from '../../cluster/steps/finding.ts'
@@ -81,7 +82,7 @@ const noReadyPod: Finder = (path, now) => {
   if (!service || Object.keys(service.selector).length === 0) return null
   if (podsBehind(now.kube.pods, service).some(({ ready }) => ready)) return null
   return {
-    says: `The Service ${podName(service)} has no ready pod`,
+    says: `The Service ${namespacedName(service)} has no ready pod`,
     fix: `see why: kubectl -n ${service.namespace} get pods. If it is not needed any more, delete the Service and what refers to it`,
   }
 }
@@ -95,7 +96,7 @@ const policies: Finder = (path, now) => {
   const selecting = denied
     .flatMap(sidesOf)
     .flatMap(([end, direction]) => (end.kind === 'pod' ? judge.selecting(end.pod, direction) : []))
-  const names = [...new Set(selecting.map(podName))].sort()
+  const names = [...new Set(selecting.map(namespacedName))].sort()
   // Policies may forbid what only we try. Clients and the API server need the rest.
   const isHarmless = !['aggregated-api', 'webhook', 'ingress'].includes(path.kind) && path.from !== outside
   return {

@@ -167,7 +167,7 @@ function forRun(findings: readonly Finding[], atStart: readonly Finding[], now: 
     if (finding.level === 'unknown') return finding.fix === undefined ? { ...finding, atWorst: 'warns' } : finding
     // The commit ends it. To stop would keep the firewall off for longer.
     if (finding.id === 'firewall-bypassed' && isInTrial(now)) return { ...finding, level: 'warns' }
-    // Once the keeper has gone, only another run can mend what an earlier release did in this one.
+    // Once the keeper has gone, only another run can repair what an earlier release did in this one.
     if (finding.id === 'moved-pods' && !now.nodes[finding.target ?? '']?.handover) return { ...finding, level: 'warns' }
     return wasWrong(finding)
       ? { ...finding, level: 'warns', detail: `${finding.detail}. This check failed before the run too` }

@@ -6,8 +6,8 @@
 import { reportedIp } from '../../access/reported-ip.ts'
 import type { Node } from '../../access/ssh/node.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
-import { askProbe } from '../../cluster/probes/orders.ts'
-import { podName } from '../../cluster/probes/pairs.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { askProbe } from '../../cluster/probes/requests.ts'
 
 /** By `namespace/pod`, the address and the network namespace of its newest sandbox. */
 export type Attachments = ReadonlyMap<string, { ip: string; netns: string }>
@@ -33,7 +33,7 @@ export function withAttachments(facts: Facts, byNode: ReadonlyMap<string, Attach
     const node = nodes[name]
     if (!node?.sandboxes) continue
     const sandboxes = node.sandboxes.map((one) =>
-      attachments.has(podName(one)) ? { ...one, ...attachments.get(podName(one)), ready: true } : one,
+      attachments.has(namespacedName(one)) ? { ...one, ...attachments.get(namespacedName(one)), ready: true } : one,
     )
     nodes[name] = { ...node, sandboxes }
   }

@@ -1,7 +1,7 @@
 /** Pods are deployed and deleted during a run. That one no longer answers is then no outage. */
 import type { KubeFacts } from '../../access/kube/facts.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { parseAttempts } from '../../cluster/probes/attempts.ts'
-import { podName } from '../../cluster/probes/pairs.ts'
 import { podCalledBy } from './outages.ts'
 
 /**
@@ -9,7 +9,7 @@ import { podCalledBy } from './outages.ts'
  * A pod of a StatefulSet comes back under its name, with another address.
  */
 export function withoutReplaced(results: string, { pods }: KubeFacts): string {
-  const startedMs = new Map(pods.filter((pod) => !pod.terminating).map((pod) => [podName(pod), pod.startedMs]))
+  const startedMs = new Map(pods.filter((pod) => !pod.terminating).map((pod) => [namespacedName(pod), pod.startedMs]))
   const answered = parseAttempts(results).attempts.filter(({ outcome }) => outcome === 'ok')
   const lastMs = new Map(answered.toSorted((a, b) => a.atMs - b.atMs).map(({ id, atMs }) => [id, atMs]))
   return results.replace(/^([^\t\n]+)\t(\d+)\t(\d+)\t[^\t\n]+/gm, (line, id: string, atMs: string, tookMs: string) => {

@@ -4,7 +4,7 @@ import { foldState, type RunState } from '../../engine/state.ts'
 import { journalLine } from '../journal-text.ts'
 import { interruptions } from '../outages.ts'
 import { isEffective, listedSteps, rollbackOnlyIds, rollbackTitle, stepNumber, summarise } from '../plan-summary.ts'
-import { activeMs, isShown, runStory } from '../run-story.ts'
+import { activeMs, isShown, runHistory } from '../run-history.ts'
 import { frame } from './frame.ts'
 import { html, Markup, notMeasured } from './html.ts'
 import type { RunData } from './report-data.ts'
@@ -85,7 +85,7 @@ function time({ plan, journal, nowMs }: LiveRun): KeyFigure {
   const lastMs = Date.parse(journal.at(-1)?.time ?? '')
   return {
     name: 'Time',
-    value: duration(activeMs(runStory(plan, journal, nowMs))),
+    value: duration(activeMs(runHistory(plan, journal, nowMs))),
     note: `The journal's last entry is of ${clockTime(lastMs)} UTC`,
   }
 }

@@ -2,7 +2,7 @@ import * as Plot from '@observablehq/plot'
 import { duration } from '../../base/duration.ts'
 import { type Outage, type PairOutages, podOutages, summarize } from '../../evidence/outages/outages.ts'
 import { expectedOf, isOverdue, type PairOutage, type StepOutage, stepOutages } from '../outages.ts'
-import { type RunStory, runStory } from '../run-story.ts'
+import { type RunHistory, runHistory } from '../run-history.ts'
 import { figure, isNarrow, type Picture, shortened, shownText } from './figure.ts'
 import { html, htmlTable, type Markup, notMeasured, numeric } from './html.ts'
 import type { ReportData } from './report-data.ts'
@@ -81,7 +81,7 @@ function pairCell(outage: PairOutage, expectedMs: number | null): Markup {
 }
 
 function pairFigure(data: ReportData): Markup {
-  const story = runStory(data.plan, data.journal)
+  const history = runHistory(data.plan, data.journal)
   const cut = data.pairs
     .filter(({ outages }) => outages.length > 0)
     .toSorted((a, b) => b.longestMs - a.longestMs)
@@ -100,8 +100,8 @@ function pairFigure(data: ReportData): Markup {
     legend: html`<ul class="legend"><li><span class="swatch away"></span>no connection</li>
 ${notBack.length > 0 ? html`<li><span class="swatch failed"></span>still failing at the end</li>` : null}
 ${cut.some(({ unmeasured }) => unmeasured.length > 0) ? html`<li><span class="swatch gap"></span>not measured: the source pod was not running</li>` : null}
-${story.pauses.length > 0 ? html`<li><span class="swatch pause"></span>run paused</li>` : null}</ul>`,
-    picture: (width) => pairPicture(cut, story, width),
+${history.pauses.length > 0 ? html`<li><span class="swatch pause"></span>run paused</li>` : null}</ul>`,
+    picture: (width) => pairPicture(cut, history, width),
     table: pairTable(data),
   })
 }
@@ -120,9 +120,9 @@ function podTable({ pairs }: ReportData): Markup {
 }
 
 /** Names are left of their bars, or above them on a narrow screen. */
-function pairPicture(cut: readonly PairOutages[], story: RunStory, width: number): Picture {
+function pairPicture(cut: readonly PairOutages[], history: RunHistory, width: number): Picture {
   const narrow = isNarrow(width)
-  const axis = axisOf(story, width)
+  const axis = axisOf(history, width)
   const marginLeft = narrow ? 4 : 360
   const marginRight = narrow ? 105 : 130
   const bars = cut.flatMap(({ id, outages, longestMs }) =>
@@ -162,7 +162,7 @@ function pairPicture(cut: readonly PairOutages[], story: RunStory, width: number
         axis.ticks.map(({ at }) => at),
         { stroke: 'var(--line)' },
       ),
-      ...pauseMarks(axis, story.pauses, width - marginLeft - marginRight),
+      ...pauseMarks(axis, history.pauses, width - marginLeft - marginRight),
       Plot.barX(gaps, { x1: 'x1', x2: 'x2', y: 'row', fill: 'var(--gap)' }),
       Plot.barX(bars, { x1: 'x1', x2: 'x2', y: 'row', fill: 'colour', title: 'title' }),
       Plot.text(bars, { x: 'x2', y: 'row', text: 'text', textAnchor: 'start', dx: 4, fill: 'var(--ink)' }),

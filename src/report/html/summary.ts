@@ -6,7 +6,7 @@ import { summarize } from '../../evidence/outages/outages.ts'
 import { recordedCells } from '../matrix-cells.ts'
 import { stepOutages } from '../outages.ts'
 import { listedSteps } from '../plan-summary.ts'
-import { activeMs, runStory } from '../run-story.ts'
+import { activeMs, runHistory } from '../run-history.ts'
 import { standing } from '../status-text.ts'
 import { html, type Markup, type Part } from './html.ts'
 import type { ReportData } from './report-data.ts'
@@ -45,11 +45,11 @@ export interface KeyFigure {
 }
 
 function took({ plan, journal }: ReportData): KeyFigure {
-  const story = runStory(plan, journal)
-  const activeForMs = activeMs(story)
-  const pausedMs = story.untilMs - story.fromMs - activeForMs
+  const history = runHistory(plan, journal)
+  const activeForMs = activeMs(history)
+  const pausedMs = history.untilMs - history.fromMs - activeForMs
   const paused = pausedMs === 0 ? '' : `. Paused for ${duration(pausedMs)} more`
-  const done = story.tasks.filter(({ end }) => end === 'done').length
+  const done = history.tasks.filter(({ end }) => end === 'done').length
   return {
     name: 'Took',
     value: duration(activeForMs),
@@ -81,7 +81,7 @@ function restarts(name: string, { plan, journal }: Pick<ReportData, 'plan' | 'jo
   )
   if (steps.length === 0) return missing(name, 'no step interrupts it')
   if (steps.some(({ tasks }) => tasks.length > 1)) return missing(name, 'servers restart one by one: see Interruptions')
-  const tries = runStory(plan, journal).tasks.filter(
+  const tries = runHistory(plan, journal).tasks.filter(
     ({ stepId, end }) => steps.some((step) => step.stepId === stepId) && end !== 'undone' && end !== 'undo-failed',
   )
   if (tries.length === 0) return { name, value: 'never', note: 'the run has not restarted the server' }

@@ -1,6 +1,6 @@
 import * as Plot from '@observablehq/plot'
 import { duration } from '../../base/duration.ts'
-import type { Pause, RunStory } from '../run-story.ts'
+import type { Pause, RunHistory } from '../run-history.ts'
 import { isNarrow, shownText } from './figure.ts'
 
 /** Positions of times in a picture of a run. Long pauses are shortened, to leave room for the rest. */
@@ -81,8 +81,8 @@ function spansBetween(whole: Span, cut: readonly Span[]): Span[] {
 const clock = (ms: number, stepMs: number) => new Date(ms).toISOString().slice(11, stepMs < minutes ? 19 : 16)
 
 /** The same time is at the same position in all pictures with the same width and margins. */
-export function axisOf(story: RunStory, width: number): TimeAxis {
-  return timeAxis({ fromMs: story.fromMs, untilMs: story.untilMs }, story.pauses, isNarrow(width) ? 4 : 8)
+export function axisOf(history: RunHistory, width: number): TimeAxis {
+  return timeAxis({ fromMs: history.fromMs, untilMs: history.untilMs }, history.pauses, isNarrow(width) ? 4 : 8)
 }
 
 /** Options for Plot's scale. */

@@ -2,7 +2,7 @@ import * as Plot from '@observablehq/plot'
 import { duration } from '../../base/duration.ts'
 import type { Plan } from '../../engine/model.ts'
 import type { Interruption } from '../outages.ts'
-import type { RunStory, TaskEnd } from '../run-story.ts'
+import type { RunHistory, TaskEnd } from '../run-history.ts'
 import { isNarrow, type Picture, shortened, shownText } from './figure.ts'
 import { apart, axisOf, pauseMarks, pixelsOf, place, timeScale } from './time-axis.ts'
 
@@ -19,7 +19,7 @@ export interface Band {
 
 export interface Timeline {
   plan: Plan
-  story: RunStory
+  history: RunHistory
   /** Rows: the cluster and the nodes. */
   targets: readonly string[]
   bands: readonly Band[]
@@ -45,8 +45,8 @@ const rowHeight = 30
 const leastPixels = 2
 
 /** Rows of bars over the time of the run: phases, checks, the changes of each target, and outages. */
-export function timelinePicture({ plan, story, targets, bands, away }: Timeline, width: number): Picture {
-  const axis = axisOf(story, width)
+export function timelinePicture({ plan, history, targets, bands, away }: Timeline, width: number): Picture {
+  const axis = axisOf(history, width)
   const marginLeft = isNarrow(width) ? 76 : 96
   const marginRight = isNarrow(width) ? 14 : 30
   const msPerPixel = axis.length / (width - marginLeft - marginRight)
@@ -65,14 +65,14 @@ export function timelinePicture({ plan, story, targets, bands, away }: Timeline,
     const title = shownText(`${full}: ${duration(band.endMs - band.startMs)}`)
     return { row: 'phases', x1, x2, middle: (x1 + x2) / 2, text: shownText(text), title }
   })
-  const checks = story.steps
+  const checks = history.steps
     .filter(({ stepId }) => stepOf.get(stepId)?.kind !== 'change')
     .map(({ stepId, startMs, endMs }) => ({
       row: 'checks',
       ...bar(startMs, endMs),
       title: shownText(`${titleOf(stepId)}: ${duration(endMs - startMs)}`),
     }))
-  const tasks = story.tasks.map(({ stepId, target, end, startMs, endMs, error }) => ({
+  const tasks = history.tasks.map(({ stepId, target, end, startMs, endMs, error }) => ({
     row: target,
     ...bar(startMs, endMs),
     colour: ends[end].colour,
@@ -82,7 +82,7 @@ export function timelinePicture({ plan, story, targets, bands, away }: Timeline,
   }))
   const interrupted = away.map((one) => ({
     row: 'outage',
-    ...bar(one.startMs, one.endMs ?? story.untilMs),
+    ...bar(one.startMs, one.endMs ?? history.untilMs),
     text: one.endMs === null ? 'not ended' : duration(one.endMs - one.startMs),
     title: awayText(one),
   }))
@@ -114,7 +114,7 @@ export function timelinePicture({ plan, story, targets, bands, away }: Timeline,
       paddingInner: 0.3,
     },
     marks: [
-      ...pauseMarks(axis, story.pauses, width - marginLeft - marginRight),
+      ...pauseMarks(axis, history.pauses, width - marginLeft - marginRight),
       Plot.barX(phases, { ...barOf, fill: 'var(--band)', inset: 0.5 }),
       Plot.text(phases, { x: 'middle', y: 'row', text: 'text', fill: 'var(--ink)' }),
       Plot.barX(checks, { ...barOf, fill: 'var(--check)' }),

@@ -3,7 +3,7 @@ import { CLUSTER, type Plan } from '../../engine/model.ts'
 import type { JournalEntry } from '../../engine/records.ts'
 import { stepOutages } from '../outages.ts'
 import { isEffective, rollbackTitle, stepNumber } from '../plan-summary.ts'
-import { activeMs, type RunStory, runStory, type TaskEnd, whyPaused } from '../run-story.ts'
+import { activeMs, type RunHistory, runHistory, type TaskEnd, whyPaused } from '../run-history.ts'
 import { figure } from './figure.ts'
 import { html, htmlTable, type Markup, numeric } from './html.ts'
 import type { ReportData, RunData } from './report-data.ts'
@@ -19,28 +19,28 @@ ${notableEvents(data.plan, data.journal)}
 
 /** @param nowMs the time, while the run goes on */
 export function timelineFigure({ plan, journal, pairs, beforehand }: RunData, nowMs: number | null = null): Markup {
-  const story = runStory(plan, journal, nowMs)
-  const bands = phaseBands(plan, story, journal)
+  const history = runHistory(plan, journal, nowMs)
+  const bands = phaseBands(plan, history, journal)
   const away = stepOutages(plan, journal, pairs, beforehand).flatMap(({ lasted, what }) =>
     (lasted ?? []).map((one) => ({ ...one, what })),
   )
-  const timeline: Timeline = { plan, story, targets: targetsOf(plan), bands, away }
+  const timeline: Timeline = { plan, history, targets: targetsOf(plan), bands, away }
   return figure({
     title: 'The run, node by node',
-    says: storyText(timeline),
+    says: historyText(timeline),
     legend: legend(timeline),
     picture: (width) => timelinePicture(timeline, width),
-    table: stepTable(plan, story),
+    table: stepTable(plan, history),
   })
 }
 
-function legend({ story, bands, away }: Timeline): Markup {
-  const used = new Set(story.tasks.map(({ end }) => end))
+function legend({ history, bands, away }: Timeline): Markup {
+  const used = new Set(history.tasks.map(({ end }) => end))
   return html`<ul class="legend">
 ${[...used].map((end) => html`<li><span class="swatch ${end}"></span>${ends[end].name}</li>`)}
 <li><span class="swatch check"></span>check or record</li>
 ${away.length > 0 ? html`<li><span class="swatch away"></span>interrupted</li>` : null}
-${story.pauses.length > 0 ? html`<li><span class="swatch pause"></span>run paused</li>` : null}
+${history.pauses.length > 0 ? html`<li><span class="swatch pause"></span>run paused</li>` : null}
 </ul>
 <ol class="phases">${bands.map(({ number, title, startMs, endMs }) => html`<li value="${number}">${title} <span class="quiet">${duration(endMs - startMs)}</span></li>`)}</ol>`
 }
@@ -52,10 +52,10 @@ function targetsOf(plan: Plan): string[] {
 }
 
 /** Phases and rollbacks in the order in which they ran. */
-function phaseBands(plan: Plan, story: RunStory, journal: ReportData['journal']): Band[] {
+function phaseBands(plan: Plan, history: RunHistory, journal: ReportData['journal']): Band[] {
   const titles = new Map(plan.steps.map(({ phaseId, phaseTitle }) => [phaseId, phaseTitle]))
   const bands: (Band & { phaseId: string })[] = []
-  for (const { phaseId, startMs, endMs } of story.steps) {
+  for (const { phaseId, startMs, endMs } of history.steps) {
     const last = bands.at(-1)
     if (last?.phaseId === phaseId) last.endMs = endMs
     else bands.push({ phaseId, number: bands.length + 1, title: titles.get(phaseId) ?? phaseId, startMs, endMs })
@@ -66,7 +66,7 @@ function phaseBands(plan: Plan, story: RunStory, journal: ReportData['journal'])
     return {
       title: 'Rollback',
       startMs: Date.parse(time),
-      endMs: over === undefined ? story.untilMs : Date.parse(over.time),
+      endMs: over === undefined ? history.untilMs : Date.parse(over.time),
     }
   })
   return [...bands, ...back]
@@ -74,12 +74,12 @@ function phaseBands(plan: Plan, story: RunStory, journal: ReportData['journal'])
     .map(({ title, startMs, endMs }, index) => ({ number: index + 1, title, startMs, endMs }))
 }
 
-function storyText({ story, targets, away }: Timeline): string {
-  const count = (end: TaskEnd) => story.tasks.filter((task) => task.end === end).length
+function historyText({ history, targets, away }: Timeline): string {
+  const count = (end: TaskEnd) => history.tasks.filter((task) => task.end === end).length
   const failed = count('failed') + count('undo-failed')
-  const killed = story.pauses.filter(({ reason }) => reason === null).length
+  const killed = history.pauses.filter(({ reason }) => reason === null).length
   return [
-    `${count('done')} changes on ${placesText(targets)} in ${duration(activeMs(story))}.`,
+    `${count('done')} changes on ${placesText(targets)} in ${duration(activeMs(history))}.`,
     failed > 0 ? `${failed} failed.` : 'None failed.',
     count('undone') > 0 ? `${count('undone')} were rolled back.` : '',
     killed > 0 ? `migrate was killed ${times(killed)}, and the run was resumed.` : '',
@@ -96,16 +96,16 @@ const placesText = (targets: readonly string[]) => {
 
 const times = (count: number) => (count === 1 ? 'once' : `${count} times`)
 
-function stepTable(plan: Plan, story: RunStory): Markup {
+function stepTable(plan: Plan, history: RunHistory): Markup {
   const stepOf = new Map(
     plan.steps.map((step) => [
       step.stepId,
       { ...step, number: isEffective(step) ? stepNumber(plan, step.stepId) : '' },
     ]),
   )
-  const steps = story.steps.map((one) => {
+  const steps = history.steps.map((one) => {
     const step = stepOf.get(one.stepId)
-    const tasks = story.tasks.filter(
+    const tasks = history.tasks.filter(
       ({ stepId, startMs }) => stepId === one.stepId && startMs >= one.startMs && startMs <= one.endMs,
     )
     const doubt = tasks.some(({ end }) => end === 'in-doubt') ? ', a task has an unknown result' : ''
@@ -113,7 +113,7 @@ function stepTable(plan: Plan, story: RunStory): Markup {
     const cells = [step?.number ?? '', step?.title ?? one.stepId, tasks.map(({ target }) => target).join(' ')]
     return { ...one, cells, end }
   })
-  const undone = story.tasks
+  const undone = history.tasks
     .filter(({ end }) => end === 'undone' || end === 'undo-failed')
     .map((task) => {
       const step = stepOf.get(task.stepId)
@@ -127,8 +127,8 @@ function stepTable(plan: Plan, story: RunStory): Markup {
       .toSorted((a, b) => a.startMs - b.startMs)
       .map(({ startMs, cells, endMs, end }) => [
         ...cells,
-        clockSince(startMs, story.fromMs),
-        since(startMs, story.fromMs),
+        clockSince(startMs, history.fromMs),
+        since(startMs, history.fromMs),
         duration(endMs - startMs),
         end,
       ]),

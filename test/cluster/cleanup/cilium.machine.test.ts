@@ -6,7 +6,7 @@ import { placeProgram } from '../../support/program.ts'
 const quoted = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`
 const path = `${process.env.PATH}:/usr/sbin:/sbin`
 
-/** Runs `before`, the order twice with `kept`, then `after`, in namespaces of their own. Returns what `after` prints. */
+/** Runs `before`, the request twice with `kept`, then `after`, in namespaces of their own. Returns what `after` prints. */
 function freed(parts: { before: string; kept?: readonly string[]; after: string }): string {
   const clean = `echo ${quoted(JSON.stringify({ files: ciliumFiles, kept: parts.kept ?? [] }))} | /mnt/program cilium-leftovers >/dev/null`
   const input = `

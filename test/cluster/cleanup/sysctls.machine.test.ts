@@ -78,7 +78,7 @@ cat /proc/sys/net/ipv4/conf/all/rp_filter /proc/sys/net/ipv4/ip_forward`)
     expect(lines).toEqual(['2', '1'])
   })
 
-  test('one that the kernel refuses fails the order, after the others are back', () => {
+  test('one that the kernel refuses fails the request, after the others are back', () => {
     const lines = run(`
 ${asCilium}
 restore 'net.ipv4.conf.all.rp_filter none' 'kernel.timer_migration 1' 2>/mnt/said || echo $?

@@ -18,7 +18,7 @@ const facts = onFlannel(({ kernel }) =>
   }),
 )
 
-/** What each order restore-sysctls is given. */
+/** What each request restore-sysctls is given. */
 async function restored<Change>(undo: Undo<World, Change>, change: Change, cilium = {}): Promise<string[][]> {
   const calls: string[][] = []
   const run = async ({ argv, stdin }: Command) => {

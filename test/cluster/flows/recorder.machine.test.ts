@@ -6,7 +6,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { flowName } from '../../../src/cluster/flows/names.ts'
 import { glanceAtFlows, readRecording, startRecording } from '../../../src/cluster/flows/recorder.ts'
 import { readTraffic, removeWatcher, startWatcher } from '../../../src/cluster/flows/watcher.ts'
-import { askProbe } from '../../../src/cluster/probes/orders.ts'
+import { askProbe } from '../../../src/cluster/probes/requests.ts'
 import { agentSocket } from '../../support/program.ts'
 import { describeOnNodes, eventually, makeCluster } from '../in-place/support/cluster.ts'
 import { type Pod, startPod } from '../in-place/support/pods.ts'
@@ -117,8 +117,8 @@ describeOnNodes('the recorder of flows', () => {
   test("leaves out what we try from a new pod, but not that pod's own connection to the same port", async () => {
     const { access, web, near, db, read } = await recordedCluster()
     async function tried({ uid }: Pod, port: number) {
-      const order = { uid, address: db.address, port, networkWithinMs: 5000, forMs: 3000 }
-      return (await askProbe(access.nodes.get('n0'), 'try-fresh-pod', order, reading)).attempts.map(
+      const request = { uid, address: db.address, port, networkWithinMs: 5000, forMs: 3000 }
+      return (await askProbe(access.nodes.get('n0'), 'try-fresh-pod', request, reading)).attempts.map(
         (one) => one.outcome,
       )
     }

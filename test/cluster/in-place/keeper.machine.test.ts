@@ -57,7 +57,7 @@ describeOnNodes('the keeper', () => {
       'the node has switched back by itself',
     )
 
-    // The last renewal counts, whatever the order said.
+    // The last renewal counts, whatever the request said.
     await cluster.propose('cilium')
     expect(await carrier(here, there)).toBe('cilium')
     const meanwhile = await open(here, there)
@@ -67,7 +67,7 @@ describeOnNodes('the keeper', () => {
     expect(await carrier(here, there)).toBe('flannel')
   })
 
-  test('follows the ConfigMap without an order, and remembers it for a boot without the API', async () => {
+  test('follows the ConfigMap without a request, and remembers it for a boot without the API', async () => {
     const { cluster, n0, here, there } = await twoPods()
     await cluster.adopt()
     await cluster.tellAll('get-ready')
@@ -80,7 +80,7 @@ describeOnNodes('the keeper', () => {
     await n0.sh(`systemctl restart ${keeper}`)
     expect(n0.network()).toBe('cilium')
 
-    // An order to go back needs no API, and holds after its lease.
+    // A request to go back needs no API, and holds after its lease.
     await cluster.propose('flannel', 0)
     await cluster.onAll((node) => node.sh(`systemctl restart ${keeper}`))
     expect(await carrier(here, there)).toBe('flannel')
@@ -179,7 +179,7 @@ describeOnNodes('the keeper', () => {
     expect(await pinned()).toBe(before)
   })
 
-  test('an order that comes after its end does not switch the node in the next run', async () => {
+  test('a request that comes after its end does not switch the node in the next run', async () => {
     const { n0 } = await twoPods()
     await n0.tell(...n0.commands.standBy('flannel'))
     const late = { network: 'cilium', atMs: await n0.uptimeMs(), forMs: 600_000, ...anyTime }
@@ -192,7 +192,7 @@ describeOnNodes('the keeper', () => {
   test("says so when a route to Cilium can't be written, and goes back all the same without one to flannel", async () => {
     const { cluster, n0 } = await twoPods()
     await cluster.adopt()
-    const [there, back] = [await cluster.order('cilium'), await cluster.order('flannel')]
+    const [there, back] = [await cluster.request('cilium'), await cluster.request('flannel')]
     await n0.sh('cd /var/lib/cni-migrate/handover; sed -i "s/ dev [^ ]*/ dev gone/" routes-cilium routes-flannel')
     await expect(n0.tell(...there)).rejects.toThrow('no route through gone')
     await n0.tell(...back)
@@ -212,13 +212,13 @@ describeOnNodes('the keeper', () => {
     const { cluster, n0, here, there } = await twoPods()
     await cluster.adopt()
     const uptimeMs = await n0.uptimeMs()
-    const order = (network: string, inMs: number) =>
+    const request = (network: string, inMs: number) =>
       n0.tell('propose', { network, atMs: uptimeMs + inMs, forMs: 10_000, earlyMs: 6_000, lateMs: 3_000 })
-    await expect(order('cilium', -3_000)).rejects.toThrow('came too late')
-    await expect(order('cilium', 600_000)).rejects.toThrow('too far ahead')
+    await expect(request('cilium', -3_000)).rejects.toThrow('came too late')
+    await expect(request('cilium', 600_000)).rejects.toThrow('too far ahead')
     // The way back is never refused, and does not wait for such a moment.
-    await order('flannel', -3_000)
-    await order('flannel', 600_000)
+    await request('flannel', -3_000)
+    await request('flannel', 600_000)
     await expect(n0.tell('commit')).rejects.toThrow('flannel carries the pods')
 
     await cluster.switchTo('cilium')
@@ -228,7 +228,7 @@ describeOnNodes('the keeper', () => {
     await n0.sh('touch /opt/cni/bin/portmap')
 
     await cluster.tellAll('commit')
-    await expect(order('flannel', 0)).rejects.toThrow('committed to Cilium')
+    await expect(request('flannel', 0)).rejects.toThrow('committed to Cilium')
     await cluster.tellAll('renew', { network: 'cilium', forMs: 0 })
     await cluster.decide('flannel')
     await cluster.hearOf('flannel')

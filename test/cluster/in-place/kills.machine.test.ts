@@ -42,7 +42,7 @@ describeOnNodes('killed before each of its changes', () => {
     expect(kills).toBeGreaterThan(5)
   })
 
-  test('a switch is finished by the keeper or by the same order, and connections stay open', async () => {
+  test('a switch is finished by the keeper or by the same request, and connections stay open', async () => {
     const { cluster, n0, n1, here, there } = await twoPods()
     await proxy(cluster, there)
     await cluster.adopt()
@@ -50,23 +50,23 @@ describeOnNodes('killed before each of its changes', () => {
     const { outside } = cluster
     const held = await Promise.all([open(here, there), open(outside, there, n0.address, service.nodePort)])
     const flannels = await nodeState(n0)
-    const orderNow = async (node, network: string) => [
+    const requestNow = async (node, network: string) => [
       'propose',
       { network, atMs: await node.uptimeMs(), forMs: 600_000, ...anyTime },
     ]
-    const switchNode = async (node, network: string) => node.tell(...(await orderNow(node, network)))
+    const switchNode = async (node, network: string) => node.tell(...(await requestNow(node, network)))
 
     const kills = await atEachChange(n0, async (change) => {
       await switchNode(n1, 'cilium')
-      const wasKilledThere = await isKilled(n0, await orderNow(n0, 'cilium'), change)
-      // The first change is the note of the order. Without it, the keeper knows of none.
+      const wasKilledThere = await isKilled(n0, await requestNow(n0, 'cilium'), change)
+      // The first change is the note of the request. Without it, the keeper knows of none.
       if (change === 1) await switchNode(n0, 'cilium')
       await eventually(n0.network).toBe('cilium')
       for (const connection of held) await connection.use()
       const fresh = await open(here, there)
 
       await switchNode(n1, 'flannel')
-      const wasKilledBack = await isKilled(n0, await orderNow(n0, 'flannel'), change)
+      const wasKilledBack = await isKilled(n0, await requestNow(n0, 'flannel'), change)
       await switchNode(n0, 'flannel')
       for (const connection of [...held, fresh]) await connection.use()
       expect(await nodeState(n0)).toEqual(flannels)

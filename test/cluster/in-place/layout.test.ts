@@ -3,7 +3,7 @@ import * as layouts from '../../../src/cluster/in-place/layout.ts'
 import { onNetwork } from '../../support/on-network.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
-const { layoutOf, routeText, standByOrder } = layouts
+const { layoutOf, routeText, standByRequest } = layouts
 const textOf = (routes) => routes.map(routeText).join('\n')
 const pinnedRoutes = (layout, network) => textOf(layouts.pinnedRoutes(layout, network))
 const flannelRoutes = (layout) => textOf(layouts.flannelRoutes(layout))
@@ -58,7 +58,7 @@ test("a rollback gives back the whole ranges, without our protocol's number", ()
 
 test('in a large cluster a node has routes to all others, and tries its tunnel to eight', () => {
   const others = Array.from({ length: 30 }, (_, at) => `10.42.${10 + at}.0/24`)
-  const { settings, ciliumRoutes, peers } = standByOrder({ ...layout, others }, 'flannel')
+  const { settings, ciliumRoutes, peers } = standByRequest({ ...layout, others }, 'flannel')
   expect(settings).toEqual({
     families: [{ router: '10.42.2.1', own: '10.42.2.0/23', cluster }],
     flannelMtu: 1450,
@@ -77,14 +77,14 @@ test('with host-gw, both networks route through the other nodes, and pods keep t
   for (const network of ['flannel', 'cilium'])
     expect(pinnedRoutes(direct, network)).toContain(`route replace 10.42.1.128/25 proto 197 via ${address}\n`)
   expect(flannelRoutes(direct)).toContain(`route replace 10.42.1.0/24 via ${address}`)
-  const { settings, peers } = standByOrder(direct, 'flannel')
+  const { settings, peers } = standByRequest(direct, 'flannel')
   expect([settings, peers]).toEqual([{ families: expect.anything(), flannelMtu: 1500, ciliumMtu: 1500 }, []])
 })
 
 test('with WireGuard, a node fences its uplink, and tries its tunnel to all others', () => {
   const others = Array.from({ length: 30 }, (_, at) => `10.42.${10 + at}.0/24`)
   const encrypted = { ...layoutOf(onNetwork('wireguard-native'), 's1', withMtu(1500)), others }
-  const { settings, peers, ...routes } = standByOrder(encrypted, 'flannel')
+  const { settings, peers, ...routes } = standByRequest(encrypted, 'flannel')
   const [flannel, cilium] = [routes.flannelRoutes, routes.ciliumRoutes].map(textOf)
   const fence = { device: 'eth0', port: 8473 }
   expect(settings).toMatchObject({ flannelMtu: 1420, ciliumMtu: 1355, flannelLink: 'flannel-wg', fence })
@@ -96,7 +96,7 @@ test('with WireGuard, a node fences its uplink, and tries its tunnel to all othe
 
 test('if dual-stack, the ranges of IPv6 are pinned too', () => {
   const both = layoutOf(onNetwork('vxlan', { dualStack: true }), 's1', withMtu(1500))
-  expect(standByOrder(both, 'flannel').settings.families[1]).toEqual({
+  expect(standByRequest(both, 'flannel').settings.families[1]).toEqual({
     router: 'fd00:42::1',
     own: 'fd00:42::/64',
     cluster: 'fd00:42::/56',

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { parseSections, sectionsScript } from '../../../src/cluster/facts/sections.ts'
-import { movedFamily, podsMended } from '../../../src/cluster/in-place/moved-pods.ts'
+import { movedFamily, podsRepaired } from '../../../src/cluster/in-place/moved-pods.ts'
 import { renewKeeper } from '../../../src/cluster/in-place/standby.ts'
 import { digest, programs } from '../../support/program.ts'
 import { describeOnNodes, eventually, twoPods } from './support/cluster.ts'
@@ -74,7 +74,7 @@ describeOnNodes("a moved pod's interface", () => {
     await expectEchoes()
   })
 
-  test("is as Cilium's own, is mended if an earlier release has moved it, and Cilium's own is released as flannel's", async () => {
+  test("is as Cilium's own, is repaired if an earlier release has moved it, and Cilium's own is released as flannel's", async () => {
     const { cluster, n0, here } = await twoPods()
     const flannels = await shapeOf(here)
     await cluster.adopt()
@@ -88,7 +88,7 @@ describeOnNodes("a moved pod's interface", () => {
     await asEarlierRelease(here)
     expect(await moved(n0)).toEqual({ like: [], unlike: ['shop/here'] })
     const held = await open(native, here)
-    await podsMended.apply(n0.world(), n0.name, {}, { remainingMs: () => 60_000 })
+    await podsRepaired.apply(n0.world(), n0.name, {}, { remainingMs: () => 60_000 })
     expect(await shapeOf(here)).toEqual(adopted)
     expect(await echo(n0, here, 1440)).toBe(1440)
     await held.use()
@@ -147,7 +147,7 @@ describeOnNodes("a moved pod's interface", () => {
     await here.sh(`ip route add ${subnet} ${here.address} mtu 1450; ip route delete ${n0.router}`)
     expect((await moved(n0)).unlike).toContain('shop/here')
 
-    await podsMended.apply(n0.world(), n0.name, {}, { remainingMs: () => 60_000 })
+    await podsRepaired.apply(n0.world(), n0.name, {}, { remainingMs: () => 60_000 })
     expect(await shapeOf(here)).toEqual(adopted)
     expect((await shapeOf(late)).routes).toContain(`${toOffice} mtu 1450`)
     expect((await shapeOf(early)).routes).toEqual(
@@ -155,7 +155,7 @@ describeOnNodes("a moved pod's interface", () => {
     )
   })
 
-  test("is mended in the trial, when the keeper and the CNI plugin take the place of an earlier release's", async () => {
+  test("is repaired in the trial, when the keeper and the CNI plugin take the place of an earlier release's", async () => {
     const { cluster, n0, here, there } = await twoPods()
     await cluster.adopt()
     await cluster.switchTo('cilium')

@@ -7,7 +7,7 @@ import { someFacts } from '../../support/some-facts.ts'
 import { about, answered } from '../collect/sections.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
-const mendedOn = (facts) =>
+const repairedOn = (facts) =>
   plan(runbookOf('after-update', keepInventory), {}, facts, meta)
     .steps.find(({ stepId }) => stepId === 'pods-mended')
     ?.tasks.filter(({ change }) => change !== null)
@@ -27,7 +27,7 @@ test('a node whose program fails is not taken for one without moved pods', async
   expect([await asked(0, JSON.stringify(unlike)), await asked(1, '')]).toEqual([unlike, null])
 })
 
-test("a pod with flannel's MTU blocks, with the command that mends it in the trial and after it", () => {
+test("a pod with flannel's MTU blocks, with the command that repairs it in the trial and after it", () => {
   const found = (facts) => movedPodsAlike(withMoved(facts, { s2: unlike, s3: null, a1: { like: ['a/b'], unlike: [] } }))
   expect(found(keptFacts())).toMatchObject([
     { target: 's2', level: 'blocks', detail: expect.stringContaining('shop/web') },
@@ -38,8 +38,8 @@ test("a pod with flannel's MTU blocks, with the command that mends it in the tri
   expect(found(trialFacts())[0].fix).toMatch(/migrate resume --until trial$/)
 })
 
-test('after-update mends the nodes that have such pods, and those of which it is not known', () => {
-  expect(mendedOn(withMoved(keptFacts(), { s2: unlike, a1: null }))).toEqual(['s2', 'a1'])
-  expect(mendedOn(keptFacts())).toEqual(['s1', 's2', 's3', 'a1'])
-  expect(mendedOn(someFacts())).toBeUndefined()
+test('after-update repairs the nodes that have such pods, and those of which it is not known', () => {
+  expect(repairedOn(withMoved(keptFacts(), { s2: unlike, a1: null }))).toEqual(['s2', 'a1'])
+  expect(repairedOn(keptFacts())).toEqual(['s1', 's2', 's3', 'a1'])
+  expect(repairedOn(someFacts())).toBeUndefined()
 })

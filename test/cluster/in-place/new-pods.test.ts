@@ -33,10 +33,10 @@ function cluster({
   const clock = new ToyClock()
   const beganMs = clock.nowMs()
   const now = () => clock.nowMs() - beganMs
-  const seen = { orders: [], releasedAtMs: null, notes: new Map() }
-  async function answer(node: string, order: string, given) {
-    seen.orders.push({ node, order, atMs: now(), ...given })
-    if (order === 'identify') {
+  const seen = { requests: [], releasedAtMs: null, notes: new Map() }
+  async function answer(node: string, request: string, given) {
+    seen.requests.push({ node, request, atMs: now(), ...given })
+    if (request === 'identify') {
       const identity = node === 's1' ? 1000 : identityOn(node, now())
       if (identity instanceof Error) throw identity
       return { isBuilt: true, identities: given.addresses.map(() => identity) }
@@ -59,7 +59,7 @@ function cluster({
   /** Each of the tasks applies and verifies, for `takesMs` each. */
   async function step(restarts: 'K3s' | 'agents', takesMs: number, targets = ['s1']) {
     const work = async () => {
-      seen.orders.push({ order: 'restart' })
+      seen.requests.push({ request: 'restart' })
       await clock.sleep(takesMs)
     }
     const { operation } = holdingNewPods({ operation: { apply: work, verify: work, undo: {} } }, restarts)
@@ -69,15 +69,15 @@ function cluster({
     }
     await Promise.all(targets.map((target) => run(target)))
   }
-  return { seen, step, clock, world, sent: (order: string) => seen.orders.filter((one) => one.order === order) }
+  return { seen, step, clock, world, sent: (request: string) => seen.requests.filter((one) => one.order === request) }
 }
 
 test('all keepers hold before the restart, and a pod starts when the nodes give it one identity', async () => {
   const { seen, step } = cluster({ identityOn: (_, atMs) => (atMs < 3_000 ? 0 : atMs < 6_000 ? 999 : 1000) })
   await step('K3s', 10_000)
-  const before = seen.orders.slice(
+  const before = seen.requests.slice(
     0,
-    seen.orders.findIndex(({ order }) => order === 'restart'),
+    seen.requests.findIndex(({ request }) => request === 'restart'),
   )
   expect(before.filter(({ waitMs }) => waitMs === 0)).toMatchObject([
     { node: 's1', forMs: 15_000 },
@@ -112,7 +112,7 @@ test('a node whose pods no policy protects is not asked', async () => {
   expect(sent('identify').map(({ node }) => node)).toEqual(['s1', 'a1'])
 })
 
-test('while no pod waits, a node gets one order in 10 s, however many tasks run, and none after them', async () => {
+test('while no pod waits, a node gets one request in 10 s, however many tasks run, and none after them', async () => {
   const agents = Array.from({ length: 30 }, (_, at) => `a${at}`)
   const { step, sent, clock } = cluster({ agents, podAtMs: Number.POSITIVE_INFINITY })
   await step('K3s', 14_000, agents.slice(0, 10))

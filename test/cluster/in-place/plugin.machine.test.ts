@@ -19,12 +19,12 @@ describeOnNodes('pods that start and end during the handover', () => {
     await expectOnly(n0, here, early)
     expect(await carrier(there, early)).toBe('flannel')
 
-    const order = await cluster.order('cilium')
+    const request = await cluster.request('cilium')
     const [first, second] = await Promise.all([
       startPod(n0, 'first'),
       startPod(n0, 'second'),
       early.end(),
-      cluster.tellAll(...order),
+      cluster.tellAll(...request),
     ])
     const late = await startPod(n0, 'late')
     // A node that names another network refuses to renew its lease.
@@ -121,7 +121,7 @@ describeOnNodes('pods that start and end during the handover', () => {
     expect(await n0.sh('ls -A /etc/cni/net.d')).toBe('05-cilium.conflist')
   })
 
-  test('an order to hold waits for a pod or for the next order, and the node measures the wait', async () => {
+  test('a request to hold waits for a pod or for the next request, and the node measures the wait', async () => {
     const { cluster, n0 } = await twoPods()
     await cluster.adopt()
     await cluster.switchTo('cilium')

@@ -1,7 +1,7 @@
 /**
- * Plays the same stories to the real keeper and to the simulator's, and compares them after every act.
+ * Plays the same scenarios to the real keeper and to the simulator's, and compares them after every act.
  * A switch must not come before its moment, and must have come once the keeper has had a round after it. So a busy machine
- * only slows the test. The one order that must be quick has over 10 s: see `backAfterLease`.
+ * only slows the test. The one request that must be quick has over 10 s: see `backAfterLease`.
  */
 import { expect, test } from 'vitest'
 import type { Network } from '../../../src/cluster/in-place/facts.ts'
@@ -11,7 +11,7 @@ import { type Keeper, realKeeper, simulatedKeeper } from './support/keepers.ts'
 /** `seen` is compared. `momentMs`: the uptime before which the act's last switch must not come. */
 type Act = (keeper: Keeper) => Promise<{ seen?: unknown; momentMs?: number }>
 /** Each act has a title, and the network that carries the node after it. */
-type Story = [title: string, act: Act, network: Network][]
+type Scenario = [title: string, act: Act, network: Network][]
 
 /** Longer than the test may take. */
 const longMs = 600_000
@@ -32,11 +32,11 @@ async function answer(keeper: Keeper, ...words: Words) {
   return code === 0 ? 'done' : `refused: ${stderr.trim()}`
 }
 
-const order =
+const request =
   (...words: Words): Act =>
   async (keeper) => ({ seen: await answer(keeper, ...words) })
 
-/** `inMs`: from the node's clock to the moment. An order that was delayed has a moment in the past. */
+/** `inMs`: from the node's clock to the moment. A request that was delayed has a moment in the past. */
 const propose =
   (network: Network, inMs: number, { leaseMs = longMs, earlyMs = 60_000, lateMs = 60_000, times = 1 } = {}): Act =>
   async (keeper) => {
@@ -63,15 +63,15 @@ const runsOut =
     return { seen, momentMs: momentMs + shortMs }
   }
 
-/** The lease is the longest that a run gives, and the order back names a moment long after its end. */
+/** The lease is the longest that a run gives, and the request back names a moment long after its end. */
 const backAfterLease: Act = async (keeper) => {
   const { momentMs } = await renew('cilium', 13_000)(keeper)
   const { seen } = await propose('flannel', 100_000, { earlyMs: longMs })(keeper)
   return { seen, momentMs: momentMs + 13_000 }
 }
 
-/** Sends an order while one for flannel waits for its moment. That one has arrived when the node's decision is flannel. */
-const behindOrderBack =
+/** Sends a request while one for flannel waits for its moment. That one has arrived when the node's decision is flannel. */
+const behindRequestBack =
   (wordsOf: (atMs: number) => Words): Act =>
   async (keeper) => {
     const atMs = (await clock(keeper)) + 4_000
@@ -100,8 +100,8 @@ const ciliumFiles = quietly((keeper) =>
   ]),
 )
 
-const stories: Record<string, Story> = {
-  'early and late orders': [
+const scenarios: Record<string, Scenario> = {
+  'early and late requests': [
     ['Cilium, too late', propose('cilium', -3_000, { lateMs: 3_000 }), 'flannel'],
     ['Cilium, too early', propose('cilium', longMs), 'flannel'],
     ['Cilium, early', propose('cilium', 3_000), 'cilium'],
@@ -111,32 +111,32 @@ const stories: Record<string, Story> = {
     ['Cilium', propose('cilium', 0), 'cilium'],
     ['flannel, too early', propose('flannel', longMs), 'flannel'],
     ['Cilium again', propose('cilium', 0), 'cilium'],
-    ['flannel, without a moment', order(...proposal('flannel', 0, longMs, 0, 3_000)), 'flannel'],
+    ['flannel, without a moment', request(...proposal('flannel', 0, longMs, 0, 3_000)), 'flannel'],
   ],
   leases: [
-    ['an order without renewal', runsOut(propose('cilium', 1_000, { leaseMs: shortMs })), 'flannel'],
+    ['a request without renewal', runsOut(propose('cilium', 1_000, { leaseMs: shortMs })), 'flannel'],
     ['a renewal after that', renew('cilium', longMs), 'flannel'],
-    ['an order whose lease ended on the way', propose('cilium', -5_000, { leaseMs: shortMs }), 'flannel'],
+    ['a request whose lease ended on the way', propose('cilium', -5_000, { leaseMs: shortMs }), 'flannel'],
     ['Cilium', propose('cilium', 0), 'cilium'],
     ['a renewal of the other network', renew('flannel', 0), 'cilium'],
-    ['the keeper restarts', order('take-over', { pluginFolder: '/var/lib/rancher/k3s/data/cni' }), 'cilium'],
+    ['the keeper restarts', request('take-over', { pluginFolder: '/var/lib/rancher/k3s/data/cni' }), 'cilium'],
     ['a last renewal', runsOut(renew('cilium', shortMs)), 'flannel'],
   ],
-  'an order back and the lease': [
+  'a request back and the lease': [
     ['Cilium', propose('cilium', 0), 'cilium'],
     ['flannel, after the end of the lease', backAfterLease, 'flannel'],
     ['the API says Cilium', api('cilium'), 'flannel'],
     ['a last renewal', runsOut(renew('flannel', shortMs)), 'cilium'],
   ],
-  'orders that meet': [
+  'requests that meet': [
     ['the API says Cilium', api('cilium'), 'cilium'],
     ['it is down', api(null), 'cilium'],
-    ['a renewal waits its turn', behindOrderBack(() => ['renew', { network: 'cilium', forMs: longMs }]), 'flannel'],
+    ['a renewal waits its turn', behindRequestBack(() => ['renew', { network: 'cilium', forMs: longMs }]), 'flannel'],
     ['the API says Cilium again', api('cilium'), 'flannel'],
     ['it is down again', api(null), 'flannel'],
     [
-      'an order gets late as it waits',
-      behindOrderBack((atMs) => proposal('cilium', atMs - 3_000, longMs, 60_000, 3_000)),
+      'a request gets late as it waits',
+      behindRequestBack((atMs) => proposal('cilium', atMs - 3_000, longMs, 60_000, 3_000)),
       'flannel',
     ],
   ],
@@ -166,15 +166,15 @@ const stories: Record<string, Story> = {
     ['a boot keeps the decision', boot, 'cilium'],
   ],
   'the commit': [
-    ["without Cilium's files", order('commit'), 'flannel'],
+    ["without Cilium's files", request('commit'), 'flannel'],
     ['the files come', ciliumFiles, 'flannel'],
-    ['on flannel', order('commit'), 'flannel'],
+    ['on flannel', request('commit'), 'flannel'],
     ['Cilium', propose('cilium', 0), 'cilium'],
-    ['on Cilium', order('commit'), 'cilium'],
+    ['on Cilium', request('commit'), 'cilium'],
     ['the lease ends', renew('cilium', 0), 'cilium'],
-    ['a delayed order back', order(...proposal('flannel', 0, longMs, 0, 3_000)), 'cilium'],
+    ['a delayed request back', request(...proposal('flannel', 0, longMs, 0, 3_000)), 'cilium'],
     ['a boot', boot, 'cilium'],
-    ['it is undone', order('uncommit'), 'flannel'],
+    ['it is undone', request('uncommit'), 'flannel'],
   ],
 }
 
@@ -197,9 +197,9 @@ async function compare(real: Keeper, simulated: Keeper, act: Act, network: Netwo
   expect(expected).toMatchObject({ keeperRuns: true, network })
 }
 
-async function play(name: string, story: Story) {
+async function play(name: string, scenario: Scenario) {
   const [{ keeper: real, standBy }, simulated] = [await realKeeper(), simulatedKeeper()]
-  const whole: Story = [['stand by', order(...standBy('flannel')), 'flannel'], ...story]
+  const whole: Scenario = [['stand by', request(...standBy('flannel')), 'flannel'], ...scenario]
   for (const [title, act, network] of whole)
     await compare(real, simulated, act, network).catch((error) => {
       throw Object.assign(error, { message: `${name}: ${title}: ${error.message}` })
@@ -209,7 +209,7 @@ async function play(name: string, story: Story) {
 describeOnNodes("the simulator's keeper", () => {
   test('does what the real one does', async () => {
     // All at once, because keepers mostly sleep.
-    const ends = await Promise.allSettled(Object.entries(stories).map(([name, story]) => play(name, story)))
+    const ends = await Promise.allSettled(Object.entries(scenarios).map(([name, scenario]) => play(name, scenario)))
     const errors = ends.flatMap((end) => (end.status === 'rejected' ? [end.reason] : []))
     if (errors.length > 0) throw new AggregateError(errors)
   })

@@ -12,9 +12,9 @@ describeOnNodes('a slow node', () => {
     await cluster.adopt()
     await balance(cluster, there, second)
     const ofFlannel = await open(here, there, service.address, service.port)
-    const order = await cluster.order('cilium')
+    const request = await cluster.request('cilium')
     await n0.agent.call('hang')
-    await cluster.tellAll(...order)
+    await cluster.tellAll(...request)
     await ofFlannel.use()
 
     const ofCilium = await open(here, second, service.address, service.port)
@@ -24,7 +24,7 @@ describeOnNodes('a slow node', () => {
     expect(await carrier(here, there)).toBe('flannel')
   })
 
-  test('begins ahead of the moment, and neither the order nor the keeper switches before it', async () => {
+  test('begins ahead of the moment, and neither the request nor the keeper switches before it', async () => {
     const { cluster, n0, here, there } = await twoPods()
     await cluster.adopt()
     await cluster.tellAll('get-ready')
@@ -32,7 +32,7 @@ describeOnNodes('a slow node', () => {
     const atMs = (await n0.uptimeMs()) + 500_000
     const notingGroup = ['sh', '-c', 'echo $$ > /run/order; exec "$@"', 'sh']
     const given = { network: 'cilium', atMs, forMs: 10_000, earlyMs: 600_000, lateMs: 3_000 }
-    const order = n0.attempt(['propose', given], notingGroup)
+    const request = n0.attempt(['propose', given], notingGroup)
     /** The programs with a thread that sleeps in the kernel until the moment. */
     const waiting = async () =>
       (await n0.sh('ps -eLo wchan:30,time,args')).match(/(?<=nanosleep .*\/data\/cni-migrate\/\S+ )\w+/g) ?? []
@@ -40,7 +40,7 @@ describeOnNodes('a slow node', () => {
     expect(await carrier(here, there)).toBe('flannel')
 
     await n0.sh('kill -KILL -$(cat /run/order)')
-    await order
+    await request
     await eventually(waiting).toEqual(['keep'])
     expect([n0.network(), await carrier(here, there)]).toEqual(['flannel', 'flannel'])
   })
@@ -59,7 +59,7 @@ describeOnNodes('a slow node', () => {
     }).toBe('cilium')
   })
 
-  test('is not kept on Cilium beyond its lease by an order to go back later', async () => {
+  test('is not kept on Cilium beyond its lease by a request to go back later', async () => {
     const { cluster, n0 } = await twoPods()
     await cluster.adopt()
     await cluster.propose('cilium')
@@ -70,7 +70,7 @@ describeOnNodes('a slow node', () => {
     expect([n0.network(), (await n0.uptimeMs()) < atMs]).toEqual(['flannel', true])
   })
 
-  test("is sent the program with an order only if it has another release's", async () => {
+  test("is sent the program with a request only if it has another release's", async () => {
     const { cluster, n0 } = await twoPods()
     await cluster.standBy()
     const inode = () => n0.sh(`stat -c %i ${programs}/${digest}*`)

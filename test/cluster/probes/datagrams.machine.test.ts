@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { readDatagrams } from '../../../src/cluster/probes/datagrams.ts'
 import { datagramsKept } from '../../../src/cluster/probes/datagrams-kept.ts'
-import { askProbe } from '../../../src/cluster/probes/orders.ts'
+import { askProbe } from '../../../src/cluster/probes/requests.ts'
 import { onNetwork } from '../../support/on-network.ts'
 import { someNamespaces } from './some-namespaces.ts'
 import { twoNodesWithUdp } from './some-paths.ts'
@@ -58,7 +58,9 @@ pod6 s1 web-s1 fd00:42::2; pod6 a1 web-a1 fd00:42:0:1::2; pod6 a1 dns fd00:42:0:
 async function cluster({ dualStack = false } = {}) {
   const facts = twoNodesWithUdp()
   if (dualStack) onNetwork('vxlan', { dualStack }, facts).kube.services[0].clusterIp6 = 'fd00:43::53'
-  const { nodes, sh } = await someNamespaces(['s1', 'a1'], setup + (dualStack ? secondFamily : ''), { findsRaces: true })
+  const { nodes, sh } = await someNamespaces(['s1', 'a1'], setup + (dualStack ? secondFamily : ''), {
+    findsRaces: true,
+  })
   // A node asks for its neighbours only once its link-local addresses are proved.
   for (const node of ['s1', 'a1'])
     if (dualStack) await expect.poll(() => sh(node, 'ip -6 addr show tentative')).toBe('')
@@ -129,8 +131,8 @@ describe('datagrams', () => {
     const sinks = [
       { netns: '/run/netns/web-s1', marks: Array.from({ length: 500 }, (_, at) => `${at}`.padEnd(16, 'x')) },
     ]
-    const order = { token: 'ab', forMs: 500, isIpv6: false, sinks }
-    const answer = await askProbe(nodes.get('s1'), 'expect-datagrams', order, { mode: 'read', timeoutMs: 10_000 })
+    const request = { token: 'ab', forMs: 500, isIpv6: false, sinks }
+    const answer = await askProbe(nodes.get('s1'), 'expect-datagrams', request, { mode: 'read', timeoutMs: 10_000 })
     expect(answer.expecting).toEqual([sinks[0].netns])
     await expect.poll(() => sh('web-s1', 'nft list tables; ls /run')).not.toMatch(/cni.migrate/)
   })

@@ -14,7 +14,9 @@ async function tried(onA1: string, before = async (command: Command, _sh) => com
     return `ip -n ${name} address add ${address}/24 dev eth0; ip -n ${name} link set eth0 up; ip -n ${name} link set lo up`
   }
   const setup = `ip netns add s1; ip netns add a1; ip -n s1 link add eth0 type veth peer name eth0 netns a1`
-  const { nodes, sh } = await someNamespaces(['s1', 'a1'], [setup, joined('s1'), joined('a1')].join('\n'), { findsRaces: true })
+  const { nodes, sh } = await someNamespaces(['s1', 'a1'], [setup, joined('s1'), joined('a1')].join('\n'), {
+    findsRaces: true,
+  })
   await sh('a1', onA1)
   const get: Nodes['get'] = (name) => ({
     ...nodes.get(name),

@@ -43,7 +43,7 @@ describe('the chosen ports', () => {
 })
 
 describe('the results', () => {
-  /** Two nodes. `say` gives the answer of each to any order. A text is an error, and null is silence. */
+  /** Two nodes. `say` gives the answer of each to any request. A text is an error, and null is silence. */
   async function between(say: (node: string, given: { paths?: object[] }) => object | string | null) {
     const facts = someFacts()
     facts.nodes = Object.fromEntries(Object.entries(facts.nodes).filter(([name]) => ['s1', 'a1'].includes(name)))

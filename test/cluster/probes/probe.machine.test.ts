@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { parseAttempts } from '../../../src/cluster/probes/attempts.ts'
 import { finishProbe, latestAttempts, probeContinuously, stopProbe } from '../../../src/cluster/probes/continuous.ts'
-import { askProbe } from '../../../src/cluster/probes/orders.ts'
+import { askProbe } from '../../../src/cluster/probes/requests.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
 import { neverMs } from '../../support/never.ts'
 
@@ -80,8 +80,8 @@ const targetsOf = (lines: string[]) =>
 
 /** Only attempts that must time out get a limit that can run out within a test. */
 async function once(lines: string[], attemptMs = 60_000) {
-  const order = { targets: targetsOf(lines), attemptMs }
-  const { attempts } = await askProbe(node, 'connect-probe', order, { mode: 'read', timeoutMs: neverMs })
+  const request = { targets: targetsOf(lines), attemptMs }
+  const { attempts } = await askProbe(node, 'connect-probe', request, { mode: 'read', timeoutMs: neverMs })
   return Object.fromEntries(attempts.map((one) => [one.id, one]))
 }
 

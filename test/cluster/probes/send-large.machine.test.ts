@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
-import { askProbe } from '../../../src/cluster/probes/orders.ts'
+import { askProbe } from '../../../src/cluster/probes/requests.ts'
 import { localNode } from '../../access/ssh/local-node.ts'
 
 // Seen with busybox httpd, in one attempt of five.

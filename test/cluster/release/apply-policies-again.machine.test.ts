@@ -18,7 +18,7 @@ case "$*" in
 esac
 `
 
-/** The modes that were set, then how the order and the agent ended. The test ends an agent that still runs: 143. */
+/** The modes that were set, then how the request and the agent ended. The test ends an agent that still runs: 143. */
 const applied = (mode: string, broken = '') =>
   onContainerHost(
     `mount -t tmpfs tmpfs /var/lib; mount --bind /mnt/bin /usr/local/sbin

@@ -72,9 +72,9 @@ test.each([
     /^blocks .*10.52.0.0/,
   ],
   ['cni: {binPath: /var/lib/rancher/k3s/data/cni}', 'cni: {binPath: /opt/cni/bin}', /^blocks .* => remove cni.binPath/],
-])('%j gets one finding, and none when it is mended', (wrong, mended, finding) => {
+])('%j gets one finding, and none when it is repaired', (wrong, repaired, finding) => {
   expect(judged(wrong)).toEqual([expect.stringMatching(finding)])
-  expect(judged(mended)).toEqual([])
+  expect(judged(repaired)).toEqual([])
 })
 
 test('a rule holds only for its releases', () => {

@@ -6,12 +6,12 @@ import { placeProgram } from '../../support/program.ts'
 
 const masquerade = shellFile(import.meta.url, '../../../src/cluster/stages/masquerade.sh')
 
-/** In namespaces of its own, with the functions `masquerade`, and `order NAME [JSON]` for the nodes' program. */
+/** In namespaces of its own, with the functions `masquerade`, and `request NAME [JSON]` for the nodes' program. */
 function onNode(lines: string): string[] {
   const input = `set -e; PATH=$PATH:/usr/sbin
 mount -t tmpfs none /var/lib; ${placeProgram}
 masquerade() { sh -c ${quote(masquerade)} script "$@"; }
-order() { echo "\${2-{\\}}" | $program $1 >/dev/null; }
+request() { echo "\${2-{\\}}" | $program $1 >/dev/null; }
 ${lines}`
   const { status, stdout, stderr } = spawnSync('unshare', ['--net', '--mount', 'sh', '-s'], { input, encoding: 'utf8' })
   expect(status, stderr).toBe(0)
@@ -34,11 +34,11 @@ test('the copy of the direct routes counts until it is deleted', () => {
     ip address add 192.168.77.11/24 dev eth0
     ip route add 10.42.1.0/24 via 192.168.77.21 proto kernel
     way() { ip route get 10.42.1.5 | grep -o 'dev [^ ]*'; }
-    order drop-copied-routes; order copy-routes
+    request drop-copied-routes; request copy-routes
     ip route replace 10.42.1.0/24 dev cilium_host proto kernel
-    order copy-routes; way
+    request copy-routes; way
     ip route add 10.9.0.0/16 via 192.168.77.1 table 198 proto bird
-    order drop-copied-routes; way
+    request drop-copied-routes; way
     ip rule | grep -c 198 || :
     ip route show table 198 | cut -d ' ' -f 1`,
   )
@@ -51,7 +51,7 @@ test('only devices on which Cilium serves Services lose their programs', () => {
     mkdir -p /sys/fs/bpf/cilium/devices; cd /sys/fs/bpf/cilium/devices
     mkdir -p eth0/links eth1/links cilium_host/links
     touch eth0/links/cil_from_netdev eth0/links/cil_to_netdev eth1/links/cil_from_netdev cilium_host/links/cil_to_host
-    order free-devices; ls -d */links/*`,
+    request free-devices; ls -d */links/*`,
   )
   expect(lines).toEqual(['cilium_host/links/cil_to_host', 'eth1/links/cil_from_netdev'])
 })
@@ -78,7 +78,7 @@ test("portmap gets each running pod's own ports and addresses, whatever its anno
     ${cached('cilium-aa', '/opt', [port])}
     ${cached('cbr0-bb', '/opt', null)}
     ${cached('cbr0-cc', '/ended', [port])}
-    order portmap-again '{"network":"cbr0"}'
+    request portmap-again '{"network":"cbr0"}'
     cat /opt/calls; ls /var/lib/cni/results`,
   )
   expect([id, files]).toEqual(['aa', ['cbr0-aa-eth0', 'cbr0-bb-eth0']])

@@ -93,11 +93,11 @@ test('a run that installed Cilium without the value switches no node, and is tol
 test('the step nodes-reachable adds the value where it lacks, and is done only when the agents have restarted', () => {
   const changeOf = (facts: Facts) =>
     nodesReachableSteps['nodes-reachable']({ inventory: someInventory, facts }).operation.diff(facts, CLUSTER)
-  const mended = 'MTU: 1500\ndefaultLBServiceIPAM: none\n'
-  expect(changeOf(installed('1.19.10', 'MTU: 1500\n'))).toMatchObject({ after: mended })
-  const marked = `${mended}annotations: {cni-migrate.io/held-for: nodes-reachable}\n`
-  expect(changeOf(installed('1.19.10', marked))).toMatchObject({ after: mended })
-  expect(changeOf(installed('1.19.10', mended))).toBeNull()
+  const repaired = 'MTU: 1500\ndefaultLBServiceIPAM: none\n'
+  expect(changeOf(installed('1.19.10', 'MTU: 1500\n'))).toMatchObject({ after: repaired })
+  const marked = `${repaired}annotations: {cni-migrate.io/held-for: nodes-reachable}\n`
+  expect(changeOf(installed('1.19.10', marked))).toMatchObject({ after: repaired })
+  expect(changeOf(installed('1.19.10', repaired))).toBeNull()
   expect(changeOf(installed('1.18.12', 'MTU: 1500\n'))).toBeNull()
   expect(
     changeOf(installed('1.19.10', 'l2announcements: {enabled: true}', withLoadBalancer('192.168.77.200'))),

@@ -66,7 +66,7 @@ test('a pod that starts meanwhile connects from its first moment on: refused at 
       await clock.sleep(60_000, signal).catch(() => {})
     },
   } as unknown as KubeApi
-  // The times below count from the order, not from sending the program.
+  // The times below count from the request, not from sending the program.
   await readAttachments(node)
   const results = join(node.varLib, 'cni', 'results')
   mkdirSync(results, { recursive: true })

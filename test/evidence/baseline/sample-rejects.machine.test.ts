@@ -6,10 +6,10 @@ import { difference, parseSamples } from '../../../src/evidence/baseline/reject-
 import { fixture, tornOnce } from '../../cluster/netfilter/fixtures.ts'
 import { placeProgram } from '../../support/program.ts'
 
-const order = JSON.stringify({ spentMs: 0, sinceMs: 0, ...readingRules })
+const request = JSON.stringify({ spentMs: 0, sinceMs: 0, ...readingRules })
 const look = `mount -t tmpfs none /var/lib
 ${placeProgram}
-look() { printf '{"lengthMs":%s,%s' "\${1:-1}" "\${ORDER#?}" | $program sample-rejects; }`
+look() { printf '{"lengthMs":%s,%s' "\${1:-1}" "\${REQUEST#?}" | $program sample-rejects; }`
 
 /**
  * Runs bash lines in a new network namespace, which has the address of a pod in the fixtures. `look` takes one sample. Returns
@@ -29,7 +29,7 @@ packets() { for _ in $(seq "$1"); do echo x >/dev/udp/192.0.2.9/9 || :; done 2>/
 printf %s "$IPSETS" | ipset restore
 printf %s "$RULES" | iptables-${backend}-restore
 ${lines}`
-  const env = { ...process.env, LC_ALL: 'C', ORDER: order, RULES: rules, IPSETS: ipsets }
+  const env = { ...process.env, LC_ALL: 'C', REQUEST: request, RULES: rules, IPSETS: ipsets }
   const { status, stdout, stderr } = spawnSync('unshare', ['-n', '-m', 'bash', '-s'], {
     input: script,
     env,
@@ -155,7 +155,7 @@ look`,
 test('it reports missing programs', () => {
   const script = `${look}\nmount --bind /dev/null "$(readlink -f /usr/bin/awk)"; look`
   const { status, stderr } = spawnSync('unshare', ['--mount', 'sh', '-c', script], {
-    env: { ...process.env, ORDER: order },
+    env: { ...process.env, REQUEST: request },
     encoding: 'utf8',
   })
   expect(status).not.toBe(0)

@@ -13,7 +13,7 @@ import {
   startAgent,
   syncRoutes,
 } from './cilium.ts'
-import { fireGuard, mendCut, rebootGuard } from './guard.ts'
+import { fireGuard, rebootGuard, repairCut } from './guard.ts'
 import { switchNow } from './handover.ts'
 import { becomeActive, execWords, networkInForce, portIsTaken, removeLink, serverSettings, unitFile } from './k3s.ts'
 import { keep, startKeeper } from './keeper.ts'
@@ -182,7 +182,7 @@ function ofNode(state: ClusterState, what: string, node: NodeState): void {
   if (what === 'power-switch') powerOff(state, node, switchedOffMs)
   if (what === 'clock-set') node.clockSkewMs = 0
   if (what === 'disk-freed') node.diskFull = false
-  if (what === 'plugged-in') mendCut(state, node)
+  if (what === 'plugged-in') repairCut(state, node)
   if (!node.powered) return
   if (what === 'keeper') keep(state, node)
   if (what === 'switch' && node.handover) switchNow(state, node, node.handover)
@@ -307,7 +307,7 @@ export function cutOff(state: ClusterState, node: NodeState, forMs: number): voi
 export function powerOff(state: ClusterState, node: NodeState, forMs: number): void {
   if (!node.powered) return
   node.powered = false
-  mendCut(state, node)
+  repairCut(state, node)
   node.etcdSinceMs = null
   node.unit.phase = 'inactive'
   due(state, `power-on:${node.name}`, forMs / state.pace)

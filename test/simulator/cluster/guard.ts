@@ -12,7 +12,7 @@ function withoutCilium(table: Table): void {
 }
 
 /** A node that an agent cut off is heard again from now on. @returns whether it was cut off */
-export function mendCut(state: ClusterState, node: NodeState): boolean {
+export function repairCut(state: ClusterState, node: NodeState): boolean {
   const cut = node.cutOffs.at(-1)
   if (cut?.toMs !== null) return false
   cut.toMs = state.nowMs
@@ -34,7 +34,7 @@ export function fireGuard(state: ClusterState, node: NodeState): void {
   const { guard } = node
   if (guard?.state !== 'armed' || state.nowMs < guard.firesAtMs) return
   guard.state = 'fired'
-  if (mendCut(state, node)) guard.did.push('set eth0 up')
+  if (repairCut(state, node)) guard.did.push('set eth0 up')
   const { saved, tables, holdsAgent } = guard
   if (holdsAgent) {
     node.agentHeld = true

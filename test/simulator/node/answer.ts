@@ -1,5 +1,5 @@
 import type { z } from 'zod'
-import type { Orders } from '../../../src/access/program/order.ts'
+import type { Requests } from '../../../src/access/program/request.ts'
 import { unlessThrown } from '../../../src/base/errors.ts'
 import type { ClusterState, NodeState } from '../cluster/state.ts'
 
@@ -27,9 +27,9 @@ export const answered = (answer: object, tookMs?: number): Ended => said(`${JSON
 
 type CarryOut<Given> = (state: ClusterState, node: NodeState, given: Given) => Ended
 
-/** Orders of the nodes' program, as scripts of their names. A simulated node has the program, as it has SSH. */
-export const carryingOut = <All extends Orders>(
-  orders: All,
+/** Requests of the nodes' program, as scripts of their names. A simulated node has the program, as it has SSH. */
+export const carryingOut = <All extends Requests>(
+  requests: All,
   handlers: { [Name in keyof All]?: CarryOut<z.output<All[Name]['given']>> },
 ): Record<string, Handler> =>
   Object.fromEntries(
@@ -37,8 +37,8 @@ export const carryingOut = <All extends Orders>(
       name,
       (state, node, { input }) => {
         const whole = unlessThrown(() => JSON.parse(input))
-        if (whole === undefined) return failed("the order can't be read")
-        return carryOut(state, node, orders[name].given.parse(whole))
+        if (whole === undefined) return failed("the request can't be read")
+        return carryOut(state, node, requests[name].given.parse(whole))
       },
     ]),
   )

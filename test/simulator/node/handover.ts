@@ -1,7 +1,7 @@
-/** The orders of node-program/, the script that starts it, and the facts `handover`. */
+/** The requests of node-program/, the script that starts it, and the facts `handover`. */
 import { programDigests } from '../../../src/access/program/builds.ts'
 import { routeText } from '../../../src/cluster/in-place/layout.ts'
-import { type Answer, type Given, type OrderName, orders } from '../../../src/cluster/in-place/orders.ts'
+import { type Answer, type Given, type RequestName, requests } from '../../../src/cluster/in-place/requests.ts'
 import { adopt, hostMark, makeBridge, markHost, release, runningSandboxes, syncLeases } from '../cluster/handover.ts'
 import { adoptingConflist, putFile, removeLink, waitingPlugin } from '../cluster/k3s.ts'
 import { askCluster, startKeeper, wakeForSwitch } from '../cluster/keeper.ts'
@@ -14,16 +14,16 @@ import { removeTree } from './files.ts'
 
 const folder = '/var/lib/cni-migrate/handover'
 
-type Command<Name extends OrderName> = (state: ClusterState, node: NodeState, given: Given<Name>) => Ended
+type Command<Name extends RequestName> = (state: ClusterState, node: NodeState, given: Given<Name>) => Ended
 /** Of a node that stands by. */
-type Order<Name extends OrderName> = (
+type Request<Name extends RequestName> = (
   state: ClusterState,
   node: NodeState,
   handover: HandoverState,
   given: Given<Name>,
 ) => Ended
 
-const answer = <Name extends OrderName>(value: Answer<Name>, tookMs?: number): Ended =>
+const answer = <Name extends RequestName>(value: Answer<Name>, tookMs?: number): Ended =>
   said(`${JSON.stringify(value)}\n`, tookMs)
 const batch = (routes: Given<'stand-down'>['routes']): string => routes.map(routeText).join('\n')
 const has = ({ links }: NodeState, link: string): boolean => links.some(({ name, up }) => name === link && up)
@@ -75,14 +75,14 @@ const standDown: Command<'stand-down'> = (_state, node, { network, pluginFolder,
   return answer({}, 100)
 }
 
-const plugIn: Order<'plug-in'> = (_state, node, _handover, { pluginFolder, configuration }) => {
+const plugIn: Request<'plug-in'> = (_state, node, _handover, { pluginFolder, configuration }) => {
   if (node.diskFull) return noSpace
   putFile(node, `${pluginFolder}/cni-migrate`, 'the program', 0o700)
   putFile(node, adoptingConflist, `${configuration}\n`, 0o600)
   return answer({})
 }
 
-const adoptAll: Order<'adopt'> = (state, node) => {
+const adoptAll: Request<'adopt'> = (state, node) => {
   const refused = runningSandboxes(node).flatMap((sandbox) => {
     const why = adopt(state, node, sandbox)
     return why === null ? [] : [`${sandbox.pod}: ${why}\n`]
@@ -101,11 +101,11 @@ const releaseAll: Command<'release'> = (state, node) => {
 const uptimeOf = (state: ClusterState, node: NodeState, afterMs: number): number =>
   Math.round(state.nowMs + afterMs - node.bootedMs)
 
-/** An order that waits for the switches before it. `lockedMs`: when its turn comes. Its `tookMs` counts from then. */
-type Locked<Name extends OrderName> = (...call: [...Parameters<Order<Name>>, lockedMs: number]) => Ended
+/** A request that waits for the switches before it. `lockedMs`: when its turn comes. Its `tookMs` counts from then. */
+type Locked<Name extends RequestName> = (...call: [...Parameters<Request<Name>>, lockedMs: number]) => Ended
 
 const locked =
-  <Name extends OrderName>(carryOut: Locked<Name>): Order<Name> =>
+  <Name extends RequestName>(carryOut: Locked<Name>): Request<Name> =>
   (state, node, handover, args) => {
     const lockedMs = handover.switches.at(-1)?.atMs ?? state.nowMs
     const ended = carryOut(state, node, handover, args, lockedMs)
@@ -118,8 +118,8 @@ const propose: Locked<'propose'> = (state, node, handover, given, lockedMs) => {
   let wantedMs = node.bootedMs + uptimeMs
   const isTooEarly = wantedMs - lockedMs > earlyMs
   if (network === 'cilium') {
-    if (lockedMs - wantedMs >= lateMs) return failed('the order to switch came too late')
-    if (isTooEarly) return failed('the order to switch is for a moment too far ahead')
+    if (lockedMs - wantedMs >= lateMs) return failed('the request to switch came too late')
+    if (isTooEarly) return failed('the request to switch is for a moment too far ahead')
   } else {
     if (uptimeMs === 0 || isTooEarly) wantedMs = lockedMs
     const { proposal, decision } = handover
@@ -140,7 +140,7 @@ const renew: Locked<'renew'> = (_state, _node, handover, { network, forMs }, loc
   return answer({})
 }
 
-const commit: Order<'commit'> = (_state, node, handover) => {
+const commit: Request<'commit'> = (_state, node, handover) => {
   const plugins = ['cilium-cni', 'loopback', 'portmap'].map((name) => `/opt/cni/bin/${name}`)
   const missing = ['/etc/cni/net.d/05-cilium.conflist', ...plugins].find((path) => !node.files[path])
   if (missing !== undefined) return failed(`${missing} is missing: without flannel, no pod could start`)
@@ -171,48 +171,50 @@ const tryRelease: Command<'try-release'> = (state, node) => {
   return answer({}, 500)
 }
 
-const order =
-  <Name extends OrderName>(carryOut: Order<Name>): Command<Name> =>
+const request =
+  <Name extends RequestName>(carryOut: Request<Name>): Command<Name> =>
   (state, node, args) =>
     node.handover ? carryOut(state, node, node.handover, args) : failed('this node has no keeper')
 
-const commands: { [Name in Exclude<OrderName, 'look'>]: Command<Name> } = {
+const commands: { [Name in Exclude<RequestName, 'look'>]: Command<Name> } = {
   'try-release': tryRelease,
   'stand-by': standBy,
   'stand-down': standDown,
-  'take-over': order((state, node) => {
+  'take-over': request((state, node) => {
     restartKeeper(state, node)
     return answer({}, 200)
   }),
-  ask: order((state, node, handover) =>
+  ask: request((state, node, handover) =>
     askCluster(state, node, handover) ? answer({ network: handover.decision }) : failed('connection refused'),
   ),
-  'plug-in': order(plugIn),
-  adopt: order(adoptAll),
+  'plug-in': request(plugIn),
+  adopt: request(adoptAll),
   release: releaseAll,
-  'get-ready': order((state, node, handover, args) => {
+  'get-ready': request((state, node, handover, args) => {
     markHost(node)
     return adoptAll(state, node, handover, args)
   }),
   // The uptime is read last.
   clock: (state, node) => answer({ uptimeMs: uptimeOf(state, node, 0) }),
   measure: (state, node) => answer({ aheadMs: 350, uptimeMs: uptimeOf(state, node, 50), tookMs: 50 }, 50),
-  propose: order(locked(propose)),
-  renew: order(locked(renew)),
-  commit: order(commit),
+  propose: request(locked(propose)),
+  renew: request(locked(renew)),
+  commit: request(commit),
   uncommit,
   // No simulated pod waits in its start. The program's own tests run that.
-  hold: order((_state, _node, _handover, { waitMs }) => answer({ waiting: [], longestWaitMs: 0 }, waitMs || undefined)),
+  hold: request((_state, _node, _handover, { waitMs }) =>
+    answer({ waiting: [], longestWaitMs: 0 }, waitMs || undefined),
+  ),
   identify: (state, node) => answer({ isBuilt: state.cilium.agents[node.name]?.ready === true, identities: [] }),
 }
 
 function carryOut(state: ClusterState, node: NodeState, name: string, input: string): Ended {
-  if (!(name in commands)) throw new Error(`the simulator does not know the order ${name}`)
+  if (!(name in commands)) throw new Error(`the simulator does not know the request ${name}`)
   if (!node.handover && name !== 'stand-by') return failed('', 96)
   // Only the whole of it is JSON.
   if (!input.endsWith('}') || input.split('{').length !== input.split('}').length)
-    return failed("the order can't be read")
-  const given = orders[name as OrderName].given.parse(JSON.parse(input))
+    return failed("the request can't be read")
+  const given = requests[name as RequestName].given.parse(JSON.parse(input))
   return commands[name as keyof typeof commands](state, node, given as never)
 }
 

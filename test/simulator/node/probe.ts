@@ -1,4 +1,4 @@
-import { probeOrders } from '../../../src/cluster/probes/orders.ts'
+import { probeRequests } from '../../../src/cluster/probes/requests.ts'
 import { attempt } from '../cluster/reach.ts'
 import { type ClusterState, isReached, type NodeState } from '../cluster/state.ts'
 import { answered, carryingOut, type Handler, noSpace, said } from './answer.ts'
@@ -22,7 +22,7 @@ const othersOf = (state: ClusterState, node: NodeState) =>
 /** Not in the node's state, which is compared before and after a plan. */
 const udpPorts = new WeakMap<NodeState, number[]>()
 
-const ordered = carryingOut(probeOrders, {
+const requested = carryingOut(probeRequests, {
   'follow-targets'(_state, node, { folder, unit, targets }) {
     if (node.diskFull) return noSpace
     mkdirs(node, folder)
@@ -77,7 +77,7 @@ const ordered = carryingOut(probeOrders, {
 })
 
 export const probeScripts: Readonly<Record<string, Handler>> = {
-  ...ordered,
+  ...requested,
   'stop-probe': stopProbe,
   'forget-probe': forgetProbe,
 }

@@ -1,4 +1,4 @@
-import { hostOrders } from '../../../src/cluster/host/orders.ts'
+import { hostRequests } from '../../../src/cluster/host/requests.ts'
 import { removeLeftovers } from '../cluster/cilium.ts'
 import { end, start } from '../cluster/evolve.ts'
 import { execWords, removeLink, unitFile } from '../cluster/k3s.ts'
@@ -153,7 +153,7 @@ export const changeScripts: Readonly<Record<string, Handler>> = {
   'ipset-restore': ipsetRestore,
   'iptables-add': iptablesRestore,
   'iptables-remove': iptablesRestore,
-  ...carryingOut(hostOrders, {
+  ...carryingOut(hostRequests, {
     'try-needs': () => answered({ unmet: [] }, 200),
     'cilium-leftovers': ciliumLeftovers,
     'portmap-again'(state, node, { network }) {

@@ -2,7 +2,7 @@ import { holdMs } from '../../../src/cluster/in-place/pace.ts'
 import type { Sighting } from '../sighting.ts'
 import type { EnginePromise } from './promise.ts'
 
-/** An order takes effect a moment after it was sent, and a keeper looks once a second. */
+/** A request takes effect a moment after it was sent, and a keeper looks once a second. */
 export const longestApartMs = holdMs.most + 2_000
 
 type Seen = Sighting & { atMs: number }

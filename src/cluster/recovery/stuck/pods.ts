@@ -3,7 +3,7 @@ import { FailedError } from '../../../base/errors.ts'
 import type { Operation } from '../../../engine/model.ts'
 import type { Facts } from '../../facts/facts.ts'
 import { stopSandboxes } from '../../pod-restart/recreate.ts'
-import { podName } from '../../pods/turns.ts'
+import { namespacedName } from '../../pods/namespaced-name.ts'
 import { backUpObject } from '../../steps/backups.ts'
 import { waitFor } from '../../steps/wait-for.ts'
 import type { World } from '../../steps/world.ts'
@@ -32,7 +32,7 @@ export const stuckSandboxesStopped: Operation<Facts, World, undefined, Sandboxes
     const pods = stuckPods(facts).flatMap(({ pod, why }) => {
       const remedy = remedyOf(facts, pod)
       if (pod.node !== target || remedy.do !== 'stop-sandboxes') return []
-      return [{ pod: podName(pod), ids: [...remedy.ids], about: describePod(facts, pod, why) }]
+      return [{ pod: namespacedName(pod), ids: [...remedy.ids], about: describePod(facts, pod, why) }]
     })
     return pods.length === 0 ? null : { pods }
   },
@@ -59,7 +59,9 @@ export const stuckSandboxesStopped: Operation<Facts, World, undefined, Sandboxes
     const ids = new Set(idsOf(change))
     const left = sandboxes.filter(({ id, ready }) => ready && ids.has(id))
     if (left.length > 0)
-      throw new FailedError(`these sandboxes were not stopped: ${left.map(podName).join(', ')}`, { host: target })
+      throw new FailedError(`these sandboxes were not stopped: ${left.map(namespacedName).join(', ')}`, {
+        host: target,
+      })
   },
   undo: { notNeeded: 'no container ran in them, and the kubelet creates new ones' },
 }
@@ -106,7 +108,7 @@ export const stuckPodsDeleted: Operation<Facts, World, { owned: boolean }, PodsC
       },
     }
   },
-  fingerprint: (change) => change.pods.map((pod) => `${podName(pod)} ${pod.uid}`).sort(),
+  fingerprint: (change) => change.pods.map((pod) => `${namespacedName(pod)} ${pod.uid}`).sort(),
   render: ({ pods }) => ({
     summary: `delete ${count(pods)} by force, without a grace period`,
     notes: pods.map(({ about }) => about),
@@ -125,7 +127,7 @@ export const stuckPodsDeleted: Operation<Facts, World, { owned: boolean }, PodsC
       const { stuck } = await world.look(['stuck'], [])
       if (stuck === undefined || stuck.error !== null) return `the API does not answer: ${stuck?.error ?? ''}`
       const left = change.pods.filter(({ uid }) => !isDeleted(stuck.pods.find((pod) => pod.uid === uid)))
-      return left.length === 0 ? null : left.map(podName).join(', ')
+      return left.length === 0 ? null : left.map(namespacedName).join(', ')
     }),
   undo: {
     impossible:

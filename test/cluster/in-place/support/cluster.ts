@@ -73,7 +73,7 @@ async function makeLan() {
 
 /** Longer than a test may take, so that only the tests of the lease see one run out. */
 const longLeaseMs = 600_000
-/** How early and how late an order may come, on a machine that may be busy. */
+/** How early and how late a request may come, on a machine that may be busy. */
 export const anyTime = { earlyMs: 60_000, lateMs: 60_000 }
 
 /** On flannel, without pods. `uplinkPeer`: see `makeNode`. */
@@ -106,14 +106,14 @@ export async function makeCluster({ uplinkPeer = undefined } = {}) {
       await cluster.tellAll('adopt')
     },
     /** The command that switches a node at a moment that all can keep. */
-    async order(network: string, leaseMs = longLeaseMs) {
+    async request(network: string, leaseMs = longLeaseMs) {
       if (network === 'cilium') await cluster.tellAll('get-ready')
       const said = await cluster.tellAll('measure', { network })
       // The namespaces have one uptime.
       const atMs = Math.max(...said.map(({ aheadMs, uptimeMs }) => uptimeMs + Math.min(aheadMs, 10_000)))
       return ['propose', { network, atMs, forMs: leaseMs, ...anyTime }]
     },
-    propose: async (network: string, leaseMs?: number) => cluster.tellAll(...(await cluster.order(network, leaseMs))),
+    propose: async (network: string, leaseMs?: number) => cluster.tellAll(...(await cluster.request(network, leaseMs))),
     networks: () => nodes.map((node) => node.network()),
     /** Asks until all know the decision, as a run does. */
     hearOf: (network: string) => eventually(() => cluster.tellAll('ask')).toEqual([{ network }, { network }]),

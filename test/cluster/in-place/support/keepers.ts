@@ -7,7 +7,7 @@ import { parseSections, sectionsScript } from '../../../../src/cluster/facts/sec
 import { decisionObjects } from '../../../../src/cluster/in-place/decision.ts'
 import { handoverFamily, type Network } from '../../../../src/cluster/in-place/facts.ts'
 import { advanceTo, end, powerOff, reconcile, start } from '../../../simulator/cluster/evolve.ts'
-import { mendCut } from '../../../simulator/cluster/guard.ts'
+import { repairCut } from '../../../simulator/cluster/guard.ts'
 import { putFile } from '../../../simulator/cluster/k3s.ts'
 import { makeCluster as makeSimulated } from '../../../simulator/cluster/make.ts'
 import { apiServers } from '../../../simulator/cluster/schedule.ts'
@@ -20,7 +20,7 @@ import { eventually, makeCluster } from './cluster.ts'
 import { keeper as unit } from './node.ts'
 
 export interface Keeper {
-  /** Gives the node's program an order. @returns what waits for its end */
+  /** Gives the node's program a request. @returns what waits for its end */
   send(name: string, given: object): () => Promise<{ code: number | string; stdout: string; stderr: string }>
   /** What the ConfigMap names. null: the API is down. */
   setApi(network: string | null): Promise<void>
@@ -156,7 +156,7 @@ export function simulatedKeeper(): Keeper {
       runUntil(() => apiServers(state).length > 0 && kubeletLives(node))
     },
     async setCable(isIn) {
-      if (isIn) mendCut(state, node)
+      if (isIn) repairCut(state, node)
       else node.cutOffs.push({ fromMs: state.nowMs, toMs: null })
     },
     async putFiles(paths) {

@@ -6,7 +6,7 @@ import type { TestNode } from './node.ts'
 /** A command that runs another, and kills it before the program's change with this number. */
 export const killerAt = (node: TestNode, change: number) => [`${node.built}/killer`, `${change}`]
 
-/** @returns false: the order makes fewer changes, and has succeeded */
+/** @returns false: the request makes fewer changes, and has succeeded */
 export const isKilled = (node: TestNode, [name, given = {}], change: number): Promise<boolean> =>
   tell(node.world(killerAt(node, change)), node.name, name, given, 60_000).then(
     () => false,

@@ -2,8 +2,8 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { expect, onTestFinished } from 'vitest'
 import { adoptingConflist } from '../../../../src/cluster/in-place/adopted.ts'
-import { flannelRoutes, routerOf, standByOrder } from '../../../../src/cluster/in-place/layout.ts'
-import { orderCommand, tell } from '../../../../src/cluster/in-place/program.ts'
+import { flannelRoutes, routerOf, standByRequest } from '../../../../src/cluster/in-place/layout.ts'
+import { requestCommand, tell } from '../../../../src/cluster/in-place/program.ts'
 import { visited } from '../../../support/program.ts'
 import { showRaces, withRaceDetector } from '../../../support/race-detector.ts'
 import { type Host, makeHost, standin, support } from './host.ts'
@@ -75,7 +75,7 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
   await host.sh(`ip address add ${own.address}/24 dev eth0 && ip link set eth0 up && ip route add default via ${lanAddress}
     ${flannelUp(own, other)}`)
 
-  // The second node runs the build with the race detector. Tests that repeat an order many times use the first.
+  // The second node runs the build with the race detector. Tests that repeat a request many times use the first.
   const withBuild = number === 1 ? withRaceDetector : (one) => one
   onTestFinished(async () => expect(await host.sh(showRaces)).toBe(''))
 
@@ -101,17 +101,19 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
         .filter((file) => file.startsWith('10.'))
         .sort(),
 
-    /** For the product's own functions, which send commands over SSH. `before`: a command that runs each order. */
+    /** For the product's own functions, which send commands over SSH. `before`: a command that runs each request. */
     world: (before: string[] = []) => ({
-      nodes: visited([own.name], (name) => withBuild({
-        name,
-        async run({ argv, stdin }) {
-          const { code, ...said } = await host.run(argv.includes('handover') ? [...before, ...argv] : argv, stdin)
-          return typeof code === 'number'
-            ? { kind: 'exited', code, ...said }
-            : { kind: 'signalled', signal: code, ...said }
-        },
-      })),
+      nodes: visited([own.name], (name) =>
+        withBuild({
+          name,
+          async run({ argv, stdin }) {
+            const { code, ...said } = await host.run(argv.includes('handover') ? [...before, ...argv] : argv, stdin)
+            return typeof code === 'number'
+              ? { kind: 'exited', code, ...said }
+              : { kind: 'signalled', signal: code, ...said }
+          },
+        }),
+      ),
     }),
     /** The visit ends when the keeper comes or goes, so the node has only what the keeper has kept. */
     async tell(name, given = {}) {
@@ -122,14 +124,14 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
     },
     /** For a node that has the program. It does not throw. */
     attempt([name, given = {}], before: string[] = []) {
-      const { argv, stdin } = orderCommand(name, given)
+      const { argv, stdin } = requestCommand(name, given)
       return host.run([...before, ...argv], stdin)
     },
     uptimeMs: async () => (await node.tell('clock')).uptimeMs,
     commands: {
       standBy: (network: string, more = {}, tried = '') => [
         'stand-by',
-        standByOrder({ ...layout, ...more }, network, tried),
+        standByRequest({ ...layout, ...more }, network, tried),
       ],
       plugIn: ['plug-in', { pluginFolder, configuration: adoptingConflist }],
       standDown: (network: string) => ['stand-down', { network, pluginFolder, routes: flannelRoutes(layout) }],

@@ -1,4 +1,4 @@
-/** Run on the operator's side of a lab with the path of its inventory: tells the story of its nodes, as JSON. */
+/** Run on the operator's side of a lab with the path of its inventory: plays the scenario on its nodes, as JSON. */
 
 import { personAt } from '../../../../src/cli/terminal.ts'
 import { parseFacts } from '../../../../src/cluster/collect/schema.ts'
@@ -7,7 +7,7 @@ import { openRunStore } from '../../../../src/engine/run-store.ts'
 import { loadInventory } from '../../../../src/inventory/load.ts'
 import { connectRun } from '../../../../src/run/connections.ts'
 import { choose, planFrom } from '../../../../src/run/planning.ts'
-import { tellStory } from './story.ts'
+import { playScenario } from './scenario.ts'
 
 const [inventoryFile = '', planFile = ''] = process.argv.slice(2)
 const inventory = loadInventory(inventoryFile, { checkFiles: true })
@@ -25,4 +25,4 @@ await using opened = await connectRun(
     interrupts: { stop: new AbortController().signal, abort: new AbortController().signal },
   },
 )
-process.stdout.write(JSON.stringify(await tellStory(opened.context)))
+process.stdout.write(JSON.stringify(await playScenario(opened.context)))

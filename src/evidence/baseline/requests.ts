@@ -1,6 +1,6 @@
 /** What the nodes' program reads for a baseline: node-program/internal/baseline. None changes anything. Times are the node's. */
 import { z } from 'zod'
-import { asking, ms, nothing, order } from '../../access/program/order.ts'
+import { asking, ms, nothing, request } from '../../access/program/request.ts'
 
 const sample = z
   .object({
@@ -15,12 +15,12 @@ const writer = z
   .object({ uid: z.string().max(40), version: z.string().max(20), program: z.string().max(255) })
   .meta({ go: 'Writer' })
 
-export const baselineOrders = {
+export const baselineRequests = {
   /**
    * Samples the filter tables for `lengthMs`, with the programs that the script `savers` names and the awk program `reduce`.
-   * The orders before it have used `spentMs` of CPU time in `sinceMs`. `dueMs`: when the next sample may be taken.
+   * The requests before it have used `spentMs` of CPU time in `sinceMs`. `dueMs`: when the next sample may be taken.
    */
-  'sample-rejects': order(
+  'sample-rejects': request(
     z.object({ lengthMs: ms, spentMs: ms, sinceMs: ms, savers: z.string(), reduce: z.string() }),
     z.object({
       beginMs: ms,
@@ -33,15 +33,15 @@ export const baselineOrders = {
     }),
   ),
   /** Both texts are empty if nothing answers on the loopback. */
-  'read-kube-proxy': order(
+  'read-kube-proxy': request(
     nothing,
     z.object({ atMs: ms, mode: z.string().regex(/^[a-z]{0,20}$/), metrics: z.string() }),
   ),
   /** What containers have logged of the xtables lock since then, and those that can write the node's rules. */
-  'read-containers': order(
+  'read-containers': request(
     z.object({ sinceMs: ms }),
     z.object({ lockMessages: z.array(z.string().max(400)), writers: z.array(writer).max(20) }),
   ),
 }
 
-export const askBaseline = asking(baselineOrders)
+export const askBaseline = asking(baselineRequests)

@@ -17,7 +17,7 @@ export interface Moment {
   standing: Standing
 }
 
-export interface Story {
+export interface Scenario {
   /** A whole run, each time a step's turn comes. */
   forward: Moment[]
   /** Step by step back to the beginning. */
@@ -31,9 +31,9 @@ const restMs = 90_000
 
 /**
  * Migrates, rolls back step by step, and takes some actions that no run takes. Real and simulated nodes must give the same
- * story.
+ * scenario.
  */
-export async function tellStory(given: RunContext<Facts, World>): Promise<Story> {
+export async function playScenario(given: RunContext<Facts, World>): Promise<Scenario> {
   const { nodes, take } = recorded(given.world.nodes)
   const { clock } = given
   let known = given.initialFacts

@@ -133,7 +133,7 @@ async function insist(site: Site, command: string, told: string[], tries = 6): P
 }
 
 /** @param events a beginning, and then deeds and commands */
-export async function playStory([beginning, ...events]: readonly string[], mistake: Mistake = {}): Promise<Site> {
+export async function playScenario([beginning, ...events]: readonly string[], mistake: Mistake = {}): Promise<Site> {
   const site = Object.assign({ ...beginnings, 'moved formerly': movedFormerly }[beginning].fork(), { mistake })
   const told = [beginning]
   for (const event of events) {
@@ -146,7 +146,7 @@ export async function playStory([beginning, ...events]: readonly string[], mista
   return site
 }
 
-export function storyOf(seed: number): string[] {
+export function scenarioOf(seed: number): string[] {
   const random = { random: seed * 7_919 }
   const round = () => [
     ...Array.from({ length: between(random, 1, 2) }, () => oneOf(random, Object.keys(deeds))),

@@ -1,4 +1,4 @@
-package orders
+package requests
 
 import (
 	"strings"
@@ -10,12 +10,12 @@ type renewing struct {
 	given []Renew
 }
 
-func (node *renewing) Renew(order Renew) (Nothing, error) {
-	node.given = append(node.given, order)
+func (node *renewing) Renew(request Renew) (Nothing, error) {
+	node.given = append(node.given, request)
 	return Nothing{}, nil
 }
 
-func TestOnlyAWholeOrderIsCarriedOut(t *testing.T) {
+func TestOnlyAWholeRequestIsCarriedOut(t *testing.T) {
 	const whole = `{"network":"cilium","forMs":10000}`
 	node, said := &renewing{}, &strings.Builder{}
 	bad := []string{`{"network":"../x","forMs":1}`, `{"network":"cilium","forS":1}`, strings.Repeat(" ", mostBytes) + whole}
@@ -28,7 +28,7 @@ func TestOnlyAWholeOrderIsCarriedOut(t *testing.T) {
 		}
 	}
 	if OfHandover(node).CarryOut("prolong", strings.NewReader(whole), said) == nil {
-		t.Error("took an unknown order")
+		t.Error("took an unknown request")
 	}
 	err := OfHandover(node).CarryOut("renew", strings.NewReader(whole), said)
 	if err != nil || said.String() != "{}\n" || len(node.given) != 1 || node.given[0] != (Renew{Cilium, 10_000}) {

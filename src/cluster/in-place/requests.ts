@@ -1,6 +1,6 @@
 /** What migrate tells the nodes' program in a move in place, and what that answers: node-program/internal/handover. */
 import { z } from 'zod'
-import { address, ms, nothing, order, range } from '../../access/program/order.ts'
+import { address, ms, nothing, range, request } from '../../access/program/request.ts'
 
 export const networks = ['flannel', 'cilium'] as const
 
@@ -52,12 +52,12 @@ const held = z.array(podAddress)
 const heldPod = z.object({ address: podAddress, namespace: z.string().max(63) }).meta({ go: 'HeldPod' })
 export type HeldPod = z.infer<typeof heldPod>
 
-const plain = order(nothing, nothing)
+const plain = request(nothing, nothing)
 
 /** Each is safe to repeat. Times are the node's uptime, because a wall clock can be set. */
-export const orders = {
+export const requests = {
   /** With cilium, this is the rollback of a run that had finished. `tried` is then what the node had found. */
-  'stand-by': order(
+  'stand-by': request(
     z.object({
       network,
       settings,
@@ -69,43 +69,43 @@ export const orders = {
     nothing,
   ),
   /** On flannel, `routes` take the place of ours. */
-  'stand-down': order(z.object({ network, pluginFolder: z.string(), routes: z.array(route) }), nothing),
+  'stand-down': request(z.object({ network, pluginFolder: z.string(), routes: z.array(route) }), nothing),
   /** Takes the place of another release's keeper and CNI plugin. */
-  'take-over': order(z.object({ pluginFolder: z.string() }), nothing),
+  'take-over': request(z.object({ pluginFolder: z.string() }), nothing),
   /** Reads the cluster's decision. */
-  ask: order(nothing, z.object({ network })),
-  'plug-in': order(z.object({ pluginFolder: z.string(), configuration: z.string() }), nothing),
+  ask: request(nothing, z.object({ network })),
+  'plug-in': request(z.object({ pluginFolder: z.string(), configuration: z.string() }), nothing),
   adopt: plain,
   release: plain,
   /** `apiService`: its ADDRESS:PORT. The results stay on the node. */
-  'try-release': order(
+  'try-release': request(
     z.object({ apiService: z.string().meta({ go: 'netip.AddrPort' }), packets: z.array(packet) }),
     nothing,
   ),
   /** For read-handover.sh. 0: Cilium has no tc filter on cilium_host. Up to 0.15.0 it tried no tunnel. */
-  look: order(nothing, z.object({ filterPriority: z.int(), tunnels: z.array(tunnel).exactOptional() })),
+  look: request(nothing, z.object({ filterPriority: z.int(), tunnels: z.array(tunnel).exactOptional() })),
   'get-ready': plain,
-  clock: order(nothing, z.object({ uptimeMs: ms })),
+  clock: request(nothing, z.object({ uptimeMs: ms })),
   /** Tries what comes before a switch. `aheadMs`: how long before the moment the node must begin. */
-  measure: order(z.object({ network }), z.object({ aheadMs: ms, uptimeMs: ms, tookMs: ms })),
-  /** Switches at `atMs`, for a lease of `forMs`. The order may come `earlyMs` before that moment, and `lateMs` after it. */
-  propose: order(z.object({ network, atMs: ms, forMs: ms, earlyMs: ms, lateMs: ms }), z.object({ lateMs: ms })),
-  renew: order(z.object({ network, forMs: ms }), nothing),
+  measure: request(z.object({ network }), z.object({ aheadMs: ms, uptimeMs: ms, tookMs: ms })),
+  /** Switches at `atMs`, for a lease of `forMs`. The request may come `earlyMs` before that moment, and `lateMs` after it. */
+  propose: request(z.object({ network, atMs: ms, forMs: ms, earlyMs: ms, lateMs: ms }), z.object({ lateMs: ms })),
+  renew: request(z.object({ network, forMs: ms }), nothing),
   commit: plain,
   uncommit: plain,
   /**
-   * Until `forMs` after the answer, a new pod waits until an order has released its address. 0 ends the hold.
-   * The answer comes after `waitMs`, or as soon as a pod waits or has waited, or another such order arrives.
+   * Until `forMs` after the answer, a new pod waits until a request has released its address. 0 ends the hold.
+   * The answer comes after `waitMs`, or as soon as a pod waits or has waited, or another such request arrives.
    * `longestWaitMs`: of the pods that wait, or have started since the last answer.
    */
-  hold: order(
+  hold: request(
     z.object({ forMs: ms, waitMs: ms, released: held }),
     z.object({ waiting: z.array(heldPod), longestWaitMs: ms }),
   ),
   /** `isBuilt`: the kernel does what the agent knows. An identity is 0 until then, and for an address that it does not know. */
-  identify: order(z.object({ addresses: held }), z.object({ isBuilt: z.boolean(), identities: z.array(z.int()) })),
+  identify: request(z.object({ addresses: held }), z.object({ isBuilt: z.boolean(), identities: z.array(z.int()) })),
 }
 
-export type OrderName = keyof typeof orders
-export type Given<Name extends OrderName> = z.infer<(typeof orders)[Name]['given']>
-export type Answer<Name extends OrderName> = z.infer<(typeof orders)[Name]['answer']>
+export type RequestName = keyof typeof requests
+export type Given<Name extends RequestName> = z.infer<(typeof requests)[Name]['given']>
+export type Answer<Name extends RequestName> = z.infer<(typeof requests)[Name]['answer']>

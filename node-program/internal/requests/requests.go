@@ -1,5 +1,5 @@
-// Package orders reads what migrate tells a node, and writes the answer. Both are JSON.
-package orders
+// Package requests reads what migrate tells a node, and writes the answer. Both are JSON.
+package requests
 
 import (
 	"encoding/json"
@@ -15,7 +15,7 @@ import (
 // Network carries the pods: flannel or cilium.
 type Network string
 
-// Nothing stands for an order or an answer without fields.
+// Nothing stands for a request or an answer without fields.
 type Nothing struct{}
 
 // The routes of 2,000 dual-stack nodes take 2 MB.
@@ -23,24 +23,24 @@ const mostBytes = 16 << 20
 
 type handler func(*json.Decoder) (any, error)
 
-// Handlers has the orders of one subject.
+// Handlers has the requests of one subject.
 type Handlers map[string]handler
 
 func handle[Given, Answer any](carryOut func(Given) (Answer, error)) handler {
 	return func(input *json.Decoder) (any, error) {
 		var given Given
 		if err := input.Decode(&given); err != nil {
-			return nil, fmt.Errorf("the order can't be read: %w", err)
+			return nil, fmt.Errorf("the request can't be read: %w", err)
 		}
 		return carryOut(given)
 	}
 }
 
-// CarryOut reads an order, carries it out and writes the answer. It does nothing unless the order has arrived whole.
+// CarryOut reads a request, carries it out and writes the answer. It does nothing unless the request has arrived whole.
 func (handlers Handlers) CarryOut(name string, input io.Reader, output io.Writer) error {
 	carryOut, isKnown := handlers[name]
 	if !isKnown {
-		return fmt.Errorf("unknown order: %s", name)
+		return fmt.Errorf("unknown request: %s", name)
 	}
 	decoder := json.NewDecoder(io.LimitReader(input, mostBytes))
 	decoder.DisallowUnknownFields()

@@ -1,6 +1,6 @@
 /** The services that note flows: node-program/internal/flows, and docs/flows.md for the limits. */
 import { z } from 'zod'
-import { address, asking, ms, nothing, order, range } from '../../access/program/order.ts'
+import { address, asking, ms, nothing, range, request } from '../../access/program/request.ts'
 
 /** What a node needs to name the ends of a flow. */
 const naming = z
@@ -32,17 +32,17 @@ export type WatchList = z.infer<typeof watchList>
 /** As table.ts reads it. Empty: the node has none. */
 const table = z.object({ table: z.string() })
 
-export const flowOrders = {
+export const flowRequests = {
   /** It goes on with the table that the node has. A recording that is kept is ended only by another that is kept. */
-  'record-flows': order(z.object({ naming, forMs: ms, keptMs: ms }), z.object({ isFlannelAlone: z.boolean() })),
+  'record-flows': request(z.object({ naming, forMs: ms, keptMs: ms }), z.object({ isFlannelAlone: z.boolean() })),
   /** Takes a last reading. Then removes everything, unless the recording is kept. */
-  'finish-flows': order(nothing, table),
+  'finish-flows': request(nothing, table),
   /** What conntrack has now, if flannel is alone on the node. Changes nothing. */
-  'glance-at-flows': order(z.object({ naming }), table),
+  'glance-at-flows': request(z.object({ naming }), table),
   /** It begins with an empty table. */
-  'watch-flows': order(z.object({ naming, forMs: ms, watchList }), nothing),
+  'watch-flows': request(z.object({ naming, forMs: ms, watchList }), nothing),
   /** Replaces another release's watcher, which leaves its table. */
-  'renew-watcher': order(z.object({ watchList }), z.object({ isRenewed: z.boolean() })),
+  'renew-watcher': request(z.object({ watchList }), z.object({ isRenewed: z.boolean() })),
 }
 
-export const askFlows = asking(flowOrders)
+export const askFlows = asking(flowRequests)

@@ -1,6 +1,6 @@
-/** What the nodes' program tries for us: node-program/internal/probe. No order but `follow-targets` leaves anything. */
+/** What the nodes' program tries for us: node-program/internal/probe. No request but `follow-targets` leaves anything. */
 import { z } from 'zod'
-import { address, asking, ms, nothing, order } from '../../access/program/order.ts'
+import { address, asking, ms, nothing, request } from '../../access/program/request.ts'
 import { attemptClasses, largeResults, pathOutcomes } from './facts.ts'
 
 /** As `Target` of pairs.ts. `address` may be a name. */
@@ -26,7 +26,7 @@ const attempt = z
 export type Attempt = z.infer<typeof attempt>
 const attempts = z.object({ attempts: z.array(attempt) })
 
-/** One order begins something, and another with the same token ends it. Otherwise it ends after `forMs`. */
+/** One request begins something, and another with the same token ends it. Otherwise it ends after `forMs`. */
 const token = z.string()
 const held = { token, forMs: ms }
 
@@ -52,39 +52,39 @@ const podNetwork = z
   .meta({ go: 'PodNetwork' })
 export type PodLook = z.infer<typeof podNetwork>
 
-export const probeOrders = {
+export const probeRequests = {
   /** One attempt for each target, all at the same time. */
-  'connect-probe': order(z.object({ targets, attemptMs: ms }), attempts),
+  'connect-probe': request(z.object({ targets, attemptMs: ms }), attempts),
   /** Starts a unit that appends attempts to `results` in the folder, until that has 64 MiB or `end` exists. Or gives it new targets. */
-  'follow-targets': order(
+  'follow-targets': request(
     z.object({ folder: z.string(), unit: z.string(), targets, intervalMs: ms, attemptMs: ms, lifetimeMs: ms }),
     nothing,
   ),
-  'finish-probe': order(z.object({ folder: z.string(), unit: z.string(), withinMs: ms }), nothing),
+  'finish-probe': request(z.object({ folder: z.string(), unit: z.string(), withinMs: ms }), nothing),
   /** Waits for a pod's network. Then knocks from there, until ten knocks in a row were answered or the pod is gone. */
-  'try-fresh-pod': order(
+  'try-fresh-pod': request(
     z.object({ uid: z.string(), address, port: z.int(), networkWithinMs: ms, forMs: ms }),
     attempts,
   ),
   /** Whether 6,000 bytes are acknowledged. An MTU that is too large lets handshakes and short answers through, but never these. */
-  'large-packets': order(
+  'large-packets': request(
     z.object({ targets }),
     z.object({ results: z.array(z.object({ id: z.string(), result: z.enum(largeResults) }).meta({ go: 'Large' })) }),
   ),
 
   /** On the node's own address only. `expected`: how many pairs of a UDP port and a sender. */
-  'listen-on-paths': order(
+  'listen-on-paths': request(
     z.object({ ...held, address, ports: z.array(port), expected: z.int() }),
     z.object({ listening: z.array(port) }),
   ),
   /** Only the other end learns whether UDP arrives. */
-  'try-paths': order(
+  'try-paths': request(
     z.object({ token, node: z.string(), paths: z.array(path), attemptMs: ms }),
     z.object({
       tried: z.array(z.object({ id: z.int(), outcome: z.enum([...pathOutcomes, 'sent']) }).meta({ go: 'Tried' })),
     }),
   ),
-  'end-paths': order(
+  'end-paths': request(
     z.object({ token }),
     z.object({
       hasLasted: z.boolean(),
@@ -93,26 +93,26 @@ export const probeOrders = {
   ),
 
   /** A table of nftables in each pod counts and drops the datagrams that begin with its marks, of 16 characters each. */
-  'expect-datagrams': order(
+  'expect-datagrams': request(
     z.object({ ...held, isIpv6: z.boolean(), sinks: z.array(sink) }),
     z.object({ expecting: z.array(z.string()) }),
   ),
-  'send-datagrams': order(
+  'send-datagrams': request(
     z.object({ sources: z.array(z.object({ target, datagrams: z.array(datagram) }).meta({ go: 'Source' })) }),
     z.object({ sent: z.array(z.string()) }),
   ),
-  'count-datagrams': order(
+  'count-datagrams': request(
     z.object({ token }),
     z.object({ counted: z.array(z.object({ mark: z.string(), packets: z.int() }).meta({ go: 'Count' })) }),
   ),
 
   /** Fails if Cilium's agent does not begin to report within 3 s. */
-  'watch-drops': order(z.object(held), nothing),
+  'watch-drops': request(z.object(held), nothing),
   /** The first megabyte that `cilium-dbg monitor` has printed. */
-  'read-drops': order(z.object({ token }), z.object({ said: z.string() })),
+  'read-drops': request(z.object({ token }), z.object({ said: z.string() })),
 
   /** Asks for the route to each destination so many times. */
-  'look-into-pods': order(
+  'look-into-pods': request(
     z.object({
       pods: z.array(
         z.object({ netns: z.string(), destinations: z.array(z.string()).readonly() }).meta({ go: 'Looked' }),
@@ -122,7 +122,7 @@ export const probeOrders = {
     z.object({ networks: z.array(podNetwork) }),
   ),
   /** The pods that got a network in that time, the oldest first. */
-  'read-attachments': order(
+  'read-attachments': request(
     z.object({ withinMs: ms }),
     z.object({
       pods: z.array(z.object({ name: z.string(), ip: address, netns: z.string() }).meta({ go: 'Attachment' })),
@@ -130,4 +130,4 @@ export const probeOrders = {
   ),
 }
 
-export const askProbe = asking(probeOrders)
+export const askProbe = asking(probeRequests)

@@ -38,7 +38,7 @@ const places = [
 ] as const
 
 /** Every kind once, in the order in which they strike. */
-export function storyOf(seed: number): Strike[] {
+export function scenarioOf(seed: number): Strike[] {
   const random = { random: seed * 7_919 }
   const strikes: (Strike & { at: number })[] = []
   for (const kind of kinds) {

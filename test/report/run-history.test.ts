@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { JournalEntry, JournalRecord } from '../../src/engine/records.ts'
-import { activeMs, runStory } from '../../src/report/run-story.ts'
+import { activeMs, runHistory } from '../../src/report/run-history.ts'
 import { planFixture } from './plan-fixture.ts'
 
 /** One record a second. */
@@ -32,7 +32,7 @@ const failed = (inDoubt: boolean): JournalRecord => ({
 })
 const resumed: JournalRecord = { kind: 'resumed', operator: 'op@desk' }
 const tasks = (...records: JournalRecord[]) =>
-  runStory(planFixture, journal(...records)).tasks.map(({ target, end, startMs, endMs }) => [
+  runHistory(planFixture, journal(...records)).tasks.map(({ target, end, startMs, endMs }) => [
     target,
     end,
     startMs,
@@ -57,7 +57,7 @@ test('a task of which nothing more was heard is in doubt until it was looked at,
 })
 
 test('failures keep their error, and undoing is told beside doing', () => {
-  const story = runStory(
+  const history = runHistory(
     planFixture,
     journal(
       intent('stop-servers', 's1'),
@@ -66,7 +66,7 @@ test('failures keep their error, and undoing is told beside doing', () => {
       ended('undone', 'stop-servers', 's1'),
     ),
   )
-  expect(story.tasks.map(({ end, error }) => [end, error])).toEqual([
+  expect(history.tasks.map(({ end, error }) => [end, error])).toEqual([
     ['failed', 'no answer'],
     ['undone', null],
   ])
@@ -75,7 +75,7 @@ test('failures keep their error, and undoing is told beside doing', () => {
 
 test('a step lasts to its checkpoint; begun again after a resume it is another try; skipped it lasts no time', () => {
   const started = (stepId: string): JournalRecord => ({ kind: 'step-started', stepId })
-  const { steps } = runStory(
+  const { steps } = runHistory(
     planFixture,
     journal(
       started('stop-servers'),
@@ -97,7 +97,7 @@ test('a step lasts to its checkpoint; begun again after a resume it is another t
 })
 
 test('a pause says why it was, and that it was killed when it said nothing', () => {
-  const story = runStory(
+  const history = runHistory(
     planFixture,
     journal(
       intent('a', 's1'),
@@ -108,8 +108,8 @@ test('a pause says why it was, and that it was killed when it said nothing', () 
       resumed,
     ),
   )
-  expect(activeMs(story)).toBe(2000)
-  expect(story.pauses).toEqual([
+  expect(activeMs(history)).toBe(2000)
+  expect(history.pauses).toEqual([
     { fromMs: 0, untilMs: 1000, reason: null },
     { fromMs: 2000, untilMs: 3000, reason: 'stopped before: b' },
     { fromMs: 4000, untilMs: 5000, reason: 'the run was finished' },

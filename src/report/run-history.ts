@@ -34,7 +34,7 @@ export interface Pause {
   reason: string | null
 }
 
-export interface RunStory {
+export interface RunHistory {
   fromMs: number
   untilMs: number
   tasks: TaskTry[]
@@ -46,19 +46,19 @@ export interface RunStory {
  * The journal as spans of time: what was done where, and when the run was paused.
  * @param nowMs the time, while the run goes on. null: it does not
  */
-export function runStory(plan: Plan, journal: readonly JournalEntry[], nowMs: number | null = null): RunStory {
+export function runHistory(plan: Plan, journal: readonly JournalEntry[], nowMs: number | null = null): RunHistory {
   const at = (entry: JournalEntry | undefined) => (entry === undefined ? 0 : Date.parse(entry.time))
   const untilMs = nowMs ?? at(journal.at(-1))
   const shown = journal.filter(isShown(plan))
-  const story = {
+  const history = {
     fromMs: at(journal[0]),
     untilMs,
     tasks: taskTries(shown, untilMs),
     steps: stepTries(plan, shown),
     pauses: pausesOf(journal),
   }
-  if (nowMs !== null) markRunning(story)
-  return story
+  if (nowMs !== null) markRunning(history)
+  return history
 }
 
 /** On the way forward, a step that acts only on rollback does nothing that people need to see. */
@@ -69,7 +69,7 @@ export function isShown(plan: Plan): (entry: JournalEntry) => boolean {
 }
 
 /** What the present command has begun and not ended goes on. Before it, a task that did not end has an unknown result. */
-function markRunning({ untilMs, tasks, steps, pauses }: RunStory): void {
+function markRunning({ untilMs, tasks, steps, pauses }: RunHistory): void {
   const sinceMs = pauses.at(-1)?.untilMs ?? 0
   for (const task of tasks)
     if (task.end === 'in-doubt' && task.endMs === untilMs && task.startMs >= sinceMs) task.end = 'running'
@@ -78,7 +78,7 @@ function markRunning({ untilMs, tasks, steps, pauses }: RunStory): void {
 }
 
 /** Duration without the pauses. */
-export function activeMs({ fromMs, untilMs, pauses }: RunStory): number {
+export function activeMs({ fromMs, untilMs, pauses }: RunHistory): number {
   return pauses.reduce((left, pause) => left - (pause.untilMs - pause.fromMs), untilMs - fromMs)
 }
 
