@@ -50,11 +50,15 @@ linters:
     wrapcheck:
       # Our own errors have their context. Those of os and net name the operation, and its path or address.
       ignore-package-globs: [cni-migrate/node-program/*, os, net]
+      extra-ignore-sigs: [cmp.Or, types.NewError(]
   exclusions:
     rules:
       - path: ^internal/kernel/
         linters: [forbidigo]
         text: netlink
+      # It is an alias of an exported type.
+      - linters: [revive]
+        text: unexported type \w+\.nothing
 
 formatters:
   enable: [gofmt]

@@ -24,13 +24,13 @@ import (
 // init keeps the first thread for main. Other threads visit the namespaces of pods, and /proc/self shows those of the first.
 func init() { runtime.LockOSThread() }
 
-// The same for all callers. containerd would put K3s' programs first, and their iptables may use another backend.
+// path is the same for all callers. containerd would put K3s' programs first, and their iptables may use another backend.
 const path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin:" +
 	"/var/lib/rancher/k3s/data/current/bin:/var/lib/rancher/k3s/data/current/bin/aux"
 
 var state = store.Under("")
 
-// What is started on the node itself, and reads no request. Some work in the current folder.
+// jobs are started on the node itself, and read no request. Some work in the current folder.
 var jobs = map[string]func() error{
 	"expire":        service.Expire,
 	"probe":         probe.Loop,

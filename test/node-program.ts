@@ -30,8 +30,10 @@ if (isEmulated) {
     if ((await compile(one, console.log)) !== programDigests[one]) failed.push(`the digest for ${one}: npm run program`)
   // Built by this release of Go. It refuses code for a later one than its own, and conda-forge's build lags behind.
   await check('tool -modfile=tools/go.mod golangci-lint run')
-  // Go's cache of results would not know that the tests with faults build the program themselves.
-  await check('test -race -count=1 ./...', { CGO_ENABLED: '1' })
+  const withFaults = 'TestNoRequestReportsASuccess'
+  await check(`test -race -skip ${withFaults} ./...`, { CGO_ENABLED: '1' })
+  // It builds the program itself, which neither the race detector nor Go's cache of results would see.
+  await check(`test -count=1 -run ${withFaults} ./internal/faulttest`)
 }
 for (const what of failed) console.error(`Failed: ${what}`)
 process.exitCode = failed.length

@@ -58,7 +58,7 @@ func endOf(log string) ([]byte, error) {
 	return partOf(handle, -256<<10)
 }
 
-// A line of the kubelet's logs: TIME stderr F TEXT.
+// lockMessage matches a line of the kubelet's logs: TIME stderr F TEXT.
 var lockMessage = regexp.MustCompile(`(?im)^(\S+) (?:stdout|stderr) [FP] (.*xtables lock.*)$`)
 
 func lockMessages(folder string, since time.Time) (messages []string, err error) {

@@ -19,10 +19,10 @@ import (
 // Node carries out the requests.
 type Node struct{}
 
-// At most 2 % of a core.
+// msPerCPUMs limits the sampling to 2 % of a core.
 const msPerCPUMs = 50
 
-// How reject-counters.awk ends for a table that has a chain twice.
+// isTorn is how reject-counters.awk ends for a table that has a chain twice.
 const isTorn = 75
 
 var errTorn = errors.New("the table changed while it was read")

@@ -88,7 +88,7 @@ func HasEndpoint(sandbox string) (bool, error) {
 	return status == http.StatusOK, nil
 }
 
-// The identity of an endpoint whose pod the agent has not seen in the API.
+// initIdentity is that of an endpoint whose pod the agent has not seen in the API.
 const initIdentity = 5
 
 // IsUnidentified tells whether the agent drops the sandbox's packets because it does not know its pod. It fails with ErrSilent.

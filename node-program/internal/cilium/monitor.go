@@ -109,10 +109,10 @@ func (monitor *Monitor) Stop() ([]byte, error) {
 	return monitor.Read()
 }
 
-// The reasons of pkg/monitor/api/drop.go from which on a packet was dropped, and those that break no flow:
-// "Unsupported L3 protocol", "Stale or unroutable IP" and "Service backend not found".
+// firstDropReason is the first in pkg/monitor/api/drop.go that means a drop.
 const firstDropReason = 130
 
+// harmlessReasons break no flow: "Unsupported L3 protocol", "Stale or unroutable IP" and "Service backend not found".
 var harmlessReasons = []byte{139, 151, 158}
 
 // Dropped counts the packets that Cilium's programs have dropped on this node. It costs the agent nothing.

@@ -37,7 +37,7 @@ func TryTables(families []Tables, front netip.AddrPort) (string, error) {
 	}
 	backend, isAlike := firstBackend(services, front, slots, listed)
 	if readErr != nil || !isAlike {
-		return servicesUnread, nil
+		return servicesUnread, nil //nolint:nilerr // Tolerate has passed it, so it is a result
 	}
 	entries := madeUp(services, front, backend, len(families) > 1)
 	result := Same

@@ -64,7 +64,7 @@ func Rehearse(state store.State, settings requests.Settings, to requests.Network
 	return len(plan.ForCilium) + len(plan.Before), err
 }
 
-// conntrack has not seen the packets that Cilium carried, and would call the next ones invalid.
+// liberal keeps conntrack, which has not seen the packets that Cilium carried, from calling the next ones invalid.
 var liberal = kernel.Sysctl{Name: "conntrack", Key: "net/netfilter/nf_conntrack_tcp_be_liberal", Value: "1"}
 
 // Prepare does what comes before the moment, and gives up at the deadline.

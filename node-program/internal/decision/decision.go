@@ -25,7 +25,7 @@ import (
 const (
 	name       = "cni-migrate-handover"
 	configMaps = "/api/v1/namespaces/kube-system/configmaps"
-	// A connection that is silent for this long is asked whether it lives, and has as long to answer.
+	// silence is the time after which a quiet connection is asked whether it lives. It has as long to answer.
 	silence   = 5 * time.Second
 	mostBytes = 4 << 20
 )
@@ -146,7 +146,7 @@ func (api API) Watch(ctx context.Context, told func(requests.Network) error) err
 				Object configMap
 			}
 			if body.Decode(&event) != nil || event.Type != "ADDED" && event.Type != "MODIFIED" {
-				return nil
+				return nil //nolint:nilerr // the caller watches again
 			}
 			network, err := event.Object.network()
 			if err == nil {

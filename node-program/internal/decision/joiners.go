@@ -21,7 +21,7 @@ const (
 	// joined is the key of the taint, of a label and of an annotation. The label stays when the owner removes the taint, so that
 	// the node does not get it again. The annotation has the Event's text, because an Event is gone after an hour.
 	joined = "cni-migrate.io/joined-during-move"
-	// Every node that takes part has this label before the switch.
+	// admitted is the label that every node which takes part has before the switch.
 	admitted = "cni-migrate.io/cilium"
 
 	nodes    = "/api/v1/nodes"
@@ -103,7 +103,7 @@ func (api API) taintEach(ctx context.Context, watch *json.Decoder) error {
 		}
 		// However a watch ends, the next one begins with all nodes that it selects.
 		if watch.Decode(&event) != nil || event.Type == "ERROR" {
-			return nil
+			return nil //nolint:nilerr // see above
 		}
 		if event.Type != "ADDED" && event.Type != "MODIFIED" {
 			continue

@@ -137,8 +137,7 @@ func (api *fakeAPI) ServeHTTP(response http.ResponseWriter, request *http.Reques
 		status = api.patch(request)
 	}
 	response.WriteHeader(status)
-	// A client that has gone is no fault of the test.
-	_ = json.NewEncoder(response).Encode(answer)
+	json.NewEncoder(response).Encode(answer) //nolint:errcheck // a client that has gone is no fault of the test
 }
 
 func startAPI(t *testing.T) *fakeAPI {

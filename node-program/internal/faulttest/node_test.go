@@ -113,15 +113,16 @@ func startNode(t *testing.T, built string) *node {
 }
 
 // prepare runs steps without faults: `ask REQUEST JSON`, `attach LINK DIRECTION PROGRAM`, `write PATH TEXT`, `remove PATH…`, or a script.
+// `try` is an `ask` that may fail: the request that ends something reports the fault of the one that began it.
 func (node *node) prepare(steps []string) {
 	for _, step := range steps {
 		verb, rest, _ := strings.Cut(step, " ")
 		first, text, _ := strings.Cut(rest, " ")
 		switch words := strings.Fields(rest); verb {
-		case "ask":
+		case "ask", "try":
 			request := exec.Command(program, first)
 			request.Dir, request.Stdin = "/run/guard", strings.NewReader(cmp.Or(text, "{}"))
-			if said, err := request.CombinedOutput(); err != nil {
+			if said, err := request.CombinedOutput(); err != nil && verb == "ask" {
 				node.t.Fatalf("%s: %v: %s", step, err, said)
 			}
 		case "attach":
@@ -138,7 +139,7 @@ func (node *node) prepare(steps []string) {
 
 const showState = `printf 'link\naddress\nroute show table all\nrule\n' | ip -o -batch -
 printf 'link\nroute\n' | ip -o -n pod -batch -
-for link in /sys/class/net/*; do for side in ingress egress; do echo "filter show dev ${link##*/} $side"; done; done | tc -o -batch -
+for link in /sys/class/net/*; do for side in ingress egress; do echo "filter show dev ${link##*/} $side"; done; done | tc -o -batch - | sed 's/\\filter/\nfilter/g'
 tc qdisc
 iptables-save
 nft list tables

@@ -17,13 +17,18 @@ const (
 		"peers":[{"router":"192.0.2.1","flannel":"192.0.2.1"}]}`
 	standDown = `{"network":"flannel","pluginFolder":"` + plugins + `","routes":[{"to":"10.42.1.0/24","device":"flannel.1"}]}`
 	plugIn    = `{"pluginFolder":"` + plugins + `","configuration":"ours"}`
+	// A switch goes on without the open connections, and so without this setting.
+	forConnections = `cni-migrate-conntrack\.conf`
 	// At once, and for good.
 	toCilium  = `{"network":"cilium","atMs":0,"forMs":1000000000000,"earlyMs":0,"lateMs":1000000000000}`
 	toFlannel = `{"network":"flannel","atMs":0,"forMs":1000000000000,"earlyMs":0,"lateMs":60000}`
 )
 
 var ofHandover = []scenario{
-	{name: "stand-by", given: standBy, prepare: []string{"ask stand-down " + standDown, "remove " + folder + " " + live}, shows: `^\+10.42.1.0/25 dev flannel.1`},
+	{
+		name: "stand-by", given: standBy, shows: `^\+10.42.1.0/25 dev flannel.1`, mayDiffer: forConnections,
+		prepare: []string{"ask stand-down " + standDown, "remove /run/sysctl.d " + folder + " " + live, "ip route flush 10.42.1.0/24"},
+	},
 	{
 		name: "stand-down", given: standDown, shows: `^\+10.42.1.0/24 dev flannel.1`,
 		prepare: []string{"ip route flush 10.42.1.0/24", "ask stand-by " + standBy, "ask boot", "ask plug-in " + plugIn},
@@ -47,14 +52,14 @@ var ofHandover = []scenario{
 		name: "try-release", prepare: []string{"remove " + folder + "/tried", "attach cilium_host egress cil_from_host"}, shows: `^\+.*tried:table same`,
 		given: `{"apiService":"10.43.0.1:443","packets":[{"name":"first","by":"10.42.0.7","frame":"AAAAAAAAAAAAAAAAAAAAAAAAAAAA"}]}`,
 	},
-	{name: "look", given: "{}", prepare: []string{"[ -e /sys/class/net/cilium_vxlan ] || ip link add cilium_vxlan type bridge"}, shows: `"passed"`, admits: `"unknown"`},
+	{name: "look", given: "{}", prepare: []string{"[ -e /sys/class/net/cilium_vxlan ] || ip link add cilium_vxlan type bridge"}, shows: `"clear"`, admits: `"unknown"`},
 	{
 		name: "get-ready", given: "{}", shows: `^\+cilium_host .*scope global`,
 		prepare: []string{"iptables -t nat -F; ip address flush dev cilium_host; ip address add 10.42.0.1/32 dev cilium_host scope link"},
 	},
 	{name: "measure", given: `{"network":"cilium"}`, prepare: []string{"remove " + live + "/ahead"}, shows: `^\+.*/ahead`},
-	{name: "propose", given: toFlannel, prepare: []string{"ask propose " + toCilium}, shows: `^\+.*handle 0xc1`},
-	{name: "propose", given: toCilium, prepare: []string{"ask propose " + toFlannel}, shows: `^-.*handle 0xc1`},
+	{name: "propose", given: toFlannel, prepare: []string{"ask propose " + toCilium}, shows: `^\+.*handle 0xc1`, mayDiffer: forConnections},
+	{name: "propose", given: toCilium, prepare: []string{"ask propose " + toFlannel}, shows: `^-.*handle 0xc1`, mayDiffer: forConnections},
 	{name: "renew", given: `{"network":"cilium","forMs":10000}`, prepare: []string{"remove " + live + "/proposal"}, shows: `^\+.*proposal:cilium`},
 	{name: "uncommit", given: "{}", prepare: []string{"ask commit", "remove /var/lib/cni/networks /var/lib/cni/flannel"}, shows: `^-.*/committed`},
 	{
@@ -83,7 +88,7 @@ END
 var (
 	asMoved = "[ ! -e /sys/class/net/veth1 ] || ip link set veth1 down name " + lxc + " alias veth1; ip link set " + lxc + " mtu 1450 up; ip -n pod link set eth0 mtu 1450"
 	ofHost  = []scenario{
-		{name: "try-needs", given: "{}", prepare: []string{"remove /var/lib/cni-migrate"}, shows: `a need`, admits: `run a program`, mayDiffer: `/needs-\d+/unmet`},
+		{name: "try-needs", given: "{}", prepare: []string{"remove /var/lib/cni-migrate"}, shows: `a need`, admits: `run a program`},
 		{name: "empty-raw-table", given: "{}", prepare: []string{"nft add table ip raw"}, shows: `^-table ip raw`},
 		{name: "restore-sysctls", given: `{"saved":["net.ipv4.ip_early_demux 1"]}`, prepare: []string{"write /proc/sys/net/ipv4/ip_early_demux 0"}, shows: `^\+.*demux:1`},
 		{name: "apply-policies-again", given: "{}", prepare: []string{"write /run/units/mode default\n", "remove /run/units/modes"}, shows: `never was set`},
@@ -127,6 +132,8 @@ const (
 	expect  = `{"token":"aa","forMs":600000,"isIpv6":false,"sinks":[{"netns":"/run/netns/pod","marks":["0123456789abcdef"]}]}`
 	send    = `{"sources":[{"target":{"id":"","netns":"-","address":"10.42.0.7","port":53,"kind":"udp"},"datagrams":[{"mark":"0123456789abcdef","bytes":20}]}]}`
 	monitor = `{"token":"aa","forMs":600000}`
+	// A fault may leave the holder's socket. migrate never uses a token twice.
+	freeToken = "remove /run/cni-migrate-held.aa"
 )
 
 var ofProbe = []scenario{
@@ -138,14 +145,14 @@ var ofProbe = []scenario{
 		name: "finish-probe", given: `{"folder":"/run/cni-migrate-probe","unit":"probe","withinMs":60000}`, shows: `^\+.*/end`,
 		prepare: []string{"remove /run/cni-migrate-probe/end /run/units/probe.service"},
 	},
-	{name: "listen-on-paths", given: strings.Replace(listen, `"expected":1`, `"expected":0`, 1), prepare: []string{"ask end-paths " + token}, shows: `"tcp".*"udp"`},
+	{name: "listen-on-paths", given: strings.Replace(listen, `"expected":1`, `"expected":0`, 1), prepare: []string{"try end-paths " + token, freeToken}, shows: `"tcp".*"udp"`},
 	{name: "try-paths", given: paths, shows: `"sent".*"open".*"open"`, admits: `"not-tried"`},
-	{name: "end-paths", given: token, prepare: []string{"ask end-paths " + token, "ask listen-on-paths " + listen, "ask try-paths " + paths}, shows: `"from":"n1"`},
-	{name: "expect-datagrams", given: expect, prepare: []string{"ask count-datagrams " + token}, shows: `^\+table ip cni_migrate_aa`, admits: `"expecting":\[\]`},
+	{name: "end-paths", given: token, prepare: []string{"try end-paths " + token, freeToken, "ask listen-on-paths " + listen, "ask try-paths " + paths}, shows: `"from":"n1"`},
+	{name: "expect-datagrams", given: expect, prepare: []string{"try count-datagrams " + token, freeToken}, shows: `^\+table ip cni_migrate_aa`, admits: `"expecting":\[\]`},
 	{name: "send-datagrams", given: send, shows: `"sent":\["0123`, admits: `"sent":\[\]`},
-	{name: "count-datagrams", given: token, prepare: []string{"ask count-datagrams " + token, "ask expect-datagrams " + expect, "ask send-datagrams " + send}, shows: `"packets":1`},
-	{name: "watch-drops", given: monitor, prepare: []string{"ask end-paths " + token}, shows: `^\+run/cni-migrate-held`},
-	{name: "read-drops", given: token, prepare: []string{"ask end-paths " + token, "ask watch-drops " + monitor}, shows: `Press Ctrl-C`},
+	{name: "count-datagrams", given: token, prepare: []string{"try count-datagrams " + token, freeToken, "ask expect-datagrams " + expect, "ask send-datagrams " + send}, shows: `"packets":1`},
+	{name: "watch-drops", given: monitor, prepare: []string{"try end-paths " + token, freeToken}, shows: `^\+run/cni-migrate-held`},
+	{name: "read-drops", given: token, prepare: []string{"try end-paths " + token, freeToken, "ask watch-drops " + monitor}, shows: `Press Ctrl-C`},
 	{
 		name: "look-into-pods", given: `{"pods":[{"netns":"/run/netns/other","destinations":["127.0.0.1"]}],"times":1}`, shows: `"local".*PERMANENT.*lookup main.*224.0.0.1.*nft table`,
 		prepare: []string{`[ ! -e /run/netns/other ] || exit 0; ip netns add other

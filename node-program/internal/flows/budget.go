@@ -11,15 +11,16 @@ type budget struct {
 }
 
 const (
-	earnedPerSecond = 15 * time.Millisecond
-	mostCredit      = 600 * earnedPerSecond
-	setAside        = mostCredit / 3
-	// A flow counts as dropped after 30 s without an answer.
+	// secondsCredit is the CPU time that each second earns.
+	secondsCredit = 15 * time.Millisecond
+	mostCredit    = 600 * secondsCredit
+	setAside      = mostCredit / 3
+	// alertFor outlasts the 30 s without an answer after which a flow counts as dropped.
 	alertFor = 40 * time.Second
 )
 
 func (b *budget) pass(passed, spent time.Duration, isCalm bool) {
-	b.credit = min(mostCredit, b.credit+time.Duration(passed.Seconds()*float64(earnedPerSecond))-spent)
+	b.credit = min(mostCredit, b.credit+time.Duration(passed.Seconds()*float64(secondsCredit))-spent)
 	if b.sinceDrop += passed; !isCalm {
 		b.sinceDrop = 0
 	}

@@ -17,7 +17,7 @@ import (
 //	-> endpoint 7 flow 0x1 , identity 1->2 state reply ifindex lxc0 orig-ip 10.42.0.9: 10.43.0.9:80 -> 10.42.1.5:4000 tcp SYN, ACK
 //	xx drop (Policy denied) flow 0x1 to endpoint 7, ifindex 9, file bpf_lxc.c:1, , identity 1->2: 10.42.1.5:4000 -> 10.42.0.9:80 tcp SYN
 
-// It names no protocol but these. All others count as 0.
+// protocols are those that the monitor names. All others count as 0.
 var protocols = map[string]int{"icmp": unix.IPPROTO_ICMP, "igmp": unix.IPPROTO_IGMP, "tcp": unix.IPPROTO_TCP, "udp": unix.IPPROTO_UDP, "sctp": unix.IPPROTO_SCTP}
 
 const forged = "!Invalid_source_ip"

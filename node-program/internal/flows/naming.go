@@ -21,9 +21,9 @@ type kind int
 
 const (
 	outside kind = iota
-	// A pod of this node, or a network behind one.
+	// here is a pod of this node, or a network behind one.
 	here
-	// A pod of another node.
+	// there is a pod of another node.
 	there
 	ownNode
 	otherNode

@@ -36,7 +36,7 @@ type table struct {
 	networks map[string]map[string]bool
 }
 
-// An end is `pod:NAMESPACE/WORKLOAD` on this node, `at:ADDRESS` of a node or another pod, `group:ADDRESS`, `net:NETWORK`,
+// flow has two ends. Each is `pod:NAMESPACE/WORKLOAD` on this node, `at:ADDRESS` of a node or another pod, `group:ADDRESS`, `net:NETWORK`,
 // or `net:NETWORK:NAMESPACE/WORKLOAD` behind a pod. server and port are those after a translation.
 type flow struct {
 	client, server string
@@ -49,7 +49,7 @@ type flow struct {
 	isAnswered, isMasqueraded bool
 }
 
-// firstS of a drop is where its latest series began.
+// span is when a flow was seen. For a drop, firstS is where its latest series began.
 type span struct{ firstS, lastS int }
 
 type pod struct {

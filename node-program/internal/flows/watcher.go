@@ -21,7 +21,7 @@ import (
 // flannel's own file goes with the commit.
 var subnetCopy, listFile = watcher.folder() + "/subnet.env", watcher.folder() + "/worked"
 
-// What Cilium's agent spends on sending the events can't be told from its other work.
+// agentsShare estimates what Cilium's agent spends on sending the events, which can't be told from its other work.
 // It is two to three times what the monitor spends on printing them.
 const agentsShare = 2.5
 

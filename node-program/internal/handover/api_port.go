@@ -11,7 +11,7 @@ import (
 	"cni-migrate/node-program/internal/kernel"
 )
 
-// Cilium's agent reaches the API on this port of the loopback, where nothing listens while K3s restarts. Each refusal doubles the
+// apiPort is where Cilium's agent reaches the API on the loopback. Nothing listens while K3s restarts. Each refusal doubles the
 // pause of the agent's watches, up to 60 s, and only two quiet minutes reset it (client-go's reflector). The agent learns of no
 // new pod in such a pause. A connection that gets no answer costs no pause: TCP repeats its SYN until K3s listens again.
 // K3s does not wait for this port itself. A server asks on 6443 whether its API is ready, and an agent opens the port first.

@@ -23,8 +23,9 @@ import (
 
 const (
 	lookEvery = 250 * time.Millisecond
-	// The last resort, at half the time that the kubelet allows. A static pod may never be in the API, and an agent may never come back.
+	// longestWaitMs is the last resort, at half the time that the kubelet allows. A static pod may never be in the API, and an agent may never come back.
 	longestWaitMs = 120_000
+	// reloadPatience limits a wait during a reload.
 	// When its CNI configuration changes, containerd waits for all calls of plugins, and the kubelet's requests for its status
 	// wait behind that (the lock of go-cni). The kubelet asks every 5 s, and reports the node NotReady 30 s after the last answer.
 	reloadPatience = 15 * time.Second

@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	// Where containerd looks once K3s runs without flannel. Cilium's configuration names our plugin until its final values.
+	// ciliumsPlugins is where containerd looks once K3s runs without flannel. Cilium's configuration names our plugin until its final values.
 	ciliumsPlugins  = "/opt/cni/bin"
 	ciliumsConflist = "/etc/cni/net.d/05-cilium.conflist"
-	// From 2.1 on, containerd adds the plugins in a network's folder to its configuration. So ours outlasts those values.
+	// dropIn outlasts those values: from 2.1 on, containerd adds the plugins in a network's folder to its configuration.
 	dropIn = "/etc/cni/net.d/cbr0/cni-migrate.conf"
 
-	// An agent that starts may accept a request, and answer it only much later.
+	// agentPatience limits one question. An agent that starts may accept it, and answer it only much later.
 	agentPatience = 5 * time.Second
 )
 

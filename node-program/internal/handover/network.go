@@ -93,7 +93,7 @@ func (node *Node) makeRouterGlobal() error {
 	return kernel.TakeAddress(link, family.Own.Addr())
 }
 
-// Under Cilium a pod's packets come from the bridge, and the route back is another.
+// looseBridge turns off rp_filter. Under Cilium a pod's packets come from the bridge, and the route back is another.
 var looseBridge = kernel.Sysctl{Name: "bridge", Key: kernel.RPFilter(pods.Bridge), Value: "0"}
 
 // makeBridge makes flannel's bridge, which its plugin does only for a new pod. A fixed MAC address does not change with the ports.

@@ -22,7 +22,7 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
-// flannel's plugin makes the interface and gives the address, so there is one IPAM. Then the pod is adopted like the others.
+// delegate makes the interface and gives the address, so there is one IPAM. Then the pod is adopted like the others.
 const delegate = "flannel"
 
 // Plugin runs the CNI plugin for pods that start and end during the move. After an error, it ends the process.
@@ -121,7 +121,7 @@ func (node *Node) addPod(call *skel.CmdArgs) error {
 		}
 		result, err := invoke.DelegateAdd(context.Background(), delegate, call.StdinData, nil)
 		if err != nil {
-			return err
+			return err //nolint:wrapcheck // containerd must get the code of the delegate
 		}
 		isAdopting, err := store.Exists(node.state.Conflist)
 		if err != nil {
@@ -147,7 +147,7 @@ func (node *Node) addPod(call *skel.CmdArgs) error {
 func podOf(call *skel.CmdArgs, result any) (pods.Pod, error) {
 	var named struct {
 		types.CommonArgs
-		K8S_POD_NAMESPACE, K8S_POD_NAME, K8S_POD_UID types.UnmarshallableString
+		K8S_POD_NAMESPACE, K8S_POD_NAME, K8S_POD_UID types.UnmarshallableString //nolint:revive // libcni finds them by these names
 	}
 	var read pods.Result
 	text, err := json.Marshal(result)

@@ -14,7 +14,7 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
-// Of IPv4 and ICMP.
+// headerBytes are those of IPv4 and ICMP.
 const headerBytes = 28
 
 func encryptedBytes() (int, error) {

@@ -12,7 +12,7 @@ import (
 	"cni-migrate/node-program/internal/kernel"
 )
 
-// The table of the copy, and the priority of its rule.
+// copyTable is the table of the copy, and the priority of its rule.
 const copyTable = 198
 
 // CopyRoutes copies Cilium's direct routes, and lets the kernel look there first.

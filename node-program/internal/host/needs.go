@@ -35,7 +35,7 @@ func (Node) TryNeeds(nothing) (answer requests.TryNeedsAnswer, err error) {
 	if err != nil {
 		return answer, err
 	}
-	defer func() { errs.Warn(os.RemoveAll(folder)) }()
+	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
 	unit := service.Unit("cni-migrate-" + filepath.Base(folder) + ".service")
 	runErr := unit.Run("needs", folder, "--wait", "--property=RuntimeMaxSec=50")
 	text, err := store.Text(filepath.Join(folder, unmetFile))
@@ -45,7 +45,7 @@ func (Node) TryNeeds(nothing) (answer requests.TryNeedsAnswer, err error) {
 	if json.Unmarshal([]byte(text), &answer.Unmet) != nil {
 		answer.Unmet = []string{fmt.Sprintf("run a program of %s that writes to %s: %.150v. See: journalctl -u %s", service.Programs, stateFolder, runErr, unit)}
 	}
-	return answer, nil //nolint:nilerr // a unit that has failed is the answer
+	return answer, nil
 }
 
 // Needs tries what a guard and a keeper do, and writes what fails into the current folder. It changes only a network namespace of its own.

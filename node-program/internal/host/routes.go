@@ -24,10 +24,10 @@ type route struct {
 	Links   []string
 }
 
-// linux/rtnetlink.h
+// rtaNexthopID is RTA_NH_ID of linux/rtnetlink.h.
 const rtaNexthopID = 30
 
-// Those of pods and tunnels come and go with their links.
+// isPassing matches the links of pods and tunnels, whose routes come and go with them.
 var isPassing = regexp.MustCompile(`^(cilium_|lxc|veth|cni|flannel)`).MatchString
 
 // indexesIn finds the interfaces of a message. It clears the flags that only tell a state.

@@ -13,7 +13,7 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
-// What Cilium's agent and its init containers set, as NAME VALUE: src/cluster/host/sysctls.sh lists the names.
+// setByCilium matches what Cilium's agent and its init containers set, as NAME VALUE: src/cluster/host/sysctls.sh lists the names.
 // Another value is somebody else's, and stays.
 var setByCilium = regexp.MustCompile(`^(` + strings.Join([]string{
 	`net\.ipv4\.(conf\.all\.rp_filter|ip_early_demux|tcp_slow_start_after_idle) 0`,

@@ -37,7 +37,7 @@ func (rule Rule) run(verb string) error {
 	return errs.Wrap(err, "%s our rule in %s of %s", map[string]string{"-C": "looking for", "-I": "inserting", "-A": "adding", "-D": "removing"}[verb], rule.Chain, rule.Table)
 }
 
-// The exit code of iptables when it did not get the lock, or the rules changed under it.
+// exitBusy is the exit code of iptables when it did not get the lock, or the rules changed under it.
 const exitBusy = 4
 
 // isAbsent tells whether iptables has failed because there is no such rule. So it is too on a host that lacks the program,

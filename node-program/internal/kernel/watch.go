@@ -11,7 +11,7 @@ import (
 	"cni-migrate/node-program/internal/errs"
 )
 
-// Changes come in bursts. One call stands for all of this time.
+// burst is the time for whose changes one call stands.
 const burst = 200 * time.Millisecond
 
 // WatchNetwork calls changed after a change of an interface, an address, a route, a tc filter or an rp_filter.

@@ -32,7 +32,7 @@ func Enter(t *testing.T) string {
 
 const isInside = "NETTEST_IS_INSIDE"
 
-// The machine's files are out of reach afterwards, or covered, but for the temporary folder.
+// boot covers the machine's files, but for the temporary folder.
 const boot = `export PATH=/usr/sbin:/usr/bin:/sbin:/bin
 mount --make-rprivate /
 mount -t proc none /proc

@@ -11,7 +11,7 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
-// Pods of any CNI network, not only flannel's.
+// anyResult matches the pods of any CNI network, not only flannel's.
 const anyResult = results + "/*-eth0"
 
 // Cache is for those who look again and again. It reads each pod's file once.

@@ -16,7 +16,7 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
-// From 1.19.5 on, the agent updates the MTU only of interfaces with this name.
+// altname marks the interfaces whose MTU the agent updates, from 1.19.5 on.
 const altname = "cilium_cni:eth0"
 
 // views reads the pod's routes and rules. It reads all families before anything changes: a link's new MTU changes that of its IPv6 routes.

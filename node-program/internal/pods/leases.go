@@ -15,7 +15,7 @@ import (
 
 const (
 	leases = "/var/lib/cni/networks/cbr0"
-	// With its file there, flannel's plugin frees a pod's address when the pod ends.
+	// delegations has a file for each pod. With that, flannel's plugin frees a pod's address when the pod ends.
 	delegations = "/var/lib/cni/flannel"
 )
 

@@ -31,7 +31,7 @@ type edit struct {
 type kind int
 
 const (
-	// Any route that neither network makes.
+	// own is any route that neither network makes.
 	own kind = iota
 	toGateway
 	byDefault

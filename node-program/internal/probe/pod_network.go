@@ -22,7 +22,7 @@ import (
 	"cni-migrate/node-program/internal/requests"
 )
 
-// A pod's owner chooses how many of each there are.
+// mostListed limits each list, because a pod's owner chooses how long it is.
 const mostListed = 100
 
 var (

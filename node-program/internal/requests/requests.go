@@ -18,7 +18,7 @@ type Network string
 // Nothing stands for a request or an answer without fields.
 type Nothing struct{}
 
-// The routes of 2,000 dual-stack nodes take 2 MB.
+// mostBytes limits a request. The routes of 2,000 dual-stack nodes take 2 MB.
 const mostBytes = 16 << 20
 
 type handler func(*json.Decoder) (any, error)
