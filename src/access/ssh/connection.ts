@@ -14,6 +14,7 @@ const sessionsAtOnce = 4
 const urgentAtOnce = 3
 const refusedRetryMs = 50
 const forwardTimeoutMs = 10_000
+const closedByUs = 'this program closed the connection'
 
 export interface ExecLimits {
   /** By when the command must have ended, in the time of performance.now(). */
@@ -52,8 +53,12 @@ export class Connection {
     return this.reason
   }
 
+  get isClosedByUs(): boolean {
+    return this.reason === closedByUs
+  }
+
   close(): void {
-    this.lose('this program closed the connection')
+    this.lose(closedByUs)
   }
 
   /**

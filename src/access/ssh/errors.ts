@@ -30,6 +30,9 @@ export class UnknownOutcomeError extends FailedError {
   readonly inDoubt = true
 }
 
+/** The connection was renewed while the command ran. That says nothing about the node. */
+export class ReconnectedError extends UnknownOutcomeError {}
+
 /** node-ssh could not log in, and the person's ssh may. */
 export class Lacking extends Error {
   /** Of the node or jump host. */

@@ -38,13 +38,13 @@ export interface Awaited {
 /**
  * How a command ended, with its output (text.ts: no byte is lost).
  * `unknown`: the connection was lost or the command timed out. The command may have run, may still run, or may never have started.
- * Look at the node before you do anything else.
+ * Look at the node before you do anything else. `isClosedByUs`: by `reconnect`, so the node is not at fault.
  */
 export type Outcome = Ending & { stdout: string; stderr: string; durationMs: number }
 export type Ending =
   | { kind: 'exited'; code: number }
   | { kind: 'signalled'; signal: string }
-  | { kind: 'unknown'; reason: string }
+  | { kind: 'unknown'; reason: string; isClosedByUs?: true }
 
 /** One machine, as root: over SSH (ssh-node.ts), or simulated in tests. */
 export interface Node {

@@ -1,5 +1,5 @@
 import { readableCommand } from '../../base/quote.ts'
-import { CommandFailedError, UnknownOutcomeError } from './errors.ts'
+import { CommandFailedError, ReconnectedError, UnknownOutcomeError } from './errors.ts'
 import type { Awaited, Command, Node, Outcome } from './node.ts'
 import { maskKnownPatterns } from './secrets.ts'
 
@@ -45,7 +45,7 @@ export function outcomeError(
   const shown = describeCommand(command)
   const context = { host, command: shown }
   if (outcome.kind === 'unknown')
-    return new UnknownOutcomeError(
+    return new (outcome.isClosedByUs ? ReconnectedError : UnknownOutcomeError)(
       `${host}: it is not known whether this finished: ${shown}: ${outcome.reason}`,
       context,
     )

@@ -97,7 +97,8 @@ export class SshNode implements Node {
     const where = raw.kind === 'unknown' &&
       progress &&
       tail !== '' && { reason: `${raw.reason} while ${progress.doing(tail)}` }
-    return { ...raw, ...where, stdout: textOf(stdout), stderr: textOf(stderr), durationMs }
+    const cause = raw.kind === 'unknown' && connection.isClosedByUs && { isClosedByUs: true as const }
+    return { ...raw, ...where, ...cause, stdout: textOf(stdout), stderr: textOf(stderr), durationMs }
   }
 
   async connect(host: string, port: number): Promise<Duplex> {

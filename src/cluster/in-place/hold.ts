@@ -2,6 +2,7 @@
  * Holds new pods back on all nodes, and releases each once the nodes that must know it do. All tasks of a run share one hold.
  * It sends nothing while no task is at work. The nodes' side is node-program/internal/handover/hold.go.
  */
+import { ReconnectedError } from '../../access/ssh/errors.ts'
 import { MigrateError } from '../../base/errors.ts'
 import { within } from '../../base/within.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -98,15 +99,15 @@ export class Hold {
     })
   }
 
-  /** null: the node gave no answer, also not to a second try. A guard's step renews connections, which ends their commands. */
+  /** null: the node gave no answer, also not to a second try. A try that ends because a guard's step reconnects does not count. */
   private async answerOf<Answer>(node: string, ask: () => Promise<Answer>): Promise<Answer | null> {
-    for (let isLast = false; ; isLast = true) {
+    for (let failures = 0; ; ) {
       try {
         return await ask()
       } catch (error) {
         if (!(error instanceof MigrateError)) throw error
         if (!this.isActive) return null
-        if (!isLast) continue
+        if (error instanceof ReconnectedError || ++failures < 2) continue
         this.failed.set(node, error.message)
         return null
       }

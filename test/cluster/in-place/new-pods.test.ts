@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import { UnreachableError } from '../../../src/access/ssh/errors.ts'
+import { ReconnectedError, UnreachableError } from '../../../src/access/ssh/errors.ts'
 import { nodesThatMustKnow } from '../../../src/cluster/in-place/must-know.ts'
 import { holdingNewPods, longestPodWaitMs, newPodsHeld } from '../../../src/cluster/in-place/new-pods.ts'
 import { ToyClock } from '../../engine/toy/clock.ts'
@@ -69,7 +69,7 @@ function cluster({
     }
     await Promise.all(targets.map((target) => run(target)))
   }
-  return { seen, step, clock, world, sent: (request: string) => seen.requests.filter((one) => one.order === request) }
+  return { seen, step, clock, world, sent: (request: string) => seen.requests.filter((one) => one.request === request) }
 }
 
 test('all keepers hold before the restart, and a pod starts when the nodes give it one identity', async () => {
@@ -144,6 +144,14 @@ test('a node that does not answer holds no pod up, and is named', async () => {
   await step('K3s', 5_000)
   expect(seen.releasedAtMs).toBe(1_000)
   expect([...seen.notes.values()]).toContain('new pods may have started before a1 knew them: a1: no route')
+})
+
+test('a node to which migrate reconnects again and again is still waited for, and is not named', async () => {
+  const answers = [...Array(3).fill(new ReconnectedError('a1: reconnected')), 0]
+  const { seen, step, sent } = cluster({ identityOn: () => answers.shift() ?? 1000 })
+  await step('K3s', 5_000)
+  expect(sent('identify').filter(({ node, atMs }) => node === 'a1' && atMs <= seen.releasedAtMs)).toHaveLength(5)
+  expect([...seen.notes.values()]).toEqual([expect.stringMatching(/^a new pod on s1 waited/)])
 })
 
 test('a fault of our own in the background fails the task', async () => {

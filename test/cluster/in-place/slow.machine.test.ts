@@ -30,7 +30,7 @@ describeOnNodes('a slow node', () => {
     await cluster.tellAll('get-ready')
     await n0.sh('echo 600000 > /run/cni-migrate-handover/ahead')
     const atMs = (await n0.uptimeMs()) + 500_000
-    const notingGroup = ['sh', '-c', 'echo $$ > /run/order; exec "$@"', 'sh']
+    const notingGroup = ['sh', '-c', 'echo $$ > /run/request; exec "$@"', 'sh']
     const given = { network: 'cilium', atMs, forMs: 10_000, earlyMs: 600_000, lateMs: 3_000 }
     const request = n0.attempt(['propose', given], notingGroup)
     /** The programs with a thread that sleeps in the kernel until the moment. */
@@ -39,7 +39,7 @@ describeOnNodes('a slow node', () => {
     await eventually(waiting).toContain('propose')
     expect(await carrier(here, there)).toBe('flannel')
 
-    await n0.sh('kill -KILL -$(cat /run/order)')
+    await n0.sh('kill -KILL -$(cat /run/request)')
     await request
     await eventually(waiting).toEqual(['keep'])
     expect([n0.network(), await carrier(here, there)]).toEqual(['flannel', 'flannel'])
