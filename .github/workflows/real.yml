@@ -23,6 +23,7 @@ jobs:
           - { test: gate/day-after-without-kube-proxy, k3s: v1.35, cilium: 1.19.11 }
           - { test: gate/vxlan, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/three-servers, k3s: v1.36, cilium: 1.20.5 }
+          - { test: gate/three-servers-seed-1, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/three-servers-stages, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/vxlan-dual-stack, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/host-gw, k3s: v1.36, cilium: 1.20.5 }

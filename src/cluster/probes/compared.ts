@@ -7,7 +7,7 @@ export interface Compared<Tried> {
   opened: Tried[]
   /** They fail now, and were not seen to work before. */
   failing: Tried[]
-  /** As they were tried before. */
+  /** As they were tried before. Their client is gone, or has ended between the read of the pods and the attempt. */
   untried: Tried[]
 }
 
@@ -23,9 +23,10 @@ export function compared<Tried extends { outcome: string }>(
   isAsGood: (is: Tried, was: Tried) => boolean = () => true,
 ): Compared<Tried> {
   const answers = ({ outcome }: Tried) => outcome === 'ok'
-  const tried = new Map(now.map((path) => [keyOf(path), path]))
+  const attempted = now.filter(({ outcome }) => outcome !== 'no-netns')
+  const tried = new Map(attempted.map((path) => [keyOf(path), path]))
   const worked = new Set(before.filter(answers).map(keyOf))
-  const failing = now.filter((path) => !answers(path) && !worked.has(keyOf(path)))
+  const failing = attempted.filter((path) => !answers(path) && !worked.has(keyOf(path)))
   const found: Compared<Tried> = { kept: [], lost: [], opened: [], failing, untried: [] }
   for (const was of before) {
     const is = tried.get(keyOf(was))

@@ -44,8 +44,8 @@ export async function measure(
       })
     }),
   )
-  const request = new Map(pairs.map(({ id }, index) => [id, index]))
-  const place = (one: Measured) => request.get(pairId(one)) ?? 0
+  const order = new Map(pairs.map(({ id }, index) => [id, index]))
+  const place = (one: Measured) => order.get(pairId(one)) ?? 0
   return results.flat().toSorted((a, b) => place(a) - place(b))
 }
 

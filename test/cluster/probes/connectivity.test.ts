@@ -29,6 +29,10 @@ describe('connectivity before and now', () => {
     expect(levels(facts('ok', 'ok'), facts('ok'))).toEqual(['fine', 'warns'])
   })
 
+  test('a client that ends just before its attempt has lost nothing', () => {
+    expect(levels(facts('ok', 'ok'), facts('ok', 'no-netns'))).toEqual(['fine', 'warns'])
+  })
+
   test('is unknown if nothing was recorded before', () => {
     expect(levels(null, facts('ok'))).toEqual(['unknown'])
   })
