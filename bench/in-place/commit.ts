@@ -2,18 +2,17 @@
  * Measures the commit on a real cluster of a server and several agents, beside a plain restart of K3s and the commit of an earlier
  * release (docs/measurements.md). All three work under the probe of observe.ts, which replaces a pod every five seconds.
  *
- * One cluster serves all, in these parts. `restart`: K3s restarts on flannel, one node after the other. `trial`: the earlier release
- * goes to the trial. `earlier`: it commits. `back`: this release rolls back to the trial. `commit`: it commits.
+ * Each release moves a fresh cluster. On the first one, K3s restarts on flannel before that, one node after the other.
  *
- * Run it as root, with the variables of the real tests: npx node bench/in-place/commit.ts CLONE_OF_THE_EARLIER_RELEASE [--agents 6]
- * After an error the cluster stays, and `--from PART` goes on. It exits with 1 if the commit lost more than the restart.
+ * Run it as root, with the variables of the real tests: npx node bench/in-place/commit.ts CLONE_OF_THE_EARLIER_RELEASE FOLDER [AGENTS]
+ * The figures go into the folder, and a second run measures only what is missing there. It exits with 1 if the commit lost more than
+ * the restart.
  */
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { parseArgs } from 'node:util'
 import { exitCodes } from '../../src/base/errors.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
-import { find, type Lab, up } from '../../src/lab/lab.ts'
+import { type Lab, up } from '../../src/lab/lab.ts'
 import { deployment, namespace } from '../../src/lab/scenarios/manifests.ts'
 import { takesMs } from '../../src/report/plan-summary.ts'
 import { table } from '../../src/report/table.ts'
@@ -27,18 +26,16 @@ import { show } from './show.ts'
 import { addWorkload, applyAndWait, space, web } from './workload.ts'
 
 const name = 'commit'
-const options = { agents: { type: 'string', default: '6' }, from: { type: 'string' } } as const
-const { values, positionals } = parseArgs({ options, allowPositionals: true })
-if (positionals[0] === undefined)
-  throw new Error('usage: npx node bench/in-place/commit.ts CLONE [--agents N] [--from PART]')
-const clone = resolve(positionals[0])
+const [clone, folder, agents = '5'] = process.argv.slice(2)
+if (clone === undefined || folder === undefined) throw new Error('usage: npx node bench/in-place/commit.ts CLONE FOLDER [AGENTS]')
+mkdirSync(folder, { recursive: true })
 
 /** With few pods, and one pod of the Service `several` on each agent. */
 async function freshCluster(): Promise<Lab> {
   await takeDown(name)
   const twin = { summary: 'the commit', minNodes: 5, workload: () => ({ pods: 0, objects: [namespace('empty')] }) }
   const disabled = ['traefik', 'metrics-server', 'local-storage'] as const
-  const made = await up({ name, servers: 1, agents: Number(values.agents), disabled, twin, k3s: await realK3s(), say })
+  const made = await up({ name, servers: 1, agents: Number(agents), disabled, twin, k3s: await realK3s(), say })
   const nodes = made.nodes.flatMap((node) => (node.role === 'agent' ? node.name : []))
   await addWorkload(made, 0, 0)
   await onNode(made, 's1', `k3s kubectl -n ${space} delete deployment several --cascade=foreground`)
@@ -48,62 +45,54 @@ async function freshCluster(): Promise<Lab> {
   return made
 }
 
-// Commands in a lab can't download what the build of the nodes' program needs.
-const { openBuilds } = await import(join(clone, 'src/access/program/builds.ts'))
-await openBuilds(say)(process.arch === 'arm64' ? 'arm64' : 'amd64')
-const lab = values.from === undefined ? await freshCluster() : find(name)
-const operators = { earlier: await operatorOf(lab, join(clone, 'src/cli/main.js')), commit: await operatorOf(lab) }
-type Release = keyof typeof operators
-const fileOf = (what: string) => join(lab.stateDir, `${what}.json`)
-
 interface Measured extends Figures {
   /** The output of `migrate`. */
   said: string
+  /** The plan's, for all that follows the trial. */
+  estimateMs?: number | undefined
 }
 
-async function measure(part: string, work: () => Promise<string>): Promise<void> {
+const fileOf = (part: string) => join(folder ?? '', `${part}.json`)
+
+async function measure(lab: Lab, part: string, work: () => Promise<string>, estimateMs?: number): Promise<void> {
+  say(`== ${new Date().toISOString().slice(11, 19)} ${part}`)
   let said = ''
   const figures = await observe(lab, async () => {
     said = await work()
   })
   say(show(figures))
-  writeFileSync(fileOf(part), JSON.stringify({ ...figures, said } satisfies Measured))
+  writeFileSync(fileOf(part), JSON.stringify({ ...figures, said, estimateMs } satisfies Measured))
 }
 
-const commitWith = (release: Release) => measure(release, () => operators[release].must('resume', '--yes'))
-
-const parts: Record<string, () => Promise<unknown>> = {
-  // systemctl returns when K3s has said that it is ready.
-  restart: () =>
-    measure('restart', async () => {
-      for (const node of lab.nodes)
-        await onNode(lab, node.name, `systemctl restart k3s${node.role === 'agent' ? '-agent' : ''}`)
-      return ''
-    }),
-  async trial() {
-    if (!operators.earlier.hasInventory()) await operators.earlier.init({ podCidr: 'keep' })
-    for (const release of ['commit', 'earlier'] as const)
-      await operators[release].must('plan', '-o', fileOf(`plan-${release}`))
-    await operators.earlier.ends(exitCodes.stopped, ['run', fileOf('plan-earlier'), '--until', 'trial', '--yes'])
-  },
-  earlier: () => commitWith('earlier'),
-  back: () => operators.commit.must('rollback', '--to', 'trial', '--yes'),
-  commit: () => commitWith('commit'),
+/** systemctl returns when K3s has said that it is ready. */
+async function restartAll(lab: Lab): Promise<string> {
+  for (const node of lab.nodes) await onNode(lab, node.name, `systemctl restart k3s${node.role === 'agent' ? '-agent' : ''}`)
+  return ''
 }
 
-const ids = Object.keys(parts)
-if (!ids.includes(values.from ?? 'restart')) throw new Error(`--from: expected one of ${ids.join(', ')}`)
-for (const id of ids.slice(ids.indexOf(values.from ?? 'restart'))) {
-  say(`== ${new Date().toISOString().slice(11, 19)} ${id}`)
-  await parts[id]?.()
+async function measureCommit(lab: Lab, part: string, program?: string): Promise<void> {
+  const operator = await operatorOf(lab, program)
+  const plan = join(lab.stateDir, 'plan.json')
+  await operator.init({ podCidr: 'keep' })
+  await operator.must('plan', '-o', plan)
+  await operator.ends(exitCodes.stopped, ['run', plan, '--until', 'trial', '--yes'])
+  const { steps } = (await readPlanFile(plan)).plan
+  const estimateMs = takesMs(steps.slice(steps.findIndex(({ stepId }) => stepId === 'trial') + 1))
+  await measure(lab, part, () => operator.must('resume', '--yes'), estimateMs)
 }
 
-/** Of all that follows the trial, by the plan that this release made on flannel. */
-async function estimateOf(part: string): Promise<string> {
-  if (!existsSync(fileOf(`plan-${part}`))) return ''
-  const { steps } = (await readPlanFile(fileOf(`plan-${part}`))).plan
-  return seconds(takesMs(steps.slice(steps.findIndex(({ stepId }) => stepId === 'trial') + 1)))
+if (!existsSync(fileOf('commit'))) {
+  const lab = await freshCluster()
+  await measure(lab, 'restart', () => restartAll(lab))
+  await measureCommit(lab, 'commit')
 }
+if (!existsSync(fileOf('earlier'))) {
+  // Commands in a lab can't download what the build of the nodes' program needs.
+  const { openBuilds } = await import(resolve(clone, 'src/access/program/builds.ts'))
+  await openBuilds(say)(process.arch === 'arm64' ? 'arm64' : 'amd64')
+  await measureCommit(await freshCluster(), 'earlier', resolve(clone, 'src/cli/main.js'))
+}
+await takeDown(name)
 
 const seconds = (ms: number) => (ms / 1000).toFixed(0)
 const sum = <One>(all: readonly One[], of: (one: One) => number) => all.reduce((sofar, one) => sofar + of(one), 0)
@@ -121,7 +110,7 @@ const row = (title: string, of: (one: Measured) => string | number) => [title, .
 const rows = [
   ['', 'a plain restart', 'this release', 'the earlier release'],
   row('time, s', ({ tookMs }) => seconds(tookMs)),
-  ["the plan's estimate, s", ...(await Promise.all(columns.map(estimateOf)))],
+  row("the plan's estimate, s", ({ estimateMs }) => (estimateMs === undefined ? '' : seconds(estimateMs))),
   row('requests lost: the Service on all agents', ({ paths }) =>
     lostText(paths.filter((path) => path.name === 'Service, three backends')),
   ),
@@ -141,4 +130,3 @@ const [restart, commit] = [measured('restart'), measured('commit')]
 const told = commit.said.split('\n').filter((line) => /\bwave\b|new pods?\b.*\d s\b/i.test(line))
 console.log([...table(rows, 120), '', 'This release said:', ...told].join('\n'))
 if (lost(requests(commit)) > lost(requests(restart))) process.exitCode = 1
-else await takeDown(name)
