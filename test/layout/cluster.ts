@@ -1,4 +1,4 @@
-/** What each folder of src/cluster/ may use, top first: docs/code.md#inside-srccluster */
+/** What each folder of src/cluster/ may use, top first: src/cluster/README.md */
 
 /** What is done with several things. Each may use those that it names, and all of the two tables below. */
 const work = {

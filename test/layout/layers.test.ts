@@ -69,9 +69,9 @@ test('a new folder needs a layer', () => {
   expect(brokenRules('src/utils/b.ts', '')).toEqual(['src/utils/b.ts is in no layer'])
 })
 
-test('docs/code.md lists the layers in their order', () => {
+test('the pages list the layers in their order', () => {
   const [, section] = /^## Folders$(.*?)^## /ms.exec(`${readFileSync('docs/code.md', 'utf8')}\n## `)
   expect([...section.matchAll(/^\| `((?:src|runbooks)\/[^`]*)` \|/gm)].map(([, layer]) => layer)).toEqual(layers)
-  const cells = [...section.matchAll(/^\|[a-z ]+\| (`[^|]+) \|/gm)].map(([, cell]) => cell)
+  const cells = [...readFileSync('src/cluster/README.md', 'utf8').matchAll(/^\|[a-z ]+\| (`[^|]+) \|/gm)].map(([, cell]) => cell)
   expect(cells.join().match(/[\w-]+/g)).toEqual(folders.map(([folder]) => folder))
 })
