@@ -27,7 +27,8 @@ import { addWorkload, applyAndWait, space, web } from './workload.ts'
 
 const name = 'commit'
 const [clone, folder, agents = '5'] = process.argv.slice(2)
-if (clone === undefined || folder === undefined) throw new Error('usage: npx node bench/in-place/commit.ts CLONE FOLDER [AGENTS]')
+if (clone === undefined || folder === undefined)
+  throw new Error('usage: npx node bench/in-place/commit.ts CLONE FOLDER [AGENTS]')
 mkdirSync(folder, { recursive: true })
 
 /** With few pods, and one pod of the Service `several` on each agent. */
@@ -66,7 +67,8 @@ async function measure(lab: Lab, part: string, work: () => Promise<string>, esti
 
 /** systemctl returns when K3s has said that it is ready. */
 async function restartAll(lab: Lab): Promise<string> {
-  for (const node of lab.nodes) await onNode(lab, node.name, `systemctl restart k3s${node.role === 'agent' ? '-agent' : ''}`)
+  for (const node of lab.nodes)
+    await onNode(lab, node.name, `systemctl restart k3s${node.role === 'agent' ? '-agent' : ''}`)
   return ''
 }
 

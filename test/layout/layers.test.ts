@@ -72,6 +72,8 @@ test('a new folder needs a layer', () => {
 test('the pages list the layers in their order', () => {
   const [, section] = /^## Folders$(.*?)^## /ms.exec(`${readFileSync('docs/code.md', 'utf8')}\n## `)
   expect([...section.matchAll(/^\| `((?:src|runbooks)\/[^`]*)` \|/gm)].map(([, layer]) => layer)).toEqual(layers)
-  const cells = [...readFileSync('src/cluster/README.md', 'utf8').matchAll(/^\|[a-z ]+\| (`[^|]+) \|/gm)].map(([, cell]) => cell)
+  const cells = [...readFileSync('src/cluster/README.md', 'utf8').matchAll(/^\|[a-z ]+\| (`[^|]+) \|/gm)].map(
+    ([, cell]) => cell,
+  )
   expect(cells.join().match(/[\w-]+/g)).toEqual(folders.map(([folder]) => folder))
 })
