@@ -32,8 +32,9 @@ if (isEmulated) {
   await check('tool -modfile=tools/go.mod golangci-lint run')
   const withFaults = 'TestNoRequestReportsASuccess'
   await check(`test -race -skip ${withFaults} ./...`, { CGO_ENABLED: '1' })
-  // It builds the program itself, which neither the race detector nor Go's cache of results would see.
-  await check(`test -count=1 -run ${withFaults} ./internal/faulttest`)
+  // It builds the program itself, which neither the race detector nor Go's cache of results would see. It needs two minutes of a
+  // core, and gets only what the other tests leave.
+  await check(`test -count=1 -timeout=1h -run ${withFaults} ./internal/faulttest`)
 }
 for (const what of failed) console.error(`Failed: ${what}`)
 process.exitCode = failed.length

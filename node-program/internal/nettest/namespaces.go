@@ -56,7 +56,12 @@ func OnNode(t *testing.T, test func()) {
 		return
 	}
 	t.Parallel()
-	inside := exec.Command("/proc/self/exe", "-test.v", "-test.timeout=9m", "-test.run=^"+strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^")+"$")
+	// It ends a little before this process would, so that its output shows where it hangs.
+	var limit time.Duration
+	if deadline, has := t.Deadline(); has {
+		limit = time.Until(deadline) * 9 / 10
+	}
+	inside := exec.Command("/proc/self/exe", "-test.v", "-test.timeout="+limit.String(), "-test.run=^"+strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^")+"$")
 	inside.Env = append(os.Environ(), isInside+"="+t.Name(), "GORACE=atexit_sleep_ms=0")
 	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID}
 	said, err := inside.CombinedOutput()
