@@ -64,6 +64,8 @@ export interface RunContext<Facts, World> {
   ): Promise<readonly Finding[]>
   /** What stops the way forward at once, whichever step has read these facts. */
   obstacle?(facts: Facts, state: RunState): Promise<BlockedError | null>
+  /** The time so far that counts against no task's limit. It only grows. */
+  excusedMs?(): number
   /** Nodes that have left the cluster, if the run can go on without them. */
   deletedTargets?(state: RunState): Promise<Target[]>
 }

@@ -32,20 +32,22 @@ export async function runTask<Facts, World>(
   { stepId, target, timeoutMs, down = [], wave, copesWithDown = false }: Task,
   work: (task: TaskContext) => Promise<void>,
 ): Promise<Trouble | null> {
-  const { runId, idOnNodes = runId, clock, emit, interrupts } = session.context
+  const { runId, idOnNodes = runId, clock, emit, interrupts, excusedMs = () => 0 } = session.context
   const { abort } = interrupts
   const journalFailure = session.journal.failure
   const beganMs = clock.nowMs()
   let limitMs = timeoutMs
-  const remainingMs = () => Math.max(0, beganMs + limitMs - clock.nowMs())
+  const excusedBeforeMs = excusedMs()
+  const allowedMs = () => limitMs + Math.round(excusedMs() - excusedBeforeMs)
+  const remainingMs = () => Math.max(0, beganMs + allowedMs() - clock.nowMs())
   const deadline = new AbortController()
   const over = new AbortController()
   let said = ''
   const signal = AbortSignal.any([abort, journalFailure, deadline.signal])
   const sleepToLimit = async (sleptMs: number): Promise<void> => {
-    const untilMs = limitMs
+    const untilMs = allowedMs()
     await clock.sleep(untilMs - sleptMs, over.signal)
-    if (limitMs > untilMs) await sleepToLimit(untilMs)
+    if (allowedMs() > untilMs) await sleepToLimit(untilMs)
   }
   sleepToLimit(0).then(
     () => {

@@ -184,6 +184,8 @@ export function openRun(parts: RunParts): Context {
     ...rest,
     records,
     checkWayForward: (state) => checkWayForward(run, state, runbook.startsFrom),
+    // On a thin line that takes minutes, in whichever task needs the program first.
+    excusedMs: () => nodes.programSendingMs?.() ?? 0,
     checkRollback: (...given) => checkRollback(run, ...given),
     ...(isInPlace(parts.plan) && {
       canBeTakenOver: isUnderWay,

@@ -44,7 +44,7 @@ const folders = levels.flatMap((level) => Object.entries(level))
 
 test('each folder of src/cluster names only folders below it, so none form a circle', () => {
   const order = folders.map(([folder]) => folder)
-  expect(order.toSorted()).toEqual(readdirSync('src/cluster'))
+  expect(order.toSorted()).toEqual(readdirSync('src/cluster').filter((name) => name !== 'README.md'))
   for (const [at, [folder, uses]] of folders.entries())
     expect(order.slice(at + 1), folder).toEqual(expect.arrayContaining(uses))
 })

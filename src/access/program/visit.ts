@@ -17,15 +17,33 @@ const succeeded = (outcome: Outcome): boolean => outcome.kind === 'exited' && ou
 const sendingMs = 10 * 60_000
 const leavingMs = 5_000
 
+/** Adds up the time in which some work is under way. */
+function stopwatch() {
+  let [running, sinceMs, endedMs] = [0, 0, 0]
+  return {
+    totalMs: (): number => endedMs + (running > 0 ? performance.now() - sinceMs : 0),
+    async during<Result>(work: () => Promise<Result>): Promise<Result> {
+      if (running++ === 0) sinceMs = performance.now()
+      try {
+        return await work()
+      } finally {
+        if (--running === 0) endedMs += performance.now() - sinceMs
+      }
+    },
+  }
+}
+
 /** Both scripts count as reading: they leave nothing that lasts. */
-function visit(node: Node, builds: Builds): Node & { leave(): Promise<void> } {
+function visit(node: Node, builds: Builds, uploads: ReturnType<typeof stopwatch>): Node & { leave(): Promise<void> } {
   let sending: Promise<Outcome> | undefined
   let isAnswering = false
   async function send(lacking: Outcome): Promise<Outcome> {
     const architecture = architectureOf(lacking.stdout.trimEnd().split('\n').at(-1) ?? '')
     if (architecture === undefined) return { ...lacking, stderr: 'its CPU is neither amd64 nor arm64' }
     const put = scriptWithInput('put-program', putScript, [programDigests[architecture]], await builds(architecture))
-    return await node.run({ ...put, sends: "the nodes' program", mode: 'read', timeoutMs: sendingMs })
+    return await uploads.during(() =>
+      node.run({ ...put, sends: "the nodes' program", mode: 'read', timeoutMs: sendingMs }),
+    )
   }
   async function run(command: Command, sendsLeft: number): Promise<Outcome> {
     const outcome = await node.run(command)
@@ -67,10 +85,12 @@ function visit(node: Node, builds: Builds): Node & { leave(): Promise<void> } {
 /** The same nodes, on which commands with `needsProgram` work. */
 export function withProgram(nodes: Nodes, builds: Builds): Nodes {
   const visits = new Map<string, ReturnType<typeof visit>>()
+  const uploads = stopwatch()
   return {
     names: nodes.names,
+    programSendingMs: uploads.totalMs,
     get(name) {
-      const known = visits.get(name) ?? visit(nodes.get(name), builds)
+      const known = visits.get(name) ?? visit(nodes.get(name), builds, uploads)
       visits.set(name, known)
       return known
     },

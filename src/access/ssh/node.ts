@@ -61,6 +61,8 @@ export interface Nodes {
   readonly names: readonly string[]
   /** @throws InputError for a name that is not in the inventory */
   get(name: string): Node
+  /** For how long, in all, the nodes' program has been on its way to some node. */
+  programSendingMs?(): number
   /** @param program whether the nodes' program stays on the nodes for the next command. Default: it goes */
   close(program?: 'stays' | 'goes'): Promise<void>
 }
