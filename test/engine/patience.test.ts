@@ -6,7 +6,11 @@ import { type ToyStep, toyRunbook, toySteps } from './toy/runbook.ts'
 type Problem = (waitedS: number) => string | null
 
 /** Runs one step with a limit of a minute. @returns how it ended, and after how many seconds */
-async function waited(kind: 'gate' | 'change' | 'own check', problem: Problem): Promise<[string, number]> {
+async function waited(
+  kind: 'gate' | 'change' | 'own check',
+  problem: Problem,
+  excusedS = 0,
+): Promise<[string, number]> {
   const waitedS = () => (machine.clock.nowMs() - beganMs) / 1000
   const change = toySteps.find((step) => step.kind === 'change')
   if (change?.kind !== 'change') throw new Error('the toy runbook has no change')
@@ -31,7 +35,8 @@ async function waited(kind: 'gate' | 'change' | 'own check', problem: Problem): 
         }
   const machine: ToyMachine = new ToyMachine(toyRunbook([step]))
   const beganMs = machine.clock.nowMs()
-  return [await machine.run().catch(() => 'failed'), Math.floor(waitedS())]
+  const excusedMs = () => 1_000_000 + 1000 * Math.min(waitedS(), excusedS)
+  return [await machine.run({ excusedMs }).catch(() => 'failed'), Math.floor(waitedS())]
 }
 
 const onePodIn20s =
@@ -53,4 +58,9 @@ for (const kind of ['gate', 'change'] as const)
 
 test("a person's own check keeps its limit", async () => {
   expect(await waited('own check', onePodIn20s(6))).toEqual(['failed', 60])
+})
+
+test('an upload of 150 s does not count against the limit of a change, and earlier ones do not extend it', async () => {
+  expect(await waited('change', (waitedS) => (waitedS >= 200 ? null : 'not yet'), 150)).toEqual(['finished', 200])
+  expect(await waited('change', () => 'not yet', 150)).toEqual(['failed', 210])
 })
