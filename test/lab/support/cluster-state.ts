@@ -193,7 +193,7 @@ function shortened(line: string, others: readonly string[]): string {
   return line.length <= 400 ? line : `${line.slice(0, 100)} ... ${body.slice(Math.max(from, 100), from + 400)}`
 }
 
-/** Throws with what differs, unless the cluster comes to rest in the `expected` state: kube-proxy repairs its rules every 30 s. */
+/** Throws with what differs, unless the cluster settles in the `expected` state: kube-proxy repairs its rules every 30 s. */
 export async function expectState(lab: Lab, expected: ClusterState): Promise<void> {
   const deadlineMs = Date.now() + 45_000
   for (;;) {

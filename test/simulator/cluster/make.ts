@@ -216,7 +216,7 @@ const isSettled = (state: ClusterState): boolean =>
   state.pods.every((one) => one.ready && one.status.ready)
 
 /**
- * A cluster that runs on flannel and kube-router and has come to rest.
+ * An idle cluster on flannel and kube-router.
  * @param equip adds to it before it starts
  */
 export function makeCluster(shape: Shape, seed: number, equip?: (state: ClusterState) => void): ClusterState {
