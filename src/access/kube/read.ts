@@ -58,6 +58,11 @@ export async function readSystemPod(api: KubeApi, name: string): Promise<KubePod
   return pod && objects.podFacts(pod)
 }
 
+/** The pods of a namespace, or of all, as the facts have them. */
+export async function readPods(api: KubeApi, namespace?: string): Promise<KubePod[]> {
+  return (await listOf(api, { apiVersion: 'v1', kind: 'Pod' }, objects.pod, namespace)).map(objects.podFacts)
+}
+
 /** When a node's kubelet last renewed its lease, by its own clock. null: never. */
 export async function readHeartbeatMs(api: KubeApi, node: string): Promise<number | null> {
   const kind = { apiVersion: 'coordination.k8s.io/v1', kind: 'Lease' }

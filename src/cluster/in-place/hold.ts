@@ -5,11 +5,13 @@
 import { ReconnectedError } from '../../access/ssh/errors.ts'
 import { MigrateError } from '../../base/errors.ts'
 import { within } from '../../base/within.ts'
+import type { TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { World } from '../steps/world.ts'
-import { hasPolicies, nodesThatMustKnow } from './must-know.ts'
+import { nodesThatMustKnow } from './must-know.ts'
 import { tell } from './program.ts'
 import type { Given, HeldPod } from './requests.ts'
+import { type Pause, RolloutPause } from './rollout-pause.ts'
 
 /** A pod waits so long for a release when no task is at work: between two steps, or when migrate has died. */
 const leaseMs = 15_000
@@ -26,6 +28,10 @@ interface Waiting extends HeldPod {
   identities: Map<string, number>
   /** They hold nobody up. If they are down, their pods are lost anyway. */
   silent: Set<string>
+  /** Whether it is the new pod of a rollout. null: not known yet. */
+  isSuccessor: boolean | null
+  /** The pause of rollouts in which it came. No later one holds it. */
+  pause: Pause | null
 }
 
 export class Hold {
@@ -35,6 +41,7 @@ export class Hold {
   readonly failed = new Map<string, string>()
 
   private readonly world: World
+  private readonly rollouts: RolloutPause
   private kube: Facts['kube']
   private mustKnow: ReturnType<typeof nodesThatMustKnow> | null = null
   private nodes: readonly string[] = []
@@ -45,16 +52,28 @@ export class Hold {
   private readonly serving = new Map<string, Promise<void>>()
   /** By node: the pods for the next question to its agent, and when it has answered all. */
   private readonly asking = new Map<string, { pods: Set<Waiting>; done: Promise<void> }>()
+  /** By `node/namespace`: the question to the API that is on its way. */
+  private readonly classifying = new Map<string, Promise<void>>()
   private readonly askedMs = new Map<string, number>()
 
   constructor(world: World, kube: Facts['kube']) {
     this.world = world
+    this.rollouts = new RolloutPause(world)
     this.kube = kube
   }
 
-  /** Without policies a pod waits only for the agent of its own node, and that is only measured. */
-  get isNeeded(): boolean {
-    return !this.kube.reachable || hasPolicies(this.kube)
+  get areRolloutsPaused(): boolean {
+    return this.isActive && this.rollouts.current !== null
+  }
+
+  /** Until `resumeRollouts`, or until no task is at work. */
+  async pauseRollouts(task: TaskContext): Promise<void> {
+    await this.updateFacts()
+    await this.rollouts.begin(this.kube.services, task)
+  }
+
+  resumeRollouts(): void {
+    this.rollouts.end()
   }
 
   /** Pods are held before the work begins. */
@@ -135,12 +154,10 @@ export class Hold {
     const isOwn = () => this.serving.get(node) === own
     try {
       for (; this.isActive && isOwn() && this.nodes.includes(node); waitMs = idleMs) {
-        const waiting = await this.request(node, { forMs: this.isNeeded ? leaseMs : 0, waitMs, released })
+        const waiting = await this.request(node, { forMs: leaseMs, waitMs, released })
         hasBegun()
         const before = new Map(pods.map((pod) => [pod.address, pod]))
-        pods = (waiting ?? pods).map(
-          (pod) => before.get(pod.address) ?? { ...pod, identities: new Map(), silent: new Set() },
-        )
+        pods = (waiting ?? pods).map((pod) => before.get(pod.address) ?? this.arrived(pod))
         if (waiting?.length === 0) {
           released = []
           continue
@@ -154,6 +171,25 @@ export class Hold {
     }
   }
 
+  private arrived(pod: HeldPod): Waiting {
+    return { ...pod, identities: new Map(), silent: new Set(), isSuccessor: null, pause: this.rollouts.current }
+  }
+
+  private classify(home: string, namespace: string, pods: readonly Waiting[]): Promise<void> {
+    const place = `${home}/${namespace}`
+    const ask = async () => {
+      const answer = await this.rollouts.isSuccessorAt(home, namespace, this.kube.services, pods[0]?.pause ?? null)
+      for (const pod of pods) pod.isSuccessor = answer
+    }
+    const asked = this.classifying.get(place) ?? this.inBackground(ask()).finally(() => this.classifying.delete(place))
+    this.classifying.set(place, asked)
+    return asked
+  }
+
+  private isPaused({ isSuccessor, pause }: Waiting): boolean {
+    return isSuccessor !== false && pause !== null && pause === this.rollouts.current
+  }
+
   /** An agent that is behind may still have the address as that of a pod which has ended, so all must name one identity. */
   private unaware(home: string, pod: Waiting): string[] {
     if (pod.silent.has(home)) return []
@@ -162,19 +198,25 @@ export class Hold {
     if (identity === undefined) return [home]
     this.mustKnow ??= nodesThatMustKnow(this.kube)
     const needed = this.mustKnow(pod)
+    // An agent that knows the new pod of a rollout will also see its old pod end.
+    const needsAll = pod.isSuccessor !== false || !this.kube.reachable
     return this.nodes.filter(
-      (node) =>
-        (needed.has(node) || !this.kube.reachable) && !pod.silent.has(node) && pod.identities.get(node) !== identity,
+      (node) => (needsAll || needed.has(node)) && !pod.silent.has(node) && pod.identities.get(node) !== identity,
     )
   }
 
   /** A slow agent delays only the pods that wait for it. @returns the addresses of those that may start */
-  private async known(home: string, pods: readonly Waiting[]): Promise<string[]> {
-    const askAll = (nodesOf: (pod: Waiting) => string[]) => {
-      const asked = new Set(pods.flatMap((pod) => nodesOf(pod).map((node) => this.ask(node, pod))))
-      return within(this.world.clock, 2 * pauseMs, Promise.all(asked))
-    }
+  private async known(home: string, all: readonly Waiting[]): Promise<string[]> {
+    const briefly = (answers: Promise<void>[]) => within(this.world.clock, 2 * pauseMs, Promise.all(answers))
     await this.updateFacts()
+    const unclassified = Map.groupBy(
+      all.filter(({ isSuccessor }) => isSuccessor === null),
+      ({ namespace }) => namespace,
+    )
+    await briefly([...unclassified].map(([namespace, pods]) => this.classify(home, namespace, pods)))
+    const pods = all.filter((pod) => !this.isPaused(pod))
+    const askAll = (nodesOf: (pod: Waiting) => string[]) =>
+      briefly(pods.flatMap((pod) => nodesOf(pod).map((node) => this.ask(node, pod))))
     // Every time, because a pod's identity changes with its labels.
     await askAll(() => [home])
     await askAll((pod) => this.unaware(home, pod).filter((node) => node !== home))

@@ -3,6 +3,7 @@
  * restart, our CNI plugin holds each new pod back: hold.ts.
  */
 import semver from 'semver'
+import type { KubeFacts } from '../../access/kube/facts.ts'
 import { duration } from '../../base/duration.ts'
 import { MigrateError } from '../../base/errors.ts'
 import type { Finding, TaskContext } from '../../engine/model.ts'
@@ -16,6 +17,7 @@ import { handoverOf } from './facts.ts'
 import { Hold, timeoutMs } from './hold.ts'
 import { hasPolicies } from './must-know.ts'
 import { tell } from './program.ts'
+import { successors } from './rollouts.ts'
 
 /** An agent that takes longer to load its programs has another reason. */
 const buildMs = 60_000
@@ -54,6 +56,13 @@ interface Shared {
 
 const shared = new WeakMap<World, Shared>()
 
+/** The facts without the new pods of paused rollouts. Those get no address before the restart is over. */
+export function withoutPausedPods(world: World, kube: KubeFacts): KubeFacts {
+  if (!shared.get(world)?.hold.areRolloutsPaused) return kube
+  const paused = new Set(successors(kube))
+  return { ...kube, pods: kube.pods.filter((pod) => !paused.has(pod)) }
+}
+
 async function noteWaits(world: World, all: Shared, task: TaskContext): Promise<void> {
   const { failed, longest } = all.hold
   for (const [node, why] of failed)
@@ -91,7 +100,12 @@ export function holdingNewPods<Step extends ChangeBody>(step: Step, restarts: 'K
   /** Read once for all tasks of the step, before one takes the API down. */
   const sightings = new WeakMap<World, Promise<Facts>>()
 
-  async function holding<Result>(world: World, task: TaskContext, work: () => Promise<Result>, isLast = false) {
+  async function holding<Result>(
+    world: World,
+    task: TaskContext,
+    work: (hold: Hold) => Promise<Result>,
+    isLast = false,
+  ) {
     const up = world.nodes.names.filter((node) => !task.down?.includes(node))
     const sighting = sightings.get(world) ?? world.look(['kube', 'handover'], up)
     sightings.set(world, sighting)
@@ -104,10 +118,11 @@ export function holdingNewPods<Step extends ChangeBody>(step: Step, restarts: 'K
     // A node that has joined may have no keeper yet.
     const nodes = up.filter((node) => handoverOf(facts, node) !== null)
     const endsHold = isLast && restarts === 'agents'
+    if (restarts === 'agents') all.hold.resumeRollouts()
     try {
       const result = await all.hold.during(nodes, task.signal, async () => {
-        const result = await work()
-        if (endsHold && all.hold.isNeeded) await untilBuilt(world, nodes, task)
+        const result = await work(all.hold)
+        if (endsHold) await untilBuilt(world, nodes, task)
         return result
       })
       if (endsHold) await all.hold.lift()
@@ -128,7 +143,13 @@ export function holdingNewPods<Step extends ChangeBody>(step: Step, restarts: 'K
   const { waves } = step
   const heldWaves: typeof waves = waves && {
     ...waves,
-    next: (world, progress, task) => holding(world, task, () => waves.next(world, progress, task)),
+    next: (world, progress, task) =>
+      holding(world, task, async (hold) => {
+        hold.resumeRollouts()
+        const wave = await waves.next(world, progress, task)
+        await hold.pauseRollouts(task)
+        return wave
+      }),
   }
   return { ...step, operation, ...(heldWaves && { waves: heldWaves }), ...(!actsOnlyOnRollback && { delays }) }
 }

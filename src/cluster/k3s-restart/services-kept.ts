@@ -7,10 +7,12 @@ import semver from 'semver'
 import type { KubeApi } from '../../access/kube/api.ts'
 import { tolerating } from '../../access/kube/errors.ts'
 import { type KubeFacts, type KubePod, publishedAnnotation } from '../../access/kube/facts.ts'
+import { readPods } from '../../access/kube/read.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import { MigrateError } from '../../base/errors.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { withoutPausedPods } from '../in-place/new-pods.ts'
 import { hasEnded } from '../pods/readiness.ts'
 import { readTogether, together } from '../steps/shared-reads.ts'
 import { waitFor } from '../steps/wait-for.ts'
@@ -78,10 +80,9 @@ async function releaseOnChange(world: World, known: KubeFacts, kept: readonly Se
   while (left.length > 0 && !over.aborted) {
     try {
       for (const [namespace, services] of Map.groupBy(left, (one) => one.namespace)) {
-        const list = () => kube.list({ apiVersion: 'v1', kind: 'Pod' }, { namespace })
-        const changed = (await readTogether(world, task, `pods of ${namespace}`, list))
-          .filter(({ metadata }) => !steady.has(metadata.uid ?? '') || metadata.deletionTimestamp !== undefined)
-          .map(({ metadata }) => ({ namespace, labels: metadata.labels ?? {} }))
+        const pods = await readTogether(world, task, `pods of ${namespace}`, () => readPods(kube, namespace))
+        const now = withoutPausedPods(world, { ...known, pods })
+        const changed = now.pods.filter(({ uid, terminating }) => !steady.has(uid) || terminating)
         const moving = services.filter((service) => podsBehind(changed, service).length > 0)
         await publish(kube, moving, false)
         left = left.filter((service) => !moving.includes(service))
@@ -102,7 +103,7 @@ async function release(world: World, task: TaskContext, restarted?: string): Pro
   const untilMs = world.clock.nowMs() + patienceMs
   let firstMs: number | null | undefined
   await waitFor(world, task, "the Services' pods to be ready again", async () => {
-    const kube = await readKube(together(world, task))
+    const kube = withoutPausedPods(world, await readKube(together(world, task)))
     const heartbeatMs = kube.nodes.find(({ name }) => name === restarted)?.heartbeatMs
     firstMs ??= heartbeatMs
     const kept = keptFor(kube, restarted, task)
@@ -121,7 +122,7 @@ const marked = new WeakMap<TaskContext, KubeFacts>()
 
 /** Just before a node's K3s restarts. Without the API, no Service is kept. */
 export async function keepServices(world: World, node: string, task: TaskContext): Promise<void> {
-  const { kube } = await together(world, task).look(['kube'])
+  const kube = withoutPausedPods(world, (await together(world, task).look(['kube'])).kube)
   marked.set(task, kube)
   const atRisk = servicesAtRisk(kube, node)
   // Nobody watches those that an interrupted restart has left.

@@ -1,8 +1,11 @@
 import { expect, test } from 'vitest'
+import { KubeUnreachableError } from '../../../src/access/kube/errors.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
+import { readPods } from '../../../src/access/kube/read.ts'
 import { ReconnectedError, UnreachableError } from '../../../src/access/ssh/errors.ts'
 import { nodesThatMustKnow } from '../../../src/cluster/in-place/must-know.ts'
 import { holdingNewPods, longestPodWaitMs, newPodsHeld } from '../../../src/cluster/in-place/new-pods.ts'
+import { keepServices, releaseServices } from '../../../src/cluster/k3s-restart/services-kept.ts'
 import { ToyClock } from '../../engine/toy/clock.ts'
 import { noting } from '../../support/fake-guards.ts'
 
@@ -15,6 +18,7 @@ const kubeOf = (policies: object[], guarded: string[], cilium = {}) => ({
   reachable: true,
   policies,
   cilium,
+  services: [{ namespace: 'shop', name: 'web', selector: { app: 'web' } }],
   namespaces: ['shop', 'other'].map((name) => ({ name, labels: { name } })),
   pods: guarded.map((node) => ({ namespace: 'shop', node, phase: 'Running', labels: {}, hostNetwork: false })),
 })
@@ -22,6 +26,7 @@ const kubeOf = (policies: object[], guarded: string[], cilium = {}) => ({
 /**
  * Nodes on a toy clock. From `podAtMs` on, a pod waits on s1, which knows it as 1000.
  * @param identityOn what another node says of its address, by the time
+ * @param podsAt what the API lists, by the time and the time of that pod's release
  */
 function cluster({
   agents = ['a1'],
@@ -29,6 +34,7 @@ function cluster({
   policies = [fromNeighbours],
   podAtMs = 1_000,
   identityOn = (_node: string, _atMs: number): number | Error => 1000,
+  podsAt = (_atMs: number, _releasedAtMs: number | null): object[] => [],
 }) {
   const clock = new ToyClock()
   const beganMs = clock.nowMs()
@@ -55,7 +61,8 @@ function cluster({
   })
   const nodes = { ...Object.fromEntries(['s1', ...agents].map((name) => [name, { handover: {} }])), joiner: {} }
   const facts = { kube: kubeOf(policies, guarded), nodes }
-  const world = { nodes: { names: Object.keys(nodes), get }, clock, look: async () => facts }
+  const kube = { list: async () => podsAt(now(), seen.releasedAtMs) }
+  const world = { nodes: { names: Object.keys(nodes), get }, kube, clock, look: async () => facts }
   /** Each of the tasks applies and verifies, for `takesMs` each. */
   async function step(restarts: 'K3s' | 'agents', takesMs: number, targets = ['s1']) {
     const work = async () => {
@@ -69,7 +76,29 @@ function cluster({
     }
     await Promise.all(targets.map((target) => run(target)))
   }
-  return { seen, step, clock, world, sent: (request: string) => seen.requests.filter((one) => one.request === request) }
+  /** Waves of one node, with no check between them. @returns when each began */
+  async function inWaves(count: number, apply = (..._given) => clock.sleep(20_000)) {
+    const { operation, waves } = holdingNewPods(
+      { operation: { apply, undo: {} }, waves: { next: async () => ['s1'] } },
+      'K3s',
+    )
+    const began: number[] = []
+    while (began.length < count) {
+      await waves.next(world, {}, noting(seen.notes))
+      began.push(now())
+      await operation.apply(world, 's1', {}, noting(seen.notes))
+    }
+    return began
+  }
+  return {
+    seen,
+    step,
+    inWaves,
+    facts,
+    clock,
+    world,
+    sent: (request: string) => seen.requests.filter((one) => one.request === request),
+  }
 }
 
 test('all keepers hold before the restart, and a pod starts when the nodes give it one identity', async () => {
@@ -158,10 +187,111 @@ test('a fault of our own in the background fails the task', async () => {
   await expect(cluster({ identityOn: () => new TypeError('a bug') }).step('K3s', 5_000)).rejects.toThrow('a bug')
 })
 
-test('without policies no pod is held', async () => {
-  const { step, sent } = cluster({ policies: [], podAtMs: Number.POSITIVE_INFINITY })
+test('without policies a pod waits only for the agent of its own node', async () => {
+  const { seen, step } = cluster({ policies: [], identityOn: () => 0 })
   await step('K3s', 5_000)
-  expect(new Set(sent('hold').map(({ forMs }) => forMs))).toEqual(new Set([0]))
+  expect(seen.releasedAtMs).toBe(1_000)
+})
+
+const running = { phase: 'Running', podIP: '10.42.0.5' }
+const ready = { ...running, conditions: [{ type: 'Ready', status: 'True' }] }
+const statuses = {
+  pending: { phase: 'Pending' },
+  starting: running,
+  ready,
+  ending: ready,
+  crashing: {
+    ...running,
+    containerStatuses: [{ name: 'web', restartCount: 3, state: { waiting: { reason: 'CrashLoopBackOff' } } }],
+  },
+}
+
+/** A pod of the Deployment web, as the API lists it. */
+const web = (version: string, state: keyof typeof statuses, { app = 'web', nodeName = 's1' } = {}) => ({
+  metadata: {
+    namespace: 'shop',
+    name: `web-${version}-x`,
+    uid: version,
+    labels: { app, 'pod-template-hash': version },
+    ownerReferences: [{ kind: 'ReplicaSet', name: `web-${version}` }],
+    ...(state === 'ending' && { deletionTimestamp: '2026-01-01T00:00:00Z' }),
+  },
+  spec: { nodeName },
+  status: statuses[state],
+})
+
+/** It begins after 1 s. Its new pod is ready 6 s after its release, and the old one is gone 3 s later. */
+function rollout(atMs: number, releasedAtMs: number | null) {
+  if (releasedAtMs === null) return [web('old', 'ready'), ...(atMs < 1_000 ? [] : [web('new', 'pending')])]
+  const ranMs = atMs - releasedAtMs
+  if (ranMs < 6_000) return [web('old', 'ready'), web('new', 'starting')]
+  return [...(ranMs < 9_000 ? [web('old', ranMs < 7_500 ? 'ready' : 'ending')] : []), web('new', 'ready')]
+}
+
+test('a rollout that begins in one restart waits for its end, and is over before the next', async () => {
+  const { seen, inWaves } = cluster({ policies: [], podsAt: rollout })
+  const [first, second] = await inWaves(2)
+  expect(first).toBe(0)
+  expect(seen.releasedAtMs).toBeGreaterThanOrEqual(20_000)
+  expect(seen.releasedAtMs).toBeLessThanOrEqual(21_000)
+  expect(second - seen.releasedAtMs).toBeGreaterThanOrEqual(9_000)
+  expect(second - seen.releasedAtMs).toBeLessThanOrEqual(10_000)
+})
+
+test('a restart begins as soon as the new pod of a rollout is held', async () => {
+  const { seen, inWaves } = cluster({ podsAt: () => [web('old', 'ready'), web('new', 'pending')] })
+  const [beganMs] = await inWaves(1)
+  expect(beganMs).toBeGreaterThanOrEqual(1_000)
+  expect(beganMs).toBeLessThanOrEqual(2_000)
+  expect(seen.releasedAtMs).toBeNull()
+})
+
+test.each([
+  ['is one more of the same version', [web('old', 'ready'), web('old', 'pending')]],
+  ['follows a pod that is gone', [web('new', 'pending')]],
+  ['follows a pod that ends', [web('old', 'ending'), web('new', 'pending')]],
+  ['repairs a pod that crashes', [web('old', 'crashing'), web('new', 'pending')]],
+  ['has no Service', [web('old', 'ready', { app: 'worker' }), web('new', 'pending', { app: 'worker' })]],
+  ['is not on the node of the rollout', [web('old', 'ready'), web('new', 'pending', { nodeName: 'a1' })]],
+])('a pod does not wait for the restart if it %s', async (_, pods) => {
+  const { seen, inWaves } = cluster({ podsAt: (atMs) => (atMs < 1_000 ? [] : pods) })
+  await inWaves(1)
+  expect(seen.releasedAtMs).toBe(1_000)
+})
+
+test('a rollout that is stuck delays one wave, and is named', async () => {
+  const podsAt = () => [web('old', 'ready'), web('new', 'crashing')]
+  const { seen, inWaves } = cluster({ podsAt, podAtMs: Number.POSITIVE_INFINITY })
+  const [first, second] = await inWaves(2)
+  expect([Math.floor(first / 1_000), second - first]).toEqual([30, 20_000])
+  expect([...seen.notes.values()]).toEqual([expect.stringMatching(/^the rollout of shop\/web did not pause in 30 s/)])
+})
+
+test('while the API is down, a restart does not wait, but a new pod does', async () => {
+  const podsAt = (atMs: number) => {
+    if (atMs < 5_000) throw new KubeUnreachableError('refused')
+    return []
+  }
+  const { seen, inWaves } = cluster({ podsAt })
+  expect([await inWaves(1), seen.releasedAtMs]).toEqual([[0], 5_000])
+})
+
+test("the new pod of a rollout waits for each of Cilium's agents, also without policies", async () => {
+  const { seen, step } = cluster({ policies: [], podsAt: rollout, identityOn: (_, atMs) => (atMs < 8_000 ? 0 : 1000) })
+  await step('agents', 10_000)
+  expect(seen.releasedAtMs).toBe(8_000)
+})
+
+test('a Service keeps its only pod through the restart of its node, while its rollout is paused', async () => {
+  const { inWaves, facts, world, clock } = cluster({ podsAt: () => [web('old', 'ready'), web('new', 'pending')] })
+  Object.assign(facts.kube, { pods: await readPods(world.kube), nodes: [] })
+  const marks: unknown[] = []
+  world.kube.patch = async (_kind, _name, _namespace, { spec }) => marks.push(spec.publishNotReadyAddresses)
+  await inWaves(1, async (_world, node, _change, task) => {
+    await keepServices(world, node, task)
+    await releaseServices(world, node, task, () => clock.sleep(20_000))
+  })
+  expect(marks).toEqual([true])
 })
 
 const to = (peer: object) => policy({ egress: [{ to: [peer] }] })

@@ -16,12 +16,18 @@ const pod = (more = {}) => ({
   ...more,
 })
 
+const listing = (metadata: object) => ({
+  metadata: { namespace: 'shop', name: 'web', ...metadata },
+  spec: {},
+  status: {},
+})
+
 function shop(pods: object[], service = {}) {
   const api = new NodesApi()
   Object.assign(api.facts.kube, { pods, services: [{ namespace: 'shop', name: 'web', selector: labels, ...service }] })
   api.node('s1').kubeletVersion = 'v1.34.4+k3s1'
   const sent: unknown[] = []
-  const listed = [{ metadata: { uid: 'first', labels } }]
+  const listed = [listing({ uid: 'first', labels })]
   Object.assign(api.world.kube, {
     list: async () => listed,
     async patch(_kind, name, _namespace, { spec }) {
@@ -83,7 +89,7 @@ test.each([
   const { api, sent, listed, task } = shop([pod()])
   await keepServices(api.world, 's1', task)
   await releaseServices(api.world, 's1', task, async () => {
-    listed.push({ metadata })
+    listed.push(listing(metadata))
     await api.world.clock.sleep(1_000)
     expect(sent.at(-1)).toEqual(['web', isReleased ? null : true])
   })
