@@ -10,11 +10,11 @@ import { between } from '../../test/simulator/random.ts'
 import { noticed } from '../in-place/judge.ts'
 import { type Answer, answersDuring, livingSpace, slowApp } from '../in-place/slow-app.ts'
 import { hasPassed } from '../in-place/steps.ts'
-import { addWorkload, applyAndWait, fewestPods } from '../in-place/workload.ts'
+import { addWorkload, applyAndWait, fewestPods, fewestPolicies } from '../in-place/workload.ts'
 import { leftovers, ofFlannel, probed } from './judges.ts'
 import type { Judged, PlannedPart } from './report.ts'
 import { type Strike, scenarioOf } from './scenario.ts'
-import { joinerOf, keepJoinerOut, repairInventory, soonOn, strike, withoutJoiner } from './strikes.ts'
+import { joinerOf, keepJoinerOut, repairInventory, soonOnAServer, strike, withoutJoiner } from './strikes.ts'
 
 /** From then on a restarted K3s has reported its pods, and updated Services (src/cluster/k3s-restart). */
 const settledAfterMs = 30_000
@@ -24,7 +24,12 @@ const say = (text: string) => console.log(`${new Date().toISOString().slice(11, 
 async function prepare(whole: Lab, operator: Operator): Promise<void> {
   await keepJoinerOut(whole)
   const lab = withoutJoiner(whole)
-  await Promise.all([addWorkload(lab, fewestPods), applyAndWait(lab, [namespace(livingSpace), ...slowApp(lab)])])
+  // kube-router writes all policies again on each node for each new pod. Two cores can't do that beside three servers.
+  const policyCount = lab.nodes.length > 2 ? fewestPolicies : undefined
+  await Promise.all([
+    addWorkload(lab, fewestPods, policyCount),
+    applyAndWait(lab, [namespace(livingSpace), ...slowApp(lab)]),
+  ])
   await operator.init({ podCidr: 'keep' })
 }
 
@@ -107,8 +112,8 @@ async function keepDeploying(lab: Lab, seed: number, over: AbortSignal): Promise
   for (let count = 0; ; count++) {
     await pause(between(random, 20_000, 40_000), undefined, { signal: over }).catch(() => {})
     if (over.aborted) return count
-    await soonOn(lab, 's1', `k3s kubectl -n ${livingSpace} rollout restart deployment slow`)
-    await soonOn(lab, 's1', `k3s kubectl apply -f - <<'END'\n${await manifestsFor(lab, [job(lab, count)])}END`)
+    await soonOnAServer(lab, `k3s kubectl -n ${livingSpace} rollout restart deployment slow`)
+    await soonOnAServer(lab, `k3s kubectl apply -f - <<'END'\n${await manifestsFor(lab, [job(lab, count)])}END`)
   }
 }
 

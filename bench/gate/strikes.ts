@@ -25,6 +25,14 @@ export const soonOn = (lab: Lab, node: string, script: string): Promise<unknown>
     (await lab.exec(node, ['sh', '-s'], { stdin: script })).code === 0 ? true : undefined,
   )
 
+/** On the first server that can. So with several servers, deployments go on while one restarts. */
+export const soonOnAServer = (lab: Lab, script: string): Promise<unknown> =>
+  waitUntil({ waitingFor: () => `a server to do: ${script}`, timeoutMs: 180_000, everyMs: 2_000 }, async () => {
+    for (const { name, role } of lab.nodes)
+      if (role === 'server' && (await lab.exec(name, ['sh', '-s'], { stdin: script })).code === 0) return true
+    return undefined
+  })
+
 export const apiHas = (lab: Lab, path: string): Promise<{ text: string }> =>
   waitUntil({ waitingFor: () => path, timeoutMs: 180_000, everyMs: 500 }, () => ask(lab, 'GET', path))
 

@@ -28,6 +28,8 @@ export const space = 'in-place'
 export const ports = { echo: 7700, bound: 7701, group: 7702, host: 7710, loadBalancer: 7711, node: 30_770 }
 /** On two nodes, these are the pods that the probe itself needs. */
 export const fewestPods = 16
+/** Those that the probe tries. */
+export const fewestPolicies = 8
 const size = { pods: 40, policies: 60, fullNode: 110, fillerApps: 6 }
 
 /** The clients run on `here`, and what they reach on another node runs on `there`. */
@@ -133,7 +135,7 @@ export async function applyAndWait(lab: Lab, objects: readonly Manifest[]): Prom
   })
 }
 
-/** By default 40 pods and 60 policies, and at least `fewestPods` and 8. Resolves when the pods are ready. Safe to repeat. */
+/** By default 40 pods and 60 policies, and at least `fewestPods` and `fewestPolicies`. Resolves when the pods are ready. Safe to repeat. */
 export const addWorkload = (lab: Lab, count = size.pods, policyCount = size.policies): Promise<void> =>
   applyAndWait(lab, [namespace(space), ...policies(policyCount), ...services(), ...pods(lab, count)])
 
