@@ -19,6 +19,7 @@ import { table } from '../../src/report/table.ts'
 import { operatorOf } from '../../test/lab/support/default-k3s/operator.ts'
 import { realK3s, takeDown } from '../../test/lab/support/fresh-lab.ts'
 import { onNode } from '../../test/lab/support/lab-access.ts'
+import { buildProgramOf } from '../../test/support/earlier-release.ts'
 import { say } from '../support/bench-lab.ts'
 import { type Figures, isProven } from './figures.ts'
 import { observe } from './observe.ts'
@@ -89,9 +90,7 @@ if (!existsSync(fileOf('commit'))) {
   await measureCommit(lab, 'commit')
 }
 if (!existsSync(fileOf('earlier'))) {
-  // Commands in a lab can't download what the build of the nodes' program needs.
-  const { openBuilds } = await import(resolve(clone, 'src/access/program/builds.ts'))
-  await openBuilds(say)(process.arch === 'arm64' ? 'arm64' : 'amd64')
+  await buildProgramOf(clone)
   await measureCommit(await freshCluster(), 'earlier', resolve(clone, 'src/cli/main.js'))
 }
 await takeDown(name)

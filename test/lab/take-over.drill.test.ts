@@ -5,7 +5,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { exitCodes } from '../../src/base/errors.ts'
 import { type Lab, up } from '../../src/lab/lab.ts'
 import { clusterDns } from '../../src/lab/scenarios/manifests.ts'
-import { checkOut } from '../support/earlier-release.ts'
+import { buildProgramOf, checkOut } from '../support/earlier-release.ts'
 import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { migrate, mustMigrate } from './support/migrate.ts'
@@ -39,7 +39,9 @@ async function earlierTrial({ commit, keeper } = releases['0.11.3']): Promise<vo
   rmSync(join(lab.stateDir, '.migrate'), { recursive: true, force: true })
   // systemd remembers a removed service until a reload, and 0.11.3 would start it as this release had written it.
   await onBoth('systemctl daemon-reload')
-  const main = join(await checkOut(commit), 'src/cli/main.js')
+  const clone = await checkOut(commit)
+  await buildProgramOf(clone)
+  const main = join(clone, 'src/cli/main.js')
   const env = { MIGRATE_INVENTORY: lab.inventoryFile }
   const old = await lab.run([process.execPath, main, 'run', '--until', 'trial', '--yes'], { env })
   expect(old.code, `${old.stdout}\n${old.stderr}`).toBe(exitCodes.stopped)
