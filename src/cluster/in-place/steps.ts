@@ -46,7 +46,7 @@ export const handoverSteps = {
     preflightGate({
       title: 'Running pods can be handed over to Cilium',
       why: 'No pod is restarted, so each must work with the interface that it has.',
-      reads: ['kube', 'host', 'k3s', 'network', 'handover', 'interfaces'],
+      reads: ['kube', 'host', 'k3s', 'network', 'handover', 'interfaces', 'sandboxes'],
       check: (facts) => [
         releaseProved(inventory, facts),
         settingsFit(inventory, facts),

@@ -14,7 +14,7 @@ export const ciliumChecks = {
     preflightGate({
       title: 'Cilium can be installed',
       why: 'A problem here would otherwise stop the run half-way.',
-      reads: ['kube', 'operator', 'k3s', 'host', 'images'],
+      reads: ['kube', 'operator', 'k3s', 'host', 'images', 'kernel'],
       check: (facts) => [
         ...kubernetesTested(facts, inventory.cilium),
         ...knownFaults(facts, inventory.cilium),

@@ -98,7 +98,7 @@ export const clusterChecks = {
       preflightGate({
         title: 'The inventory and the cluster agree',
         why: ifLeftOut[goal],
-        reads: ['kube', 'k3s'],
+        reads: ['kube', 'k3s', 'handover'],
         check: (facts) => [
           ...inventoryComplete(facts, inventory, goal === 'stuck' ? 'warns' : 'blocks'),
           ...(goal === 'cilium' || goal === 'stuck' ? [] : noMoveInPlace(facts)),
@@ -112,7 +112,7 @@ export const clusterChecks = {
     preflightGate({
       title: 'The cluster is healthy',
       why: `Otherwise the ${goal === 'cilium' ? 'move' : 'change'} is blamed for what was broken before.`,
-      reads: goal === 'cilium' ? ['etcd', 'kube', 'unit'] : ['etcd', 'kube'],
+      reads: goal === 'cilium' ? ['etcd', 'kube', 'unit', 'k3s', 'host'] : ['etcd', 'kube'],
       check: (facts) => [
         ...(goal === 'cilium' ? k3sRunning(facts) : []),
         ...clusterHealthy(facts),

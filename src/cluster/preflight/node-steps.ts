@@ -93,7 +93,7 @@ export const nodeChecks = {
     preflightGate({
       title: 'The nodes have enough disk space, matching clocks and the needed programs',
       why: 'A problem here would otherwise stop the run half-way.',
-      reads: ['host', 'etcd'],
+      reads: ['host', 'etcd', 'netfilter'],
       check: (facts) => [
         ...clocksAgree(facts),
         ...diskSpaceFree(facts, inventory),
