@@ -26,24 +26,36 @@ function aligned(rows: readonly string[][]): string {
 }
 
 export function goRequests(): string {
+  const names = Object.values(subjects).flatMap((own) => Object.keys(own))
+  const twice = names.find((name, at) => names.indexOf(name) !== at)
+  if (twice !== undefined) throw new Error(`two requests are named ${twice}`)
   const structs = new Map<string, string>()
   function struct(name: string, { shape }: z.ZodObject): string {
-    const rows = Object.entries(shape).map(([key, field]) => [exported(key), typeOf(field), `\`json:"${key}"\``])
+    const rows = Object.entries(shape).map(([key, field]) => [
+      exported(key),
+      typeOf(field, `${name}.${key}`),
+      `\`json:"${key}"\``,
+    ])
     if (rows.length === 0) return 'Nothing'
     const text = `type ${name} struct {\n${aligned(rows)}\n}`
     if ((structs.get(name) ?? text) !== text) throw new Error(`two types are named ${name}`)
     structs.set(name, text)
     return name
   }
-  function typeOf(schema: z.core.$ZodType): string {
+  function typeOf(schema: z.core.$ZodType, key: string): string {
     const named = z.globalRegistry.get(schema)?.go
-    if (schema instanceof z.ZodObject) return struct(String(named), schema)
-    if (schema instanceof z.ZodExactOptional || schema instanceof z.ZodReadonly) return typeOf(schema.unwrap())
-    if (schema instanceof z.ZodNullable) return `*${typeOf(schema.unwrap())}`
-    if (schema instanceof z.ZodArray) return `[]${typeOf(schema.element)}`
+    if (schema instanceof z.ZodObject && typeof named === 'string') return struct(named, schema)
+    if (schema instanceof z.ZodExactOptional || schema instanceof z.ZodReadonly) return typeOf(schema.unwrap(), key)
+    if (schema instanceof z.ZodNullable) return `*${typeOf(schema.unwrap(), key)}`
+    if (schema instanceof z.ZodArray) return `[]${typeOf(schema.element, key)}`
     if (typeof named === 'string') return named
     if (schema instanceof z.ZodNumber) return 'int'
-    return schema instanceof z.ZodBoolean ? 'bool' : 'string'
+    if (schema instanceof z.ZodBoolean) return 'bool'
+    const { type } = schema._zod.def
+    if (type === 'string' || type === 'enum') return 'string'
+    throw new Error(
+      `Go has no type for the ${type} in ${key}. Name one with .meta({ go: 'Name' }). For a key that may be absent, use .exactOptional()`,
+    )
   }
   function subject([subject, own]: [string, Requests]): string {
     const all = Object.entries(own).map(([name, { given, answer }]) => {
