@@ -193,6 +193,6 @@ export function follow(finding: Finding, facts: Facts, inventory: Inventory): vo
           act(scene, ...groups),
     ),
   )
-  if (steps.length === 0) throw new Error(`no command and no edit in: ${finding.fix}`)
+  if (steps.length === 0) throw new Error(`no pattern of test/support/advice.ts matches this advice: ${finding.fix}`)
   for (const step of steps) step()
 }
