@@ -98,7 +98,11 @@ const job = (lab: Lab, number: number) => ({
           {
             name: 'job',
             image: busybox,
-            command: ['sh', '-c', 'for try in $(seq 30); do timeout 2 wget -qO- http://slow && exit; sleep 1; done; exit 1'],
+            command: [
+              'sh',
+              '-c',
+              'for try in $(seq 30); do timeout 2 wget -qO- http://slow && exit; sleep 1; done; exit 1',
+            ],
           },
         ],
       },

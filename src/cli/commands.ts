@@ -155,6 +155,7 @@ function runCommand(): Command {
     .action(async (file, flags, self) => (await import('./run.ts')).run(file, flags, self))
   return withExamples(withDriveOptions(command, 'ask nothing. Any difference from the plan stops the run'), {
     'migrate run': 'make a plan and run it, step by step',
+    'migrate run --until trial': 'switch to Cilium, and stop while flannel still stands by',
     'migrate run plan.json': 'run exactly the plan that you saved with migrate plan -o plan.json',
   })
 }
@@ -225,7 +226,7 @@ const exportCommand = (): Command =>
       .action(async (folder, flags, self) => (await import('./export.ts')).exportRelease(folder, flags, self)),
     {
       'migrate export clusters/home/cilium':
-        'write values.yaml, flux.yaml, helmchart.yaml and your completed values file',
+        'write values.yaml, flux.yaml, helmchart.yaml and, with cilium.valuesFile, a completed copy of it',
     },
   )
 

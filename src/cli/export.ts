@@ -118,7 +118,7 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
       ? [
           '',
           "K3s' helm controller manages Cilium now. Detach it from K3s before Flux, Argo CD or helm takes over.",
-          'Only deleting the HelmChart object would uninstall Cilium. These commands leave Cilium running:',
+          'Run these three lines together. They leave Cilium running, but the last one alone would uninstall it:',
           ...releaseFromK3s.map((line) => `  ${line}`),
         ]
       : []),

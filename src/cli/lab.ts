@@ -70,9 +70,13 @@ export function labCommand(): Command {
     async (options: { name: string }) => {
       const found = find(options.name)
       printLine(
-        `This shell reaches the nodes of lab "${found.name}". Inventory: ${found.inventoryFile}. To leave: exit`,
+        `This shell reaches the nodes of lab "${found.name}". MIGRATE_INVENTORY names its inventory. To leave: exit`,
       )
-      process.exitCode = await runFromOperator(found, [process.env.SHELL ?? '/bin/sh'])
+      process.exitCode = await runFromOperator(found, [
+        'env',
+        `MIGRATE_INVENTORY=${found.inventoryFile}`,
+        process.env.SHELL ?? '/bin/sh',
+      ])
     },
   )
 
@@ -188,7 +192,9 @@ function statusText(labs: readonly LabSummary[]): string {
 
 function labText(lab: LabSummary): string {
   const made = lab.createdAt === null ? 'at an unknown time' : lab.createdAt
-  const state = lab.complete ? 'complete' : `incomplete. To remove it: migrate lab down --name ${lab.name}`
+  const state = lab.complete
+    ? 'complete'
+    : `still being made, or incomplete. To remove it: migrate lab down --name ${lab.name}`
   const nodes = lab.nodes.map((node) => {
     const vm = node.vm ? `  virtual machine, Linux ${node.vm.kernel}${node.vm.isEmulated ? ', emulated' : ''}` : ''
     const host = node.host ? `  ${node.host}` : ''

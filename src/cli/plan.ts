@@ -82,7 +82,8 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
     printNote('The move, or an earlier release, may have left something to repair: migrate plan --runbook after-update')
   if (output !== undefined) {
     await writeNamed(output, () => writePlanFile(output, { plan, facts }))
-    process.stderr.write(`Saved the plan in ${output}. To run it: migrate run ${output}${namedAgain(flags)}\n`)
+    const until = plan.steps.some(({ stepId }) => stepId === 'trial') ? ' --until trial' : ''
+    process.stderr.write(`Saved the plan in ${output}. To run it: migrate run ${output}${namedAgain(flags)}${until}\n`)
   }
 }
 

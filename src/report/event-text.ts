@@ -51,8 +51,7 @@ export function eventText(event: EngineEvent): string | null {
       )
     }
     case 'lock-taken': {
-      const unasked =
-        event.unasked.length === 0 ? '' : `; not locked, because it does not answer: ${event.unasked.join(', ')}`
+      const unasked = event.unasked.length === 0 ? '' : `; no answer yet from: ${event.unasked.join(', ')}`
       const tookOver = event.tookOver ? ' (this run had kept the lock)' : ''
       return visible(`locked: ${firstFew(event.places, mostNamed)}${tookOver}${unasked}`)
     }
@@ -110,7 +109,7 @@ export function eventText(event: EngineEvent): string | null {
     case 'rollback-started': {
       const { length } = event.steps
       const steps = length === 0 ? 'nothing to undo' : `${length} ${length === 1 ? 'step' : 'steps'}`
-      return visible(`rolling back ${event.to === null ? 'everything' : `to ${event.to}`}: ${steps}`)
+      return visible(`rolling back ${event.to === null ? 'everything' : `to ${checkpointName(event.to)}`}: ${steps}`)
     }
     case 'undo-started':
       return visible(

@@ -107,7 +107,7 @@ function stepQuestion(plan: Plan, step: PlannedStep, info: StepInfo, text: TextO
     ),
     ...(isOfStage(step) ? paragraph(visible(step.phaseTitle), text.width, '  ', '    ') : []),
     ...about,
-    ...begun.map(({ target, status }) => `  ${visible(target)} was ${status} earlier`),
+    ...begun.map(({ target, status }) => `  earlier try on ${visible(target)}: ${status}`),
   ]
 }
 
@@ -121,12 +121,22 @@ function stepChoices(
   const goOn = { value: 'go-on' as const, name: `${yes}, and ${until}` }
   const skip = { value: 'skip' as const, name: `Skip it: ${visible(step.skippable ?? '')}` }
   const rollBack = { value: 'rollback' as const, name: 'Roll back everything that this run changed' }
+  // Enter takes the first choice, and must not end the trial out of habit.
+  const endsTrial =
+    step.stepId === 'commit' &&
+    step.pointOfNoReturn !== undefined &&
+    info.tasks.every(({ status }) => status === 'pending' || status === 'undone')
+  const stop = {
+    value: 'stop' as const,
+    name: `${endsTrial ? 'No, stay in the trial' : 'Stop here'}. Continue later with: migrate resume`,
+  }
   return [
+    ...(endsTrial ? [stop] : []),
     { value: 'go', name: yes },
     ...(steps.length > 0 ? [goOn] : []),
     { value: 'diff', name: 'Show every change first' },
     ...(info.canSkip && step.skippable !== undefined ? [skip] : []),
-    { value: 'stop', name: 'Stop here. Continue later with: migrate resume' },
+    ...(endsTrial ? [] : [stop]),
     ...(info.canRollBack ? [rollBack] : []),
   ]
 }

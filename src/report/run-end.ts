@@ -1,6 +1,8 @@
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
+import { restsSwitchedBack } from '../cluster/in-place/checkpoints.ts'
 import { longestPodWaitMs } from '../cluster/in-place/new-pods.ts'
+import { afterSwitchBack, switchedBack } from '../cluster/in-place/trial.ts'
 import type { Attempt } from '../cluster/probes/attempts.ts'
 import type { Plan } from '../engine/model.ts'
 import { nextCommandText } from '../engine/next-commands.ts'
@@ -24,7 +26,7 @@ export interface RunEnd {
 /** The last lines of a run or a rollback: what was interrupted, for how long, and what to do next. The report has the rest. */
 export function runEndText(end: RunEnd, width: number): string {
   const state = foldState(end.journal)
-  const next = paragraph(nextCommands(state), width, 'Next: ').join('\n')
+  const next = nextLines(state, width).join('\n')
   return `\n${interruptedLines(end, width).join('\n')}\n${podWaitText(end.journal)}${toDoText(state, width)}${handOverText(end.plan, state, width)}${next}\n`
 }
 
@@ -42,6 +44,11 @@ function handOverText({ steps }: Plan, { finished }: RunState, width: number): s
     'To hand Cilium to Flux, Argo CD or helm, use the files of: migrate export FOLDER. Applying other values that lack some of the exported ones can cut pods off.'
   return `${paragraph(text, width).join('\n')}\n`
 }
+
+const nextLines = (state: RunState, width: number): string[] =>
+  restsSwitchedBack(state)
+    ? [...paragraph(`Switched back: ${switchedBack}.`, width), ...afterSwitchBack]
+    : paragraph(nextCommands(state), width, 'Next: ')
 
 function nextCommands(state: RunState): string {
   if (state.finished === null) return `the run is unfinished: ${nextCommandText(state)}`

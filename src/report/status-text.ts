@@ -1,6 +1,6 @@
 import { visible } from '../base/visible.ts'
-import { beforeSwitch, checkpointName, restsInTrial } from '../cluster/in-place/checkpoints.ts'
-import { afterTrial, trialFinding } from '../cluster/in-place/trial.ts'
+import { beforeSwitch, checkpointName, restsInTrial, restsSwitchedBack } from '../cluster/in-place/checkpoints.ts'
+import { afterSwitchBack, afterTrial, switchedBack, trialFinding } from '../cluster/in-place/trial.ts'
 import { isRollbackNote } from '../cluster/steps/on-rollback.ts'
 import type { LockOwner } from '../engine/lock.ts'
 import { toDo } from '../engine/model.ts'
@@ -15,6 +15,7 @@ export function standing(state: RunState): string {
   if (state.finished === 'rolled-back') return 'rolled back'
   if (state.isTakenOver) return 'taken over by another run'
   if (restsInTrial(state)) return `in the trial: ${trialFinding.detail}`
+  if (restsSwitchedBack(state)) return `unfinished: switched back, so ${switchedBack}`
   const inDoubt = [...state.steps.values()].flatMap(({ tasks }) =>
     [...tasks.values()].filter(({ status }) => status === 'in-doubt' || status === 'undo-in-doubt'),
   )
@@ -59,7 +60,7 @@ export function statusText(cluster: string, runs: readonly RunSummary[], lock: H
   const parts = [
     ...(runs.length === 0 ? [none] : runs.map((run) => runLines(run, width))),
     ...(newest === undefined ? [] : [checkpointLines(newest, width), noteLines(newest, width)]),
-    lock === null ? [] : lockLines(lock, width),
+    lock === null ? [] : lockLines(lock, runs, width),
   ]
   return `${parts
     .filter((lines) => lines.length > 0)
@@ -70,14 +71,17 @@ export function statusText(cluster: string, runs: readonly RunSummary[], lock: H
 /** `2026-11-21 22:00:00 UTC` */
 export const timeText = (iso: string): string => iso.replace(/^(.{10})T(.{8})(\.\d+)?Z$/, '$1 $2 UTC')
 
+function choicesOf(state: RunState): readonly string[] {
+  if (state.next.length === 0) return []
+  if (restsInTrial(state)) return afterTrial
+  return restsSwitchedBack(state) ? afterSwitchBack : nextCommands(state)
+}
+
 function runLines({ runId, state }: RunSummary, width: number): string[] {
   const rows = [
     ['state', visible(standing(state))],
-    ['last checkpoint', visible(lastCheckpoint(state) ?? 'none')],
-    [
-      'you can',
-      (restsInTrial(state) && state.next.length > 0 ? afterTrial : nextCommands(state)).map(visible).join('\n'),
-    ],
+    ['last checkpoint', visible(checkpointName(lastCheckpoint(state) ?? 'none'))],
+    ['you can', choicesOf(state).map(visible).join('\n')],
   ].filter(([, text]) => text !== '')
   const started = state.startedAt === null ? '' : `, started ${timeText(state.startedAt)}`
   return [visible(`Run ${runId}${started}`), ...indentedTable(rows, width)]
@@ -99,10 +103,12 @@ function noteLines({ runId, state }: RunSummary, width: number): string[] {
   return notes.length === 0 ? [] : [`Notes of ${visible(runId)}:`, ...notes]
 }
 
-function lockLines({ owner, mayBeAlive }: HeldLock, width: number): string[] {
+function lockLines({ owner, mayBeAlive }: HeldLock, runs: readonly RunSummary[], width: number): string[] {
   const { user, host, pid, since, runId, nonce } = owner
   const text = `Locked by ${user}@${host} (process ${pid}) since ${timeText(since)} for run ${runId} (nonce ${nonce})`
-  return paragraph(visible(`${text}${mayBeAlive ? '' : '. That process has ended'}`), width, '', '  ')
+  const isKept = runs.some((run) => run.runId === runId && run.state.next.includes('resume'))
+  const ended = `. That process has ended${isKept ? '. An unfinished run keeps its lock, and you can go on as usual' : ''}`
+  return paragraph(visible(`${text}${mayBeAlive ? '' : ended}`), width, '', '  ')
 }
 
 /** What a finished run leaves the operator to do. Nothing after a rollback, which took the reason away. */

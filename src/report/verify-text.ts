@@ -110,7 +110,7 @@ const listed = 15
 const verdictWords: Record<PairCompared['verdict'], string> = {
   worse: 'worse',
   fixed: 'fixed',
-  'changed-kind': 'blocked in another way',
+  'changed-kind': 'still blocked, in another way',
   same: 'the same',
   'not-comparable': 'not comparable',
 }
@@ -140,7 +140,7 @@ function periodsText(compared: PeriodsCompared, options: TextOptions & { verbose
   return [
     ...short,
     ...section('Fixed', of('fixed'), options),
-    ...section('Blocked in another way', of('changed-kind'), options),
+    ...section('Still blocked, in another way', of('changed-kind'), options),
     ...section(
       'Not comparable',
       of('not-comparable').filter((one) => !meant.includes(one)),

@@ -37,7 +37,10 @@ export async function keepDownload(
   const able = facts.chart === undefined ? helms : helms.filter(({ where }) => where === facts.chart?.renderedOn)
   const packed = await pulled(able, repo, release.version)
   if (packed !== null) await backups.put(CLUSTER, nameOf(release.version), packed)
-  else note(`the run keeps no copy of the chart, because no helm got it. To change Cilium's values it needs ${repo}`)
+  else
+    note(
+      `the run keeps no copy of the chart, because helm is missing or could not download it. To change Cilium's values it needs ${repo}`,
+    )
 }
 
 export const lostChartOf =

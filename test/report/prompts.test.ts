@@ -94,6 +94,14 @@ test('the point of no return is told, and agreed to in words', async () => {
   expect(named).toEqual([expect.arrayContaining(['Yes, give up the quick rollback'])])
 })
 
+test('Enter does not end the trial, but goes on with a commit that has begun', async () => {
+  const { operator, offered } = scripted(['stop', 'go'])
+  const step = { ...stepOf('stop-agents'), stepId: 'commit', pointOfNoReturn: 'it takes a restart' }
+  await operator.confirm(step, infoOf(step))
+  await operator.confirm(step, { ...infoOf(step), tasks: [{ target: 's1', status: 'in-doubt' }] })
+  expect(offered.map(([first]) => first)).toEqual(['stop', 'go'])
+})
+
 test('Ctrl-C at a question stops, it does not go on; the display is given back', async () => {
   const { operator, log } = scripted([null, null])
   const step = stepOf('stop-agents')
@@ -127,7 +135,7 @@ test('told to go on, a run asks again only where there is something to decide', 
     if (named.length > questions) asked.push(step.stepId)
   }
   expect(asked).toEqual(['backup', 'switch', 'commit', 'services-values', 'settings-values', 'envoy-values'])
-  expect(named.map(([, goOn]) => goOn)).toEqual([
+  expect(named.map((names) => names.find((name) => name.includes(', and ')))).toEqual([
     'Yes, and ask again at switch',
     'Yes, and ask again at commit',
     'Yes, give up the quick rollback, and ask again at services-values',

@@ -95,3 +95,17 @@ test('a move in place is in the trial until its commit changes something', () =>
     'unfinished',
   )
 })
+
+test('after a switch back it says who carries the pods, until the run goes on', () => {
+  const text = (...later: JournalRecord[]) => {
+    const passed = ['proved', 'switch', 'trial'].map((stepId) => ({ kind: 'checkpoint', stepId }))
+    const state = stateOf([begun, ...passed, { kind: 'rollback-started', to: 'proved' }, ...later])
+    return statusText('home', [{ runId: 'r2', dir: '/runs/r2', state }], null, 120)
+  }
+  const back = { kind: 'rollback-finished', to: 'proved' }
+  expect(text(back)).toMatch(
+    /unfinished: switched back, so flannel carries.*checkpoint +before-switch.*resume --until trial +switches/s,
+  )
+  expect(text()).not.toContain('flannel carries')
+  expect(text(back, { kind: 'step-started', stepId: 'switch' })).not.toContain('flannel carries')
+})

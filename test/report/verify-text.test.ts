@@ -46,7 +46,7 @@ test('lists what changed, with numbers, and counts the rest', () => {
   expect(text.find((line) => line.startsWith('attempts that failed'))).toMatch(
     /\d+ % \([\d.]+ to \d+\) .*p = |p < 0\.001/,
   )
-  expect(text).toContain('3 pairs: 1 worse, 1 fixed, 1 blocked in another way')
+  expect(text).toContain('3 pairs: 1 worse, 1 fixed, 1 still blocked, in another way')
   const under = (title: string) => text[text.indexOf(title) + 1]
   expect(under('Worse')).toMatch(
     /shop\/cli -> shop\/web:8080 {2}0 of 240 bad {2}240 of 240 bad .*no attempt connects now/,
@@ -54,7 +54,7 @@ test('lists what changed, with numbers, and counts the rest', () => {
   expect(under('Fixed')).toMatch(
     /edge\/cli -> shop\/web:8080 {2}54 of 240 bad in 18 bursts, longest 2 s, more clustered than by chance {2}0 of 240 bad/,
   )
-  expect(under('Blocked in another way')).toMatch(/pay\/cli.*refused before, timeout now.*expected/)
+  expect(under('Still blocked, in another way')).toMatch(/pay\/cli.*refused before, timeout now.*expected/)
   expect(text.join('\n')).toMatch(/1 check passed\n +host ports forward to their pods/)
   expect(text.at(-1)).toBe('Saved the measurements in /tmp/after.json')
   expect(text.join('\n')).not.toContain('Not comparable')

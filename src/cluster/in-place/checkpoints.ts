@@ -12,3 +12,10 @@ export function restsInTrial({ direction, finished, checkpoints, steps }: RunSta
   const hasGoneOn = later.some(([, { tasks }]) => [...tasks.values()].some((task) => notUndone(task).length > 0))
   return finished === null && direction !== 'rollback' && checkpoints.includes('trial') && !hasGoneOn
 }
+
+/** Whether a move in place has been switched back, and has not gone on since. */
+export const restsSwitchedBack = ({ direction, finished, checkpoints, steps }: RunState): boolean =>
+  finished === null &&
+  direction !== 'rollback' &&
+  checkpoints.at(-1) === beforeSwitch.stepId &&
+  steps.get('switch')?.status === 'undone'

@@ -19,6 +19,14 @@ export const afterTrial = [
   'migrate rollback                      does that, and then removes Cilium',
 ]
 
+export const switchedBack = 'flannel carries the pods, and Cilium is still installed'
+
+export const afterSwitchBack = [
+  'migrate verify                 compares the traffic with before',
+  'migrate resume --until trial   switches to Cilium again',
+  'migrate rollback               removes Cilium',
+]
+
 /** By what the agents say. The API lists an endpoint for a while after an agent has lost it. */
 export function everyPodHasEndpoint({ kube, nodes }: Facts): Finding[] {
   return Object.values(nodes).map(({ name, endpoints, sandboxes, handover }) => {

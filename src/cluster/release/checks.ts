@@ -166,5 +166,5 @@ export function kubernetesTested(facts: Facts, cilium: CiliumSettings): Finding[
   const [from, to] = testedKubernetes(best) ?? tested
   const fits = kubernetes.minor >= from && kubernetes.minor <= to
   const other = fits ? `set cilium.version in the inventory to ${best}, or ${tryIt}` : tryIt
-  return [here.warns(`Cilium tests this release with ${range}, and the cluster runs ${kube.version}`, other)]
+  return [here.warns(`Cilium tests this release with Kubernetes ${range}, and the cluster runs ${kube.version}`, other)]
 }

@@ -65,9 +65,10 @@ export const hasSecrets = ({ values }: Release): boolean => valuesWithoutSecrets
 
 /**
  * Takes the release away from K3s' helm controller without uninstalling Cilium: without its finalizer, deleting the object runs no Job.
+ * People paste these lines together, so a failure must stop them before the last.
  */
 export const releaseFromK3s: readonly string[] = [
-  'kubectl -n kube-system annotate helmchart cilium helmcharts.helm.cattle.io/unmanaged=true',
-  `kubectl -n kube-system patch helmchart cilium --type merge -p '{"metadata":{"finalizers":null}}'`,
+  'kubectl -n kube-system annotate helmchart cilium helmcharts.helm.cattle.io/unmanaged=true --overwrite &&',
+  `kubectl -n kube-system patch helmchart cilium --type merge -p '{"metadata":{"finalizers":null}}' &&`,
   'kubectl -n kube-system delete helmchart cilium',
 ]

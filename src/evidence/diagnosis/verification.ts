@@ -219,7 +219,8 @@ export const verificationSteps = {
     ...verified(inventory, 'blocks'),
     title: 'Verify on Cilium, while flannel stands by',
     why: 'Stop here to try it for as long as you like: migrate run --until trial',
-    nextCommand: 'migrate resume commits; migrate rollback --to before-switch switches back',
+    nextCommand:
+      'migrate verify compares Cilium with before; migrate resume commits; migrate rollback --to before-switch switches back',
   }),
 
   /** The last step of a stage. It has the stage's id. */
