@@ -50,7 +50,10 @@ export function hasSysResource(): boolean {
   return ((BigInt(`0x${bounding}`) >> 24n) & 1n) === 1n
 }
 
-/** Without CAP_SYS_RESOURCE, runc cannot protect a container from the kernel's memory killer, and starts none. */
+/**
+ * Without CAP_SYS_RESOURCE, runc cannot protect a container from the kernel's memory killer, and starts none. K3s reads such a
+ * file only from its commit 77b243929 of February 2026 on, which 1.34.4 lacks.
+ */
 const withoutSysResource = `version = 3
 
 [plugins.'io.containerd.cri.v1.runtime']
