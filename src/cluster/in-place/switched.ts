@@ -5,7 +5,7 @@ import { pairsCompared } from '../probes/connectivity.ts'
 import { doorsKept } from '../probes/doors-kept.ts'
 import { watchingDrops } from '../probes/drops.ts'
 import { orAccept } from '../probes/intended.ts'
-import { type LostPath, lostPaths, lostPathsText } from '../probes/lost-paths.ts'
+import { type LostPath, lostPaths, lostPathsText, toLivingPods } from '../probes/lost-paths.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { nodesSparedNow, whyNodesCutOff } from '../values/node-addresses.ts'
@@ -23,12 +23,13 @@ export const notSwitched = (facts: Facts): string[] =>
 
 const probed = ['kube', 'sandboxes', 'reachability', 'entrances', 'doors', 'ways', 'datagrams'] as const
 
-/** A path must fail twice: one attempt can meet a pod that is ending. The second time, the agents tell what they drop. */
+/** Two attempts must fail: one can meet a Service whose pod is ending. The second time, the agents tell what they drop. */
 async function pathsKept(world: World, before: Facts, task: TaskContext): Promise<void> {
   task.say('all nodes are on Cilium; trying the traffic paths before that is confirmed')
   const attempt = async () => {
     const now = await world.look(probed)
-    const lost = lostPaths(before, now)
+    const failed = lostPaths(before, now)
+    const lost = failed.length === 0 ? [] : toLivingPods(failed, now.kube, (await world.look(['kube'])).kube)
     const opened = [...pairsCompared(before, now, 'blocks').others, ...doorsKept(before, now, world.inventory)].filter(
       ({ level }) => level === 'blocks',
     )

@@ -42,6 +42,16 @@ export function lostPaths(before: Facts, now: Facts): LostPath[] {
   ]
 }
 
+/**
+ * Leaves out the paths to pods that were deleted between the read of the pods and the probe, which can be seconds apart.
+ * @param later read after the probe
+ */
+export function toLivingPods(lost: readonly LostPath[], probed: Facts['kube'], later: Facts['kube']): LostPath[] {
+  const living = new Set(later.pods.filter(({ terminating }) => !terminating).map(({ uid }) => uid))
+  const deleted = later.reachable ? probed.pods.filter(({ uid }) => !living.has(uid)).map(namespacedName) : []
+  return lost.filter(({ what }) => !deleted.includes(what))
+}
+
 /** The Services that a path leads to, each with its port. */
 const servicesOf = ({ what, address, port, protocol }: LostPath, { kube }: Facts) =>
   kube.services.flatMap((service) => {

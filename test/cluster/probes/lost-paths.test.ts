@@ -5,7 +5,7 @@ import { chooseDatagrams } from '../../../src/cluster/probes/choose-datagrams.ts
 import { datagramsKept } from '../../../src/cluster/probes/datagrams-kept.ts'
 import { parseDrops } from '../../../src/cluster/probes/drops.ts'
 import { readEntrances } from '../../../src/cluster/probes/entrances.ts'
-import { lostPaths, lostPathsText } from '../../../src/cluster/probes/lost-paths.ts'
+import { lostPaths, lostPathsText, toLivingPods } from '../../../src/cluster/probes/lost-paths.ts'
 import { chooseTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
 import { defaultK3s, twoNodesWithUdp, withPaths } from './some-paths.ts'
 
@@ -119,4 +119,15 @@ test('a Service gets no datagram if one of its pods could not count it', () => {
   expect(kinds()).toContain('node-port')
   facts.kube.pods.push({ ...facts.kube.pods[2], name: 'dns-on-host', hostNetwork: true })
   expect(kinds()).not.toContain('node-port')
+})
+
+test.each([
+  ['still runs', { reachable: true, pods: [{ uid: 'first' }] }, true],
+  ['is being deleted', { reachable: true, pods: [{ uid: 'first', terminating: true }] }, false],
+  ['was replaced', { reachable: true, pods: [{ namespace: 'shop', name: 'web', uid: 'second' }] }, false],
+  ["can't be read again", { reachable: false, pods: [] }, true],
+])('a path to a pod that %s after its probe: is it lost?', (_, later, isLost) => {
+  const [toPod, toService] = [{ what: 'shop/web' }, { what: 'service:shop/web' }]
+  const probed = { pods: [{ namespace: 'shop', name: 'web', uid: 'first' }] }
+  expect(toLivingPods([toPod, toService], probed, later)).toEqual(isLost ? [toPod, toService] : [toService])
 })
