@@ -25,6 +25,8 @@ export class RolloutPause {
   private readonly world: World
   /** The uids of pods that were waited for in vain. So a rollout that is stuck delays only one wave. */
   private readonly givenUp = new Set<string>()
+  /** By namespace: the newest read of its pods. */
+  private readonly reads = new Map<string, { hasBegun: boolean; pods: Promise<KubePod[] | null> }>()
 
   constructor(world: World) {
     this.world = world
@@ -37,19 +39,26 @@ export class RolloutPause {
     this.current = pause
     const untilMs = clock.nowMs() + patienceMs
     let left: KubePod[] = []
+    let wasRead = false
     const titles = () => firstFew([...new Set(left.map(workloadTitle))])
     await waitFor(this.world, task, 'rollouts to pause', async () => {
-      // Without the API no rollout goes on, and this restart may be what repairs it.
-      const pods = (await this.pods()) ?? []
-      const moving = podsInMotion({ pods, services }, (node, namespace) => pause.has(`${node}/${namespace}`))
-      left = moving.filter(({ uid }) => !this.givenUp.has(uid))
+      const pods = await this.pods()
+      if (pods !== null) {
+        wasRead = true
+        const moving = podsInMotion({ pods, services }, (node, namespace) => pause.has(`${node}/${namespace}`))
+        left = moving.filter(({ uid }) => !this.givenUp.has(uid))
+      }
+      // An API that is down from the start is not waited for: this restart may be what repairs it.
       return left.length === 0 || clock.nowMs() >= untilMs ? null : titles()
     })
-    if (left.length === 0) return
+    if (wasRead && left.length === 0) return
     for (const { uid } of left) this.givenUp.add(uid)
+    const what = wasRead
+      ? `the rollout of ${titles()} did not pause in ${duration(patienceMs)}`
+      : 'the API did not list the pods, so a rollout may not have paused'
     await task.note(
       `rollouts not paused ${clock.nowMs()}`,
-      `the rollout of ${titles()} did not pause in ${duration(patienceMs)}. If it ends a pod now, clients on a node that restarts may lose requests`,
+      `${what}. If it ends a pod now, clients on a node that restarts may lose requests`,
     )
   }
 
@@ -68,10 +77,22 @@ export class RolloutPause {
     pause: Pause | null,
   ): Promise<boolean | null> {
     if (!services.some((one) => one.namespace === namespace)) return false
-    const pods = await this.pods(namespace)
+    const pods = await this.sharedPods(namespace)
     const isSuccessor = pods && successors({ pods, services }).some((pod) => pod.node === node)
     if (isSuccessor) pause?.add(`${node}/${namespace}`)
     return isSuccessor
+  }
+
+  /** One read of a namespace at a time. All who ask meanwhile share the next, because the running one may lack their pods. */
+  private sharedPods(namespace: string): Promise<KubePod[] | null> {
+    const newest = this.reads.get(namespace)
+    if (newest?.hasBegun === false) return newest.pods
+    const pods = Promise.resolve(newest?.pods).then(() => {
+      this.reads.set(namespace, { hasBegun: true, pods })
+      return this.pods(namespace)
+    })
+    this.reads.set(namespace, { hasBegun: false, pods })
+    return pods
   }
 
   private pods(namespace?: string): Promise<KubePod[] | null> {

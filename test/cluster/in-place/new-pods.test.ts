@@ -1,10 +1,11 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { KubeUnreachableError } from '../../../src/access/kube/errors.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { readPods } from '../../../src/access/kube/read.ts'
 import { ReconnectedError, UnreachableError } from '../../../src/access/ssh/errors.ts'
 import { nodesThatMustKnow } from '../../../src/cluster/in-place/must-know.ts'
 import { holdingNewPods, longestPodWaitMs, newPodsHeld } from '../../../src/cluster/in-place/new-pods.ts'
+import { RolloutPause } from '../../../src/cluster/in-place/rollout-pause.ts'
 import { keepServices, releaseServices } from '../../../src/cluster/k3s-restart/services-kept.ts'
 import { ToyClock } from '../../engine/toy/clock.ts'
 import { noting } from '../../support/fake-guards.ts'
@@ -274,6 +275,37 @@ test('while the API is down, a restart does not wait, but a new pod does', async
   }
   const { seen, inWaves } = cluster({ podsAt })
   expect([await inWaves(1), seen.releasedAtMs]).toEqual([[0], 5_000])
+  expect([...seen.notes.values()]).toContainEqual(expect.stringMatching(/^the API did not list the pods/))
+})
+
+test('a read that fails does not end the wait for a rollout', async () => {
+  const podsAt = (atMs: number) => {
+    if (atMs > 2_000 && atMs < 5_000) throw new KubeUnreachableError('refused')
+    return rollout(atMs, 0)
+  }
+  const { seen, inWaves } = cluster({ podsAt, podAtMs: Number.POSITIVE_INFINITY })
+  const [beganMs] = await inWaves(1)
+  expect([Math.floor(beganMs / 1_000), seen.notes.size]).toEqual([9, 0])
+})
+
+test('new pods on a hundred nodes share a read of their namespace, but not one that began before them', async () => {
+  const clock = new ToyClock()
+  const nodes = Array.from({ length: 100 }, (_, at) => `a${at}`)
+  const pods = [web('old', 'ready')]
+  const list = vi.fn(async () => {
+    const found = [...pods]
+    await clock.sleep(1_000)
+    return found
+  })
+  const rollouts = new RolloutPause({ clock, kube: { list } })
+  const answers = []
+  for (const nodeName of nodes) {
+    pods.push(web('new', 'pending', { nodeName }))
+    answers.push(rollouts.isSuccessorAt(nodeName, 'shop', kubeOf([], []).services, null))
+    await clock.sleep(5)
+  }
+  expect(await Promise.all(answers)).toEqual(nodes.map(() => true))
+  expect(list).toHaveBeenCalledTimes(2)
 })
 
 test("the new pod of a rollout waits for each of Cilium's agents, also without policies", async () => {
