@@ -1,8 +1,9 @@
 import { describe, expect, test } from 'vitest'
 import type { Command } from '../../src/access/ssh/node.ts'
 import { holdMs } from '../../src/cluster/in-place/pace.ts'
-import { cutOff } from './cluster/evolve.ts'
+import { cutOff, reconcile } from './cluster/evolve.ts'
 import { leases, runningSandboxes } from './cluster/handover.ts'
+import { sandboxOf, stopSandbox } from './cluster/pods.ts'
 import { differences, endStateOf } from './end-state.ts'
 import {
   expectKillsSurvived,
@@ -106,6 +107,37 @@ describe('in the switch', () => {
     expect(new Set(Object.values(networksOf(simulation))).size).toBe(1)
     await expectToReach(simulation.fork(), 'forward', 'switch', 'resumed')
     await expectToReach(simulation, 'back', 'proved', 'rolled back')
+  })
+
+  test('a pod that is deleted between each read of the pods and its probe does not undo it', async () => {
+    const simulation = at('proved')
+    const { state } = simulation
+    const doomed = ['a1', 's3']
+    const deleteOne = () => {
+      const node = state.nodes[doomed.shift()]
+      const pod = state.pods.find(({ name }) => name === `web-${node.name}`)
+      stopSandbox(state, node, sandboxOf(node, pod))
+      state.pods = state.pods.filter((one) => one !== pod)
+      reconcile(state)
+    }
+    let isDue = false
+    const send = simulation.sendCommand.bind(simulation)
+    simulation.sendCommand = (node, command, reply) => {
+      if (isDue && command.argv.includes('connect-probe')) {
+        isDue = false
+        deleteOne()
+      }
+      send(node, command, reply)
+    }
+    const deleting: Alter = (context) => {
+      const look = (families, nodes) => {
+        isDue = families.includes('reachability') && networksOf(simulation).s1 === 'cilium'
+        return context.world.look(families, nodes)
+      }
+      return { ...context, world: { ...context.world, look } }
+    }
+    expect(await go(simulation, 'forward', 'switch', deleting)).toBe('arrived')
+    expect([doomed, networksOf(simulation)]).toEqual([['s3'], allOn('cilium')])
   })
 
   test('a node that alone has got the request switches back by itself', async () => {
