@@ -31,7 +31,7 @@ export function writeEntry(file: string, name: string, entry: Entry): void {
   renameSync(draft, file)
 }
 
-/** Which passes count: those of this release and, if `commits` is given, of one of these. */
+/** Which passes count: those of `commits`, or without them those of this release. */
 export interface Wanted {
   release: string
   commits?: readonly string[]
@@ -42,7 +42,7 @@ export function whyDue(entry: Entry | undefined, { release, commits }: Wanted): 
   if (entry === undefined) return 'never run'
   if (entry.result !== 'passed') return `${entry.result}: ${entry.reason}`
   if (entry.commit.endsWith('-dirty')) return 'passed with changes that were not committed'
-  if (semver.lt(entry.release, release)) return `passed in ${entry.release}, which is older than ${release}`
-  if (commits?.every((commit) => !commit.startsWith(entry.commit))) return 'passed, but not since the given commit'
-  return undefined
+  if (commits !== undefined)
+    return commits.some((one) => one.startsWith(entry.commit)) ? undefined : 'passed, but not since the given commit'
+  return semver.lt(entry.release, release) ? `passed in ${entry.release}, which is older than ${release}` : undefined
 }

@@ -23,6 +23,7 @@ test('a name chooses one test, a kind all of its tests, and a mistake none', () 
 test.each([
   [undefined, pass, undefined],
   [undefined, pass, ['0123abcdef']],
+  [undefined, { ...pass, release: '0.9.0' }, ['0123abcdef']],
   ['passed, but not since the given commit', pass, ['fedcba3210']],
   ['never run', undefined, undefined],
   ['failed: a case', { ...pass, result: 'failed', reason: 'a case' }, undefined],
