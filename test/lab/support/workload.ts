@@ -5,7 +5,8 @@ import { applyAndDelete, onNode, serverOf } from './lab-access.ts'
 /** The CronJob's pods would come and go between two looks at the cluster. That it is suspended and resumed shows all the same. */
 export async function quietCronJob(lab: Lab): Promise<void> {
   const kubectl = 'k3s kubectl -n data'
-  const yearly = JSON.stringify({ spec: { schedule: '0 0 1 1 *' } })
+  const farthestMonth = ((new Date().getMonth() + 6) % 12) + 1
+  const yearly = JSON.stringify({ spec: { schedule: `0 0 1 ${farthestMonth} *` } })
   await onNode(
     lab,
     serverOf(lab),
