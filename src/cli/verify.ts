@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import { exitCodes, FailedError, InputError } from '../base/errors.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import { withPolicyMapsConfirmed } from '../cluster/release/policy-maps.ts'
 import { about } from '../cluster/steps/finding.ts'
 import type { FactsReader, Finding } from '../engine/model.ts'
 import { openBaselines, readBaseline } from '../evidence/baseline/baselines.ts'
@@ -105,12 +106,8 @@ export async function verifyAfterWatching(
   const options = { ifOpened: 'blocks', watched: before.series } as const
   const families = verifiedFamilies.filter((family) => family !== 'reachability')
   try {
-    return verification(
-      inventory,
-      before.facts,
-      await reader.read(families, 'all', known, { before: before.facts }),
-      options,
-    )
+    const now = await reader.read(families, 'all', known, { before: before.facts })
+    return await withPolicyMapsConfirmed(verification(inventory, before.facts, now, options), reader, now)
   } catch (error) {
     if (!(error instanceof FailedError)) throw error
     const notTested = about('state-tested', 'the cluster works at the end of the watch').unknown(

@@ -2,6 +2,7 @@ import { InputError } from '../base/errors.ts'
 import { parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import type { JudgedFlows } from '../cluster/flows/judge.ts'
+import { withPolicyMapsConfirmed } from '../cluster/release/policy-maps.ts'
 import type { Finding } from '../engine/model.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import { isUntouched } from '../engine/state.ts'
@@ -24,12 +25,13 @@ export async function verifyRun(
   await endVisit(cluster, store)
   const now = await cluster.reader.read(verifiedFamilies, 'all', null, { before })
   const { flows, findings } = await verifyFlows(inventory, store, cluster.reader, now)
+  const found = verification(inventory, before, now, { ifOpened: 'blocks' })
   return {
     runId,
     before,
     now,
     flows,
-    findings: [...verification(inventory, before, now, { ifOpened: 'blocks' }), ...findings],
+    findings: [...(await withPolicyMapsConfirmed(found, cluster.reader, now)), ...findings],
   }
 }
 

@@ -35,3 +35,19 @@ test('a node that does not answer is one more finding', async () => {
 test('a bug is not reported as a finding', async () => {
   await expect(verifyWith(() => Promise.reject(new TypeError('a bug')), migrated())).rejects.toThrow(TypeError)
 })
+
+test.each([
+  ['in one read, as when a Job starts', [[4711], []], 'fine'],
+  ['in two reads', [[4711], [4711]], 'blocks'],
+])('the kernel lacks an entry of its agent %s', async (_, lacking, level) => {
+  const reads = lacking.map((identities) => {
+    const facts = migrated()
+    facts.kube.cilium.agents = [{ name: 'cilium-a', node: 's1', ready: true, annotations: {} }]
+    const shut = identities.map((identity) => ({ direction: 'egress', identity }))
+    facts.nodes.s1.endpoints = [{ id: 7, pod: null, ready: true, opened: [], shut }]
+    return facts
+  })
+  const findings = await verifyWith(async () => reads.shift(), migrated())
+  expect(findings.filter(({ id }) => id === 'policy-maps')).toMatchObject([{ level }])
+  expect(reads).toEqual([])
+})

@@ -1,4 +1,4 @@
-import type { Finding, TaskContext } from '../../engine/model.ts'
+import type { FactsReader, Finding, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { apiAskedMs } from '../host/pace.ts'
 import { askHost } from '../host/requests.ts'
@@ -108,4 +108,18 @@ export function policyMapsFinding(facts: Facts): Finding {
   return silentAgents(facts, nodes).length > 0
     ? here.unknown(problem.text, 'when all agents are ready, run migrate verify again')
     : here.blocks(problem.text, 'Cilium repairs it within 15 minutes. Then run migrate verify again')
+}
+
+/**
+ * For a command that reads only once. A node reads the kernel and then its agent, so they also differ if a pod with new labels
+ * starts in between. A real difference lasts for minutes.
+ */
+export async function withPolicyMapsConfirmed(
+  findings: Finding[],
+  reader: FactsReader<Facts>,
+  known: Facts,
+): Promise<Finding[]> {
+  const at = findings.findIndex(({ id, level }) => id === 'policy-maps' && level === 'blocks')
+  if (at === -1) return findings
+  return findings.with(at, policyMapsFinding(await reader.read(['kube', 'endpoints'], 'all', known)))
 }
