@@ -37,14 +37,17 @@ test('a bug is not reported as a finding', async () => {
 })
 
 test.each([
-  ['in one read, as when a Job starts', [[4711], []], 'fine'],
-  ['in two reads', [[4711], [4711]], 'blocks'],
-])('the kernel lacks an entry of its agent %s', async (_, lacking, level) => {
-  const reads = lacking.map((identities) => {
+  ['in one read, as when a Job starts', 'shut', [[4711], []], 'fine'],
+  ['in another entry each time', 'shut', [[4711], [4712]], 'fine'],
+  ['in another entry each time', 'opened', [[4711], [4712]], 'fine'],
+  ['twice in one entry', 'shut', [[4711], [4711]], 'blocks'],
+  ['twice in one entry', 'opened', [[0], [4712, 0]], 'blocks'],
+])('the kernel differs from its agent %s: %s', async (_, kind, differing, level) => {
+  const reads = differing.map((identities) => {
     const facts = migrated()
     facts.kube.cilium.agents = [{ name: 'cilium-a', node: 's1', ready: true, annotations: {} }]
-    const shut = identities.map((identity) => ({ direction: 'egress', identity }))
-    facts.nodes.s1.endpoints = [{ id: 7, pod: null, ready: true, opened: [], shut }]
+    const entries = identities.map((identity) => ({ direction: 'egress', identity }))
+    facts.nodes.s1.endpoints = [{ id: 7, pod: null, ready: true, opened: [], shut: [], [kind]: entries }]
     return facts
   })
   const findings = await verifyWith(async () => reads.shift(), migrated())

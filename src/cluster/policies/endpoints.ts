@@ -100,6 +100,17 @@ function without(entries: readonly Entry[], others: readonly Entry[]): Entry[] {
   return entries.filter((entry) => !known.has(key(entry)))
 }
 
+/** The second of two reads, without the differences that an endpoint did not have in the first. */
+export function withLastingDifferences(first: EndpointsFacts, second: EndpointsFacts): EndpointsFacts {
+  if (first === null || second === null) return second
+  return second.map((now) => {
+    const before = first.find(({ id, pod, ready }) => ready && id === now.id && pod === now.pod)
+    if (before === undefined) return now
+    const lasting = (kind: 'opened' | 'shut') => without(now[kind], without(now[kind], before[kind]))
+    return { ...now, ready: true, opened: lasting('opened'), shut: lasting('shut') }
+  })
+}
+
 export const endpointsFamily: Family<EndpointsFacts> = {
   script: shellFile(import.meta.url, './read-endpoints.sh'),
   parse(sections) {

@@ -2,6 +2,7 @@ import type { FactsReader, Finding, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { apiAskedMs } from '../host/pace.ts'
 import { askHost } from '../host/requests.ts'
+import { withLastingDifferences } from '../policies/endpoints.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { together } from '../steps/shared-reads.ts'
 import { waitFor } from '../steps/wait-for.ts'
@@ -112,7 +113,7 @@ export function policyMapsFinding(facts: Facts): Finding {
 
 /**
  * For a command that reads only once. A node reads the kernel and then its agent, so they also differ if a pod with new labels
- * starts in between. A real difference lasts for minutes.
+ * starts or ends in between. A real difference lasts for minutes.
  */
 export async function withPolicyMapsConfirmed(
   findings: Finding[],
@@ -121,5 +122,10 @@ export async function withPolicyMapsConfirmed(
 ): Promise<Finding[]> {
   const at = findings.findIndex(({ id, level }) => id === 'policy-maps' && level === 'blocks')
   if (at === -1) return findings
-  return findings.with(at, policyMapsFinding(await reader.read(['kube', 'endpoints'], 'all', known)))
+  const again = await reader.read(['kube', 'endpoints'], 'all', known)
+  const nodes = Object.entries(again.nodes).map(([name, node]) => {
+    const endpoints = withLastingDifferences(known.nodes[name]?.endpoints ?? null, node.endpoints ?? null)
+    return [name, { ...node, endpoints }] as const
+  })
+  return findings.with(at, policyMapsFinding({ ...again, nodes: Object.fromEntries(nodes) }))
 }
