@@ -100,7 +100,7 @@ function without(entries: readonly Entry[], others: readonly Entry[]): Entry[] {
   return entries.filter((entry) => !known.has(key(entry)))
 }
 
-/** The second of two reads, without the differences that an endpoint did not have in the first. */
+/** The second of two reads, without the differences that an endpoint did not have in the first. One that was ready then counts as ready. */
 export function withLastingDifferences(first: EndpointsFacts, second: EndpointsFacts): EndpointsFacts {
   if (first === null || second === null) return second
   return second.map((now) => {
