@@ -54,3 +54,20 @@ test.each([
   expect(findings.filter(({ id }) => id === 'policy-maps')).toMatchObject([{ level }])
   expect(reads).toEqual([])
 })
+
+test.each([
+  ['only in the second read', [true, false], 'fine'],
+  ['only in the first read', [false, true], 'fine'],
+  ['in both reads', [false, false], 'blocks'],
+])('an endpoint is not ready %s', async (_, readiness, level) => {
+  const reads = readiness.map((ready, at) => {
+    const facts = migrated()
+    facts.kube.cilium.agents = [{ name: 'cilium-a', node: 's1', ready: true, annotations: {} }]
+    const shut = at === 0 ? [{ direction: 'egress', identity: 4711 }] : []
+    facts.nodes.s1.endpoints = [{ id: 7, pod: null, ready, opened: [], shut }]
+    return facts
+  })
+  const findings = await verifyWith(async () => reads.shift(), migrated())
+  expect(findings.filter(({ id }) => id === 'policy-maps')).toMatchObject([{ level }])
+  expect(reads).toEqual([])
+})
