@@ -1,4 +1,7 @@
+import { readFileSync, writeFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { parseDocument } from 'yaml'
+import { exitCodes } from '../../src/base/errors.ts'
 import { loadFacts } from '../../src/cli/files.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../../src/cluster/policies/enforcers.ts'
@@ -8,9 +11,9 @@ import { waitUntil } from '../../src/lab/host.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { network } from '../../src/lab/layout.ts'
 import { settledState } from './support/cluster-state.ts'
-import { quietLab, takeDown } from './support/fresh-lab.ts'
+import { avoidIpBlockFault, quietLab, takeDown } from './support/fresh-lab.ts'
 import { onNode, serverOf } from './support/lab-access.ts'
-import { mustMigrate } from './support/migrate.ts'
+import { migrate, mustMigrate } from './support/migrate.ts'
 import { policyKinds } from './support/policy-kinds.ts'
 import { sctpArrives } from './support/sctp.ts'
 
@@ -23,6 +26,7 @@ const outside = new AbortController()
 
 beforeAll(async () => {
   lab = await quietLab({ name, servers: 1, agents: 1, twin: policyKinds })
+  avoidIpBlockFault(lab)
   const listen = `require("net").createServer((one) => one.end()).listen(${outsidePort}, "${network.operator}")`
   // Ends with the tests.
   lab.run([process.execPath, '-e', listen], { signal: outside.signal }).catch(() => {})
@@ -41,8 +45,25 @@ const works = async (app: string, command: string) =>
 
 async function factsNow(): Promise<Facts> {
   const file = `${lab.stateDir}/facts.json`
-  await mustMigrate(lab, 'plan', '--save-facts', file)
+  const { code, stderr } = await migrate(lab, ['plan', '--save-facts', file])
+  expect([exitCodes.done, exitCodes.blocked], stderr).toContain(code)
   return loadFacts(file, loadInventory(lab.inventoryFile, { checkFiles: false }))
+}
+
+/** The tests' own connections are flows too, and those that Cilium would drop block a run. @returns their names */
+async function acceptLosses(): Promise<string[]> {
+  const inventory = parseDocument(readFileSync(lab.inventoryFile, 'utf8'))
+  const accept = (names: string[]) => {
+    inventory.set('flows', { accept: names })
+    writeFileSync(lab.inventoryFile, inventory.toString())
+  }
+  accept([])
+  const { findings } = JSON.parse((await migrate(lab, ['preflight', '--json'])).stdout)
+  const names = findings
+    .filter(({ id }) => id === 'flows-kept')
+    .flatMap(({ fix = '' }) => fix.match(/(?<=")\S+ -> [^"]+/g) ?? [])
+  accept(names)
+  return names
 }
 
 /** Pairs of pods whose connection is not as foretold, of all that were tried. */
@@ -109,6 +130,7 @@ const others = async () => ({
 test('kube-router: every connection is as foretold', async () => {
   const { wrong, tried } = await surprises(() => kubeRouter)
   expect(wrong).toEqual([])
+  console.log(`${tried} connections were tried`)
   expect(tried).toBeGreaterThan(100)
   expect(await others()).toEqual({
     'ping to a closed pod': true,
@@ -120,6 +142,9 @@ test('kube-router: every connection is as foretold', async () => {
 })
 
 test('Cilium: every connection is as foretold', async () => {
+  // Without a baseline, only the connections of the last two minutes are known.
+  await settledState(lab)
+  expect(await acceptLosses()).toContain('kinds/client -> kinds/unknown-port:8080/tcp')
   await mustMigrate(lab, 'run', '--yes')
   expect((await surprises(ciliumOf)).wrong).toEqual([])
   expect(await others()).toEqual({
@@ -153,6 +178,8 @@ test('with corrected policies, the same connections work before and after', asyn
       .then(({ stdout }) => kubectl(`apply -f - <<'END'\n${stdout}\nEND`))
   await apply('before')
   expect(await reachedByPolicy()).toEqual(before)
+  // What concerns nodes needs a CiliumNetworkPolicy, which can't exist yet. Ping and SCTP have no correction.
+  expect((await acceptLosses()).filter((name) => !/\bnodes\b|\/(icmp|sctp)$/.test(name))).toEqual([])
   await mustMigrate(lab, 'run', '--yes')
   await apply('after')
   expect(await reachedByPolicy()).toEqual(before)

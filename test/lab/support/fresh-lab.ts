@@ -38,7 +38,7 @@ function letPodsRestart({ inventoryFile }: Lab): void {
 }
 
 /** The usual workload has policies with an ipBlock, for which pre-flight refuses these releases (CVE-2026-56743). */
-function avoidIpBlockFault({ inventoryFile }: Lab): void {
+export function avoidIpBlockFault({ inventoryFile }: Lab): void {
   const inventory = parseDocument(readFileSync(inventoryFile, 'utf8'))
   if (!semver.satisfies(String(inventory.getIn(['cilium', 'version'])), '1.19.0 - 1.19.4')) return
   inventory.setIn(['cilium', 'values', 'clustermesh', 'policyDefaultLocalCluster'], false)
