@@ -19,7 +19,7 @@ export interface Cause {
 const stranger: End = { kind: 'address', address: '203.0.113.1' }
 const protocols: Readonly<Record<string, Flow['protocol']>> = { tcp: 'TCP', udp: 'UDP', sctp: 'SCTP' }
 const allowNodes =
-  'allow the entities host, remote-node and kube-apiserver in a CiliumNetworkPolicy, or write policyCIDRMatchMode: [nodes] in the values'
+  'write policyCIDRMatchMode: [nodes] in the values (see docs/policies.md#ipblock). Or allow the entities host, remote-node and kube-apiserver in a CiliumNetworkPolicy. Pre-flight does not read that policy, so it blocks until you accept the flow'
 const named = (policies: Iterable<Policy>) => firstFew([...policies].map((one) => `${one.namespace}/${one.name}`))
 
 /** Some pods of a workload. */
