@@ -1,8 +1,7 @@
-import { readFileSync, writeFileSync } from 'node:fs'
 import { expect, onTestFinished, test } from 'vitest'
-import { parseDocument } from 'yaml'
 import type { Lab } from '../../src/lab/lab.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
+import { editInventory } from './support/edit-inventory.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
 import { installedFleet, networksOf } from './support/installed-fleet.ts'
 
@@ -11,9 +10,7 @@ const names = ['real-fleet-north', 'real-fleet-south'] as const
 /** One server with SQLite and all that K3s brings. It keeps its pod range, so it moves in place. */
 async function shop(name: string): Promise<Lab> {
   const lab = await quietLab({ name, servers: 1, agents: 0, disabled: [], say: console.log })
-  const inventory = parseDocument(readFileSync(lab.inventoryFile, 'utf8'))
-  inventory.setIn(['cilium', 'podCidr'], 'keep')
-  writeFileSync(lab.inventoryFile, inventory.toString())
+  editInventory(lab, (inventory) => inventory.setIn(['cilium', 'podCidr'], 'keep'))
   return lab
 }
 

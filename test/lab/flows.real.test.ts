@@ -3,7 +3,6 @@ import { once } from 'node:events'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { parseDocument } from 'yaml'
 import { listPods } from '../../bench/in-place/api.ts'
 import { namespaceOfPod } from '../../bench/in-place/places.ts'
 import { applyAndWait } from '../../bench/in-place/workload.ts'
@@ -22,6 +21,7 @@ import {
 } from '../../src/lab/scenarios/manifests.ts'
 import { frontDoors } from './support/default-k3s/front-door.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
+import { editInventory } from './support/edit-inventory.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { busybox as image } from './support/own-images.ts'
@@ -125,12 +125,7 @@ test('the plan names all six, also from what the nodes record after the baseline
   console.log(await operator.ends(exitCodes.blocked, ['plan']))
 })
 
-function accept(flows: string[]): void {
-  const file = join(operator.home, 'inventory.yaml')
-  const inventory = parseDocument(readFileSync(file, 'utf8'))
-  inventory.set('flows', { accept: flows })
-  writeFileSync(file, inventory.toString())
-}
+const accept = (flows: string[]) => editInventory(operator, (inventory) => inventory.set('flows', { accept: flows }))
 
 async function verified(): Promise<{ name: string; state: string }[]> {
   return JSON.parse((await operator.migrate(['verify', '--duration', '5s', '--json'])).stdout).flows.flows

@@ -1,9 +1,8 @@
 /** Moves during which the folder is lost, a node joins and leaves, and an application is deployed. The tests build on each other. */
 
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { parseDocument } from 'yaml'
 import { keepJoinerOut } from '../../bench/gate/strikes.ts'
 import { noticed } from '../../bench/in-place/judge.ts'
 import { answersDuring, slowApp } from '../../bench/in-place/slow-app.ts'
@@ -15,6 +14,7 @@ import { find, type Lab, list, power } from '../../src/lab/lab.ts'
 import { deployment, namespace } from '../../src/lab/scenarios/manifests.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
+import { editInventory } from './support/edit-inventory.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { expectUnnoticed, observed } from './support/observed.ts'
@@ -90,10 +90,9 @@ test('a node that joins in the trial is named at once, and brought along with it
   expect(await operator.ends(exitCodes.worse, ['verify'])).toContain('a2 (')
   expect(oneLine(await operator.ends(exitCodes.blocked, ['resume', '--yes']))).toContain('has joined with flannel')
 
-  const file = join(operator.home, 'inventory.yaml')
-  const inventory = parseDocument(readFileSync(file, 'utf8'))
-  inventory.addIn(['nodes'], { name: 'a2', role: 'agent', address: newcomer.address })
-  writeFileSync(file, inventory.toString())
+  editInventory(operator, (inventory) =>
+    inventory.addIn(['nodes'], { name: 'a2', role: 'agent', address: newcomer.address }),
+  )
   await expectUnnoticed(lab, 'A node is brought along', async () => {
     expect(oneLine(await until('resume', 'trial'))).toContain('new nodes a2')
   })

@@ -9,6 +9,7 @@ import { checkOut } from '../support/earlier-release.ts'
 import { frontDoors } from './support/default-k3s/front-door.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
+import { editInventory } from './support/edit-inventory.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { differences, likenessOf } from './support/pod-likeness.ts'
 
@@ -54,6 +55,8 @@ test("pods that 0.6.0 moved are repaired to be as Cilium's own, and the rollback
   const [moved] = await nearPods()
   const flannels = await likenessOf(lab, moved)
   const earlier = await operatorOf(lab, join(await checkOut('19fe9a13'), 'src/cli/main.js'))
+  // That release does not know the key.
+  editInventory(operator, (inventory) => inventory.delete('flows'))
   await earlier.must('run', '--yes')
 
   expect(await operator.ends(exitCodes.worse, ['verify'])).toContain('migrate run --runbook after-update')

@@ -1,6 +1,4 @@
-import { readFileSync, writeFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { parseDocument } from 'yaml'
 import { exitCodes } from '../../src/base/errors.ts'
 import { loadFacts } from '../../src/cli/files.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
@@ -11,6 +9,7 @@ import { waitUntil } from '../../src/lab/host.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { network } from '../../src/lab/layout.ts'
 import { settledState } from './support/cluster-state.ts'
+import { editInventory } from './support/edit-inventory.ts'
 import { avoidIpBlockFault, quietLab, takeDown } from './support/fresh-lab.ts'
 import { onNode, serverOf } from './support/lab-access.ts'
 import { migrate, mustMigrate } from './support/migrate.ts'
@@ -52,11 +51,7 @@ async function factsNow(): Promise<Facts> {
 
 /** The tests' own connections are flows too, and those that Cilium would drop block a run. @returns their names */
 async function acceptLosses(): Promise<string[]> {
-  const inventory = parseDocument(readFileSync(lab.inventoryFile, 'utf8'))
-  const accept = (names: string[]) => {
-    inventory.set('flows', { accept: names })
-    writeFileSync(lab.inventoryFile, inventory.toString())
-  }
+  const accept = (names: string[]) => editInventory(lab, (inventory) => inventory.set('flows', { accept: names }))
   accept([])
   const { findings } = JSON.parse((await migrate(lab, ['preflight', '--json'])).stdout)
   const names = findings

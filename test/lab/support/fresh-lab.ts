@@ -1,12 +1,11 @@
-import { readFileSync, writeFileSync } from 'node:fs'
 import semver from 'semver'
-import { parseDocument } from 'yaml'
 import { download, localK3s } from '../../../src/cli/lab-k3s.ts'
 import { components } from '../../../src/lab/components.ts'
 import { isKit } from '../../../src/lab/kit.ts'
 import { down, type Lab, type LabOptions, list, up } from '../../../src/lab/lab.ts'
 import type { RealK3s } from '../../../src/lab/real-k3s.ts'
 import { defaultCilium } from '../../../src/lab/state.ts'
+import { editInventory } from './edit-inventory.ts'
 import { quietCronJob, servicesServed } from './workload.ts'
 
 /** The lab of that name, if there is one: also of a test that was killed. */
@@ -27,22 +26,16 @@ export async function freshLab(options: LabOptions & { name: string }): Promise<
   await takeDown(options.name)
   const lab = await up(process.env.REAL_K3S ? { ...options, k3s: await realK3s() } : options)
   if (options.twin === undefined) avoidIpBlockFault(lab)
-  letPodsRestart(lab)
+  editInventory(lab, (inventory) => inventory.deleteIn(['cilium', 'podCidr']))
   return lab
 }
 
-function letPodsRestart({ inventoryFile }: Lab): void {
-  const inventory = parseDocument(readFileSync(inventoryFile, 'utf8'))
-  inventory.deleteIn(['cilium', 'podCidr'])
-  writeFileSync(inventoryFile, inventory.toString())
-}
-
 /** The usual workload has policies with an ipBlock, for which pre-flight refuses these releases (CVE-2026-56743). */
-export function avoidIpBlockFault({ inventoryFile }: Lab): void {
-  const inventory = parseDocument(readFileSync(inventoryFile, 'utf8'))
-  if (!semver.satisfies(String(inventory.getIn(['cilium', 'version'])), '1.19.0 - 1.19.4')) return
-  inventory.setIn(['cilium', 'values', 'clustermesh', 'policyDefaultLocalCluster'], false)
-  writeFileSync(inventoryFile, inventory.toString())
+export function avoidIpBlockFault(lab: Lab): void {
+  editInventory(lab, (inventory) => {
+    if (semver.satisfies(String(inventory.getIn(['cilium', 'version'])), '1.19.0 - 1.19.4'))
+      inventory.setIn(['cilium', 'values', 'clustermesh', 'policyDefaultLocalCluster'], false)
+  })
 }
 
 /** So that the whole of it can be compared: no pods of a CronJob come and go, and no metrics or helm Jobs of K3s' components. */

@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { parse, parseDocument } from 'yaml'
+import { parse } from 'yaml'
 import { multicastGroup } from '../../../../bench/in-place/paths.ts'
 import { ports as probePorts } from '../../../../bench/in-place/workload.ts'
 import { ports, services } from '../../../../bench/matrix/workload.ts'
@@ -10,6 +10,7 @@ import type { Values } from '../../../../src/cluster/values/paths.ts'
 import { mergeValues } from '../../../../src/cluster/values/values.ts'
 import { application } from '../../../../src/lab/application.ts'
 import type { Lab } from '../../../../src/lab/lab.ts'
+import { editInventory } from '../edit-inventory.ts'
 
 /** The benches send what Cilium is known to drop, and judge that themselves. */
 const lossesOfBenches = [
@@ -61,6 +62,7 @@ export async function operatorOf(lab: Lab, program = application().commandLine) 
 
   return {
     home,
+    inventoryFile,
     ciliumVersion: String(cilium.version),
     migrate,
     ends,
@@ -74,11 +76,11 @@ export async function operatorOf(lab: Lab, program = application().commandLine) 
     /** Then chooses the Cilium whose chart and images the lab has. */
     async init({ values = {}, ...settings }: { values?: Values; [key: string]: unknown } = {}): Promise<void> {
       await ends(0, ['init', lab.nodes[0]?.address ?? ''])
-      const inventory = parseDocument(readFileSync(inventoryFile, 'utf8'))
       const chart = { path: join(lab.stateDir, cilium.chart.path) }
-      inventory.set('cilium', { ...cilium, chart, values: mergeValues(cilium.values ?? {}, values), ...settings })
-      inventory.set('flows', { accept: lossesOfBenches })
-      writeFileSync(inventoryFile, inventory.toString())
+      editInventory({ inventoryFile }, (inventory) => {
+        inventory.set('cilium', { ...cilium, chart, values: mergeValues(cilium.values ?? {}, values), ...settings })
+        inventory.set('flows', { accept: lossesOfBenches })
+      })
     },
     hasInventory: () => existsSync(inventoryFile),
     /** The folder of the newest run. undefined: there is none. */
