@@ -28,10 +28,11 @@ const reach = async () =>
 test('cilium-crashloop-recovery removes a Cilium that fails beside flannel, while a node is off', async () => {
   const recovery = ['--runbook', 'cilium-crashloop-recovery']
   const healthy = await reach()
-  const applied = await lab.exec('s1', ['k3s', 'kubectl', 'apply', '-f', '-'], {
+  // `apply` would copy the chart into an annotation, for which it is too large.
+  const created = await lab.exec('s1', ['k3s', 'kubectl', 'create', '-f', '-'], {
     stdin: JSON.stringify(ciliumByHand(lab)),
   })
-  expect(applied.code, applied.stderr).toBe(0)
+  expect(created.code, created.stderr).toBe(0)
   const waitingFor = () => "Cilium's tunnel to fail"
   await waitUntil({ waitingFor, timeoutMs: 300_000, everyMs: 2_000 }, async () =>
     (await onNode(lab, 's1', 'ip -o link show cilium_vxlan 2>&1 || :')).includes('state DOWN') ? true : undefined,
