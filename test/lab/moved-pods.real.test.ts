@@ -71,7 +71,8 @@ test("pods that 0.6.0 moved are repaired to be as Cilium's own, and the rollback
   // Before 1.19.5, only the moved pod has the altname.
   expect.soft(unexplained(onCilium, 'pod.link.altnames', 'node.link.ifalias', 'node.qdiscs')).toEqual([])
 
-  await operator.must('rollback', '--yes')
+  // It tries the traffic that worked before the repair, and only the probe serves the workload's ports.
+  await expectUndisturbed(() => operator.must('rollback', '--yes'))
   await operator.must('rollback', '--yes')
   // The kernel sets it when a link gets a qdisc.
   const queueLength = 'node.link.txqlen'
