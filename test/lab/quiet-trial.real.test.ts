@@ -18,6 +18,7 @@ import {
 import { frontDoors } from './support/default-k3s/front-door.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
+import { editInventory } from './support/edit-inventory.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { busybox as image } from './support/own-images.ts'
@@ -55,14 +56,30 @@ const objects = () => [
   }),
 ]
 
+const lost = 'shop/auditor -> shop/vault:8080/tcp'
+const accept = (flows: string[]) => editInventory(operator, (inventory) => inventory.set('flows', { accept: flows }))
+
+/** An ipBlock allows it, so Cilium drops it. Without a Service or a declared port, no probe of migrate tries it. */
+async function addLostFlow(): Promise<void> {
+  const ingress = [{ from: [{ ipBlock: { cidr: '10.42.0.0/16' } }] }]
+  await applyAndWait(lab, [
+    deployment(named('vault'), [{ name: 'vault', image, command: webServer }]),
+    policy('shop', 'vault', { podSelector: app('vault'), policyTypes: ['Ingress'], ingress }),
+  ])
+  const address = await kubectl(lab, "-n shop get pods -l app=vault -o 'jsonpath={..podIP}'")
+  await applyAndWait(lab, [deployment(named('auditor'), [{ name: 'auditor', image, command: loop(visits(address)) }])])
+}
+
 beforeAll(async () => {
   const shape = { name, servers: 1, agents: 1, disabled: ['traefik', 'metrics-server'] }
   lab = await freshLab({ ...shape, twin: await frontDoors(), say: console.log })
   await applyAndWait(lab, objects())
+  await addLostFlow()
   operator = await operatorOf(lab)
   writeFileSync(join(operator.home, 'values.yaml'), 'envoy: { enabled: false }\nhubble: { enabled: true }\n')
   const values = { clustermesh: { policyDefaultLocalCluster: false } }
   await operator.init({ podCidr: 'keep', values, valuesFile: 'values.yaml' })
+  accept([lost])
 })
 afterAll(() => takeDown(name))
 
@@ -87,7 +104,9 @@ test('clients and servers that come and go give no finding', async () => {
   const flows = readings.flatMap((reading) => reading.flows)
   console.log(`${replaced} rollouts. Left out: ${readings.at(-1).leftOut}`, await operator.must('status'))
   // `just-dropped` is what a run waits out.
-  expect(flows.filter(({ state }) => ['dropped', 'partly-dropped', 'new-drop'].includes(state))).toEqual([])
+  const dropped = flows.filter(({ state }) => ['dropped', 'partly-dropped', 'new-drop'].includes(state))
+  expect(dropped.filter(({ name }) => name !== lost)).toEqual([])
+  expect(dropped).toContainEqual(expect.objectContaining({ name: lost, state: 'dropped', accepted: true }))
   expect(readings.at(-1).leftOut).toEqual([])
   expect(flows).toContainEqual(expect.objectContaining({ name: 'shop/worker -> shop/db:8080/tcp', state: 'works' }))
   expect(replaced).toBeGreaterThan(3)
@@ -103,13 +122,15 @@ test('a later stage ends with the same judgement, and the run leaves no watcher'
   await operator.ends(exitCodes.stopped, ['resume', '--until', 'move', '--yes'])
   const closed = policy('shop', 'web', { podSelector: app('web'), policyTypes: ['Ingress'] })
   await applyAndWait(lab, [closed])
-  const state = async () => (await verified()).flows.flows.find(({ name }) => name === flow).state
-  const flow = 'shop/visitor -> shop/web:8080/tcp'
-  await expect.poll(state, { interval: 1_000 }).toBe('dropped')
-  expect(await operator.ends(exitCodes.blocked, ['resume', '--yes'])).toContain(`${flow} is dropped: Policy denied`)
-  await kubectl(lab, '-n shop delete networkpolicy web')
-  await expect.poll(state, { interval: 1_000 }).toBe('works')
-  await operator.must('resume', '--yes')
+  const state = (flow: string) => async () => (await verified()).flows.flows.find(({ name }) => name === flow).state
+  const forbidden = 'shop/visitor -> shop/web:8080/tcp'
+  await expect.poll(state(forbidden), { interval: 1_000 }).toBe('dropped')
+  accept([])
+  expect(await operator.ends(exitCodes.blocked, ['resume', '--yes'])).toContain(`${lost} is dropped: Policy denied`)
+  await kubectl(lab, '-n shop delete networkpolicy vault')
+  await expect.poll(state(lost), { interval: 1_000 }).toBe('works')
+  // What the owner has forbidden meanwhile does not block.
+  expect(await operator.must('resume', '--yes')).toContain(`warning: ${forbidden} is dropped: Policy denied`)
   for (const { name } of lab.nodes)
     expect(
       await onNode(lab, name, 'find /run /etc/systemd/system /var/lib -maxdepth 2 -path "*cni-migrate*"'),
