@@ -39,7 +39,7 @@ const results = ({ handover }: NodeFacts, what: string): readonly string[] => ha
 
 const tableProblems: Readonly<Record<string, string>> = {
   'services-unread': "migrate can't find the API's Service in Cilium's list of Services",
-  refused: 'the table refuses the entries that migrate writes',
+  refused: "Cilium's connection table refuses the entries that migrate writes",
   differs: 'cilium-dbg reads another entry than migrate wrote',
 }
 
@@ -48,7 +48,7 @@ function tableFits(node: NodeFacts): Finding {
   const [result = ''] = results(node, 'table')
   if (result === 'same') return here.fine('three entries were written, and cilium-dbg read them back')
   return here.warns(
-    `${tableProblems[result] ?? 'it could not be tried'}. So no switch hands over open connections, to Cilium or back: open TCP connections through a Service, or of a pod with policies, may be reset`,
+    `${tableProblems[result] ?? "Cilium's connection table could not be tried"}. So no switch hands over open connections, to Cilium or back: open TCP connections through a Service, or of a pod with policies, may be reset`,
     'go on if your applications connect again. Otherwise: migrate rollback, and set another cilium.version',
   )
 }

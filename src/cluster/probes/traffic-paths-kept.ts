@@ -192,7 +192,7 @@ function compare({ working, lost, never, withdrawn, gone, intended }: Outcomes, 
     ),
     ...when(gone, () =>
       about('ways-tried-again', 'all traffic paths that worked were tested again').warns(
-        `${gone.length} were not, because a pod or an object is gone or not ready: ${listed(gone, () => 'not tried')}`,
+        `${gone.length} of the traffic paths that worked could not be tried again, because a pod or an object is gone or not ready: ${listed(gone, () => 'not tried')}`,
         'make sure that this is intended',
       ),
     ),
