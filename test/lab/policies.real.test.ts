@@ -50,14 +50,14 @@ async function factsNow(): Promise<Facts> {
 }
 
 /** The tests' own connections are flows too, and those that Cilium would drop block a run. @returns their names */
-async function acceptLosses(): Promise<string[]> {
+async function acceptLosses(...others: string[]): Promise<string[]> {
   const accept = (names: string[]) => editInventory(lab, (inventory) => inventory.set('flows', { accept: names }))
   accept([])
   const { findings } = JSON.parse((await migrate(lab, ['preflight', '--json'])).stdout)
   const names = findings
     .filter(({ id }) => id === 'flows-kept')
     .flatMap(({ fix = '' }) => fix.match(/(?<=")\S+ -> [^"]+/g) ?? [])
-  accept(names)
+  accept([...names, ...others])
   return names
 }
 
@@ -139,7 +139,9 @@ test('kube-router: every connection is as foretold', async () => {
 test('Cilium: every connection is as foretold', async () => {
   // Without a baseline, only the connections of the last two minutes are known.
   await settledState(lab)
-  expect(await acceptLosses()).toContain('kinds/client -> kinds/unknown-port:8080/tcp')
+  // No pod has asked for a name, so the plan only warns of this one. The run's last check tries it.
+  const dns = 'kinds/all-addresses -> kube-system/kube-dns:53/udp'
+  expect(await acceptLosses(dns)).toContain('kinds/client -> kinds/unknown-port:8080/tcp')
   await mustMigrate(lab, 'run', '--yes')
   expect((await surprises(ciliumOf)).wrong).toEqual([])
   expect(await others()).toEqual({
