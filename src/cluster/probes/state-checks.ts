@@ -31,15 +31,20 @@ export function dnsAnswered(
   const check = about('dns', 'the cluster DNS answers pods of every namespace')
   if (tried.length === 0) return [check.unknown('not tried: there is no running pod, or no kube-dns Service')]
   const byNamespace = Map.groupBy(tried, ({ from }) => from.split('/')[0] ?? '')
-  const findings = [...byNamespace].flatMap(([namespace, pods]) => {
-    const unanswered = pods.filter((one) => !connects(one))
-    if (unanswered.length === 0) return []
+  const groups = [...byNamespace].flatMap(([namespace, pods]) => {
+    const byCause = Map.groupBy(
+      pods.filter((one) => !connects(one)),
+      ({ from, allowed }) => (allowed ? 'no-policy' : allowedBefore?.has(from) ? 'newly-denied' : 'denied'),
+    )
+    return [...byCause].map(([cause, unanswered]) => ({ namespace, pods, cause, unanswered }))
+  })
+  const findings = groups.map(({ namespace, pods, cause, unanswered }) => {
     const which = firstFew(
       unanswered.map(({ from, outcomes }) => `${from} (${outcomes.at(-1)})`),
       10,
     )
     const detail = `${unanswered.length} of ${pods.length} tried pods in ${namespace} got no answer: ${which}`
-    if (unanswered.some(({ allowed }) => allowed)) {
+    if (cause === 'no-policy') {
       return check.blocks(
         `${detail}. No policy denies it`,
         withNames(
@@ -48,7 +53,7 @@ export function dnsAnswered(
         ),
       )
     }
-    const isLost = unanswered.some(({ from }) => allowedBefore?.has(from))
+    const isLost = cause === 'newly-denied'
     const denied = `${detail}. Egress policies in ${namespace} deny it${isLost ? ' under Cilium, and allowed it under kube-router' : ''}`
     const fix = `unless this is intended, allow UDP and TCP port 53 to the namespace kube-system in an egress policy of ${namespace}`
     return isLost ? check.blocks(denied, withNames(fix, unanswered)) : check.warns(denied, fix)

@@ -102,6 +102,15 @@ describe('the cluster DNS', () => {
     expect(dnsAnswered(denied, null)[0]?.level).toBe('warns')
   })
 
+  test('names each pod of a namespace with its own cause', () => {
+    const pods = ['open', 'lost', 'caged'].map((name) => tried(`pay/${name}`, dns, name === 'open', ['timeout']))
+    expect(dnsAnswered(pods, new Set(['pay/open', 'pay/lost']))).toMatchObject([
+      { level: 'blocks', detail: expect.stringMatching(/: pay\/open \(timeout\)\. No policy/) },
+      { level: 'blocks', detail: expect.stringMatching(/: pay\/lost \(timeout\)\. .* under kube-router$/) },
+      { level: 'warns', detail: expect.stringMatching(/: pay\/caged \(timeout\)\. .* deny it$/) },
+    ])
+  })
+
   test('is unknown if no pod could ask', () => {
     expect(dnsAnswered([], null)[0]?.level).toBe('unknown')
   })
