@@ -33,7 +33,8 @@ export async function startWithCilium(lab: Lab, values: object): Promise<void> {
   await onNode(lab, 's1', 'systemctl start --no-block k3s')
   await onNode(lab, 'a1', 'systemctl start --no-block k3s-agent')
   await apply(lab, JSON.stringify(ciliumByHand(lab, values)), 'create')
-  await kubectl(lab, 'wait --for=create node/s1 node/a1 --timeout=600s')
+  // kubectl fails at once if more than one of them is missing.
+  for (const { name } of lab.nodes) await kubectl(lab, `wait --for=create node/${name} --timeout=600s`)
   await kubectl(lab, 'wait --for=condition=Ready nodes --all --timeout=900s')
   await applyWorkload(
     { lab: lab.name, nodes: lab.nodes, fromArchives: true, running: [], patience: 1, say: console.log },
