@@ -1,7 +1,7 @@
 /** What the gate does to one cluster, from flannel to native routing without kube-proxy, and back. */
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { parseDocument, stringify } from 'yaml'
+import { stringify } from 'yaml'
 import { exitCodes } from '../../src/base/errors.ts'
 import type { Backend } from '../../src/cluster/flannel/network.ts'
 import type { PlannedStep } from '../../src/engine/model.ts'
@@ -9,6 +9,7 @@ import { readPlanFile } from '../../src/engine/plan-file.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
 import { kubectl } from '../../test/lab/support/default-k3s/ways.ts'
+import { editInventory } from '../../test/lab/support/edit-inventory.ts'
 import { addNamesakes, namesakesTouched } from '../../test/lab/support/namesakes.ts'
 import { traces } from '../../test/lab/support/traces.ts'
 import { noticed, unannounced } from '../in-place/judge.ts'
@@ -59,10 +60,7 @@ async function acceptDoor(operator: Operator): Promise<void> {
   const said = await operator.ends(exitCodes.blocked, ['plan'])
   if (!said.replaceAll(/\s+/g, ' ').includes(acceptedDoor))
     throw new Error(`the plan does not ask to accept ${acceptedDoor}:\n${said}`)
-  const file = join(operator.home, 'inventory.yaml')
-  const inventory = parseDocument(readFileSync(file, 'utf8'))
-  inventory.addIn(['flows', 'accept'], acceptedDoor)
-  writeFileSync(file, inventory.toString())
+  editInventory(operator, (inventory) => inventory.addIn(['flows', 'accept'], acceptedDoor))
 }
 
 interface Wanted {
