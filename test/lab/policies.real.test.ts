@@ -125,7 +125,6 @@ const others = async () => ({
 test('kube-router: every connection is as foretold', async () => {
   const { wrong, tried } = await surprises(() => kubeRouter)
   expect(wrong).toEqual([])
-  console.log(`${tried} connections were tried`)
   expect(tried).toBeGreaterThan(100)
   expect(await others()).toEqual({
     'ping to a closed pod': true,
@@ -143,7 +142,9 @@ test('Cilium: every connection is as foretold', async () => {
   const dns = 'kinds/all-addresses -> kube-system/kube-dns:53/udp'
   expect(await acceptLosses(dns)).toContain('kinds/client -> kinds/unknown-port:8080/tcp')
   await mustMigrate(lab, 'run', '--yes')
-  expect((await surprises(ciliumOf)).wrong).toEqual([])
+  const { wrong, tried } = await surprises(ciliumOf)
+  expect(wrong).toEqual([])
+  expect(tried).toBeGreaterThan(100)
   expect(await others()).toEqual({
     'ping to a closed pod': false,
     'an exception that another range allows': true,
