@@ -44,7 +44,6 @@ function verdictText(verified: Verified, { colour, width }: TextOptions): string
 export function verifyText(verified: Verified, options: TextOptions & { verbose: boolean }): string[] {
   const { findings, evidence, compared, watched, flows } = verified
   const { width, verbose } = options
-  const isTrial = findings.some(({ id }) => id === trialFinding.id)
   const recovered = findings
     .filter(({ id }) => id === keeperRecovered.fine('').id)
     .flatMap(({ target, detail }) => paragraph(visible(`The keeper of ${target}: ${detail}`), width))
@@ -56,9 +55,16 @@ export function verifyText(verified: Verified, options: TextOptions & { verbose:
     findingsText(findings, { ...options, afterRun: true }),
     recovered,
     watched !== null && verbose ? [`Saved the measurements in ${visible(watched.file)}`] : [],
-    isTrial ? [...paragraph(`This is the trial: ${trialFinding.detail}.`, width), ...afterTrial] : [],
+    nextText(verified, width),
   ]
   return parts.filter((part) => part.length > 0).flatMap((part, at) => (at === 0 ? part : ['', ...part]))
+}
+
+/** The findings leave this out, because the last check of a rollback shows them too. */
+function nextText(verified: Verified, width: number): string[] {
+  if (verified.findings.some(({ id }) => id === trialFinding.id))
+    return [...paragraph(`This is the trial: ${trialFinding.detail}.`, width), ...afterTrial]
+  return verdictOf(verified) === 'worse' ? paragraph('To see which run you can roll back: migrate status', width) : []
 }
 
 function pairsLine({ now, pairs }: EvidenceComparison, width: number): string[] {

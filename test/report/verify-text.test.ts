@@ -56,7 +56,11 @@ test('lists what changed, with numbers, and counts the rest', () => {
   )
   expect(under('Still blocked, in another way')).toMatch(/pay\/cli.*refused before, timeout now.*expected/)
   expect(text.join('\n')).toMatch(/1 check passed\n +host ports forward to their pods/)
-  expect(text.at(-1)).toBe('Saved the measurements in /tmp/after.json')
+  expect(text.slice(-3)).toEqual([
+    'Saved the measurements in /tmp/after.json',
+    '',
+    'To see which run you can roll back: migrate status',
+  ])
   expect(text.join('\n')).not.toContain('Not comparable')
 })
 

@@ -69,7 +69,10 @@ test('a rollback does not end while traffic that worked fails', async () => {
   const { a1 } = site.state.nodes
   const tunnel = a1.links.find(({ name }) => name === 'flannel.1')
   tunnel.up = false
-  expect(await site.type('rollback')).toMatch('every change is undone, but not all works as before')
+  const error = await site.type('rollback')
+  expect(error).toMatch('every change is undone, but not all works as before')
+  expect(error).toMatch('To accept the loss')
+  expect(error).not.toMatch(/To do: .*roll ?back/)
   tunnel.up = true
   expect(await site.type('rollback')).toBeNull()
 })

@@ -57,9 +57,6 @@ export function virtualAddressKept(before: Facts, now: Facts): Finding[] {
       .map(({ name }) => name)
     return holders.length === 1
       ? check.fine(`${address} is on ${holders[0]}`)
-      : check.blocks(
-          `${address} is on ${holders.join(' and ') || 'no node'}`,
-          'read the log of kube-vip or keepalived. Or: migrate rollback',
-        )
+      : check.blocks(`${address} is on ${holders.join(' and ') || 'no node'}`, 'read the log of kube-vip or keepalived')
   })
 }

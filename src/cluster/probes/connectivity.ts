@@ -43,7 +43,7 @@ export function connectivityKept(before: Facts | null, now: Facts, ifOpened: 'bl
             lost.map((one) => `${pairText(one)} (${one.outcome})`),
             10,
           )}`,
-          `look for policies whose ipBlock is meant for pods, nodes or the API (docs/policies.md#ipblock), or roll back: migrate rollback. ${orAccept(lost)}`,
+          `look for policies whose ipBlock is meant for pods, nodes or the API (docs/policies.md#ipblock). ${orAccept(lost)}`,
         ),
     ...others,
   ]
@@ -131,7 +131,7 @@ function openedPairs(
     findings.push(
       here[ifOpened](
         `${forbidden.length} pairs connect now and did not before, although NetworkPolicies forbid them: ${firstFew(forbidden, 10)}`,
-        'policies may not be enforced yet (docs/policies.md#old-entries). If this persists, roll back: migrate rollback',
+        'policies may not be enforced yet (docs/policies.md#old-entries). Do not go on while this persists',
       ),
     )
   if (unknown.length > 0)

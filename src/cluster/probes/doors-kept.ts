@@ -85,7 +85,7 @@ export function doorsKept(before: Facts, now: Facts, { flows }: Pick<Inventory, 
     opened &&
       check[wasInReach(before) ? 'blocks' : 'warns'](
         text(opened),
-        `close it again (docs/firewalls.md#keep-it-closed), or roll back. If you opened it, or your machine is in another network now, ${howToAccept(opened.map(nameOf))}`,
+        `close it again (docs/firewalls.md#keep-it-closed). If you opened it, or your machine is in another network now, ${howToAccept(opened.map(nameOf))}`,
       ),
     accepted && check.notes(`${text(accepted)} (accepted)`),
     untried && check.unsure(`closed before, and could not be tried now: ${listed(untried)}`, 'try them yourself'),

@@ -110,10 +110,7 @@ function lostFindings(lost: readonly Weighed<TrafficPath>[], explain: Explain): 
       const here = subjects[path.kind].check
       const detail = `${paths.length} worked before and ${paths.length === 1 ? 'does' : 'do'} not now: ${listed(paths)}`
       if (cause === null)
-        return here.blocks(
-          `${detail}. The cause is not known`,
-          `${subjects[path.kind].look}. Or: migrate rollback. ${orAccept(paths)}`,
-        )
+        return here.blocks(`${detail}. The cause is not known`, `${subjects[path.kind].look}. ${orAccept(paths)}`)
       const said = `${cause.says}. ${detail}`
       return cause.isHarmless ? here.warns(said, cause.fix) : here.blocks(said, `${cause.fix}. ${orAccept(paths)}`)
     }),
