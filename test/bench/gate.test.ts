@@ -112,4 +112,13 @@ describe('the day after', () => {
       'DaemonSet/cilium-envoy is new',
     ])
   })
+
+  test.each([
+    [{ 'policy-cidr-match-mode': '' }, 0],
+    [{ 'policy-cidr-match-mode': 'nodes' }, 1],
+    [{ 'agent-not-ready-taint-key': '' }, 1],
+  ])('a hand-over that drops %j has %i problems', (data, count) => {
+    const look = (data) => new Map([['ConfigMap/cilium-config', data]])
+    expect(objectsChanged(look(data), look({}))).toHaveLength(count)
+  })
 })

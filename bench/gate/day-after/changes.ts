@@ -26,11 +26,18 @@ export const objectsSchema = z
   )
 export type Objects = z.infer<typeof objectsSchema>
 
+/** Lists that are empty by default. Helm 3.19 writes them as "", and Helm 4.2 leaves them out. */
+const emptyLists = new Set(['debug-verbose', 'nodeport-addresses', 'policy-cidr-match-mode'])
+const settingOf = (object: Record<string, unknown>, key: string): unknown =>
+  emptyLists.has(key) ? (object[key] ?? '') : object[key]
+
 /** The chart restarts no agent for a change of its ConfigMap. Such a change would strike at the next boot. */
 export const objectsChanged = (before: Objects, now: Objects): string[] =>
   [...new Set([...before.keys(), ...now.keys()])].flatMap((name) => {
     const [was, is] = [before.get(name), now.get(name)]
     if (was === undefined || is === undefined) return `${name} is ${was ? 'gone' : 'new'}`
-    const keys = Object.keys({ ...was, ...is }).filter((key) => !isDeepStrictEqual(was[key], is[key]))
+    const keys = Object.keys({ ...was, ...is }).filter(
+      (key) => !isDeepStrictEqual(settingOf(was, key), settingOf(is, key)),
+    )
     return keys.length === 0 ? [] : `${name} has changed: ${keys.join(', ')}`
   })
