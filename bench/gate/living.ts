@@ -10,11 +10,12 @@ import { between } from '../../test/simulator/random.ts'
 import { noticed } from '../in-place/judge.ts'
 import { type Answer, answersDuring, livingSpace, slowApp } from '../in-place/slow-app.ts'
 import { hasPassed } from '../in-place/steps.ts'
-import { addWorkload, applyAndWait, fewestPods, fewestPolicies } from '../in-place/workload.ts'
+import { applyAndWait } from '../in-place/workload.ts'
 import { leftovers, ofFlannel, probed } from './judges.ts'
 import type { Judged, PlannedPart } from './report.ts'
 import { type Strike, scenarioOf } from './scenario.ts'
 import { joinerOf, keepJoinerOut, repairInventory, soonOnAServer, strike, withoutJoiner } from './strikes.ts'
+import { addProbedPods } from './workload.ts'
 
 /** From then on a restarted K3s has reported its pods, and updated Services (src/cluster/k3s-restart). */
 const settledAfterMs = 30_000
@@ -24,12 +25,7 @@ const say = (text: string) => console.log(`${new Date().toISOString().slice(11, 
 async function prepare(whole: Lab, operator: Operator): Promise<void> {
   await keepJoinerOut(whole)
   const lab = withoutJoiner(whole)
-  // kube-router writes all policies again on each node for each new pod. Two cores can't do that beside three servers.
-  const policyCount = lab.nodes.length > 2 ? fewestPolicies : undefined
-  await Promise.all([
-    addWorkload(lab, fewestPods, policyCount),
-    applyAndWait(lab, [namespace(livingSpace), ...slowApp(lab)]),
-  ])
+  await Promise.all([addProbedPods(lab), applyAndWait(lab, [namespace(livingSpace), ...slowApp(lab)])])
   await operator.init({ podCidr: 'keep' })
 }
 

@@ -13,7 +13,6 @@ import { editInventory } from '../../test/lab/support/edit-inventory.ts'
 import { addNamesakes, namesakesTouched } from '../../test/lab/support/namesakes.ts'
 import { traces } from '../../test/lab/support/traces.ts'
 import { noticed, unannounced } from '../in-place/judge.ts'
-import { addWorkload, fewestPods } from '../in-place/workload.ts'
 import type { Recording } from '../matrix/outcome.ts'
 import { addWorkload as addMatrix } from '../matrix/workload.ts'
 import { acceptedDoor, closeDoors, type Doors } from './doors.ts'
@@ -31,6 +30,7 @@ import { addOldHosts } from './old-hosts.ts'
 import type { Judged, PlannedPart } from './report.ts'
 import type { Preparation } from './result.ts'
 import { type EndTap, tapWire } from './wiretap.ts'
+import { addProbedPods } from './workload.ts'
 
 /** host-gw routes natively from the start, and WireGuard needs its tunnel. */
 const valuesFor = (backend: Backend) => ({
@@ -77,7 +77,7 @@ export async function prepare(lab: Lab, operator: Operator, { backend, oldIptabl
   await operator.init({ podCidr: 'keep', valuesFile: 'values.yaml', values })
   if (oldIptables) await addOldHosts(lab, operator, oldIptables)
   const doors = probes.use(await closeDoors(lab))
-  await Promise.all([addWorkload(lab, fewestPods), addMatrix(lab), addNamesakes(lab)])
+  await Promise.all([addProbedPods(lab), addMatrix(lab), addNamesakes(lab)])
   await acceptDoor(operator)
   const file = join(operator.home, 'plan.json')
   const plan = await operator.must('plan', '--verbose', '-o', file)
@@ -169,7 +169,7 @@ export function partsFrom(start: Start): PlannedPart[] {
   async function rollBack(): Promise<Judged> {
     // A pod with a host port that started without portmap.
     await kubectl(lab, '-n in-place delete pod -l app=door')
-    await addWorkload(lab, fewestPods)
+    await addProbedPods(lab)
     let said = ''
     const work = async () => {
       said = await operator.must('rollback', '--yes')
