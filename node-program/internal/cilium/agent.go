@@ -24,6 +24,9 @@ const socket = "/run/cilium/cilium.sock"
 // ErrSilent is the error of an agent that is down, or still starting.
 var ErrSilent = errors.New("the agent does not answer")
 
+// ErrNotBuilt is the error of an agent that took too long to make an endpoint. It then deletes that endpoint.
+var ErrNotBuilt = errors.New("the agent has not built the pod's endpoint in time, and may still be compiling its programs")
+
 var client = &http.Client{Timeout: 90 * time.Second, Transport: &http.Transport{
 	DisableKeepAlives: true,
 	DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -177,12 +180,15 @@ func (endpoint Endpoint) Create(addresses []netip.Addr) error {
 	if err != nil {
 		return fmt.Errorf("encoding the endpoint: %w", err)
 	}
+	began := time.Now()
 	status, said, err := call(http.MethodPut, "/endpoint/cilium-local:0", body)
 	if status == http.StatusCreated {
 		return nil
 	}
 	if err == nil {
 		err = fmt.Errorf("the agent refuses the endpoint: %d %.300s", status, said)
+	} else if endpoint.Waits && time.Since(began) >= client.Timeout {
+		err = ErrNotBuilt
 	}
 	// The agent keeps an address that an endpoint has.
 	return errors.Join(err, errs.Each(addresses, func(address netip.Addr) error {

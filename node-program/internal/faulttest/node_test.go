@@ -106,8 +106,8 @@ func startNode(t *testing.T, built string) *node {
 	}
 	node.startAgent()
 	node.startAPI()
-	node.serve("tcp", "127.0.0.1:10249", pages{"/metrics": "kubeproxy_sync_proxy_rules_last_timestamp_seconds 1\n", "/proxyMode": "iptables"})
-	node.serve("tcp", "10.42.0.1:80", pages{"/": "hello\n"})
+	nettest.Serve(node.t, "tcp", "127.0.0.1:10249", pages{"/metrics": "kubeproxy_sync_proxy_rules_last_timestamp_seconds 1\n", "/proxyMode": "iptables"})
+	nettest.Serve(node.t, "tcp", "10.42.0.1:80", pages{"/": "hello\n"})
 	node.injector = startInjector(t)
 	return node
 }

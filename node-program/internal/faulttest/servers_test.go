@@ -5,7 +5,6 @@ import (
 	"encoding/pem"
 	"io"
 	"log"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -25,12 +24,6 @@ func (all pages) ServeHTTP(answer http.ResponseWriter, request *http.Request) {
 		answer.WriteHeader(http.StatusNotFound)
 	}
 	_, _ = io.WriteString(answer, text) //nolint:errcheck // a client with a fault has left
-}
-
-func (node *node) serve(network, address string, handler http.Handler) {
-	listener, err := net.Listen(network, address)
-	nettest.Must(node.t, err)
-	go func() { panic(http.Serve(listener, handler)) }()
 }
 
 // pin makes one of Cilium's tables, with one entry unless the key is nil.
@@ -67,7 +60,7 @@ func (node *node) startAgent() {
 			nettest.Must(node.t, os.Remove(endpoint))
 		}
 	})
-	node.serve("unix", "/run/cilium/cilium.sock", routes)
+	nettest.ServeAsAgent(node.t, routes.ServeHTTP)
 }
 
 // startAPI stands in for the API, whose decision is Cilium. The kubelet has the server's own keys.

@@ -131,6 +131,7 @@ func (node *Node) addPod(call *skel.CmdArgs) error {
 			pod, err := podOf(call, result)
 			if err == nil {
 				err = node.join(pod)
+				errs.Warn(node.keepCompiling(err))
 			}
 			if err != nil {
 				return tryAgain(err)
