@@ -1,3 +1,4 @@
+import { symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { tapWire } from '../../bench/gate/wiretap.ts'
@@ -9,6 +10,7 @@ import { waitUntil } from '../../src/lab/host.ts'
 import type { HostKind } from '../../src/lab/hosts/kinds.ts'
 import { find, type Lab, list } from '../../src/lab/lab.ts'
 import { defaultKernel } from '../../src/lab/vm/choice.ts'
+import { helm } from '../setup/tools.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
@@ -42,6 +44,8 @@ beforeAll(async () => {
     ? find(name)
     : await freshLab({ name, ...shape, flannelBackend, twin: fewPods, disabled: components, say: console.log })
   operator = await operatorOf(lab)
+  // Pre-flight blocks `install: helm` unless helm is on the PATH.
+  if (REAL_WIREGUARD && !isThere) symlinkSync(helm, join(operator.home, 'bin/helm'))
   // Emulated, Cilium's operator starts too slowly for its liveness probe.
   const onServer = { replicas: 1, nodeSelector: { 'kubernetes.io/hostname': 's1' } }
   // An emulated server has no time for Helm's job, or to renew a lease every 2 s.
