@@ -30,9 +30,9 @@ export async function run(planPath: string | undefined, flags: RunFlags, self: C
       : await readPlan(planPath, inventory, flags.runbook)
   refuseOtherOptions(planned, inventory, optionsOf(self))
   const { plan, facts } = planned
-  if (plan.steps.length > 0) refuseUnjudged(plan, flags)
 
   const approvers = await admit(inventory, plan, planPath, flags.until)
+  if (plan.steps.length > 0) refuseUnjudged(plan, flags)
   if (approvers.length > 0 && !json) process.stdout.write(`Approved by ${approvers.join(', ')}\n`)
   const saved = await (await storeOf(inventory)).savePlan({ plan, facts })
   printResult(json, { kind: 'planned', planId: plan.id, file: saved }, () => [

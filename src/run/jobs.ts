@@ -48,13 +48,14 @@ export async function admit(
   path: string | undefined,
   until: string | undefined,
 ): Promise<string[]> {
-  if (plan.steps.length > 0) lastStep(plan, until)
   const blocking = plan.findings.filter(isBlocking)
   if (blocking.length > 0) {
     throw new BlockedError(`plan ${plan.id} is blocked. Nothing was changed:\n${linesOf(blocking).join('\n')}`, {
       next: 'Fix these findings, then check again: migrate preflight',
     })
   }
+  // After the findings: a blocked plan may have only its checks, and so lack the step.
+  if (plan.steps.length > 0) lastStep(plan, until)
   refuseUnsaved(inventory, path)
   if (inventory.approvals === undefined || path === undefined) return []
   const { requireApprovals } = await import('./approvals.ts')

@@ -23,6 +23,21 @@ function plan(...args: string[]): string {
   })
 }
 
+async function planAndRun(blocked: object, ...options: string[]) {
+  const own = mkdtempSync(join(folder, 'blocked-'))
+  const [file, inventory, output, stateDir] = ['facts.json', 'inventory.yaml', 'plan.json', 'state'].map((name) =>
+    join(own, name),
+  )
+  writeFileSync(file, JSON.stringify({ ...blocked, cluster: 'lab' }))
+  // Without the lab's SSH files, which a run would want to see.
+  writeFileSync(inventory, readFileSync(lab, 'utf8').replace(/^ssh:\n( .*\n)+/m, ''))
+  const migrate = (...args: string[]) =>
+    spawnSync(process.execPath, [main, ...args, '-i', inventory], { encoding: 'utf8' })
+  const planned = migrate('plan', '--facts', file, '-o', output)
+  const refused = migrate('run', output, '--yes', '--state-dir', stateDir, ...options)
+  return { planned, saved: (await readPlanFile(output)).plan, refused, stateDir }
+}
+
 describe('planning offline, from a facts file', () => {
   test('-o keeps a plan that can be run, 0600; two plans of the same facts would do the same', async () => {
     const file = join(folder, 'plan.json')
@@ -88,32 +103,29 @@ describe('planning offline, from a facts file', () => {
     expect([status, stderr]).toEqual([2, expect.stringContaining("option '--compare' cannot be used with option")])
   })
 
-  test('what blocks is printed with the plan, the exit says so, and run refuses it before it writes anything', () => {
+  test('what blocks is printed with the plan, the exit says so, and run refuses it before it writes anything', async () => {
     const broken = someFacts()
     const node = broken.nodes.s1
     if (!node?.etcd) throw new Error('fixture')
     const { etcd } = node
-    const blocked = {
-      ...broken,
-      cluster: 'lab',
-      nodes: { ...broken.nodes, s1: { ...node, etcd: { ...etcd, isLearner: true } } },
-    }
-    const file = join(folder, 'blocked.json')
-    writeFileSync(file, JSON.stringify(blocked))
-    // Without the lab's SSH files, which a run would want to see.
-    const inventory = join(folder, 'inventory.yaml')
-    writeFileSync(inventory, readFileSync(lab, 'utf8').replace(/^ssh:\n( .*\n)+/m, ''))
-    const saved = join(folder, 'blocked-plan.json')
-    const planned = [main, 'plan', '-i', inventory, '--facts', file, '-o', saved]
-    const ended = spawnSync(process.execPath, planned, { encoding: 'utf8' })
-    expect(ended.stdout).toMatch(/^FAILED, and blocks a run \(1\)$/m)
-    expect(ended.status).toBe(3)
-
-    const stateDir = join(folder, 'blocked')
-    const run = [main, 'run', saved, '--yes', '-i', inventory, '--state-dir', stateDir]
-    const refused = spawnSync(process.execPath, run, { encoding: 'utf8' })
+    const nodes = { ...broken.nodes, s1: { ...node, etcd: { ...etcd, isLearner: true } } }
+    const { planned, refused, stateDir } = await planAndRun({ ...broken, nodes })
+    expect(planned.stdout).toMatch(/^FAILED, and blocks a run \(1\)$/m)
+    expect(planned.status).toBe(3)
     expect([refused.status, refused.stdout]).toEqual([3, ''])
     expect(refused.stderr).toMatch(/is blocked\. Nothing was changed:\n {2}Expected.*\n +Found: .*learner/)
     expect(existsSync(stateDir)).toBe(false)
+  })
+
+  test.for([
+    ['--until', 'trial'],
+    ['--trial-for', '1h'],
+  ])('while the API is down, a plan has only checks, and run %s %s says what blocks', async (options) => {
+    const down = someFacts()
+    Object.assign(down.kube, { reachable: false, error: 'connection refused' })
+    const { saved, refused } = await planAndRun(down, ...options)
+    expect(new Set(saved.steps.map(({ phaseId }) => phaseId))).toEqual(new Set(['checks']))
+    expect(refused.stderr).toMatch(/is blocked\. Nothing was changed:.*connection refused/s)
+    expect(refused.status).toBe(3)
   })
 })
