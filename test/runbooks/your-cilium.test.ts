@@ -248,6 +248,11 @@ test('every stage ends with a verify of its name, and the plan lists the values 
   )
 })
 
+test('the plan announces dropped packets of new pods where K3s restarts and no keeper holds them back', () => {
+  const announcing = planned(wanting(usual)).steps.filter(({ outage }) => outage?.what.includes('packets of new pods'))
+  expect(announcing.map(({ stepId }) => stepId)).toEqual(['kube-proxy-off-servers'])
+})
+
 test("the API's virtual address is tried, the plan says when it moves, and its loss blocks", () => {
   const facts = someFacts()
   facts.nodes.s2?.network.links.find(({ name }) => name === 'eth0')?.addresses.push('192.168.77.5/32')

@@ -25,6 +25,8 @@ interface Rolling {
   pointOfNoReturn?: string
   /** Some pairs may not connect until a later step, so probes can't judge a wave. */
   breaksPairs?: true
+  /** Cilium's agents pause their watches of the API after the restart, and no keeper holds new pods back meanwhile. */
+  dropsNewPods?: true
 }
 
 const policiesOff: Rolling = {
@@ -50,7 +52,12 @@ const commit: Rolling = {
   flannel: false,
 }
 
-const kubeProxyOff: Rolling = { title: 'Switch kube-proxy off in K3s', flags: withoutKubeProxy, flannel: false }
+const kubeProxyOff: Rolling = {
+  title: 'Switch kube-proxy off in K3s',
+  flags: withoutKubeProxy,
+  flannel: false,
+  dropsNewPods: true,
+}
 
 const serviceLbOff: Rolling = {
   title: 'Switch ServiceLB off in K3s',
@@ -58,6 +65,7 @@ const serviceLbOff: Rolling = {
   flannel: false,
   again: true,
   breaksPairs: true,
+  dropsNewPods: true,
 }
 
 type Role = 'server' | 'agent'
@@ -114,6 +122,13 @@ const restart = (rolling: Rolling, role: Role, context: PlanningContext) =>
     takesMs: 35_000,
   }) as const
 
+function interruptedBy({ dropsNewPods }: Rolling, { inventory }: PlanningContext): string {
+  const api = isAlone(inventory)
+    ? 'the Kubernetes API, while the server restarts'
+    : 'some new connections to the API, while the server behind them restarts'
+  return dropsNewPods ? `${api}. For a minute after each restart of K3s, Cilium may drop the packets of new pods` : api
+}
+
 const restartServers =
   (rolling: Rolling) =>
   (context: PlanningContext): ChangeBody => ({
@@ -123,12 +138,7 @@ const restartServers =
       : 'Restart K3s on the servers, one after the other, the lifeboat last',
     risk: 'a server may not come up again. The run then stops',
     availability: membersUp((count) => `${count - 1} of ${count} while one restarts`),
-    outage: {
-      what: isAlone(context.inventory)
-        ? 'the Kubernetes API, while the server restarts'
-        : 'some new connections to the API, while the server behind them restarts',
-      expectedMs: 20_000,
-    },
+    outage: { what: interruptedBy(rolling, context), expectedMs: 20_000 },
   })
 
 const restartAgents =
