@@ -10,7 +10,7 @@ import type { Figures, Newcomer } from '../in-place/figures.ts'
 import { controlGapMs, judgedPaths } from '../in-place/judge.ts'
 import { type Allowed, observe } from '../in-place/observe.ts'
 import { show } from '../in-place/show.ts'
-import { stepsOf, undoneAt } from '../in-place/steps.ts'
+import { lastWorkMs, stepsOf, undoneAt } from '../in-place/steps.ts'
 import { cells, isFromPod } from '../matrix/cells.ts'
 import { compare, show as showCells } from '../matrix/compare.ts'
 import type { Difference } from '../matrix/known.ts'
@@ -56,6 +56,13 @@ export const startedInRestart =
       /(?<!commit|kube-proxy-off)-agents-back$/.test(undoneAt(operator, atMs) ?? '')
     )
   }
+
+/** Whether the minute still lasts in which, by the plan's own words, Cilium may drop the packets of new pods. */
+export function followsK3sRestart(operator: Operator, plan: string, nowMs: number): boolean {
+  const isAnnounced = plan.replaceAll(/\s+/g, ' ').includes('For a minute after each restart of K3s')
+  const restartedMs = lastWorkMs(operator, /^kube-proxy-off-(servers|agents)(-back)?$/)
+  return isAnnounced && restartedMs !== null && nowMs - restartedMs <= 60_000
+}
 
 /** One for each address family. They are kept in the operator's folder, for a look after a failure. */
 export async function recordings(lab: Lab, { home }: Operator, stop: string): Promise<Recording[]> {

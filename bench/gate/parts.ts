@@ -18,6 +18,7 @@ import { addWorkload as addMatrix } from '../matrix/workload.ts'
 import { acceptedDoor, closeDoors, type Doors } from './doors.ts'
 import {
   asOnFlannel,
+  followsK3sRestart,
   leftovers,
   nothingOnNodes,
   ofFlannel,
@@ -139,6 +140,7 @@ export function partsFrom(start: Start): PlannedPart[] {
   const matrix = (stop: string, words: string) => async () =>
     asOnFlannel(flannel, await recordings(lab, operator, stop), words)
   const restarts = restartsOf(steps)
+  const allowed = { mayNewPodsWait: () => followsK3sRestart(operator, plan, Date.now()) }
   const allClosed = () => start.doors.judge(false)
   const othersClosed = () => start.doors.judge(true)
   const servicesAt = restarts.findIndex(({ stages }) => stages.includes('services'))
@@ -160,7 +162,7 @@ export function partsFrom(start: Start): PlannedPart[] {
       title: stages.join(', '),
       stages,
       checks: [
-        () => probed(lab, work, (figures) => unannounced(figures, announced, startedInRestart(operator))),
+        () => probed(lab, work, (figures) => unannounced(figures, announced, startedInRestart(operator)), allowed),
         ...(isLast ? atEnd : []),
         at < servicesAt ? allClosed : othersClosed,
       ],
@@ -174,7 +176,7 @@ export function partsFrom(start: Start): PlannedPart[] {
     const work = async () => {
       said = await operator.must('rollback', '--yes')
     }
-    return await probed(lab, work, (figures) => unannounced(figures, said, startedInRestart(operator)))
+    return await probed(lab, work, (figures) => unannounced(figures, said, startedInRestart(operator)), allowed)
   }
   async function routesAsBefore(): Promise<Judged> {
     const now = await routesOf(lab)

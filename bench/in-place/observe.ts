@@ -51,6 +51,8 @@ export interface Allowed {
   isPassing?: (pod: Pod) => boolean
   /** Such an attempt is left out. */
   isExcused?: (path: Path, attempt: Attempt) => boolean
+  /** Whether a new pod that does not work yet still has time. It must work afterwards. */
+  mayNewPodsWait?: () => boolean
 }
 
 /** Keeps the probe on the pods of the workload while they come, go and restart. */
@@ -104,8 +106,8 @@ function stageOf(lab: Lab, services: ServiceAddresses, probe: ReturnType<typeof 
   /** Deletes the oldest pod that has had its time, and its Deployment starts another. Not while the API is away. */
   async function replaceOne(): Promise<void> {
     const oldest = [...cast.values()].find(({ pod, sinceMs }) => {
-      const isDone = isProven(newcomerFigures(pod, probe.recorded)) || Date.now() - sinceMs > 2 * graceMs
-      return isPassing(pod) && isDone
+      const isOverdue = () => Date.now() - sinceMs > 2 * graceMs && !allowed.mayNewPodsWait?.()
+      return isPassing(pod) && (isProven(newcomerFigures(pod, probe.recorded)) || isOverdue())
     })?.pod
     if (oldest === undefined || (await ask(lab, 'GET', '/version')) === undefined) return
     retired.add(oldest.uid)

@@ -18,17 +18,22 @@ const entrySchema = z.object({
   phaseId: z.string().optional(),
 })
 
-const entriesOf = (operator: Operator) =>
-  readFileSync(join(operator.newestRun() ?? '', 'journal.jsonl'), 'utf8')
-    .trimEnd()
-    .split('\n')
-    .map((line) => entrySchema.parse(JSON.parse(line)))
-
-/** Whether the current run has passed this checkpoint. The last line of its journal may be incomplete. */
-export function hasPassed(operator: Operator, stepId: string): boolean {
+/** While the run is at work, the last line of its journal may be incomplete. */
+function entriesOf(operator: Operator): z.infer<typeof entrySchema>[] {
   const file = join(operator.newestRun() ?? operator.home, 'journal.jsonl')
   const lines = existsSync(file) ? readFileSync(file, 'utf8').split('\n').slice(0, -1) : []
-  const entries = lines.map((line) => entrySchema.parse(JSON.parse(line)))
+  return lines.map((line) => entrySchema.parse(JSON.parse(line)))
+}
+
+/** When the run, or its rollback, last worked on one of these steps. null: it has not. */
+export function lastWorkMs(operator: Operator, ids: RegExp): number | null {
+  const last = entriesOf(operator).findLast(({ stepId = '' }) => ids.test(stepId))
+  return last === undefined ? null : Date.parse(last.time)
+}
+
+/** Whether the current run has passed this checkpoint. */
+export function hasPassed(operator: Operator, stepId: string): boolean {
+  const entries = entriesOf(operator)
   const isAtWork =
     entries.findLastIndex(({ kind }) => kind === 'checkpoint') > entries.findLastIndex(({ kind }) => kind === 'resumed')
   return isAtWork && entries.some((entry) => entry.kind === 'checkpoint' && entry.stepId === stepId)

@@ -1,6 +1,10 @@
+import { mkdtempDisposableSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { objectsChanged, objectsSchema, podsChanged } from '../../bench/gate/day-after/changes.ts'
 import { doorPaths, judgeKnocks } from '../../bench/gate/doors.ts'
+import { followsK3sRestart } from '../../bench/gate/judges.ts'
 import { runPart } from '../../bench/gate/report.ts'
 import { noticed, unannounced } from '../../bench/in-place/judge.ts'
 
@@ -121,4 +125,19 @@ describe('the day after', () => {
     const look = (data) => new Map([['ConfigMap/cilium-config', data]])
     expect(objectsChanged(look(data), look({}))).toHaveLength(count)
   })
+})
+
+test('a new pod gets more time only in the announced minute after a restart of K3s', () => {
+  using run = mkdtempDisposableSync(join(tmpdir(), 'gate-'))
+  const announced = 'For a minute after each\n  restart of K3s, Cilium may drop the packets of new pods'
+  function mayWait(stepId: string, laterMs: number, plan = announced) {
+    const entry = { kind: 'undone', time: new Date(0).toISOString(), stepId }
+    writeFileSync(join(run.path, 'journal.jsonl'), `${JSON.stringify(entry)}\n{"kind":`)
+    return followsK3sRestart({ newestRun: () => run.path }, plan, laterMs)
+  }
+  expect(mayWait('kube-proxy-off-servers', 60_000)).toBe(true)
+  expect(mayWait('kube-proxy-off-agents-back', 1_000)).toBe(true)
+  expect(mayWait('kube-proxy-off-servers', 60_001)).toBe(false)
+  expect(mayWait('kube-proxy-off-servers', 1_000, 'the Kubernetes API')).toBe(false)
+  expect(mayWait('commit-servers-back', 1_000)).toBe(false)
 })
