@@ -42,6 +42,8 @@ export function networkGuards(nodes: Pick<Nodes, 'get'>, timeMs = guardMs): Netw
   const timeoutMs = timeMs / 8
   // Rules may have to be read several times.
   const armingMs = 3 * timeoutMs
+  // A busy node answers late. Two renewals still fit into the half of the guard's time after which a step is given up.
+  const renewingMs = timeMs / 4
   // A restore that takes longer is ended.
   const restoringS = timeMs / 1000
   return {
@@ -54,7 +56,7 @@ export function networkGuards(nodes: Pick<Nodes, 'get'>, timeMs = guardMs): Netw
       return stdout.trim() === 'renewed' ? 'renewed' : 'armed'
     },
     async renew(name, run) {
-      await change(nodes.get(name), 'renew-guard', renewScript, guardOf(run), timeoutMs)
+      await change(nodes.get(name), 'renew-guard', renewScript, guardOf(run), renewingMs)
     },
     async disarm(name, run) {
       const node = nodes.get(name)

@@ -138,8 +138,10 @@ async function renew(
   const lastTryAfterMs = patienceMs(guards) - lastTryMs
   // Added up, because the clock may be set back. Time in which this machine slept counts: the guard's time went on.
   let silentMs = Math.max(0, clock.nowMs() - armedMs)
+  let tookMs = 0
   while (!renewing.aborted) {
-    const pauseMs = Math.min(renewEveryMs, Math.max(0, lastTryAfterMs - silentMs))
+    // A slow try has used up the pause.
+    const pauseMs = Math.max(0, Math.min(renewEveryMs - tookMs, lastTryAfterMs - silentMs))
     const fromMs = clock.nowMs()
     await clock.sleep(pauseMs, renewing).catch(() => undefined)
     if (renewing.aborted) return
@@ -161,7 +163,7 @@ async function renew(
     ])
     tried.abort()
     if (end === 'over') return
-    const tookMs = Math.max(0, clock.nowMs() - sentMs)
+    tookMs = Math.max(0, clock.nowMs() - sentMs)
     silentMs = end === 'renewed' ? tookMs : silentMs + tookMs
     if (end === 'renewed') continue
     if (end instanceof GuardFiredError || !(end === 'silent' || end instanceof MigrateError)) lost.abort(end)

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { UnreachableError } from '../../../src/access/ssh/errors.ts'
 import { FailedError } from '../../../src/base/errors.ts'
-import { guardMs, guardMsOf } from '../../../src/cluster/guard/network-guards.ts'
+import { guardMs, guardMsOf, networkGuards } from '../../../src/cluster/guard/network-guards.ts'
 import { underGuard } from '../../../src/cluster/guard/under-guard.ts'
 import type { TaskContext } from '../../../src/engine/model.ts'
 import { isInDoubt } from '../../../src/engine/task.ts'
@@ -80,6 +80,26 @@ test.each([
   expect([...notes.values()].sort()[0]).toMatch(
     /^a: its guard fired at .* UTC; done: set eth0 up, hold Cilium's agent down; .*resume/,
   )
+})
+
+test('a busy node that needs 25 s for each renewal is not lost', async () => {
+  const answerMs = 25_000
+  const node = (name: string) => ({
+    name,
+    async run({ timeoutMs }) {
+      await guards.clock.sleep(Math.min(answerMs, timeoutMs))
+      if (timeoutMs < answerMs) return { kind: 'unknown', reason: 'timed out' }
+      return { kind: 'exited', code: 0, stdout: '', stderr: '' }
+    },
+  })
+  const renew = guards.renew.bind(guards)
+  guards.renew = async (name, run) => {
+    await networkGuards({ get: node }).renew(name, run)
+    await renew(name, run)
+  }
+  await under(() => guards.clock.sleep(5 * guardMs))
+  expect(guards.receipts.size).toBe(0)
+  expect(guards.armed.size).toBe(0)
 })
 
 test('counts the time since the first guard was armed, if arming all takes long', async () => {
