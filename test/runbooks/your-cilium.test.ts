@@ -249,7 +249,9 @@ test('every stage ends with a verify of its name, and the plan lists the values 
 })
 
 test('the plan announces dropped packets of new pods where K3s restarts and no keeper holds them back', () => {
-  const announcing = planned(wanting(usual)).steps.filter(({ outage }) => outage?.what.includes('packets of new pods'))
+  // The gate looks for these words.
+  const words = 'For a minute after each restart of K3s'
+  const announcing = planned(wanting(usual)).steps.filter(({ outage }) => outage?.what.includes(words))
   expect(announcing.map(({ stepId }) => stepId)).toEqual(['kube-proxy-off-servers'])
 })
 

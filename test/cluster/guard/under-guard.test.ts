@@ -95,6 +95,7 @@ test('a busy node that needs 25 s for each renewal is not lost', async () => {
   const renew = guards.renew.bind(guards)
   guards.renew = async (name, run) => {
     await networkGuards({ get: node }).renew(name, run)
+    guards.fireDue()
     await renew(name, run)
   }
   await under(() => guards.clock.sleep(5 * guardMs))
