@@ -83,7 +83,8 @@ func tryRestore() error {
 	if err := os.WriteFile("rules", []byte("*filter\n-A INPUT -j ACCEPT\nCOMMIT\n"), 0o600); err != nil {
 		return err
 	}
-	_, err := kernel.Run("iptables-restore", "rules")
+	// All network namespaces share the lock of iptables-legacy. A guard waits as long for it.
+	_, err := kernel.Run("iptables-restore", "-w", "10", "rules")
 	return err
 }
 

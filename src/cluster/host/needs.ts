@@ -21,7 +21,7 @@ const needsTried: Operation<Facts, World, undefined, { tries: true }> = {
     if (unmet.length === 0) return
     throw new FailedError(`on ${target}, a systemd unit can't ${unmet.join('; and ')}`, {
       host: target,
-      next: `Look for a denial on ${target}: journalctl -k -g 'avc|apparmor'. Allow it, then: migrate resume`,
+      next: `Look for a denial on ${target}: journalctl -k -g 'avc|apparmor'. Allow it`,
     })
   },
   undo: { notNeeded: 'it changes nothing' },

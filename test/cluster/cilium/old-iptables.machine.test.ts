@@ -126,3 +126,20 @@ ${listed}; ${knock}`)
     expect(said).toMatch(/-A CILIUM_INPUT -m mark --mark 0x200\/0xf00 .*\nclosed$/)
   })
 })
+
+test('with the legacy backend, the check of what a guard needs waits for the xtables lock', async () => {
+  const said = await host({ backend: 'legacy' }, '').run(`set -e
+${placeProgram}
+cd /opt; mkfifo pid
+# The nodes' program has a PATH of its own.
+mount -t tmpfs none /usr/local/sbin
+echo '#!/bin/sh
+echo $$ >pid; exec /mnt/bin/iptables-restore "$@"' | install /dev/stdin /usr/local/sbin/iptables-restore
+exec 9>/run/xtables.lock; flock 9
+$program needs 9>&- &
+read pid <pid
+waits_for_lock() { ls -l /proc/$pid/fd | grep -q xtables.lock && grep -q sleeping /proc/$pid/status; }
+until waits_for_lock || [ ! -e /proc/$pid ]; do :; done
+flock -u 9; wait $!; cat unmet`)
+  expect(JSON.parse(said).filter((need) => need.includes('iptables'))).toEqual([])
+})
