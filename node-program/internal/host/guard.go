@@ -109,7 +109,8 @@ func Restore() error {
 	if err := json.Unmarshal(text, &saved); err != nil {
 		return fmt.Errorf("reading the saved network: %w", err)
 	}
-	saved.restoreLinks()
+	var wait ipv6Wait
+	saved.restoreLinks(&wait)
 	if isHolding, err := store.Exists(holdsAgent); !hasFailed("see whether to remove what is Cilium's", err) && isHolding {
 		saved.removeNewOnLinks()
 		saved.removeNewRules()
@@ -123,13 +124,13 @@ func Restore() error {
 	}
 	for _, one := range saved.Routes {
 		if !present[one.key()] {
-			report("put back the route "+one.Text, one.put())
+			report("put back the route "+one.Text, wait.around(one.put))
 		}
 	}
 	return nil
 }
 
-func (saved network) restoreLinks() {
+func (saved network) restoreLinks(wait *ipv6Wait) {
 	for _, name := range saved.Up {
 		if link, err := kernel.FindLink(name); !hasFailed("set "+name+" up", err) && link != nil && link.Attrs().Flags&net.FlagUp == 0 {
 			report("set "+name+" up", kernel.SetUp(link))
@@ -142,7 +143,9 @@ func (saved network) restoreLinks() {
 			if found, err := kernel.FindAddress(link, kernel.Addr(one.IP)); !hasFailed("look for the address of "+one.Link, err) && found != nil {
 				continue
 			}
-			err = errs.Ignore(netlink.AddrAdd(link, &one.Addr), unix.EEXIST)
+			// JSON gives every address 16 bytes, of which the kernel would read the first four.
+			one.Broadcast = one.Broadcast.To4()
+			err = wait.around(func() error { return errs.Ignore(netlink.AddrAdd(link, &one.Addr), unix.EEXIST) })
 		}
 		report("give "+one.Link+" its address", err)
 	}

@@ -1,9 +1,14 @@
 package host
 
 import (
+	"errors"
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/nettest"
 )
@@ -73,4 +78,45 @@ func TestRoutesComeBackWholeOnAnInterfaceThatWasMadeAnew(t *testing.T) {
 	nettest.Sh(t, "ip link delete up0; ip route delete blackhole 10.4.0.0/16\n"+made)
 	nettest.Must(t, Restore())
 	expect(t, nettest.Sh(t, show), before)
+}
+
+func TestAnAddressComesBackWithItsBroadcastAddress(t *testing.T) {
+	onNode(t, "ip address add 192.0.2.10/24 broadcast 192.0.2.127 dev eth0")
+	const show = "ip -4 -oneline address show eth0"
+	before := nettest.Sh(t, show)
+	nettest.Must(t, Save())
+	nettest.Sh(t, "ip address flush eth0")
+	nettest.Must(t, Restore())
+	expect(t, nettest.Sh(t, show), before)
+}
+
+func TestAGuardWaitsWhileANetworkManagerHasIPv6Off(t *testing.T) {
+	for name, script := range map[string]string{
+		"address": "ip address add 2001:db8::10/64 dev eth0 nodad",
+		"route":   "ip route add 2001:db8::/64 dev eth0",
+	} {
+		t.Run(name, func(t *testing.T) {
+			onNode(t, script)
+			const show = "ip -6 route show 2001:db8::/64 | cut -d ' ' -f 1-3; ip -6 -oneline address show scope global | awk '{ print $4 }'"
+			before := nettest.Sh(t, show)
+			nettest.Must(t, Save())
+			nettest.Sh(t, `off=/proc/sys/net/ipv6/conf/eth0/disable_ipv6
+				echo 1 > $off; (sleep 0.2; echo 0 > $off) > /dev/null 2>&1 &`)
+			nettest.Must(t, Restore())
+			expect(t, nettest.Sh(t, show), before)
+		})
+	}
+}
+
+func TestAGuardWaitsOnlyOnceForIPv6ThatStaysOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var wait ipv6Wait
+		start := time.Now()
+		for range 100 {
+			if err := wait.around(func() error { return unix.EACCES }); !errors.Is(err, unix.EACCES) {
+				t.Fatalf("got %v, wanted the kernel's refusal", err)
+			}
+		}
+		expect(t, time.Since(start).String(), "2s")
+	})
 }
