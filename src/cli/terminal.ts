@@ -34,6 +34,13 @@ export function terminalOf(streams: Streams, env: NodeJS.ProcessEnv, wantsColour
   }
 }
 
+/** Lets the process go on when the reader of its output has ended, as in `| head`. */
+export function ignoreClosedPipe(stream: NodeJS.WriteStream): void {
+  stream.on('error', (error) => {
+    if (!hasErrno(error, 'EPIPE')) throw error
+  })
+}
+
 /** Most commands ask nothing, and start sooner without it. */
 const prompts = () => import('@inquirer/prompts')
 

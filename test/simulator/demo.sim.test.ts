@@ -20,6 +20,11 @@ test('npm run demo moves running pods to Cilium, back and there again, and says 
   }
 })
 
+test('the demo ends without an error when its reader has gone', async () => {
+  const { code, stderr } = await run(['bash', '-o', 'pipefail', '-c', 'npm run -s demo | true'])
+  expect([code, stderr]).toEqual([0, ''])
+})
+
 test('who asks the demo for a real K3s is sent to the practice cluster', async () => {
   const { code, stderr } = await run(['npm', 'run', '-s', 'demo', '--', '--k3s', 'v1.34'])
   expect([code, stderr]).toEqual([2, expect.stringContaining('docs/practice-cluster.md')])

@@ -3,7 +3,7 @@ import { createColors } from 'picocolors'
 import { duration } from '../../src/base/duration.ts'
 import { FailedError, InputError } from '../../src/base/errors.ts'
 import { failureOf, failureText } from '../../src/cli/failure.ts'
-import { terminalOf } from '../../src/cli/terminal.ts'
+import { ignoreClosedPipe, terminalOf } from '../../src/cli/terminal.ts'
 import type { EngineEvent } from '../../src/engine/operator.ts'
 import { eventText } from '../../src/report/event-text.ts'
 import { planText } from '../../src/report/plan-text.ts'
@@ -127,6 +127,7 @@ async function main(): Promise<void> {
   say(['', ...table(whatIsReal, width), '', onRealNodes])
 }
 
+ignoreClosedPipe(process.stdout)
 await main().catch((error: unknown) => {
   const failure = failureOf(error)
   process.stderr.write(failureText(failure))
