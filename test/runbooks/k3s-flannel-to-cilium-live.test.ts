@@ -71,6 +71,11 @@ it('flannel goes only when no pod is left on it, and the point of no return is n
   ])
 })
 
+it('announces dropped packets of new pods for the restart of K3s at which Cilium carries them', () => {
+  const announcing = planned().steps.filter(({ outage }) => outage?.what.includes('drop the packets of new pods'))
+  expect(announcing.map(({ stepId }) => stepId)).toEqual(['flannel-off-servers'])
+})
+
 it('going back, flags are back before K3s is restarted, servers before agents', () => {
   for (const id of ['policies-off', 'flannel-off']) {
     const back = ids().toReversed()

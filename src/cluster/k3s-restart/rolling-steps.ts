@@ -42,6 +42,7 @@ const flannelOff: Rolling = {
   flags: { 'flannel-backend': 'none' },
   flannel: false,
   again: true,
+  dropsNewPods: true,
   pointOfNoReturn:
     'a rollback from here on also restarts K3s on every node, with flannel, before the first pod can move back. Meanwhile no server can join the cluster',
 }
