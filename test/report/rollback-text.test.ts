@@ -70,7 +70,9 @@ describe('all at once', () => {
 
 describe('node by node', () => {
   const live = (policies: string) => planOf('k3s-flannel-to-cilium-live', { policies })
-  const restarts = expect.stringContaining('some new connections to the API')
+  const restarts = 'interrupted  20 s: some new connections to the API, while the server behind them restarts'
+  // A whole rollback restarts K3s twice. Only the first time are the pods still on Cilium.
+  const restartsOnCilium = `${restarts}. For a minute after each restart of K3s, Cilium may drop the packets of new pods`
 
   test('only the pods of nodes that have moved restart', () => {
     expect(effects(live('open'), { through: 'moved-1' })).toEqual([
@@ -82,12 +84,13 @@ describe('node by node', () => {
 
   test('closed policies cut the two networks apart again, and protect pods until they leave Cilium', () => {
     expect(effects(live('closed'))).toEqual([
+      restartsOnCilium,
       restarts,
       expect.stringContaining('each pod (a1, s1, s2, s3)'),
       expect.stringContaining('between pods on flannel and pods on Cilium'),
       expect.stringMatching(/^unprotected .* return to it, from pods-way-back-4 to policies-off-agents-back, about/),
     ])
-    expect(effects(live('closed'), { to: 'uncordon-4' })).toEqual([restarts])
+    expect(effects(live('closed'), { to: 'uncordon-4' })).toEqual([restartsOnCilium])
   })
 })
 
