@@ -1,7 +1,7 @@
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
+import { longestPodWaitMs } from '../cluster/gentle-restart/new-pods.ts'
 import { restsSwitchedBack } from '../cluster/in-place/checkpoints.ts'
-import { longestPodWaitMs } from '../cluster/in-place/new-pods.ts'
 import { afterSwitchBack, switchedBack } from '../cluster/in-place/trial.ts'
 import type { Attempt } from '../cluster/probes/attempts.ts'
 import type { Plan } from '../engine/model.ts'

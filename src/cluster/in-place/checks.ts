@@ -1,5 +1,6 @@
 /** Whether running pods can be handed over. Pure. */
 import { isDeepStrictEqual } from 'node:util'
+import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { rehearseFirst } from '../cilium/releases.ts'
@@ -117,6 +118,23 @@ export function addressesInReach(facts: Facts): Finding[] {
     here.blocks(
       `their nodes have started over 65,535 pods, and these have addresses beyond that: ${firstFew(far.map(({ namespace, name }) => `${namespace}/${name}`))}`,
       'on these nodes, make flannel start at the first address again: rm /var/lib/cni/networks/cbr0/last_reserved_ip.*. Then recreate these pods',
+    ),
+  ]
+}
+
+export function newPodsHeld({ kube }: Facts): Finding[] {
+  const hasPolicies = kube.policies.length + (kube.cilium.policies?.length ?? 0) > 0
+  // Facts of an earlier release do not name the runtime.
+  if (!hasPolicies || kube.nodes.some(({ runtime }) => runtime === undefined)) return []
+  const here = about('new-pods-held', 'in the commit, no policy refuses a pod for being new')
+  // An agent with its final values leaves our plugin out. Only containerd 2.1 and later adds it again.
+  const old = kube.nodes.filter(({ runtime }) => semver.lt(semver.coerce(runtime) ?? '0.0.0', '2.1.0'))
+  if (old.length === 0 || kube.nodes.length < 2)
+    return [here.fine('a new pod waits until Cilium knows it on every node whose policies affect it')]
+  return [
+    here.warns(
+      `containerd on ${firstFew(old.map(({ name }) => name))} is older than 2.1. During the step cilium-alone, policies of other nodes may refuse a pod that starts there, for half a minute`,
+      'update K3s first, or hold your deployments during that step',
     ),
   ]
 }

@@ -8,6 +8,7 @@ import { datastoreProblem, hasLease, hasQuorum } from '../datastore/health.ts'
 import { etcdRuns, startingServers, startsAfter } from '../datastore/start-order.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { k3sUnitSchema } from '../facts/names.ts'
+import { keepServices, losesBackends, releaseServices } from '../gentle-restart/services-kept.ts'
 import { clusterProblem, leaseRenewedMs } from '../k3s/cluster-health.ts'
 import { runsFlannel, withFlannel } from '../k3s/facts.ts'
 import { flagsInForce } from '../k3s/flag-checks.ts'
@@ -16,7 +17,6 @@ import { onRollback } from '../steps/on-rollback.ts'
 import { together } from '../steps/shared-reads.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
-import { keepServices, losesBackends, releaseServices } from './services-kept.ts'
 
 /*
  * After a restart, a Node's Ready and the old process's leases still look fresh. Timed on one server, in s: 11 the API

@@ -1,5 +1,5 @@
 import { duration } from '../../base/duration.ts'
-import { longestPodWaitMs } from '../../cluster/in-place/new-pods.ts'
+import { longestPodWaitMs } from '../../cluster/gentle-restart/new-pods.ts'
 import { foldState, type RunState } from '../../engine/state.ts'
 import type { Compared } from '../../evidence/baseline/compare-periods.ts'
 import { summarize } from '../../evidence/outages/outages.ts'

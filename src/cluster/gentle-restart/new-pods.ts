@@ -2,43 +2,24 @@
  * Other nodes learn of a new pod from the API, and their policies refuse it until then. So while K3s or Cilium's agents
  * restart, our CNI plugin holds each new pod back: hold.ts.
  */
-import semver from 'semver'
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import { duration } from '../../base/duration.ts'
 import { MigrateError } from '../../base/errors.ts'
-import type { Finding, TaskContext } from '../../engine/model.ts'
+import type { TaskContext } from '../../engine/model.ts'
 import type { JournalEntry } from '../../engine/records.ts'
 import type { Facts } from '../facts/facts.ts'
-import { about, firstFew } from '../steps/finding.ts'
+import { handoverOf } from '../in-place/facts.ts'
+import { tell } from '../in-place/program.ts'
 import type { ChangeBody } from '../steps/step.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
-import { handoverOf } from './facts.ts'
 import { Hold, timeoutMs } from './hold.ts'
-import { hasPolicies } from './must-know.ts'
-import { tell } from './program.ts'
 import { successors } from './rollouts.ts'
 
 /** An agent that takes longer to load its programs has another reason. */
 const buildMs = 60_000
 /** The limit is in node-program/internal/handover/held.go. */
 const delays = 'new pods in the commit, for about one restart; at most 2 min'
-
-export function newPodsHeld({ kube }: Facts): Finding[] {
-  // Facts of an earlier release do not name the runtime.
-  if (!hasPolicies(kube) || kube.nodes.some(({ runtime }) => runtime === undefined)) return []
-  const here = about('new-pods-held', 'in the commit, no policy refuses a pod for being new')
-  // An agent with its final values leaves our plugin out. Only containerd 2.1 and later adds it again.
-  const old = kube.nodes.filter(({ runtime }) => semver.lt(semver.coerce(runtime) ?? '0.0.0', '2.1.0'))
-  if (old.length === 0 || kube.nodes.length < 2)
-    return [here.fine('a new pod waits until Cilium knows it on every node whose policies affect it')]
-  return [
-    here.warns(
-      `containerd on ${firstFew(old.map(({ name }) => name))} is older than 2.1. During the step cilium-alone, policies of other nodes may refuse a pod that starts there, for half a minute`,
-      'update K3s first, or hold your deployments during that step',
-    ),
-  ]
-}
 
 const waitKey = /^new pods waited (\d+) /
 

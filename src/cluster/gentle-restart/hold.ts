@@ -7,10 +7,10 @@ import { MigrateError } from '../../base/errors.ts'
 import { within } from '../../base/within.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { tell } from '../in-place/program.ts'
+import type { Given, HeldPod } from '../in-place/requests.ts'
 import type { World } from '../steps/world.ts'
 import { nodesThatMustKnow } from './must-know.ts'
-import { tell } from './program.ts'
-import type { Given, HeldPod } from './requests.ts'
 import { type Pause, RolloutPause } from './rollout-pause.ts'
 
 /** A pod waits so long for a release when no task is at work: between two steps, or when migrate has died. */

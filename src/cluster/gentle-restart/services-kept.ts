@@ -12,11 +12,11 @@ import { podsBehind } from '../../access/kube/services.ts'
 import { MigrateError } from '../../base/errors.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import { withoutPausedPods } from '../in-place/new-pods.ts'
 import { hasEnded } from '../pods/readiness.ts'
 import { readTogether, together } from '../steps/shared-reads.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
+import { withoutPausedPods } from './new-pods.ts'
 
 /*
  * Source: kubernetes#100277; the gate ChangeContainerStatusOnKubeletRestart is off from 1.35 on. A new kubelet waits

@@ -2,9 +2,9 @@
 import ipaddr from 'ipaddr.js'
 import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
 import type { Facts } from '../facts/facts.ts'
+import type { HeldPod } from '../in-place/requests.ts'
 import { selects } from '../policies/cilium-rules.ts'
 import { type Direction, judgeOf, matches, type Policy, rulesOf } from '../policies/verdict.ts'
-import type { HeldPod } from './requests.ts'
 
 /*
  * A node takes a pod that it does not know for a host outside the cluster. That matters only where a policy of one of its own
@@ -14,8 +14,6 @@ import type { HeldPod } from './requests.ts'
 type Kube = Facts['kube']
 
 const directions: readonly Direction[] = ['Ingress', 'Egress']
-
-export const hasPolicies = ({ policies, cilium }: Kube): boolean => policies.length + (cilium.policies?.length ?? 0) > 0
 
 function isIn(address: string, cidr: string): boolean {
   if (!ipaddr.isValidCIDR(cidr)) return false

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { keepServices, releaseServices, servicesReleased } from '../../../src/cluster/k3s-restart/services-kept.ts'
+import { keepServices, releaseServices, servicesReleased } from '../../../src/cluster/gentle-restart/services-kept.ts'
 import { noting } from '../../support/fake-guards.ts'
 import { NodesApi } from '../../support/nodes-api.ts'
 
