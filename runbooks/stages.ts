@@ -88,9 +88,9 @@ const stepsOf: Record<string, (stage: Stage) => Step> = {
 }
 
 export const stagePhase = (stage: Stage): Phase => ({
-  ...phase(stage.id, `Stage ${stage.id}: ${stage.title}${stage.isProved ? '' : ' (not tested)'}`, [
+  ...phase(stage.id, `Stage ${stage.id}: ${stage.title}${stage.isTested ? '' : ' (not tested)'}`, [
     stage.sharesWith ? [] : (stepsOf[stage.id] ?? usualSteps)(stage),
     builtin.stage({ stage }),
   ]),
-  stage: { title: stage.title, isTested: stage.isProved, isAtOnce: stage.isAtOnce === true },
+  stage: { title: stage.title, isTested: stage.isTested, isAtOnce: stage.isAtOnce === true },
 })

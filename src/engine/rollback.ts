@@ -1,4 +1,5 @@
 import { BlockedError, InputError, messageOf } from '../base/errors.ts'
+import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
 import { faultPoint } from './fault-point.ts'
 import { type Plan, type PlannedStep, type RunningWave, type Target, undoNote } from './model.ts'
 import { nextCommandText, reachableCheckpoints, rollbackTowards } from './next-commands.ts'
@@ -12,7 +13,6 @@ import {
   whenBack,
   withoutNodes,
 } from './nodes-down.ts'
-import { noteUnrenewed, renew } from './renewal.ts'
 import { awaitLocks, changeStep, lockTargets, type RunContext, type Session, stopRun, withSession } from './session.ts'
 import { type IntentState, nextTaskId, nextUndoTaskId, notUndone, type RunState } from './state.ts'
 import { allEnded, endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'

@@ -1,6 +1,6 @@
 import { BlockedError, FailedError, InputError, messageOf } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
-import { continued, undoerOf } from './earlier-run.ts'
+import { continued, undoerOf } from './earlier-releases/steps.ts'
 import { formats, isEarlierRelease, isLaterRelease, ofLaterRelease } from './formats.ts'
 import { type Journal, type JournalStore, lastWriter, openJournal } from './journal.ts'
 import { digestOf } from './json.ts'
@@ -72,7 +72,7 @@ export interface RunContext<Facts, World> {
 
 /** A run while a process works on it: the locks are held, the journal is open and checked. */
 export interface Session<Facts, World> {
-  /** Its plan is the one that this release carries on: see earlier-run.ts. */
+  /** Its plan is the one that this release carries on: see earlier-releases/steps.ts. */
   readonly context: RunContext<Facts, World>
   readonly journal: Journal
   readonly locks: HeldLocks

@@ -1,7 +1,7 @@
 import { parseDocument, visit } from 'yaml'
 import { memoized } from '../base/yaml-text.ts'
 import { digestOf, type Json, sha256 } from '../engine/json.ts'
-import { formerDigests, type Written } from './former-digests.ts'
+import { formerDigests, type Written } from './earlier-releases/digests.ts'
 
 /**
  * The digests by which plans and runs know an inventory: first today's, then those of earlier releases.

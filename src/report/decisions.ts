@@ -1,5 +1,5 @@
 /** The steps at which a guided run always asks. */
-import { isOfStage } from '../cluster/former-texts/stages.ts'
+import { isOfStage } from '../cluster/earlier-releases/stages.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
 import { mayChange } from './plan-summary.ts'
 

@@ -1,7 +1,7 @@
 import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
-import { isOfStage } from '../cluster/former-texts/stages.ts'
+import { isOfStage } from '../cluster/earlier-releases/stages.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
 import { decisionsOf } from './decisions.ts'
 import { listedSteps, roughly, takesMs } from './plan-summary.ts'

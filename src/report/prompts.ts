@@ -1,5 +1,5 @@
 import { visible } from '../base/visible.ts'
-import { isOfStage } from '../cluster/former-texts/stages.ts'
+import { isOfStage } from '../cluster/earlier-releases/stages.ts'
 import type { Difference } from '../engine/json.ts'
 import type { Plan, PlannedStep, Target } from '../engine/model.ts'
 import type { Operator, StepAnswer, StepInfo } from '../engine/operator.ts'

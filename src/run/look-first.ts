@@ -1,7 +1,8 @@
 /** Reads the cluster before a run begins, goes on or is rolled back, and refuses what no longer fits it. */
+
 import { BlockedError, FailedError } from '../base/errors.ts'
 import { within } from '../base/within.ts'
-import { type ClusterState, isMigrated, standingFamilies, standingOf } from '../cluster/cilium/standing.ts'
+import { type ClusterState, standingFamilies, standingOf } from '../cluster/cilium/standing.ts'
 import { standingText } from '../cluster/cilium/standing-checks.ts'
 import { flagsSetBy, type RunChange, undoRemovesCilium, writesRelease } from '../cluster/drift/changes.ts'
 import { needsLook, releaseStillOurs, rollbackFits } from '../cluster/drift/checks.ts'
@@ -15,6 +16,7 @@ import { linesOf } from '../engine/gate-step.ts'
 import { type Clock, type FactsReader, type Finding, isBlocking, type Plan, type PlannedStep } from '../engine/model.ts'
 import { hasNoChanges, type IntentState, isInForce, type RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { isSecondMove } from './earlier-releases/second-move.ts'
 
 export interface RunOnCluster {
   inventory: Inventory
@@ -40,10 +42,6 @@ function knownRun({ inventory, plan, facts }: RunOnCluster, { steps }: RunState)
 }
 
 const ofRelease = ['kube', 'installation', 'obstacles']
-
-/** Up to 0.17.2, a move in place could be planned for a cluster that had moved. */
-const isSecondMove = ({ plan, facts }: RunOnCluster): boolean =>
-  isMigrated(facts) && plan.steps.some(({ stepId }) => stepId === 'keeper')
 
 /**
  * @param startsFrom of the run's runbook. One that names no state, or is made for an incident, goes on in any

@@ -1,21 +1,17 @@
 /** A rollback takes from the inventory only the way to the nodes. All else is as the run stored it, whatever was edited since. */
-import { isDeepStrictEqual } from 'node:util'
+
 import { z } from 'zod'
 import { InputError, unlessThrown } from '../base/errors.ts'
 import { bestRelease } from '../cluster/cilium/releases.ts'
-import { parsedYaml } from '../cluster/facts/secrets.ts'
 import { toRollBack } from '../engine/next-commands.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import { openRunStore, type RunFiles } from '../engine/run-store.ts'
-import { blurred } from '../inventory/digest.ts'
 import { inventoryText, type OpenedInventory, openInventory, openText, stateDirOf } from '../inventory/load.ts'
-import { withPodCidr } from '../inventory/move.ts'
 import { salvaged, sectionsOf } from '../inventory/salvage.ts'
 import { type Inventory, inventorySchema } from '../inventory/schema.ts'
 import type { Person } from './connections.ts'
-import { keptApproved } from './inventory-edits.ts'
-import { chartOfRun, inventoryOfRun, keptInventory, keptValues, releaseOfPlan } from './kept-files.ts'
-import { isInPlace } from './open-run.ts'
+import { settingsWithoutCopy } from './earlier-releases/settings.ts'
+import { inventoryOfRun, keptInventory } from './kept-files.ts'
 
 /**
  * As `openInventory`, but a mistake is only noted.
@@ -58,8 +54,6 @@ export async function openForRollback(
 const { shape } = inventorySchema
 const placeSchema = z.object({ format: shape.format, cluster: shape.cluster.loose(), stateDir: shape.stateDir })
 
-type Settings = Pick<Inventory, 'lifeboat' | 'canary' | 'probes' | 'cilium'>
-
 /** Today's inventory with the settings of the run. null: it has them already, or an earlier release stored too little. */
 export function withSettingsOfRun(opened: OpenedInventory, run: RunFiles, file: PlanFile): Inventory | null {
   const fits = ({ digests }: Inventory): boolean => digests.includes(file.plan.inventoryDigest)
@@ -79,49 +73,4 @@ export function withSettingsOfRun(opened: OpenedInventory, run: RunFiles, file: 
   const has = (name: string): boolean => today.nodes.some((node) => node.name === name)
   const roles = has(lifeboat) && has(canary) && { lifeboat, canary }
   return { ...today, ...roles, cilium, probes: { ...probes, ...(both.length > 0 && { exclude }) } }
-}
-
-const approvedSchema = z.object({
-  lifeboat: z.string(),
-  canary: z.string(),
-  probes: shape.probes,
-  cilium: z.object(shape.cilium.omit({ chart: true, valuesFile: true }).shape),
-})
-
-/** Up to 0.17.2, a run kept its settings with blurred values. Earlier ones have only their plan, which is enough for a move in place. */
-function settingsWithoutCopy(
-  opened: OpenedInventory,
-  today: Inventory,
-  run: RunFiles,
-  file: PlanFile,
-): Settings | null {
-  const release = releaseOfPlan(file.plan)
-  const installed = Object(parsedYaml(release?.values ?? ''))
-  const ofPlan = isInPlace(file.plan) && {
-    ...today,
-    cilium: {
-      version: release?.version,
-      podCidr: 'keep',
-      tunnelPort: installed.tunnelPort,
-      // The operator's machine is read only for its helm.
-      ...(Object(file.facts).operator !== undefined && { install: 'helm' }),
-    },
-  }
-  const { data: kept } = approvedSchema.safeParse(keptApproved(run) ?? ofPlan)
-  if (kept === undefined) return null
-  const values = Object.entries(kept.cilium.values).flatMap(([key, mark]) => {
-    const written = today.cilium.values[key]
-    const value = written !== undefined && isDeepStrictEqual(blurred(written), mark) ? written : installed[key]
-    return value === undefined ? [] : [[key, value]]
-  })
-  const wanted = keptValues(run)
-  const named = release && ('repo' in release.chart ? release.chart : { path: Object(opened.named.chart).path ?? '' })
-  const cilium = {
-    ...kept.cilium,
-    ...withPodCidr(kept.cilium.podCidr),
-    values: Object.fromEntries(values),
-    chart: chartOfRun(named ?? opened.named.chart, run, file.plan),
-    ...(wanted && { wanted }),
-  }
-  return { ...kept, cilium }
 }

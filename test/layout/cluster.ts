@@ -36,7 +36,7 @@ const things = {
   host: [],
 }
 
-const ground = { 'former-texts': ['steps'], steps: ['facts'], facts: [] }
+const ground = { 'earlier-releases': ['steps', 'facts'], steps: ['facts'], facts: [] }
 
 export const levels: Record<string, string[]>[] = [work, things, ground]
 

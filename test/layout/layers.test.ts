@@ -49,6 +49,18 @@ test('each folder of src/cluster names only folders below it, so none form a cir
     expect(order.slice(at + 1), folder).toEqual(expect.arrayContaining(uses))
 })
 
+test('each folder for earlier releases says which stored form each of its files serves', () => {
+  const earlier = globSync('src/*/earlier-releases')
+  expect(earlier).toContain('src/cluster/earlier-releases')
+  for (const folder of earlier) {
+    const rows = readFileSync(`${folder}/README.md`, 'utf8').matchAll(/^\| `(.+?)` \| .+ \| .+ \|$/gm)
+    expect(
+      [...rows].map(([, file]) => file),
+      folder,
+    ).toEqual(readdirSync(folder).filter((name) => name !== 'README.md'))
+  }
+})
+
 test('the product uses nothing of the tests', () => {
   expect(brokenRules('src/cli/b.ts', "import '../../test/a.ts'")).toEqual([
     'src/cli/b.ts:1: test/a.ts is no part of the product',

@@ -119,7 +119,7 @@ test.each<[string, Partial<Pod>]>([
 ])('with %s, every stage translates Services in packets, and a file against that blocks', (name, over) => {
   const facts = spoiled(onFlannel(), pod(over))
   const stages = stagesOf(wanting(noKubeProxy, facts)).slice(1)
-  expect(stages.map(({ id, values, isProved, lacksGate }) => [id, values.socketLB, isProved || lacksGate])).toEqual(
+  expect(stages.map(({ id, values, isTested, lacksGate }) => [id, values.socketLB, isTested || lacksGate])).toEqual(
     ['services', 'settings', 'hubble'].map((id) => [id, { hostNamespaceOnly: true }, true]),
   )
   expect(saidOf(limits, { socketLB: { hostNamespaceOnly: false } }, facts)[0]).toMatch(new RegExp(`^blocks: .*${name}`))
@@ -144,7 +144,7 @@ test('the warning of a stage names the key that is not tested, and hides none', 
 test('what the file has for clients of kube-proxy comes before kube-proxy goes', () => {
   const file = { bpf: { lbExternalClusterIP: true }, nodePort: { addresses: ['0.0.0.0/0'] }, sctp: { enabled: true } }
   const stages = stagesOf(wanting({ ...noKubeProxy, ...file }, onFlannel()))
-  expect(stages.find(({ id }) => id === 'services')).toMatchObject({ values: file, isProved: false })
+  expect(stages.find(({ id }) => id === 'services')).toMatchObject({ values: file, isTested: false })
   expect(saidOf(limits, file, onFlannel()).join()).not.toContain('ClusterIPs')
 })
 

@@ -164,9 +164,9 @@ test('from the end of each stage, a new plan has the stages that are left', () =
 test('a stage is tested only by the gate. One warning names all usual stages that it has not passed with', () => {
   const values = { ...usual, ...inPackets, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } }
   const later = (version: string) => stagesOf(wanting(values, someFacts(), { version })).slice(1)
-  for (const { id, isProved } of later('1.19.4'))
-    expect(isProved, id).toBe(testedReleases(id, someFacts()).some((one) => one.startsWith('1.19.')))
-  expect(later('1.18.14').filter(({ isProved }) => isProved)).toEqual([])
+  for (const { id, isTested } of later('1.19.4'))
+    expect(isTested, id).toBe(testedReleases(id, someFacts()).some((one) => one.startsWith('1.19.')))
+  expect(later('1.18.14').filter(({ isTested }) => isTested)).toEqual([])
   const { findings } = planned(wanting(values, someFacts(), { version: '1.18.14' }))
   expect(findings.flatMap(({ id, detail }) => (id === 'stages-proved' ? detail : []))).toEqual([
     'services, settings, maglev, masquerading, host-routing, native-routing, tunnel-off, dsr-ready, dsr, hubble: not tested with Cilium 1.18.14',

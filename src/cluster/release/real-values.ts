@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from 'node:util'
-import { parse } from 'yaml'
 import { z } from 'zod'
 import { readChart } from '../../access/kube/read.ts'
 import { parseJson } from '../../base/nesting.ts'
 import { parseYaml, rewritten, yamlText } from '../../base/yaml-text.ts'
 import { CLUSTER } from '../../engine/model.ts'
+import { asFormerlyRead } from '../earlier-releases/chart-values.ts'
 import { parsedYaml, secretSources, withSecrets } from '../facts/secrets.ts'
 import type { World } from '../steps/world.ts'
 
@@ -44,10 +44,4 @@ export async function realValues(world: World, values: string): Promise<string> 
     parsedYaml(text) !== undefined && isDeepStrictEqual(asFormerlyRead(text), wanted)
   const known = kept.find(says) ?? kept.find(saidFormerly)
   return known ?? (present === undefined ? yamlText(wanted) : rewritten(present, wanted))
-}
-
-/** By YAML 1.2, as the journals of 0.1.0 have the chart's values: `yes` as a text, 0644 as 644. Their rollback must find them. */
-function asFormerlyRead(text: string): object {
-  if (parsedYaml(text) === undefined) return {}
-  return Object(parse(text, { logLevel: 'error', uniqueKeys: false, maxAliasCount: -1 }))
 }

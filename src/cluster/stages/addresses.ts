@@ -14,7 +14,7 @@ export const nodeAddresses: StageDefinition = {
     const isWanted = context.end.defaultLBServiceIPAM === 'none' || addressesToMove(context) === 'ServiceLB'
     if (!claimsAddresses(context.now) || !('defaultLBServiceIPAM' in lacking) || !isWanted) return null
     const title = 'Pods reach the nodes beside ServiceLB'
-    return { title, values: { ...context.now, ...lacking }, isProved: false }
+    return { title, values: { ...context.now, ...lacking }, isTested: false }
   },
 }
 
@@ -37,7 +37,7 @@ export const addresses: StageDefinition = {
         from === 'ServiceLB' && dropsOtherPorts(releaseOf(context).version) && !argsOf(values).includes(sparesNodes)
           ? { ...values, extraArgs: [...argsOf(values), sparesNodes] }
           : values,
-      isProved: from !== null,
+      isTested: from !== null,
       ...(from === null ? { canShare: !isUnread } : { takesOver: from }),
     }
   },
@@ -51,7 +51,7 @@ export const addressesAlone: StageDefinition = {
     return {
       title: 'Remove the setting that protected ServiceLB addresses',
       values: withValue(now, 'extraArgs', args.length === 0 ? undefined : args),
-      isProved: true,
+      isTested: true,
       outage: { what: 'LoadBalancer addresses, while the agent that announces them restarts', expectedMs: 20_000 },
     }
   },

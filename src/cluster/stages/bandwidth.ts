@@ -46,7 +46,7 @@ export const bandwidth: StageDefinition = {
   plan(context) {
     if (!changesUnder(context, ['bandwidthManager'])) return null
     const values = taken(context.now, context.end, ['bandwidthManager'])
-    return { title: `The bandwidth manager${isOn(values, enabled) ? '' : ' goes'}`, values, isProved: false }
+    return { title: `The bandwidth manager${isOn(values, enabled) ? '' : ' goes'}`, values, isTested: false }
   },
   check: (context, facts) => (isOn(runAtEnd(context), enabled) ? kernelsFit(facts, runAtEnd(context)) : []),
 }

@@ -1,8 +1,11 @@
-/** A run keeps the stages of its plan, although a later release may cut the way to the same values otherwise. */
+/**
+ * Reads the stages of a run from its stored plan. A later release may divide the same values into other stages, and the run must
+ * go on with those that were approved.
+ */
 import { z } from 'zod'
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { Plan, PlannedStep } from '../../engine/model.ts'
-import { isOfStage, stageOf } from '../former-texts/stages.ts'
+import { isOfStage, stageOf } from '../earlier-releases/stages.ts'
 import type { Values } from '../values/paths.ts'
 import type { Stage } from './stage.ts'
 
@@ -18,7 +21,7 @@ function stageIn(id: string, steps: readonly PlannedStep[], before: Values, rest
     title,
     before,
     values: text === undefined ? before : parseYaml(text),
-    isProved: isTested,
+    isTested,
     ...(isAtOnce && { isAtOnce: true }),
     ...(firstWave?.outage && { outage: firstWave.outage }),
     ...(step('metallb-off') && { takesOver: 'MetalLB' }),

@@ -184,7 +184,7 @@ function stagesTested(context: PlanningContext, stages: readonly Stage[]): Findi
   // The plan of a run that has begun does not say why a stage is not tested.
   const { begun: _, ...asPlanned } = context
   const lackingGate = stagesOf(asPlanned).flatMap(({ id, lacksGate }) => (lacksGate ? [id] : []))
-  const isUsual = ({ id, isProved }: Stage) => isProved || lackingGate.includes(id)
+  const isUsual = ({ id, isTested }: Stage) => isTested || lackingGate.includes(id)
   const found = stages.flatMap((stage) => {
     const { id, sharesWith } = stage
     if (isUsual(stage)) return []

@@ -21,7 +21,7 @@ export const dsrReady: StageDefinition = {
   plan(context) {
     if (!needsDsr(context) || isOn(context.now, understandsDsr)) return null
     const values = withValue(taken(context.now, context.end, ['loadBalancer.dsrDispatch']), understandsDsr, true)
-    return { title: 'Every node understands DSR', values, isProved: wasTried(context), canShare: true }
+    return { title: 'Every node understands DSR', values, isTested: wasTried(context), canShare: true }
   },
 }
 
@@ -32,7 +32,7 @@ export const dsr: StageDefinition = {
       ? {
           title: 'Direct server return (DSR)',
           values: taken(context.now, context.end, ['loadBalancer.mode', 'loadBalancer.dsrDispatch', understandsDsr]),
-          isProved: wasTried(context),
+          isTested: wasTried(context),
           outage: {
             what: 'open connections from outside the cluster to a pod on another node. They end',
             expectedMs: 1_000,

@@ -74,7 +74,7 @@ export const envoy: StageDefinition = {
     return {
       title: has ? title : 'The L7 proxy goes',
       values,
-      isProved: !has,
+      isTested: !has,
       // Then nothing starts that the stage must wait for.
       canShare: !hasEnvoyPods(values) && !hasGateways,
       ...(had !== has && { outage: podConnectionsMayEnd }),

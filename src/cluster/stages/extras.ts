@@ -13,7 +13,7 @@ export const extras: StageDefinition = {
       ? {
           title: 'Features that do not change how packets travel',
           values: taken(context.now, context.end, paths),
-          isProved: false,
+          isTested: false,
           canShare: true,
         }
       : null,

@@ -7,6 +7,6 @@ export const hubble: StageDefinition = {
   plan(context) {
     if (!changesUnder(context, ['hubble'])) return null
     const values = taken(context.now, context.end, ['hubble'])
-    return { title: 'Hubble', values, isProved: !isOn(values, 'hubble.ui.enabled'), canShare: true }
+    return { title: 'Hubble', values, isTested: !isOn(values, 'hubble.ui.enabled'), canShare: true }
   },
 }

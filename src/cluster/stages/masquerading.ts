@@ -28,7 +28,7 @@ export const masquerading: StageDefinition = {
       bpf: { masquerade: valueAt(end, 'bpf.masquerade'), hostLegacyRouting: true },
     })
     const outage = { what: 'open connections of pods to the outside over IPv6. They end', expectedMs: 1_000 }
-    const stage = { title: 'eBPF masquerading', values, isProved: true, canShare: isOnlySettings }
+    const stage = { title: 'eBPF masquerading', values, isTested: true, canShare: isOnlySettings }
     return masqueradedIpv6(facts, values) ? { ...stage, outage } : stage
   },
 }
@@ -41,7 +41,7 @@ export const hostRouting: StageDefinition = {
       : {
           title: 'eBPF host routing',
           values: taken(now, end, ['bpf.hostLegacyRouting']),
-          isProved: true,
+          isTested: true,
           outage: { what: 'open connections of pods to nodes and to the outside. They end', expectedMs: 1_000 },
         },
 }

@@ -41,8 +41,8 @@ export const nativeRouting: StageDefinition = {
       !isOn(now, 'ciliumEndpointSlice.enabled') &&
       (now.identityAllocationMode ?? 'crd') === 'crd'
     return canKeepTunnel
-      ? { ...stage, values: withValue(stage.values, keepsTunnel, true), isProved: true, outage: forwardedEnd }
-      : { ...stage, isProved: false, isAtOnce: true, outage: podsApart }
+      ? { ...stage, values: withValue(stage.values, keepsTunnel, true), isTested: true, outage: forwardedEnd }
+      : { ...stage, isTested: false, isAtOnce: true, outage: podsApart }
   },
   check: ({ inventory }, facts) => [...oneSegment(facts), ...nativeRoutingWarnings(facts, inventory)],
   changesSourceIps: true,
@@ -54,7 +54,7 @@ export const tunnelOff: StageDefinition = {
     const isOurs = isOn(now, keepsTunnel) && !(isOn(start, keepsTunnel) && isOn(end, keepsTunnel))
     if (!isNative(now) || !isNative(end) || !isOurs) return null
     const values = taken(withValue(now, keepsTunnel, undefined), end, ['tunnelPort', 'tunnelProtocol'])
-    return { title: 'The tunnel goes', values, isProved: true }
+    return { title: 'The tunnel goes', values, isTested: true }
   },
 }
 

@@ -62,7 +62,7 @@ export const services: StageDefinition = {
             { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444, socketLB: { hostNamespaceOnly: true } },
             wanted,
           ),
-      isProved: !differences(now, wanted).some((path) => notInGate.includes(path) && valueAt(end, path)),
+      isTested: !differences(now, wanted).some((path) => notInGate.includes(path) && valueAt(end, path)),
       outage: outsideConnectionsEnd,
     }
   },

@@ -151,7 +151,7 @@ export const settings: StageDefinition = {
     return {
       title: context.inventory.cilium.wanted ? 'Your settings replace those of the move' : 'Your settings',
       values,
-      isProved: !isAtConnect,
+      isTested: !isAtConnect,
       ...(isAtConnect && { outage: { what: 'open connections of pods to Services. They end', expectedMs: 1_000 } }),
     }
   },

@@ -27,7 +27,7 @@ import { stageSteps, strategyRestored } from './steps.ts'
 /** The stage that makes one change to the installed release, and keeps its other values. */
 export function singleStage(context: PlanningContext, wanted: z.output<typeof values>): Stage {
   const { before, after } = releaseChange(context, wanted)
-  const stage = { before: parseYaml(before) ?? {}, values: parseYaml(after), text: after, isProved: true }
+  const stage = { before: parseYaml(before) ?? {}, values: parseYaml(after), text: after, isTested: true }
   return wanted === 'services'
     ? { ...stage, id: 'services', title: 'Cilium serves Services', outage: outsideConnectionsEnd }
     : { ...stage, id: 'routing', title: 'Another routing mode', outage: podsApart, isAtOnce: true }

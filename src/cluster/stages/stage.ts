@@ -1,9 +1,11 @@
 /** What a stage is. hubble.ts is the smallest one, and stages.ts has their order. */
+
 import { z } from 'zod'
 import type { Finding, Outage } from '../../engine/model.ts'
+import { isPlannedWithoutWaves } from '../earlier-releases/waves.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { PlanningContext, Wave } from '../steps/declare.ts'
-import { isPlannedWithoutWaves, numberedWaves, waveRule, waves } from '../steps/waves.ts'
+import { numberedWaves, waveRule, waves } from '../steps/waves.ts'
 import { isNative } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'
 
@@ -18,7 +20,7 @@ export interface Stage {
   /** The same as YAML, where the release keeps its comments and their order. */
   text?: string
   /** Whether the gate has passed with it, this series of Cilium and this network. Of a definition: whether it has a usual form. */
-  isProved: boolean
+  isTested: boolean
   /** It has a usual form, and is not tested only because no gate has passed with it here. */
   lacksGate?: true
   /** Nodes with and without it do not reach each other's pods, so all agents restart at once. */

@@ -47,7 +47,7 @@ const unproved: StageDefinition = {
   plan(context) {
     const { now, end } = context
     if (beyondSettings(context, now, end).length === 0) return null
-    const stage = { title: 'The rest of your values', values: end, isProved: false }
+    const stage = { title: 'The rest of your values', values: end, isTested: false }
     const isApart =
       tunnelOf(now) !== tunnelOf(end) || isOn(now, 'encryption.enabled') !== isOn(end, 'encryption.enabled')
     return isApart ? { ...stage, isAtOnce: true, outage: podsApart } : stage
@@ -85,9 +85,9 @@ function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
     // Only a values file describes all of Cilium. A line in the inventory asks for no change of K3s or MetalLB beside it.
     if (context.inventory.cilium.wanted === undefined && differences(now(), planned.values).length === 0) continue
     const { canShare, ...own } = planned
-    const isProved = own.isProved && testedReleases(id, context.facts).some((one) => isOfSeries(version, one))
-    const lacksGate = own.isProved && !isProved
-    const stage = { id, ...own, before: now(), isProved, ...(lacksGate && { lacksGate }) }
+    const isTested = own.isTested && testedReleases(id, context.facts).some((one) => isOfSeries(version, one))
+    const lacksGate = own.isTested && !isTested
+    const stage = { id, ...own, before: now(), isTested, ...(lacksGate && { lacksGate }) }
     const last = withOwnRestart(stages).at(-1)
     const host = last && (typeof canShare === 'function' ? canShare(last) : canShare) ? last : undefined
     if (host) Object.assign(host, { values: stage.values }, bothOutages(host.outage, stage.outage))
@@ -105,7 +105,7 @@ function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
  */
 export function stagesOf(context: PlanningContext): Stage[] {
   const [start, end] = [valuesAtStart(context), valuesAtEnd(context)]
-  const move = { id: 'move', title: 'From flannel to Cilium', before: {}, values: start, isProved: true }
+  const move = { id: 'move', title: 'From flannel to Cilium', before: {}, values: start, isTested: true }
   const later = (context.begun && stagesBegun(context.begun, start)) ?? afterTheMove({ ...context, start, end })
   return isMigrated(context.facts) ? later : [move, ...later]
 }

@@ -120,7 +120,7 @@ export const stageSteps = {
   'stage-values': withOptions({ stage }, (given) => ({
     ...onCluster,
     title: "Change the release's values without restarting its agents",
-    why: given.stage.isProved
+    why: given.stage.isTested
       ? 'The agents restart in the next steps, under guards.'
       : 'This stage is not tested on a real cluster. The agents restart in the next steps, under guards.',
     operation: bind(ciliumValuesSet, ({ kube }: Facts) => ({

@@ -1,5 +1,4 @@
 /** The one rule for which nodes go together. Pure. src/cluster/waves/ applies it while a run goes on. */
-import semver from 'semver'
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Inventory } from '../../inventory/schema.ts'
@@ -89,7 +88,3 @@ export function waves({ inventory }: Pick<PlanningContext, 'inventory'>): Wave[]
   const spare = Math.max(1, Math.floor((countOf(inventory, 'server') - 1) / 2))
   return numberedWaves({ ...waveRule(inventory, fewAgents), mostServers: Math.min(spare, fewAgents) })
 }
-
-/** Up to 0.18.0, plans promised one restart at a time, or had the steps of `waves`. Their runs keep that. */
-export const isPlannedWithoutWaves = ({ begun }: Pick<PlanningContext, 'begun'>): boolean =>
-  begun !== undefined && semver.lt(semver.coerce(begun.toolVersion) ?? '0.0.0', '0.19.0')

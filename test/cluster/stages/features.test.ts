@@ -31,7 +31,7 @@ test.each([
 })
 
 test('a bandwidth manager that an agent has switched off does not pass for running', () => {
-  const stage = { id: 'bandwidth', title: '', before: {}, values: {}, isProved: false }
+  const stage = { id: 'bandwidth', title: '', before: {}, values: {}, isTested: false }
   const { check } = bandwidthSteps['stage-paced'].body({ ...wanting({}), stage })
   const levels = ['fq', 'fq_codel', undefined].flatMap((queue) => said(check(withKernel({}, queue), {}, {})))
   expect(levels.map((line) => line.split(' ')[0])).toEqual(['fine', 'blocks', 'warns'])

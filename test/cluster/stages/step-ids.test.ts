@@ -11,7 +11,7 @@ const header = `# The steps of each stage. N is the number of a wave. A step STA
 
 test("a search finds the id of every stage's steps", async () => {
   const ids = stageOrder.map(({ id }) => id)
-  const phases = () => ids.map((id) => stagePhase({ id, title: id, before: {}, values: { some: 1 }, isProved: true }))
+  const phases = () => ids.map((id) => stagePhase({ id, title: id, before: {}, values: { some: 1 }, isTested: true }))
   const runbook = forEngine(defineRunbook({ name: 'all', description: 'Every stage', phases }), someInventory)
   const lines = runbook.phases({}, someFacts()).map(({ id, steps }) => {
     const printed = new Set(steps.map((step) => step.id.replace(/-\d+$/, '-N')))

@@ -2,7 +2,7 @@
  * The digests of an inventory as the two builds of 0.1.0 made them, with their defaults and their idea of a secret. Frozen: this
  * describes files on people's disks, and must not follow the loader or the masking of today.
  */
-import { digestOf, type Json, sha256 } from '../engine/json.ts'
+import { digestOf, type Json, sha256 } from '../../engine/json.ts'
 
 type Members = { readonly [key: string]: Json }
 

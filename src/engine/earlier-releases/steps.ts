@@ -2,9 +2,9 @@
  * How a run goes on after an update, when its runbook has gained, lost or reordered steps. The plan is what a person read and
  * approved, and it was complete in itself. So the run keeps its steps and their order, and makes no change that it did not list.
  */
-import { isEarlierRelease } from './formats.ts'
-import type { ChangeStep, Phase, Plan, PlannedStep, Step } from './model.ts'
-import { planStep } from './planner.ts'
+import { isEarlierRelease } from '../formats.ts'
+import type { ChangeStep, Phase, Plan, PlannedStep, Step } from '../model.ts'
+import { planStep } from '../planner.ts'
 
 /** What today's runbook has that the plan lacks, and the reverse. Ids of steps. */
 export interface RunbookChanges {
