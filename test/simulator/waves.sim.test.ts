@@ -222,6 +222,28 @@ test.each([
   await expectFlannel(simulation)
 })
 
+const guardedNodes = ({ state }: Simulation) =>
+  Object.values(state.nodes).flatMap(({ name, guard }) => (guard ? name : []))
+
+test('no guard is armed while helm gives the final values, which restarts no agent', async () => {
+  const simulation = beforeCilium.fork()
+  const whileHelmWorks: string[][] = []
+  const onInstant = () => 'helm' in simulation.state.pending && whileHelmWorks.push(guardedNodes(simulation))
+  expect((await go(simulation, 'forward', undefined, { onInstant })).ended).toBe('arrived')
+  expect(new Set(whileHelmWorks.map(String))).toEqual(new Set(['']))
+})
+
+test('a rollback that waits for the agent of one node has no guard on the others', async () => {
+  const simulation = beforeCilium.fork()
+  expect((await go(simulation, 'forward')).ended).toBe('arrived')
+  end(node(simulation, 'a2'), 'failed')
+  await simulation.idle(60_000)
+  const untilMs = simulation.state.nowMs + 100_000
+  const onInstant = (process: OperatorProcess) => simulation.state.nowMs > untilMs && process.die()
+  expect((await go(simulation, 'back', undefined, { onInstant })).ended).toBe('killed')
+  expect(guardedNodes(simulation).filter((name) => name !== 'a2')).toEqual([])
+})
+
 test('a limit that is set after the plan holds for a resume, and for a rollback', async () => {
   const simulation = beforeAgents.fork()
   const both = { ended: 'arrived', cilium: 'a1 | a2 | a3 | a4 | s1' }

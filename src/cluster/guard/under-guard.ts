@@ -30,6 +30,19 @@ export async function underGuard(
   await untilDisarmed(world, nodes, task, await armAll(world, nodes, scope, task, release), work)
 }
 
+/** For work that cuts no node off. Only the guards that an interrupted attempt has left are taken over, and ended. */
+export async function underGuardsLeft(
+  world: Guarded,
+  nodes: readonly string[],
+  scope: GuardScope,
+  task: TaskContext,
+  work: (task: TaskContext) => Promise<void>,
+): Promise<void> {
+  const states = await Promise.all(nodes.map((node) => world.guards.look(node, task.runId)))
+  const left = nodes.filter((_node, index) => states[index]?.kind !== 'none')
+  await (left.length === 0 ? work(task) : underGuard(world, left, scope, task, work))
+}
+
 /** Does `work` under guards that were armed at `sentMs`, and disarms them. */
 export async function untilDisarmed(
   world: Guarded,

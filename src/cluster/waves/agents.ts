@@ -3,7 +3,7 @@ import type { BoundOperation, TaskContext } from '../../engine/model.ts'
 import { stageOf } from '../cilium/health.ts'
 import { stageAnnotation } from '../cilium/labels.ts'
 import type { Facts } from '../facts/facts.ts'
-import { underGuard } from '../guard/under-guard.ts'
+import { underGuard, underGuardsLeft } from '../guard/under-guard.ts'
 import { recreateAgents } from '../release/agents-restarted.ts'
 import { guardedAgents } from '../release/guarded-steps.ts'
 import type { CiliumChange } from '../release/installed.ts'
@@ -19,29 +19,39 @@ import { eachWave, inWaves, wavesTakeMs } from './in-waves.ts'
 /** How long a wave of Cilium's agents usually takes, for the plan. */
 export const agentRestartMs = 20_000
 
-/** For a rollback or a repair: first the nodes that are down, and nothing is probed. The caller has the guards. */
-export const restartAgents = (world: World, nodes: readonly string[], task: TaskContext): Promise<void> =>
+const scope = { agent: true, tables: [] }
+
+/** Each wave has guards of its own. So a failure concerns the agents of that wave, and no others. */
+const recreateUnderGuard: typeof recreateAgents = (world, wave, task) =>
+  underGuard(world, wave, scope, task, (own) => recreateAgents(world, wave, own))
+
+/** For a rollback or a repair: first the nodes that are down, and nothing is probed. By default, the caller has the guards. */
+export const restartAgents = (
+  world: World,
+  nodes: readonly string[],
+  task: TaskContext,
+  recreate = recreateAgents,
+): Promise<void> =>
   eachWave(
     world,
     inWaves(world.inventory, { check: 'nothing' }),
     { left: nodes, begun: [], doneCount: 0, isRollback: true },
     task,
-    (wave) => recreateAgents(world, wave, task),
+    (wave) => recreate(world, wave, task),
   )
 
 type Release = CiliumChange['after']
 
-const scope = { agent: true, tables: [] }
-
 /** Gives the release these values. No agent restarts, and each that is deleted comes back with them. */
-async function holdWith(world: World, release: Release, values: string, task: TaskContext): Promise<void> {
-  await installerOf(world, release.install).apply({ ...release, values }, task)
-  await valuesInForce(world, values, task)
-  await waitFor(world, task, "Cilium's DaemonSet", async () => {
-    const { daemonSet } = (await readKube(world)).cilium
-    return daemonSet && daemonSet.observed >= daemonSet.generation ? null : 'it has not taken the new values yet'
+const holdWith = (world: World, release: Release, values: string, task: TaskContext): Promise<void> =>
+  underGuardsLeft(world, world.nodes.names, scope, task, async (own) => {
+    await installerOf(world, release.install).apply({ ...release, values }, own)
+    await valuesInForce(world, values, own)
+    await waitFor(world, own, "Cilium's DaemonSet", async () => {
+      const { daemonSet } = (await readKube(world)).cilium
+      return daemonSet && daemonSet.observed >= daemonSet.generation ? null : 'it has not taken the new values yet'
+    })
   })
-}
 
 /** The nodes without a ready agent that has these values. An agent's annotation tells, so a resume knows them too. */
 async function nodesLeft(world: World, values: string): Promise<{ left: string[]; begun: string[] }> {
@@ -55,15 +65,13 @@ async function nodesLeft(world: World, values: string): Promise<{ left: string[]
   return { left, begun: left.filter((node) => !ready.some((agent) => agent.node === node)) }
 }
 
-/** Each wave has guards of its own. So a failure stops the agents of that wave, and no others. */
 async function rollOut(world: World, { after }: CiliumChange, task: TaskContext): Promise<void> {
   const { names } = world.nodes
-  // This also ends the guards of an attempt that was interrupted.
-  await underGuard(world, names, scope, task, (own) => holdWith(world, after, heldForWaves(after.values), own))
+  await holdWith(world, after, heldForWaves(after.values), task)
   const { left, begun } = await nodesLeft(world, after.values)
   const start = { left, begun, doneCount: names.length - left.length, isRollback: false }
   await eachWave(world, inWaves(world.inventory, { check: 'probes' }), start, task, (wave) =>
-    underGuard(world, wave, scope, task, (own) => recreateAgents(world, wave, own)),
+    recreateUnderGuard(world, wave, task),
   )
   // Only the DaemonSet's strategy changes, which restarts nothing.
   await installerOf(world, after.install).apply(after, task)
@@ -84,6 +92,10 @@ function heldBack(installed: BoundOperation<Facts, World>): BoundOperation<Facts
       const back = before !== null && !isHeldForWaves(before.values) && { back: heldForWaves(before.values) }
       return { ...change, after: { ...after, meanwhile: { values: heldForWaves(after.values) } }, ...back }
     },
+    apply: (world, _target, change, task) => rollOut(world, change as CiliumChange, task),
+    // Up to 0.20.10, all nodes were under guards here.
+    verify: (world, target, change, task) =>
+      underGuardsLeft(world, world.nodes.names, scope, task, (own) => installed.verify(world, target, change, own)),
     undo: {
       how: 'restore the old values, and restart the agents in waves',
       async run(world, target, change, task) {
@@ -93,7 +105,7 @@ function heldBack(installed: BoundOperation<Facts, World>): BoundOperation<Facts
           // A resume has made this change. The undo of the first one follows.
           if (back === undefined) return await holdWith(world, release, before.values, task)
           await holdWith(world, release, back, task)
-          await restartAgents(world, (await nodesLeft(world, back)).left, task)
+          await restartAgents(world, (await nodesLeft(world, back)).left, task, recreateUnderGuard)
         }
         await undo.run(world, target, change, task)
         if (before !== null) await valuesInForce(world, before.values, task)
@@ -112,8 +124,6 @@ export function installedInWaves(
 ): ChangeBody {
   const takesMs = 20_000 + wavesTakeMs(inWaves(inventory, { check: 'probes' }), facts, agentRestartMs)
   const timeoutMs = minutes(15) + 3 * takesMs
-  const guarded = guardedAgents({ ...step, operation: heldBack(step.operation), takesMs, timeoutMs })
-  const apply: ChangeBody['operation']['apply'] = (world, _target, change, task) =>
-    rollOut(world, change as CiliumChange, task)
-  return { ...guarded, operation: { ...guarded.operation, apply } }
+  // The plan names the guards. The operation arms them itself, wave by wave.
+  return { ...guardedAgents({ ...step, takesMs, timeoutMs }), operation: heldBack(step.operation) }
 }
