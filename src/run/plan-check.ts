@@ -84,7 +84,7 @@ export function planAgain(
   // The digest leaves out flows.accept, which may change while a run has stopped.
   const others = ({ findings, ...rest }: Plan) => ({
     ...rest,
-    findings: findings.filter(({ id }) => id !== 'flows-kept' && id !== 'firewall-kept'),
+    findings: findings.filter(({ id }) => !['flows-kept', 'firewall-kept', 'own-rules-accept'].includes(id ?? '')),
   })
   if (differences(asJson(others(plan)), asJson(others(again))).length === 0)
     throw new InputError(`${path} was made with another flows.accept than ${inventory.file} has, or was changed`, {

@@ -80,8 +80,9 @@ function ruleOf(saved: SavedRule, place: string, chains: ReadonlySet<string>): R
 /** @param node for messages */
 export function chainsOfIptables(name: RulesetName, saved: string, node: string): BaseChain[] {
   const isShared = /^:(KUBE-|FLANNEL-|CILIUM_)/m.test(saved)
+  const program = name.replace('-', 'tables-')
   return tablesOf(parse(saved, `${node}: ${name}`)).flatMap((table) => {
-    const place = `${name.replace('-', 'tables-')} -t ${table.name}`
+    const place = `${program} -t ${table.name}`
     const names = new Set(chainsOf(table).map((chain) => chain.name))
     const own = rulesOf(table).filter(({ chain }) => !ofKubernetes.test(chain))
     const chains = new Map(
@@ -97,6 +98,7 @@ export function chainsOfIptables(name: RulesetName, saved: string, node: string)
         // There, flannel accepts the packets of pods before the policy.
         const drops = chain.policy === 'DROP' && !isSharedForward
         return {
+          place: { program, table: table.name, chain: chain.name },
           hook: chain.name.toLowerCase(),
           priority: priorities.get(table.name) ?? 0,
           conditions: [is('family', [name.startsWith('ip6') ? 'ipv6' : 'ipv4'])],

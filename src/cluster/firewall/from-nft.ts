@@ -54,6 +54,7 @@ export function chainsOfNft(table: string, listing: string): BaseChain[] | null 
     const text = `nft ${table} ${name}: policy drop`
     return [
       {
+        place: { program: 'nft', table, chain: name },
         hook,
         priority: Number(priority),
         conditions: [

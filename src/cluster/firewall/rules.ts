@@ -42,6 +42,8 @@ export interface Rule {
 
 /** A chain that the kernel calls. */
 export interface BaseChain {
+  /** As a command names it. `program`: `nft`, or one such as `ip6tables-legacy`. */
+  place: { program: string; table: string; chain: string }
   hook: string
   priority: number
   /** Only packets that meet them come here. */

@@ -141,29 +141,6 @@ export function rulesOfIptablesOnly(facts: Facts): Finding[] {
   return orFine(found, check, 'yes')
 }
 
-/**
- * Pods reach the API and the kubelet of their node through INPUT. Today, rules of kube-router or for flannel may accept them.
- * ufw and firewalld are judged by their own settings.
- */
-export function nodesAcceptPods(facts: Facts, move: Move): Finding[] {
-  const check = about('own-rules-accept', "the nodes' own rules accept packets of Cilium's pods")
-  const found = Object.values(facts.nodes).flatMap((node) =>
-    ciliumPodRanges(facts, move).flatMap((range) =>
-      denyingInputs(node, range)
-        .filter(({ rules }) => !acceptsAnyPod(rules, range))
-        .map(({ ruleset, insert }) =>
-          check
-            .on(node.name)
-            .blocks(
-              `INPUT denies by default in ${ruleset}, and no rule accepts ${range}: pods would not reach the API and the kubelet of their node`,
-              insert(`-s ${range}`),
-            ),
-        ),
-    ),
-  )
-  return orFine(found, check, 'yes')
-}
-
 /** The rule sets of a source's family whose INPUT denies by default, each with the advice that adds a rule to it. */
 export function denyingInputs(node: NodeFacts, source: string) {
   const { name, netfilter, firewall } = node
@@ -216,31 +193,6 @@ function rulesFrom(table: Table, first: string): Rule[] {
       if (target !== null && !isKubernetesChain(target)) names.add(target)
     }
   return [...names].flatMap((name) => rules.get(name) ?? [])
-}
-
-/** Whether pods get through by their range or links, or everybody does at the API and the kubelet. */
-const acceptsAnyPod = (rules: readonly Rule[], podCidr: string): boolean =>
-  rules.some((rule) => acceptsPods(rule, podCidr)) ||
-  ['6443', '10250'].every((port) =>
-    rules.some((rule) => {
-      const words = wordsOf(rule)
-      const ports = words[words.findIndex((word) => /^--dports?$/.test(word)) + 1] ?? ''
-      return (
-        targetOf(rule) === 'ACCEPT' && !words.includes('-s') && !words.includes('-i') && ports.split(',').includes(port)
-      )
-    }),
-  )
-
-/** Whether a rule accepts packets by Cilium's pod range or links, or from everywhere but one link. */
-function acceptsPods(rule: Rule, podCidr: string): boolean {
-  const words = wordsOf(rule)
-  const after = (option: string) => (words[words.indexOf(option) - 1] === '!' ? null : words[words.indexOf(option) + 1])
-  if (targetOf(rule) !== 'ACCEPT') return false
-  return (
-    (words.includes('-s') && isInCidr(podCidr, after('-s') ?? '')) ||
-    (words.includes('-i') && /^(lxc|cilium(?!_wg))/.test(after('-i') ?? '')) ||
-    (words[0] === '!' && words[1] === '-i' && words[3] === '-j')
-  )
 }
 
 /** Whether a rule may accept a packet. A match that is not read here counts as met. */

@@ -23,8 +23,9 @@ import { clocksAgree, diskSpaceFree, namesResolve } from './host-checks.ts'
 import { firewalldLetsCiliumServe, localServices } from './kube-proxy-checks.ts'
 import { limitsWithoutKubeProxy } from './kube-proxy-limits.ts'
 import { localAddressesReached, serviceLbBypassed } from './local-addresses.ts'
-import { foreignRules, nodesAcceptPods, oneIptablesBackend, rulesOfIptablesOnly } from './netfilter-checks.ts'
+import { foreignRules, oneIptablesBackend, rulesOfIptablesOnly } from './netfilter-checks.ts'
 import { firewallOpen, oneSegment, portsOpen, tunnelOpenInWireguard, tunnelStaysInTailscale } from './network-checks.ts'
+import { nodesAcceptPods } from './pods-accepted.ts'
 import { sameUplink } from './uplink.ts'
 
 function valuesFitNodes(facts: Facts, inventory: Inventory): Finding[] {
@@ -143,7 +144,7 @@ export const nodeChecks = {
         ...portsOpen(facts, pathsOfValues(facts, inventory.cilium)),
         ...tunnelOpenInWireguard(facts, inventory),
         ...firewallOpen(facts, inventory),
-        ...nodesAcceptPods(facts, inventory.cilium.move),
+        ...nodesAcceptPods(facts, inventory.cilium.move, inventory.flows?.accept),
       ],
     }),
 

@@ -1,0 +1,101 @@
+/** What a node's rules do with the connections of its own pods to its own ports, today and with Cilium. Pure. */
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { flannelBridge } from '../flannel/names.ts'
+import { nodePortsOf } from '../k3s/service-flags.ts'
+import { workloadTitle } from '../pods/workload.ts'
+import { ciliumDatapath, type Datapath, flannelDatapath } from './datapath.ts'
+import type { Firewall } from './firewall.ts'
+import { withPods } from './passages.ts'
+import { type BaseChain, dropperOf, type Rule } from './rules.ts'
+import { addressesIn, type Side } from './sides.ts'
+
+export interface OwnPort {
+  protocol: string
+  port: number
+  /** Absent: every address of the node. */
+  address?: string
+  /** Who serves it, if that is known. */
+  owner?: string
+}
+
+/**
+ * The ports that the node itself serves. Of UDP only those that a pod declares or was seen to call: the facts do not tell which
+ * of the other UDP sockets are on loopback, or of clients.
+ */
+export function ownPorts(facts: Facts, { name, network }: NodeFacts): OwnPort[] {
+  const declared = facts.kube.pods
+    .filter(({ node, hostNetwork, phase }) => node === name && hostNetwork && phase === 'Running')
+    .flatMap((pod) =>
+      (pod.containerPorts ?? pod.ports.map((port) => ({ port, protocol: 'TCP' }))).map(({ port, protocol }) => ({
+        protocol: protocol.toLowerCase(),
+        port,
+        owner: workloadTitle(pod),
+      })),
+    )
+  const listening = network.tcpListeners?.map(({ address, port }) => ({
+    ...declared.find((one) => one.protocol === 'tcp' && one.port === port),
+    protocol: 'tcp',
+    port,
+    ...(address !== '*' && { address }),
+  }))
+  const isOwn = (address: string) =>
+    network.links.some(({ addresses }) => addresses.some((one) => one.startsWith(`${address}/`)))
+  const called = (facts.flows?.flows ?? []).flatMap(({ client, server, protocol, port, answered }) =>
+    client.kind === 'workload' && server.kind === 'node' && isOwn(server.address) && port !== null && answered
+      ? { protocol, port, address: server.address }
+      : [],
+  )
+  const all: OwnPort[] = [
+    ...(listening ?? []),
+    ...declared.filter(({ protocol }) => protocol !== 'tcp' || listening === undefined),
+    ...called,
+  ]
+  const same = Map.groupBy(all, ({ protocol, port, address }) => `${protocol} ${port} ${address}`)
+  // kube-router leaves the range of NodePorts to the owner's rules.
+  const { first, last } = nodePortsOf(facts)
+  return [...same.values()].flatMap((some) => some.slice(0, 1)).filter(({ port }) => port < first || port > last)
+}
+
+export interface Refusal {
+  base: BaseChain
+  rule: Rule
+}
+
+export interface OwnNodeJudge {
+  /** The rule in each chain that will stop a pod of Cilium. */
+  refusals(port: OwnPort): Refusal[]
+  /** kube-router accepts a pod at every port of its node, ahead of the owner's rules. So may a rule for flannel's bridge. */
+  isOpenToday(port: OwnPort): boolean
+}
+
+/** @param range Cilium's pod range of one family, and one of `ranges` */
+export function ownNodeJudge(
+  facts: Facts,
+  node: NodeFacts,
+  { chains }: Firewall,
+  { range, ranges }: { range: string; ranges: readonly string[] },
+): OwnNodeJudge {
+  const isIpv6 = range.includes(':')
+  const known = facts.kube.nodes.find(({ name }) => name === node.name)
+  const [usualAddress = node.address, nodeRange] = isIpv6
+    ? [known?.internalIp6 ?? '::', known?.podCidr6]
+    : [known?.internalIp, known?.podCidr]
+  const [source = ''] = addressesIn(nodeRange ?? range)
+  const [today, cilium] = [flannelDatapath(facts), ciliumDatapath({}, ranges)]
+
+  function refusalsWith(datapath: Datapath, { protocol, port, address = usualAddress }: OwnPort): Refusal[] {
+    if (address.includes(':') !== isIpv6) return []
+    const strangers = { usual: [], within: () => [] }
+    const side: Side = { link: '', address, family: isIpv6 ? 'ipv6' : 'ipv4', strangers }
+    const passage = withPods(side, ['pods', 'nodes'], today, flannelBridge)
+    return chains.flatMap((base) => {
+      const packet = base.closers.length > 0 && passage.seenBy(base, datapath, { source, protocol, port: `${port}` })
+      const rule = packet ? dropperOf(base, packet) : null
+      return rule === null ? [] : { base, rule }
+    })
+  }
+  return {
+    refusals: (port) => refusalsWith(cilium, port),
+    isOpenToday: (port) => refusalsWith(today, port).length === 0,
+  }
+}
