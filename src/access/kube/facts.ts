@@ -87,6 +87,8 @@ export const kubeSchema = z.object({
       ownNetwork: z.string().exactOptional(),
       /** It runs gluetun's firewall, or has the right to route. Absent: neither, or facts of an older version. */
       managesNetwork: z.enum(['gluetun', 'may-route']).exactOptional(),
+      /** A container has the rights and the settings of a VPN's client. Absent: none, or facts of an older version. */
+      vpnClient: z.literal(true).exactOptional(),
       /** A container has a readiness or startup probe. Absent: none, or facts of an older version. */
       probed: z.literal(true).exactOptional(),
       /** It was deleted, and has not ended yet. Absent: it was not, or facts of an older version. */

@@ -40,7 +40,10 @@ const containers = list(
   z.object({
     image: z.string().nullish(),
     restartPolicy: z.string().nullish(),
-    securityContext: z.object({ capabilities: z.object({ add: list(z.string()) }).nullish() }).nullish(),
+    env: list(z.object({ name: z.string(), value: z.string().nullish() })),
+    securityContext: z
+      .object({ privileged: z.boolean().nullish(), capabilities: z.object({ add: list(z.string()) }).nullish() })
+      .nullish(),
     readinessProbe: z.object({}).nullish(),
     startupProbe: z.object({}).nullish(),
     ports: list(
@@ -273,13 +276,31 @@ function ownNetworkOf({ metadata: { annotations }, spec: { runtimeClassName } }:
     .join(' and ')
 }
 
+const runningContainers = ({ spec }: Pod) => [
+  ...spec.containers,
+  ...spec.initContainers.filter((one) => one.restartPolicy === 'Always'),
+]
+type Container = Pod['spec']['containers'][number]
+
+const hasNetAdmin = ({ securityContext }: Container): boolean =>
+  securityContext?.capabilities?.add.some((one) => /^(CAP_)?(NET_ADMIN|ALL)$/i.test(one)) ?? false
+
 /** Not by `privileged` or by an init container that ends: storage drivers and service meshes have those, and route nothing. */
-function managesNetworkOf({ spec }: Pod): 'gluetun' | 'may-route' | undefined {
-  const running = [...spec.containers, ...spec.initContainers.filter((one) => one.restartPolicy === 'Always')]
+function managesNetworkOf(pod: Pod): 'gluetun' | 'may-route' | undefined {
+  const running = runningContainers(pod)
   if (running.some(({ image }) => /(^|\/)gluetun([:@]|$)/.test(image ?? ''))) return 'gluetun'
-  const capabilities = running.flatMap((one) => one.securityContext?.capabilities?.add ?? [])
-  const forwards = spec.securityContext?.sysctls.some(({ name }) => /ipv4.*forward/.test(name))
-  return forwards || capabilities.some((one) => /^(CAP_)?(NET_ADMIN|ALL)$/i.test(one)) ? 'may-route' : undefined
+  const forwards = pod.spec.securityContext?.sysctls.some(({ name }) => /ipv4.*forward/.test(name))
+  return forwards || running.some(hasNetAdmin) ? 'may-route' : undefined
+}
+
+/** Only a client has a provider, or networks that its firewall leaves outside the tunnel. */
+const vpnClientSetting = /^(VPN_ENABLED|(OPEN)?VPN_(SERVICE_)?PROV(IDER)?|(VPN_)?LAN_NETWORK|LOCAL_NETWORK)$/
+
+function isVpnClient(container: Container): boolean {
+  const { env, securityContext } = container
+  const isOff = env.some(({ name, value }) => name === 'VPN_ENABLED' && /^(false|no|0)$/i.test(value ?? ''))
+  const hasRights = hasNetAdmin(container) || securityContext?.privileged === true
+  return hasRights && !isOff && env.some(({ name }) => vpnClientSetting.test(name))
 }
 
 export function podFacts(one: Pod): KubeFacts['pods'][number] {
@@ -314,6 +335,7 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
     })),
     ...(ownNetwork === '' ? {} : { ownNetwork }),
     ...(managesNetwork && { managesNetwork }),
+    ...(runningContainers(one).some(isVpnClient) && { vpnClient: true }),
     ...(one.spec.containers.some((each) => each.readinessProbe || each.startupProbe) && { probed: true }),
     ...(one.metadata.deletionTimestamp ? { terminating: true } : {}),
     waiting: waitingOf(one),

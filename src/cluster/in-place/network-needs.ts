@@ -60,26 +60,36 @@ function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] 
   ]
 }
 
-function subnetFirewalls(pods: readonly Pod[], { cilium }: Inventory): Finding[] {
-  if (pods.length === 0) return []
-  const when =
-    cilium.move.kind === 'in-place'
-      ? 'at its first restart after the commit, so the trial does not show it'
-      : 'as it moves'
-  return [
-    about('pod-firewalls', "no pod's firewall depends on flannel's subnet").warns(
-      `gluetun in ${named(pods)} admits clients by the pod's subnet. The pod gets a /32 ${when}. Then gluetun drops them`,
-      "list the pod's ports in gluetun's FIREWALL_INPUT_PORTS before the move",
-    ),
-  ]
+const whenSubnetGoes = ({ cilium }: Inventory): string =>
+  cilium.move.kind === 'in-place'
+    ? 'at its first restart after the commit, so the trial does not show it'
+    : 'as it moves'
+
+const admitPods = "let the VPN client's firewall admit the pod range, or the pod's ports"
+
+function subnetFirewalls(pods: readonly Pod[], inventory: Inventory): Finding[] {
+  const here = about('pod-firewalls', "no pod's firewall depends on flannel's subnet")
+  const loses = `The pod gets a /32 ${whenSubnetGoes(inventory)}`
+  return [...Map.groupBy(pods, ({ managesNetwork }) => managesNetwork === 'gluetun')].map(([isGluetun, some]) =>
+    isGluetun
+      ? here.warns(
+          `gluetun in ${named(some)} admits clients by the pod's subnet. ${loses}. Then gluetun drops them`,
+          "list the pod's ports in gluetun's FIREWALL_INPUT_PORTS before the move",
+        )
+      : here.warns(
+          `the VPN client in ${named(some)} may admit only the pod's subnet. ${loses}. Then it drops other pods and the kubelet's probes`,
+          `before the move, ${admitPods}`,
+        ),
+  )
 }
 
+/** Settings from a Secret or a file do not show, so such a pod may be a VPN's client. On the host network, that would take the node's routes. */
 function foreignSources(pods: readonly Pod[], { cilium }: Inventory): Finding[] {
   if (pods.length === 0 || String(valueAt(cilium.values, 'daemon.enableSourceIPVerification')) === 'false') return []
   return [
     about('pod-source-addresses', 'pods send only from their own address').warns(
       `${named(pods)} can route for others, as a VPN server does. Cilium drops a pod's packets that have another source address`,
-      'if such a pod routes, let it masquerade or give it hostNetwork. Or write daemon.enableSourceIPVerification: false under cilium.values: then every pod can forge its source',
+      `if such a pod routes, let it masquerade. Or write daemon.enableSourceIPVerification: false under cilium.values: then every pod can forge its source. If it is a VPN's client, its subnet becomes a /32: ${admitPods}`,
     ),
   ]
 }
@@ -114,12 +124,12 @@ function directRouting(facts: Facts): Finding[] {
 /** Says nothing where no pod has such a need. ServiceLB's pods route too, and masquerade. */
 export function networkNeedsMet(facts: Facts, inventory: Inventory): Finding[] {
   const pods = networkedPods(facts)
-  const managing = (how: Pod['managesNetwork']) =>
-    pods.filter((pod) => pod.managesNetwork === how && !isOfServiceLb(pod))
+  const isClient = ({ managesNetwork, vpnClient }: Pod) => managesNetwork === 'gluetun' || vpnClient === true
+  const routers = pods.filter((pod) => pod.managesNetwork === 'may-route' && !isClient(pod) && !isOfServiceLb(pod))
   return [
     ...bandwidthLimits(pods.filter(hasBandwidthLimit), inventory),
     ...directRouting(facts),
-    ...subnetFirewalls(managing('gluetun'), inventory),
-    ...foreignSources(managing('may-route'), inventory),
+    ...subnetFirewalls(pods.filter(isClient), inventory),
+    ...foreignSources(routers, inventory),
   ]
 }

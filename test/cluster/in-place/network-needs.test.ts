@@ -53,7 +53,30 @@ test.each([
   expect(said({ spec })).toEqual(one(/\/32 as it moves/))
 })
 
+const withSettings = (settings: Record<string, string>, rights: object = netAdmin) => ({
+  containers: [
+    { ...rights, image: 'qbittorrent', env: Object.entries(settings).map(([name, value]) => ({ name, value })) },
+  ],
+})
+
 test.each([
+  ['that is switched on', withSettings({ VPN_ENABLED: 'true' })],
+  ['with a provider', withSettings({ OPENVPN_PROVIDER: 'x' })],
+  ['that is privileged', withSettings({ LAN_NETWORK: '192.0.2.0/24' }, { securityContext: { privileged: true } })],
+])("another VPN's client %s is told that it loses its subnet, and nothing else", (_, spec) => {
+  expect(said({ spec }, { ...withPodCidr('keep') })).toEqual(
+    one(/^warns pod-firewalls the VPN client in shop\/odd .*\/32 at its first restart.* => .*admit the pod range/),
+  )
+})
+
+test('a pod that may be a client, for all that shows, is never sent to the host network', () => {
+  const [line] = said({ spec: { containers: [netAdmin] } })
+  expect(line).toMatch(/If it is a VPN's client, its subnet becomes a \/32/)
+  expect(line).not.toContain('hostNetwork')
+})
+
+test.each([
+  ['a VPN that is switched off', withSettings({ VPN_ENABLED: 'false', VPN_PROVIDER: 'x' })],
   ['NET_ADMIN', { containers: [netAdmin] }],
   ['forwarding', { securityContext: { sysctls: [{ name: 'net.ipv4.ip_forward', value: '1' }] } }],
 ])('a pod with %s is named, unless Cilium checks no source', (_, spec) => {
@@ -63,6 +86,7 @@ test.each([
 
 test.each([
   ['a plain pod', {}],
+  ["a VPN's settings without the right to a firewall", { spec: withSettings({ VPN_ENABLED: 'true' }, {}) }],
   ["a pod in the node's network", { ...limited, spec: { hostNetwork: true, containers: [netAdmin] } }],
   ['a pod that has ended', { ...limited, phase: 'Succeeded' }],
   ['an init container that ends', { spec: { initContainers: [netAdmin] } }],
