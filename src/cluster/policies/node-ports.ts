@@ -9,28 +9,53 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about, firstFew, orFine, unlessUnused } from '../steps/finding.ts'
 import { labelled } from './checks.ts'
-import { policiesOf, rulesOf } from './verdict.ts'
+import { kubeRouter } from './enforcers.ts'
+import { type Flow, isPort, policiesOf, type Rule, rulesOf } from './verdict.ts'
 
 const nameOf = ({ namespace, name }: { namespace: string; name: string }) => `${namespace}/${name}`
 
+interface Door {
+  name: string
+  pods: KubePod[]
+  /** At the pods: a number, or the name of a container port. undefined: the facts do not tell. */
+  ports: { protocol: string; port: number | string | undefined }[]
+}
+
 /** The Services that nodes serve to clients outside, and the pods with a host port: each with the pods that answer. */
-const doorsOf = ({ kube }: Facts): { name: string; pods: KubePod[] }[] => [
+const doorsOf = ({ kube }: Facts): Door[] => [
   ...kube.services
     .filter(({ ports, addresses }) => addresses !== undefined || ports.some(({ nodePort }) => nodePort !== null))
-    .map((service) => ({ name: nameOf(service), pods: podsBehind(kube.pods, service) })),
+    .map((service) => ({
+      name: nameOf(service),
+      pods: podsBehind(kube.pods, service),
+      ports: service.ports.map(({ protocol, targetPort }) => ({ protocol, port: targetPort })),
+    })),
   ...kube.pods
     .filter(({ hostNetwork, hostPorts }) => !hostNetwork && hostPorts.length > 0)
-    .map((pod) => ({ name: nameOf(pod), pods: [pod] })),
+    .map((pod) => ({
+      name: nameOf(pod),
+      pods: [pod],
+      ports: pod.containerPorts?.filter(({ hostPort }) => hostPort !== null) ?? [{ protocol: 'TCP', port: undefined }],
+    })),
 ]
 
-/** The names of those whose pods have a policy that asks who connects. */
-export function guardedDoors(facts: Facts): string[] {
-  const asksWho = (pod: KubePod) =>
-    policiesOf(facts.kube.policies, pod, 'Ingress').some((policy) =>
-      rulesOf(policy, 'Ingress').some(({ peers }) => peers.length > 0),
-    )
-  return doorsOf(facts).flatMap(({ name, pods }) => (pods.some(asksWho) ? name : []))
+/** Policies add up: where one rule admits everybody, no other asks who connects. */
+function asksWho({ kube }: Facts, pod: KubePod, { ports }: Door): boolean {
+  const rules = policiesOf(kube.policies, pod, 'Ingress').flatMap((policy) => rulesOf(policy, 'Ingress'))
+  const forEverybody = rules.filter(({ peers }) => peers.length === 0)
+  function isOpen({ protocol, port: given }: Door['ports'][number]): boolean {
+    const port = typeof given === 'string' ? pod.containerPorts?.find(({ name }) => name === given)?.port : given
+    const isMeant = (one: Rule['ports'][number]) =>
+      port !== undefined &&
+      isPort(one, { to: { kind: 'pod', pod }, port, protocol: protocol as Flow['protocol'] }, kubeRouter)
+    return forEverybody.some((rule) => rule.ports.length === 0 || rule.ports.some(isMeant))
+  }
+  return forEverybody.length < rules.length && !ports.every(isOpen)
 }
+
+/** The names of those whose pods have a policy that asks who connects. */
+export const guardedDoors = (facts: Facts): string[] =>
+  doorsOf(facts).flatMap((door) => (door.pods.some((pod) => asksWho(facts, pod, door)) ? door.name : []))
 
 /** The egress policies that allow a pod behind such a port by its labels. */
 function allowingByLabel(facts: Facts): string[] {

@@ -136,7 +136,7 @@ function aspects(end: End): Aspect[] {
 
 export type Block = NonNullable<PolicyPeer['ipBlock']>
 type Ports = PolicySpec['ingress'][number]['ports']
-interface Rule {
+export interface Rule {
   peers: readonly PolicyPeer[]
   ports: Ports
 }
@@ -252,7 +252,7 @@ export function areOpen(
 const lengthOf = (cidr: string) => Number(cidr.split('/')[1] ?? 128)
 
 /** A port name is looked up at the destination, in both directions. */
-function isPort(rule: Ports[number], asked: Flow, { sctp }: Enforcer): boolean {
+export function isPort(rule: Ports[number], asked: Omit<Flow, 'from'>, { sctp }: Enforcer): boolean {
   if (rule.protocol !== asked.protocol || (rule.protocol === 'SCTP' && !sctp)) return false
   if (rule.port === null) return true
   if (typeof rule.port === 'number') return asked.port >= rule.port && asked.port <= (rule.endPort ?? rule.port)

@@ -1,4 +1,7 @@
+import { expect, test } from 'vitest'
+import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { both, eachIsTold, pod, policy } from '../../runbooks/spoiled.ts'
+import { homePlan } from '../../support/home-plan.ts'
 
 eachIsTold([
   [
@@ -27,3 +30,32 @@ eachIsTold([
   ],
   ['ping to pods behind a policy', policy({ podSelector: {}, ingress: [{}] }), 'warns', /Ping will be denied/],
 ])
+
+test("the policies of K3s' hardening guide leave Traefik's clients as they are", async () => {
+  const inSystem = (name: string, spec: object) => ({
+    namespace: 'kube-system',
+    name,
+    spec: policySpecSchema.parse(spec),
+  })
+  const forEverybody = (name: string, matchLabels: object, rule = {}) =>
+    inSystem(name, { podSelector: { matchLabels }, ingress: [rule] })
+  const own = { namespaceSelector: { matchLabels: { 'kubernetes.io/metadata.name': 'kube-system' } } }
+  const intraNamespace = inSystem('intra-namespace', { ingress: [{ from: [own] }] })
+  const exceptions = [
+    forEverybody('dns', { 'k8s-app': 'kube-dns' }, { ports: [{ port: 53 }, { port: 53, protocol: 'UDP' }] }),
+    forEverybody('metrics', { 'k8s-app': 'metrics-server' }),
+    forEverybody('svclb', { 'svccontroller.k3s.cattle.io/svcname': 'traefik' }),
+    forEverybody('traefik', { 'app.kubernetes.io/name': 'traefik' }),
+  ]
+  const warnings = async (...policies: object[]) =>
+    (await homePlan(undefined, policies)).findings
+      .filter(({ id, level, kind }) => id?.startsWith('policies-') && level !== 'fine' && kind !== 'note')
+      .map(({ detail }) => detail)
+  expect(await warnings(intraNamespace)).toEqual([expect.stringContaining('kube-system/traefik')])
+  // This cluster has another LoadBalancer, which the guide's policies do guard.
+  expect(await warnings(intraNamespace, ...exceptions)).toEqual([
+    expect.stringMatching(/source: kube-system\/svclb-shop-\S+, kube-system\/svclb-shop-\S+$/),
+  ])
+  const shop = forEverybody('shop', { 'svccontroller.k3s.cattle.io/svcname': 'shop' })
+  expect(await warnings(intraNamespace, ...exceptions, shop)).toEqual([])
+})

@@ -174,6 +174,19 @@ test('warns that policies may see other clients behind a NodePort', () => {
   expect(nodePortsSame(facts)).toMatchObject([{ level: 'fine' }])
 })
 
+test.each([
+  ['at every port', {}, 'fine'],
+  ['at the port', { ports: [{ port: 8080 }] }, 'fine'],
+  ["at the port's name", { ports: [{ port: 'web' }] }, 'fine'],
+  ['at another port', { ports: [{ port: 53 }] }, 'warns'],
+  ['with another protocol', { ports: [{ port: 8080, protocol: 'UDP' }] }, 'warns'],
+])('beside a policy that asks who connects, one admits everybody %s', (_, rule, level) => {
+  const facts = shop(from({ podSelector: {} }), { ingress: [rule] })
+  const ports = [{ protocol: 'TCP', port: 80, nodePort: 30_080, targetPort: 'web' }]
+  facts.kube.services.push({ namespace: 'shop', name: 'web', type: 'NodePort', ports, selector: { app: 'web' } })
+  expect(nodePortsSame(facts)).toMatchObject([{ level }])
+})
+
 /** The cluster with the corrections that can be applied before the move. */
 function corrected(facts: Facts): Facts {
   const changed = structuredClone(facts)
