@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import { KubeError, KubeUnreachableError } from '../../access/kube/errors.ts'
+import { orElse, selectorSchema } from '../../access/kube/policy-spec.ts'
 import { FailedError } from '../../base/errors.ts'
 import { rangeHoldersSchema, readRangeHolders } from './range-holders.ts'
 
@@ -20,6 +21,11 @@ export const obstaclesSchema = z.object({
       service: z.object({ namespace: z.string(), name: z.string() }).nullable(),
       /** Resources whose requests it checks; `*` for all. */
       resources: z.array(z.string()),
+      /** Which new pods it judges. null: none. Absent in facts of an older version. */
+      newPods: z
+        .object({ namespaces: selectorSchema, pods: selectorSchema, hasConditions: z.boolean() })
+        .nullable()
+        .exactOptional(),
     }),
   ),
   /** Applications of Argo CD with automatic sync. */
@@ -59,24 +65,41 @@ const budget = z.object({
     .nullish(),
 })
 
-const webhookConfiguration = z.object({
-  metadata,
-  webhooks: z
-    .array(
-      z.object({
-        name: z.string(),
-        failurePolicy: z.string().nullish(),
-        clientConfig: z.object({ service: z.object({ namespace: z.string(), name: z.string() }).nullish() }),
-        rules: z.array(z.object({ resources: z.array(z.string()).nullish() })).nullish(),
-      }),
-    )
-    .nullish(),
+const words = orElse(z.array(z.string()), [])
+const selector = orElse(selectorSchema, { matchLabels: {}, matchExpressions: [] })
+
+const webhook = z.object({
+  name: z.string(),
+  failurePolicy: z.string().nullish(),
+  clientConfig: z.object({ service: z.object({ namespace: z.string(), name: z.string() }).nullish() }),
+  rules: orElse(z.array(z.object({ apiGroups: words, operations: words, resources: words })), []),
+  namespaceSelector: selector,
+  objectSelector: selector,
+  matchConditions: orElse(z.array(z.unknown()), []),
 })
+const webhookConfiguration = z.object({ metadata, webhooks: z.array(webhook).nullish() })
+
+function newPodsOf({ rules, namespaceSelector, objectSelector, matchConditions }: z.infer<typeof webhook>) {
+  const has = (named: readonly string[], wanted: string) => named.some((one) => [wanted, '*', '*/*'].includes(one))
+  const isAsked = rules.some(
+    ({ apiGroups, operations, resources }) => has(apiGroups, '') && has(operations, 'CREATE') && has(resources, 'pods'),
+  )
+  return isAsked
+    ? { namespaces: namespaceSelector, pods: objectSelector, hasConditions: matchConditions.length > 0 }
+    : null
+}
 
 const application = z.object({
   metadata,
-  spec: z.object({ syncPolicy: z.object({ automated: z.unknown().optional() }).nullish() }).nullish(),
+  spec: z
+    .object({ syncPolicy: z.object({ automated: z.object({ enabled: z.boolean().nullish() }).nullish() }).nullish() })
+    .nullish(),
 })
+
+function syncsByItself({ spec }: z.infer<typeof application>): boolean {
+  const automated = spec?.syncPolicy?.automated
+  return automated ? automated.enabled !== false : false
+}
 
 const volume = z.object({
   metadata,
@@ -140,18 +163,17 @@ export async function readObstacles(api: KubeApi): Promise<ObstaclesFacts> {
         (configuration.webhooks ?? [])
           // `Fail` is the default.
           .filter(({ failurePolicy }) => (failurePolicy ?? 'Fail') === 'Fail')
-          .map(({ name, clientConfig, rules }) => ({
+          .map((one) => ({
             kind,
             configuration: configuration.metadata.name,
-            name,
-            service: clientConfig.service ?? null,
-            resources: [...new Set((rules ?? []).flatMap((rule) => rule.resources ?? []))].sort(),
+            name: one.name,
+            service: one.clientConfig.service ?? null,
+            resources: [...new Set(one.rules.flatMap((rule) => rule.resources))].sort(),
+            newPods: newPodsOf(one),
           })),
       ),
     ),
-    argo: argo
-      .filter(({ spec }) => spec?.syncPolicy?.automated !== undefined && spec.syncPolicy.automated !== null)
-      .map(({ metadata: { name, namespace } }) => ({ namespace: namespace ?? '', name })),
+    argo: argo.filter(syncsByItself).map(({ metadata: { name, namespace } }) => ({ namespace: namespace ?? '', name })),
     volumes: volumes.map(({ metadata: { name }, spec }) => ({
       name,
       claim: spec.claimRef?.name ? `${spec.claimRef.namespace ?? ''}/${spec.claimRef.name}` : null,

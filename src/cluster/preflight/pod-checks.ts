@@ -169,7 +169,7 @@ function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
   )
 }
 
-function podsOf(facts: Facts, service: { namespace: string; name: string }): Pod[] {
+export function podsOf(facts: Facts, service: { namespace: string; name: string }): Pod[] {
   const known = facts.kube.services.find((one) => namespacedName(one) === namespacedName(service))
   return known === undefined ? [] : podsBehind(facts.kube.pods, known)
 }

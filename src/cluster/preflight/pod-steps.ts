@@ -3,6 +3,7 @@ import { hostNetworkPeers, pingUnderPolicies, policiesSame, sctpGetsThrough } fr
 import { nodePortsSame } from '../policies/node-ports.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
 import { preflightGate } from '../steps/step.ts'
+import { ciliumPodsAdmitted } from './cilium-webhooks.ts'
 import { cniFolderReady, noOtherPlugins } from './cni-checks.ts'
 import { goals } from './goal.ts'
 import { hostPorts } from './host-ports.ts'
@@ -29,7 +30,12 @@ export const podChecks = {
             : []),
           ...(podsRestart ? podsCanRestart : podsKeepRunning)(facts, inventory),
           ...(goal === 'cilium'
-            ? [...networkNeedsMet(facts, inventory), dnsCaches(facts), ...oldRangeUnused(facts, inventory)]
+            ? [
+                ...ciliumPodsAdmitted(facts),
+                ...networkNeedsMet(facts, inventory),
+                dnsCaches(facts),
+                ...oldRangeUnused(facts, inventory),
+              ]
             : []),
         ],
       })

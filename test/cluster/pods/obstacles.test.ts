@@ -41,6 +41,8 @@ test('reads budgets, webhooks with failurePolicy Fail, Argo CD with automatic sy
       Application: [
         { metadata: metadata('auto'), spec: { syncPolicy: { automated: {} } } },
         { metadata: metadata('by-hand'), spec: {} },
+        { metadata: metadata('paused'), spec: { syncPolicy: { automated: { enabled: false, prune: true } } } },
+        { metadata: metadata('on'), spec: { syncPolicy: { automated: { enabled: true } } } },
       ],
       PersistentVolume: [
         {
@@ -62,10 +64,11 @@ test('reads budgets, webhooks with failurePolicy Fail, Argo CD with automatic sy
         name: 'a',
         service: { namespace: 'cm', name: 'wh' },
         resources: ['deployments', 'pods'],
+        newPods: null,
       },
       expect.objectContaining({ name: 'c', service: null }),
     ],
-    argo: [{ namespace: 'shop', name: 'auto' }],
+    argo: ['auto', 'on'].map(metadata),
     volumes: [
       { name: 'pv1', claim: 'shop/data', kind: 'driver.longhorn.io', accessModes: ['ReadWriteMany'] },
       { name: 'pv2', claim: null, kind: 'nfs', accessModes: [] },
