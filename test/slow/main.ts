@@ -84,7 +84,11 @@ const command = new Command('npm run test:slow --')
   .option('--list', 'show the last results, and exit with 1 if a test is due')
   .option('--due', 'only the tests that have not passed in this release')
   .addOption(new Option('--since <commit>', 'only the tests that have not passed since then').implies({ due: true }))
-  .addOption(new Option('--cannot-run <reason>', "record why this machine can't run the tests").conflicts('list'))
+  .addOption(
+    new Option('--cannot-run <reason>', "record why this machine can't run them; a failure stays one").conflicts(
+      'list',
+    ),
+  )
   .option('--yes', 'install and change what the tests need without asking')
   .parse()
 

@@ -16,6 +16,8 @@ const entrySchema = z.strictObject({
   release: z.string(),
   startedAt: z.iso.datetime(),
   tookMs: z.int(),
+  /** What is known about a failure, or why it can't be tried again. It excuses nothing. */
+  remark: z.string().exactOptional(),
 })
 export type Entry = z.infer<typeof entrySchema>
 export type Outcome = Pick<Entry, 'result' | 'reason' | 'skipped'>
@@ -23,9 +25,19 @@ export type Outcome = Pick<Entry, 'result' | 'reason' | 'skipped'>
 export const readRecord = (file: string): Record<string, Entry> =>
   z.record(z.string(), entrySchema).parse(JSON.parse(readFileSync(file, 'utf8')))
 
-/** Replaces one test's entry. It reads the file again, because another runner may have written since this one began. */
+/** Only a run of the test ends a failure. Why it did not run again is added to the failure's remark. */
+function entryAfter(last: Entry | undefined, entry: Entry): Entry {
+  if (last?.result !== 'failed' || entry.result !== 'not run') return entry
+  const again = `Not run again: ${entry.reason}`
+  const known = last.remark?.replace(/(^|\. )Not run again: .*/s, '')
+  return { ...last, remark: known ? `${known}. ${again}` : again }
+}
+
+/** Records one test's result. It reads the file again, because another runner may have written since this one began. */
 export function writeEntry(file: string, name: string, entry: Entry): void {
-  const entries = Object.entries({ ...readRecord(file), [name]: entry }).sort(([a], [b]) => (a < b ? -1 : 1))
+  const record = readRecord(file)
+  record[name] = entryAfter(record[name], entry)
+  const entries = Object.entries(record).sort(([a], [b]) => (a < b ? -1 : 1))
   const draft = `${file}.${process.pid}`
   writeFileSync(draft, `${JSON.stringify(Object.fromEntries(entries), null, 2)}\n`)
   renameSync(draft, file)
@@ -40,7 +52,7 @@ export interface Wanted {
 /** Says why a test must run again, or returns undefined if it has a pass that counts. */
 export function whyDue(entry: Entry | undefined, { release, commits }: Wanted): string | undefined {
   if (entry === undefined) return 'never run'
-  if (entry.result !== 'passed') return `${entry.result}: ${entry.reason}`
+  if (entry.result !== 'passed') return `${entry.result}: ${entry.reason}${entry.remark ? ` (${entry.remark})` : ''}`
   if (entry.commit.endsWith('-dirty')) return 'passed with changes that were not committed'
   if (commits !== undefined)
     return commits.some((one) => one.startsWith(entry.commit)) ? undefined : 'passed, but not since the given commit'

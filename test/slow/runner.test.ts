@@ -55,3 +55,20 @@ test("a result replaces that test's last one, and no other", () => {
   expect(readRecord(file)).toEqual({ a: pass, b: failure })
   expect(readdirSync(folder.path)).toEqual(['record.json'])
 })
+
+test('a test that does not run again stays failed, with the newest reason beside it', () => {
+  using folder = mkdtempDisposableSync(join(tmpdir(), 'record-'))
+  const file = join(folder.path, 'record.json')
+  const failure = { ...pass, result: 'failed', reason: 'a case' }
+  const notRun = (reason) => ({ ...pass, commit: 'fedcba32', result: 'not run', reason })
+  writeFileSync(file, JSON.stringify({ a: failure, b: { ...failure, remark: 'no idle CPU' } }))
+  for (const reason of ['no KVM', 'too slow'])
+    for (const name of ['a', 'b', 'c']) writeEntry(file, name, notRun(reason))
+  const record = readRecord(file)
+  expect(record).toEqual({
+    a: { ...failure, remark: 'Not run again: too slow' },
+    b: { ...failure, remark: 'no idle CPU. Not run again: too slow' },
+    c: notRun('too slow'),
+  })
+  expect(whyDue(record.a, { release: '0.10.0' })).toBe('failed: a case (Not run again: too slow)')
+})
