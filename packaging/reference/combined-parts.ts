@@ -1,9 +1,9 @@
 import type { Part } from '../../bench/gate/result.ts'
 
 type Figures = Part['figures']
-type Count = 'openConnections' | 'forbiddenAttempts' | 'forbiddenThrough' | 'cells' | 'cellsDiffering'
+type Count = 'openConnections' | 'forbiddenAttempts' | 'forbiddenThrough' | 'cells' | 'cellsUnnamed'
 
-const counts: readonly Count[] = ['openConnections', 'forbiddenAttempts', 'forbiddenThrough', 'cells', 'cellsDiffering']
+const counts: readonly Count[] = ['openConnections', 'forbiddenAttempts', 'forbiddenThrough', 'cells', 'cellsUnnamed']
 
 /** The control path's gap is that of the run with the longest gap, so that the two can be compared. */
 function combinedFigures(all: readonly Figures[]): Figures {

@@ -6,11 +6,15 @@ export const table = (head: readonly string[], rows: readonly (readonly string[]
 
 export const code = (text: string): string => `\`${text}\``
 
+export const fenced = (language: string, lines: readonly string[]): string =>
+  `${[`\`\`\`${language}`, ...lines, '```'].join('\n')}\n`
+
 const [begin, end] = ['<!-- Written by npm run schema -->\n', '<!-- End -->\n']
 
-/** The page with new text between its two marks. The rest is written by hand, and stays. */
-export function withGenerated(page: string, text: string): string {
-  const [from, to] = [page.indexOf(begin), page.indexOf(end)]
-  if (from < 0 || to < from) throw new Error(`"${page.split('\n')[0]}" needs the lines ${begin}${end}`)
-  return `${page.slice(0, from)}${begin}\n${text}\n${page.slice(to)}`
+/** The page with new texts between its pairs of marks, in their order. The rest is written by hand, and stays. */
+export function withGenerated(page: string, texts: readonly string[]): string {
+  const [head = '', ...parts] = page.split(begin)
+  if (parts.length !== texts.length || parts.some((part) => !part.includes(end)))
+    throw new Error(`"${page.split('\n')[0]}" needs ${texts.length} times the lines ${begin}${end}`)
+  return [head, ...parts.map((part, at) => `\n${texts[at]}\n${part.slice(part.indexOf(end))}`)].join(begin)
 }

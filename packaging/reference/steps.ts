@@ -1,18 +1,11 @@
-import { readFileSync } from 'node:fs'
-import { fileURLToPath } from 'node:url'
 import { z } from 'zod'
-import type { Facts } from '../../src/cluster/facts/facts.ts'
 import type { Declaration, StepBody, StepTable } from '../../src/cluster/steps/declare.ts'
-import { loadInventory } from '../../src/inventory/load.ts'
 import { inPlaceRunbook } from '../../src/inventory/runbook-name.ts'
 import { tables } from '../../src/library/builtin.ts'
 import { stagesOf, waves } from '../../src/library/steps.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
+import { facts, inventory } from './home.ts'
 import { code, table } from './markdown.ts'
-
-const home = (name: string): string => fileURLToPath(new URL(`../../examples/home/${name}`, import.meta.url))
-const inventory = loadInventory(home('inventory.yaml'), { checkFiles: false })
-const facts: Facts = JSON.parse(readFileSync(home('facts.json'), 'utf8'))
 
 const wanted = { file: 'values.yaml', values: { kubeProxyReplacement: true }, lines: {}, release: {} }
 const context = { facts, inventory: { ...inventory, cilium: { ...inventory.cilium, wanted } } }

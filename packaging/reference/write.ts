@@ -1,22 +1,26 @@
-/** `npm run schema`: writes every file and every table of the manual that follows from the source, or from the gate's results. */
+/** `npm run schema`: writes every file and every table of the manual that follows from the source, or from a record of runs. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { readResults } from '../../bench/gate/result.ts'
 import { commandTables } from './commands.ts'
+import { planExcerpt, runbookExcerpt } from './excerpts.ts'
 import { findingTable } from './findings.ts'
-import { figureTables, headline, proofsOf, triedTable } from './gate.ts'
+import { figureTables, proofsOf, triedTable } from './gate.ts'
 import { goRequests } from './go-requests.ts'
+import { headline } from './headline.ts'
 import { jsonSchemaText, keyTables } from './inventory.ts'
 import { jsonSchemas } from './json-schemas.ts'
 import { withGenerated } from './markdown.ts'
+import { pictureWithCaption, readPictured } from './pictured.ts'
 import { describedRunbooks } from './runbooks.ts'
+import { slowResults, slowTestSentence, slowTestTable } from './slow-tests.ts'
 import { stepTables } from './steps.ts'
 
 type Generated = [path: string, text: string]
 
 const inRepository = (path: string): URL => new URL(`../../${path}`, import.meta.url)
-const page = (path: string, text: string): Generated => [
+const page = (path: string, ...texts: string[]): Generated => [
   path,
-  withGenerated(readFileSync(inRepository(path), 'utf8'), text),
+  withGenerated(readFileSync(inRepository(path), 'utf8'), texts),
 ]
 
 export const generatedFiles = async (): Promise<Generated[]> => [
@@ -29,9 +33,16 @@ export const generatedFiles = async (): Promise<Generated[]> => [
   page('docs/steps.md', stepTables()),
   page('docs/findings.md', findingTable()),
   ['src/cluster/cilium/tested.json', `${JSON.stringify(proofsOf(readResults()), null, 2)}\n`],
-  page('docs/versions.md', triedTable(readResults())),
+  page('docs/status.md', triedTable(readResults()), slowTestTable(slowResults())),
   page('docs/measurements.md', figureTables(readResults())),
-  page('README.md', headline(readResults())),
+  page(
+    'README.md',
+    await planExcerpt(),
+    runbookExcerpt(),
+    headline(readResults()),
+    pictureWithCaption(readPictured()),
+    slowTestSentence(slowResults()),
+  ),
 ]
 
 if (import.meta.main) for (const [path, text] of await generatedFiles()) writeFileSync(inRepository(path), text)

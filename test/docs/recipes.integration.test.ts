@@ -115,29 +115,8 @@ test('every command in the manual exists, with its options', async () => {
   expect(wrong).toEqual([])
 })
 
-/** After a change of the plan, `vitest run --project machine test/docs --update` writes the page's lines again. */
-test('docs/move.md shows how its example plan begins', async () => {
-  const page = read('docs/move.md')
-  const [, command] = /^\$ migrate (plan .*)$/m.exec(page)
+test("the README's plan is what its command prints, whole up to the marked cut", async () => {
+  const [, command, shown] = /^\$ migrate (plan .*?)\n(.*?)^\[… cut here/ms.exec(read('README.md'))
   const { stdout } = await typed(command.split(' '))
-  const summary = /^Plan (\S+) .*?^Nothing blocks.*?\n/ms
-  const [shown, shownId] = summary.exec(page)
-  const [now, id] = summary.exec(stdout)
-  // Each plan has an id of its own.
-  await expect(page.replace(shown, now.replace(id, shownId))).toMatchFileSnapshot('../../docs/move.md')
-})
-
-test('the README shows lines of the same plan', async () => {
-  const page = read('README.md')
-  const [, command, shown] = /^\$ migrate (plan .*)\n((?: .*\n)+)/m.exec(page)
-  const { stdout } = await typed(command.split(' '))
-  const rows = [
-    /^ {2}changes .*\n/m,
-    /^ {2}afterwards .*\n/m,
-    /^ {2}interrupted .*\n(?: {3}.*\n)*/m,
-    /^ {2}rollback .*\n/m,
-  ]
-  await expect(page.replace(shown, rows.map((row) => row.exec(stdout)[0]).join(''))).toMatchFileSnapshot(
-    '../../README.md',
-  )
+  expect(stdout.replace(/^Plan \S+/, 'Plan […]').split(/^Steps/m)[0]).toBe(shown)
 })

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { figureTables, headline, proofsOf, triedTable } from '../../packaging/reference/gate.ts'
+import { figureTables, proofsOf, triedTable } from '../../packaging/reference/gate.ts'
+import { headline } from '../../packaging/reference/headline.ts'
 import { isOfSeries, testedReleases } from '../../src/cluster/cilium/tested.ts'
 import { someFacts } from '../support/some-facts.ts'
 
@@ -43,8 +44,9 @@ test('the day after proves no stage, and has a table of its own', () => {
     triedTable([result()]),
     headline([result()]),
   ])
-  expect(figureTables([day])).toMatch(/^\n\*\*The day after, without kube-proxy.* to 1.20.0 under 15 moved pods/)
-  expect(figureTables([day])).toContain('| the upgrade | 1.0 | 0.04 |')
+  expect(figureTables([day])).toMatch(/^\*\*The day after.*1\.19\.4/)
+  expect(figureTables([day])).toContain('| without kube-proxy, to 1.20.0 | 0123abcd | 0.04 |  |  |  | 15 |')
+  expect(figureTables([{ ...day, parts: [...parts, { ...parts[0], problems: ['a gap'] }] }])).toContain('**failed**')
 })
 
 test('a proof holds for its network and its series of Cilium', () => {
@@ -53,12 +55,24 @@ test('a proof holds for its network and its series of Cilium', () => {
   expect(['1.19.10', '1.20.0', '1.1.9'].map((one) => isOfSeries(one, '1.19.4'))).toEqual([true, false, false])
 })
 
-test('the manual shows a failure, and takes its headline only from a move that has passed', () => {
-  expect(triedTable([result('stage')])).toContain('| 0123abcd | **failed** | `move` |')
+test('the manual shows a failure', () => {
+  expect(triedTable([result(), result('stage')])).toContain('| 0123abcd | **failed** | all but `settings`, `hubble` |')
+  expect(triedTable([result(), result('rollback')])).toContain('| **failed** | none |')
   expect(figureTables([result('stage')])).toContain('| stage: **failed** |')
-  expect(headline([result()])).toMatch(/lost no open connection. .* was 0.31 s, .* does not touch.\n$/)
-  expect(headline([result('rollback')])).toContain('Later parts of that run failed')
-  expect(headline([result('commit')])).toBe('No move has passed the gate.\n')
+})
+
+test("the README's figures name their runs, and each failure has a row with its own figures", () => {
+  const withEvents = (seed: number, longestGapMs: number, problems: string[]) => ({
+    ...result(),
+    seed,
+    parts: [{ id: 'living', title: 'living', stages: [], tookMs: 1, problems, figures: { longestGapMs } }],
+  })
+  const text = headline([result(), result('rollback'), withEvents(1, 90, []), withEvents(2, 60_000, ['a gap'])])
+  expect(text).toMatch(/\[4 runs\].* with K3s v1.34.4\+k3s1 and Cilium 1.19.4, as released\..* 2 cores/)
+  expect(text).toContain('| the move | 2 passed | 0.31 |')
+  expect(text).toMatch(/^\| the move with events.* 1 passed \| 0.09 .*\n.*seed 2 \| .*1 failed.* \| 60.00 \|/m)
+  expect(text).toMatch(/^\| the rollback.* 1 passed .*\n\| the same, on 1 server, vxlan \| .*1 failed/m)
+  expect(headline([result('commit')])).toMatch(/^\| the move, on 1 server, vxlan \| .*1 failed/m)
 })
 
 test('several runs share one table, with the longest gap and its control path, the sums, and every failure', () => {
@@ -72,5 +86,5 @@ test('several runs share one table, with the longest gap and its control path, t
   ]
   expect(figureTables(runs)).toContain('| trial | 1.0 | 0.40 | 0.05 | 1 of 50 |')
   expect(figureTables(runs)).toContain('| stage: **failed** |')
-  expect(headline(runs)).toContain('was 0.40 s, against 0.05 s')
+  expect(headline(runs)).toContain('| the move | 2 passed | 0.40 | 0.05 | 1 of 50 |')
 })

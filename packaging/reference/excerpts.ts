@@ -1,0 +1,31 @@
+/** What the README quotes of the product. Each cut is marked. */
+import { readFileSync } from 'node:fs'
+import { planText } from '../../src/report/plan-text.ts'
+import { choose, planFrom } from '../../src/run/planning.ts'
+import { facts, inventory } from './home.ts'
+import { fenced } from './markdown.ts'
+
+/** All that the example's plan says before its steps. */
+export async function planExcerpt(): Promise<string> {
+  const plan = planFrom(facts, inventory, await choose(inventory, undefined, {}))
+  // Each plan has an id of its own.
+  const lines = planText({ ...plan, id: '[…]' }, { colour: false, width: 120, verbose: false }).split('\n')
+  const stepsAt = lines.findIndex((line) => line.startsWith('Steps'))
+  if (stepsAt < 0) throw new Error("the example's plan has no steps")
+  return fenced('', [
+    '$ migrate plan -i examples/home/inventory.yaml --facts examples/home/facts.json',
+    ...lines.slice(0, stepsAt),
+    '[… cut here: what each phase does and interrupts, and how many connections the policies newly block or allow]',
+  ])
+}
+
+const runbook = 'runbooks/k3s-flannel-to-cilium-in-place.ts'
+const shownLines = 10
+
+/** The default move, from the phase before its switch. */
+export function runbookExcerpt(): string {
+  const lines = readFileSync(new URL(`../../${runbook}`, import.meta.url), 'utf8').split('\n')
+  const from = lines.findIndex((line) => line.includes("phase('prove'"))
+  if (from < 0) throw new Error(`${runbook} has no phase "prove", from which the README quotes it`)
+  return fenced('ts', ['  // […]', ...lines.slice(from, from + shownLines), '  // […]'])
+}

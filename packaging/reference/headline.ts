@@ -1,0 +1,75 @@
+/** The README's figures. They cover every recorded run of the gate that watched a move, and a failure has a row of its own. */
+import type { Part, Result } from '../../bench/gate/result.ts'
+import { counted } from '../../src/report/table.ts'
+import { combinedParts } from './combined-parts.ts'
+import { allReleases, clusterOf, hasEvents, hasPassed, isWhole, machinesOf, outOf, seconds } from './gate.ts'
+import { table } from './markdown.ts'
+
+interface Subject {
+  title: string
+  isOf(result: Result): boolean
+  has(part: Part): boolean
+}
+
+const isMove = ({ stages }: Part): boolean => stages.includes('move')
+
+const subjects: readonly Subject[] = [
+  { title: 'the move', isOf: isWhole, has: isMove },
+  { title: 'the move with events: nodes join, K3s restarts, pods roll out', isOf: hasEvents, has: () => true },
+  {
+    title: '[later stages](docs/values.md#stages), such as replacing kube-proxy',
+    isOf: isWhole,
+    has: (part) => part.stages.length > 0 && !isMove(part),
+  },
+  { title: 'the rollback from the last stage', isOf: isWhole, has: ({ id }) => id === 'rollback' },
+]
+
+function figureCells(parts: readonly Part[]): string[] {
+  const watched = parts.filter(({ figures }) => figures.longestGapMs !== undefined)
+  const [all] = combinedParts(watched.map((part) => ({ ...part, title: '' })))
+  if (all === undefined) return ['not measured', '', '']
+  const { longestGapMs, controlGapMs, ended, openConnections } = all.figures
+  return [seconds(longestGapMs, 2), seconds(controlGapMs, 2), outOf(ended?.length, openConnections)]
+}
+
+function rowsOf({ title, isOf, has }: Subject, results: readonly Result[]): string[][] {
+  const runs = results
+    .filter(isOf)
+    .map((result) => ({ result, parts: result.parts.filter(has) }))
+    .filter(({ parts }) => parts.length > 0)
+  const passed = runs.filter(({ parts }) => parts.every(hasPassed))
+  const failures = runs
+    .filter((run) => !passed.includes(run))
+    .map(({ result, parts }) => [
+      `${clusterOf(result)}${hasEvents(result) ? `, seed ${result.seed}` : ''}`,
+      '[**1 failed**](docs/status.md#slow-tests)',
+      ...figureCells(parts),
+    ])
+  const passes = [`${passed.length} passed`, ...figureCells(passed.flatMap(({ parts }) => parts))]
+  return [
+    ...(passed.length === 0 ? [] : [[title, ...passes]]),
+    ...failures.map(([which, ...cells], at) => [
+      `${at === 0 && passed.length === 0 ? title : 'the same'}, on ${which}`,
+      ...cells,
+    ]),
+  ]
+}
+
+export function headline(results: readonly Result[]): string {
+  const runs = results.filter((one) => isWhole(one) || hasEvents(one))
+  const mostNodes = Math.max(...runs.map(({ cluster }) => cluster.servers + cluster.agents))
+  const head = [
+    'what',
+    'runs',
+    "longest gap in the pods' traffic, s",
+    'between the nodes in that run, s',
+    'open connections ended',
+  ]
+  return [
+    `[The gate](docs/measurements.md#the-gate), our test of a release, moves a cluster under a probe. The table covers its last run on each kind of cluster: [${counted(runs.length, 'run')}](bench/gate/results) with ${allReleases(runs)}. Each had at most ${mostNodes} nodes, and they **shared one machine** with ${machinesOf(runs)}, so no packet crossed a real network.\n`,
+    table(
+      head,
+      subjects.flatMap((subject) => rowsOf(subject, runs)),
+    ),
+  ].join('\n')
+}

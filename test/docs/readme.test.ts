@@ -1,0 +1,47 @@
+/** What generated.test.ts can't see of the README: its picture, and what it says in its own words. */
+import { createHash } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import semver from 'semver'
+import { expect, test } from 'vitest'
+import { pictureFile, readPictured } from '../../packaging/reference/pictured.ts'
+import { slowResults, slowTestSentence, slowTestTable } from '../../packaging/reference/slow-tests.ts'
+import { toolVersion } from '../../src/base/version.ts'
+import { builtin } from '../../src/library/steps.ts'
+
+const readme = readFileSync('README.md', 'utf8')
+
+test('the picture is the one that its caption describes, from this minor version or the one before', () => {
+  const { pictureSha256, release } = readPictured()
+  const again = 'see CONTRIBUTING.md: npm run picture'
+  expect(createHash('sha256').update(readFileSync(pictureFile)).digest('hex'), again).toBe(pictureSha256)
+  expect(semver.satisfies(toolVersion(), `<=${semver.major(release)}.${semver.minor(release) + 1}`), again).toBe(true)
+})
+
+test('the steps of the move by hand exist', () => {
+  const [table] = /^\| by hand .*?\n\n/ms.exec(readme)
+  const ids = table.split('\n').flatMap(
+    (row) =>
+      row
+        .split('|')
+        .at(-2)
+        ?.match(/(?<=`)[a-z-]+(?=`)/g) ?? [],
+  )
+  expect(ids).toContain('etcd-snapshot')
+  expect(ids.filter((id) => !Object.hasOwn(builtin, id))).toEqual([])
+})
+
+test('the README says that WireGuard has no pass for exactly as long as that is so', () => {
+  const hasPass = slowResults().some(({ name, entry }) => name.includes('wireguard') && entry?.result === 'passed')
+  expect(/WireGuard.*has not passed/.test(readme)).toBe(!hasPass)
+})
+
+test('a slow test that failed or never ran is named, and only passes are counted', () => {
+  const results = [
+    { name: 'a', entry: { result: 'passed', release: '0.10.0' } },
+    { name: 'b', entry: { result: 'passed', release: '0.9.0' } },
+    { name: 'c', entry: { result: 'failed', release: '0.8.0', reason: 'a case' } },
+    { name: 'd', entry: undefined },
+  ]
+  expect(slowTestSentence(results)).toMatch(/^2 of 4 .* 0.9.0 to 0.10.0\. \*\*Failed:\*\* `c`\. Not run: `d`\.\n$/)
+  expect(slowTestTable(results)).toContain('| `c` | **failed** with 0.8.0 | a case |\n| `d` | not run |')
+})
