@@ -2,7 +2,14 @@ import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { ciliumKinds } from '../cluster/cilium.ts'
 import { balancerKinds, controllerRuns } from '../cluster/load-balancer.ts'
 import { due } from '../cluster/schedule.ts'
-import type { Answer, ApiRequest, ClusterState, NodeState } from '../cluster/state.ts'
+import {
+  type Answer,
+  type ApiRequest,
+  type ClusterState,
+  isReached,
+  kubeletLives,
+  type NodeState,
+} from '../cluster/state.ts'
 import { rawAnswer } from './raw.ts'
 import { objectsOf } from './views.ts'
 
@@ -62,7 +69,7 @@ function merged(target: unknown, patch: unknown): unknown {
   return result
 }
 
-function remove(state: ClusterState, kind: string, name: string, namespace?: string): void {
+function remove(state: ClusterState, kind: string, name: string, namespace?: string, isForced = false): void {
   const key = keyOf(kind, name, namespace)
   // The API answers at once, and deletes the kind's objects first.
   if (kind === 'CustomResourceDefinition') {
@@ -73,7 +80,10 @@ function remove(state: ClusterState, kind: string, name: string, namespace?: str
   const ofAgent = kind === 'Pod' ? /^cilium-(\d+)-(.+)$/.exec(name) : null
   if (ofAgent) {
     const [, serial, node = ''] = ofAgent
-    if (`${state.cilium.agents[node]?.serial}` === serial) delete state.cilium.agents[node]
+    const [agent, host] = [state.cilium.agents[node], state.nodes[node]]
+    if (`${agent?.serial}` !== serial) return
+    if (isForced || (kubeletLives(host) && isReached(host))) delete state.cilium.agents[node]
+    else agent.terminating = true
     return
   }
   if (kind === 'DaemonSet' && name === 'cilium') state.cilium.withoutAgents = true
@@ -84,7 +94,8 @@ function remove(state: ClusterState, kind: string, name: string, namespace?: str
   // A HelmChart is kept by its controller until the release is uninstalled.
   if (kind === 'HelmChart' || hasFinalizers(object)) {
     const deletionTimestamp = object.metadata.deletionTimestamp ?? new Date(state.nowMs).toISOString()
-    const metadata = { ...object.metadata, deletionTimestamp, deletionGracePeriodSeconds: 0 }
+    const own = kind === 'HelmChart' && { finalizers: ['wrangler.cattle.io/on-helm-chart-remove'] }
+    const metadata = { ...own, ...object.metadata, deletionTimestamp, deletionGracePeriodSeconds: 0 }
     state.objects[key] = { ...object, metadata }
   } else delete state.objects[key]
 }
@@ -110,8 +121,19 @@ function patchNode(state: ClusterState, name: string, patch: unknown): Answer {
   return { kind: 'object', object: objectsOf(state, 'Node').find(({ metadata }) => metadata.name === name) ?? null }
 }
 
+/** Admission is not asked about an object that does not exist. */
+function isDenied(state: ClusterState, request: ApiRequest): boolean {
+  const { denies } = state
+  if (denies === undefined || request.verb === 'raw' || request.verb === 'list' || request.verb === 'get') return false
+  const { kind } = 'object' in request ? request.object : request
+  if (denies === 'Services' ? kind !== 'Service' : denies === 'all but Leases' && kind === 'Lease') return false
+  return 'object' in request || objectsOf(state, kind).some(({ metadata }) => metadata.name === request.name)
+}
+
 /** What a request does to the cluster, and what the API says. It must be up: that is looked at before. */
 export function serve(state: ClusterState, request: ApiRequest): Answer {
+  // A webhook's answer need not name the object.
+  if (isDenied(state, request)) return kubeError(403, 'admission webhook "policy.example.org" denied the request')
   switch (request.verb) {
     case 'raw':
       return rawAnswer(state, request.path)
@@ -165,7 +187,7 @@ export function serve(state: ClusterState, request: ApiRequest): Answer {
       const there = state.objects[keyOf(request.kind, request.name, request.namespace)]
       if (request.options !== undefined && there !== undefined && there.metadata.uid !== request.options.uid)
         return kubeError(409, `${request.kind} ${request.name} has another uid`)
-      remove(state, request.kind, request.name, request.namespace)
+      remove(state, request.kind, request.name, request.namespace, request.options?.graceSeconds === 0)
       return { kind: 'object', object: null }
     }
   }

@@ -1,6 +1,6 @@
 import type { KubeObject } from '../../../src/access/kube/api.ts'
-import { ciliumKinds, hasAgent } from '../cluster/cilium.ts'
-import { type ClusterState, hexId, type NodeState, type PodState, podKey, storedOf } from '../cluster/state.ts'
+import { ciliumKinds, hasAgent, helmJob } from '../cluster/cilium.ts'
+import { type ClusterState, hexId, isHeard, type NodeState, type PodState, podKey, storedOf } from '../cluster/state.ts'
 
 const iso = (ms: number) => new Date(ms).toISOString()
 const condition = (type: string, isTrue: boolean, message = '') => ({
@@ -10,8 +10,6 @@ const condition = (type: string, isTrue: boolean, message = '') => ({
 })
 
 function nodeObject(state: ClusterState, node: NodeState): KubeObject {
-  // Nobody has heard of it for a while: the node controller says so.
-  const isKnown = state.nowMs - node.heartbeatMs < 40_000
   return {
     apiVersion: 'v1',
     kind: 'Node',
@@ -31,7 +29,7 @@ function nodeObject(state: ClusterState, node: NodeState): KubeObject {
     },
     status: {
       conditions: [
-        condition('Ready', node.nodeReady && isKnown, node.nodeReady ? '' : 'cni plugin not initialized'),
+        condition('Ready', node.nodeReady && isHeard(state, node), node.nodeReady ? '' : 'cni plugin not initialized'),
         ...(node.role === 'server' ? [condition('EtcdIsVoter', true)] : []),
         ...(node.ciliumIsUp ? [{ ...condition('NetworkUnavailable', false), reason: 'CiliumIsUp' }] : []),
       ],
@@ -41,8 +39,12 @@ function nodeObject(state: ClusterState, node: NodeState): KubeObject {
   }
 }
 
-function podObject(pod: PodState): KubeObject {
-  const { ip, ready } = pod.status
+const isUnheard = (state: ClusterState, name: string): boolean =>
+  name in state.nodes && !isHeard(state, state.nodes[name])
+
+function podObject(state: ClusterState, pod: PodState): KubeObject {
+  const { ip } = pod.status
+  const ready = pod.status.ready && !isUnheard(state, pod.node)
   return {
     apiVersion: 'v1',
     kind: 'Pod',
@@ -90,8 +92,31 @@ function leases(state: ClusterState): KubeObject[] {
   ]
 }
 
+const crashing = (name: string) => ({
+  name,
+  restartCount: 5,
+  state: { waiting: { reason: 'CrashLoopBackOff' } },
+  lastState: { terminated: { reason: 'Error', exitCode: 1 } },
+})
+
+/** Only while it fails: one that works is over before anybody looks. */
+function helmPods(state: ClusterState): KubeObject[] {
+  const job = state.helmFails && helmJob(state)
+  if (!job) return []
+  const metadata = {
+    name: `helm-${job}-cilium-1`,
+    namespace: 'kube-system',
+    uid: `uid-of-helm-${job}`,
+    labels: { 'helmcharts.helm.cattle.io/chart': 'cilium' },
+    ownerReferences: [{ kind: 'Job', name: `helm-${job}-cilium` }],
+  }
+  const spec = { nodeName: 's1', hostNetwork: true, containers: [{ ports: [] }] }
+  const status = { phase: 'Running', conditions: [condition('Ready', false)], containerStatuses: [crashing('helm')] }
+  return [{ apiVersion: 'v1', kind: 'Pod', metadata, spec, status }]
+}
+
 function agentPods(state: ClusterState): KubeObject[] {
-  return Object.entries(state.cilium.agents).map(([node, { serial, stage, ready }]) => ({
+  return Object.entries(state.cilium.agents).map(([node, { serial, stage, ready, terminating }]) => ({
     apiVersion: 'v1',
     kind: 'Pod',
     metadata: {
@@ -100,9 +125,15 @@ function agentPods(state: ClusterState): KubeObject[] {
       uid: `uid-of-cilium-${serial}-${node}`,
       labels: { 'k8s-app': 'cilium', 'app.kubernetes.io/part-of': 'cilium' },
       annotations: stage === '' ? {} : { 'cni-migrate.io/stage': stage },
+      ...(terminating && { deletionTimestamp: iso(state.nowMs) }),
     },
     spec: { nodeName: node, hostNetwork: true, containers: [{ ports: [] }] },
-    status: { phase: 'Running', podIP: state.nodes[node]?.address, conditions: [condition('Ready', ready)] },
+    status: {
+      phase: 'Running',
+      podIP: state.nodes[node]?.address,
+      conditions: [condition('Ready', ready && !isUnheard(state, node))],
+      ...(state.nodes[node]?.agentCrashes && { containerStatuses: [crashing('cilium-agent')] }),
+    },
   }))
 }
 
@@ -119,7 +150,7 @@ function daemonSets(state: ClusterState): KubeObject[] {
       spec: { updateStrategy: { type: settings.strategy } },
       status: {
         desiredNumberScheduled: Object.values(state.nodes).filter((node) => hasAgent(state, node)).length,
-        numberReady: all.filter(({ ready }) => ready).length,
+        numberReady: Object.keys(agents).filter((node) => agents[node].ready && !isUnheard(state, node)).length,
         updatedNumberScheduled: all.filter(({ template }) => template === settings.template).length,
         observedGeneration: observed,
       },
@@ -170,7 +201,7 @@ export function objectsOf(state: ClusterState, kind: string): KubeObject[] {
     case 'Node':
       return Object.values(state.nodes).map((node) => nodeObject(state, node))
     case 'Pod':
-      return [...state.pods.map(podObject), ...agentPods(state), ...stored]
+      return [...state.pods.map((pod) => podObject(state, pod)), ...agentPods(state), ...helmPods(state), ...stored]
     case 'Lease':
       return [...stored, ...leases(state)]
     case 'DaemonSet':

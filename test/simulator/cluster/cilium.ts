@@ -4,7 +4,7 @@ import { parseYaml } from '../../../src/base/yaml-text.ts'
 import { defaultConfDir, putFile, putLink, removeLink } from './k3s.ts'
 import { ensureRule, freshChain, tableOf } from './netfilter.ts'
 import { replaceEach, replaceRoute, routeTo } from './routes.ts'
-import type { AgentSettings, ClusterState, NodeState } from './state.ts'
+import { type AgentSettings, type ClusterState, isHeard, type NodeState } from './state.ts'
 
 export function agentSettings(values: string): AgentSettings {
   const read = parseYaml(values) as {
@@ -78,6 +78,32 @@ export const hasAgent = ({ cilium: { release, withoutAgents } }: ClusterState, {
   release !== null &&
   !withoutAgents &&
   Object.entries(release.settings.nodeSelector).every(([key, value]) => labels[key] === value)
+
+/** What K3s' helm controller has a Job for, until that has succeeded. */
+export function helmJob({ objects, cilium: { release } }: ClusterState): 'install' | 'delete' | null {
+  const chart = objects['HelmChart kube-system/cilium']
+  if (chart === undefined) return null
+  if (chart.metadata.deletionTimestamp !== undefined) return 'delete'
+  const { version, valuesContent } = chart.spec as { version?: string; valuesContent?: string }
+  return release !== null && valuesContent === release.values && version === release.version ? null : 'install'
+}
+
+const notReadyTaint = { key: 'node.cilium.io/agent-not-ready', effect: 'NoSchedule' }
+
+/**
+ * The operator keeps new pods off a node whose agent is not ready (operator/watchers/node_taint.go). The taint outlasts the
+ * operator. An agent that only restarts is too quick for it here.
+ */
+export function taintUnready(state: ClusterState, node: NodeState): void {
+  const { agents, operatorReady, withoutOperator } = state.cilium
+  const agent = agents[node.name]
+  if (!agent || operatorReady === 0 || withoutOperator) return
+  const { taints = [] } = node
+  const others = taints.filter(({ key }) => key !== notReadyTaint.key)
+  if (node.agentCrashes || (node.agentHeld && !agent.ready) || !isHeard(state, node))
+    node.taints = [...others, notReadyTaint]
+  else if (agent.ready && others.length < taints.length) node.taints = others
+}
 
 export const configKey = 'ConfigMap kube-system/cilium-config'
 

@@ -4,6 +4,7 @@ import {
   configKey,
   configOf,
   hasAgent,
+  helmJob,
   putOthersAside,
   recordKey,
   releaseRecord,
@@ -12,6 +13,7 @@ import {
   settingsOn,
   startAgent,
   syncRoutes,
+  taintUnready,
 } from './cilium.ts'
 import { fireGuard, rebootGuard, repairCut } from './guard.ts'
 import { switchNow } from './handover.ts'
@@ -62,6 +64,7 @@ export function reconcile(state: ClusterState): void {
   if (!isApiUp) state.control.led = false
   else if (!state.control.led) due(state, 'lead', 3_000, 15_000)
   if (state.control.led) reconcileChart(state)
+  if (isApiUp) for (const node of Object.values(state.nodes)) taintUnready(state, node)
   reconcileBalancers(state)
   const podsOf = Map.groupBy(state.pods, ({ node }) => node)
   for (const node of Object.values(state.nodes))
@@ -84,12 +87,8 @@ function reconcileUnit(state: ClusterState, node: NodeState, isApiUp: boolean): 
 }
 
 function reconcileChart(state: ClusterState): void {
-  const chart = state.objects['HelmChart kube-system/cilium']
-  const release = state.cilium.release
-  const spec = chart?.spec as { version?: string; valuesContent?: string } | undefined
-  const isWanted = chart !== undefined && chart.metadata.deletionTimestamp === undefined
-  const isApplied = release !== null && spec?.valuesContent === release.values && spec.version === release.version
-  if (chart !== undefined && !(isWanted && isApplied)) due(state, 'helm', 2_000, 15_000)
+  const { release } = state.cilium
+  if (helmJob(state) !== null && !state.helmFails) due(state, 'helm', 2_000, 15_000)
   if (release === null || state.cilium.withoutAgents) return
   if (state.cilium.observed < state.cilium.generation) due(state, 'observe', 300, 800)
   if (state.cilium.operatorReady === 0) due(state, 'operator', 3_000, 6_000)
@@ -100,15 +99,17 @@ function reconcileNode(state: ClusterState, node: NodeState, pods: readonly PodS
   const agent = agents[node.name]
   const isWanted = hasAgent(state, node)
   if (isApiUp) {
-    if (!isWanted && agent) due(state, `agent-gone:${node.name}`, 500, 2_000)
+    if (agent && (!isWanted || agent.terminating)) due(state, `agent-gone:${node.name}`, 500, 2_000)
     if (isWanted && release !== null && observed === generation) {
       const { template, strategy } = release.settings
       // One at a time once it is there: maxUnavailable is 1. With another strategy only who is deleted comes back otherwise.
       const mayRoll = strategy === 'RollingUpdate' && Object.values(agents).every((one) => one.ready)
       if (agent && agent.template !== template && mayRoll) agent.ready = false
-      if (!agent) due(state, `agent:${node.name}`, 4_000, 8_000)
+      // A pod that is not ready is replaced at once.
+      const isOutdated = node.agentCrashes && strategy === 'RollingUpdate' && agent?.template !== template
+      if (!agent || isOutdated) due(state, `agent:${node.name}`, 4_000, 8_000)
     }
-    if (isWanted && agent && !agent.ready) due(state, `agent:${node.name}`, 4_000, 8_000)
+    if (isWanted && agent && !agent.ready && !node.agentCrashes) due(state, `agent:${node.name}`, 4_000, 8_000)
   }
   node.nodeReady = networkInForce(node) !== null
   collectDead(state, node)
@@ -146,7 +147,7 @@ export function happen(state: ClusterState, key: string): void {
   else if (what === 'operator' && state.cilium.release !== null && state.control.led && !state.cilium.withoutAgents) {
     state.cilium.operatorReady = Math.min(2, Object.keys(state.nodes).length)
     state.cilium.kinds = [...new Set([...state.cilium.kinds, ...Object.keys(ciliumKinds)])]
-  } else if (what === 'helm' && state.control.led) runHelm(state)
+  } else if (what === 'helm' && state.control.led && !state.helmFails) runHelm(state)
 }
 
 function runHelm(state: ClusterState): void {
@@ -192,6 +193,7 @@ function ofNode(state: ClusterState, what: string, node: NodeState): void {
   if (what === 'active' && unit.phase === 'starting') whenReady(state, node)
   if (what === 'lost' && unit.phase === 'active' && !hasQuorum(state)) end(node, 'auto-restart')
   if (!kubeletLives(node)) return
+  if (what === 'agent-gone' && state.cilium.agents[node.name]?.terminating) delete state.cilium.agents[node.name]
   if (what === 'agent-gone' && !hasAgent(state, node)) {
     delete state.cilium.agents[node.name]
     delete state.cilium.enforcing[node.name]
@@ -211,6 +213,13 @@ function runAgent(state: ClusterState, node: NodeState): void {
   const { release, agents } = state.cilium
   if (release === null || !hasAgent(state, node)) return
   if (node.agentHeld || !isReached(node) || apiServers(state).length === 0) return
+  if (node.agentCrashes) {
+    // Its pod is there. It makes nothing on the node, and what an earlier agent made stays.
+    const { stage, template } = release.settings
+    const serial = ++state.lastId
+    agents[node.name] = { stage, template, serial, ready: false, native: false, carries: false, exclusiveIn: null }
+    return
+  }
   const routing = routingNow(state)
   if (routing === null) return
   const former = agents[node.name]
@@ -257,7 +266,8 @@ function whenReady(state: ClusterState, node: NodeState): void {
   const runs = node.role === 'server' ? node.begunWith : agentSettingsFrom(state)
   const isPossible = node.role === 'server' ? hasQuorum(state) && memberVotes(state, node) : runs !== null
   if (!isPossible || runs === null) return
-  if (runs.flannel && portIsTaken(node)) end(node, 'auto-restart')
+  // K3s also ends when flannel can't write /run/flannel/subnet.env (pkg/agent/flannel/flannel.go).
+  if (runs.flannel && (portIsTaken(node) || node.runFull)) end(node, 'auto-restart')
   else {
     becomeActive(state, node, runs)
     const { exclusiveIn = null, ready = false } = state.cilium.agents[node.name] ?? {}
@@ -278,6 +288,7 @@ export function start(state: ClusterState, node: NodeState): void {
   node.unit.sinceMs = state.nowMs
   node.etcdSinceMs = null
   node.begunWith = node.role === 'server' ? serverSettings(node) : null
+  if (node.k3sFails) end(node, 'auto-restart')
 }
 
 /**
@@ -303,14 +314,14 @@ export function cutOff(state: ClusterState, node: NodeState, forMs: number): voi
   due(state, `plugged-in:${node.name}`, forMs / state.pace)
 }
 
-/** The power fails: what lies in memory is gone, what lies on disk stays. */
+/** The power fails: what lies in memory is gone, what lies on disk stays. `Infinity`: until `powerOn`. */
 export function powerOff(state: ClusterState, node: NodeState, forMs: number): void {
   if (!node.powered) return
   node.powered = false
   repairCut(state, node)
   node.etcdSinceMs = null
   node.unit.phase = 'inactive'
-  due(state, `power-on:${node.name}`, forMs / state.pace)
+  if (Number.isFinite(forMs)) due(state, `power-on:${node.name}`, forMs / state.pace)
   const ofBoot = state.boot[node.name]
   node.links = structuredClone(ofBoot?.links ?? [])
   node.routes = [...(ofBoot?.routes ?? [])]
@@ -318,8 +329,10 @@ export function powerOff(state: ClusterState, node: NodeState, forMs: number): v
   node.tables = structuredClone(ofBoot?.tables ?? [])
   node.ipsets = structuredClone(ofBoot?.ipsets ?? [])
   node.units = []
+  delete node.runFull
   // Policy maps are in the kernel's memory.
   delete state.cilium.opened[node.name]
+  delete node.handover?.staleNote
   if (node.handover) node.handover = { ...node.handover, network: null, proposal: null, switches: [] }
   rebootGuard(node, state.nowMs + forMs)
   for (const sandbox of node.sandboxes) {
@@ -332,7 +345,7 @@ export function powerOff(state: ClusterState, node: NodeState, forMs: number): v
   if (agent) agent.ready = false
 }
 
-function powerOn(state: ClusterState, node: NodeState): void {
+export function powerOn(state: ClusterState, node: NodeState): void {
   node.powered = true
   node.boots += 1
   node.bootedMs = state.nowMs

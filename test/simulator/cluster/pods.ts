@@ -92,10 +92,10 @@ function joinCilium(state: ClusterState, node: NodeState, sandbox: Sandbox): voi
 /** The plugin of a move in place gives a new pod its endpoint. */
 const isPluggedIn = (node: NodeState): boolean => networkInForce(node) === 'flannel' && adoptingConflist in node.files
 
-/** A new sandbox on the network that is in force. False: there is none yet, or its agent does not run. */
+/** A new sandbox on the network that is in force. False: there is none yet, its agent does not run, or containerd has no room. */
 export function makeSandbox(state: ClusterState, node: NodeState, pod: PodState): boolean {
   const network = pod.hostNetwork ? 'host' : networkInForce(node)
-  if (network === null) return false
+  if (network === null || node.runFull || node.diskFull) return false
   const handover = network === 'flannel' && isPluggedIn(node) ? node.handover : undefined
   if ((handover?.network ?? network) === 'cilium' && !state.cilium.agents[node.name]?.ready) return false
   const names = (plugin: string) => node.files[`${confDirOf(node)}/05-cilium.conflist`]?.text.includes(plugin)

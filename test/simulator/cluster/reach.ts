@@ -125,7 +125,7 @@ interface ServiceSpec {
 }
 
 /** Cilium serves Services to its own pods; the node and all others need kube-proxy's rules, or Cilium in its place. */
-const isServed = ({ node, sandbox }: End): boolean =>
+export const isServed = ({ node, sandbox }: End): boolean =>
   sandbox?.network === 'cilium' || node.ciliumServes || chainOf(tableOf(node, 'nat'), 'KUBE-SERVICES') !== undefined
 
 /** Backends of a Service; who serves it goes on with what it knew while the API is down. */

@@ -37,6 +37,10 @@ export interface ClusterState extends RandomState {
     renewedMs: number
   }
   cilium: CiliumState
+  /** helm's Job fails before it changes anything. */
+  helmFails?: true
+  /** Which of our writes the API's admission denies. */
+  denies?: 'Services' | 'all but Leases' | 'all'
 }
 
 export type WorldEvent = { atMs: number } & (
@@ -46,7 +50,7 @@ export type WorldEvent = { atMs: number } & (
   | { kind: 'reply'; reply: number; answer: Answer }
 )
 
-export interface SentCommand extends Pick<Command, 'mode' | 'timeoutMs'> {
+export interface SentCommand extends Pick<Command, 'mode' | 'timeoutMs' | 'needsProgram'> {
   argv: readonly string[]
   stdin: string
 }
@@ -177,6 +181,8 @@ export interface HandoverState {
   committed: boolean
   /** This and what follows is gone after a power-off. */
   network: Network | null
+  /** What its file still says, after a switch that it could not note. */
+  staleNote?: Network
   proposal: { network: Network; untilMs: number } | null
   /** Those that wait for their moment, soonest first. */
   switches: { network: Network; atMs: number }[]
@@ -199,6 +205,13 @@ export interface NodeState {
   joinedMs?: number
   clockSkewMs: number
   diskFull: boolean
+  /** The nodes' program is not on its disk. That shows only while the disk is full: else it is sent. */
+  lacksProgram?: true
+  runFull?: true
+  /** K3s ends as soon as it is started. */
+  k3sFails?: true
+  /** So does Cilium's agent. */
+  agentCrashes?: true
   /** Until then its etcd member has no connection to its peers. */
   etcdLagsUntilMs: number
   /** When its etcd member was started; null: it does not run. */
@@ -283,6 +296,8 @@ export interface AgentState extends Pick<AgentSettings, 'stage' | 'template'> {
   /** The directory in which it puts CNI configurations of others out of the way. */
   exclusiveIn: string | null
   ready: boolean
+  /** Its pod was deleted, and no kubelet has heard of that. It runs on. */
+  terminating?: true
 }
 
 export interface CiliumState {
@@ -320,6 +335,13 @@ export const isReached = (node: NodeState): boolean => node.powered && node.cutO
 
 /** K3s' containerd, kubelet and the rest of it that serves the node. */
 export const kubeletLives = (node: NodeState): boolean => node.powered && node.unit.phase === 'active'
+
+/** The node controller has heard of it lately. If not, it marks the node and its pods as not ready. */
+export const isHeard = ({ nowMs }: ClusterState, node: NodeState): boolean => nowMs - node.heartbeatMs < unheardMs
+export const unheardMs = 40_000
+
+/** Which network the node says that it is on. */
+export const notedNetwork = (handover: HandoverState): Network | null => handover.staleNote ?? handover.network
 
 export const hexId = (number: number): string => (number * 0x9e3779b1).toString(16).padStart(64, '0')
 

@@ -15,6 +15,8 @@ export interface Ended {
 export const said = (stdout: string, tookMs = 5): Ended => ({ code: 0, stdout, stderr: '', tookMs })
 export const failed = (stderr: string, code = 1): Ended => ({ code, stdout: '', stderr, tookMs: 5 })
 export const noSpace = failed('No space left on device')
+/** systemd keeps transient units in /run. */
+export const noUnit = failed('Failed to start transient service unit: No space left on device')
 
 /** One command of the node: what it does to the cluster, and what it says. */
 export type Handler = (

@@ -1,7 +1,7 @@
 import { due } from '../cluster/schedule.ts'
 import type { GuardOfNode, NodeState } from '../cluster/state.ts'
 import { copyOf } from '../copy.ts'
-import { failed, type Handler, noSpace, said } from './answer.ts'
+import { failed, type Handler, noSpace, noUnit, said } from './answer.ts'
 import { mkdirs, removeEmpty, removeTree } from './files.ts'
 
 const hasFired = failed('', 95)
@@ -21,6 +21,7 @@ const armGuard: Handler = (state, node, { args }) => {
   if (isRenewed) guard.firesAtMs = firesAtMs
   else {
     if (node.diskFull) return noSpace
+    if (node.runFull) return noUnit
     mkdirs(node, folder)
     node.files[`${folder}/armed`] = { text: '', mode: 0o600 }
     const saved = copyOf({ links: node.links, tables: node.tables, ipsets: node.ipsets, rules: node.rules })

@@ -1,7 +1,7 @@
 import { probeRequests } from '../../../src/cluster/probes/requests.ts'
 import { attempt } from '../cluster/reach.ts'
 import { type ClusterState, isReached, type NodeState } from '../cluster/state.ts'
-import { answered, carryingOut, type Handler, noSpace, said } from './answer.ts'
+import { answered, carryingOut, type Handler, noSpace, noUnit, said } from './answer.ts'
 import { mkdirs, removeEmpty, removeTree } from './files.ts'
 
 const stopProbe: Handler = (_state, node, { args: [folder = '', unit = ''] }) => {
@@ -25,6 +25,7 @@ const udpPorts = new WeakMap<NodeState, number[]>()
 const requested = carryingOut(probeRequests, {
   'follow-targets'(_state, node, { folder, unit, targets }) {
     if (node.diskFull) return noSpace
+    if (node.runFull && !node.units.includes(unit)) return noUnit
     mkdirs(node, folder)
     node.files[`${folder}/order`] = { text: JSON.stringify(targets), mode: 0o600 }
     node.files[`${folder}/results`] ??= { text: '', mode: 0o600 }

@@ -18,6 +18,8 @@ const systemctl: Handler = (state, node, { args }) => {
   const [verb, ...rest] = args
   const unit = rest.at(-1)
   if (verb === 'daemon-reload') {
+    if (node.runFull)
+      return failed('Failed to reload daemon: Refusing to reload, not enough space available on /run/systemd.')
     node.unit.words = execWords(node.files[unitFile(node)]?.text ?? '')
     return said('', 200)
   }

@@ -1,5 +1,5 @@
 import type { ClusterState, NodeState, SentCommand } from '../cluster/state.ts'
-import type { Ended, Handler } from './answer.ts'
+import { type Ended, failed, type Handler } from './answer.ts'
 import { factScripts } from './facts.ts'
 import { filePrograms, fileScripts } from './files.ts'
 import { flowScripts } from './flows.ts'
@@ -24,6 +24,8 @@ const allPrograms: Readonly<Record<string, Handler>> = { ...filePrograms, ...pro
 
 /** A command on a simulated node. What it does not know it refuses loudly: that is a fault of the simulator. */
 export function runCommand(state: ClusterState, node: NodeState, command: SentCommand): Ended {
+  if (command.needsProgram && node.lacksProgram && node.diskFull)
+    return failed('the program in /var/lib/rancher/k3s/data/cni-migrate has a wrong SHA-256. Is that disk full?')
   const call = recognise(command)
   if (call.kind === 'torn')
     return { code: 2, stdout: '', stderr: 'sh: Syntax error: end of file unexpected', tookMs: 5 }

@@ -113,9 +113,11 @@ export class OperatorProcess {
     if (this.#refused.has(node))
       throw new HostKeyError(`${node}: the host key is not the one that is known`, { host: node })
     const stdin = typeof command.stdin === 'string' ? command.stdin : Buffer.from(command.stdin ?? '').toString('utf8')
-    const { argv, mode, timeoutMs } = command
+    const { argv, mode, timeoutMs, needsProgram } = command
     if (mode !== 'read') simulation.sent(this, node, describeCommand({ argv, stdin }), [...argv, stdin])
-    const waiting = this.wait((reply) => simulation.sendCommand(node, { argv, mode, timeoutMs, stdin }, reply))
+    const waiting = this.wait((reply) =>
+      simulation.sendCommand(node, { argv, mode, timeoutMs, needsProgram, stdin }, reply),
+    )
     this.instant()
     const answer = await waiting
     if (answer.kind === 'unreachable') throw new UnreachableError(`${node}: ${answer.reason}`, { host: node })

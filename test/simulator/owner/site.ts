@@ -1,6 +1,6 @@
 /** A cluster, and its owner's machine with the inventory and all runs. */
 
-import { MigrateError } from '../../../src/base/errors.ts'
+import { exitCodes, InputError, MigrateError } from '../../../src/base/errors.ts'
 import { stepNamed } from '../../../src/cluster/stages/step-named.ts'
 import { resume } from '../../../src/engine/execute.ts'
 import { toRollBack } from '../../../src/engine/next-commands.ts'
@@ -12,8 +12,10 @@ import { admit } from '../../../src/run/jobs.ts'
 import { isInPlace, isUnderWay, readForPlan } from '../../../src/run/open-run.ts'
 import { type Choice, choose, planFrom } from '../../../src/run/planning.ts'
 import { resumeMove } from '../../../src/run/take-over-plan.ts'
+import { copyOf } from '../copy.ts'
 import { contextOf, type RunOf, readerOf, unattended } from '../operator/context.ts'
 import { type Disk, emptyDisk } from '../operator/disk.ts'
+import { Killed } from '../operator/process.ts'
 import { type Alter, runState, unaltered } from '../play.ts'
 import type { Simulation } from '../simulation.ts'
 import { takeOver } from '../take-over.ts'
@@ -51,23 +53,31 @@ export class Site {
   }
 
   fork(): Site {
-    const runs = this.runs.map((run) => ({ ...run, disk: structuredClone(run.disk) }))
+    const runs = this.runs.map((run) => ({ ...run, disk: copyOf(run.disk) }))
     return Object.assign(new Site(this.simulation.fork(), this.inventory), { runs, saved: this.saved })
   }
 
   /** @param line what follows `migrate`. @returns null, or the error with its advice */
   async type(line: string): Promise<string | null> {
+    return (await this.exit(line)).error
+  }
+
+  /** The same with its exit code, which a killed command lacks. */
+  async exit(line: string): Promise<{ code: number | 'killed'; error: string | null }> {
     const [verb, word] = line.split(' ')
     const flags = Object.fromEntries([...line.matchAll(/--(\S+) (\S+)/g)].map(([, key, value]) => [key, value]))
     const { runbook, until, ...options } = flags
     try {
       if (verb === 'run') await this.#run(word === 'plan.json' ? this.saved : await this.plan(runbook, options), until)
       else if (verb === 'verify') await this.#verify()
-      else return await this.#goOn(verb, until, flags.to)
-      return null
+      else await this.#goOn(verb, until, flags.to)
+      return { code: exitCodes.done, error: null }
     } catch (error) {
-      if (error instanceof StoppedError && error.message.endsWith('as asked')) return null
-      if (error instanceof MigrateError) return `${error.message}\nnext: ${error.context.next}`
+      if (error instanceof StoppedError && error.message.endsWith('as asked'))
+        return { code: error.exitCode, error: null }
+      if (error instanceof MigrateError)
+        return { code: error.exitCode, error: `${error.message}\nnext: ${error.context.next}` }
+      if (error instanceof Killed) return { code: 'killed', error: 'killed' }
       throw error
     }
   }
@@ -107,7 +117,7 @@ export class Site {
     const hasOtherNodes = verb === 'resume' ? more !== 0 : more < 0
     if (!run || (hasOtherNodes && isInPlace(run.of.plan) && isUnderWay(run.state))) {
       const taken = await takeOver(this.simulation, {}, this.inventory)
-      if (taken === null) return 'there is no such run'
+      if (taken === null) throw new InputError('there is no such run')
       run = { of: taken.run, disk: this.simulation.disk, alter: taken.breaking, state: await runState(this.simulation) }
       this.runs = [run]
     }
@@ -116,7 +126,6 @@ export class Site {
         ? resumeMove(context, run.state, until)
         : rollback(context, to === undefined ? null : stepNamed(run.of.plan.steps, to)),
     )
-    return null
   }
 
   #work({ of, disk, alter }: Run, work) {
@@ -125,7 +134,9 @@ export class Site {
     return this.#process((process) => work(altered(contextOf(process, of, disk, unattended('stop')))))
   }
 
-  #process(work) {
-    return this.simulation.drive(() => this.simulation.process('alice', work))
+  async #process(work) {
+    const end = await this.simulation.drive(() => this.simulation.process('alice', work))
+    if (end === 'killed') throw new Killed()
+    return end
   }
 }
