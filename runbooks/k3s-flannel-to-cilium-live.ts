@@ -43,6 +43,7 @@ export const flannelToCiliumLive = defineRunbook({
       builtin['node-config'](),
     ]),
     phase('policies-off', 'Policies off', [
+      builtin['services-kept'](),
       onRollback['policies-off-agents-back'](),
       onRollback['policies-off-servers-back'](),
       builtin['policies-off-flags'](),
@@ -70,6 +71,7 @@ export const flannelToCiliumLive = defineRunbook({
       builtin['flannel-off-flags'](),
       builtin['flannel-off-servers'](),
       builtin['flannel-off-agents'](),
+      builtin['services-released'](),
     ]),
     phase('clean', 'Clean', [builtin['flannel-rules'](), builtin['flannel-files'](), builtin['former-cni']()]),
     phase('policies', 'Policies on', [

@@ -48,6 +48,8 @@ export interface TaskContext {
    * shown by `status` and the report. A `key` is recorded once in a run.
    */
   note(key: string, message: string): Promise<void>
+  /** The task is part of a rollback. */
+  readonly isRollback?: true
   /** Only in a rollback that goes on while nodes are down: these nodes. Nothing may be sent to them. */
   readonly down?: readonly Target[]
   /** The tasks that run at the same time. They all get the same object. Absent outside a step's own changes. */

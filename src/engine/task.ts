@@ -72,6 +72,7 @@ export async function runTask<Facts, World>(
       emit({ kind: 'task-said', stepId, target, message, ...(limitMs > timeoutMs && { remainingMs: remainingMs() }) })
     },
     note: (key, message) => note(session, { stepId, target }, key, message),
+    ...(session.state().direction === 'rollback' && { isRollback: true }),
     ...(down.length > 0 && { down }),
     ...(wave && { wave }),
   }

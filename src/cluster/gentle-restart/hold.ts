@@ -3,12 +3,14 @@
  * It sends nothing while no task is at work. The nodes' side is node-program/internal/handover/hold.go.
  */
 import { ReconnectedError } from '../../access/ssh/errors.ts'
+import { duration } from '../../base/duration.ts'
 import { MigrateError } from '../../base/errors.ts'
 import { within } from '../../base/within.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { tell } from '../in-place/program.ts'
 import type { Given, HeldPod } from '../in-place/requests.ts'
+import { briefMs, tryToRead } from '../steps/briefly.ts'
 import type { World } from '../steps/world.ts'
 import { nodesThatMustKnow } from './must-know.ts'
 import { type Pause, RolloutPause } from './rollout-pause.ts'
@@ -28,6 +30,8 @@ interface Waiting extends HeldPod {
   identities: Map<string, number>
   /** They hold nobody up. If they are down, their pods are lost anyway. */
   silent: Set<string>
+  /** By node: since when it has been asked without showing a working agent and K3s. */
+  doubts: Map<string, number>
   /** Whether it is the new pod of a rollout. null: not known yet. */
   isSuccessor: boolean | null
   /** The pause of rollouts in which it came. No later one holds it. */
@@ -45,6 +49,9 @@ export class Hold {
   private kube: Facts['kube']
   private mustKnow: ReturnType<typeof nodesThatMustKnow> | null = null
   private nodes: readonly string[] = []
+  private isRollback = false
+  /** The nodes that failed to hold in a rollback. It does not try them again. */
+  private readonly givenUp = new Set<string>()
   private readonly tasks = new Set<{ signal: AbortSignal }>()
   /** An error that is no node's fault. */
   private fault: { error: unknown } | null = null
@@ -77,27 +84,41 @@ export class Hold {
   }
 
   /** Pods are held before the work begins. */
-  async during<Result>(nodes: readonly string[], signal: AbortSignal, work: () => Promise<Result>): Promise<Result> {
-    const task = { signal }
-    this.nodes = nodes
-    this.tasks.add(task)
+  async during<Result>(nodes: readonly string[], task: TaskContext, work: () => Promise<Result>): Promise<Result> {
+    const own = { signal: task.signal }
+    this.isRollback = task.isRollback === true
+    this.nodes = nodes.filter((node) => !this.givenUp.has(node))
+    this.tasks.add(own)
     try {
       await this.updateFacts()
-      await Promise.all(nodes.map((node) => this.serving.get(node) ?? this.begin(node)))
+      await Promise.all(
+        this.nodes.map(async (node) => {
+          const begun = await tryToRead(this.world, task, this.serving.get(node) ?? this.begin(node))
+          if ('why' in begun) this.giveUp(node, begun.why)
+        }),
+      )
       const result = await work()
       if (this.fault !== null) throw this.fault.error
       return result
     } finally {
-      this.tasks.delete(task)
+      this.tasks.delete(own)
     }
   }
 
   /** For when every agent knows all pods. */
-  async lift(): Promise<void> {
+  async lift(task: TaskContext): Promise<void> {
     if (this.isActive) return
-    await Promise.all(this.nodes.map((node) => this.request(node, { forMs: 0, waitMs: 0, released: [] })))
+    const lifted = this.nodes.map((node) => this.request(node, { forMs: 0, waitMs: 0, released: [] }))
+    await tryToRead(this.world, task, Promise.all(lifted))
     // Their requests have ended, and must not be taken for a hold.
     this.serving.clear()
+  }
+
+  /** Pods that wait there start when the lease ends. */
+  private giveUp(node: string, why: string): void {
+    this.failed.set(node, why)
+    this.givenUp.add(node)
+    this.nodes = this.nodes.filter((other) => other !== node)
   }
 
   private get isActive(): boolean {
@@ -136,6 +157,8 @@ export class Hold {
   /** @returns the pods that wait */
   private async request(node: string, given: Given<'hold'>): Promise<HeldPod[] | null> {
     const answer = await this.answerOf(node, () => tell(this.world, node, 'hold', given, given.waitMs + timeoutMs))
+    const why = this.failed.get(node)
+    if (answer === null && this.isRollback && why !== undefined) this.giveUp(node, why)
     if (answer === null) return null
     if (answer.longestWaitMs > this.longest.ms) this.longest = { ms: answer.longestWaitMs, node }
     return answer.waiting.slice(0, mostHeld)
@@ -172,7 +195,8 @@ export class Hold {
   }
 
   private arrived(pod: HeldPod): Waiting {
-    return { ...pod, identities: new Map(), silent: new Set(), isSuccessor: null, pause: this.rollouts.current }
+    const pause = this.rollouts.current
+    return { ...pod, identities: new Map(), silent: new Set(), doubts: new Map(), isSuccessor: null, pause }
   }
 
   private classify(home: string, namespace: string, pods: readonly Waiting[]): Promise<void> {
@@ -220,11 +244,21 @@ export class Hold {
     // Every time, because a pod's identity changes with its labels.
     await askAll(() => [home])
     await askAll((pod) => this.unaware(home, pod).filter((node) => node !== home))
+    if (this.isRollback) for (const pod of pods) this.passOverSick(pod)
     return pods.filter((pod) => this.unaware(home, pod).length === 0).map(({ address }) => address)
+  }
+
+  private passOverSick(pod: Waiting): void {
+    for (const [node, sinceMs] of pod.doubts) {
+      if (this.world.clock.nowMs() - sinceMs < briefMs) continue
+      pod.silent.add(node)
+      this.failed.set(node, `its Cilium agent or its K3s was not ready for ${duration(briefMs)}`)
+    }
   }
 
   /** One question at a time to each agent, for the pods of all nodes. */
   private ask(node: string, pod: Waiting): Promise<void> {
+    if (!pod.doubts.has(node)) pod.doubts.set(node, this.world.clock.nowMs())
     const running = this.asking.get(node)
     if (running !== undefined) {
       running.pods.add(pod)
@@ -249,7 +283,10 @@ export class Hold {
         queue.clear()
         const given = { addresses: pods.map(({ address }) => address) }
         const answer = await this.answerOf(node, () => tell(this.world, node, 'identify', given, timeoutMs))
+        // A node stays Ready through a restart of K3s that goes well.
+        const isWell = answer?.isBuilt && !this.kube.nodes.some(({ name, ready }) => name === node && !ready)
         for (const [at, pod] of pods.entries()) {
+          if (isWell || answer?.identities[at]) pod.doubts.delete(node)
           const identity = answer?.identities[at]
           if (answer === null) pod.silent.add(node)
           else if (identity) pod.identities.set(node, identity)

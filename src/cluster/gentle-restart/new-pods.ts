@@ -4,12 +4,11 @@
  */
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import { duration } from '../../base/duration.ts'
-import { MigrateError } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import type { JournalEntry } from '../../engine/records.ts'
-import type { Facts } from '../facts/facts.ts'
 import { handoverOf } from '../in-place/facts.ts'
 import { tell } from '../in-place/program.ts'
+import { briefMs, tryToRead } from '../steps/briefly.ts'
 import type { ChangeBody } from '../steps/step.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
@@ -44,10 +43,12 @@ export function withoutPausedPods(world: World, kube: KubeFacts): KubeFacts {
   return { ...kube, pods: kube.pods.filter((pod) => !paused.has(pod)) }
 }
 
+const noteNotHeld = (task: TaskContext, node: string, why: string): Promise<void> =>
+  task.note(`not held ${node}`, `new pods may have started before ${node} knew them: ${why}`)
+
 async function noteWaits(world: World, all: Shared, task: TaskContext): Promise<void> {
   const { failed, longest } = all.hold
-  for (const [node, why] of failed)
-    await task.note(`not held ${node}`, `new pods may have started before ${node} knew them: ${why}`)
+  for (const [node, why] of failed) await noteNotHeld(task, node, why)
   if (longest.ms <= all.notedMs) return
   all.notedMs = longest.ms
   await task.note(
@@ -58,15 +59,12 @@ async function noteWaits(world: World, all: Shared, task: TaskContext): Promise<
 
 /** An agent is ready before its programs are, and the hold ends with this step. */
 function untilBuilt(world: World, nodes: readonly string[], task: TaskContext): Promise<void> {
-  const untilMs = world.clock.nowMs() + buildMs
+  const untilMs = world.clock.nowMs() + (task.isRollback ? briefMs : buildMs)
   const building = new Set(nodes)
   const look = async (node: string) => {
-    try {
-      if (!(await tell(world, node, 'identify', { addresses: [] }, timeoutMs)).isBuilt) return
-    } catch (error) {
-      // The hold names a node that does not answer.
-      if (!(error instanceof MigrateError)) throw error
-    }
+    const read = await tryToRead(world, task, tell(world, node, 'identify', { addresses: [] }, timeoutMs))
+    // The hold names a node that does not answer.
+    if ('answer' in read && !read.answer.isBuilt) return
     building.delete(node)
   }
   return waitFor(world, task, "Cilium's agents", async () => {
@@ -75,11 +73,25 @@ function untilBuilt(world: World, nodes: readonly string[], task: TaskContext): 
   })
 }
 
+/** Reads the API too, which the hold needs. A node that has joined may have no keeper yet. */
+async function nodesWithKeeper(world: World, nodes: readonly string[], task: TaskContext): Promise<string[]> {
+  const found = await Promise.all(
+    nodes.map(async (node) => {
+      const read = await tryToRead(world, task, world.look(['handover'], [node]))
+      if ('answer' in read) return handoverOf(read.answer, node) === null ? [] : [node]
+      await noteNotHeld(task, node, read.why)
+      return []
+    }),
+  )
+  await tryToRead(world, task, world.look(['kube'], []))
+  return found.flat()
+}
+
 /** The step, with new pods held back while it restarts something, also in a rollback. */
 export function holdingNewPods<Step extends ChangeBody>(step: Step, restarts: 'K3s' | 'agents'): Step {
   const { apply, verify, undo, actsOnlyOnRollback } = step.operation
   /** Read once for all tasks of the step, before one takes the API down. */
-  const sightings = new WeakMap<World, Promise<Facts>>()
+  const sightings = new WeakMap<World, Promise<string[]>>()
 
   async function holding<Result>(
     world: World,
@@ -88,25 +100,21 @@ export function holdingNewPods<Step extends ChangeBody>(step: Step, restarts: 'K
     isLast = false,
   ) {
     const up = world.nodes.names.filter((node) => !task.down?.includes(node))
-    const sighting = sightings.get(world) ?? world.look(['kube', 'handover'], up)
+    const sighting = sightings.get(world) ?? nodesWithKeeper(world, up, task)
     sightings.set(world, sighting)
-    const facts = await sighting.catch((error: unknown) => {
-      sightings.delete(world)
-      throw error
-    })
-    const all = shared.get(world) ?? { hold: new Hold(world, facts.kube), notedMs: 0 }
+    const nodes = (await sighting).filter((node) => up.includes(node))
+    const { kube } = await world.look([], [])
+    const all = shared.get(world) ?? { hold: new Hold(world, kube), notedMs: 0 }
     shared.set(world, all)
-    // A node that has joined may have no keeper yet.
-    const nodes = up.filter((node) => handoverOf(facts, node) !== null)
     const endsHold = isLast && restarts === 'agents'
     if (restarts === 'agents') all.hold.resumeRollouts()
     try {
-      const result = await all.hold.during(nodes, task.signal, async () => {
+      const result = await all.hold.during(nodes, task, async () => {
         const result = await work(all.hold)
         if (endsHold) await untilBuilt(world, nodes, task)
         return result
       })
-      if (endsHold) await all.hold.lift()
+      if (endsHold) await all.hold.lift(task)
       return result
     } finally {
       if (!task.signal.aborted) await noteWaits(world, all, task)

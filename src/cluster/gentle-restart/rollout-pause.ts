@@ -5,6 +5,7 @@ import { duration } from '../../base/duration.ts'
 import { MigrateError } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import { workloadTitle } from '../pods/workload.ts'
+import { briefMs, tryToRead } from '../steps/briefly.ts'
 import { firstFew } from '../steps/finding.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
@@ -37,15 +38,18 @@ export class RolloutPause {
     const { clock } = this.world
     const pause: Pause = new Set()
     this.current = pause
-    const untilMs = clock.nowMs() + patienceMs
+    const limitMs = task.isRollback ? briefMs : patienceMs
+    const untilMs = clock.nowMs() + limitMs
     let left: KubePod[] = []
     let wasRead = false
     const titles = () => firstFew([...new Set(left.map(workloadTitle))])
     await waitFor(this.world, task, 'rollouts to pause', async () => {
-      const pods = await this.pods()
-      if (pods !== null) {
+      const read = await tryToRead(this.world, task, readPods(this.world.kube))
+      if ('answer' in read) {
         wasRead = true
-        const moving = podsInMotion({ pods, services }, (node, namespace) => pause.has(`${node}/${namespace}`))
+        const moving = podsInMotion({ pods: read.answer, services }, (node, namespace) =>
+          pause.has(`${node}/${namespace}`),
+        )
         left = moving.filter(({ uid }) => !this.givenUp.has(uid))
       }
       // An API that is down from the start is not waited for: this restart may be what repairs it.
@@ -54,10 +58,10 @@ export class RolloutPause {
     if (wasRead && left.length === 0) return
     for (const { uid } of left) this.givenUp.add(uid)
     const what = wasRead
-      ? `the rollout of ${titles()} did not pause in ${duration(patienceMs)}`
+      ? `the rollout of ${titles()} did not pause in ${duration(limitMs)}`
       : 'the API did not list the pods, so a rollout may not have paused'
     await task.note(
-      `rollouts not paused ${clock.nowMs()}`,
+      `rollouts not paused ${wasRead ? clock.nowMs() : 'without the API'}`,
       `${what}. If it ends a pod now, clients on a node that restarts may lose requests`,
     )
   }
@@ -95,7 +99,7 @@ export class RolloutPause {
     return pods
   }
 
-  private pods(namespace?: string): Promise<KubePod[] | null> {
+  private pods(namespace: string): Promise<KubePod[] | null> {
     return readPods(this.world.kube, namespace).catch((error: unknown) => {
       if (error instanceof MigrateError) return null
       throw error

@@ -4,15 +4,16 @@
  * publishes them regardless: only during that restart, and only while it has no other pod, which must get no client too early.
  */
 import semver from 'semver'
-import type { KubeApi } from '../../access/kube/api.ts'
 import { tolerating } from '../../access/kube/errors.ts'
 import { type KubeFacts, type KubePod, publishedAnnotation } from '../../access/kube/facts.ts'
 import { readPods } from '../../access/kube/read.ts'
 import { podsBehind } from '../../access/kube/services.ts'
-import { MigrateError } from '../../base/errors.ts'
-import type { Operation, TaskContext } from '../../engine/model.ts'
+import { readableCommand } from '../../base/quote.ts'
+import { type Operation, type TaskContext, toDo } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { hasEnded } from '../pods/readiness.ts'
+import { briefMs, type Missed, tryToRead, tryToWrite } from '../steps/briefly.ts'
+import { firstFew } from '../steps/finding.ts'
 import { readTogether, together } from '../steps/shared-reads.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
@@ -58,15 +59,19 @@ export const losesBackends = (kube: KubeFacts, node: string): boolean => {
   return kube.services.some((one) => one.publishesUnready === undefined && podsBehind(probed, one).length > 0)
 }
 
-/** The field and our mark go in one request. A Service that was deleted meanwhile is skipped. */
-async function publish(kube: KubeApi, services: readonly Service[], isPublished: boolean): Promise<void> {
-  const patch = {
-    metadata: { annotations: { [publishedAnnotation]: isPublished ? 'true' : null } },
-    spec: { publishNotReadyAddresses: isPublished || null },
-  }
-  for (const { namespace, name } of services)
-    await tolerating(404, () => kube.patch({ apiVersion: 'v1', kind: 'Service' }, name, namespace, patch))
-}
+export const serviceKind = { apiVersion: 'v1', kind: 'Service' }
+
+/** The field and our mark go in one request. */
+export const publishingPatch = (isPublished: boolean): object => ({
+  metadata: { annotations: { [publishedAnnotation]: isPublished ? 'true' : null } },
+  spec: { publishNotReadyAddresses: isPublished || null },
+})
+
+/** Marks those that are in `kept`, and takes the mark from the others. A Service that was deleted meanwhile is skipped. */
+const publish = (world: World, services: readonly Service[], kept: readonly Service[] = []) =>
+  tryToWrite(world, services, (one) =>
+    tolerating(404, () => world.kube.patch(serviceKind, one.name, one.namespace, publishingPatch(kept.includes(one)))),
+  )
 
 /** A new pod is in the API for about a second before it has an address. */
 const lookEveryMs = 300
@@ -78,63 +83,116 @@ async function releaseOnChange(world: World, known: KubeFacts, kept: readonly Se
   const steady = new Set(known.pods.map(({ uid }) => uid))
   let left = kept
   while (left.length > 0 && !over.aborted) {
-    try {
-      for (const [namespace, services] of Map.groupBy(left, (one) => one.namespace)) {
-        const pods = await readTogether(world, task, `pods of ${namespace}`, () => readPods(kube, namespace))
-        const now = withoutPausedPods(world, { ...known, pods })
-        const changed = now.pods.filter(({ uid, terminating }) => !steady.has(uid) || terminating)
-        const moving = services.filter((service) => podsBehind(changed, service).length > 0)
-        await publish(kube, moving, false)
-        left = left.filter((service) => !moving.includes(service))
-      }
-    } catch (error) {
+    for (const [namespace, services] of Map.groupBy(left, (one) => one.namespace)) {
+      const reading = readTogether(world, task, `pods of ${namespace}`, () => readPods(kube, namespace))
+      const pods = await tryToRead(world, task, reading)
       // While the API is down, no pod comes or goes either.
-      if (!(error instanceof MigrateError)) throw error
+      if ('why' in pods || over.aborted) break
+      const now = withoutPausedPods(world, { ...known, pods: pods.answer })
+      const changed = now.pods.filter(({ uid, terminating }) => !steady.has(uid) || terminating)
+      const moving = services.filter((service) => podsBehind(changed, service).length > 0)
+      const missed = (await publish(world, moving)).map(({ item }) => item)
+      left = left.filter((service) => !moving.includes(service) || missed.includes(service))
     }
     await clock.sleep(lookEveryMs, over).catch(() => undefined)
   }
 }
 
-/** A pod that is not ready by then has a reason of its own. */
-const patienceMs = 60_000
+const look = (world: World, task: TaskContext) => tryToRead(world, task, readKube(together(world, task)))
 
-/** @param restarted its kubelet has reported its pods by its next heartbeat */
-async function release(world: World, task: TaskContext, restarted?: string): Promise<void> {
-  const untilMs = world.clock.nowMs() + patienceMs
+/** A pod that is not ready by then has a reason of its own. A rollback waits for little more than one heartbeat. */
+const patienceMs = { run: 60_000, rollback: 15_000 }
+
+/**
+ * Waits until the marks are not needed.
+ * @param restarted its kubelet has reported its pods by its next heartbeat
+ * @returns the Services that have one, or why the API has not said
+ */
+async function untilSettled(world: World, task: TaskContext, restarted?: string): Promise<Service[] | string> {
+  const untilMs = world.clock.nowMs() + (restarted ? patienceMs[task.isRollback ? 'rollback' : 'run'] : briefMs)
   let firstMs: number | null | undefined
-  await waitFor(world, task, "the Services' pods to be ready again", async () => {
-    const kube = withoutPausedPods(world, await readKube(together(world, task)))
+  let kept: Service[] | string = []
+  async function problem(): Promise<string | null> {
+    const read = await look(world, task)
+    if ('why' in read) {
+      kept = read.why
+      return read.why
+    }
+    const kube = withoutPausedPods(world, read.answer)
     const heartbeatMs = kube.nodes.find(({ name }) => name === restarted)?.heartbeatMs
     firstMs ??= heartbeatMs
-    const kept = keptFor(kube, restarted, task)
+    kept = keptFor(kube, restarted, task)
     const unsettled = kept
       .flatMap((service) => podsOf(kube, service))
       .find(({ ready, node }) => node === restarted && (!ready || heartbeatMs === firstMs))
-    if (unsettled !== undefined && world.clock.nowMs() < untilMs)
-      return `${restarted} has not reported ${unsettled.namespace}/${unsettled.name} as ready`
-    await publish(world.kube, kept, false)
-    return null
+    return unsettled ? `${restarted} has not reported ${unsettled.namespace}/${unsettled.name} as ready` : null
+  }
+  await waitFor(world, task, "the Services' pods to be ready again", async () => {
+    const found = await problem()
+    return world.clock.nowMs() < untilMs ? found : null
   })
+  return kept
+}
+
+const titlesOf = (missed: readonly Missed<Service>[]): string[] => missed.map(({ item }) => titleOf(item))
+
+/** @param isLastTry no later step takes the marks away */
+async function release(world: World, services: readonly Service[], task: TaskContext, isLastTry: boolean) {
+  const missed = await publish(world, services)
+  if (missed[0] === undefined) return
+  const commands = [...Map.groupBy(missed, ({ item }) => item.namespace)].map(([namespace, own]) => {
+    const names = own.map(({ item }) => item.name)
+    const patch = JSON.stringify(publishingPatch(false))
+    return readableCommand(['kubectl', '-n', namespace, 'patch', 'service', ...names, '--type', 'merge', '-p', patch])
+  })
+  await task.note(
+    `${isLastTry ? toDo : ''}Services not released: ${titlesOf(missed)}`,
+    `publishNotReadyAddresses stays on ${firstFew(titlesOf(missed))}, so clients also reach pods that are not ready (${missed[0].why}). Remove it: ${commands.join('; ')}`,
+  )
+}
+
+/** Takes away what interrupted restarts have left. */
+async function releaseAll(world: World, task: TaskContext): Promise<void> {
+  const kept = await untilSettled(world, task)
+  if (typeof kept !== 'string') return await release(world, kept, task, true)
+  await task.note(
+    `${toDo}Services not read`,
+    `a Service may still have publishNotReadyAddresses from a restart (${kept}). When the API is back, migrate status names it`,
+  )
 }
 
 /** The API as it was when the Services were marked. */
 const marked = new WeakMap<TaskContext, KubeFacts>()
 
-/** Just before a node's K3s restarts. Without the API, no Service is kept. */
+/** Just before a node's K3s restarts. */
 export async function keepServices(world: World, node: string, task: TaskContext): Promise<void> {
-  const kube = withoutPausedPods(world, (await together(world, task).look(['kube'])).kube)
+  const read = await look(world, task)
+  if ('why' in read)
+    return await task.note(
+      'Services not kept',
+      `up to Kubernetes 1.34, a Service whose pods are all on one node may refuse clients for some seconds when K3s restarts there (${read.why})`,
+    )
+  const kube = withoutPausedPods(world, read.answer)
   marked.set(task, kube)
   const atRisk = servicesAtRisk(kube, node)
-  // Nobody watches those that an interrupted restart has left.
-  await publish(
-    world.kube,
-    keptFor(kube, node, task).filter((one) => !atRisk.includes(one)),
-    false,
-  )
-  await publish(world.kube, atRisk, true)
+  const titles = atRisk.map(titleOf)
+  // The journal has every name before the write: the plan can't know a Service that came later.
+  if (atRisk.length > 0)
+    await task.note(
+      `Services kept on ${node}: ${titles}`,
+      `setting publishNotReadyAddresses on ${firstFew(titles, 3)} while ${node} restarts`,
+    )
+  // Nobody watches those that an interrupted restart has left. If one stays, `releaseServices` says so.
+  const services = new Set([...atRisk, ...keptFor(kube, node, task)])
+  const missed = (await publish(world, [...services], atRisk)).filter(({ item }) => atRisk.includes(item))
+  if (missed[0] !== undefined)
+    await task.note(
+      `Services not kept: ${titlesOf(missed)}`,
+      `could not set publishNotReadyAddresses on ${firstFew(titlesOf(missed))}, so clients may be refused for some seconds when ${node} restarts (${missed[0].why})`,
+    )
 }
 
-/** Watches the Services that this task has kept until K3s is back, and then releases them. */
+/** Watches the Services that this task has kept until K3s is back or has failed, and then releases them. */
 export async function releaseServices(
   world: World,
   node: string,
@@ -143,13 +201,22 @@ export async function releaseServices(
 ): Promise<void> {
   const kube = marked.get(task)
   const kept = kube ? servicesAtRisk(kube, node) : []
-  if (kube === undefined || kept.length + keptFor(kube, node, task).length === 0) return await untilBack()
+  const mayBeMarked = [...new Set([...kept, ...(kube ? keptFor(kube, node, task) : [])])]
+  if (kube === undefined || mayBeMarked.length === 0) return await untilBack()
   const over = new AbortController()
+  async function restartAndRelease(): Promise<void> {
+    let found: Service[] | string = mayBeMarked
+    try {
+      await untilBack()
+      found = await untilSettled(world, task, node)
+    } finally {
+      over.abort()
+      if (!task.signal.aborted) await release(world, typeof found === 'string' ? mayBeMarked : found, task, false)
+    }
+  }
   await Promise.all([
     releaseOnChange(world, kube, kept, { ...task, signal: AbortSignal.any([over.signal, task.signal]) }),
-    untilBack()
-      .then(() => release(world, task, node))
-      .finally(() => over.abort()),
+    restartAndRelease(),
   ])
 }
 
@@ -163,15 +230,16 @@ export const servicesKept: Operation<Facts, World, undefined, { services: string
   reads: ['kube'],
   diff({ kube }) {
     const services = kube.nodes.flatMap(({ name }) => servicesAtRisk(kube, name)).map(titleOf)
-    return services.length === 0 ? null : { services }
+    // Also without one: it may come later, and the undo must then run.
+    return kube.nodes.some(({ name }) => forgetsReadiness(kube, name)) ? { services } : null
   },
   render: ({ services }) => ({
     summary:
       "while its pods' node restarts, a Service gets publishNotReadyAddresses, until one of its pods comes or goes",
-    notes: services,
+    notes: [...services, 'any other Service that has all its pods on one node by then'],
   }),
   apply: async () => {},
-  undo: { how: releasing, run: (world, _target, _change, task) => release(world, task) },
+  undo: { how: releasing, run: (world, _target, _change, task) => releaseAll(world, task) },
 }
 
 export const servicesReleased: Operation<Facts, World, undefined, Record<never, never>> = {
@@ -180,6 +248,6 @@ export const servicesReleased: Operation<Facts, World, undefined, Record<never, 
   reads: ['kube'],
   diff: ({ kube }) => (keptByUs(kube).length === 0 ? null : {}),
   render: () => ({ summary: releasing }),
-  apply: (world, _target, _change, task) => release(world, task),
+  apply: (world, _target, _change, task) => releaseAll(world, task),
   undo: { notNeeded: 'each restart of the rollback keeps its own Services' },
 }

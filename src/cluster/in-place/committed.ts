@@ -24,7 +24,13 @@ export const committed: Operation<Facts, World, undefined, { hadKubeRouter: bool
     handoverOf(facts, target)?.committed === false ? { hadKubeRouter: hasKubeRouter(facts, target) } : null,
   predict: (facts, target) => withChangedHandover(facts, target, { committed: true }),
   fingerprint: () => 'committed',
-  render: () => ({ summary: "check that Cilium's CNI files are in place, and tell the keeper to stay on Cilium" }),
+  render: () => ({
+    summary: "check that Cilium's CNI files are in place, and tell the keeper to stay on Cilium",
+    notes: [
+      'until the keeper goes, a tc filter on lo makes connections to port 6444 wait while K3s restarts',
+      'until then, the drop-in /etc/cni/net.d/cbr0/cni-migrate.conf makes containerd hold new pods, which pauses rollouts',
+    ],
+  }),
   async apply(world, target) {
     await tell(world, target, 'commit', {}, timeoutMs)
   },

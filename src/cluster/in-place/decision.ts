@@ -1,6 +1,6 @@
 /** Which network carries the pods: one ConfigMap, which the keeper of every node reads. */
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
-import type { Operation } from '../../engine/model.ts'
+import type { Operation, TaskContext } from '../../engine/model.ts'
 import { decisionName } from '../cilium/labels.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { World } from '../steps/world.ts'
@@ -39,9 +39,10 @@ export async function decide(kube: KubeApi, network: Network): Promise<void> {
   )
 }
 
-async function removeDecision(kube: KubeApi): Promise<void> {
+async function removeDecision(world: World, task: TaskContext): Promise<void> {
+  const { kube } = world
+  await untaintJoiners(world, task, true)
   await Promise.all(decisionObjects('flannel').map((object) => kube.delete(object, metadata.name, metadata.namespace)))
-  await untaintJoiners(kube)
 }
 
 const named = `the ConfigMap ${metadata.namespace}/${metadata.name}`
@@ -54,14 +55,14 @@ export const decisionMade: Operation<Facts, World, undefined, Record<never, neve
   render: () => ({ summary: `create ${named} with network: flannel, and a Role that lets nodes read it` }),
   apply: ({ kube }) => decide(kube, 'flannel'),
   verify: async () => {},
-  undo: { how: `delete ${named} and its Role`, run: ({ kube }) => removeDecision(kube) },
+  undo: { how: `delete ${named} and its Role`, run: (world, _target, _change, task) => removeDecision(world, task) },
 }
 
 export const decisionGone: Operation<Facts, World, undefined, Record<never, never>> = {
   ...always,
   name: 'handover.decision-gone',
   render: () => ({ summary: `delete ${named} and its Role` }),
-  apply: ({ kube }) => removeDecision(kube),
+  apply: (world, _target, _change, task) => removeDecision(world, task),
   verify: async () => {},
   undo: { how: `create ${named} again, with network: cilium`, run: ({ kube }) => decide(kube, 'cilium') },
 }

@@ -14,6 +14,7 @@ import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { adoptingConflist } from './adopted.ts'
 import { handoverOf, type Network, withHandover } from './facts.ts'
+import { joinerKey } from './joiner-taint.ts'
 import {
   flannelRoutes,
   type Layout,
@@ -94,7 +95,10 @@ export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
   fingerprint: ({ own, others, mtu, gateways }) => ({ own, others: [...others], mtu, ...(gateways && { gateways }) }),
   render: (layout) => ({
     summary: `start cni-migrate-handover.service; pin flannel's routes; give Cilium's router ${routerOf(layout.own)}`,
-    notes: ['until the pods are adopted, K3s and system.slice get four times their CPU weight'],
+    notes: [
+      'until the pods are adopted, K3s and system.slice get four times their CPU weight',
+      `while Cilium carries the pods, a node that joins gets the taint ${joinerKey}, with a label and an Event`,
+    ],
     diffs: [
       { subject: 'routes', before: null, after: `${pinnedRoutes(layout, 'flannel').map(routeText).join('\n')}\n` },
       { subject: "the SHA-256 of the service's program", before: null, after: digestLines },

@@ -236,9 +236,7 @@ export async function switchToFlannel(world: Switching, task: TaskContext, suspe
     }),
   ])
   // The servers' keepers do that too, if they run.
-  await waitFor(world, task, 'nodes that have joined to lose their taint', () =>
-    untaintJoiners(world.kube).then(() => null),
-  )
+  await untaintJoiners(world, task, false)
   if (failures.length > 0)
     throw new FailedError(
       `${failures.join('; ')}. The other nodes are on flannel. A node that missed this follows by itself when it reaches the API`,

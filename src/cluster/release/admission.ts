@@ -1,8 +1,10 @@
 import { FailedError } from '../../base/errors.ts'
-import type { Operation } from '../../engine/model.ts'
+import { readableCommand } from '../../base/quote.ts'
+import { type Operation, toDo } from '../../engine/model.ts'
 import { agentProblem, linksProblem } from '../cilium/health.ts'
 import { admittedLabel, hasLabels, type Labels, labelRemoval, labelsOf, withLabels } from '../cilium/labels.ts'
 import type { Facts } from '../facts/facts.ts'
+import { tryToWrite } from '../steps/briefly.ts'
 import { together } from '../steps/shared-reads.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
@@ -73,14 +75,18 @@ export const nodeLabelsAbsent: Operation<Facts, World, Labels, { labels: Labels 
   },
   fingerprint: ({ labels }) => ({ ...labels }),
   render: ({ labels }) => ({ summary: `remove the node's labels ${Object.keys(labels).join(', ')}` }),
-  async apply({ kube }, target, { labels }) {
-    await kube.patch(node, target, undefined, { metadata: { labels: labelRemoval(labels) } })
+  async apply(world, target, { labels }, task) {
+    const patch = { metadata: { labels: labelRemoval(labels) } }
+    const [missed] = await tryToWrite(world, [target], () => world.kube.patch(node, target, undefined, patch))
+    if (missed === undefined) return
+    const removals = Object.keys(labels).map((key) => `${key}-`)
+    await task.note(
+      `${toDo}labels of ${target}`,
+      `${target} keeps labels that nothing reads any more (${missed.why}). Remove them: ${readableCommand(['kubectl', 'label', 'node', target, ...removals])}`,
+    )
   },
-  async verify({ kube }, target, { labels }) {
-    const now = (await kube.get(node, target))?.metadata.labels ?? {}
-    const left = Object.keys(now).filter((key) => labels[key] !== undefined)
-    if (left.length > 0) throw new FailedError(`${target} still has the labels ${left.join(', ')}`, { host: target })
-  },
+  // A label that stays does no harm.
+  verify: async () => {},
   undo: {
     how: 'set the labels again',
     async run({ kube }, target, { labels }) {

@@ -3,6 +3,7 @@ import { KubeUnreachableError } from '../../../src/access/kube/errors.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { readPods } from '../../../src/access/kube/read.ts'
 import { ReconnectedError, UnreachableError } from '../../../src/access/ssh/errors.ts'
+import { FailedError } from '../../../src/base/errors.ts'
 import { nodesThatMustKnow } from '../../../src/cluster/gentle-restart/must-know.ts'
 import { holdingNewPods, longestPodWaitMs } from '../../../src/cluster/gentle-restart/new-pods.ts'
 import { RolloutPause } from '../../../src/cluster/gentle-restart/rollout-pause.ts'
@@ -18,6 +19,7 @@ const fromNeighbours = policy({ ingress: [{ from: [{ podSelector: {} }] }] })
 /** Each of `guarded` has a pod in the namespace shop. */
 const kubeOf = (policies: object[], guarded: string[], cilium = {}) => ({
   reachable: true,
+  nodes: [],
   policies,
   cilium,
   services: [{ namespace: 'shop', name: 'web', selector: { app: 'web' } }],
@@ -29,6 +31,8 @@ const kubeOf = (policies: object[], guarded: string[], cilium = {}) => ({
  * Nodes on a toy clock. From `podAtMs` on, a pod waits on s1, which knows it as 1000.
  * @param identityOn what another node says of its address, by the time
  * @param podsAt what the API lists, by the time and the time of that pod's release
+ * @param answerOf what a sick node says
+ * @param more keys of each task
  */
 function cluster({
   agents = ['a1'],
@@ -37,6 +41,8 @@ function cluster({
   podAtMs = 1_000,
   identityOn = (_node: string, _atMs: number): number | Error => 1000,
   podsAt = (_atMs: number, _releasedAtMs: number | null): object[] => [],
+  answerOf = (_node: string, _request: string): object | undefined => undefined,
+  more = {},
 }) {
   const clock = new ToyClock()
   const beganMs = clock.nowMs()
@@ -44,6 +50,8 @@ function cluster({
   const seen = { requests: [], releasedAtMs: null, notes: new Map() }
   async function answer(node: string, request: string, given) {
     seen.requests.push({ node, request, atMs: now(), ...given })
+    const sick = answerOf(node, request)
+    if (sick !== undefined) return await sick
     if (request === 'identify') {
       const identity = node === 's1' ? 1000 : identityOn(node, now())
       if (identity instanceof Error) throw identity
@@ -72,7 +80,7 @@ function cluster({
       await clock.sleep(takesMs)
     }
     const { operation } = holdingNewPods({ operation: { apply: work, verify: work, undo: {} } }, restarts)
-    const run = async (target: string, task = noting(seen.notes)) => {
+    const run = async (target: string, task = { ...noting(seen.notes), ...more }) => {
       await operation.apply(world, target, {}, task)
       await operation.verify(world, target, {}, task)
     }
@@ -86,7 +94,7 @@ function cluster({
     )
     const began: number[] = []
     while (began.length < count) {
-      await waves.next(world, {}, noting(seen.notes))
+      await waves.next(world, {}, { ...noting(seen.notes), ...more })
       began.push(now())
       await operation.apply(world, 's1', {}, noting(seen.notes))
     }
@@ -185,6 +193,59 @@ test('a node to which migrate reconnects again and again is still waited for, an
   expect([...seen.notes.values()]).toEqual([expect.stringMatching(/^a new pod on s1 waited/)])
 })
 
+const inRollback = { more: { isRollback: true } }
+const deadAgent = { isBuilt: false, identities: [0] }
+
+test.each([
+  ['its own agent is dead', 's1', (request) => (request === 'identify' ? deadAgent : undefined)],
+  ['the agent of another node is dead', 'a1', (request) => (request === 'identify' ? deadAgent : undefined)],
+  ['another node hangs', 'a1', () => new Promise(() => {})],
+  ['another node has a full disk', 'a1', () => Promise.reject(new FailedError('no space left on device'))],
+])('in a rollback a pod waits at most about 10 s if %s', async (_what, sick, answer) => {
+  const { seen, step } = cluster({
+    ...inRollback,
+    answerOf: (node, request) => (node === sick ? answer(request) : undefined),
+  })
+  await step('K3s', 30_000)
+  expect(seen.releasedAtMs).toBeLessThanOrEqual(12_000)
+  expect(seen.requests.filter(({ request }) => request === 'restart')).toHaveLength(2)
+  expect(seen.notes.has(`not held ${sick}`)).toBe(true)
+})
+
+test('a rollback waits only once for a node that hangs, and does not try a full one again', async () => {
+  const answers = { a1: () => new Promise(() => {}), a2: () => Promise.reject(new FailedError('no space left')) }
+  const { step, sent, clock } = cluster({ ...inRollback, agents: ['a1', 'a2'], answerOf: (node) => answers[node]?.() })
+  const beganMs = clock.nowMs()
+  await step('K3s', 30_000)
+  await step('K3s', 30_000)
+  expect(clock.nowMs() - beganMs).toBe(130_000)
+  expect(sent('hold').filter(({ node }) => node === 'a2')).toHaveLength(2)
+})
+
+test.each([
+  ['waits for a node whose K3s restarts', true, 20_000],
+  ['passes over a node whose K3s is down', false, 11_000],
+])('a pod in a rollback %s', async (_what, isReady, releasedAtMs) => {
+  const { seen, step, facts } = cluster({ ...inRollback, identityOn: (_, atMs) => (atMs < 20_000 ? 0 : 1000) })
+  facts.kube.nodes = [{ name: 'a1', ready: isReady }]
+  await step('K3s', 30_000)
+  expect(seen.releasedAtMs).toBeGreaterThanOrEqual(releasedAtMs)
+  expect(seen.releasedAtMs).toBeLessThanOrEqual(releasedAtMs + 1_500)
+})
+
+test('a node that is down gets nothing, and one that cannot be read keeps no other from holding', async () => {
+  const { seen, step, world, facts } = cluster({ agents: ['a1', 'a2'], more: { isRollback: true, down: ['a1'] } })
+  const read = []
+  world.look = async (_families, nodes) => {
+    read.push(...nodes)
+    return nodes.includes('a2') ? await new Promise(() => {}) : facts
+  }
+  await step('agents', 3_000)
+  expect(read).not.toContain('a1')
+  expect(new Set(seen.requests.flatMap(({ node }) => node ?? []))).toEqual(new Set(['s1']))
+  expect(seen.notes.get('not held a2')).toMatch(/no answer in 10 s$/)
+})
+
 test('a fault of our own in the background fails the task', async () => {
   await expect(cluster({ identityOn: () => new TypeError('a bug') }).step('K3s', 5_000)).rejects.toThrow('a bug')
 })
@@ -267,6 +328,12 @@ test('a rollout that is stuck delays one wave, and is named', async () => {
   const [first, second] = await inWaves(2)
   expect([Math.floor(first / 1_000), second - first]).toEqual([30, 20_000])
   expect([...seen.notes.values()]).toEqual([expect.stringMatching(/^the rollout of shop\/web did not pause in 30 s/)])
+})
+
+test('a rollback waits only 10 s for it', async () => {
+  const podsAt = () => [web('old', 'ready'), web('new', 'crashing')]
+  const [first] = await cluster({ ...inRollback, podsAt, podAtMs: Number.POSITIVE_INFINITY }).inWaves(1)
+  expect(Math.floor(first / 1_000)).toBe(10)
 })
 
 test('while the API is down, a restart does not wait, but a new pod does', async () => {

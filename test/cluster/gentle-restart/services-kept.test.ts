@@ -1,5 +1,12 @@
 import { expect, test } from 'vitest'
-import { keepServices, releaseServices, servicesReleased } from '../../../src/cluster/gentle-restart/services-kept.ts'
+import { KubeError } from '../../../src/access/kube/errors.ts'
+import { FailedError } from '../../../src/base/errors.ts'
+import {
+  keepServices,
+  releaseServices,
+  servicesKept,
+  servicesReleased,
+} from '../../../src/cluster/gentle-restart/services-kept.ts'
 import { noting } from '../../support/fake-guards.ts'
 import { NodesApi } from '../../support/nodes-api.ts'
 
@@ -35,7 +42,8 @@ function shop(pods: object[], service = {}) {
       sent.push([name, spec.publishNotReadyAddresses])
     },
   })
-  return { api, sent, listed, task: noting(new Map()) }
+  const notes = new Map<string, string>()
+  return { api, sent, listed, notes, task: noting(notes) }
 }
 
 test.each([
@@ -117,4 +125,66 @@ test('what an interrupted restart has left is removed, and what an owner has set
     await servicesReleased.apply(api.world, 'cluster', {}, task)
     expect(sent).toEqual(expected)
   }
+})
+
+test('the journal names a Service before it is marked', async () => {
+  const { api, notes, task } = shop([pod()])
+  const known = []
+  api.world.kube.patch = async () => known.push(...notes.keys())
+  await keepServices(api.world, 's1', task)
+  expect(known).toEqual(['Services kept on s1: shop/web'])
+})
+
+test('a Service that comes after the plan is released by a rollback too', () => {
+  expect(servicesKept.diff(shop([]).api.facts, 'cluster')).toEqual({ services: [] })
+})
+
+const troubles = [
+  ['is denied', () => Promise.reject(new KubeError(403, 'denied')), 'denied'],
+  ['meets a webhook that is down', () => Promise.reject(new KubeError(500, 'no webhook')), 'no webhook'],
+  ['hangs', () => new Promise(() => {}), 'no answer in 10 s'],
+] as const
+
+test.each(troubles)('K3s restarts though the mark %s', async (_what, patch, why) => {
+  const { api, notes, task } = shop([pod()])
+  api.world.kube.patch = patch
+  await keepServices(api.world, 's1', task)
+  await releaseServices(api.world, 's1', task, async () => {})
+  expect([...notes.values()].slice(1)).toEqual([
+    `could not set publishNotReadyAddresses on shop/web, so clients may be refused for some seconds when s1 restarts (${why})`,
+  ])
+})
+
+test.each(troubles)('when its removal %s, the command is given, and at last left to do', async (_what, patch, why) => {
+  const { api, notes, task } = shop([pod()])
+  await keepServices(api.world, 's1', task)
+  api.world.kube.patch = patch
+  await releaseServices(api.world, 's1', task, async () => {})
+  await servicesKept.undo.run(api.world, 'cluster', {}, { ...task, isRollback: true })
+  const message = `publishNotReadyAddresses stays on shop/web, so clients also reach pods that are not ready (${why}). Remove it: kubectl -n shop patch service web --type merge -p '{"metadata":{"annotations":{"cni-migrate.io/publishes-unready":null}},"spec":{"publishNotReadyAddresses":null}}'`
+  expect([...notes].slice(1)).toEqual([
+    ['Services not released: shop/web', message],
+    ['to do Services not released: shop/web', message],
+  ])
+})
+
+test('a restart that fails leaves no mark', async () => {
+  const { api, sent, task } = shop([pod()])
+  await keepServices(api.world, 's1', task)
+  const fail = () => Promise.reject(new FailedError('K3s does not start'))
+  await expect(releaseServices(api.world, 's1', task, fail)).rejects.toThrow('K3s does not start')
+  expect(sent.at(-1)).toEqual(['web', null])
+})
+
+test('a rollback does not wait long for an API that hangs', async () => {
+  const { api, notes, task } = shop([pod()])
+  const { world } = api
+  const [beganMs, inRollback] = [world.clock.nowMs(), { ...task, isRollback: true }]
+  world.look = () => new Promise(() => {})
+  await keepServices(world, 's1', inRollback)
+  await releaseServices(world, 's1', inRollback, async () => {})
+  expect(world.clock.nowMs() - beganMs).toBe(10_000)
+  await servicesKept.undo.run(world, 'cluster', {}, inRollback)
+  expect(world.clock.nowMs() - beganMs).toBe(20_000)
+  expect([...notes.keys()]).toEqual(['Services not kept', 'to do Services not read'])
 })

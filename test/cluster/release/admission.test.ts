@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { KubeError } from '../../../src/access/kube/errors.ts'
 import { admittedLabel } from '../../../src/cluster/cilium/labels.ts'
 import { ciliumAdmitted, nodeLabelsAbsent } from '../../../src/cluster/release/admission.ts'
 import { noting } from '../../support/fake-guards.ts'
@@ -88,21 +89,22 @@ describe('nodeLabelsAbsent', () => {
     expect(change).toEqual({ labels: { 'cni-migrate.io/cilium': 'admitted' } })
     if (change === null) return
     const predicted = nodeLabelsAbsent.predict(api.facts, 's1', change)
-    await expect(nodeLabelsAbsent.verify(api.world, 's1', change, task)).rejects.toThrow(
-      /still has the labels cni-migrate/,
-    )
     await nodeLabelsAbsent.apply(api.world, 's1', change, task)
-    await nodeLabelsAbsent.verify(api.world, 's1', change, task)
     expect(api.facts).toEqual(predicted)
     expect(api.node('s1').labels).toEqual({ other: 'theirs', zone: 'b' })
     if ('run' in nodeLabelsAbsent.undo) await nodeLabelsAbsent.undo.run(api.world, 's1', change, task)
     expect(api.node('s1').labels).toEqual(labels)
   })
 
-  test('fails to verify while the API does not answer', async () => {
+  test('a refusal stops nothing, and leaves the command to do', async () => {
     const api = new NodesApi()
     expect(nodeLabelsAbsent.diff(api.facts, 's1', ours)).toBeNull()
-    Object.assign(api.facts.kube, { reachable: false, error: 'refused', nodes: [] })
-    await expect(nodeLabelsAbsent.verify(api.world, 's1', { labels: ours }, task)).rejects.toThrow(/refused/)
+    api.world.kube.patch = () => Promise.reject(new KubeError(403, 'denied'))
+    const notes = new Map()
+    await nodeLabelsAbsent.apply(api.world, 's1', { labels: ours }, noting(notes))
+    await nodeLabelsAbsent.verify(api.world, 's1', { labels: ours }, task)
+    expect(notes.get('to do labels of s1')).toMatch(
+      /\(denied\).*: kubectl label node s1 cni-migrate.io\/cilium- other-$/,
+    )
   })
 })
