@@ -4,6 +4,7 @@ import { visible } from '../base/visible.ts'
 import { isOfStage } from '../cluster/earlier-releases/stages.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
 import { decisionsOf } from './decisions.ts'
+import { phaseWords } from './phase-words.ts'
 import { listedSteps, roughly, takesMs } from './plan-summary.ts'
 import { counted, paragraph, type TextOptions } from './table.ts'
 
@@ -11,23 +12,18 @@ import { counted, paragraph, type TextOptions } from './table.ts'
 export const outageTexts = (steps: readonly PlannedStep[]): string[] =>
   steps.flatMap(({ stepId, outage }) => (outage ? `${duration(outage.expectedMs)} at ${stepId}: ${outage.what}` : []))
 
-/** More steps than this are only counted, if they change nothing or make a stage. */
-const namedSteps = 4
-
-/** Each phase with the ids of its steps, its decisions and what it interrupts. */
+/** Each phase with what it does, its decisions and what it interrupts. */
 export function phaseLines(plan: Plan, { colour, width }: TextOptions): string[] {
   const { bold, cyan, yellow } = createColors(colour)
   const listed = listedSteps(plan)
   const decisions = decisionsOf(plan)
   const phases = [...Map.groupBy(listed, ({ phaseId }) => phaseId).values()].flatMap((steps) => {
-    const isCounted =
-      steps.length > namedSteps && (steps.every(({ kind }) => kind !== 'change') || steps.some(isOfStage))
-    const all = steps.map(({ stepId }) => stepId)
-    const ids = isCounted ? `${counted(all.length, 'step')}, up to ${all.at(-1)}` : all.join(', ')
+    // A stage's title says what it does.
+    const does = steps.some(isOfStage) ? counted(steps.length, 'step') : phaseWords(steps)
     const title = `${cyan(visible(steps[0]?.phaseTitle ?? ''))} (${roughly(takesMs(steps))})`
     const below = (label: string, text: string) => paragraph(visible(text), width, `    ${label}  `)
     return [
-      ...paragraph(`${title}: ${visible(ids)}`, width, '  ', '    '),
+      ...paragraph(`${title}: ${visible(does)}`, width, '  ', '    '),
       ...steps
         .filter((step) => decisions.includes(step))
         .map((step) => (isOfStage(step) ? 'before it begins' : `at ${step.stepId}: ${step.title}`))
@@ -35,5 +31,5 @@ export function phaseLines(plan: Plan, { colour, width }: TextOptions): string[]
       ...outageTexts(steps).flatMap((text) => below('interrupts', text).map(yellow)),
     ]
   })
-  return [`${bold('Steps')} (${listed.length}; --verbose says what each does)`, ...phases]
+  return [`${bold('Steps')} (${listed.length}; --verbose lists them)`, ...phases]
 }

@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
+import { builtin } from '../../src/library/steps.ts'
 import { warningsOf } from '../../src/report/findings-text.ts'
+import { phaseWords, stepWords } from '../../src/report/phase-words.ts'
 import { listedSteps, summarise } from '../../src/report/plan-summary.ts'
 import { planText } from '../../src/report/plan-text.ts'
 import { homePlan } from '../support/home-plan.ts'
@@ -49,4 +51,26 @@ test('a policy that will cut off DNS is the first warning, and the verdict does 
 test('the summary announces the wait of new pods once', async () => {
   const text = planText(await homePlan(), { colour: false, width: 120, verbose: false })
   expect(text.match(/^ +delayed +new pods in the commit.*at most 2 min$/gm)).toHaveLength(1)
+})
+
+test('each phase says what it does, and only --verbose lists the ids', async () => {
+  const plan = await homePlan()
+  const [short, whole] = [false, true].map((verbose) => planText(plan, { colour: false, width: 2000, verbose }))
+  // The example has SQLite, so no etcd snapshot is promised.
+  expect(short).toMatch(/^ {2}Safety \(.*\): back up files and firewall rules; copy SQLite's database; start probing$/m)
+  expect(short).toMatch(/^ {2}Commit \(.*restart K3s without flannel and kube-router$/m)
+  for (const id of ['origin-kept', 'room-for-flannel'])
+    expect([short, whole].map((text) => text.includes(id))).toEqual([false, true])
+})
+
+test("a phase names a person's own change by its title, and so all steps if none has words", () => {
+  const step = (stepId: string, operation?: string) => ({ stepId, title: `Title of ${stepId}`, operation })
+  expect(phaseWords([step('images', 'own.images'), step('decision'), step('pods-2')])).toBe(
+    'Title of images; restart the pods',
+  )
+  expect(phaseWords([step('decision'), step('constructor')])).toBe('Title of decision; Title of constructor')
+})
+
+test('only steps that exist have words', () => {
+  expect(Object.keys(stepWords).filter((id) => !Object.hasOwn(builtin, id))).toEqual([])
 })

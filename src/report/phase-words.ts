@@ -1,0 +1,54 @@
+/** What a phase does, in a few words. They come from the steps that the plan has, so a phase promises nothing that it lacks. */
+import type { PlannedStep } from '../engine/model.ts'
+
+/** By step id, without the number of a wave. A step that only serves another one has no words. */
+export const stepWords: Readonly<Record<string, string>> = {
+  'inventory-complete': 'check the inventory, the cluster and the nodes',
+  'evidence-before': 'record who reaches whom, and what is rejected',
+  backup: 'back up files and firewall rules',
+  'etcd-snapshot': 'take an etcd snapshot',
+  'sqlite-backup': "copy SQLite's database",
+  'database-backup': 'rely on your own backup of the database',
+  measure: 'start probing',
+  quiet: 'suspend CronJobs and Flux',
+  'policies-corrected': 'correct NetworkPolicies',
+  images: "pull Cilium's images",
+  keeper: 'put a service on each node that can switch it',
+  'cilium-beside': 'start Cilium beside flannel, on one node first',
+  'cilium-carrying': 'install Cilium, on one node first',
+  adopt: 'give each pod a Cilium endpoint',
+  proved: 'check that Cilium can carry every pod',
+  switch: 'let Cilium carry the pods',
+  trial: 'verify, while flannel stands by',
+  'fresh-etcd-snapshot': 'take another etcd snapshot',
+  'fresh-sqlite-backup': "copy SQLite's database again",
+  'commit-servers': 'restart K3s without flannel and kube-router',
+  'policies-off-servers': 'restart K3s without kube-router',
+  'flannel-off-servers': 'restart K3s without flannel',
+  'kube-proxy-off-servers': 'restart K3s without kube-proxy',
+  'stop-servers': 'stop K3s on all nodes',
+  'start-servers': 'start K3s, on the servers first',
+  cordon: 'cordon',
+  pods: 'restart the pods',
+  uncordon: 'uncordon',
+  'kube-router-rules': "remove kube-router's rules",
+  'flannel-files': 'remove flannel',
+  'flannel-rules': 'remove flannel',
+  'cilium-alone': 'give Cilium its final values',
+  'keeper-gone': 'remove the service that switched',
+  'policies-on': 'enforce NetworkPolicies with Cilium',
+  unquiet: 'resume CronJobs and Flux',
+  'connectivity-kept': 'verify that what worked before works now',
+}
+
+const wordsOfId = new Map(Object.entries(stepWords))
+
+/** A person's own change is never left out. */
+const wordsOf = ({ stepId, operation, title }: PlannedStep): string | undefined =>
+  operation?.startsWith('own.') ? title : wordsOfId.get(stepId.replace(/-\d+$/, ''))
+
+/** If none of its steps has words, their titles stand in. */
+export function phaseWords(steps: readonly PlannedStep[]): string {
+  const words = steps.flatMap((step) => wordsOf(step) ?? [])
+  return [...new Set(words.length > 0 ? words : steps.map(({ title }) => title))].join('; ')
+}
