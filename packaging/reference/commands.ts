@@ -34,10 +34,10 @@ export async function commandTables(): Promise<string> {
   return [
     table(
       ['command', 'use it to'],
-      commands.map((command) => [code(usage(command)), command.description()]),
+      root.commands.map((command) => [code(usage(command)), command.description()]),
     ),
     '## Options\n',
-    'For the options of `fleet`, `lab` and `rehearse`, see their `--help`, [A fleet](fleet.md) and [Rehearse and practise](practice-cluster.md).\n',
+    'For the subcommands and options of `fleet`, `lab` and `rehearse`, see their `--help`, [A fleet](fleet.md) and [Rehearse and practise](practice-cluster.md).\n',
     table(['option', 'commands', 'meaning'], [...common.map((option) => row(option, 'all')), ...own]),
   ].join('\n')
 }

@@ -29,7 +29,9 @@ function preflightCommand(): Command {
 
 function diagnoseCommand(): Command {
   const command = withCommonOptions(new Command('diagnose'))
-    .description('watch the network and name what is wrong with it. Changes nothing, except with --suspend-cronjobs')
+    .description(
+      'watch the network and name what is wrong with it. Changes nothing, except with --suspend-cronjobs. Tested only on simulated clusters',
+    )
     .option('--baseline <file>', 'diagnose a saved baseline instead of the cluster')
     .addOption(
       new Option(
@@ -233,7 +235,9 @@ const exportCommand = (): Command =>
 const watchCommand = (): Command =>
   withExamples(
     withCommonOptions(new Command('watch'))
-      .description('write files with which Prometheus monitors the network before and after a move. Changes nothing')
+      .description(
+        'write files with which Prometheus monitors the network before and after a move. Changes nothing. Not tested on a real cluster',
+      )
       .argument('<folder>', 'where to write the files')
       .action(async (folder, flags, self) => (await import('./watch.ts')).writeWatch(folder, flags, self)),
     { 'migrate watch monitoring': 'write a DaemonSet, alerts and a dashboard into this folder' },
@@ -242,11 +246,11 @@ const watchCommand = (): Command =>
 /** Their options are much code, so it is loaded only when they are called. */
 const loadedLate = {
   fleet: {
-    does: 'move many clusters in waves. Needs PostgreSQL',
+    does: 'move many clusters in waves. Needs PostgreSQL. More than two clusters were only simulated',
     load: async () => (await import('./fleet.ts')).fleetCommand(),
   },
   rehearse: {
-    does: 'try the whole migration on a copy of your cluster, on this machine. Needs Linux and root',
+    does: 'try the whole migration on a copy of your cluster, on this machine. Needs Linux and root. Only its parts are tested',
     load: async () => (await import('./rehearse.ts')).rehearseCommand(),
   },
   lab: {
@@ -255,28 +259,28 @@ const loadedLate = {
   },
 }
 
-/** In the order in which the help lists them. @param args what was typed */
+export const lastGroup = 'More:'
+
+/** In the groups and the order in which the help lists them. @param args what was typed */
 export async function commandsFor(args: readonly string[]): Promise<Command[]> {
-  return [
-    initCommand(),
-    preflightCommand(),
-    diagnoseCommand(),
-    baselineCommand(),
-    policiesCommand(),
-    planCommand(),
-    approveCommand(),
-    runCommand(),
-    resumeCommand(),
-    rollbackCommand(),
-    verifyCommand(),
-    statusCommand(),
-    reportCommand(),
-    exportCommand(),
-    watchCommand(),
-    ...(await Promise.all(
-      Object.entries(loadedLate).map(async ([name, { does, load }]) =>
-        (args.includes(name) || args[0] === 'complete' ? await load() : new Command(name)).description(does),
-      ),
-    )),
-  ]
+  const late = async (name: keyof typeof loadedLate): Promise<Command> => {
+    const { does, load } = loadedLate[name]
+    return (args.includes(name) || args[0] === 'complete' ? await load() : new Command(name)).description(does)
+  }
+  const groups = {
+    'The move:': [
+      initCommand(),
+      preflightCommand(),
+      baselineCommand(),
+      planCommand(),
+      runCommand(),
+      verifyCommand(),
+      resumeCommand(),
+      rollbackCommand(),
+    ],
+    'Looking:': [statusCommand(), reportCommand(), policiesCommand(), diagnoseCommand(), watchCommand()],
+    'Practising:': [await late('rehearse'), await late('lab')],
+    [lastGroup]: [exportCommand(), approveCommand(), await late('fleet')],
+  }
+  return Object.entries(groups).flatMap(([heading, commands]) => commands.map((one) => one.helpGroup(heading)))
 }

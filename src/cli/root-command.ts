@@ -2,7 +2,7 @@ import { Command, CommanderError } from 'commander'
 import { asCalled, calledAs } from '../base/called.ts'
 import { exitCodes } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
-import { commandsFor } from './commands.ts'
+import { commandsFor, lastGroup } from './commands.ts'
 import { withCommonOptions } from './options.ts'
 import { addRunbookOptions } from './runbook-options.ts'
 
@@ -14,6 +14,8 @@ export async function rootCommand(args: readonly string[]): Promise<Command> {
     )
     .version(toolVersion())
     .enablePositionalOptions()
+    .commandsGroup(lastGroup)
+    .helpCommand(true)
     .showHelpAfterError('To see all commands and options: migrate --help')
     .addHelpText(
       'after',
