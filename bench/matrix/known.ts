@@ -13,6 +13,8 @@ export interface Difference {
 
 export interface Known {
   words: string
+  /** Where the plan only points to docs/traffic.md: the beginning of the row there that says what changes. */
+  row?: string
   /** What changes. */
   of: keyof Outcome
   covers(cell: Cell, before: Outcome, after: Outcome): boolean
@@ -40,7 +42,57 @@ const opens = (words: string, covers: Covers): Known => ({
   of: 'fate',
   covers: (cell, before, after) => before.fate === 'lost' && arrives(after) && covers(cell, before, after),
 })
-const otherSource = (covers: Covers): Known => ({ words: 'pods see other source addresses', of: 'source', covers })
+
+/** The node that an address belongs to. A client that is a node has one of them. */
+function nodeOf(cell: Cell, source: string): string | undefined {
+  if (source !== 'the client') return /(server's|other) node$/.exec(source)?.[0]
+  return isFromHost(cell) ? nodeOfClient(cell) : undefined
+}
+const nodeOfClient = ({ from }: Cell): string =>
+  among(from, 'pod on the same node', 'the pod itself', 'its node') ? "server's node" : 'other node'
+
+/** The plan has one phrase for all of these, so each must be a change that the manual describes. */
+const otherSource = (row: string, covers: (cell: Cell, before: string, after: string) => boolean): Known => ({
+  words: 'pods see other source addresses',
+  row,
+  of: 'source',
+  covers: (cell, before, after) =>
+    !among(cell.to, 'node', 'outside') && covers(cell, before.source ?? '', after.source ?? ''),
+})
+
+// A client outside that was seen stays seen: that is what `Local` is for.
+const otherSources: Known[] = [
+  otherSource(
+    'the source address of another node',
+    (cell, before, after) => isOfNode(before) && nodeOf(cell, before) === nodeOf(cell, after),
+  ),
+  otherSource(
+    'the source of a pod that calls itself',
+    (cell, before, after) =>
+      cell.from === 'the pod itself' && (isOfNode(before) || isAtDoor(cell)) && among(after, '169.254.42.1', 'fe80::1'),
+  ),
+  otherSource(
+    'the source of a pod at an external address',
+    (cell, _, after) => isFromPod(cell) && cell.from !== 'the pod itself' && isAtDoor(cell) && after === 'the client',
+  ),
+  otherSource(
+    'the source of a pod at a `Local` NodePort of its own node',
+    (cell, _, after) => isFromPod(cell) && isAtDoor(cell) && nodeOf(cell, after) === nodeOfClient(cell),
+  ),
+  // Its pod passes clients on, from either node.
+  otherSource(
+    'the source of a client of ServiceLB',
+    (cell, before, after) =>
+      cell.to === 'LoadBalancer' &&
+      (isOfNode(before) || isFromPod(cell)) &&
+      (isOfNode(after) || (after === 'the client' && cell.from !== 'the pod itself')),
+  ),
+]
+
+const clientOutsideSeen = otherSource(
+  'the source of a client outside',
+  ({ from }, before, after) => from === 'outside' && isOfNode(before) && after === 'the client',
+)
 
 const policiesSeeOthers = 'may be refused or let in where they are not today, because policies see another source'
 const clusterIpsFromOutside = 'outside the cluster that reach ClusterIPs through a node'
@@ -48,14 +100,7 @@ const clusterIpsFromOutside = 'outside the cluster that reach ClusterIPs through
 const serviceLbLoses = 'ServiceLB can lose large UDP packets on a node that runs no pod of a Local Service'
 
 const always: Known[] = [
-  // A client outside that was seen stays seen: that is what `Local` is for.
-  otherSource(
-    (cell, before, after) =>
-      !among(cell.to, 'node', 'outside') &&
-      (isOfNode(before.source) || (isFromPod(cell) && isAtDoor(cell))) &&
-      (isOfNode(after.source) ||
-        among(after.source, ...(cell.from === 'the pod itself' ? ['169.254.42.1', 'fe80::1'] : ['the client']))),
-  ),
+  ...otherSources,
   {
     words: 'take larger packets',
     of: 'fate',
@@ -122,7 +167,14 @@ const withoutKubeProxy: Known[] = [
   },
   closes(throughServiceLb, ({ to, policy }) => to === 'LoadBalancer' && policy !== 'none'),
   largeThroughServiceLb(isLargeRequest),
-  otherSource((cell, _, after) => isFromHost(cell) && isAtDoor(cell) && isOfNode(after.source)),
+  // Cilium picks the pod on the client's node, where kube-proxy left that to the node that was called.
+  otherSource(
+    'the source of a node or pod at a NodePort',
+    (cell, before, after) =>
+      cell.from !== 'outside' &&
+      isAtDoor(cell) &&
+      (isOfNode(after) || (isFromHost(cell) && isOfNode(before) && after === 'the client')),
+  ),
   closes(clusterIpsFromOutside, ({ from, to }) => from === 'outside' && to === 'ClusterIP'),
   // DNS has a ClusterIP too.
   {
@@ -224,6 +276,7 @@ export function knownDifferences(cluster: Recording['cluster']): Known[] {
     ...always,
     ...(ciliumServesServices ? withoutKubeProxy : besideKubeProxy),
     ...(routesNatively ? withNativeRouting : []),
+    ...(routesNatively || ciliumServesServices ? [clientOutsideSeen] : []),
     ...(routesNatively && !ciliumServesServices ? [nativeBesideKubeProxy] : []),
     ...(!routesNatively && ciliumServesServices ? [routedIntoTunnel] : []),
     ...(encrypts ? withWireguard : []),

@@ -7,13 +7,10 @@ import { knownDifferences } from '../../bench/matrix/known.ts'
 const beside = { hasCilium: true, ciliumServesServices: false }
 const without = { hasCilium: true, ciliumServesServices: true, routesNatively: true }
 const overIpv6 = { ...beside, isIpv6: true }
-const allWords = [
-  ...new Set(
-    [overIpv6, { ...without, usesDsr: true }, { ...without, routesNatively: false }]
-      .flatMap(knownDifferences)
-      .map(({ words }) => words),
-  ),
-]
+const allKnown = [overIpv6, { ...without, usesDsr: true }, { ...without, routesNatively: false }].flatMap(
+  knownDifferences,
+)
+const allWords = [...new Set(allKnown.map(({ words }) => words))]
 const wholePlan = allWords.join('\n')
 const seen = (source, fate = 'arrives') => ({ fate, source })
 const lost = { fate: 'lost' }
@@ -68,4 +65,26 @@ test('the product has all these words', () => {
   const files = readdirSync(folder, { recursive: true }).filter((file) => file.endsWith('.ts'))
   const source = files.map((file) => readFileSync(new URL(file, folder), 'utf8')).join('\n')
   expect(allWords.filter((words) => !source.includes(words))).toEqual([])
+})
+
+test('each other source address that the plan excuses has its row in the manual', () => {
+  const page = readFileSync(new URL('../../docs/traffic.md', import.meta.url), 'utf8')
+  const rows = allKnown.filter(({ words }) => words === 'pods see other source addresses').map(({ row }) => row)
+  expect(new Set(rows).size).toBeGreaterThan(1)
+  expect(rows.filter((row) => !page.includes(`\n| ${row}`))).toEqual([])
+})
+
+test('"other source addresses" excuses no change of source that the manual lacks', () => {
+  const [flannel, gateway] = [seen("flannel's address on the other node"), seen("the pods' gateway on the other node")]
+  const elsewhere = seen("the pods' gateway on the server's node")
+  const isDirect = ({ to }) => ['pod', 'headless', 'ClusterIP'].includes(to)
+  expect(named(flannel, gateway, beside).filter(isDirect)).not.toEqual([])
+  // Another node masquerades than before.
+  for (const cluster of [beside, without]) expect(named(flannel, elsewhere, cluster).filter(isDirect)).toEqual([])
+  expect(
+    named(flannel, elsewhere, beside).filter(({ from, to }) => from === 'outside' && to !== 'LoadBalancer'),
+  ).toEqual([])
+  // A pod is hidden behind a node on which it does not run.
+  const hidden = named(seen('the client'), elsewhere, beside)
+  expect(hidden.filter(({ from, to }) => from === 'pod on another node' && to !== 'LoadBalancer')).toEqual([])
 })
