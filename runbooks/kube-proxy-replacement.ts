@@ -21,6 +21,7 @@ export const kubeProxyReplacement = defineRunbook({
       builtin['release-fits']({ values }),
       builtin['kernels-fit']({ goal }),
       builtin['nobody-interferes']({ goal }),
+      builtin['writes-allowed'](),
       builtin['pods-unharmed'](),
     ]),
     evidenceBefore,

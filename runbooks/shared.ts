@@ -26,7 +26,7 @@ export const verification = (options: { ifOpened: 'blocks' | 'warns' }) => [
 
 // From flannel to Cilium
 
-export const moveChecks = ({ besideFlannel }: { besideFlannel: boolean }) => [
+export const moveChecks = ({ besideFlannel, nodeByNode = false }: { besideFlannel: boolean; nodeByNode?: boolean }) => [
   builtin['inventory-complete'](),
   builtin['cluster-whole'](),
   builtin['k3s-as-expected'](),
@@ -39,6 +39,7 @@ export const moveChecks = ({ besideFlannel }: { besideFlannel: boolean }) => [
   builtin['kernels-fit'](),
   builtin['network-open'](),
   builtin['nobody-interferes'](),
+  builtin['writes-allowed']({ nodeByNode }),
   builtin['pods-can-move'](),
   builtin['policies-same'](),
   builtin['flows-kept'](),

@@ -47,6 +47,7 @@ const withoutMove = (stages: Stage[]): Phase[] => [
     builtin['cluster-whole']({ goal }),
     builtin['k3s-as-expected']({ goal }),
     builtin['nobody-interferes']({ goal }),
+    builtin['writes-allowed'](),
     builtin['agents-can-start'](),
     builtin['values-fit'](),
   ]),

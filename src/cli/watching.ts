@@ -30,7 +30,7 @@ export async function watch(
   })
   await using cluster = openForProbing(inventory, terminal)
   const everything = [...nodeFamilies, ...clusterFamilies].filter(
-    (family) => family !== 'reachability' && family !== 'probed',
+    (family) => !['reachability', 'probed', 'writes'].includes(family),
   )
   const watched = () =>
     gather({

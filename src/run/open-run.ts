@@ -21,6 +21,7 @@ import { measure } from '../cluster/probes/reachability.ts'
 import { followed } from '../cluster/probes/successors.ts'
 import { readTrafficPaths } from '../cluster/probes/traffic-paths.ts'
 import type { OutageProbe, World } from '../cluster/steps/world.ts'
+import { tryWrites } from '../cluster/writes/facts.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
 import type { Clock, FactsReader, Plan } from '../engine/model.ts'
@@ -70,6 +71,7 @@ export function clusterReader(
     entrances: (facts) => readEntrances(facts, connect),
     doors: (facts, before) => readDoors(facts, connect, before),
     ways: (facts, before) => readTrafficPaths(nodes, kube, facts, before),
+    writes: (facts) => tryWrites(access, facts),
     datagrams: (facts) => readDatagrams(nodes, facts),
     probed: async (facts) => (isMigrated(facts) || isInTrial(facts) ? await probeState(nodes, kube, facts) : null),
   })
@@ -80,7 +82,7 @@ export function clusterReader(
  * @param required `answering`: nodes and the API may be silent. Then nothing is read that needs them all.
  */
 export function readForPlan(reader: FactsReader<Facts>, required: 'all' | 'answering'): Promise<Facts> {
-  const tried = ['reachability', 'entrances', 'doors', 'ways', 'datagrams', 'probed']
+  const tried = ['reachability', 'entrances', 'doors', 'ways', 'datagrams', 'probed', 'writes']
   const leftOut = required === 'all' ? tried : [...tried, 'paths', 'obstacles', 'stuck', 'balancers']
   const families = [...nodeFamilies, ...clusterFamilies].filter((family) => !leftOut.includes(family))
   return reader.read(families, required, null)

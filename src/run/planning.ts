@@ -102,7 +102,9 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
   const { newestFlows } = await import('../evidence/baseline/flows.ts')
   const isJudged = stepsOf(choice, read).some(({ id }) => id === 'flows-kept')
   const flows = isJudged ? await newestFlows(inventory, { ...cluster, clock: systemClock }, read.kube) : undefined
-  const facts = flows === undefined ? read : { ...read, flows }
+  const isTried = stepsOf(fitting(choice, read, inventory), read).some(({ id }) => id === 'writes-allowed')
+  const writes = isTried ? (await cluster.reader.read(['writes'], [], read)).writes : undefined
+  const facts = { ...read, ...(flows && { flows }), ...(writes && { writes }) }
   const steps = askedWhenPlanning(choice, facts)
   if (steps.length === 0) return facts
   const reader = withAnswers(cluster.reader, { ...cluster, inventory, clock: systemClock }, steps)

@@ -20,7 +20,7 @@ export interface ApiParts {
 export async function handleApi(parts: ApiParts, request: IncomingMessage, response: ServerResponse): Promise<void> {
   try {
     const url = new URL(request.url ?? '/', 'https://localhost')
-    const { operations } = parts
+    const operations = withDryRun(parts.operations, url.searchParams.getAll('dryRun'))
     const document = request.method === 'GET' ? discovery(url.pathname, operations.types()) : undefined
     if (document) return sendJson(response, 200, document)
     const path = parseRequestPath(url.pathname)
@@ -32,6 +32,12 @@ export async function handleApi(parts: ApiParts, request: IncomingMessage, respo
     if (!response.headersSent) sendJson(response, code, body)
     else response.end()
   }
+}
+
+function withDryRun(operations: Operations, values: readonly string[]): Operations {
+  const other = values.find((value) => value !== 'All')
+  if (other !== undefined) throw new ApiError(422, `dryRun: Unsupported value: ["${other}"]: supported values: "All"`)
+  return values.length > 0 ? operations.dry() : operations
 }
 
 interface Call {
@@ -92,7 +98,7 @@ function readMany(call: Call): void | Promise<void> {
 }
 
 async function write(call: Call): Promise<ApiObject> {
-  const { operations, resource, path, request, query } = call
+  const { operations, resource, path, request } = call
   const name = path.name ?? ''
   const part = path.subresource === 'status' || path.subresource === 'finalize' ? path.subresource : undefined
   const body = await readBody(request)
@@ -115,7 +121,7 @@ async function write(call: Call): Promise<ApiObject> {
   try {
     return await operations.update(resource, path.namespace, name, change, part)
   } catch (error) {
-    if (!(error instanceof ApiError) || error.code !== 404 || query.has('dryRun')) throw error
+    if (!(error instanceof ApiError) || error.code !== 404) throw error
     return operations.create(resource, path.namespace, { ...body, metadata: { ...body.metadata, name } })
   }
 }
@@ -132,7 +138,7 @@ async function deleteOne({ operations, resource, path, query, request }: Call): 
   const body = await readBody(request)
   const grace: unknown = query.get('gracePeriodSeconds') ?? body.gracePeriodSeconds
   const uid: unknown = body.preconditions?.uid
-  return operations.delete(resource, path.namespace, path.name ?? '', {
+  return withDryRun(operations, body.dryRun ?? []).delete(resource, path.namespace, path.name ?? '', {
     ...(grace === undefined || grace === null ? {} : { graceSeconds: Number(grace) }),
     ...(typeof uid === 'string' ? { uid } : {}),
   })

@@ -17,14 +17,30 @@ export const randomSuffix = (length = 5): string =>
 
 export const timestamp = (date = new Date()): string => date.toISOString().replace(/\.\d+/, '')
 
+type Store = Pick<EtcdClient, 'get' | 'list' | 'put' | 'remove'>
+
 /** The verbs of the API on objects kept in etcd. Reads are linearizable: without a leader they time out, as real ones do. */
 export class Operations {
-  private readonly etcd: EtcdClient
+  private readonly etcd: Store
   readonly mirror: Mirror
 
-  constructor(etcd: EtcdClient, mirror: Mirror) {
+  constructor(etcd: Store, mirror: Mirror) {
     this.etcd = etcd
     this.mirror = mirror
+  }
+
+  /** For `dryRun=All`: the same answers, conflicts too, and nothing is stored. */
+  dry(): Operations {
+    const { etcd } = this
+    const pretend: Store['remove'] = async (key, expected) => {
+      const revision = (await etcd.get(key))?.revision ?? 0
+      return expected === undefined || expected.revision === revision ? revision : undefined
+    }
+    const reads: Pick<Store, 'get' | 'list'> = { get: (key) => etcd.get(key), list: (prefix) => etcd.list(prefix) }
+    return new Operations(
+      { ...reads, put: (key, _value, expected) => pretend(key, expected), remove: pretend },
+      this.mirror,
+    )
   }
 
   types(): ResourceType[] {

@@ -22,6 +22,11 @@ export interface KindRef {
   kind: string
 }
 
+/** As the arguments of `create` and `patch`. */
+export type Write =
+  | { verb: 'create'; object: KubeObject }
+  | { verb: 'patch'; kind: KindRef; name: string; namespace: string | undefined; patch: object }
+
 export interface DeleteOptions {
   uid: string
   /** 0: at once, without waiting for the kubelet. */
@@ -39,6 +44,8 @@ export interface KubeApi {
   create(object: KubeObject): Promise<KubeObject>
   /** JSON merge patch. */
   patch(kind: KindRef, name: string, namespace: string | undefined, patch: object): Promise<KubeObject>
+  /** Asks with `dryRun=All`: the write passes admission and validation, and is not stored. So it is allowed while planning. */
+  dryRun(write: Write): Promise<void>
   /** @throws KubeError 409 when the object has a resourceVersion and was changed since */
   replace(object: KubeObject): Promise<KubeObject>
   /**

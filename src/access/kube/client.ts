@@ -4,7 +4,7 @@ import type { KubernetesObjectApi } from '@kubernetes/client-node'
 import { type Dispatcher, errors, request } from 'undici'
 import { FailedError, unlessThrown } from '../../base/errors.ts'
 import type { Node } from '../ssh/node.ts'
-import { type KindRef, type KubeApi, type KubeObject, objectPath } from './api.ts'
+import { type KindRef, type KubeApi, type KubeObject, objectPath, type Write } from './api.ts'
 import { ConnectionLostError, KubeError, KubeUnreachableError, LargeAnswerError } from './errors.ts'
 import { tunnel } from './tunnel.ts'
 
@@ -16,7 +16,7 @@ const pageSize = 500
 /** For large objects, which the owner of any namespace can create. So many fit into an answer, whatever their size. */
 const smallPageSize = 10
 const mostObjects = 50_000
-/** The client takes options by position. Those of list, patch and delete begin with four that are not used here. */
+/** The client takes options by position. Those of list and delete begin with four that are not used here. */
 const unset = [undefined, undefined, undefined, undefined] as const
 const unknownKind = /Unrecognized API version and kind/
 
@@ -123,14 +123,25 @@ export function openKube(servers: readonly Node[]): KubeApi {
       const text = await body.text()
       if (statusCode !== 200) throw new KubeError(statusCode, `${what}: ${messageOf(statusCode, text)}`)
     })
-  const write = (verb: 'create' | 'replace') => async (object: KubeObject) => {
+  const write = async (verb: 'create' | 'replace', object: KubeObject, dryRun?: 'All') => {
     const what = `${verb} ${object.kind} ${object.metadata.name}`
-    return answered(await call(what, async () => (await objects())[verb](toModel(plain<KubeObject>(object)) as never)))
+    const model = toModel(plain<KubeObject>(object)) as never
+    return answered(await call(what, async () => (await objects())[verb](model, undefined, dryRun)))
   }
   const header = (kind: KindRef, name: string, namespace?: string) => ({
     ...kind,
     metadata: { name, ...(namespace === undefined ? {} : { namespace }) },
   })
+  const merge = async ({ kind, name, namespace, patch }: Omit<Write & { verb: 'patch' }, 'verb'>, dryRun?: 'All') => {
+    const body = { ...patch, ...header(kind, name, namespace) } as KubeObject
+    const metadata = { ...(patch as { metadata?: object }).metadata, ...body.metadata }
+    const model = toModel({ ...body, metadata }) as never
+    return answered(
+      await repeatable(`patch ${kind.kind} ${name}`, async () =>
+        (await objects()).patch(model, undefined, dryRun, undefined, undefined, 'application/merge-patch+json'),
+      ),
+    )
+  }
 
   return {
     async list(kind, options = {}) {
@@ -167,17 +178,12 @@ export function openKube(servers: readonly Node[]): KubeApi {
       )
       return result ? answered(result) : null
     },
-    create: write('create'),
-    async patch(kind, name, namespace, patch) {
-      const body = { ...patch, ...header(kind, name, namespace) } as KubeObject
-      const metadata = { ...(patch as { metadata?: object }).metadata, ...body.metadata }
-      return answered(
-        await repeatable(`patch ${kind.kind} ${name}`, async () =>
-          (await objects()).patch(toModel({ ...body, metadata }) as never, ...unset, 'application/merge-patch+json'),
-        ),
-      )
+    create: (object) => write('create', object),
+    patch: (kind, name, namespace, patch) => merge({ kind, name, namespace, patch }),
+    async dryRun(tried) {
+      await (tried.verb === 'create' ? write('create', tried.object, 'All') : merge(tried, 'All'))
     },
-    replace: write('replace'),
+    replace: (object) => write('replace', object),
     async delete(kind, name, namespace, options) {
       // With a body, the API ignores the query.
       const propagationPolicy = 'Background'

@@ -34,12 +34,14 @@ export interface FactsSources {
   datagrams(facts: Facts): Promise<NonNullable<Facts['datagrams']>>
   /** Tries what must hold on a migrated cluster. Gets all other facts. */
   probed(facts: Facts): Promise<NonNullable<Facts['probed']> | null>
+  /** Tries the writes of a run as dry runs. Gets all other facts. */
+  writes(facts: Facts): Promise<NonNullable<Facts['writes']>>
   /** Looks at the operator's own machine. Absent if nothing there is used. */
   operator?(): Promise<OperatorFacts>
   clock: Clock
 }
 
-const probes = ['reachability', 'paths', 'entrances', 'doors', 'ways', 'datagrams', 'probed'] as const
+const probes = ['reachability', 'paths', 'entrances', 'doors', 'ways', 'datagrams', 'probed', 'writes'] as const
 
 const isNodeFamily = (name: string): name is NodeFamily => nodeFamilies.some((family) => family === name)
 
@@ -65,7 +67,7 @@ const isNoAnswer = (error: unknown): error is Error =>
 /**
  * Reads facts from nodes and the API, all at the same time. A node without facts is read completely, whatever was asked for. A
  * node that did not answer before is read only when it is asked for. Slow families, or those that only pre-flight needs, are read
- * only when they are asked for: reachability, paths, entrances, doors, ways, datagrams, probed, obstacles, stuck, balancers, installation, traffic.
+ * only when they are asked for: reachability, paths, entrances, doors, ways, datagrams, probed, writes, obstacles, stuck, balancers, installation, traffic.
  */
 export function factsReader(sources: FactsSources): FactsReader<Facts> {
   const nodeNames = sources.inventory.nodes.map((node) => node.name)

@@ -36,6 +36,7 @@ import {
 } from '../probes/facts.ts'
 import { stuckSchema } from '../recovery/stuck/facts.ts'
 import { chartSchema } from '../values/chart/facts.ts'
+import { writesSchema } from '../writes/facts.ts'
 import { operatorSchema } from './operator.ts'
 
 /** One node's facts, by family. The compiler compares this schema with NodeFacts. */
@@ -95,6 +96,7 @@ export const factsSchema = z.object({
   chart: chartSchema.exactOptional(),
   installation: installationSchema.exactOptional(),
   balancers: balancersSchema.exactOptional(),
+  writes: writesSchema.exactOptional(),
   flows: flowsSchema.exactOptional(),
 }) satisfies z.ZodType<Facts>
 

@@ -11,7 +11,7 @@ import type { Operation } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { readKube, type World } from '../steps/world.ts'
 
-interface Suspendable {
+export interface Suspendable {
   kind: string
   apiVersion: string
   namespace: string
@@ -24,15 +24,17 @@ const cronJob = { kind: 'CronJob', apiVersion: 'batch/v1' } as const
  * Suspends an object and marks it, in one request: nothing is ever suspended without a mark.
  * @param mark the value of our annotation; null resumes the object and removes the mark
  */
+export const suspendingPatch = (mark: string | null): object => ({
+  metadata: { annotations: { [suspendedAnnotation]: mark } },
+  spec: { suspend: mark !== null },
+})
+
 async function setSuspended(
   kube: KubeApi,
   { apiVersion, kind, namespace, name }: Suspendable,
   mark: string | null,
 ): Promise<void> {
-  await kube.patch({ apiVersion, kind }, name, namespace, {
-    metadata: { annotations: { [suspendedAnnotation]: mark } },
-    spec: { suspend: mark !== null },
-  })
+  await kube.patch({ apiVersion, kind }, name, namespace, suspendingPatch(mark))
 }
 
 interface SuspendChange {
@@ -43,7 +45,7 @@ interface SuspendChange {
 const titleOf = ({ kind, namespace, name }: Suspendable) => `${kind} ${namespace}/${name}`
 
 /** What is still to be suspended, or to be resumed. */
-function itemsLeft({ cronJobs, flux }: Facts['kube'], suspend: boolean): Suspendable[] {
+export function itemsLeft({ cronJobs, flux }: Facts['kube'], suspend: boolean): Suspendable[] {
   return [...cronJobs.map((one) => ({ ...cronJob, ...one })), ...flux]
     .filter((one) => (suspend ? !one.suspended : one.ours))
     .map(({ kind, apiVersion, namespace, name }) => ({ kind, apiVersion, namespace, name }))

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { parse } from 'yaml'
+import type { Write } from '../../access/kube/api.ts'
 import { type PolicySpec, policySpecSchema } from '../../access/kube/policy-spec.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Operation } from '../../engine/model.ts'
@@ -30,6 +31,12 @@ function isThere({ kube }: Facts, manifest: string): boolean {
   const { namespace, name } = read(manifest).metadata
   const now = kube.policies.find((one) => one.namespace === namespace && one.name === name)
   return now !== undefined && isDeepStrictEqual(now.spec, specOf(manifest))
+}
+
+export function correctionWrite({ manifest, replaces }: Pick<Correction, 'manifest' | 'replaces'>): Write {
+  if (replaces === null) return { verb: 'create', object: { ...networkPolicy, ...read(manifest) } }
+  const { metadata, spec } = read(manifest)
+  return { verb: 'patch', kind: networkPolicy, name: metadata.name, namespace: metadata.namespace, patch: { spec } }
 }
 
 /** Corrects NetworkPolicies so that they mean the same to kube-router and to Cilium: see corrections.ts. */
@@ -67,10 +74,9 @@ export const policiesCorrected: Operation<Facts, World, Inventory['cilium'], Cor
           ],
   }),
   async apply({ kube }, _target, { corrections }) {
-    for (const { manifest, replaces } of corrections) {
-      const { metadata, spec } = read(manifest)
-      if (replaces === null) await kube.create({ ...networkPolicy, ...read(manifest) })
-      else await kube.patch(networkPolicy, metadata.name, metadata.namespace, { spec })
+    for (const write of corrections.map(correctionWrite)) {
+      if (write.verb === 'create') await kube.create(write.object)
+      else await kube.patch(write.kind, write.name, write.namespace, write.patch)
     }
   },
   async verify(world, _target, { corrections }) {

@@ -189,3 +189,18 @@ test("a condition is deleted from a node's status by a strategic merge, which le
     'PATCH /api/v1/nodes/n1/status application/strategic-merge-patch+json {"status":{"conditions":[{"type":"NetworkUnavailable","$patch":"delete"}]}}',
   ])
 })
+
+test('a dry run passes the read-only gate, gets the answer of the real write, and stores nothing', async () => {
+  const reading = readOnlyKube(kube)
+  const kind = { apiVersion: 'v1', kind: 'ConfigMap' }
+  const object = { ...kind, metadata: { name: 'dry', namespace: 'n' }, data: { network: 'flannel' } }
+  const patch = { verb: 'patch', kind, name: 'dry', namespace: 'n', patch: { data: { network: 'cilium' } } } as const
+  await reading.dryRun({ verb: 'create', object })
+  await expect(reading.dryRun(patch)).rejects.toMatchObject({ status: 404 })
+  await expect(reading.create(object)).rejects.toThrow('refused while only reading')
+  const stored = await kube.create(object)
+  await expect(reading.dryRun({ verb: 'create', object })).rejects.toMatchObject({ status: 409 })
+  await reading.dryRun(patch)
+  await expect(reading.patch(kind, 'dry', 'n', patch.patch)).rejects.toThrow('refused while only reading')
+  expect(await kube.get(kind, 'dry', 'n')).toEqual(stored)
+})

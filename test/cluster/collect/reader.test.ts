@@ -115,6 +115,7 @@ function setUp(over: { fail?: readonly string[]; refuse?: Error; nowMs?: () => n
     ways: async () => [],
     datagrams: async () => [],
     probed: async () => null,
+    writes: async () => [],
     clock: { nowMs: over.nowMs ?? (() => 1_763_708_911_000), sleep: () => Promise.resolve() },
   })
   return { reader, asked, counts: () => ({ kubeReads, probes }) }

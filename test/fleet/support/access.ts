@@ -8,7 +8,7 @@ import { UnreachableError } from '../../../src/access/ssh/errors.ts'
 import type { Command, Node, Nodes, Outcome } from '../../../src/access/ssh/node.ts'
 import { stateFolder } from '../../../src/access/ssh/state-folder.ts'
 import type { Inventory } from '../../../src/inventory/schema.ts'
-import { serve } from '../../simulator/api/requests.ts'
+import { dryRequest, serve } from '../../simulator/api/requests.ts'
 import { makeCluster } from '../../simulator/cluster/make.ts'
 import { attemptFromOutside } from '../../simulator/cluster/reach.ts'
 import type { ApiRequest, ClusterState, NodeState } from '../../simulator/cluster/state.ts'
@@ -112,6 +112,7 @@ export function openKube([server]: (Node & { connection: string })[]): KubeApi {
     get: async (kind, name, namespace) => (await ask({ verb: 'get', ...kind, name, ...within(namespace) })).object,
     create: async (object) => (await ask({ verb: 'create', object })).object,
     delete: async (kind, name, namespace) => void (await ask({ verb: 'delete', ...kind, name, ...within(namespace) })),
+    dryRun: async (write) => void (await ask(dryRequest(write))),
     raw: (path) => ask({ verb: 'raw', path }),
     close: async () => undefined,
   }

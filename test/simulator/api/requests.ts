@@ -1,4 +1,4 @@
-import type { KubeObject } from '../../../src/access/kube/api.ts'
+import type { KubeObject, Write } from '../../../src/access/kube/api.ts'
 import { ciliumKinds } from '../cluster/cilium.ts'
 import { balancerKinds, controllerRuns } from '../cluster/load-balancer.ts'
 import { due } from '../cluster/schedule.ts'
@@ -130,8 +130,22 @@ function isDenied(state: ClusterState, request: ApiRequest): boolean {
   return 'object' in request || objectsOf(state, kind).some(({ metadata }) => metadata.name === request.name)
 }
 
+export function dryRequest(write: Write): ApiRequest {
+  if (write.verb === 'create') return { ...write, dryRun: true }
+  const { kind, name, namespace, patch } = write
+  return { verb: 'patch', ...kind, name, patch, ...(namespace !== undefined && { namespace }), dryRun: true }
+}
+
+export const changesNothing = (request: ApiRequest): boolean =>
+  ['list', 'get', 'raw'].includes(request.verb) || 'dryRun' in request
+
 /** What a request does to the cluster, and what the API says. It must be up: that is looked at before. */
 export function serve(state: ClusterState, request: ApiRequest): Answer {
+  if ('dryRun' in request) {
+    const { dryRun: _, ...real } = request
+    const nodes = Object.fromEntries(Object.entries(state.nodes).map(([name, node]) => [name, { ...node }]))
+    return serve({ ...state, objects: { ...state.objects }, nodes }, real)
+  }
   // A webhook's answer need not name the object.
   if (isDenied(state, request)) return kubeError(403, 'admission webhook "policy.example.org" denied the request')
   switch (request.verb) {

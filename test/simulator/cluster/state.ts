@@ -66,8 +66,8 @@ export type RequestFate = 'arrives' | 'refused' | 'late' | 'unanswered'
 export type ApiRequest =
   | { verb: 'list'; apiVersion: string; kind: string; namespace?: string; labelSelector?: string }
   | { verb: 'get'; apiVersion: string; kind: string; namespace?: string; name: string }
-  | { verb: 'create' | 'replace'; object: KubeObject }
-  | { verb: 'patch'; apiVersion: string; kind: string; namespace?: string; name: string; patch: object }
+  | { verb: 'create' | 'replace'; object: KubeObject; dryRun?: true }
+  | { verb: 'patch'; apiVersion: string; kind: string; namespace?: string; name: string; patch: object; dryRun?: true }
   | { verb: 'delete'; apiVersion: string; kind: string; namespace?: string; name: string; options?: DeleteOptions }
   | { verb: 'finalize'; object: KubeObject }
   | { verb: 'delete-condition'; kind: 'Node'; name: string; type: string }

@@ -1,4 +1,4 @@
-import { serve } from '../api/requests.ts'
+import { changesNothing, serve } from '../api/requests.ts'
 import { runCommand } from '../node/run-command.ts'
 import { between } from '../random.ts'
 import { advanceTo, happen, react } from './evolve.ts'
@@ -52,7 +52,7 @@ function served(state: ClusterState, event: Extract<WorldEvent, { kind: 'request
 }
 
 const isRead = (event: Extract<WorldEvent, { kind: 'command' | 'request' }>): boolean =>
-  event.kind === 'command' ? event.command.mode === 'read' : ['list', 'get', 'raw'].includes(event.request.verb)
+  event.kind === 'command' ? event.command.mode === 'read' : changesNothing(event.request)
 
 /** Takes the next event; null: nothing will ever happen. An answer is for whoever waits for it. */
 export function nextEvent(state: ClusterState): { reply: number; answer: Answer } | 'world' | null {

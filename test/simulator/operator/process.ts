@@ -5,6 +5,7 @@ import { HostKeyError, UnreachableError } from '../../../src/access/ssh/errors.t
 import type { Command, Node, Nodes } from '../../../src/access/ssh/node.ts'
 import { describeCommand } from '../../../src/access/ssh/run.ts'
 import type { Clock } from '../../../src/engine/model.ts'
+import { changesNothing, dryRequest } from '../api/requests.ts'
 import type { Answer, ApiRequest } from '../cluster/state.ts'
 import type { Simulation } from '../simulation.ts'
 
@@ -128,7 +129,7 @@ export class OperatorProcess {
   async #request(request: ApiRequest): Promise<Answer> {
     if (this.dead) return never()
     this.instant()
-    const isRead = request.verb === 'list' || request.verb === 'get' || request.verb === 'raw'
+    const isRead = changesNothing(request)
     if (!isRead) {
       const text = JSON.stringify(request)
       this.simulation.sent(this, placeOf(request), text.slice(0, 160), [text])
@@ -139,7 +140,7 @@ export class OperatorProcess {
     if (answer.kind === 'unreachable')
       throw new KubeUnreachableError(`the Kubernetes API does not answer on any server (${answer.reason})`)
     // As the client does: what is not there is no error where it is read or deleted.
-    if (answer.kind === 'kube-error' && !(isRead && answer.status === 404))
+    if (answer.kind === 'kube-error' && !(isRead && !('dryRun' in request) && answer.status === 404))
       throw new KubeError(answer.status, answer.message)
     return answer
   }
@@ -156,6 +157,7 @@ export class OperatorProcess {
       mustBe(
         objectOf(await this.#request({ verb: 'patch', ...kind, name, patch: copied(patch), ...within(namespace) })),
       ),
+    dryRun: async (write) => void (await this.#request(copied(dryRequest(write)))),
     replace: async (object) => mustBe(objectOf(await this.#request({ verb: 'replace', object: copied(object) }))),
     delete: async (kind, name, namespace, options) => {
       const how = options === undefined ? {} : { options }
