@@ -105,7 +105,7 @@ function wireSentences(results: readonly Result[]): string[] {
   return totalOf(parts, 'frames') > 0 ? [`With WireGuard, ${frames} frames showed the pods' payload.`] : []
 }
 
-/** One table for all runs, which docs/status.md lists. */
+/** One table for all runs. */
 function figuresOf(results: readonly Result[]): string {
   const parts = results.flatMap((result) => result.parts)
   const rows = combinedParts(results.flatMap(shownParts)).map((part) => [
@@ -120,7 +120,7 @@ function figuresOf(results: readonly Result[]): string {
       ? [`At closed ports, ${knocks} knocks got through that the inventory had not accepted.`]
       : []
   return [
-    `The table combines [${counted(results.length, 'run')}](status.md#the-gate) of up to ${minutes} minutes, on ${machinesOf(results)}. Counts are sums. Times are the longest of any run, except the control path: that is from the run with the longest gap. [\`bench/gate/results/\`](../bench/gate/results) has each run.\n`,
+    `The table combines [${counted(results.length, 'run')}](../bench/gate/results) of up to ${minutes} minutes, on ${machinesOf(results)}. Counts are sums. Times are the longest of any run, except the control path: that is from the run with the longest gap.\n`,
     table([...probeHead, 'new pod open, s', 'unannounced differences'], rows),
     `${[...closedPorts, ...wireSentences(results)].join(' ')}\n`,
   ].join('\n')
