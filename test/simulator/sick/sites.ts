@@ -28,7 +28,7 @@ export function flannelSite(servers: 1 | 3, hasStages: boolean): Site {
 /** Of a command: `40s` after its start, at its `12th` write, or at a fault point such as `task.afterApply:commit`. */
 export type Moment = string
 
-/** Has each happen once, in the next command. */
+/** Has each happen once, in the next command, if that lasts so long. */
 export function atMoments(simulation: Simulation, troubles: [Moment, (process: OperatorProcess) => void][]): void {
   const { state, trace } = simulation
   const startMs = state.nowMs

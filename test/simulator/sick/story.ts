@@ -44,11 +44,12 @@ export class Story {
     const { site } = this
     const [line, ...meanwhile] = event.split(', ')
     const startMs = site.state.nowMs
+    const troubles = meanwhile.map((one) => one.split(' at '))
     const befall = (what: string) => (process: OperatorProcess) =>
       what === 'kill' ? process.die() : this.#sicken(what as Sick)
     atMoments(
       site.simulation,
-      meanwhile.map((one) => one.split(' at ')).map(([what, moment]) => [moment, befall(what)]),
+      troubles.map(([what, moment]) => [moment, befall(what)]),
     )
     const { onInstant } = site.simulation
     site.simulation.onInstant = (process, point) => {
@@ -68,6 +69,8 @@ export class Story {
     site.mistake = { context: (context, simulation) => this.alter({ ...context, emit }, simulation) }
     const exit = await site.exit(line)
     site.simulation.onInstant = () => undefined
+    // The command has ended before their moment.
+    for (const [what] of troubles) if (what !== 'kill' && !this.sick.includes(what as Sick)) this.#sicken(what as Sick)
     return { ...exit, tookMs: site.state.nowMs - startMs }
   }
 }
