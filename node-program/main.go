@@ -12,9 +12,11 @@ import (
 
 	"cni-migrate/node-program/internal/baseline"
 	"cni-migrate/node-program/internal/decision"
+	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/flows"
 	"cni-migrate/node-program/internal/handover"
 	"cni-migrate/node-program/internal/host"
+	"cni-migrate/node-program/internal/logs"
 	"cni-migrate/node-program/internal/probe"
 	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/service"
@@ -39,6 +41,15 @@ var jobs = map[string]func() error{
 	"guard-save":    host.Save,
 	"guard-restore": host.Restore,
 	"needs":         host.Needs,
+	"--version":     printVersion,
+}
+
+func printVersion() error {
+	version, err := service.Version()
+	if err == nil {
+		_, err = fmt.Println(version)
+	}
+	return errs.Wrap(err, "telling the version")
 }
 
 func run() error {
@@ -52,7 +63,7 @@ func run() error {
 		return runHandover("plugin")
 	}
 	if len(os.Args) != 2 {
-		return errors.New("migrate and its services run this program. To see where a move stands: migrate status")
+		return errors.New("migrate and its services run this program. It answers --version. To see where a move stands: migrate status")
 	}
 	name := os.Args[1]
 	if job, isJob := jobs[name]; isJob {
@@ -80,6 +91,9 @@ func runHandover(name string) error {
 	case "boot":
 		return node.Boot()
 	case "keep":
+		version, err := service.Version()
+		errs.Warn(err)
+		logs.Info.Printf("the keeper starts: %s", version)
 		return node.Keep()
 	default:
 		return requests.OfHandover(node).CarryOut(name, os.Stdin, os.Stdout)
@@ -88,7 +102,7 @@ func runHandover(name string) error {
 
 func main() {
 	if err := run(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
+		logs.Error.Printf("%v", err)
 		os.Exit(1)
 	}
 }

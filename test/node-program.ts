@@ -30,10 +30,10 @@ if (isEmulated) {
     if ((await compile(one, console.log)) !== programDigests[one]) failed.push(`the digest for ${one}: npm run program`)
   // Built by this release of Go. It refuses code for a later one than its own, and conda-forge's build lags behind.
   await check('tool -modfile=tools/go.mod golangci-lint run')
-  const withFaults = 'TestNoRequestReportsASuccess'
+  const withFaults = 'TestNoRequestReportsASuccess|TestTheBuiltProgram'
   await check(`test -race -skip ${withFaults} ./...`, { CGO_ENABLED: '1' })
-  // It builds the program itself, which neither the race detector nor Go's cache of results would see. It needs two minutes of a
-  // core, and gets only what the other tests leave.
+  // They build the program themselves, which neither the race detector nor Go's cache of results would see. They need two minutes
+  // of a core, and get only what the other tests leave.
   await check(`test -count=1 -timeout=1h -run ${withFaults} ./internal/faulttest`)
 }
 for (const what of failed) console.error(`Failed: ${what}`)

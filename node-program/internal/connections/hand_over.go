@@ -145,7 +145,8 @@ func raiseShield(state store.State, settings requests.Settings) error {
 	if isUp, err := store.Exists(shieldFile(state)); isUp || err != nil {
 		return err
 	}
-	err := store.Save(shieldFile(state))
+	// Empty, so that a full /run has room for it.
+	err := os.WriteFile(shieldFile(state), nil, 0o600)
 	for _, rule := range shield(settings) {
 		if err == nil {
 			err = rule.Insert()

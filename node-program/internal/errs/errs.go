@@ -4,10 +4,11 @@ package errs
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"syscall"
+
+	"cni-migrate/node-program/internal/logs"
 )
 
 // Wrap puts what was being done before an error. It returns nil for nil.
@@ -50,11 +51,23 @@ func IsLocalFault(err error) bool {
 	return isAny(err, syscall.ENOMEM, syscall.ENOBUFS, syscall.EMFILE, syscall.ENFILE, syscall.EIO)
 }
 
-// Warn writes an error that must stop nothing to stderr, which is the run's log or the node's journal.
+// Warn logs an error that must stop nothing.
 func Warn(err error) {
 	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
+		logs.Warning.Printf("%v", err)
 	}
+}
+
+// IsFull tells whether an error says only that a file system has no space left.
+func IsFull(err error) bool { return err != nil && Ignore(err, syscall.ENOSPC, syscall.EDQUOT) == nil }
+
+// UnlessFull only warns of a full file system, and returns any other error. It is for files that the way to flannel can do without.
+func UnlessFull(err error) error {
+	if !IsFull(err) {
+		return err
+	}
+	Warn(err)
+	return nil
 }
 
 // Tolerate returns a local fault, and only warns of any other error.

@@ -55,15 +55,21 @@ func TestEveryRequestHasAScenario(t *testing.T) {
 	}
 }
 
-func TestNoRequestReportsASuccessThatItDidNotHave(t *testing.T) {
+// build builds the program, unless the process above has.
+func build(t *testing.T) {
 	nettest.NeedKernel(t)
-	if os.Getenv(builtAt) == "" {
-		built := t.TempDir() + "/program"
-		build := exec.Command("go", "build", "-ldflags=-s -w", "-o", built, "../..")
-		build.Env, build.Stderr = append(os.Environ(), "CGO_ENABLED=0"), os.Stderr
-		nettest.Must(t, errors.Join(build.Run(), os.Setenv(builtAt, built)))
-		t.Cleanup(func() { nettest.Must(t, os.Unsetenv(builtAt)) })
+	if os.Getenv(builtAt) != "" {
+		return
 	}
+	built := t.TempDir() + "/program"
+	command := exec.Command("go", "build", "-ldflags=-s -w", "-o", built, "../..")
+	command.Env, command.Stderr = append(os.Environ(), "CGO_ENABLED=0"), os.Stderr
+	nettest.Must(t, errors.Join(command.Run(), os.Setenv(builtAt, built)))
+	t.Cleanup(func() { nettest.Must(t, os.Unsetenv(builtAt)) })
+}
+
+func TestNoRequestReportsASuccessThatItDidNotHave(t *testing.T) {
+	build(t)
 	for subject, all := range scenarios {
 		t.Run(subject, func(t *testing.T) {
 			nettest.OnNode(t, func() {

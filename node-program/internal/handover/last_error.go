@@ -3,11 +3,13 @@ package handover
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"cni-migrate/node-program/internal/errs"
+	"cni-migrate/node-program/internal/logs"
 	"cni-migrate/node-program/internal/store"
 )
 
@@ -40,17 +42,24 @@ func (last *lastError) note(err error, nowMs int) error {
 		if last.firstMs == 0 {
 			return nil
 		}
-		if err := store.Save(last.file, last.firstMs, last.lastMs, "over", last.text); err != nil {
+		// With a full /run, the file goes: it must not go on saying "lasts".
+		err := store.Save(last.file, last.firstMs, last.lastMs, "over", last.text)
+		if errs.IsFull(err) {
+			err = store.Remove(last.file)
+		}
+		if err != nil {
 			return err
 		}
+		logs.Info.Printf("over: %s", last.text)
 		*last = lastError{file: last.file}
 		return nil
 	}
 	last.lastMs, last.text = nowMs, fmt.Sprintf("%.300s", unprintable.ReplaceAllString(err.Error(), " "))
 	last.firstMs = cmp.Or(last.firstMs, last.lastMs)
 	if last.text != last.logged {
-		fmt.Fprintln(os.Stderr, last.text)
+		logs.Error.Printf("%s", last.text)
 		last.logged = last.text
 	}
-	return store.Save(last.file, last.firstMs, last.lastMs, "lasts", last.text)
+	// The journal has it, and would otherwise hear of a full /run in every round.
+	return errs.Ignore(store.Save(last.file, last.firstMs, last.lastMs, "lasts", last.text), unix.ENOSPC)
 }

@@ -26,8 +26,7 @@ func onNode(t *testing.T, test func(node testNode)) {
 		nettest.Sh(t, `ip link add flannel.1 up type bridge
 			ip link add `+lxc+` up type veth peer name pod; tc qdisc add dev `+lxc+` clsact`)
 		to, address := netip.MustParsePrefix, netip.MustParseAddr
-		// Not t.TempDir: a keeper writes there until the process ends.
-		state := store.Under("/run/node")
+		state := store.Under("")
 		nettest.Must(t, os.MkdirAll(state.Live, 0o700))
 		nettest.Must(t, state.StandBy(requests.StandBy{
 			Network: requests.Flannel,

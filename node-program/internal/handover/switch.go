@@ -3,8 +3,6 @@ package handover
 import (
 	"cmp"
 	"errors"
-	"fmt"
-	"os"
 	"runtime/debug"
 	"time"
 
@@ -15,6 +13,7 @@ import (
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/lease"
+	"cni-migrate/node-program/internal/logs"
 	"cni-migrate/node-program/internal/pods"
 	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
@@ -40,7 +39,11 @@ func (node *Node) Measure(request requests.Measure) (requests.MeasureAnswer, err
 	nowMs := node.clock.NowMs()
 	// Twice as long, because this has changed nothing. An entry takes less than 0.1 ms.
 	aheadMs := 250 + 2*(nowMs-beganMs) + entries/10
-	return requests.MeasureAnswer{AheadMs: aheadMs, UptimeMs: nowMs, TookMs: nowMs - beganMs}, store.Save(node.state.Ahead, aheadMs)
+	err = node.state.Note(node.state.Ahead, aheadMs)
+	if request.Network == requests.Flannel {
+		err = errs.UnlessFull(err)
+	}
+	return requests.MeasureAnswer{AheadMs: aheadMs, UptimeMs: nowMs, TookMs: nowMs - beganMs}, err
 }
 
 // Propose switches the node for the time of a lease.
@@ -67,7 +70,7 @@ func (node *Node) Propose(request requests.Propose) (answer requests.ProposeAnsw
 			return err
 		}
 		if wanted.To == requests.Flannel {
-			// Without the API, a node that was told to go back stays there. A full disk must not keep it from going.
+			// Without the API, a node that was told to go back stays there. A broken disk must not keep it from going.
 			errs.Warn(node.state.Decide(requests.Flannel))
 		}
 		// The moment suits the slowest node. Connections that open after a node has begun are not handed over.
@@ -111,7 +114,7 @@ func (node *Node) converge() error {
 	}
 	lateMs, err := node.switchTo(wanted)
 	if err == nil || errors.As(err, new(unreadyError)) {
-		fmt.Fprintf(os.Stderr, "switched to %s in %d ms\n", wanted.To, lateMs)
+		logs.Info.Printf("switched to %s in %d ms", wanted.To, lateMs)
 	}
 	// Reading a large conntrack table takes much memory, which the keeper would hold for the whole trial.
 	debug.FreeOSMemory()
@@ -123,50 +126,85 @@ type unreadyError struct{ error }
 
 func (err unreadyError) Unwrap() error { return err.error }
 
+// switching is one switch on its way through the three phases of switchTo.
+type switching struct {
+	lease.Switch
+	plan   connections.Plan
+	ends   []netlink.Link
+	routes []netlink.Route
+	// The keeper repairs routes in each round, but filters only in a switch. So their errors are kept apart.
+	filtersErr, routesErr error
+}
+
 // switchTo switches the node, and does as much as it can after an error. lateMs: how long after the moment it had switched.
 // Connections that can't be handed over only get a warning: they are reset, and the node is on its new network all the same.
 func (node *Node) switchTo(wanted lease.Switch) (lateMs int, err error) {
-	listed, err := node.state.Routes(wanted.To)
+	one, err := node.prepareSwitch(wanted)
 	if err != nil {
 		return 0, err
 	}
-	deadline := func() time.Time { return time.Now().Add(max(node.clock.Until(wanted.ByMs), time.Second)) }
-	var plan connections.Plan
+	noteErr := kernel.Urgently(func() (err error) {
+		lateMs, err = node.switchAtMoment(one)
+		return err
+	})
+	return lateMs, node.finishSwitch(one, noteErr)
+}
+
+// handOverBy returns when connections that are not handed over yet are given up.
+func (node *Node) handOverBy(wanted lease.Switch) time.Time {
+	return time.Now().Add(max(node.clock.Until(wanted.ByMs), time.Second))
+}
+
+// prepareSwitch does the slow work while the former network still carries the pods: it hands over most connections,
+// and looks up the pods' interfaces and the routes. It fails only if it can't read which routes those are.
+func (node *Node) prepareSwitch(wanted lease.Switch) (*switching, error) {
+	listed, err := node.state.Routes(wanted.To)
+	if err != nil {
+		return nil, err
+	}
+	one := &switching{Switch: wanted}
 	// After a boot there are no connections.
 	if before, err := node.state.Network(); err != nil || before != "" && before != wanted.To {
 		errs.Warn(err)
-		plan, err = connections.Prepare(node.state, node.settings, wanted.To, deadline())
+		one.plan, err = connections.Prepare(node.state, node.settings, wanted.To, node.handOverBy(wanted))
 		errs.Warn(err)
 	}
 	// No pod is added meanwhile: the plugin sets a new pod's filter under the same lock.
-	ends, endsErr := pods.Ends()
-	routes, resolveErr := kernel.Resolve(listed)
-	var filtersErr, routesErr error
-	noteErr := kernel.Urgently(func() error {
-		if len(plan.LastMoment) > 0 {
-			node.sleepUntil(wanted.AtMs - 20 - len(plan.LastMoment)/10)
-			errs.Warn(connections.Apply(plan.LastMoment, deadline()))
-		}
-		node.sleepUntil(wanted.AtMs)
-		// So that the keeper finishes a switch that was cut short.
-		err := store.Save(node.state.Carrier, "switching")
-		filtersErr, routesErr = flip(wanted.To, ends, routes)
-		lateMs = node.clock.NowMs() - wanted.AtMs
-		// Their connections stall meanwhile.
-		errs.Warn(connections.Apply(plan.After, time.Now().Add(5*time.Second)))
-		return err
-	})
+	one.ends, one.filtersErr = pods.Ends()
+	one.routes, one.routesErr = kernel.Resolve(listed)
+	return one, nil
+}
+
+// switchAtMoment waits for the moment, flips the node, and hands over the connections that can't go earlier.
+// Its error says that the node has flipped without the note "switching".
+func (node *Node) switchAtMoment(one *switching) (lateMs int, err error) {
+	if len(one.plan.LastMoment) > 0 {
+		node.sleepUntil(one.AtMs - 20 - len(one.plan.LastMoment)/10)
+		errs.Warn(connections.Apply(one.plan.LastMoment, node.handOverBy(one.Switch)))
+	}
+	node.sleepUntil(one.AtMs)
+	// So that the keeper finishes a switch that was cut short.
+	err = node.state.Note(node.state.Carrier, "switching")
+	filtersErr, routesErr := flip(one.To, one.ends, one.routes)
+	lateMs = node.clock.NowMs() - one.AtMs
+	one.filtersErr, one.routesErr = errors.Join(one.filtersErr, filtersErr), errors.Join(one.routesErr, routesErr)
+	// Their connections stall meanwhile.
+	errs.Warn(connections.Apply(one.plan.After, time.Now().Add(5*time.Second)))
+	return lateMs, err
+}
+
+// finishSwitch notes the new network, and returns what went wrong. Without all filters, the node is still switching.
+func (node *Node) finishSwitch(one *switching, noteErr error) error {
 	// The keeper's next round lowers a shield that stays, and reports it if it can't.
 	errs.Warn(connections.LowerShield(node.state, node.settings))
-	routesErr = errors.Join(resolveErr, routesErr)
-	// The keeper repairs routes in each round, but filters only in a switch. So without all filters, the node is still switching.
-	if err = errors.Join(endsErr, filtersErr); err == nil {
-		err = store.Save(node.state.Carrier, wanted.To)
+	if one.filtersErr != nil {
+		return errors.Join(one.routesErr, noteErr, one.filtersErr)
 	}
-	if err = errors.Join(noteErr, err); err == nil && routesErr != nil && kernel.IgnoreUnready(routesErr) == nil {
-		return lateMs, unreadyError{routesErr}
+	noteErr = errors.Join(noteErr, node.state.Note(node.state.Carrier, one.To))
+	if noteErr == nil && one.routesErr != nil && kernel.IgnoreUnready(one.routesErr) == nil {
+		return unreadyError{one.routesErr}
 	}
-	return lateMs, errors.Join(routesErr, err)
+	return errors.Join(one.routesErr, noteErr)
 }
 
 // flip changes the pods' filters and the routes. It changes no interface: those stay on the bridge,

@@ -19,13 +19,13 @@ func (sysctl Sysctl) File() string {
 	return fmt.Sprintf("%s/99-zzz-cni-migrate-%s.conf", heldFolder, sysctl.Name)
 }
 
-// Hold sets the value, and writes its file.
+// Hold sets the value, and writes its file if /run has room.
 func (sysctl Sysctl) Hold() error {
 	return errs.InOrder(
 		func() error { return os.MkdirAll(heldFolder, 0o755) },
 		func() error { return os.Chmod(heldFolder, 0o755) },
 		func() error {
-			return os.WriteFile(sysctl.File(), fmt.Appendf(nil, "-%s = %s\n", sysctl.Key, sysctl.Value), 0o600)
+			return errs.UnlessFull(os.WriteFile(sysctl.File(), fmt.Appendf(nil, "-%s = %s\n", sysctl.Key, sysctl.Value), 0o600))
 		},
 		func() error {
 			// Without the label, the keeper sets the value again.

@@ -2,6 +2,7 @@
 package nettest
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -78,6 +79,17 @@ func Sh(t *testing.T, script string) string {
 		t.Fatalf("%v: %s", err, said)
 	}
 	return strings.ReplaceAll(string(said), " \n", "\n")
+}
+
+// Fill leaves no space in a tmpfs of OnNode. Empty files and links still fit, as in a real /run.
+func Fill(t *testing.T, folder string) {
+	t.Helper()
+	// A tmpfs can't shrink below what it holds.
+	Sh(t, `mount -o remount,size=$(($(df -k --output=used `+folder+` | tail -1) + 4))k `+folder+`
+		! cat /dev/zero >> `+folder+`/filling 2>/dev/null`)
+	if err := os.WriteFile(folder+"/one-byte", []byte{0}, 0o600); !errors.Is(err, unix.ENOSPC) {
+		t.Fatalf("%s is not full: %v", folder, err)
+	}
 }
 
 // Must ends the test after an error.

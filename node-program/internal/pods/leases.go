@@ -52,13 +52,21 @@ func (pod Pod) lease(delegation []byte) error {
 		if holder, err := holderOf(lease); holder == pod.ID || err != nil {
 			return err
 		}
-		return os.WriteFile(lease, []byte(pod.ID+"\r\neth0"), 0o600)
+		// host-local gives out no address that has a file, so an empty one is enough on a full disk. It never frees that address.
+		if err := os.WriteFile(lease, nil, 0o600); err != nil {
+			return err
+		}
+		return errs.UnlessFull(os.WriteFile(lease, []byte(pod.ID+"\r\neth0"), 0o600))
 	})
 	file := filepath.Join(delegations, pod.ID)
 	if isThere, lookErr := store.Exists(file); isThere || lookErr != nil {
 		return errors.Join(err, lookErr)
 	}
-	return errors.Join(err, os.WriteFile(file, delegation, 0o600))
+	if writeErr := os.WriteFile(file, delegation, 0o600); writeErr != nil {
+		// Half a file would pass for a whole one the next time.
+		return errors.Join(err, errs.UnlessFull(writeErr), store.Remove(file))
+	}
+	return err
 }
 
 // SyncLeases tells flannel's IPAM of the pods that started and ended while Cilium's gave out the addresses.

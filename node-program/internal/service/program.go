@@ -2,11 +2,14 @@
 package service
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -26,6 +29,20 @@ const Programs = "/var/lib/rancher/k3s/data/cni-migrate"
 func Path(user string) string {
 	digest, _, _ := strings.Cut(filepath.Base(os.Args[0]), ".")
 	return strings.TrimSuffix(filepath.Join(Programs, digest)+"."+user, ".")
+}
+
+// Version names this build by its SHA-256, as plans do. A release's number would change the build although its source has not changed.
+func Version() (string, error) {
+	own, err := os.Open("/proc/self/exe")
+	if err != nil {
+		return "", err
+	}
+	defer own.Close()
+	digest := sha256.New()
+	if _, err := io.Copy(digest, own); err != nil {
+		return "", fmt.Errorf("reading this program's file: %w", err)
+	}
+	return fmt.Sprintf("cni-migrate node program sha256:%x %s %s", digest.Sum(nil), runtime.Version(), runtime.GOARCH), nil
 }
 
 // Keep gives this program its name for a user.

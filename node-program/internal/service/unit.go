@@ -44,7 +44,14 @@ func (unit Unit) Install(text string) error {
 
 // Uninstall removes what Install has made, also halves of it. It stops nothing.
 func (unit Unit) Uninstall() error {
-	return errors.Join(store.Remove(unit.wanted(), store.Fresh(unit.wanted()), unit.File(), store.Fresh(unit.File())), unit.reread())
+	removeErr := store.Remove(unit.wanted(), store.Fresh(unit.wanted()), unit.File(), store.Fresh(unit.File()))
+	err := unit.reread()
+	// systemd reloads only with 16 MiB free in /run (verify_run_space in its dbus-manager.c). Until then it lists a unit that nothing starts.
+	if err != nil && strings.Contains(err.Error(), "not enough space available") {
+		errs.Warn(err)
+		return removeErr
+	}
+	return errors.Join(removeErr, err)
 }
 
 // reread reloads systemd if it must. That reads a new unit by itself, but keeps one that it has read at a boot or a reload.

@@ -89,6 +89,23 @@ func Save(path string, words ...any) error {
 	return nil
 }
 
+// overwrite writes a short text into the block that a file has already, so it works on a full file system unless that copies on write.
+// Line breaks cover the rest of a longer text, so a reader finds the new one at once.
+func overwrite(path, text string) error {
+	file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	status, err := file.Stat()
+	if err == nil {
+		_, err = file.WriteString(text + strings.Repeat("\n", max(0, int(status.Size())-len(text))))
+	}
+	if err == nil {
+		err = errors.Join(file.Truncate(int64(len(text))), file.Sync())
+	}
+	return errors.Join(err, file.Close())
+}
+
 // Put replaces a file in one step, and returns when that is on the disk.
 func Put(path, text string, mode fs.FileMode) error {
 	file, err := os.Create(Fresh(path))
@@ -97,7 +114,7 @@ func Put(path, text string, mode fs.FileMode) error {
 	}
 	_, err = file.WriteString(text + "\n")
 	if err := errors.Join(err, file.Chmod(mode), file.Sync(), file.Close()); err != nil {
-		return err
+		return errors.Join(err, Remove(Fresh(path)))
 	}
 	return moveIn(path)
 }

@@ -1,8 +1,12 @@
 package store
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
@@ -18,7 +22,7 @@ type State struct {
 
 	// Settings exists from the first change of a move to the last. settingsText has its form.
 	Settings string
-	// Decision is what the cluster's ConfigMap said last.
+	// Decision is what the cluster's ConfigMap said last. An empty file says flannel: see Decide.
 	Decision string
 	// Committed exists once flannel may be gone: the node stays on Cilium.
 	Committed string
@@ -93,13 +97,13 @@ func (state State) Network() (requests.Network, error) {
 
 // Standing reads the decision, the commit and the lease. With an error, it returns those that it could read.
 func (state State) Standing() (lease.Standing, error) {
-	decision, decisionErr := Text(state.Decision)
+	decision, decisionErr := state.Decided()
 	isCommitted, commitErr := Exists(state.Committed)
 	proposal, proposalErr := Text(state.Proposal)
 	// Without it, the node only begins a switch later.
 	aheadMs, err := Number(state.Ahead)
 	errs.Warn(err)
-	standing := lease.Standing{Decision: requests.Network(decision), IsCommitted: isCommitted, Proposal: parseProposal(proposal), AheadMs: aheadMs}
+	standing := lease.Standing{Decision: decision, IsCommitted: isCommitted, Proposal: parseProposal(proposal), AheadMs: aheadMs}
 	return standing, errors.Join(decisionErr, commitErr, proposalErr)
 }
 
@@ -111,17 +115,55 @@ func parseProposal(text string) (proposal lease.Proposal) {
 	return proposal
 }
 
-// Propose notes a lease.
+// Note saves a file of Live that a switch needs, also when /run is full. Then the file gets the text in place.
+// If there is no file yet, the text goes to the disk, and Live gets a link to it: a short link needs no block, and ends with the boot.
+func (state State) Note(path string, words ...any) error {
+	err := Save(path, words...)
+	if !errs.IsFull(err) {
+		return err
+	}
+	if err := overwrite(path, fmt.Sprintln(words...)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	onDisk := filepath.Join(state.Folder, "live-"+filepath.Base(path))
+	if err := Save(onDisk, words...); err != nil {
+		return err
+	}
+	return Link(path, onDisk)
+}
+
+// Propose notes a lease. One for flannel only keeps the node from following the ConfigMap too early, so it may be left out.
 func (state State) Propose(proposal lease.Proposal) error {
-	return Save(state.Proposal, fmt.Sprintf("%s %d\n%d %d", proposal.Network, proposal.UntilMs, proposal.FromMs, proposal.LatestMs))
+	err := state.Note(state.Proposal, fmt.Sprintf("%s %d\n%d %d", proposal.Network, proposal.UntilMs, proposal.FromMs, proposal.LatestMs))
+	if proposal.Network == requests.Flannel {
+		return errs.UnlessFull(err)
+	}
+	return err
+}
+
+// Decided reads the decision. It is neither of the two networks on a node that has none.
+func (state State) Decided() (requests.Network, error) {
+	text, err := os.ReadFile(state.Decision)
+	if err == nil && len(text) == 0 {
+		return requests.Flannel, nil
+	}
+	return requests.Network(bytes.TrimSpace(text)), IgnoreMissing(state.Decision, err)
 }
 
 // Decide remembers the decision for a boot without the API. It also replaces one that can't be read.
+// A full disk gets it in place. Where even that needs space, as on btrfs, flannel is noted by emptying the file.
 func (state State) Decide(network requests.Network) error {
 	return state.Deciding.During(func() error {
-		if known, err := Text(state.Decision); err == nil && known == string(network) {
+		if known, err := state.Decided(); err == nil && known == network {
 			return nil
 		}
-		return Put(state.Decision, string(network), 0o600)
+		err := Put(state.Decision, string(network), 0o600)
+		if errs.IsFull(err) {
+			err = errs.Wrap(overwrite(state.Decision, string(network)+"\n"), "the disk is full")
+		}
+		if errs.IsFull(err) && network == requests.Flannel {
+			return os.Truncate(state.Decision, 0)
+		}
+		return err
 	})
 }

@@ -5,6 +5,9 @@
 set -eu
 [ -d "$1/lock" ] || exit 0
 grep -qF -- "\"nonce\":\"$2\"" "$1/lock/owner" || exit 0
-rm -f -- "$1/lock/owner"
-rmdir -- "$1/lock" 2>/dev/null || :
+lock=$1/lock
+# On a full disk, it is a link to a folder in /run.
+if [ -L "$lock" ]; then lock=$(readlink -- "$lock"); rm -f -- "$1/lock"; fi
+rm -f -- "$lock/owner"
+rmdir -- "$lock" 2>/dev/null || :
 rmdir -- "$1" 2>/dev/null || :

@@ -7,14 +7,27 @@
 
 set -eu
 umask 077
-mkdir -p "$1"
-new=$(mktemp -d "$1/.lock.XXXXXX")
-printf %s "$2" > "$new/owner"
-sync -d -- "$new/owner" 2>/dev/null || sync
+folder=$1 owner=$2
+# prepare TEMPLATE: sets `new` to a folder with the owner in it.
+prepare() {
+  new=$(mktemp -d "$1") || return
+  printf %s "$owner" > "$new/owner" || { rm -rf -- "$new"; return 1; }
+}
+mkdir -p "$folder"
+if prepare "$folder/.lock.XXXXXX"; then
+  sync -d -- "$new/owner" 2>/dev/null || sync
+  place() { mv -T -- "$new" "$folder/lock"; }
+else
+  # A full disk must not bar a rollback. It still has room for a short link, and that too appears only where no lock is.
+  prepare /run/cni-migrate-lock.XXXXXX
+  place() { ln -sT -- "$new" "$folder/lock"; }
+fi
 for _ in 1 2 3; do
-  if mv -T -- "$new" "$1/lock" 2>/dev/null; then echo taken; exit 0; fi
-  if cat "$1/lock/owner" 2>/dev/null; then rm -rf -- "$new"; exit 0; fi
+  if place 2>/dev/null; then echo taken; exit 0; fi
+  if cat "$folder/lock/owner" 2>/dev/null; then rm -rf -- "$new"; exit 0; fi
+  # A boot has ended a lock in /run.
+  if [ -L "$folder/lock" ] && [ ! -e "$folder/lock" ]; then rm -f -- "$folder/lock"; fi
 done
 rm -rf -- "$new"
-echo "$1/lock is neither free nor taken" >&2
+echo "$folder/lock is neither free nor taken" >&2
 exit 1

@@ -8,7 +8,8 @@ handover_state() (
   [ -e "$folder/settings" ] || exit 0
   echo "keeper $(systemctl is-active cni-migrate-handover.service)"
   echo "network $(line_of "$live/network")"
-  echo "decision $(line_of "$folder/decision")"
+  # A full disk may have no room for the word.
+  if [ -f "$folder/decision" ] && [ ! -s "$folder/decision" ]; then echo decision flannel; else echo "decision $(line_of "$folder/decision")"; fi
   [ ! -e "$folder/committed" ] || echo committed
   [ ! -e /var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist ] || echo plugin
   [ ! -e "$live/error" ] || { uptime_cs; echo "error $((cs * 10)) $(line_of "$live/error")"; }

@@ -1,6 +1,7 @@
-import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { nodeLock } from '../../../src/access/ssh/node-lock.ts'
 import { type LocalNode, localNode } from './local-node.ts'
 
@@ -53,4 +54,46 @@ test('an owner file that migrate did not write is an error', async () => {
   mkdirSync(join(node.varLib, 'cni-migrate/lock'), { recursive: true })
   writeFileSync(join(node.varLib, 'cni-migrate/lock/owner'), '{"nonce":1}')
   await expect(nodeLock(node).acquire(owner('a'))).rejects.toThrow(/was not written by migrate/)
+})
+
+describe('on a full disk', () => {
+  const run = () => join(node.root, 'run')
+  const withOwnRun = ['sh', '-c', 'mount --bind "$0" /run && exec "$@"'] as const
+  const lock = () =>
+    nodeLock({ ...node, run: (command) => node.run({ ...command, argv: [...withOwnRun, run(), ...command.argv] }) })
+  const fill = () => expect(() => writeFileSync(join(node.varLib, 'filling'), Buffer.alloc(65_537))).toThrow(/ENOSPC/)
+  beforeEach(() => {
+    mkdirSync(run())
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=64k', 'none', node.varLib])
+  })
+  afterEach(() => void execFileSync('umount', [node.varLib]))
+
+  test('one of several operators gets the lock, and its release leaves nothing', async () => {
+    fill()
+    const nonces = ['a', 'b', 'c']
+    const results = await Promise.all(nonces.map((nonce) => lock().acquire(owner(nonce))))
+    const winner = owner(nonces[results.indexOf('taken')])
+    expect(results.filter((result) => result !== 'taken')).toEqual([winner, winner])
+    await lock().release(winner.nonce)
+    expect([readdirSync(node.varLib), readdirSync(run())]).toEqual([['filling'], []])
+  })
+
+  test('a lock holds whether it was taken before the disk filled, or before it had room again', async () => {
+    await lock().acquire(owner('a'))
+    fill()
+    expect(await lock().acquire(owner('b'))).toEqual(owner('a'))
+    await lock().release('a')
+    fill()
+    expect(await lock().acquire(owner('b'))).toBe('taken')
+    rmSync(join(node.varLib, 'filling'))
+    expect(await lock().acquire(owner('c'))).toEqual(owner('b'))
+  })
+
+  test('a boot frees the lock', async () => {
+    fill()
+    await lock().acquire(owner('a'))
+    for (const name of readdirSync(run())) rmSync(join(run(), name), { recursive: true })
+    expect(await lock().inspect()).toBeNull()
+    expect(await lock().acquire(owner('b'))).toBe('taken')
+  })
 })

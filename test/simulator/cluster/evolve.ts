@@ -332,7 +332,6 @@ export function powerOff(state: ClusterState, node: NodeState, forMs: number): v
   delete node.runFull
   // Policy maps are in the kernel's memory.
   delete state.cilium.opened[node.name]
-  delete node.handover?.staleNote
   if (node.handover) node.handover = { ...node.handover, network: null, proposal: null, switches: [] }
   rebootGuard(node, state.nowMs + forMs)
   for (const sandbox of node.sandboxes) {

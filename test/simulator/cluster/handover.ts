@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { putFile, putLink } from './k3s.ts'
 import { ensureRule, tableOf } from './netfilter.ts'
 import { replaceRoute, replaceRoutes } from './routes.ts'
-import { type ClusterState, type HandoverState, linkOf, type NodeState, notedNetwork, type Sandbox } from './state.ts'
+import { type ClusterState, type HandoverState, linkOf, type NodeState, type Sandbox } from './state.ts'
 
 export const leases = '/var/lib/cni/networks/cbr0'
 export const hostMark = '-o cilium_host -m comment --comment cni-migrate -j MARK --set-xmark 0xc00/0xf00'
@@ -65,8 +65,6 @@ export function switchNow({ nowMs }: ClusterState, node: NodeState, handover: Ha
   for (const { network } of handover.switches.filter(({ atMs }) => atMs <= nowMs)) {
     for (const sandbox of runningSandboxes(node)) if (sandbox.lxc !== undefined) sandbox.network = network
     replaceRoutes(node, handover.routes[network])
-    if (node.runFull && handover.network !== null) handover.staleNote ??= handover.network
-    else delete handover.staleNote
     handover.network = network
   }
   handover.switches = handover.switches.filter(({ atMs }) => atMs > nowMs)
@@ -82,7 +80,7 @@ export function converge(state: ClusterState, node: NodeState, handover: Handove
   const { committed, proposal, decision } = handover
   const leftMs = committed || proposal === null ? 0 : Math.max(0, proposal.untilMs - state.nowMs)
   const network = committed ? 'cilium' : proposal !== null && leftMs > lastPartMs ? proposal.network : decision
-  if (network === notedNetwork(handover)) {
+  if (network === handover.network) {
     replaceRoutes(node, handover.routes[network])
     return null
   }

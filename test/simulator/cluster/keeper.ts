@@ -15,8 +15,6 @@ export function askCluster(state: ClusterState, node: NodeState, handover: Hando
   if (!mayRead || !kubeletLives(node) || !isReached(node) || apiServers(state).length === 0) return false
   const { network } = Object(state.objects[`ConfigMap ${name}`]?.data)
   if (network !== 'flannel' && network !== 'cilium') return false
-  // It knows only what it has written down.
-  if (node.diskFull && network !== handover.decision) return false
   handover.decision = network
   return true
 }

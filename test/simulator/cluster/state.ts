@@ -181,8 +181,6 @@ export interface HandoverState {
   committed: boolean
   /** This and what follows is gone after a power-off. */
   network: Network | null
-  /** What its file still says, after a switch that it could not note. */
-  staleNote?: Network
   proposal: { network: Network; untilMs: number } | null
   /** Those that wait for their moment, soonest first. */
   switches: { network: Network; atMs: number }[]
@@ -339,9 +337,6 @@ export const kubeletLives = (node: NodeState): boolean => node.powered && node.u
 /** The node controller has heard of it lately. If not, it marks the node and its pods as not ready. */
 export const isHeard = ({ nowMs }: ClusterState, node: NodeState): boolean => nowMs - node.heartbeatMs < unheardMs
 export const unheardMs = 40_000
-
-/** Which network the node says that it is on. */
-export const notedNetwork = (handover: HandoverState): Network | null => handover.staleNote ?? handover.network
 
 export const hexId = (number: number): string => (number * 0x9e3779b1).toString(16).padStart(64, '0')
 

@@ -7,7 +7,7 @@ import { adoptingConflist, putFile, removeLink, waitingPlugin } from '../cluster
 import { askCluster, startKeeper, wakeForSwitch } from '../cluster/keeper.ts'
 import { chainOf, tableOf } from '../cluster/netfilter.ts'
 import { replaceRoutes } from '../cluster/routes.ts'
-import { type ClusterState, type HandoverState, isReached, type NodeState, notedNetwork } from '../cluster/state.ts'
+import { type ClusterState, type HandoverState, isReached, type NodeState } from '../cluster/state.ts'
 import { type Ended, failed, type Handler, noSpace, said } from './answer.ts'
 import type { SectionsOf } from './facts.ts'
 import { removeTree } from './files.ts'
@@ -28,7 +28,7 @@ const answer = <Name extends RequestName>(value: Answer<Name>, tookMs?: number):
 const batch = (routes: Given<'stand-down'>['routes']): string => routes.map(routeText).join('\n')
 const has = ({ links }: NodeState, link: string): boolean => links.some(({ name, up }) => name === link && up)
 const noDevice = failed('Cannot find device')
-const noRoomFor = (file: string): Ended => failed(`write /run/cni-migrate-handover/${file}: no space left on device`)
+const noRoomToHold = failed('write /run/cni-migrate-handover/holder: no space left on device')
 
 const restartKeeper = (state: ClusterState, node: NodeState): void => {
   startKeeper(state, node)
@@ -93,7 +93,7 @@ const adoptAll: Request<'adopt'> = (state, node) => {
 
 const releaseAll: Command<'release'> = (state, node) => {
   if (!node.handover) return answer({})
-  if (notedNetwork(node.handover) !== 'flannel') return failed('the pods of this node are still on Cilium')
+  if (node.handover.network !== 'flannel') return failed('the pods of this node are still on Cilium')
   delete node.files[adoptingConflist]
   for (const sandbox of runningSandboxes(node)) release(state, node, sandbox)
   return answer({}, 500)
@@ -116,7 +116,6 @@ const locked =
 const propose: Locked<'propose'> = (state, node, handover, given, lockedMs) => {
   const { network, atMs: uptimeMs, forMs, earlyMs, lateMs } = given
   if (network === 'flannel' && handover.committed) return failed('this node is committed to Cilium')
-  if (node.runFull) return noRoomFor('proposal')
   let wantedMs = node.bootedMs + uptimeMs
   const isTooEarly = wantedMs - lockedMs > earlyMs
   if (network === 'cilium') {
@@ -127,7 +126,7 @@ const propose: Locked<'propose'> = (state, node, handover, given, lockedMs) => {
     const { proposal, decision } = handover
     if (proposal?.network === 'cilium' && decision === 'flannel' && proposal.untilMs > lockedMs)
       wantedMs = Math.min(wantedMs, proposal.untilMs)
-    if (!node.diskFull) handover.decision = network
+    handover.decision = network
   }
   handover.proposal = { network, untilMs: wantedMs + forMs }
   const atMs = Math.max(wantedMs, lockedMs)
@@ -137,7 +136,6 @@ const propose: Locked<'propose'> = (state, node, handover, given, lockedMs) => {
 }
 
 const renew: Locked<'renew'> = (_state, node, handover, { network, forMs }, lockedMs) => {
-  if (node.runFull) return noRoomFor('proposal')
   if ((handover.switches.at(-1) ?? handover).network !== network) return failed('the node has switched back by itself')
   handover.proposal = { network, untilMs: lockedMs + forMs }
   return answer({})
@@ -158,7 +156,6 @@ const uncommit: Command<'uncommit'> = (_state, node) => {
   if (node.handover?.committed && !has(node, 'flannel.1')) return failed('flannel.1 does not exist yet')
   delete node.files[waitingPlugin]
   if (!node.handover?.committed) return answer({})
-  if (node.diskFull) return noSpace
   makeBridge(node)
   syncLeases(node)
   const ofPods = runningSandboxes(node).map(({ lxc }) => lxc)
@@ -201,15 +198,14 @@ const commands: { [Name in Exclude<RequestName, 'look'>]: Command<Name> } = {
   }),
   // The uptime is read last.
   clock: (state, node) => answer({ uptimeMs: uptimeOf(state, node, 0) }),
-  measure: (state, node) =>
-    node.runFull ? noRoomFor('ahead') : answer({ aheadMs: 350, uptimeMs: uptimeOf(state, node, 50), tookMs: 50 }, 50),
+  measure: (state, node) => answer({ aheadMs: 350, uptimeMs: uptimeOf(state, node, 50), tookMs: 50 }, 50),
   propose: request(locked(propose)),
   renew: request(locked(renew)),
   commit: request(commit),
   uncommit,
   // No simulated pod waits in its start. The program's own tests run that.
   hold: request((_state, node, _handover, { waitMs }) =>
-    node.runFull ? noRoomFor('holder') : answer({ waiting: [], longestWaitMs: 0 }, waitMs || undefined),
+    node.runFull ? noRoomToHold : answer({ waiting: [], longestWaitMs: 0 }, waitMs || undefined),
   ),
   identify: (state, node) => answer({ isBuilt: state.cilium.agents[node.name]?.ready === true, identities: [] }),
 }
@@ -250,7 +246,7 @@ export const handoverSections: SectionsOf = (state, node) => {
   const tunnels = handover.peers.map((peer) => ({ peer, result: tunnelTo(state, node, peer) }))
   const lines = [
     'keeper active',
-    `network ${notedNetwork(handover) ?? ''}`,
+    `network ${handover.network ?? ''}`,
     `decision ${handover.decision}`,
     ...(handover.committed ? ['committed'] : []),
     ...(files[adoptingConflist] ? ['plugin'] : []),

@@ -2,7 +2,8 @@ import { type Handler, noSpace, said } from './answer.ts'
 import { mkdirs, removeEmpty } from './files.ts'
 
 const takeLock: Handler = (_state, node, { args: [folder = '', owner = ''] }) => {
-  if (node.diskFull) return noSpace
+  // A full disk gets a link to /run, if it has the folder for that.
+  if (node.diskFull && (node.runFull || !node.files[folder])) return noSpace
   const held = node.files[`${folder}/lock/owner`]
   if (held) return said(held.text)
   mkdirs(node, `${folder}/lock`)
