@@ -1,3 +1,4 @@
+import { checkpointName } from './checkpoint-name.ts'
 import { hasNoChanges, isUntouched, notUndone, type RunState } from './state.ts'
 
 /**
@@ -48,8 +49,9 @@ export function rollbackCommand(state: RunState): string | null {
   const steps = [...state.steps.values()]
   const later = steps.slice(steps.findIndex(({ stepId }) => stepId === to) + 1)
   const isAnyLeft = later.some(({ tasks }) => [...tasks.values()].flatMap(notUndone).length > 0)
-  return isAnyLeft ? `migrate rollback --to ${to}` : null
+  return isAnyLeft ? rollbackTowards(to) : null
 }
 
 /** @param to the checkpoint that is kept. null: none */
-export const rollbackTowards = (to: string | null): string => `migrate rollback${to === null ? '' : ` --to ${to}`}`
+export const rollbackTowards = (to: string | null): string =>
+  `migrate rollback${to === null ? '' : ` --to ${checkpointName(to)}`}`

@@ -1,4 +1,5 @@
 import { BlockedError, InputError, messageOf } from '../base/errors.ts'
+import { checkpointName } from './checkpoint-name.ts'
 import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
 import { faultPoint } from './fault-point.ts'
 import { type Plan, type PlannedStep, type RunningWave, type Target, undoNote } from './model.ts'
@@ -36,7 +37,8 @@ export interface RollbackStep {
 export function rollbackSteps(plan: Plan, state: RunState, to: string | null): readonly RollbackStep[] {
   if (to !== null && !state.checkpoints.includes(to)) {
     const known = reachableCheckpoints(state)
-    const next = known.length === 0 ? nextCommandText(state) : `It can go back to: ${known.join(', ')}`
+    const next =
+      known.length === 0 ? nextCommandText(state) : `It can go back to: ${known.map(checkpointName).join(', ')}`
     throw new InputError(`--to ${to} is not a checkpoint of this run`, { next })
   }
   const kept = to === null ? 0 : plan.steps.findIndex((step) => step.stepId === to) + 1

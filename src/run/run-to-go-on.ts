@@ -2,8 +2,9 @@
 
 import { existsSync } from 'node:fs'
 import { FailedError, InputError } from '../base/errors.ts'
-import { beforeSwitch, checkpointName } from '../cluster/in-place/checkpoints.ts'
+import { beforeSwitch } from '../cluster/in-place/checkpoints.ts'
 import { lacksKeeper } from '../cluster/in-place/newcomers.ts'
+import { checkpointName } from '../engine/checkpoint-name.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
 import { rollbackCommand, rollbackTowards } from '../engine/next-commands.ts'
 import type { PlanFile } from '../engine/plan-file.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { bind } from '../../src/engine/model.ts'
-import { nextCommands, reachableCheckpoints, toRollBack } from '../../src/engine/next-commands.ts'
+import { nextCommands, reachableCheckpoints, rollbackTowards, toRollBack } from '../../src/engine/next-commands.ts'
 import type { Operator } from '../../src/engine/operator.ts'
 import { ToyMachine } from './toy/machine.ts'
 import { setKey, setStep, toyRunbook, toySteps } from './toy/runbook.ts'
@@ -26,6 +26,10 @@ test.each([
   if (!canGoBack) return await expect(machine.rollback()).rejects.toMatchObject({ exitCode: 3 })
   machine.world.onWrite = () => undefined
   await machine.rollback(to)
+})
+
+test('advice names the switch back as people type it', () => {
+  expect(rollbackTowards('proved')).toBe('migrate rollback --to before-switch')
 })
 
 test('checkpoints before a step that cannot be undone are out of reach', async () => {

@@ -1,10 +1,9 @@
 /** The two checkpoints of a move in place that people name. Pure. */
+import { checkpointName } from '../../engine/checkpoint-name.ts'
 import { notUndone, type RunState } from '../../engine/state.ts'
 
 /** The checkpoint of the switch back. People type its name, and plans and journals have the id of its step. */
-export const beforeSwitch = { name: 'before-switch', stepId: 'proved' } as const
-
-export const checkpointName = (stepId: string): string => (stepId === beforeSwitch.stepId ? beforeSwitch.name : stepId)
+export const beforeSwitch = { name: checkpointName('proved'), stepId: 'proved' } as const
 
 /** Whether a move in place has switched, and its commit has not begun. */
 export function restsInTrial({ direction, finished, checkpoints, steps }: RunState): boolean {
