@@ -98,144 +98,187 @@ export interface HeldLocks {
  * @throws FailedError: a place that must answer did not
  */
 export async function takeLocks(options: LockOptions, hurry?: Clock): Promise<HeldLocks> {
-  const { places, owner } = options
-  const taken: LockPlace[] = []
-  const ordered = (some: readonly LockPlace[]) => places.filter((place) => some.includes(place))
-  const brokenRuns = new Set<string>()
-  /** Not released after an error: this run is unfinished and keeps its cluster locked. */
-  const takenOver = new Set<LockPlace>()
-  let unasked: LockPlace[] = []
-  const down = new Map<LockPlace, FailedError>()
-  const attempts = new Attempts()
-  let tookOver: LockOwner | null = null
-  let broke: LockOwner | null = null
-  const release = async (some: readonly LockPlace[]): Promise<void> => {
-    const held = ordered(some)
-    const upToFirstNode = held.findIndex(isNode) + 1 || held.length
-    await atOnce(held.slice(upToFirstNode), (place) => place.release(owner.nonce))
-    for (const place of held.slice(0, upToFirstNode).toReversed()) await place.release(owner.nonce)
-    faultPoint('lock.released', owner.runId)
+  const locks = new Locks(options)
+  try {
+    await locks.takeAll(hurry)
+  } catch (error) {
+    await locks.giveUp()
+    throw error
   }
-  const take = async (place: LockPlace, mayBeUnreachable: boolean): Promise<void> => {
-    const holder = await acquire(place, owner, mayBeUnreachable)
-    if (holder === 'unreachable') {
-      unasked.push(place)
-      return
-    }
-    if (holder !== 'taken') {
-      const isOwnRun = holder.runId === owner.runId
-      const isLeft = (isOwnRun || options.endedRuns.has(holder.runId)) && !options.mayBeAlive(holder)
-      // Processes that took over from each other leave locks of one run with several nonces.
-      const isBroken = holder.nonce === options.breakNonce || brokenRuns.has(holder.runId)
-      if (!isLeft && !isBroken) throw heldBy(holder, place, options)
-      await place.release(holder.nonce)
-      const again = await acquire(place, owner, mayBeUnreachable)
-      if (again !== 'taken') throw heldBy(again === 'unreachable' ? holder : again, place, options)
-      if (isOwnRun) {
-        tookOver = holder
-        takenOver.add(place)
-      }
-      if (isBroken || !isOwnRun) {
-        broke = holder
-        brokenRuns.add(holder.runId)
-      }
-    }
-    taken.push(place)
-    faultPoint('lock.taken', place.name)
+  return locks
+}
+
+class Locks implements HeldLocks {
+  tookOver: LockOwner | null = null
+  broke: LockOwner | null = null
+  readonly #options: LockOptions
+  readonly #taken = new Set<LockPlace>()
+  /** They had a lock of an earlier process of this run. */
+  readonly #takenOver = new Set<LockPlace>()
+  /** They did not answer, and a run may start without them. */
+  readonly #skipped = new Set<LockPlace>()
+  /** Nodes that did not answer in a hurry, although the run needs them. */
+  readonly #down = new Map<LockPlace, FailedError>()
+  readonly #brokenRuns = new Set<string>()
+  readonly #attempts = new Attempts()
+
+  constructor(options: LockOptions) {
+    this.#options = options
   }
-  const takeAtStart = async (place: LockPlace): Promise<void> => {
-    const attempt = take(place, place.mayBeUnreachable ?? false)
+
+  get nonce(): string {
+    return this.#options.owner.nonce
+  }
+
+  get places(): string[] {
+    return namesOf(this.#inOrder(this.#taken))
+  }
+
+  get unasked(): string[] {
+    return namesOf(this.#notTaken())
+  }
+
+  get awaited(): string[] {
+    return namesOf(this.#inOrder(new Set(this.#attempts.open())))
+  }
+
+  get unlocked(): Target[] {
+    return this.#notTaken().flatMap(({ target }) => target ?? [])
+  }
+
+  get wasKept(): boolean {
+    return this.#options.places.slice(1).some((place) => this.#takenOver.has(place))
+  }
+
+  /** One place after the other up to the first node, and then the rest at once. */
+  async takeAll(hurry: Clock | undefined): Promise<void> {
+    const later: LockPlace[] = []
+    for (const place of this.#options.places) {
+      // A lock that is broken at one place decides about the places after it.
+      if (this.#options.breakNonce === undefined && this.#firstNode()) later.push(place)
+      else await this.#takeAtStart(place, hurry)
+    }
+    await atOnce(later, (place) => this.#takeAtStart(place, hurry))
+    if (hurry !== undefined && !this.#firstNode()) await this.#awaitOneNode(hurry)
+  }
+
+  /** After an error of `takeAll`. What was taken over stays: this run is unfinished, and keeps its cluster locked. */
+  async giveUp(): Promise<void> {
+    await this.#attempts.ended()
+    await this.#release(this.#inOrder(this.#taken).filter((place) => !this.#takenOver.has(place)))
+  }
+
+  async mustHold(): Promise<void> {
+    const place = this.#firstNode()
+    const holder = await place?.inspect().catch((error: unknown) => {
+      if (!(error instanceof FailedError)) throw error
+    })
+    if (place === undefined || holder === undefined || holder?.nonce === this.nonce) return
+    if (holder !== null) throw heldBy(holder, place, this.#options)
+    throw new BlockedError(`${place.name}: somebody has removed the lock of run ${this.#options.owner.runId}`, {
+      code: 'locked',
+      next: 'Find out who else works on this cluster. Then: migrate resume',
+    })
+  }
+
+  async settle(): Promise<ReadonlyMap<Target, FailedError>> {
+    await this.#attempts.ended()
+    this.#attempts.throwIfFailed()
+    return new Map(
+      this.#options.places.flatMap((place) => {
+        const why = this.#down.get(place)
+        return why === undefined || place.target === undefined ? [] : [[place.target, why] as const]
+      }),
+    )
+  }
+
+  async lockMissing(targets: readonly Target[], brokenRuns: Iterable<string>): Promise<void> {
+    for (const run of brokenRuns) this.#brokenRuns.add(run)
+    for (const place of [...this.#skipped]) {
+      if (place.target === undefined || !targets.includes(place.target)) continue
+      await this.#take(place, false)
+      this.#skipped.delete(place)
+    }
+  }
+
+  async release(): Promise<void> {
+    await this.#attempts.ended()
+    for (const place of this.#skipped) await releaseLeftover(place, this.#options)
+    await this.#release(this.#inOrder(this.#taken))
+  }
+
+  #inOrder(some: { has(place: LockPlace): boolean }): LockPlace[] {
+    return this.#options.places.filter((place) => some.has(place))
+  }
+
+  #notTaken(): LockPlace[] {
+    return this.#options.places.filter((place) => !this.#taken.has(place))
+  }
+
+  #firstNode(): LockPlace | undefined {
+    return this.#inOrder(this.#taken).find(isNode)
+  }
+
+  /** In a hurry, an attempt goes on after a moment while nobody waits for it. */
+  async #takeAtStart(place: LockPlace, hurry: Clock | undefined): Promise<void> {
+    const attempt = this.#take(place, place.mayBeUnreachable ?? false)
     if (hurry === undefined || !(isNode(place) || place.mayBeUnreachable)) return await attempt
     const unlessDown = attempt.catch((error: unknown) => {
       if (!isNode(place) || !isNoAnswer(error)) throw error
-      down.set(place, error)
+      this.#down.set(place, error)
     })
-    await forAMoment(hurry, attempts.add(place, unlessDown))
-    attempts.throwIfFailed()
+    await forAMoment(hurry, this.#attempts.add(place, unlessDown))
+    this.#attempts.throwIfFailed()
   }
-  try {
-    const later: LockPlace[] = []
-    // A lock that is broken at one place decides about the places after it.
-    for (const place of places) {
-      if (options.breakNonce === undefined && taken.some(isNode)) later.push(place)
-      else await takeAtStart(place)
-    }
-    await atOnce(later, takeAtStart)
-    if (hurry !== undefined && !taken.some(isNode)) {
-      // All may be waiting for a password.
-      await attempts.until(() => taken.some(isNode))
-      await forAMoment(hurry, attempts.ended())
-      attempts.throwIfFailed()
-      const [first] = ordered([...down.keys()])
-      if (first !== undefined && !taken.some(isNode)) throw down.get(first)
-    }
-  } catch (error) {
-    await attempts.ended()
-    await release(taken.filter((place) => !takenOver.has(place)))
-    throw error
+
+  /** No node has answered within its moment. All may be waiting for a password. */
+  async #awaitOneNode(clock: Clock): Promise<void> {
+    await this.#attempts.until(() => this.#firstNode() !== undefined)
+    await forAMoment(clock, this.#attempts.ended())
+    this.#attempts.throwIfFailed()
+    const [first] = this.#inOrder(this.#down)
+    if (first !== undefined && !this.#firstNode()) throw this.#down.get(first)
   }
-  const names = (list: readonly LockPlace[]) => ordered(list).map((place) => place.name)
-  return {
-    nonce: owner.nonce,
-    get places() {
-      return names(taken)
-    },
-    get unasked() {
-      return names(places.filter((place) => !taken.includes(place)))
-    },
-    get awaited() {
-      return names(attempts.open())
-    },
-    get unlocked() {
-      return places.flatMap((place) => (taken.includes(place) ? [] : (place.target ?? [])))
-    },
-    get tookOver() {
-      return tookOver
-    },
-    get broke() {
-      return broke
-    },
-    get wasKept() {
-      return places.slice(1).some((place) => takenOver.has(place))
-    },
-    async mustHold() {
-      const place = ordered(taken).find(isNode)
-      const holder = await place?.inspect().catch((error: unknown) => {
-        if (!(error instanceof FailedError)) throw error
-      })
-      if (place === undefined || holder === undefined || holder?.nonce === owner.nonce) return
-      throw holder === null
-        ? new BlockedError(`${place.name}: somebody has removed the lock of run ${owner.runId}`, {
-            code: 'locked',
-            next: 'Find out who else works on this cluster. Then: migrate resume',
-          })
-        : heldBy(holder, place, options)
-    },
-    async settle() {
-      await attempts.ended()
-      attempts.throwIfFailed()
-      return new Map(
-        places.flatMap((place) => {
-          const why = down.get(place)
-          return why === undefined || place.target === undefined ? [] : [[place.target, why] as const]
-        }),
-      )
-    },
-    async lockMissing(targets, broken) {
-      for (const run of broken) brokenRuns.add(run)
-      const missing = unasked.filter(({ target }) => target !== undefined && targets.includes(target))
-      for (const place of missing) {
-        await take(place, false)
-        unasked = unasked.filter((one) => one !== place)
-      }
-    },
-    release: async () => {
-      await attempts.ended()
-      for (const place of unasked) await releaseLeftover(place, options)
-      await release(taken)
-    },
+
+  async #take(place: LockPlace, mayBeUnreachable: boolean): Promise<void> {
+    const holder = await acquire(place, this.#options.owner, mayBeUnreachable)
+    if (holder === 'unreachable') return void this.#skipped.add(place)
+    if (holder !== 'taken') await this.#replace(holder, place, mayBeUnreachable)
+    this.#taken.add(place)
+    faultPoint('lock.taken', place.name)
+  }
+
+  /** Replaces a lock that an ended process has left, or that the operator breaks. @throws BlockedError for any other */
+  async #replace(holder: LockOwner, place: LockPlace, mayBeUnreachable: boolean): Promise<void> {
+    const options = this.#options
+    const isOwnRun = holder.runId === options.owner.runId
+    const isLeft = (isOwnRun || options.endedRuns.has(holder.runId)) && !options.mayBeAlive(holder)
+    // Processes that took over from each other leave locks of one run with several nonces.
+    const isBroken = holder.nonce === options.breakNonce || this.#brokenRuns.has(holder.runId)
+    if (!isLeft && !isBroken) throw heldBy(holder, place, options)
+    await place.release(holder.nonce)
+    const again = await acquire(place, options.owner, mayBeUnreachable)
+    if (again !== 'taken') throw heldBy(again === 'unreachable' ? holder : again, place, options)
+    if (isOwnRun) {
+      this.tookOver = holder
+      this.#takenOver.add(place)
+    }
+    if (isBroken || !isOwnRun) {
+      this.broke = holder
+      this.#brokenRuns.add(holder.runId)
+    }
+  }
+
+  /** The reverse of `takeAll`, so that the first node is held until the others are free. */
+  async #release(held: readonly LockPlace[]): Promise<void> {
+    const upToFirstNode = held.findIndex(isNode) + 1 || held.length
+    await atOnce(held.slice(upToFirstNode), (place) => place.release(this.nonce))
+    for (const place of held.slice(0, upToFirstNode).toReversed()) await place.release(this.nonce)
+    faultPoint('lock.released', this.#options.owner.runId)
   }
 }
+
+const namesOf = (places: readonly LockPlace[]): string[] => places.map(({ name }) => name)
 
 const isNode = ({ target }: LockPlace): boolean => target !== undefined
 
