@@ -9,12 +9,12 @@ import { type Passage, toListener, toServedPort } from '../firewall/passages.ts'
 import { type ServedPort, servedAt, servedPorts } from '../firewall/served-ports.ts'
 import { sidesOf } from '../firewall/sides.ts'
 import { chooseEntrances } from './entrances.ts'
-import { entrancesSchema } from './facts.ts'
+import { triedAddressSchema } from './facts.ts'
 import { nodeAddress } from './pairs.ts'
 import { isExcluded, isWary } from './spared.ts'
 
 /** `to` as in a pair. */
-export const doorsSchema = z.array(entrancesSchema.element.extend({ to: z.string() }))
+export const doorsSchema = z.array(triedAddressSchema.extend({ to: z.string() }))
 type TriedDoor = z.infer<typeof doorsSchema>[number]
 type Door = Omit<TriedDoor, 'outcome'>
 

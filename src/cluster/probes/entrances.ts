@@ -1,6 +1,7 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Connect } from '../../access/tcp.ts'
+import { withPathFields } from '../earlier-releases/paths.ts'
 import type { Facts } from '../facts/facts.ts'
 import { virtualApiAddresses } from '../k3s/virtual-address.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
@@ -9,7 +10,7 @@ import { nodeAddress, nodeAt } from './pairs.ts'
 import { pickVaried } from './pick.ts'
 import { isExcluded, isWary } from './spared.ts'
 
-/** How the name of each kind begins. Stored facts have only the name. */
+/** For people to read. */
 const names = { 'load-balancer': 'external address', 'node-port': 'NodePort', 'host-port': 'host port' } as const
 type Kind = keyof typeof names
 
@@ -40,8 +41,11 @@ function entranceAt(facts: Facts, kind: Kind, what: string, address: string, por
 /** Where clients outside the cluster connect over TCP: NodePorts on every node, host ports, external and load balancer addresses, and the API's virtual one. */
 export function entrancesOf(facts: Facts): Entrance[] {
   const nodes = facts.kube.nodes.flatMap(({ name }) => nodeAddress(name, facts) ?? [])
-  const of = (kind: Kind, owner: Parameters<typeof namespacedName>[0], address: string, port: number) =>
-    entranceAt(facts, kind, `${names[kind]} of ${namespacedName(owner)}`, address, port)
+  const of = (kind: Kind, owner: Parameters<typeof namespacedName>[0], address: string, port: number): Entrance => {
+    const name = namespacedName(owner)
+    const entrance = entranceAt(facts, kind, `${names[kind]} of ${name}`, address, port)
+    return kind === 'host-port' ? { ...entrance, pod: name } : { ...entrance, service: name }
+  }
   const ofServices = facts.kube.services.flatMap((service) => {
     const local = service.localOnly && { localPods: podsBehind(facts.kube.pods, service).filter(({ ready }) => ready) }
     return service.ports
@@ -85,18 +89,21 @@ export const readEntrances = (facts: Facts, tryTo: Connect): Promise<EntrancesFa
   Promise.all(
     chooseEntrances(facts)
       .filter((one) => !isClosedToOthers(one))
-      .map(async ({ what, to, address, port }) => ({
-        what,
-        address,
-        port,
-        outcome: await tryTo(address, port, isWary(facts, { to, port })),
+      .map(async ({ to, node: _, localPods: __, ...stored }) => ({
+        ...stored,
+        outcome: await tryTo(stored.address, stored.port, isWary(facts, { to, port: stored.port })),
       })),
   )
 
 /** What the operator's machine tried, in the form of the other paths. */
 export const pathsFromOutside = (facts: Facts): TrafficPath[] =>
-  (facts.entrances ?? []).map(({ what, address, port, outcome }) => {
-    const kind = (['node-port', 'host-port'] as const).find((one) => what.startsWith(names[one])) ?? 'load-balancer'
-    const { node: _, localPods: __, ...entrance } = entranceAt(facts, kind, what, address, port)
-    return { ...entrance, from: outside, fromNode: null, outcome: outcome === 'open' ? 'ok' : outcome }
-  })
+  (facts.entrances ?? []).map(withPathFields).map(({ outcome, ...stored }) => ({
+    ...stored,
+    to: entranceAt(facts, stored.kind, stored.what, stored.address, stored.port).to,
+    from: outside,
+    fromNode: null,
+    outcome: outcome === 'open' ? 'ok' : outcome,
+  }))
+
+/** What the nodes, their pods and the API server tried. */
+export const pathsFromInside = (facts: Facts): TrafficPath[] => (facts.ways ?? []).map(withPathFields)

@@ -50,14 +50,29 @@ export const pathsSchema = z.array(
 )
 export type PathsFacts = z.infer<typeof pathsSchema>
 
-/** Addresses at which clients outside the cluster reach Services and host ports, each tried from the operator's machine. */
+/** What a path leads to, as `namespace/name`. Absent: no such thing, or facts of an earlier release. */
+const behind = {
+  /** The Service behind a NodePort, an external address or an ingress. */
+  service: z.string().exactOptional(),
+  /** The pod that has a host port. */
+  pod: z.string().exactOptional(),
+}
+
+/** An address that the operator's machine has tried. */
+export const triedAddressSchema = z.object({
+  /** For people to read. */
+  what: z.string(),
+  address: z.string(),
+  port: z.number(),
+  outcome: z.enum(['open', 'refused', 'unreachable', 'timeout', 'other']),
+})
+
+/** Addresses at which clients outside the cluster reach Services and host ports. */
 export const entrancesSchema = z.array(
-  z.object({
-    /** `NodePort of default/web`, `host port of default/web-0`, `external address of default/web` */
-    what: z.string(),
-    address: z.string(),
-    port: z.number(),
-    outcome: z.enum(['open', 'refused', 'unreachable', 'timeout', 'other']),
+  triedAddressSchema.extend({
+    /** Absent in facts of an earlier release. */
+    kind: z.enum(['load-balancer', 'node-port', 'host-port']).exactOptional(),
+    ...behind,
   }),
 )
 export type EntrancesFacts = z.infer<typeof entrancesSchema>
@@ -84,8 +99,7 @@ export const trafficPathSchema = pathSchema.omit({ ipv6: true }).extend({
   outcome: z.enum(attemptClasses),
   /** Of an HTTP answer. */
   status: z.number().exactOptional(),
-  /** Behind an ingress, as `namespace/name`. Absent: none, or facts of an older version. */
-  service: z.string().exactOptional(),
+  ...behind,
 })
 export type TrafficPath = z.infer<typeof trafficPathSchema>
 

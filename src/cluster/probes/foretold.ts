@@ -1,4 +1,5 @@
 /** Paths that Cilium closes by its nature, and that the plan has named. They warn, and hold up no switch. Pure. */
+
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -7,6 +8,7 @@ import { guardedDoors } from '../policies/node-ports.ts'
 import { policyVerdict } from '../policies/verdict.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { servesBalancersBesideKubeProxy } from '../values/node-addresses.ts'
+import { pathsFromInside } from './entrances.ts'
 import type { TrafficPath } from './facts.ts'
 import { nodeAddress, nodeAt, podOf } from './pairs.ts'
 
@@ -28,11 +30,11 @@ function isLocalElsewhere({ address, port, fromNode, outcome }: TrafficPath, { k
 }
 
 /** The pod's own node masquerades it, and in the trial no mark carries its identity past that. */
-const isMasqueradedInTrial = ({ what, address, fromNode, outcome }: TrafficPath, now: Facts): boolean =>
+const isMasqueradedInTrial = ({ service, pod, address, fromNode, outcome }: TrafficPath, now: Facts): boolean =>
   outcome === 'timeout' &&
   now.kube.cilium.config?.['enable-identity-mark'] === 'false' &&
   address === nodeAddress(fromNode ?? '', now) &&
-  guardedDoors(now).some((name) => what.endsWith(` of ${name}`))
+  guardedDoors(now).some((name) => name === (service ?? pod))
 
 /** Beside kube-proxy, Cilium judges a sender by the node's address that it calls, and not by the pod behind the port. */
 function isClosedByEgress({ kind, from, address, port, outcome }: TrafficPath, now: Facts): boolean {
@@ -73,7 +75,7 @@ export function foretold(path: TrafficPath, now: Facts): string | null {
 }
 
 export const foretoldLosses = (now: Facts): Finding[] =>
-  [...Map.groupBy(now.ways ?? [], (path) => foretold(path, now))].flatMap(([why, paths]) =>
+  [...Map.groupBy(pathsFromInside(now), (path) => foretold(path, now))].flatMap(([why, paths]) =>
     why === null
       ? []
       : about('foretold-paths', 'pods reach NodePorts, host ports and external addresses').warns(

@@ -53,10 +53,11 @@ export function toLivingPods(lost: readonly LostPath[], probed: Facts['kube'], l
 }
 
 /** The Services that a path leads to, each with its port. */
-const servicesOf = ({ what, address, port, protocol }: LostPath, { kube }: Facts) =>
+const servicesOf = ({ to, address, port, protocol }: LostPath, { kube }: Facts) =>
   kube.services.flatMap((service) => {
     const isAt = service.clusterIp === address || service.addresses?.includes(address ?? '')
-    const isNodePort = what === `NodePort of ${namespacedName(service)}`
+    // No two Services have the same.
+    const isNodePort = to.startsWith('node-port:')
     return service.ports
       .filter((one) => one.protocol === protocol && (isNodePort ? one.nodePort === port : isAt && one.port === port))
       .map((served) => ({ service, served }))

@@ -7,7 +7,7 @@ import { namespacedName } from '../pods/namespaced-name.ts'
 import { about, type Check, firstFew } from '../steps/finding.ts'
 import { mostExtensions } from './api-extensions.ts'
 import { compared } from './compared.ts'
-import { entrancesOf, mostEntrances, outside, pathsFromOutside } from './entrances.ts'
+import { entrancesOf, mostEntrances, outside, pathsFromInside, pathsFromOutside } from './entrances.ts'
 import { pathKinds, type TrafficPath } from './facts.ts'
 import { foretold, foretoldLosses } from './foretold.ts'
 import { mostIngressRequests } from './ingresses.ts'
@@ -88,8 +88,8 @@ const keepsRoute = (now: TrafficPath, before: TrafficPath): boolean =>
   now.kind !== 'ingress' || now.status !== 404 || before.status === 404
 
 /** A load balancer withdraws an address when its pods fail. That is no Service that its owner removed. */
-function isWithdrawn({ kind, what, address, port }: TrafficPath, facts: Facts): boolean {
-  const service = facts.kube.services.find((one) => what.endsWith(` of ${namespacedName(one)}`))
+function isWithdrawn({ kind, service: name, address, port }: TrafficPath, facts: Facts): boolean {
+  const service = facts.kube.services.find((one) => namespacedName(one) === name)
   if (kind !== 'load-balancer' || service?.type !== 'LoadBalancer') return false
   const { addresses = [], ports, localOnly } = service
   if (addresses.includes(address ?? '') || !ports.some((one) => one.port === port)) return false
@@ -220,7 +220,7 @@ function beyondLimits(now: Facts): Finding[] {
     : [about('ways-tried', 'every traffic path was tested').unsure(limits.join('; '), tryYourself)]
 }
 
-const all = (facts: Facts): TrafficPath[] => [...(facts.ways ?? []), ...pathsFromOutside(facts)]
+const all = (facts: Facts): TrafficPath[] => [...pathsFromInside(facts), ...pathsFromOutside(facts)]
 
 export const trafficPathsLost = (before: Facts, now: Facts): Outcomes => outcomesOf(before, now, all)
 

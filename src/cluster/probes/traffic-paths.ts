@@ -18,7 +18,10 @@ import { listenersOf, podOfEachNode, sourcesOf } from './representatives.ts'
 import { isExcluded } from './spared.ts'
 import { keyOf } from './traffic-paths-kept.ts'
 
-type PathPair = Pair & Pick<TrafficPath, 'fromNode' | 'what'> & { pathKind: TrafficPath['kind'] }
+type PathPair = Pair & Pick<TrafficPath, 'fromNode' | 'what' | 'service' | 'pod'> & { pathKind: TrafficPath['kind'] }
+
+type Behind = Pick<TrafficPath, 'service' | 'pod'>
+const behindOf = ({ service, pod }: Behind): Behind => ({ ...(service && { service }), ...(pod && { pod }) })
 
 const [kubeletPort, apiPort] = [10250, 6443]
 /** Longer than for pairs of pods, because a node may make a few hundred attempts at once. */
@@ -38,8 +41,8 @@ function nodesThatTry(entrance: Entrance, names: readonly string[]): string[] {
 /** Makes the paths that begin at a node, or at one of its pods. None if it has no such pod. */
 function pathsFrom(fromNode: string, source: KubePod | 'host' | undefined) {
   const from = source === 'host' ? `node:${fromNode}` : source && namespacedName(source)
-  return (pathKind: PathPair['pathKind'], what: string, to: string, port: number): PathPair[] =>
-    from === undefined ? [] : [{ ...pair(from, to, port), fromNode, pathKind, what }]
+  return (pathKind: PathPair['pathKind'], what: string, to: string, port: number, behind: Behind = {}): PathPair[] =>
+    from === undefined ? [] : [{ ...pair(from, to, port), fromNode, pathKind, what, ...behindOf(behind) }]
 }
 
 /** The recorded paths whose destinations are still there, each from its own pod while that runs. */
@@ -56,7 +59,13 @@ function stillThere(facts: Facts, recorded: readonly TrafficPath[]): PathPair[] 
     const isThere = isOffered || listening.has(`${to} ${port}`) || kind === 'pod-to-node'
     if (!isThere || fromNode === null || facts.nodes[fromNode] === undefined) return []
     const pod = own.get(from)?.node === fromNode ? own.get(from) : standIns.get(fromNode)
-    return pathsFrom(fromNode, from.startsWith('node:') ? 'host' : pod)(kind, entrance?.what ?? what, to, port)
+    return pathsFrom(fromNode, from.startsWith('node:') ? 'host' : pod)(
+      kind,
+      entrance?.what ?? what,
+      to,
+      port,
+      entrance,
+    )
   })
 }
 
@@ -90,8 +99,8 @@ export function chooseTrafficPaths(facts: Facts, recorded: readonly TrafficPath[
     const others = localPods.length === 0 ? [] : sourcesOf(facts).filter((pod) => !localPods.includes(pod))
     const clients = podOfEachNode(facts, others, 'Egress')
     return nodesThatTry(entrance, names).flatMap((name) => [
-      ...pathsFrom(name, 'host')(kind, what, to, port),
-      ...pathsFrom(name, clients.get(name) ?? sources.get(name))(kind, what, to, port),
+      ...pathsFrom(name, 'host')(kind, what, to, port, entrance),
+      ...pathsFrom(name, clients.get(name) ?? sources.get(name))(kind, what, to, port, entrance),
     ])
   })
   const all = [...between, ...entering, ...stillThere(facts, recorded)]
@@ -119,9 +128,11 @@ export function pathsToFollow(facts: Facts): Pair[] {
 
 async function tryPairs(nodes: Nodes, facts: Facts, pairs: readonly PathPair[]): Promise<TrafficPath[]> {
   const tries = await measureRepeatedly(nodes, pairs, facts, { mostTries: 2, attemptMs })
-  return pairs.flatMap(({ id, pathKind: kind, from, fromNode, to, what, port }) => {
+  return pairs.flatMap(({ id, pathKind: kind, from, fromNode, to, what, port, ...rest }) => {
     const result = tries.get(id)?.at(-1)
-    return result ? [{ kind, from, fromNode, to, what, address: result.address, port, outcome: result.outcome }] : []
+    return result
+      ? [{ kind, from, fromNode, to, what, ...behindOf(rest), address: result.address, port, outcome: result.outcome }]
+      : []
   })
 }
 

@@ -129,6 +129,7 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
               port,
               outcome: 'other',
               what: `host port of ${pod}`,
+              pod,
               address: nodeAddress(toNode ?? '', now),
             }),
         )),

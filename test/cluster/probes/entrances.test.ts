@@ -1,7 +1,10 @@
 import { createServer } from 'node:net'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { connectTcp } from '../../../src/access/tcp.ts'
-import { entrancesOf, readEntrances } from '../../../src/cluster/probes/entrances.ts'
+import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { entrancesOf, pathsFromOutside, readEntrances } from '../../../src/cluster/probes/entrances.ts'
+import { entrancesSchema } from '../../../src/cluster/probes/facts.ts'
+import { chooseTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
 import { entrancesKept } from '../../../src/cluster/probes/traffic-paths-kept.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
@@ -64,6 +67,43 @@ test('an address that answered before and does not now blocks; one that never an
   expect(entrancesKept(tried(), tried())).toMatchObject([{ level: 'unknown', atWorst: 'warns' }])
   expect(entrancesKept(null, tried())).toMatchObject([{ level: 'unknown' }])
   expect(entrancesKept({ ...facts, entrances: [] }, { ...facts, entrances: [] })).toMatchObject([{ level: 'fine' }])
+})
+
+describe.each([
+  ['with every label reworded', (one: object) => ({ ...one, what: 'a way in' })],
+  ['of a release that had only labels', ({ what, address, port, outcome }) => ({ what, address, port, outcome })],
+])('stored paths %s', (_form, asStored) => {
+  const storedOf = async (facts: Facts) => ({
+    ...facts,
+    entrances: entrancesSchema.parse((await readEntrances(facts, async () => 'open')).map(asStored)),
+  })
+
+  test('keep their kind, and their Service or pod', async () => {
+    const facts = exposed()
+    expect(pathsFromOutside(await storedOf(facts))).toMatchObject([
+      { kind: 'load-balancer', service: 'shop/web' },
+      ...facts.kube.nodes.map(() => ({ kind: 'node-port', service: 'shop/web' })),
+      { kind: 'host-port', pod: 'edge/gate' },
+    ])
+  })
+
+  test('tell an address that a load balancer has withdrawn', async () => {
+    const facts = exposed()
+    facts.kube.services[0].type = 'LoadBalancer'
+    const before = await storedOf(facts)
+    const now = structuredClone(facts)
+    now.kube.services[0].addresses = []
+    expect(entrancesKept(before, await storedOf(now))).toContainEqual(
+      expect.objectContaining({ level: 'blocks', detail: expect.stringContaining('no longer have these addresses') }),
+    )
+  })
+})
+
+test('the paths that nodes try name their Service or pod too', () => {
+  const paths = chooseTrafficPaths(exposed()).filter(({ pathKind }) => /-(port|balancer)$/.test(pathKind))
+  expect(new Set(paths.map(({ pathKind, service, pod }) => `${pathKind} ${service} ${pod}`))).toEqual(
+    new Set(['load-balancer shop/web undefined', 'node-port shop/web undefined', 'host-port undefined edge/gate']),
+  )
 })
 
 test('addresses beyond the limit are not called fine', async () => {

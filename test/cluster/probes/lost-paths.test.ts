@@ -60,7 +60,8 @@ test('every lost path is listed by its destination, with the drops of its own pa
 })
 
 test('a refusal without a drop may be that of Cilium, which reports none for a Service without a pod', () => {
-  const path = { protocol: 'TCP', from: 'shop/web-s1', what: 'x', address: '192.168.77.240', port: 80 } as const
+  const address = '192.168.77.240'
+  const path = { protocol: 'TCP', from: 'shop/web-s1', to: `load-balancer:${address}`, what: 'x', address, port: 80 }
   const adviceOf = (how: string) => lostPathsText([{ ...path, how }], { drops: [], unwatched: [] }, withLocal()).at(-1)
   expect(adviceOf('refused')).toContain('cilium-dbg service list')
   expect(adviceOf('timeout')).toContain('MTUs')
