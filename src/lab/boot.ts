@@ -5,16 +5,19 @@ import { mustRun } from '../base/program.ts'
 import { commandLine, quote } from '../base/quote.ts'
 import { bindsOf, nodeOnNodes, ownCommand } from './application.ts'
 import { type Component, components } from './components.ts'
+import type { LabDatastore } from './datastores.ts'
 import { hostKinds, trustedZone, uplinkFile } from './hosts/kinds.ts'
 import { type K3sConfigPlace, k3sFiles } from './k3s-files.ts'
 import { buildKit, isKit, type LabK3s } from './kit.ts'
 import { labDir, type PlannedNode } from './layout.ts'
 import { createNetwork } from './links.ts'
-import { createMachine, execIn, hiddenPrograms, hostKeysOf, type Machine, type OwnFile, powerOn } from './node.ts'
+import type { Machine } from './machine.ts'
+import { createMachine, execIn, hiddenPrograms, hostKeysOf, powerOn } from './node.ts'
+import type { OwnFile } from './own-file.ts'
 import type { PodNetwork } from './pod-network.ts'
 import { copyRealK3s, hasSysResource, type RealK3s } from './real-k3s.ts'
 import type { Scenario } from './scenarios/scenario.ts'
-import type { LabDatastore } from './shape.ts'
+import { sshConfigText } from './ssh-config.ts'
 import { ciliumFrom, defaultCilium, type LabState, writeInventory } from './state.ts'
 import { createDisk } from './vm/disk.ts'
 import type { Kernel } from './vm/kernel.ts'
@@ -53,7 +56,7 @@ export async function bootMachines(
     say('this machine lacks CAP_SYS_RESOURCE: containerd and Cilium get settings that do without it')
   const built = isKit(k3s) ? await buildKit(k3s, `${dir}/built`, say) : []
   writeMigrate(dir)
-  writeSsh(dir, nodes)
+  writeSsh(name, nodes)
   await createNetwork(name, state.dualStack === true)
   const since = performance.now()
   const machines = nodes.map((node) => ({ node, machine: machineOf(state, node) }))
@@ -109,10 +112,9 @@ function writeMigrate(dir: string): void {
 }
 
 /** The `ssh` of the lab's shell knows the nodes, as an owner's does. `migrate init` asks it. */
-function writeSsh(dir: string, nodes: readonly PlannedNode[]): void {
-  const all = ['Host *', 'User root', `IdentityFile ${dir}/id_ed25519`, `UserKnownHostsFile ${dir}/known_hosts`]
-  const hosts = [...nodes.map(({ name, address }) => [`Host ${name}`, `HostName ${address}`]), all]
-  writeFileSync(`${dir}/ssh_config`, hosts.map((lines) => `${lines.join('\n  ')}\n`).join(''))
+function writeSsh(lab: string, nodes: readonly PlannedNode[]): void {
+  const dir = labDir(lab)
+  writeFileSync(`${dir}/ssh_config`, sshConfigText(lab, nodes))
   mkdirSync(`${dir}/shell`)
   writeFileSync(`${dir}/shell/ssh`, `#!/bin/sh\nexec /usr/bin/ssh -F ${quote(`${dir}/ssh_config`)} "$@"\n`, {
     mode: 0o755,

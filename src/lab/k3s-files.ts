@@ -1,9 +1,9 @@
 import { quote } from '../base/quote.ts'
 import { yamlText } from '../base/yaml-text.ts'
+import type { LabDatastore } from './datastores.ts'
 import { ipv6Of, type PlannedNode } from './layout.ts'
-import type { OwnFile } from './node.ts'
+import type { OwnFile } from './own-file.ts'
 import type { PodNetwork } from './pod-network.ts'
-import type { LabDatastore } from './shape.ts'
 
 /**
  * Where the flags of K3s are. `execstart` and `config.yaml`: all of them there, with flannel-backend and

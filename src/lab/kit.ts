@@ -7,10 +7,10 @@ import manifest from '../../package.json' with { type: 'json' }
 import { InputError, MigrateError, messageOf } from '../base/errors.ts'
 import { readWritten } from '../base/files/read.ts'
 import { mustRun } from '../base/program.ts'
+import { labDatastores } from './datastores.ts'
 import { installMissing } from './host.ts'
-import type { OwnFile } from './node.ts'
+import type { OwnFile } from './own-file.ts'
 import type { RealK3s } from './real-k3s.ts'
-import { labDatastores } from './shape.ts'
 
 /** kit.json (standin/README.md#kitjson). Paths are relative to its folder. */
 const kitSchema = z.strictObject({

@@ -16,9 +16,10 @@ import { type Ended, type ProgramOptions, run, startInBackground } from '../base
 import { shellFile } from '../base/shell-file.ts'
 import { createCgroups, removeCgroups } from './cgroups.ts'
 import { waitUntil } from './host.ts'
-import type { HostKind } from './hosts/kinds.ts'
 import { cgroupOf, namespaceOf, nodeDir } from './layout.ts'
 import { plug, plugTap, unplug } from './links.ts'
+import type { Machine } from './machine.ts'
+import type { OwnFile } from './own-file.ts'
 import { childrenOf, killProcesses, type ProcessId, readProcessId, textOrNone } from './processes.ts'
 import { emulatedFile, isEmulated, isVm, qemuCommand, qemuUser, signOfLife } from './vm/qemu.ts'
 import { hangUp, overSsh } from './vm/ssh.ts'
@@ -26,27 +27,6 @@ import { hangUp, overSsh } from './vm/ssh.ts'
 const bootScript = shellFile(import.meta.url, './boot.sh')
 const jailScript = shellFile(import.meta.url, './vm/jail.sh')
 const initScript = shellFile(import.meta.url, './init.sh')
-
-export interface Machine {
-  lab: string
-  name: string
-  address: string
-  dualStack: boolean
-  /** Folder of the root file system that all nodes of its kind share. */
-  rootfs: string
-  /** undefined: it is plain. */
-  host?: HostKind | undefined
-  /** What it can read of this machine: [path here, path in the node]. */
-  binds: readonly (readonly [string, string])[]
-}
-
-/** A file of one node, written before its first boot. Without `uid` its owner is root. */
-export interface OwnFile {
-  path: string
-  content: string | Uint8Array
-  mode: number
-  uid?: number
-}
 
 /** Writes the files that each node has for itself: names, host keys, authorized keys, and `files`. Starts nothing. */
 export async function createMachine(

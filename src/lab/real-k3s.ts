@@ -14,7 +14,8 @@ import { InputError } from '../base/errors.ts'
 import { isArchive } from './archives.ts'
 import type { Chart } from './download/chart.ts'
 import { nodeDir } from './layout.ts'
-import { createOwnFolder, type Machine } from './node.ts'
+import type { Machine } from './machine.ts'
+import { createOwnFolder } from './node.ts'
 
 /** A real K3s: its program, and archives of all images, because the nodes cannot reach a registry. */
 export interface RealK3s {

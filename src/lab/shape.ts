@@ -1,9 +1,7 @@
 import { InputError } from '../base/errors.ts'
+import type { LabDatastore } from './datastores.ts'
 import type { HostChoice } from './hosts/choice.ts'
 import type { VmChoice } from './vm/choice.ts'
-
-export const labDatastores = ['sqlite', 'etcd'] as const
-export type LabDatastore = (typeof labDatastores)[number]
 
 /** The machines of a lab, as far as they were asked for. */
 export interface Shape {

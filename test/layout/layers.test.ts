@@ -1,12 +1,26 @@
 import { globSync, readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { levels } from './cluster.ts'
-import { brokenRules, layers } from './layers.ts'
+import { brokenRules, circles, layers } from './layers.ts'
 
 test('no import goes upwards', () => {
   const files = globSync('{src,runbooks}/**/*.{ts,js,sh}')
   expect(files).toContain('src/engine/model.ts')
   expect(files.flatMap((file) => brokenRules(file, readFileSync(file, 'utf8')))).toEqual([])
+})
+
+test('no imports form a circle', () => {
+  const files = globSync('{src,runbooks}/**/*.ts')
+  expect(circles(new Map(files.map((file) => [file, readFileSync(file, 'utf8')])))).toEqual([])
+})
+
+test('a circle through types is found', () => {
+  const texts = new Map([
+    ['src/top.ts', "import { a } from './a.ts'\nimport { b } from './sub/b.ts'"],
+    ['src/a.ts', "import { b } from './sub/b.ts'"],
+    ['src/sub/b.ts', "import type {\n  A,\n} from '../a.ts'"],
+  ])
+  expect(circles(texts)).toEqual([['src/a.ts', 'src/sub/b.ts']])
 })
 
 test('src/ has at most 14 entries', () => {

@@ -73,3 +73,21 @@ export function brokenRules(file: string, text: string): string[] {
     return problem === null ? [] : `${file}:${text.slice(0, match.index).split('\n').length}: ${used} ${problem}`
   })
 }
+
+/**
+ * One circle of imports for each that a walk closes. Biome finds those of values, and not those through types.
+ * @param texts by paths relative to the repository
+ */
+export function circles(texts: ReadonlyMap<string, string>): string[][] {
+  const found: string[][] = []
+  const walked = new Set<string>()
+  function walk(file: string, above: readonly string[]): void {
+    if (above.includes(file)) found.push(above.slice(above.indexOf(file)))
+    if (walked.has(file)) return
+    walked.add(file)
+    for (const [, used] of texts.get(file)?.matchAll(/\bfrom '(\.[^']+)'$/gm) ?? [])
+      walk(join(file, '..', used), [...above, file])
+  }
+  for (const file of texts.keys()) walk(file, [])
+  return found
+}

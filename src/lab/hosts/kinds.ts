@@ -2,7 +2,7 @@ import ipaddr from 'ipaddr.js'
 import { shellFile } from '../../base/shell-file.ts'
 import { yamlText } from '../../base/yaml-text.ts'
 import { ipv6Of, network } from '../layout.ts'
-import type { OwnFile } from '../node.ts'
+import type { OwnFile } from '../own-file.ts'
 
 /** Debian's packages, and scripts that run in the root file system after they are installed. */
 export interface Additions {

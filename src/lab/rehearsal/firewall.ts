@@ -10,7 +10,7 @@ import {
   wordsOf,
 } from '../../cluster/netfilter/ruleset.ts'
 import { isForeign, isKubernetesChain } from '../../cluster/preflight/netfilter-checks.ts'
-import type { OwnFile } from '../node.ts'
+import type { OwnFile } from '../own-file.ts'
 import { type Addresses, labRange } from './addresses.ts'
 
 /** What a running cluster and `migrate` need anyway. Without it, a rule for an address that was not copied would end the lab. */

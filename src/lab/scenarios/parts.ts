@@ -1,6 +1,6 @@
 /** What several scenarios have in common. */
 import type { Fault } from '../faults.ts'
-import type { OwnFile } from '../node.ts'
+import type { OwnFile } from '../own-file.ts'
 import { type Container, cronJob, type Manifest, server, tcp } from './manifests.ts'
 
 /**

@@ -1,7 +1,7 @@
 import type { Fault } from '../faults.ts'
 import type { Images } from '../images.ts'
 import type { OwnFlags } from '../k3s-files.ts'
-import type { OwnFile } from '../node.ts'
+import type { OwnFile } from '../own-file.ts'
 import type { Manifest } from './manifests.ts'
 
 /** A practice cluster: what runs on it, and what is wrong with it. */

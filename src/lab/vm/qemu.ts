@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { hostKinds } from '../hosts/kinds.ts'
 import { ipv6Of, macOf, network, nodeDir } from '../layout.ts'
-import type { Machine } from '../node.ts'
+import type { Machine } from '../machine.ts'
 
 /** QEMU's user and group. Debian and systemd give this id to no account. */
 export const qemuUser = 65_533

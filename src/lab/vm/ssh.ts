@@ -2,6 +2,7 @@ import { existsSync, writeFileSync } from 'node:fs'
 import { type Ended, type ProgramOptions, run } from '../../base/program.ts'
 import { commandLine } from '../../base/quote.ts'
 import { labDir, namespaceOf, nodeDir } from '../layout.ts'
+import { onlyInLab } from '../ssh-config.ts'
 
 const socketOf = (lab: string, node: string) => `${nodeDir(lab, node)}/ssh`
 
@@ -25,7 +26,7 @@ ServerAliveCountMax 6
 ControlMaster auto
 ControlPath ${socketOf(lab, node)}
 ControlPersist 60
-`
+${onlyInLab(lab)}`
 
 export const writeSshConfig = (lab: string, node: string, address: string): void =>
   writeFileSync(configOf(lab, node), configText(lab, node, address), { mode: 0o600 })
