@@ -45,3 +45,7 @@ export function nodePortsOf(facts: Facts): PortRange {
   if (ranges.length === 0) return defaultNodePorts
   return { first: Math.min(...ranges.map(({ first }) => first)), last: Math.max(...ranges.map(({ last }) => last)) }
 }
+
+/** The end of the full names of Services. */
+export const clusterDomain = (facts: Facts): string =>
+  facts.nodes[nodesOfRole(facts, 'server')[0] ?? '']?.k3s.flags['cluster-domain']?.value || 'cluster.local'

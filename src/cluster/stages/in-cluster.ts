@@ -4,11 +4,9 @@ import { isLoopback } from '../../inventory/schema.ts'
 import { ciliumPodRanges } from '../cilium/kept-range.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { serversOf } from '../k3s/flag-checks.ts'
+import { clusterDomain } from '../k3s/service-flags.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { firstFew } from '../steps/finding.ts'
-
-const serverFlag = (facts: Facts, key: string): string => serversOf(facts)[0]?.k3s.flags[key]?.value ?? ''
 
 const isOfNode = ({ kube }: Facts, address: string): boolean =>
   isLoopback(address) || kube.nodes.some(({ internalIp }) => internalIp === address)
@@ -65,7 +63,7 @@ export function needOfCilium(
   const { facts } = context
   if (ipaddr.isValid(host) || isLoopback(host)) return addressNeeds(context, host, port, hasKubeProxy)
   const nodes = Object.values(facts.nodes)
-  const domain = serverFlag(facts, 'cluster-domain') || 'cluster.local'
+  const domain = clusterDomain(facts)
   const isOfService = host === 'kubernetes.default' || ['.svc', `.svc.${domain}`].some((end) => host.endsWith(end))
   if (isOfService && !nodes.some(({ upkeep }) => upkeep?.names?.inHostsFile?.includes(host)))
     return "is a name of the cluster's DNS, whose pods need Cilium"

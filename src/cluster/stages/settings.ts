@@ -56,6 +56,7 @@ const harmless = [
   'k8sClientExponentialBackoff',
   'configDriftDetection',
   'certgen',
+  'disableEnvoyVersionCheck',
   // kube-proxy has left its port by then.
   'kubeProxyReplacementHealthzBindAddr',
 ]

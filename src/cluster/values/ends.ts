@@ -10,6 +10,7 @@ import type { PlanningContext } from '../steps/declare.ts'
 import { deviceValues } from './device-values.ts'
 import { type K3sValue, type NeededPath, needed } from './needs.ts'
 import { protectingValues } from './node-addresses.ts'
+import { partValues, withPartsFitted } from './of-parts.ts'
 import { isEveryNodeTainted, valuesAfterMove } from './ordinary.ts'
 import { isOn, type Values, withValue } from './paths.ts'
 import { keepingPortmapLink, linkOf, withLastingLink } from './portmap-link.ts'
@@ -82,6 +83,7 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
       why: `${one.why}: ${packetUsers.join(', ')}`,
     })),
     ...need('defaultLBServiceIPAM' in protecting, 'defaultLBServiceIPAM', protecting.defaultLBServiceIPAM),
+    ...partValues(facts, own, start),
     ...need(hasPortmap, 'cni.chainingMode'),
     ...need(hasOwnName, 'cni.configMap'),
     ...need(hasOwnName, 'extraConfig.cni-config'),
@@ -106,7 +108,7 @@ function withInventorySettings(context: PlanningContext): Values {
     ...(devices && { devices }),
     ...(mtu && { MTU: mtu }),
   }
-  return keepingPortmapLink(start, [settings, own].reduce(mergeValues, base))
+  return withPartsFitted(facts, keepingPortmapLink(start, [settings, own].reduce(mergeValues, base)), start)
 }
 
 /** What is installed when the last stage is done. */

@@ -62,6 +62,8 @@ export const needs = {
   'extraConfig.cni-config': networkName,
   extraInitContainers: { why: "it gives a new node K3s' portmap", without: 'no pod starts on a new node' },
   'envoy.enabled': { why: 'no Envoy runs in this cluster, and the chart would start one on every node' },
+  disableEnvoyVersionCheck: { why: 'the agent would start Envoy every two minutes, which crashes on some ARM kernels' },
+  'hubble.peerService.clusterDomain': { why: "K3s' cluster-domain", without: "Hubble's relay finds no agent" },
   'hubble.enabled': { why: 'the inventory decides whether Hubble runs' },
 } satisfies Record<string, Need>
 

@@ -1,12 +1,14 @@
 /** The values with which a move ends if no stage follows it: those of an ordinary Cilium on this cluster. Pure. */
 import { z } from 'zod'
+import { parseYaml } from '../../base/yaml-text.ts'
 import type { Plan } from '../../engine/model.ts'
 import { stageOf } from '../cilium/health.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { deviceValues } from './device-values.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
-import { isOn, type Values, withValue } from './paths.ts'
+import { noEnvoyCheck, relayDomain } from './of-parts.ts'
+import { isOn, taken, type Values, withValue } from './paths.ts'
 import { withLastingLink } from './portmap-link.ts'
 import { valueAt } from './value-checks.ts'
 import { ciliumValues, mergeValues, usesPortmap } from './values.ts'
@@ -75,9 +77,14 @@ export function ordinaryValues({ inventory, facts }: PlanningContext): Values {
 
 const installed = z.object({ after: z.object({ values: z.string() }) })
 
-function plansOrdinaryEnd({ steps }: Plan): boolean {
+/** The values with which a plan ends the move. */
+function plannedEnd({ steps }: Plan): string | undefined {
   const last = steps.find(({ stepId }) => stepId === 'cilium-alone' || stepId === 'policies-on')
-  const values = installed.safeParse(last?.tasks[0]?.change).data?.after.values
+  return installed.safeParse(last?.tasks[0]?.change).data?.after.values
+}
+
+function plansOrdinaryEnd(plan: Plan): boolean {
+  const values = plannedEnd(plan)
   return values !== undefined && stageOf(values) === undefined
 }
 
@@ -86,5 +93,10 @@ export const endsOrdinary = ({ inventory, begun }: Pick<PlanningContext, 'invent
   begun === undefined ? inventory.cilium.wanted === undefined : plansOrdinaryEnd(begun)
 
 /** What the last step of the move installs. */
-export const valuesAfterMove = (context: PlanningContext): Values =>
-  endsOrdinary(context) ? ordinaryValues(context) : ciliumValues(context.inventory, context.facts, 'enforcing')
+export function valuesAfterMove(context: PlanningContext): Values {
+  const { inventory, facts, begun } = context
+  const values = endsOrdinary(context) ? ordinaryValues(context) : ciliumValues(inventory, facts, 'enforcing')
+  const planned = begun && plannedEnd(begun)
+  // The stages of a run start from exactly the values of its plan, and earlier releases did not set these.
+  return planned ? taken(values, parseYaml(planned) ?? {}, [noEnvoyCheck, relayDomain]) : values
+}

@@ -7,7 +7,10 @@ import { parseYaml } from '../../base/yaml-text.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { protectingValues } from './node-addresses.ts'
+import { noEnvoyCheck, relayDomain } from './of-parts.ts'
+import { withValue } from './paths.ts'
 import { linkOf, otherInitContainers } from './portmap-link.ts'
+import { valueAt } from './value-checks.ts'
 
 /*
  * Kubernetes ends no namespace while an aggregated API is down, and K3s' Job would wait five minutes for
@@ -19,12 +22,13 @@ type Values = Record<string, unknown>
 /** With it, helm neither deletes the namespace cilium-secrets nor waits for that. */
 export const keptByHelm = { 'helm.sh/resource-policy': 'keep', 'cni-migrate.io/deleted-by': 'migrate' }
 
-const keys = ['defaultLBServiceIPAM', 'secretsNamespaceAnnotations'] as const
+const keys = ['defaultLBServiceIPAM', 'secretsNamespaceAnnotations', noEnvoyCheck, relayDomain]
 
 /** The safeguards that the inventory's own values leave to this program. */
-export const safeguardKeys = ({ values }: CiliumSettings): string[] => keys.filter((key) => !(key in values))
+export const safeguardKeys = ({ values }: CiliumSettings): string[] =>
+  keys.filter((key) => valueAt(values, key) === undefined)
 
-/** They go under the inventory's values, which win. */
+/** They go under the inventory's values, which win. of-parts.ts has the others. */
 export const safeguards = (facts: Facts, cilium: CiliumSettings): Values => ({
   ...protectingValues(facts, cilium),
   ...(!('secretsNamespaceAnnotations' in cilium.values) && { secretsNamespaceAnnotations: keptByHelm }),
@@ -34,7 +38,7 @@ export const safeguards = (facts: Facts, cilium: CiliumSettings): Values => ({
 export function withoutSafeguards(text: string, safeguarding: readonly string[]): unknown {
   const values: unknown = parseYaml(text)
   if (typeof values !== 'object' || values === null) return values
-  const rest: Values = Object.fromEntries(Object.entries(values).filter(([key]) => !safeguarding.includes(key)))
+  const rest = { ...safeguarding.reduce((left, path) => withValue(left, path, undefined), values as Values) }
   if (linkOf(rest) === undefined) return rest
   const others = otherInitContainers(rest)
   rest.extraInitContainers = others

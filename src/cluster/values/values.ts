@@ -11,6 +11,7 @@ import { defaultNodePorts, kubeProxyRuns, nodePortsOf } from '../k3s/service-fla
 import { canServeWith, mtuToKeep, servingDevices, withVlansKept } from './device-values.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
 import { likeFlannel, nativeRanges } from './like-flannel.ts'
+import { withPartsFitted } from './of-parts.ts'
 import { withValue } from './paths.ts'
 import { withPortmapLink } from './portmap-link.ts'
 import type { ServiceValues } from './routing-values.ts'
@@ -240,7 +241,7 @@ export function ciliumValues(
     ...safeguards(facts, cilium),
   }
   const ofMove = cilium.move.kind === 'in-place' ? onK3sRange(own, facts, stage) : own
-  const values = withVlansKept(facts, mergeValues(ofMove, ownValuesOfMove(cilium)))
+  const values = withPartsFitted(facts, withVlansKept(facts, mergeValues(ofMove, ownValuesOfMove(cilium))))
   // Only the last stage puts an agent on a node that joins. The trial has no other step that brings the plugin.
   return (stage === 'enforcing' || stage === 'trial') && usesPortmap(facts, inventory)
     ? withPortmapLink(values, cilium)

@@ -62,6 +62,7 @@ const filledByDefault: Values = {
   'operator.replicas': 2,
   defaultLBServiceIPAM: 'lbipam',
   forceDeviceDetection: false,
+  'hubble.peerService.clusterDomain': 'cluster.local',
 }
 
 /** Only by writing their default can a person ask for another behaviour than the cluster has. A check then answers. */

@@ -9,6 +9,7 @@ import { clusterDevice } from '../../host/cluster-device.ts'
 import type { PlanningContext } from '../../steps/declare.ts'
 import { firstFew } from '../../steps/finding.ts'
 import { isNamed, wordsAt } from '../devices.ts'
+import { checksOwnEnvoy, noEnvoyCheck } from '../of-parts.ts'
 import { isOn, type Values } from '../paths.ts'
 import { valueAt } from '../value-checks.ts'
 import { usesWireguard } from './agent-flags.ts'
@@ -79,6 +80,11 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
       what,
       `${without}. Or boot a kernel with 48 address bits, such as Ubuntu's`,
     )
+  }
+
+  if (small && !forEnvoy && checksOwnEnvoy(values) && !isOn(values, noEnvoyCheck)) {
+    const what = `is off, so the agent starts Envoy every two minutes, which crashes on ${small}. The core files can fill /run`
+    add('warns', noEnvoyCheck, what, `write ${noEnvoyCheck}: true`)
   }
 
   // pkg/option/config.go
