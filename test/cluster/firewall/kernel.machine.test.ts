@@ -6,6 +6,7 @@ import { firewallOf, isClosed } from '../../../src/cluster/firewall/firewall.ts'
 import { toListener } from '../../../src/cluster/firewall/passages.ts'
 import { sidesOf } from '../../../src/cluster/firewall/sides.ts'
 import { foreignRules } from '../../../src/cluster/preflight/netfilter-checks.ts'
+import { nodesAcceptPods } from '../../../src/cluster/preflight/pods-accepted.ts'
 import { machine, nodeJs } from '../collect/machine.ts'
 import { cluster, hostRouting, moved, namesIn, told, withoutKubeProxy } from './cluster.ts'
 
@@ -184,4 +185,28 @@ setImmediate(() => child_process.execFileSync('ss', process.argv.slice(1), { std
     '192.168.77.11:3',
     '*:4',
   ])
+})
+
+/** Every pod's chain of kube-router sets the mark. */
+const ofKubeRouter = `iptables-nft -I INPUT -m mark --mark 0x20000/0x20000 -j ACCEPT
+iptables-nft -N KUBE-ROUTER-INPUT; iptables-nft -I INPUT -j KUBE-ROUTER-INPUT
+iptables-nft -A KUBE-ROUTER-INPUT -s 10.42.0.9 -j MARK --set-xmark 0x20000/0x20000`
+
+test('the port that the plan names is the one that a pod loses with kube-router, and the command keeps it', async () => {
+  const own =
+    'iptables-nft -A INPUT -p tcp -m multiport --dports 22,6443,10250 -j ACCEPT; iptables-nft -A INPUT -j DROP'
+  const ports = [22, 9100, 10_250]
+  const judged = async (setup: string) => {
+    const facts = await read(setup)
+    facts.nodes.s1.network.tcpListeners = ports.map((port) => ({ address: '*', port }))
+    return nodesAcceptPods(facts, { kind: 'in-place' })
+  }
+  const lost = (setup: string) => dropped(setup, 'pod', '192.168.77.11', ports)
+  const today = `${own}\n${ofKubeRouter}`
+  expect([await lost(today), await lost(own)]).toEqual([[], [9100]])
+  const [finding] = await judged(today)
+  expect(finding).toMatchObject({ level: 'blocks', detail: expect.stringContaining('lose 9100/tcp of') })
+  const [command] = /iptables-nft .*? ACCEPT/.exec(finding.fix)
+  expect(await lost(`${own}\n${command}`)).toEqual([])
+  expect(await judged(`${today}\n${command}`)).toMatchObject([{ level: 'fine' }])
 })
