@@ -29,7 +29,7 @@ eachIsTold([
     'no room for the snapshot',
     on('s3', (node) => Object.assign(node.etcd ?? {}, { dbSizeBytes: 15 * 1024 ** 3 })),
     'blocks',
-    /needs 31744 MiB for Cilium's images and the datastore's backup/,
+    /needs 32000 MiB for Cilium's images and the datastore's backup/,
   ],
   [
     'a name that does not resolve',

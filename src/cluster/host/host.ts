@@ -6,6 +6,14 @@ import { type About, clockOffsetMs, type Family } from '../facts/family.ts'
 import { parseSectionJson, type Sections } from '../facts/sections.ts'
 import { addressesSchema } from './network.ts'
 
+const diskSchema = z.object({ path: z.string(), freeBytes: z.number(), totalBytes: z.number() })
+export type Disk = z.infer<typeof diskSchema>
+
+/** The free space below which the kubelet evicts pods, such as `5%`, by `nodefs` and `imagefs`. */
+const limitsSchema = z.record(z.string(), z.string())
+const evictionSchema = z.object({ hard: limitsSchema, soft: limitsSchema })
+export type Eviction = z.infer<typeof evictionSchema>
+
 /** The machine itself: disks, clock, names, programs and services. */
 export const hostSchema = z.object({
   hostname: z.string(),
@@ -18,7 +26,11 @@ export const hostSchema = z.object({
   clockOffsetMs: z.number(),
   /** How long it takes to start a program. Absent if the node's `date` knows only seconds, and in facts of an older version. */
   startMs: z.number().exactOptional(),
-  disks: z.array(z.object({ path: z.string(), freeBytes: z.number(), totalBytes: z.number() })),
+  disks: z.array(diskSchema),
+  /** The file system of /run. Absent in facts of an older version. */
+  run: diskSchema.exactOptional(),
+  /** From the kubelet's files. Absent: it has none, as before K3s 1.32, or facts of an older version. */
+  eviction: evictionSchema.exactOptional(),
   /** The network interface with the inventory's address, or else that of the default route. Never flannel's or Cilium's. */
   uplink: z.object({ name: z.string(), mtu: z.number(), address: z.string() }).nullable(),
   /** Whether these programs are on PATH, or come with K3s. */
@@ -73,6 +85,16 @@ function disks(text: string): HostFacts['disks'] {
   return [...Map.groupBy(found, ({ path }) => path).values()].flatMap((same) => same.slice(0, 1))
 }
 
+/** The blocks `evictionHard` and `evictionSoft` of the kubelet's files. A later file wins. */
+function eviction(text: string): Pick<HostFacts, 'eviction'> {
+  const limits = (key: string) => {
+    const blocks = text.split(/^(?=eviction)/m).filter((block) => block.startsWith(key))
+    const found = blocks.join('').matchAll(/(nodefs|imagefs)\.available["']?: {1,9}["']?([\w.%]{1,20})/g)
+    return Object.fromEntries([...found].map(([, disk = '', limit = '']) => [disk, limit]))
+  }
+  return text === '' ? {} : { eviction: { hard: limits('evictionHard'), soft: limits('evictionSoft') } }
+}
+
 function uplink(sections: Sections, about: About): HostFacts['uplink'] {
   const links = addressesSchema
     .parse(parseSectionJson('host.addresses', sections.text('host.addresses')))
@@ -97,6 +119,7 @@ export const hostFamily: Family<HostFacts> = {
         const [key = '', value = ''] = line.split(' ')
         return [key, value] as const
       })
+    const [run] = disks(sections.optional('host.run') ?? '')
     return {
       hostname: sections.text('host.hostname').trim(),
       kernel: sections.text('host.kernel').trim(),
@@ -106,6 +129,8 @@ export const hostFamily: Family<HostFacts> = {
       clockOffsetMs: clockOffsetIn(sections, about),
       ...startCost(sections.optional('host.starts') ?? ''),
       disks: disks(sections.text('host.disks')),
+      ...(run && { run }),
+      ...eviction(sections.optional('host.eviction') ?? ''),
       uplink: uplink(sections, about),
       commands: Object.fromEntries(pairs('host.commands').map(([key, value]) => [key, value === 'yes'])),
       ...(sections.optional('host.bundled') ? { bundled: Object.fromEntries(pairs('host.bundled')) } : {}),

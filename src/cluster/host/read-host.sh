@@ -21,6 +21,12 @@ disks() {
   for path in "$k3s_data/agent/containerd" "$k3s_data"; do [ ! -d "$path" ] || set -- "$@" "$path"; done
   [ $# = 0 ] || df -Pk "$@" || :
 }
+# K3s copies the owner's files of the kubelet beside its own. They count in the order of their names.
+eviction() {
+  find "$k3s_data/agent/etc/kubelet.conf.d" -name '*.conf' 2>/dev/null | sort | while IFS= read -r path; do
+    awk '/^[^ \t#]/ { on = /^eviction(Hard|Soft):/ } on && !/^[ \t]*#/' "$path"
+  done
+}
 resolve_one() { found=$(timeout $((5 * pace)) getent ahosts "$1"); echo "$1 ${found%% *}"; }
 # All at the same time, because each may wait for a name server that does not answer.
 resolve() { { for name in "$@"; do resolve_one "$name" & done; wait; } | sort; }
@@ -32,6 +38,8 @@ emit host.kernel uname -r
 emit host.os cat /etc/os-release
 emit host.boot cat /proc/sys/kernel/random/boot_id
 emit host.disks disks
+emit host.run df -Pk /run
+emit host.eviction eviction
 emit host.addresses ip -j addr show
 emit host.default ip route show default
 emit host.commands programs

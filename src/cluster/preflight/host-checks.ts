@@ -3,6 +3,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { backupBytes } from '../datastore/kind.ts'
 import type { Facts } from '../facts/facts.ts'
+import { evictionBytes, inMiB, MiB } from '../host/disk-room.ts'
 import { workloadForKubectl } from '../pods/workload.ts'
 import { about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding.ts'
 
@@ -21,15 +22,16 @@ export function clocksAgree(facts: Facts): Finding[] {
   return [differenceMs > maxDifferenceMs ? here.blocks(found, fix) : here.warns(found, fix)]
 }
 
-const MiB = 1024 ** 2
-const minFreeBytes = 1024 * MiB
+/** An estimate, for the layers both packed and unpacked. */
+const imagesBytes = 1280 * MiB
 
-/** Every node needs space for Cilium's images. One server also needs space for the datastore's backup. */
+/** Every node needs space for Cilium's images, and one server for the datastore's backup. Neither may make a kubelet evict pods. */
 export function diskSpaceFree(facts: Facts, { lifeboat }: Inventory): Finding[] {
   const check = about('disk-space', 'the disks have enough free space')
-  const found = Object.values(facts.nodes).flatMap(({ name, host }) => {
+  const found = Object.values(facts.nodes).flatMap((node) => {
+    const { name, host } = node
     const forBackup = name === lifeboat ? backupBytes(facts, name) : 0
-    const neededBytes = minFreeBytes + (forBackup ?? 0)
+    const neededBytes = imagesBytes + (forBackup ?? 0)
     const here = check.on(name)
     return [
       ...(forBackup === null
@@ -40,14 +42,15 @@ export function diskSpaceFree(facts: Facts, { lifeboat }: Inventory): Finding[] 
             ),
           ]
         : []),
-      ...host.disks
-        .filter((disk) => disk.freeBytes < neededBytes)
-        .map((disk) =>
-          here.blocks(
-            `${disk.path} has ${Math.round(disk.freeBytes / MiB)} MiB free and needs ${Math.round(neededBytes / MiB)} MiB for Cilium's images${forBackup ? " and the datastore's backup" : ''}`,
-            `free some space on ${disk.path}`,
-          ),
-        ),
+      ...host.disks.flatMap((disk) => {
+        const limitBytes = evictionBytes(facts, node, disk)
+        const lackingBytes = neededBytes + limitBytes - disk.freeBytes
+        if (lackingBytes <= 0) return []
+        return here.blocks(
+          `${disk.path} has ${inMiB(disk.freeBytes)} free and needs ${inMiB(neededBytes)} for Cilium's images${forBackup ? " and the datastore's backup" : ''}${limitBytes > 0 ? `. Another ${inMiB(limitBytes)} must stay free, or the kubelet evicts pods` : ''}`,
+          `free some space on ${disk.path}: ${Math.ceil(lackingBytes / MiB)} MiB or more`,
+        )
+      }),
     ]
   })
   return orFine(found, check, "there is space for Cilium's images and the datastore's backup")

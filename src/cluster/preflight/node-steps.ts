@@ -94,7 +94,7 @@ export const nodeChecks = {
     preflightGate({
       title: 'The nodes have enough disk space, matching clocks and the needed programs',
       why: 'A problem here would otherwise stop the run half-way.',
-      reads: ['host', 'etcd', 'netfilter'],
+      reads: ['host', 'etcd', 'netfilter', 'kube'],
       check: (facts) => [
         ...clocksAgree(facts),
         ...diskSpaceFree(facts, inventory),
