@@ -107,6 +107,10 @@ export async function ciliumDbg(endpoints: Endpoints, command: string): Promise<
     'bpf lb list': () => services(false),
     'bpf lb list --frontends': () => services(true),
     'bpf ct list global': connections,
+    // It has no parts, so the table has no rows.
+    'shell -- db/show --columns=Level,Module,Component,Message,Error health': () => [
+      'Level   Module   Component   Message   Error',
+    ],
   }
   const lines = commands[command]
   if (lines === undefined) throw new Error(`unknown command "${command}" for "cilium-dbg"`)

@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
+import { cniDirectories, containerdConfig, containerdConfigPath } from './cni/directories.ts'
 import { bundles } from './runtime/processes.ts'
 import { callRuntime, RuntimeDown, runtimeSocket } from './runtime/server.ts'
 import type { ContainerState, SandboxState } from './runtime/state.ts'
@@ -58,6 +59,10 @@ async function dispatch(command: string, ids: string[], flags: Flags): Promise<n
       )
     case 'ps':
       return printContainers(await callRuntime('sandboxes', {}), flags)
+    case 'info':
+      // Only a runtime that runs answers.
+      await callRuntime('images', {})
+      return printInfo()
     case 'inspectp':
       return inspect(ids)
     case 'stopp':
@@ -80,6 +85,14 @@ async function dispatch(command: string, ids: string[], flags: Flags): Promise<n
     default:
       throw new Error(`crictl ${command}: not part of the practice cluster's crictl`)
   }
+}
+
+/** Of all that containerd tells, only its CNI folders. It reads no imported file. */
+function printInfo(): number {
+  const hasFlannel = readFileSync(containerdConfigPath, 'utf8') === containerdConfig('vxlan')
+  const { binDir, confDir } = cniDirectories(hasFlannel ? 'vxlan' : 'none')
+  console.log(JSON.stringify({ config: { cni: { binDir: '', binDirs: [binDir], confDir } } }, null, 2))
+  return 0
 }
 
 /** `exec -s CONTAINER COMMAND...` */

@@ -1,4 +1,5 @@
 import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
+import { bundledCni } from '../../src/cluster/k3s/facts.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 
@@ -144,6 +145,7 @@ export function someNode(name: string, index: number, role: 'server' | 'agent'):
       drivers: { eth0: 'e1000e' },
     },
     firewall: { ufw: null, firewalld: null, silent: [] },
+    containerd: { given: Object.values(bundledCni), named: [], used: Object.values(bundledCni) },
     upkeep: { units: { ...noManagers }, aptInstalls: false, networkd: {}, flannelTuning: [], killing: [] },
   }
 }

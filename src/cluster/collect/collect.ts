@@ -6,6 +6,7 @@ import { compiled } from '../../base/compiled.ts'
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Clock } from '../../engine/model.ts'
+import { agentFamily } from '../cilium/degraded.ts'
 import { etcdFamily, etcdHealthPart } from '../datastore/facts.ts'
 import type { NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
 import type { About, Family, Part } from '../facts/family.ts'
@@ -20,6 +21,7 @@ import { upkeepFamily } from '../host/upkeep.ts'
 import { handoverFamily } from '../in-place/facts.ts'
 import { interfacesFamily } from '../in-place/interfaces.ts'
 import { movedFamily } from '../in-place/moved-pods.ts'
+import { containerdFamily } from '../k3s/containerd.ts'
 import { cniDirsPart, k3sFamily } from '../k3s/facts.ts'
 import { unitFamily } from '../k3s/unit.ts'
 import { iptablesPart, netfilterFamily } from '../netfilter/facts.ts'
@@ -46,6 +48,8 @@ const families: { readonly [F in NodeFamily]: Family<Required<NodeFacts>[F]> } =
   handover: handoverFamily,
   moved: movedFamily,
   interfaces: interfacesFamily,
+  containerd: containerdFamily,
+  agent: agentFamily,
 }
 
 const parts: Readonly<Record<NodePart, Part<NodeFamily>>> = {

@@ -4,6 +4,7 @@ import { InputError } from '../../base/errors.ts'
 import { untilFirstIssue } from '../../base/nesting.ts'
 import { refuseLaterFormat, refuseOtherKind } from '../../engine/formats.ts'
 import { parsedJson } from '../../engine/records.ts'
+import { agentSchema } from '../cilium/degraded.ts'
 import { installationSchema } from '../cilium/installation.ts'
 import { etcdSchema } from '../datastore/facts.ts'
 import type { ClusterFamily, Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
@@ -18,6 +19,7 @@ import { upkeepSchema } from '../host/upkeep.ts'
 import { handoverSchema } from '../in-place/facts.ts'
 import { interfacesSchema } from '../in-place/interfaces.ts'
 import { movedSchema } from '../in-place/moved-pods.ts'
+import { containerdSchema } from '../k3s/containerd.ts'
 import { k3sSchema } from '../k3s/facts.ts'
 import { unitSchema } from '../k3s/unit.ts'
 import { balancersSchema } from '../load-balancer/facts.ts'
@@ -62,6 +64,8 @@ export const nodeFactsSchema = z.object({
   handover: handoverSchema.exactOptional(),
   moved: movedSchema.exactOptional(),
   interfaces: interfacesSchema.exactOptional(),
+  containerd: containerdSchema.exactOptional(),
+  agent: agentSchema.exactOptional(),
 }) satisfies z.ZodType<NodeFacts>
 
 /** The families that are read on each node. */

@@ -18,6 +18,7 @@ import {
   virtualAddresses,
 } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
+import { containerdCanReturn, containerdFollows } from '../k3s/containerd.ts'
 import { agentFlags, flagsEditable, flagsInForce, flagsSupported, serverFlagsAgree } from '../k3s/flag-checks.ts'
 import { controllerOff } from '../k3s/kube-router-checks.ts'
 import { withoutKubeProxy } from '../k3s/service-flags.ts'
@@ -46,7 +47,7 @@ const flagsSettled = (facts: Facts) => [...serverFlagsAgree(facts), ...flagsInFo
 const k3sFor = (inventory: Inventory) =>
   ({
     cilium: {
-      reads: ['unit', 'k3s', 'etcd', 'kube', 'network'],
+      reads: ['unit', 'k3s', 'containerd', 'etcd', 'kube', 'network'],
       check: (facts) => [
         ...k3sCanStop(facts),
         ...flagsSupported(facts, [...inventory.k3s.harmlessFlags, ...idleFlags(facts)]),
@@ -57,17 +58,19 @@ const k3sFor = (inventory: Inventory) =>
         ...kubeProxyMode(facts, inventory.cilium.move.kind !== 'restart' && inventory.cilium.wanted === undefined),
         ...flagsSettled(facts),
         ...containerdOwn(facts),
+        ...containerdFollows(facts),
         ...egressSelector(facts),
         ...k3sVersion(facts),
       ],
     },
     flannel: {
-      reads: ['unit', 'k3s', 'etcd', 'kube'],
+      reads: ['unit', 'k3s', 'containerd', 'etcd', 'kube'],
       check: (facts) => [
         ...k3sCanStop(facts),
         ...flagsEditable(facts, (server) => flannelOn.wanted(facts, server)),
         ...flagsSettled(facts),
         ...containerdOwn(facts),
+        ...containerdCanReturn(facts),
       ],
     },
     services: {

@@ -2,12 +2,14 @@
 
 import { z } from 'zod'
 import { podsOnCilium } from '../../cluster/cilium/carried-pods.ts'
+import { agentsWhole } from '../../cluster/cilium/degraded.ts'
 import { firewallsNotBypassed } from '../../cluster/cilium/old-iptables.ts'
 import { isInTrial, isMigrated } from '../../cluster/cilium/standing.ts'
 import { leftoversGone } from '../../cluster/cleanup/flannel.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { firewallKept } from '../../cluster/firewall/checks.ts'
 import { flowsHold, watchesFlows } from '../../cluster/flows/held.ts'
+import { roomLeft } from '../../cluster/host/disk-room.ts'
 import { movedPodsAlike } from '../../cluster/in-place/moved-pods.ts'
 import { newcomers } from '../../cluster/in-place/newcomers.ts'
 import { keepersWork } from '../../cluster/in-place/proof.ts'
@@ -48,6 +50,8 @@ export const verifiedFamilies = [
   'network',
   'cni',
   'endpoints',
+  'agent',
+  'host',
   'firewall',
   'handover',
   'moved',
@@ -77,6 +81,8 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
     policyMapsFinding(now),
     ...movedPodsAlike(now),
     ...nodesSparedNow(now, cilium.version),
+    ...agentsWhole(now),
+    ...roomLeft(now),
   ]
   const { probed } = now
   if (!probed) return listed

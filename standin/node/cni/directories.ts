@@ -23,6 +23,8 @@ export function cniDirectories(flannelBackend: 'vxlan' | 'none'): CniDirectories
   return flannelBackend === 'none' ? containerdDefaults : k3sDirectories
 }
 
+export const containerdConfigPath = join(paths.data, 'agent/etc/containerd/config.toml')
+
 /** containerd's config as K3s v1.34 renders it (config v3, containerd 2). */
 export function containerdConfig(flannelBackend: 'vxlan' | 'none'): string {
   const cni =
@@ -120,7 +122,7 @@ async function link(target: string, path: string): Promise<void> {
 
 /** Writes containerd's config and, as containerd does at its start, makes the conf directory. */
 export async function writeContainerdConfig(flannelBackend: 'vxlan' | 'none'): Promise<void> {
-  await writeWhole(join(paths.data, 'agent/etc/containerd/config.toml'), containerdConfig(flannelBackend))
+  await writeWhole(containerdConfigPath, containerdConfig(flannelBackend))
   await mkdir(cniDirectories(flannelBackend).confDir, { recursive: true, mode: 0o700 })
 }
 

@@ -1,6 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { shellFile } from '../../../src/base/shell-file.ts'
+import { agentFamily } from '../../../src/cluster/cilium/degraded.ts'
 import { onContainerHost } from '../../support/containers.ts'
+import { about, answered } from '../collect/sections.ts'
 import { userlands } from '../host/userlands.ts'
 
 const source = (path: string) => shellFile(import.meta.url, `../../../src/cluster/${path}`)
@@ -42,5 +44,22 @@ look; ${namesakes} look; ${agent}; look; echo $pid`,
       SCRIPT: `pace=1; emit() { shift; "$@"; }\n${source('policies/read-endpoints.sh')}`,
     })
     expect(said.split('\n').filter(Boolean)).toEqual(entered)
+  })
+})
+
+test("of the agent's table of health, only the header and the degraded parts are sent", () => {
+  const table = `Level      Module                           Component                 Message             Error
+OK         agent.controlplane.daemon        job-sync-hostips          Running
+Degraded   agent.controlplane.envoy-proxy   timer-job-version-check   timer job errored   signal: aborted
+Stopped    agent.datapath.mtu               job-mtu-updater           Degraded`
+  const k3s = `printf '#!/bin/sh\\n[ "$4" = f1 ] && echo "$TABLE"\\n' > /mnt/bin/k3s; chmod +x /mnt/bin/k3s`
+  const said = onContainerHost(`${namesakes}${agent}\n${k3s}\nsh -c "$SCRIPT"`, {
+    SCRIPT: `pace=1; emit() { shift; "$@"; }\n${source('cilium/read-agent.sh')}`,
+    TABLE: table,
+  })
+  expect(agentFamily.parse(answered({ 'agent.degraded': said }), about)).toEqual({
+    degraded: [
+      { part: 'agent.controlplane.envoy-proxy', why: 'timer-job-version-check: timer job errored: signal: aborted' },
+    ],
   })
 })

@@ -68,3 +68,14 @@ export const k3sSections: SectionsOf = (state, node) => {
     ['k3s.localapi', { code: isLocal ? 0 : 7 }],
   ]
 }
+
+/** No file is imported, so containerd has the folders of config.toml, or its own. */
+export const containerdSections: SectionsOf = (_state, node) => {
+  const named = (key: string) => new RegExp(`${key} = "(.*)"`).exec(node.files[containerdConfig]?.text ?? '')?.[1]
+  const cni = { binDir: named('bin_dir') ?? '/opt/cni/bin', confDir: named('conf_dir') ?? '/etc/cni/net.d' }
+  return [
+    ['containerd.given', ['bin_dir', 'conf_dir'].flatMap((key) => named(key) ?? []).join('\n')],
+    ['containerd.named', ''],
+    ['containerd.used', kubeletLives(node) ? `"cni": ${JSON.stringify(cni, null, 2)},\n` : ''],
+  ]
+}

@@ -130,3 +130,9 @@ export const endpointSections: SectionsOf = (state, node) => {
     ['endpoints.pods', endpoints.map(({ cached }) => cached).join('')],
   ]
 }
+
+/** The header of the table of its parts, and no row of a degraded one. */
+export const agentSections: SectionsOf = (state, node) =>
+  kubeletLives(node) && state.cilium.agents[node.name]?.ready
+    ? [['agent.degraded', 'Level\tModule\tComponent\tMessage\tError\n']]
+    : []

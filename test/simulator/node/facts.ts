@@ -2,9 +2,10 @@ import type { NodeFamily } from '../../../src/cluster/facts/facts.ts'
 import type { ClusterState, NodeState } from '../cluster/state.ts'
 import { type Handler, said } from './answer.ts'
 import { guardSections, hostSections, kernelSections, upkeepSections } from './facts-of-host.ts'
-import { k3sSections, unitSections } from './facts-of-k3s.ts'
+import { containerdSections, k3sSections, unitSections } from './facts-of-k3s.ts'
 import { cniSections, netfilterSections, networkSections } from './facts-of-network.ts'
 import {
+  agentSections,
   containerSections,
   endpointSections,
   etcdSections,
@@ -39,6 +40,8 @@ const sectionsOf: Readonly<Record<NodeFamily, SectionsOf>> = {
   endpoints: endpointSections,
   handover: handoverSections,
   moved: movedSections,
+  containerd: containerdSections,
+  agent: agentSections,
   interfaces: () => [['interfaces.changed', '']],
 }
 

@@ -1,0 +1,103 @@
+/**
+ * containerd's CNI folders, beyond the config.toml that K3s writes. K3s changes the network by writing other folders there. A file
+ * that containerd imports wins over that, and stays as it is.
+ */
+import { z } from 'zod'
+import { unlessThrown } from '../../base/errors.ts'
+import { parseJson } from '../../base/nesting.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import type { Family } from '../facts/family.ts'
+import { defaultBinDir, defaultConfDir } from '../host/cni-files.ts'
+import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
+
+/** CNI folders, of configurations and of plugins alike. null: config.toml could not be read. */
+export const containerdSchema = z
+  .object({
+    /** Those of config.toml. Without flannel it has none. */
+    given: z.array(z.string()),
+    /** Those of the files that it imports. */
+    named: z.array(z.object({ file: z.string(), folder: z.string() })),
+    /** What the running containerd says. null: it did not answer. */
+    used: z.array(z.string()).nullable(),
+  })
+  .nullable()
+type ContainerdFacts = z.infer<typeof containerdSchema>
+
+declare module '../facts/facts.ts' {
+  interface NodeFacts {
+    containerd?: ContainerdFacts
+  }
+}
+
+/** `config.cni` of `crictl info`: CniConfig in containerd's internal/cri/config/config.go. Before 2.1 it has only `binDir`. */
+const cniConfig = z.object({
+  cni: z.object({ confDir: z.string(), binDir: z.string().nullish(), binDirs: z.array(z.string()).nullish() }),
+})
+
+function usedIn(text: string): string[] | null {
+  const member = text.trim().replace(/,$/, '')
+  const cni = cniConfig.safeParse(unlessThrown(() => parseJson(`{${member}}`))).data?.cni
+  return cni ? [cni.confDir, cni.binDir || [], cni.binDirs ?? []].flat() : null
+}
+
+const mostFolders = 100
+
+export const containerdFamily: Family<ContainerdFacts> = {
+  script: shellFile(import.meta.url, './read-containerd.sh'),
+  parse(sections) {
+    if (sections.optional('containerd.given') === null) return null
+    const fields = sections.fields('containerd.named').slice(0, 2 * mostFolders)
+    return {
+      given: sections.lines('containerd.given').slice(0, mostFolders),
+      named: fields.flatMap((file, at) => (at % 2 === 0 ? { file, folder: fields[at + 1] ?? '' } : [])),
+      used: usedIn(sections.optional('containerd.used') ?? ''),
+    }
+  },
+}
+
+const check = about('containerd-folders', "containerd's CNI folders follow K3s' flags")
+
+function importFindings({ name, containerd }: NodeFacts, harms: (folder: string) => boolean): Finding[] {
+  const harming = (containerd?.named ?? []).filter(({ folder }) => harms(folder))
+  return [...Map.groupBy(harming, ({ file }) => file)].map(([file, some]) =>
+    check
+      .on(name)
+      .blocks(
+        `containerd on ${name} imports ${file}, which names ${firstFew(some.map(({ folder }) => folder))}. It would go on looking there, and new pods would get no network (k3s#9557)`,
+        'remove the CNI section from that file, and from what writes it, such as the NVIDIA container toolkit; restart K3s; plan again',
+      ),
+  )
+}
+
+function answerFindings({ name, containerd }: NodeFacts): Finding[] {
+  const here = check.on(name)
+  const look = `on ${name}, config.cni in the output of "k3s crictl info" must have the folders of K3s`
+  if (containerd === undefined)
+    return [here.unsure(`the saved facts lack the files that containerd imports on ${name}`, readAgain)]
+  if (containerd === null) return [here.unsure(`containerd's config.toml on ${name} could not be read`, look)]
+  const { given, used } = containerd
+  if (used === null) return [here.unsure(`containerd on ${name} did not tell its CNI folders`, look)]
+  const expected = given.length > 0 ? given : [defaultConfDir, defaultBinDir]
+  if (expected.every((folder) => used.includes(folder))) return []
+  return [
+    here.blocks(
+      `containerd on ${name} uses ${firstFew(used)}, but by K3s' configuration it should use ${firstFew(expected)}`,
+      `restart K3s on ${name}, so that containerd reads its files again; plan again`,
+    ),
+  ]
+}
+
+/** Before a move to Cilium. */
+export function containerdFollows(facts: Facts): Finding[] {
+  const found = Object.values(facts.nodes).flatMap((node) => {
+    const ofFiles = importFindings(node, () => true)
+    return ofFiles.length > 0 ? ofFiles : answerFindings(node)
+  })
+  return orFine(found, check, 'it uses those of K3s, and no file that it imports names any')
+}
+
+/** Before the way back, which a file with flannel's own folders does not hinder. Says nothing else. */
+export const containerdCanReturn = (facts: Facts): Finding[] =>
+  Object.values(facts.nodes).flatMap((node) => importFindings(node, (folder) => !folder.includes('/rancher/k3s/')))
