@@ -214,6 +214,14 @@ describe('the last gate', () => {
     expect(gate(withPod(was), withPod({ ...was, ...is })).filter(isBlocking)).toMatchObject(waits ? [awaited] : [])
   })
 
+  test('names a full /run and a degraded agent, and does not wait for them', () => {
+    const now = migrated(0)
+    now.nodes.a1.host.run = { path: '/run', freeBytes: 0, totalBytes: 2 ** 28 }
+    now.nodes.a1.agent = { degraded: [{ part: 'agent.controlplane.envoy-proxy', why: 'aborted' }] }
+    const ofNode = gate(migrated(0), now).filter(({ id, target }) => target === 'a1' && /degraded|room/.test(id))
+    expect(ofNode.map(({ id, level }) => `${level} ${id}`)).toEqual(['warns agent-degraded', 'warns room-left'])
+  })
+
   test('finds what verify finds', () => {
     const [was, now] = [tried(before), tried(withPaths(defaultK3s(), is('pod-to-node')))]
     expect(gate(was, now)).toEqual(verification(someInventory, was, now, { ifOpened: 'blocks' }))
