@@ -34,14 +34,16 @@ var state = store.Under("")
 
 // jobs are started on the node itself, and read no request. Some work in the current folder.
 var jobs = map[string]func() error{
-	"expire":        service.Expire,
-	"probe":         probe.Loop,
-	"record":        flows.Record,
-	"watch":         flows.Watch,
-	"guard-save":    host.Save,
-	"guard-restore": host.Restore,
-	"needs":         host.Needs,
-	"--version":     printVersion,
+	"expire":          service.Expire,
+	"probe":           probe.Loop,
+	"record":          flows.Record,
+	"watch":           flows.Watch,
+	"guard-save":      host.Save,
+	"guard-witnesses": host.FindWitnesses,
+	"guard-watch":     host.Watch,
+	"guard-restore":   host.Restore,
+	"needs":           host.Needs,
+	"--version":       printVersion,
 }
 
 func printVersion() error {

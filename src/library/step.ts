@@ -110,7 +110,7 @@ export function step<State>(definition: StepDefinition<State>): Step {
   if (!own.guard) return made
   const tables = own.guard === true ? [] : own.guard.tables
   return guarded(made, {
-    scope: () => ({ agent: false, tables }),
+    scope: () => ({ agent: false, tables, always: true }),
     does: `restores ${tables.map((table) => `the table ${table}, `).join('')}its own interfaces, addresses and routes`,
   })
 }

@@ -212,7 +212,7 @@ export function openRun(parts: RunParts): Context {
       },
       backups,
       clock,
-      guards: networkGuards(nodes, guardMsOf(parts.initialFacts)),
+      guards: networkGuards(nodes, guardMsOf(parts.initialFacts), parts.initialFacts.kube.nodes),
       probe: withFreshSandboxes(probe, look, parts.initialFacts),
       ...(lostChart && { lostChart }),
     },

@@ -16,6 +16,7 @@ describe('what is repeated on a node does not pile up', () => {
 
   test("a guard's receipt, while each boot holds the agent down", async () => {
     const lines = `mkdir /run/guard; echo 'echo held | tee -a /run/boots' > /run/guard/at-boot
+      ln -s fired /run/guard/decided; echo held > /run/guard/receipt
       for _ in 1 2 3; do sh -c "$0" boot /run/guard >/dev/null; done; wc -l < /run/boots; cat /run/guard/receipt`
     expect(await onNode(lines, 'guard/boot.sh')).toBe('3\nheld\n')
   })

@@ -76,11 +76,21 @@ test('it outlasts a reload of systemd, as an upgrade of any package makes one', 
   await onNode(lab, 's1', 'systemctl daemon-reload')
   await guards.renew('s1', run)
   await guards.disarm('s1', run)
-  await arm(5_000)
+  await guards.arm('s1', run, { ...withAgent, always: true }, 5_000)
   await onNode(lab, 's1', 'systemctl daemon-reload')
   expect(await fired()).toMatchObject({ whole: true, failed: [] })
   await guards.release('s1')
   await guards.forget('s1', run)
+})
+
+test('a guard that is due spares a node that is not cut off, and can then be renewed, replaced and disarmed', async () => {
+  for (const _time of ['first', 'second']) {
+    expect(await arm(1_000)).toBe('armed')
+    await expect.poll(() => guards.look('s1', run), { interval: 200 }).toMatchObject({ kind: 'spared' })
+    await guards.renew('s1', run)
+  }
+  await guards.disarm('s1', run)
+  expect(await left()).toBe('')
 })
 
 test('it brings back a node that was cut off, and says what it did', async () => {
@@ -118,8 +128,22 @@ async function reboot(): Promise<void> {
   await node.reconnect()
 }
 
-test('after each reboot, the agent is kept from starting before K3s starts, until the guard is removed', async () => {
+async function fireNow(): Promise<void> {
+  await guards.arm('s1', run, { ...withAgent, always: true }, 1_000)
+  await fired()
+}
+
+test('a reboot arms an armed guard anew, and stops no agent', async () => {
+  await guards.release('s1')
   await arm(hourMs)
+  await reboot()
+  await expect.poll(() => guards.look('s1', run), { interval: 200 }).toEqual({ kind: 'armed' })
+  expect(await onNode(lab, 's1', 'ls /run/cilium 2>&1 || :')).toContain('No such file')
+  await guards.disarm('s1', run)
+})
+
+test('after it has fired, each reboot keeps the agent from starting before K3s starts, until the guard is removed', async () => {
+  await fireNow()
   for (const _boot of ['first', 'second']) {
     await reboot()
     expect(await guards.look('s1', run)).toMatchObject({
@@ -141,7 +165,7 @@ test('after each reboot, the agent is kept from starting before K3s starts, unti
 })
 
 test('released by hand as docs/recovery.md#guards says, the agent starts again, also after the next boot', async () => {
-  await arm(hourMs)
+  await fireNow()
   await reboot()
   await onNode(lab, 's1', 'rm -r /var/lib/cni-migrate/*/guard; rm /run/cilium')
   await reboot()

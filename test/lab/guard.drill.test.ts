@@ -54,6 +54,7 @@ async function expectBackAndHeld(): Promise<void> {
   const status = await mustMigrate(lab, 'status')
   for (const node of cut) {
     expect(status).toContain(`${node}: its guard fired`)
+    expect(status).toContain(`A guard keeps Cilium's agent on ${node} stopped`)
     expect(await onNode(lab, node, 'cat /run/cilium')).toContain("holds Cilium's agent down")
   }
   // K3s ran on: etcd has all its members again, and nodes that are back are Ready again.
@@ -92,11 +93,14 @@ test('a server that is cut off when its agent is recreated comes back, and a rol
   expect(differences(before, await settledState(lab))).toEqual([])
 })
 
-test('when migrate is killed with guards armed, the nodes restore themselves, and a rollback goes on from there', async () => {
+test('when migrate is killed with guards armed, no healthy node loses its agent, and a rollback goes on from there', async () => {
   const { code } = await migrate(lab, ['run', '--yes'], 'task.afterApply:cilium-beside')
   expect(code).toBe(128 + 9)
-  for (const { name: node } of lab.nodes) await onNode(lab, node, 'until [ -f /run/cilium ]; do sleep 1; done')
-  expect(await mustMigrate(lab, 'rollback', '--yes')).toMatch(/s1: its guard fired/)
+  const receipt = '/var/lib/cni-migrate/*/guard/receipt'
+  const receipts = `for guard in /var/lib/cni-migrate/*/guard; do [ ! -d $guard ] || until cat ${receipt}; do sleep 1; done; done`
+  const said = await Promise.all(lab.nodes.map((one) => onNode(lab, one.name, `${receipts}; [ ! -f /run/cilium ]`)))
+  expect(said.filter(Boolean), 'only the canary had a guard').toEqual([expect.stringMatching(/^spared: /)])
+  expect(await mustMigrate(lab, 'rollback', '--yes')).toMatch(/its guard came due, and changed nothing/)
   await expectNoGuards()
   expect(differences(before, await settledState(lab))).toEqual([])
 })

@@ -68,7 +68,7 @@ describe('a step', () => {
     await execute(await context())
     await expect(rollback(await context(), null)).rejects.toThrow('waiting for the undo to show')
     expect(guards.acts()).toEqual(['arm s1', 'disarm s1', 'arm s1', 'disarm s1'])
-    expect(arm.mock.calls[0][2]).toEqual({ agent: false, tables })
+    expect(arm.mock.calls[0][2]).toEqual({ agent: false, tables, always: true })
     expect(() => write('new', { guard: { tables: ['filter'] } })).toThrow('step: guard: expected true, or tables')
   })
 

@@ -112,7 +112,9 @@ describe('guards', () => {
   it('stand on every node that the step can reach, and on no other', () => {
     const { steps } = planned('staged')
     const guards = (id: string) => steps.find((step) => step.stepId === id)?.guard?.targets
-    expect(guards('cilium-beside')).toEqual(['s1', 's2', 's3', 'a1'])
+    expect(guards('cilium-beside')).toEqual(
+      steps.find(({ stepId }) => stepId === 'canary')?.tasks.map(({ target }) => target),
+    )
     const purge = steps.find((step) => step.stepId === 'kube-router-rules')
     expect(guards('kube-router-rules')).toEqual(purge?.tasks.map(({ target }) => target))
   })

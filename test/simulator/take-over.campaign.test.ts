@@ -118,9 +118,10 @@ describe('without the folder, another machine finishes the move or rolls it back
 
   test('after guards have fired whose step had changed nothing yet', async () => {
     const simulation = at('flannel-rules')
-    simulation.onInstant = (process) =>
-      Object.values(simulation.state.nodes).every(({ guard }) => guard?.state === 'armed') && process.die()
+    simulation.onInstant = (process) => simulation.state.nodes.a1.guard?.state === 'armed' && process.die()
     expect(await arrive(simulation, base, 'forward')).toBe('killed')
+    // As the guards of 0.20.10 were.
+    simulation.state.nodes.a1.guard.always = true
     simulation.onInstant = () => undefined
     await simulation.idle(200_000)
     expect(simulation.state.nodes.a1.agentHeld).toBe(true)

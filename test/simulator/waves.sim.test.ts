@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import type { EngineEvent } from '../../src/engine/operator.ts'
 import { type Base, planNow, prepare } from './base.ts'
 import { inPlace } from './campaign.ts'
-import { end, reconcile, start } from './cluster/evolve.ts'
+import { end, powerOff, reconcile, start } from './cluster/evolve.ts'
 import { pod } from './cluster/make.ts'
 import type { NodeState } from './cluster/state.ts'
 import { differences, endStateOf } from './end-state.ts'
@@ -12,6 +12,7 @@ import { emptyDisk } from './operator/disk.ts'
 import type { OperatorProcess } from './operator/process.ts'
 import { type Alter, arrive } from './play.ts'
 import { brokenPromises } from './promises/all.ts'
+import { guardsKept } from './promises/guards-kept.ts'
 import type { Simulation } from './simulation.ts'
 
 const base = await prepare({ ...inPlace, servers: 1, agents: 4, hostPort: false })
@@ -59,6 +60,9 @@ async function go(simulation: Simulation, way: 'forward' | 'back', stepId?: stri
 const node = ({ state }: Simulation, name: string) => state.nodes[name] as NodeState
 const limited = (maxWaveSize: number) => ({ run: { inventory: { ...base.run.inventory, maxWaveSize } } })
 const broken = (simulation: Simulation) => brokenPromises({ base, trace: simulation.trace, simulation })
+
+const guardedNodes = ({ state }: Simulation) =>
+  Object.values(state.nodes).flatMap(({ name, guard }) => (guard ? name : []))
 
 async function expectFlannel(simulation: Simulation): Promise<void> {
   expect((await go(simulation, 'back')).ended).toBe('arrived')
@@ -202,19 +206,20 @@ test("lost pairs between waves of Cilium's agents let no guard fire, and a resum
 })
 
 test.each([
-  { of: 'K3s', from: beforeAgents, isMiddle: (one: Simulation) => node(one, 'a2').unit.phase !== 'active', held: [] },
+  { of: 'K3s', from: beforeAgents, isMiddle: (one: Simulation) => node(one, 'a2').unit.phase !== 'active', due: [] },
   {
     of: "Cilium's agents",
     from: beforeCilium,
     isMiddle: ({ state }: Simulation) => !state.cilium.agents.a2,
-    held: ['a2', 'a3'],
+    due: ['a2', 'a3'],
   },
-])('killed in the middle of a wave of $of, it resumes and rolls back', async ({ from, isMiddle, held }) => {
+])('killed in the middle of a wave of $of, it resumes and rolls back', async ({ from, isMiddle, due }) => {
   const simulation = from.fork()
   const onInstant = (process: OperatorProcess) => isMiddle(simulation) && process.die()
   expect((await go(simulation, 'forward', undefined, { onInstant })).ended).toBe('killed')
   await simulation.idle(180_000)
-  expect(Object.values(simulation.state.nodes).flatMap(({ name, agentHeld }) => (agentHeld ? name : []))).toEqual(held)
+  expect(guardedNodes(simulation)).toEqual(due)
+  expect(Object.values(simulation.state.nodes).filter(({ agentHeld }) => agentHeld)).toEqual([])
   const resumed = simulation.fork()
   expect((await go(resumed, 'forward')).ended).toBe('arrived')
   expect(resumed.state.cilium.release?.values).not.toMatch(/cni-migrate|updateStrategy/)
@@ -222,8 +227,19 @@ test.each([
   await expectFlannel(simulation)
 })
 
-const guardedNodes = ({ state }: Simulation) =>
-  Object.values(state.nodes).flatMap(({ name, guard }) => (guard ? name : []))
+test('an agent that cuts its node off after a kill and a reboot is stopped, and no other', async () => {
+  const simulation = beforeCilium.fork()
+  const { state } = simulation
+  const onInstant = (process: OperatorProcess) => !state.cilium.agents.a2 && process.die()
+  expect((await go(simulation, 'forward', undefined, { onInstant })).ended).toBe('killed')
+  node(simulation, 'a2').agentCuts = true
+  powerOff(state, node(simulation, 'a2'), 300_000)
+  powerOff(state, node(simulation, 'a3'), 30_000)
+  await simulation.idle(900_000)
+  expect(Object.values(state.nodes).flatMap(({ name, agentHeld }) => (agentHeld ? name : []))).toEqual(['a2'])
+  expect([node(simulation, 'a2').cutOffs.length, state.cilium.agents.a3?.ready]).toEqual([1, true])
+  expect(guardsKept.broken({ simulation })).toEqual([])
+})
 
 test('no guard is armed while helm gives the final values, which restarts no agent', async () => {
   const simulation = beforeCilium.fork()

@@ -25,10 +25,12 @@ export const isInstalledByRun = ({ kube: { cilium } }: Facts): boolean =>
 
 /** Nodes on which agents with these values run: all, or only those that are admitted. */
 export function nodesOfAgents(facts: Facts, values: string): string[] {
-  const names = Object.keys(facts.nodes)
   const isRestricted = hasLabels(agentValues(values).nodeSelector, admittedLabel)
-  return isRestricted ? names.filter((name) => hasLabels(labelsOf(facts, name), admittedLabel)) : names
+  return isRestricted ? admittedNodes(facts) : Object.keys(facts.nodes)
 }
+
+export const admittedNodes = (facts: Facts): string[] =>
+  Object.keys(facts.nodes).filter((name) => hasLabels(labelsOf(facts, name), admittedLabel))
 
 const apiProblem = ({ kube: { reachable, error } }: Facts): string | null =>
   reachable ? null : `the API does not answer: ${error ?? 'no reason given'}`

@@ -3,7 +3,7 @@ import { FailedError } from '../../base/errors.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
-import { underGuard } from '../guard/under-guard.ts'
+import { undoUnderGuard } from '../guard/under-guard.ts'
 import type { CniFacts } from '../host/cni.ts'
 import { defaultConfDir } from '../host/cni-files.ts'
 import { askHost } from '../host/requests.ts'
@@ -156,7 +156,7 @@ export const ciliumRollback = onRollback({
   }),
   how: "under a guard, remove Cilium's interfaces, rules, BPF programs and files from the node, and restore the sysctls and the names of CNI configurations",
   run: (world, target, note, task) =>
-    underGuard(world, [target], { agent: false, tables: [] }, task, async (own) => {
+    undoUnderGuard(world, [target], { agent: false, tables: [] }, task, async (own) => {
       const kept = note.existed.filter(
         (path) => /^\/(etc|opt)\//.test(path) || path.endsWith('.cilium_bak') || path.endsWith('/cilium-cni'),
       )

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# The systemd unit that runs a guard's `at-boot` script when the node boots. Functions only.
+# The systemd unit that runs boot.sh when the node boots. Functions only.
 # Only a boot reads this unit, so systemd needs no reload when it is written or removed.
 
 boot_unit() { echo "/etc/systemd/system/$1-boot.service"; }

@@ -1,16 +1,13 @@
 # shellcheck shell=sh
-# Runs when the node boots while a guard is armed, before K3s starts. Changes the node: the guard counts as fired.
-# $1: the guard's folder. Runs `at-boot` there, and keeps its output in `receipt`.
-# Nothing runs if the guard was disarmed. The link `decided` comes last: if this is cut short, the next boot repeats it.
+# Runs when the node boots with a guard that can stop Cilium's agent, before K3s starts. Changes the node.
+# $1: the guard's folder.
+# A guard that has fired holds the agent down again. An armed one is armed anew, with the network of this boot: a power cut does
+# not show that the agent cuts the node off.
 
 . ../../access/ssh/path.sh
-. ../host/clock.sh
-cd "$1" && [ "$(readlink decided)" != disarmed ] || exit 0
+cd "$1" || exit 0
 umask 077
-# A node that boots again and again must not fill its disk.
-if [ -L decided ]; then exec sh ./at-boot </dev/null; fi
-sh ./at-boot </dev/null | tee -a receipt
-ln -s fired decided 2>/dev/null || exit 0
-now_ms > ./at
-cp at ended
-timeout 10 sync -d -- at receipt ended .
+[ "$(readlink decided)" != fired ] || exec sh ./at-boot </dev/null
+[ ! -L decided ] || exit 0
+rm -f receipt had-cilium
+sh ./save agent </dev/null && ./program guard-witnesses </dev/null && exec sh ./start

@@ -32,6 +32,7 @@ export const formerGuardsEnded: Operation<Facts, World, undefined, GuardsFacts> 
       await waitFor({ clock }, task, `the guard of run ${run}`, async () => {
         const state = await guards.look(target, run)
         if (state.kind === 'armed' || state.kind === 'restoring') return `it is still ${state.kind}`
+        if (state.kind === 'spared') await guards.disarm(target, run)
         if (state.kind === 'fired') await task.note(`guard ${target} ${state.atMs}`, firedText(state, target))
         return null
       })

@@ -1,7 +1,7 @@
 # shellcheck shell=sh
 # Prints the state of a guard. Changes nothing.
 # $1: the guard's folder. $2: name of its units.
-# Prints `none`, `armed`, `restoring`, `gone` (armed, but its timer was lost), or `fired MS yes|no` and then its
+# Prints `none`, `armed`, `restoring`, `gone` (armed, but its timer was lost), or `spared` or `fired MS yes|no` and then its
 # receipt. MS is when it fired, in ms since 1970; `no` means that it was cut short.
 
 cd "$1" 2>/dev/null && [ -e armed ] || { echo none; exit 0; }
@@ -15,5 +15,8 @@ case $(readlink decided) in
     head -c 100000 receipt 2>/dev/null
     : ;;
   disarmed) echo none ;;
-  *) if systemctl is-active --quiet "$2.timer"; then echo armed; else echo gone; fi ;;
+  *)
+    if [ -L decided ] || [ -s receipt ]; then echo spared; head -c 1000 receipt 2>/dev/null || :
+    elif systemctl is-active --quiet "$2.timer" || systemctl is-active --quiet "$2.service"; then echo armed
+    else echo gone; fi ;;
 esac

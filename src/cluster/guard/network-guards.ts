@@ -1,3 +1,4 @@
+import { isIP } from 'node:net'
 import { withDigests } from '../../access/program/request.ts'
 import { CommandFailedError } from '../../access/ssh/errors.ts'
 import type { Node, Nodes } from '../../access/ssh/node.ts'
@@ -10,9 +11,9 @@ import { clusterPace } from '../host/pace.ts'
 import type { NetworkGuards } from '../steps/world.ts'
 
 /*
- * A guard is a systemd timer on a node. If it is not renewed or disarmed in time, the node restores its own network: its
- * links, addresses, routes, rules and sysctls as they were when the guard was armed. It also removes what Cilium has added since,
- * except pods' links. Anything else stays as it is. This needs nothing but the node itself (restore.sh).
+ * A guard is a systemd timer on a node. If it is not renewed or disarmed in time, it looks whether the node is cut off
+ * (node-program/internal/host/cut_off.go). Only then does it restore the node's links, addresses, routes, rules and sysctls as they
+ * were when it was armed, and remove what Cilium has added since, except pods' links. This needs nothing but the node (restore.sh).
  */
 
 const armScript = withDigests(shellFile(import.meta.url, './arm.sh'))
@@ -38,20 +39,35 @@ export class GuardFiredError extends FailedError {}
 /** The guard's folder and the name of its units, which every script gets. */
 const guardOf = (run: string) => [`${runFolder(run)}/guard`, unitName(run, 'guard')]
 
-export function networkGuards(nodes: Pick<Nodes, 'get'>, timeMs = guardMs): NetworkGuards {
+/** The addresses that a node asks. A few are enough, and the gateway is asked too. */
+function peersOf(name: string, members: readonly Member[]): string {
+  const others = members.filter((one) => one.name !== name && isIP(one.internalIp) !== 0)
+  const readyFirst = others.toSorted((a, b) => Number(b.ready) - Number(a.ready))
+  return readyFirst
+    .slice(0, 8)
+    .map(({ internalIp }) => internalIp)
+    .join(' ')
+}
+
+type Member = Pick<Facts['kube']['nodes'][number], 'name' | 'internalIp' | 'ready'>
+
+export function networkGuards(
+  nodes: Pick<Nodes, 'get'>,
+  timeMs = guardMs,
+  members: readonly Member[] = [],
+): NetworkGuards {
   const timeoutMs = timeMs / 8
   // Rules may have to be read several times.
   const armingMs = 3 * timeoutMs
   // A busy node answers late. Two renewals still fit into the half of the guard's time after which a step is given up.
   const renewingMs = timeMs / 4
-  // A restore that takes longer is ended.
-  const restoringS = timeMs / 1000
   return {
     timeMs,
-    async arm(name, run, { agent, tables }, afterMs) {
-      const seconds = [Math.ceil(afterMs / 1000), restoringS].map(String)
+    async arm(name, run, { agent, tables, always }, afterMs) {
+      const seconds = [afterMs, timeMs].map((ms) => String(Math.ceil(ms / 1000)))
       const scripts = [fireScript, bootScript, saveScript, restoreScript]
-      const args = [...guardOf(run), ...seconds, ...scripts, agent ? 'agent' : '-', ...tables]
+      const peers = always ? 'always' : peersOf(name, members)
+      const args = [...guardOf(run), ...seconds, ...scripts, peers, agent ? 'agent' : '-', ...tables]
       const { stdout } = await change(nodes.get(name), 'arm-guard', armScript, args, armingMs)
       return stdout.trim() === 'renewed' ? 'renewed' : 'armed'
     },
@@ -69,10 +85,13 @@ export function networkGuards(nodes: Pick<Nodes, 'get'>, timeMs = guardMs): Netw
       const [first = '', ...receipt] = stdout.trimEnd().split('\n')
       const [kind = '', at, whole] = first.split(' ')
       if (kind === 'none' || kind === 'armed' || kind === 'gone' || kind === 'restoring') return { kind }
-      if (kind !== 'fired') throw new FailedError(`unexpected state of the guard on ${name}: ${first}`, { host: name })
       const lines = (mark: string) =>
         receipt.filter((line) => line.startsWith(mark)).map((line) => line.slice(mark.length))
-      return { kind, atMs: firedAtMs(at), whole: whole === 'yes', done: lines('done: '), failed: lines('failed: ') }
+      if (kind === 'spared') return { kind, why: lines('spared: ')[0] ?? 'its receipt is lost' }
+      if (kind !== 'fired') throw new FailedError(`unexpected state of the guard on ${name}: ${first}`, { host: name })
+      const [why] = lines('why: ')
+      const did = { done: lines('done: '), failed: lines('failed: ') }
+      return { kind, atMs: firedAtMs(at), whole: whole === 'yes', ...did, ...(why && { why }) }
     },
     async forget(name, run) {
       await change(nodes.get(name), 'forget-guard', forgetScript, guardOf(run), timeoutMs)

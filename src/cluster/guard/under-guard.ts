@@ -1,4 +1,4 @@
-import { CommandFailedError, UnknownOutcomeError } from '../../access/ssh/errors.ts'
+import { CommandFailedError, UnknownOutcomeError, UnreachableError } from '../../access/ssh/errors.ts'
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import type { GuardScope, GuardState, NetworkGuards, World } from '../steps/world.ts'
@@ -30,6 +30,28 @@ export async function underGuard(
   await untilDisarmed(world, nodes, task, await armAll(world, nodes, scope, task, release), work)
 }
 
+/** As `underGuard`, for an undo. It goes on without the guard of a node that answers but can't arm one, as with a full disk. */
+export const undoUnderGuard: typeof underGuard = async (world, nodes, scope, task, work, release = true) => {
+  const sentMs = world.clock.nowMs()
+  const arm = async (node: string): Promise<string[]> => {
+    try {
+      await armAll(world, [node], scope, task, release)
+      return [node]
+    } catch (error) {
+      if (!(error instanceof FailedError) || isSilence(error) || error instanceof GuardFiredError) throw error
+      await task.note(`unguarded ${node}`, `${node}: the rollback goes on without a guard: ${error.message}`)
+      // Removes what was written of it.
+      await world.guards.disarm(node, task.runId)
+      if (release && scope.agent) await world.guards.release(node)
+      return []
+    }
+  }
+  const armed = await Promise.all(nodes.filter((node) => !task.down?.includes(node)).map(arm))
+  await untilDisarmed(world, armed.flat(), task, sentMs, work)
+}
+
+const isSilence = (error: unknown): boolean => error instanceof UnreachableError || error instanceof UnknownOutcomeError
+
 /** For work that cuts no node off. Only the guards that an interrupted attempt has left are taken over, and ended. */
 export async function underGuardsLeft(
   world: Guarded,
@@ -37,10 +59,15 @@ export async function underGuardsLeft(
   scope: GuardScope,
   task: TaskContext,
   work: (task: TaskContext) => Promise<void>,
+  under = underGuard,
 ): Promise<void> {
-  const states = await Promise.all(nodes.map((node) => world.guards.look(node, task.runId)))
-  const left = nodes.filter((_node, index) => states[index]?.kind !== 'none')
-  await (left.length === 0 ? work(task) : underGuard(world, left, scope, task, work))
+  await under(world, await nodesWithGuards(world, nodes, task), scope, task, work)
+}
+
+export async function nodesWithGuards(world: Guarded, nodes: readonly string[], task: TaskContext): Promise<string[]> {
+  const up = nodes.filter((node) => !task.down?.includes(node))
+  const states = await Promise.all(up.map((node) => world.guards.look(node, task.runId)))
+  return up.filter((_node, index) => states[index]?.kind !== 'none')
 }
 
 /** Does `work` under guards that were armed at `sentMs`, and disarms them. */
@@ -56,13 +83,17 @@ export async function untilDisarmed(
 }
 
 /** Disarms one guard. Tries again for as long as the guard surely has time: a lost connection does not fail a good step. */
-async function disarm({ guards, clock }: Guarded, node: string, task: TaskContext): Promise<void> {
+async function disarm(world: Guarded, node: string, task: TaskContext): Promise<void> {
+  const { guards, clock } = world
   const untilMs = clock.nowMs() + patienceMs(guards)
   for (;;) {
     try {
       return await guards.disarm(node, task.runId)
     } catch (error) {
       if (error instanceof GuardFiredError) throw error
+      // By these tries the guard learns that the node takes no new connection.
+      if (isSilence(error) && clock.nowMs() >= untilMs)
+        throw await outcomeOfGuards(world, [node], task, messageOf(error))
       if (!(error instanceof FailedError) || clock.nowMs() >= untilMs) throw withGuards(error, guards, [node])
       task.say(`waiting for a new connection to ${node}, to disarm its guard: ${error.message}`)
     }
@@ -85,7 +116,7 @@ export async function armAll(
   await Promise.all(
     nodes.map(async (node) => {
       const state = await world.guards.look(node, task.runId)
-      await noteFired(state, node, task)
+      await noteOutcome(state, node, task)
       if (state.kind === 'fired') await world.guards.forget(node, task.runId)
     }),
   )
@@ -187,8 +218,8 @@ async function renew(
 }
 
 /**
- * Waits until the guards of a given-up step have fired, and notes what they did. All of them fire, because none is renewed
- * any longer: nodes that still answer are restored too.
+ * Waits until the guards of a given-up step have come due, and notes what they did. It tries to log in all the time: so a guard
+ * sees that its node is cut off from this machine alone.
  */
 async function outcomeOfGuards(
   { guards, clock }: Guarded,
@@ -205,8 +236,8 @@ async function outcomeOfGuards(
         if (error instanceof MigrateError) return null
         throw error
       })
-      if (state?.kind === 'fired' || state?.kind === 'none' || state?.kind === 'gone') {
-        await noteFired(state, node, task)
+      if (state !== null && state.kind !== 'armed' && state.kind !== 'restoring') {
+        await noteOutcome(state, node, task)
         waiting.delete(node)
         if (state.kind === 'fired') fired.add(node)
         return
@@ -226,15 +257,17 @@ async function outcomeOfGuards(
   })
 }
 
-/** A step that fails leaves its guards to fire. The nodes then return to a network that is known to work. */
+/** A step that fails leaves its guards armed: an agent may still start, and cut its node off. */
 function withGuards(error: unknown, { timeMs }: NetworkGuards, nodes: readonly string[]): unknown {
-  if (!(error instanceof MigrateError)) return error
-  const note = `guards restore the network of ${nodes.join(', ')} within ${timeMs / 1000} s, and stop Cilium's agent if the step starts it`
+  if (!(error instanceof MigrateError) || nodes.length === 0) return error
+  const note = `guards stay armed on ${nodes.join(', ')}, and restore a node that is cut off within ${timeMs / 1000} s`
   error.context.next = error.context.next === undefined ? note : `${error.context.next}; ${note}`
   return error
 }
 
-async function noteFired(state: GuardState, node: string, task: TaskContext): Promise<void> {
+async function noteOutcome(state: GuardState, node: string, task: TaskContext): Promise<void> {
+  if (state.kind === 'spared')
+    await task.note(`spared ${node}`, `${node}: its guard came due, and changed nothing: ${state.why}`)
   if (state.kind !== 'fired') return
   const stoppedAgent = state.done.some((done) => done.startsWith('hold '))
   const next = stoppedAgent ? "; migrate resume lets Cilium's agent start again, migrate rollback removes it" : ''
@@ -245,7 +278,7 @@ async function noteFired(state: GuardState, node: string, task: TaskContext): Pr
 export function firedText(state: Extract<GuardState, { kind: 'fired' }>, node: string): string {
   const at = state.atMs === 0 ? 'an unknown time' : `${new Date(state.atMs).toISOString().slice(11, 19)} UTC`
   const parts = [
-    `${node}: its guard fired at ${at}`,
+    `${node}: its guard fired at ${at}${state.why === undefined ? '' : `: ${state.why}`}`,
     ...(state.done.length > 0 ? [`done: ${[...new Set(state.done)].join(', ')}`] : []),
     ...(state.failed.length > 0 ? [`FAILED: ${[...new Set(state.failed)].join(', ')}`] : []),
     ...(state.whole ? [] : ['it was interrupted']),

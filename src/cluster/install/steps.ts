@@ -15,7 +15,7 @@ import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { ciliumNodeConfig } from '../pod-restart/node-config.ts'
 import { imagesPresent } from '../pods/images-present.ts'
 import { rangeChange } from '../preflight/old-range.ts'
-import { guardedAgents } from '../release/guarded-steps.ts'
+import { guardedAgents, guardedInstall } from '../release/guarded-steps.ts'
 import { ciliumInstalled } from '../release/installed.ts'
 import { plannedChart } from '../release/installers.ts'
 import { imagesToPull } from '../stages/value-sets.ts'
@@ -96,7 +96,7 @@ export const installSteps = {
   'cilium-beside': withOptions(
     { nodeByNode: z.boolean().default(false), policies },
     ({ inventory, nodeByNode, policies }) =>
-      guardedAgents({
+      guardedInstall({
         ...onCluster,
         title: `Install Cilium beside flannel on ${canaryText(inventory)}, without any pod on it`,
         why: 'If Cilium cannot start, it shows here, while everything still runs.',
@@ -139,7 +139,7 @@ export const installSteps = {
 
   /** When flannel is gone already: pods on different nodes wait for Cilium. */
   'cilium-carrying': ({ inventory }) =>
-    guardedAgents({
+    guardedInstall({
       ...onCluster,
       title: `Install Cilium${hasCanary(inventory) ? ', first' : ''} on ${canaryText(inventory)}`,
       why: 'Nodes stay NotReady until they have a CNI.',

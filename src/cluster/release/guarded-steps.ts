@@ -1,4 +1,6 @@
+import { admittedNodes } from '../cilium/health.ts'
 import { ciliumTables } from '../cleanup/cilium.ts'
+import type { Facts } from '../facts/facts.ts'
 import { type AgentInUndo, guarded } from '../guard/guarded.ts'
 import type { ChangeBody } from '../steps/step.ts'
 import { isUninstalledByUndo } from './installed.ts'
@@ -10,16 +12,25 @@ export const guardedAgents = <Step extends ChangeBody>(
   step: Step,
   // Undo needs the agent unless it uninstalls Cilium.
   agentInUndo: (change: unknown) => AgentInUndo = (change) => (isUninstalledByUndo(change) ? 'taken-away' : 'needed'),
+  only?: (facts: Facts) => readonly string[],
 ): Step =>
   guarded(step, {
     scope: () => ({ agent: true, tables: [] }),
-    does: "stops Cilium's agent and keeps it stopped, removes what Cilium added, and restores its own interfaces, addresses, routes and rules",
+    does: "looks whether it is cut off. If so, it stops Cilium's agent and keeps it stopped, removes what Cilium added, and restores its own interfaces, addresses, routes and rules",
     agentInUndo,
+    only,
+  })
+
+/** For the installation, which starts agents only on the nodes that admit Cilium. If none is known to, all are guarded. */
+export const guardedInstall = <Step extends ChangeBody>(step: Step): Step =>
+  guardedAgents(step, undefined, (facts) => {
+    const admitted = admittedNodes(facts)
+    return admitted.length > 0 ? admitted : Object.keys(facts.nodes)
   })
 
 /** For steps that remove what Cilium left: rules and interfaces. */
 export const guardedLeftovers = <Step extends ChangeBody>(step: Step): Step =>
   guarded(step, {
     scope: (change) => ({ agent: false, tables: ciliumTables(change) }),
-    does: 'restores the tables that rules were removed from, with their ipsets, and its own interfaces, addresses and routes',
+    does: 'looks whether it is cut off. If so, it restores the tables that rules were removed from, with their ipsets, and its own interfaces, addresses and routes',
   })

@@ -3,7 +3,7 @@ import { agentsProblem } from '../cilium/health.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelRuns } from '../flannel/flags.ts'
-import { underGuard } from '../guard/under-guard.ts'
+import { undoUnderGuard } from '../guard/under-guard.ts'
 import { rollbackOnly, type StepTable } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { minutes } from '../steps/step.ts'
@@ -96,7 +96,7 @@ async function reconnectWhatWorks(world: World, task: TaskContext): Promise<void
     }
   }
   // On all nodes: an attempt that was killed has left guards where the agent is not ready now.
-  await underGuard(world, world.nodes.names, { agent: true, tables: [] }, task, restart, false)
+  await undoUnderGuard(world, world.nodes.names, { agent: true, tables: [] }, task, restart, false)
 }
 
 export const reconnectSteps = {

@@ -3,7 +3,7 @@ import { z } from 'zod'
 import { sameValues } from '../../base/yaml-text.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import { underGuard } from '../guard/under-guard.ts'
+import { undoUnderGuard } from '../guard/under-guard.ts'
 import { agentsReplaced, deleteAgents, recreateAgent, recreateAgents } from '../release/agents-restarted.ts'
 import { releaseOf } from '../release/release-change.ts'
 import { setValues, valuesInForce } from '../release/values-set.ts'
@@ -93,7 +93,7 @@ export const agentsRollback = (context: PlanningContext, restart: Restart) =>
     }),
     how: `${restart.how}; then restore their DaemonSet's update strategy`,
     run: (world, _target, note, task) =>
-      underGuard(world, world.nodes.names, { agent: true, tables: [] }, task, async (own) => {
+      undoUnderGuard(world, world.nodes.names, { agent: true, tables: [] }, task, async (own) => {
         // Up to 0.7.0, a run with a single stage noted no values.
         const values = note.values ?? context.facts.kube.cilium.chart?.values ?? ''
         const { chart, agents } = (await readKube(world)).cilium

@@ -10,11 +10,13 @@ export type GuardState =
   /** Never armed, or disarmed. */
   | { kind: 'none' }
   | { kind: 'armed' }
-  /** It was armed, but its timer no longer exists, as after a reboot without the script `at-boot`. It will not fire. */
+  /** It was armed, but its timer no longer exists, as after a reboot in a step that starts no agent. It will not fire. */
   | { kind: 'gone' }
+  /** It came due, found the node not cut off, and changed nothing. It may still be watching. */
+  | { kind: 'spared'; why: string }
   | { kind: 'restoring' }
   /** `whole` is false when the restore was cut short, by a power cut or by its time limit. */
-  | { kind: 'fired'; atMs: number; whole: boolean; done: string[]; failed: string[] }
+  | { kind: 'fired'; atMs: number; whole: boolean; done: string[]; failed: string[]; why?: string }
 
 /** What a step may break besides a node's own links, addresses and routes. */
 export interface GuardScope {
@@ -25,13 +27,15 @@ export interface GuardScope {
   agent: boolean
   /** Tables that the step removes rules from, such as `ip-nft filter`. */
   tables: readonly string[]
+  /** The guard fires whether or not its node is cut off. So it also takes back a step that has failed. */
+  always?: true
 }
 
 /** The guards of all nodes: one for each node and run. For what they do when they fire, see src/cluster/guard. */
 export interface NetworkGuards {
   /** How long after its last renewal a guard fires. */
   readonly timeMs: number
-  /** A guard that is armed already is renewed. @throws GuardFiredError */
+  /** A guard that is armed already is renewed, and one that has spared its node is replaced. @throws GuardFiredError */
   arm(node: string, run: string, scope: GuardScope, afterMs: number): Promise<'armed' | 'renewed'>
   /** @throws GuardFiredError; CommandFailedError when no guard is armed */
   renew(node: string, run: string): Promise<void>

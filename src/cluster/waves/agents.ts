@@ -3,7 +3,7 @@ import type { BoundOperation, TaskContext } from '../../engine/model.ts'
 import { stageOf } from '../cilium/health.ts'
 import { stageAnnotation } from '../cilium/labels.ts'
 import type { Facts } from '../facts/facts.ts'
-import { underGuard, underGuardsLeft } from '../guard/under-guard.ts'
+import { underGuard, underGuardsLeft, undoUnderGuard } from '../guard/under-guard.ts'
 import { recreateAgents } from '../release/agents-restarted.ts'
 import { guardedAgents } from '../release/guarded-steps.ts'
 import type { CiliumChange } from '../release/installed.ts'
@@ -22,8 +22,10 @@ export const agentRestartMs = 20_000
 const scope = { agent: true, tables: [] }
 
 /** Each wave has guards of its own. So a failure concerns the agents of that wave, and no others. */
-const recreateUnderGuard: typeof recreateAgents = (world, wave, task) =>
-  underGuard(world, wave, scope, task, (own) => recreateAgents(world, wave, own))
+export const recreateUnder =
+  (under: typeof underGuard): typeof recreateAgents =>
+  (world, wave, task) =>
+    under(world, wave, scope, task, (own) => recreateAgents(world, wave, own))
 
 /** For a rollback or a repair: first the nodes that are down, and nothing is probed. By default, the caller has the guards. */
 export const restartAgents = (
@@ -43,15 +45,28 @@ export const restartAgents = (
 type Release = CiliumChange['after']
 
 /** Gives the release these values. No agent restarts, and each that is deleted comes back with them. */
-const holdWith = (world: World, release: Release, values: string, task: TaskContext): Promise<void> =>
-  underGuardsLeft(world, world.nodes.names, scope, task, async (own) => {
-    await installerOf(world, release.install).apply({ ...release, values }, own)
-    await valuesInForce(world, values, own)
-    await waitFor(world, own, "Cilium's DaemonSet", async () => {
-      const { daemonSet } = (await readKube(world)).cilium
-      return daemonSet && daemonSet.observed >= daemonSet.generation ? null : 'it has not taken the new values yet'
-    })
-  })
+const holdWith = (
+  world: World,
+  release: Release,
+  values: string,
+  task: TaskContext,
+  under = underGuard,
+): Promise<void> =>
+  underGuardsLeft(
+    world,
+    world.nodes.names,
+    scope,
+    task,
+    async (own) => {
+      await installerOf(world, release.install).apply({ ...release, values }, own)
+      await valuesInForce(world, values, own)
+      await waitFor(world, own, "Cilium's DaemonSet", async () => {
+        const { daemonSet } = (await readKube(world)).cilium
+        return daemonSet && daemonSet.observed >= daemonSet.generation ? null : 'it has not taken the new values yet'
+      })
+    },
+    under,
+  )
 
 /** The nodes without a ready agent that has these values. An agent's annotation tells, so a resume knows them too. */
 async function nodesLeft(world: World, values: string): Promise<{ left: string[]; begun: string[] }> {
@@ -71,7 +86,7 @@ async function rollOut(world: World, { after }: CiliumChange, task: TaskContext)
   const { left, begun } = await nodesLeft(world, after.values)
   const start = { left, begun, doneCount: names.length - left.length, isRollback: false }
   await eachWave(world, inWaves(world.inventory, { check: 'probes' }), start, task, (wave) =>
-    recreateUnderGuard(world, wave, task),
+    recreateUnder(underGuard)(world, wave, task),
   )
   // Only the DaemonSet's strategy changes, which restarts nothing.
   await installerOf(world, after.install).apply(after, task)
@@ -103,9 +118,9 @@ function heldBack(installed: BoundOperation<Facts, World>): BoundOperation<Facts
         if (before !== null) {
           const release = { ...after, version: before.version ?? after.version }
           // A resume has made this change. The undo of the first one follows.
-          if (back === undefined) return await holdWith(world, release, before.values, task)
-          await holdWith(world, release, back, task)
-          await restartAgents(world, (await nodesLeft(world, back)).left, task, recreateUnderGuard)
+          if (back === undefined) return await holdWith(world, release, before.values, task, undoUnderGuard)
+          await holdWith(world, release, back, task, undoUnderGuard)
+          await restartAgents(world, (await nodesLeft(world, back)).left, task, recreateUnder(undoUnderGuard))
         }
         await undo.run(world, target, change, task)
         if (before !== null) await valuesInForce(world, before.values, task)

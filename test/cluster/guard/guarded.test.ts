@@ -1,4 +1,5 @@
 import { beforeEach, expect, test } from 'vitest'
+import { CommandFailedError } from '../../../src/access/ssh/errors.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { type AgentInUndo, guarded } from '../../../src/cluster/guard/guarded.ts'
 import { guardMs } from '../../../src/cluster/guard/network-guards.ts'
@@ -72,6 +73,37 @@ test.each([
   await own.verify(world, 's2', { before: null }, task)
   expect(guards.acts().filter((act) => act === 'arm s2')).toHaveLength(armed)
   expect([done, guardedNow()]).toEqual([['verify under s2'], ''])
+})
+
+test('guards only the nodes that a step on the cluster can cut off, and ends the guards that an attempt left elsewhere', async () => {
+  world = { ...world, nodes: { names: ['s1', 's2', 's3'] }, look: async () => someFacts() }
+  const plain = { operation: bind(operation, () => undefined) }
+  const own = guarded(plain, { scope: () => ({ agent: true, tables: [] }), does: 'x', only: () => ['s1'] })
+  await guards.arm('s3', 'r', { agent: true }, guardMs)
+  const task = noting(new Map())
+  await own.operation.apply(world, CLUSTER, { before: null }, task)
+  await own.operation.verify(world, CLUSTER, { before: null }, task)
+  expect([done, guardedNow()]).toEqual([['apply under s3 s1', 'verify under s3 s1'], ''])
+  expect(own.guard(someFacts(), [CLUSTER]).targets).toEqual(['s1'])
+})
+
+test('undo goes on where no guard can be armed, with a note, and guards the other nodes', async () => {
+  const arm = guards.arm.bind(guards)
+  guards.arm = (node, ...more) =>
+    node === 's1' ? Promise.reject(new CommandFailedError('No space left on device', 1, '', {})) : arm(node, ...more)
+  guards.held.add('s1')
+  const notes = new Map()
+  await step().operation.undo.run(world, CLUSTER, { before: 'x' }, noting(notes))
+  expect([done, guardedNow()]).toEqual([['undo under s2, held '], ''])
+  expect([...notes.values()]).toEqual(['s1: the rollback goes on without a guard: No space left on device'])
+})
+
+test('undo waits for a node that does not answer, unless it is known to be down', async () => {
+  guards.cut.add('s1')
+  const { undo } = step().operation
+  await expect(undo.run(world, CLUSTER, { before: null }, noting(new Map()))).rejects.toThrow('s1: no answer')
+  await undo.run(world, CLUSTER, { before: null }, { ...noting(new Map()), down: ['s1'] })
+  expect(done).toEqual(['undo under s2, held '])
 })
 
 test('guards a step on a node there only', async () => {

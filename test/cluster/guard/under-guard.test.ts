@@ -160,6 +160,20 @@ test('a clock that is set back does not hide that a node is lost', async () => {
   expect(letGoMs - armedMs).toBeLessThanOrEqual(guardMs / 2)
 })
 
+test('a step that is given up names the nodes whose guards changed nothing', async () => {
+  const look = guards.look.bind(guards)
+  guards.look = async (node) => {
+    const state = await look(node)
+    return node === 'b' && state.kind === 'fired' ? { kind: 'spared', why: '192.0.2.1 answers' } : state
+  }
+  const lost = under(async () => {
+    guards.cut.add('a')
+    await new Promise(() => {})
+  })
+  await expect(lost).rejects.toThrow(/restored the network of a\. No guard has fired on b$/)
+  expect(notes.get('spared b')).toBe('b: its guard came due, and changed nothing: 192.0.2.1 answers')
+})
+
 test('a guard that is gone is not taken for a node that is cut off, nor for one that was restored', async () => {
   const lost = under(async () => {
     guards.armed.delete('a')
@@ -194,17 +208,10 @@ describe('disarming after a step that succeeded', () => {
     )
   })
 
-  test('fails while the guard still has time, and the error says what the guard will do', async () => {
-    disarmFails(Number.POSITIVE_INFINITY)
-    const beganMs = guards.clock.nowMs()
-    await expect(under(async () => {})).rejects.toMatchObject({
-      message: 'a: no connection: no answer in 10 s',
-      context: {
-        next: expect.stringMatching(/^guards restore the network of a within 120 s, and stop Cilium's agent/),
-      },
-    })
-    expect(guards.clock.nowMs() - beganMs).toBeLessThan(guardMs)
-    expect([...guards.armed.keys()]).toEqual(['a'])
+  test('goes on trying until the guard is due, which tells by that that the node is cut off', async () => {
+    const lost = under(async () => void guards.cut.add('a'))
+    await expect(lost).rejects.toThrow('a: no answer, so the step was given up. Guards have restored the network of a')
+    expect([...guards.held]).toEqual(['a'])
   })
 })
 
@@ -270,7 +277,7 @@ test('a failed step keeps its error, which adds what the guards will do', async 
   })
   await expect(failed).rejects.toMatchObject({
     message: 'the chart is broken',
-    context: { next: expect.stringContaining('guards restore the network of a, b') },
+    context: { next: expect.stringContaining('guards stay armed on a, b') },
   })
   expect([...guards.armed.keys()], 'only what was verified is disarmed').toEqual(nodes)
 })

@@ -54,12 +54,12 @@ describe.each(userlands)('a node with $name', ({ into }) => {
     expect([await take('first'), await take('second')]).toEqual(['taken', 'first'])
   })
 
-  test.each(['fire', 'boot'])('%s.sh records when the guard fired, and what it did', async (name) => {
+  test('fire.sh records when the guard fired, and what it did', async () => {
     const { node, folder, leaveGuard, guards } = nodeWith(into)
-    leaveGuard({ restore: 'echo "done: it"', 'at-boot': 'echo "done: it"' })
+    leaveGuard({ restore: 'echo "done: it"', seconds: '120' })
     const beforeMs = Date.now()
     await mustRun(node, {
-      ...script(name, text(`cluster/guard/${name}.sh`), [folder]),
+      ...script('fire', text('cluster/guard/fire.sh'), [folder]),
       mode: 'write',
       timeoutMs: 30_000,
     })

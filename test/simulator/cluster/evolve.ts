@@ -15,7 +15,7 @@ import {
   syncRoutes,
   taintUnready,
 } from './cilium.ts'
-import { fireGuard, rebootGuard, repairCut } from './guard.ts'
+import { beginCut, bootGuard, repairCut, watchGuard } from './guard.ts'
 import { switchNow } from './handover.ts'
 import { becomeActive, execWords, networkInForce, portIsTaken, removeLink, serverSettings, unitFile } from './k3s.ts'
 import { keep, startKeeper } from './keeper.ts'
@@ -231,7 +231,7 @@ function runAgent(state: ClusterState, node: NodeState): void {
   startAgent(state, node, settings, routing)
   if (node.agentCuts && isNew) {
     node.agentCuts = false
-    node.cutOffs.push({ fromMs: state.nowMs, toMs: null })
+    beginCut(state, node)
     return
   }
   const { stage, template, customConf, enforces, exclusive, confDir } = settings
@@ -254,12 +254,6 @@ function runAgent(state: ClusterState, node: NodeState): void {
   else syncRoutes(state)
   for (const sandbox of node.sandboxes)
     if (sandbox.ready && hasEndpoint(sandbox)) state.cilium.endpoints[sandbox.pod] = sandbox.ip ?? ''
-}
-
-/** It was renewed since: its time is not over yet. */
-function watchGuard(state: ClusterState, node: NodeState): void {
-  fireGuard(state, node)
-  if (node.guard?.state === 'armed') due(state, `guard:${node.name}`, (node.guard.firesAtMs - state.nowMs) / state.pace)
 }
 
 function whenReady(state: ClusterState, node: NodeState): void {
@@ -310,7 +304,7 @@ function ofPod(state: ClusterState, what: string, pod: PodState): void {
 
 /** Somebody pulls the node's cable, and plugs it in again. */
 export function cutOff(state: ClusterState, node: NodeState, forMs: number): void {
-  node.cutOffs.push({ fromMs: state.nowMs, toMs: null })
+  beginCut(state, node)
   due(state, `plugged-in:${node.name}`, forMs / state.pace)
 }
 
@@ -333,7 +327,6 @@ export function powerOff(state: ClusterState, node: NodeState, forMs: number): v
   // Policy maps are in the kernel's memory.
   delete state.cilium.opened[node.name]
   if (node.handover) node.handover = { ...node.handover, network: null, proposal: null, switches: [] }
-  rebootGuard(node, state.nowMs + forMs)
   for (const sandbox of node.sandboxes) {
     sandbox.ready = false
     sandbox.stoppedMs ??= state.nowMs
@@ -348,6 +341,7 @@ export function powerOn(state: ClusterState, node: NodeState): void {
   node.powered = true
   node.boots += 1
   node.bootedMs = state.nowMs
+  bootGuard(state, node)
   startKeeper(state, node)
   node.unit.words = execWords(node.files[unitFile(node)]?.text ?? '')
   start(state, node)

@@ -1,5 +1,7 @@
+import { copyOf } from '../copy.ts'
 import { removeLink } from './k3s.ts'
-import type { ClusterState, NodeState, Table } from './state.ts'
+import { due } from './schedule.ts'
+import { type ClusterState, type GuardOfNode, isReached, type NodeState, type Table } from './state.ts'
 
 const isCiliums = (name: string) => /^(cilium_\w+|lxc_health)$/.test(name)
 
@@ -19,20 +21,46 @@ export function repairCut(state: ClusterState, node: NodeState): boolean {
   return true
 }
 
-/** What a boot makes of a guard: one that holds the agent down does so again, before K3s starts. */
-export function rebootGuard(node: NodeState, atMs: number): void {
-  const { guard } = node
-  node.agentHeld = guard?.holdsAgent === true && guard.state !== 'gone'
-  if (guard?.state !== 'armed') return
-  guard.state = node.agentHeld ? 'fired' : 'gone'
-  guard.firesAtMs = atMs
-  if (node.agentHeld) guard.did.push("hold Cilium's agent down")
+/** How long an operation arms a guard for (src/cluster/guard/network-guards.ts). A renewal does not repeat it. */
+export const guardMs = 120_000
+
+/** After it has spared its node, a guard goes on looking (node-program/internal/host/cut_off.go). */
+export const isWatching = (state: ClusterState, guard: GuardOfNode): boolean =>
+  guard.state === 'spared' && state.nowMs < guard.firesAtMs + 30 * guardMs
+
+/** The node loses its network from now on. */
+export function beginCut(state: ClusterState, node: NodeState): void {
+  node.cutOffs.push({ fromMs: state.nowMs, toMs: null })
+  if (node.guard?.state === 'spared') due(state, `guard:${node.name}`, guardMs / 2 / state.pace)
 }
 
-/** The timer of a guard that nobody has renewed: the node's network as it was saved (src/cluster/guard/restore.sh). */
-export function fireGuard(state: ClusterState, node: NodeState): void {
+/** What a boot makes of a guard that can stop the agent, before K3s starts (src/cluster/guard/boot.sh). */
+export function bootGuard(state: ClusterState, node: NodeState): void {
   const { guard } = node
-  if (guard?.state !== 'armed' || state.nowMs < guard.firesAtMs) return
+  if (guard?.state === 'armed' || (guard && isWatching(state, guard))) {
+    guard.state = !guard.holdsAgent ? 'gone' : guard.always ? 'fired' : 'armed'
+    guard.firesAtMs = state.nowMs + (guard.state === 'armed' ? guardMs : 0)
+    guard.saved = copyOf({ links: node.links, tables: node.tables, ipsets: node.ipsets, rules: node.rules })
+    if (guard.state === 'fired') guard.did.push("hold Cilium's agent down")
+    if (guard.state === 'armed') due(state, `guard:${node.name}`, guardMs / state.pace)
+  }
+  node.agentHeld = guard?.holdsAgent === true && guard.state === 'fired'
+}
+
+/** A guard that nobody has renewed looks whether its node is cut off. */
+export function watchGuard(state: ClusterState, node: NodeState): void {
+  const { guard } = node
+  if (guard === null || !(guard.state === 'armed' || isWatching(state, guard))) return
+  const isArmed = guard.state === 'armed'
+  if (!isArmed && isReached(node)) return
+  const atMs = isArmed ? guard.firesAtMs : (node.cutOffs.at(-1)?.fromMs ?? 0) + guardMs / 2
+  if (state.nowMs < atMs) due(state, `guard:${node.name}`, (atMs - state.nowMs) / state.pace)
+  else if (isReached(node) && !guard.always) guard.state = 'spared'
+  else fire(state, node, Object.assign(guard, { firesAtMs: atMs }))
+}
+
+/** The node's network as it was saved (src/cluster/guard/restore.sh). */
+function fire(state: ClusterState, node: NodeState, guard: GuardOfNode): void {
   guard.state = 'fired'
   if (repairCut(state, node)) guard.did.push('set eth0 up')
   const { saved, tables, holdsAgent } = guard

@@ -159,10 +159,12 @@ export interface Sandbox {
   tornDown: boolean
 }
 
-/** A guard of a run on its node (src/cluster/guard/units.ts). `gone`: its timer is no more, as after a reboot. */
+/** A guard of a run on its node (src/cluster/guard). `gone`: its timer is no more, as after a reboot. */
 export interface GuardOfNode {
-  state: 'armed' | 'gone' | 'fired'
+  state: 'armed' | 'gone' | 'spared' | 'fired'
   firesAtMs: number
+  /** It fires whether or not its node is cut off, as all guards did up to 0.20.10. */
+  always?: boolean
   holdsAgent: boolean
   /** As `ip-nft filter`. */
   tables: string[]

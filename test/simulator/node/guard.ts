@@ -1,3 +1,4 @@
+import { guardMs, isWatching } from '../cluster/guard.ts'
 import { due } from '../cluster/schedule.ts'
 import type { GuardOfNode, NodeState } from '../cluster/state.ts'
 import { copyOf } from '../copy.ts'
@@ -13,7 +14,7 @@ function remove(node: NodeState, folder: string): void {
 }
 
 const armGuard: Handler = (state, node, { args }) => {
-  const [folder = '', , seconds, , , , , , agent, ...tables] = args
+  const [folder = '', , seconds, , , , , , peers, agent, ...tables] = args
   const { guard } = node
   if (guard?.state === 'fired') return hasFired
   const firesAtMs = state.nowMs + Number(seconds) * 1000
@@ -26,7 +27,7 @@ const armGuard: Handler = (state, node, { args }) => {
     node.files[`${folder}/armed`] = { text: '', mode: 0o600 }
     const saved = copyOf({ links: node.links, tables: node.tables, ipsets: node.ipsets, rules: node.rules })
     const made: GuardOfNode = { state: 'armed', firesAtMs, holdsAgent: agent === 'agent', tables, saved, did: [] }
-    node.guard = made
+    node.guard = { ...made, always: peers === 'always' }
   }
   due(state, `guard:${node.name}`, Number(seconds) * (1000 / state.pace))
   return said(isRenewed ? 'renewed\n' : 'armed\n', 200)
@@ -35,13 +36,11 @@ const armGuard: Handler = (state, node, { args }) => {
 const renewGuard: Handler = (state, node, _call) => {
   const { guard } = node
   if (guard?.state === 'fired') return hasFired
+  if (guard && isWatching(state, guard)) return said('')
   if (guard?.state !== 'armed') return failed('', 3)
   guard.firesAtMs = state.nowMs + guardMs
   return said('')
 }
-
-/** How long an operation arms a guard for (src/cluster/guard/under-guard.ts). A renewal does not repeat it. */
-const guardMs = 120_000
 
 const disarmGuard: Handler = (_state, node, { args: [folder = ''] }) => {
   if (node.guard?.state === 'fired') return hasFired
@@ -52,6 +51,7 @@ const disarmGuard: Handler = (_state, node, { args: [folder = ''] }) => {
 const lookAtGuard: Handler = (state, node, _call) => {
   const { guard } = node
   if (guard === null) return said('none\n')
+  if (guard.state === 'spared') return said('spared\nspared: another node answers\n')
   if (guard.state !== 'fired') return said(`${guard.state}\n`)
   const atMs = Math.round(Math.min(guard.firesAtMs, state.nowMs) + node.clockSkewMs)
   return said(`fired ${atMs} yes\n${guard.did.map((what) => `done: ${what}\n`).join('')}`)

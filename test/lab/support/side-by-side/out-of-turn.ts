@@ -228,7 +228,7 @@ const turns: Record<string, (hands: Hands, world: World) => Promise<string[]>> =
 
   'a guard, renewed, disarmed and fired': async ({ comes }, { guards }) => {
     const run = 'side-by-side'
-    const scope = { agent: false, tables: [] }
+    const scope = { agent: false, tables: [], always: true as const }
     const look = async () => (await guards.look('a1', run)).kind
     const renew = () => endOf(() => guards.renew('a1', run))
     const steps = [await look(), await renew(), await guards.arm('a1', run, scope, 60_000)]
