@@ -195,7 +195,7 @@ function verifyCommand(): Command {
 
 function statusCommand(): Command {
   return withCommonOptions(new Command('status'))
-    .description('list the runs of this cluster, and what you can do next. Contacts no node')
+    .description('list the runs of this cluster, and what you can do next. Contacts the nodes only if a step broke off')
     .option('--follow', 'print what the newest run does, from another terminal, until it ends')
     .action(async (flags, self) => (await import('./status.ts')).status(flags, self))
 }

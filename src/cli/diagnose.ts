@@ -4,9 +4,11 @@ import { InputError } from '../base/errors.ts'
 import { readBaseline } from '../evidence/baseline/baselines.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
 import { diagnose } from '../evidence/diagnosis/diagnose.ts'
+import { leftByRun } from '../evidence/diagnosis/left-by-run.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { diagnosisText } from '../report/diagnosis-text.ts'
 import { diagnosisJson } from '../report/json-reports.ts'
+import { leftText } from '../report/left-text.ts'
 import { noteLeftByTests } from '../run/connections.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
 import type { WatchFlags } from './options.ts'
@@ -39,7 +41,8 @@ export async function diagnoseCluster(flags: DiagnoseFlags, self: Command): Prom
     return
   }
   const watched = `Watched for ${duration(evidence.untilMs - evidence.fromMs)}, from ${new Date(evidence.fromMs).toISOString()}.`
-  process.stdout.write(`${[watched, '', ...diagnosisText(found, options.terminal)].join('\n')}\n`)
+  const left = leftText(leftByRun(evidence.facts), options.terminal)
+  process.stdout.write(`${[...left, watched, '', ...diagnosisText(found, options.terminal)].join('\n')}\n`)
 }
 
 function refuseMixed({ baseline, suspendCronjobs, restore }: DiagnoseFlags): void {

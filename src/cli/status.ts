@@ -2,16 +2,20 @@ import type { Command } from 'commander'
 import { statusOf } from '../api/status.ts'
 import { InputError, messageOf } from '../base/errors.ts'
 import { printedJson, visible } from '../base/visible.ts'
+import { firstFew } from '../cluster/steps/finding.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import { lastFlowsText } from '../report/flows-text.ts'
 import { journalLine } from '../report/journal-text.ts'
 import { leftOpenText } from '../report/left-open.ts'
+import { leftText } from '../report/left-text.ts'
 import { isShown } from '../report/run-history.ts'
 import { statusText } from '../report/status-text.ts'
 import { isWatched, lastFlows } from '../run/flows.ts'
+import { brokeOff, leftNow } from '../run/left-now.ts'
 import { heldLock } from '../run/locks.ts'
 import { commonOptions, inventoryOfRuns } from './call.ts'
 import { growing } from './following.ts'
+import { printNote } from './terminal.ts'
 
 export async function status({ follow }: { follow?: true }, command: Command): Promise<void> {
   const options = commonOptions(command)
@@ -26,10 +30,19 @@ export async function status({ follow }: { follow?: true }, command: Command): P
   const { name } = inventory.cluster
   const watched = runs.find(({ state }) => isWatched(state))
   const flows = watched === undefined ? null : lastFlows(watched)
-  if (json) process.stdout.write(printedJson({ ...statusOf(name, runs, lock?.owner ?? null), ...(flows && { flows }) }))
+  // A run that is still at work takes its changes back itself.
+  const isBroken =
+    lock?.mayBeAlive === false && runs.some(({ runId, state }) => runId === lock.owner.runId && brokeOff(state))
+  const now = isBroken ? await leftNow(inventory) : null
+  if (now?.unread.length) printNote(`not known what the run has left: could not read ${firstFew(now.unread)}`)
+  if (json)
+    process.stdout.write(printedJson({ ...statusOf(name, runs, lock?.owner ?? null), ...(flows && { flows }), ...now }))
   else
     process.stdout.write(
-      statusText(name, runs, lock, terminal.width) +
+      leftText(now?.left ?? [], terminal)
+        .map((line) => `${line}\n`)
+        .join('') +
+        statusText(name, runs, lock, terminal.width) +
         (watched ? lastFlowsText(flows, terminal.width) : '') +
         (await leftOpen(store, terminal.width)),
     )

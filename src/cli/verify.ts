@@ -7,6 +7,7 @@ import type { FactsReader, Finding } from '../engine/model.ts'
 import { openBaselines, readBaseline } from '../evidence/baseline/baselines.ts'
 import { comparePeriods } from '../evidence/baseline/compare-periods.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
+import { leftByRun } from '../evidence/diagnosis/left-by-run.ts'
 import { verification, verifiedFamilies } from '../evidence/diagnosis/verification.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { compareEvidence } from '../report/evidence-counts.ts'
@@ -79,6 +80,7 @@ async function againstBaseline(
     ],
     evidence: compareEvidence(before.facts, now.facts),
     compared: comparePeriods(before, now),
+    left: leftByRun(now.facts),
     flows,
   }
 }
@@ -92,6 +94,7 @@ async function againstRun(inventory: Inventory, { terminal }: CommonOptions): Pr
     findings,
     evidence: compareEvidence(before, now),
     compared: null,
+    left: leftByRun(now),
     flows,
   }
 }

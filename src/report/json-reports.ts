@@ -8,6 +8,7 @@ import type { Evidence } from '../evidence/baseline/evidence.ts'
 import { evidenceSchema } from '../evidence/baseline/evidence.ts'
 import type { Diagnoses } from '../evidence/diagnosis/diagnose.ts'
 import { diagnosisSchema } from '../evidence/diagnosis/diagnosis.ts'
+import { leftByRun, leftSchema } from '../evidence/diagnosis/left-by-run.ts'
 import { evidenceComparisonSchema } from './evidence-counts.ts'
 
 /**
@@ -28,6 +29,8 @@ export function baselineJson(report: Omit<z.input<typeof baselineReportSchema>, 
   return printedJson({ kind: 'baseline', ...report })
 }
 
+const left = z.array(leftSchema).exactOptional().describe('What a run has left that hurts. Absent before 0.21.0.')
+
 /** What `migrate diagnose --json` prints, on one line. See schema/diagnosis.json. */
 export const diagnosisReportSchema = z.object({
   kind: z.literal('diagnose'),
@@ -39,10 +42,18 @@ export const diagnosisReportSchema = z.object({
   diagnoses: z.array(diagnosisSchema),
   /** What could not be measured, and why. */
   notMeasured: z.array(z.string()),
+  left,
 })
 
-export function diagnosisJson({ cluster, fromMs, untilMs }: Evidence, found: Diagnoses): string {
-  const report: z.infer<typeof diagnosisReportSchema> = { kind: 'diagnose', cluster, fromMs, untilMs, ...found }
+export function diagnosisJson({ cluster, fromMs, untilMs, facts }: Evidence, found: Diagnoses): string {
+  const report: z.infer<typeof diagnosisReportSchema> = {
+    kind: 'diagnose',
+    cluster,
+    fromMs,
+    untilMs,
+    ...found,
+    left: leftByRun(facts),
+  }
   return printedJson(report)
 }
 
@@ -86,5 +97,6 @@ export const verifiedSchema = z.object({
   compared: periodsComparedSchema.nullable(),
   /** null unless the nodes watch the flows of a run. */
   flows: judgedFlowsSchema.nullable(),
+  left,
 })
 export type Verified = WithFindings<typeof verifiedSchema>

@@ -13,6 +13,7 @@ import type { EvidenceComparison, EvidenceCounts } from './evidence-counts.ts'
 import { alike, changesTraffic, findingsText, warningsOf } from './findings-text.ts'
 import { flowsText } from './flows-text.ts'
 import type { Verified } from './json-reports.ts'
+import { leftText } from './left-text.ts'
 import { timeText } from './status-text.ts'
 import { type Cell, counted, indentedTable, paragraph, type TextOptions, table } from './table.ts'
 
@@ -57,7 +58,8 @@ export function verifyText(verified: Verified, options: TextOptions & { verbose:
     watched !== null && verbose ? [`Saved the measurements in ${visible(watched.file)}`] : [],
     nextText(verified, width),
   ]
-  return parts.filter((part) => part.length > 0).flatMap((part, at) => (at === 0 ? part : ['', ...part]))
+  const lines = parts.filter((part) => part.length > 0).flatMap((part, at) => (at === 0 ? part : ['', ...part]))
+  return [...leftText(verified.left ?? [], options), ...lines]
 }
 
 /** The findings leave this out, because the last check of a rollback shows them too. */

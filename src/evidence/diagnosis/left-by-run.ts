@@ -1,0 +1,69 @@
+/** What a run has left in the cluster that hurts. `status`, `verify` and `diagnose` name it first. Pure. */
+import { z } from 'zod'
+import { type KubeFacts, publishedAnnotation } from '../../access/kube/facts.ts'
+import { readableCommand } from '../../base/quote.ts'
+import type { GuardsFacts } from '../../cluster/guard/facts.ts'
+
+export const leftSchema = z.object({
+  kind: z.enum(['stopped-agent', 'unready-published', 'suspended']),
+  /** A node, or an object as `Kind namespace/name`. */
+  subject: z.string(),
+  detail: z.string(),
+  /** It ends this. */
+  command: z.string(),
+})
+export type Left = z.infer<typeof leftSchema>
+
+interface Seen {
+  nodes: Readonly<Record<string, { guards?: GuardsFacts }>>
+  kube: Pick<KubeFacts, 'services' | 'cronJobs' | 'flux'>
+}
+
+const unpublish = JSON.stringify({
+  metadata: { annotations: { [publishedAnnotation]: null } },
+  spec: { publishNotReadyAddresses: null },
+})
+
+/** The pause of a Deployment's rollout is not among them: the nodes end it within seconds when `migrate` is gone. */
+export function leftByRun({ nodes, kube }: Seen): Left[] {
+  const agents = Object.entries(nodes)
+    .filter(([, { guards }]) => guards?.holdsAgent)
+    .map(
+      ([name]): Left => ({
+        kind: 'stopped-agent',
+        subject: name,
+        detail: `A guard keeps Cilium's agent on ${name} stopped. If Cilium carries its pods, no new one starts there. To go back instead: migrate rollback. Without the run: docs/recovery.md#guards`,
+        command: 'migrate resume',
+      }),
+    )
+  const services = kube.services
+    .filter(({ publishesUnready }) => publishesUnready === 'ours')
+    .map(
+      ({ namespace, name }): Left => ({
+        kind: 'unready-published',
+        subject: `Service ${namespace}/${name}`,
+        detail: `Service ${namespace}/${name} still sends clients to pods that are not ready`,
+        command: readableCommand([
+          'kubectl',
+          '-n',
+          namespace,
+          'patch',
+          'service',
+          name,
+          '--type',
+          'merge',
+          '-p',
+          unpublish,
+        ]),
+      }),
+    )
+  const jobs = kube.cronJobs.filter(({ byTest }) => !byTest).map((one) => ({ ...one, kind: 'CronJob' }))
+  const suspended = [...kube.flux, ...jobs]
+    .filter((one) => one.ours && one.suspended)
+    .map(({ kind, namespace, name }): Left => {
+      const subject = `${kind} ${namespace}/${name}`
+      const detail = `${subject} stays suspended until the run ends or is rolled back`
+      return { kind: 'suspended', subject, detail, command: 'migrate resume' }
+    })
+  return [...agents, ...services, ...suspended]
+}
