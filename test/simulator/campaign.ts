@@ -108,6 +108,9 @@ export function scheduleOf(seed: number, moments: readonly Simulation[]): Schedu
   return { moment, goal, pace, random, faults: [...faults, { at, kind: 'kill', chance: 0 }] }
 }
 
+/** How a line of `broken` begins that tells of an exception. */
+export const defect = 'an error that no operator is to see'
+
 const short = (end: unknown) => JSON.stringify(end).slice(0, 300)
 
 /** Runs one seed on one prepared scenario. `faults` replaces the seed's own. */
@@ -129,7 +132,7 @@ export async function runSeed(
   const history: string[] = []
   const step = async (one: Simulation, what: 'forward' | 'back', drift: 'accept' | 'stop') => {
     const ended = await play(one, base, what, drift, alter).catch((error: unknown) => {
-      broken.push(`an error that no operator is to see: ${error instanceof Error ? error.stack : error}`.slice(0, 600))
+      broken.push(`${defect}: ${error instanceof Error ? error.stack : error}`.slice(0, 600))
       return { error: String(error) }
     })
     history.push(`${what} until instant ${one.instants}: ${short(ended)}`)
@@ -169,6 +172,7 @@ export async function runSeed(
       }
     }
     broken.push(`${promise}: did not come to its end: ${history.slice(-2).join(' | ')}`)
+    broken.push(...brokenPromises({ base, trace: one.trace, simulation: one }))
   }
   const origin = endStateOf(base.simulation.state)
   const { direction, finished, runId } = await runState(simulation)

@@ -1,38 +1,47 @@
 import { expect, test } from 'vitest'
-import { prepareScenario, runSeed, scenarios, scheduleOf } from './campaign.ts'
-import { mutants } from './mutants.ts'
-import type { Alter } from './play.ts'
+import { FailedError } from '../../src/base/errors.ts'
+import { defect, prepareScenario, runSeed, scenarios, scheduleOf } from './campaign.ts'
+import { type Mutant, mutants } from './mutants.ts'
 
 /** Fewer than the campaign plays on an engine that nothing was planted into. */
 const seedsEnough = 50
 const [staged] = scenarios
 const prepared = prepareScenario(staged)
 
-/** With this mutant, the usual first seeds take minutes to simulate. */
-const quickSeeds: Record<string, number[]> = { 'flags are not put back': [3] }
-
 /** A seed misses what a mutant does before its first moment. So the one that begins earliest goes first. */
-async function seedsInOrder(name: string): Promise<Set<number>> {
+async function seedsInOrder({ quickSeed }: Mutant): Promise<Set<number>> {
   const { moments } = await prepared
   const seeds = Array.from({ length: seedsEnough }, (_, at) => at + 1)
   const [earliest = 1] = seeds.toSorted((a, b) => scheduleOf(a, moments).moment - scheduleOf(b, moments).moment)
-  return new Set([...(quickSeeds[name] ?? []), earliest, ...seeds])
+  return new Set([quickSeed ?? earliest, earliest, ...seeds])
 }
 
-/** The first seed that notices, with what it says; null: none does. */
-async function firstCaught(name: string, alter: Alter): Promise<{ seed: number; how: string } | null> {
-  for (const seed of await seedsInOrder(name)) {
-    const how = await runSeed(await prepared, seed, undefined, alter).then(
-      ({ broken }) => broken[0],
-      (error: unknown) => String(error),
-    )
-    if (how !== undefined) return { seed, how }
+/** The first seed that notices in the named way. @throws if none does, and after any exception: the mutant may have rotted */
+async function firstCaught(mutant: Mutant, seeds: Iterable<number>): Promise<string> {
+  let others: string[] = []
+  for (const seed of seeds) {
+    const { broken } = await runSeed(await prepared, seed, undefined, mutant.alter)
+    const thrown = broken.find((line) => line.startsWith(defect))
+    if (thrown !== undefined) throw new Error(`seed ${seed}: ${thrown}`)
+    const how = broken.find((line) => mutant.caughtBy.test(line))
+    if (how !== undefined) return `seed ${seed}: ${how}`
+    if (others.length === 0) others = broken
   }
-  return null
+  throw new Error([`no seed broke ${mutant.caughtBy}`, ...others].join('\n'))
 }
 
-test.each(Object.entries(mutants))('%s: caught', async (name, alter) => {
-  const caught = await firstCaught(name, alter)
-  expect(caught).not.toBeNull()
-  process.stderr.write(`  seed ${caught?.seed}: ${caught?.how.slice(0, 160)}\n`)
+test.each(Object.entries(mutants))('%s: caught', async (_name, mutant) => {
+  const caught = firstCaught(mutant, await seedsInOrder(mutant))
+  await expect(caught).resolves.toMatch(/^seed /)
+  process.stderr.write(`  ${(await caught).slice(0, 160)}\n`)
+})
+
+test.each([
+  ['an exception', new TypeError('rotten'), defect],
+  ['another failure than the named one', new FailedError('rotten'), 'no seed broke'],
+])('%s is no catch', async (_what, error, message) => {
+  const alter = () => {
+    throw error
+  }
+  await expect(firstCaught({ caughtBy: /^P2: |TypeError/, alter }, [1])).rejects.toThrow(message)
 })
