@@ -116,7 +116,7 @@ func into(object any) func(*json.Decoder) error {
 
 type configMap struct {
 	Metadata struct{ CreationTimestamp time.Time }
-	Data     struct{ Network string }
+	Data     struct{ Network, Uncommit string }
 }
 
 func (object configMap) network() (network requests.Network, err error) {
@@ -139,6 +139,28 @@ func (api API) Ask(ctx context.Context, patience time.Duration) (requests.Networ
 
 // Watch tells the decision, and then each new one. It returns nil when a watch that had begun ends, however that happens.
 func (api API) Watch(ctx context.Context, told func(requests.Network) error) error {
+	return api.watch(ctx, func(object configMap) error {
+		network, err := object.network()
+		if err != nil {
+			return err
+		}
+		return told(network)
+	})
+}
+
+var errUncommit = errors.New("the commit was taken back")
+
+// AwaitUncommit watches until a rollback has taken the commit back. It returns false if the watch ends before.
+func (api API) AwaitUncommit(ctx context.Context) bool {
+	return errors.Is(api.watch(ctx, func(object configMap) error {
+		if object.Data.Uncommit == "true" && object.Data.Network == string(requests.Flannel) {
+			return errUncommit
+		}
+		return nil
+	}), errUncommit)
+}
+
+func (api API) watch(ctx context.Context, told func(configMap) error) error {
 	return api.get(ctx, configMaps+"?watch=1&fieldSelector=metadata.name%3D"+name, func(body *json.Decoder) error {
 		for {
 			var event struct {
@@ -148,11 +170,7 @@ func (api API) Watch(ctx context.Context, told func(requests.Network) error) err
 			if body.Decode(&event) != nil || event.Type != "ADDED" && event.Type != "MODIFIED" {
 				return nil //nolint:nilerr // the caller watches again
 			}
-			network, err := event.Object.network()
-			if err == nil {
-				err = told(network)
-			}
-			if err != nil {
+			if err := told(event.Object); err != nil {
 				return err
 			}
 		}

@@ -72,6 +72,7 @@ var ofHandover = []scenario{
 		prepare: []string{"remove /etc/cni/net.d/cbr0 " + live + "/holds-until", "write " + live + "/held/b2 10.42.0.8", "write " + live + "/held/c3 10.42.0.9"},
 	},
 	{name: "identify", given: `{"addresses":["10.42.0.7"]}`, shows: `"identities":\[1000\]`},
+	{name: "stay", given: "{}", prepare: []string{"remove " + folder + "/stays"}, shows: `^\+.*/stays`, mayDiffer: forConnections},
 }
 
 const (

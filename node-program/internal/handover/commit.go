@@ -3,6 +3,8 @@ package handover
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"slices"
 
 	"github.com/vishvananda/netlink"
@@ -25,7 +27,7 @@ func (node *Node) Commit(nothing) (nothing, error) {
 		if err := node.requireNetwork(requests.Cilium, "flannel carries the pods of this node"); err != nil {
 			return err
 		}
-		return store.Put(node.state.Committed, "", 0o600)
+		return errors.Join(store.Put(node.state.Committed, "", 0o600), store.Remove(node.state.Uncommitted))
 	}
 	return node.withKeeper(plugInBehindCilium, func() error { return node.state.Switching.During(note) }, node.keepAddresses, func() error {
 		errs.Warn(muteAPIPort())
@@ -92,16 +94,21 @@ func (node *Node) Uncommit(nothing) (nothing, error) {
 		node.requireFlannel,
 		node.prepareFlannel,
 		func() error { return pods.Each(func(pod pods.Pod) error { return pod.BackToTrial(node.settings) }) },
+		pods.PutAllBehind,
 		node.dropAddresses,
 		node.unplugBehindCilium,
-		func() error { return store.Remove(node.state.Committed) },
+		// The keeper may do the same just now.
+		func() error { return errs.Ignore(os.Rename(node.state.Committed, node.state.Uncommitted), fs.ErrNotExist) },
 		func() error { return store.Sync(node.state.Folder) },
+		func() error { _, err := node.keepWayBackRules(false); return err },
 	)
 }
 
 // prepareFlannel gives flannel's plugin what it needs after a commit.
 func (node *Node) prepareFlannel() error {
 	return node.state.Switching.During(func() error {
+		// A pod whose host ports can't be mapped must get to flannel all the same.
+		errs.Warn(pods.UnderFlannelsName())
 		return errs.InOrder(node.makeBridge, func() error { return pods.SyncLeases(node.state, node.settings) })
 	})
 }

@@ -52,6 +52,16 @@ func (f *follower) report(err error) {
 	}
 }
 
+// isRolledBack watches the ConfigMap until it says so, or can't be watched any more.
+func (f *follower) isRolledBack(ctx context.Context) bool {
+	api, err := f.node.keys.Open()
+	if err != nil {
+		return false
+	}
+	defer api.Close()
+	return api.AwaitUncommit(ctx)
+}
+
 // listen asks the API, and then watches it. It returns when the API must be asked again.
 func (f *follower) listen(ctx context.Context) error {
 	node := f.node
@@ -61,7 +71,10 @@ func (f *follower) listen(ctx context.Context) error {
 	}
 	if isCommitted {
 		f.report(nil)
-		<-ctx.Done()
+		// It needs no API to stay on Cilium, so one that is away is no error.
+		if f.isRolledBack(ctx) {
+			node.followRollback(ctx)
+		}
 		return nil
 	}
 	api, err := node.keys.Open()

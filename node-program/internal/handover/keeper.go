@@ -111,7 +111,8 @@ func (node *Node) repair(hearsRules bool) (isPolled bool, err error) {
 			}
 		}
 	}
-	return isPolled, errors.Join(err, networkErr, looseBridge.Set(), node.raiseFence())
+	pollsWayBack, wayBackErr := node.keepWayBackRules(hearsRules)
+	return isPolled || pollsWayBack, errors.Join(err, networkErr, wayBackErr, looseBridge.Set(), node.raiseFence())
 }
 
 // watchFiles rings when the node's files change. Requests and the CNI plugin are other processes, and speak through those.

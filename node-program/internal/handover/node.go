@@ -62,7 +62,11 @@ func (node *Node) Ask(nothing) (answer requests.AskAnswer, err error) {
 	if answer.Network, err = api.Ask(context.Background(), 25*time.Second); err != nil {
 		return answer, err
 	}
-	return answer, node.state.Decide(answer.Network)
+	// migrate asks when it has confirmed a switch. One to Cilium ends a Stay.
+	if node.requireNetwork(requests.Cilium, "") == nil {
+		err = store.Remove(node.state.Stays)
+	}
+	return answer, errors.Join(err, node.state.Decide(answer.Network))
 }
 
 func (node *Node) adoptAll() error { return pods.AdoptAll(node.state, node.settings) }

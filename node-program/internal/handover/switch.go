@@ -110,7 +110,7 @@ func (node *Node) converge() error {
 	}
 	if err != nil || wanted.To == network {
 		routes, routesErr := node.state.Routes(network)
-		return errors.Join(err, routesErr, kernel.Route(routes), connections.LowerShield(node.state, node.settings))
+		return errors.Join(err, routesErr, kernel.Route(routes), node.keepBypassed(network), connections.LowerShield(node.state, node.settings))
 	}
 	lateMs, err := node.switchTo(wanted)
 	if err == nil || errors.As(err, new(unreadyError)) {
@@ -171,6 +171,9 @@ func (node *Node) prepareSwitch(wanted lease.Switch) (*switching, error) {
 	}
 	// No pod is added meanwhile: the plugin sets a new pod's filter under the same lock.
 	one.ends, one.filtersErr = pods.Ends()
+	if wasCommitted, err := store.Exists(node.state.Uncommitted); wasCommitted && wanted.To == requests.Flannel || err != nil {
+		one.filtersErr = errors.Join(one.filtersErr, err, pods.PutAllBehind())
+	}
 	one.routes, one.routesErr = kernel.Resolve(listed)
 	return one, nil
 }

@@ -68,6 +68,17 @@ func (rule Rule) Ensure() error {
 	return rule.run("-A")
 }
 
+// EnsureFirst puts the rule first in its chain, unless it is there. A chain that does not exist needs none.
+func (rule Rule) EnsureFirst() error {
+	if isThere, err := rule.Exists(); isThere || err != nil {
+		return err
+	}
+	if err := rule.Insert(); !isAbsent(err) {
+		return err
+	}
+	return nil
+}
+
 // Remove removes each copy of the rule. It tries three times while iptables is busy.
 func (rule Rule) Remove() error {
 	for triesLeft := 3; ; {

@@ -12,7 +12,7 @@ import (
 // Attach gives an interface a tc filter with a program of this name, which accepts all packets. direction is "ingress" or "egress".
 func Attach(t *testing.T, name, direction, program string, priority uint16) {
 	t.Helper()
-	loaded, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return()}})
+	loaded, err := ebpf.NewProgram(&ebpf.ProgramSpec{Name: program, Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return()}})
 	Must(t, err)
 	link, err := netlink.LinkByName(name) //nolint:forbidigo // the tests of the package kernel use this one
 	Must(t, err)

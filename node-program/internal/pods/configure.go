@@ -94,6 +94,9 @@ func (pod Pod) asCiliums(state store.State, link netlink.Link, mtus cilium.MTUs)
 	return setMTU(link, mtus.Link)
 }
 
+// tunnelOverheads has the bytes that each of flannel's tunnels takes of the node's MTU.
+var tunnelOverheads = map[string]int{"flannel.1": 50, "flannel-wg": 80}
+
 // asFlannels gives the pod the MTU and routes that flannel's plugin would.
 func (pod Pod) asFlannels(link netlink.Link, settings requests.Settings) error {
 	mtu := settings.FlannelMTU
@@ -107,6 +110,8 @@ func (pod Pod) asFlannels(link netlink.Link, settings requests.Settings) error {
 	if err := setMTU(link, mtu); err != nil {
 		return err
 	}
+	// An agent with its final values finds flannel's interface when that comes back, and takes its MTU for the node's.
+	shrunkMTU := settings.CiliumMTU - tunnelOverheads[settings.FlannelLink]
 	return pod.tryInside(func(in inside) error {
 		views, err := in.views(pod)
 		err = errors.Join(err, in.setMTU(mtu))
@@ -114,7 +119,7 @@ func (pod Pod) asFlannels(link netlink.Link, settings requests.Settings) error {
 			err = errors.Join(err, errs.Wrap(in.LinkDelAltName(in.eth0, altname), "taking Cilium's altname from its eth0"))
 		}
 		for _, one := range views {
-			err = errors.Join(err, in.apply(one.toFlannel(settings.FamilyOf(one.address), settings.CiliumMTU)))
+			err = errors.Join(err, in.apply(one.toFlannel(settings.FamilyOf(one.address), settings.CiliumMTU, shrunkMTU)))
 		}
 		// After a commit they have the MAC address of a bridge that is gone, and of this interface.
 		_, forgetErr := in.forgetNeighbours(^(netlink.NUD_PERMANENT | netlink.NUD_NOARP))

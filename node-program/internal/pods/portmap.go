@@ -16,10 +16,20 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
+// UnderFlannelsName does MapPortsAgain if a pod has started without portmap, since a rollback did that.
+func UnderFlannelsName() error {
+	if files, err := store.Glob(withoutPortmap); len(files) == 0 {
+		return err
+	}
+	return MapPortsAgain("cbr0")
+}
+
+// withoutPortmap matches what containerd remembers of pods that started without portmap. A rollback to flannel finds pods by their network's name.
+const withoutPortmap = results + "/cilium-*-eth0"
+
 // MapPortsAgain makes every running pod one of this CNI network, with portmap's rules for its host ports.
 func MapPortsAgain(network string) error {
-	// What containerd remembers of pods that started without portmap. A rollback to flannel finds pods by this name.
-	files, err := store.Glob(results + "/cilium-*-eth0")
+	files, err := store.Glob(withoutPortmap)
 	err = errors.Join(err, errs.Each(files, func(file string) error {
 		renamed := filepath.Join(results, network+strings.TrimPrefix(filepath.Base(file), "cilium"))
 		return errs.Ignore(os.Rename(file, renamed), fs.ErrNotExist)

@@ -170,10 +170,11 @@ func (v view) toTrial(family requests.Family, mtu int) []edit {
 }
 
 // toFlannel returns the edits that make the routes as flannel's. It leaves an MTU that is less than Cilium's: the pod's owner has chosen it.
-func (v view) toFlannel(family requests.Family, ciliumMTU int) (edits []edit) {
+// shrunkMTU is Cilium's too.
+func (v view) toFlannel(family requests.Family, ciliumMTU, shrunkMTU int) (edits []edit) {
 	all := v.byKind()
 	for _, route := range slices.Concat(all[byDefault], all[toRange], all[toSubnet]) {
-		if route.MTU >= ciliumMTU {
+		if route.MTU >= ciliumMTU || route.MTU == shrunkMTU {
 			edits = append(edits, edit{change, withMTU(route, 0)})
 		}
 	}

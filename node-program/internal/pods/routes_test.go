@@ -61,8 +61,8 @@ func TestThereAndBack(t *testing.T) {
 	pod.expect(t, pod.toCilium(mtus, true), "add fd00:42::1/128 0", "remove fd00:42::/64 0")
 	pod.expect(t, pod.toCilium(mtus, true))
 	pod.expect(t, pod.toTrial(family, 1450), "add fd00:42::/64 1450", "remove fd00:42::1/128 0")
-	pod.expect(t, pod.toFlannel(family, 1450), "change ::/0 0", "change fd00:42::/64 0", "add fd00:42::/56 0")
-	pod.expect(t, pod.toFlannel(family, 1450))
+	pod.expect(t, pod.toFlannel(family, 1450, 1400), "change ::/0 0", "change fd00:42::/64 0", "add fd00:42::/56 0")
+	pod.expect(t, pod.toFlannel(family, 1450, 1400))
 }
 
 func TestAPodWithRoutesOrRulesOfItsOwnKeepsAll(t *testing.T) {

@@ -25,6 +25,7 @@ type Handover interface {
 	Measure(Measure) (MeasureAnswer, error)
 	Propose(Propose) (ProposeAnswer, error)
 	Renew(Renew) (Nothing, error)
+	Stay(Nothing) (Nothing, error)
 	Commit(Nothing) (Nothing, error)
 	Uncommit(Nothing) (Nothing, error)
 	Hold(Hold) (HoldAnswer, error)
@@ -48,6 +49,7 @@ func OfHandover(node Handover) Handlers {
 		"measure":     handle(node.Measure),
 		"propose":     handle(node.Propose),
 		"renew":       handle(node.Renew),
+		"stay":        handle(node.Stay),
 		"commit":      handle(node.Commit),
 		"uncommit":    handle(node.Uncommit),
 		"hold":        handle(node.Hold),

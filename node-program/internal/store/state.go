@@ -26,6 +26,10 @@ type State struct {
 	Decision string
 	// Committed exists once flannel may be gone: the node stays on Cilium.
 	Committed string
+	// Uncommitted exists once a rollback has taken a commit back: Cilium's agent may have any values.
+	Uncommitted string
+	// Stays exists while the node stays on flannel although the ConfigMap names Cilium.
+	Stays string
 	// Running is the SHA-256 of the program that the keeper and the CNI plugin run.
 	Running string
 	// Tried has a line for each thing that was tried of Cilium's release, with its result.
@@ -70,6 +74,8 @@ func Under(root string) State {
 		Settings:    folder + "/settings",
 		Decision:    folder + "/decision",
 		Committed:   folder + "/committed",
+		Uncommitted: folder + "/uncommitted",
+		Stays:       folder + "/stays",
 		Running:     folder + "/running",
 		Tried:       folder + "/tried",
 		Carrier:     live + "/network",
@@ -154,6 +160,9 @@ func (state State) Decided() (requests.Network, error) {
 // A full disk gets it in place. Where even that needs space, as on btrfs, flannel is noted by emptying the file.
 func (state State) Decide(network requests.Network) error {
 	return state.Deciding.During(func() error {
+		if stays, err := Exists(state.Stays); stays && err == nil {
+			network = requests.Flannel
+		}
 		if known, err := state.Decided(); err == nil && known == network {
 			return nil
 		}
@@ -166,4 +175,13 @@ func (state State) Decide(network requests.Network) error {
 		}
 		return err
 	})
+}
+
+// Stay makes Decide note flannel, whatever it is told. The file is empty, so it fits on a full disk.
+func (state State) Stay() error {
+	return errs.InOrder(
+		func() error { return os.WriteFile(state.Stays, nil, 0o600) },
+		func() error { return Sync(state.Folder) },
+		func() error { return state.Decide(requests.Flannel) },
+	)
 }

@@ -91,6 +91,8 @@ export const requests = {
   /** Switches at `atMs`, for a lease of `forMs`. The request may come `earlyMs` before that moment, and `lateMs` after it. */
   propose: request(z.object({ network, atMs: ms, forMs: ms, earlyMs: ms, lateMs: ms }), z.object({ lateMs: ms })),
   renew: request(z.object({ network, forMs: ms }), nothing),
+  /** Keeps the node on flannel while the ConfigMap names Cilium, until the next switch to Cilium. */
+  stay: plain,
   commit: plain,
   uncommit: plain,
   /**

@@ -150,6 +150,12 @@ const scenarios: Record<string, Scenario> = {
     ['it is back, and says Cilium', api('cilium'), 'cilium'],
     ['it says flannel', api('flannel'), 'flannel'],
   ],
+  'an API that refuses the record of a rollback': [
+    ['it says Cilium', api('cilium'), 'cilium'],
+    ['the node is told to stay', request('stay'), 'flannel'],
+    ['a last renewal', runsOut(renew('flannel', shortMs)), 'flannel'],
+    ['a boot', boot, 'flannel'],
+  ],
   'a node that is cut off': [
     ['Cilium', propose('cilium', 0), 'cilium'],
     ['the cable is pulled', cable(false), 'cilium'],

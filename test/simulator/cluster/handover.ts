@@ -1,6 +1,6 @@
 /** The effects of node-program/ on a node: its keeper, its switch and its pods' endpoints. */
 import { createHash } from 'node:crypto'
-import { putFile, putLink } from './k3s.ts'
+import { putFile, putLink, waitingPlugin } from './k3s.ts'
 import { ensureRule, tableOf } from './netfilter.ts'
 import { replaceRoute, replaceRoutes } from './routes.ts'
 import { type ClusterState, type HandoverState, linkOf, type NodeState, type Sandbox } from './state.ts'
@@ -58,6 +58,16 @@ export function syncLeases(node: NodeState): void {
     putFile(node, `${leases}/${ip}`, `${id}\r\neth0`)
     putFile(node, `/var/lib/cni/flannel/${id}`, '{}')
   }
+}
+
+export function backToTrial(node: NodeState, handover: HandoverState): void {
+  makeBridge(node)
+  syncLeases(node)
+  const ofPods = runningSandboxes(node).map(({ lxc }) => lxc)
+  for (const link of node.links) if (ofPods.includes(link.name)) link.master = 'cni0'
+  delete node.files[waitingPlugin]
+  handover.committed = false
+  handover.uncommitted = true
 }
 
 /** Makes the switches whose moment has come. A pod without an endpoint stays on the bridge. */

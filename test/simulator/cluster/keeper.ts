@@ -1,22 +1,41 @@
 /** cni-migrate-handover.service: node-program/internal/handover. Its seconds don't depend on the world's pace. */
 import { admittedLabel, hasLabels } from '../../../src/cluster/cilium/labels.ts'
+import type { Network } from '../../../src/cluster/in-place/facts.ts'
 import { joinerKey } from '../../../src/cluster/in-place/joiner-taint.ts'
-import { converge, makeBridge, markHost } from './handover.ts'
+import { backToTrial, converge, makeBridge, markHost } from './handover.ts'
 import { putLink } from './k3s.ts'
+import { syncPolicies } from './kube-router.ts'
+import { chainOf, tableOf } from './netfilter.ts'
 import { apiServers, schedule } from './schedule.ts'
 import { type ClusterState, type HandoverState, isReached, kubeletLives, type NodeState } from './state.ts'
 
 const everyMs = 1_000
 const name = 'kube-system/cni-migrate-handover'
 
-/** Reads the decision as the kubelet, through the node's own K3s. False: it can't. */
-export function askCluster(state: ClusterState, node: NodeState, handover: HandoverState): boolean {
+/** Reads the ConfigMap as the kubelet, through the node's own K3s. null: it can't. */
+function readDecision(state: ClusterState, node: NodeState): { network: Network; uncommit?: string } | null {
   const mayRead = state.objects[`Role ${name}`] !== undefined && state.objects[`RoleBinding ${name}`] !== undefined
-  if (!mayRead || !kubeletLives(node) || !isReached(node) || apiServers(state).length === 0) return false
-  const { network } = Object(state.objects[`ConfigMap ${name}`]?.data)
-  if (network !== 'flannel' && network !== 'cilium') return false
-  handover.decision = network
-  return true
+  if (!mayRead || !kubeletLives(node) || !isReached(node) || apiServers(state).length === 0) return null
+  const data = Object(state.objects[`ConfigMap ${name}`]?.data)
+  return data.network === 'flannel' || data.network === 'cilium' ? data : null
+}
+
+export function askCluster(state: ClusterState, node: NodeState, handover: HandoverState): Network | null {
+  const { network = null } = readDecision(state, node) ?? {}
+  if (network !== null) handover.decision = handover.stays ? 'flannel' : network
+  return network
+}
+
+/** handover/way_back.go */
+function followRollback(state: ClusterState, node: NodeState, handover: HandoverState): void {
+  const { network, uncommit } = readDecision(state, node) ?? {}
+  if (network !== 'flannel' || uncommit !== 'true') return
+  syncPolicies(state, node)
+  const hasKubeRouter = chainOf(tableOf(node, 'filter'), 'FORWARD')?.rules.some((rule) =>
+    rule.includes('KUBE-ROUTER-FORWARD'),
+  )
+  const hasFlannel = node.runs?.flannel && node.links.some((link) => link.name === 'flannel.1')
+  if (hasFlannel && hasKubeRouter) backToTrial(node, handover)
 }
 
 export const wakeForSwitch = (state: ClusterState, node: NodeState, atMs: number): void =>
@@ -37,6 +56,7 @@ function taintJoiners(state: ClusterState, server: NodeState): void {
 export function keep(state: ClusterState, node: NodeState): void {
   const { handover } = node
   if (!handover || !node.powered) return
+  if (handover.committed) followRollback(state, node, handover)
   if (!handover.committed) askCluster(state, node, handover)
   if (node.role === 'server') taintJoiners(state, node)
   const atMs = converge(state, node, handover)

@@ -181,8 +181,11 @@ export interface HandoverState {
   routes: Record<Network, string>
   decision: Network
   committed: boolean
+  uncommitted?: true
   /** This and what follows is gone after a power-off. */
   network: Network | null
+  /** It does not follow the ConfigMap to Cilium. */
+  stays?: true
   proposal: { network: Network; untilMs: number } | null
   /** Those that wait for their moment, soonest first. */
   switches: { network: Network; atMs: number }[]

@@ -2,7 +2,7 @@
 import { programDigests } from '../../../src/access/program/builds.ts'
 import { routeText } from '../../../src/cluster/in-place/layout.ts'
 import { type Answer, type Given, type RequestName, requests } from '../../../src/cluster/in-place/requests.ts'
-import { adopt, hostMark, makeBridge, markHost, release, runningSandboxes, syncLeases } from '../cluster/handover.ts'
+import { adopt, backToTrial, hostMark, markHost, release, runningSandboxes } from '../cluster/handover.ts'
 import { adoptingConflist, putFile, removeLink, waitingPlugin } from '../cluster/k3s.ts'
 import { askCluster, startKeeper, wakeForSwitch } from '../cluster/keeper.ts'
 import { chainOf, tableOf } from '../cluster/netfilter.ts'
@@ -67,7 +67,7 @@ const standDown: Command<'stand-down'> = (_state, node, { network, pluginFolder,
   delete node.files[waitingPlugin]
   if (network === 'flannel') {
     for (const link of ['cilium_host', 'cilium_net']) removeLink(node, link)
-    if (node.handover && !replaceRoutes(node, batch(routes))) return noDevice
+    if (node.handover && routes.length > 0 && !replaceRoutes(node, batch(routes))) return noDevice
   }
   node.routes = node.routes.filter((route) => !route.includes(' proto 197 '))
   const chain = chainOf(tableOf(node, 'mangle'), 'POSTROUTING')
@@ -135,7 +135,7 @@ const propose: Locked<'propose'> = (state, node, handover, given, lockedMs) => {
   return answer({ lateMs: 100 }, atMs - lockedMs + 100)
 }
 
-const renew: Locked<'renew'> = (_state, node, handover, { network, forMs }, lockedMs) => {
+const renew: Locked<'renew'> = (_state, _node, handover, { network, forMs }, lockedMs) => {
   if ((handover.switches.at(-1) ?? handover).network !== network) return failed('the node has switched back by itself')
   handover.proposal = { network, untilMs: lockedMs + forMs }
   return answer({})
@@ -149,6 +149,7 @@ const commit: Request<'commit'> = (_state, node, handover) => {
   putFile(node, waitingPlugin, 'the program', 0o700)
   if (handover.network !== 'cilium') return failed('flannel carries the pods of this node')
   handover.committed = true
+  delete handover.uncommitted
   return answer({})
 }
 
@@ -156,11 +157,7 @@ const uncommit: Command<'uncommit'> = (_state, node) => {
   if (node.handover?.committed && !has(node, 'flannel.1')) return failed('flannel.1 does not exist yet')
   delete node.files[waitingPlugin]
   if (!node.handover?.committed) return answer({})
-  makeBridge(node)
-  syncLeases(node)
-  const ofPods = runningSandboxes(node).map(({ lxc }) => lxc)
-  for (const link of node.links) if (ofPods.includes(link.name)) link.master = 'cni0'
-  node.handover.committed = false
+  backToTrial(node, node.handover)
   return answer({}, 200)
 }
 
@@ -186,9 +183,15 @@ const commands: { [Name in Exclude<RequestName, 'look'>]: Command<Name> } = {
     restartKeeper(state, node)
     return answer({}, 200)
   }),
-  ask: request((state, node, handover) =>
-    askCluster(state, node, handover) ? answer({ network: handover.decision }) : failed('connection refused'),
-  ),
+  ask: request((state, node, handover) => {
+    if (handover.network === 'cilium') delete handover.stays
+    const network = askCluster(state, node, handover)
+    return network ? answer({ network }) : failed('connection refused')
+  }),
+  stay: request((_state, _node, handover) => {
+    Object.assign(handover, { stays: true, decision: 'flannel' })
+    return answer({})
+  }),
   'plug-in': request(plugIn),
   adopt: request(adoptAll),
   release: releaseAll,
@@ -249,6 +252,7 @@ export const handoverSections: SectionsOf = (state, node) => {
     `network ${handover.network ?? ''}`,
     `decision ${handover.decision}`,
     ...(handover.committed ? ['committed'] : []),
+    ...(handover.uncommitted ? ['uncommitted'] : []),
     ...(files[adoptingConflist] ? ['plugin'] : []),
     ...links.filter(({ master }) => master === 'cni0').map(({ name }) => `bridged ${name}`),
     ...(files[`${folder}/tried`]?.text.split('\n') ?? []).map((line) => `tried ${line}`),
