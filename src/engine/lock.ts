@@ -242,21 +242,31 @@ class Locks implements HeldLocks {
 
   async #take(place: LockPlace, mayBeUnreachable: boolean): Promise<void> {
     const holder = await acquire(place, this.#options.owner, mayBeUnreachable)
-    if (holder === 'unreachable') return void this.#skipped.add(place)
-    if (holder !== 'taken') await this.#replace(holder, place, mayBeUnreachable)
+    const isTaken =
+      holder === 'taken' || (holder !== 'unreachable' && (await this.#replace(holder, place, mayBeUnreachable)))
+    if (!isTaken) return void this.#skipped.add(place)
     this.#taken.add(place)
     faultPoint('lock.taken', place.name)
   }
 
-  /** Replaces a lock that an ended process has left, or that the operator breaks. @throws BlockedError for any other */
-  async #replace(holder: LockOwner, place: LockPlace, mayBeUnreachable: boolean): Promise<void> {
+  /**
+   * Replaces a lock that an ended process has left, or that the operator breaks.
+   * @returns false when a place that the run can do without refuses to give it up, as an API whose admission is broken
+   * @throws BlockedError for any other lock
+   */
+  async #replace(holder: LockOwner, place: LockPlace, mayBeUnreachable: boolean): Promise<boolean> {
     const options = this.#options
     const isOwnRun = holder.runId === options.owner.runId
     const isLeft = (isOwnRun || options.endedRuns.has(holder.runId)) && !options.mayBeAlive(holder)
     // Processes that took over from each other leave locks of one run with several nonces.
     const isBroken = holder.nonce === options.breakNonce || this.#brokenRuns.has(holder.runId)
     if (!isLeft && !isBroken) throw heldBy(holder, place, options)
-    await place.release(holder.nonce)
+    try {
+      await place.release(holder.nonce)
+    } catch (error) {
+      if (mayBeUnreachable) return false
+      throw error
+    }
     const again = await acquire(place, options.owner, mayBeUnreachable)
     if (again !== 'taken') throw heldBy(again === 'unreachable' ? holder : again, place, options)
     if (isOwnRun) {
@@ -267,6 +277,7 @@ class Locks implements HeldLocks {
       this.broke = holder
       this.#brokenRuns.add(holder.runId)
     }
+    return true
   }
 
   /** The reverse of `takeAll`, so that the first node is held until the others are free. */

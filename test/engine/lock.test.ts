@@ -130,6 +130,14 @@ test('a place that does not answer is an error, unless it may be unreachable', a
   expect(held).toMatchObject({ places: ['local'], unasked: ['lease'] })
 })
 
+test('a run goes on when the API refuses to delete the Lease of its earlier process', async () => {
+  const refusing = { mayBeUnreachable: true, release: () => Promise.reject(new Error('denied by a webhook')) }
+  const lease = Object.assign(new MemoryLock('lease'), refusing)
+  lease.holder = owner({ nonce: 'old' })
+  const held = await takeLocks({ places: [new MemoryLock('local'), lease], owner: owner(), ...gone })
+  expect(held).toMatchObject({ places: ['local'], unasked: ['lease'] })
+})
+
 test('a lock that an earlier process of the run left at an unreachable place is released at the end', async () => {
   const left = (runId: string) => {
     const lease = Object.assign(new MemoryLock('lease'), { mayBeUnreachable: true })

@@ -13,7 +13,12 @@ prepare() {
   new=$(mktemp -d "$1") || return
   printf %s "$owner" > "$new/owner" || { rm -rf -- "$new"; return 1; }
 }
-mkdir -p "$folder"
+if ! why=$(LC_ALL=C mkdir -p "$folder" 2>&1); then
+  # Nobody can lock a node whose disk has no room for the folder. The other places keep a second operator out.
+  case $why in *'No space left'*) echo taken; exit 0 ;; esac
+  echo "$why" >&2
+  exit 1
+fi
 if prepare "$folder/.lock.XXXXXX"; then
   sync -d -- "$new/owner" 2>/dev/null || sync
   place() { mv -T -- "$new" "$folder/lock"; }

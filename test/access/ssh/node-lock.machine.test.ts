@@ -89,6 +89,13 @@ describe('on a full disk', () => {
     expect(await lock().acquire(owner('c'))).toEqual(owner('b'))
   })
 
+  test('a node that has no room even for the folder keeps no rollback out', async () => {
+    execFileSync('mount', ['-o', 'remount,nr_inodes=1', node.varLib])
+    expect(await lock().acquire(owner('a'))).toBe('taken')
+    await lock().release('a')
+    expect(readdirSync(node.varLib)).toEqual([])
+  })
+
   test('a boot frees the lock', async () => {
     fill()
     await lock().acquire(owner('a'))

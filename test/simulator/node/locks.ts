@@ -2,8 +2,9 @@ import { type Handler, noSpace, said } from './answer.ts'
 import { mkdirs, removeEmpty } from './files.ts'
 
 const takeLock: Handler = (_state, node, { args: [folder = '', owner = ''] }) => {
-  // A full disk gets a link to /run, if it has the folder for that.
-  if (node.diskFull && (node.runFull || !node.files[folder])) return noSpace
+  if (node.diskFull && !node.files[folder]) return said('taken\n')
+  // With the folder, a full disk gets a link to /run.
+  if (node.diskFull && node.runFull) return noSpace
   const held = node.files[`${folder}/lock/owner`]
   if (held) return said(held.text)
   mkdirs(node, `${folder}/lock`)
