@@ -27,7 +27,8 @@ export interface RunEnd {
 export function runEndText(end: RunEnd, width: number): string {
   const state = foldState(end.journal)
   const next = nextLines(state, width).join('\n')
-  return `\n${interruptedLines(end, width).join('\n')}\n${podWaitText(end.journal)}${toDoText(state, width)}${handOverText(end.plan, state, width)}${next}\n`
+  const toDos = toDoText(state, width, endsWithRollback(end.journal) ? beginningOf(end.journal) : undefined)
+  return `\n${interruptedLines(end, width).join('\n')}\n${podWaitText(end.journal)}${toDos}${handOverText(end.plan, state, width)}${next}\n`
 }
 
 function podWaitText(journal: readonly JournalEntry[]): string {
@@ -57,13 +58,16 @@ function nextCommands(state: RunState): string {
     : 'migrate report (all details)'
 }
 
+const isEnd = ({ kind }: JournalEntry): boolean => kind === 'run-finished' || kind === 'rollback-finished'
+
+const endsWithRollback = (journal: readonly JournalEntry[]): boolean =>
+  journal.findLast(isEnd)?.kind === 'rollback-finished'
+
 /** When what has just ended began. A rollback does not repeat the outages of its run. */
 function beginningOf(journal: readonly JournalEntry[]): number {
-  const isEnd = ({ kind }: JournalEntry) => kind === 'run-finished' || kind === 'rollback-finished'
   const last = journal.findLastIndex(isEnd)
   const own = journal.slice(journal.slice(0, Math.max(0, last)).findLastIndex(isEnd) + 1)
-  const isRollback = journal[last]?.kind === 'rollback-finished'
-  const first = isRollback ? own.find(({ kind }) => kind === 'rollback-started') : own[0]
+  const first = endsWithRollback(journal) ? own.find(({ kind }) => kind === 'rollback-started') : own[0]
   return first === undefined ? 0 : Date.parse(first.time)
 }
 

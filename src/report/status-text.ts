@@ -112,9 +112,18 @@ function lockLines({ owner, mayBeAlive }: HeldLock, runs: readonly RunSummary[],
   return paragraph(visible(`${text}${mayBeAlive ? '' : ended}`), width, '', '  ')
 }
 
-/** What a finished run leaves the operator to do. Nothing after a rollback, which took the reason away. */
-export function toDoText({ notes, finished }: Pick<RunState, 'notes' | 'finished'>, width: number): string {
-  const open = finished === 'done' ? notes.filter(({ key }) => key.startsWith(toDo)) : []
+/**
+ * What a finished run or a rollback leaves the operator to do. A rollback has taken the reason for the run's own notes away.
+ * @param rollbackSinceMs when the rollback began, if one has just ended
+ */
+export function toDoText(
+  { notes, finished }: Pick<RunState, 'notes' | 'finished'>,
+  width: number,
+  rollbackSinceMs = Number.POSITIVE_INFINITY,
+): string {
+  const open = notes.filter(
+    ({ key, time }) => key.startsWith(toDo) && (finished === 'done' || Date.parse(time) >= rollbackSinceMs),
+  )
   const lines = open.flatMap(({ message }) => paragraph(visible(message), width, '  ', '    '))
   return open.length === 0 ? '' : `Left for you to do:\n${lines.join('\n')}\n`
 }

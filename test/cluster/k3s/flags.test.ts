@@ -244,4 +244,8 @@ it('for an argument, pre-flight warns and a finished run ends with the words for
     /^Left for you to do:\n {2}s1: .*k3s\.service.*: --flannel-backend=none\n$/,
   )
   expect(toDoText({ notes, finished: 'rolled-back' }, 400)).toBe('')
+  const at = (time: string) => ({ notes: notes.map((one) => ({ ...one, time })), finished: 'rolled-back' as const })
+  const rollbackSinceMs = Date.parse('2026-01-02')
+  expect(toDoText(at('2026-01-01'), 400, rollbackSinceMs)).toBe('')
+  expect(toDoText(at('2026-01-03'), 400, rollbackSinceMs)).toContain('Left for you to do')
 })
