@@ -5,17 +5,26 @@
  * K3s is stopped in between: flannel can't start while Cilium's tunnel holds its port, and programs
  * that Cilium left would still translate Services to pods that are gone.
  */
-import { defineRunbook, phase } from '../src/library/authoring.ts'
-import { builtin, isDone } from '../src/library/steps.ts'
+import { defineRunbook, phase, type RunbookContext, type Step } from '../src/library/authoring.ts'
+import { builtin, isDone, standingOf } from '../src/library/steps.ts'
 import { evidenceBefore, quiet, safety, startWithFlannel, stopForFlannel, verification } from './shared.ts'
 
 const goal = 'flannel'
 
+/** A rollback of a finished move that has failed leaves the cluster in the commit. */
+const ifInCommit = ({ facts }: RunbookContext, step: Step): Step => (standingOf(facts).state === 'commit' ? step : [])
+const restOfMove = [
+  builtin['decision-gone'](),
+  builtin['admission-ends'](),
+  builtin['flows-unwatched'](),
+  builtin['origin-gone'](),
+]
+
 export const ciliumToFlannel = defineRunbook({
   name: 'cilium-to-flannel',
   description: 'Move the whole cluster from Cilium to flannel and kube-router, also if migrate did not install Cilium',
-  startsFrom: ['flannel', 'restarting', 'cilium', 'both', 'neither'],
-  phases: () => [
+  startsFrom: ['flannel', 'commit', 'restarting', 'cilium', 'both', 'neither'],
+  phases: (context) => [
     phase('checks', 'Checks', [
       builtin['inventory-complete']({ goal }),
       builtin['control-plane-whole']({ goal }),
@@ -30,11 +39,12 @@ export const ciliumToFlannel = defineRunbook({
     quiet,
     phase('uninstall', 'Uninstall Cilium', [builtin['cilium-uninstalled']()]),
     ...stopForFlannel,
-    phase('clean', 'Clean', [builtin['cilium-leftovers']()]),
+    phase('clean', 'Clean', [ifInCommit(context, builtin['keeper-removed']()), builtin['cilium-leftovers']()]),
     startWithFlannel,
     phase('pods', 'Move the pods', [builtin.pods({ to: 'flannel' }), builtin['services-served']()]),
     phase('validate', 'Validate', [
       builtin['pods-on-flannel'](),
+      ifInCommit(context, restOfMove),
       builtin.unquiet(),
       verification({ ifOpened: 'warns' }),
     ]),

@@ -2,7 +2,8 @@
  * Moves running pods from flannel and kube-router to Cilium. No pod restarts, no address changes, and policies are enforced
  * in every moment. Up to `trial`, K3s is not touched and a rollback switches back in seconds.
  *
- * From top to bottom, the list is the run. From bottom to top, it is the rollback, which also runs each `onRollback` that it passes.
+ * From top to bottom, the list is the run. A rollback goes from bottom to top, and runs each `onRollback` that it passes. It brings the
+ * pods back first, and goes on past what is broken: src/cluster/way-back/legs.ts.
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'
 import { builtin, onRollback } from '../src/library/steps.ts'
@@ -21,6 +22,7 @@ export const inPlace = [
     builtin.keeper(),
     onRollback['cilium-way-back'](),
     builtin.canary(),
+    onRollback['cilium-stop-way-back'](),
     builtin['cilium-beside'](),
     builtin['canary-healthy'](),
     builtin['cilium-on-the-rest'](),
@@ -36,6 +38,7 @@ export const inPlace = [
     builtin['flows-hold'](),
     builtin['trial-holds'](),
     builtin.commit(),
+    onRollback['commit-way-back'](),
     builtin['fresh-etcd-snapshot'](),
     builtin['fresh-sqlite-backup'](),
     builtin['measure-commit'](),

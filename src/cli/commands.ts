@@ -176,7 +176,7 @@ function rollbackCommand(): Command {
     .description('undo what the last run changed: everything, or back to a checkpoint')
     .option('--to <step>', 'undo only the steps after this checkpoint. migrate status lists the checkpoints')
     .action(async (flags, self) => (await import('./rollback.ts')).rollBack(flags, self))
-  return withExamples(withDriveOptions(command, 'do not ask before it begins'), {
+  return withExamples(withDriveOptions(command, 'do not ask, and go on without what is broken'), {
     'migrate rollback': 'show what will be undone, ask, then undo everything',
     'migrate rollback --to canary': 'undo only what was done after the step "canary"',
   })

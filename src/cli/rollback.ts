@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { inOrder } from '../cluster/way-back/legs.ts'
 import { StoppedError } from '../engine/operator.ts'
 import type { RollbackStep } from '../engine/rollback.ts'
 import { confirmsRollback } from '../report/prompts.ts'
@@ -23,18 +24,18 @@ export async function rollBack(given: RollbackFlags, self: Command): Promise<voi
   const job = await rollbackJob(await openForRollback(options.inventoryFile, options.stateDir, person), person, given)
   const flags = await confirmTakeOver(job, options, given)
   const { run, plan, state, steps } = job
-  const preview = { runId: run.runId, plan, state, steps, to: flags.to ?? null }
+  const preview = { runId: run.runId, plan, state, steps, to: flags.to ?? null, kept: job.to }
   const work: Job['work'] = async (context, person) => {
     // A switch back waits for no node. The rollback checks the cluster in any case, once it has the locks.
     const isRead = !options.json && !beginsWithSwitch(state)
     const undone = steps.flatMap(({ intents }) => intents)
     const findings = (isRead && (await context.checkRollback?.(state, undone, null))) || []
     if (!options.json) process.stdout.write(rollbackText({ ...preview, findings }, options.terminal))
-    if (!flags.yes) await confirm(steps)
+    // One question for the whole rollback: between two steps there is no good place to stop.
+    if (!flags.yes) await confirm(inOrder(plan, steps, job.to))
     return await job.work(context, person)
   }
-  // One question for the whole rollback: between two steps there is no good place to stop.
-  await drive({ ...job, work }, options, { ...flags, yes: true })
+  await drive({ ...job, work }, options, flags)
 }
 
 async function confirm({ length }: readonly RollbackStep[]): Promise<void> {

@@ -50,8 +50,12 @@ export interface TaskContext {
   note(key: string, message: string): Promise<void>
   /** The task is part of a rollback. */
   readonly isRollback?: true
-  /** Only in a rollback that goes on while nodes are down: these nodes. Nothing may be sent to them. */
+  /** Only in a rollback that goes on without some nodes: these nodes. Nothing may be sent to them. */
   readonly down?: readonly Target[]
+  /** Only in a rollback that can go on without this task: how long each of its waits may last. Progress extends it: patience.ts. */
+  readonly patienceMs?: number
+  /** Only in a rollback: it goes on without this node, as if it were down. */
+  leaveBehind?(node: Target, why: string): void
   /** The tasks that run at the same time. They all get the same object. Absent outside a step's own changes. */
   readonly wave?: RunningWave
 }

@@ -23,6 +23,8 @@ export interface Operator {
    * Asked when the change that `target` needs now differs from the plan. `accept`: make the change that it needs now.
    */
   drift(step: PlannedStep, target: Target, moved: readonly Difference[]): Promise<'accept' | 'stop'>
+  /** Asked once in a rollback, when it must do without something. `cost` says what follows. Absent: it goes on. */
+  goOnWithout?(cost: string): Promise<boolean>
 }
 
 /** How the operator ends a run early. */

@@ -20,6 +20,7 @@ import { nextCommandText, rollbackTowards } from './next-commands.ts'
 import { type Emit, type Interrupts, type Operator, StoppedError } from './operator.ts'
 import { stepsById } from './planner.ts'
 import { followState, hasNoChanges, type IntentState, notUndone, type RunState, takenOverKey } from './state.ts'
+import type { Leg } from './way-back.ts'
 
 /** The facts that record steps save in the run's folder. */
 export interface RecordFiles {
@@ -62,6 +63,8 @@ export interface RunContext<Facts, World> {
     undone: readonly IntentState[],
     down: readonly Target[] | null,
   ): Promise<readonly Finding[]>
+  /** The legs of a rollback that undoes these steps, the last one first. null: that is its order, and a failure ends it. */
+  wayBack?(plan: Plan, steps: readonly { stepId: string }[], to: string | null): readonly Leg[] | null
   /** What stops the way forward at once, whichever step has read these facts. */
   obstacle?(facts: Facts, state: RunState): Promise<BlockedError | null>
   /** The time so far that counts against no task's limit. It only grows. */

@@ -8,20 +8,26 @@ type Paced<Facts, World> = Pick<ChangeStep<Facts, World>, 'id' | 'title' | 'orde
   waves?: Waves<Facts, World> | undefined
 }
 
+interface InRollback {
+  /** What continues it. */
+  nextCommand: string
+  /** The nodes that it goes on without, by now. */
+  down(): readonly Target[]
+}
+
 /**
  * The targets that go together, in turn: as the step's waves choose them, or else all at once or one by one. The caller ends a
  * wave before it asks for the next.
- * @param nextCommand what continues a rollback
  */
 export async function* wavesOf<Facts, World>(
   session: Session<Facts, World>,
   step: Paced<Facts, World>,
   start: WaveProgress,
-  nextCommand?: string,
+  rollback?: InRollback,
 ): AsyncGenerator<RunningWave> {
   for (let progress = start; progress.left.length > 0; ) {
     const { left } = progress
-    const chosen = step.waves && (await choose(session, step, step.waves, progress, nextCommand))
+    const chosen = step.waves && (await choose(session, step, step.waves, progress, rollback))
     const targets = chosen ?? (step.order === 'parallel' ? left : left.slice(0, 1))
     progress = afterWave(progress, targets)
     if (chosen) session.context.emit({ kind: 'wave-started', stepId: step.id, targets, left: progress.left.length })
@@ -43,13 +49,15 @@ async function choose<Facts, World>(
   { id: stepId, title, timeoutMs }: Paced<Facts, World>,
   waves: Waves<Facts, World>,
   progress: WaveProgress,
-  nextCommand = nextCommandText(session.state()),
+  rollback: InRollback | undefined,
 ): Promise<readonly Target[]> {
+  const nextCommand = rollback?.nextCommand ?? nextCommandText(session.state())
+  const down = rollback?.down() ?? []
   const { world, interrupts } = session.context
   // What the wait says stands with the first target that waits.
   const [target = ''] = progress.left
   let chosen: readonly Target[] = []
-  const trouble = await runTask(session, { stepId, target, timeoutMs }, async (task) => {
+  const trouble = await runTask(session, { stepId, target, timeoutMs, down }, async (task) => {
     // No task is running, so the first Ctrl-C ends the wait at once.
     const signal = AbortSignal.any([task.signal, interrupts.stop])
     signal.throwIfAborted()

@@ -32,6 +32,7 @@ import { stageSteps } from '../cluster/stages/steps.ts'
 import type { Declaration, PlanningContext, RollbackBody, StepBody, StepTable, Wave } from '../cluster/steps/declare.ts'
 import { isDone as areDone, type Change, type Gate, type Recording } from '../cluster/steps/step.ts'
 import { originSteps } from '../cluster/take-over/steps.ts'
+import { wayBackSteps } from '../cluster/way-back/steps.ts'
 import { writeChecks } from '../cluster/writes/steps.ts'
 import { trafficWayBackSteps } from '../evidence/diagnosis/traffic-way-back.ts'
 import { verificationSteps } from '../evidence/diagnosis/verification.ts'
@@ -61,6 +62,7 @@ export const tables = [
   waveSteps,
   handoverSteps,
   originSteps,
+  wayBackSteps,
   kubeRouterSteps,
   flannelSteps,
   verificationSteps,

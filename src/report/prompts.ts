@@ -46,6 +46,7 @@ export function guidedOperator(options: {
   return {
     confirm: async (step, info) => (agreed.includes(step.stepId) ? 'go' : await paused(() => askStep(step, info))),
     drift: (step, target, moved) => paused(() => askDrift(step, target, moved)),
+    goOnWithout: (cost) => paused(() => askWithout(cost)),
   }
 
   async function askStep(step: PlannedStep, info: StepInfo): Promise<StepAnswer> {
@@ -68,6 +69,15 @@ export function guidedOperator(options: {
       if (answer !== 'diff') return answer ?? 'stop'
       write(`\n${stepText(plan, step, { ...text, maxDiffLines: Number.POSITIVE_INFINITY }).join('\n')}\n\n`)
     }
+  }
+
+  async function askWithout(cost: string): Promise<boolean> {
+    write(`\n${paragraph(visible(cost), text.width, '', '').join('\n')}\n`)
+    const answer = await ask.select('Go on with the rollback?', [
+      { value: 'go', name: 'Yes, and do not ask again' },
+      { value: 'stop', name: 'No, stop here. Repair it, then repeat the rollback' },
+    ])
+    return answer === 'go'
   }
 
   async function askDrift(step: PlannedStep, target: Target, moved: readonly Difference[]): Promise<'accept' | 'stop'> {

@@ -2,6 +2,7 @@ import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { restsInTrial } from '../cluster/in-place/checkpoints.ts'
+import { inOrder } from '../cluster/way-back/legs.ts'
 import type { Finding, Plan } from '../engine/model.ts'
 import type { RollbackStep } from '../engine/rollback.ts'
 import type { RunState } from '../engine/state.ts'
@@ -15,14 +16,17 @@ interface Rollback {
   plan: Plan
   state: RunState
   steps: readonly RollbackStep[]
+  /** As the person has named it. */
   to: string | null
+  /** The id of that checkpoint's step, if it is another. */
+  kept?: string | null
   /** Of its pre-flight. */
   findings?: readonly Finding[]
 }
 
 /** What a rollback interrupts and leaves unprotected, then what it will undo, in its order. */
 export function rollbackText(
-  { runId, plan, state, steps, to, findings = [] }: Rollback,
+  { runId, plan, state, steps, to, kept = to, findings = [] }: Rollback,
   { colour, width }: TextOptions,
 ): string {
   const title = visible(`Rollback of run ${runId}${to === null ? '' : ` to ${to}`}`)
@@ -32,7 +36,7 @@ export function rollbackText(
     name,
     { text: visible(text), style: colours.yellow },
   ])
-  const undone = steps.flatMap(({ stepId, intents }) => {
+  const undone = inOrder(plan, steps, kept).flatMap(({ stepId, intents }) => {
     const undo = plan.steps.find((step) => step.stepId === stepId)?.undo
     const targets = [...new Set(intents.map(({ target }) => target))].join(' ')
     const text = visible(`${stepId} on ${targets}: ${undo === undefined ? '' : undoText(undo)}`)

@@ -150,7 +150,7 @@ export async function rollbackJob(
   inventory: OpenedInventory,
   person: Person,
   { runbook, to }: { runbook?: string | undefined; to?: string | undefined },
-): Promise<Job & { state: RunState; steps: readonly RollbackStep[] }> {
+): Promise<Job & { state: RunState; steps: readonly RollbackStep[]; to: string | null }> {
   const store = await storeOf(inventory)
   const none = new InputError(`${inventory.cluster.name} has no run in ${store.root} that can be rolled back`, {
     next: 'To see all runs: migrate status',
@@ -170,7 +170,7 @@ export async function rollbackJob(
     await begin(() => rollback(context, kept))
     return 'rolled-back'
   }
-  return { ...job, steps, work }
+  return { ...job, steps, to: kept, work }
 }
 
 /** Connects, works, and closes everything, also after an error. Throws as the engine's `execute`. */

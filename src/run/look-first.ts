@@ -4,7 +4,13 @@ import { BlockedError, FailedError } from '../base/errors.ts'
 import { within } from '../base/within.ts'
 import { type ClusterState, standingFamilies, standingOf } from '../cluster/cilium/standing.ts'
 import { standingText } from '../cluster/cilium/standing-checks.ts'
-import { flagsSetBy, type RunChange, undoRemovesCilium, writesRelease } from '../cluster/drift/changes.ts'
+import {
+  flagsSetBy,
+  type RunChange,
+  undoRemovesCilium,
+  undoWritesValues,
+  writesRelease,
+} from '../cluster/drift/changes.ts'
 import { needsLook, releaseStillOurs, rollbackFits } from '../cluster/drift/checks.ts'
 import { type KnownRun, valuesChangedSince } from '../cluster/drift/release.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
@@ -174,7 +180,10 @@ export async function checkRollback(
   intents: readonly IntentState[],
   down: readonly string[] | null,
 ): Promise<Finding[]> {
-  const undone = changesOf(run.plan, intents)
+  const all = changesOf(run.plan, intents)
+  // Once flannel carries the pods, a rollback that removes Cilium writes no values any more.
+  const isRemoving = all.some(undoRemovesCilium) && state.steps.has('switch') && !isInForce(state, 'switch')
+  const undone = isRemoving ? all.filter((one) => !undoWritesValues(one)) : all
   const findings = await rollbackFindings(run, state, undone, down)
   const isLate = state.finished !== null && undone.some(undoRemovesCilium)
   const next = [

@@ -10,6 +10,7 @@ import { clusterFamilies, nodeFamilies } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { talkingPairs } from '../cluster/flows/talking.ts'
 import { guardMsOf, networkGuards } from '../cluster/guard/network-guards.ts'
+import { clusterPace } from '../cluster/host/pace.ts'
 import { choosePairs } from '../cluster/probes/choose-pairs.ts'
 import { readDatagrams } from '../cluster/probes/datagrams.ts'
 import { readDoors } from '../cluster/probes/doors.ts'
@@ -21,6 +22,7 @@ import { measure } from '../cluster/probes/reachability.ts'
 import { followed } from '../cluster/probes/successors.ts'
 import { readTrafficPaths } from '../cluster/probes/traffic-paths.ts'
 import type { OutageProbe, World } from '../cluster/steps/world.ts'
+import { wayBackOf } from '../cluster/way-back/legs.ts'
 import { tryWrites } from '../cluster/writes/facts.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
@@ -189,6 +191,7 @@ export function openRun(parts: RunParts): Context {
     // On a thin line that takes minutes, in whichever task needs the program first.
     excusedMs: () => nodes.programSendingMs?.() ?? 0,
     checkRollback: (...given) => checkRollback(run, ...given),
+    wayBack: (...given) => wayBackOf(...given, clusterPace(parts.initialFacts)),
     ...(isInPlace(parts.plan) && {
       canBeTakenOver: isUnderWay,
       obstacle: newcomerLookout(cluster),

@@ -6,7 +6,7 @@
 import { runbooks } from '../../runbooks/runbooks.ts'
 import { toolVersion } from '../base/version.ts'
 import { admittedLabel, hasLabels, labelsOf } from '../cluster/cilium/labels.ts'
-import { hasLastValues } from '../cluster/cilium/standing.ts'
+import { hasLastValues, keepsLastValues } from '../cluster/cilium/standing.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import type { Flows } from '../cluster/flows/facts.ts'
 import { podsAdoptable } from '../cluster/in-place/checks.ts'
@@ -98,7 +98,8 @@ export async function planTakeOver(
   const { version = written.cilium.version, repo, packed } = await readInstalledChart(cluster.kube, move.facts)
   const source = packed ? chartOfBytes(chartPath, packed) : repo ? { repo } : written.cilium.chart
   const roles = rolesOf(written, move.facts)
-  const release = move.isSecondMove ? null : chart && { chart, source, version, isLast: hasLastValues(move.facts) }
+  const isLast = hasLastValues(move.facts) || keepsLastValues(move.facts)
+  const release = move.isSecondMove ? null : chart && { chart, source, version, isLast }
   const installed =
     release && installedSettings(asFound(written, roles, source), facts, release, move.newNodes.length > 0)
   const found = { ...roles, ...(installed && { installed }) }

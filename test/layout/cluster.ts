@@ -5,6 +5,7 @@ const work = {
   collect: ['writes', 'recovery', 'flows', 'in-place', 'probes', 'load-balancer', 'guard'],
   writes: ['gentle-restart', 'in-place', 'release'],
   recovery: ['in-place', 'pod-restart', 'probes', 'release', 'guard'],
+  'way-back': ['in-place', 'release', 'guard'],
   drift: ['stages', 'release'],
   'take-over': ['stages', 'cleanup'],
   install: ['stages', 'preflight', 'gentle-restart', 'in-place', 'waves', 'pod-restart', 'release', 'cleanup'],

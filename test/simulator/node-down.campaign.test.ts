@@ -11,6 +11,7 @@ import { killAt, networksOf, settle, walk } from './in-place.ts'
 import { type Alter, play, runState, unaltered } from './play.ts'
 import { brokenPromises } from './promises/all.ts'
 import { isLocking } from './promises/promise.ts'
+import { carriersOf } from './sick/new-pods.ts'
 import type { Simulation } from './simulation.ts'
 
 const { base, at, go, broken } = await walk()
@@ -63,7 +64,7 @@ describe('in the trial', () => {
       `being rolled back: the rest of the rollback waits for ${down}`,
     )
     expect(trace.slice(sentBefore).filter((one) => one.kind === 'sent' && one.to === down)).toSatisfy((sent) =>
-      sent.every(({ what }: { what: string }) => isLocking(what)),
+      sent.every(({ what }: { what: string }) => isLocking(what) || what.includes('"kind":"Node"')),
     )
     const withCilium = Object.values(state.nodes).filter(
       ({ handover, links }) => handover || links.some(({ name }) => /^(cilium|lxc)/.test(name)),
@@ -120,7 +121,7 @@ describe('in the trial', () => {
   test("without etcd's quorum the rollback says so, and all nodes agree when the servers are back", async () => {
     const simulation = at('trial-holds')
     for (const name of ['s1', 's2']) simulation.powerOff(name, downMs)
-    expect(await go(simulation, 'back')).toMatch('Too few servers are left without s1, s2')
+    expect(await go(simulation, 'back')).toMatch(/API does not answer on any server.*may still name Cilium/)
     await simulation.idle(downMs + 60_000)
     expect(networksOf(simulation)).toEqual(allOn('cilium'))
     await expectRolledBack(simulation)
@@ -145,12 +146,13 @@ describe('in the trial', () => {
   })
 })
 
-test.each(['commit', 'decision-gone'])('after %s, a node that is off would stay on Cilium, so all do', async (id) => {
+test.each(['commit', 'decision-gone'])('after %s, the others go back without a node that is off', async (id) => {
   const simulation = at(id)
-  simulation.powerOff('a1', downMs)
-  expect(await go(simulation, 'back')).toMatch(/a1 could not be locked.*\nNothing was rolled back/)
-  expect((await runState(simulation)).direction).toBe('forward')
-  await simulation.idle(downMs + 60_000)
+  simulation.powerOff('a1', 5 * downMs)
+  expect(await go(simulation, 'back')).toMatch('waits for a1')
+  const { a1: _, ...others } = simulation.state.nodes
+  expect(new Set(Object.values(others).flatMap(carriersOf))).toEqual(new Set(['flannel']))
+  await simulation.idle(5 * downMs + 60_000)
   expect(endStateOf(simulation.state).reach).toEqual(origin.reach)
   await expectRolledBack(simulation)
 })

@@ -54,7 +54,6 @@ describe('the scenarios find what a repair prevents', () => {
 
   test.each([
     ['switches kube-proxy off', /^[^\n]*has no Services/],
-    ['upgrades Cilium', /^Cilium's version changed/],
     ['switches WireGuard on', /^WireGuard is gone/],
     ['gives Flux a HelmRelease', /^it acted behind the back of Flux/],
     ['writes a CiliumNetworkPolicy', /^the owner's policy is no longer enforced/],
@@ -62,6 +61,11 @@ describe('the scenarios find what a repair prevents', () => {
     await expect(playScenario(['moved', deed, 'rollback'], noPreflight)).rejects.toThrow(harm)
     expect(deployed((await playScenario(['moved', deed, 'rollback'])).state)).toBeNull()
   })
+
+  test('a late switch back after the owner upgrades Cilium', () =>
+    expect(playScenario(['moved', 'upgrades Cilium', 'rollback --to before-switch'], noPreflight)).rejects.toThrow(
+      /^Cilium's version changed/,
+    ))
 })
 
 test('a rollback does not end while traffic that worked fails', async () => {

@@ -76,9 +76,12 @@ describe('without the folder, another machine finishes the move or rolls it back
   })
 
   test.each([
-    'cilium-alone',
+    'keeper-gone',
     'commit-flags',
     'commit-servers-back',
+    'commit',
+    'switch',
+    'cilium-stop-way-back',
     'adopt',
     'cilium-beside',
   ])('after a kill in the undo of %s', async (stepId) => {
@@ -100,7 +103,7 @@ describe('without the folder, another machine finishes the move or rolls it back
   test('after a kill between two waves of the undo of cilium-alone', async () => {
     const simulation = at('cilium-alone')
     simulation.onInstant = (process) => simulation.state.cilium.agents.a1?.stage === 'trial' && process.die()
-    expect(await arrive(simulation, base, 'back')).toBe('killed')
+    expect(await arrive(simulation, base, 'back', 'proved')).toBe('killed')
     simulation.onInstant = () => undefined
     await settle(simulation)
     await expectBothWays(simulation)

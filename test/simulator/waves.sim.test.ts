@@ -13,6 +13,7 @@ import type { OperatorProcess } from './operator/process.ts'
 import { type Alter, arrive } from './play.ts'
 import { brokenPromises } from './promises/all.ts'
 import { guardsKept } from './promises/guards-kept.ts'
+import { sicken } from './sick/sicknesses.ts'
 import type { Simulation } from './simulation.ts'
 
 const base = await prepare({ ...inPlace, servers: 1, agents: 4, hostPort: false })
@@ -249,15 +250,18 @@ test('no guard is armed while helm gives the final values, which restarts no age
   expect(new Set(whileHelmWorks.map(String))).toEqual(new Set(['']))
 })
 
-test('a rollback that waits for the agent of one node has no guard on the others', async () => {
+test('a rollback that waits for K3s on one node arms no guard until flannel carries the pods', async () => {
   const simulation = beforeCilium.fork()
   expect((await go(simulation, 'forward')).ended).toBe('arrived')
-  end(node(simulation, 'a2'), 'failed')
+  sicken(simulation.state, 'k3s-fails:a2')
   await simulation.idle(60_000)
-  const untilMs = simulation.state.nowMs + 100_000
-  const onInstant = (process: OperatorProcess) => simulation.state.nowMs > untilMs && process.die()
-  expect((await go(simulation, 'back', undefined, { onInstant })).ended).toBe('killed')
-  expect(guardedNodes(simulation).filter((name) => name !== 'a2')).toEqual([])
+  const guardedOnCilium = new Set<string>()
+  const onInstant = () => {
+    for (const name of guardedNodes(simulation))
+      if (node(simulation, name).handover?.network !== 'flannel') guardedOnCilium.add(name)
+  }
+  const { ended } = await go(simulation, 'back', undefined, { onInstant })
+  expect([ended, [...guardedOnCilium]]).toEqual([expect.stringContaining('waits for a2'), []])
 })
 
 test('a limit that is set after the plan holds for a resume, and for a rollback', async () => {

@@ -137,6 +137,13 @@ export function hasLastValues(facts: Facts): boolean {
   return stage === 'enforcing' || (stage === undefined && isFlannelOff(facts) && !serversOf(facts).some(runsFlannel))
 }
 
+/** Whether a rollback has begun to bring flannel back, and has left Cilium those values. */
+export function keepsLastValues(facts: Facts): boolean {
+  const { chart } = facts.kube.cilium
+  const hasCommitted = Object.values(facts.nodes).some(({ handover }) => handover?.committed || handover?.uncommitted)
+  return chart !== null && stageOf(chart.values) === undefined && hasCommitted && !hasLastValues(facts)
+}
+
 /** Whether to check the cluster as in a trial. One node is enough: the others are then found to have pods on flannel. */
 export const isInTrial = (facts: Facts): boolean =>
   !isMigrated(facts) && Object.values(facts.nodes).some((node) => node.handover?.network === 'cilium')

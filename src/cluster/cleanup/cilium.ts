@@ -1,5 +1,6 @@
-import { mustWrite } from '../../access/ssh/run.ts'
+import { mustWrite, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
+import { shellFile } from '../../base/shell-file.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import { type Facts, withNode } from '../facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
@@ -144,6 +145,8 @@ export const ciliumAbsent: Operation<Facts, World, undefined, AbsentChange> = {
   undo: { notNeeded: "Cilium's agent creates them again when it is installed" },
 }
 
+const endAgent = shellFile(import.meta.url, './end-agent.sh')
+
 /** Cleans the node in a rollback. It is registered before Cilium is installed, so it runs after Cilium is uninstalled. */
 export const ciliumRollback = onRollback({
   name: 'cilium.way-back',
@@ -160,6 +163,9 @@ export const ciliumRollback = onRollback({
       const kept = note.existed.filter(
         (path) => /^\/(etc|opt)\//.test(path) || path.endsWith('.cilium_bak') || path.endsWith('/cilium-cni'),
       )
+      await mustWrite(world.nodes.get(target), script('end-agent', endAgent, []), 30_000)
+      // helm may be failing, and the uninstall lifts a guard's stop only when it is done.
+      await world.guards.release(target)
       await cleanNode(world, target, kept, own)
       const { values, kubeProxyReplacement } = world.inventory.cilium
       const installed = { ...values, kubeProxyReplacement, ...(note.hasIpv6 && { ipv6: { enabled: true } }) }

@@ -23,7 +23,9 @@ export const releaseStillOurs = (run: KnownRun, now: Facts): Finding[] => [
 
 /** Whether anything that an owner may have changed matters to the undo of these changes. Nothing does to a switch back. */
 export const needsLook = (undone: readonly RunChange[]): boolean =>
-  undone.some((one) => undoRemovesCilium(one) || undoWritesValues(one)) || flagsSetBy(undone).length > 0
+  undone.some((one) => undoRemovesCilium(one) || undoWritesValues(one)) ||
+  flagsSetBy(undone).length > 0 ||
+  endsCommit(undone)
 
 /** A node that the run does not know would be left behind. One that joined with flannel, and has no agent, needs nothing. */
 function noNewNodes({ inventory }: KnownRun, { kube }: Facts): Finding[] {
@@ -54,6 +56,10 @@ function noCiliumPolicies({ facts }: KnownRun, { installation }: Facts): Finding
   ]
 }
 
+/** flannel takes the pods back from a Cilium that they were committed to. Only the switch back in the trial is too urgent for a refusal. */
+const endsCommit = (undone: readonly RunChange[]): boolean =>
+  ['handover.committed', 'handover.switched'].every((name) => undone.some(({ operation }) => operation === name))
+
 function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
   const [removes, writes] = [undone.some(undoRemovesCilium), undone.some(undoWritesValues)]
   // The former flags leave the pods to Cilium, also where the run has uninstalled it.
@@ -65,13 +71,13 @@ function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[
         'this run can no longer be rolled back. To see what is possible: migrate plan',
       ),
     ]
-  if (!removes && !writes) return []
+  if (!removes && !writes) return endsCommit(undone) ? noCiliumPolicies(run, now) : []
   return [
     ...managerPaused(now, removes ? 'remove' : 'change'),
     ...installerSame(run, now),
     ...(writes ? versionSame(run, now) : []),
     ...valuesSame(run, now, !writes),
-    ...(removes ? noCiliumPolicies(run, now) : []),
+    ...(removes || endsCommit(undone) ? noCiliumPolicies(run, now) : []),
   ]
 }
 

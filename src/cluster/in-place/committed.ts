@@ -3,7 +3,8 @@ import type { Operation } from '../../engine/model.ts'
 import { forwardJump } from '../cleanup/owners.ts'
 import { ownedBy } from '../cleanup/purge.ts'
 import type { Facts } from '../facts/facts.ts'
-import { waitFor } from '../steps/wait-for.ts'
+import { isActive, isComing } from '../k3s/unit.ts'
+import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { handoverOf, withChangedHandover } from './facts.ts'
 import { tell } from './program.ts'
@@ -16,7 +17,15 @@ const hasKubeRouter = ({ nodes }: Facts, name: string): boolean => {
   return node !== undefined && ownedBy(node, forwardJump) !== null
 }
 
-/** From here on the node never goes back to flannel by itself, because flannel may be gone. */
+/** @throws HopelessError if K3s is not even starting */
+function noK3s({ nodes }: Facts, name: string): string | null {
+  const unit = nodes[name]?.unit
+  if (unit === undefined || isActive(unit)) return null
+  if (isComing(unit)) return `${unit.name} is starting`
+  throw new HopelessError(`${unit.name} does not run on ${name}. Read there: journalctl -u ${unit.name}`)
+}
+
+/** From here on the node goes back to flannel only after a rollback, because flannel may be gone. */
 export const committed: Operation<Facts, World, undefined, { hadKubeRouter: boolean }> = {
   name: 'handover.committed',
   reads: ['handover', 'iptables'],
@@ -43,8 +52,9 @@ export const committed: Operation<Facts, World, undefined, { hadKubeRouter: bool
     // The next undo switches to flannel, and its policies must hold by then.
     run: (world, target, { hadKubeRouter }, task) =>
       waitFor(world, task, `flannel and kube-router on ${target}`, async () => {
-        if (hadKubeRouter && !hasKubeRouter(await world.look(['iptables'], [target]), target))
-          return 'kube-router has not written its rules yet'
+        const facts = await world.look(['unit', 'iptables'], [target])
+        if (hadKubeRouter && !hasKubeRouter(facts, target))
+          return noK3s(facts, target) ?? 'kube-router has not written its rules yet'
         await tell(world, target, 'uncommit', {}, timeoutMs)
         return null
       }),

@@ -11,8 +11,12 @@ const metadata = { name: decisionName, namespace: 'kube-system' }
 const configMap = { apiVersion: 'v1', kind: 'ConfigMap' }
 const rbac = 'rbac.authorization.k8s.io'
 
-export const decisionObjects = (network: Network): KubeObject[] => [
-  { ...configMap, metadata, data: { network } },
+/**
+ * @param uncommits the servers have flannel again, so a node that has committed follows too, once it has flannel. `network` alone must
+ *   not do that: people write it by hand
+ */
+export const decisionObjects = (network: Network, uncommits = false): KubeObject[] => [
+  { ...configMap, metadata, data: { network, ...(uncommits && { uncommit: 'true' }) } },
   {
     apiVersion: `${rbac}/v1`,
     kind: 'Role',
@@ -29,12 +33,14 @@ export const decisionObjects = (network: Network): KubeObject[] => [
 ]
 
 /** Also creates what is missing, as after a restore of the datastore. */
-export async function decide(kube: KubeApi, network: Network): Promise<void> {
+export async function decide(kube: KubeApi, network: Network, { uncommits = false } = {}): Promise<void> {
   await Promise.all(
-    decisionObjects(network).map(async (object) => {
+    decisionObjects(network, uncommits).map(async (object) => {
       if ((await kube.get(object, metadata.name, metadata.namespace)) === null) await kube.create(object)
       else if (object.kind === configMap.kind)
-        await kube.patch(configMap, metadata.name, metadata.namespace, { data: { network } })
+        await kube.patch(configMap, metadata.name, metadata.namespace, {
+          data: { uncommit: null, ...Object(object.data) },
+        })
     }),
   )
 }

@@ -19,6 +19,8 @@ export const handoverSchema = z
     /** What the cluster has decided, as far as the node knows. */
     decision: z.enum(networks).nullable(),
     committed: z.boolean(),
+    /** A rollback has taken the commit back, and Cilium may have kept its last values. */
+    uncommitted: z.literal(true).exactOptional(),
     /** Whether pods that start get a Cilium endpoint. */
     adoptsPods: z.boolean(),
     /** The ports of flannel's bridge. */
@@ -69,6 +71,7 @@ export const handoverFamily: Family<Handover | null> = {
       network: network('network'),
       decision: network('decision'),
       committed: all('committed').length > 0,
+      ...(all('uncommitted').length > 0 && { uncommitted: true }),
       adoptsPods: all('plugin').length > 0,
       bridged: all('bridged').map(([, link]) => link),
       tunnels: Object.fromEntries(tunnels.map(({ peer, result }) => [peer, result])),

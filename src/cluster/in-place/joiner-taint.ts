@@ -32,7 +32,11 @@ async function untaintAll(kube: KubeApi, left: Set<string>): Promise<void> {
 }
 
 /** @param isLastTry neither a keeper nor a later step would remove it */
-export async function untaintJoiners(world: Pick<World, 'kube' | 'clock'>, task: TaskContext, isLastTry: boolean): Promise<void> {
+export async function untaintJoiners(
+  world: Pick<World, 'kube' | 'clock'>,
+  task: TaskContext,
+  isLastTry: boolean,
+): Promise<void> {
   const left = new Set<string>()
   // All as one: after a conflict, the nodes are read again.
   const [missed] = await tryToWrite(world, [left], () => untaintAll(world.kube, left))

@@ -107,6 +107,27 @@ export const pinnedRoutes = (layout: Layout, network: Network): Route[] =>
     ),
   )
 
+/**
+ * Cilium's pinned routes, where it may route natively: a rollback that can't undo that stage must not lead packets into a tunnel
+ * that is gone.
+ * @param present the node's routes, as `ip route` prints them
+ */
+export function asRoutedNow(pinned: readonly Route[], layout: Layout, present: readonly string[]): Route[] {
+  const direct = new Map(
+    present.flatMap((route) => {
+      const [, to = '', via = '', device = ''] = /^(\S+) via (\S+) dev (\S+) proto kernel\b/.exec(route) ?? []
+      const isOthers = familiesOf(layout).some(({ others }) => others.includes(to))
+      return isOthers && ipaddr.isValid(via) && device !== 'cilium_host'
+        ? halvesOf(to).map((half) => [half, via] as const)
+        : []
+    }),
+  )
+  return pinned.map((route) => {
+    const via = direct.get(route.to)
+    return via === undefined ? route : { to: route.to, protocol: ours, via }
+  })
+}
+
 /** As `ip -batch` would take it. */
 export function routeText({ to, protocol, table, via, device, source, mtu, isOnLink }: Route): string {
   const words = { proto: protocol === byKernel ? 'kernel' : protocol, table, via, dev: device, src: source, mtu }

@@ -12,7 +12,7 @@ const runProgram = withDigests(shellFile(import.meta.url, './run-program.sh'))
 const hasNoKeeper = 96
 
 /** They do not wait for the node's other commands. */
-const urgent: readonly RequestName[] = ['clock', 'measure', 'propose', 'renew', 'ask', 'hold', 'identify']
+const urgent: readonly RequestName[] = ['clock', 'measure', 'propose', 'renew', 'stay', 'ask', 'hold', 'identify']
 /** A node without a keeper is as these would leave it. */
 const undoing: readonly RequestName[] = ['stand-down', 'release', 'uncommit']
 

@@ -11,6 +11,7 @@ handover_state() (
   # A full disk may have no room for the word.
   if [ -f "$folder/decision" ] && [ ! -s "$folder/decision" ]; then echo decision flannel; else echo "decision $(line_of "$folder/decision")"; fi
   [ ! -e "$folder/committed" ] || echo committed
+  [ ! -e "$folder/uncommitted" ] || echo uncommitted
   [ ! -e /var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist ] || echo plugin
   [ ! -e "$live/error" ] || { uptime_cs; echo "error $((cs * 10)) $(line_of "$live/error")"; }
   [ ! -e "$folder/tried" ] || while read -r line; do echo "tried $line"; done < "$folder/tried"

@@ -8,6 +8,7 @@ import type { Operation, TaskContext } from '../../engine/model.ts'
 import { routingProblem } from '../cilium/health.ts'
 import { flannelAbsent } from '../cleanup/flannel.ts'
 import type { Facts } from '../facts/facts.ts'
+import { runsFlannel } from '../k3s/facts.ts'
 import { recreateAgent } from '../release/agents-restarted.ts'
 import { readTogether } from '../steps/shared-reads.ts'
 import { waitFor } from '../steps/wait-for.ts'
@@ -16,6 +17,7 @@ import { adoptingConflist } from './adopted.ts'
 import { handoverOf, type Network, withHandover } from './facts.ts'
 import { joinerKey } from './joiner-taint.ts'
 import {
+  asRoutedNow,
   flannelRoutes,
   type Layout,
   layoutSchema,
@@ -25,6 +27,7 @@ import {
   standByRequest,
 } from './layout.ts'
 import { type Telling, tell } from './program.ts'
+import type { Given } from './requests.ts'
 
 /*
  * The keeper sleeps until something changes. It asks the API every second while a lease holds, and in a run of 0.12.0
@@ -55,11 +58,16 @@ async function standBy(world: World, target: string, keeper: Keeper, network: Ne
   await tell(world, target, 'stand-by', standByRequest(keeper, network, keeper.tried), task.remainingMs())
 }
 
-async function standDown(world: World, target: string, layout: Layout, network: Network): Promise<void> {
-  const request = { network, pluginFolder: layout.pluginFolder, routes: flannelRoutes(layout) }
+export async function standDown(world: World, target: string, request: Given<'stand-down'>): Promise<void> {
   await tell(world, target, 'stand-down', request, timeoutMs)
   await mustBeGone(world, target)
 }
+
+const leaving = (layout: Layout, network: Network): Given<'stand-down'> => ({
+  network,
+  pluginFolder: layout.pluginFolder,
+  routes: flannelRoutes(layout),
+})
 
 async function mustBeGone(world: World, target: string): Promise<void> {
   if (handoverOf(await world.look(['handover'], [target]), target) !== null)
@@ -110,7 +118,7 @@ export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
   undoUses: layoutSchema,
   undo: {
     how: "restore flannel's own routes, and remove the service, its files and the pinned routes",
-    run: (world, target, layout) => standDown(world, target, layout, 'flannel'),
+    run: (world, target, layout) => standDown(world, target, leaving(layout, 'flannel')),
   },
 }
 
@@ -125,13 +133,15 @@ export const standingByWithoutFlannel: typeof standingBy = {
     async run(world, target, layout, task) {
       // Only a switch takes off the filters that lead the pods' packets past Cilium.
       await standBy(world, target, layout, 'cilium', task)
-      await standDown(world, target, layout, 'cilium')
+      await standDown(world, target, leaving(layout, 'cilium'))
       const left = flannelAbsent.diff(await world.look(['network', 'cni'], [target]), target, undefined)
       if (left !== null) await flannelAbsent.apply(world, target, { links: left.links, paths: [] }, task)
       await recreateAgent(world, target, task)
     },
   },
 }
+
+const isOfPod = (link: string): boolean => /^lxc[0-9a-f]{12}$/.test(link)
 
 export const stoodDown: Operation<Facts, World, Layout | null, Keeper> = {
   name: 'handover.stood-down',
@@ -152,7 +162,7 @@ export const stoodDown: Operation<Facts, World, Layout | null, Keeper> = {
     await waitFor(world, task, "Cilium's own routes", () => readTogether(world, task, 'the routes of all', problem))
     // An agent writes its configuration a moment after it is ready.
     await waitFor(world, task, `the keeper of ${target} to go`, async () => {
-      await standDown(world, target, layout, 'cilium')
+      await standDown(world, target, leaving(layout, 'cilium'))
       return null
     })
   },
@@ -161,7 +171,12 @@ export const stoodDown: Operation<Facts, World, Layout | null, Keeper> = {
   undo: {
     how: 'install the service and its CNI plugin again, and pin the routes to Cilium',
     async run(world, target, layout, task) {
-      await standBy(world, target, layout, 'cilium', task)
+      const node = (await world.look(['network', 'cni-dirs'], [target])).nodes[target]
+      // One that was down has booted with flannel since.
+      const isBack = node !== undefined && runsFlannel(node) && !node.network.links.some(({ name }) => isOfPod(name))
+      const standing = standByRequest(layout, isBack ? 'flannel' : 'cilium', layout.tried)
+      const ciliumRoutes = asRoutedNow(standing.ciliumRoutes, layout, node?.network.routes ?? [])
+      await tell(world, target, 'stand-by', { ...standing, ciliumRoutes }, task.remainingMs())
       const request = { pluginFolder: layout.pluginFolder, configuration: adoptingConflist }
       await tell(world, target, 'plug-in', request, timeoutMs)
     },

@@ -2,10 +2,14 @@
  * Switches all nodes at one moment. A node holds a switch only for as long as this machine renews it. After that it follows
  * the ConfigMap, which is the same for all. So nodes differ for little more than one lease, whatever becomes of this machine.
  */
-import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
+import { KubeError } from '../../access/kube/errors.ts'
+import { FailedError, MigrateError } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
+import { StoppedError } from '../../engine/operator.ts'
+import { decisionName } from '../cilium/labels.ts'
+import { tryToWrite } from '../steps/briefly.ts'
 import { firstFew } from '../steps/finding.ts'
-import { HopelessError, waitFor } from '../steps/wait-for.ts'
+import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { decide } from './decision.ts'
 import type { Network } from './facts.ts'
@@ -121,27 +125,14 @@ async function meanwhile(
   }
 }
 
-/** The servers that are left elect a leader within seconds, if they are enough. */
-const quorumMs = 30_000
-
-/** Writes the decision, and waits until these nodes have read it. */
-async function confirm(world: Switching, nodes: readonly string[], network: Network, task: TaskContext) {
-  const down = world.inventory.nodes.filter(({ name, role }) => role === 'server' && task.down?.includes(name))
-  const untilMs = world.clock.nowMs() + quorumMs
-  await waitFor(world, task, `the API to take the decision for ${network}`, async () => {
-    await decide(world.kube, network).catch((error: unknown) => {
-      if (!(error instanceof MigrateError) || down.length === 0 || world.clock.nowMs() < untilMs) throw error
-      const names = down.map(({ name }) => name).join(', ')
-      throw new HopelessError(
-        `${error.message}. Too few servers are left without ${names}. When the API is back, every node follows its ConfigMap, which may still name Cilium`,
-        { next: `Bring back ${names}` },
-      )
-    })
-    return null
-  })
+/** Writes the decision for Cilium, and waits until these nodes have read it. */
+async function confirm(world: Switching, nodes: readonly string[], task: TaskContext) {
+  await waitFor(world, task, 'the API to take the decision for cilium', () =>
+    decide(world.kube, 'cilium').then(() => null),
+  )
   const behind = new Set(nodes)
   const ask = async (node: string) => {
-    if ((await tellSoon(world, node, 'ask', {}, patienceMs)).network === network) behind.delete(node)
+    if ((await tellSoon(world, node, 'ask', {}, patienceMs)).network === 'cilium') behind.delete(node)
   }
   const problem = async () => {
     await Promise.all([...behind].map(ask))
@@ -177,7 +168,7 @@ export async function switchToCilium(
   await meanwhile(world, task, renewAll, async (own) => {
     await prove(own)
     await renewAll()
-    await confirm(world, names, 'cilium', own)
+    await confirm(world, names, own)
   })
   await noteSlowest(task, `switched at ${world.clock.nowMs()}`, switched)
 }
@@ -187,21 +178,68 @@ const backText = (missing: readonly string[]): string =>
     ? 'flannel carries the pods again'
     : `flannel carries the pods again, except on ${missing.join(', ')}. A node that does not answer follows by itself when it reaches the API`
 
-/** The answers of those that gave one, and why the others did not. */
-async function answered<Value>(promises: Promise<Value>[]): Promise<[Value[], string[]]> {
+/** The answers of those that gave one. */
+async function answered<Value>(promises: Promise<Value>[]): Promise<Value[]> {
   const settled = await Promise.allSettled(promises)
-  const errors = settled.flatMap((one): unknown[] => (one.status === 'rejected' ? [one.reason] : []))
-  for (const error of errors) if (!(error instanceof MigrateError)) throw error
-  return [settled.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : [])), errors.map(messageOf)]
+  for (const one of settled) if (one.status === 'rejected' && !(one.reason instanceof MigrateError)) throw one.reason
+  return settled.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []))
+}
+
+/** The servers that are left elect a leader within seconds, if they are enough. */
+const quorumMs = 30_000
+
+/**
+ * Writes the decision for flannel. A node that has switched has noted it already, so none needs to read it.
+ * @returns why it could not, or null
+ */
+async function record(world: Switching, task: TaskContext): Promise<{ why: string; isRefused: boolean } | null> {
+  const isServerDown = world.inventory.nodes.some(({ name, role }) => role === 'server' && task.down?.includes(name))
+  let isRefused = false
+  const write = () =>
+    decide(world.kube, 'flannel', { uncommits: Boolean(task.down?.length) }).catch((error: unknown) => {
+      isRefused = error instanceof KubeError && error.status !== 503
+      throw error
+    })
+  const [missed] = await tryToWrite(world, [decisionName], write, isServerDown ? quorumMs : undefined)
+  return missed ? { why: missed.why, isRefused } : null
+}
+
+/**
+ * Without the record, each node is told to stay on flannel. If the API is down and some nodes are too, that would part them from the
+ * others for good, since they read Cilium when they return.
+ * @throws unless every node is on flannel, and stays there
+ */
+async function stayWithoutRecord(
+  world: Switching,
+  task: TaskContext,
+  { why, isRefused }: { why: string; isRefused: boolean },
+  { switched, missing }: { switched: readonly string[]; missing: readonly string[] },
+): Promise<void> {
+  const unwritten = `the ConfigMap ${decisionName} could not be written: ${why}`
+  const names = firstFew([...missing])
+  if (missing.length > 0 && !isRefused)
+    throw new FailedError(
+      `${unwritten}. The nodes that answer are on flannel for now. When the API is back, every node follows its ConfigMap, which may still name Cilium`,
+      { next: `Bring back ${names}` },
+    )
+  await Promise.all(switched.map((node) => tellSoon(world, node, 'stay', {}, patienceMs)))
+  if (missing.length > 0)
+    throw new StoppedError(`${unwritten}. So the pods of ${names} stay on Cilium, and reach no other node`, {
+      next: `When ${names} answers, or the API takes the write`,
+    })
+  await task.note(
+    `stay at ${world.clock.nowMs()}`,
+    `${unwritten}. It still names Cilium, so each node was told to stay on flannel`,
+  )
 }
 
 /**
  * Switches the nodes that answer in time, without waiting for the others or for the API. Then each of the others switches as soon as it can.
- * Those that the task knows to be down are no failure.
+ * Those that the task knows to be down are no failure, and a rollback goes on without those that miss it.
  * @param suspect the node on which the switch to Cilium failed
  * @throws FailedError with the nodes that did not answer. They follow when they read the decision
  */
-export async function switchToFlannel(world: Switching, task: TaskContext, suspect?: string): Promise<void> {
+export async function switchToFlannel(world: World, task: TaskContext, suspect?: string): Promise<void> {
   const { down = [] } = task
   const asked = world.nodes.names.filter((node) => !down.includes(node))
   const withinMs = (node: string) => (node === suspect ? secondChanceMs : answerMs.least)
@@ -213,33 +251,39 @@ export async function switchToFlannel(world: Switching, task: TaskContext, suspe
       throw error
     }),
   )
-  const [clocks] = await answered(reading)
-  const [paces] = await answered(rehearse(world, clocks, 'flannel'))
+  const clocks = await answered(reading)
+  const paces = await answered(rehearse(world, clocks, 'flannel'))
   const timing = timingOf(paces, 'flannel')
-  const [inTime] = await answered(propose(world, paces, 'flannel', timing))
-  const nodes = inTime.map(({ node }) => node)
-  const renewAll = () => Promise.allSettled(nodes.map((node) => renew(world, node, 'flannel', timing)))
-  const tellSwitched = (switched: readonly string[]) =>
-    task.note(
-      `switched back at ${world.clock.nowMs()}`,
-      backText(world.nodes.names.filter((node) => !switched.includes(node) && !withoutKeeper.includes(node))),
-    )
-  const left = asked.filter((node) => !nodes.includes(node) && !withoutKeeper.includes(node))
+  const inTime = await answered(propose(world, paces, 'flannel', timing))
+  const switched = inTime.map(({ node }) => node)
+  const missing = () => world.nodes.names.filter((node) => !switched.includes(node) && !withoutKeeper.includes(node))
+  const tellSwitched = () => task.note(`switched back at ${world.clock.nowMs()}`, backText(missing()))
+  const late = missing().filter((node) => asked.includes(node))
   const now = { network: 'flannel', atMs: 0, forMs: timing.holdMs, earlyMs: 0, lateMs: timing.lateMs } as const
-  const [[, failures]] = await Promise.all([
-    answered(left.map((node) => tellSoon(world, node, 'propose', now, patienceMs))),
-    meanwhile(world, task, renewAll, async (own) => {
-      if (nodes.length > 0) await tellSwitched(nodes)
-      if (left.length === 0) await noteSlowest(task, `timed at ${world.clock.nowMs()}`, inTime)
-      await confirm(world, nodes, 'flannel', own)
-      if (left.length > 0) task.say(`waiting for ${firstFew(left)} to switch back`)
-    }),
-  ])
+  const failures = new Map<string, string>()
+  const switchLate = (node: string) =>
+    tellSoon(world, node, 'propose', now, patienceMs).then(
+      () => switched.push(node),
+      (error: unknown) => (error instanceof MigrateError ? failures.set(node, error.message) : Promise.reject(error)),
+    )
+  const renewAll = () => Promise.allSettled(switched.map((node) => renew(world, node, 'flannel', timing)))
+  if (switched.length > 0) await tellSwitched()
+  const lateOnes = Promise.all(late.map(switchLate))
+  const recording = meanwhile(world, task, renewAll, async (own) => {
+    if (late.length === 0) await noteSlowest(task, `timed at ${world.clock.nowMs()}`, inTime)
+    const unrecorded = await record(world, own)
+    if (late.length > 0) task.say(`waiting for ${firstFew(late)} to switch back`)
+    if (unrecorded === null) return
+    await lateOnes
+    await stayWithoutRecord(world, own, unrecorded, { switched, missing: missing() })
+  })
+  await Promise.all([lateOnes, recording])
   // The servers' keepers do that too, if they run.
   await untaintJoiners(world, task, false)
-  if (failures.length > 0)
+  if (failures.size > 0 && (task.leaveBehind === undefined || switched.length === 0))
     throw new FailedError(
-      `${failures.join('; ')}. The other nodes are on flannel. A node that missed this follows by itself when it reaches the API`,
+      `${[...failures.values()].join('; ')}. The other nodes are on flannel. A node that missed this follows by itself when it reaches the API`,
     )
-  if (left.length > 0) await tellSwitched(asked)
+  for (const [node, why] of failures) task.leaveBehind?.(node, why)
+  if (failures.size < late.length) await tellSwitched()
 }

@@ -42,7 +42,7 @@ async function waitForStop(world: World, target: string, name: string, task: Tas
  * Restarts K3s, or starts it where it is stopped. It does not wait: after a full stop a server is ready only when a
  * second one is up, so a blocking start of the first would never end.
  */
-async function restart(world: World, target: string, unit: string): Promise<void> {
+export async function restart(world: World, target: string, unit: string): Promise<void> {
   await mustWrite(world.nodes.get(target), ['systemctl', 'restart', '--no-block', unit], 30_000)
 }
 
@@ -190,7 +190,7 @@ async function brokenMember(world: World): Promise<string | null> {
   )
 }
 
-interface RestartChange {
+export interface RestartChange {
   unit: string
   /** The process that runs now, and must have ended afterwards. */
   mainPid: number
@@ -214,30 +214,40 @@ function flagProblem(facts: Facts, target: string, { flannel }: RestartChange): 
  * Restarts K3s of one node while the other servers run. It waits for all etcd members to vote before the restart, and for a
  * healthy control plane after it (P4). Running pods are not touched.
  */
-async function restartAlone(world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> {
+export async function restartAlone(
+  world: World,
+  target: string,
+  change: RestartChange,
+  task: TaskContext,
+): Promise<void> {
   await waitFor(world, task, 'the datastore to be healthy before the restart', async () =>
-    datastoreProblem(await together(world, task).look(['etcd'], serversOf(world))),
+    datastoreProblem(only(await together(world, task).look(['etcd'], serversOf(world, task)), serversOf(world, task))),
   )
   await keepServices(world, target, task)
   await restart(world, target, change.unit)
 }
 
-const finishRestart = (world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> =>
+export const finishRestart = (world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> =>
   releaseServices(world, target, task, () => waitForRestart(world, target, change, task))
 
-const serversOf = ({ inventory }: World): string[] =>
-  inventory.nodes.filter(({ role }) => role === 'server').map(({ name }) => name)
+/** Without those that a rollback has left behind. It has said what that means for etcd's quorum. */
+const serversOf = ({ inventory }: World, { down = [] }: TaskContext): string[] =>
+  inventory.nodes.filter(({ name, role }) => role === 'server' && !down.includes(name)).map(({ name }) => name)
+
+const only = (facts: Facts, names: readonly string[]): Facts => ({
+  ...facts,
+  nodes: Object.fromEntries(Object.entries(facts.nodes).filter(([name]) => names.includes(name))),
+})
 
 /**
  * The API, the servers and this node. Other agents are for the check between waves: one that is broken must not fail its whole
  * wave, nor bar the rollback that would repair it.
  */
 async function withServers(world: World, target: string, task: TaskContext): Promise<Facts> {
-  const servers = serversOf(world)
+  const servers = serversOf(world, task)
   const own = (await world.look(['unit', 'etcd', 'k3s'], [target])).nodes[target]
-  const facts = await together(world, task).look(['unit', 'etcd', 'kube'], servers)
-  const nodes = Object.fromEntries(Object.entries(facts.nodes).filter(([name]) => servers.includes(name)))
-  return { ...facts, nodes: { ...nodes, ...(own && { [target]: own }) } }
+  const facts = only(await together(world, task).look(['unit', 'etcd', 'kube'], servers), servers)
+  return { ...facts, nodes: { ...facts.nodes, ...(own && { [target]: own }) } }
 }
 
 async function waitForRestart(world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> {
@@ -312,20 +322,3 @@ export const k3sRestarted: Operation<Facts, World, Omit<RestartChange, 'unit' | 
   verify: finishRestart,
   undo: { notNeeded: 'an earlier step restarts K3s, once its former flags are back' },
 }
-
-/** Its step comes before the flags are changed, so a rollback restarts K3s when the former flags are back. */
-export const k3sRestartedOnRollback = onRollback({
-  name: 'k3s.restart-way-back',
-  reads: ['unit', 'k3s'],
-  note: (facts, target) => {
-    const node = facts.nodes[target]
-    return { flannel: node !== undefined && runsFlannel(node) }
-  },
-  how: 'restart K3s with its former flags, once the datastore is healthy; then wait until the cluster is healthy',
-  async run(world, target, { flannel }, task) {
-    const unit = (await world.look(['unit'], [target])).nodes[target]?.unit
-    const change = { unit: unit?.name ?? 'k3s', mainPid: unit?.mainPid ?? 0, flannel }
-    await restartAlone(world, target, change, task)
-    await finishRestart(world, target, change, task)
-  },
-})

@@ -103,6 +103,10 @@ export const isStopped = ({ mainPid, activeState }: UnitFacts): boolean =>
 
 export const isActive = ({ mainPid, activeState }: UnitFacts): boolean => mainPid !== 0 && activeState === 'active'
 
+/** It runs, or is on its way. One that has ended waits in `auto-restart` for systemd's next try. */
+export const isComing = ({ activeState, subState }: UnitFacts): boolean =>
+  !['inactive', 'failed'].includes(activeState) && !subState.startsWith('auto-restart')
+
 /** The facts with the K3s unit of one node in another state. */
 export function withUnitState(facts: Facts, target: string, activeState: string, mainPid: number): Facts {
   const node = facts.nodes[target]

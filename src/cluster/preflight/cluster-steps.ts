@@ -1,4 +1,5 @@
 import type { Inventory } from '../../inventory/schema.ts'
+import { standingOf } from '../cilium/standing.ts'
 import { nodesAgree, noMoveInPlace } from '../cilium/standing-checks.ts'
 import { datastoreReady, oneDatastore } from '../datastore/checks.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -104,7 +105,9 @@ export const clusterChecks = {
         reads: ['kube', 'k3s', 'handover'],
         check: (facts) => [
           ...inventoryComplete(facts, inventory, goal === 'stuck' ? 'warns' : 'blocks'),
-          ...(goal === 'cilium' || goal === 'stuck' ? [] : noMoveInPlace(facts)),
+          ...(goal === 'cilium' || goal === 'stuck' || (goal === 'flannel' && standingOf(facts).state === 'commit')
+            ? []
+            : noMoveInPlace(facts)),
           ...(goal === 'cilium' || goal === 'services' ? nodesAgree(facts) : []),
         ],
       }),

@@ -67,6 +67,8 @@ interface ChartInstaller {
   setValues(release: ChartRelease, task: TaskContext): Promise<void>
   /** Applies the present values again, if that failed before. */
   retry(): Promise<void>
+  /** Ends what the installer still does by itself, and waits for nothing. `remove` must follow. */
+  beginRemoval(): Promise<void>
   /** Succeeds if the chart is not installed. */
   remove(task: TaskContext): Promise<void>
 }
@@ -94,6 +96,10 @@ export function installerOf(world: World, by: InstalledBy): ChartInstaller {
     async retry() {
       await returnConfigToHelm(world.kube)
       await installer.retry()
+    },
+    async beginRemoval() {
+      await keepValues(world)
+      await installer.beginRemoval()
     },
     async remove(task) {
       await keepValues(world)
@@ -149,6 +155,7 @@ function helm(world: World): ChartInstaller {
     setValues: apply,
     // Only a record that succeeded has the present values.
     retry: async () => {},
+    beginRemoval: async () => {},
     async remove(task) {
       await runHelm(['uninstall', name, '--namespace', namespace, '--ignore-not-found', '--wait=false'], '', task)
     },
@@ -200,6 +207,7 @@ function chartObject(world: World): ChartInstaller {
       await retryFailedUpgrade(kube)
     },
     retry: () => retryFailedUpgrade(kube),
+    beginRemoval: () => deleteChartObject(kube),
     async remove(task) {
       await deleteChartObject(kube)
       let idleSinceMs: number | null = null

@@ -56,8 +56,8 @@ export const ciliumUninstalled: Operation<Facts, World, undefined, UninstallChan
   },
   async verify(world, _target, _change, task) {
     await waitFor(world, task, "Cilium's release to disappear", async () => {
-      const { chart, daemonSet } = (await readKube(world)).cilium
-      return chart || daemonSet ? 'it still exists' : null
+      const { cilium } = await readKube(world)
+      return cilium.chart || cilium.daemonSet ? 'it still exists' : null
     })
     await kindsGone(world, isOwnKind, task)
   },
@@ -91,6 +91,7 @@ export async function deleteOwnKinds(kube: KubeApi): Promise<void> {
 
 const namespace = 'kube-system'
 const node = { apiVersion: 'v1', kind: 'Node' }
+const daemonSet = { apiVersion: 'apps/v1', kind: 'DaemonSet' }
 const pod = { apiVersion: 'v1', kind: 'Pod' }
 
 /**
@@ -102,15 +103,48 @@ export async function uninstallRelease(world: World, by: InstalledBy, task: Task
   await releaseGone(world, task)
 }
 
+/** Ends Cilium's operator and agents without helm. The uninstall begins first, so that no upgrade that is under way brings them back. */
+export async function stopCilium(world: World, task: TaskContext): Promise<void> {
+  await stopOperator(world, task)
+  await installerOf(world, world.inventory.cilium.install).beginRemoval()
+  await world.kube.delete(daemonSet, 'cilium', namespace)
+  // One that its kubelet does not end is ended when its node is cleaned.
+  await waitFor(world, task, "Cilium's agents to be deleted", async () => {
+    const agents = await world.kube.list(pod, { namespace, labelSelector: 'k8s-app=cilium' })
+    return agents.every(({ metadata }) => metadata.deletionTimestamp) ? null : 'their DaemonSet still has pods'
+  })
+}
+
+const podSchema = z.object({ nodeName: z.string().nullish() })
+
+/** The pod of a node that is down ends when its kubelet is back, and is not waited for. */
+async function podsGone(
+  world: Pick<World, 'kube' | 'clock'>,
+  what: string,
+  labelSelector: string,
+  task: TaskContext,
+): Promise<void> {
+  await waitFor(world, task, what, async () => {
+    const pods = await world.kube.list(pod, { namespace, labelSelector })
+    if (pods.length === 0) return null
+    const nodes = (await world.kube.list(node)).map((object) => nodeSchema.parse(object))
+    const silent = nodes.filter(isSilent).map(({ metadata }) => metadata.name)
+    const down = new Set([...silent, ...(task.down ?? [])])
+    const left = pods.filter(({ spec }) => !down.has(podSchema.parse(spec).nodeName ?? ''))
+    return left.length > 0 ? `${left.length} pods still exist` : null
+  })
+}
+
+const isSilent = ({ status }: z.infer<typeof nodeSchema>): boolean =>
+  status?.conditions?.some((one) => one.type === 'Ready' && one.status === 'Unknown') === true
+
 /** Waits until Cilium's DaemonSet and pods are gone. */
 export async function releaseGone(world: Pick<World, 'kube' | 'clock'>, task: TaskContext): Promise<void> {
   const { kube } = world
-  await waitFor(world, task, 'Cilium to be uninstalled', async () => {
-    if (await kube.get({ apiVersion: 'apps/v1', kind: 'DaemonSet' }, 'cilium', namespace))
-      return 'the DaemonSet still exists'
-    const pods = await kube.list(pod, { namespace, labelSelector: 'app.kubernetes.io/part-of=cilium' })
-    return pods.length > 0 ? `${pods.length} pods still exist` : null
-  })
+  await waitFor(world, task, 'Cilium to be uninstalled', async () =>
+    (await kube.get(daemonSet, 'cilium', namespace)) ? 'the DaemonSet still exists' : null,
+  )
+  await podsGone(world, 'Cilium to be uninstalled', 'app.kubernetes.io/part-of=cilium', task)
   // A later installation would wait for this lease.
   await kube.delete({ apiVersion: 'coordination.k8s.io/v1', kind: 'Lease' }, 'cilium-operator-resource-lock', namespace)
 }
@@ -120,7 +154,11 @@ const nodeSchema = z.object({
   metadata: z.object({ name: z.string() }),
   spec: z.object({ taints: z.array(taintSchema).nullish() }),
   status: z
-    .object({ conditions: z.array(z.object({ type: z.string(), reason: z.string().nullish() })).nullish() })
+    .object({
+      conditions: z
+        .array(z.object({ type: z.string(), status: z.string().nullish(), reason: z.string().nullish() }))
+        .nullish(),
+    })
     .nullish(),
 })
 
@@ -135,10 +173,7 @@ const isOperators = ({ key, effect }: z.infer<typeof taintSchema>): boolean =>
 export async function stopOperator(world: Pick<World, 'kube' | 'clock'>, task: TaskContext): Promise<void> {
   const { kube } = world
   await kube.delete({ apiVersion: 'apps/v1', kind: 'Deployment' }, 'cilium-operator', namespace)
-  await waitFor(world, task, "Cilium's operator to stop", async () => {
-    const pods = await kube.list(pod, { namespace, labelSelector: 'io.cilium/app=operator' })
-    return pods.length > 0 ? `${pods.length} pods still exist` : null
-  })
+  await podsGone(world, "Cilium's operator to stop", 'io.cilium/app=operator', task)
   for (const object of await kube.list(node)) await unmarkNode(kube, object)
 }
 

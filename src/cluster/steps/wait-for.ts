@@ -1,7 +1,8 @@
+import { duration } from '../../base/duration.ts'
 import { BlockedError, FailedError, MigrateError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import type { TaskContext } from '../../engine/model.ts'
-import { newFindings } from '../../engine/patience.ts'
+import { limitAfterProgress, newFindings } from '../../engine/patience.ts'
 import { pauses } from '../../engine/pause.ts'
 import type { World } from './world.ts'
 
@@ -10,7 +11,7 @@ export class HopelessError extends FailedError {}
 
 /**
  * Waits until `problem` returns null. Until then its answer is shown to the operator, and it is the error when the
- * task's time is up. A new answer is progress. A MigrateError that it throws means "not yet": the API and the nodes come and go while K3s
+ * task's time or its patience is up. A new answer is progress. A MigrateError that it throws means "not yet": the API and the nodes come and go while K3s
  * restarts. Only a HopelessError and a BlockedError end the wait.
  * @param what what is waited for, as in "waiting for WHAT"
  * @param between a fixed pause in ms. Or a cheaper wait for the next look, which gives false if it had nothing to wait for.
@@ -26,6 +27,9 @@ export async function waitFor(
   let pauseMs = pauses(world.clock)
   const isNew = newFindings()
   let last = 'not checked yet'
+  const beganMs = world.clock.nowMs()
+  const { patienceMs = Number.POSITIVE_INFINITY } = task
+  let limitMs = patienceMs
   while (!task.signal.aborted) {
     try {
       const found = await problem()
@@ -38,7 +42,10 @@ export async function waitFor(
         throw error
       last = error.message
     }
-    task.say(`waiting for ${what}: ${last}`, isNew(last))
+    const [isProgress, waitedMs] = [isNew(last), world.clock.nowMs() - beganMs]
+    if (isProgress) limitMs = Math.max(limitMs, limitAfterProgress(patienceMs, waitedMs))
+    if (waitedMs >= limitMs) throw new HopelessError(`waited ${duration(waitedMs)} for ${what}: ${last}`)
+    task.say(`waiting for ${what}: ${last}`, isProgress)
     if (typeof between === 'function' && (await between())) pauseMs = pauses(world.clock)
     else await world.clock.sleep(typeof between === 'number' ? between : pauseMs(), task.signal)
   }

@@ -2,7 +2,7 @@
 import type { FoundStep } from '../../engine/inherit.ts'
 import type { Plan, PlannedStep, Target } from '../../engine/model.ts'
 import { admittedLabel, hasLabels, labelsOf } from '../cilium/labels.ts'
-import { hasLastValues, standingOf } from '../cilium/standing.ts'
+import { hasLastValues, keepsLastValues, standingOf } from '../cilium/standing.ts'
 import { forwardJump } from '../cleanup/owners.ts'
 import { ownedBy } from '../cleanup/purge.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
@@ -58,7 +58,7 @@ function tracesOf({ facts, origins, keepingOrigin }: Sighting): Record<string, T
     'commit-flags': on(({ name, k3s }) => isCommitted && origins[name] && editedFlags(k3s, origins[name]).length > 0),
     'commit-servers': restarted,
     'commit-agents': restarted,
-    // A rollback restores the values first, and then restarts the agents.
+    // A rollback that keeps Cilium restores the values first, and then restarts the agents.
     'cilium-alone': () => isAlone || isHeldForWaves(chart?.values ?? ''),
     'keeper-gone': keeperGone,
     'admission-ends': (target) => keeperGone(target) && !hasLabel(target),
@@ -105,7 +105,9 @@ export function progressOf({ steps }: Plan, sighting: Sighting, hasRecord: boole
   const hasGuards = Object.values(sighting.facts.nodes).some(({ guards }) => guards?.holdsAgent || guards?.runs.length)
   const armed = hasGuards && steps[next]?.guard !== undefined ? next : -1
   const preparesAgain =
-    Math.min(reached, lastAgreed) < at('switch') || steps.slice(at('keeper'), at('proved')).some(lacks)
+    Math.min(reached, lastAgreed) < at('switch') ||
+    steps.slice(at('keeper'), at('proved')).some(lacks) ||
+    keepsLastValues(sighting.facts)
 
   const found = steps.slice(0, next === -1 ? undefined : Math.max(next, armed + 1)).map((step, index): FoundStep => {
     const { stepId, undo = {} } = step

@@ -35,6 +35,14 @@ look; ${namesakes} look; ${agent}; look; echo $pid`,
     expect(said.slice(0, 3)).toEqual(['none', 'none', `f1 ${said[3]}`])
   })
 
+  test('a rollback ends only the agent', () => {
+    const said = onContainerHost(
+      `${namesakes}namesake=$pid\n${agent}\nsh -c "$SCRIPT"; wait $pid || echo $?; kill -0 $namesake && echo runs`,
+      { SCRIPT: source('cleanup/end-agent.sh') },
+    )
+    expect(said.trim().split('\n')).toEqual(['137', 'runs'])
+  })
+
   test.each([
     ['only the agent', agent, ['f1']],
     ['nobody while it is down', '', []],

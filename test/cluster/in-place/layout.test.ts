@@ -106,3 +106,19 @@ test('if dual-stack, the ranges of IPv6 are pinned too', () => {
   )
   expect(pinnedRoutes(both, 'cilium')).toContain('fd00:42::/65 proto 197 dev cilium_host src fd00:42::1\n')
 })
+
+test('a node that Cilium reaches without a tunnel keeps that way, and the others keep the tunnel', () => {
+  const two = { ...layout, others: ['10.42.4.0/23', '10.42.6.0/23'] }
+  const pinned = layouts.pinnedRoutes(two, 'cilium')
+  const present = [
+    '10.42.4.0/23 via 192.168.1.14 dev eth0 proto kernel',
+    '10.42.6.0/23 via 10.42.2.1 dev cilium_host proto kernel src 10.42.2.1 mtu 1450',
+    '172.16.0.0/16 via 192.168.1.1 dev eth0 proto kernel',
+  ]
+  const now = layouts.asRoutedNow(pinned, two, present)
+  expect(now.filter((route) => !pinned.includes(route)).map(({ to, via }) => `${to} via ${via}`)).toEqual([
+    '10.42.4.0/24 via 192.168.1.14',
+    '10.42.5.0/24 via 192.168.1.14',
+  ])
+  expect(now).toHaveLength(pinned.length)
+})

@@ -1,10 +1,6 @@
 import { expect, it, test } from 'vitest'
-import {
-  k3sRestarted,
-  k3sRestartedOnRollback,
-  k3sStarted,
-  k3sStopped,
-} from '../../../src/cluster/k3s-restart/stop-start-restart.ts'
+import { k3sRestarted, k3sStarted, k3sStopped } from '../../../src/cluster/k3s-restart/stop-start-restart.ts'
+import { k3sRestartedOnRollback } from '../../../src/cluster/k3s-restart/way-back.ts'
 import type { World } from '../../../src/cluster/steps/world.ts'
 import { noting } from '../../support/fake-guards.ts'
 import { NodesApi } from '../../support/nodes-api.ts'
@@ -140,10 +136,10 @@ test('the step for the rollback changes nothing, and remembers whether K3s ran f
   const { facts } = new NodesApi()
   const { s2 } = facts.nodes
   if (!s2) throw new Error('no node s2')
-  expect(k3sRestartedOnRollback.diff(facts, 's2', undefined)).toEqual({ remember: { flannel: true } })
+  expect(k3sRestartedOnRollback(false).diff(facts, 's2', undefined)).toEqual({ remember: { flannel: true } })
   s2.k3s.cni.confDir = '/etc/cni/net.d'
-  expect(k3sRestartedOnRollback.diff(facts, 's2', undefined)).toEqual({ remember: { flannel: false } })
-  expect(k3sRestartedOnRollback.predict(facts, 's2', { remember: { flannel: false } })).toBe(facts)
+  expect(k3sRestartedOnRollback(false).diff(facts, 's2', undefined)).toEqual({ remember: { flannel: false } })
+  expect(k3sRestartedOnRollback(false).predict(facts, 's2', { remember: { flannel: false } })).toBe(facts)
 })
 
 test('servers start when etcd runs on the one before, and those last that the others have joined', async () => {

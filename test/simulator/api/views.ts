@@ -29,7 +29,10 @@ function nodeObject(state: ClusterState, node: NodeState): KubeObject {
     },
     status: {
       conditions: [
-        condition('Ready', node.nodeReady && isHeard(state, node), node.nodeReady ? '' : 'cni plugin not initialized'),
+        {
+          ...condition('Ready', node.nodeReady, node.nodeReady ? '' : 'cni plugin not initialized'),
+          ...(!isHeard(state, node) && { status: 'Unknown' }),
+        },
         ...(node.role === 'server' ? [condition('EtcdIsVoter', true)] : []),
         ...(node.ciliumIsUp ? [{ ...condition('NetworkUnavailable', false), reason: 'CiliumIsUp' }] : []),
       ],
@@ -125,7 +128,7 @@ function agentPods(state: ClusterState): KubeObject[] {
       uid: `uid-of-cilium-${serial}-${node}`,
       labels: { 'k8s-app': 'cilium', 'app.kubernetes.io/part-of': 'cilium' },
       annotations: stage === '' ? {} : { 'cni-migrate.io/stage': stage },
-      ...(terminating && { deletionTimestamp: iso(state.nowMs) }),
+      ...((terminating || state.cilium.withoutAgents) && { deletionTimestamp: iso(state.nowMs) }),
     },
     spec: { nodeName: node, hostNetwork: true, containers: [{ ports: [] }] },
     status: {
@@ -179,7 +182,11 @@ const definitions = ({ cilium }: ClusterState): KubeObject[] =>
   }))
 
 const ciliumNodes = ({ cilium }: ClusterState): KubeObject[] =>
-  Object.entries(cilium.kinds.length > 0 && cilium.operatorReady > 0 ? cilium.ranges : {}).map(([name, range]) => ({
+  Object.entries(
+    cilium.kinds.length > 0 && (cilium.operatorReady > 0 || cilium.withoutOperator || !cilium.release)
+      ? cilium.ranges
+      : {},
+  ).map(([name, range]) => ({
     apiVersion: 'cilium.io/v2',
     kind: 'CiliumNode',
     metadata: { name },

@@ -19,7 +19,7 @@ const networkName = (node: NodeState): string => {
   return /"name":\s*"(portmap|cbr0)"/.exec(text)?.[1] ?? 'cilium'
 }
 
-function mapHostPort(node: NodeState, pod: PodState, sandbox: Sandbox): void {
+function mapHostPort(node: NodeState, pod: PodState, sandbox: Sandbox, network = networkName(node)): void {
   const port = pod.ports.find(({ hostPort }) => hostPort !== undefined)
   if (!port) return
   const nat = tableOf(node, 'nat')
@@ -42,11 +42,11 @@ function mapHostPort(node: NodeState, pod: PodState, sandbox: Sandbox): void {
     'last',
   )
   freshChain(nat, own).rules.push(`-p tcp -m tcp --dport ${port.hostPort} -j DNAT --to-destination ${sandbox.ip}:80`)
-  ensureRule(nat, 'CNI-HOSTPORT-DNAT', hostPortRule(node, sandbox, own, port.hostPort ?? 0), 'last')
+  ensureRule(nat, 'CNI-HOSTPORT-DNAT', hostPortRule(network, sandbox, own, port.hostPort ?? 0), 'last')
 }
 
-const hostPortRule = (node: NodeState, sandbox: Sandbox, chain: string, port: number) =>
-  `-p tcp -m comment --comment "dnat name: \\"${networkName(node)}\\" id: \\"${sandbox.id}\\"" -m multiport --dports ${port} -j ${chain}`
+const hostPortRule = (network: string, sandbox: Sandbox, chain: string, port: number) =>
+  `-p tcp -m comment --comment "dnat name: \\"${network}\\" id: \\"${sandbox.id}\\"" -m multiport --dports ${port} -j ${chain}`
 
 /** The script portmap-again. */
 export function mapHostPortsAgain(state: ClusterState, node: NodeState, network: string): void {
@@ -56,7 +56,7 @@ export function mapHostPortsAgain(state: ClusterState, node: NodeState, network:
   for (const sandbox of running) {
     putFile(node, result(network, sandbox), '{}')
     const pod = state.pods.find((one) => podKey(one) === sandbox.pod)
-    if (pod) mapHostPort(node, pod, sandbox)
+    if (pod) mapHostPort(node, pod, sandbox, network)
   }
 }
 

@@ -85,10 +85,11 @@ function admits(state: ClusterState, from: End, to: End, pod: PodState): boolean
   )
 }
 
+/** An agent that has gone leaves its programs and their policies. That shows only where a keeper goes on without it. */
 export const isEnforced = (state: ClusterState, to: End): boolean =>
   to.sandbox?.network === 'flannel'
     ? enforcesFor(to.node, to.sandbox.ip ?? '')
-    : (state.cilium.enforcing[to.node.name] ?? false) &&
+    : (state.cilium.enforcing[to.node.name] ?? to.node.handover?.network === 'cilium') &&
       !state.cilium.opened[to.node.name]?.includes(to.sandbox?.pod ?? '')
 
 /** Of egress, only a policy without rules is simulated. */

@@ -148,7 +148,24 @@ const stopEach: Handler = (state, node, { args: [_pause, ...ids] }) =>
     ? said(ids.map((id) => stopSandboxes(state, node, [id.replace('!', '')]).stderr).join(''), 500)
     : said('containerd: connection refused')
 
+/** Whatever has filled them does not take the new room. */
+const makeRoom: Handler = (_state, node) => {
+  const plugin = '/opt/cni/bin/cilium-cni'
+  const made = [...(node.runFull ? ['run'] : []), ...(node.diskFull && node.files[plugin] ? ['disk'] : [])]
+  delete node.runFull
+  if (made.includes('disk')) {
+    delete node.files[plugin]
+    node.diskFull = false
+  }
+  return said(made.map((place) => `${place}\n`).join(''))
+}
+
 export const changeScripts: Readonly<Record<string, Handler>> = {
+  'make-room': makeRoom,
+  'end-agent'({ cilium }, { name }) {
+    if (cilium.agents[name]) cilium.agents[name].ready = false
+    return said('')
+  },
   'stop-sandboxes': stopEach,
   // The simulated agents write no log.
   'agent-logs': () => said(''),

@@ -1,0 +1,61 @@
+/** Steps that only the ways back from a move in place have. legs.ts gives the first two their places. */
+import { mustWrite, script } from '../../access/ssh/run.ts'
+import { shellFile } from '../../base/shell-file.ts'
+import { bind, CLUSTER } from '../../engine/model.ts'
+import { underGuardsLeft, undoUnderGuard } from '../guard/under-guard.ts'
+import { stopCilium } from '../release/uninstalled.ts'
+import { rollbackOnly, type StepTable } from '../steps/declare.ts'
+import { onRollback } from '../steps/on-rollback.ts'
+import { all, minutes, onEveryNode } from '../steps/step.ts'
+import { keeperRemoved } from './keeper-removed.ts'
+
+const makeRoom = shellFile(import.meta.url, './make-room.sh')
+
+const madeRoom: Readonly<Record<string, string>> = {
+  run: '/run was full. It has 64 MiB more until the next boot',
+  disk: "the disk was full. Cilium's CNI plugin was deleted to make room, so new pods start there only on flannel",
+}
+
+const nodesReady = onRollback({
+  name: 'commit.way-back',
+  how: 'end a guard that the run has left, and make room if /run or the disk is full',
+  async run(world, target, _note, task) {
+    const { stdout } = await mustWrite(world.nodes.get(target), script('make-room', makeRoom, []), 60_000)
+    for (const [place, message] of Object.entries(madeRoom))
+      if (stdout.split('\n').includes(place)) await task.note(`room ${place} ${target}`, `${target}: ${message}`)
+    await underGuardsLeft(world, [target], { agent: false, tables: [] }, task, async () => {}, undoUnderGuard)
+  },
+})
+
+export const wayBackSteps = {
+  'commit-way-back': rollbackOnly({
+    title: 'get each node ready for flannel',
+    why: 'A guard would undo what the rollback does, and K3s needs some space to start.',
+    operation: nodesReady,
+    targets: all,
+    order: 'parallel',
+    timeoutMs: minutes(2),
+  }),
+
+  'cilium-stop-way-back': rollbackOnly({
+    title: "stop Cilium's operator and agents",
+    why: 'Then Cilium can be taken off the nodes, also if helm fails.',
+    operation: onRollback({
+      name: 'cilium.stop-way-back',
+      how: "begin the uninstall, and delete Cilium's operator and the agents' DaemonSet",
+      run: (world, _target, _note, task) => stopCilium(world, task),
+    }),
+    targets: () => [CLUSTER],
+    order: 'serial',
+    timeoutMs: minutes(10),
+  }),
+
+  'keeper-removed': {
+    ...onEveryNode,
+    title: 'Remove the keeper that a move in place or its rollback has left',
+    why: 'It would keep the routes on Cilium.',
+    operation: bind(keeperRemoved, () => undefined),
+    risk: 'pods on Cilium lose their network until they are recreated',
+    timeoutMs: minutes(2),
+  },
+} satisfies StepTable
