@@ -56,6 +56,7 @@ jobs:
           - real/power-off
           - real/quiet-trial
           - real/runbooks
+          - real/sick
           - real/slow-boot
           - real/vm
           - real/wary-servers

@@ -32,9 +32,10 @@ const keepers = () => onBoth('readlink /proc/$(systemctl show -P MainPID cni-mig
 const releases = {
   '0.11.3': { commit: '318c86aa', keeper: /sh\n$/ },
   '0.17.2': { commit: '0773150d', keeper: /\/data\/cni-migrate\// },
+  '0.20.10': { commit: 'b36c0b77', keeper: /\/data\/cni-migrate\// },
 }
 
-async function earlierTrial({ commit, keeper } = releases['0.11.3']): Promise<void> {
+async function earlierRun(commit: string, ...args: string[]) {
   // An earlier release can't read the journals that this one has written to.
   rmSync(join(lab.stateDir, '.migrate'), { recursive: true, force: true })
   // systemd remembers a removed service until a reload, and 0.11.3 would start it as this release had written it.
@@ -43,10 +44,21 @@ async function earlierTrial({ commit, keeper } = releases['0.11.3']): Promise<vo
   await buildProgramOf(clone)
   const main = join(clone, 'src/cli/main.js')
   const env = { MIGRATE_INVENTORY: lab.inventoryFile }
-  const old = await lab.run([process.execPath, main, 'run', '--until', 'trial', '--yes'], { env })
+  return await lab.run([process.execPath, main, 'run', ...args, '--yes'], { env })
+}
+
+async function earlierTrial({ commit, keeper } = releases['0.11.3']): Promise<void> {
+  const old = await earlierRun(commit, '--until', 'trial')
   expect(old.code, `${old.stdout}\n${old.stderr}`).toBe(exitCodes.stopped)
   for (const program of await keepers()) expect(program).toMatch(keeper)
 }
+
+test('a move that 0.20.10 has finished is rolled back', async () => {
+  const old = await earlierRun(releases['0.20.10'].commit)
+  expect(old.code, `${old.stdout}\n${old.stderr}`).toBe(0)
+  await mustMigrate(lab, 'rollback', '--yes')
+  for (const node of lab.nodes) expect(await traces(lab, node.name)).toBe('')
+})
 
 test('one of 0.17.2 is rolled back', async () => {
   await earlierTrial(releases['0.17.2'])
@@ -54,8 +66,8 @@ test('one of 0.17.2 is rolled back', async () => {
   for (const node of lab.nodes) expect(await traces(lab, node.name)).toBe('')
 })
 
-test('one of 0.17.2 is committed, and then rolled back', async () => {
-  await earlierTrial(releases['0.17.2'])
+test.each(['0.17.2', '0.20.10'] as const)('one of %s is committed, and then rolled back', async (release) => {
+  await earlierTrial(releases[release])
   const said = await mustMigrate(lab, 'resume', '--yes')
   for (const words of ['replaced the keeper', 'the run is finished']) expect(said).toContain(words)
   await mustMigrate(lab, 'rollback', '--yes')
