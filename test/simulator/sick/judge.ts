@@ -120,8 +120,7 @@ class Judge implements Verdict {
   }
 
   #judgeRollback({ code }: Exit, isBySwitch: boolean, onCiliumMs: ReadonlyMap<NodeState, number>): void {
-    // A node without room can switch, but it can't be given flannel anew.
-    const nodes = this.#well('agent-crashes', ...(isBySwitch ? ['run-full', 'disk-full'] : []))
+    const nodes = this.#well('agent-crashes', 'run-full', 'disk-full')
     this.#requireFlannel('on flannel', nodes)
     this.#require('exit code', [code !== exitCodes.done && code !== exitCodes.stopped && `exit ${code}`])
     const limitMs = inTimeMs[isBySwitch ? 'bySwitch' : this.#case.cluster === 'stages' ? 'fromStages' : 'byRestarts']
