@@ -52,6 +52,8 @@ export class Hold {
   private isRollback = false
   /** The nodes that failed to hold in a rollback. It does not try them again. */
   private readonly givenUp = new Set<string>()
+  /** In a rollback: those that were well when the present tasks began. During a restart of K3s, they look sick for a while. */
+  private readonly trusted = new Set<string>()
   private readonly tasks = new Set<{ signal: AbortSignal }>()
   /** An error that is no node's fault. */
   private fault: { error: unknown } | null = null
@@ -88,12 +90,17 @@ export class Hold {
     const own = { signal: task.signal }
     this.isRollback = task.isRollback === true
     this.nodes = nodes.filter((node) => !this.givenUp.has(node))
+    const isFirst = this.tasks.size === 0
+    if (isFirst) this.trusted.clear()
     this.tasks.add(own)
     try {
       await this.updateFacts()
       await Promise.all(
         this.nodes.map(async (node) => {
-          const begun = await tryToRead(this.world, task, this.serving.get(node) ?? this.begin(node))
+          const [begun] = await Promise.all([
+            tryToRead(this.world, task, this.serving.get(node) ?? this.begin(node)),
+            this.isRollback && isFirst && this.trustIfWell(node, task),
+          ])
           if ('why' in begun) this.giveUp(node, begun.why)
         }),
       )
@@ -112,6 +119,15 @@ export class Hold {
     await tryToRead(this.world, task, Promise.all(lifted))
     // Their requests have ended, and must not be taken for a hold.
     this.serving.clear()
+  }
+
+  private async trustIfWell(node: string, task: TaskContext): Promise<void> {
+    const read = await tryToRead(this.world, task, tell(this.world, node, 'identify', { addresses: [] }, timeoutMs))
+    if ('answer' in read && read.answer.isBuilt && this.isReady(node)) this.trusted.add(node)
+  }
+
+  private isReady(node: string): boolean {
+    return !this.kube.nodes.some(({ name, ready }) => name === node && !ready)
   }
 
   /** Pods that wait there start when the lease ends. */
@@ -250,7 +266,7 @@ export class Hold {
 
   private passOverSick(pod: Waiting): void {
     for (const [node, sinceMs] of pod.doubts) {
-      if (this.world.clock.nowMs() - sinceMs < briefMs) continue
+      if (this.trusted.has(node) || this.world.clock.nowMs() - sinceMs < briefMs) continue
       pod.silent.add(node)
       this.failed.set(node, `its Cilium agent or its K3s was not ready for ${duration(briefMs)}`)
     }
@@ -283,8 +299,7 @@ export class Hold {
         queue.clear()
         const given = { addresses: pods.map(({ address }) => address) }
         const answer = await this.answerOf(node, () => tell(this.world, node, 'identify', given, timeoutMs))
-        // A node stays Ready through a restart of K3s that goes well.
-        const isWell = answer?.isBuilt && !this.kube.nodes.some(({ name, ready }) => name === node && !ready)
+        const isWell = answer?.isBuilt && this.isReady(node)
         for (const [at, pod] of pods.entries()) {
           if (isWell || answer?.identities[at]) pod.doubts.delete(node)
           const identity = answer?.identities[at]

@@ -212,6 +212,16 @@ test.each([
   expect(seen.notes.has(`not held ${sick}`)).toBe(true)
 })
 
+test('a pod in a rollback waits for an agent that was well until K3s restarted', async () => {
+  const sinceMs = () => one.clock.nowMs() - beganMs
+  const isBehind = (request) => request === 'identify' && sinceMs() > 500 && sinceMs() < 25_000
+  const one = cluster({ ...inRollback, answerOf: (_node, request) => (isBehind(request) ? deadAgent : undefined) })
+  const beganMs = one.clock.nowMs()
+  await one.step('K3s', 30_000)
+  expect(one.seen.releasedAtMs).toBeGreaterThanOrEqual(25_000)
+  expect([...one.seen.notes.keys()].filter((key) => key.startsWith('not held'))).toEqual([])
+})
+
 test('a rollback waits only once for a node that hangs, and does not try a full one again', async () => {
   const answers = { a1: () => new Promise(() => {}), a2: () => Promise.reject(new FailedError('no space left')) }
   const { step, sent, clock } = cluster({ ...inRollback, agents: ['a1', 'a2'], answerOf: (node) => answers[node]?.() })
