@@ -3,7 +3,7 @@ import { checkpointName } from './checkpoint-name.ts'
 import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
 import { CLUSTER, type Plan, type PlannedStep, type Target, undoNote } from './model.ts'
 import { nextCommandText, reachableCheckpoints, rollbackTowards } from './next-commands.ts'
-import { awaitLocks, changeStep, type RunContext, type Session, stopRun, withSession } from './session.ts'
+import { awaitLocks, changeStep, deletion, type RunContext, type Session, stopRun, withSession } from './session.ts'
 import { type IntentState, isInForce, nextTaskId, notUndone, type RunState } from './state.ts'
 import { type Course, stuckKey, targetsOf, undoLeg } from './undo-leg.ts'
 import {
@@ -166,8 +166,10 @@ async function stopIfLeft<Facts, World>(
   )
   const rest =
     behind.size > 0 ? `the rest of the rollback waits for ${[...behind].join(', ')}` : 'the rollback is not complete'
-  const next = lines.length === 0 && down.length > 0 ? whenBack(down, command) : `When that is repaired: ${command}`
-  await stopRun(session, [`${rest}. Left ${leftText(left)}`, ...lines].join('\n'), first.stepId, next)
+  const gone = behind.size > 0 ? await deletion(session) : null
+  const repair = lines.length === 0 && down.length > 0 ? whenBack(down, command) : `When that is repaired: ${command}`
+  const reason = [`${rest}. Left ${leftText(left)}`, ...lines, ...(gone ? [gone.message] : [])].join('\n')
+  await stopRun(session, reason, first.stepId, gone ? `${gone.context.next}: ${command}` : repair)
 }
 
 /** @param slow nodes that were not locked when the rollback began */

@@ -16,6 +16,7 @@ import { arrive, runState } from './play.ts'
 import { brokenPromises } from './promises/all.ts'
 import { between, oneOf, type RandomState } from './random.ts'
 import { Simulation } from './simulation.ts'
+import { carriersOf } from './sick/new-pods.ts'
 import { remove } from './spare-node.ts'
 import { takeOver } from './take-over.ts'
 
@@ -140,7 +141,9 @@ test.each([
     remove(simulation)
   }
   expect(await arrive(simulation, first, way)).toContain('the cluster no longer has a2')
-  expect(simulation.state.nowMs - deletedMs).toBeLessThan(30_000)
+  if (way === 'forward') expect(simulation.state.nowMs - deletedMs).toBeLessThan(30_000)
+  // A rollback does not stop there.
+  else expect(new Set(Object.values(simulation.state.nodes).flatMap(carriersOf))).toEqual(new Set(['flannel']))
 })
 
 test('one that joins with flannel in the commit is named by a step that does not read the API', async () => {

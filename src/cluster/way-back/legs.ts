@@ -129,8 +129,8 @@ function removal(earlier: readonly PlannedStep[], later: readonly PlannedStep[])
     ...rest.slice(0, at).map(legOf),
     ...(stop ? [legOf(stop)] : []),
     ...rest.slice(at).flatMap((step): Leg[] => {
-      const after = needsUninstall(step) ? 'cilium-beside' : 'cilium-stop-way-back'
-      const leg = { ...legOf(step), ...(step.stepId !== 'measure' && { after }) }
+      const after = needsUninstall(step) ? 'cilium-beside' : stop?.stepId
+      const leg = { ...legOf(step), ...(after !== undefined && step.stepId !== 'measure' && { after }) }
       if (step.stepId !== 'cilium-beside') return [leg]
       return [leg, ...covered.map(({ stepId }) => ({ stepId, after: step.stepId, isCovered: true }) as const)]
     }),
@@ -167,7 +167,7 @@ function toFlannel(plan: Plan, steps: readonly PlannedStep[], removesCilium: boo
   return [
     ...(hasSwitched ? pods : pods.map(withCosts)),
     ...switchBack.map(legOf),
-    ...again.map(({ stepId }) => ({ stepId, ...tidying })),
+    ...again.map((step) => ({ ...tidying, ...legOf(step) })),
     ...(removesCilium
       ? removal(earlier, later)
       : [...chained(values.map(({ stepId }) => ({ stepId, ...onAllNodes }))), ...earlier.map(legOf)]),
