@@ -140,6 +140,7 @@ const ciliumLeftovers = (state: ClusterState, node: NodeState, { kept }): Ended 
   removeLeftovers(node, kept)
   // An agent that still runs makes them again.
   const isAlive = state.cilium.agents[node.name] !== undefined
+  node.ciliumServes &&= isAlive
   return isAlive ? failed('4 links of Cilium are still there') : answered({}, 200)
 }
 
