@@ -60,7 +60,7 @@ const ofTrialValues = ['admission-ends', 'cilium-alone']
 /** They can wait until flannel carries the pods. */
 const afterSwitch = ['measure-commit', 'fresh-sqlite-backup', 'fresh-etcd-snapshot']
 /** The first of these is where a rollback begins to take Cilium off the nodes. */
-const takingOff = ['adopt', 'cilium-on-the-lifeboat', 'cilium-on-the-rest', 'cilium-beside']
+const takingOff = ['adopt', 'cilium-on-the-lifeboat', 'cilium-on-the-rest', 'canary', 'cilium-beside']
 
 const names = (nodes: readonly Target[]): string => firstFew([...nodes])
 
@@ -116,15 +116,23 @@ function whileCiliumCarries(steps: readonly PlannedStep[], costs: () => string):
   })
 }
 
+/** helm works meanwhile, and no node waits for it with programs whose agent is gone. */
+function uninstallLast(steps: readonly PlannedStep[]): PlannedStep[] {
+  const isUninstall = isNamed(['cilium-beside'])
+  const others = steps.filter((step) => !isUninstall(step))
+  const at = others.findLastIndex(isNamed(['canary', 'cilium-way-back', 'keeper']))
+  return at === -1 ? [...steps] : others.toSpliced(at + 1, 0, ...steps.filter(isUninstall))
+}
+
 /** Cilium's operator and agents stop first. What takes them off the nodes waits for that, and not for helm. */
 function removal(earlier: readonly PlannedStep[], later: readonly PlannedStep[]): Leg[] {
   const stop = earlier.find(isNamed(['cilium-stop-way-back']))
-  const rest = earlier.filter((step) => step !== stop)
+  const needsUninstall = isNamed(['decision', 'images', 'origin-kept'])
+  const rest = uninstallLast(earlier.filter((step) => step !== stop))
   const at = Math.max(0, rest.findIndex(isNamed(takingOff)))
   const covered = later.filter(
     (step) => isAmong([...ofRelease, 'balancer.pools'])(step) || isNamed(ofTrialValues)(step),
   )
-  const needsUninstall = isNamed(['decision', 'images', 'origin-kept'])
   return [
     ...rest.slice(0, at).map(legOf),
     ...(stop ? [legOf(stop)] : []),

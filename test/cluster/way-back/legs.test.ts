@@ -14,8 +14,13 @@ const among = (ids: readonly string[], wanted: readonly string[]) => ids.filter(
 
 test('after the end, the pods go back before anything is asked of helm, and no agent restarts', () => {
   const wanted = ['commit-way-back', 'keeper-gone', 'commit-servers-back', 'commit', 'switch']
-  const removal = ['cilium-stop-way-back', 'adopt', 'cilium-beside', 'cilium-way-back', 'keeper']
+  const removal = ['cilium-stop-way-back', 'adopt', 'cilium-way-back', 'keeper', 'cilium-beside']
   expect(among(order(null), [...wanted, ...removal, 'cilium-alone'])).toEqual([...wanted, ...removal])
+})
+
+test('with Cilium only on the canary, its agent stops before that node is cleaned', () => {
+  const wanted = ['cilium-stop-way-back', 'canary', 'cilium-way-back', 'cilium-beside']
+  expect(among(order(null, 'cilium-beside'), wanted)).toEqual(wanted)
 })
 
 test('where Cilium stays, it gets the values of the trial once flannel carries the pods', () => {
