@@ -138,7 +138,10 @@ class Judge implements Verdict {
     if (this.#lastEvent !== tenMinutes) await this.play(tenMinutes)
     // Cilium's operator has tainted a node whose agent crashes, and only a write ends that.
     if ([undefined, 'Services'].includes(this.#state.denies)) this.#requirePods('new pods', this.#well('agent-crashes'))
-    const returning = this.#well('agent-crashes', 'k3s-stopped', 'k3s-fails', 'down')
+    // A server that was down after its commit still has its own flags, which only SSH can change.
+    const keepsFlags = ({ powered, files }: NodeState) =>
+      !powered && Object.values(files).some(({ text = '' }) => /flannel-backend\W+none/.test(text))
+    const returning = this.#well('agent-crashes', 'k3s-stopped', 'k3s-fails', 'down').filter((one) => !keepsFlags(one))
     if (this.#story.sick.length > 0) {
       await this.play('heal')
       await this.play('wait 120s')
