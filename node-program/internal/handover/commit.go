@@ -97,8 +97,10 @@ func (node *Node) Uncommit(nothing) (nothing, error) {
 		pods.PutAllBehind,
 		node.dropAddresses,
 		node.unplugBehindCilium,
-		// The keeper may do the same just now.
-		func() error { return errs.Ignore(os.Rename(node.state.Committed, node.state.Uncommitted), fs.ErrNotExist) },
+		func() error {
+			// The keeper may do the same just now.
+			return errs.Ignore(os.Rename(node.state.Committed, node.state.Uncommitted), fs.ErrNotExist)
+		},
 		func() error { return store.Sync(node.state.Folder) },
 		func() error { _, err := node.keepWayBackRules(false); return err },
 	)
