@@ -22,6 +22,7 @@ linters:
       # Closing these can lose nothing. store.Put checks the one file whose Close can.
       exclude-functions:
         - (*github.com/cilium/ebpf.Map).Close
+        - (*github.com/cilium/ebpf.Program).Close
         - (*github.com/cilium/ebpf/btf.Handle).Close
         - (*github.com/mdlayher/netlink.Conn).Close
         - (*github.com/ti-mo/conntrack.Conn).Close
