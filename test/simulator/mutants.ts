@@ -216,6 +216,7 @@ export const mutants: Readonly<Record<string, Mutant>> = {
       world: {
         ...context.world,
         guards: {
+          ...context.world.guards,
           arm: async () => 'armed',
           renew: async () => undefined,
           disarm: async () => undefined,
