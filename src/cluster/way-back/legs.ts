@@ -200,7 +200,7 @@ export function wayBackOf(
   const isOfStages = firstStage !== -1 && at('cilium-beside') <= at(to) && at('cilium-alone') <= at(to)
   const legs =
     at(to) < at('switch')
-      ? toFlannel(plan, steps, at(to) < at('cilium-beside'))
+      ? toFlannel(plan, steps, at(to) < at('cilium-stop-way-back'))
       : isOfStages
         ? whileCiliumCarries(steps, stagesStay)
         : null

@@ -1,4 +1,5 @@
 /** The last step of a rollback. Undone steps do not show that the cluster works. */
+import { FailedError } from '../../base/errors.ts'
 import { isInTrial, isMigrated } from '../../cluster/cilium/standing.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { dnsReached } from '../../cluster/probes/state-checks.ts'
@@ -9,6 +10,7 @@ import { HopelessError, waitFor } from '../../cluster/steps/wait-for.ts'
 import { mustAnswer, type World } from '../../cluster/steps/world.ts'
 import { linesOf } from '../../engine/gate-step.ts'
 import { type Finding, isBlocking, type TaskContext } from '../../engine/model.ts'
+import { StoppedError } from '../../engine/operator.ts'
 import { verified, verifiedFamilies } from './verification.ts'
 
 const isOnCilium = (facts: Facts): boolean => isInTrial(facts) || isMigrated(facts)
@@ -25,15 +27,28 @@ async function failures(world: World): Promise<Finding[]> {
 
 /** As long as a run's own verify. It ends before the task's limit, so that the error can list all that fails. */
 const patienceMs = minutes(5)
+/** A node that can't try its paths for so long, as with a full disk, leaves the check for later. */
+const unreadMs = minutes(2)
 
 async function trafficWorks(world: World, task: TaskContext): Promise<void> {
   const beganMs = world.clock.nowMs()
+  let readMs = beganMs
+  const unread: string[] = []
   const problem = async (): Promise<string | null> => {
-    const failed = await failures(world)
+    const failed = await failures(world).catch((error: unknown) => {
+      if (!(error instanceof FailedError) || world.clock.nowMs() - readMs < unreadMs) throw error
+      unread.push(error.message)
+      return []
+    })
+    readMs = world.clock.nowMs()
     if (failed.length === 0 || world.clock.nowMs() - beganMs < patienceMs) return failed[0]?.detail ?? null
     throw new HopelessError(['every change is undone, but not all works as before:', ...linesOf(failed)].join('\n'))
   }
   await waitFor(world, task, 'the traffic that worked before', problem, 3_000)
+  if (unread.length > 0)
+    throw new StoppedError(`every change is undone, but the traffic can't be tried: ${unread.join('; ')}`, {
+      next: 'When that is repaired',
+    })
 }
 
 export const trafficWayBackSteps = {
