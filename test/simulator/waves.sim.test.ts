@@ -13,6 +13,7 @@ import type { OperatorProcess } from './operator/process.ts'
 import { type Alter, arrive } from './play.ts'
 import { brokenPromises } from './promises/all.ts'
 import { guardsKept } from './promises/guards-kept.ts'
+import { carriersOf } from './sick/new-pods.ts'
 import { sicken } from './sick/sicknesses.ts'
 import type { Simulation } from './simulation.ts'
 
@@ -258,7 +259,7 @@ test('a rollback that waits for K3s on one node arms no guard until flannel carr
   const guardedOnCilium = new Set<string>()
   const onInstant = () => {
     for (const name of guardedNodes(simulation))
-      if (node(simulation, name).handover?.network !== 'flannel') guardedOnCilium.add(name)
+      if (carriersOf(node(simulation, name)).includes('cilium')) guardedOnCilium.add(name)
   }
   const { ended } = await go(simulation, 'back', undefined, { onInstant })
   expect([ended, [...guardedOnCilium]]).toEqual([expect.stringContaining('waits for a2'), []])
