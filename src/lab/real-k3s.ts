@@ -7,6 +7,7 @@ import {
   readdirSync,
   readFileSync,
   statSync,
+  utimesSync,
   writeFileSync,
 } from 'node:fs'
 import { basename, join } from 'node:path'
@@ -91,5 +92,11 @@ export function copyRealK3s(real: RealK3s, machine: Machine): void {
   mkdirSync(images, { recursive: true, mode: 0o755 })
   // Without this file K3s imports all archives at each start, before its kubelet runs. A K3s that pulls has no such wait.
   writeFileSync(`${images}/.cache.json`, '')
-  for (const path of real.archives) copyFileSync(path, join(images, basename(path)), constants.COPYFILE_FICLONE)
+  for (const path of real.archives) {
+    const copy = join(images, basename(path))
+    copyFileSync(path, copy, constants.COPYFILE_FICLONE)
+    // That file has whole seconds, so an archive with a fraction would always be newer (K3s 1.36, containerd/watcher.go).
+    const nowS = Math.floor(Date.now() / 1000)
+    utimesSync(copy, nowS, nowS)
+  }
 }
