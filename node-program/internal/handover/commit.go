@@ -93,7 +93,6 @@ func (node *Node) Uncommit(nothing) (nothing, error) {
 	return node.withKeeper(
 		node.requireFlannel,
 		node.prepareFlannel,
-		func() error { return pods.Each(func(pod pods.Pod) error { return pod.BackToTrial(node.settings) }) },
 		pods.PutAllBehind,
 		node.dropAddresses,
 		node.unplugBehindCilium,

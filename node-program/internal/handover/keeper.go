@@ -65,9 +65,13 @@ func (node *Node) Keep() error {
 	go taintJoiners(decided)
 
 	last := node.readLastError()
-	for {
+	for wasOnFlannel := false; ; {
 		beganMs := node.clock.NowMs()
-		isPolled, repairErr := node.repair(hearsRules)
+		network, isPolled, repairErr := node.repair(hearsRules)
+		if network == requests.Flannel && !wasOnFlannel {
+			go node.restoreSubnets()
+		}
+		wasOnFlannel = network == requests.Flannel
 		standing, standingErr := node.state.Standing()
 		isKnown, clusterErr := cluster.problem()
 		err := cmp.Or(repairErr, standingErr, clusterErr)
@@ -93,7 +97,7 @@ func (node *Node) Keep() error {
 }
 
 // repair is one round of the keeper. It goes on after a part that fails. isPolled: no notification would tell that a rule is gone.
-func (node *Node) repair(hearsRules bool) (isPolled bool, err error) {
+func (node *Node) repair(hearsRules bool) (network requests.Network, isPolled bool, err error) {
 	err = node.state.Switching.During(node.converge)
 	network, networkErr := node.state.Network()
 	if network == requests.Flannel {
@@ -112,7 +116,7 @@ func (node *Node) repair(hearsRules bool) (isPolled bool, err error) {
 		}
 	}
 	pollsWayBack, wayBackErr := node.keepWayBackRules(hearsRules)
-	return isPolled || pollsWayBack, errors.Join(err, networkErr, wayBackErr, looseBridge.Set(), node.raiseFence())
+	return network, isPolled || pollsWayBack, errors.Join(err, networkErr, wayBackErr, node.keepStrict(network), looseBridge.Set(), node.raiseFence())
 }
 
 // watchFiles rings when the node's files change. Requests and the CNI plugin are other processes, and speak through those.
@@ -146,7 +150,7 @@ func (node *Node) watchFiles(changed, told, decided bell, failed func(error)) er
 }
 
 // repairAdopted repairs the pods once the agent answers: an earlier release may have adopted them.
-// A rollback waits for this, as for a pod that starts. verify names a pod for which it fails.
+// verify names a pod for which it fails.
 func (node *Node) repairAdopted() {
 	for ; ; time.Sleep(5 * time.Second) {
 		isAdopting, err := store.Exists(node.state.Conflist)
@@ -157,10 +161,15 @@ func (node *Node) repairAdopted() {
 			break
 		}
 	}
-	errs.Warn(node.state.Starting.During(func() error {
+	errs.Warn(node.whileAdopting(func() error { return pods.RepairAll(node.state) }))
+}
+
+// whileAdopting works on the pods unless a rollback has begun to release them. That waits for the work, as for a pod that starts.
+func (node *Node) whileAdopting(work func() error) error {
+	return node.state.Starting.During(func() error {
 		if isAdopting, err := store.Exists(node.state.Conflist); !isAdopting {
 			return err
 		}
-		return pods.RepairAll(node.state)
-	}))
+		return work()
+	})
 }

@@ -93,7 +93,7 @@ func (node *Node) makeRouterGlobal() error {
 	return kernel.TakeAddress(link, family.Own.Addr())
 }
 
-// looseBridge turns off rp_filter. Under Cilium a pod's packets come from the bridge, and the route back is another.
+// looseBridge turns off rp_filter. Under Cilium the packets of a pod on the bridge come from there, and the route back is another.
 var looseBridge = kernel.Sysctl{Name: "bridge", Key: kernel.RPFilter(pods.Bridge), Value: "0"}
 
 // makeBridge makes flannel's bridge, which its plugin does only for a new pod. A fixed MAC address does not change with the ports.
@@ -122,7 +122,7 @@ func (node *Node) rules() (rules []kernel.Rule) {
 	for _, family := range node.settings.Families {
 		rules = append(rules,
 			// Cilium knows the node's own packets, such as the kubelet's probes, by a mark.
-			// kube-router accepts them before Cilium's rule sets it.
+			// Until the keeper has added its skips, kube-router accepts them before Cilium's rule sets it.
 			kernel.Rule{
 				IsIPv6: family.Router.Is6(), Table: "mangle", Chain: "POSTROUTING",
 				Match:  "-o " + router + " -m addrtype --src-type LOCAL -m mark --mark 0/0xf00",

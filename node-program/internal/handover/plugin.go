@@ -190,6 +190,12 @@ func (node *Node) join(pod pods.Pod) error {
 		if err != nil {
 			return err
 		}
-		return pods.Bypass.Remove(link)
+		if err := pods.Bypass.Remove(link); err != nil {
+			return err
+		}
+		if isStrict, err := node.isStrict(network); !isStrict {
+			return err
+		}
+		return errors.Join(pod.AsIfCiliumStarted(mtus), pods.LeaveBridge(link))
 	})
 }

@@ -36,9 +36,11 @@ func (node *Node) Measure(request requests.Measure) (requests.MeasureAnswer, err
 	entries, err := connections.Rehearse(node.state, node.settings, request.Network)
 	// The switch goes on without these connections too.
 	errs.Warn(err)
+	ends, err := pods.Ends()
+	errs.Warn(err)
 	nowMs := node.clock.NowMs()
-	// Twice as long, because this has changed nothing. An entry takes less than 0.1 ms.
-	aheadMs := 250 + 2*(nowMs-beganMs) + entries/10
+	// Twice as long, because this has changed nothing. An entry takes less than 0.1 ms, and a pod's return to the bridge less than 3 ms.
+	aheadMs := 250 + 2*(nowMs-beganMs) + entries/10 + 3*len(ends)
 	err = node.state.Note(node.state.Ahead, aheadMs)
 	if request.Network == requests.Flannel {
 		err = errs.UnlessFull(err)
@@ -65,6 +67,11 @@ func (node *Node) Propose(request requests.Propose) (answer requests.ProposeAnsw
 		wanted, err := standing.Accept(request, node.clock.NowMs())
 		if err != nil {
 			return err
+		}
+		if wanted.To == requests.Cilium {
+			if err := node.beStrict(); err != nil {
+				return err
+			}
 		}
 		if err := node.state.Propose(lease.Hold(wanted.To, wanted.AtMs, request.ForMs)); err != nil {
 			return err
@@ -155,22 +162,26 @@ func (node *Node) handOverBy(wanted lease.Switch) time.Time {
 	return time.Now().Add(max(node.clock.Until(wanted.ByMs), time.Second))
 }
 
-// prepareSwitch does the slow work while the former network still carries the pods: it hands over most connections,
-// and looks up the pods' interfaces and the routes. It fails only if it can't read which routes those are.
+// prepareSwitch does the slow work while the former network still carries the pods: it gets the pods' interfaces ready, hands over
+// most connections, and looks up the routes. It fails only if it can't read which routes those are.
 func (node *Node) prepareSwitch(wanted lease.Switch) (*switching, error) {
 	listed, err := node.state.Routes(wanted.To)
 	if err != nil {
 		return nil, err
 	}
 	one := &switching{Switch: wanted}
+	// No pod is added meanwhile: the plugin sets a new pod's filter under the same lock.
+	one.ends, one.filtersErr = pods.Ends()
+	if wanted.To == requests.Flannel && len(one.ends) > 0 {
+		one.ends, err = node.fillBridge(one.ends)
+		one.filtersErr = errors.Join(one.filtersErr, err)
+	}
 	// After a boot there are no connections.
 	if before, err := node.state.Network(); err != nil || before != "" && before != wanted.To {
 		errs.Warn(err)
 		one.plan, err = connections.Prepare(node.state, node.settings, wanted.To, node.handOverBy(wanted))
 		errs.Warn(err)
 	}
-	// No pod is added meanwhile: the plugin sets a new pod's filter under the same lock.
-	one.ends, one.filtersErr = pods.Ends()
 	if wasCommitted, err := store.Exists(node.state.Uncommitted); wasCommitted && wanted.To == requests.Flannel || err != nil {
 		one.filtersErr = errors.Join(one.filtersErr, err, pods.PutAllBehind())
 	}
@@ -210,7 +221,7 @@ func (node *Node) finishSwitch(one *switching, noteErr error) error {
 	return errors.Join(one.routesErr, noteErr)
 }
 
-// flip changes the pods' filters and the routes. It changes no interface: those stay on the bridge,
+// flip changes the pods' filters and the routes. It changes no interface: both networks work for a pod on the bridge,
 // which hands the node what Cilium passes up.
 func flip(to requests.Network, ends []netlink.Link, routes []netlink.Route) (filtersErr, routesErr error) {
 	if to == requests.Cilium {

@@ -96,18 +96,37 @@ func (rule Rule) Remove() error {
 
 // InNftables looks for our comment in the rule's chain, and starts no program.
 func (rule Rule) InNftables() (bool, error) {
+	rules, err := rule.nftablesChain()
+	return hasComment(rules), err
+}
+
+// InLegacy does the same in iptables-legacy.
+func (rule Rule) InLegacy() (bool, error) {
+	rules, err := rule.legacyChain()
+	return hasComment(rules), err
+}
+
+// Look tells whether a backend shows the rule's chain, and our comment in it. A backend that can't be asked shows nothing, and
+// nftables no empty chain.
+func (rule Rule) Look() (hasChain, hasRule bool) {
+	modern, _ := rule.nftablesChain() //nolint:errcheck // see above
+	legacy, _ := rule.legacyChain()   //nolint:errcheck // see above
+	return len(modern)+len(legacy) > 0, hasComment(modern) || hasComment(legacy)
+}
+
+func (rule Rule) nftablesChain() ([]byte, error) {
 	family := uint8(unix.NFPROTO_IPV4)
 	if rule.IsIPv6 {
 		family = unix.NFPROTO_IPV6
 	}
 	rules, err := dumpNftables(unix.NFT_MSG_GETRULE, family, rule.Table, rule.Chain)
-	return slices.ContainsFunc(rules, hasComment), err
+	return slices.Concat(rules...), err
 }
 
 func hasComment(rules []byte) bool { return bytes.Contains(rules, nl.ZeroTerminated(comment)) }
 
-// InLegacy looks for our comment in iptables-legacy. The structs are ipt_getinfo and ipt_get_entries of linux/netfilter_ipv4/ip_tables.h.
-func (rule Rule) InLegacy() (bool, error) {
+// legacyChain returns the entries of the rule's chain. The structs are ipt_getinfo and ipt_get_entries of linux/netfilter_ipv4/ip_tables.h.
+func (rule Rule) legacyChain() ([]byte, error) {
 	const getInfo, getEntries, hooksAt, endsAt, sizeAt, entriesAt = 64, 65, 36, 56, 80, 40
 	domain, level, names := unix.AF_INET, unix.SOL_IP, "/proc/net/ip_tables_names"
 	if rule.IsIPv6 {
@@ -115,11 +134,11 @@ func (rule Rule) InLegacy() (bool, error) {
 	}
 	// Asking for a table would make it.
 	if tables, err := store.Text(names); !slices.Contains(strings.Fields(tables), rule.Table) {
-		return false, err
+		return nil, err
 	}
 	socket, err := unix.Socket(domain, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW)
 	if err != nil {
-		return false, fmt.Errorf("opening a socket for iptables-legacy: %w", err)
+		return nil, fmt.Errorf("opening a socket for iptables-legacy: %w", err)
 	}
 	defer unix.Close(socket)
 	get := func(option int, buffer []byte) error {
@@ -134,14 +153,21 @@ func (rule Rule) InLegacy() (bool, error) {
 	}
 	info := make([]byte, sizeAt+4)
 	if err := get(getInfo, info); err != nil {
-		return false, err
+		return nil, err
 	}
 	at := func(offset int) int { return int(binary.NativeEndian.Uint32(info[offset:])) }
 	table := make([]byte, entriesAt+at(sizeAt))
 	copy(table[32:], info[sizeAt:])
 	if err := get(getEntries, table); err != nil {
-		return false, err
+		return nil, err
 	}
 	hook := 4 * slices.Index([]string{"PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING"}, rule.Chain)
-	return hasComment(table[entriesAt+at(hooksAt+hook) : entriesAt+at(endsAt+hook)]), nil
+	if hook >= 0 {
+		return table[entriesAt+at(hooksAt+hook) : entriesAt+at(endsAt+hook)], nil
+	}
+	// Another chain begins with the target ERROR and its name, and the next such target ends it.
+	head := append([]byte("ERROR"), make([]byte, 25)...)
+	_, rest, _ := bytes.Cut(table, slices.Concat(head, nl.ZeroTerminated(rule.Chain)))
+	entries, _, _ := bytes.Cut(rest, head)
+	return entries, nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"github.com/vishvananda/netlink"
@@ -185,27 +186,48 @@ func Moved(state store.State) (like, unlike []string, err error) {
 	return like, unlike, err
 }
 
-// BackToTrial undoes the commit for one pod. It needs no agent.
-// The bridge was deleted since, and Cilium's plugin has started pods without it.
-func (pod Pod) BackToTrial(settings requests.Settings) error {
-	link, err := kernel.FindLink(pod.Lxc())
-	if link == nil {
-		return err
+// AsIfCiliumStarted gives a pod that has just been adopted the single addresses and the routes of one that starts after the commit.
+// It is too late once its containers run: their programs have read the subnet, and a masquerading pod would lose its connections.
+func (pod Pod) AsIfCiliumStarted(mtus cilium.MTUs) error {
+	return pod.enter(func(in inside) error {
+		views, err := in.views(pod)
+		return errors.Join(err, errs.Each(views, func(one view) error {
+			return errs.InOrder(func() error { return in.apply(one.toCilium(mtus, true)) }, func() error { return in.dropSubnet(one.address) })
+		}))
+	})
+}
+
+// dropSubnet makes an address a single one, and keeps the routes.
+func (in inside) dropSubnet(address netip.Addr) error {
+	all, err := kernel.Whole(func() ([]netlink.Addr, error) { return in.AddrList(in.eth0, kernel.FamilyOf(address)) })
+	at := slices.IndexFunc(all, func(one netlink.Addr) bool {
+		return kernel.Addr(one.IP) == address && !kernel.Prefix(one.IPNet).IsSingleIP()
+	})
+	if at >= 0 {
+		single := &netlink.Addr{IPNet: kernel.IPNet(kernel.Host(address))}
+		// An interface loses its IPv4 routes with its last address, and can have an IPv6 address only once.
+		steps := []func() error{func() error { return in.AddrAdd(in.eth0, single) }, func() error { return in.AddrDel(in.eth0, &all[at]) }}
+		if address.Is6() {
+			single.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE
+			slices.Reverse(steps)
+		}
+		err = errs.InOrder(steps...)
 	}
-	if link.Attrs().MasterIndex == 0 {
-		kernel.LetWatchersRead()
-		if err := kernel.UnlessGone(pod.Lxc(), joinBridge(link)); err != nil {
+	return errs.Wrap(err, "taking the subnet from its address %s", address)
+}
+
+// RestoreSubnets gives the moved pods the route to their node's other pods, which the commit or AsIfCiliumStarted has taken. It needs no agent.
+func RestoreSubnets(settings requests.Settings) error {
+	return Each(func(pod Pod) error {
+		if link, err := pod.movedEnd(); link == nil {
 			return err
 		}
-	}
-	if link, err := pod.movedEnd(); link == nil {
-		return err
-	}
-	return pod.tryInside(func(in inside) error {
-		views, err := in.views(pod)
-		for _, one := range views {
-			err = errors.Join(err, in.apply(one.toTrial(settings.FamilyOf(one.address), settings.CiliumMTU)))
-		}
-		return err
+		return pod.tryInside(func(in inside) error {
+			views, err := in.views(pod)
+			for _, one := range views {
+				err = errors.Join(err, in.apply(one.toTrial(settings.FamilyOf(one.address), settings.CiliumMTU)))
+			}
+			return err
+		})
 	})
 }

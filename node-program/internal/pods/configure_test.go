@@ -43,3 +43,23 @@ altname cilium_cni:eth0
 		t.Errorf("%v\n%s\nwas\n%s", err, shape(), before)
 	}
 }
+
+func TestAPodThatStartsInTheTrialHasSingleAddresses(t *testing.T) {
+	address := netip.MustParseAddr
+	pod := Pod{Netns: nettest.Enter(t), Addresses: []netip.Addr{address("10.42.0.7"), address("fd00:42::7")}}
+	nettest.Sh(t, `ip link add eth0 type veth peer name end; ip link set end up; ip link set eth0 up
+		ip address add 10.42.0.7/24 dev eth0; ip address add fd00:42::7/64 dev eth0 nodad
+		ip route add default via 10.42.0.1; ip -6 route add default via fd00:42::1`)
+	nettest.Must(t, pod.AsIfCiliumStarted(mtus))
+	const script = `ip -o address show eth0 scope global | awk '{ print $4 }'; { ip route; ip -6 route; } | grep -v ^fe80`
+	const ciliums = `10.42.0.7/32
+fd00:42::7/128
+default via 10.42.0.1 dev eth0 mtu 1450
+10.42.0.1 dev eth0 scope link
+fd00:42::1 dev eth0 metric 1024
+default via fd00:42::1 dev eth0 metric 1024 mtu 1450
+`
+	if shape := strings.NewReplacer(" linkdown", "", " pref medium", "").Replace(nettest.Sh(t, script)); shape != ciliums {
+		t.Error(shape)
+	}
+}

@@ -16,9 +16,6 @@ import (
 	"cni-migrate/node-program/internal/kernel"
 )
 
-// Bridge is flannel's.
-const Bridge = "cni0"
-
 // inside is a pod's network namespace. Its owner may have chosen anything in it.
 type inside struct {
 	*netlink.Handle
@@ -130,17 +127,6 @@ func (in inside) renumber(link netlink.Link) error {
 		holderErr = kernel.DeleteLink(holder)
 	}
 	return errors.Join(err, holderErr)
-}
-
-func joinBridge(link netlink.Link) error {
-	bridge, err := kernel.Link(Bridge)
-	if err == nil {
-		err = netlink.LinkSetMaster(link, bridge)
-	}
-	if err == nil {
-		err = netlink.LinkSetHairpin(link, true)
-	}
-	return errs.Wrap(err, "%s can't join %s", link.Attrs().Name, Bridge)
 }
 
 // askAgain makes the pod ask for its neighbours again, once both ends carry packets. It forgot them when it lost its link, and

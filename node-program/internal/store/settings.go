@@ -41,6 +41,13 @@ func (state State) StandBy(request requests.StandBy) error {
 	if request.Network == requests.Cilium {
 		files = append(files, [2]string{state.Committed, ""})
 	}
+	hasKeeper, err := Exists(state.Settings)
+	if !hasKeeper {
+		files = append(files, [2]string{state.Strict, ""})
+	}
+	if err != nil {
+		return err
+	}
 	if err := state.Decide(request.Network); err != nil {
 		return err
 	}

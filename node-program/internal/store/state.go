@@ -28,6 +28,8 @@ type State struct {
 	Committed string
 	// Uncommitted exists once a rollback has taken a commit back: Cilium's agent may have any values.
 	Uncommitted string
+	// Strict exists unless an earlier release has switched the node to Cilium: see handover/strict.go.
+	Strict string
 	// Stays exists while the node stays on flannel although the ConfigMap names Cilium.
 	Stays string
 	// Running is the SHA-256 of the program that the keeper and the CNI plugin run.
@@ -75,6 +77,7 @@ func Under(root string) State {
 		Decision:    folder + "/decision",
 		Committed:   folder + "/committed",
 		Uncommitted: folder + "/uncommitted",
+		Strict:      folder + "/strict",
 		Stays:       folder + "/stays",
 		Running:     folder + "/running",
 		Tried:       folder + "/tried",

@@ -23,8 +23,12 @@ export const handoverSchema = z
     uncommitted: z.literal(true).exactOptional(),
     /** Whether pods that start get a Cilium endpoint. */
     adoptsPods: z.boolean(),
+    /** Absent: an earlier release has switched the node, and its trial is kinder than the end. */
+    isStrict: z.literal(true).exactOptional(),
     /** The ports of flannel's bridge. */
     bridged: z.array(z.string()),
+    /** The interfaces of the pods that have left it, or never were on it. Absent: none. */
+    unbridged: z.array(z.string()).exactOptional(),
     /** By another node's router address. Only before the switch. */
     tunnels: z.record(z.string(), tunnelResult),
     /** Of Cilium's tc filter on cilium_host. Only before the switch. */
@@ -73,7 +77,9 @@ export const handoverFamily: Family<Handover | null> = {
       committed: all('committed').length > 0,
       ...(all('uncommitted').length > 0 && { uncommitted: true }),
       adoptsPods: all('plugin').length > 0,
+      ...(all('strict').length > 0 && { isStrict: true }),
       bridged: all('bridged').map(([, link]) => link),
+      ...(all('unbridged').length > 0 && { unbridged: all('unbridged').map(([, link]) => link) }),
       tunnels: Object.fromEntries(tunnels.map(({ peer, result }) => [peer, result])),
       ...(filterPriority > 0 && { filterPriority }),
       ...(tried.length > 0 ? { tried: Object.fromEntries(tried) } : {}),
@@ -82,6 +88,11 @@ export const handoverFamily: Family<Handover | null> = {
 }
 
 export const handoverOf = (facts: Facts, node: string): Handover | null => facts.nodes[node]?.handover ?? null
+
+/** The node's ends of all its pods. */
+export const podLinks = ({ bridged, unbridged = [] }: Handover): string[] => [...bridged, ...unbridged]
+
+export const hasAdopted = (handover: Handover): boolean => podLinks(handover).some((link) => link.startsWith('lxc'))
 
 export const withHandover = (facts: Facts, name: string, handover: Handover | null): Facts =>
   withNode(facts, name, () => ({ handover }))

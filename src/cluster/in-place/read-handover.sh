@@ -15,7 +15,9 @@ handover_state() (
   [ ! -e /var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist ] || echo plugin
   [ ! -e "$live/error" ] || { uptime_cs; echo "error $((cs * 10)) $(line_of "$live/error")"; }
   [ ! -e "$folder/tried" ] || while read -r line; do echo "tried $line"; done < "$folder/tried"
+  [ ! -e "$folder/strict" ] || echo strict
   for port in /sys/class/net/cni0/brif/*; do [ ! -e "$port" ] || echo "bridged ${port##*/}"; done
+  for link in /sys/class/net/lxc????????????; do [ ! -e "$link" ] || [ -e "$link/brport" ] || echo "unbridged ${link##*/}"; done
   [ -e /sys/class/net/cilium_host ] && [ "$(line_of "$live/network")" = flannel ] || exit 0
   [ ! -x "$programs/current" ] || echo "look $(echo '{}' | "$programs/current" look)"
 )

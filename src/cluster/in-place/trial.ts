@@ -8,6 +8,7 @@ import type { Facts } from '../facts/facts.ts'
 import type { Sandbox } from '../pods/containerd.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { about, firstFew } from '../steps/finding.ts'
+import { podLinks } from './facts.ts'
 
 export const trialFinding: Finding = about('in-trial', 'the cluster is in the trial').fine(
   'Cilium carries the pods; flannel and kube-router stand by',
@@ -33,9 +34,9 @@ export function everyPodHasEndpoint({ kube, nodes }: Facts): Finding[] {
     const here = about('pod-endpoints', 'every pod has its Cilium endpoint').on(name)
     if (!endpoints) return here.unknown('the agent did not list its endpoints', readAgentLog)
     const known = new Set(endpoints.map(({ pod }) => pod))
-    // Pods end while the cluster is read. The ports of the bridge are read last.
-    const isThere = ({ id }: Sandbox) =>
-      handover?.bridged.some((link) => link === ciliumLinkOf(id) || !link.startsWith('lxc'))
+    // Pods end while the cluster is read. Their interfaces are read last.
+    const links = handover ? podLinks(handover) : []
+    const isThere = ({ id }: Sandbox) => links.some((link) => link === ciliumLinkOf(id) || !link.startsWith('lxc'))
     const running = new Set(sandboxes?.filter((one) => one.ready && isThere(one)).map(namespacedName))
     const pods = kube.pods.filter((pod) => pod.node === name && pod.ready && !pod.hostNetwork).map(namespacedName)
     const without = pods.filter((pod) => running.has(pod) && !known.has(pod))

@@ -1,4 +1,5 @@
 /** How far a move in place has come, by what the nodes and the API show. Pure. */
+
 import type { FoundStep } from '../../engine/inherit.ts'
 import type { Plan, PlannedStep, Target } from '../../engine/model.ts'
 import { admittedLabel, hasLabels, labelsOf } from '../cilium/labels.ts'
@@ -6,6 +7,7 @@ import { hasLastValues, keepsLastValues, standingOf } from '../cilium/standing.t
 import { forwardJump } from '../cleanup/owners.ts'
 import { ownedBy } from '../cleanup/purge.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { hasAdopted } from '../in-place/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { isActive } from '../k3s/unit.ts'
 import { isRollbackNote } from '../steps/on-rollback.ts'
@@ -52,7 +54,7 @@ function tracesOf({ facts, origins, keepingOrigin }: Sighting): Record<string, T
     'cilium-beside': () => chart !== null || daemonSet !== null || ciliumNodes.length > 0,
     'cilium-on-the-rest': admitted,
     'cilium-on-the-lifeboat': admitted,
-    adopt: ofKeeper((one) => one.adoptsPods || one.committed || one.bridged.some((link) => link.startsWith('lxc'))),
+    adopt: ofKeeper((one) => one.adoptsPods || one.committed || hasAdopted(one)),
     switch: somewhere(ofKeeper((one) => one.committed || [one.network, one.decision].includes('cilium'))),
     commit: ofKeeper((one) => one.committed),
     'commit-flags': on(({ name, k3s }) => isCommitted && origins[name] && editedFlags(k3s, origins[name]).length > 0),

@@ -63,11 +63,19 @@ export function syncLeases(node: NodeState): void {
 export function backToTrial(node: NodeState, handover: HandoverState): void {
   makeBridge(node)
   syncLeases(node)
-  const ofPods = runningSandboxes(node).map(({ lxc }) => lxc)
-  for (const link of node.links) if (ofPods.includes(link.name)) link.master = 'cni0'
   delete node.files[waitingPlugin]
   handover.committed = false
   handover.uncommitted = true
+}
+
+/** The pods are on flannel's bridge, but for those that Cilium carries in a strict trial. */
+function keepBridge(node: NodeState, { network, isStrict }: HandoverState): void {
+  const adopted = runningSandboxes(node).flatMap(({ lxc }) => node.links.find(({ name }) => name === lxc) ?? [])
+  if (network === 'flannel' && adopted.length > 0) makeBridge(node)
+  for (const link of adopted) {
+    if (network === 'flannel') link.master = 'cni0'
+    else if (isStrict) delete link.master
+  }
 }
 
 /** Makes the switches whose moment has come. A pod without an endpoint stays on the bridge. */
@@ -76,6 +84,7 @@ export function switchNow({ nowMs }: ClusterState, node: NodeState, handover: Ha
     for (const sandbox of runningSandboxes(node)) if (sandbox.lxc !== undefined) sandbox.network = network
     replaceRoutes(node, handover.routes[network])
     handover.network = network
+    keepBridge(node, handover)
   }
   handover.switches = handover.switches.filter(({ atMs }) => atMs > nowMs)
 }
@@ -92,6 +101,7 @@ export function converge(state: ClusterState, node: NodeState, handover: Handove
   const network = committed ? 'cilium' : proposal !== null && leftMs > lastPartMs ? proposal.network : decision
   if (network === handover.network) {
     replaceRoutes(node, handover.routes[network])
+    if (network === 'cilium') keepBridge(node, handover)
     return null
   }
   const atMs = state.nowMs + (leftMs > lastPartMs ? 0 : leftMs)

@@ -182,6 +182,8 @@ export interface HandoverState {
   decision: Network
   committed: boolean
   uncommitted?: true
+  /** Absent: an earlier release has switched it. */
+  isStrict?: true
   /** This and what follows is gone after a power-off. */
   network: Network | null
   /** It does not follow the ConfigMap to Cilium. */

@@ -49,7 +49,7 @@ const standBy: Command<'stand-by'> = (
     network: null,
     proposal: null,
     switches: [],
-    ...node.handover,
+    ...(node.handover ?? { isStrict: true }),
     router: settings.families[0]?.router ?? '',
     peers: peers.map(({ router }) => router),
     routes: { flannel: batch(flannelRoutes), cilium: batch(ciliumRoutes) },
@@ -121,6 +121,7 @@ const propose: Locked<'propose'> = (state, node, handover, given, lockedMs) => {
   if (network === 'cilium') {
     if (lockedMs - wantedMs >= lateMs) return failed('the request to switch came too late')
     if (isTooEarly) return failed('the request to switch is for a moment too far ahead')
+    if (handover.network === 'flannel') handover.isStrict = true
   } else {
     if (uptimeMs === 0 || isTooEarly) wantedMs = lockedMs
     const { proposal, decision } = handover
@@ -255,6 +256,8 @@ export const handoverSections: SectionsOf = (state, node) => {
     ...(handover.uncommitted ? ['uncommitted'] : []),
     ...(files[adoptingConflist] ? ['plugin'] : []),
     ...links.filter(({ master }) => master === 'cni0').map(({ name }) => `bridged ${name}`),
+    ...links.filter(({ name, master }) => /^lxc.{12}$/.test(name) && !master).map(({ name }) => `unbridged ${name}`),
+    ...(handover.isStrict ? ['strict'] : []),
     ...(files[`${folder}/tried`]?.text.split('\n') ?? []).map((line) => `tried ${line}`),
     ...(triesTunnels ? [`look ${JSON.stringify({ filterPriority: 2, tunnels })}`] : []),
   ]

@@ -1,0 +1,114 @@
+package handover
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"cni-migrate/node-program/internal/errs"
+	"cni-migrate/node-program/internal/kernel"
+	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/requests"
+	"cni-migrate/node-program/internal/store"
+)
+
+/*
+ * A strict trial treats packets as the node will after the commit. The pods leave flannel's bridge, which would carry their multicast,
+ * and give their packets its name in the owner's rules. The chains of kube-router and flannel accept nothing more.
+ * A trial that an earlier release began stays as it is until its next switch to Cilium.
+ */
+
+func (node *Node) isStrict(network requests.Network) (bool, error) {
+	if network != requests.Cilium {
+		return false, nil
+	}
+	return store.Exists(node.state.Strict)
+}
+
+// beStrict is part of a request to switch to Cilium, for which the operator was asked.
+func (node *Node) beStrict() error {
+	if network, err := node.state.Network(); network != requests.Flannel {
+		return err
+	}
+	return store.Put(node.state.Strict, "", 0o600)
+}
+
+// skips returns the rules that end the chains of kube-router and flannel early. Both append to them, and keep what they find there.
+// On flannel every packet of the node's pods passes the bridge. So no policy depends on when these go, and kube-router may bring back
+// one that was removed during its sync.
+func (node *Node) skips() (rules []kernel.Rule) {
+	const notIn, notOut = "! -i " + pods.Bridge, "! -o " + pods.Bridge
+	for _, family := range node.settings.Families {
+		skip := func(table, chain, match string) kernel.Rule {
+			return kernel.Rule{IsIPv6: family.Router.Is6(), Table: table, Chain: chain, Match: match, Target: "RETURN"}
+		}
+		rules = append(rules,
+			skip("filter", "KUBE-ROUTER-INPUT", notIn),
+			skip("filter", "KUBE-ROUTER-OUTPUT", notOut),
+			skip("filter", "KUBE-ROUTER-FORWARD", notIn+" "+notOut),
+			skip("filter", "FLANNEL-FWD", notIn+" "+notOut),
+			// flannel masquerades a client outside on its way to another node's pod.
+			skip("nat", "FLANNEL-POSTRTG", fmt.Sprintf("! -s %s -d %s", family.Cluster, family.Cluster)),
+		)
+	}
+	return rules
+}
+
+// keepStrict is part of the keeper's round, so that no switch waits for iptables.
+func (node *Node) keepStrict(network requests.Network) error {
+	isStrict, strictErr := node.isStrict(network)
+	isCommitted, commitErr := store.Exists(node.state.Committed)
+	// The commit removes the bridge and these chains.
+	if err := errors.Join(strictErr, commitErr); isCommitted || err != nil {
+		return err
+	}
+	err := errs.Each(node.skips(), func(rule kernel.Rule) error {
+		switch hasChain, hasRule := rule.Look(); {
+		case isStrict && hasChain && !hasRule:
+			return rule.EnsureFirst()
+		case network == requests.Flannel && hasRule:
+			return rule.Remove()
+		}
+		return nil
+	})
+	if isStrict {
+		err = errors.Join(err, node.emptyBridge())
+	}
+	return err
+}
+
+// emptyBridge takes the lock for each pod, so that a switch back need not wait for all.
+// It stops after half a second, because a lease may end. Each pod that leaves wakes the keeper for another round.
+func (node *Node) emptyBridge() error {
+	ends, err := pods.Ends()
+	limit := time.Now().Add(500 * time.Millisecond)
+	return errors.Join(err, errs.Each(ends, func(end netlink.Link) error {
+		if !pods.IsBridged(end) || time.Now().After(limit) {
+			return nil
+		}
+		kernel.LetWatchersReadUntil(limit)
+		return node.state.Switching.During(func() error {
+			if network, err := node.state.Network(); network != requests.Cilium {
+				return err
+			}
+			return pods.LeaveBridge(end)
+		})
+	}))
+}
+
+// fillBridge prepares a switch to flannel, and returns the ends that can go there.
+func (node *Node) fillBridge(ends []netlink.Link) ([]netlink.Link, error) {
+	hasBridge, err := kernel.Has(pods.Bridge)
+	if !hasBridge && err == nil {
+		err = node.makeBridge()
+	}
+	joined, joinErr := pods.JoinBridge(ends)
+	return joined, errors.Join(err, joinErr)
+}
+
+// restoreSubnets comes after a switch to flannel, which must not wait for what a pod has in its namespace. Pods work without it.
+func (node *Node) restoreSubnets() {
+	errs.Warn(node.whileAdopting(func() error { return pods.RestoreSubnets(node.settings) }))
+}

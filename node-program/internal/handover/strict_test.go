@@ -1,0 +1,121 @@
+package handover
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"cni-migrate/node-program/internal/nettest"
+	"cni-migrate/node-program/internal/requests"
+	"cni-migrate/node-program/internal/store"
+)
+
+// addChains makes the chains of kube-router and flannel, each with a rule.
+const addChains = `for chain in KUBE-ROUTER-INPUT KUBE-ROUTER-OUTPUT KUBE-ROUTER-FORWARD FLANNEL-FWD; do
+		iptables -N $chain || iptables -F $chain; iptables -A $chain -s 10.42.0.7 -j ACCEPT
+	done
+	iptables -t nat -N FLANNEL-POSTRTG || iptables -t nat -F FLANNEL-POSTRTG; iptables -t nat -A FLANNEL-POSTRTG -j MASQUERADE`
+
+// shape tells whether the pod is on the bridge, and how many of those chains begin with our rule.
+func (node testNode) shape() string {
+	first := nettest.Sh(node.t, `iptables-save | grep -E '^-A (KUBE-ROUTER|FLANNEL)' | awk '!seen[$2]++'`)
+	port := nettest.Sh(node.t, "ip -d link show "+lxc)
+	return fmt.Sprint(strings.Contains(port, "master cni0") && strings.Contains(port, "hairpin on"), " ", strings.Count(first, "cni-migrate"))
+}
+
+const asOnFlannel, asAfterCommit = "true 0", "false 5"
+
+func (node testNode) awaitShape(wanted string) {
+	nettest.Await(func() bool { return node.shape() == wanted })
+}
+
+func TestTheTrialIsStrictFromTheSwitchToTheSwitchBack(t *testing.T) {
+	for _, backend := range []string{"nft", "legacy"} {
+		t.Run(backend, func(t *testing.T) {
+			onNode(t, func(node testNode) {
+				nettest.Sh(t, `for name in iptables iptables-save; do ln -s /usr/sbin/xtables-`+backend+`-multi /usr/local/sbin/$name; done`)
+				nettest.Sh(t, addChains)
+				node.startKeeper()
+				nettest.Must(t, node.propose(requests.Cilium, 0, longMs))
+				node.awaitShape(asAfterCommit)
+
+				// K3s restarts.
+				nettest.Sh(t, "iptables -t nat -F FLANNEL-POSTRTG; iptables -t nat -A FLANNEL-POSTRTG -j MASQUERADE")
+				node.awaitShape(asAfterCommit)
+				if count := strings.Count(nettest.Sh(t, "iptables-save"), `cni-migrate -j RETURN`); count != 5 {
+					t.Errorf("there are %d of our rules", count)
+				}
+
+				nettest.Must(t, node.propose(requests.Flannel, 0, longMs))
+				if shape := node.shape(); !strings.HasPrefix(shape, "true") {
+					t.Fatal("the pod is on flannel without its bridge")
+				}
+				node.awaitShape(asOnFlannel)
+			})
+		})
+	}
+}
+
+func TestATrialOfAnEarlierReleaseStaysAsItIsUntilItsNextSwitch(t *testing.T) {
+	onNode(t, func(node testNode) {
+		nettest.Sh(t, addChains)
+		nettest.Must(t, errors.Join(store.Remove(node.state.Strict), node.state.Decide(requests.Cilium), node.converge()))
+		expect := func(wanted string) {
+			t.Helper()
+			_, _, err := node.repair(true)
+			if shape := node.shape(); err != nil || shape != wanted {
+				t.Fatalf("got %q and %v, want %q", shape, err, wanted)
+			}
+		}
+		expect(asOnFlannel)
+
+		// A node joins: the others get its routes, and are told to switch again.
+		nettest.Must(t, node.state.StandBy(requests.StandBy{Network: requests.Flannel, Settings: node.settings}))
+		nettest.Must(t, node.propose(requests.Cilium, 0, longMs))
+		expect(asOnFlannel)
+
+		nettest.Must(t, errors.Join(node.propose(requests.Flannel, 0, longMs), node.propose(requests.Cilium, 0, longMs)))
+		expect(asAfterCommit)
+	})
+}
+
+func TestTheSwitchBackMakesABridgeThatIsGone(t *testing.T) {
+	onNode(t, func(node testNode) {
+		nettest.Must(t, node.propose(requests.Cilium, 0, longMs))
+		nettest.Sh(t, "ip link delete cni0")
+		nettest.Must(t, node.propose(requests.Flannel, 0, longMs))
+		node.expectOn("flannel")
+		nettest.Sh(t, "ip link show "+lxc+" | grep 'master cni0'")
+	})
+}
+
+func TestAPodThatCannotJoinTheBridgeKeepsCiliumsPolicies(t *testing.T) {
+	onNode(t, func(node testNode) {
+		nettest.Must(t, node.propose(requests.Cilium, 0, longMs))
+		// A bridge can't be the port of another.
+		const other = "lxcffffffffffff"
+		nettest.Sh(t, "ip link add "+other+" type bridge; tc qdisc add dev "+other+" clsact")
+		if err := node.propose(requests.Flannel, 0, longMs); err == nil || !strings.Contains(err.Error(), other) {
+			t.Errorf("got %v", err)
+		}
+		if filters := nettest.Sh(t, "tc filter show dev "+other+" ingress"); filters != "" || node.carrier() != "flannel" {
+			t.Errorf("it has %q, and the other pod is on %s", filters, node.carrier())
+		}
+	})
+}
+
+func TestAWatcherThatNeverReadsDoesNotStopTheSwitchBack(t *testing.T) {
+	onNode(t, func(node testNode) {
+		nettest.Must(t, node.propose(requests.Cilium, 0, longMs))
+		socket, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW, unix.NETLINK_ROUTE)
+		nettest.Must(t, errors.Join(err, unix.Bind(socket, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: unix.RTMGRP_LINK})))
+		defer os.NewFile(uintptr(socket), "watcher").Close()
+		nettest.Sh(t, "ip link set "+lxc+" nomaster")
+		nettest.Must(t, node.propose(requests.Flannel, 0, longMs))
+		node.expectOn("flannel")
+	})
+}

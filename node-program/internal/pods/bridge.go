@@ -1,0 +1,49 @@
+package pods
+
+import (
+	"errors"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"cni-migrate/node-program/internal/errs"
+	"cni-migrate/node-program/internal/kernel"
+)
+
+// Bridge is flannel's.
+const Bridge = "cni0"
+
+func joinBridge(link netlink.Link) error {
+	bridge, err := kernel.Link(Bridge)
+	if err == nil {
+		err = netlink.LinkSetMaster(link, bridge)
+	}
+	if err == nil {
+		err = netlink.LinkSetHairpin(link, true)
+	}
+	return errs.Wrap(err, "%s can't join %s", link.Attrs().Name, Bridge)
+}
+
+// IsBridged tells whether a pod's end was a port of the bridge when it was read.
+func IsBridged(end netlink.Link) bool { return end.Attrs().MasterIndex != 0 }
+
+// JoinBridge makes these ends ports of the bridge, and returns those that are. Only these may get Bypass: no policy would judge another.
+// The switch back waits for this, so a K3s that does not read its notifications gets half a second in all.
+func JoinBridge(ends []netlink.Link) (joined []netlink.Link, err error) {
+	limit := time.Now().Add(500 * time.Millisecond)
+	for _, end := range ends {
+		kernel.LetWatchersReadUntil(limit)
+		joinErr := joinBridge(end)
+		if joinErr == nil {
+			joined = append(joined, end)
+		}
+		err = errors.Join(err, kernel.UnlessGone(end.Attrs().Name, joinErr))
+	}
+	return joined, err
+}
+
+// LeaveBridge is for a pod that Cilium carries.
+func LeaveBridge(end netlink.Link) error {
+	name := end.Attrs().Name
+	return kernel.UnlessGone(name, errs.Wrap(netlink.LinkSetNoMaster(end), "taking %s off %s", name, Bridge))
+}
