@@ -19,6 +19,7 @@ import { quietSteps } from '../cluster/pods/steps.ts'
 import { policySteps } from '../cluster/policies/steps.ts'
 import { ciliumChecks } from '../cluster/preflight/cilium-steps.ts'
 import { clusterChecks } from '../cluster/preflight/cluster-steps.ts'
+import { commitChecks } from '../cluster/preflight/commit-steps.ts'
 import { nodeChecks } from '../cluster/preflight/node-steps.ts'
 import { podChecks } from '../cluster/preflight/pod-steps.ts'
 import { recoverySteps } from '../cluster/recovery/steps.ts'
@@ -61,6 +62,7 @@ export const tables = [
   reconnectSteps,
   waveSteps,
   handoverSteps,
+  commitChecks,
   originSteps,
   wayBackSteps,
   kubeRouterSteps,

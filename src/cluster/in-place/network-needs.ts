@@ -61,9 +61,10 @@ function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] 
 }
 
 const whenSubnetGoes = ({ cilium }: Inventory): string =>
-  cilium.move.kind === 'in-place'
-    ? 'at its first restart after the commit, so the trial does not show it'
-    : 'as it moves'
+  cilium.move.kind === 'in-place' ? 'at its first restart after the switch, so restart it in the trial' : 'as it moves'
+
+export const isVpnClient = ({ managesNetwork, vpnClient }: Pod): boolean =>
+  managesNetwork === 'gluetun' || vpnClient === true
 
 const admitPods = "let the VPN client's firewall admit the pod range, or the pod's ports"
 
@@ -124,12 +125,11 @@ function directRouting(facts: Facts): Finding[] {
 /** Says nothing where no pod has such a need. ServiceLB's pods route too, and masquerade. */
 export function networkNeedsMet(facts: Facts, inventory: Inventory): Finding[] {
   const pods = networkedPods(facts)
-  const isClient = ({ managesNetwork, vpnClient }: Pod) => managesNetwork === 'gluetun' || vpnClient === true
-  const routers = pods.filter((pod) => pod.managesNetwork === 'may-route' && !isClient(pod) && !isOfServiceLb(pod))
+  const routers = pods.filter((pod) => pod.managesNetwork === 'may-route' && !isVpnClient(pod) && !isOfServiceLb(pod))
   return [
     ...bandwidthLimits(pods.filter(hasBandwidthLimit), inventory),
     ...directRouting(facts),
-    ...subnetFirewalls(pods.filter(isClient), inventory),
+    ...subnetFirewalls(pods.filter(isVpnClient), inventory),
     ...foreignSources(routers, inventory),
   ]
 }

@@ -2,12 +2,9 @@
 
 import { bind } from '../../engine/model.ts'
 import { agentsHealthy } from '../cilium/agent-checks.ts'
-import { firewallsNotBypassed } from '../cilium/old-iptables.ts'
 import { isMigrated } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
-import { inventoryComplete } from '../k3s/checks.ts'
-import { clusterHealthy } from '../k3s/cluster-health.ts'
 import type { PlanningContext, StepTable } from '../steps/declare.ts'
 import { all, minutes, onCluster, onEveryNode, preflightGate } from '../steps/step.ts'
 import { podsAdopted } from './adopted.ts'
@@ -18,7 +15,7 @@ import { layoutOf } from './layout.ts'
 import { movedPodsAlike, podsRepaired } from './moved-pods.ts'
 import { holdMs, nodesQuick } from './pace.ts'
 import { policyMapsAgree } from './policy-proof.ts'
-import { allOnCilium, endpointsReady, keepersWork, tunnelsCarry } from './proof.ts'
+import { endpointsReady, keepersWork, tunnelsCarry } from './proof.ts'
 import { releaseHolds, roomForFlannel } from './release-proof.ts'
 import { releaseTried } from './release-tried.ts'
 import { standingBy, standingByWithoutFlannel, stoodDown } from './standby.ts'
@@ -149,22 +146,6 @@ export const handoverSteps = {
     timeoutMs: minutes(5),
     takesMs: 5_000,
   },
-
-  'trial-holds': ({ inventory }) => ({
-    kind: 'gate',
-    title: 'The cluster is still on Cilium, and healthy',
-    why: 'The trial may have lasted for days.',
-    reads: ['kube', 'k3s', 'etcd', 'network', 'netfilter', 'handover'],
-    check: (facts) => [
-      ...inventoryComplete(facts, inventory),
-      ...clusterHealthy(facts),
-      ...agentsHealthy(facts, inventory.cilium.tunnelPort),
-      ...keepersWork(facts),
-      allOnCilium(facts),
-      ...firewallsNotBypassed(facts, 'warns'),
-    ],
-    timeoutMs: minutes(5),
-  }),
 
   commit: {
     ...onEveryNode,

@@ -1,0 +1,47 @@
+/** What the trial does not show of the cluster after the commit (docs/traffic.md#what-the-commit-changes). Pure. */
+import type { Finding } from '../../engine/model.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { rulesetNames } from '../netfilter/facts.ts'
+import { flowNameOf } from '../pods/workload.ts'
+import { about, firstFew, orFine } from '../steps/finding.ts'
+import { isVpnClient, networkedPods } from './network-needs.ts'
+
+const check = about('commit-changes', 'what works in the trial works after the commit')
+
+/** node-program/internal/handover/strict.go has the rule that ends this chain early. */
+const acceptsPods = (rules: string): boolean =>
+  /^-A KUBE-ROUTER-INPUT .* -j KUBE-POD-FW-/m.test(rules) &&
+  !/^-A KUBE-ROUTER-INPUT ! -i cni0 .*cni-migrate.* -j RETURN$/m.test(rules)
+
+/** Whether flannel's bridge or kube-router's rules still serve its pods: an earlier release has switched it, or its keeper has failed. */
+export function isKinder({ handover, netfilter }: NodeFacts): boolean {
+  if (handover?.network !== 'cilium' || handover.committed) return false
+  return !handover.isStrict || rulesetNames.some((name) => acceptsPods(netfilter.rulesets[name] ?? ''))
+}
+
+const tryFirst = 'to try that first: migrate rollback --to before-switch, then migrate resume --until trial'
+
+function ofKinderTrial(facts: Facts): Finding[] {
+  const pods = networkedPods(facts).filter(({ node }) => {
+    const on = facts.nodes[node ?? '']
+    return on !== undefined && !on.handover?.isStrict && isKinder(on)
+  })
+  const workloads = new Set(pods.map(flowNameOf))
+  const groups = (facts.flows?.flows ?? [])
+    .filter(({ client, server, answered }) => answered && server.kind === 'group' && workloads.has(client.name))
+    .map(({ client, server }) => `${client.name} -> ${server.name}`)
+  const clients = pods.filter(isVpnClient).map(flowNameOf)
+  const named = (all: readonly string[]) => firstFew([...new Set(all)])
+  const changes = [
+    groups.length > 0 && `multicast and broadcast end with the commit: ${named(groups)}`,
+    clients.length > 0 &&
+      `after the commit a new pod has a /32, and these VPN clients may need their subnet: ${named(clients)}`,
+  ]
+  return changes.flatMap((change) =>
+    change ? check.warns(`an earlier release began this trial, so ${change}`, tryFirst) : [],
+  )
+}
+
+/** Only what concerns this cluster's pods and recorded flows. */
+export const commitChanges = (facts: Facts): Finding[] =>
+  orFine(ofKinderTrial(facts), check, 'no known change concerns its pods or recorded flows')

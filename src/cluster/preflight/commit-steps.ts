@@ -1,0 +1,37 @@
+/** The last check before flannel goes. */
+import { agentsHealthy } from '../cilium/agent-checks.ts'
+import { firewallsNotBypassed } from '../cilium/old-iptables.ts'
+import { commitChanges, isKinder } from '../in-place/commit-changes.ts'
+import { allOnCilium, keepersWork } from '../in-place/proof.ts'
+import { inventoryComplete } from '../k3s/checks.ts'
+import { clusterHealthy } from '../k3s/cluster-health.ts'
+import type { StepTable } from '../steps/declare.ts'
+import { minutes } from '../steps/step.ts'
+import { nodesAcceptPods } from './pods-accepted.ts'
+
+export const commitChecks = {
+  'trial-holds': ({ inventory, facts: { flows } }) => ({
+    kind: 'gate',
+    title: 'The cluster is still on Cilium, and healthy',
+    why: 'The trial may have lasted for days.',
+    reads: ['kube', 'k3s', 'etcd', 'host', 'network', 'netfilter', 'firewall', 'handover'],
+    check(now) {
+      const facts = { ...now, ...(flows && { flows }) }
+      // On the other nodes, the owner's rules judge the pods already.
+      const nodes = Object.fromEntries(Object.entries(facts.nodes).filter(([, node]) => isKinder(node)))
+      return [
+        ...inventoryComplete(facts, inventory),
+        ...clusterHealthy(facts),
+        ...agentsHealthy(facts, inventory.cilium.tunnelPort),
+        ...keepersWork(facts),
+        allOnCilium(facts),
+        ...firewallsNotBypassed(facts, 'warns'),
+        ...(Object.keys(nodes).length > 0
+          ? nodesAcceptPods({ ...facts, nodes }, inventory.cilium.move, inventory.flows?.accept)
+          : []),
+        ...commitChanges(facts),
+      ]
+    },
+    timeoutMs: minutes(5),
+  }),
+} satisfies StepTable
