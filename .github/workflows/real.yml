@@ -43,6 +43,7 @@ jobs:
         test:
           - real/crash-loop
           - real/default-k3s
+          - real/firewall
           - real/fleet
           - real/flows
           - real/hosts

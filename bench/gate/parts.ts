@@ -30,6 +30,7 @@ import {
 import { addOldHosts } from './old-hosts.ts'
 import type { Judged, PlannedPart } from './report.ts'
 import type { Preparation } from './result.ts'
+import { trialBesideEnd } from './trial-and-end.ts'
 import { type EndTap, tapWire } from './wiretap.ts'
 import { addProbedPods } from './workload.ts'
 
@@ -141,6 +142,7 @@ export function partsFrom(start: Start): PlannedPart[] {
     asOnFlannel(flannel, await recordings(lab, operator, stop), words)
   const restarts = restartsOf(steps)
   const allowed = { mayNewPodsWait: () => followsK3sRestart(operator, plan, Date.now()) }
+  const trialAndEnd = trialBesideEnd(lab, operator)
   const allClosed = () => start.doors.judge(false)
   const othersClosed = () => start.doors.judge(true)
   const servicesAt = restarts.findIndex(({ stages }) => stages.includes('services'))
@@ -188,7 +190,7 @@ export function partsFrom(start: Start): PlannedPart[] {
       id: 'trial',
       title: 'to the trial, killed and resumed',
       stages: ['move'],
-      checks: [unnoticed(toTrial), matrix('trial', plan), allClosed],
+      checks: [unnoticed(toTrial), matrix('trial', plan), trialAndEnd.inTrial, allClosed],
     },
     {
       id: 'switch',
@@ -200,7 +202,13 @@ export function partsFrom(start: Start): PlannedPart[] {
       id: 'commit',
       title: 'the commit',
       stages: ['move'],
-      checks: [unnoticed(() => until('move')), leftovers(lab, ofFlannel), matrix('move', plan), allClosed],
+      checks: [
+        unnoticed(() => until('move')),
+        leftovers(lab, ofFlannel),
+        matrix('move', plan),
+        trialAndEnd.atEnd,
+        allClosed,
+      ],
     },
     ...restarts.map(stagePart),
     {

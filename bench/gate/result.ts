@@ -30,6 +30,10 @@ const figuresSchema = z
     cells: z.int(),
     cellsDiffering: z.int(),
     cellsUnnamed: z.int(),
+    /** Between the trial and the end, summed over all comparisons. */
+    cellsCompared: z.int(),
+    cellsChanged: z.int(),
+    cellsUnlisted: z.int(),
     frames: z.int(),
     framesWithPayload: z.int(),
     /** How often `migrate` ended before the move had finished. */

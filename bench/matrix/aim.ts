@@ -1,7 +1,7 @@
 /** From a cell to the sockets that try it, and from an address to whose it is. Pure. */
 import { type Cell, packetBytes } from './cells.ts'
 import type { Exchange } from './exchange.ts'
-import { headlessOf, hostPortOf, ports, type Server, services, space } from './workload.ts'
+import { groupOf, headlessOf, hostPortOf, ports, type Server, services, space } from './workload.ts'
 
 export interface Addresses {
   ipv6?: boolean
@@ -69,6 +69,8 @@ function targetOf(cell: Cell, { places, clusterIps, pooled, ipv6 }: Addresses): 
       return [at(cell.via), hostPortOf(serverOf(cell))]
     case 'node':
       return [at("server's node"), ports.direct]
+    case 'multicast':
+      return [groupOf(ipv6), ports.direct]
     case 'outside':
       // The policy of the caged pods allows one address outside.
       return [at(cell.policy === 'egress forbids' ? 'gateway' : 'outside'), ports.direct]

@@ -2,11 +2,13 @@
 
 const pods = ['pod on the same node', 'pod on another node'] as const
 const hosts = ['its node', 'another node', 'hostNetwork pod'] as const
+/** `node` is a port of the host network. */
+const elsewhere = ['node', 'outside', 'multicast'] as const
 
 export const dimensions = {
   /** The hostNetwork pod runs on the other node. */
   from: [...pods, 'the pod itself', ...hosts, 'outside'],
-  to: ['pod', 'headless', 'ClusterIP', 'NodePort', 'LoadBalancer', 'external IP', 'host port', 'node', 'outside'],
+  to: ['pod', 'headless', 'ClusterIP', 'NodePort', 'LoadBalancer', 'external IP', 'host port', ...elsewhere],
   /** Whose address the client uses, or to which node a client outside routes. */
   via: ['-', "server's node", 'other node', 'localhost'],
   /** For a ClusterIP its internalTrafficPolicy, otherwise externalTrafficPolicy. */
@@ -34,13 +36,14 @@ export const packetBytes: Record<Cell['size'], number> = {
 const among = (value: string, ...values: readonly string[]) => values.includes(value)
 export const isFromPod = ({ from }: Cell): boolean => among(from, ...pods, 'the pod itself')
 export const isFromHost = ({ from }: Cell): boolean => among(from, ...hosts)
-const isToPod = ({ to }: Cell) => !among(to, 'node', 'outside')
+const isToPod = ({ to }: Cell) => !among(to, ...elsewhere)
 const isBalanced = ({ to }: Cell) => among(to, 'ClusterIP', 'NodePort', 'LoadBalancer', 'external IP')
 
 function hasWay(cell: Cell): boolean {
   const { from, to, via } = cell
   if (via === 'localhost') return (to === 'NodePort' && isFromHost(cell)) || (to === 'host port' && from === 'its node')
   if (to === 'host port') return via === "server's node"
+  if (to === 'multicast') return via === '-' && among(from, ...pods)
   if (to === 'node') return via === '-' && from !== 'the pod itself'
   if (to === 'outside') return via === '-' && !among(from, 'the pod itself', 'outside')
   return (via !== '-') === (from === 'outside' || among(to, 'NodePort', 'LoadBalancer'))
@@ -49,6 +52,7 @@ function hasWay(cell: Cell): boolean {
 /** No selector matches a node, so no policy here allows one. */
 function hasPolicy(cell: Cell): boolean {
   const { from, to, policy } = cell
+  if (to === 'multicast') return policy === 'none'
   if (policy === 'egress allows') return among(from, ...pods) && to !== 'node'
   if (policy === 'egress forbids') return among(from, ...pods)
   if (policy === 'ingress allows') return isToPod(cell) && !isFromHost(cell)
@@ -68,8 +72,8 @@ const fits: Partial<Record<Dimension, (cell: Cell) => boolean>> = {
   via: hasWay,
   traffic: (cell) => (cell.traffic !== '-') === isBalanced(cell),
   policy: hasPolicy,
-  protocol: hasProtocol,
-  size: hasAffinity,
+  protocol: (cell) => (cell.to === 'multicast' ? cell.protocol === 'UDP' : hasProtocol(cell)),
+  size: (cell) => hasAffinity(cell) && (cell.to !== 'multicast' || cell.size === 'small'),
   direction: (cell) => (cell.direction === 'both') === (cell.size === 'small' || cell.protocol === 'ICMP'),
 }
 

@@ -8,7 +8,7 @@ import { sidesOf } from '../in-place/workload.ts'
 import type { Addresses } from './aim.ts'
 import type { Place } from './exchange.ts'
 import type { Recording } from './outcome.ts'
-import { clientPods, ports, serverPods, services, space } from './workload.ts'
+import { clientPods, groupOf, ports, serverPods, services, space } from './workload.ts'
 
 async function items<Item extends z.ZodType>(lab: Lab, path: string, item: Item): Promise<z.infer<Item>[]> {
   const answer = await ask(lab, 'GET', `/api/v1/${path}`)
@@ -36,7 +36,8 @@ function placesOf(lab: Lab, pods: readonly Pod[], inFamily: (address: string) =>
   const podPorts = [ports.direct, ports.behindHostPort, ...services.map(({ targetPort }) => targetPort)]
   const podPlace = (app: string, open: number[]) => {
     const pod = pods.find((one) => one.namespace === space && one.app === app && one.isReady && !one.isEnding)
-    return [app, of(`the pod ${app}`, pod && namespaceOfPod(lab.name, pod), pod?.address, open)]
+    const place = of(`the pod ${app}`, pod && namespaceOfPod(lab.name, pod), pod?.address, open)
+    return [app, { ...place, ...(app === 'open' && { group: groupOf(place.address.includes(':')) }) }]
   }
   return Object.fromEntries([
     ...serverPods.map((app) => podPlace(app, podPorts)),

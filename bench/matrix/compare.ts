@@ -1,7 +1,8 @@
 /** Two recordings and a plan, compared. Pure. */
 import { isDeepStrictEqual } from 'node:util'
+import { changesAtCommit } from './at-commit.ts'
 import { type Cell, cells, type Dimension, dimensionNames, dimensions, idOf } from './cells.ts'
-import { type Difference, knownDifferences } from './known.ts'
+import { type Difference, type Known, knownDifferences } from './known.ts'
 import { outcomeText, type Recording } from './outcome.ts'
 
 export interface Comparison {
@@ -19,16 +20,25 @@ const changesOf = ({ before, after }: Difference) =>
 /** A plan's lines are wrapped. */
 const inOneLine = (text: string) => text.replaceAll(/\s+/g, ' ')
 
-/** @param plan what `migrate plan` printed before the run */
-export function compare(first: Recording, second: Recording, plan: string): Comparison {
-  const differences = cells.flatMap((cell) => {
+const differencesOf = (first: Recording, second: Recording): Difference[] =>
+  cells.flatMap((cell) => {
     const [before, after] = [first.cells[idOf(cell)], second.cells[idOf(cell)]]
     if (before === undefined || after === undefined)
       throw new Error(`a recording lacks the cell ${idOf(cell)}. Record it again`)
     return isDeepStrictEqual(before, after) ? [] : { cell, before, after }
   })
+
+/** @param plan what `migrate plan` printed before the run */
+export function compare(first: Recording, second: Recording, plan: string): Comparison {
   const planned = inOneLine(plan)
   const announced = knownDifferences(second.cluster).filter(({ words }) => planned.includes(words))
+  return sorted(differencesOf(first, second), announced)
+}
+
+export const compareWithTrial = (trial: Recording, end: Recording): Comparison =>
+  sorted(differencesOf(trial, end), changesAtCommit)
+
+function sorted(differences: readonly Difference[], announced: readonly Known[]): Comparison {
   const named = Map.groupBy(differences, (one) => {
     const words = changesOf(one).map(
       (change) => announced.find(({ of, covers }) => of === change && covers(one.cell, one.before, one.after))?.words,
@@ -95,12 +105,12 @@ function lineOf(inside: readonly Cell[], others: readonly Cell[]): string {
   return parts.toReversed().join('; ') || 'every cell'
 }
 
-/** What the plan named is only counted. The rest is grouped by what changed, the largest group first. */
+/** What was named is only counted. The rest is grouped by what changed, the largest group first. */
 export function show({ named, unnamed }: Comparison): string {
   const namedCount = [...named.values()].flat().length
   const groups = Map.groupBy(unnamed, ({ before, after }) => `${outcomeText(before)} -> ${outcomeText(after)}`)
   const lines = [
-    `${cells.length} cells, ${namedCount + unnamed.length} differ, ${unnamed.length} of them not named by the plan`,
+    `${cells.length} cells, ${namedCount + unnamed.length} differ, ${unnamed.length} of them not named`,
     ...[...named].map(([words, some]) => `named, ${some.length} cells: ${words}`),
     ...[...groups]
       .toSorted(([, one], [, other]) => other.length - one.length)

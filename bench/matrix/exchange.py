@@ -4,7 +4,7 @@ Makes each exchange once, and holds both of its ends: a socket stays in the netw
 Input: {"places": {NAME: PLACE}, "exchanges": [EXCHANGE], "waitMs": N}. Output: [RESULT], in the same order. exchange.ts has the types.
 Nothing is sent twice, but a datagram for which ICMP said "fragmentation needed". The result says so.
 """
-import ctypes, errno, json, os, resource, select, socket, struct, sys, time
+import ctypes, errno, ipaddress, json, os, resource, select, socket, struct, sys, time
 
 CLONE_NEWNET, IP_RECVERR, IPV6_RECVERR = 0x40000000, 11, 25
 SOL_NETLINK, NETLINK_GET_STRICT_CHK, NLMSG_DONE, DUMP = 270, 12, 3, 0x301
@@ -135,6 +135,12 @@ class Server:
             self.bound('TCP', (place['address'], port), self.accept).listen(1024)
             self.bound('UDP', (place['address'], port), self.answer_datagrams)
         self.bound('ICMP', (place['address'], 0), self.note_pings)
+        if group := place.get('group'):
+            self.join(self.bound('UDP', (group, place['ports'][0]), self.answer_datagrams), group)
+
+    def join(self, sock, group):
+        option = (socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP) if IS_IPV6 else (socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP)
+        sock.setsockopt(*option, ipaddress.ip_address(group).packed + bytes(4))
 
     def bound(self, protocol, address, handler):
         sock = new_socket(protocol, address[0])
@@ -254,6 +260,14 @@ class Datagram(Exchange):
         return data == self.answer
 
 
+class ToGroup(Datagram):
+    """The answer comes from a member's own address, so the socket is not connected."""
+
+    def start(self):
+        watch(self.sock, self.read)
+        send(self.sock, self.request, (self.spec['address'], self.spec['port']))
+
+
 class Ping(Datagram):
     def packet(self):
         rest = struct.pack('!HH', self.spec['sourcePort'], 1) + self.request
@@ -302,7 +316,8 @@ def mtu_forgetter():
 
 def main():
     kinds = {'TCP': Stream, 'UDP': Datagram, 'ICMP': Ping, 'DNS': Lookup}
-    exchanges.extend(kinds[spec['protocol']](number, spec) for number, spec in enumerate(WANTED['exchanges']))
+    kind_of = lambda spec: ToGroup if ipaddress.ip_address(spec['address']).is_multicast else kinds[spec['protocol']]
+    exchanges.extend(kind_of(spec)(number, spec) for number, spec in enumerate(WANTED['exchanges']))
     forgetters = []
     for name, place in WANTED['places'].items():
         enter(place)

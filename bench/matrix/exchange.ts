@@ -10,6 +10,8 @@ export interface Place {
   address: string
   /** It answers TCP and UDP on each. */
   ports: readonly number[]
+  /** A multicast group that it joins, and answers on its first port. */
+  group?: string
 }
 
 /** One request and its answer, on a socket of their own. */

@@ -106,6 +106,7 @@ const always: Known[] = [
     of: 'fate',
     covers: (_, before, after) => before.fate === 'arrives after MTU discovery' && after.fate === 'arrives',
   },
+  closes('no multicast, broadcast', ({ to }) => to === 'multicast'),
   closes(
     'or fragmented ping for pods',
     ({ protocol, size }) => protocol === 'ICMP' && among(size, "nodes' MTU", 'fragmented'),

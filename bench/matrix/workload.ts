@@ -30,6 +30,8 @@ export const services = [...servers, 'sticky' as const]
   }))
 
 export const ports = { direct: 7800, behindHostPort: 7801 }
+/** The pod `open` joins it. */
+export const groupOf = (isIpv6 = false): string => (isIpv6 ? 'ff05::7702' : '239.77.0.2')
 export const hostPortOf = (server: Server): number => 7850 + servers.indexOf(server)
 export const headlessOf = (server: Server): string => `${server}-headless`
 
@@ -108,6 +110,12 @@ function policies({ isDualStack }: Lab): Manifest[] {
       }),
     ),
   ]
+}
+
+/** Resolves when their replacements are ready. */
+export async function recreatePods(lab: Lab, apps: readonly string[]): Promise<void> {
+  await onNode(lab, serverOf(lab), `k3s kubectl -n ${space} delete pods -l 'app in (${apps.join(',')})'`)
+  await addWorkload(lab)
 }
 
 /** Resolves when the pods are ready, and ServiceLB serves. Safe to repeat. */

@@ -46,6 +46,19 @@ describe('the exchanges of the matrix', () => {
     expect(await tried(...sent)).toEqual(sent.map(() => arrives))
   })
 
+  test('a member of a multicast group answers, unless a router stands between', async () => {
+    const places = {
+      client: { namespace: fileOf(client), address: '10.0.1.2', ports: [] },
+      router: { namespace: fileOf(router), address: '10.0.2.1', ports: [] },
+      server: { namespace: fileOf(server), address: '10.0.2.2', ports: [7800], group: '239.1.2.3' },
+    }
+    sh(router, 'ip route add 239.0.0.0/8 dev to2')
+    const aim = { protocol: 'UDP', address: '239.1.2.3', port: 7800, mark: 0, requestBytes: 50, answerBytes: 50 }
+    const sent = ['router', 'client'].map((from) => ({ ...aim, from, sourcePort: sourcePort++ }))
+    const outcomes = (await exchange(places, sent, 500)).map((result) => outcomeText(outcomeOf([result], String)))
+    expect(outcomes).toEqual(['arrives, seen from 10.0.2.1', 'lost'])
+  })
+
   test('the source is the one that the server sees', async () => {
     sh(router, 'iptables -t nat -A POSTROUTING -j MASQUERADE')
     expect(await tried(['TCP'], ['UDP'], ['ICMP'])).toEqual(Array(3).fill('arrives, seen from 10.0.2.1'))

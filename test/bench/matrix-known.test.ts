@@ -26,8 +26,9 @@ test('a known difference counts only if the plan has its words, in whatever line
   expect(pings('')).toEqual([])
   const found = pings('  afterwards   no multicast, broadcast or fragmented\n               ping for pods')
   expect(new Set(found.map(({ protocol, size }) => `${protocol} ${size}`))).toEqual(
-    new Set(["ICMP nodes' MTU", 'ICMP fragmented']),
+    new Set(["ICMP nodes' MTU", 'ICMP fragmented', 'UDP small']),
   )
+  expect(found.filter(({ protocol, to }) => protocol === 'UDP' && to !== 'multicast')).toEqual([])
 })
 
 test('back on flannel, no difference is known', () => {

@@ -73,7 +73,7 @@ test('equal recordings have no difference, and another source is one', () => {
   expect(compare(recording(), recording(), '').unnamed).toEqual([])
   const changed = those({ from: 'outside', to: 'host port' })
   expect(show(compare(recording(), recording(changed, { fate: 'arrives', source: 'a gateway' }), ''))).toBe(
-    `${cells.length} cells, ${changed.length} differ, ${changed.length} of them not named by the plan
+    `${cells.length} cells, ${changed.length} differ, ${changed.length} of them not named
 NOT NAMED, ${changed.length} cells: arrives, seen from the client -> arrives, seen from a gateway
     from: outside; to: host port
 `,

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { parse } from 'yaml'
 import { multicastGroup } from '../../../../bench/in-place/paths.ts'
 import { ports as probePorts } from '../../../../bench/in-place/workload.ts'
-import { ports, services } from '../../../../bench/matrix/workload.ts'
+import { groupOf, ports, services } from '../../../../bench/matrix/workload.ts'
 import { type Ended, mustRun } from '../../../../src/base/program.ts'
 import { commandLine } from '../../../../src/base/quote.ts'
 import type { Values } from '../../../../src/cluster/values/paths.ts'
@@ -15,6 +15,8 @@ import { editInventory } from '../edit-inventory.ts'
 /** The benches send what Cilium is known to drop, and judge that themselves. */
 const lossesOfBenches = [
   `* -> ${multicastGroup}:${probePorts.group}/udp`,
+  `* -> ${groupOf()}:${ports.direct}/udp`,
+  `* -> ${groupOf(true)}:${ports.direct}/udp6`,
   ...['nodes/icmp', 'nodes/icmp6', '192.168.77.0/24/icmp', 'fd00:77::/48/icmp6'].map((server) => `* -> ${server}`),
   ...['open', 'guarded', 'closed', 'sticky', 'sticky-far'].flatMap((server) =>
     ['', '6'].flatMap((family) => [

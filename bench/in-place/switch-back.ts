@@ -1,0 +1,50 @@
+/**
+ * Times the switch back beside that of another release (docs/measurements.md), on a real practice cluster that is on flannel. Each
+ * release goes to the trial, switches back five times under the gate's probe, and rolls back.
+ * Run it as root: npx node bench/in-place/switch-back.ts LAB CLONE_OF_THE_OTHER_RELEASE
+ */
+import { existsSync, renameSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { exitCodes } from '../../src/base/errors.ts'
+import { find } from '../../src/lab/lab.ts'
+import { table } from '../../src/report/table.ts'
+import { operatorOf } from '../../test/lab/support/default-k3s/operator.ts'
+import { buildProgramOf } from '../../test/support/earlier-release.ts'
+import { addProbedPods } from '../gate/workload.ts'
+import { median } from '../support/side-by-side.ts'
+import { judgedPaths, noticed } from './judge.ts'
+import { observe } from './observe.ts'
+
+const times = 5
+
+const [name, clone] = process.argv.slice(2)
+if (clone === undefined) throw new Error('usage: node bench/in-place/switch-back.ts LAB CLONE_OF_THE_OTHER_RELEASE')
+const lab = find(name)
+await Promise.all([buildProgramOf(clone), buildProgramOf(join(import.meta.dirname, '../..')), addProbedPods(lab)])
+const other = await operatorOf(lab, resolve(clone, 'src/cli/main.js'))
+if (!other.hasInventory()) await other.init({ podCidr: 'keep' })
+
+const rows = [['', 'the command, ms', 'median', 'longest gap, ms', 'noticed']]
+for (const [whose, operator] of [
+  ['the other release', other],
+  ['this release', await operatorOf(lab)],
+] as const) {
+  // The other release can't read what this one has written.
+  const runs = join(other.home, '.migrate')
+  if (existsSync(runs)) renameSync(runs, `${runs}-${Date.now()}`)
+  const toTrial = (command: string) => operator.ends(exitCodes.stopped, [command, '--until', 'trial', '--yes'])
+  await toTrial('run')
+  const tookMs: number[] = []
+  const figures = await observe(lab, async () => {
+    while (tookMs.length < times) {
+      if (tookMs.length > 0) await toTrial('resume')
+      const beganMs = Date.now()
+      await operator.must('rollback', '--to', 'before-switch', '--yes')
+      tookMs.push(Date.now() - beganMs)
+    }
+  })
+  const gapMs = Math.max(...judgedPaths(figures).map(({ longestGap }) => longestGap.ms))
+  rows.push([whose, tookMs.join(' '), `${median(tookMs)}`, `${gapMs}`, noticed(figures).join('; ') || 'nothing'])
+  await operator.must('rollback', '--yes')
+}
+console.log(table(rows, 160).join('\n'))
