@@ -42,6 +42,7 @@ type listener struct {
 	nowS     int
 	// The ports that questions had, lately and before that. An answer through a Service has the Service's.
 	asked, askedBefore map[question]uint16
+	openings           map[socket]*opening
 }
 
 func (l *listener) forgetQuestions() { l.asked, l.askedBefore = map[question]uint16{}, l.asked }
@@ -88,7 +89,10 @@ func (l *listener) hear(line string) (isWhole bool) {
 
 func (l *listener) hearTrace(line string) {
 	p, counts := l.readPacket(line)
-	if !counts || strings.Contains(line, " RST") {
+	if !counts {
+		return
+	}
+	if l.hearOpening(line, p); strings.Contains(line, " RST") {
 		return
 	}
 	if !strings.Contains(line, " state reply ") {
@@ -171,12 +175,14 @@ type watcherLimits struct {
 	workedPorts map[[2]int]bool
 	rows        map[room]int
 	drops       map[requests.Worked]int
+	// unanswered has each client's rows, the oldest first.
+	unanswered map[string][]flow
 }
 
 type room struct{ hasWorked, isAnswered bool }
 
 func newWatcherLimits(list requests.WatchList) *watcherLimits {
-	l := &watcherLimits{list, map[requests.Worked]bool{}, map[[2]int]bool{}, map[room]int{}, map[requests.Worked]int{}}
+	l := &watcherLimits{list, map[requests.Worked]bool{}, map[[2]int]bool{}, map[room]int{}, map[requests.Worked]int{}, map[string][]flow{}}
 	for _, one := range list.Worked {
 		l.worked[one], l.workedPorts[[2]int{number(strings.TrimSuffix(one.Protocol, "v6")), one.Port}] = true, true
 	}
@@ -206,19 +212,30 @@ func asListed(f flow) requests.Worked {
 	return requests.Worked{Client: listed(f.client), Server: listed(f.server), Protocol: f.protocol, Port: f.port}
 }
 
-// rename names a flow's ends by the baseline's networks, so that nobody can push one of them out.
-func (l *watcherLimits) rename(t *table, f flow) flow {
+// asWorked names a flow's ends by the baseline's networks, so that nobody can push one of them out.
+func (l *watcherLimits) asWorked(f flow) (renamed flow, hasWorked bool) {
 	fromAnywhere, toAnywhere := f, f
 	fromAnywhere.client, toAnywhere.server = everywhere(f.client), everywhere(f.server)
 	for _, one := range []flow{f, fromAnywhere, toAnywhere} {
 		if l.worked[asListed(one)] {
-			return one
+			return one, true
 		}
+	}
+	return f, false
+}
+
+func (l *watcherLimits) rename(t *table, f flow) flow {
+	if renamed, hasWorked := l.asWorked(f); hasWorked {
+		return renamed
 	}
 	return t.limitNetworks(f)
 }
 
 func (l *watcherLimits) takesRoom(t *table, f flow) bool {
+	if f.front == noAnswer || f.front == reset {
+		l.makeRoomForUnanswered(t, f)
+		return true
+	}
 	forger := ""
 	if f.front == forged {
 		_, ofClient := splitNetwork(f.client)

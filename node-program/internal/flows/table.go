@@ -44,7 +44,7 @@ type flow struct {
 	protocol string
 	port     int
 	// What the client addressed, `-`, or `!REASON` of a drop. `!REASON@RANGE` has the narrowest range of all policies
-	// in which the host outside lies.
+	// in which the host outside lies. Two reasons are not Cilium's: see unanswered.go.
 	front                     string
 	isAnswered, isMasqueraded bool
 }

@@ -165,6 +165,7 @@ func (w *watching) look(isLast bool) error {
 	// While it saves up, the kernel's counters show that no drop is missed.
 	coveredS := 0
 	isWhole, listenErr := w.listen(isAllowed && !isLast)
+	w.noteUnanswered(isWhole)
 	if isWhole || isCalm && !isAllowed {
 		coveredS = int(passed.Seconds()) + 1
 	}
