@@ -1,7 +1,7 @@
 /** The flows on Cilium in a few lines. */
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
-import { dropText, flowCounts } from '../cluster/flows/held.ts'
+import { dropText, flowCounts, isFailing } from '../cluster/flows/held.ts'
 import type { JudgedFlow, JudgedFlows } from '../cluster/flows/judge.ts'
 import { paragraph } from './table.ts'
 
@@ -18,12 +18,11 @@ export function flowsText(
     const rest = those.length - listed
     return [`  ${title}`, ...lines, ...(rest > 0 ? [`    and ${rest} more: migrate report`] : [])]
   }
-  const dropped = drops ? flows.filter(({ state }) => state.includes('drop')) : []
+  const dropped = drops ? flows.filter(isFailing) : []
+  const seenMs = ({ answeredMs, beforeMs }: JudgedFlow) => Number(answeredMs ?? beforeMs)
   // What ran last should have run again first.
-  const unseen = flows
-    .filter(({ state }) => state === 'not-seen')
-    .toSorted((a, b) => Number(b.beforeMs) - Number(a.beforeMs))
-  const lastRan = ({ name, beforeMs }: JudgedFlow) => `${name}, last seen ${duration(untilMs - Number(beforeMs))} ago`
+  const unseen = flows.filter(({ state }) => state === 'not-seen').toSorted((a, b) => seenMs(b) - seenMs(a))
+  const lastRan = (flow: JudgedFlow) => `${flow.name}, last seen ${duration(untilMs - seenMs(flow))} ago`
   return [
     ...paragraph(flowCounts(judged), width, '', '  '),
     ...list(

@@ -14,6 +14,7 @@ import type { PlanningContext } from '../cluster/steps/declare.ts'
 import { about } from '../cluster/steps/finding.ts'
 import { mustAnswer } from '../cluster/steps/world.ts'
 import { writeDurably } from '../engine/durable-file.ts'
+import { journalFile, readJournal } from '../engine/journal.ts'
 import type { FactsReader, Finding } from '../engine/model.ts'
 import type { RunFiles, RunStore } from '../engine/run-store.ts'
 import { isInForce, type RunState } from '../engine/state.ts'
@@ -32,6 +33,15 @@ export function lastFlows(run: Pick<RunFiles, 'dir'>): JudgedFlows | null {
   }
 }
 
+/** Any change may break a flow. One that can't only makes the flows count as not seen for a while. */
+export async function withLastChange(run: Pick<RunFiles, 'journal'>, now: Facts): Promise<Facts> {
+  if (now.traffic === undefined) return now
+  // Not through the run's own store: after a reading, that would no longer notice a second writer.
+  const entries = await readJournal(journalFile(run.journal.name))
+  const last = entries.findLast((entry) => 'taskId' in entry || (entry.kind === 'found-done' && 'intent' in entry))
+  return last === undefined ? now : { ...now, traffic: { ...now.traffic, changedMs: Date.parse(last.time) } }
+}
+
 async function keep(run: RunFiles, context: PlanningContext, now: Facts): Promise<JudgedFlows | null> {
   const judged = now.kube.reachable ? judgedNow(context, now) : null
   if (judged !== null) await writeDurably(fileOf(run), JSON.stringify({ format: 1, ...judged }))
@@ -46,7 +56,7 @@ export const keepingFlows = (
 ): FactsReader<Facts> => ({
   problem: reader.problem,
   async read(...asked) {
-    const now = await reader.read(...asked)
+    const now = await withLastChange(run, await reader.read(...asked))
     await keep(run, context, now)
     return now
   },
@@ -74,7 +84,7 @@ export async function readFlows(
   const facts = parseFacts((await run.plan()).facts, `the facts of run ${run.runId}`, next)
   const now = await reader.read(['kube', 'traffic'], 'all', known)
   mustAnswer(now.kube)
-  return await keep(run, { inventory, facts }, now)
+  return await keep(run, { inventory, facts }, await withLastChange(run, now))
 }
 
 const compared = about('flows-compared', "the cluster's own flows are compared with those before")

@@ -45,7 +45,7 @@ export interface SwitchBack {
 
 const brokenFlows = (judged: JudgedFlows): SwitchBack => ({
   what: `a flow broke in the trial, so the run switches back to flannel: ${judged.flows.find(isBroken)?.name}`,
-  because: 'Cilium dropped what worked before',
+  because: 'what worked before was dropped',
   findings: flowFindings(judged, { waits: false }).filter(isBlocking),
 })
 

@@ -169,7 +169,9 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
           .filter((name) => families.includes(name))
           .map(async (name) => [name, await sources[name](facts, records?.before)]),
       )
-      const traffic = families.includes('traffic') && kube.reachable && { traffic: await readTraffic(sources, kube) }
+      const readServer = (name: string) => readNode(name, ['netfilter', 'network'], nodes[name], false)
+      const traffic = families.includes('traffic') &&
+        kube.reachable && { traffic: await readTraffic(sources, kube, readServer) }
       return { ...facts, ...Object.fromEntries(tried), ...traffic }
     },
   }

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import type { NodeFacts } from '../facts/facts.ts'
 
 const endSchema = z.discriminatedUnion('kind', [
   /** `namespace/name`, as `flowNameOf` gives it. */
@@ -49,7 +50,13 @@ export const flowsSchema = z.object({
 export type Flows = z.infer<typeof flowsSchema>
 
 export interface SeenFlow extends RecordedFlow {
-  /** Why Cilium dropped it, from `firstMs` on without a long break. null: it was answered. */
+  /** The node that saw it. */
+  node: string
+  /** The server's, if the table has it. */
+  address?: string | undefined
+  /** The node that is the server, if one is. */
+  serverNode?: string | undefined
+  /** Why Cilium dropped it, or no server accepted it, from `firstMs` on without a long break. null: it was answered. */
   reason: string | null
   /** As in a node's table. */
   range?: string | undefined
@@ -59,7 +66,11 @@ export interface SeenFlow extends RecordedFlow {
 export interface Traffic {
   fromMs: number
   untilMs: number
+  /** When the run last changed something. Absent: not known. */
+  changedMs?: number
   flows: SeenFlow[]
+  /** The nodes at whose own ports a pod was not accepted, as they are now. One that can't be read is missing. */
+  servers?: NodeFacts[]
   /** Nodes that have left out flows which the baseline lacks. */
   crowded: string[]
   /** The ports that our probes have tried from each workload. `-`: from a node. */

@@ -5,7 +5,7 @@ import { duration } from '../../base/duration.ts'
 import { isDualStack, kubeOverIpv6 } from '../facts/ipv6.ts'
 import { flowNameOf } from '../pods/workload.ts'
 import { nodeEnds } from '../policies/ends.ts'
-import type { FlowEnd, Flows, RecordedFlow } from './facts.ts'
+import type { FlowEnd, Flows, RecordedFlow, SeenFlow } from './facts.ts'
 import { flowName } from './names.ts'
 import type { Row, Table } from './table.ts'
 
@@ -59,14 +59,21 @@ function wayFinder({ services }: KubeFacts) {
   }
 }
 
-/** Each row as a flow. null: one of its pods is not known. */
-export function namedRows(tables: readonly Table[], kube: KubeFacts): { row: Row; flow: RecordedFlow | null }[] {
-  const ofNodes = new Map([
+/** The name of the node of each address. */
+const nodesByAddress = (tables: readonly Table[], kube: KubeFacts): Map<string, string> =>
+  new Map([
     ...[kube, ...(isDualStack(kube) ? [kubeOverIpv6(kube)] : [])]
       .flatMap(nodeEnds)
       .flatMap(({ name, addresses }) => addresses.map((address) => [address, name] as const)),
     ...tables.flatMap(({ node, ownAddresses }) => ownAddresses.map((address) => [address, node] as const)),
   ])
+
+/** Each row as a flow. null: one of its pods is not known. */
+export function namedRows(
+  tables: readonly Table[],
+  kube: KubeFacts,
+): { node: string; row: Row; flow: RecordedFlow | null }[] {
+  const ofNodes = nodesByAddress(tables, kube)
   const [endOf, wayOf] = [endFinder(tables, ofNodes), wayFinder(kube)]
   function flowOf(node: string, row: Row): RecordedFlow | null {
     const { client: from, server: to, front, protocol, port, reason: _, range: __, ...rest } = row
@@ -82,7 +89,16 @@ export function namedRows(tables: readonly Table[], kube: KubeFacts): { row: Row
       ...rest,
     }
   }
-  return tables.flatMap(({ node, rows }) => rows.map((row) => ({ row, flow: flowOf(node, row) })))
+  return tables.flatMap(({ node, rows }) => rows.map((row) => ({ node, row, flow: flowOf(node, row) })))
+}
+
+/** The rows of the watchers' tables. */
+export function seenFlows(tables: readonly Table[], kube: KubeFacts): SeenFlow[] {
+  const ofNodes = nodesByAddress(tables, kube)
+  return namedRows(tables, kube).flatMap(({ node, row: { server, reason, range }, flow }) => {
+    const address = /^at:(.+)/.exec(server)?.[1]
+    return flow === null ? [] : { ...flow, node, address, serverNode: ofNodes.get(address ?? ''), reason, range }
+  })
 }
 
 /** Each flow once, those that were answered first. */

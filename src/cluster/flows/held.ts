@@ -18,16 +18,24 @@ const isMeant = ({ accepted, intended }: JudgedFlow): boolean => accepted || int
 export const isBroken = (flow: JudgedFlow): boolean => flow.state === 'dropped' && !isMeant(flow)
 
 /** `41 of 57 recorded flows were seen working on Cilium in 2 h; 14 not seen yet, 2 dropped` */
-export function flowCounts({ flows, fromMs, untilMs }: JudgedFlows): string {
+export function flowCounts({ flows, fromMs, untilMs, changedMs = fromMs }: JudgedFlows): string {
   const known = flows.filter(({ state }) => state !== 'new-drop')
   if (known.length === 0) return 'No flow of your own was recorded on flannel, so none can be compared'
   const count = (state: JudgedFlow['state']) => known.filter((flow) => flow.state === state).length
-  const [works, unseen] = [count('works'), count('not-seen')]
-  return `${works} of ${known.length} recorded flows were seen working on Cilium in ${duration(untilMs - fromMs)}; ${unseen} not seen yet, ${known.length - works - unseen} dropped`
+  const [works, unseen, unanswered] = [count('works'), count('not-seen'), count('unanswered')]
+  const time =
+    changedMs > fromMs
+      ? `the ${duration(Math.max(1000, untilMs - changedMs))} since the run's last change`
+      : duration(untilMs - fromMs)
+  const lost = `${known.length - works - unseen - unanswered} dropped${unanswered > 0 ? `, ${unanswered} unanswered` : ''}`
+  return `${works} of ${known.length} recorded flows were seen working on Cilium in ${time}; ${unseen} not seen yet, ${lost}`
 }
 
+export const isFailing = ({ state }: JudgedFlow): boolean => state !== 'works' && state !== 'not-seen'
+
 export function dropText({ name, state, reason, droppedMs, unwell }: JudgedFlow, nowMs: number): string {
-  const how = state === 'partly-dropped' ? 'is dropped for some of its clients' : 'is dropped'
+  const dropped = state === 'partly-dropped' ? 'is dropped for some of its clients' : 'is dropped'
+  const how = state === 'unanswered' ? 'gets no answer' : dropped
   const when = droppedMs === null ? '' : `, last ${duration(Math.max(1000, nowMs - droppedMs))} ago`
   return `${name} ${how}: ${reason}${when}${unwell.length === 0 ? '' : `. ${firstFew(unwell, 3)}`}`
 }
@@ -43,9 +51,11 @@ export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean })
     ...open('just-dropped').map(({ name, reason }) =>
       (waits ? check.unknown : check.unsure)(`${name} was dropped just now: ${reason}`, 'wait half a minute'),
     ),
-    ...open('partly-dropped').map((flow) => check.warns(dropText(flow, untilMs), repair(flow))),
+    ...[...open('partly-dropped'), ...open('unanswered')].map((flow) =>
+      check.warns(dropText(flow, untilMs), repair(flow)),
+    ),
     ...flows
-      .filter((flow) => isMeant(flow) && flow.state.endsWith('dropped'))
+      .filter((flow) => isMeant(flow) && isFailing(flow) && flow.state !== 'new-drop')
       .map((flow) => check.warns(`${dropText(flow, untilMs)}. ${flow.intended ?? 'You accepted that'}`)),
     ...open('new-drop').map((flow) =>
       check.warns(
@@ -54,7 +64,7 @@ export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean })
       ),
     ),
   ]
-  const unwell = [...new Set(flows.flatMap((flow) => (flow.state.includes('drop') ? [] : flow.unwell)))]
+  const unwell = [...new Set(flows.flatMap((flow) => (isFailing(flow) ? [] : flow.unwell)))]
   const rest = dropped.length - mostFindings
   return [
     ...dropped.slice(0, mostFindings),

@@ -11,17 +11,20 @@ import { dropWeigher } from './drop-weight.ts'
 import type { Flows, RecordedFlow, SeenFlow, Traffic } from './facts.ts'
 import { lossesOf, mayHaveWorked, noGroups, podsByWorkload } from './foresee.ts'
 import { flowName } from './names.ts'
+import { type Blame, blamer, isUnaccepted } from './unanswered.ts'
 
 const judgedFlowSchema = z.object({
   name: z.string(),
   client: z.string(),
   server: z.string(),
   /**
+   * `dropped`: by Cilium, by a node's rule, or on the way to a server that runs.
    * `just-dropped`: too recently to tell it from a pod that starts. `partly-dropped`: other connections of it are answered,
    * or the drops may be a stranger's.
    * `new-drop`: dropped, and not known to have worked before.
+   * `unanswered`: it is not known whose fault that is. `not-seen`: not since the run's last change.
    */
-  state: z.enum(['dropped', 'just-dropped', 'partly-dropped', 'new-drop', 'not-seen', 'works']),
+  state: z.enum(['dropped', 'just-dropped', 'partly-dropped', 'unanswered', 'new-drop', 'not-seen', 'works']),
   accepted: z.boolean(),
   /** Which change of the owner's policies explains its drops. Absent: none. */
   intended: z.string().exactOptional(),
@@ -30,7 +33,7 @@ const judgedFlowSchema = z.object({
   answeredMs: z.number().nullable(),
   droppedMs: z.number().nullable(),
   reason: z.string().nullable(),
-  /** What repairs it, if the plan foresaw it. */
+  /** What repairs it, if that is known. */
   remedy: z.string().nullable(),
   /** Pods at its ends that have restarted or stopped being ready since the switch. */
   unwell: z.array(z.string()),
@@ -40,6 +43,8 @@ export type JudgedFlow = z.infer<typeof judgedFlowSchema>
 export const judgedFlowsSchema = z.object({
   fromMs: z.number(),
   untilMs: z.number(),
+  /** When the run last changed something. Only later answers show that a flow works. Absent: `fromMs`. */
+  changedMs: z.number().exactOptional(),
   /** The worst first. */
   flows: z.array(judgedFlowSchema),
   /** What is missing, and why. */
@@ -55,6 +60,8 @@ const settleMs = 25_000
 const afterAnswerMs = 30_000
 /** Drops that go on for so long beside answers are no accident. */
 const lastingMs = 60_000
+/** A node notes an answer up to a second late, and its clock is read to the second. */
+const lateMs = 2_000
 
 /** Cilium's monitor names only these protocols. */
 const keyOf = (flow: RecordedFlow): string =>
@@ -69,7 +76,7 @@ const keysOf = (flow: RecordedFlow): string[] => [
 const latest = <T extends RecordedFlow>(flows: readonly T[]): T | undefined =>
   flows.toSorted((a, b) => a.lastMs - b.lastMs).at(-1)
 
-type Seen = Pick<JudgedFlow, 'state' | 'answeredMs' | 'droppedMs' | 'reason' | 'intended'>
+type Seen = Pick<JudgedFlow, 'state' | 'answeredMs' | 'droppedMs' | 'reason' | 'intended'> & { remedy?: string }
 
 function seenOf(seen: Traffic['flows'], nowMs: number): Seen {
   const answeredMs = latest(seen.filter(({ answered }) => answered))?.lastMs ?? null
@@ -85,6 +92,56 @@ function seenOf(seen: Traffic['flows'], nowMs: number): Seen {
     return unansweredMs > 0 && quietMs < settleMs ? 'just-dropped' : 'works'
   }
   return { state: stateOf(), answeredMs, droppedMs: drop.lastMs, reason: drop.reason }
+}
+
+const rankOf = ({ state }: Pick<Seen, 'state'>): number => judgedFlowSchema.shape.state.options.indexOf(state)
+
+/**
+ * What the connections of a flow that no server accepted say about it.
+ * @param others its answers, and those of Cilium's drops that are surely its own: a forged one must hide nothing
+ */
+function unacceptedOf(
+  unaccepted: readonly SeenFlow[],
+  others: readonly SeenFlow[],
+  blameOf: (flow: SeenFlow) => Blame | null,
+  nowMs: number,
+): Seen[] {
+  const answers = others.filter(({ answered }) => answered)
+  const droppedMs = latest(others.filter(({ answered }) => !answered))?.lastMs ?? 0
+  const placeOf = ({ node, address }: SeenFlow) => `${node} ${address}`
+  // The last one counts: a reset after a silence shows that the way is open again.
+  return [...Map.groupBy(unaccepted, placeOf)].flatMap(([place, here]): Seen | [] => {
+    const last = latest(here)
+    const blame = last && blameOf(last)
+    if (!last || !blame) return []
+    const { on, reason, remedy } = blame
+    // Answers of other nodes say nothing about this one's rule. Nor do those on connections that were open before it.
+    const isRepair = (one: SeenFlow) => placeOf(one) === place && one.lastMs - last.lastMs > afterAnswerMs
+    // A drop on the server's node is a silence on the client's, and tells more.
+    if (on !== 'rule' && last.lastMs - droppedMs < afterAnswerMs) return []
+    const seen = seenOf([last, ...(on === 'rule' ? answers.filter(isRepair) : answers)], nowMs)
+    if (seen.state === 'works' || (on === 'unknown' && seen.state !== 'dropped')) return []
+    const answeredMs = latest(answers)?.lastMs ?? null
+    return { ...seen, answeredMs, reason, remedy, ...(on === 'unknown' && { state: 'unanswered' }) }
+  })
+}
+
+/**
+ * Leaves out the strangers whom a node has masqueraded, such as our probes of a NodePort. They have the address of the kubelet's
+ * probes, but only the node's own packets have the mark that passes every policy: `resolve_srcid_ipv4` in Cilium's bpf_host.c.
+ * While the node gets answers from a workload, that mark works.
+ */
+function withoutStrangers(flows: readonly SeenFlow[]): SeenFlow[] {
+  const pairOf = ({ node, server }: SeenFlow) => `${node} ${server.name}`
+  const answers = Map.groupBy(
+    flows.filter(({ client, answered }) => answered && client.name === 'own-node'),
+    pairOf,
+  )
+  const isStranger = (drop: SeenFlow) =>
+    drop.client.name === 'own-node' &&
+    drop.reason?.startsWith('Policy denied') &&
+    answers.get(pairOf(drop))?.some(({ lastMs }) => drop.lastMs - lastMs <= afterAnswerMs)
+  return flows.filter((flow) => !isStranger(flow))
 }
 
 const workloadsOf = ({ client, server }: RecordedFlow): string[] =>
@@ -114,13 +171,16 @@ export function judgeFlows(
   kube: Facts['kube'],
   traffic: Traffic,
 ): JudgedFlows {
-  const { fromMs, untilMs } = traffic
+  const { fromMs, untilMs, changedMs } = traffic
   const pods = podsByWorkload(kube, before)
-  const seen = Map.groupBy(traffic.flows, keyOf)
+  const seen = Map.groupBy(withoutStrangers(traffic.flows.filter((flow) => !isUnaccepted(flow))), keyOf)
+  const unaccepted = Map.groupBy(traffic.flows.filter(isUnaccepted), keyOf)
+  const isOurs = probeFinder(kube, traffic)
   let remedies: Map<string, string> | undefined
 
   function judged(flow: RecordedFlow, beforeMs: number | null, now: Seen): JudgedFlow {
     const name = flowName(flow)
+    const isStale = now.state === 'works' && Number(now.answeredMs) < (changedMs ?? 0) + lateMs
     if (now.state === 'dropped')
       remedies ??= new Map(lossesOf(context, before).map((loss) => [flowName(loss.flow), loss.fix]))
     return {
@@ -128,9 +188,10 @@ export function judgeFlows(
       client: flow.client.name,
       server: flow.server.name,
       ...now,
+      ...(isStale && { state: 'not-seen' }),
       accepted: isAccepted(name, context.inventory.flows?.accept ?? []),
       beforeMs,
-      remedy: now.state === 'dropped' ? (remedies?.get(name) ?? null) : null,
+      remedy: now.remedy ?? (now.state === 'dropped' ? (remedies?.get(name) ?? null) : null),
       unwell: traffic.unwell.filter(({ workload }) => workloadsOf(flow).includes(workload)).map(({ text }) => text),
     }
   }
@@ -149,6 +210,14 @@ export function judgeFlows(
   const closedBy = closedSince(context.facts, { ...context.facts, kube })
   const connectionsOf = connectionFinder(kube, (workload) => pods.get(workload) ?? [])
   const whyMeant = (drop: SeenFlow) => (drop.reason?.startsWith('Policy denied') ? closedBy(connectionsOf(drop)) : null)
+  const blameOf = blamer(context, kube, traffic)
+  function blameOfOwn(flow: SeenFlow): Blame | null {
+    const blame = blameOf(flow)
+    // Our probes also try nodes and hosts that the client never calls. They are judged by themselves.
+    const mayBeOurs = blame?.on !== 'rule' && flow.server.kind !== 'workload' && isOurs(flow)
+    // The server's node may have missed the drop by a policy that the owner has changed.
+    return mayBeOurs || (blame?.on === 'way' && closedBy(connectionsOf(flow))) ? null : blame
+  }
   const known = [...Map.groupBy(worked, flowName).values()].flatMap((ways) => {
     const flow = latest(ways)
     if (flow === undefined) return []
@@ -161,12 +230,15 @@ export function judgeFlows(
       keys.flatMap((key) => seen.get(key) ?? []),
       (one) => (one.answered ? 'counts' : whyMeant(one) ? 'meant' : weightOf(one, ways)),
     )
-    const [sure, all] = [seenOf(counts, untilMs), seenOf([...counts, ...doubtful], untilMs)]
+    const ofOthers = doubtful.filter((one) => !isOurs(one))
+    const [sure, all] = [seenOf(counts, untilMs), seenOf([...counts, ...ofOthers], untilMs)]
     const isInDoubt = !sure.state.endsWith('dropped') && ['dropped', 'partly-dropped'].includes(all.state)
     const unmeant: Seen = isInDoubt ? { ...all, state: 'partly-dropped' } : sure
     const [closed, intended] = [seenOf([...counts, ...meant], untilMs), meant[0] && whyMeant(meant[0])]
     const isClosed = intended && closed.state.endsWith('dropped') && !unmeant.state.endsWith('dropped')
-    const now = isClosed ? { ...closed, intended } : unmeant
+    const ofCilium = isClosed ? { ...closed, intended } : unmeant
+    const ofServers = unacceptedOf(unaccepted.get(keyOf(flow)) ?? [], [...counts, ...meant], blameOfOwn, untilMs)
+    const [now = ofCilium] = [ofCilium, ...ofServers].toSorted((a, b) => rankOf(a) - rankOf(b))
     return judged(
       flow,
       flow.lastMs,
@@ -176,7 +248,6 @@ export function judgeFlows(
 
   const settled = new Set(before.flows.filter((flow) => flow.answered || !mayHaveWorked(flow)).flatMap(keysOf))
   const isRefused = refusalFinder(kube, (workload) => pods.get(workload) ?? [])
-  const isOurs = probeFinder(kube, traffic)
   const others = [...seen].flatMap(([key, flows]) => {
     const [flow, now] = [latest(flows), seenOf(flows, untilMs)]
     if (flow === undefined || settled.has(key) || now.state !== 'dropped' || isOurs(flow)) return []
@@ -185,11 +256,11 @@ export function judgeFlows(
   })
 
   const isDeaf = worked.length > 0 && !traffic.flows.some(({ answered }) => answered) && untilMs - fromMs > settleMs
-  const rank = ({ state }: JudgedFlow) => judgedFlowSchema.shape.state.options.indexOf(state)
   return {
     fromMs,
     untilMs,
-    flows: [...known, ...others].toSorted((a, b) => rank(a) - rank(b) || (a.name < b.name ? -1 : 1)),
+    ...(changedMs !== undefined && { changedMs }),
+    flows: [...known, ...others].toSorted((a, b) => rankOf(a) - rankOf(b) || (a.name < b.name ? -1 : 1)),
     leftOut: [...traffic.leftOut, ...(isDeaf ? ["Cilium's monitor has reported no answer at all"] : [])],
     ...(traffic.crowded.length > 0 && { crowded: traffic.crowded }),
   }

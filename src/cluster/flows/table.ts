@@ -9,7 +9,7 @@ export interface Row {
   port: number
   /** What the client addressed, if that was translated. */
   front: { address: string; port: number } | null
-  /** Why Cilium dropped it. null: it did not. */
+  /** Why Cilium dropped it, or no server accepted it. null: neither. */
   reason: string | null
   /** Of a drop: the narrowest range of all policies in which the host outside lies. Absent in rows of 0.11.3. */
   range?: string

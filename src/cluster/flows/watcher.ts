@@ -2,15 +2,16 @@
 import { z } from 'zod'
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import type { Operation } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { flowNameOf } from '../pods/workload.ts'
 import { together } from '../steps/shared-reads.ts'
 import { readKube, type World } from '../steps/world.ts'
 import type { Traffic } from './facts.ts'
-import { gapsOf, namedRows } from './flows.ts'
-import { type Cluster, limits, namingOf, onService, readTables } from './nodes.ts'
+import { gapsOf, seenFlows } from './flows.ts'
+import { type Cluster, limits, namingOf, onEach, onService, readTables } from './nodes.ts'
 import { removeRecorder } from './recorder.ts'
 import { askFlows } from './requests.ts'
+import { isUnaccepted } from './unanswered.ts'
 import { type Planned, watchList } from './watch-list.ts'
 
 const writing = { mode: 'write', ...limits } as const
@@ -96,20 +97,29 @@ async function readUnwell({ kube }: Cluster, sinceMs: number): Promise<Traffic['
   })
 }
 
-/** A node that fails is named among what is left out. */
-export async function readTraffic(cluster: Cluster, kube: KubeFacts): Promise<Traffic> {
+/**
+ * A node that fails is named among what is left out.
+ * @param readNode reads a node's rules and ports. That costs more than its table, so only one that did not accept a pod is asked
+ */
+export async function readTraffic(
+  cluster: Cluster,
+  kube: KubeFacts,
+  readNode?: (name: string) => Promise<NodeFacts>,
+): Promise<Traffic> {
   const { done, problems } = await readTables(cluster, cluster.nodes.names, (node) =>
     onService(cluster, node, 'read', 'drops'),
   )
   const untilMs = cluster.clock.nowMs()
   const fromMs = Math.min(untilMs, ...done.map((table) => table.fromMs))
   const stopped = done.filter((table) => untilMs - table.untilMs > 15 * 60_000)
+  const flows = seenFlows(done, kube)
+  const unaccepted = new Set(flows.filter(isUnaccepted).map(({ serverNode }) => serverNode))
+  const asked = done.map(({ node }) => node).filter((node) => unaccepted.has(node))
   return {
     fromMs,
     untilMs,
-    flows: namedRows(done, kube).flatMap(({ row, flow }) =>
-      flow === null ? [] : { ...flow, reason: row.reason, range: row.range },
-    ),
+    flows,
+    servers: readNode ? (await onEach(asked, readNode)).done : [],
     crowded: done.filter(({ isCrowded }) => isCrowded).map(({ node }) => node),
     probed: done.flatMap(({ probed }) => probed),
     unwell: await readUnwell(cluster, fromMs),

@@ -99,7 +99,7 @@ const udpPorts = (text: string) => {
   return [...new Set(ports.filter((port) => Number.isInteger(port)))].sort((a, b) => a - b)
 }
 
-const mostListeners = 256
+export const mostListeners = 256
 
 /** The same column of `ss -ltnH`: `0.0.0.0:22`, `[::]:22`, `*:22`, `192.0.2.1%eth0:53`. The lowest ports first. */
 function tcpListeners(text: string): Pick<NetworkFacts, 'tcpListeners'> {

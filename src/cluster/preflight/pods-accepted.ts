@@ -29,7 +29,7 @@ function insertion(node: NodeFacts, range: string, { base: { place } }: Refusal)
 }
 
 /** In the words of ufw or firewalld if it is they that refuse, because they would delete another rule. */
-function advice(node: NodeFacts, range: string, ports: readonly OwnPort[], judge: OwnNodeJudge): string {
+export function howToOpen(node: NodeFacts, range: string, ports: readonly OwnPort[], judge: OwnNodeJudge): string {
   const packets = ports.map(({ protocol, port }) => ({ source: range, protocol, port, device: undefined }))
   const [trusting] = packets.map((packet) => trustingCommands(node, [packet])).filter((command) => command !== '')
   const insertions = unique(ports.flatMap(judge.refusals).map((refusal) => insertion(node, range, refusal)))
@@ -47,7 +47,7 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, judge: OwnNode
   const here = check.on(node.name)
   const isRefused = (port: OwnPort) => judge.refusals(port).length > 0
   const isLost = (port: OwnPort) => isRefused(port) && judge.isOpenToday(port)
-  const fix = (ports: readonly OwnPort[]) => advice(node, range, ports, judge)
+  const fix = (ports: readonly OwnPort[]) => howToOpen(node, range, ports, judge)
   const byRules = (ports: readonly OwnPort[]) =>
     firstFew(unique(ports.flatMap(judge.refusals).map(({ rule }) => `"${rule.text.slice(0, 200)}"`)), 3)
 

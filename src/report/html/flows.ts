@@ -44,6 +44,7 @@ const states: Readonly<Record<JudgedFlow['state'], string>> = {
   dropped: 'dropped',
   'just-dropped': 'dropped just now',
   'partly-dropped': 'dropped for some clients',
+  unanswered: 'gets no answer',
   'new-drop': 'dropped; not known to have worked',
   'not-seen': 'not seen yet',
   works: 'works',

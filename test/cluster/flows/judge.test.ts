@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { ciliumPolicy, ciliumRulesOf } from '../../../src/access/kube/cilium-policy.ts'
-import { namedRows } from '../../../src/cluster/flows/flows.ts'
+import { seenFlows } from '../../../src/cluster/flows/flows.ts'
 import { flowFindings, isBroken } from '../../../src/cluster/flows/held.ts'
 import { judgeFlows } from '../../../src/cluster/flows/judge.ts'
 import { flowsText } from '../../../src/report/flows-text.ts'
@@ -19,11 +19,7 @@ function judged(
   { facts = cluster(), now = facts, accept = [], unwell = [], probed = [] } = {},
 ) {
   const tables = [table('s1', [], seen.join('')), table('s2', [], 'pod 10.42.1.5 shop/db-0 400 id ns\n')]
-  const flows = namedRows(tables, facts.kube).map(({ row, flow }) => ({
-    ...flow,
-    reason: row.reason,
-    range: row.range,
-  }))
+  const flows = seenFlows(tables, facts.kube)
   const inventory = { ...wanting(null, facts).inventory, flows: { accept } }
   const traffic = { fromMs: nowMs - 600_000, untilMs: nowMs, flows, unwell, probed, crowded: [], leftOut: [] }
   return judgeFlows({ inventory, facts }, recorded(before, facts), now.kube, traffic)

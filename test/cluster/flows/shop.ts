@@ -33,7 +33,10 @@ export function cluster(policies: object[] = []) {
     name: `policy-${at}`,
     spec: policySpecSchema.parse({ podSelector: { matchLabels: { app: 'db' } }, ...spec }),
   }))
-  facts.nodes.s1.netfilter.rulesets['ip-nft'] += '\n-A INPUT -m comment --comment "kube-router netpol - 4IA"'
+  facts.nodes.s1.netfilter.rulesets['ip-nft'] = facts.nodes.s1.netfilter.rulesets['ip-nft'].replace(
+    '-A FORWARD',
+    ':INPUT ACCEPT [0:0]\n-A INPUT -m comment --comment "kube-router netpol - 4IA"\n-A FORWARD',
+  )
   return facts
 }
 
