@@ -48,8 +48,7 @@ function byProtocol({ protocol }: RecordedFlow, set: ValueSet): Cause | null {
   return { why, fix: `${write('extraConfig.enable-extended-ip-protocols: "true"', set)}. Or ${otherwise}` }
 }
 
-export const noGroups =
-  "Cilium carries no multicast or broadcast between pods. Until the commit they still arrive over flannel's bridge, multicast with the node's address as its source"
+export const noGroups = 'Cilium carries no multicast or broadcast between pods'
 
 /** What Cilium does not carry as flannel did, whatever the policies say. */
 function byDatapath(flow: RecordedFlow, set: ValueSet): Cause | null {

@@ -67,7 +67,7 @@ test('a probe of ours is no new drop, and hides no flow that worked', () => {
   expect(states([worked], [drop(500, 990)], { probed })).toEqual(['dropped'])
 })
 
-test('multicast is named although flannel still carries it, and other protocols although Cilium gives them no name', () => {
+test('multicast is named without a drop, and other protocols although Cilium gives them no name', () => {
   const before = ['pod:shop/web group:239.1.2.3 17 7001 - 1 0', 'pod:shop/web at:10.42.1.5 50 0 - 1 0']
   expect(judged(before, [drop(500, 990, 'pod:shop/web at:10.42.1.5 0 0')]).flows).toMatchObject([
     { name: 'shop/web -> 239.1.2.3:7001/udp', state: 'dropped', remedy: expect.stringContaining('hostNetwork') },
