@@ -29,7 +29,9 @@ func (node *Node) isStrict(network requests.Network) (bool, error) {
 
 // beStrict is part of a request to switch to Cilium, for which the operator was asked.
 func (node *Node) beStrict() error {
-	if network, err := node.state.Network(); network != requests.Flannel {
+	network, networkErr := node.state.Network()
+	isStrict, err := store.Exists(node.state.Strict)
+	if err := errors.Join(networkErr, err); isStrict || network != requests.Flannel || err != nil {
 		return err
 	}
 	return store.Put(node.state.Strict, "", 0o600)
@@ -89,6 +91,9 @@ func (node *Node) emptyBridge() error {
 			return nil
 		}
 		kernel.LetWatchersReadUntil(limit)
+		if err := pods.ForgetBridge(end); err != nil {
+			return err
+		}
 		return node.state.Switching.During(func() error {
 			if network, err := node.state.Network(); network != requests.Cilium {
 				return err

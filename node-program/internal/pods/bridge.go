@@ -1,6 +1,7 @@
 package pods
 
 import (
+	"bytes"
 	"errors"
 	"time"
 
@@ -40,6 +41,21 @@ func JoinBridge(ends []netlink.Link) (joined []netlink.Link, err error) {
 		err = errors.Join(err, kernel.UnlessGone(end.Attrs().Name, joinErr))
 	}
 	return joined, err
+}
+
+// ForgetBridge takes the bridge's MAC address out of a pod's ARP cache, unless its end has that address: without the bridge, the node
+// would drop the pod's frames. They differ once a rollback has made the bridge again.
+func ForgetBridge(end netlink.Link) error {
+	bridge, err := kernel.FindLink(Bridge)
+	if bridge == nil || bytes.Equal(bridge.Attrs().HardwareAddr, end.Attrs().HardwareAddr) {
+		return err
+	}
+	return Each(func(pod Pod) error {
+		if pod.Lxc() != end.Attrs().Name {
+			return nil
+		}
+		return pod.tryInside(inside.forgetLearnt)
+	})
 }
 
 // LeaveBridge is for a pod that Cilium carries.

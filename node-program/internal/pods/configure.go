@@ -123,8 +123,7 @@ func (pod Pod) asFlannels(link netlink.Link, settings requests.Settings) error {
 			err = errors.Join(err, in.apply(one.toFlannel(settings.FamilyOf(one.address), settings.CiliumMTU, shrunkMTU)))
 		}
 		// After a commit they have the MAC address of a bridge that is gone, and of this interface.
-		_, forgetErr := in.forgetNeighbours(^(netlink.NUD_PERMANENT | netlink.NUD_NOARP))
-		return errors.Join(err, forgetErr)
+		return errors.Join(err, in.forgetLearnt())
 	})
 }
 

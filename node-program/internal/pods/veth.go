@@ -149,6 +149,11 @@ func (in inside) askAgain(name string) error {
 	return bridgeErr
 }
 
+func (in inside) forgetLearnt() error {
+	_, err := in.forgetNeighbours(^(netlink.NUD_PERMANENT | netlink.NUD_NOARP))
+	return err
+}
+
 // forgetNeighbours deletes those of eth0 that are in one of these states.
 func (in inside) forgetNeighbours(states int) (hadAny bool, err error) {
 	all, err := kernel.Whole(func() ([]netlink.Neigh, error) { return in.NeighList(in.eth0.Attrs().Index, netlink.FAMILY_ALL) })

@@ -32,8 +32,12 @@ describeOnNodes('pods that start and end during the handover', () => {
     const carriers = () => Promise.all([first, second, late].map((pod) => carrier(pod, there)))
     await expectOnly(n0, here, first, second, late)
     expect(await carriers()).toEqual(['cilium', 'cilium', 'cilium'])
+    expect(await late.sh('ip -br -4 address show eth0')).toContain(`${late.address}/32`)
+    const hasSubnet = async () => /^10\S+\/24 dev eth0/m.test(await late.sh('ip route'))
+    expect(await hasSubnet()).toBe(false)
 
     await cluster.switchTo('flannel')
+    await eventually(hasSubnet).toBe(true)
     expect(await carriers()).toEqual(['flannel', 'flannel', 'flannel'])
     await Promise.all([first.end(), second.end()])
     await expectOnly(n0, here, late)

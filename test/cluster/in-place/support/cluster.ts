@@ -10,6 +10,14 @@ import { makeHost, standin, support } from './host.ts'
 import { lanAddress, makeNode, type TestNode } from './node.ts'
 import { startPod } from './pods.ts'
 
+/** Prints what the keeper does only after a switch. Its rule for flannel's chain comes last. */
+const keeperHasToDo = {
+  cilium: `[ -e /var/lib/cni-migrate/handover/strict ] || exit 0
+    ls /sys/class/net/cni0/brif | grep ^lxc || :
+    iptables -t nat -S FLANNEL-POSTRTG 1 | grep -v cni-migrate || :`,
+  flannel: "iptables-save | grep -E '^-A (KUBE-ROUTER|FLANNEL).*cni-migrate' || :",
+}
+
 let built: string
 
 function build() {
@@ -121,6 +129,7 @@ export async function makeCluster({ uplinkPeer = undefined } = {}) {
       await cluster.propose(network)
       await cluster.decide(network)
       await cluster.hearOf(network)
+      await onAll((node) => eventually(() => node.sh(keeperHasToDo[network])).toBe(''))
     },
     /** From the trial to the end of the run. */
     async finish() {

@@ -39,5 +39,7 @@ export async function nodeState(node: TestNode) {
     iptables-save | grep '^-A'
     find /etc/systemd/system /etc/sysctl.d /run /var/lib -name '*cni-migrate*' ! -name '*.log' ! -name '*-conntrack.conf' ! -path /var/lib/cni-migrate ! -path '/run/overlay/*'
     find /var/lib -path '*/cni-migrate/*'`)
-  return said.split('\n').sort()
+  // A bridge without ports loses its carrier up to a second later.
+  const withoutCarrier = said.replace(/^cni0 +(UP|DOWN) +/m, 'cni0 ').replaceAll(/(dev cni0 .*)linkdown /g, '$1')
+  return withoutCarrier.split('\n').sort()
 }
