@@ -3,6 +3,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import { flowNameOf } from '../pods/workload.ts'
+import { policiesOf } from '../policies/verdict.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
 import { isVpnClient, networkedPods } from './network-needs.ts'
 
@@ -19,6 +20,11 @@ export function isKinder({ handover, netfilter }: NodeFacts): boolean {
   return !handover.isStrict || rulesetNames.some((name) => acceptsPods(netfilter.rulesets[name] ?? ''))
 }
 
+const named = (all: readonly string[]): string => firstFew([...new Set(all)])
+
+const pairsOf = (flows: NonNullable<Facts['flows']>['flows']): string =>
+  named(flows.map(({ client, server }) => `${client.name} -> ${server.name}`))
+
 const tryFirst = 'to try that first: migrate rollback --to before-switch, then migrate resume --until trial'
 
 function ofKinderTrial(facts: Facts): Finding[] {
@@ -27,13 +33,12 @@ function ofKinderTrial(facts: Facts): Finding[] {
     return on !== undefined && !on.handover?.isStrict && isKinder(on)
   })
   const workloads = new Set(pods.map(flowNameOf))
-  const groups = (facts.flows?.flows ?? [])
-    .filter(({ client, server, answered }) => answered && server.kind === 'group' && workloads.has(client.name))
-    .map(({ client, server }) => `${client.name} -> ${server.name}`)
+  const groups = (facts.flows?.flows ?? []).filter(
+    ({ client, server, answered }) => answered && server.kind === 'group' && workloads.has(client.name),
+  )
   const clients = pods.filter(isVpnClient).map(flowNameOf)
-  const named = (all: readonly string[]) => firstFew([...new Set(all)])
   const changes = [
-    groups.length > 0 && `multicast and broadcast end with the commit: ${named(groups)}`,
+    groups.length > 0 && `multicast and broadcast end with the commit: ${pairsOf(groups)}`,
     clients.length > 0 &&
       `after the commit a new pod has a /32, and these VPN clients may need their subnet: ${named(clients)}`,
   ]
@@ -42,6 +47,30 @@ function ofKinderTrial(facts: Facts): Finding[] {
   )
 }
 
+/** In the trial such a packet loses its sender's identity on its way through iptables: kube-router uses the same bits of the mark. */
+export const ownNodePorts = 'a pod that a policy allows reaches a NodePort or host port of its own node'
+
+function ofIdentityMark({ kube, flows }: Facts): Finding[] {
+  const guarded = kube.pods.filter((pod) => policiesOf(kube.policies, pod, 'Ingress').length > 0)
+  const servers = new Set(guarded.map(flowNameOf))
+  const concerned = (flows?.flows ?? []).filter(
+    ({ client, server, via, answered }) =>
+      answered && client.kind === 'workload' && via === 'node' && servers.has(server.name),
+  )
+  return concerned.length === 0
+    ? []
+    : [
+        check.warns(
+          `only after the commit, ${ownNodePorts}: ${pairsOf(concerned)}`,
+          "to try such a flow now, use the Service's name",
+        ),
+      ]
+}
+
 /** Only what concerns this cluster's pods and recorded flows. */
 export const commitChanges = (facts: Facts): Finding[] =>
-  orFine(ofKinderTrial(facts), check, 'no known change concerns its pods or recorded flows')
+  orFine(
+    [...ofKinderTrial(facts), ...ofIdentityMark(facts)],
+    check,
+    'no known change concerns its pods or recorded flows',
+  )
