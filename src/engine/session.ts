@@ -15,6 +15,7 @@ import {
   type Runbook,
   type Step,
   type Target,
+  type TaskContext,
 } from './model.ts'
 import { nextCommandText, rollbackTowards } from './next-commands.ts'
 import { type Emit, type Interrupts, type Operator, StoppedError } from './operator.ts'
@@ -65,6 +66,8 @@ export interface RunContext<Facts, World> {
   ): Promise<readonly Finding[]>
   /** The legs of a rollback that undoes these steps, the last one first. null: that is its order, and a failure ends it. */
   wayBack?(plan: Plan, steps: readonly { stepId: string }[], to: string | null): readonly Leg[] | null
+  /** For legs that need room. @returns whether the node was full, and is no longer */
+  makeRoom?(world: World, target: Target, task: TaskContext): Promise<boolean>
   /** What stops the way forward at once, whichever step has read these facts. */
   obstacle?(facts: Facts, state: RunState): Promise<BlockedError | null>
   /** The time so far that counts against no task's limit. It only grows. */

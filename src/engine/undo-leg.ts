@@ -170,7 +170,7 @@ async function countAsUndone<Facts, World>({ journal }: Session<Facts, World>, i
 async function undoIntent<Facts, World>(
   session: Session<Facts, World>,
   course: Course,
-  { ifStuck, patienceMs, whileDown }: Undoing,
+  { ifStuck, patienceMs, whileDown, needsRoom }: Undoing,
   intent: IntentState,
   { isLast, wave, down }: { isLast: boolean; wave: RunningWave; down: readonly Target[] },
 ): Promise<Trouble | null> {
@@ -189,8 +189,15 @@ async function undoIntent<Facts, World>(
     const leaveBehind = (name: Target, error: string) => hold(session, course, [{ name, error }])
     const task = { ...given, leaveBehind, ...(patienceMs !== undefined && { patienceMs }) }
     faultPoint('task.beforeUndo', stepId)
-    if ('run' in undo) await undo.run(context.world, target, change, task)
-    if ('run' in undo && isLast) await undo.verify?.(context.world, target, change, task)
+    const attempt = async () => {
+      if ('run' in undo) await undo.run(context.world, target, change, task)
+      if ('run' in undo && isLast) await undo.verify?.(context.world, target, change, task)
+    }
+    await attempt().catch(async (error: unknown) => {
+      const mayBeFull = needsRoom && error instanceof MigrateError && !task.signal.aborted
+      if (!mayBeFull || !(await context.makeRoom?.(context.world, target, task).catch(() => false))) throw error
+      await attempt()
+    })
     faultPoint('task.afterUndo', stepId)
   })
   if (trouble?.kind === 'abandoned') return trouble

@@ -23,6 +23,8 @@ export interface Leg {
   readonly patienceMs?: number
   /** The rollback ends unless at least one of the step's targets is without its change afterwards. */
   readonly needsOne?: true
+  /** If the undo fails and the context then makes room on that node, it is tried again. */
+  readonly needsRoom?: true
   /** Id of a step that must be undone first. Until then this one stays. */
   readonly after?: string
   /** An earlier leg, or the undo of `after`, has taken this change away too, so nothing is sent. */

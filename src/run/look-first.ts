@@ -15,6 +15,7 @@ import { needsLook, releaseStillOurs, rollbackFits } from '../cluster/drift/chec
 import { type KnownRun, valuesChangedSince } from '../cluster/drift/release.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../cluster/facts/secrets.ts'
+import { isActive } from '../cluster/k3s/unit.ts'
 import { managerPaused } from '../cluster/release/ownership.ts'
 import { ciliumUninstalled } from '../cluster/release/uninstalled.ts'
 import { about, firstFew } from '../cluster/steps/finding.ts'
@@ -140,7 +141,7 @@ async function rollbackFindings(
   if (!needsLook(undone)) return []
   const restartsK3s = flagsSetBy(undone).length > 0
   const asked = inventory.nodes.filter(({ name, role }) => !down?.includes(name) && (restartsK3s || role === 'server'))
-  const families = [...ofRelease, 'k3s', ...(restartsK3s ? ['netfilter'] : [])]
+  const families = [...ofRelease, 'k3s', 'unit', ...(restartsK3s ? ['netfilter'] : [])]
   const reading = reader
     .read(
       families,
@@ -159,11 +160,11 @@ async function rollbackFindings(
   const found = rollbackFits(knownRun(run, state), now, undone)
   if (now.kube.reachable) return found
   const unread = `the Kubernetes API does not answer, so it is not known whether somebody has changed Cilium: ${now.kube.error}`
+  const stopped = Object.values(now.nodes).filter(({ unit }) => unit.role === 'server' && !isActive(unit))
+  const starts = stopped.map(({ name, unit }) => `on ${name}: systemctl start ${unit.name}`)
+  const fix = starts.length > 0 ? starts.join('; ') : 'repair that first: docs/recovery.md'
   // A run that has not ended may be why: then its rollback brings the API back.
-  return [
-    ...found,
-    state.finished === null ? looked.unsure(unread) : looked.unknown(unread, 'repair that first: docs/recovery.md'),
-  ]
+  return [...found, state.finished === null ? looked.unsure(unread) : looked.unknown(unread, fix)]
 }
 
 /** Whether a rollback would first switch the pods back to flannel, which is urgent. */

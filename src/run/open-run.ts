@@ -23,6 +23,7 @@ import { followed } from '../cluster/probes/successors.ts'
 import { readTrafficPaths } from '../cluster/probes/traffic-paths.ts'
 import type { OutageProbe, World } from '../cluster/steps/world.ts'
 import { wayBackOf } from '../cluster/way-back/legs.ts'
+import { makeRoom } from '../cluster/way-back/make-room.ts'
 import { tryWrites } from '../cluster/writes/facts.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
@@ -192,6 +193,7 @@ export function openRun(parts: RunParts): Context {
     excusedMs: () => nodes.programSendingMs?.() ?? 0,
     checkRollback: (...given) => checkRollback(run, ...given),
     wayBack: (...given) => wayBackOf(...given, clusterPace(parts.initialFacts)),
+    makeRoom,
     ...(isInPlace(parts.plan) && {
       canBeTakenOver: isUnderWay,
       obstacle: newcomerLookout(cluster),

@@ -103,3 +103,13 @@ test.each([Error, BlockedError])('a bug or a wrong host key ends it, also in a c
   await expect(back()).rejects.toThrow('note.shadow is refused')
   expect(has('flags')).toEqual(nodes)
 })
+
+test('an undo that fails is tried again only where room was made, and only for a leg that needs it', async () => {
+  const { machine, refuse, has } = await finished()
+  const [full, asked] = [new Set(['a', 'b']), []]
+  refuse((target, key) => (key === 'flags' && full.has(target)) || (key === 'files' && target === 'c'))
+  const makeRoom = async (_world, target: string) => asked.push(target) > 0 && target === 'a' && full.delete(target)
+  const wayBack = () => legs.map((leg) => (leg.stepId === 'flags' ? { ...leg, needsRoom: true } : leg))
+  await expect(machine.rollback(null, { wayBack, makeRoom })).rejects.toThrow('waits for b, c')
+  expect([asked.toSorted(), has('flags')]).toEqual([['a', 'b'], ['b']])
+})

@@ -103,16 +103,12 @@ func DeleteLink(link netlink.Link) error {
 
 // LetWatchersRead waits up to a second until the programs that watch interfaces have read their notifications.
 // If flannel's socket overflows, K3s crashes (flannel#2549). It holds the changes of about ten interfaces.
-func LetWatchersRead() { LetWatchersReadUntil(time.Now().Add(time.Second)) }
-
-// LetWatchersReadUntil is for changes that share one limit. After that, a watcher still gets a millisecond for each.
-func LetWatchersReadUntil(limit time.Time) {
-	for isInTime := true; isInTime; isInTime = time.Now().Before(limit) {
+func LetWatchersRead() {
+	for limit := time.Now().Add(time.Second); time.Now().Before(limit); time.Sleep(5 * time.Millisecond) {
 		if isBehind, err := isWatcherBehind(); !isBehind {
 			errs.Warn(err)
 			return
 		}
-		Sleep(time.Millisecond)
 	}
 }
 

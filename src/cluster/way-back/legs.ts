@@ -145,6 +145,9 @@ function removal(earlier: readonly PlannedStep[], later: readonly PlannedStep[])
   ]
 }
 
+/** A node may fill up after the first leg has looked at it, or between two rollbacks. */
+const withRoom = (leg: Leg): Leg => (leg.ifStuck === 'holds-node' ? { ...leg, needsRoom: true } : leg)
+
 function toFlannel(plan: Plan, steps: readonly PlannedStep[], removesCilium: boolean): Leg[] {
   const switchAt = plan.steps.findIndex(isNamed(['switch']))
   const later = steps.filter((step) => plan.steps.indexOf(step) > switchAt)
@@ -171,7 +174,7 @@ function toFlannel(plan: Plan, steps: readonly PlannedStep[], removesCilium: boo
       before.filter((step) => !guardsOnly.includes(step)),
       stagesLeft,
     ),
-  ]
+  ].map(withRoom)
   return [
     ...(hasSwitched ? pods : pods.map(withCosts)),
     ...switchBack.map(legOf),

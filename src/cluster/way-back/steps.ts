@@ -1,6 +1,4 @@
 /** Steps that only the ways back from a move in place have. legs.ts gives the first two their places. */
-import { mustWrite, script } from '../../access/ssh/run.ts'
-import { shellFile } from '../../base/shell-file.ts'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { underGuardsLeft, undoUnderGuard } from '../guard/under-guard.ts'
 import { stopCilium } from '../release/uninstalled.ts'
@@ -8,21 +6,13 @@ import { rollbackOnly, type StepTable } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { all, minutes, onEveryNode } from '../steps/step.ts'
 import { keeperRemoved } from './keeper-removed.ts'
-
-const makeRoom = shellFile(import.meta.url, './make-room.sh')
-
-const madeRoom: Readonly<Record<string, string>> = {
-  run: '/run was full. It has 64 MiB more until the next boot',
-  disk: "the disk was full. Cilium's CNI plugin was deleted to make room, so new pods start there only on flannel",
-}
+import { makeRoom } from './make-room.ts'
 
 const nodesReady = onRollback({
   name: 'commit.way-back',
   how: 'end a guard that the run has left, and make room if /run or the disk is full',
   async run(world, target, _note, task) {
-    const { stdout } = await mustWrite(world.nodes.get(target), script('make-room', makeRoom, []), 60_000)
-    for (const [place, message] of Object.entries(madeRoom))
-      if (stdout.split('\n').includes(place)) await task.note(`room ${place} ${target}`, `${target}: ${message}`)
+    await makeRoom(world, target, task)
     await underGuardsLeft(world, [target], { agent: false, tables: [] }, task, async () => {}, undoUnderGuard)
   },
 })

@@ -1,6 +1,6 @@
 /** A cluster, and its owner's machine with the inventory and all runs. */
 
-import { exitCodes, InputError, MigrateError } from '../../../src/base/errors.ts'
+import { exitCodes, FailedError, InputError, MigrateError } from '../../../src/base/errors.ts'
 import { stepNamed } from '../../../src/cluster/stages/step-named.ts'
 import { resume } from '../../../src/engine/execute.ts'
 import { toRollBack } from '../../../src/engine/next-commands.ts'
@@ -116,7 +116,10 @@ export class Site {
     const more = this.inventory.nodes.length - (run?.of.inventory.nodes.length ?? 0)
     const hasOtherNodes = verb === 'resume' ? more !== 0 : more < 0
     if (!run || (hasOtherNodes && isInPlace(run.of.plan) && isUnderWay(run.state))) {
-      const taken = await takeOver(this.simulation, {}, this.inventory)
+      const taken = await takeOver(this.simulation, {}, this.inventory).catch((error) => {
+        if (run || !(error instanceof FailedError)) throw error
+        throw new InputError(`there is no such run, and the cluster can't be read: ${error.message}`)
+      })
       if (taken === null) throw new InputError('there is no such run')
       run = { of: taken.run, disk: this.simulation.disk, alter: taken.breaking, state: await runState(this.simulation) }
       this.runs = [run]

@@ -41,6 +41,10 @@ const tenMinutes = 'wait 600s'
 const isOnFlannel = (node: NodeState): boolean => !carriersOf(node).includes('cilium')
 const canSwitch = (node: NodeState): boolean => node.handover?.committed === false || isOnFlannel(node)
 const hasNoRun = ({ error }: Exit): boolean => error?.startsWith('there is no such run') === true
+/** The two limits of docs/recovery.md#a-rollback-on-a-broken-cluster that a rollback itself names. */
+const lacksRecord = ({ error }: Exit): boolean => /could not be written.*stay on Cilium/s.test(error ?? '')
+const asksToStartK3s = ({ code, error }: Exit): boolean =>
+  code === exitCodes.blocked && /on s1: systemctl start k3s/.test(error ?? '')
 const isOfLock = (line: string): boolean => /\/var\/lib\/cni-migrate( |\/lock)|"kind":"Lease"|^leases: /.test(line)
 
 class Judge implements Verdict {
@@ -102,7 +106,8 @@ class Judge implements Verdict {
     this.told.push(`    exit ${exit.code} after ${duration(exit.tookMs)} ${exit.error?.slice(0, 600) ?? ''}`)
     this.#rolledBack = /^rollback($|,)/.test(event) && exit.code !== 'killed' ? exit : null
     if (exit.code === 'killed' || (hasNoRun(exit) && nodes.every(isOnFlannel))) return exit
-    if (this.#case.deed) {
+    // Without the API, nobody can tell whether the owner has changed Cilium since the move.
+    if (this.#case.deed || (lacksApi && asksToStartK3s(exit))) {
       const sent = simulation.trace.slice(sentBefore).filter((one) => one.kind === 'sent' && !isLocking(one.what))
       this.#require("owner's change", [
         exit.code !== exitCodes.blocked && 'no refusal',
@@ -141,7 +146,8 @@ class Judge implements Verdict {
     // A server that was down after its commit still has its own flags, which only SSH can change.
     const keepsFlags = ({ powered, files }: NodeState) =>
       !powered && Object.values(files).some(({ text = '' }) => /flannel-backend\W+none/.test(text))
-    const returning = this.#well('agent-crashes', 'k3s-stopped', 'k3s-fails', 'down').filter((one) => !keepsFlags(one))
+    const tolerated = ['agent-crashes', ...(lacksRecord(exit) ? [] : ['k3s-stopped', 'k3s-fails', 'down'])]
+    const returning = asksToStartK3s(exit) ? [] : this.#well(...tolerated).filter((one) => !keepsFlags(one))
     if (this.#story.sick.length > 0) {
       await this.play('heal')
       await this.play('wait 120s')
