@@ -10,6 +10,7 @@ import type { Lab } from '../../src/lab/lab.ts'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
 import { kubectl } from '../../test/lab/support/default-k3s/ways.ts'
 import { editInventory } from '../../test/lab/support/edit-inventory.ts'
+import { onNode } from '../../test/lab/support/lab-access.ts'
 import { addNamesakes, namesakesTouched } from '../../test/lab/support/namesakes.ts'
 import { traces } from '../../test/lab/support/traces.ts'
 import { noticed, unannounced } from '../in-place/judge.ts'
@@ -147,6 +148,8 @@ export function partsFrom(start: Start): PlannedPart[] {
   const othersClosed = () => start.doors.judge(true)
   const servicesAt = restarts.findIndex(({ stages }) => stages.includes('services'))
 
+  const crashesOfK3s = (node: string) => onNode(lab, node, "journalctl -q -u 'k3s*' | grep 'Main process exited' || :")
+
   const toTrial = async () => {
     await operator.killedAt('task.afterApply:adopt', 'run', '--yes')
     await until('trial')
@@ -196,7 +199,7 @@ export function partsFrom(start: Start): PlannedPart[] {
       id: 'switch',
       title: 'the switch back and forth',
       stages: ['move'],
-      checks: [unnoticed(backAndForth), allClosed],
+      checks: [unnoticed(backAndForth), () => nothingOnNodes(lab, crashesOfK3s), allClosed],
     },
     {
       id: 'commit',

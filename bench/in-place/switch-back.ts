@@ -1,9 +1,9 @@
 /**
- * Times the switch back beside that of another release (docs/measurements.md), on a real practice cluster that is on flannel. Each
- * release goes to the trial, switches back five times under the gate's probe, and rolls back.
+ * Times the switch back beside that of another release (docs/measurements.md), on a real practice cluster that is on flannel. The other
+ * release prepares a move, and switches there and back five times, under the gate's probe. This one takes its run over, and does the same.
+ * It leaves flannel carrying the pods, with Cilium beside it.
  * Run it as root: npx node bench/in-place/switch-back.ts LAB CLONE_OF_THE_OTHER_RELEASE
  */
-import { existsSync, renameSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { exitCodes } from '../../src/base/errors.ts'
 import { find } from '../../src/lab/lab.ts'
@@ -24,20 +24,17 @@ await Promise.all([buildProgramOf(clone), buildProgramOf(join(import.meta.dirnam
 const other = await operatorOf(lab, resolve(clone, 'src/cli/main.js'))
 if (!other.hasInventory()) await other.init({ podCidr: 'keep' })
 
+await other.ends(exitCodes.stopped, ['run', '--until', 'proved', '--yes'])
+
 const rows = [['', 'the command, ms', 'median', 'longest gap, ms', 'noticed']]
 for (const [whose, operator] of [
   ['the other release', other],
   ['this release', await operatorOf(lab)],
 ] as const) {
-  // The other release can't read what this one has written.
-  const runs = join(other.home, '.migrate')
-  if (existsSync(runs)) renameSync(runs, `${runs}-${Date.now()}`)
-  const toTrial = (command: string) => operator.ends(exitCodes.stopped, [command, '--until', 'trial', '--yes'])
-  await toTrial('run')
   const tookMs: number[] = []
   const figures = await observe(lab, async () => {
     while (tookMs.length < times) {
-      if (tookMs.length > 0) await toTrial('resume')
+      await operator.ends(exitCodes.stopped, ['resume', '--until', 'switch', '--yes'])
       const beganMs = Date.now()
       await operator.must('rollback', '--to', 'before-switch', '--yes')
       tookMs.push(Date.now() - beganMs)
@@ -45,6 +42,5 @@ for (const [whose, operator] of [
   })
   const gapMs = Math.max(...judgedPaths(figures).map(({ longestGap }) => longestGap.ms))
   rows.push([whose, tookMs.join(' '), `${median(tookMs)}`, `${gapMs}`, noticed(figures).join('; ') || 'nothing'])
-  await operator.must('rollback', '--yes')
 }
 console.log(table(rows, 160).join('\n'))

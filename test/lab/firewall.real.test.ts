@@ -75,9 +75,18 @@ test('without it the flow fails in the trial, verify says WORSE, and the commit 
   expect(inOneLine(await operator.ends(exitCodes.blocked, ['resume', '--yes']))).toContain(flow)
 })
 
-test('a switch back brings the flow back', async () => {
-  await operator.must('rollback', '--to', 'before-switch', '--yes')
+test('a switch back brings the flow back, and a K3s that stands still meanwhile does not crash', async () => {
+  const pid = (await onNode(lab, 'a1', 'systemctl show -P MainPID k3s-agent')).trim()
+  // flannel's socket holds the changes of fewer interfaces.
+  const others = (verb: string) => `for at in $(seq 100 139); do ip link ${verb}; done`
+  await onNode(lab, 'a1', others('add lxc000000000$at type veth peer name other$at && sleep 0.05'))
+  await onNode(lab, 'a1', `kill -STOP ${pid}`)
+  await operator
+    .must('rollback', '--to', 'before-switch', '--yes')
+    .finally(() => onNode(lab, 'a1', `kill -CONT ${pid}`))
+  await onNode(lab, 'a1', others('delete lxc000000000$at'))
   expect(await fetched()).toBe('up')
+  expect((await onNode(lab, 'a1', 'systemctl show -P MainPID k3s-agent')).trim()).toBe(pid)
 })
 
 test('with the rule again, the move finishes, and the flow works', async () => {

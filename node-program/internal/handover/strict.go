@@ -3,6 +3,7 @@ package handover
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -85,12 +86,15 @@ func (node *Node) keepStrict(network requests.Network) error {
 // It stops after half a second, because a lease may end. Each pod that leaves wakes the keeper for another round.
 func (node *Node) emptyBridge() error {
 	ends, err := pods.Ends()
-	limit := time.Now().Add(500 * time.Millisecond)
+	if ends = slices.DeleteFunc(ends, func(end netlink.Link) bool { return !pods.IsBridged(end) }); len(ends) == 0 {
+		return err
+	}
+	pace, limit := kernel.Pacer(), time.Now().Add(500*time.Millisecond)
 	return errors.Join(err, errs.Each(ends, func(end netlink.Link) error {
-		if !pods.IsBridged(end) || time.Now().After(limit) {
+		if time.Now().After(limit) {
 			return nil
 		}
-		kernel.LetWatchersReadUntil(limit)
+		pace()
 		if err := pods.ForgetBridge(end); err != nil {
 			return err
 		}

@@ -3,7 +3,6 @@ package handover
 import (
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
@@ -108,14 +107,25 @@ func TestAPodThatCannotJoinTheBridgeKeepsCiliumsPolicies(t *testing.T) {
 	})
 }
 
-func TestAWatcherThatNeverReadsDoesNotStopTheSwitchBack(t *testing.T) {
+func TestASwitchBackDoesNotOverflowTheSocketOfAK3sThatReadsNothing(t *testing.T) {
 	onNode(t, func(node testNode) {
 		nettest.Must(t, node.propose(requests.Cilium, 0, longMs))
-		socket, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW, unix.NETLINK_ROUTE)
+		nettest.Sh(t, `for at in $(seq 100 210); do
+				echo link add lxc000000000$at up type veth peer name pod$at
+			done | ip -batch -
+			mount -t tmpfs none /sys/fs/cgroup; mkdir -p /sys/fs/cgroup/system.slice/k3s.service
+			echo 1 > /sys/fs/cgroup/system.slice/k3s.service/cgroup.procs`)
+		socket, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
 		nettest.Must(t, errors.Join(err, unix.Bind(socket, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: unix.RTMGRP_LINK})))
-		defer os.NewFile(uintptr(socket), "watcher").Close()
-		nettest.Sh(t, "ip link set "+lxc+" nomaster")
+		defer unix.Close(socket)
+
 		nettest.Must(t, node.propose(requests.Flannel, 0, longMs))
 		node.expectOn("flannel")
+		for err == nil {
+			_, err = unix.Read(socket, make([]byte, 1))
+		}
+		if ports := nettest.Sh(t, "ls /sys/class/net/cni0/brif | wc -l"); !errors.Is(err, unix.EAGAIN) || ports != "112\n" {
+			t.Errorf("the socket says %v, and the bridge has %s ports", err, ports)
+		}
 	})
 }

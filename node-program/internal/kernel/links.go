@@ -4,14 +4,12 @@ package kernel
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/errs"
-	"cni-migrate/node-program/internal/store"
 )
 
 // Whole repeats a dump that a change has interrupted: at first at once, and then with pauses for a second.
@@ -99,26 +97,4 @@ func SetUp(link netlink.Link) error {
 // DeleteLink deletes an interface. One that has gone, as with its peer, is no failure.
 func DeleteLink(link netlink.Link) error {
 	return errs.Wrap(errs.Ignore(netlink.LinkDel(link), unix.ENODEV), "deleting %s", link.Attrs().Name)
-}
-
-// LetWatchersRead waits up to a second until the programs that watch interfaces have read their notifications.
-// If flannel's socket overflows, K3s crashes (flannel#2549). It holds the changes of about ten interfaces.
-func LetWatchersRead() {
-	for limit := time.Now().Add(time.Second); time.Now().Before(limit); time.Sleep(5 * time.Millisecond) {
-		if isBehind, err := isWatcherBehind(); !isBehind {
-			errs.Warn(err)
-			return
-		}
-	}
-}
-
-func isWatcherBehind() (bool, error) {
-	sockets, err := store.Text("/proc/net/netlink")
-	for line := range strings.Lines(sockets) {
-		// sk Eth Pid Groups Rmem
-		if words := strings.Fields(line); len(words) > 4 && words[1] == "0" && words[3] == "00000001" && words[4] != "0" {
-			return true, nil
-		}
-	}
-	return false, err
 }

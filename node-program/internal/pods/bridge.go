@@ -3,7 +3,6 @@ package pods
 import (
 	"bytes"
 	"errors"
-	"time"
 
 	"github.com/vishvananda/netlink"
 
@@ -29,11 +28,10 @@ func joinBridge(link netlink.Link) error {
 func IsBridged(end netlink.Link) bool { return end.Attrs().MasterIndex != 0 }
 
 // JoinBridge makes these ends ports of the bridge, and returns those that are. Only these may get Bypass: no policy would judge another.
-// The switch back waits for this, so a K3s that does not read its notifications gets half a second in all.
 func JoinBridge(ends []netlink.Link) (joined []netlink.Link, err error) {
-	limit := time.Now().Add(500 * time.Millisecond)
+	pace := kernel.Pacer()
 	for _, end := range ends {
-		kernel.LetWatchersReadUntil(limit)
+		pace()
 		joinErr := joinBridge(end)
 		if joinErr == nil {
 			joined = append(joined, end)
