@@ -1,7 +1,8 @@
 /** The cells in which the trial differs from the cluster after the commit, by the words of the product's list. Pure. */
-import { ownNodePorts } from '../../src/cluster/in-place/commit-changes.ts'
+import { largePings, ownNodePorts } from '../../src/cluster/in-place/commit-changes.ts'
 import { type Cell, isFromPod } from './cells.ts'
 import type { Known } from './known.ts'
+import type { Recording } from './outcome.ts'
 
 const isAtOwnNode = (cell: Cell): boolean =>
   isFromPod(cell) &&
@@ -19,4 +20,25 @@ export const changesAtCommit: Known[] = [
       before.fate === 'lost' &&
       after.fate.startsWith('arrives'),
   },
+  {
+    words: largePings,
+    of: 'fate',
+    covers: ({ from, protocol, size }, before, after) =>
+      from === 'its node' &&
+      protocol === 'ICMP' &&
+      size === "nodes' MTU" &&
+      before.fate === 'answer lost' &&
+      after.fate === 'arrives',
+  },
 ]
+
+/** Cilium 1.20 lets one packet of a pod to itself skip its policies, by chance, in the trial as afterwards. No data gets through. */
+export const withoutChance = ({ cluster, cells }: Recording): Recording => ({
+  cluster,
+  cells: Object.fromEntries(
+    Object.entries(cells).map(([id, outcome]) => [
+      id,
+      id.startsWith('the pod itself') && outcome.fate === 'handshake only' ? { fate: 'lost' } : outcome,
+    ]),
+  ),
+})

@@ -1,6 +1,6 @@
 /** Two recordings and a plan, compared. Pure. */
 import { isDeepStrictEqual } from 'node:util'
-import { changesAtCommit } from './at-commit.ts'
+import { changesAtCommit, withoutChance } from './at-commit.ts'
 import { type Cell, cells, type Dimension, dimensionNames, dimensions, idOf } from './cells.ts'
 import { type Difference, type Known, knownDifferences } from './known.ts'
 import { outcomeText, type Recording } from './outcome.ts'
@@ -36,7 +36,7 @@ export function compare(first: Recording, second: Recording, plan: string): Comp
 }
 
 export const compareWithTrial = (trial: Recording, end: Recording): Comparison =>
-  sorted(differencesOf(trial, end), changesAtCommit)
+  sorted(differencesOf(withoutChance(trial), withoutChance(end)), changesAtCommit)
 
 function sorted(differences: readonly Difference[], announced: readonly Known[]): Comparison {
   const named = Map.groupBy(differences, (one) => {

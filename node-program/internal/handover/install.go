@@ -163,7 +163,7 @@ func (node *Node) StandDown(request requests.StandDown) (nothing, error) {
 			node.unpin(request),
 			node.removeFence(),
 			node.restoreWeights(),
-			errs.Each(slices.Concat(node.rules(), node.skips(), node.withoutIdentityMark(), node.withoutMasquerading()), kernel.Rule.Remove),
+			errs.Each(slices.Concat(node.rules(), node.strictRules(), node.withoutIdentityMark(), node.withoutMasquerading()), kernel.Rule.Remove),
 			connections.LowerShield(node.state, node.settings),
 			kernel.RemoveRule(pingRule()),
 		)

@@ -38,23 +38,37 @@ func (node *Node) beStrict() error {
 	return store.Put(node.state.Strict, "", 0o600)
 }
 
+const notIn, notOut = "! -i " + pods.Bridge, "! -o " + pods.Bridge
+
 // skips returns the rules that end the chains of kube-router and flannel early. Both append to them, and keep what they find there.
 // On flannel every packet of the node's pods passes the bridge. So no policy depends on when these go, and kube-router may bring back
 // one that was removed during its sync.
-func (node *Node) skips() (rules []kernel.Rule) {
-	const notIn, notOut = "! -i " + pods.Bridge, "! -o " + pods.Bridge
+func skips(family requests.Family) []kernel.Rule {
+	skip := func(table, chain, match string) kernel.Rule {
+		return kernel.Rule{IsIPv6: family.Router.Is6(), Table: table, Chain: chain, Match: match, Target: "RETURN"}
+	}
+	return []kernel.Rule{
+		skip("filter", "KUBE-ROUTER-INPUT", notIn),
+		skip("filter", "KUBE-ROUTER-OUTPUT", notOut),
+		skip("filter", "KUBE-ROUTER-FORWARD", notIn+" "+notOut),
+		skip("filter", "FLANNEL-FWD", notIn+" "+notOut),
+		// flannel masquerades a client outside on its way to another node's pod.
+		skip("nat", "FLANNEL-POSTRTG", fmt.Sprintf("! -s %s -d %s", family.Cluster, family.Cluster)),
+	}
+}
+
+// forwards returns the rules of CILIUM_FORWARD. kube-router loses those that an agent writes during its sync, and the agent writes them
+// again only after half an hour. Meanwhile a host that drops by default would forward nothing for its pods.
+func forwards(family requests.Family) (rules []kernel.Rule) {
+	for _, match := range []string{"-i lxc+ " + notOut, "-i " + router + " " + notOut, notIn + " -o " + router} {
+		rules = append(rules, kernel.Rule{IsIPv6: family.Router.Is6(), Table: "filter", Chain: "FORWARD", Match: match, Target: "ACCEPT"})
+	}
+	return rules
+}
+
+func (node *Node) strictRules() (rules []kernel.Rule) {
 	for _, family := range node.settings.Families {
-		skip := func(table, chain, match string) kernel.Rule {
-			return kernel.Rule{IsIPv6: family.Router.Is6(), Table: table, Chain: chain, Match: match, Target: "RETURN"}
-		}
-		rules = append(rules,
-			skip("filter", "KUBE-ROUTER-INPUT", notIn),
-			skip("filter", "KUBE-ROUTER-OUTPUT", notOut),
-			skip("filter", "KUBE-ROUTER-FORWARD", notIn+" "+notOut),
-			skip("filter", "FLANNEL-FWD", notIn+" "+notOut),
-			// flannel masquerades a client outside on its way to another node's pod.
-			skip("nat", "FLANNEL-POSTRTG", fmt.Sprintf("! -s %s -d %s", family.Cluster, family.Cluster)),
-		)
+		rules = slices.Concat(rules, forwards(family), skips(family))
 	}
 	return rules
 }
@@ -63,20 +77,27 @@ func (node *Node) skips() (rules []kernel.Rule) {
 func (node *Node) keepStrict(network requests.Network) error {
 	isStrict, strictErr := node.isStrict(network)
 	isCommitted, commitErr := store.Exists(node.state.Committed)
-	// The commit removes the bridge and these chains.
-	if err := errors.Join(strictErr, commitErr); isCommitted || err != nil {
+	if err := errors.Join(strictErr, commitErr); err != nil {
 		return err
 	}
-	err := errs.Each(node.skips(), func(rule kernel.Rule) error {
-		switch hasChain, hasRule := rule.Look(); {
-		case isStrict && hasChain && !hasRule:
-			return rule.EnsureFirst()
-		case network == requests.Flannel && hasRule:
-			return rule.Remove()
+	// It takes all our rules of one chain.
+	keep := func(rules ...kernel.Rule) error {
+		switch hasChain, ours := rules[0].Look(); {
+		case isStrict && hasChain && ours < len(rules):
+			return errs.Each(rules, kernel.Rule.EnsureFirst)
+		case network == requests.Flannel && ours > 0:
+			return errs.Each(rules, kernel.Rule.Remove)
 		}
 		return nil
+	}
+	err := errs.Each(node.settings.Families, func(family requests.Family) error {
+		// The commit removes the bridge, and the chains of the skips.
+		if err := keep(forwards(family)...); isCommitted || err != nil {
+			return err
+		}
+		return errs.Each(skips(family), func(rule kernel.Rule) error { return keep(rule) })
 	})
-	if isStrict {
+	if isStrict && !isCommitted {
 		err = errors.Join(err, node.emptyBridge())
 	}
 	return err

@@ -17,16 +17,17 @@ import (
 const addChains = `for chain in KUBE-ROUTER-INPUT KUBE-ROUTER-OUTPUT KUBE-ROUTER-FORWARD FLANNEL-FWD; do
 		iptables -N $chain || iptables -F $chain; iptables -A $chain -s 10.42.0.7 -j ACCEPT
 	done
+	iptables -A FORWARD -j REJECT
 	iptables -t nat -N FLANNEL-POSTRTG || iptables -t nat -F FLANNEL-POSTRTG; iptables -t nat -A FLANNEL-POSTRTG -j MASQUERADE`
 
-// shape tells whether the pod is on the bridge, and how many of those chains begin with our rule.
+// shape tells whether the pod is on the bridge, and how many of those chains, and FORWARD, begin with our rule.
 func (node testNode) shape() string {
-	first := nettest.Sh(node.t, `iptables-save | grep -E '^-A (KUBE-ROUTER|FLANNEL)' | awk '!seen[$2]++'`)
+	first := nettest.Sh(node.t, `iptables-save | grep -E '^-A (KUBE-ROUTER|FLANNEL|FORWARD)' | awk '!seen[$2]++'`)
 	port := nettest.Sh(node.t, "ip -d link show "+lxc)
 	return fmt.Sprint(strings.Contains(port, "master cni0") && strings.Contains(port, "hairpin on"), " ", strings.Count(first, "cni-migrate"))
 }
 
-const asOnFlannel, asAfterCommit = "true 0", "false 5"
+const asOnFlannel, asAfterCommit = "true 0", "false 6"
 
 func (node testNode) awaitShape(wanted string) {
 	nettest.Await(func() bool { return node.shape() == wanted })
@@ -48,6 +49,10 @@ func TestTheTrialIsStrictFromTheSwitchToTheSwitchBack(t *testing.T) {
 				if count := strings.Count(nettest.Sh(t, "iptables-save"), `cni-migrate -j RETURN`); count != 5 {
 					t.Errorf("there are %d of our rules", count)
 				}
+
+				// A sync of kube-router loses one.
+				nettest.Sh(t, "iptables -D FORWARD 2")
+				nettest.Await(func() bool { return strings.Count(nettest.Sh(t, "iptables -S FORWARD"), "cni-migrate -j ACCEPT") == 3 })
 
 				nettest.Must(t, node.propose(requests.Flannel, 0, longMs))
 				if shape := node.shape(); !strings.HasPrefix(shape, "true") {

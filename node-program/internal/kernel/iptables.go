@@ -106,12 +106,12 @@ func (rule Rule) InLegacy() (bool, error) {
 	return hasComment(rules), err
 }
 
-// Look tells whether a backend shows the rule's chain, and our comment in it. A backend that can't be asked shows nothing, and
+// Look tells whether a backend shows the rule's chain, and how many rules with our comment that has. A backend that can't be asked shows nothing, and
 // nftables no empty chain.
-func (rule Rule) Look() (hasChain, hasRule bool) {
+func (rule Rule) Look() (hasChain bool, ours int) {
 	modern, _ := rule.nftablesChain() //nolint:errcheck // see above
 	legacy, _ := rule.legacyChain()   //nolint:errcheck // see above
-	return len(modern)+len(legacy) > 0, hasComment(modern) || hasComment(legacy)
+	return len(modern)+len(legacy) > 0, bytes.Count(slices.Concat(modern, legacy), nl.ZeroTerminated(comment))
 }
 
 func (rule Rule) nftablesChain() ([]byte, error) {

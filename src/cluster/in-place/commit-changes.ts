@@ -67,10 +67,20 @@ function ofIdentityMark({ kube, flows }: Facts): Finding[] {
       ]
 }
 
+/** Until the commit, its answer takes the route to its subnet, whose MTU needs fragments. */
+export const largePings = "a moved pod answers a ping of its node that is as large as the node's MTU"
+
+function ofSubnetRoute({ flows }: Facts): Finding[] {
+  const concerned = (flows?.flows ?? []).filter(
+    ({ client, protocol, answered }) => answered && client.name === 'own-node' && protocol === 'icmp',
+  )
+  return concerned.length === 0 ? [] : [check.notes(`only after the commit, ${largePings}: ${pairsOf(concerned)}`)]
+}
+
 /** Only what concerns this cluster's pods and recorded flows. */
 export const commitChanges = (facts: Facts): Finding[] =>
   orFine(
-    [...ofKinderTrial(facts), ...ofIdentityMark(facts)],
+    [...ofKinderTrial(facts), ...ofIdentityMark(facts), ...ofSubnetRoute(facts)],
     check,
     'no known change concerns its pods or recorded flows',
   )

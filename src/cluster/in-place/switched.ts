@@ -91,6 +91,7 @@ export const switched: Operation<Facts, World, undefined, Record<never, never>> 
   render: () => ({
     summary: "on all nodes at one moment: hand the open TCP connections to Cilium, and let it carry the pods' packets",
     notes: [
+      "then the pods leave flannel's bridge, and rules of the keeper make kube-router and flannel accept none of their packets",
       'then try pairs of pods, the paths into the cluster and UDP, and write network: cilium to the ConfigMap',
       `without that, each node switches back by itself after ${holdMs.least / 1000} s; with a slow node, after up to ${holdMs.most / 1000} s`,
     ],

@@ -81,6 +81,12 @@ describe('a strict trial', () => {
     expect(said({ isStrict: true, change: withExporter(firewall()) })).toEqual([expect.stringContaining('9100/tcp')])
   })
 
+  test('names the pings of a node', () => {
+    const ping = { protocol: 'icmp', client: { kind: 'node', name: 'own-node' } }
+    const flows = [flow({ kind: 'workload', name: 'shop/web' }, ping)]
+    expect(said({ isStrict: true, flows })).toEqual([expect.stringMatching(/a ping.*own-node -> shop\/web/)])
+  })
+
   test('names a flow through a NodePort to a pod with a policy', () => {
     const change = (now) => {
       policy({ podSelector: {}, policyTypes: ['Ingress'] })(now)

@@ -15,7 +15,7 @@ const keeperHasToDo = {
   cilium: `[ -e /var/lib/cni-migrate/handover/strict ] || exit 0
     ls /sys/class/net/cni0/brif | grep ^lxc || :
     iptables -t nat -S FLANNEL-POSTRTG 1 | grep -v cni-migrate || :`,
-  flannel: "iptables-save | grep -E '^-A (KUBE-ROUTER|FLANNEL).*cni-migrate' || :",
+  flannel: "iptables-save | grep -E '^-A (KUBE-ROUTER|FLANNEL|FORWARD).*cni-migrate' || :",
 }
 
 let built: string
