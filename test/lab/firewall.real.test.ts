@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { applyAndWait } from '../../bench/in-place/workload.ts'
+import { applyAndWait, web } from '../../bench/in-place/workload.ts'
 import { exitCodes } from '../../src/base/errors.ts'
 import { find, type Lab, list } from '../../src/lab/lab.ts'
 import { deployment, namespace } from '../../src/lab/scenarios/manifests.ts'
@@ -35,6 +35,8 @@ beforeAll(async () => {
   const serves = 'mkdir -p /tmp/www; echo up >/tmp/www/index.html; httpd -f -p 9100 -h /tmp/www & wait'
   await applyAndWait(lab, [
     namespace('metrics'),
+    // verify needs a server on each node to try large packets.
+    ...lab.nodes.map((node) => deployment(named(`web-on-${node.name}`), web(), { nodes: [node.name] })),
     running('exporter', serves, { hostNetwork: true }),
     running('scraper', `while :; do ${fetch}; sleep 5; done`),
   ])

@@ -9,7 +9,7 @@ const work = {
   drift: ['stages', 'release'],
   'take-over': ['stages', 'cleanup'],
   install: ['stages', 'preflight', 'gentle-restart', 'in-place', 'waves', 'pod-restart', 'release', 'cleanup'],
-  flows: ['stages', 'probes'],
+  flows: ['stages', 'preflight', 'probes'],
   stages: ['preflight', 'in-place', 'waves', 'probes', 'load-balancer', 'release', 'cleanup', 'guard'],
   preflight: ['in-place', 'probes', 'release'],
   'k3s-restart': ['gentle-restart', 'waves', 'cleanup'],

@@ -92,8 +92,6 @@ export const handoverOf = (facts: Facts, node: string): Handover | null => facts
 /** The node's ends of all its pods. */
 export const podLinks = ({ bridged, unbridged = [] }: Handover): string[] => [...bridged, ...unbridged]
 
-export const hasAdopted = (handover: Handover): boolean => podLinks(handover).some((link) => link.startsWith('lxc'))
-
 export const withHandover = (facts: Facts, name: string, handover: Handover | null): Facts =>
   withNode(facts, name, () => ({ handover }))
 

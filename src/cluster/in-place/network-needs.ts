@@ -61,7 +61,9 @@ function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] 
 }
 
 const whenSubnetGoes = ({ cilium }: Inventory): string =>
-  cilium.move.kind === 'in-place' ? 'at its first restart after the switch, so restart it in the trial' : 'as it moves'
+  cilium.move.kind === 'in-place'
+    ? 'at its first restart after the switch (to try that, restart it in the trial)'
+    : 'as it moves'
 
 export const isVpnClient = ({ managesNetwork, vpnClient }: Pod): boolean =>
   managesNetwork === 'gluetun' || vpnClient === true

@@ -4,7 +4,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { faultAfterItself } from '../policies/release-faults.ts'
 import { about } from '../steps/finding.ts'
-import { hasAdopted } from './facts.ts'
+import { podLinks } from './facts.ts'
 import { routerOf } from './layout.ts'
 
 const otherRelease =
@@ -60,7 +60,7 @@ function filterFirst(node: NodeFacts): Finding[] {
   const [result] = results(node, 'filters')
   if (result === 'first') return [here.fine('on the interface of every pod')]
   if (result === 'behind') return [here.blocks('Cilium gets the packets of a pod already', 'migrate rollback')]
-  const hasPods = node.handover && hasAdopted(node.handover)
+  const hasPods = node.handover && podLinks(node.handover).some((link) => link.startsWith('lxc'))
   return hasPods ? [here.unknown("tc lists Cilium's program on no pod's interface", otherRelease)] : []
 }
 

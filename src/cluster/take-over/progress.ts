@@ -7,7 +7,6 @@ import { hasLastValues, keepsLastValues, standingOf } from '../cilium/standing.t
 import { forwardJump } from '../cleanup/owners.ts'
 import { ownedBy } from '../cleanup/purge.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { hasAdopted } from '../in-place/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { isActive } from '../k3s/unit.ts'
 import { isRollbackNote } from '../steps/on-rollback.ts'
@@ -54,7 +53,13 @@ function tracesOf({ facts, origins, keepingOrigin }: Sighting): Record<string, T
     'cilium-beside': () => chart !== null || daemonSet !== null || ciliumNodes.length > 0,
     'cilium-on-the-rest': admitted,
     'cilium-on-the-lifeboat': admitted,
-    adopt: ofKeeper((one) => one.adoptsPods || one.committed || hasAdopted(one)),
+    adopt: ofKeeper(
+      (one) =>
+        one.adoptsPods ||
+        one.committed ||
+        one.unbridged !== undefined ||
+        one.bridged.some((link) => link.startsWith('lxc')),
+    ),
     switch: somewhere(ofKeeper((one) => one.committed || [one.network, one.decision].includes('cilium'))),
     commit: ofKeeper((one) => one.committed),
     'commit-flags': on(({ name, k3s }) => isCommitted && origins[name] && editedFlags(k3s, origins[name]).length > 0),

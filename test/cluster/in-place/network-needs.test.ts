@@ -46,9 +46,9 @@ const gluetun = { ...netAdmin, image: 'ghcr.io/qdm12/gluetun:v3.40' }
 test.each([
   ['a container', { containers: [{ image: 'qbittorrent' }, gluetun] }],
   ['a sidecar', { initContainers: [{ ...gluetun, restartPolicy: 'Always' }] }],
-])('gluetun as %s is named, and that the trial does not show its fault', (_, spec) => {
+])('gluetun as %s is named, and how the trial shows its fault', (_, spec) => {
   expect(said({ spec }, { ...withPodCidr('keep') })).toEqual(
-    one(/^warns pod-firewalls .*shop\/odd.*the trial does not show it.* => .*FIREWALL_INPUT_PORTS/),
+    one(/^warns pod-firewalls .*shop\/odd.*restart it in the trial.* => .*FIREWALL_INPUT_PORTS/),
   )
   expect(said({ spec })).toEqual(one(/\/32 as it moves/))
 })
