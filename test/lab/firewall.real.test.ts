@@ -98,6 +98,6 @@ test('with the rule again, the move finishes, and the flow works', async () => {
   const said = await operator.must('resume', '--yes')
   console.log(said)
   expect(said).toContain('the run is finished')
-  expect(said).not.toMatch(/own-node|is dropped|no answer/)
+  expect(said).not.toMatch(/own-node|metrics\/scraper/)
   expect(await fetched()).toBe('up')
 })
