@@ -131,7 +131,8 @@ describe('what 0.11.3 left running', { timeout: 120_000 }, () => {
   test('its recorder is read, and a new baseline goes on with its table', async () => {
     const { access, facts, sh, earlier } = await smallNode()
     await earlier('recorder', ['start', '86400', '2592000', ...namingArguments(facts.kube, 's1')])
-    await eventually(() => sh(`ls ${flows}`)).toMatch(/^table$/m)
+    // That recorder makes an empty table first, which cannot be read.
+    await eventually(() => sh(`cat ${flows}/table || :`)).toMatch(/^record /m)
     await sh(`systemctl stop cni-migrate-flows.service
       echo "flow net:192.168.1.0/24 pod:shop/web 6 80 - 1 0 $(date +%s) $(date +%s)" >>${flows}/table
       systemctl restart cni-migrate-flows.service`)
