@@ -1,6 +1,6 @@
 /** What several runbooks have in common. */
 import { phase, type RunbookContext } from '../src/library/authoring.ts'
-import { builtin, onRollback, stagesOf, standingOf } from '../src/library/steps.ts'
+import { builtin, onRollback, stagesOf, standingOf, valuesOverridden } from '../src/library/steps.ts'
 
 /** Only the steps of the cluster's datastore are planned. */
 export const datastoreBackup = [
@@ -63,7 +63,9 @@ export const validateMove = phase('validate', 'Validate', [
 
 /** Whether a cluster is on Cilium, with the values that the inventory wants. */
 export const isMoved = (context: RunbookContext): boolean =>
-  standingOf(context.facts).state === 'cilium' && stagesOf(context).length === 0
+  standingOf(context.facts).state === 'cilium' &&
+  stagesOf(context).length === 0 &&
+  valuesOverridden(context).length === 0
 
 // From Cilium to flannel
 

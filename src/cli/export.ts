@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import type { Command } from 'commander'
-import { readChart, readKube } from '../access/kube/read.ts'
+import { readKube } from '../access/kube/read.ts'
 import { InputError } from '../base/errors.ts'
 import { readWritten } from '../base/files/read.ts'
 import { textOf } from '../base/files/text.ts'
@@ -13,7 +13,9 @@ import {
   exportedRelease,
   hasSecrets,
   type Release,
+  readInstalled,
   releaseFromK3s,
+  withVersionComment,
 } from '../cluster/release/exported.ts'
 import { ownFile } from '../cluster/release/own-file.ts'
 import { claimsAddresses, servicesAtNodes } from '../cluster/values/node-addresses.ts'
@@ -21,6 +23,7 @@ import { makeFolder, writeDurably } from '../engine/durable-file.ts'
 import { refuseOthers } from '../engine/own-file.ts'
 import { valuesFileOf } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { withChartVersion } from '../inventory/values-file/completed.ts'
 import { paragraph, table } from '../report/table.ts'
 import { commonOptions, inventoryOf } from './call.ts'
 import { isOneOf, writeNamed } from './files.ts'
@@ -35,8 +38,10 @@ function ownFileOf(
   const [path, { wanted }] = [valuesFileOf(inventory), inventory.cilium]
   if (path === undefined || wanted === undefined) return { files: [], remarks: [] }
   const bytes = readWritten(path, refuseOthers)
-  const { text, added, remarks } = ownFile(textOf(bytes, wanted.file), wanted, inventory.cilium, release)
-  if (text === null) return { files: [], remarks }
+  const { text: completed, added, remarks } = ownFile(textOf(bytes, wanted.file), wanted, inventory.cilium, release)
+  if (completed === null) return { files: [], remarks }
+  const text =
+    withChartVersion(completed, wanted.file, release.version) ?? withVersionComment(completed, release.version)
   const file = {
     name: isFree(basename(path)) ? basename(path) : `your-${basename(path)}`,
     text: Buffer.from(bytes).includes('\r\n') ? text.replaceAll('\n', '\r\n') : text,
@@ -58,8 +63,10 @@ export function filesFor(
   const isFree = (name: string) => !isOriginal(name) && ours.every((one) => one.name !== name.toLowerCase())
   const own = ownFileOf(inventory, release, isFree)
   const files = [...ours, ...own.files]
+  // An earlier export may be the person's file by now, and lack only the comment.
+  const says = (text: string) => withVersionComment(text, release.version)
   const changing = files.filter(
-    ({ name, text }) => !isOriginal(name) || readFileSync(join(folder, name), 'utf8') !== text,
+    ({ name, text }) => !isOriginal(name) || says(readFileSync(join(folder, name), 'utf8')) !== says(text),
   )
   const replacing = changing.find(({ name }) => isOriginal(name))
   if (replacing !== undefined)
@@ -77,7 +84,7 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
   const { json, terminal } = options
   const inventory = inventoryOf(options, true)
   await using cluster = openForReading(inventory, terminal)
-  const release = await readChart(cluster.kube)
+  const release = await readInstalled(cluster.kube)
   if (release === null)
     throw new InputError('the cluster has no release of Cilium', { next: 'To see what a move would do: migrate plan' })
   refuseValuesOfTrial(release.values)
@@ -101,6 +108,9 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
       terminal.width,
     ),
     ...remarks.flatMap((remark) => ['', ...paragraph(visible(remark), terminal.width)]),
+    ...(release.chartObject?.isAsInstalled === false
+      ? ['', "These files have what helm has installed. K3s' HelmChart object has other values, or another version."]
+      : []),
     ...('path' in chart
       ? ['', `The inventory takes the chart from a file. These files name ${repo}: change that if you use another.`]
       : []),
@@ -114,7 +124,7 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
     ...(hasSecrets(release)
       ? ['', 'The values contain secrets. Encrypt these files before you put them into Git.']
       : []),
-    ...(release.by === 'helm-chart-object'
+    ...(release.chartObject
       ? [
           '',
           "K3s' helm controller manages Cilium now. Detach it from K3s before Flux, Argo CD or helm takes over.",

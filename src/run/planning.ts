@@ -5,6 +5,7 @@ import { InputError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { standingOf } from '../cluster/cilium/standing.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import { askRepository } from '../cluster/release/repository.ts'
 import { digestOf } from '../engine/json.ts'
 import type { Plan } from '../engine/model.ts'
 import { type PlanFile, readPlanFile } from '../engine/plan-file.ts'
@@ -104,7 +105,8 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
   const flows = isJudged ? await newestFlows(inventory, { ...cluster, clock: systemClock }, read.kube) : undefined
   const isTried = stepsOf(fitting(choice, read, inventory), read).some(({ id }) => id === 'writes-allowed')
   const writes = isTried ? (await cluster.reader.read(['writes'], [], read)).writes : undefined
-  const facts = { ...read, ...(flows && { flows }), ...(writes && { writes }) }
+  const repository = isTried ? await askRepository(cluster.nodes, read, inventory.cilium) : undefined
+  const facts = { ...read, ...(flows && { flows }), ...(writes && { writes }), ...(repository && { repository }) }
   const steps = askedWhenPlanning(choice, facts)
   if (steps.length === 0) return facts
   const reader = withAnswers(cluster.reader, { ...cluster, inventory, clock: systemClock }, steps)

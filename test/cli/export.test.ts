@@ -29,11 +29,32 @@ test.each([
 ])('the copy of %s in the folder %s is %s', (name, folder, copy) => {
   expect(exported(name, 'a: 1\r\n', folder).at(-1)).toMatchObject({
     name: copy,
-    text: 'a: 1\r\n# Added by migrate: the tunnel runs on this port\r\ntunnelPort: 8473\r\n',
+    text: "# For Cilium's chart 1.19.4\r\na: 1\r\n# Added by migrate: the tunnel runs on this port\r\ntunnelPort: 8473\r\n",
   })
 })
 
 test('the original is never written', () => {
   expect(() => exported('values.yaml', 'a: 1\n', '.')).toThrow('values.yaml is your own file')
   expect(exported('values.yaml', release.values, '.').map(({ name }) => name)).not.toContain('values.yaml')
+})
+
+const flux = (chart: string) => `kind: HelmRelease\nmetadata: {name: cilium}\nspec:\n  ${chart}\n  values: {a: 1}\n`
+
+test.each([
+  flux('chart: {spec: {chart: cilium}}'),
+  flux('chart: {spec: {chart: cilium, version: 1.19.x}}'),
+  'kind: Application\nspec:\n  source:\n    chart: cilium\n    targetRevision: 1.18.0\n',
+  'kind: HelmChart\nmetadata: {name: cilium}\nspec:\n  chart: cilium\n',
+])('the copy asks for exactly the installed chart: %j', (text) => {
+  const copy = parseValuesFile(Buffer.from(exported('own.yaml', text, 'out').at(-1).text), 'own.yaml')
+  expect([copy.release.version.text, copy.values]).toEqual(['1.19.4', { a: 1, tunnelPort: 8473 }])
+})
+
+test.each([
+  flux('chartRef: {kind: OCIRepository, name: cilium}'),
+  'kind: HelmChartConfig\nmetadata: {name: cilium}\nspec:\n  valuesContent: "a: 1"\n',
+])('a kind without a key for the version gets a comment: %j', (text) => {
+  const copy = exported('own.yaml', text, 'out').at(-1).text
+  expect(copy).toMatch(/^# For Cilium's chart 1.19.4\n/)
+  expect(copy).not.toContain('version:')
 })

@@ -2,7 +2,7 @@
 
 /** What is done with several things. Each may use those that it names, and all of the two tables below. */
 const work = {
-  collect: ['writes', 'recovery', 'flows', 'in-place', 'probes', 'load-balancer', 'guard'],
+  collect: ['writes', 'recovery', 'flows', 'in-place', 'probes', 'load-balancer', 'release', 'guard'],
   writes: ['gentle-restart', 'in-place', 'release'],
   recovery: ['in-place', 'pod-restart', 'probes', 'release', 'guard'],
   'way-back': ['in-place', 'release', 'guard'],

@@ -144,3 +144,25 @@ test('without the API, the state is not known, and nothing is called done', asyn
   const { plan, blockers } = await planned(facts)
   expect([plan.steps.filter(({ kind }) => kind !== 'gate'), blockers === '']).toEqual([[], false])
 })
+
+/** helm has installed `values` over those of the HelmChart object. A HelmChartConfig sets `paths`. */
+function configured(values, paths = differences({}, values), failurePolicy = 'abort', own = {}) {
+  const { deployed } = moved({}, { ...own, ...values }).installation
+  return moved({ deployed, hasChartConfig: true, chartConfig: { failurePolicy, paths } }, own)
+}
+const debug = { debug: { enabled: true } }
+const noMetrics = { prometheus: { enabled: false } }
+
+test("a HelmChartConfig's settings stay its own", async () => {
+  expect(await planned(configured(debug), metrics)).toMatchObject({ blockers: '', changed: ['prometheus.enabled'] })
+})
+
+test.each([
+  ['could uninstall Cilium', configured(debug, undefined, 'reinstall'), /^.* has failurePolicy: reinstall.*abort.*$/],
+  ['hides no helm upgrade', configured(debug, ['pprof.enabled']), /^helm has applied values .*: debug.enabled:/],
+  ['would win', configured(noMetrics), /would override these values of the plan: prometheus.enabled:/],
+  ['has won', configured(noMetrics, undefined, 'abort', metrics.values), /would override .*: prometheus.enabled:/],
+  ['encrypts', configured({ encryption: { enabled: true } }), /changes how packets travel.*encryption.enabled/],
+])('a HelmChartConfig that %s blocks', async (_, facts, words) => {
+  expect((await planned(facts, metrics)).blockers).toMatch(words)
+})

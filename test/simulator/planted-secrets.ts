@@ -97,7 +97,7 @@ export function plantInCluster(state: ClusterState, planted: Planted): void {
     const metadata = { name, namespace: 'kube-system' }
     state.objects[`${kind} kube-system/${name}`] = { apiVersion: 'v1', kind, metadata, ...rest }
   }
-  put('HelmChartConfig', 'cilium', { spec: { valuesContent: `password: ${secret.helmConfig}\n` } })
+  put('HelmChartConfig', 'cilium', { spec: { valuesContent: `# password: ${secret.helmConfig}\n` } })
   put('Secret', 'mine', { data: { password: Buffer.from(secret.secret).toString('base64') } })
   for (const object of Object.values(state.objects))
     if (object.kind === 'Namespace') object.metadata.annotations = { 'example.org/note': secret.namespace }

@@ -39,7 +39,8 @@ function unpack(object: KubeObject): { version: string; values: string } {
   const packed = Buffer.from(secret.parse(object).data.release, 'base64').toString('latin1')
   const text = gunzipSync(Buffer.from(packed, 'base64'), { maxOutputLength: maxBytes }).toString('utf8')
   const { chart, config } = record.parse(JSON.parse(text))
-  return { version: chart.metadata.version, values: yamlText(config ?? {}) }
+  // Flux appends `+DIGEST` to the version of a chart from an OCI repository.
+  return { version: chart.metadata.version.replace(/\+.*/, ''), values: yamlText(config ?? {}) }
 }
 
 function parsed<T>({ metadata }: KubeObject, read: () => T): T {

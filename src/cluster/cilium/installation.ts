@@ -1,4 +1,4 @@
-/** The facts `installation`: which Cilium really runs, and whose it is. helm's record is large, so waits do without them. */
+/** The facts `installation`: which Cilium really runs, and whose it is. helm's record is large, so most waits do without them. */
 import semver from 'semver'
 import { z } from 'zod'
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
@@ -7,6 +7,7 @@ import { managerSchema, managersOf } from '../../access/kube/managed-by.ts'
 import { listOf } from '../../access/kube/read.ts'
 import { MigrateError } from '../../base/errors.ts'
 import { inPackedChart } from '../../inventory/chart-images.ts'
+import { chartConfigSchema, readChartConfig } from './chart-config.ts'
 import { decisionName } from './labels.ts'
 
 const release = z.object({ version: z.string().nullable(), values: z.string() })
@@ -18,8 +19,9 @@ export const installationSchema = z.object({
   declared: release.nullable(),
   /** What helm has applied last, for K3s or for anybody else. */
   deployed: release.nullable(),
-  /** A HelmChartConfig adds values, so `deployed` differs from `declared` on purpose. */
   hasChartConfig: z.boolean(),
+  /** Absent: there is none, or these facts are from before 0.23. */
+  chartConfig: chartConfigSchema.exactOptional(),
   /** The tag of the agents' image, if it is a version. */
   agentVersion: z.string().nullable(),
   /** Who writes the HelmChart object or the DaemonSet, besides helm. */
@@ -63,7 +65,7 @@ async function read(api: KubeApi): Promise<Installation> {
   const get = (apiVersion: string, kind: string, name: string) => api.get({ apiVersion, kind }, name, 'kube-system')
   const [helmChart, chartConfig, daemonSet, decision, deployed, ...policies] = await Promise.all([
     get('helm.cattle.io/v1', 'HelmChart', 'cilium'),
-    get('helm.cattle.io/v1', 'HelmChartConfig', 'cilium'),
+    readChartConfig(api),
     get('apps/v1', 'DaemonSet', 'cilium'),
     get('v1', 'ConfigMap', decisionName),
     readHelmRelease(api, 'kube-system', 'cilium'),
@@ -76,6 +78,7 @@ async function read(api: KubeApi): Promise<Installation> {
     declared: helmChart ? declaredBy(helmChart) : deployed,
     deployed,
     hasChartConfig: chartConfig !== null,
+    ...(chartConfig && { chartConfig }),
     agentVersion: agentVersionOf(daemonSet),
     manager: managers.find(({ kind }) => kind !== 'Helm') ?? null,
     policies: policies

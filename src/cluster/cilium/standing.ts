@@ -1,9 +1,11 @@
 /** Where the cluster stands. Every command and runbook asks here, and none guesses by itself. Pure. */
 import type { Manager } from '../../access/kube/managed-by.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { parsedYaml } from '../facts/secrets.ts'
 import { switchesFlannelOff } from '../flannel/flags.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { stageOf } from './health.ts'
+import type { Installation } from './installation.ts'
 
 /**
  * - flannel: K3s runs it, and Cilium is not installed.
@@ -114,18 +116,28 @@ function ciliumOf(facts: Facts): Standing['cilium'] {
   // Flux marks the DaemonSet only once it has applied the release.
   const named = kube.flux.find(({ kind, name }) => kind === 'HelmRelease' && name === 'cilium')
   return {
-    version: installation?.agentVersion ?? installation?.deployed?.version ?? chartVersionOf(facts),
+    version: installation?.agentVersion ?? chartVersionOf(facts),
     installedBy: chart?.by ?? null,
     manager:
       installation?.manager ?? (named ? { kind: 'HelmRelease', namespace: named.namespace, name: named.name } : null),
   }
 }
 
-/** Of the chart that a change of values is rendered with. null: there is none, or it is not known. */
-export function chartVersionOf({ kube, installation }: Pick<Facts, 'kube' | 'installation'>): string | null {
+/** By helm's record. The HelmChart object only says what K3s was asked for, so it counts only in facts without that record. */
+function installedRelease({ kube, installation }: Pick<Facts, 'kube' | 'installation'>): Installation['deployed'] {
   const { chart } = kube.cilium
-  return chart && (chart.version ?? installation?.declared?.version ?? installation?.deployed?.version ?? null)
+  return chart?.by === 'helm-chart-object' ? (installation?.deployed ?? chart) : chart
 }
+
+/** null: there is no release, or its version is not known. */
+export function chartVersionOf(facts: Pick<Facts, 'kube' | 'installation'>): string | null {
+  const release = installedRelease(facts)
+  return release && (release.version ?? facts.installation?.declared?.version ?? null)
+}
+
+/** Needs fresh facts `installation`. */
+export const installedValues = (facts: Facts): Record<string, unknown> =>
+  Object(parsedYaml(installedRelease(facts)?.values ?? ''))
 
 /** Whether the servers' flags leave the pods to Cilium: from the middle of a move on. */
 export const isMigrated = (facts: Facts): boolean => ciliumOf(facts) !== null && isFlannelOff(facts)

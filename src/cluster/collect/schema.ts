@@ -37,6 +37,7 @@ import {
   trafficPathSchema,
 } from '../probes/facts.ts'
 import { stuckSchema } from '../recovery/stuck/facts.ts'
+import { repositorySchema } from '../release/repository.ts'
 import { chartSchema } from '../values/chart/facts.ts'
 import { writesSchema } from '../writes/facts.ts'
 import { operatorSchema } from './operator.ts'
@@ -100,6 +101,7 @@ export const factsSchema = z.object({
   chart: chartSchema.exactOptional(),
   installation: installationSchema.exactOptional(),
   balancers: balancersSchema.exactOptional(),
+  repository: repositorySchema.exactOptional(),
   writes: writesSchema.exactOptional(),
   flows: flowsSchema.exactOptional(),
 }) satisfies z.ZodType<Facts>
@@ -118,6 +120,7 @@ export const clusterFamilies: readonly ClusterFamily[] = factsSchema
     'answers',
     'answersFor',
     'chart',
+    'repository',
     'flows',
   ]).options
 

@@ -6,6 +6,7 @@ import { standingText } from '../cilium/standing-checks.ts'
 import type { Facts } from '../facts/facts.ts'
 import { parsedYaml } from '../facts/secrets.ts'
 import { hasRunFlannel } from '../flannel/network.ts'
+import { failureKeepsCilium } from '../release/failure-policy.ts'
 import { managerPaused } from '../release/ownership.ts'
 import { servesServices } from '../stages/stage.ts'
 import { about, firstFew } from '../steps/finding.ts'
@@ -19,6 +20,7 @@ export const releaseStillOurs = (run: KnownRun, now: Facts): Finding[] => [
   ...installerSame(run, now),
   ...versionSame(run, now),
   ...valuesSame(run, now, false),
+  ...failureKeepsCilium(now, 'blocks'),
 ]
 
 /** Whether anything that an owner may have changed matters to the undo of these changes. Nothing does to a switch back. */
@@ -77,6 +79,8 @@ function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[
     ...installerSame(run, now),
     ...(writes ? versionSame(run, now) : []),
     ...valuesSame(run, now, !writes),
+    // On the way to flannel, a rollback can do without its changes of values.
+    ...(removes || endsCommit(undone) ? [] : failureKeepsCilium(now, 'blocks')),
     ...(removes || endsCommit(undone) ? noCiliumPolicies(run, now) : []),
   ]
 }

@@ -1,6 +1,8 @@
 /** What the owner has done to Cilium's release since a run was planned. The run's next write would undo it. Pure. */
 import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
+import { isSetBy, theChartConfig } from '../cilium/chart-config.ts'
+import { installedValues } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { parsedYaml, valuesWithoutSecrets } from '../facts/secrets.ts'
 import { featuresLost } from '../stages/installed-values.ts'
@@ -20,7 +22,7 @@ export interface KnownRun extends PlanningContext {
 const here = about('cilium-unchanged', "Cilium's release is as the run left it")
 
 const knownReleases = ({ facts, changes }: KnownRun) => [
-  ...[facts.kube.cilium.chart, facts.installation?.declared].flatMap((one) => one ?? []),
+  ...[facts.kube.cilium.chart, facts.installation?.declared, facts.installation?.deployed].flatMap((one) => one ?? []),
   ...releasesIn(changes),
 ]
 
@@ -56,10 +58,8 @@ export function versionSame(run: KnownRun, { installation }: Facts): Finding[] {
   const ofFile = 'path' in chart ? semver.valid(chart.images?.image?.tag ?? null) : null
   const isKnown = (version: string) =>
     version === ofFile || releases.some((one) => one.version === version || one.values?.includes(`v${version}`))
-  const { declared, deployed, agentVersion, hasChartConfig } = installation ?? {}
-  const other = [declared?.version, deployed?.version, !hasChartConfig && agentVersion].find(
-    (one) => one && !isKnown(one),
-  )
+  const { declared, deployed, agentVersion } = installation ?? {}
+  const other = [declared?.version, deployed?.version, agentVersion].find((one) => one && !isKnown(one))
   if (!other) return []
   const ours = releases.findLast(({ version }) => version)?.version ?? wanted
   return [
@@ -76,13 +76,17 @@ const transient = ['annotations', 'updateStrategy', 'global']
 /** `paths`: where the present values differ from the nearest that the run has found or set. `former`: without that. */
 function ownersValues(run: KnownRun, { installation }: Facts): { paths: string[]; present: Values; former: Values }[] {
   const known = [...new Set(knownReleases(run).flatMap(({ values }) => values ?? []))].map(valuesOf)
-  const { declared, deployed, hasChartConfig } = installation ?? {}
-  return [declared, hasChartConfig ? null : deployed].flatMap((release) => {
+  const { declared, deployed, chartConfig } = installation ?? {}
+  const planned = installedValues(run.facts)
+  return [declared, deployed].flatMap((release) => {
     if (!release) return []
     const present = valuesOf(release.values)
+    const isAsIn = (values: Values, path: string) => isSameValue(valueAt(values, path), valueAt(present, path))
+    // A HelmChartConfig from before the run adds its values to each set that the run writes.
+    const wasConfigured = (path: string) => isSetBy(chartConfig, path) && isAsIn(planned, path)
     const changedFrom = (values: Values) =>
       differences(values, present).filter(
-        (path) => !isUnder(path, transient) && !isSameValue(valueAt(values, path), valueAt(present, path)),
+        (path) => !isUnder(path, transient) && !isAsIn(values, path) && !wasConfigured(path),
       )
     const [nearest = present] = known.toSorted((a, b) => changedFrom(a).length - changedFrom(b).length)
     const paths = changedFrom(nearest)
@@ -95,7 +99,10 @@ export function valuesSame(run: KnownRun, now: Facts, isRemoved: boolean): Findi
   const found = ownersValues(run, now).map(({ paths, present, former }) => {
     const effects = featuresLost(present, former).map(({ feature, effect }) => `. Without ${feature}, ${effect}`)
     const changesTraffic = !isRemoved && beyondSettings(run, present, former).some((path) => !isUnder(path, ['hubble']))
-    const detail = `these values were changed outside the run, and that would be lost: ${firstFew(paths, 10)}${effects.join('')}`
+    const what = paths.every((path) => isSetBy(now.installation?.chartConfig, path))
+      ? `${theChartConfig} has set these values since the run was planned`
+      : 'these values were changed outside the run, and that would be lost'
+    const detail = `${what}: ${firstFew(paths, 10)}${effects.join('')}`
     return effects.length > 0 || changesTraffic
       ? here.blocks(detail, 'take that change back first, with the tool that made it')
       : here.warns(detail, 'keep a copy, if you need them again: helm get values cilium -n kube-system')

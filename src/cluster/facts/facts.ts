@@ -46,6 +46,7 @@ export type ClusterFamily = Exclude<
   | 'answers'
   | 'answersFor'
   | 'chart'
+  | 'repository'
   | 'flows'
   | 'traffic'
 >

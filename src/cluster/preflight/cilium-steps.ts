@@ -1,5 +1,12 @@
 import { backendOf } from '../flannel/network.ts'
-import { agentsAdmitted, ciliumRemovable, installerReady, kubernetesTested, noOtherCilium } from '../release/checks.ts'
+import {
+  agentsAdmitted,
+  ciliumRemovable,
+  helmJobFitsMove,
+  installerReady,
+  kubernetesTested,
+  noOtherCilium,
+} from '../release/checks.ts'
 import type { StepTable } from '../steps/declare.ts'
 import { preflightGate } from '../steps/step.ts'
 import { imagesUsable } from '../values/images.ts'
@@ -21,6 +28,7 @@ export const ciliumChecks = {
         ...imagesUsable(facts, inventory.cilium),
         ...noOtherCilium(facts),
         ...installerReady(facts, inventory.cilium.install),
+        ...helmJobFitsMove(facts, inventory.cilium),
         agentsAdmitted(facts),
         ...valuesSafe(inventory, facts),
         ...(backendOf(facts) === 'host-gw'

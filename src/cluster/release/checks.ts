@@ -6,8 +6,10 @@ import { bestRelease, testedKubernetes, versionsOf } from '../cilium/releases.ts
 import { chartVersionOf } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about, readAgain } from '../steps/finding.ts'
+import { failureKeepsCilium } from './failure-policy.ts'
 import type { InstalledBy } from './installers.ts'
-import { managerPaused, valuesAsDeclared, versionAsDeclared } from './ownership.ts'
+import { managerPaused, noChartConfig, valuesAsDeclared, versionAsDeclared } from './ownership.ts'
+import { repositoryReached } from './repository.ts'
 
 /** Whether the inventory's installer works, and is the one that installed Cilium: two installers would fight. */
 export function installerReady(facts: Facts, install: InstalledBy): Finding[] {
@@ -23,6 +25,14 @@ export function installerReady(facts: Facts, install: InstalledBy): Finding[] {
       : []),
     install === 'helm' ? helmRuns(facts) : helmControllerRuns(facts),
   ]
+}
+
+/** Whether K3s' Job would install the move's chart, with the move's values. */
+export function helmJobFitsMove(facts: Facts, cilium: CiliumSettings): Finding[] {
+  if (cilium.install === 'helm') return []
+  // To delete the object mends its policy too.
+  const ofConfig = [...noChartConfig(facts), ...failureKeepsCilium(facts, 'blocks')].slice(0, 1)
+  return [...ofConfig, ...repositoryReached(facts, cilium)]
 }
 
 /** For the move: it sets all values of the release. */
@@ -97,7 +107,8 @@ function agentsUnderstood(version: string): Finding {
 const noRelease = 'there is no HelmChart object and no helm release named kube-system/cilium'
 
 /** Whether the release's values can be changed, and nothing else changes with them. */
-export function releaseChangeable(facts: Facts, { install, chart: source, version }: CiliumSettings): Finding[] {
+export function releaseChangeable(facts: Facts, cilium: CiliumSettings): Finding[] {
+  const { install, chart: source, version } = cilium
   const here = about('values-writable', "the values of Cilium's release can be changed")
   const { chart } = facts.kube.cilium
   if (!chart)
@@ -120,6 +131,8 @@ export function releaseChangeable(facts: Facts, { install, chart: source, versio
     ...managerPaused(facts, 'change'),
     ...versionAsDeclared(facts),
     ...valuesAsDeclared(facts),
+    ...failureKeepsCilium(facts, 'blocks'),
+    ...repositoryReached(facts, cilium),
     ...installerReady(facts, install),
   ]
 }

@@ -1,12 +1,33 @@
-import { parseYaml, yamlText } from '../../base/yaml-text.ts'
-import { valuesWithoutSecrets } from '../facts/secrets.ts'
+import { isDeepStrictEqual } from 'node:util'
+import type { KubeApi } from '../../access/kube/api.ts'
+import { readHelmRelease } from '../../access/kube/helm-release.ts'
+import { readChart } from '../../access/kube/read.ts'
+import { parseYaml, rewritten, yamlText } from '../../base/yaml-text.ts'
+import { parsedYaml, valuesWithoutSecrets } from '../facts/secrets.ts'
 import { helmChartObject } from './installers.ts'
 
 /** The release as it is installed. */
 export interface Release {
-  version: string | null
+  version: string
   /** YAML, with its secrets. */
   values: string
+}
+
+interface Installed extends Release {
+  /** null: K3s does not manage the release. */
+  chartObject: { isAsInstalled: boolean } | null
+}
+
+/** By helm's record, which has the values of a HelmChartConfig and of a `helm upgrade` too. null: helm has installed nothing. */
+export async function readInstalled(kube: KubeApi): Promise<Installed | null> {
+  const [record, chart] = await Promise.all([readHelmRelease(kube, metadata.namespace, metadata.name), readChart(kube)])
+  if (record === null) return null
+  if (chart?.by !== 'helm-chart-object') return { ...record, chartObject: null }
+  const [asked, installed] = [parsedYaml(chart.values), parseYaml(record.values)]
+  const isAsInstalled = isDeepStrictEqual(asked, installed) && (chart.version ?? record.version) === record.version
+  // helm keeps neither order nor comments.
+  const values = isAsInstalled ? chart.values : asked ? rewritten(chart.values, installed) : record.values
+  return { version: record.version, values, chartObject: { isAsInstalled } }
 }
 
 export interface ExportedFile {
@@ -19,17 +40,25 @@ export interface ExportedFile {
 const metadata = { name: 'cilium', namespace: 'kube-system' }
 const yaml = (...documents: object[]) => documents.map(yamlText).join('---\n')
 
+/** For a file that has no key for the version. It replaces the line of an earlier export. */
+export const withVersionComment = (text: string, version: string): string =>
+  `# For Cilium's chart ${version}\n${text.replace(/^# For Cilium's chart \S+\r?\n/, '')}`
+
 /**
  * Cilium's release as files for Flux, Argo CD, helm or K3s. They have the names and values of the installed release, so nothing
  * restarts when one of these takes over.
  * @param repo URL of the chart repository
  */
 export function exportedRelease({ version, values }: Release, repo: string): ExportedFile[] {
-  const chart = { chart: 'cilium', ...(version === null ? {} : { version }) }
+  const chart = { chart: 'cilium', version }
   const source = { kind: 'HelmRepository', name: metadata.name }
   const repository = repo.startsWith('oci://') ? { type: 'oci', url: repo } : { url: repo }
   return [
-    { name: 'values.yaml', text: values.endsWith('\n') ? values : `${values}\n`, reader: 'helm, or Argo CD' },
+    {
+      name: 'values.yaml',
+      text: withVersionComment(values.endsWith('\n') ? values : `${values}\n`, version),
+      reader: 'helm, or Argo CD',
+    },
     {
       name: 'flux.yaml',
       text: yaml(
@@ -55,7 +84,8 @@ export function exportedRelease({ version, values }: Release, repo: string): Exp
     },
     {
       name: 'helmchart.yaml',
-      text: yaml(helmChartObject({ ...chart, repo }, values)),
+      // A chart from a file would stay in the object, and win over `version`.
+      text: yaml(helmChartObject({ ...chart, repo, chartContent: '' }, values)),
       reader: "K3s' helm controller",
     },
   ]

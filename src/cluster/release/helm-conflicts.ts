@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import type { KindRef, KubeApi } from '../../access/kube/api.ts'
+import { refuseReinstall } from './failure-policy.ts'
 
 /*
  * forceConflicts would do too, but K3s 1.34.9 lacks it (helm-controller#343). After a failure the controller tries
@@ -30,14 +31,14 @@ export async function returnToHelm(kube: KubeApi, kind: KindRef, name: string): 
 }
 
 /**
- * After a failed upgrade, K3s' helm controller waits for a person, because of `failurePolicy: abort`. Without the record of the failure,
- * and without its Job, it tries again. Does nothing unless an older release is in force.
+ * After a failure, K3s' helm controller waits for a person, because of `failurePolicy: abort`. Without the record of the failure,
+ * and without its Job, it tries again. A first installation then adopts the objects that the failed one made.
  */
-export async function retryFailedUpgrade(kube: KubeApi): Promise<void> {
+export async function retryAfterFailure(kube: KubeApi): Promise<void> {
   const records = await kube.list(secret, { namespace, labelSelector: 'owner=helm,name=cilium' })
-  const recordsOf = (status: string) => records.filter(({ metadata }) => metadata.labels?.status === status)
-  const failed = recordsOf('failed')
-  if (failed.length === 0 || recordsOf('deployed').length === 0) return
+  const failed = records.filter(({ metadata }) => metadata.labels?.status === 'failed')
+  if (failed.length === 0) return
+  await refuseReinstall(kube)
   for (const { metadata } of failed) await kube.delete(secret, metadata.name, namespace)
   await kube.delete(job, 'helm-install-cilium', namespace)
 }

@@ -10,6 +10,7 @@ import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { markOf } from '../values/routing-values.ts'
 import { withoutSafeguards } from '../values/safeguards.ts'
+import { retryAfterFailure } from './helm-conflicts.ts'
 import { type ChartRelease, chartText, type InstalledBy, installerOf } from './installers.ts'
 import { isOwnKind, kindsGone, uninstallRelease } from './uninstalled.ts'
 import { valuesInForce } from './values-set.ts'
@@ -95,6 +96,8 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
     await installer.apply(after, task)
   },
   async verify(world, _target, change, task) {
+    // The HelmChart object has the values also if helm has failed, so a resume comes here without `apply`.
+    if (change.after.install === 'helm-chart-object') await retryAfterFailure(world.kube)
     if (change.after.meanwhile) await valuesInForce(world, change.after.values, task)
     const problem = (facts: Facts) => ciliumProblem(facts, installedAlike(facts, change.after) ?? change.after.values)
     await waitForAgents(world, task, 'Cilium', ['kube'], problem, mapsToSettle(world))

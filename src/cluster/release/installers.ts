@@ -13,7 +13,8 @@ import { messageWithoutSecrets } from '../facts/secrets.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { keptByHelm } from '../values/safeguards.ts'
-import { retryFailedUpgrade, returnConfigToHelm } from './helm-conflicts.ts'
+import { failurePolicy, refuseReinstall } from './failure-policy.ts'
+import { retryAfterFailure, returnConfigToHelm } from './helm-conflicts.ts'
 import { letHelmJobStart } from './helm-job.ts'
 import { keepValues, realValues } from './real-values.ts'
 
@@ -179,14 +180,12 @@ async function deletePendingReleases(kube: KubeApi): Promise<void> {
     await kube.delete(secret, metadata.name, namespace)
 }
 
-/** The default, reinstall, would uninstall a running CNI after a failed upgrade. */
-const failurePolicy = 'abort'
-
 /** Writes a HelmChart object, for which K3s' helm controller runs a Job. */
 function chartObject(world: World): ChartInstaller {
   const { kube, clock } = world
   return {
     async apply(release, task) {
+      await refuseReinstall(kube)
       const existing = await kube.get(helmChart, name, namespace)
       const had = sourceSchema.parse(existing?.spec ?? {})
       const source = await sourceOf(world, release, had, task)
@@ -196,17 +195,18 @@ function chartObject(world: World): ChartInstaller {
         return
       }
       await kube.patch(helmChart, name, namespace, { spec: { ...removalOf(had), ...Object(object.spec) } })
-      await retryFailedUpgrade(kube)
+      await retryAfterFailure(kube)
     },
     async setValues(release, task) {
+      await refuseReinstall(kube)
       const copy = await copyInstead(world, release, task)
       const source = copy && { chart: null, repo: null, version: null, ...copy }
       await kube.patch(helmChart, name, namespace, {
         spec: { ...source, valuesContent: release.values, failurePolicy },
       })
-      await retryFailedUpgrade(kube)
+      await retryAfterFailure(kube)
     },
-    retry: () => retryFailedUpgrade(kube),
+    retry: () => retryAfterFailure(kube),
     beginRemoval: () => deleteChartObject(kube),
     async remove(task) {
       await deleteChartObject(kube)

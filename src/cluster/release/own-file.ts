@@ -36,12 +36,12 @@ function reasonFor(path: string, wanted: Wanted, cilium: Pick<CiliumSettings, 'v
   return `${valueAt(wanted.values, path) === undefined ? 'Added' : 'Changed'} by migrate: ${why}`
 }
 
-function remarksOn({ file, values, release }: Wanted, installed: Values, version: string | null): string[] {
+function remarksOn({ file, values, release }: Wanted, installed: Values, version: string): string[] {
   const own = differences(values, installed).filter(
     (path) => valueAt(installed, path) === undefined && !isDeepStrictEqual(valueAt(values, path), {}),
   )
   const stated = release.version
-  const isOther = stated && version && semver.validRange(stated.text) && !semver.satisfies(version, stated.text)
+  const isOther = stated && semver.validRange(stated.text) && !semver.satisfies(version, stated.text)
   return [
     ...(own.length > 0
       ? [

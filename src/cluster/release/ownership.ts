@@ -2,6 +2,7 @@
 import { isApplicationOf } from '../../access/kube/managed-by.ts'
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { Finding } from '../../engine/model.ts'
+import { isSetBy, theChartConfig } from '../cilium/chart-config.ts'
 import { standingOf } from '../cilium/standing.ts'
 import { managerText } from '../cilium/standing-checks.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -42,9 +43,9 @@ const orTakeAway = 'Or take the release away from K3s, as migrate export says, a
 
 /** After a `helm upgrade` past K3s' HelmChart object, or a new image, any change of values would bring the old version back. */
 export function versionAsDeclared({ installation }: Facts): Finding[] {
-  const { declared, deployed, agentVersion, hasChartConfig } = installation ?? {}
+  const { declared, deployed, agentVersion } = installation ?? {}
   if (!declared?.version) return []
-  const isTagNamed = hasChartConfig || declared.values.includes(agentVersion ?? '')
+  const isTagNamed = (deployed ?? declared).values.includes(agentVersion ?? '')
   const other = [deployed?.version, isTagNamed ? null : agentVersion].find((one) => one && one !== declared.version)
   if (!other) return []
   return [
@@ -57,19 +58,44 @@ export function versionAsDeclared({ installation }: Facts): Finding[] {
   ]
 }
 
-/** The same for values. While K3s' Job or a run is still at work, the object is ahead of helm, and nothing would be lost. */
-export function valuesAsDeclared({ installation, kube }: Facts): Finding[] {
-  const { declared, deployed, hasChartConfig } = installation ?? {}
+/**
+ * Where helm's record differs from the HelmChart object. While K3s' Job or a run is still at work, the object is ahead of helm,
+ * and nothing would be lost.
+ */
+export function valuesPastChartObject({ installation, kube }: Facts): string[] {
+  const { declared, deployed } = installation ?? {}
   const isApplying = kube.pods.some(({ owner, phase }) => owner === 'Job/helm-install-cilium' && phase !== 'Succeeded')
-  if (!declared || !deployed || hasChartConfig || isApplying || markOf(declared.values) !== undefined) return []
+  if (!declared || !deployed || isApplying || markOf(declared.values) !== undefined) return []
   const paths = differences(parseYaml(declared.values) ?? {}, parseYaml(deployed.values) ?? {})
   // K3s may add these itself.
-  const changed = paths.filter((path) => !isUnder(path, ['global']))
+  return paths.filter((path) => !isUnder(path, ['global']))
+}
+
+export const giveToChartObject =
+  'give the HelmChart object kube-system/cilium the installed values: migrate export FOLDER, then kubectl apply -f FOLDER/helmchart.yaml'
+
+/** Those of a HelmChartConfig stay through a change. Those of a `helm upgrade` do not. */
+export function valuesAsDeclared(facts: Facts): Finding[] {
+  const changed = valuesPastChartObject(facts).filter((path) => !isSetBy(facts.installation?.chartConfig, path))
   if (changed.length === 0) return []
   return [
     asDeclared.blocks(
       `helm has applied values that the HelmChart object lacks, and a change would undo them: ${firstFew(changed)}`,
-      `give the HelmChart object kube-system/cilium the values of: helm get values cilium -n kube-system. ${orTakeAway}`,
+      `${giveToChartObject}. ${orTakeAway}`,
+    ),
+  ]
+}
+
+export const chartConfigCheck = about('cilium-chart-config', 'no HelmChartConfig overrides the values of the plan')
+
+/** One may be left from an earlier Cilium. Its values would apply from the first agent on, and no check has seen them. */
+export function noChartConfig({ installation }: Facts): Finding[] {
+  const paths = installation?.chartConfig?.paths ?? []
+  if (paths.length === 0) return []
+  return [
+    chartConfigCheck.blocks(
+      `${theChartConfig} would override the values of the move: ${firstFew(paths)}`,
+      "to get its values after the move, save it and name that file as cilium.valuesFile. Then remove it from K3s' manifests, and run: kubectl -n kube-system delete helmchartconfig cilium",
     ),
   ]
 }

@@ -27,7 +27,7 @@ import { about, firstFew, orFine } from '../steps/finding.ts'
 import { btfNeededFor } from '../values/btf.ts'
 import { usesWireguard } from '../values/chart/agent-flags.ts'
 import { devicesFit } from '../values/device-checks.ts'
-import { isNative, ownValues } from '../values/ends.ts'
+import { isNative, ownValues, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
 import { changesRead } from '../values/ignored-keys.ts'
 import { encryptionKept } from '../values/like-flannel.ts'
 import { nodesSparedAtEnd } from '../values/node-addresses.ts'
@@ -36,6 +36,7 @@ import { podsInRange } from '../values/pod-range-checks.ts'
 import { inForce } from '../values/usual-defaults.ts'
 import { alwaysDangerous, dangersIn, valueAt } from '../values/value-checks.ts'
 import { runAtEnd, runAtStart } from './as-run.ts'
+import { chartConfigFits } from './chart-config-checks.ts'
 import { ownersValuesKept, versionKept } from './installed-values.ts'
 import { beyondSettings } from './settings.ts'
 import type { Stage } from './stage.ts'
@@ -264,6 +265,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
     ...(isMigrated(facts)
       ? [
           ...releaseChangeable(now, inventory.cilium),
+          ...chartConfigFits(context, valuesAtStart(context), valuesAtEnd(context)),
           ...versionKept(context),
           ...ownersValuesKept(context),
           ...newPortsOpen(context, now, start),

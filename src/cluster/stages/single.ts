@@ -19,6 +19,7 @@ import { devicesFit } from '../values/device-checks.ts'
 import { routingInForce, routingValuesSafe } from '../values/routing-checks.ts'
 import { routingOf } from '../values/routing-values.ts'
 import { agentsRollback, restartInFormerMode } from './agents.ts'
+import { chartConfigFits } from './chart-config-checks.ts'
 import { servedAsBefore } from './kube-proxy-steps.ts'
 import { outsideConnectionsEnd, servedWithoutKubeProxy } from './services.ts'
 import { podsApart, type Stage } from './stage.ts'
@@ -47,7 +48,10 @@ const withOperationName = <Body extends ChangeBody>(name: string, body: Body): B
 function releaseFitsNodes(facts: Facts, inventory: Inventory, wanted: z.output<typeof values>): Finding[] {
   if (facts.kube.cilium.chart === null) return []
   const stage = singleStage({ inventory, facts }, wanted)
-  const found = devicesFit(facts, stage.values, stage.before)
+  const found = [
+    ...chartConfigFits({ inventory, facts }, stage.before, stage.values),
+    ...devicesFit(facts, stage.values, stage.before),
+  ]
   return wanted === 'services'
     ? [
         ...found,

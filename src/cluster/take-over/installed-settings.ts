@@ -13,7 +13,7 @@ import { parsedYaml } from '../facts/secrets.ts'
 import { ordinaryValues } from '../values/ordinary.ts'
 import { differences, taken } from '../values/paths.ts'
 import { withoutPace } from '../values/routing-values.ts'
-import { withoutSafeguards } from '../values/safeguards.ts'
+import { withoutSafeguards, withTrimmedCniConfig } from '../values/safeguards.ts'
 import { ciliumValues, tunnelMtu } from '../values/values.ts'
 
 /** Secrets stand as their marks: the release has them. */
@@ -101,6 +101,6 @@ export function installedSettings(
     ? ordinaryValues({ inventory: plain, facts: unmoved })
     : ciliumValues(plain, unmoved, stage === 'trial' ? 'trial' : 'enforcing')
   const hasMoreDevices = hasNewNodes && [values.devices].flat().every((one) => [own.devices].flat().includes(one))
-  const paths = differences(own, values).filter((path) => path !== 'devices' || !hasMoreDevices)
+  const paths = differences(own, withTrimmedCniConfig(values)).filter((path) => path !== 'devices' || !hasMoreDevices)
   return installedSchema.parse({ ...bare, values: taken({}, values, paths) })
 }

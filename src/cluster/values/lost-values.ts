@@ -2,12 +2,11 @@
  * Values that this cluster needs and its Cilium no longer has, as after a `helm upgrade` with the owner's own file. Read from
  * cilium-config, which shows them whatever tool has applied the chart. Pure.
  */
-import { parseYaml } from '../../base/yaml-text.ts'
 import type { Finding } from '../../engine/model.ts'
 import { inYaml } from '../../inventory/problems.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import { hasK3sNodeRanges, isOnK3sRange } from '../cilium/kept-range.ts'
-import { isMigrated } from '../cilium/standing.ts'
+import { installedValues, isMigrated } from '../cilium/standing.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelNetwork } from '../flannel/names.ts'
@@ -18,7 +17,6 @@ import { about, orFine } from '../steps/finding.ts'
 import { cutsVlans, everyVlan } from './device-values.ts'
 import { withWireguard } from './like-flannel.ts'
 import { harmWithout, type NeededPath } from './needs.ts'
-import type { Values } from './paths.ts'
 import { linkOf } from './portmap-link.ts'
 import { valueAt } from './value-checks.ts'
 
@@ -69,9 +67,8 @@ function serviceValues(facts: Facts, config: Config): LostValues {
   // Only the release shows the API's address: the chart gives it to the pods, not to the ConfigMap.
   const hasApi =
     chart === null ||
-    facts.installation?.hasChartConfig ||
     ['k8sServiceHost', 'k8sServiceHostRef.name', 'k8s.apiServerURLs'].some((path) =>
-      valueAt(parseYaml(chart.values), path),
+      valueAt(installedValues(facts), path),
     )
   return {
     ...(config['kube-proxy-replacement'] !== 'true' && { kubeProxyReplacement: true }),
@@ -154,7 +151,6 @@ export function valuesKept(facts: Facts, cilium: CiliumSettings): Finding[] {
   const here = about('values-kept', 'Cilium has the values that this cluster needs')
   const lost = lostValues(facts, cilium.allowClearText === true)
   const port = tunnelPortOf(facts, cilium.tunnelPort)
-  const values: Values = parseYaml(facts.kube.cilium.chart?.values ?? '') ?? {}
   const usesPortmap = config['cni-chaining-mode'] === 'portmap' || lost['cni.chainingMode'] !== undefined
   const found = [
     Object.keys(lost).length > 0 && here.blocks(lostText(lost), `${repairOf(lost)}: ${restartAgents}`),
@@ -166,10 +162,15 @@ export function valuesKept(facts: Facts, cilium: CiliumSettings): Finding[] {
       ),
     usesPortmap &&
       facts.kube.cilium.chart !== null &&
-      linkOf(values) === undefined &&
+      linkOf(installedValues(facts)) === undefined &&
       here.warns(
         `Cilium lacks the init container for portmap: ${harmWithout(['extraInitContainers'])}`,
         'take extraInitContainers from the files of an earlier migrate export, or add the plugin by hand on each new node: docs/after-the-move.md#new-nodes',
+      ),
+    config['cni-config']?.endsWith('\n') === true &&
+      about('cni-config-trimmed', "no value of ours makes Cilium's agents warn").warns(
+        'extraConfig.cni-config ends with a line break, so each agent logs "Mismatch found", and cilium connectivity test fails for that. Traffic is not affected',
+        'in Cilium\'s values, change "cni-config: |" to "cni-config: |-". If K3s has the release: kubectl -n kube-system edit helmchart cilium',
       ),
   ].filter((one) => one !== false)
   return orFine(found, here, 'yes')

@@ -97,6 +97,8 @@ export function valuesAfterMove(context: PlanningContext): Values {
   const { inventory, facts, begun } = context
   const values = endsOrdinary(context) ? ordinaryValues(context) : ciliumValues(inventory, facts, 'enforcing')
   const planned = begun && plannedEnd(begun)
-  // The stages of a run start from exactly the values of its plan, and earlier releases did not set these.
-  return planned ? taken(values, parseYaml(planned) ?? {}, [noEnvoyCheck, relayDomain]) : values
+  // The stages of a run start from exactly the values of its plan, and earlier releases had others here.
+  return planned
+    ? taken(values, parseYaml(planned) ?? {}, [noEnvoyCheck, relayDomain, 'extraConfig.cni-config'])
+    : values
 }

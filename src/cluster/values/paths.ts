@@ -69,6 +69,7 @@ export const unquoted = (values: Values): Values =>
       : result
   }, values)
 
-/** Where the chart takes both `6444` and `"6444"`, or `true` and `"true"`, it writes the same for them. */
+/** Where the chart takes both `6444` and `"6444"`, or `true` and `"true"`, it writes the same for them. The agent trims a text. */
 export const isSameValue = (a: unknown, b: unknown): boolean =>
-  isDeepStrictEqual(a, b) || ([a, b].every((one) => /^(string|number|boolean)$/.test(typeof one)) && `${a}` === `${b}`)
+  isDeepStrictEqual(a, b) ||
+  ([a, b].every((one) => /^(string|number|boolean)$/.test(typeof one)) && `${a}`.trimEnd() === `${b}`.trimEnd())

@@ -34,11 +34,19 @@ export const safeguards = (facts: Facts, cilium: CiliumSettings): Values => ({
   ...(!('secretsNamespaceAnnotations' in cilium.values) && { secretsNamespaceAnnotations: keptByHelm }),
 })
 
+/** Up to 0.22, it ended with a line break. */
+export function withTrimmedCniConfig(values: Values): Values {
+  const text = valueAt(values, 'extraConfig.cni-config')
+  return typeof text === 'string' ? withValue(values, 'extraConfig.cni-config', text.trimEnd()) : values
+}
+
 /** What values say apart from the safeguards. */
 export function withoutSafeguards(text: string, safeguarding: readonly string[]): unknown {
   const values: unknown = parseYaml(text)
   if (typeof values !== 'object' || values === null) return values
-  const rest = { ...safeguarding.reduce((left, path) => withValue(left, path, undefined), values as Values) }
+  const rest = {
+    ...safeguarding.reduce((left, path) => withValue(left, path, undefined), withTrimmedCniConfig(values as Values)),
+  }
   if (linkOf(rest) === undefined) return rest
   const others = otherInitContainers(rest)
   rest.extraInitContainers = others

@@ -153,13 +153,16 @@ export function withServingDevices({ cilium }: Inventory, facts: Facts, values: 
 export const tunnelMtu = ({ cilium }: Inventory, facts: Facts): number =>
   cilium.mtu ?? Math.min(...uplinks(facts).map(({ mtu }) => mtu))
 
+/** The agent trims each setting, and logs for ever that an untrimmed one has drifted (pkg/driftchecker). */
+const cniConfig = (more: object[] = []): string => conflistText(true, flannelNetwork, more).trimEnd()
+
 /**
  * portmap finds a pod's rules by the name of its network. With another name, those of pods that flannel started would stay
  * for ever. The chart takes a configuration only from a ConfigMap, and its own will do.
  */
 const underFlannelsName = {
   cni: { configMap: 'cilium-config' },
-  extraConfig: { 'cni-config': conflistText(true, flannelNetwork) },
+  extraConfig: { 'cni-config': cniConfig() },
 }
 
 /** It holds a new pod back while the agent does not know it, as after the commit's restarts. The keeper installs it. */
@@ -175,7 +178,7 @@ const besideRunningPods = (facts: Facts): Values => ({
   endpointHealthChecking: { enabled: false },
   enableIdentityMark: false,
   bpf: { enableTCX: false },
-  extraConfig: { 'bpf-filter-priority': '2', 'cni-config': conflistText(true, flannelNetwork, [waitingPlugin]) },
+  extraConfig: { 'bpf-filter-priority': '2', 'cni-config': cniConfig([waitingPlugin]) },
   apiRateLimit: JSON.stringify(
     Object.fromEntries(
       ['endpoint-create', 'endpoint-get', 'endpoint-delete'].map((call) => [

@@ -27,6 +27,7 @@ import { nodeAddress } from '../../cluster/probes/pairs.ts'
 import { connects, type Tried } from '../../cluster/probes/probe-state.ts'
 import { dnsAnswered, hostPortsLead, largePacketsCross, policiesEnforced } from '../../cluster/probes/state-checks.ts'
 import { trafficPathsKept } from '../../cluster/probes/traffic-paths-kept.ts'
+import { failureKeepsCilium } from '../../cluster/release/failure-policy.ts'
 import { policyMapsFinding } from '../../cluster/release/policy-maps.ts'
 import { chartPodsReady } from '../../cluster/stages/checks.ts'
 import { type Stage, stage } from '../../cluster/stages/stage.ts'
@@ -44,6 +45,7 @@ import { causesIn } from './path-causes.ts'
 /** What `verification` needs of the cluster as it is now. */
 export const verifiedFamilies = [
   'kube',
+  'installation',
   'k3s',
   'sandboxes',
   'netfilter',
@@ -76,6 +78,7 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
   if (!isTrial && !isMigrated(now)) return []
   const listed = [
     ...valuesKept(now, cilium),
+    ...failureKeepsCilium(now, 'warns'),
     ...podsOnCilium(now, cilium.move, tunnelPortOf(now, cilium.tunnelPort)),
     ...(isTrial ? [trialFinding, ...everyPodHasEndpoint(now)] : leftoversGone(now)),
     policyMapsFinding(now),

@@ -48,6 +48,35 @@ function* drafts(text: string, file: string, entries: readonly Entry[]): Generat
   }
 }
 
+/** Whether helm would get these values from the text. */
+function gives(draft: string, file: string, values: unknown): boolean {
+  try {
+    return isDeepStrictEqual(parseValuesFile(Buffer.from(draft), file).values, values)
+  } catch (error) {
+    if (error instanceof InputError) return false
+    throw error
+  }
+}
+
+/**
+ * The file with exactly this version of the chart: a range, or none, would install the newest.
+ * @returns null: it has no place for a version
+ */
+export function withChartVersion(text: string, file: string, version: string): string | null {
+  for (const [index, yaml] of parseYamlFiles(text, file, '', 'last wins').entries()) {
+    const value = yaml.helmValue()
+    const path = holdersOfCilium(value)[0]?.version
+    // With Flux's `chartRef`, another object has the version.
+    if (!path || !valueAt(value, path.slice(0, -1)) || valueAt(value, ['kind']) === 'HelmChartConfig') continue
+    const stated = valueAt(value, path)
+    if (stated === version) return text
+    const comment = `${stated === undefined ? 'Added' : 'Changed'} by migrate: this version is installed`
+    const draft = withEntries(text, { index, value }, [{ path, value: version, comment }])
+    return gives(draft, file, parseValuesFile(Buffer.from(text), file).values) ? draft : null
+  }
+  return null
+}
+
 /**
  * @param text of the file that `wanted` was read from
  * @returns null: no edit gives these values. A parameter may override one, or an alias may need what it replaces
@@ -55,13 +84,5 @@ function* drafts(text: string, file: string, entries: readonly Entry[]): Generat
 export function completedFile(text: string, { file, values }: Wanted, entries: readonly Entry[]): string | null {
   if (entries.length === 0) return text
   const expected = entries.reduce<unknown>((tree, { path, value }) => withValueIn(tree, path, value), values)
-  const isRight = (draft: string) => {
-    try {
-      return isDeepStrictEqual(parseValuesFile(Buffer.from(draft), file).values, expected)
-    } catch (error) {
-      if (error instanceof InputError) return false
-      throw error
-    }
-  }
-  return drafts(text, file, entries).find(isRight) ?? null
+  return drafts(text, file, entries).find((draft) => gives(draft, file, expected)) ?? null
 }

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { KindRef, KubeApi, KubeObject } from '../../../src/access/kube/api.ts'
-import { retryFailedUpgrade, returnConfigToHelm } from '../../../src/cluster/release/helm-conflicts.ts'
+import { retryAfterFailure, returnConfigToHelm } from '../../../src/cluster/release/helm-conflicts.ts'
 
 /** Notes what is changed. */
 function cluster(managers: readonly string[], releases: readonly string[]) {
@@ -31,12 +31,25 @@ test.each([[['helm']], [['kubectl-create']], [[]]])('a ConfigMap of %j stays as 
 
 test('after a failed upgrade, its record and its Job go, so that K3s tries again', async () => {
   const { kube, done } = cluster([], ['superseded', 'deployed', 'failed'])
-  await retryFailedUpgrade(kube)
+  await retryAfterFailure(kube)
   expect(done).toEqual(['Secret v3', 'Job helm-install-cilium'])
 })
 
-test.each([[['deployed']], [['failed']], [[]]])('releases %j are left alone', async (releases) => {
+test.each([[['deployed']], [['pending-install']], [[]]])('releases %j are left alone', async (releases) => {
   const { kube, done } = cluster([], releases)
-  await retryFailedUpgrade(kube)
+  await retryAfterFailure(kube)
+  expect(done).toEqual([])
+})
+
+test('so it does after a failed first installation', async () => {
+  const { kube, done } = cluster([], ['failed'])
+  await retryAfterFailure(kube)
+  expect(done).toEqual(['Secret v1', 'Job helm-install-cilium'])
+})
+
+test('no Job is started that would uninstall Cilium if it failed again', async () => {
+  const { kube, done } = cluster([], ['deployed', 'failed'])
+  kube.get = async () => ({ spec: { failurePolicy: 'reinstall' } })
+  await expect(retryAfterFailure(kube)).rejects.toThrow('has failurePolicy: reinstall')
   expect(done).toEqual([])
 })

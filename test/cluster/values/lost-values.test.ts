@@ -92,3 +92,10 @@ test("flannel's WireGuard is lost, unless the owner has given it up", () => {
   expect(lostValues(facts, false)).toEqual({ 'encryption.enabled': true, 'encryption.type': 'wireguard' })
   expect(lostValues(facts, true)).toEqual({})
 })
+
+test("the line break after an earlier release's cni-config is named until it is gone", () => {
+  const facts = moved()
+  expect(said(facts).join()).toContain('warns cni-config-trimmed')
+  facts.kube.cilium.config['cni-config'] = facts.kube.cilium.config['cni-config'].trimEnd()
+  expect(said(facts).join()).not.toContain('cni-config')
+})

@@ -38,6 +38,7 @@ const served = new Set([
   'DaemonSet',
   'Deployment',
   'HelmChart',
+  'HelmChartConfig',
   'HelmRelease',
   'CustomResourceDefinition',
   'PodDisruptionBudget',

@@ -1,6 +1,7 @@
 import { gzipSync } from 'node:zlib'
 import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { parseYaml } from '../../../src/base/yaml-text.ts'
+import { mergeValues } from '../../../src/cluster/values/values.ts'
 import { defaultConfDir, putFile, putLink, removeLink } from './k3s.ts'
 import { ensureRule, freshChain, tableOf } from './netfilter.ts'
 import { replaceEach, replaceRoute, routeTo } from './routes.ts'
@@ -79,13 +80,23 @@ export const hasAgent = ({ cilium: { release, withoutAgents } }: ClusterState, {
   !withoutAgents &&
   Object.entries(release.settings.nodeSelector).every(([key, value]) => labels[key] === value)
 
+export const chartConfigKey = 'HelmChartConfig kube-system/cilium'
+
+/** Those of the HelmChart object, and over them those of a HelmChartConfig. */
+export function valuesOfJob(objects: ClusterState['objects']): string {
+  const [own = '', over] = ['HelmChart kube-system/cilium', chartConfigKey].map(
+    (key) => Object(objects[key]?.spec).valuesContent,
+  )
+  return !over || !parseYaml(over) ? own : JSON.stringify(mergeValues(parseYaml(own), parseYaml(over)))
+}
+
 /** What K3s' helm controller has a Job for, until that has succeeded. */
 export function helmJob({ objects, cilium: { release } }: ClusterState): 'install' | 'delete' | null {
   const chart = objects['HelmChart kube-system/cilium']
   if (chart === undefined) return null
   if (chart.metadata.deletionTimestamp !== undefined) return 'delete'
-  const { version, valuesContent } = chart.spec as { version?: string; valuesContent?: string }
-  return release !== null && valuesContent === release.values && version === release.version ? null : 'install'
+  const { version } = chart.spec as { version?: string }
+  return release !== null && valuesOfJob(objects) === release.values && version === release.version ? null : 'install'
 }
 
 const notReadyTaint = { key: 'node.cilium.io/agent-not-ready', effect: 'NoSchedule' }

@@ -14,6 +14,7 @@ import {
   startAgent,
   syncRoutes,
   taintUnready,
+  valuesOfJob,
 } from './cilium.ts'
 import { beginCut, bootGuard, repairCut, watchGuard } from './guard.ts'
 import { switchNow } from './handover.ts'
@@ -164,7 +165,8 @@ function runHelm(state: ClusterState): void {
     delete state.objects[recordKey]
     return
   }
-  const { version = '', valuesContent = '' } = chart.spec as { version?: string; valuesContent?: string }
+  const { version = '' } = chart.spec as { version?: string }
+  const valuesContent = valuesOfJob(state.objects)
   // Keys that somebody else added are nobody's to remove: helm merges what it made, what it makes and what is there.
   const known = cilium.release === null ? {} : (configOf(cilium.release.values).data as object)
   const live = Object.entries((state.objects[configKey]?.data as object | undefined) ?? {})

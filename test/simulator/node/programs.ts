@@ -170,6 +170,7 @@ export const changeScripts: Readonly<Record<string, Handler>> = {
   'stop-sandboxes': stopEach,
   // The simulated agents write no log.
   'agent-logs': () => said(''),
+  'ask-repository': () => said('0\n'),
   'ipset-restore': ipsetRestore,
   'iptables-add': iptablesRestore,
   'iptables-remove': iptablesRestore,

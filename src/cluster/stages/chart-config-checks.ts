@@ -1,0 +1,45 @@
+/** Stages write the values of the HelmChart object. What helm has installed may be others. Pure. */
+import type { Finding } from '../../engine/model.ts'
+import { isSetBy, theChartConfig } from '../cilium/chart-config.ts'
+import { installedValues } from '../cilium/standing.ts'
+import { chartConfigCheck, giveToChartObject, valuesPastChartObject } from '../release/ownership.ts'
+import type { PlanningContext } from '../steps/declare.ts'
+import { firstFew } from '../steps/finding.ts'
+import { differences, isSameValue, isUnder, type Values } from '../values/paths.ts'
+import { valueAt } from '../values/value-checks.ts'
+import { writtenValues } from '../values/written.ts'
+import { beyondSettings } from './settings.ts'
+
+/** The person's values that a HelmChartConfig or a `helm upgrade` has replaced. */
+export function valuesOverridden({ inventory, facts }: PlanningContext): string[] {
+  const [written, installed] = [writtenValues(inventory.cilium), installedValues(facts)]
+  return valuesPastChartObject(facts).filter(
+    (path) => valueAt(written, path) !== undefined && !isSameValue(valueAt(written, path), valueAt(installed, path)),
+  )
+}
+
+/** `start` and `end` are the values of the HelmChart object. */
+export function chartConfigFits(context: PlanningContext, start: Values, end: Values): Finding[] {
+  const { facts } = context
+  const config = facts.installation?.chartConfig
+  if (config === undefined || facts.kube.cilium.chart?.by !== 'helm-chart-object') return []
+  const installed = installedValues(facts)
+  const futile = [...new Set([...differences(start, end), ...valuesOverridden(context)])].filter(
+    (path) => isSetBy(config, path) && !isSameValue(valueAt(end, path), valueAt(installed, path)),
+  )
+  const unseen = beyondSettings(context, start, installed).filter(
+    (path) => isSetBy(config, path) && !isUnder(path, ['hubble']),
+  )
+  return [
+    futile.length > 0 &&
+      chartConfigCheck.blocks(
+        `${theChartConfig} would override these values of the plan: ${firstFew(futile)}`,
+        'take them out of that object, or make this change there',
+      ),
+    unseen.length > 0 &&
+      chartConfigCheck.blocks(
+        `${theChartConfig} changes how packets travel, and the stages are planned from the HelmChart object, which lacks: ${firstFew(unseen)}`,
+        giveToChartObject,
+      ),
+  ].filter((one) => one !== false)
+}
