@@ -43,3 +43,12 @@ test('a stage is rolled back only when a failure would leave Cilium installed', 
   await configure(site, metrics, 'abort')
   expect(await site.type('rollback')).toBeNull()
 })
+
+test('one that comes between two stages stops the run, but not its rollback to flannel', async () => {
+  const site = flannelSite(1, true)
+  expect(await site.type('run --until services')).toBeNull()
+  await configure(site, metrics)
+  expect(await site.type('resume')).toContain('failurePolicy: reinstall')
+  expect(await site.type('rollback')).toBeNull()
+  expect([site.state.nodes.s1.runs.flannel, site.state.cilium.release]).toEqual([true, null])
+})

@@ -49,7 +49,7 @@ const policy = z.object({
   metadata: z.object({ name: z.string(), namespace: text, labels: z.record(z.string(), z.string()).nullish() }),
 })
 
-function declaredBy(helmChart: KubeObject): Installation['declared'] {
+export function declaredBy(helmChart: KubeObject): NonNullable<Installation['declared']> {
   const { version, valuesContent, chartContent } = chartSpec.parse(helmChart.spec)
   const about = chartContent && inPackedChart(Buffer.from(chartContent, 'base64'), 'Chart.yaml')
   const packedVersion = /^version: ["']?([\w.+-]+)/m.exec(about ?? '')?.[1]

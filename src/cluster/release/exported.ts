@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { KubeApi } from '../../access/kube/api.ts'
 import { readHelmRelease } from '../../access/kube/helm-release.ts'
-import { readChart } from '../../access/kube/read.ts'
 import { parseYaml, rewritten, yamlText } from '../../base/yaml-text.ts'
+import { declaredBy } from '../cilium/installation.ts'
 import { parsedYaml, valuesWithoutSecrets } from '../facts/secrets.ts'
 import { helmChartObject } from './installers.ts'
 
@@ -11,6 +11,8 @@ export interface Release {
   version: string
   /** YAML, with its secrets. */
   values: string
+  /** The HelmChart object has the chart of another version. */
+  isPastChartObject?: true
 }
 
 interface Installed extends Release {
@@ -20,14 +22,24 @@ interface Installed extends Release {
 
 /** By helm's record, which has the values of a HelmChartConfig and of a `helm upgrade` too. null: helm has installed nothing. */
 export async function readInstalled(kube: KubeApi): Promise<Installed | null> {
-  const [record, chart] = await Promise.all([readHelmRelease(kube, metadata.namespace, metadata.name), readChart(kube)])
+  const [record, object] = await Promise.all([
+    readHelmRelease(kube, metadata.namespace, metadata.name),
+    kube.get({ apiVersion: 'helm.cattle.io/v1', kind: 'HelmChart' }, metadata.name, metadata.namespace),
+  ])
   if (record === null) return null
-  if (chart?.by !== 'helm-chart-object') return { ...record, chartObject: null }
+  if (object === null) return { ...record, chartObject: null }
+  const chart = declaredBy(object)
+  const isPastChartObject = (chart.version ?? record.version) !== record.version
   const [asked, installed] = [parsedYaml(chart.values), parseYaml(record.values)]
-  const isAsInstalled = isDeepStrictEqual(asked, installed) && (chart.version ?? record.version) === record.version
+  const isAsInstalled = isDeepStrictEqual(asked, installed) && !isPastChartObject
   // helm keeps neither order nor comments.
   const values = isAsInstalled ? chart.values : asked ? rewritten(chart.values, installed) : record.values
-  return { version: record.version, values, chartObject: { isAsInstalled } }
+  return {
+    version: record.version,
+    values,
+    chartObject: { isAsInstalled },
+    ...(isPastChartObject && { isPastChartObject }),
+  }
 }
 
 export interface ExportedFile {
@@ -49,7 +61,7 @@ export const withVersionComment = (text: string, version: string): string =>
  * restarts when one of these takes over.
  * @param repo URL of the chart repository
  */
-export function exportedRelease({ version, values }: Release, repo: string): ExportedFile[] {
+export function exportedRelease({ version, values, isPastChartObject }: Release, repo: string): ExportedFile[] {
   const chart = { chart: 'cilium', version }
   const source = { kind: 'HelmRepository', name: metadata.name }
   const repository = repo.startsWith('oci://') ? { type: 'oci', url: repo } : { url: repo }
@@ -84,8 +96,8 @@ export function exportedRelease({ version, values }: Release, repo: string): Exp
     },
     {
       name: 'helmchart.yaml',
-      // A chart from a file would stay in the object, and win over `version`.
-      text: yaml(helmChartObject({ ...chart, repo, chartContent: '' }, values)),
+      // A chart from a file wins over `version`. It stays while it is the installed one: the repository may be out of reach.
+      text: yaml(helmChartObject({ ...chart, repo, ...(isPastChartObject && { chartContent: '' }) }, values)),
       reader: "K3s' helm controller",
     },
   ]

@@ -14,11 +14,15 @@ const uninstalls = (config: ChartConfig | null | undefined): boolean => config?.
 const danger = `${theChartConfig} has failurePolicy: reinstall, its default. So K3s uninstalls Cilium when an upgrade fails`
 const repair = `add failurePolicy: ${failurePolicy} under spec in its file, or run: kubectl -n kube-system patch helmchartconfig cilium --type merge -p '{"spec":{"failurePolicy":"${failurePolicy}"}}'`
 
-/** Without a HelmChart object, a HelmChartConfig does nothing. */
-export const failureKeepsCilium = ({ installation, kube }: Facts, level: 'blocks' | 'warns'): Finding[] =>
-  uninstalls(installation?.chartConfig) && kube.cilium.chart?.by !== 'helm'
-    ? [about('cilium-failure-policy', 'a failed upgrade leaves Cilium installed')[level](danger, repair)]
-    : []
+export function failureKeepsCilium({ installation, kube }: Facts, level: 'blocks' | 'warns'): Finding[] {
+  const here = about('cilium-failure-policy', 'a failed upgrade leaves Cilium installed')
+  // Without a HelmChart object, a HelmChartConfig does nothing.
+  if (kube.cilium.chart?.by === 'helm') return []
+  // A change asks again before each write.
+  if (installation?.error && level === 'warns')
+    return [here.unsure(`Cilium's release was not read: ${installation.error}`, 'type the command again')]
+  return uninstalls(installation?.chartConfig) ? [here[level](danger, repair)] : []
+}
 
 /** Comes before each write that starts K3s' Job, because the owner can add a HelmChartConfig in the middle of a run. */
 export async function refuseReinstall(kube: KubeApi): Promise<void> {

@@ -20,8 +20,14 @@ test('every form has the same version and the same values', () => {
   // Flux looks for a release of this name in the namespace of the object.
   expect([flux.spec.releaseName, flux.metadata.namespace]).toEqual(['cilium', 'kube-system'])
   expect(parse(files.get('helmchart.yaml') ?? '')).toMatchObject({
-    spec: { version: '1.18.6', valuesContent: values, failurePolicy: 'abort', chartContent: '' },
+    spec: { version: '1.18.6', valuesContent: values, failurePolicy: 'abort' },
   })
+})
+
+test('helmchart.yaml takes a packed chart out of the object only if helm has installed another', () => {
+  const specOf = (one) => parse(exportedRelease(one, 'https://helm.cilium.io').at(-1).text).spec
+  expect(specOf(release)).not.toHaveProperty('chartContent')
+  expect(specOf({ ...release, isPastChartObject: true }).chartContent).toBe('')
 })
 
 test('secrets are noticed', () => {
@@ -40,6 +46,7 @@ test("version and values are those of helm's record, with the comments of the He
     version: '1.20.0',
     values: '# why\na: 2\nb: 3\n',
     chartObject: { isAsInstalled: false },
+    isPastChartObject: true,
   })
 })
 
