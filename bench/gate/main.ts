@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { availableParallelism, release } from 'node:os'
-import { basename, join, relative } from 'node:path'
+import { basename, join, relative, resolve } from 'node:path'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { duration } from '../../src/base/duration.ts'
 import { InputError, MigrateError } from '../../src/base/errors.ts'
@@ -21,6 +21,7 @@ import { operatorOf } from '../../test/lab/support/default-k3s/operator.ts'
 import { takeDown } from '../../test/lab/support/fresh-lab.ts'
 import { onNode } from '../../test/lab/support/lab-access.ts'
 import { commitNow } from '../../test/slow/commits.ts'
+import { ciliumToolsPart } from './cilium-tools.ts'
 import { startWithoutJoiner } from './day-after/new-node.ts'
 import { nextCilium } from './day-after/next-cilium.ts'
 import { dayParts, prepareDay } from './day-after/parts.ts'
@@ -51,6 +52,8 @@ interface Options {
   dayAfter?: Services
   nextImages?: string
   nextChart?: string
+  ciliumCli?: string
+  flux?: string
 }
 
 function seedOf(text: string): number {
@@ -79,11 +82,15 @@ const options = new Command('npm run gate --')
   )
   .option('--next-images <dir>', "without a network, for --day-after: image archives of Cilium's next series")
   .option('--next-chart <file>', 'without a network, for --day-after: its packed chart')
+  .option('--cilium-cli <file>', "Cilium's command line, which judges the commit of a whole gate. Needs --images")
+  .option('--flux <file>', "for --day-after: the manifests of Flux, which then takes helm's place. Needs --images")
   .parse()
   .opts<Options>()
 const name = options.dayAfter ? `day-after-${options.dayAfter}` : 'gate'
 
 async function chosenK3s(): Promise<RealK3s & { chart: Chart }> {
+  if ((options.ciliumCli || options.flux) && !options.images)
+    throw new InputError('the gate downloads no images for --cilium-cli and --flux', { next: 'Use --images DIR' })
   const given =
     (await localK3s(options)) ?? (await download(options.k3s, { ...defaultCilium, version: options.cilium }))
   if (isKit(given) || given.chart === undefined)
@@ -98,11 +105,9 @@ async function gate(): Promise<Result> {
   const day = options.dayAfter && { services: options.dayAfter, next: await nextCilium(options, chosen.chart.version) }
   // The nodes reach no registry, so they have the images of the upgrade from the start.
   const k3s = { ...chosen, archives: [...new Set([...chosen.archives, ...(day?.next.archives ?? [])])] }
-  const files = [
-    k3s.binary,
-    ...k3s.archives,
-    ...[options.chart, day && options.nextChart].flatMap((file) => file ?? []),
-  ]
+  const ciliumCli = day || options.seed !== undefined ? undefined : options.ciliumCli
+  const given = [options.chart, ciliumCli, ...(day ? [options.nextChart, options.flux] : [])]
+  const files = [k3s.binary, ...k3s.archives, ...given.flatMap((file) => file ?? [])]
   const sums = files.map((file) => [basename(file), createHash('sha256').update(readFileSync(file)).digest('hex')])
   const builds = { k3s: 'unknown', cilium: 'unknown', areDownloaded: !options.images, sha256: Object.fromEntries(sums) }
   const { flannelBackend, dualStack = false, seed } = options
@@ -130,10 +135,20 @@ async function gate(): Promise<Result> {
     const operator = await operatorOf(lab)
     builds.cilium = operator.ciliumVersion
     if (day) {
-      const owners = { whole: lab, operator, services: day.services, chart: k3s.chart.path, next: day.next.chart }
+      const owners = {
+        whole: lab,
+        operator,
+        services: day.services,
+        chart: k3s.chart,
+        next: day.next.chart,
+        flux: options.flux,
+      }
       later = dayParts(owners, await prepareDay(owners))
     } else if (seed !== undefined) later = [await livingPart(lab, operator, seed)]
-    else later = partsFrom(await prepare(lab, operator, { backend: flannelBackend, oldIptables, probes }))
+    else {
+      const afterCommit = ciliumCli ? [await ciliumToolsPart(lab, operator, resolve(ciliumCli))] : []
+      later = partsFrom(await prepare(lab, operator, { backend: flannelBackend, oldIptables, probes }), afterCommit)
+    }
     return { problems: [] }
   }
   await judge({ id: 'flannel', title: 'the cluster on flannel, and the plan', checks: [setUp] })
@@ -152,7 +167,9 @@ async function gate(): Promise<Result> {
     cluster: { backend: flannelBackend, isDualStack: dualStack, ...shape },
     ...(oldIptables && { oldIptables }),
     ...(seed !== undefined && { seed }),
-    ...(day && { dayAfter: { services: day.services, nextCilium: day.next.chart.version } }),
+    ...(day && {
+      dayAfter: { services: day.services, nextCilium: day.next.chart.version, hasFlux: Boolean(options.flux) },
+    }),
     parts,
   }
 }

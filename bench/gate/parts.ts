@@ -135,7 +135,7 @@ async function payloadOnWire({ backend, endTap }: Start): Promise<Judged> {
   }
 }
 
-export function partsFrom(start: Start): PlannedPart[] {
+export function partsFrom(start: Start, afterCommit: readonly PlannedPart[]): PlannedPart[] {
   const { lab, operator, plan, steps, flannel } = start
   const until = (step: string) => operator.ends(exitCodes.stopped, ['resume', '--until', step, '--yes'])
   const unnoticed = (work: () => Promise<unknown>) => () => probed(lab, work, noticed)
@@ -213,6 +213,7 @@ export function partsFrom(start: Start): PlannedPart[] {
         allClosed,
       ],
     },
+    ...afterCommit,
     ...restarts.map(stagePart),
     {
       id: 'rollback',

@@ -46,6 +46,12 @@ const figuresSchema = z
     movedPods: z.int(),
     /** From the power cut until all pods were ready again. */
     backAfterMs: z.int(),
+    /** Of `cilium connectivity test`. `leftOut` has tests and single scenarios, by the reason. */
+    connectivity: z.object({
+      ran: z.array(z.string()),
+      leftOut: z.record(z.string(), z.array(z.string())),
+      excusedLogLines: z.array(z.string()),
+    }),
   })
   .partial()
 export type PartFigures = z.infer<typeof figuresSchema>
@@ -82,7 +88,9 @@ const resultSchema = z.object({
   /** Of a run with events, which has no stages and no rollback. */
   seed: z.int().exactOptional(),
   /** Of a run that begins its probe when the move has finished, and has no rollback. */
-  dayAfter: z.object({ services: z.enum(serviceChoices), nextCilium: z.string() }).exactOptional(),
+  dayAfter: z
+    .object({ services: z.enum(serviceChoices), nextCilium: z.string(), hasFlux: z.boolean().exactOptional() })
+    .exactOptional(),
   parts: z.array(partSchema),
 })
 export type Result = z.infer<typeof resultSchema>

@@ -105,6 +105,16 @@ function wireSentences(results: readonly Result[]): string[] {
   return totalOf(parts, 'frames') > 0 ? [`With WireGuard, ${frames} frames showed the pods' payload.`] : []
 }
 
+const connectivitySentences = (result: Result): string[] =>
+  result.parts.flatMap((part) => {
+    if (part.figures.connectivity === undefined) return []
+    const { ran, leftOut } = part.figures.connectivity
+    const others = Object.values(leftOut)
+      .flat()
+      .filter((name) => !name.includes('/'))
+    return `On ${clusterOf(result)}, with Cilium ${result.builds.cilium}, \`cilium connectivity test\` ran ${outOf(ran.length, ran.length + others.length)} tests, and Cilium's tools ${hasPassed(part) ? 'passed' : '**failed**'} the cluster.`
+  })
+
 /** One table for all runs. */
 function figuresOf(results: readonly Result[]): string {
   const parts = results.flatMap((result) => result.parts)
@@ -122,7 +132,7 @@ function figuresOf(results: readonly Result[]): string {
   return [
     `The table combines [${counted(results.length, 'run')}](../bench/gate/results) of up to ${minutes} minutes, on ${machinesOf(results)}. Counts are sums. Times are the longest of any run, except the control path: that is from the run with the longest gap.\n`,
     table([...probeHead, 'new pod open, s', 'unannounced differences'], rows),
-    `${[...closedPorts, ...wireSentences(results)].join(' ')}\n`,
+    `${[...closedPorts, ...wireSentences(results), ...results.flatMap(connectivitySentences)].join(' ')}\n`,
   ].join('\n')
 }
 
@@ -148,7 +158,7 @@ function dayAfterTable(results: readonly Result[]): string {
   const rows = results.flatMap((result) => {
     const { dayAfter, parts, commit } = result
     const { movedPods, backAfterMs }: PartFigures = Object.assign({}, ...parts.map(({ figures }) => figures))
-    const title = `${dayAfter?.services === 'kube-proxy' ? 'beside' : 'without'} kube-proxy, to ${dayAfter?.nextCilium}`
+    const title = `${dayAfter?.services === 'kube-proxy' ? 'beside' : 'without'} kube-proxy, to ${dayAfter?.nextCilium} by ${dayAfter?.hasFlux ? 'Flux' : 'helm'}`
     return combinedParts(shownParts(result).map((part) => ({ ...part, title }))).map((all) => [
       // The longest part's time says nothing of the whole.
       ...probeCells(all).with(1, commit),

@@ -4,9 +4,8 @@ import { waitUntil } from '../../../src/lab/host.ts'
 import type { Lab } from '../../../src/lab/lab.ts'
 import { onNode } from '../../../test/lab/support/lab-access.ts'
 import type { Pod } from '../../in-place/api.ts'
+import { inAgent } from '../clients.ts'
 import type { Services } from '../result.ts'
-
-const askAgent = (words: string) => `k3s crictl exec "$(k3s crictl ps -q --name '^cilium-agent$')" cilium-dbg ${words}`
 
 export async function agentProblems(lab: Lab, version: string, services: Services): Promise<string[]> {
   const wanted = [
@@ -14,7 +13,7 @@ export async function agentProblems(lab: Lab, version: string, services: Service
     new RegExp(`^KubeProxyReplacement: +${services === 'cilium' ? 'True' : 'False'}`, 'm'),
   ]
   const found = lab.nodes.map(async ({ name }) => {
-    const status = await onNode(lab, name, askAgent('status'))
+    const status = await onNode(lab, name, inAgent('cilium-dbg status'))
     const hasKubeProxy = (await onNode(lab, name, 'iptables-save -t nat')).includes('KUBE-SERVICES')
     return [
       ...wanted.filter((line) => !line.test(status)).map(({ source }) => `the agent on ${name} lacks ${source}`),
@@ -35,7 +34,7 @@ export async function endpointsRestored(lab: Lab, pods: readonly Pod[]): Promise
     let late = pods.filter(({ node }) => node === name)
     const waitingFor = () => `the agent on ${name} to restore ${late.map((pod) => pod.name).join(', ')}`
     await waitUntil({ waitingFor, timeoutMs: 180_000, everyMs: 2_000 }, async () => {
-      const { code, stdout } = await lab.exec(name, ['sh', '-c', askAgent('endpoint list -o json')])
+      const { code, stdout } = await lab.exec(name, ['sh', '-c', inAgent('cilium-dbg endpoint list -o json')])
       const ready = (code === 0 ? endpointsSchema.parse(JSON.parse(stdout)) : [])
         .flatMap(({ status }) => (status.state === 'ready' && status.networking?.addressing) || [])
         .map(({ ipv4 }) => ipv4)

@@ -1,12 +1,13 @@
-/** What the cluster's owner has, and types: a HelmRelease for Flux, and helm in the place of Flux's controllers. */
-import { readFileSync, writeFileSync } from 'node:fs'
+/** What the cluster's owner has, and types: a HelmRelease, the hand-over, and helm where the gate has no Flux. */
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parse, stringify } from 'yaml'
 import { z } from 'zod'
 import type { Lab } from '../../../src/lab/lab.ts'
 import type { Operator } from '../../../test/lab/support/default-k3s/operator.ts'
-import { addressesOfServers, kubeconfigOf, onNode, serverOf } from '../../../test/lab/support/lab-access.ts'
-import { helm } from '../../../test/setup/tools.ts'
+import { kubectl } from '../../../test/lab/support/default-k3s/ways.ts'
+import { addressesOfServers, onNode, serverOf } from '../../../test/lab/support/lab-access.ts'
+import { mustHelm } from '../clients.ts'
 import type { Services } from '../result.ts'
 
 export const ownFile = 'cilium-release.yaml'
@@ -41,16 +42,23 @@ export async function takeFromK3s(lab: Lab, operator: Operator): Promise<void> {
   await onNode(lab, serverOf(lab), ['set -e', ...commands].join('\n'))
 }
 
+export const exportedText = (operator: Operator, name: string): string =>
+  readFileSync(join(exported(operator), name), 'utf8')
+
+export const applyText = (lab: Lab, text: string): Promise<string> => kubectl(lab, `apply -f - <<'END'\n${text}\nEND`)
+
+export interface PackedChart {
+  path: string
+  version: string
+}
+
+/** Upgrades the release to this chart, with no values but those of the file that `export` gave back. */
+export type Tool = (lab: Lab, operator: Operator, chart: PackedChart) => Promise<void>
+
 const releaseSchema = z.object({ spec: z.object({ values: z.looseObject({}) }) })
 
-/** Upgrades the release as Flux does: to this chart, with no values but those of the file that `export` gave back. */
-export async function applyOwnFile(lab: Lab, operator: Operator, chart: string): Promise<void> {
-  const { values } = releaseSchema.parse(parse(readFileSync(join(exported(operator), ownFile), 'utf8'))).spec
-  const KUBECONFIG = join(operator.home, 'kubeconfig')
-  const kubeconfig = (await kubeconfigOf(lab)).replace('127.0.0.1', addressesOfServers(lab)[0] ?? '')
-  writeFileSync(KUBECONFIG, kubeconfig, { mode: 0o600 })
-  const flags = ['--namespace=kube-system', '--reset-values', '--values=-', '--wait']
-  const options = { stdin: stringify(values, { version: '1.1' }), env: { KUBECONFIG } }
-  const { code, stderr } = await lab.run([helm, 'upgrade', 'cilium', chart, ...flags], options)
-  if (code !== 0) throw new Error(`helm upgrade ended with ${code}: ${stderr}`)
+export const withHelm: Tool = async (lab, operator, chart) => {
+  const { values } = releaseSchema.parse(parse(exportedText(operator, ownFile))).spec
+  const args = ['upgrade', 'cilium', chart.path, '--reset-values', '--values=-', '--wait']
+  await mustHelm(lab, operator, args, stringify(values, { version: '1.1' }))
 }

@@ -20,16 +20,20 @@ import type { Services } from '../result.ts'
 import { withoutJoiner } from '../strikes.ts'
 import { agentProblems, endpointsRestored } from './agents.ts'
 import { objectsChanged, objectsSchema, podsChanged } from './changes.ts'
+import { exportChecks } from './exports.ts'
+import { installFlux, withFlux } from './flux.ts'
 import { addLatecomer, joinCluster, uplinkProblems, withJoiner } from './new-node.ts'
-import { applyOwnFile, helmRelease, ownFile, takeFromK3s } from './owner.ts'
+import { helmRelease, ownFile, type PackedChart, takeFromK3s, withHelm } from './owner.ts'
 
 export interface Day {
   /** With the node that joins. */
   whole: Lab
   operator: Operator
   services: Services
-  chart: string
-  next: { path: string; version: string }
+  chart: PackedChart
+  next: PackedChart
+  /** The file that installs Flux. Without it, helm takes the release. */
+  flux: string | undefined
 }
 
 /** How long the probe watches a cluster to which nothing is done. */
@@ -55,7 +59,8 @@ export async function prepareDay({ whole, operator, services }: Day): Promise<Po
   return (await lastingPods(lab)).filter((pod) => !pod.isOnHostNetwork)
 }
 
-async function handOver(lab: Lab, { operator, chart }: Day): Promise<Judged> {
+async function handOver(lab: Lab, { operator, chart, next, flux }: Day): Promise<Judged> {
+  if (flux) await installFlux(lab, flux, [chart, next])
   const objects = async () =>
     objectsSchema.parse(JSON.parse(await kubectl(lab, '-n kube-system get daemonset,deployment,service -o json')))
   const settings = async () =>
@@ -66,7 +71,7 @@ async function handOver(lab: Lab, { operator, chart }: Day): Promise<Judged> {
   const [podsBefore, objectsBefore] = [await lastingPods(lab), await look()]
   const work = async () => {
     await takeFromK3s(lab, operator)
-    await applyOwnFile(lab, operator, chart)
+    await (flux ? withFlux : withHelm)(lab, operator, chart)
     await pause(watchMs)
   }
   const seen = await probed(lab, work, noticed)
@@ -82,10 +87,10 @@ async function handOver(lab: Lab, { operator, chart }: Day): Promise<Judged> {
   }
 }
 
-function upgrade(lab: Lab, { operator, next, services }: Day, moved: readonly Pod[]): Promise<Judged> {
+function upgrade(lab: Lab, { operator, next, services, flux }: Day, moved: readonly Pod[]): Promise<Judged> {
   let restoredMs = Number.POSITIVE_INFINITY
   const work = async () => {
-    await applyOwnFile(lab, operator, next.path)
+    await (flux ? withFlux : withHelm)(lab, operator, next)
     // helm is content while two agents are not ready.
     await kubectl(lab, '-n kube-system rollout status daemonset/cilium --timeout=300s')
     await endpointsRestored(lab, moved)
@@ -154,7 +159,8 @@ export function dayParts(day: Day, moved: readonly Pod[]): PlannedPart[] {
 
   return [
     { id: 'move', title: 'the move, to its end', checks: [move, agentsRun(operator.ciliumVersion, lab)] },
-    { id: 'hand-over', title: 'from K3s to helm', checks: [() => handOver(lab, day)] },
+    { id: 'export', title: 'export, after changes by others', checks: exportChecks(lab, operator, day.chart.path) },
+    { id: 'hand-over', title: `from K3s to ${day.flux ? 'Flux' : 'helm'}`, checks: [() => handOver(lab, day)] },
     {
       id: 'upgrade',
       title: 'the upgrade',

@@ -1,0 +1,35 @@
+/** Which tests of `cilium connectivity test` run in a lab, and what its output says. Pure. */
+import type { Judged } from './report.ts'
+
+/** Patterns of TEST/SCENARIO, by why they can't run. */
+const beyondLab = {
+  'needs Envoy': /^[^/]*(l7|tls|with-proxy|ccec)/,
+  'needs an address outside the cluster': /\/pod-to-(world|cidr)/,
+}
+
+export const filterFlags: readonly string[] = Object.values(beyondLab).map(({ source }) => `--test=!${source}`)
+
+/** The program says "by user" of both patterns, and names only the test if all of its scenarios are left out. */
+function reasonOf(name: string, said: string): string {
+  if (said !== 'skipped by user') return said
+  return beyondLab['needs Envoy'].test(name) ? 'needs Envoy' : 'needs an address outside the cluster'
+}
+
+/** @param excusedLogLines those that the check of the agents' logs was told to ignore */
+export function judgeConnectivity({ code, said }: { code: number; said: string }, excusedLogLines: string[]): Judged {
+  const ran = [...said.matchAll(/\[=\] \S+ Test \[(\S+)\]/g)].map(([, name = '']) => name).sort()
+  const skipped = [...said.matchAll(/Skipping (?:test|Scenario) \[(\S+)\](?: \[\d+\/\d+\])? \((.*)\)$/gm)]
+  const byReason = Map.groupBy(skipped, ([, name = '', reason = '']) => reasonOf(name, reason))
+  const leftOut = Object.fromEntries([...byReason].map(([why, all]) => [why, all.map(([, name = '']) => name).sort()]))
+  const report = said.slice(Math.max(said.indexOf('Test Report'), said.length - 6_000, 0))
+  return {
+    problems: [
+      ...(code === 0 ? [] : [`cilium connectivity test ended with ${code}:\n${report}`]),
+      // It also exits with 0 if a filter has left nothing.
+      ...['no-policies', 'client-ingress-knp', 'check-log-errors'].flatMap((name) =>
+        ran.includes(name) ? [] : `the test ${name} did not run`,
+      ),
+    ],
+    figures: { connectivity: { ran, leftOut, excusedLogLines } },
+  }
+}
