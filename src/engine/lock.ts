@@ -86,6 +86,8 @@ export interface HeldLocks {
   lockMissing(targets: readonly Target[], brokenRuns: Iterable<string>): Promise<void>
   /** Asks one node. One that does not answer proves nothing. @throws BlockedError when somebody has broken the lock since */
   mustHold(): Promise<void>
+  /** Removes what earlier processes of this run left at places that this one could not lock. @returns the refusals */
+  releaseLeftovers(): Promise<string[]>
   release(): Promise<void>
 }
 
@@ -201,9 +203,13 @@ class Locks implements HeldLocks {
     }
   }
 
-  async release(): Promise<void> {
+  async releaseLeftovers(): Promise<string[]> {
     await this.#attempts.ended()
-    for (const place of this.#skipped) await releaseLeftover(place, this.#options)
+    return (await Promise.all([...this.#skipped].map((place) => releaseLeftover(place, this.#options)))).flat()
+  }
+
+  async release(): Promise<void> {
+    await this.releaseLeftovers()
     await this.#release(this.#inOrder(this.#taken))
   }
 
@@ -343,13 +349,14 @@ async function atOnce(places: readonly LockPlace[], work: (place: LockPlace) => 
  * A place that did not answer when this run began may answer now, and still hold a lock of an earlier process of the
  * run.
  */
-async function releaseLeftover(place: LockPlace, { owner, mayBeAlive }: LockOptions): Promise<void> {
-  try {
-    const holder = await place.inspect()
-    if (holder?.runId === owner.runId && !mayBeAlive(holder)) await place.release(holder.nonce)
-  } catch {
-    // Still no answer. The next operator sees whose lock it is and how to break it.
-  }
+async function releaseLeftover(place: LockPlace, { owner, mayBeAlive }: LockOptions): Promise<string[]> {
+  // Still no answer: the next operator sees whose lock it is and how to break it.
+  const holder = await place.inspect().catch(() => null)
+  if (holder?.runId !== owner.runId || mayBeAlive(holder)) return []
+  return await place.release(holder.nonce).then(
+    () => [],
+    (error: unknown) => [`${place.name}: ${messageOf(error)}`],
+  )
 }
 
 export const ifGoneForGood = 'If it is gone for good, see docs/recovery.md#a-node-that-does-not-answer'

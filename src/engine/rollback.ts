@@ -145,6 +145,11 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
     context.emit({ kind: 'nodes-down', nodes: [...down].map(([name, { message }]) => ({ name, error: message })) })
   await undoInTurn(atFirst.slice(urgent.length))
   await stopIfLeft(session, course, left(legs), [...down.keys()])
+  const refusals = to === null ? await locks.releaseLeftovers() : []
+  if (refusals.length > 0) {
+    const reason = ['every change is undone, but a lock of this run is left', ...refusals].join('\n')
+    await stopRun(session, reason, context.plan.steps[0]?.stepId ?? '', `When that is repaired: ${course.command}`)
+  }
   await journal.append({ kind: 'rollback-finished', to })
   context.emit({ kind: 'rollback-finished', to })
 }

@@ -8,6 +8,7 @@ import { tolerating } from '../../access/kube/errors.ts'
 import { type KubeFacts, type KubePod, publishedAnnotation } from '../../access/kube/facts.ts'
 import { readPods } from '../../access/kube/read.ts'
 import { podsBehind } from '../../access/kube/services.ts'
+import { FailedError } from '../../base/errors.ts'
 import { readableCommand } from '../../base/quote.ts'
 import { type Operation, type TaskContext, toDo } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -136,6 +137,12 @@ async function untilSettled(world: World, task: TaskContext, restarted?: string)
 
 const titlesOf = (missed: readonly Missed<Service>[]): string[] => missed.map(({ item }) => titleOf(item))
 
+/** A rollback that can go on without a change lists it at its end, and tries again when it is repeated. */
+async function leave(task: TaskContext, key: string, text: string): Promise<void> {
+  if (task.isRollback && task.patienceMs !== undefined) throw new FailedError(text)
+  await task.note(`${toDo}${key}`, text)
+}
+
 /** @param isLastTry no later step takes the marks away */
 async function release(world: World, services: readonly Service[], task: TaskContext, isLastTry: boolean) {
   const missed = await publish(world, services)
@@ -145,18 +152,18 @@ async function release(world: World, services: readonly Service[], task: TaskCon
     const patch = JSON.stringify(publishingPatch(false))
     return readableCommand(['kubectl', '-n', namespace, 'patch', 'service', ...names, '--type', 'merge', '-p', patch])
   })
-  await task.note(
-    `${isLastTry ? toDo : ''}Services not released: ${titlesOf(missed)}`,
-    `publishNotReadyAddresses stays on ${firstFew(titlesOf(missed))}, so clients also reach pods that are not ready (${missed[0].why}). Remove it: ${commands.join('; ')}`,
-  )
+  const key = `Services not released: ${titlesOf(missed)}`
+  const text = `publishNotReadyAddresses stays on ${firstFew(titlesOf(missed))}, so clients also reach pods that are not ready (${missed[0].why}). Remove it: ${commands.join('; ')}`
+  await (isLastTry ? leave(task, key, text) : task.note(key, text))
 }
 
 /** Takes away what interrupted restarts have left. */
 async function releaseAll(world: World, task: TaskContext): Promise<void> {
   const kept = await untilSettled(world, task)
   if (typeof kept !== 'string') return await release(world, kept, task, true)
-  await task.note(
-    `${toDo}Services not read`,
+  await leave(
+    task,
+    'Services not read',
     `a Service may still have publishNotReadyAddresses from a restart (${kept}). When the API is back, migrate status names it`,
   )
 }

@@ -7,6 +7,7 @@ import { isActive, isComing } from '../k3s/unit.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
+import { isServer, withOneServer } from './one-server.ts'
 import { finishRestart, restart, restartAlone } from './stop-start-restart.ts'
 
 const lookAt = async (world: World, target: string): Promise<NodeFacts | undefined> =>
@@ -24,6 +25,37 @@ async function start(world: World, { name, unit }: NodeFacts, task: TaskContext)
   })
 }
 
+async function restartAsBefore(
+  world: World,
+  target: string,
+  { flannel, isOfFlannel }: { flannel: boolean; isOfFlannel: boolean },
+  task: TaskContext,
+): Promise<void> {
+  const node = await lookAt(world, target)
+  const isBack = (now?: NodeFacts) => now !== undefined && isActive(now.unit) && runsFlannel(now) === flannel
+  const canGoOn = task.patienceMs !== undefined
+  // The rollback went on without this node, which has since started with all that the others got back.
+  const isFurtherBack = canGoOn && !flannel && node !== undefined && isActive(node.unit) && runsFlannel(node)
+  if ((isOfFlannel && isBack(node)) || isFurtherBack) return
+  const change = { unit: node?.unit.name ?? 'k3s', mainPid: node?.unit.mainPid ?? 0, flannel }
+  if (node === undefined || isActive(node.unit) || !canGoOn) await restartAlone(world, target, change, task)
+  else {
+    await start(world, node, task)
+    if (node.unit.role === 'agent') return
+  }
+  try {
+    await finishRestart(world, target, change, task)
+  } catch (error) {
+    // What else is wrong with a node that has its flags back is no reason to keep its pods on Cilium.
+    const now = error instanceof HopelessError && canGoOn ? await lookAt(world, target) : undefined
+    if (!isBack(now) || now?.unit.mainPid === change.mainPid) throw error
+    await task.note(
+      `unhealthy ${target}`,
+      `${target} has its former flags, but the rollback ${(error as Error).message}`,
+    )
+  }
+}
+
 /**
  * Its step comes before the flags are changed, so a rollback restarts K3s when the former flags are back.
  * @param isOfFlannel the run has switched flannel off, together with all else that it changed. So a K3s with flannel has none of it
@@ -38,29 +70,9 @@ export const k3sRestartedOnRollback = (isOfFlannel: boolean) =>
     },
     how: 'restart K3s with its former flags, once the datastore is healthy; then wait until the cluster is healthy',
     async run(world, target, { flannel }, task) {
-      const node = await lookAt(world, target)
-      const isBack = (now?: NodeFacts) => now !== undefined && isActive(now.unit) && runsFlannel(now) === flannel
-      const canGoOn = task.patienceMs !== undefined
-      // The rollback went on without this node, which has since started with all that the others got back.
-      const isFurtherBack = canGoOn && !flannel && node !== undefined && isActive(node.unit) && runsFlannel(node)
-      if ((isOfFlannel && isBack(node)) || isFurtherBack) return
-      const change = { unit: node?.unit.name ?? 'k3s', mainPid: node?.unit.mainPid ?? 0, flannel }
-      if (node === undefined || isActive(node.unit) || !canGoOn) await restartAlone(world, target, change, task)
-      else {
-        await start(world, node, task)
-        if (node.unit.role === 'agent') return
-      }
-      try {
-        await finishRestart(world, target, change, task)
-      } catch (error) {
-        // What else is wrong with a node that has its flags back is no reason to keep its pods on Cilium.
-        const now = error instanceof HopelessError && canGoOn ? await lookAt(world, target) : undefined
-        if (!isBack(now) || now?.unit.mainPid === change.mainPid) throw error
-        await task.note(
-          `unhealthy ${target}`,
-          `${target} has its former flags, but the rollback ${(error as Error).message}`,
-        )
-      }
+      const work = () => restartAsBefore(world, target, { flannel, isOfFlannel }, task)
+      const needsServer = isOfFlannel && task.patienceMs !== undefined && !isServer(world, target)
+      await (needsServer ? withOneServer(world, task, work) : work())
     },
   })
 

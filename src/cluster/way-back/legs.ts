@@ -161,7 +161,9 @@ function toFlannel(plan: Plan, steps: readonly PlannedStep[], removesCilium: boo
       // Once flannel carries the pods, these spare nothing. By the labels, another machine knows where the move stands.
       !(hasSwitched && (isGentle(step) || isNamed(['admission-ends'])(step))),
   )
-  const again = later.filter((step) => isAmong(besideRelease)(step) || isNamed(afterSwitch)(step))
+  const again = later.filter(
+    (step) => isAmong([...besideRelease, 'kube.services-kept'])(step) || isNamed(afterSwitch)(step),
+  )
   const values = later.filter((step) => isAmong(ofRelease)(step) || isNamed(ofTrialValues)(step))
   const withCosts = (leg: Leg): Leg =>
     leg.ifStuck === 'holds-node' || leg.stepId === 'commit-way-back' ? { ...leg, costs: nodesLeftBehind } : leg

@@ -2,6 +2,7 @@
 import { FailedError } from '../../base/errors.ts'
 import { isInTrial, isMigrated } from '../../cluster/cilium/standing.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { isComing } from '../../cluster/k3s/unit.ts'
 import { dnsReached } from '../../cluster/probes/state-checks.ts'
 import { rollbackOnly, type StepTable } from '../../cluster/steps/declare.ts'
 import { onRollback } from '../../cluster/steps/on-rollback.ts'
@@ -25,6 +26,14 @@ async function failures(world: World): Promise<Finding[]> {
   )
 }
 
+/** A rollback from before the commit starts no K3s, and no wait mends the paths to a node that lacks it. */
+async function withoutK3s(world: World): Promise<string[]> {
+  const { nodes } = await world.look(['unit'])
+  return Object.values(nodes).flatMap(({ name, unit }) =>
+    isComing(unit) ? [] : `${unit.name} does not run on ${name}. Read there: journalctl -u ${unit.name}`,
+  )
+}
+
 /** As long as a run's own verify. It ends before the task's limit, so that the error can list all that fails. */
 const patienceMs = minutes(5)
 /** A node that can't try its paths for so long, as with a full disk, leaves the check for later. */
@@ -41,6 +50,8 @@ async function trafficWorks(world: World, task: TaskContext): Promise<void> {
       return []
     })
     readMs = world.clock.nowMs()
+    if (failed.length > 0) unread.push(...(await withoutK3s(world)))
+    if (unread.length > 0) return null
     if (failed.length === 0 || world.clock.nowMs() - beganMs < patienceMs) return failed[0]?.detail ?? null
     throw new HopelessError(['every change is undone, but not all works as before:', ...linesOf(failed)].join('\n'))
   }
