@@ -31,11 +31,17 @@ const lacks = {
   'failed to retrieve Envoy version': inAgent('cilium-envoy --version'),
 }
 
+/**
+ * The operator logs this while K3s restarts. The test has an exception of its own for it, which matches only where Cilium
+ * logs the place in its source (cilium-cli/connectivity/tests/errors.go).
+ */
+const whileApiIsDown = 'Error retrieving lease lock'
+
 async function excusedLines(lab: Lab): Promise<string[]> {
   const tried = Object.entries(lacks).map(async ([line, script]) =>
     (await lab.exec(serverOf(lab), ['sh', '-c', script])).code === 0 ? [] : line,
   )
-  return (await Promise.all(tried)).flat()
+  return [whileApiIsDown, ...(await Promise.all(tried)).flat()]
 }
 
 /** Most of the test's time goes into waiting for packets that a policy drops. Each namespace costs six pods. */
