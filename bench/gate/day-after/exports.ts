@@ -8,7 +8,6 @@ import { waitUntil } from '../../../src/lab/host.ts'
 import type { Lab } from '../../../src/lab/lab.ts'
 import type { Operator } from '../../../test/lab/support/default-k3s/operator.ts'
 import { kubectl } from '../../../test/lab/support/default-k3s/ways.ts'
-import { objectSchema } from '../../../test/lab/support/lab-access.ts'
 import { mustHelm } from '../clients.ts'
 import type { Judged } from '../report.ts'
 import { applyText, ownFile } from './owner.ts'
@@ -18,7 +17,7 @@ type Rendered = Record<string, unknown>
 const objectsIn = (manifest: string): Rendered =>
   Object.fromEntries(
     parseAllDocuments(manifest)
-      .flatMap((document) => objectSchema.nullable().parse(document.toJS()) ?? [])
+      .flatMap((document) => document.toJS() ?? [])
       .map((one) => [[one.kind, one.metadata.namespace, one.metadata.name].join('/'), one]),
   )
 

@@ -11,21 +11,31 @@ import { applyText, exportedText, ownFile, type PackedChart, type Tool } from '.
 
 const repository = { namespace: 'charts', name: 'charts' }
 
-async function serveCharts(lab: Lab, charts: readonly PackedChart[]): Promise<void> {
-  const ports = [{ port: 80, targetPort: 8080 }]
-  await applyAndWait(lab, [namespace('charts'), deployment(repository, web()), service(repository, ports)])
-  const put = (name: string, content: Buffer) =>
-    kubectl(
-      lab,
-      `-n charts exec -i deployment/charts -- sh -c 'base64 -d >${name}' <<'END'\n${content.toString('base64')}\nEND`,
-    )
-  const entries = charts.map(async ({ path, version }) => {
-    const [file, content] = [`cilium-${version}.tgz`, readFileSync(path)]
-    await put(file, content)
+function serveCharts(lab: Lab, charts: readonly PackedChart[]): Promise<void> {
+  const files = charts.map(({ path, version }) => ({
+    version,
+    name: `cilium-${version}.tgz`,
+    content: readFileSync(path),
+  }))
+  const entries = files.map(({ version, name, content }) => {
     const digest = createHash('sha256').update(content).digest('hex')
-    return { apiVersion: 'v2', name: 'cilium', version, digest, urls: [file] }
+    return { apiVersion: 'v2', name: 'cilium', version, digest, urls: [name] }
   })
-  await put('index.yaml', Buffer.from(yamlText({ apiVersion: 'v1', entries: { cilium: await Promise.all(entries) } })))
+  const configMap = {
+    apiVersion: 'v1',
+    kind: 'ConfigMap',
+    metadata: repository,
+    data: { 'index.yaml': yamlText({ apiVersion: 'v1', entries: { cilium: entries } }) },
+    binaryData: Object.fromEntries(files.map(({ name, content }) => [name, content.toString('base64')])),
+  }
+  const mounted = { workingDir: '/charts', volumeMounts: [{ name: 'charts', mountPath: '/charts' }] }
+  const server = deployment(
+    repository,
+    web().map((container) => ({ ...container, ...mounted })),
+  )
+  Object(server.spec?.template).spec.volumes = [{ name: 'charts', configMap: { name: repository.name } }]
+  const ports = [{ port: 80, targetPort: 8080 }]
+  return applyAndWait(lab, [namespace(repository.namespace), configMap, server, service(repository, ports)])
 }
 
 /** @param manifests what `flux install --export` prints */
