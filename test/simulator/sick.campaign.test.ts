@@ -17,7 +17,8 @@ test.each(seeds)('case %d: well nodes start pods, and a rollback brings them bac
 
 test.each([
   ['the API refuses to delete the Lease', 371],
-  ['K3s fails on a node that the run has hardly changed', 382],
+  ['K3s is stopped on a node that the run has hardly changed', 447],
+  ['K3s is stopped on a node that has pulled the images', 654],
   ['the API refuses to take our mark off a Service', 463],
   ["the only server's K3s stops between the restarts of two agents", 519],
 ])('a rollback ends well if %s', async (_what, seed) => {

@@ -71,9 +71,13 @@ export const imagesPresent: Operation<Facts, World, readonly string[], ImagesCha
   undoUses: z.object({ missing: z.array(z.string().regex(/^[^-]/, 'expected the name of an image')) }),
   undo: {
     how: 'remove the images that were pulled',
-    async run(world, target, change) {
+    async run(world, target, change, task) {
       const pulled = async () => {
-        const missing = missingImages(await world.look(['images'], [target]), target, change.missing)
+        const facts = await world.look(['images'], [target])
+        // Only a rollback with patience goes on after a failure, and images are not worth ending another.
+        if (facts.nodes[target]?.images === null && task.patienceMs !== undefined)
+          throw new FailedError('containerd does not answer, so the images stay. Does K3s run there?', { host: target })
+        const missing = missingImages(facts, target, change.missing)
         return change.missing.filter((image) => !missing.includes(image))
       }
       const images = await pulled()
