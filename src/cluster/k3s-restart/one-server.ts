@@ -1,14 +1,17 @@
 /** An agent gets flannel from a server. If the last server stops in a rollback, going on would leave healthy nodes on two networks. */
-import { MigrateError } from '../../base/errors.ts'
+import { FailedError } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import { StoppedError } from '../../engine/operator.ts'
-import { isActive, isComing } from '../k3s/unit.ts'
+import { isActive } from '../k3s/unit.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import { mustWrite } from '../../access/ssh/run.ts'
 import type { World } from '../steps/world.ts'
 
 export const isServer = ({ inventory }: World, node: string): boolean =>
   inventory.nodes.some(({ name, role }) => name === node && role === 'server')
+
+const nothing = (error: unknown): never[] | Promise<never> =>
+  error instanceof FailedError ? [] : Promise.reject(error)
 
 /** @returns whether no server ran K3s. One does by now */
 async function startIfNoneRuns(world: World, task: TaskContext): Promise<boolean> {
@@ -20,13 +23,13 @@ async function startIfNoneRuns(world: World, task: TaskContext): Promise<boolean
     return names.flatMap((name) => nodes[name] ?? [])
   }
   // A server that does not answer may well run.
-  const servers = await look().catch((error: unknown) => (error instanceof MigrateError ? [] : Promise.reject(error)))
-  if (servers.length === 0 || servers.some(({ unit }) => isComing(unit))) return false
+  const servers = await look().catch(nothing)
+  if (servers.length === 0 || servers.some(({ unit }) => isActive(unit))) return false
   const where = names.join(', ')
   await task.note(`started K3s ${where}`, `K3s was not running on ${where}, and was told to start`)
-  // Not `restart`: each task of a wave comes here.
+  // Not `restart`: each task of a wave comes here. A start that is refused shows in the wait.
   for (const { name, unit } of servers)
-    await mustWrite(world.nodes.get(name), ['systemctl', 'start', '--no-block', unit.name], 30_000)
+    await mustWrite(world.nodes.get(name), ['systemctl', 'start', '--no-block', unit.name], 30_000).catch(nothing)
   const problem = async () => ((await look()).some(({ unit }) => isActive(unit)) ? null : 'it has not started')
   await waitFor(world, task, `K3s on ${where}`, problem).catch((error: unknown) => {
     if (!(error instanceof HopelessError)) throw error

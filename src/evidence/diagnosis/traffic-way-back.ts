@@ -50,14 +50,17 @@ async function trafficWorks(world: World, task: TaskContext): Promise<void> {
       return []
     })
     readMs = world.clock.nowMs()
-    if (failed.length > 0) unread.push(...(await withoutK3s(world)))
-    if (unread.length > 0) return null
+    const stopped = failed.length > 0 ? await withoutK3s(world) : []
+    if (stopped.length > 0) {
+      unread.push([...stopped, 'Meanwhile, this fails:', ...failed.map(({ detail }) => `  ${detail}`)].join('\n'))
+      return null
+    }
     if (failed.length === 0 || world.clock.nowMs() - beganMs < patienceMs) return failed[0]?.detail ?? null
     throw new HopelessError(['every change is undone, but not all works as before:', ...linesOf(failed)].join('\n'))
   }
   await waitFor(world, task, 'the traffic that worked before', problem, 3_000)
   if (unread.length > 0)
-    throw new StoppedError(`every change is undone, but the traffic can't be tried: ${unread.join('; ')}`, {
+    throw new StoppedError(`every change is undone, but the traffic can't be checked: ${unread.join('; ')}`, {
       next: 'When that is repaired',
     })
 }
