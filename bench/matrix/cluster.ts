@@ -1,4 +1,5 @@
 /** Where the matrix' pods and nodes are in a lab, and which addresses they have. */
+import semver from 'semver'
 import { z } from 'zod'
 import type { Lab } from '../../src/lab/lab.ts'
 import { ipv6Of, namespaceOf, network } from '../../src/lab/layout.ts'
@@ -84,12 +85,16 @@ async function rolesOf(lab: Lab, pods: readonly Pod[]): Promise<Record<string, s
 async function networkOf(lab: Lab, isIpv6: boolean): Promise<{ cluster: Recording['cluster']; tunnelPort: number }> {
   const path = 'namespaces/kube-system/configmaps?fieldSelector=metadata.name%3Dcilium-config'
   const [config] = await items(lab, path, z.object({ data: z.record(z.string(), z.string()) }))
+  const agent = z.object({ spec: z.object({ containers: z.array(z.object({ image: z.string() })) }) })
+  const [first] = await items(lab, 'namespaces/kube-system/pods?labelSelector=k8s-app%3Dcilium', agent)
+  const version = /:v(\d+\.\d+\.\d+)/.exec(first?.spec.containers[0]?.image ?? '')?.[1]
   const cluster = {
     hasCilium: config !== undefined,
     ciliumServesServices: config?.data['kube-proxy-replacement'] === 'true',
     routesNatively: config?.data['routing-mode'] === 'native',
     encrypts: config?.data['enable-wireguard'] === 'true',
     isIpv6,
+    balancesAtClient: version !== undefined && semver.gte(version, '1.20.0'),
     usesDsr: ['dsr', 'hybrid'].includes(config?.data['bpf-lb-mode'] ?? ''),
   }
   return { cluster, tunnelPort: Number(config?.data['tunnel-port']) }

@@ -253,12 +253,13 @@ const nativeBesideKubeProxy: Known = {
     cell.via === (cell.from === 'pod on another node' ? "server's node" : 'other node'),
 }
 
+const podsAtNodePorts = opens(
+  'pods will reach the NodePorts of other nodes as they reach the Service itself',
+  (cell) =>
+    isFromPod(cell) && cell.to === 'NodePort' && (!cell.policy.endsWith('forbids') || cell.from === 'the pod itself'),
+)
+
 const withDsr: Known[] = [
-  opens(
-    'pods will reach the NodePorts of other nodes as they reach the Service itself',
-    (cell) =>
-      isFromPod(cell) && cell.to === 'NodePort' && (!cell.policy.endsWith('forbids') || cell.from === 'the pod itself'),
-  ),
   closes(
     'UDP from outside that fills the MTU or needs fragments is lost on its way to another node',
     (cell) =>
@@ -271,7 +272,7 @@ const withDsr: Known[] = [
 
 /** Those whose cause the cluster has. On flannel, none. */
 export function knownDifferences(cluster: Recording['cluster']): Known[] {
-  const { hasCilium, ciliumServesServices, routesNatively, usesDsr, encrypts, isIpv6 } = cluster
+  const { hasCilium, ciliumServesServices, routesNatively, usesDsr, balancesAtClient, encrypts, isIpv6 } = cluster
   if (!hasCilium) return []
   return [
     ...always,
@@ -284,6 +285,7 @@ export function knownDifferences(cluster: Recording['cluster']): Known[] {
     ...(encrypts && ciliumServesServices ? [largeThroughServiceLb(isLargeInWireguard)] : []),
     ...(isIpv6 ? overIpv6 : []),
     ...(isIpv6 && ciliumServesServices ? [atIpv6Loopback] : []),
+    ...(usesDsr || (ciliumServesServices && balancesAtClient) ? [podsAtNodePorts] : []),
     ...(usesDsr ? withDsr : []),
   ]
 }

@@ -30,6 +30,8 @@ export const recordingSchema = z.object({
     ciliumServesServices: z.boolean(),
     routesNatively: z.boolean(),
     usesDsr: z.boolean(),
+    /** Cilium 1.20 or later. */
+    balancesAtClient: z.boolean(),
     encrypts: z.boolean(),
     isIpv6: z.boolean(),
   }),

@@ -19,7 +19,7 @@ import { isCeph } from './pod-checks.ts'
 
 const check = about('limits-without-kube-proxy', 'no limitation of Cilium without kube-proxy applies')
 
-type Limit = (facts: Facts, values: Values) => Finding | null
+type Limit = (facts: Facts, values: Values, version: string) => Finding | null
 
 const named = (those: readonly { namespace?: string; name: string }[]): string =>
   firstFew(those.map(({ namespace, name }) => (namespace === undefined ? name : `${namespace}/${name}`)))
@@ -155,13 +155,15 @@ const nodePortsOfOthers: Limit = (facts) => {
   )
 }
 
-/** With DSR, Cilium chooses the pod on the client's node. */
-const podsAtNodePorts: Limit = ({ kube }, values) => {
+/** With DSR, and always since 1.20 (its upgrade notes), Cilium chooses the pod on the client's node. */
+const podsAtNodePorts: Limit = ({ kube }, values, version) => {
   const doors = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort !== null))
-  if (!returnsDirectly(values) || doors.length === 0) return null
-  return check.warns(
-    `with DSR, pods will reach the NodePorts of other nodes as they reach the Service itself, where Local or a policy refuses that today: ${named(doors)}`,
-    'nothing, unless you rely on that refusal. Policies then judge the two pods',
+  const isOnClientsNode = returnsDirectly(values) || semver.gte(semver.coerce(version) ?? '0.0.0', '1.20.0')
+  if (!isOnClientsNode || doors.length === 0) return null
+  const mayRefuse = kube.policies.length > 0 || doors.some(({ localOnly }) => localOnly)
+  return check[mayRefuse ? 'warns' : 'notes'](
+    `pods will reach the NodePorts of other nodes as they reach the Service itself, where Local or a policy refuses that today: ${named(doors)}`,
+    "check that you do not rely on that refusal. Policies must then allow the two pods, not a node's address",
   )
 }
 
@@ -226,7 +228,7 @@ const limits = [
 ]
 
 /** @param values those with which Cilium will serve Services */
-export function limitsWithoutKubeProxy(facts: Facts, values: Values): Finding[] {
-  const found = limits.flatMap((limit) => limit(facts, values) ?? [])
+export function limitsWithoutKubeProxy(facts: Facts, values: Values, version: string): Finding[] {
+  const found = limits.flatMap((limit) => limit(facts, values, version) ?? [])
   return [...nodePortsFit(facts, values), ...orFine(found, check, 'none that the facts show'), ...unseen(values)]
 }

@@ -39,7 +39,7 @@ function valuesFitNodes(facts: Facts, inventory: Inventory): Finding[] {
   return [
     ...found,
     ...devicesFit(facts, values),
-    ...(values.kubeProxyReplacement ? services(facts, values) : []),
+    ...(values.kubeProxyReplacement ? services(facts, values, inventory.cilium.version) : []),
     ...(values.kubeProxyReplacement && takesOver ? serviceLbBypassed(facts, inventory.cilium) : []),
   ]
 }

@@ -41,7 +41,7 @@ export const outsideConnectionsEnd: Outage = {
 export function servedWithoutKubeProxy(facts: Facts, inventory: Inventory, values: Values): Finding[] {
   const withoutProxy = { ...inventory, cilium: { ...inventory.cilium, kubeProxyReplacement: true } }
   return [
-    ...limitsWithoutKubeProxy(facts, values),
+    ...limitsWithoutKubeProxy(facts, values, inventory.cilium.version),
     ...serviceLbBypassed(facts, inventory.cilium),
     ...hostPorts(facts, withoutProxy, ciliumNodePorts(values) ?? undefined),
   ]

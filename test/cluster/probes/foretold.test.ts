@@ -156,3 +156,13 @@ test("the plan names the Services that suffer if clients pass ServiceLB's pod", 
   expect(named(withLocal({ localOnly: false }))).toEqual([])
   expect(named(withLocal({ addresses: ['198.51.100.1'] }))).toEqual([])
 })
+
+test.each([
+  ['1.19.4', {}, false],
+  ['1.19.4', { loadBalancer: { mode: 'dsr' } }, true],
+  ['1.20.0', {}, true],
+])("with Cilium %s and %j, the plan says that pods reach others' NodePorts: %s", (version, values, isSaid) => {
+  const ports = [{ protocol: 'TCP', port: 80, nodePort: 30080 }]
+  const found = limitsWithoutKubeProxy(withLocal({ ports }), { kubeProxyReplacement: true, ...values }, version)
+  expect(found.some(({ detail }) => detail.startsWith('pods will reach the NodePorts of other nodes'))).toBe(isSaid)
+})
