@@ -76,13 +76,25 @@ export async function recordings(lab: Lab, { home }: Operator, stop: string): Pr
 const isChanceOfFlannel = ({ cluster }: Recording, { cell }: Difference): boolean =>
   cluster.isIpv6 && !cluster.hasCilium && cell.size !== 'small' && !isFromPod(cell)
 
+/**
+ * The pod with that policy has started on Cilium, and keeps its /32 after a rollback. portmap masquerades only the clients in a pod's
+ * own subnet (docs/after-the-move.md#moved-pods).
+ */
+const isOfOwnSubnet = ({ cluster }: Recording, { cell, before, after }: Difference): boolean =>
+  !cluster.hasCilium &&
+  cell.from === 'pod on the same node' &&
+  cell.to === 'host port' &&
+  cell.policy === 'ingress allows' &&
+  after.fate === before.fate &&
+  after.source === 'the client'
+
 /** @param plan what `migrate plan` printed. It must have named every cell that differs from flannel's */
 export function asOnFlannel(flannel: readonly Recording[], now: readonly Recording[], plan: string): Judged {
   const compared = flannel.flatMap((before, at) => {
     const after = now[at]
     if (after === undefined) return []
     const { named, unnamed } = compare(before, after, plan)
-    const judged = { named, unnamed: unnamed.filter((one) => !isChanceOfFlannel(after, one)) }
+    const judged = { named, unnamed: unnamed.filter((one) => !isChanceOfFlannel(after, one) && !isOfOwnSubnet(after, one)) }
     return { judged, differing: [...named.values()].flat().length + unnamed.length }
   })
   return {
