@@ -94,7 +94,10 @@ export function asOnFlannel(flannel: readonly Recording[], now: readonly Recordi
     const after = now[at]
     if (after === undefined) return []
     const { named, unnamed } = compare(before, after, plan)
-    const judged = { named, unnamed: unnamed.filter((one) => !isChanceOfFlannel(after, one) && !isOfOwnSubnet(after, one)) }
+    const judged = {
+      named,
+      unnamed: unnamed.filter((one) => !isChanceOfFlannel(after, one) && !isOfOwnSubnet(after, one)),
+    }
     return { judged, differing: [...named.values()].flat().length + unnamed.length }
   })
   return {

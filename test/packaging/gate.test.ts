@@ -45,7 +45,7 @@ test('the day after proves no stage, and has a table of its own', () => {
     headline([result()]),
   ])
   expect(figureTables([day])).toMatch(/^\*\*The day after.*1\.19\.4/)
-  expect(figureTables([day])).toContain('| without kube-proxy, to 1.20.0 | 0123abcd | 0.04 |  |  |  | 15 |')
+  expect(figureTables([day])).toContain('| without kube-proxy, to 1.20.0 by helm | 0123abcd | 0.04 |  |  |  | 15 |')
   expect(figureTables([{ ...day, parts: [...parts, { ...parts[0], problems: ['a gap'] }] }])).toContain('**failed**')
 })
 

@@ -3,11 +3,11 @@ import { MigrateError } from '../../base/errors.ts'
 import type { TaskContext, Waves } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
+import { isServer, withOneServer } from '../k3s/one-server.ts'
 import { isActive, isComing } from '../k3s/unit.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
-import { isServer, withOneServer } from './one-server.ts'
 import { finishRestart, restart, restartAlone } from './stop-start-restart.ts'
 
 const lookAt = async (world: World, target: string): Promise<NodeFacts | undefined> =>

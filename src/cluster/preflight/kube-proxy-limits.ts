@@ -156,11 +156,15 @@ const nodePortsOfOthers: Limit = (facts) => {
 }
 
 /** With DSR, and always since 1.20 (its upgrade notes), Cilium chooses the pod on the client's node. */
-const podsAtNodePorts: Limit = ({ kube }, values, version) => {
+const podsAtNodePorts: Limit = (facts, values, version) => {
+  const { kube } = facts
   const doors = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort !== null))
   const isOnClientsNode = returnsDirectly(values) || semver.gte(semver.coerce(version) ?? '0.0.0', '1.20.0')
   if (!isOnClientsNode || doors.length === 0) return null
-  const mayRefuse = kube.policies.length > 0 || doors.some(({ localOnly }) => localOnly)
+  const mayRefuse =
+    doors.some(({ localOnly }) => localOnly) ||
+    guardedDoors(facts).length > 0 ||
+    kube.policies.some(({ spec }) => spec.policyTypes?.includes('Egress'))
   return check[mayRefuse ? 'warns' : 'notes'](
     `pods will reach the NodePorts of other nodes as they reach the Service itself, where Local or a policy refuses that today: ${named(doors)}`,
     "check that you do not rely on that refusal. Policies must then allow the two pods, not a node's address",

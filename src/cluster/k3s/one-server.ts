@@ -1,11 +1,12 @@
 /** An agent gets flannel from a server. If the last server stops in a rollback, going on would leave healthy nodes on two networks. */
+
+import { mustWrite } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import { StoppedError } from '../../engine/operator.ts'
-import { isActive } from '../k3s/unit.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
-import { mustWrite } from '../../access/ssh/run.ts'
 import type { World } from '../steps/world.ts'
+import { isActive } from './unit.ts'
 
 export const isServer = ({ inventory }: World, node: string): boolean =>
   inventory.nodes.some(({ name, role }) => name === node && role === 'server')
