@@ -15,7 +15,7 @@ function reasonOf(name: string, said: string): string {
   return beyondLab['needs Envoy'].test(name) ? 'needs Envoy' : 'needs an address outside the cluster'
 }
 
-/** @param excusedLogLines those that the check of the agents' logs was told to ignore */
+/** @param excusedLogLines the lines that `check-log-errors` ignores */
 export function judgeConnectivity({ code, said }: { code: number; said: string }, excusedLogLines: string[]): Judged {
   const ran = [...said.matchAll(/\[=\] \S+ Test \[(\S+)\]/g)].map(([, name = '']) => name).sort()
   const skipped = [...said.matchAll(/Skipping (?:test|Scenario) \[(\S+)\](?: \[\d+\/\d+\])? \((.*)\)$/gm)]

@@ -15,7 +15,7 @@ const nothing = (error: unknown): never[] | Promise<never> =>
   error instanceof FailedError ? [] : Promise.reject(error)
 
 /** @returns whether no server ran K3s. One does by now */
-async function startIfNoneRuns(world: World, task: TaskContext): Promise<boolean> {
+export async function startIfNoneRuns(world: World, task: TaskContext): Promise<boolean> {
   const names = world.inventory.nodes.flatMap(({ name, role }) =>
     role === 'server' && !task.down?.includes(name) ? name : [],
   )
@@ -27,7 +27,7 @@ async function startIfNoneRuns(world: World, task: TaskContext): Promise<boolean
   const servers = await look().catch(nothing)
   if (servers.length === 0 || servers.some(({ unit }) => isActive(unit))) return false
   const where = names.join(', ')
-  await task.note(`started K3s ${where}`, `K3s was not running on ${where}, and was told to start`)
+  await task.note(`started K3s ${where}`, `no server runs K3s: starting it on ${where}`)
   // Not `restart`: each task of a wave comes here. A start that is refused shows in the wait.
   for (const { name, unit } of servers)
     await mustWrite(world.nodes.get(name), ['systemctl', 'start', '--no-block', unit.name], 30_000).catch(nothing)
@@ -42,11 +42,10 @@ async function startIfNoneRuns(world: World, task: TaskContext): Promise<boolean
 }
 
 /**
- * Does the work while a server runs, and once more if the last one stopped in it.
+ * If the work fails while no server runs K3s, starts one and tries again.
  * @throws StoppedError if none starts
  */
 export async function withOneServer(world: World, task: TaskContext, work: () => Promise<void>): Promise<void> {
-  await startIfNoneRuns(world, task)
   await work().catch(async (error: unknown) => {
     if (!(error instanceof HopelessError && (await startIfNoneRuns(world, task)))) throw error
     await work()
