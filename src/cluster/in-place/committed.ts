@@ -3,7 +3,7 @@ import type { Operation } from '../../engine/model.ts'
 import { forwardJump } from '../cleanup/owners.ts'
 import { ownedBy } from '../cleanup/purge.ts'
 import type { Facts } from '../facts/facts.ts'
-import { isServer, withOneServer } from '../k3s/one-server.ts'
+import { withOneServer } from '../k3s/one-server.ts'
 import { isActive, isComing } from '../k3s/unit.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
@@ -51,16 +51,15 @@ export const committed: Operation<Facts, World, undefined, { hadKubeRouter: bool
   undo: {
     how: "wait for flannel and kube-router, and tell flannel's IPAM the address of every pod",
     // The next undo switches to flannel, and its policies must hold by then.
-    run(world, target, { hadKubeRouter }, task) {
-      const work = () =>
+    run: (world, target, { hadKubeRouter }, task) =>
+      withOneServer(world, target, task, () =>
         waitFor(world, task, `flannel and kube-router on ${target}`, async () => {
           const facts = await world.look(['unit', 'iptables'], [target])
           if (hadKubeRouter && !hasKubeRouter(facts, target))
             return noK3s(facts, target) ?? 'kube-router has not written its rules yet'
           await tell(world, target, 'uncommit', {}, timeoutMs)
           return null
-        })
-      return isServer(world, target) ? withOneServer(world, task, work) : work()
-    },
+        }),
+      ),
   },
 }

@@ -3,7 +3,7 @@ import { MigrateError } from '../../base/errors.ts'
 import type { TaskContext, Waves } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
-import { isServer, startIfNoneRuns, withOneServer } from '../k3s/one-server.ts'
+import { awaitOneServer, isServer, withOneServer } from '../k3s/one-server.ts'
 import { isActive, isComing } from '../k3s/unit.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
@@ -72,8 +72,8 @@ export const k3sRestartedOnRollback = (isOfFlannel: boolean) =>
     async run(world, target, { flannel }, task) {
       const work = () => restartAsBefore(world, target, { flannel, isOfFlannel }, task)
       const needsServer = isOfFlannel && task.patienceMs !== undefined && !isServer(world, target)
-      if (needsServer) await startIfNoneRuns(world, task)
-      await (needsServer ? withOneServer(world, task, work) : work())
+      if (needsServer) await awaitOneServer(world, target, task)
+      await (needsServer ? withOneServer(world, target, task, work) : work())
     },
   })
 

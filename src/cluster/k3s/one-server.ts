@@ -1,53 +1,71 @@
-/** An agent gets flannel from a server. If the last server stops in a rollback, going on would leave healthy nodes on two networks. */
+/** An agent gets flannel from a server. If a rollback loses the last server, going on would leave healthy nodes on two networks. */
 
 import { mustWrite } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import { StoppedError } from '../../engine/operator.ts'
+import type { NodeFacts } from '../facts/facts.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { isActive } from './unit.ts'
 
-export const isServer = ({ inventory }: World, node: string): boolean =>
-  inventory.nodes.some(({ name, role }) => name === node && role === 'server')
+const serversOf = ({ inventory }: World): string[] =>
+  inventory.nodes.flatMap(({ name, role }) => (role === 'server' ? name : []))
+
+export const isServer = (world: World, node: string): boolean => serversOf(world).includes(node)
 
 const nothing = (error: unknown): never[] | Promise<never> =>
   error instanceof FailedError ? [] : Promise.reject(error)
 
-/** @returns whether no server ran K3s. One does by now */
-export async function startIfNoneRuns(world: World, task: TaskContext): Promise<boolean> {
-  const names = world.inventory.nodes.flatMap(({ name, role }) =>
-    role === 'server' && !task.down?.includes(name) ? name : [],
-  )
-  const look = async () => {
-    const { nodes } = await world.look(['unit'], names)
-    return names.flatMap((name) => nodes[name] ?? [])
-  }
-  // A server that does not answer may well run.
-  const servers = await look().catch(nothing)
-  if (servers.length === 0 || servers.some(({ unit }) => isActive(unit))) return false
-  const where = names.join(', ')
-  await task.note(`started K3s ${where}`, `no server runs K3s: starting it on ${where}`)
-  // Not `restart`: each task of a wave comes here. A start that is refused shows in the wait.
-  for (const { name, unit } of servers)
+async function thoseThatAnswer(world: World, names: readonly string[]): Promise<NodeFacts[]> {
+  const ask = (name: string) => world.look(['unit'], [name]).then(({ nodes }) => nodes[name] ?? [], nothing)
+  return (await Promise.all(names.map(ask))).flat()
+}
+
+/**
+ * If no server is seen to run K3s, starts it on those that answer, and waits for one.
+ * @returns whether it has waited
+ * @throws StoppedError if none comes
+ */
+export async function awaitOneServer(world: World, target: string, task: TaskContext): Promise<boolean> {
+  const healthy = serversOf(world).filter((name) => !task.down?.includes(name))
+  const names = healthy.length > 0 ? healthy : serversOf(world)
+  let servers = await thoseThatAnswer(world, names)
+  const oneRuns = () => servers.some(({ unit }) => isActive(unit))
+  // A server that is down is left behind like any node, unless an agent still needs it.
+  if (oneRuns() || (servers.length === 0 && isServer(world, target))) return false
+  for (const { name, unit } of servers) {
+    await task.note(`started K3s ${name}`, `no server runs K3s: starting it on ${name}`)
+    // Not `restart`: each task of a wave comes here. A start that is refused shows in the wait.
     await mustWrite(world.nodes.get(name), ['systemctl', 'start', '--no-block', unit.name], 30_000).catch(nothing)
-  const problem = async () => ((await look()).some(({ unit }) => isActive(unit)) ? null : 'it has not started')
-  await waitFor(world, task, `K3s on ${where}`, problem).catch((error: unknown) => {
+  }
+  const where = names.join(', ')
+  await waitFor(world, task, `K3s on ${where}`, async () => {
+    servers = await thoseThatAnswer(world, names)
+    if (servers.length === 0) return 'no answer over SSH'
+    return oneRuns() ? null : 'it has not started'
+  }).catch((error: unknown) => {
     if (!(error instanceof HopelessError)) throw error
-    throw new StoppedError(`K3s has not started on ${where}, and no node can go back to flannel without a server`, {
-      next: `Read there: journalctl -u ${servers[0]?.unit.name}. When it runs`,
-    })
+    const [why, next] = servers[0]
+      ? [`K3s has not started on ${where}`, `Read there: journalctl -u ${servers[0].unit.name}. When it runs`]
+      : [`there is no answer from ${where}`, 'When a server is back']
+    throw new StoppedError(`${why}, and ${target} can't go back to flannel until a server runs K3s`, { next })
   })
   return true
 }
 
 /**
- * If the work fails while no server runs K3s, starts one and tries again.
- * @throws StoppedError if none starts
+ * If the work fails while no server runs K3s, waits for one and tries again.
+ * @throws StoppedError if none comes
  */
-export async function withOneServer(world: World, task: TaskContext, work: () => Promise<void>): Promise<void> {
+export async function withOneServer(
+  world: World,
+  target: string,
+  task: TaskContext,
+  work: () => Promise<void>,
+): Promise<void> {
   await work().catch(async (error: unknown) => {
-    if (!(error instanceof HopelessError && (await startIfNoneRuns(world, task)))) throw error
+    if (!(error instanceof HopelessError && (await awaitOneServer(world, target, task)))) throw error
     await work()
   })
 }
