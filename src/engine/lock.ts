@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { BlockedError, FailedError, messageOf } from '../base/errors.ts'
 import { faultPoint } from './fault-point.ts'
+import { Attempts, forAMoment } from './lock-attempts.ts'
 import type { Clock, Target } from './model.ts'
 
 /** Who holds a lock. It is written into the lock, so that others can see it. Nothing in it is secret. */
@@ -122,7 +123,7 @@ class Locks implements HeldLocks {
   /** Nodes that did not answer in a hurry, although the run needs them. */
   readonly #down = new Map<LockPlace, FailedError>()
   readonly #brokenRuns = new Set<string>()
-  readonly #attempts = new Attempts()
+  readonly #attempts = new Attempts<LockPlace>()
 
   constructor(options: LockOptions) {
     this.#options = options
@@ -302,42 +303,6 @@ const isNode = ({ target }: LockPlace): boolean => target !== undefined
 /** A wrong host key, a password that nobody gives and a bug are no reasons to go on without a node. */
 const isNoAnswer = (error: unknown): error is FailedError =>
   error instanceof FailedError && (error.cause === undefined || error.cause instanceof FailedError)
-
-/** How long a place is waited for in a hurry. A login over a slow line takes one or two seconds. */
-const momentMs = 2_500
-
-async function forAMoment(clock: Clock, work: Promise<void>): Promise<void> {
-  const over = new AbortController()
-  await Promise.race([work, clock.sleep(momentMs, over.signal)]).finally(() => over.abort())
-}
-
-/** Attempts to lock that go on while nobody waits for them. None of these promises rejects. */
-class Attempts {
-  readonly #open = new Map<LockPlace, Promise<void>>()
-  readonly #errors: unknown[] = []
-
-  add(place: LockPlace, attempt: Promise<void>): Promise<void> {
-    const ended = attempt.catch((error) => void this.#errors.push(error)).finally(() => this.#open.delete(place))
-    this.#open.set(place, ended)
-    return ended
-  }
-
-  open(): LockPlace[] {
-    return [...this.#open.keys()]
-  }
-
-  async until(isEnough: () => boolean): Promise<void> {
-    while (this.#open.size > 0 && !isEnough()) await Promise.race(this.#open.values())
-  }
-
-  ended(): Promise<void> {
-    return this.until(() => false)
-  }
-
-  throwIfFailed(): void {
-    if (this.#errors.length > 0) throw this.#errors[0]
-  }
-}
 
 /** Waits for all places, so that none is locked after an error. Throws the error of the first one. */
 async function atOnce(places: readonly LockPlace[], work: (place: LockPlace) => Promise<void>): Promise<void> {

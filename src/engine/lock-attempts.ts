@@ -1,0 +1,38 @@
+/** Locking in a hurry: a slow place does not hold up a rollback. */
+import type { Clock } from './model.ts'
+
+/** How long a place is waited for in a hurry. A login over a slow line takes one or two seconds. */
+const momentMs = 2_500
+
+export async function forAMoment(clock: Clock, work: Promise<void>): Promise<void> {
+  const over = new AbortController()
+  await Promise.race([work, clock.sleep(momentMs, over.signal)]).finally(() => over.abort())
+}
+
+/** Attempts to lock that go on while nobody waits for them. None of these promises rejects. */
+export class Attempts<Place> {
+  readonly #open = new Map<Place, Promise<void>>()
+  readonly #errors: unknown[] = []
+
+  add(place: Place, attempt: Promise<void>): Promise<void> {
+    const ended = attempt.catch((error) => void this.#errors.push(error)).finally(() => this.#open.delete(place))
+    this.#open.set(place, ended)
+    return ended
+  }
+
+  open(): Place[] {
+    return [...this.#open.keys()]
+  }
+
+  async until(isEnough: () => boolean): Promise<void> {
+    while (this.#open.size > 0 && !isEnough()) await Promise.race(this.#open.values())
+  }
+
+  ended(): Promise<void> {
+    return this.until(() => false)
+  }
+
+  throwIfFailed(): void {
+    if (this.#errors.length > 0) throw this.#errors[0]
+  }
+}
