@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { figureTables, proofsOf, triedTable } from '../../packaging/reference/gate.ts'
 import { headline } from '../../packaging/reference/headline.ts'
-import { isOfSeries, testedReleases } from '../../src/cluster/cilium/tested.ts'
+import { testedRelease } from '../../src/cluster/cilium/tested.ts'
 import { someFacts } from '../support/some-facts.ts'
 
 function result(failed?: string, backend = 'vxlan') {
@@ -50,9 +50,10 @@ test('the day after proves no stage, and has a table of its own', () => {
 })
 
 test('a proof holds for its network and its series of Cilium', () => {
-  const releases = (backend: string) => testedReleases('move', someFacts(), proofsOf([result(undefined, backend)]))
-  expect([releases('vxlan'), releases('host-gw')]).toEqual([['1.19.4'], []])
-  expect(['1.19.10', '1.20.0', '1.1.9'].map((one) => isOfSeries(one, '1.19.4'))).toEqual([true, false, false])
+  const tested = (version: string, backend = 'vxlan') =>
+    testedRelease('move', version, someFacts(), proofsOf([result(undefined, backend)]))
+  expect([tested('1.19.4'), tested('1.19.10')]).toEqual(['1.19.4', '1.19.4'])
+  expect([tested('1.19.4', 'host-gw'), tested('1.20.0'), tested('1.1.9')]).toEqual([undefined, undefined, undefined])
 })
 
 test('the manual shows a failure', () => {

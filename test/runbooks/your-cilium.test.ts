@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import { testedReleases } from '../../src/cluster/cilium/tested.ts'
+import { testedRelease } from '../../src/cluster/cilium/tested.ts'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { virtualAddressKept } from '../../src/cluster/k3s/virtual-address.ts'
 import { entrancesOf } from '../../src/cluster/probes/entrances.ts'
@@ -165,7 +165,7 @@ test('a stage is tested only by the gate. One warning names all usual stages tha
   const values = { ...usual, ...inPackets, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } }
   const later = (version: string) => stagesOf(wanting(values, someFacts(), { version })).slice(1)
   for (const { id, isTested } of later('1.19.4'))
-    expect(isTested, id).toBe(testedReleases(id, someFacts()).some((one) => one.startsWith('1.19.')))
+    expect(isTested, id).toBe(testedRelease(id, '1.19.4', someFacts()) !== undefined)
   expect(later('1.18.14').filter(({ isTested }) => isTested)).toEqual([])
   const { findings } = planned(wanting(values, someFacts(), { version: '1.18.14' }))
   expect(findings.flatMap(({ id, detail }) => (id === 'stages-proved' ? detail : []))).toEqual([

@@ -12,18 +12,20 @@ export interface Proof {
   stages: readonly string[]
 }
 
-/** The releases of Cilium with which the stage has passed on a network like this cluster's. */
-export const testedReleases = (
+const isOfSeries = (version: string, other: string): boolean =>
+  semver.satisfies(semver.coerce(version) ?? '', `${semver.major(other)}.${semver.minor(other)}.x`)
+
+/** The release of this version's series with which the stage has passed on a network like this cluster's. */
+export const testedRelease = (
   stage: string,
+  version: string,
   facts: Pick<Facts, 'nodes' | 'kube'>,
   proofs: readonly Proof[] = gateProofs,
-): string[] =>
-  proofs
-    .filter(({ network, stages }) => stages.includes(stage) && String(network) === String(unusualNetwork(facts)))
-    .map(({ cilium }) => cilium)
-
-export const isOfSeries = (version: string, other: string): boolean =>
-  semver.satisfies(semver.coerce(version) ?? '', `${semver.major(other)}.${semver.minor(other)}.x`)
+): string | undefined =>
+  proofs.find(
+    ({ cilium, network, stages }) =>
+      isOfSeries(version, cilium) && stages.includes(stage) && String(network) === String(unusualNetwork(facts)),
+  )?.cilium
 
 /** `Cilium 1.20.5, host-gw and dual-stack` */
 export const setUpOf = (version: string, facts: Pick<Facts, 'nodes' | 'kube'>): string =>

@@ -4,7 +4,7 @@ import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { rehearseFirst } from '../cilium/releases.ts'
-import { setUpOf, testedReleases } from '../cilium/tested.ts'
+import { setUpOf, testedRelease } from '../cilium/tested.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backendOf, unusualNetwork } from '../flannel/network.ts'
@@ -22,8 +22,9 @@ const orRestart = (facts: Facts): string =>
 /** Never a refusal: the step `release-tried` tries on the cluster what a list of releases could only claim. */
 export function releaseProved({ cilium: { version } }: Inventory, facts: Facts): Finding {
   const here = about('handover-release', 'the move in place is tested with this Cilium')
-  return testedReleases('move', facts).includes(version)
-    ? here.fine(version)
+  const tested = testedRelease('move', version, facts)
+  return tested !== undefined
+    ? here.fine(tested === version ? version : `${tested} was tested, which counts for ${version}`)
     : here.untried(
         `the move is not tested with ${setUpOf(version, facts)}. Before the switch, the run tries what it needs of this release, and stops if that fails. If only its connection table differs, the run goes on, and a switch may reset open connections`,
         rehearseFirst,

@@ -1,7 +1,7 @@
 /** The stages from the cluster as it is to the person's values. Pure. */
 
 import { isMigrated } from '../cilium/standing.ts'
-import { isOfSeries, testedReleases } from '../cilium/tested.ts'
+import { testedRelease } from '../cilium/tested.ts'
 import { releaseOf } from '../release/release-change.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { isNative, valuesAtEnd, valuesAtStart } from '../values/ends.ts'
@@ -85,7 +85,7 @@ function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
     // Only a values file describes all of Cilium. A line in the inventory asks for no change of K3s or MetalLB beside it.
     if (context.inventory.cilium.wanted === undefined && differences(now(), planned.values).length === 0) continue
     const { canShare, ...own } = planned
-    const isTested = own.isTested && testedReleases(id, context.facts).some((one) => isOfSeries(version, one))
+    const isTested = own.isTested && testedRelease(id, version, context.facts) !== undefined
     const lacksGate = own.isTested && !isTested
     const stage = { id, ...own, before: now(), isTested, ...(lacksGate && { lacksGate }) }
     const last = withOwnRestart(stages).at(-1)

@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'vitest'
 import { pod, podFacts } from '../../../src/access/kube/objects.ts'
-import { testedReleases } from '../../../src/cluster/cilium/tested.ts'
 import { nodesFit, podsAdoptable, releaseProved, settingsFit } from '../../../src/cluster/in-place/checks.ts'
 import { keepInventory, trialFacts } from '../../support/kept-facts.ts'
 import { someFacts } from '../../support/some-facts.ts'
@@ -8,9 +7,9 @@ import { someFacts } from '../../support/some-facts.ts'
 const inventoryWith = (cilium: object) => ({ ...keepInventory, cilium: { ...keepInventory.cilium, ...cilium } })
 
 test.each([
-  ['1.19.4', testedReleases('move', someFacts()).includes('1.19.4') ? 'fine' : 'warns'],
-  ['1.19.0', 'warns'],
-  ['1.19.11', 'warns'],
+  ['1.19.4', 'fine'],
+  ['1.19.0', 'fine'],
+  ['1.19.11', 'fine'],
   ['1.18.6', 'warns'],
   ['1.20.0', 'warns'],
   ['1.23.1', 'warns'],
