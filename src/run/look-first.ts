@@ -161,8 +161,12 @@ async function rollbackFindings(
   if (now.kube.reachable) return found
   const unread = `the Kubernetes API does not answer, so it is not known whether somebody has changed Cilium: ${now.kube.error}`
   const stopped = Object.values(now.nodes).filter(({ unit }) => unit.role === 'server' && !isActive(unit))
-  const starts = stopped.map(({ name, unit }) => `on ${name}: systemctl start ${unit.name}`)
-  const fix = starts.length > 0 ? starts.join('; ') : 'repair that first: docs/recovery.md'
+  const starts = stopped.map(
+    ({ name, unit }) => `on ${name}: systemctl start ${unit.name}, and if it fails: journalctl -u ${unit.name}`,
+  )
+  const off = inventory.nodes.filter(({ name, role }) => role === 'server' && down?.includes(name))
+  const fix =
+    [...off.map(({ name }) => `bring back ${name}`), ...starts].join('; ') || 'repair that first: docs/recovery.md'
   // A run that has not ended may be why: then its rollback brings the API back.
   return [...found, state.finished === null ? looked.unsure(unread) : looked.unknown(unread, fix)]
 }

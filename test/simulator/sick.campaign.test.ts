@@ -73,3 +73,17 @@ test.each([
   await story.play('heal')
   expect(await story.play('rollback')).toMatchObject({ code: exitCodes.done })
 })
+
+test.each([
+  ['one server', ['down:s1'], 'rollback', 'bring back s1'],
+  [
+    'three servers',
+    [],
+    'rollback, down:s2 at task.beforeUndo:commit-agents-back, down:s3 at task.beforeUndo:commit-agents-back',
+    'bring back s2, s3',
+  ],
+])('a rollback that lacks the API on %s names the servers that are down', async (cluster, before, command, advice) => {
+  const story = new Story(await siteOf({ cluster, from: 'finished', events: [] }))
+  for (const event of before) await story.play(event)
+  expect((await story.play(command)).error).toContain(advice)
+})

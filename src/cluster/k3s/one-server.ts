@@ -22,6 +22,20 @@ async function thoseThatAnswer(world: World, names: readonly string[]): Promise<
   return (await Promise.all(names.map(ask))).flat()
 }
 
+function noServer(world: World, target: string, stopped: readonly NodeFacts[]): StoppedError {
+  const names = stopped.map(({ name }) => name)
+  const missing = serversOf(world).filter((name) => !names.includes(name))
+  const quorum =
+    missing.length >= names.length ? `etcd needs most of the servers: bring back ${missing.join(', ')}` : null
+  const [why, next] = stopped[0]
+    ? [
+        `K3s has not started on ${names.join(', ')}`,
+        `${quorum ?? `Read there: journalctl -u ${stopped[0].unit.name}`}. When K3s runs`,
+      ]
+    : [`there is no answer from ${missing.join(', ')}`, 'When a server is back']
+  return new StoppedError(`${why}, and ${target} can't go back to flannel until a server runs K3s`, { next })
+}
+
 /**
  * If no server is seen to run K3s, starts it on those that answer, and waits for one.
  * @returns whether it has waited
@@ -39,17 +53,13 @@ export async function awaitOneServer(world: World, target: string, task: TaskCon
     // Not `restart`: each task of a wave comes here. A start that is refused shows in the wait.
     await mustWrite(world.nodes.get(name), ['systemctl', 'start', '--no-block', unit.name], 30_000).catch(nothing)
   }
-  const where = names.join(', ')
-  await waitFor(world, task, `K3s on ${where}`, async () => {
+  await waitFor(world, task, `K3s on ${names.join(', ')}`, async () => {
     servers = await thoseThatAnswer(world, names)
     if (servers.length === 0) return 'no answer over SSH'
     return oneRuns() ? null : 'it has not started'
   }).catch((error: unknown) => {
     if (!(error instanceof HopelessError)) throw error
-    const [why, next] = servers[0]
-      ? [`K3s has not started on ${where}`, `Read there: journalctl -u ${servers[0].unit.name}. When it runs`]
-      : [`there is no answer from ${where}`, 'When a server is back']
-    throw new StoppedError(`${why}, and ${target} can't go back to flannel until a server runs K3s`, { next })
+    throw noServer(world, target, servers)
   })
   return true
 }

@@ -65,7 +65,7 @@ const takingOff = ['adopt', 'cilium-on-the-lifeboat', 'cilium-on-the-rest', 'can
 const names = (nodes: readonly Target[]): string => firstFew([...nodes])
 
 const nodesLeftBehind = (nodes: readonly Target[]): string =>
-  `${names(nodes)} can't go back to flannel now. Once the others have, its pods reach no other node, and new ones may not start there. An agent follows by itself when its K3s starts again; a server, or a node that was only cut off, when you repeat the rollback`
+  `${names(nodes)} can't go back to flannel now. Once the others have, its pods reach no other node, and new ones may not start there. It follows by itself when its K3s starts again; but a server that was down, or a node that was only cut off, when you repeat the rollback`
 
 const stagesLeft = (): string =>
   "Cilium can't be given its former values. Without them, open connections from outside the cluster end, and Services may be down for some seconds at the switch"
