@@ -11,7 +11,7 @@ test.each([
   ['1.19.0', 'fine'],
   ['1.19.11', 'fine'],
   ['1.18.6', 'warns'],
-  ['1.20.0', 'warns'],
+  ['1.20.5', 'fine'],
   ['1.23.1', 'warns'],
 ])('Cilium %s: %s', (version, level) => {
   expect(releaseProved(inventoryWith({ version }), someFacts()).level).toBe(level)
