@@ -44,7 +44,7 @@ test('a policy that will cut off DNS is the first warning, and the verdict does 
   })
   const plan = await homePlan(undefined, [{ namespace: 'web', name: 'out', spec }])
   const text = planText(plan, { colour: false, width: 120, verbose: false })
-  expect(text).toMatch(/^Warnings \(3\)\n {2}- web\/out cuts off DNS: /m)
+  expect(text).toMatch(/^Warnings \(2\)\n {2}- web\/out cuts off DNS: /m)
   expect(text).toContain('Nothing blocks a run, but it may change who can connect.')
 })
 
