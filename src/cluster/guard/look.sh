@@ -5,7 +5,11 @@
 # receipt. MS is when it fired, in ms since 1970; `no` means that it was cut short.
 
 cd "$1" 2>/dev/null && [ -e armed ] || { echo none; exit 0; }
-case $(readlink decided) in
+# The decision is read last, and once: a guard that fires meanwhile writes a receipt too, and its units end.
+if [ -s receipt ]; then state=spared
+elif systemctl is-active --quiet "$2.timer" || systemctl is-active --quiet "$2.service"; then state=armed
+else state=gone; fi
+case $(readlink decided || echo "$state") in
   fired)
     if [ ! -e ended ] && systemctl is-active --quiet "$2.service"; then echo restoring; exit 0; fi
     whole=no
@@ -15,8 +19,6 @@ case $(readlink decided) in
     head -c 100000 receipt 2>/dev/null
     : ;;
   disarmed) echo none ;;
-  *)
-    if [ -L decided ] || [ -s receipt ]; then echo spared; head -c 1000 receipt 2>/dev/null || :
-    elif systemctl is-active --quiet "$2.timer" || systemctl is-active --quiet "$2.service"; then echo armed
-    else echo gone; fi ;;
+  spared) echo spared; head -c 1000 receipt 2>/dev/null || : ;;
+  *) echo "$state" ;;
 esac

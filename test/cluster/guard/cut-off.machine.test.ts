@@ -157,6 +157,16 @@ test.concurrent.each([
   expect(said.split('10.42.0.0/16').length - 1).toBe(count)
 })
 
+test.concurrent('a guard that fires in the middle of a look is not taken for one that has spared its node', async () => {
+  const firesAfterReadlink = `cat > /mnt/bin/readlink <<'END'
+#!/bin/sh
+/usr/bin/readlink "$@" || sh ./fire "$PWD" > /dev/null
+END
+chmod +x /mnt/bin/readlink`
+  const said = await onNode(`arm; ${firesAfterReadlink}; look; look`, undefined, { always: true })
+  expect(said).toMatch(/^armed\narmed\nfired \d+ yes\n/)
+})
+
 test.concurrent('a guard that watches is replaced by the next one, and leaves nothing when it is disarmed', async () => {
   const left = 'find /mnt/units /var/lib/cni-migrate /etc/systemd/system -mindepth 1 ! -name "*.wants"'
   expect(await onNode(`arm; arm; due; arm; look; due; disarm; look; ${left}`)).toBe(
