@@ -4,6 +4,9 @@ import { FailedError } from '../../base/errors.ts'
 import { yamlText } from '../../base/yaml-text.ts'
 import type { KubeApi, KubeObject } from './api.ts'
 
+/** The kind of object with which K3s asks for a release. */
+export const helmChart = { apiVersion: 'helm.cattle.io/v1', kind: 'HelmChart' }
+
 const secret = z.object({
   metadata: z.object({ labels: z.object({ version: z.coerce.number().int() }) }),
   data: z.object({ release: z.base64() }),

@@ -5,7 +5,7 @@ import type { KindRef, KubeApi } from './api.ts'
 import { ciliumPolicy, ciliumRulesOf } from './cilium-policy.ts'
 import { KubeError, KubeUnreachableError } from './errors.ts'
 import { type KubeFacts, type KubePod, suspendedAnnotation, suspendedByTest } from './facts.ts'
-import { readHelmRelease } from './helm-release.ts'
+import { helmChart, readHelmRelease } from './helm-release.ts'
 import * as objects from './objects.ts'
 
 /** The API versions of Flux's kinds, newest first. Each version that the API serves has the same objects. */
@@ -95,7 +95,7 @@ const suspension = ({ metadata, spec }: z.infer<typeof objects.suspendable>) => 
  * a release from it.
  */
 export async function readChart(api: KubeApi): Promise<KubeFacts['cilium']['chart']> {
-  const object = await getOf(api, { apiVersion: 'helm.cattle.io/v1', kind: 'HelmChart' }, 'cilium', objects.helmChart)
+  const object = await getOf(api, helmChart, 'cilium', objects.helmChart)
   if (object !== null) {
     const { version, valuesContent } = object.spec
     return { by: 'helm-chart-object', version: version ?? null, values: valuesContent ?? '' }

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { KubeApi } from '../../access/kube/api.ts'
-import { readHelmRelease } from '../../access/kube/helm-release.ts'
+import { helmChart, readHelmRelease } from '../../access/kube/helm-release.ts'
 import { parseYaml, rewritten, yamlText } from '../../base/yaml-text.ts'
 import { declaredBy } from '../cilium/installation.ts'
 import { parsedYaml, valuesWithoutSecrets } from '../facts/secrets.ts'
@@ -24,7 +24,7 @@ interface Installed extends Release {
 export async function readInstalled(kube: KubeApi): Promise<Installed | null> {
   const [record, object] = await Promise.all([
     readHelmRelease(kube, metadata.namespace, metadata.name),
-    kube.get({ apiVersion: 'helm.cattle.io/v1', kind: 'HelmChart' }, metadata.name, metadata.namespace),
+    kube.get(helmChart, metadata.name, metadata.namespace),
   ])
   if (record === null) return null
   if (object === null) return { ...record, chartObject: null }

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import type { KindRef, KubeApi } from '../../access/kube/api.ts'
-import { refuseReinstall } from './failure-policy.ts'
+import { helmChart } from '../../access/kube/helm-release.ts'
+import { failurePolicy, refuseReinstall } from './failure-policy.ts'
 
 /*
  * forceConflicts would do too, but K3s 1.34.9 lacks it (helm-controller#343). After a failure the controller tries
@@ -39,6 +40,8 @@ export async function retryAfterFailure(kube: KubeApi): Promise<void> {
   const failed = records.filter(({ metadata }) => metadata.labels?.status === 'failed')
   if (failed.length === 0) return
   await refuseReinstall(kube)
+  // The owner may have written the object, and its default is `reinstall`.
+  await kube.patch(helmChart, 'cilium', namespace, { spec: { failurePolicy } })
   for (const { metadata } of failed) await kube.delete(secret, metadata.name, namespace)
   await kube.delete(job, 'helm-install-cilium', namespace)
 }

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { tolerating } from '../../access/kube/errors.ts'
+import { helmChart } from '../../access/kube/helm-release.ts'
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import { run } from '../../base/program.ts'
 import { readableCommand } from '../../base/quote.ts'
@@ -113,7 +114,6 @@ export function installerOf(world: World, by: InstalledBy): ChartInstaller {
 const name = 'cilium'
 const namespace = 'kube-system'
 const secret = { apiVersion: 'v1', kind: 'Secret' }
-const helmChart = { apiVersion: 'helm.cattle.io/v1', kind: 'HelmChart' }
 const job = { apiVersion: 'batch/v1', kind: 'Job' }
 const jobStatus = z.object({ succeeded: z.number().nullish() }).nullish()
 

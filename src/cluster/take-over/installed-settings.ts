@@ -2,7 +2,7 @@
 import semver from 'semver'
 import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
-import { readHelmRelease } from '../../access/kube/helm-release.ts'
+import { helmChart, readHelmRelease } from '../../access/kube/helm-release.ts'
 import { InputError } from '../../base/errors.ts'
 import { isMembers } from '../../base/files/yaml-value.ts'
 import { withPodCidr } from '../../inventory/move.ts'
@@ -51,7 +51,7 @@ export interface InstalledChart {
 }
 
 export async function readInstalledChart(kube: KubeApi, { kube: { cilium } }: Facts): Promise<InstalledChart> {
-  const object = await kube.get({ apiVersion: 'helm.cattle.io/v1', kind: 'HelmChart' }, 'cilium', 'kube-system')
+  const object = await kube.get(helmChart, 'cilium', 'kube-system')
   const { repo, chartContent } = chartObject.safeParse(object).data?.spec ?? {}
   const version = cilium.chart?.version ?? (await readHelmRelease(kube, 'kube-system', 'cilium'))?.version
   return { version: version ?? undefined, repo, packed: chartContent ? Buffer.from(chartContent, 'base64') : undefined }

@@ -29,10 +29,12 @@ test.each([[['helm']], [['kubectl-create']], [[]]])('a ConfigMap of %j stays as 
   expect(done).toEqual([])
 })
 
-test('after a failed upgrade, its record and its Job go, so that K3s tries again', async () => {
+const keepsCilium = ['cilium', { spec: { failurePolicy: 'abort' } }]
+
+test('after a failed upgrade, its record and its Job go, so that K3s tries again, under our failure policy', async () => {
   const { kube, done } = cluster([], ['superseded', 'deployed', 'failed'])
   await retryAfterFailure(kube)
-  expect(done).toEqual(['Secret v3', 'Job helm-install-cilium'])
+  expect(done).toEqual([keepsCilium, 'Secret v3', 'Job helm-install-cilium'])
 })
 
 test.each([[['deployed']], [['pending-install']], [[]]])('releases %j are left alone', async (releases) => {
@@ -44,7 +46,7 @@ test.each([[['deployed']], [['pending-install']], [[]]])('releases %j are left a
 test('so it does after a failed first installation', async () => {
   const { kube, done } = cluster([], ['failed'])
   await retryAfterFailure(kube)
-  expect(done).toEqual(['Secret v1', 'Job helm-install-cilium'])
+  expect(done).toEqual([keepsCilium, 'Secret v1', 'Job helm-install-cilium'])
 })
 
 test('no Job is started that would uninstall Cilium if it failed again', async () => {
