@@ -103,9 +103,11 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
   const { newestFlows } = await import('../evidence/baseline/flows.ts')
   const isJudged = stepsOf(choice, read).some(({ id }) => id === 'flows-kept')
   const flows = isJudged ? await newestFlows(inventory, { ...cluster, clock: systemClock }, read.kube) : undefined
-  const isTried = stepsOf(fitting(choice, read, inventory), read).some(({ id }) => id === 'writes-allowed')
+  const stepIds = stepsOf(fitting(choice, read, inventory), read).map(({ id }) => id)
+  const isTried = stepIds.includes('writes-allowed')
   const writes = isTried ? (await cluster.reader.read(['writes'], [], read)).writes : undefined
-  const repository = isTried ? await askRepository(cluster.nodes, read, inventory.cilium) : undefined
+  const changesRelease = isTried || stepIds.includes('release-fits')
+  const repository = changesRelease ? await askRepository(cluster.nodes, read, inventory.cilium) : undefined
   const facts = { ...read, ...(flows && { flows }), ...(writes && { writes }), ...(repository && { repository }) }
   const steps = askedWhenPlanning(choice, facts)
   if (steps.length === 0) return facts
