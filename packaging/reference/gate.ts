@@ -112,7 +112,7 @@ const connectivitySentences = (result: Result): string[] =>
     const others = Object.values(leftOut)
       .flat()
       .filter((name) => !name.includes('/'))
-    return `On ${clusterOf(result)}, with Cilium ${result.builds.cilium}, \`cilium connectivity test\` ran ${outOf(ran.length, ran.length + others.length)} tests, and Cilium's tools ${hasPassed(part) ? 'passed' : '**failed**'} the cluster.`
+    return `On ${clusterOf(result)}, with Cilium ${result.builds.cilium}, \`cilium connectivity test\` ran ${outOf(ran.length, ran.length + others.length)} tests. ${hasPassed(part) ? 'All passed, and so did `cilium status`' : 'They or `cilium status` **failed**'}.`
   })
 
 /** One table for all runs. */
@@ -130,7 +130,7 @@ function figuresOf(results: readonly Result[]): string {
       ? [`At closed ports, ${knocks} knocks got through that the inventory had not accepted.`]
       : []
   return [
-    `The table combines [${counted(results.length, 'run')}](../bench/gate/results) of up to ${minutes} minutes, on ${machinesOf(results)}. Counts are sums. Times are the longest of any run, except the control path: that is from the run with the longest gap.\n`,
+    `The table combines [${counted(results.length, 'run')}](../bench/gate/results) of up to ${minutes} minutes, on ${machinesOf(results)}, with ${allReleases(results)}. Counts are sums. Times are the longest of any run, except the control path: that is from the run with the longest gap.\n`,
     table([...probeHead, 'new pod open, s', 'unannounced differences'], rows),
     `${[...closedPorts, ...wireSentences(results), ...results.flatMap(connectivitySentences)].join(' ')}\n`,
   ].join('\n')

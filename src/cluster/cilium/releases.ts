@@ -64,6 +64,12 @@ function distanceOf({ kubernetes: [first, last] }: Series, kubernetes: string | 
   return minor === undefined ? 0 : Math.max(first - minor, minor - last, 0)
 }
 
+/** Whether Cilium tests this release with this Kubernetes. */
+export function testsKubernetes(version: string, kubernetes: string | null): boolean {
+  const known = seriesOf(version)
+  return known !== undefined && distanceOf(known, kubernetes) === 0
+}
+
 /** Nearly all values replace kube-proxy sooner or later, and `migrate` changes no version. So it must run with those too. */
 function releaseFor(one: Series, { kernels, lacksBtf, hasIpv6 }: ClusterVersions): string | undefined {
   const release = (lacksBtf && one.withoutBtf) || one.newest

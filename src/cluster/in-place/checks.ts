@@ -10,6 +10,7 @@ import type { Facts } from '../facts/facts.ts'
 import { backendOf, unusualNetwork } from '../flannel/network.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { encryptionOverrides, likeFlannel } from '../values/like-flannel.ts'
+import { isOn } from '../values/paths.ts'
 import { layoutOf } from './layout.ts'
 import { needsBeyondLimit, networkedPods } from './network-needs.ts'
 
@@ -20,15 +21,20 @@ const orRestart = (facts: Facts): string =>
     : ''
 
 /** Never a refusal: the step `release-tried` tries on the cluster what a list of releases could only claim. */
-export function releaseProved({ cilium: { version } }: Inventory, facts: Facts): Finding {
+export function releaseProved({ cilium: { version, values } }: Inventory, facts: Facts): Finding {
   const here = about('handover-release', 'the move in place is tested with this Cilium')
   const tested = testedRelease('move', version, facts)
-  return tested !== undefined
-    ? here.fine(tested === version ? version : `${tested} was tested, which counts for ${version}`)
-    : here.untried(
-        `the move is not tested with ${setUpOf(version, facts)}. Before the switch, the run tries what it needs of this release, and stops if that fails. If only its connection table differs, the run goes on, and a switch may reset open connections`,
-        rehearseFirst,
-      )
+  if (tested === undefined)
+    return here.untried(
+      `the move is not tested with ${setUpOf(version, facts)}. Before the switch, the run tries what it needs of this release, and stops if that fails. If only its connection table differs, the run goes on, and a switch may reset open connections`,
+      rehearseFirst,
+    )
+  if (isOn(values, 'envoy.enabled'))
+    return here.untried(
+      'the move is not tested with Envoy, which cilium.values switches on',
+      'write envoy.enabled in cilium.valuesFile instead: then Envoy comes after the move, in a stage of its own',
+    )
+  return here.fine(tested === version ? version : `${tested} was tested, which counts for ${version}`)
 }
 
 /** Values that `trialValues` sets, and values that change how Cilium attaches to a pod. */

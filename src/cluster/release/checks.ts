@@ -2,7 +2,7 @@ import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isInstalledByRun } from '../cilium/health.ts'
-import { bestRelease, testedKubernetes, versionsOf } from '../cilium/releases.ts'
+import { bestRelease, testedKubernetes, testsKubernetes, versionsOf } from '../cilium/releases.ts'
 import { chartVersionOf } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about, readAgain } from '../steps/finding.ts'
@@ -174,10 +174,10 @@ export function kubernetesTested(facts: Facts, cilium: CiliumSettings): Finding[
     return [here.unsure('migrate does not know which Kubernetes versions Cilium tests this release with', tryIt)]
   const [first, last] = tested
   const range = `1.${first} to 1.${last}`
-  if (kubernetes.minor >= first && kubernetes.minor <= last) return [here.fine(range)]
+  if (testsKubernetes(version, kube.version)) return [here.fine(range)]
   const best = bestRelease(versionsOf(facts))
-  const [from, to] = testedKubernetes(best) ?? tested
-  const fits = kubernetes.minor >= from && kubernetes.minor <= to
-  const other = fits ? `set cilium.version in the inventory to ${best}, or ${tryIt}` : tryIt
+  const other = testsKubernetes(best, kube.version)
+    ? `set cilium.version in the inventory to ${best}, or ${tryIt}`
+    : tryIt
   return [here.warns(`Cilium tests this release with Kubernetes ${range}, and the cluster runs ${kube.version}`, other)]
 }

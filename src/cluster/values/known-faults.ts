@@ -2,7 +2,7 @@
 import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
-import { bestRelease, type ClusterVersions, versionsOf } from '../cilium/releases.ts'
+import { bestRelease, type ClusterVersions, testsKubernetes, versionsOf } from '../cilium/releases.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { firstFew, orFine } from '../steps/finding.ts'
@@ -27,7 +27,7 @@ interface Fault {
   what: string
   source: string
   /** Where no release is known to lack it. */
-  fix?: string
+  fix?(facts: Facts): string
   judge(facts: Facts, release: Release): Verdict
 }
 
@@ -78,7 +78,8 @@ const skipsPolicyOnce: Fault = {
   releases: '1.20.x',
   what: "may skip a pod's ingress policies for one packet, after that pod has connected to itself through a Service",
   source: 'cilium#48521',
-  fix: 'use Cilium 1.19, or go on: a move in place checks for this fault before the switch',
+  fix: ({ kube }) =>
+    `${testsKubernetes('1.19.0', kube.version) ? 'use Cilium 1.19, or go on' : 'go on if you can accept that'}: before the switch, a move in place looks for this fault, and warns if it is there`,
   judge: ({ kube }) =>
     kube.policies.length === 0
       ? { level: 'fine', here: 'The cluster has no NetworkPolicy' }
@@ -105,10 +106,10 @@ export function knownFaults(facts: Facts, cilium: CiliumSettings): Finding[] {
     `set cilium.version in the inventory to ${releaseToTake(versionsOf(facts))}${'path' in cilium.chart ? ', and cilium.chart to its file' : ''}`
   const found = faults
     .filter((fault) => has(version, fault))
-    .map(({ what, source, judge, fix = otherRelease() }) => {
+    .map(({ what, source, judge, fix = otherRelease }) => {
       const { level, here } = judge(facts, release)
       const detail = `Cilium ${version} ${what} (${source}). ${here}`
-      return level === 'fine' ? noKnownBug.fine(detail) : noKnownBug[level](detail, fix)
+      return level === 'fine' ? noKnownBug.fine(detail) : noKnownBug[level](detail, fix(facts))
     })
   return orFine([...nodesSpared(facts, release), ...found], noKnownBug, `none is known of ${version}`)
 }

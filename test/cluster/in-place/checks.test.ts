@@ -17,6 +17,14 @@ test.each([
   expect(releaseProved(inventoryWith({ version }), someFacts()).level).toBe(level)
 })
 
+test("the gate's pass does not count for a move that installs Envoy", () => {
+  const inventory = inventoryWith({ version: '1.20.5', values: { envoy: { enabled: true } } })
+  expect(releaseProved(inventory, someFacts())).toMatchObject({
+    level: 'warns',
+    detail: expect.stringContaining('Envoy'),
+  })
+})
+
 test.each([
   [{ kubeProxyReplacement: true }, 'cilium.kubeProxyReplacement'],
   [{ auditPolicies: true }, 'cilium.auditPolicies'],

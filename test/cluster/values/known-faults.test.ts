@@ -145,3 +145,13 @@ test('a kernel without BTF gets the newest release that runs on it', () => {
   expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: ['6.12.0'], lacksBtf: true })).toBe('1.19.7')
   expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: [], lacksBtf: true, hasIpv6: true })).toBe('1.18.12')
 })
+
+test.each([
+  ['v1.35.2+k3s1', true],
+  ['v1.36.3+k3s1', false],
+])('on %s, the advice for a fault of 1.20 names 1.19 only if Cilium tests that pair', (version, isNamed) => {
+  const facts = someFacts()
+  const spec = policySpecSchema.parse({ podSelector: {} })
+  Object.assign(facts.kube, { version, policies: [{ namespace: 'web', name: 'db', spec }] })
+  expect(notFine(facts, { version: '1.20.5' }).map(({ fix }) => fix.includes('Cilium 1.19'))).toEqual([isNamed])
+})
