@@ -47,10 +47,13 @@ test('a disarmed guard leaves nothing on the node', async () => {
   await guards.disarm('s1', run)
 })
 
-test("its timer has the guard's time, and systemd may delay it by a second at most", async () => {
-  await arm(hourMs)
+test.each([
+  ["is early by the 10 s of the guard's look", false, '59min 50s'],
+  ['is on time for a guard that fires without a look', true, '1h'],
+])('its timer %s, and systemd may delay it by a second at most', async (_what, always, time) => {
+  await guards.arm('s1', run, { ...withAgent, always }, hourMs)
   const timer = await onNode(lab, 's1', 'systemctl show -p TimersMonotonic -p AccuracyUSec cni-migrate-r1-guard.timer')
-  expect(timer).toContain('OnActiveUSec=1h ')
+  expect(timer).toContain(`OnActiveUSec=${time} ;`)
   expect(timer).toMatch(/^AccuracyUSec=(1s|\d+[mu]s)$/m)
   await guards.disarm('s1', run)
 })
