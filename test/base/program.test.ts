@@ -22,7 +22,11 @@ test('a program gets its arguments, input and variables, and its outputs come ba
 test('the exit code is what a shell would give', async () => {
   expect(await run(['sh', '-c', 'echo no >&2; exit 3'])).toEqual({ code: 3, stdout: '', stderr: 'no\n' })
   expect((await run(['sh', '-c', 'kill -9 $$'])).code).toBe(137)
-  expect(await run(['no-such-program'])).toMatchObject({ code: 127, stderr: expect.stringContaining('not found') })
+  // With a folder in PATH that this user can't read, a shell gives 126.
+  expect(await run(['no-such-program'], { env: { PATH: '/usr/bin:/bin' } })).toMatchObject({
+    code: 127,
+    stderr: expect.stringContaining('not found'),
+  })
   expect((await run(['sleep', '60'], { signal: AbortSignal.timeout(50) })).code).toBe(143)
 })
 
