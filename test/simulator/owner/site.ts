@@ -42,6 +42,8 @@ export class Site {
   /** Cilium's values before the owner first changed them. */
   valuesLeft: object | undefined
   mistake: Mistake = {}
+  /** What the last command threw, also if it only stopped as asked. */
+  thrown: unknown
 
   constructor(simulation: Simulation, inventory: Inventory) {
     this.simulation = simulation
@@ -67,12 +69,14 @@ export class Site {
     const [verb, word] = line.split(' ')
     const flags = Object.fromEntries([...line.matchAll(/--(\S+) (\S+)/g)].map(([, key, value]) => [key, value]))
     const { runbook, until, ...options } = flags
+    this.thrown = undefined
     try {
       if (verb === 'run') await this.#run(word === 'plan.json' ? this.saved : await this.plan(runbook, options), until)
       else if (verb === 'verify') await this.#verify()
       else await this.#goOn(verb, until, flags.to)
       return { code: exitCodes.done, error: null }
     } catch (error) {
+      this.thrown = error
       if (error instanceof StoppedError && error.message.endsWith('as asked'))
         return { code: error.exitCode, error: null }
       if (error instanceof MigrateError)

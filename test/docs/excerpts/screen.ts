@@ -1,0 +1,105 @@
+/**
+ * What a person sees of a command on a simulated cluster. The product's own functions make every text. This file calls them in the
+ * order of src/cli/, whose commands need real files and SSH. Every question is answered with yes.
+ */
+import { failureOf, failureText } from '../../../src/cli/failure.ts'
+import { stepNamed } from '../../../src/cluster/stages/step-named.ts'
+import { readJournal } from '../../../src/engine/journal.ts'
+import { toRollBack } from '../../../src/engine/next-commands.ts'
+import { rollbackSteps } from '../../../src/engine/rollback.ts'
+import { foldState } from '../../../src/engine/state.ts'
+import { verification, verifiedFamilies } from '../../../src/evidence/diagnosis/verification.ts'
+import { compareEvidence } from '../../../src/report/evidence-counts.ts'
+import { preflightText } from '../../../src/report/findings-text.ts'
+import { leftOpenText } from '../../../src/report/left-open.ts'
+import { planText } from '../../../src/report/plan-text.ts'
+import { plainRenderer } from '../../../src/report/renderer.ts'
+import { rollbackText } from '../../../src/report/rollback-text.ts'
+import { runEndText } from '../../../src/report/run-end.ts'
+import { statusText } from '../../../src/report/status-text.ts'
+import { verifyText } from '../../../src/report/verify-text.ts'
+import { readerOf } from '../../simulator/operator/context.ts'
+import { journalBytes } from '../../simulator/operator/disk.ts'
+import type { Site } from '../../simulator/owner/site.ts'
+import type { Story } from '../../simulator/sick/story.ts'
+
+/** Fits a page, also inside a numbered list. */
+const width = 100
+const terminal = { colour: false, width, verbose: false }
+const never = () => Promise.reject(new Error('a screen only reads the journal'))
+
+export interface Screen {
+  text: string
+  /** Absent for a command that only reads. */
+  exitCode?: number | 'killed'
+}
+
+/** The newest first. */
+const runsOf = (site: Site) =>
+  Promise.all(
+    site.runs.map(async ({ of: { runId, plan }, disk }) => {
+      const read = async () => journalBytes(disk)
+      const journal = await readJournal({ name: 'journal', read, append: never, cut: never })
+      return { runId, dir: '', plan, journal, state: foldState(journal) }
+    }),
+  )
+
+async function rollbackPreview(site: Site, to: string | null): Promise<string> {
+  const run = toRollBack(await runsOf(site))
+  if (run === undefined) return ''
+  const kept = to === null ? null : stepNamed(run.plan.steps, to)
+  return rollbackText({ ...run, steps: rollbackSteps(run.plan, run.state, kept), to, kept }, terminal)
+}
+
+/** `run`, `resume` and `rollback`. Their lines lack the time of day, which would change with each edit of the simulator. */
+async function driven(story: Story, line: string): Promise<Screen> {
+  const { site } = story
+  const option = (name: string) => new RegExp(`--${name} ([\\w-]+)`).exec(line)?.[1]
+  let text = line.startsWith('rollback') ? await rollbackPreview(site, option('to') ?? null) : ''
+  const write = (part: string) => {
+    text += part.replace(/^\d\d:\d\d:\d\d {2}/, '')
+  }
+  const { handle } = plainRenderer(write, () => site.state.nowMs, option('until'))
+  story.alter = (context) => ({ ...context, emit: handle })
+  const { code } = await story.play(line)
+  if (code === 'killed') return { text, exitCode: code }
+  const [run] = await runsOf(site)
+  if (site.thrown === undefined) text += runEndText({ ...run, attempts: [], pairs: [], beforehand: [] }, width)
+  if (run !== undefined) text += leftOpenText(run.plan, run.state, width)
+  if (site.thrown !== undefined) text += failureText(failureOf(site.thrown))
+  return { text, exitCode: code }
+}
+
+/** Without a baseline, so it compares with what the run recorded. */
+async function verified({ simulation, inventory, runs: [{ of, disk }] }: Site): Promise<string> {
+  const before = JSON.parse(disk.files['records/before.json'].text)
+  const now = await simulation.drive(() =>
+    simulation.process('alice', (one) => readerOf(one, inventory).read(verifiedFamilies, 'all', null, { before })),
+  )
+  const result = {
+    against: { runId: of.runId, recordedAt: before.readAt },
+    findings: verification(inventory, before, now, { ifOpened: 'blocks' }),
+    evidence: compareEvidence(before, now),
+  }
+  const lacking = { watched: null, compared: null, left: [], flows: null }
+  return verifyText({ kind: 'verify', ...result, ...lacking }, terminal).join('\n')
+}
+
+/** @param line what follows `migrate` */
+export async function screenOf(story: Story, line: string): Promise<Screen> {
+  const { site } = story
+  switch (line) {
+    case 'preflight':
+      return { text: preflightText((await site.plan()).plan.findings, terminal).join('\n') }
+    case 'plan -o plan.json':
+      site.saved = await site.plan()
+      return { text: planText(site.saved.plan, terminal) }
+    case 'status':
+      return { text: statusText(site.inventory.cluster.name, await runsOf(site), null, width) }
+    case 'verify':
+      return { text: await verified(site) }
+    default:
+      if (!/^(run|resume|rollback)\b/.test(line)) throw new Error(`the simulator can't show: migrate ${line}`)
+      return await driven(story, line)
+  }
+}
