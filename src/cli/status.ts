@@ -21,7 +21,7 @@ export async function status({ follow }: { follow?: true }, command: Command): P
   const options = commonOptions(command)
   const { json, terminal } = options
   if (follow && json)
-    throw new InputError('--follow prints text, not JSON', { next: 'Without --json: migrate status --follow' })
+    throw new InputError('--follow prints text, not JSON', { next: 'Leave out --json: migrate status --follow' })
   const inventory = inventoryOfRuns(options, false)
   const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
   if (follow) await followNewest(store)
@@ -34,7 +34,10 @@ export async function status({ follow }: { follow?: true }, command: Command): P
   const isBroken =
     lock?.mayBeAlive === false && runs.some(({ runId, state }) => runId === lock.owner.runId && brokeOff(state))
   const now = isBroken ? await leftNow(inventory) : null
-  if (now?.unread.length) printNote(`not known what the run has left: could not read ${firstFew(now.unread)}`)
+  if (now?.unread.length)
+    printNote(
+      `could not read ${firstFew(now.unread)}, so the list of what the interrupted run has left behind may be incomplete`,
+    )
   if (json)
     process.stdout.write(printedJson({ ...statusOf(name, runs, lock?.owner ?? null), ...(flows && { flows }), ...now }))
   else
@@ -53,7 +56,7 @@ async function leftOpen(store: RunStore, width: number): Promise<string> {
   if (run === null) return ''
   const text = await (await store.openRun(run.runId)).plan().then(
     ({ plan }) => leftOpenText(plan, run.state, width),
-    (error: unknown) => `Whether the cluster can stay like this is not known: ${visible(messageOf(error))}\n`,
+    (error: unknown) => `migrate cannot tell whether the cluster is safe in this state: ${visible(messageOf(error))}\n`,
   )
   return text && `\n${text}`
 }
@@ -64,7 +67,9 @@ async function followNewest(store: RunStore): Promise<void> {
   if (newest === undefined) throw new InputError('there is no run to follow', { next: 'To start one: migrate run' })
   const run = await store.openRun(newest.runId)
   const { plan } = await run.plan()
-  process.stderr.write(`Run ${newest.runId}. To stop following it: Ctrl-C. The run goes on\n`)
+  process.stderr.write(
+    `Showing the progress of run ${newest.runId}. Ctrl-C ends this display, and does not stop the run\n`,
+  )
   let told = 0
   for await (const entries of growing(store, run)) {
     const lines = entries

@@ -23,10 +23,12 @@ export async function confirmTakeOver<Flags extends DriveFlags>(
   const holder = isOwn ? null : move.holder
   if (flags.yes || (holder === null && forward === undefined)) return flags
   const answer = await promptAsk(new AbortController().signal).select(
-    holder === null ? 'Go on?' : 'Take the move over? Make sure that nobody else works on it',
+    holder === null
+      ? 'Continue with these steps?'
+      : 'Take over the move on this machine? First make sure that nobody else is working on it',
     [
       { value: 'stop', name: 'No, leave everything as it is' },
-      { value: 'go', name: holder === null ? 'Yes' : 'Yes, break that lock' },
+      { value: 'go', name: holder === null ? 'Yes' : 'Yes, break the lock of the other run' },
     ],
   )
   if (answer !== 'go') throw new StoppedError('nothing was changed', { next: 'To see what you can do: migrate status' })

@@ -27,7 +27,7 @@ async function stay(job: Job, forMs: number, { json, terminal }: CommonOptions):
   const onLook = (judged: JudgedFlows | null, remainingMs: number): void => {
     const states = JSON.stringify([judged?.flows.map((flow) => flow.state), Math.ceil(remainingMs / 600_000)])
     if (judged !== null && states !== said) {
-      const line = `In the trial for ${duration(remainingMs)} more. ${flowCounts(judged)}`
+      const line = `The trial lasts ${duration(remainingMs)} more. ${flowCounts(judged)}`
       process.stdout.write(
         json ? printedJson({ kind: 'trial', remainingMs, flows: judged }) : `${visible(line.trim())}\n`,
       )
@@ -68,7 +68,7 @@ export async function driveThroughTrial(
     `switched back to flannel, because ${broken.because}:\n${linesOf(broken.findings).join('\n')}`,
     exitCodes.worse,
     {
-      next: 'To switch again: migrate resume. To remove Cilium: migrate rollback',
+      next: 'To switch to Cilium again: migrate resume. To remove Cilium: migrate rollback',
     },
   )
 }

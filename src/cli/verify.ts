@@ -113,9 +113,9 @@ export async function verifyAfterWatching(
     return await withPolicyMapsConfirmed(verification(inventory, before.facts, now, options), reader, now)
   } catch (error) {
     if (!(error instanceof FailedError)) throw error
-    const notTested = about('state-tested', 'the cluster works at the end of the watch').unknown(
+    const notTested = about('state-tested', 'the cluster works at the end of the measurement').unknown(
       `not tested: ${error.message}`,
-      'when it answers, run migrate verify again',
+      'when the nodes and the API answer again, run migrate verify again',
     )
     return [...verification(inventory, before.facts, known, options), notTested]
   }

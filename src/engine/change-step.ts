@@ -120,7 +120,7 @@ async function readFacts<Facts, World>(
   } catch (error) {
     if (!(error instanceof MigrateError)) throw error
     throw new FailedError(
-      `${step.title}: facts could not be read before the change: ${messageOf(error)}`,
+      `${step.title}: the change was not made, because the current state could not be read: ${messageOf(error)}`,
       { ...error.context, step: step.id, nextCommand: nextCommandText(session.state()) },
       error,
     )
@@ -164,7 +164,7 @@ async function findJob<Facts, World>(
   throw new BlockedError(`${planned.title}: ${target} has changed since the plan was made: ${shorten(moved)}`, {
     host: target,
     step: step.id,
-    next: 'Undo that change',
+    next: 'Undo what has changed since the plan was made',
     nextCommand: nextCommandText(session.state()),
   })
 }

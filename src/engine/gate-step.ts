@@ -93,7 +93,7 @@ async function read<Facts, World>(
     if (!(error instanceof MigrateError) || ends) throw error
     const { host } = error.context
     const target = host === undefined ? {} : { target: host }
-    return { id: 'facts-read', title: 'the facts can be read', level: 'unknown', detail: messageOf(error), ...target }
+    return { id: 'facts-read', title: 'the cluster can be read', level: 'unknown', detail: messageOf(error), ...target }
   }
 }
 
@@ -164,7 +164,7 @@ function blocked<Facts, World>(
       : ['migrate resume first runs these steps again:', ...reopened.map((title) => `  ${title}`)]
   return new BlockedError([`the check "${planned.title}" failed`, ...linesOf(findings), ...again].join('\n'), {
     step: planned.stepId,
-    next: 'Fix what is listed',
+    next: 'Fix the problems above',
     nextCommand: nextCommandText(state()),
   })
 }

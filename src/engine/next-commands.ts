@@ -2,7 +2,7 @@ import { checkpointName } from './checkpoint-name.ts'
 import { hasNoChanges, isUntouched, notUndone, type RunState } from './state.ts'
 
 /**
- * The commands with which a run can go on. Errors and `status` name only these: a rollback that would be refused is not
+ * The commands with which a run can continue. Errors and `status` name only these: a rollback that would be refused is not
  * among them.
  */
 export function nextCommands(state: RunState): string[] {
@@ -16,14 +16,14 @@ export function nextCommandText(state: RunState): string {
 }
 
 /** The latest step with a change in force that can't be undone. undefined: there is none. */
-const lastForGood = (state: RunState) =>
+const lastIrreversibleStep = (state: RunState) =>
   [...state.steps.values()].findLast(({ tasks }) =>
     [...tasks.values()].flatMap(notUndone).some(({ canUndo }) => !canUndo),
   )
 
-/** The checkpoints that a rollback can go back to. */
+/** The checkpoints that a rollback can return to. */
 export function reachableCheckpoints(state: RunState): readonly string[] {
-  const step = lastForGood(state)
+  const step = lastIrreversibleStep(state)
   if (step === undefined) return state.checkpoints
   const index = state.checkpoints.indexOf(step.stepId)
   return index === -1 ? [] : state.checkpoints.slice(index)
@@ -43,7 +43,7 @@ export const toRollBack = <Run extends { state: RunState }>(runs: readonly Run[]
 
 /** The command that undoes as much as can be undone. null: nothing can be. */
 export function rollbackCommand(state: RunState): string | null {
-  if (lastForGood(state) === undefined) return 'migrate rollback'
+  if (lastIrreversibleStep(state) === undefined) return 'migrate rollback'
   const [to] = reachableCheckpoints(state)
   if (to === undefined) return null
   const steps = [...state.steps.values()]

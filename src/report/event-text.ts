@@ -25,7 +25,7 @@ const shownWaits = 2
 export function waitingFor(findings: readonly Finding[]): string {
   const lines = waitsFor(findings)
   const more = lines.length - shownWaits
-  const rest = more > 0 ? [`and ${more} more, listed in log/${waitingFile} of the run`] : []
+  const rest = more > 0 ? [`and ${more} more, listed in log/${waitingFile} in the run's folder`] : []
   return [...lines.slice(0, shownWaits).map((line) => `waiting until ${line}`), ...rest].join('\n')
 }
 
@@ -52,7 +52,7 @@ export function eventText(event: EngineEvent): string | null {
     }
     case 'lock-taken': {
       const unasked = event.unasked.length === 0 ? '' : `; no answer yet from: ${event.unasked.join(', ')}`
-      const tookOver = event.tookOver ? ' (this run had kept the lock)' : ''
+      const tookOver = event.tookOver ? ' (this run still had the lock)' : ''
       return visible(`locked: ${firstFew(event.places, mostNamed)}${tookOver}${unasked}`)
     }
     case 'locks-awaited':
@@ -60,16 +60,18 @@ export function eventText(event: EngineEvent): string | null {
     case 'node-awaited':
       return visible(awaitedText(event))
     case 'nodes-down':
-      return event.nodes.map(({ name, error }) => visible(`going on without ${name}: ${error}`)).join('\n')
+      return event.nodes.map(({ name, error }) => visible(`continuing without ${name}: ${error}`)).join('\n')
     case 'journal-mended':
-      return visible(`the journal ended in an incomplete line (${event.line}), which is kept in ${event.asideName}`)
+      return visible(
+        `the journal's last line (${event.line}) was incomplete, so migrate moved that line to ${event.asideName}`,
+      )
     case 'release-changed': {
       const list = (what: string, ids: readonly string[]) => (ids.length === 0 ? '' : `. ${what}: ${ids.join(', ')}`)
       return visible(
-        `migrate ${event.from} planned this run, and ${event.to} goes on with its steps` +
-          list('New checks and parts of the rollback', event.gained) +
-          list('New changes, which this run leaves out', event.leftOut) +
-          list('No longer needed', event.lost),
+        `migrate ${event.from} planned this run, and migrate ${event.to} continues it with the planned steps` +
+          list('Checks and rollback steps that are added', event.gained) +
+          list('New steps that this run leaves out', event.leftOut) +
+          list('Steps that are no longer needed', event.lost),
       )
     }
     case 'step-skipped':
@@ -78,10 +80,10 @@ export function eventText(event: EngineEvent): string | null {
       return event.targets.length === 1
         ? null
         : visible(
-            `a wave of ${event.targets.length} nodes, ${event.left || 'none'} left after it: ${firstFew(event.targets)}`,
+            `next are ${event.targets.length} nodes at once, with ${event.left || 'none'} left after them: ${firstFew(event.targets)}`,
           )
     case 'task-in-doubt':
-      return visible(`${event.target}: checking how this task ended last time`)
+      return visible(`${event.target}: checking whether the interrupted change was completed`)
     case 'task-started':
       return visible(`${event.target}: ${event.summary} (at most ${duration(event.timeoutMs)})`)
     case 'task-noted':
@@ -95,7 +97,7 @@ export function eventText(event: EngineEvent): string | null {
         `${event.target}: ${event.inDoubt ? 'UNKNOWN RESULT' : 'FAILED'}: ${event.error.replace(/\n\s*/g, ' ')}`,
       )
     case 'drift':
-      return `${visible(event.target)}: not as planned: ${event.moved.map(movedText).join('; ')}`
+      return `${visible(event.target)}: changed since the plan was made: ${event.moved.map(movedText).join('; ')}`
     case 'gate-passed': {
       const warnings = warningsOf(event.findings)
       const warned = warnings.map(
@@ -105,7 +107,7 @@ export function eventText(event: EngineEvent): string | null {
       return ['passed', ...warned].map(visible).join('\n')
     }
     case 'recorded':
-      return visible(`saved ${event.name} in ${event.file}`)
+      return visible(`saved the record "${event.name}" in ${event.file}`)
     case 'rollback-started': {
       const { length } = event.steps
       const steps = length === 0 ? 'nothing to undo' : `${length} ${length === 1 ? 'step' : 'steps'}`

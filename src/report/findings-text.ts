@@ -11,8 +11,8 @@ interface FindingsOptions extends TextOptions {
   afterRun?: true
 }
 
-/** More nodes than this are counted. */
-export const mostNamed = 12
+/** A finding names this many nodes, and counts the others. */
+export const mostNamed = 3
 
 interface Group {
   finding: Finding

@@ -9,14 +9,14 @@ import { paragraph } from './table.ts'
 export function flowsText(
   judged: JudgedFlows,
   width: number,
-  { drops, listed = 8 }: { drops: boolean; listed?: number },
+  { drops, listed = 3 }: { drops: boolean; listed?: number },
 ): string[] {
   const { flows, untilMs } = judged
   const list = (title: string, those: readonly JudgedFlow[], textOf: (flow: JudgedFlow) => string) => {
     if (those.length === 0) return []
     const lines = those.slice(0, listed).flatMap((flow) => paragraph(visible(textOf(flow)), width, '    ', '      '))
     const rest = those.length - listed
-    return [`  ${title}`, ...lines, ...(rest > 0 ? [`    and ${rest} more: migrate report`] : [])]
+    return [`  ${title}`, ...lines, ...(rest > 0 ? [`    and ${rest} more. To see all: migrate report`] : [])]
   }
   const dropped = drops ? flows.filter(isFailing) : []
   const seenMs = ({ answeredMs, beforeMs }: JudgedFlow) => Number(answeredMs ?? beforeMs)
@@ -37,8 +37,8 @@ export function flowsText(
 
 /** For `status`, which contacts no node. */
 export function lastFlowsText(judged: JudgedFlows | null, width: number): string {
-  if (judged === null) return '\nThe nodes record which flows Cilium drops. To read them: migrate verify\n'
+  if (judged === null) return '\nThe nodes record which flows Cilium drops. To see those flows: migrate verify\n'
   const time = new Date(judged.untilMs).toISOString().slice(0, 16).replace('T', ' ')
-  const head = paragraph(`Flows as of ${time} UTC. To read them again: migrate verify`, width)
+  const head = paragraph(`Flows as of ${time} UTC. To update this list: migrate verify`, width)
   return `\n${[...head, ...flowsText(judged, width, { drops: true })].join('\n')}\n`
 }

@@ -11,8 +11,12 @@ const spans = [
     to: 'policies-on',
     what: 'NetworkPolicies may not be enforced',
   },
-  { from: ['routing-values'], to: 'agents', what: "An agent of Cilium that restarts cuts off its node's pods" },
-  { from: ['cilium-uninstalled'], to: 'services-served', what: 'Pods may not start, or reach each other' },
+  {
+    from: ['routing-values'],
+    to: 'agents',
+    what: 'If a Cilium agent restarts, the pods on its node lose their network',
+  },
+  { from: ['cilium-uninstalled'], to: 'services-served', what: 'Pods may fail to start, or to reach each other' },
 ]
 
 function stoppedNodes({ steps }: RunState): string[] {
@@ -36,5 +40,5 @@ export function leftOpenText({ steps }: Plan, state: RunState, width: number): s
       .map(({ what, to }) => `${what}, until the step ${to} is done`),
   ]
   const lines = harms.flatMap((harm) => paragraph(visible(harm), width, '  ', '    '))
-  return harms.length === 0 ? '' : `The cluster is not safe where this run stands:\n${lines.join('\n')}\n`
+  return harms.length === 0 ? '' : `Do not leave the cluster in this state:\n${lines.join('\n')}\n`
 }

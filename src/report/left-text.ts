@@ -9,7 +9,7 @@ export function leftText(left: readonly Left[], { colour, width }: TextOptions):
   const { bold, red } = createColors(colour)
   const lines = left.flatMap(({ detail, command }, at) => [
     ...paragraph(visible(detail), width, '  - '),
-    ...(left[at + 1]?.command === command ? [] : [`    To end it: ${visible(command)}`]),
+    ...(left[at + 1]?.command === command ? [] : [`    To fix it: ${visible(command)}`]),
   ])
-  return [bold(red(`Left by a run that has not ended (${left.length})`)), ...lines, '']
+  return [bold(red(`Problems that an unfinished run has left behind (${left.length})`)), ...lines, '']
 }

@@ -73,9 +73,9 @@ export function guidedOperator(options: {
 
   async function askWithout(cost: string): Promise<boolean> {
     write(`\n${paragraph(visible(cost), text.width, '', '').join('\n')}\n`)
-    const answer = await ask.select('Go on with the rollback?', [
+    const answer = await ask.select('Continue the rollback?', [
       { value: 'go', name: 'Yes, and do not ask again' },
-      { value: 'stop', name: 'No, stop here. Repair it, then repeat the rollback' },
+      { value: 'stop', name: 'No, stop here. Repair the problem, then run the rollback again' },
     ])
     return answer === 'go'
   }
@@ -84,8 +84,8 @@ export function guidedOperator(options: {
     const lines = [`${visible(target)} has changed since the plan was made (step ${visible(step.stepId)}):`]
     write(`\n${[...lines, ...moved.map((one) => `  ${movedText(one)}`)].join('\n')}\n`)
     const answer = await ask.select('What now?', [
-      { value: 'stop', name: 'Stop here: look at the node, then resume, or make a new plan' },
-      { value: 'accept', name: 'Go on, and make the change that fits the node now' },
+      { value: 'stop', name: 'Stop here. Check the node, then run migrate resume or make a new plan' },
+      { value: 'accept', name: 'Continue, and adapt the change to the node as it is now' },
     ])
     return answer ?? 'stop'
   }
@@ -127,7 +127,8 @@ function stepChoices(
   { steps, next }: ReturnType<typeof stretchAfter>,
 ): Choice<StepAnswer | 'go-on' | 'diff'>[] {
   const yes = step.pointOfNoReturn === undefined ? 'Yes' : 'Yes, give up the quick rollback'
-  const until = next === undefined ? 'go on to the end' : `ask again at ${visible(next.stepId)}`
+  const until =
+    next === undefined ? 'continue to the end without more questions' : `ask again at ${visible(next.stepId)}`
   const goOn = { value: 'go-on' as const, name: `${yes}, and ${until}` }
   const skip = { value: 'skip' as const, name: `Skip it: ${visible(step.skippable ?? '')}` }
   const rollBack = { value: 'rollback' as const, name: 'Roll back everything that this run changed' }

@@ -42,7 +42,7 @@ function handOverText({ steps }: Plan, { finished }: RunState, width: number): s
   const setsValues = steps.some(({ stepId }) => /^(cilium-alone|policies-on|(.+-)?strategy)$/.test(stepId))
   if (finished !== 'done' || !setsValues) return ''
   const text =
-    'To hand Cilium to Flux, Argo CD or helm, use the files of: migrate export FOLDER. Applying other values that lack some of the exported ones can cut pods off.'
+    'To manage Cilium with Flux, Argo CD or helm, use the files that this command writes: migrate export FOLDER. If you apply Helm values that lack some of the exported ones, pods can lose their network.'
   return `${paragraph(text, width).join('\n')}\n`
 }
 
@@ -89,7 +89,7 @@ function interruptedLines({ plan, journal, attempts, pairs, beforehand }: RunEnd
   if (rows.length === 0) {
     if (probed.length === 0) return ['Interruptions were not measured.']
     const count = probed.length === 1 ? 'the one probed connection' : `the ${probed.length} probed connections`
-    return [`No interruption on ${count}. Others were not measured.`]
+    return [`No interruption on ${count}. Other connections were not measured.`]
   }
   return [
     'Interrupted:',
@@ -150,7 +150,7 @@ function longestLines(pairs: readonly PairOutages[], width: number): string[] {
     .toSorted((a, b) => b.lengthMs - a.lengthMs)
   if (longest === undefined) return []
   const to = visible(longest.id.slice(longest.id.indexOf('>') + 1))
-  return paragraph(`Longest: ${duration(longest.lengthMs)} to ${to}`, width, '', '  ')
+  return paragraph(`Longest: ${duration(longest.lengthMs)}, on a connection to ${to}`, width, '', '  ')
 }
 
 /** Names and steps that are listed. The others are counted. */
@@ -168,7 +168,12 @@ function overdueLines(steps: readonly StepOutage[], width: number): string[] {
     .map(({ stepId, ms }) => `${duration(ms)} in step ${visible(stepId)}`)
   if (overdue.length === 0) return []
   const rest = overdue.length > listed ? ` and ${overdue.length - listed} more` : ''
-  return paragraph(`More than the plan announced: ${overdue.slice(0, listed).join(', ')}${rest}`, width, '', '  ')
+  return paragraph(
+    `Interrupted for longer than the plan announced: ${overdue.slice(0, listed).join(', ')}${rest}`,
+    width,
+    '',
+    '  ',
+  )
 }
 
 function failingLines(pairs: readonly PairOutages[], beforehand: readonly string[], width: number): string[] {

@@ -23,7 +23,7 @@ export function standing(state: RunState): string {
   const doubt =
     inDoubt.length === 0
       ? ''
-      : `, ${inDoubt.length} ${inDoubt.length === 1 ? 'task' : 'tasks'} with unknown result (migrate resume checks first)`
+      : `, ${inDoubt.length} ${inDoubt.length === 1 ? 'task' : 'tasks'} with unknown result (migrate resume first checks what was done)`
   const why = state.stopped === null ? '' : `: ${state.stopped}`
   return `${state.direction === 'rollback' ? 'being rolled back' : 'unfinished'}${doubt}${why}`
 }
@@ -35,7 +35,7 @@ export interface HeldLock {
 }
 
 /** A step that changed nothing leads back to the same place as the one before it. A run has dozens of them. */
-const placesToGoBackTo = (state: RunState): string[] =>
+const rollbackCheckpoints = (state: RunState): string[] =>
   reachableCheckpoints(state).filter(
     (stepId) =>
       stepId === beforeSwitch.stepId ||
@@ -54,7 +54,7 @@ const lastCheckpoint = ({ checkpoints, steps }: RunState): string | undefined =>
 /** All runs of a cluster, newest first, the checkpoints for a rollback, and who holds the lock. */
 export function statusText(cluster: string, runs: readonly RunSummary[], lock: HeldLock | null, width: number): string {
   const none = paragraph(
-    `${visible(cluster)} has no run on this machine. To ask the cluster whether a move is under way: migrate init ADDRESS. To see what a run would do: migrate plan`,
+    `${visible(cluster)} has no run on this machine. To find out whether a move was started from another machine: migrate init ADDRESS. To see what a run would do: migrate plan`,
     width,
   )
   const newest = toRollBack(runs)
@@ -89,10 +89,13 @@ function runLines({ runId, state }: RunSummary, width: number): string[] {
 }
 
 function checkpointLines({ runId, state }: RunSummary, width: number): string[] {
-  const checkpoints = placesToGoBackTo(state)
+  const checkpoints = rollbackCheckpoints(state)
   if (checkpoints.length === 0) return []
   return [
-    ...paragraph(`Checkpoints of ${visible(runId)}, for migrate rollback --to STEP`, width),
+    ...paragraph(
+      `Checkpoints of run ${visible(runId)}. To roll back to one of them: migrate rollback --to STEP`,
+      width,
+    ),
     ...paragraph(checkpoints.map(checkpointName).map(visible).join(', '), width, '  '),
   ]
 }
@@ -101,14 +104,14 @@ function noteLines({ runId, state }: RunSummary, width: number): string[] {
   const notes = state.notes.flatMap(({ time, message }) =>
     paragraph(visible(`${timeText(time)} ${message}`), width, '  ', '    '),
   )
-  return notes.length === 0 ? [] : [`Notes of ${visible(runId)}:`, ...notes]
+  return notes.length === 0 ? [] : [`Notes of run ${visible(runId)}:`, ...notes]
 }
 
 function lockLines({ owner, mayBeAlive }: HeldLock, runs: readonly RunSummary[], width: number): string[] {
   const { user, host, pid, since, runId, nonce } = owner
   const text = `Locked by ${user}@${host} (process ${pid}) since ${timeText(since)} for run ${runId} (nonce ${nonce})`
   const isKept = runs.some((run) => run.runId === runId && run.state.next.includes('resume'))
-  const ended = `. That process has ended${isKept ? '. An unfinished run keeps its lock, and you can go on as usual' : ''}`
+  const ended = `. That process has ended${isKept ? '. An unfinished run keeps its lock. The lock does not block migrate resume or migrate rollback' : ''}`
   return paragraph(visible(`${text}${mayBeAlive ? '' : ended}`), width, '', '  ')
 }
 

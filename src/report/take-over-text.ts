@@ -36,15 +36,15 @@ export function takeOverText({ move, plan, found, isOwn, forward }: Shown, optio
     newNodes.length > 0 && ['new nodes', newNodes.join(', ')],
     !isOwn && [
       'not known',
-      'which connections and flows worked on flannel. Checks compare with the cluster as it is now',
+      'which connections and flows worked on flannel. So the checks compare with the cluster as it is now',
     ],
     withoutOrigin.length > 0 && [
       isOwn ? 'not known' : '',
-      `the former sysctls of ${withoutOrigin.join(', ')}. A rollback leaves Cilium's until the next boot, and its images`,
+      `the sysctls that ${withoutOrigin.join(', ')} had before the move. After a rollback, Cilium's sysctls stay there until the next boot, and Cilium's images stay too`,
     ],
     forward?.catchesUp && [
       'first',
-      `all nodes go back to flannel, as with rollback --to before-switch. ${isCommitted ? 'That restarts K3s on each, but no pod' : 'No pod restarts'}`,
+      `all nodes switch back to flannel, as with migrate rollback --to before-switch. ${isCommitted ? 'That restarts K3s on each node, but restarts no pod' : 'No pod restarts'}`,
     ],
     forward && ['steps', stepsLeft(plan, found, forward).join(', ') || 'none'],
   ].flatMap((row) => (row ? [row.map(visible)] : []))

@@ -29,7 +29,7 @@ function verdictText(verified: Verified, { colour, width }: TextOptions): string
     warningsOf(verified.findings).length + alike(verified.findings.filter(({ level }) => level === 'unknown')).length
   const read = open === 0 ? '' : ` Read the ${open === 1 ? 'finding' : `${open} findings`} below.`
   const same = verified.findings.some(changesTraffic)
-    ? 'Some connections are lost, as the plan said. Nothing else that was checked is worse than before.'
+    ? 'Some connections no longer work, as the plan announced. Nothing else that was checked is worse than before.'
     : 'Nothing that was checked is worse than before.'
   const [text, style] = (
     {
@@ -47,12 +47,14 @@ export function verifyText(verified: Verified, options: TextOptions & { verbose:
   const { width, verbose } = options
   const recovered = findings
     .filter(({ id }) => id === keeperRecovered.fine('').id)
-    .flatMap(({ target, detail }) => paragraph(visible(`The keeper of ${target}: ${detail}`), width))
+    .flatMap(({ target, detail }) =>
+      paragraph(visible(`The keeper (migrate's service) on ${target}: ${detail}`), width),
+    )
   const parts = [
     [...verdictText(verified, options), ...paragraph(headOf(verified, verbose), width)],
     verbose ? verifyTable(evidence, width) : compared === null ? pairsLine(evidence, width) : [],
     compared === null ? [] : periodsText(compared, options),
-    flows ? flowsText(flows, width, { drops: false, ...(!verbose && { listed: 3 }) }) : [],
+    flows ? flowsText(flows, width, { drops: false, ...(verbose && { listed: 8 }) }) : [],
     findingsText(findings, { ...options, afterRun: true }),
     recovered,
     watched !== null && verbose ? [`Saved the measurements in ${visible(watched.file)}`] : [],
@@ -71,8 +73,11 @@ function nextText(verified: Verified, width: number): string[] {
 
 function pairsLine({ now, pairs }: EvidenceComparison, width: number): string[] {
   if (now.pairs === null) return []
-  const changed = `${pairs.lost} lost, ${pairs.opened} opened, ${pairs.notComparable} not comparable`
-  return paragraph(`${now.pairs.worked} of ${now.pairs.tried} pairs connect. Against before: ${changed}.`, width)
+  const changed = `${pairs.lost} lost, ${pairs.opened} newly open, ${pairs.notComparable} not comparable`
+  return paragraph(
+    `${now.pairs.worked} of ${now.pairs.tried} probed connections work. Compared with before: ${changed}.`,
+    width,
+  )
 }
 
 function headOf({ against, watched }: Verified, verbose: boolean): string {
@@ -80,8 +85,10 @@ function headOf({ against, watched }: Verified, verbose: boolean): string {
     return `Compared with what run ${visible(against.runId)} recorded at ${visible(against.recordedAt)}.`
   const seen = watched ? duration(watched.untilMs - watched.fromMs) : ''
   const before = duration(against.untilMs - against.fromMs)
-  const source = verbose ? `in ${visible(against.baseline)}` : `of ${timeText(new Date(against.fromMs).toISOString())}`
-  return `Watched for ${seen}. Compared with ${before} ${source}.`
+  const source = verbose
+    ? `in ${visible(against.baseline)}`
+    : `in the baseline of ${timeText(new Date(against.fromMs).toISOString())}`
+  return `Watched for ${seen}. Compared with the ${before} ${source}.`
 }
 
 /** Before and now, in numbers. Pairs are left out if none was tried. */
@@ -91,11 +98,11 @@ export function verifyTable({ before, now, pairs }: EvidenceComparison, width: n
     before.pairs === null && now.pairs === null
       ? []
       : [
-          row('pairs that connect', (counts) => counts.pairs?.worked ?? null),
-          row('pairs that do not', (counts) => counts.pairs && counts.pairs.tried - counts.pairs.worked),
-          ['pairs lost', '', String(pairs.lost)],
-          ['pairs opened', '', String(pairs.opened)],
-          ['pairs not comparable', '', String(pairs.notComparable)],
+          row('probed connections that work', (counts) => counts.pairs?.worked ?? null),
+          row('probed connections that fail', (counts) => counts.pairs && counts.pairs.tried - counts.pairs.worked),
+          ['connections lost', '', String(pairs.lost)],
+          ['connections newly open', '', String(pairs.opened)],
+          ['connections not comparable', '', String(pairs.notComparable)],
         ]
   return table(
     [
@@ -112,8 +119,8 @@ export function verifyTable({ before, now, pairs }: EvidenceComparison, width: n
 
 const shown = (count: number | null) => (count === null ? '-' : String(count))
 
-/** This many pairs are listed for each verdict. The rest is counted. */
-const listed = 15
+/** This many pairs are listed for each verdict, and more with --verbose. The rest is counted. */
+const mostListed = { brief: 3, verbose: 15 }
 
 const verdictWords: Record<PairCompared['verdict'], string> = {
   worse: 'worse',
@@ -133,16 +140,16 @@ function periodsText(compared: PeriodsCompared, options: TextOptions & { verbose
   })
   const lacking =
     notMeasured.length > 0 && !options.verbose
-      ? `. Not measured: ${counted(notMeasured.length, 'thing')} (--verbose)`
+      ? `. Not measured: ${counted(notMeasured.length, 'item')} (--verbose lists them)`
       : ''
   const lost = of('worse').flatMap(({ loss }) => loss ?? [])
   const meant = pairs.filter(({ loss }) => loss?.intended)
   const short = [
     ...figures(compared, options),
-    ...paragraph(`${pairs.length} pairs: ${counts.join(', ') || 'none'}${lacking}`, options.width),
+    ...paragraph(`${pairs.length} probed connections: ${counts.join(', ') || 'none'}${lacking}`, options.width),
     ...section('Worse', of('worse'), options),
     ...(lost.length === 0 ? [] : paragraph(visible(orAccept(lost)), options.width, '  ')),
-    ...section('Accepted or closed by you', meant, options),
+    ...section('Lost on purpose: you accepted the loss, or your own change caused it', meant, options),
   ]
   if (!options.verbose) return short
   return [
@@ -182,11 +189,16 @@ function figures({ failures, rejects }: PeriodsCompared, { colour, width }: Text
   )
 }
 
-function section(title: string, pairs: readonly PairCompared[], { colour, width }: TextOptions) {
+function section(
+  title: string,
+  pairs: readonly PairCompared[],
+  { colour, width, verbose }: TextOptions & { verbose: boolean },
+) {
+  const most = verbose ? mostListed.verbose : mostListed.brief
   if (pairs.length === 0) return []
   const colours = createColors(colour)
   const rows = pairs
-    .slice(0, listed)
+    .slice(0, most)
     .map((one) => [
       visible(pairText(one)),
       sideText(one.before),
@@ -194,15 +206,15 @@ function section(title: string, pairs: readonly PairCompared[], { colour, width 
       one.correctedP === null || one.verdict === 'changed-kind' ? '' : probability(one.correctedP),
       visible(one.note),
     ])
-  const rest = pairs.length - listed
+  const rest = pairs.length - most
   return ['', colours.bold(title), ...indentedTable(rows, width), ...(rest > 0 ? [`  and ${rest} more`] : [])]
 }
 
-/** `12 of 120 bad in 3 bursts, longest 2 s` */
+/** `12 of 120 failed or late in 3 bursts, longest 2 s` */
 function sideText(side: PairSide | null): string {
   if (side === null || side.attempts === 0) return '-'
   const { bad, bursts, clusteredP, modes } = side
-  const counted = `${bad.hits} of ${bad.tries} bad`
+  const counted = `${bad.hits} of ${bad.tries} failed or late`
   const slow = modes.length > 1 ? `, connects in ${modes.map(({ medianMs }) => duration(medianMs)).join(' or ')}` : ''
   if (bursts === null || bursts.bursts < 2) return `${counted}${slow}`
   const clustered = clusteredP !== null && clusteredP < level ? ', more clustered than by chance' : ''

@@ -31,7 +31,9 @@ export function watchLine(stream: NodeJS.WriteStream, live: boolean, now: () => 
     ending() {
       ending = true
       line?.clear()
-      stream.write('Stopping when the last attempts have ended. Press Ctrl-C again to stop at once and keep nothing\n')
+      stream.write(
+        'Waiting for the last connection attempts to end. To stop at once and lose the results, press Ctrl-C again\n',
+      )
     },
     close() {
       if (!ending) line?.clear()

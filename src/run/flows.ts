@@ -94,8 +94,8 @@ export const flowsLacking = (baseline: { flows?: Flows }): Finding[] =>
   baseline.flows === undefined
     ? [
         compared.unsure(
-          'the baseline has no flows, like all from before 0.10.0: only the chosen pairs are compared with it',
-          'try your applications yourself. Before a move, make a new one: migrate baseline',
+          'the baseline has no flows, because it is older than migrate 0.10.0. Only the probed connections are compared with it',
+          'test your applications yourself. Before a move, make a new baseline: migrate baseline',
         ),
       ]
     : []
@@ -107,10 +107,13 @@ export async function verifyFlows(
   try {
     const flows = await readFlows(inventory, store, reader, now)
     if (flows !== null) return { flows, findings: flowFindings(flows, { waits: false }) }
-    const why = 'an earlier release planned the run without flows'
-    return { flows, findings: isInTrial(now) ? [compared.unsure(why, 'try your applications yourself')] : [] }
+    const why = 'an earlier release of migrate planned this run, and recorded no flows'
+    return { flows, findings: isInTrial(now) ? [compared.unsure(why, 'test your applications yourself')] : [] }
   } catch (error) {
     if (!(error instanceof FailedError)) throw error
-    return { flows: null, findings: [compared.unknown(error.message, 'when it answers, run migrate verify again')] }
+    return {
+      flows: null,
+      findings: [compared.unknown(error.message, 'when the nodes and the API answer again, run migrate verify again')],
+    }
   }
 }

@@ -27,7 +27,7 @@ export function probeGlance(nodes: Nodes, runId: string, nowMs: () => number): P
     const answers = await Promise.all(nodes.names.map(ofNode))
     const sum = (key: 'tried' | 'connected') => answers.reduce((all, one) => all + (one?.[key] ?? 0), 0)
     const silent = nodes.names.filter((_, at) => answers[at] === null)
-    const lacking = silent.length > 0 ? `, not counting ${firstFew(silent, 3)}` : ''
+    const lacking = silent.length > 0 ? `, without results from ${firstFew(silent, 3)}` : ''
     seen = sum('tried') === 0 ? null : `Probes: ${sum('connected')} of ${sum('tried')} paths connect${lacking}`
     dueMs = nowMs() + everyMs
   }

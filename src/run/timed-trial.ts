@@ -15,7 +15,7 @@ import { type Job, storeOf } from './jobs.ts'
 export const trialStep = 'trial'
 /** Nodes add to their tables this often. */
 const everyMs = 10_000
-const afterStop = 'migrate resume commits; migrate rollback --to before-switch switches back'
+const afterStop = 'To commit to Cilium: migrate resume. To switch back to flannel: migrate rollback --to before-switch'
 
 /** @throws InputError unless the plan has a trial that is judged by flows, and the run would reach it */
 export function refuseUnjudged({ id, steps }: Plan, { trialFor, until }: { trialFor?: number; until?: string }): void {
@@ -23,11 +23,11 @@ export function refuseUnjudged({ id, steps }: Plan, { trialFor, until }: { trial
   const ids = steps.map(({ stepId }) => stepId)
   if (!ids.includes('flows-watched') || !ids.includes(trialStep))
     throw new InputError(`--trial-for: plan ${id} has no trial with flows to compare. Nothing was changed`, {
-      next: 'It needs a move in place. If an earlier release made the plan, plan again',
+      next: '--trial-for needs a move with cilium.podCidr: keep. If an earlier release of migrate made the plan, make a new plan: migrate plan',
     })
   if (until !== undefined && ids.slice(0, ids.indexOf(trialStep)).includes(stepNamed(steps, until)))
     throw new InputError(`--until ${until} stops before the trial. Nothing was changed`, {
-      next: 'Leave out one of the two options',
+      next: 'Leave out --until or --trial-for',
     })
 }
 
@@ -45,7 +45,7 @@ export interface SwitchBack {
 
 const brokenFlows = (judged: JudgedFlows): SwitchBack => ({
   what: `a flow broke in the trial, so the run switches back to flannel: ${judged.flows.find(isBroken)?.name}`,
-  because: 'what worked before was dropped',
+  because: 'Cilium dropped traffic that worked before',
   findings: flowFindings(judged, { waits: false }).filter(isBlocking),
 })
 
@@ -78,14 +78,17 @@ export async function watchTrial(job: Job, person: Person, { forMs, stop, onLook
     if (judged?.flows.some(isBroken)) return brokenFlows(judged)
     const findings = newcomers(await cluster.reader.read(['kube'], [], known), inventory).filter(isBlocking)
     if (findings[0] !== undefined) {
-      const what = `${findings[0].target} has joined, so the run switches back to flannel`
-      return { what, because: 'a node has joined', findings }
+      const what = `${findings[0].target} has joined the cluster during the trial, so the run switches back to flannel`
+      return { what, because: 'a node has joined the cluster during the trial', findings }
     }
     const remainingMs = endMs - systemClock.nowMs()
     if (remainingMs <= 0) return judged === null || judged.leftOut.length > 0 ? unjudged(judged) : null
     onLook(judged, remainingMs)
     await systemClock.sleep(Math.min(everyMs, remainingMs), stop).catch(() => {
-      throw new StoppedError('stopped in the trial. Nothing switches back by itself now', { next: afterStop })
+      throw new StoppedError(
+        'stopped watching the trial. The pods stay on Cilium, and migrate no longer switches back to flannel if a flow breaks',
+        { next: afterStop },
+      )
     })
   }
 }
@@ -93,5 +96,8 @@ export async function watchTrial(job: Job, person: Person, { forMs, stop, onLook
 /** Nobody is there to weigh what is not known, so the run neither commits nor switches back. */
 function unjudged(judged: JudgedFlows | null): never {
   const why = judged?.leftOut.join('; ') ?? "they can't be read"
-  throw new StoppedError(`the time is over, but some flows could not be checked: ${why}`, { next: afterStop })
+  throw new StoppedError(
+    `the time of --trial-for is over, but the run did not commit, because some flows could not be checked: ${why}`,
+    { next: afterStop },
+  )
 }

@@ -21,7 +21,10 @@ test('a cluster that is not migrated has no checks of Cilium', async () => {
 test('a node that does not answer is one more finding', async () => {
   const findings = await verifyWith(() => Promise.reject(new UnreachableError('s2: no route to host')), migrated())
   expect(findings.filter(({ level }) => level === 'unknown')).toMatchObject([
-    { detail: 'not tested: s2: no route to host', fix: 'when it answers, run migrate verify again' },
+    {
+      detail: 'not tested: s2: no route to host',
+      fix: 'when the nodes and the API answer again, run migrate verify again',
+    },
   ])
   const leftovers = findings.filter(({ title }) => title === 'nothing of flannel and kube-router is left')
   expect(leftovers.map(({ target, level }) => `${target} ${level}`)).toEqual([

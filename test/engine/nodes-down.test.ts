@@ -210,10 +210,12 @@ describe("another release's program on the nodes", () => {
     const { machine, switchOff, switchOn, notes } = await withOldProgram()
     switchOff('a')
     await expect(machine.resume()).rejects.toThrow('node a could not be locked')
-    expect(await notes()).toEqual(['b', 'c'].map((node) => `${node}: replaced the keeper with that of migrate`))
+    expect(await notes()).toEqual(
+      ['b', 'c'].map((node) => `${node}: replaced the keeper with the version from migrate`),
+    )
     switchOn('a')
     await expect(machine.resume()).rejects.toMatchObject({ exitCode: 4 })
-    expect((await notes()).slice(2)).toEqual(['a: replaced the keeper with that of migrate'])
+    expect((await notes()).slice(2)).toEqual(['a: replaced the keeper with the version from migrate'])
   })
 
   test.each(['resume', 'rollback'] as const)('on a node that is down is named by a %s', async (command) => {

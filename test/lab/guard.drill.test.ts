@@ -54,7 +54,7 @@ async function expectBackAndHeld(): Promise<void> {
   const status = await mustMigrate(lab, 'status')
   for (const node of cut) {
     expect(status).toContain(`${node}: its guard fired`)
-    expect(status).toContain(`A guard keeps Cilium's agent on ${node} stopped`)
+    expect(status).toContain(`A guard (migrate's safety timer) has stopped Cilium's agent on ${node},`)
     expect(await onNode(lab, node, 'cat /run/cilium')).toContain("holds Cilium's agent down")
   }
   // K3s ran on: etcd has all its members again, and nodes that are back are Ready again.

@@ -146,7 +146,7 @@ test('a run fails with K3s stopped, is killed while pods move, and is resumed to
   await onNode(lab, serverOf(lab), 'rm /etc/rancher/k3s/config.yaml.d')
 
   await migrate(killed, 'resume --yes', 'task.afterApply:pods:2')
-  expect(await piped(0, 'migrate', 'status')).toMatch(/resume\s+checks\s+first/)
+  expect(await piped(0, 'migrate', 'status')).toMatch(/resume\s+first\s+checks/)
   expect(await migrate(0, 'resume --yes')).toMatch(/resuming run.*the run is finished/)
   expect(await countPods()).toEqual({ flannel: 0, cilium: 10 })
 })

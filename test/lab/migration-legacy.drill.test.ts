@@ -34,7 +34,8 @@ beforeAll(async () => {
 afterAll(() => takeDown(name))
 
 test('a run that stops with K3s stopped says that the cluster is not safe, and so does status', async () => {
-  const notSafe = /not safe where this run stands:\n +K3s is stopped on a1\..*\n +NetworkPolicies may not be enforced/
+  const notSafe =
+    /Do not leave the cluster in this state:\n +K3s is stopped on a1\..*\n +NetworkPolicies may not be enforced/
   const { code, stderr } = await migrate(lab, ['run', planFile, '--yes', '--until', 'stop-agents'])
   expect({ code, stderr }).toEqual({ code: exitCodes.stopped, stderr: expect.stringMatching(notSafe) })
   expect(await mustMigrate(lab, 'status')).toMatch(notSafe)

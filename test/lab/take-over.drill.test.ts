@@ -86,7 +86,7 @@ test('one of 0.11.3 is committed and rolled back by a machine without its folder
   await earlierTrial()
   rmSync(join(lab.stateDir, '.migrate'), { recursive: true })
   const said = await mustMigrate(lab, 'resume', '--yes')
-  for (const words of ['the former sysctls of s1, a1', 'replaced the keeper', 'the run is finished'])
+  for (const words of ['the sysctls that s1, a1 had before the move', 'replaced the keeper', 'the run is finished'])
     expect(said).toContain(words)
   await mustMigrate(lab, 'rollback', '--yes')
   for (const node of lab.nodes) expect(await traces(lab, node.name)).toBe('')

@@ -15,8 +15,8 @@ test.each([
   [/K3s is stopped/, atOnce, 'stop-agents', 'start-agents'],
   [/NetworkPolicies/, atOnce, 'stop-agents', 'policies-on'],
   [/NetworkPolicies/, live, 'policies-off-flags', 'policies-on'],
-  [/agent of Cilium that restarts/, routing, 'routing-values', 'agents'],
-  [/Pods may not start/, back, 'cilium-uninstalled', 'services-served'],
+  [/If a Cilium agent restarts/, routing, 'routing-values', 'agents'],
+  [/Pods may fail to start/, back, 'cilium-uninstalled', 'services-served'],
 ])('a run says %s at every checkpoint of that span, and at no other', (harm, plan, from, to) => {
   const ids = plan.steps.map(({ stepId }) => stepId)
   const told = ids.filter((through) => harm.test(said(plan, { through })))
@@ -26,7 +26,7 @@ test.each([
 
 test('a rollback that ends inside a span says so, with the nodes', () => {
   expect(said(atOnce, { backAt: 'start-servers' })).toBe(
-    `The cluster is not safe where this run stands:
+    `Do not leave the cluster in this state:
   K3s is stopped on a1. Pods there are evicted after 5 min
   NetworkPolicies may not be enforced, until the step policies-on is done
 `,

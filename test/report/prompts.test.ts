@@ -141,7 +141,7 @@ test('told to go on, a run asks again only where there is something to decide', 
     'Yes, give up the quick rollback, and ask again at services-values',
     'Yes, and ask again at settings-values',
     'Yes, and ask again at envoy-values',
-    'Yes, and go on to the end',
+    'Yes, and continue to the end without more questions',
   ])
   expect(log.find((text) => text.includes('End the trial'))).toContain('interrupt 20 s at commit-servers')
 })

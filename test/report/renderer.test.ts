@@ -136,7 +136,7 @@ test('live: each step ends as a list of how its targets ended, and the cursor is
   for (const line of ['✔ s1: done after 7.2 s', '✔ s2: no change needed', '✖ s3: UNKNOWN RESULT: connection lost']) {
     expect(shown).toContain(line)
   }
-  expect(shown).toContain('✔ saved before in records/before.json')
+  expect(shown).toContain('✔ saved the record "before" in records/before.json')
   expect(shown).toContain('✖ s1: rollback FAILED: exit 1')
   expect(shown.trimEnd().endsWith('the run is finished')).toBe(true)
   expect(text).not.toContain('\u001b[2J')
@@ -177,7 +177,7 @@ test('a long wait shows its first two reasons, and where the rest is', () => {
   }))
   const shown = 'waiting until pod. Now on a: not ready\nwaiting until pod. Now on b: not ready'
   expect(waitingFor(findings.slice(0, 2))).toBe(shown)
-  expect(waitingFor(findings)).toBe(`${shown}\nand 2 more, listed in log/waiting.txt of the run`)
+  expect(waitingFor(findings)).toBe(`${shown}\nand 2 more, listed in log/waiting.txt in the run's folder`)
 })
 
 test('plain: a gate repeats its finding only when there is news', () => {
@@ -205,6 +205,6 @@ test('a hundred nodes are counted, and only --verbose names them all in a findin
   const listed = (verbose: boolean) => findingsText(findings, { width: 1000, colour: false, verbose }).join('\n')
   const locked = eventText({ kind: 'lock-taken', places: names, unasked: [], tookOver: false })
   for (const text of [listed(false), locked, eventText({ kind: 'gate-passed', stepId, findings })])
-    expect(text).toContain('a12 and 88 more')
+    expect(text).toContain('a3 and 97 more')
   expect(listed(true)).toContain('a100')
 })

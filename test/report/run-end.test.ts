@@ -73,8 +73,8 @@ test('a run ends with what was interrupted, for how long, and what to do next', 
     '  Kubernetes API  down for 4 s (planned: about 1 min 30 s)',
     '  pods            up to 4 s at a time, on 1 of 2 probed connections',
     '  DNS             up to 2 s at a time, on 1 of 1 probed connections',
-    'Longest: 4 s to shop/web:80',
-    'More than the plan announced: 2 s in step set-flags',
+    'Longest: 4 s, on a connection to shop/web:80',
+    'Interrupted for longer than the plan announced: 2 s in step set-flags',
     next,
   ])
 })
@@ -91,7 +91,7 @@ test('a single lost attempt, or a pair that failed before the run, is shown but 
 
 test('when nothing was interrupted, one line says so, but only if it was measured', () => {
   expect(end([...begun, ...rest], probed('a/x>b/y:80'))).toEqual([
-    'No interruption on the one probed connection. Others were not measured.',
+    'No interruption on the one probed connection. Other connections were not measured.',
     next,
   ])
   expect(end([...begun, ...rest], [])[0]).toBe('Interruptions were not measured.')
@@ -100,7 +100,7 @@ test('when nothing was interrupted, one line says so, but only if it was measure
 test('a rollback does not repeat the outages of its run', () => {
   const history = [...begun, ...rest, ...rollback(null)]
   expect(end(history, probed('a/x>b/y:80', 21, 25, 60))[0]).toMatch(/^No interruption on/)
-  expect(end(history, probed('a/x>b/y:80', 41, 44, 60))).toContain('Longest: 3 s to b/y:80')
+  expect(end(history, probed('a/x>b/y:80', 41, 44, 60))).toContain('Longest: 3 s, on a connection to b/y:80')
   expect(end(history, probed('a/x>b/y:80', 21, 25, 30))[0], 'the probe had ended').toBe(
     'Interruptions were not measured.',
   )
@@ -127,7 +127,7 @@ test('what still fails is named, and long names stay in one piece within 80 colu
 
 test('a run that has given Cilium its last values says how to hand it over, and its rollback does not', () => {
   const moving = { ...plan, steps: [...plan.steps, { ...plan.steps[0], stepId: 'cilium-alone' }] }
-  expect(end([...begun, ...rest], [], [], moving).join(' ')).toMatch(/To hand Cilium to .*migrate export FOLDER/)
+  expect(end([...begun, ...rest], [], [], moving).join(' ')).toMatch(/To manage Cilium with .*migrate export FOLDER/)
   expect(end([...begun, ...rest, ...rollback(null)], [], [], moving).join(' ')).not.toContain('export')
 })
 

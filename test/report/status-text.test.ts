@@ -59,8 +59,8 @@ test('status: each run with its state, what you can do, the checkpoints, and who
   const text = statusText('home', runs, { owner: lock, mayBeAlive: true }, 80)
   expect(text.split('\n').slice(0, 6)).toEqual([
     'Run r2, started 2026-11-21 22:00:00 UTC',
-    '  state            unfinished, 1 task with unknown result (migrate resume checks',
-    '                   first): the connection to a1 was lost',
+    '  state            unfinished, 1 task with unknown result (migrate resume first',
+    '                   checks what was done): the connection to a1 was lost',
     '  last checkpoint  check-backup',
     '  you can          migrate resume',
     '                   migrate rollback',

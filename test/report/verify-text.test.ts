@@ -42,17 +42,17 @@ test('lists what changed, with numbers, and counts the rest', () => {
     { colour: false, width: 200, verbose: true },
   )
   expect(text[0]).toBe('WORSE than before.')
-  expect(text[1]).toBe('Watched for 1 min. Compared with 2 min in /tmp/before.json.')
+  expect(text[1]).toBe('Watched for 1 min. Compared with the 2 min in /tmp/before.json.')
   expect(text.find((line) => line.startsWith('attempts that failed'))).toMatch(
     /\d+ % \([\d.]+ to \d+\) .*p = |p < 0\.001/,
   )
-  expect(text).toContain('3 pairs: 1 worse, 1 fixed, 1 still blocked, in another way')
+  expect(text).toContain('3 probed connections: 1 worse, 1 fixed, 1 still blocked, in another way')
   const under = (title: string) => text[text.indexOf(title) + 1]
   expect(under('Worse')).toMatch(
-    /shop\/cli -> shop\/web:8080 {2}0 of 240 bad {2}240 of 240 bad .*no attempt connects now/,
+    /shop\/cli -> shop\/web:8080 {2}0 of 240 failed or late {2}240 of 240 failed or late .*no attempt connects now/,
   )
   expect(under('Fixed')).toMatch(
-    /edge\/cli -> shop\/web:8080 {2}54 of 240 bad in 18 bursts, longest 2 s, more clustered than by chance {2}0 of 240 bad/,
+    /edge\/cli -> shop\/web:8080 {2}54 of 240 failed or late in 18 bursts, longest 2 s, more clustered than by chance {2}0 of 240 failed or late/,
   )
   expect(under('Still blocked, in another way')).toMatch(/pay\/cli.*refused before, timeout now.*expected/)
   expect(text.join('\n')).toMatch(/1 check passed\n +host ports forward to their pods/)
@@ -111,11 +111,11 @@ test('before and now. What was not measured is not a zero', () => {
   const now = { pairs: { tried: 60, worked: 31 }, rejected: null, kubeRouter: 0, flannel: 0, ipsets: 0 }
   expect(verifyTable({ before, now, pairs: { lost: 2, opened: 1, notComparable: 0 } }, 100)).toEqual([
     '                                                    before  now',
-    'pairs that connect                                  32      31',
-    'pairs that do not                                   28      29',
-    'pairs lost                                                  2',
-    'pairs opened                                                1',
-    'pairs not comparable                                        0',
+    'probed connections that work                        32      31',
+    'probed connections that fail                        28      29',
+    'connections lost                                            2',
+    'connections newly open                                      1',
+    'connections not comparable                                  0',
     'packets refused since the last sync of kube-router  7       -',
     "kube-router's chains and rules                      296     0",
     "kube-router's ipsets                                456     0",
@@ -123,7 +123,7 @@ test('before and now. What was not measured is not a zero', () => {
   ])
   const untried = { ...before, pairs: null }
   const none = { lost: 0, opened: 0, notComparable: 0 }
-  expect(verifyTable({ before: untried, now, pairs: none }, 100)[1]).toMatch(/^pairs that connect +- +31$/)
+  expect(verifyTable({ before: untried, now, pairs: none }, 100)[1]).toMatch(/^probed connections that work +- +31$/)
   expect(verifyTable({ before: untried, now: untried, pairs: none }, 100)[1]).toMatch(/^packets refused/)
 })
 
@@ -131,5 +131,7 @@ test('a loss that the plan named is not called nothing', () => {
   const findings = [
     about('foretold-paths', 'pods reach NodePorts').warns('as the plan said, a/b lost one', 'use its name'),
   ]
-  expect(verifyText({ ...well, findings }, screen)[0]).toMatch(/^Some connections are lost, as the plan said\./)
+  expect(verifyText({ ...well, findings }, screen)[0]).toMatch(
+    /^Some connections no longer work, as the plan announced\./,
+  )
 })

@@ -29,7 +29,7 @@ test('without a terminal: one line per minute, and what a second Ctrl-C does', (
   nowMs += 60_000
   line.show(progress)
   line.close()
-  expect(said.pop()).toContain('Press Ctrl-C again to stop at once')
+  expect(said.pop()).toContain('To stop at once and lose the results, press Ctrl-C again')
   expect(said).toHaveLength(3)
   expect(said.every((text) => text.endsWith('\n') && !text.includes('\u001b'))).toBe(true)
 })

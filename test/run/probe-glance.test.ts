@@ -20,7 +20,7 @@ test('adds the nodes up, names one that is down, and asks only every few seconds
   const { state, glance } = glanceAt({ s1: '10 10\n', a1: '8 7\n', a2: null })
   expect(glance.text()).toBeNull()
   state.nowMs = 3_000
-  await expect.poll(glance.text).toBe('Probes: 17 of 18 paths connect, not counting a2')
+  await expect.poll(glance.text).toBe('Probes: 17 of 18 paths connect, without results from a2')
   expect(state.commands).toBe(3)
 })
 

@@ -74,7 +74,7 @@ test('a rollback does not end while traffic that worked fails', async () => {
   const tunnel = a1.links.find(({ name }) => name === 'flannel.1')
   tunnel.up = false
   const error = await site.type('rollback')
-  expect(error).toMatch('every change is undone, but not all works as before')
+  expect(error).toMatch('every change is undone, but some things that worked before the run still fail')
   expect(error).toMatch('To accept the loss')
   expect(error).not.toMatch(/To do: .*roll ?back/)
   tunnel.up = true

@@ -35,7 +35,7 @@ export async function renew<Facts, World>(
       const { stepId, target, change, renewal } = one
       const trouble = await runTask(session, { stepId, target, timeoutMs }, async (task) => {
         if (!(await renewal.run(session.context.world, target, change))) return
-        const message = `${target}: replaced ${renewal.of} with that of migrate ${toolVersion()}`
+        const message = `${target}: replaced ${renewal.of} with the version from migrate ${toolVersion()}`
         await task.note(`renewed ${stepId} ${target} ${session.context.clock.nowMs()}`, message)
       })
       return { ...one, trouble }

@@ -32,7 +32,7 @@ export function leftByRun({ nodes, kube }: Seen): Left[] {
       ([name]): Left => ({
         kind: 'stopped-agent',
         subject: name,
-        detail: `A guard keeps Cilium's agent on ${name} stopped. If Cilium carries its pods, no new one starts there. To go back instead: migrate rollback. Without the run: docs/recovery.md#guards`,
+        detail: `A guard (migrate's safety timer) has stopped Cilium's agent on ${name}, and keeps it stopped. If that node is on Cilium, no new pod can start there. To roll back instead of continuing: migrate rollback. If you no longer have the run's folder, see docs/recovery.md#guards`,
         command: 'migrate resume',
       }),
     )

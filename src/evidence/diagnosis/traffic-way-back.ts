@@ -30,7 +30,9 @@ async function failures(world: World): Promise<Finding[]> {
 async function withoutK3s(world: World): Promise<string[]> {
   const { nodes } = await world.look(['unit'])
   return Object.values(nodes).flatMap(({ name, unit }) =>
-    isComing(unit) ? [] : `${unit.name} does not run on ${name}. Read there: journalctl -u ${unit.name}`,
+    isComing(unit)
+      ? []
+      : `${unit.name} is not running on ${name}. To see why, run on that node: journalctl -u ${unit.name}`,
   )
 }
 
@@ -52,27 +54,31 @@ async function trafficWorks(world: World, task: TaskContext): Promise<void> {
     readMs = world.clock.nowMs()
     const stopped = failed.length > 0 ? await withoutK3s(world) : []
     if (stopped.length > 0) {
-      unread.push([...stopped, 'Meanwhile, this fails:', ...failed.map(({ detail }) => `  ${detail}`)].join('\n'))
+      unread.push(
+        [...stopped, 'Until then, these checks fail:', ...failed.map(({ detail }) => `  ${detail}`)].join('\n'),
+      )
       return null
     }
     if (failed.length === 0 || world.clock.nowMs() - beganMs < patienceMs) return failed[0]?.detail ?? null
-    throw new HopelessError(['every change is undone, but not all works as before:', ...linesOf(failed)].join('\n'))
+    throw new HopelessError(
+      ['every change is undone, but some things that worked before the run still fail:', ...linesOf(failed)].join('\n'),
+    )
   }
   await waitFor(world, task, 'the traffic that worked before', problem, 3_000)
   if (unread.length > 0)
     throw new StoppedError(`every change is undone, but the traffic can't be checked: ${unread.join('; ')}`, {
-      next: 'When that is repaired',
+      next: 'Repair that',
     })
 }
 
 export const trafficWayBackSteps = {
   'traffic-way-back': rollbackOnly({
     ...onCluster,
-    title: 'try the traffic that worked before',
-    why: 'Only then is the run called rolled back.',
+    title: 'test the traffic that worked before the run',
+    why: 'The run counts as rolled back only when that traffic works again.',
     operation: onRollback({
       name: 'traffic.way-back',
-      how: 'try the traffic paths that worked before the run, as migrate verify does',
+      how: 'test the traffic paths that worked before the run, as migrate verify does',
       run: (world, _target, _note, task) => trafficWorks(world, task),
     }),
     undoWhileDown: 'waits',

@@ -195,8 +195,8 @@ export const verified = (inventory: Inventory, ifOpened: Options['ifOpened']): G
     if (before === undefined)
       return [
         about('recorded-before', 'the cluster was recorded before').unknown(
-          'this run has no record',
-          'plan and run again',
+          'this run has no record of the cluster before its first change',
+          'make a new plan and run it: migrate run',
         ),
       ]
     const atStart = before.probed ? stateOf(inventory, before, before, { ifOpened }) : []
@@ -228,9 +228,9 @@ export const verificationSteps = {
   trial: ({ inventory }) => ({
     ...verified(inventory, 'blocks'),
     title: 'Verify on Cilium, while flannel stands by',
-    why: 'Stop here to try it for as long as you like: migrate run --until trial',
+    why: 'To test Cilium for as long as you like, stop the run here: migrate run --until trial',
     nextCommand:
-      'migrate verify compares Cilium with before; migrate resume commits; migrate rollback --to before-switch switches back',
+      'To compare with before: migrate verify. To commit to Cilium: migrate resume. To switch back to flannel: migrate rollback --to before-switch',
   }),
 
   /** The last step of a stage. It has the stage's id. */
@@ -241,7 +241,7 @@ export const verificationSteps = {
       return {
         ...gate,
         title: `Check this stage, which was applied together with ${sharesWith}`,
-        why: `The checks of ${sharesWith} have covered it too. A rollback undoes both stages together.`,
+        why: `The checks of ${sharesWith} have covered this stage too. A rollback undoes both stages together.`,
         reads: ['kube'],
         check: (now) => [chartPodsReady(now)],
       }

@@ -30,14 +30,16 @@ test("names stopped agents, and only the Services and suspended objects with a r
     },
   })
   expect(leftText(left, { colour: false, width: 300 })).toEqual([
-    'Left by a run that has not ended (4)',
-    expect.stringContaining("  - A guard keeps Cilium's agent on a1 stopped."),
-    '    To end it: migrate resume',
+    'Problems that an unfinished run has left behind (4)',
+    expect.stringContaining(
+      "  - A guard (migrate's safety timer) has stopped Cilium's agent on a1, and keeps it stopped.",
+    ),
+    '    To fix it: migrate resume',
     '  - Service shop/web still sends clients to pods that are not ready',
-    `    To end it: kubectl -n shop patch service web --type merge -p '{"metadata":{"annotations":{"cni-migrate.io/publishes-unready":null}},"spec":{"publishNotReadyAddresses":null}}'`,
+    `    To fix it: kubectl -n shop patch service web --type merge -p '{"metadata":{"annotations":{"cni-migrate.io/publishes-unready":null}},"spec":{"publishNotReadyAddresses":null}}'`,
     '  - Kustomization shop/apps stays suspended until the run ends or is rolled back',
     '  - CronJob shop/sum stays suspended until the run ends or is rolled back',
-    '    To end it: migrate resume',
+    '    To fix it: migrate resume',
     '',
   ])
 })

@@ -120,7 +120,7 @@ async function insist(site: Site, command: string, told: string[], tries = 6): P
     ),
   )
   // The owner keeps a change that has made a plan drift, and takes the other way out.
-  const advice = refusal.replace('Undo that change; then: migrate resume', '')
+  const advice = refusal.replace('Undo what has changed since the plan was made; then: migrate resume', '')
   const [, verb, flags] =
     /(?:To do|next): .*?migrate (plan|run|resume|rollback)((?: --[a-z]+ [a-z0-9-]+)*)/.exec(advice) ?? []
   if (tries === 0 || (todo.length === 0 && !verb)) throw new Error(`its advice leads nowhere\n${told.join('\n')}`)
