@@ -3,9 +3,11 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Lab } from '../../src/lab/lab.ts'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
+import { kubectl } from '../../test/lab/support/default-k3s/ways.ts'
 import { onNode, serverOf } from '../../test/lab/support/lab-access.ts'
+import { stepsOf } from '../in-place/steps.ts'
 import { asOwner, inAgent } from './clients.ts'
-import { filterFlags, judgeConnectivity } from './connectivity.ts'
+import { filterFlags, judgeConnectivity, judgeLeaseErrors, whileApiIsDown } from './connectivity.ts'
 import type { Judged, PlannedPart } from './report.ts'
 
 const imageNames = {
@@ -31,11 +33,11 @@ const lacks = {
   'failed to retrieve Envoy version': inAgent('cilium-envoy --version'),
 }
 
-/**
- * The operator logs this while K3s restarts. The test has an exception of its own for it, which matches only where Cilium
- * logs the place in its source (cilium-cli/connectivity/tests/errors.go).
- */
-const whileApiIsDown = 'Error retrieving lease lock'
+async function leaseErrors(lab: Lab, operator: Operator): Promise<Judged> {
+  const log = await kubectl(lab, '-n kube-system logs -l io.cilium/app=operator --timestamps --tail=-1')
+  const restarts = stepsOf(operator, 0).filter(({ id }) => id === 'commit-servers' || id === 'commit-agents')
+  return judgeLeaseErrors(log, restarts)
+}
 
 async function excusedLines(lab: Lab): Promise<string[]> {
   const tried = Object.entries(lacks).map(async ([line, script]) =>
@@ -75,6 +77,7 @@ export async function ciliumToolsPart(lab: Lab, operator: Operator, program: str
     checks: [
       () => succeeds('status', '--wait', '--wait-duration=2m', '--interactive=false'),
       connectivity,
+      () => leaseErrors(lab, operator),
       () => succeeds('connectivity', 'test', '--cleanup', concurrency),
     ],
   }

@@ -33,3 +33,29 @@ export function judgeConnectivity({ code, said }: { code: number; said: string }
     figures: { connectivity: { ran, leftOut, excusedLogLines } },
   }
 }
+
+/**
+ * The operator logs this while K3s restarts. The test has an exception of its own for it, which matches only where Cilium
+ * logs the place in its source (cilium-cli/connectivity/tests/errors.go).
+ */
+export const whileApiIsDown = 'Error retrieving lease lock'
+
+/** A request that the restart has left hanging fails only when its time is up. */
+const afterRestartMs = 30_000
+
+/**
+ * Cilium's test can excuse a line only at all times. So the gate itself checks when the operator logged it.
+ * @param log as `kubectl logs --timestamps` prints it
+ */
+export function judgeLeaseErrors(log: string, restarts: readonly { fromMs: number; untilMs: number }[]): Judged {
+  const isInRestart = (line: string): boolean => {
+    const atMs = Date.parse(line.split(' ')[0] ?? '')
+    return restarts.some(({ fromMs, untilMs }) => fromMs <= atMs && atMs <= untilMs + afterRestartMs)
+  }
+  const unexcused = log.split('\n').filter((line) => line.includes(whileApiIsDown) && !isInRestart(line))
+  return {
+    problems: unexcused
+      .slice(0, 3)
+      .map((line) => `the operator missed its lease while K3s was not restarting: ${line}`),
+  }
+}

@@ -9,6 +9,7 @@ import { basename, join, relative, resolve } from 'node:path'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { duration } from '../../src/base/duration.ts'
 import { InputError, MigrateError } from '../../src/base/errors.ts'
+import { toolVersion } from '../../src/base/version.ts'
 import { download, localK3s } from '../../src/cli/lab-k3s.ts'
 import { type Backend, backendNames } from '../../src/cluster/flannel/network.ts'
 import type { Chart } from '../../src/lab/download/chart.ts'
@@ -159,6 +160,7 @@ async function gate(): Promise<Result> {
 
   return {
     commit,
+    release: toolVersion(),
     startedAt: started.toISOString(),
     tookMs: Date.now() - started.getTime(),
     passed: havePassed(),

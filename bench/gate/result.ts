@@ -70,6 +70,8 @@ export type Part = z.infer<typeof partSchema>
 
 const resultSchema = z.object({
   commit: z.string().regex(/^[0-9a-f]{8,40}$/, 'expected a commit, without changes on top'),
+  /** Of `migrate`, at that commit. */
+  release: z.string(),
   startedAt: z.iso.datetime(),
   tookMs: z.int(),
   passed: z.boolean(),

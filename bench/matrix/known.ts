@@ -241,11 +241,16 @@ const withNativeRouting: Known[] = [
   ),
 ]
 
-/** kube-proxy takes a pod's address for a client inside the cluster, which may get any pod. */
+/**
+ * kube-proxy takes a pod's address for a client inside the cluster, and may send it to any pod of the Service. If that pod runs on
+ * the client's node, its answer bypasses kube-proxy and is lost. So only a loss is excused, also one of some connections.
+ */
 const nativeBesideKubeProxy: Known = {
   words: "pods may get no answer at another node's NodePort of a Local Service",
   of: 'fate',
-  covers: (cell) =>
+  covers: (cell, before, after) =>
+    arrives(before) &&
+    among(after.fate, 'lost', 'answer lost', 'arrives only sometimes') &&
     isFromPod(cell) &&
     cell.to === 'NodePort' &&
     cell.traffic === 'Local' &&

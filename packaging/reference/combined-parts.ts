@@ -1,9 +1,16 @@
 import type { Part } from '../../bench/gate/result.ts'
 
 type Figures = Part['figures']
-type Count = 'openConnections' | 'forbiddenAttempts' | 'forbiddenThrough' | 'cells' | 'cellsUnnamed'
 
-const counts: readonly Count[] = ['openConnections', 'forbiddenAttempts', 'forbiddenThrough', 'cells', 'cellsUnnamed']
+const counts = [
+  'openConnections',
+  'forbiddenAttempts',
+  'forbiddenThrough',
+  'cells',
+  'cellsDiffering',
+  'cellsUnnamed',
+] as const
+type Count = (typeof counts)[number]
 
 /** The control path's gap is that of the run with the longest gap, so that the two can be compared. */
 function combinedFigures(all: readonly Figures[]): Figures {

@@ -2,14 +2,16 @@
 import { readFileSync } from 'node:fs'
 import { planText } from '../../src/report/plan-text.ts'
 import { choose, planFrom } from '../../src/run/planning.ts'
+import { testedLine } from '../../src/run/tested-line.ts'
 import { facts, inventory } from './home.ts'
 import { fenced } from './markdown.ts'
 
 /** All that the example's plan says before its steps. */
 export async function planExcerpt(): Promise<string> {
   const plan = planFrom(facts, inventory, await choose(inventory, undefined, {}))
+  const tested = testedLine({ plan, facts }, inventory)
   // Each plan has an id of its own.
-  const lines = planText({ ...plan, id: '[…]' }, { colour: false, width: 120, verbose: false }).split('\n')
+  const lines = planText({ ...plan, id: '[…]' }, { colour: false, width: 120, verbose: false, tested }).split('\n')
   const stepsAt = lines.findIndex((line) => line.startsWith('Steps'))
   if (stepsAt < 0) throw new Error("the example's plan has no steps")
   return fenced('', [
@@ -20,12 +22,11 @@ export async function planExcerpt(): Promise<string> {
 }
 
 const runbook = 'runbooks/k3s-flannel-to-cilium-in-place.ts'
-const shownLines = 10
 
-/** The default move, from the phase before its switch. */
+/** The phases `switch` and `trial` of the default move, with the comments that explain them. */
 export function runbookExcerpt(): string {
-  const lines = readFileSync(new URL(`../../${runbook}`, import.meta.url), 'utf8').split('\n')
-  const from = lines.findIndex((line) => line.includes("phase('prove'"))
-  if (from < 0) throw new Error(`${runbook} has no phase "prove", from which the README quotes it`)
-  return fenced('ts', ['  // […]', ...lines.slice(from, from + shownLines), '  // […]'])
+  const text = readFileSync(new URL(`../../${runbook}`, import.meta.url), 'utf8')
+  const [phases] = /^( *\/\/.*\n)* *phase\('switch'[\s\S]*?phase\('trial'[\s\S]*?\]\),$/m.exec(text) ?? []
+  if (phases === undefined) throw new Error(`${runbook} lacks the phases "switch" and "trial", which the README quotes`)
+  return fenced('ts', ['  // […]', phases, '  // […]'])
 }

@@ -1,4 +1,5 @@
 /** What follows from the gate's results: the manual's tables, and the product's word "tested". */
+import semver from 'semver'
 import type { Part, PartFigures, Result } from '../../bench/gate/result.ts'
 import type { Proof } from '../../src/cluster/cilium/tested.ts'
 import { counted } from '../../src/report/table.ts'
@@ -24,22 +25,40 @@ function testedStages({ parts }: Result): string[] {
   return stages.filter((id) => isRolledBack && parts.filter((part) => part.stages.includes(id)).every(hasPassed))
 }
 
+/** `1.34.4` */
+const k3sOf = ({ builds }: Result): string => builds.k3s.replace(/^v|[+ ].*/g, '')
+
 export const proofsOf = (results: readonly Result[]): Proof[] =>
-  results
-    .filter(isWhole)
-    .map((one) => ({ cilium: one.builds.cilium, network: networkOf(one), stages: testedStages(one) }))
+  results.filter(isWhole).map((one) => ({
+    k3s: k3sOf(one),
+    cilium: one.builds.cilium,
+    isBuiltFromSource: !one.builds.areDownloaded,
+    servers: one.cluster.servers,
+    network: networkOf(one),
+    stages: testedStages(one),
+  }))
 
 export const seconds = (ms: number | undefined, digits: number): string =>
   ms === undefined ? '' : (ms / 1000).toFixed(digits)
 export const outOf = (some: number | undefined, all: number | undefined): string =>
   some === undefined || all === undefined ? '' : `${some.toLocaleString('en')} of ${all.toLocaleString('en')}`
 
-const releasesOf = ({ builds }: Result): string =>
-  `K3s ${builds.k3s.split(' ')[0]} and Cilium ${builds.cilium}, ${builds.areDownloaded ? 'as released' : 'own builds'}`
+const releasesOf = (one: Result): string =>
+  `K3s ${k3sOf(one)} and Cilium ${one.builds.cilium}, ${one.builds.areDownloaded ? 'as released' : 'built from source'}`
+
+const ourRelease = 'release of `migrate`'
+const ourReleaseOf = ({ release, commit }: Result): string => `${release} (${commit})`
+
+/** `0.20 in 6 runs, 0.23 in 1 run` */
+export function ourReleases(results: readonly Result[]): string {
+  const sorted = semver.sort(results.map(({ release }) => release))
+  const bySeries = Map.groupBy(sorted, (one) => `${semver.major(one)}.${semver.minor(one)}`)
+  return [...bySeries].map(([series, { length }]) => `${series} in ${counted(length, 'run')}`).join(', ')
+}
 
 const distinct = (texts: readonly string[]): string[] => [...new Set(texts)]
 
-export const allReleases = (results: readonly Result[]): string => distinct(results.map(releasesOf)).join('; ')
+export const allReleases = (results: readonly Result[]): string => distinct(results.map(releasesOf)).join(', or ')
 
 export const machinesOf = (results: readonly Result[]): string =>
   distinct(results.map(({ machine }) => `${machine.cores} cores and Linux ${machine.linux.split('-')[0]}`)).join(
@@ -62,21 +81,21 @@ export function triedTable(results: readonly Result[]): string {
     const lacking = stages.filter((id) => !testedStages(one).includes(id))
     const tested = lacking.length === 0 ? 'all' : `all but ${lacking.map(code).join(', ')}`
     const result = one.passed ? 'passed' : '**failed**'
-    return [clusterOf(one), one.commit, result, lacking.length === stages.length ? 'none' : tested]
+    return [clusterOf(one), ourReleaseOf(one), result, lacking.length === stages.length ? 'none' : tested]
   }
   return [
-    `Its stages are ${stages.map(code).join(', ')}.\n`,
-    ...byReleases('On', whole, (same) => table(['cluster', 'commit', 'result', 'tested stages'], same.map(row))),
+    `The gate runs the stages ${stages.map(code).join(', ')}.\n`,
+    ...byReleases('On', whole, (same) => table(['cluster', ourRelease, 'result', 'tested stages'], same.map(row))),
   ].join('\n')
 }
 
 const probeHead = [
   'part',
-  'min',
+  'took, min',
   'longest gap, s',
   'control path in that run, s',
   'open connections ended',
-  'forbidden, got through',
+  'forbidden attempts that got through',
 ]
 
 const probeCells = (part: Part): string[] => {
@@ -121,29 +140,28 @@ function figuresOf(results: readonly Result[]): string {
   const rows = combinedParts(results.flatMap(shownParts)).map((part) => [
     ...probeCells(part),
     seconds(part.figures.longestOpenNewPodMs, 1),
-    outOf(part.figures.cellsUnnamed, part.figures.cells),
+    outOf(part.figures.cellsDiffering, part.figures.cells),
+    `${part.figures.cellsUnnamed ?? ''}`,
   ])
   const minutes = Math.round(Math.max(...results.map(({ tookMs }) => tookMs)) / 60_000)
   const knocks = outOf(totalOf(parts, 'knocksThrough'), totalOf(parts, 'knocks'))
   const closedPorts =
-    totalOf(parts, 'knocks') > 0
-      ? [`At closed ports, ${knocks} knocks got through that the inventory had not accepted.`]
-      : []
+    totalOf(parts, 'knocks') > 0 ? [`At the ports that had to stay closed, ${knocks} attempts got through.`] : []
   return [
-    `The table combines [${counted(results.length, 'run')}](../bench/gate/results) of up to ${minutes} minutes, on ${machinesOf(results)}, with ${allReleases(results)}. Counts are sums. Times are the longest of any run, except the control path: that is from the run with the longest gap.\n`,
-    table([...probeHead, 'new pod open, s', 'unannounced differences'], rows),
+    `The table combines [${counted(results.length, 'run')}](../bench/gate/results) of up to ${minutes} minutes each, on ${machinesOf(results)}. They used ${allReleases(results)}. The release of \`migrate\` was ${ourReleases(results)}: [Status](status.md#the-gate) lists each run. Counts are sums over all runs. Each time is the longest of any run, except that the control path comes from the run with the longest gap.\n`,
+    table([...probeHead, 'new pod unprotected, s', 'cells that differ from flannel', 'of these, unannounced'], rows),
     `${[...closedPorts, ...wireSentences(results), ...results.flatMap(connectivitySentences)].join(' ')}\n`,
   ].join('\n')
 }
 
 function eventsTable(results: readonly Result[]): string {
-  const head = ['seed', 'cluster', 'commit', 'longest gap, s', 'open connections ended', 'rollouts', 'requests lost']
+  const head = ['seed', 'cluster', ourRelease, 'longest gap, s', 'open connections ended', 'rollouts', 'requests lost']
   const rows = results.map((one) => {
     const { longestGapMs, ended, openConnections, rollouts, requests, requestsLost } = one.parts.at(-1)?.figures ?? {}
     return [
       `${one.seed}${one.passed ? '' : ': **failed**'}`,
       clusterOf(one),
-      one.commit,
+      ourReleaseOf(one),
       seconds(longestGapMs, 2),
       outOf(ended?.length, openConnections),
       `${rollouts ?? ''}`,
@@ -156,27 +174,28 @@ function eventsTable(results: readonly Result[]): string {
 /** A row for each run, over all its parts. */
 function dayAfterTable(results: readonly Result[]): string {
   const rows = results.flatMap((result) => {
-    const { dayAfter, parts, commit } = result
+    const { dayAfter, parts } = result
     const { movedPods, backAfterMs }: PartFigures = Object.assign({}, ...parts.map(({ figures }) => figures))
     const title = `${dayAfter?.services === 'kube-proxy' ? 'beside' : 'without'} kube-proxy, to ${dayAfter?.nextCilium} by ${dayAfter?.hasFlux ? 'Flux' : 'helm'}`
     return combinedParts(shownParts(result).map((part) => ({ ...part, title }))).map((all) => [
       // The longest part's time says nothing of the whole.
-      ...probeCells(all).with(1, commit),
+      ...probeCells(all).with(1, ourReleaseOf(result)),
       `${movedPods ?? ''}`,
       seconds(backAfterMs, 0),
     ])
   })
   return table(
-    ['upgrade', 'commit', ...probeHead.slice(2), 'moved pods', 'all pods ready after the power cut, s'],
+    ['upgrade', ourRelease, ...probeHead.slice(2), 'moved pods', 'all pods ready after the power cut, s'],
     rows,
   )
 }
 
-export function figureTables(results: readonly Result[]): string {
+/** One text for each kind of run: the whole ones, those with events, and the day after. */
+export function figureTables(results: readonly Result[]): string[] {
   const daysAfter = results.filter(({ dayAfter }) => dayAfter !== undefined)
   return [
-    ...(results.some(isWhole) ? [figuresOf(results.filter(isWhole))] : []),
-    ...byReleases('**With events**, on', results.filter(hasEvents), eventsTable),
-    ...byReleases('**The day after**, on', daysAfter, dayAfterTable),
-  ].join('\n')
+    results.some(isWhole) ? figuresOf(results.filter(isWhole)) : '',
+    byReleases('On', results.filter(hasEvents), eventsTable).join('\n'),
+    byReleases('On', daysAfter, dayAfterTable).join('\n'),
+  ]
 }

@@ -2,7 +2,17 @@
 import type { Part, Result } from '../../bench/gate/result.ts'
 import { counted } from '../../src/report/table.ts'
 import { combinedParts } from './combined-parts.ts'
-import { allReleases, clusterOf, hasEvents, hasPassed, isWhole, machinesOf, outOf, seconds } from './gate.ts'
+import {
+  allReleases,
+  clusterOf,
+  hasEvents,
+  hasPassed,
+  isWhole,
+  machinesOf,
+  ourReleases,
+  outOf,
+  seconds,
+} from './gate.ts'
 import { table } from './markdown.ts'
 
 interface Subject {
@@ -15,13 +25,13 @@ const isMove = ({ stages }: Part): boolean => stages.includes('move')
 
 const subjects: readonly Subject[] = [
   { title: 'the move', isOf: isWhole, has: isMove },
-  { title: 'the move with events: nodes join, K3s restarts, pods roll out', isOf: hasEvents, has: () => true },
+  { title: 'the move, while nodes join, K3s restarts and pods roll out', isOf: hasEvents, has: () => true },
   {
-    title: '[later stages](docs/values.md#stages), such as replacing kube-proxy',
+    title: '[later changes to Cilium](docs/values.md#stages), such as replacing kube-proxy',
     isOf: isWhole,
     has: (part) => part.stages.length > 0 && !isMove(part),
   },
-  { title: 'the rollback from the last stage', isOf: isWhole, has: ({ id }) => id === 'rollback' },
+  { title: 'the rollback to flannel after these changes', isOf: isWhole, has: ({ id }) => id === 'rollback' },
 ]
 
 function figureCells(parts: readonly Part[]): string[] {
@@ -41,11 +51,16 @@ function rowsOf({ title, isOf, has }: Subject, results: readonly Result[]): stri
   const failures = runs
     .filter((run) => !passed.includes(run))
     .map(({ result, parts }) => [
-      `${clusterOf(result)}${hasEvents(result) ? `, seed ${result.seed}` : ''}`,
-      '[**1 failed**](docs/status.md#slow-tests)',
+      clusterOf(result),
+      '[**failed**](docs/status.md#slow-tests)',
+      result.release,
       ...figureCells(parts),
     ])
-  const passes = [`${passed.length} passed`, ...figureCells(passed.flatMap(({ parts }) => parts))]
+  const passes = [
+    `${passed.length} passed`,
+    ourReleases(passed.map(({ result }) => result)),
+    ...figureCells(passed.flatMap(({ parts }) => parts)),
+  ]
   return [
     ...(passed.length === 0 ? [] : [[title, ...passes]]),
     ...failures.map(([which, ...cells], at) => [
@@ -60,13 +75,14 @@ export function headline(results: readonly Result[]): string {
   const mostNodes = Math.max(...runs.map(({ cluster }) => cluster.servers + cluster.agents))
   const head = [
     'what',
-    'runs',
+    'last runs',
+    'release of `migrate`',
     "longest gap in the pods' traffic, s",
-    'between the nodes in that run, s',
+    "for comparison, the gap in the nodes' own traffic, s",
     'open connections ended',
   ]
   return [
-    `[The gate](docs/measurements.md#the-gate), our test of a release, moves a cluster under a probe. The table covers its last run on each kind of cluster: [${counted(runs.length, 'run')}](bench/gate/results) with ${allReleases(runs)}. Each had at most ${mostNodes} nodes, and they **shared one machine** with ${machinesOf(runs)}, so no packet crossed a real network.\n`,
+    `[The release test](docs/measurements.md#the-gate) moves a cluster while it tries connections five times a second. The table covers the last run on each kind of cluster, [${counted(runs.length, 'run')}](bench/gate/results) in all. They used ${allReleases(runs)}. Each cluster had at most ${mostNodes} nodes, which **shared one machine** with ${machinesOf(runs)}, so no packet crossed a real network.\n`,
     table(
       head,
       subjects.flatMap((subject) => rowsOf(subject, runs)),

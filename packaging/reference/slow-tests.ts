@@ -1,7 +1,8 @@
 /** What the record of the slow tests says, for the README and the page on the product's status. */
 import semver from 'semver'
+import { counted } from '../../src/report/table.ts'
 import { slowTests } from '../../test/slow/catalog.ts'
-import { type Entry, readRecord, recordFile } from '../../test/slow/record.ts'
+import { type Entry, readRecord, recordFile, runsOf } from '../../test/slow/record.ts'
 import { code, table } from './markdown.ts'
 
 export interface SlowResult {
@@ -17,27 +18,58 @@ export function slowResults(): SlowResult[] {
 
 const resultOf = ({ entry }: SlowResult): Entry['result'] => entry?.result ?? 'not run'
 
-function passes(results: readonly SlowResult[]): string {
-  const releases = semver.sort(results.flatMap(({ entry }) => (entry?.result === 'passed' ? entry.release : [])))
-  const span = [...new Set([releases[0], releases.at(-1)])].join(' to ')
-  return `${releases.length} of ${results.length} slow tests passed when they last ran${span && `, with \`migrate\` ${span}`}.`
+const isOnStandIn = ({ name }: SlowResult): boolean => name.startsWith('drill/')
+
+/** `0.20.1 to 0.23.3` */
+export function releaseSpan(releases: readonly string[]): string {
+  const sorted = semver.sort([...releases])
+  return [...new Set([sorted[0], sorted.at(-1)])].join(' to ')
 }
 
-export function slowTestSentence(results: readonly SlowResult[]): string {
-  const named = (label: string, result: Entry['result']): string[] => {
-    const names = results.filter((one) => resultOf(one) === result).map(({ name }) => code(name))
-    return names.length === 0 ? [] : [`${label} ${names.join(', ')}.`]
-  }
-  return `${[passes(results), ...named('**Failed:**', 'failed'), ...named('Not run:', 'not run')].join(' ')}\n`
+function passes(where: string, results: readonly SlowResult[]): string {
+  const releases = results.flatMap(({ entry }) => (entry?.result === 'passed' ? entry.release : []))
+  const span = releaseSpan(releases)
+  return `${where}, ${releases.length} of ${results.length} slow tests passed when they last ran${span && `, with \`migrate\` ${span}`}.`
 }
 
-export function slowTestTable(results: readonly SlowResult[]): string {
-  const rows = results
-    .filter((one) => resultOf(one) !== 'passed')
-    .map(({ name, entry }) => [
-      code(name),
-      entry?.result === 'failed' ? `**failed** with ${entry.release}` : 'not run',
-      entry?.remark ?? entry?.reason ?? '',
-    ])
-  return [`${passes(results)}\n`, ...(rows.length === 0 ? [] : [table(['test', 'result', 'why'], rows)])].join('\n')
+/** A pass on the stand-in says nothing about K3s and Cilium, so the two kinds are never added up. */
+function byPlace(results: readonly SlowResult[]): [where: string, results: SlowResult[]][] {
+  return [
+    ['On K3s and Cilium', results.filter((one) => !isOnStandIn(one))],
+    ['On a stand-in that only imitates K3s and Cilium', results.filter(isOnStandIn)],
+  ]
+}
+
+const failuresOf = ({ entry }: SlowResult): number => runsOf(entry).filter(({ result }) => result === 'failed').length
+
+const failedRuns = (one: SlowResult): string => `${failuresOf(one)} of ${counted(runsOf(one.entry).length, 'recorded run')}`
+
+export function slowTestSentences(results: readonly SlowResult[]): string {
+  const having = (result: Entry['result']) => results.filter((one) => resultOf(one) === result)
+  return [
+    ...byPlace(results).map(([where, some]) => passes(where, some)),
+    ...having('failed').map(
+      (one) => `${code(one.name)} **failed** in ${failedRuns(one)}, including the last.`,
+    ),
+    ...having('not run').map(({ name }) => `${code(name)} has not run.`),
+  ]
+    .map((sentence) => `- ${sentence}\n`)
+    .join('')
+}
+
+export function slowTestTables(results: readonly SlowResult[]): string {
+  const head = ['test', 'last result', 'release of `migrate`', 'recorded runs', 'of these, failed', 'remark']
+  const row = (one: SlowResult): string[] => [
+    code(one.name),
+    resultOf(one) === 'failed' ? '**failed**' : resultOf(one),
+    resultOf(one) === 'not run' ? '' : (one.entry?.release ?? ''),
+    String(runsOf(one.entry).length),
+    String(failuresOf(one)),
+    one.entry?.remark ?? one.entry?.reason ?? '',
+  ]
+  const passesLast = (a: SlowResult, b: SlowResult) =>
+    Number(resultOf(a) === 'passed') - Number(resultOf(b) === 'passed')
+  return byPlace(results)
+    .flatMap(([where, some]) => [`${passes(where, some)}\n`, table(head, some.toSorted(passesLast).map(row))])
+    .join('\n')
 }

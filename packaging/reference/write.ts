@@ -12,7 +12,7 @@ import { jsonSchemas } from './json-schemas.ts'
 import { withGenerated } from './markdown.ts'
 import { pictureWithCaption, readPictured } from './pictured.ts'
 import { describedRunbooks } from './runbooks.ts'
-import { slowResults, slowTestSentence, slowTestTable } from './slow-tests.ts'
+import { slowResults, slowTestSentences, slowTestTables } from './slow-tests.ts'
 import { stepTables } from './steps.ts'
 
 type Generated = [path: string, text: string]
@@ -33,15 +33,15 @@ export const generatedFiles = async (): Promise<Generated[]> => [
   page('docs/steps.md', stepTables()),
   page('docs/findings.md', findingTable()),
   ['src/cluster/cilium/tested.json', `${JSON.stringify(proofsOf(readResults()), null, 2)}\n`],
-  page('docs/status.md', triedTable(readResults()), slowTestTable(slowResults())),
-  page('docs/measurements.md', figureTables(readResults())),
+  page('docs/status.md', triedTable(readResults()), slowTestTables(slowResults())),
+  page('docs/measurements.md', ...figureTables(readResults())),
   page(
     'README.md',
     await planExcerpt(),
     runbookExcerpt(),
     headline(readResults()),
     pictureWithCaption(readPictured()),
-    slowTestSentence(slowResults()),
+    slowTestSentences(slowResults()),
   ),
 ]
 

@@ -4,6 +4,7 @@ import { StoppedError } from '../engine/operator.ts'
 import { planText } from '../report/plan-text.ts'
 import { approve, approversOf, defaultKey } from '../run/approvals.ts'
 import { readPlan } from '../run/planning.ts'
+import { testedLine } from '../run/tested-line.ts'
 import { commonOptions, inventoryOf, printResult, requireAnswers } from './call.ts'
 import { namedAgain } from './runbook-options.ts'
 import { promptAsk } from './terminal.ts'
@@ -23,10 +24,11 @@ export async function approvePlan(
       next: 'Name who may approve in the inventory: approvals.keys (docs/inventory.md)',
     })
   }
-  const { plan } = await readPlan(path, inventory, flags.runbook)
+  const { plan, facts } = await readPlan(path, inventory, flags.runbook)
+  const tested = testedLine({ plan, facts }, inventory)
   if (!json)
     process.stdout.write(
-      `${planText(plan, { ...terminal, verbose: false })}\nEvery change as a diff: migrate plan --show ${path}${namedAgain(flags)} --diff\n`,
+      `${planText(plan, { ...terminal, verbose: false, tested })}\nEvery change as a diff: migrate plan --show ${path}${namedAgain(flags)} --diff\n`,
     )
   if (!flags.yes) await confirm()
   const name = await approve(path, plan, approvals, flags.key ?? defaultKey())

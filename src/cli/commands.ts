@@ -22,7 +22,7 @@ function initCommand(): Command {
 
 function preflightCommand(): Command {
   return withRunbookOptions(withCommonOptions(new Command('preflight')))
-    .description('check whether a run can begin. Changes nothing')
+    .description('check whether a run can begin. Changes no setting, but runs a temporary program as root on each node')
     .option('--verbose', 'list the notes, and the checks that passed')
     .action(async (flags, self) => (await import('./preflight.ts')).preflight(flags, self))
 }
@@ -30,7 +30,7 @@ function preflightCommand(): Command {
 function diagnoseCommand(): Command {
   const command = withCommonOptions(new Command('diagnose'))
     .description(
-      'watch the network and name what is wrong with it. Changes nothing, except with --suspend-cronjobs. Tested only on simulated clusters',
+      'watch the network and name what is wrong with it. Changes no setting, except with --suspend-cronjobs. Tested only on simulated clusters',
     )
     .option('--baseline <file>', 'diagnose a saved baseline instead of the cluster')
     .addOption(
@@ -74,7 +74,7 @@ function baselineCommand(): Command {
 
 function policiesCommand(): Command {
   const command = withCommonOptions(new Command('policies'))
-    .description('compare what every NetworkPolicy does today with what it will do under Cilium. Changes nothing')
+    .description('compare what every NetworkPolicy does today with what it will do under Cilium. Changes no setting')
     .option('--facts <file>', 'compare saved facts, without contacting the cluster')
     .option('-o, --output <folder>', 'write corrected policies into this folder')
     .action(async (flags, self) => (await import('./policies.ts')).policies(flags, self))
@@ -86,7 +86,9 @@ function policiesCommand(): Command {
 
 function planCommand(): Command {
   const command = withRunbookOptions(withCommonOptions(new Command('plan')))
-    .description('show what a run would do, step by step. Changes nothing')
+    .description(
+      'show what a run would do, step by step. Changes no setting, but runs a temporary program as root on each node',
+    )
     .option('--diff [step...]', 'show changes as diffs: of all steps, or of the steps you name')
     .option('--verbose', 'list every step, the notes, and the checks that passed')
     .addOption(
@@ -184,7 +186,7 @@ function rollbackCommand(): Command {
 
 function verifyCommand(): Command {
   const command = withCommonOptions(new Command('verify'))
-    .description('compare the cluster with how it was before the migration. Changes nothing')
+    .description('compare the cluster with how it was before the migration. Changes no setting')
     .option('--baseline <file>', 'baseline to compare with (default: the newest, or else what the newest run recorded)')
     .option('--verbose', 'list every figure, the pairs that changed, and the checks that passed')
     .action(async (flags, self) => (await import('./verify.ts')).verify(flags, self))

@@ -51,7 +51,7 @@ export function fleetCommand(): Command {
       )
       .option('--state-dir <folder>', "folder for plans and runs (default: each inventory's stateDir)"),
     withChoice(
-      subcommand('plan', 'plan the clusters, and group the plans that do the same. Changes no cluster'),
+      subcommand('plan', 'plan the clusters, and group the plans that do the same. Changes no setting of a cluster'),
       'only these',
     ).option('--show [group]', 'show the plans that were made, or every line of one group'),
     withLabels(subcommand('approve', 'approve the plans of a group'))

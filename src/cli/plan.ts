@@ -22,6 +22,7 @@ import { releaseOfPlan } from '../run/kept-files.ts'
 import { moveOf, movesToCompare, restartsPods } from '../run/moves.ts'
 import { OtherReleaseError } from '../run/plan-check.ts'
 import { choose, planFrom, readFacts, readPlan, withChart } from '../run/planning.ts'
+import { testedLine } from '../run/tested-line.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, refuseToReplace, saveFacts, writeNamed } from './files.ts'
 import { policiesAfter } from './policies-after.ts'
@@ -73,13 +74,15 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
     return
   }
   const plan = planFrom(facts, inventory, choice)
-  show(plan, flags, options)
+  show(plan, flags, options, testedLine({ plan, facts }, inventory))
   if (!json && flags.format === 'text' && plan.steps.some(mayChange)) {
     for (const note of await notesOn(plan, facts, inventory))
       process.stdout.write(`${wrap(note, terminal.width).join('\n')}\n`)
   }
   if (plan.steps.length === 0 && needsRepairing(facts, inventory))
-    printNote('The move, or an earlier release, may have left something to repair: migrate plan --runbook after-update')
+    printNote(
+      'The move, or an earlier release, may have left something to repair. To see it, run: migrate plan --runbook after-update',
+    )
   if (output !== undefined) {
     await writeNamed(output, () => writePlanFile(output, { plan, facts }))
     const until = plan.steps.some(({ stepId }) => stepId === 'trial') ? ' --until trial' : ''
@@ -93,11 +96,14 @@ async function showSaved(path: string, inventory: Inventory, flags: PlanFlags, o
   const { chart } = inventory.cilium
   if ('path' in chart && chart.sha256 === null && 'sha256' in (releaseOfPlan(written)?.chart ?? {})) {
     show(written, flags, options)
-    printNote(`${chart.path} can't be read. Without it, ${path} is shown unchecked, and can't be run or approved`)
+    printNote(
+      `${chart.path} can't be read. Without that chart, migrate can't check ${path}. It shows the plan as it was saved, but will not run or approve it`,
+    )
     return
   }
   try {
-    show((await readPlan(path, inventory, flags.runbook)).plan, flags, options)
+    const planned = await readPlan(path, inventory, flags.runbook)
+    show(planned.plan, flags, options, testedLine(planned, inventory))
   } catch (error) {
     if (!(error instanceof OtherReleaseError)) throw error
     show(written, flags, options)
@@ -108,7 +114,8 @@ async function showSaved(path: string, inventory: Inventory, flags: PlanFlags, o
 const needsRepairing = (facts: Facts, inventory: Inventory): boolean =>
   standingOf(facts).state === 'cilium' && !runbookOf('after-update', inventory).finished(facts, {})
 
-const betterMove = 'Better: with cilium.podCidr: keep, no pod restarts. See migrate plan --compare'
+const betterMove =
+  'Better: with cilium.podCidr: keep in the inventory, no pod restarts. To compare the moves, run: migrate plan --compare'
 
 /** What else is known about this move: its policies, its last rehearsal, and whether pods must restart. */
 async function notesOn(plan: Plan, facts: Facts, inventory: Inventory): Promise<string[]> {
@@ -128,14 +135,14 @@ async function notesOn(plan: Plan, facts: Facts, inventory: Inventory): Promise<
 }
 
 /** Prints the plan. The exit code says whether it is blocked. */
-function show(plan: Plan, flags: PlanFlags, { json, terminal }: CommonOptions): void {
-  process.stdout.write(print(plan, json ? 'json' : flags.format, flags, terminal))
+function show(plan: Plan, flags: PlanFlags, { json, terminal }: CommonOptions, tested?: string): void {
+  process.stdout.write(print(plan, json ? 'json' : flags.format, flags, terminal, tested))
   if (isBlocked(plan.findings)) process.exitCode = exitCodes.blocked
 }
 
-function print(plan: Plan, format: Format, { diff, verbose }: PlanFlags, terminal: Terminal): string {
+function print(plan: Plan, format: Format, { diff, verbose }: PlanFlags, terminal: Terminal, tested?: string): string {
   if (format === 'json') return printedJson(withFindingIds(plan), 2)
-  if (format === 'markdown') return planMarkdown(plan)
+  if (format === 'markdown') return planMarkdown(plan, tested)
   if (diff !== undefined) {
     const maxDiffLines = process.stdout.isTTY ? screenDiffLines : Number.POSITIVE_INFINITY
     return changesText(plan, stepsNamed(plan, diff), { ...terminal, maxDiffLines })
@@ -144,7 +151,7 @@ function print(plan: Plan, format: Format, { diff, verbose }: PlanFlags, termina
     ? 'Every change as a diff: migrate plan --diff, or --diff STEP for one step\n'
     : ''
   const digests = verbose ? `${wrap(digestsText(plan), terminal.width).join('\n')}\n` : ''
-  return `${planText(plan, { ...terminal, verbose: verbose === true })}\n${more}${digests}`
+  return `${planText(plan, { ...terminal, verbose: verbose === true, tested })}\n${more}${digests}`
 }
 
 /** @throws InputError for a step that the plan does not have */

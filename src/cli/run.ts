@@ -6,6 +6,7 @@ import { planText } from '../report/plan-text.ts'
 import { runbookOfPlan } from '../run/chosen-runbook.ts'
 import { admit, refuseUnsaved, runJob, storeOf } from '../run/jobs.ts'
 import { choose, type Planned, planNow, readPlan } from '../run/planning.ts'
+import { testedLine } from '../run/tested-line.ts'
 import { refuseUnjudged } from '../run/timed-trial.ts'
 import { commonOptions, inventoryOf, printResult, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
@@ -36,7 +37,7 @@ export async function run(planPath: string | undefined, flags: RunFlags, self: C
   if (approvers.length > 0 && !json) process.stdout.write(`Approved by ${approvers.join(', ')}\n`)
   const saved = await (await storeOf(inventory)).savePlan({ plan, facts })
   printResult(json, { kind: 'planned', planId: plan.id, file: saved }, () => [
-    `${planText(plan, { ...terminal, verbose })}\nSaved the plan, with every change, in ${saved}`,
+    `${planText(plan, { ...terminal, verbose, tested: testedLine(planned, inventory) })}\nSaved the plan, with every change, in ${saved}`,
   ])
   if (plan.steps.length === 0) return
   if (flags.trialFor !== undefined)

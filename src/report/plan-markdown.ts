@@ -21,7 +21,7 @@ import {
 } from './plan-summary.ts'
 
 /** The plan for a change board: what happens, the outages, the rollback, then every change in full. */
-export function planMarkdown(plan: Plan): string {
+export function planMarkdown(plan: Plan, tested?: string): string {
   const summary = summarise(plan)
   const effective = plan.steps.filter(mayChange)
   const listed = listedSteps(plan)
@@ -33,6 +33,7 @@ export function planMarkdown(plan: Plan): string {
         ['Plan', code(plan.id)],
         ['Made', `${plain(plan.createdAt)} by migrate ${plain(plan.toolVersion)}`],
         ['Parameters', plain(paramsText(plan.params))],
+        ...(tested === undefined ? [] : [['Tested', plain(tested)]]),
         ...summary.afterwards.map((text) => ['Afterwards', plain(text)]),
         ...summary.delays.map((text) => ['Delayed', plain(text)]),
         ['Changes', `${summary.changes} in ${effective.length} of ${summary.steps} steps, in ${summary.phases} phases`],

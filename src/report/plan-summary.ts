@@ -122,7 +122,7 @@ export const placeText = (plan: Plan, stepId: string): string =>
 
 /** For targets whose changes were not known when the plan was made. */
 export const unreadText = (unread: readonly Target[]): string =>
-  `${unread.join(', ')}: not yet known: it did not answer, or may change before this step. Read then, and changed if needed`
+  `${unread.join(', ')}: the changes are not yet known, because a node did not answer or may change before this step. The run reads each node again at this step, and changes what is needed`
 
 /** How a step is rolled back, or why this is not needed or impossible. */
 export function undoText(undo: UndoNote): string {

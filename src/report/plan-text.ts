@@ -37,8 +37,14 @@ type Colours = ReturnType<typeof createColors>
 /** So many steps fit on a screen. */
 const mostListedSteps = 15
 
+interface PlanOptions extends TextOptions {
+  verbose: boolean
+  /** What was tested that is closest to the plan's cluster. */
+  tested?: string | undefined
+}
+
 /** What matters before a run: what will happen, how long, what is interrupted, what needs a decision; then the steps. */
-export function planText(plan: Plan, options: TextOptions & { verbose: boolean }): string {
+export function planText(plan: Plan, options: PlanOptions): string {
   const { width, verbose } = options
   const colours = createColors(options.colour)
   const head = [colours.bold(visible(`Plan ${plan.id} for the cluster ${plan.cluster}`))]
@@ -49,7 +55,7 @@ export function planText(plan: Plan, options: TextOptions & { verbose: boolean }
     plan.steps.length === 0
       ? [head, ['Nothing to do: the cluster is already as the runbook wants it.']]
       : [
-          [...head, ...(isRefused ? [] : totals(plan, colours, width, isWhole))],
+          [...head, ...(isRefused ? [] : totals(plan, colours, options, isWhole))],
           plan.findings.length === 0
             ? []
             : [...findingsText(plan.findings, options), ...wrap(verdict(plan.findings), width).map(colours.bold)],
@@ -69,7 +75,7 @@ export function planText(plan: Plan, options: TextOptions & { verbose: boolean }
 const shownOutages = 2
 
 /** @param isWhole otherwise each remark has only its first sentence */
-function totals(plan: Plan, colours: Colours, width: number, isWhole: boolean): string[] {
+function totals(plan: Plan, colours: Colours, { width, tested }: PlanOptions, isWhole: boolean): string[] {
   const summary = summarise(plan)
   const where = [
     summary.nodes.length > 0 ? `on ${firstFew(summary.nodes)}` : '',
@@ -94,13 +100,16 @@ function totals(plan: Plan, colours: Colours, width: number, isWhole: boolean): 
       ...rows(
         'interrupted',
         moreOutages > 0
-          ? outages.slice(0, shownOutages).with(-1, `${outages[shownOutages - 1]}; and ${moreOutages} more, below`)
+          ? outages
+              .slice(0, shownOutages)
+              .with(-1, `${outages[shownOutages - 1]}; and ${moreOutages} more, listed with the steps below`)
           : outages,
         colours.yellow,
       ),
       ...rows('delayed', summary.delays, colours.yellow),
       ...rows('unprotected', open, colours.yellow),
       ...rows('rollback', rollback(summary)),
+      ...rows('tested', tested === undefined ? [] : [tested]),
     ],
     width,
   )
@@ -109,8 +118,7 @@ function totals(plan: Plan, colours: Colours, width: number, isWhole: boolean): 
 /** From which steps the run can be rolled back, and what that costs. */
 function rollback({ oneWay, pointsOfNoReturn }: PlanSummary): string[] {
   const costs = pointsOfNoReturn.map(({ from, why }) => `from ${from} on: ${why}`)
-  if (oneWay.length === 0)
-    return costs.length === 0 ? ['possible from every step'] : costs.with(0, `always possible; ${costs[0]}`)
+  if (oneWay.length === 0) return ['undoes every step, unless later cluster changes block it', ...costs]
   return [
     ...costs,
     ...oneWay
@@ -232,7 +240,7 @@ function taskText(
     lines.push(`      ${diff.subject} (lines: -${diff.removed} +${diff.added})`)
     lines.push(...shown.map((line) => `      ${colourDiffLine(line, colours)}`))
     if (hidden > 0)
-      lines.push(colours.dim(`      … ${hidden} more lines. A pipe shows all: migrate plan --diff | less`))
+      lines.push(colours.dim(`      … ${hidden} more lines. To see all lines, run: migrate plan --diff | less`))
   }
   return lines
 }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { judgeConnectivity } from '../../bench/gate/connectivity.ts'
+import { judgeConnectivity, judgeLeaseErrors } from '../../bench/gate/connectivity.ts'
 
 const said = `[=] [cilium-test-1] Test [no-policies] [1/44]
   [-] Skipping Scenario [no-policies/pod-to-world] (skipped by user)
@@ -32,4 +32,12 @@ test('a run that has skipped the policies is no pass', () => {
   expect(judgeConnectivity({ code: 0, said: without }, []).problems).toEqual([
     'the test client-ingress-knp did not run',
   ])
+})
+
+test("the operator's missed lease is excused only while K3s restarts, and for 30 s afterwards", () => {
+  const restarts = [{ fromMs: Date.parse('2026-01-01T10:01:00Z'), untilMs: Date.parse('2026-01-01T10:02:00Z') }]
+  const problemsAt = (time: string, message = 'Error retrieving lease lock') =>
+    judgeLeaseErrors(`2026-01-01T${time}.123456789Z level=error msg="${message}"\n`, restarts).problems.length
+  expect(['10:00:59', '10:01:10', '10:02:29', '10:02:31'].map((time) => problemsAt(time))).toEqual([1, 0, 0, 1])
+  expect(problemsAt('10:05:00', 'Leading the operator HA deployment')).toBe(0)
 })

@@ -61,6 +61,20 @@ test.each([beside, without, overIpv6])('no words excuse the faults that matter m
   expect(named({ fate: 'arrives', sticks: true }, { fate: 'arrives', sticks: false }, cluster)).toEqual([])
 })
 
+test('with native routing beside kube-proxy, only a loss at a Local NodePort is excused', () => {
+  const excused = (before, after) =>
+    named(
+      before,
+      after,
+      { ...beside, routesNatively: true },
+      "pods may get no answer at another node's NodePort of a Local Service",
+    )
+  expect(excused(seen('the client'), lost)).not.toEqual([])
+  expect(excused(lost, seen('the client'))).toEqual([])
+  for (const fate of ['name not found', 'handshake only', 'arrives after a lost SYN'])
+    expect(excused({ fate: 'arrives' }, { fate })).toEqual([])
+})
+
 test('the product has all these words', () => {
   const folder = new URL('../../src/cluster/', import.meta.url)
   const files = readdirSync(folder, { recursive: true }).filter((file) => file.endsWith('.ts'))

@@ -1,8 +1,10 @@
 import { expect, test } from 'vitest'
-import { figureTables, proofsOf, triedTable } from '../../packaging/reference/gate.ts'
+import { figureTables as eachTable, proofsOf, triedTable } from '../../packaging/reference/gate.ts'
 import { headline } from '../../packaging/reference/headline.ts'
-import { testedRelease } from '../../src/cluster/cilium/tested.ts'
+import { closestTestText, testedRelease } from '../../src/cluster/cilium/tested.ts'
 import { someFacts } from '../support/some-facts.ts'
+
+const figureTables = (results) => eachTable(results).join('')
 
 function result(failed?: string, backend = 'vxlan') {
   const part = (id: string, ...stages: string[]) => ({
@@ -15,6 +17,7 @@ function result(failed?: string, backend = 'vxlan') {
   })
   return {
     commit: '0123abcd',
+    release: '0.9.1',
     startedAt: '2026-12-29T10:00:00Z',
     tookMs: 240_000,
     passed: failed === undefined,
@@ -31,7 +34,9 @@ test.each([
   ['stage', ['move']],
   ['rollback', []],
 ])('with a failure in %s, these are proved: %j', (failed, stages) => {
-  expect(proofsOf([result(failed)])).toEqual([{ cilium: '1.19.4', network: [], stages }])
+  expect(proofsOf([result(failed)])).toEqual([
+    { k3s: '1.34.4', cilium: '1.19.4', isBuiltFromSource: false, servers: 1, network: [], stages },
+  ])
 })
 
 test('the day after proves no stage, and has a table of its own', () => {
@@ -44,8 +49,10 @@ test('the day after proves no stage, and has a table of its own', () => {
     triedTable([result()]),
     headline([result()]),
   ])
-  expect(figureTables([day])).toMatch(/^\*\*The day after.*1\.19\.4/)
-  expect(figureTables([day])).toContain('| without kube-proxy, to 1.20.0 by helm | 0123abcd | 0.04 |  |  |  | 15 |')
+  expect(figureTables([day])).toMatch(/^On .*1\.19\.4/)
+  expect(figureTables([day])).toContain(
+    '| without kube-proxy, to 1.20.0 by helm | 0.9.1 (0123abcd) | 0.04 |  |  |  | 15 |',
+  )
   expect(figureTables([{ ...day, parts: [...parts, { ...parts[0], problems: ['a gap'] }] }])).toContain('**failed**')
 })
 
@@ -56,8 +63,37 @@ test('a proof holds for its network and its series of Cilium', () => {
   expect([tested('1.19.4', 'host-gw'), tested('1.20.0'), tested('1.1.9')]).toEqual([undefined, undefined, undefined])
 })
 
+test("the closest test has the cluster's series of Cilium, then its network, then its number of servers", () => {
+  const proof = (k3s: string, cilium: string, servers: number, network = [], stages = ['move']) => ({
+    ...{ k3s, cilium, servers, network, stages },
+    isBuiltFromSource: true,
+  })
+  const proofs = [
+    proof('1.34.4', '1.19.4', 3, ['host-gw']),
+    proof('1.34.4', '1.19.4', 1),
+    proof('1.34.4', '1.19.4', 3),
+    proof('1.36.3', '1.20.0', 1),
+    proof('1.36.3', '1.21.0', 3, [], []),
+  ]
+  const closest = (cilium: string, servers: number) =>
+    closestTestText({ k3s: 'v1.34.1+k3s1', cilium, servers, network: [] }, proofs)
+  expect(closest('1.19.10', 5)).toMatch(/3 servers, VXLAN, K3s 1.34.4 and Cilium 1.19.4, both built from source$/)
+  expect(closest('1.19.10', 1)).toContain('1 server, VXLAN, K3s 1.34.4')
+  // The run with 1.21 has failed.
+  for (const cilium of ['1.20.5', '1.21.0'])
+    expect(closest(cilium, 3)).toContain('1 server, VXLAN, K3s 1.36.3 and Cilium 1.20.0')
+})
+
+test('the manual shows how many cells differ from flannel, also if all were announced', () => {
+  const figures = { longestGapMs: 1, cells: 5964, cellsDiffering: 1647, cellsUnnamed: 0 }
+  const one = { ...result(), parts: [{ ...result().parts[0], figures }] }
+  expect(figureTables([one, one])).toContain('| 3,294 of 11,928 | 0 |')
+})
+
 test('the manual shows a failure', () => {
-  expect(triedTable([result(), result('stage')])).toContain('| 0123abcd | **failed** | all but `settings`, `hubble` |')
+  expect(triedTable([result(), result('stage')])).toContain(
+    '| 0.9.1 (0123abcd) | **failed** | all but `settings`, `hubble` |',
+  )
   expect(triedTable([result(), result('rollback')])).toContain('| **failed** | none |')
   expect(figureTables([result('stage')])).toContain('| stage: **failed** |')
 })
@@ -69,11 +105,11 @@ test("the README's figures name their runs, and each failure has a row with its 
     parts: [{ id: 'living', title: 'living', stages: [], tookMs: 1, problems, figures: { longestGapMs } }],
   })
   const text = headline([result(), result('rollback'), withEvents(1, 90, []), withEvents(2, 60_000, ['a gap'])])
-  expect(text).toMatch(/\[4 runs\].* with K3s v1.34.4\+k3s1 and Cilium 1.19.4, as released\..* 2 cores/)
-  expect(text).toContain('| the move | 2 passed | 0.31 |')
-  expect(text).toMatch(/^\| the move with events.* 1 passed \| 0.09 .*\n.*seed 2 \| .*1 failed.* \| 60.00 \|/m)
-  expect(text).toMatch(/^\| the rollback.* 1 passed .*\n\| the same, on 1 server, vxlan \| .*1 failed/m)
-  expect(headline([result('commit')])).toMatch(/^\| the move, on 1 server, vxlan \| .*1 failed/m)
+  expect(text).toMatch(/\[4 runs\].* K3s 1.34.4 and Cilium 1.19.4, as released\..* 2 cores/)
+  expect(text).toContain('| the move | 2 passed | 0.9 in 2 runs | 0.31 |')
+  expect(text).toMatch(/^\| the move, while.* 1 passed \| 0.9 in 1 run \| 0.09 .*\n.*failed.* \| 0.9.1 \| 60.00 \|/m)
+  expect(text).toMatch(/^\| the rollback.* 1 passed .*\n\| the same, on 1 server, vxlan \| .*failed/m)
+  expect(headline([result('commit')])).toMatch(/^\| the move, on 1 server, vxlan \| .*failed/m)
 })
 
 test('several runs share one table, with the longest gap and its control path, the sums, and every failure', () => {
@@ -87,5 +123,5 @@ test('several runs share one table, with the longest gap and its control path, t
   ]
   expect(figureTables(runs)).toContain('| trial | 1.0 | 0.40 | 0.05 | 1 of 50 |')
   expect(figureTables(runs)).toContain('| stage: **failed** |')
-  expect(headline(runs)).toContain('| the move | 2 passed | 0.40 | 0.05 | 1 of 50 |')
+  expect(headline(runs)).toContain('| the move | 2 passed | 0.9 in 2 runs | 0.40 | 0.05 | 1 of 50 |')
 })

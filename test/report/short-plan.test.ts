@@ -1,10 +1,12 @@
 import { expect, test } from 'vitest'
+import { facts, inventory } from '../../packaging/reference/home.ts'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import { builtin } from '../../src/library/steps.ts'
 import { warningsOf } from '../../src/report/findings-text.ts'
 import { phaseWords, stepWords } from '../../src/report/phase-words.ts'
 import { listedSteps, summarise } from '../../src/report/plan-summary.ts'
 import { planText } from '../../src/report/plan-text.ts'
+import { testedLine } from '../../src/run/tested-line.ts'
 import { homePlan } from '../support/home-plan.ts'
 
 const native = {
@@ -46,6 +48,17 @@ test('a policy that will cut off DNS is the first warning, and the verdict does 
   const text = planText(plan, { colour: false, width: 120, verbose: false })
   expect(text).toMatch(/^Warnings \(2\)\n {2}- web\/out cuts off DNS: /m)
   expect(text).toContain('Nothing blocks a run, but it may change who can connect.')
+})
+
+test('the summary says what was tested, as no warning, and does not promise every rollback', async () => {
+  const plan = await homePlan()
+  const tested = testedLine({ plan, facts }, inventory)
+  const [summary] = planText(plan, { colour: false, width: 120, verbose: false, tested }).split('\n\n')
+  expect(summary).toMatch(
+    /^ +tested +closest to this cluster: 1 server, VXLAN, K3s [\d.]+ and Cilium 1\.20\.\d+, both built from source$/m,
+  )
+  expect(summary).toMatch(/^ +rollback +.*unless later cluster changes block it$/m)
+  expect(testedLine({ plan: { ...plan, runbook: 'stuck-pods' }, facts }, inventory)).toBeUndefined()
 })
 
 test('the summary announces the wait of new pods once', async () => {

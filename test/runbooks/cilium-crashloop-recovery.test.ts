@@ -66,7 +66,7 @@ test('the plan can be read: who is silent and why, what is looked at then, and h
   expect(text).toMatch(/^ +- s1, s2: the node is unreachable \(NODE: no answer in 10 s\)/m)
   expect(text).toContain('power-cycle the node')
   expect(text).toMatch(/cilium-leftovers +Remove Cilium's .* and files +s1\? s2\? s3\? a1\? /)
-  expect(text).toContain('s1, s2, s3, a1: not yet known: it did not answer')
+  expect(text).toContain('s1, s2, s3, a1: the changes are not yet known')
   expect(text).toContain('try every 2 s for at most 60 min')
 })
 

@@ -1,10 +1,13 @@
-/** The last result of each slow test. */
+/** The last result of each slow test, and how its earlier runs ended. */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import semver from 'semver'
 import { z } from 'zod'
 
 export const recordFile = join(import.meta.dirname, 'record.json')
+
+const pastRunSchema = z.strictObject({ result: z.enum(['passed', 'failed']), commit: z.string(), release: z.string() })
+export type PastRun = z.infer<typeof pastRunSchema>
 
 const entrySchema = z.strictObject({
   result: z.enum(['passed', 'failed', 'not run']),
@@ -18,6 +21,8 @@ const entrySchema = z.strictObject({
   tookMs: z.int(),
   /** What is known about a failure, or why it can't be tried again. It excuses nothing. */
   remark: z.string().exactOptional(),
+  /** The oldest first. The manual counts runs and failures from these. */
+  earlier: z.array(pastRunSchema).exactOptional(),
 })
 export type Entry = z.infer<typeof entrySchema>
 export type Outcome = Pick<Entry, 'result' | 'reason' | 'skipped'>
@@ -25,9 +30,18 @@ export type Outcome = Pick<Entry, 'result' | 'reason' | 'skipped'>
 export const readRecord = (file: string): Record<string, Entry> =>
   z.record(z.string(), entrySchema).parse(JSON.parse(readFileSync(file, 'utf8')))
 
+/** Every recorded run of a test, the oldest first. */
+export function runsOf(entry: Entry | undefined): PastRun[] {
+  if (entry === undefined) return []
+  const { result, commit, release, earlier = [] } = entry
+  return result === 'not run' ? earlier : [...earlier, { result, commit, release }]
+}
+
 /** Only a run of the test ends a failure. Why it did not run again is added to the failure's remark. */
 function entryAfter(last: Entry | undefined, entry: Entry): Entry {
-  if (last?.result !== 'failed' || entry.result !== 'not run') return entry
+  const earlier = runsOf(last)
+  if (last?.result !== 'failed' || entry.result !== 'not run')
+    return { ...entry, ...(earlier.length > 0 && { earlier }) }
   const again = `Not run again: ${entry.reason}`
   const known = last.remark?.replace(/(^|\. )Not run again: .*/s, '')
   return { ...last, remark: known ? `${known}. ${again}` : again }

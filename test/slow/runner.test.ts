@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { choose, slowTests } from './catalog.ts'
-import { readRecord, recordFile, whyDue, writeEntry } from './record.ts'
+import { readRecord, recordFile, runsOf, whyDue, writeEntry } from './record.ts'
 import { outcomeOf } from './run.ts'
 
 const pass = { result: 'passed', commit: '0123abcd', release: '0.10.0', startedAt: '2026-01-01T00:00:00Z', tookMs: 1 }
@@ -46,13 +46,17 @@ test.each([
   expect(outcomeOf(code, cases)).toEqual(outcome)
 })
 
-test("a result replaces that test's last one, and no other", () => {
+test("a result replaces that test's last one and no other, and the earlier runs stay counted", () => {
   using folder = mkdtempDisposableSync(join(tmpdir(), 'record-'))
   const file = join(folder.path, 'record.json')
   const failure = { ...pass, result: 'failed', reason: 'a case' }
   writeFileSync(file, JSON.stringify({ a: failure, b: failure }))
   writeEntry(file, 'a', pass)
-  expect(readRecord(file)).toEqual({ a: pass, b: failure })
+  const earlier = [{ result: 'failed', commit: '0123abcd', release: '0.10.0' }]
+  expect(readRecord(file)).toEqual({ a: { ...pass, earlier }, b: failure })
+  writeEntry(file, 'a', { ...pass, result: 'not run', reason: 'no KVM' })
+  writeEntry(file, 'a', failure)
+  expect(runsOf(readRecord(file).a).map(({ result }) => result)).toEqual(['failed', 'passed', 'failed'])
   expect(readdirSync(folder.path)).toEqual(['record.json'])
 })
 

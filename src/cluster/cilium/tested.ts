@@ -5,10 +5,17 @@ import { unusualNetwork } from '../flannel/network.ts'
 // npm run schema writes it from the gate's results.
 import gateProofs from './tested.json' with { type: 'json' }
 
-export interface Proof {
+export interface ClusterKind {
+  k3s: string
   cilium: string
+  servers: number
   /** As `unusualNetwork` names it. */
   network: readonly string[]
+}
+
+export interface Proof extends ClusterKind {
+  /** Of K3s and Cilium. false: they were the released ones. */
+  isBuiltFromSource: boolean
   stages: readonly string[]
 }
 
@@ -26,6 +33,35 @@ export const testedRelease = (
     ({ cilium, network, stages }) =>
       isOfSeries(version, cilium) && stages.includes(stage) && String(network) === String(unusualNetwork(facts)),
   )?.cilium
+
+const seriesApart = (one: string, other: string): number =>
+  Math.abs((semver.coerce(one)?.minor ?? 0) - (semver.coerce(other)?.minor ?? 0))
+
+/** How far two clusters differ, with what matters most to a move first. */
+const distances = (one: ClusterKind, other: ClusterKind): number[] => [
+  seriesApart(one.cilium, other.cilium),
+  [...one.network, ...other.network].filter((word) => one.network.includes(word) !== other.network.includes(word))
+    .length,
+  Math.abs(one.servers - other.servers),
+  seriesApart(one.k3s, other.k3s),
+]
+
+/** The cluster on which the move in place has passed that is most like this one, for the summary of a plan. */
+export function closestTestText(cluster: ClusterKind, proofs: readonly Proof[] = gateProofs): string {
+  const byDistance = (a: Proof, b: Proof): number => {
+    const ofB = distances(cluster, b)
+    return (
+      distances(cluster, a)
+        .map((distance, at) => distance - (ofB[at] ?? 0))
+        .find(Boolean) ?? 0
+    )
+  }
+  const [closest] = proofs.filter(({ stages }) => stages.includes('move')).sort(byDistance)
+  if (closest === undefined) return 'the move has passed its test on no cluster'
+  const { servers, network, k3s, cilium, isBuiltFromSource } = closest
+  const shape = [`${servers} ${servers === 1 ? 'server' : 'servers'}`, ...(network.length === 0 ? ['VXLAN'] : network)]
+  return `closest to this cluster: ${shape.join(', ')}, K3s ${k3s} and Cilium ${cilium}, both ${isBuiltFromSource ? 'built from source' : 'as released'}`
+}
 
 /** `Cilium 1.20.5, host-gw and dual-stack` */
 export const setUpOf = (version: string, facts: Pick<Facts, 'nodes' | 'kube'>): string =>
