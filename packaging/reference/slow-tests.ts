@@ -42,15 +42,14 @@ function byPlace(results: readonly SlowResult[]): [where: string, results: SlowR
 
 const failuresOf = ({ entry }: SlowResult): number => runsOf(entry).filter(({ result }) => result === 'failed').length
 
-const failedRuns = (one: SlowResult): string => `${failuresOf(one)} of ${counted(runsOf(one.entry).length, 'recorded run')}`
+const failedRuns = (one: SlowResult): string =>
+  `${failuresOf(one)} of ${counted(runsOf(one.entry).length, 'recorded run')}`
 
 export function slowTestSentences(results: readonly SlowResult[]): string {
   const having = (result: Entry['result']) => results.filter((one) => resultOf(one) === result)
   return [
     ...byPlace(results).map(([where, some]) => passes(where, some)),
-    ...having('failed').map(
-      (one) => `${code(one.name)} **failed** in ${failedRuns(one)}, including the last.`,
-    ),
+    ...having('failed').map((one) => `${code(one.name)} **failed** in ${failedRuns(one)}, including the last.`),
     ...having('not run').map(({ name }) => `${code(name)} has not run.`),
   ]
     .map((sentence) => `- ${sentence}\n`)

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import semver from 'semver'
 import { expect, test } from 'vitest'
 import { pictureFile, readPictured } from '../../packaging/reference/pictured.ts'
-import { slowResults, slowTestSentence, slowTestTable } from '../../packaging/reference/slow-tests.ts'
+import { slowResults, slowTestSentences, slowTestTables } from '../../packaging/reference/slow-tests.ts'
 import { toolVersion } from '../../src/base/version.ts'
 import { builtin } from '../../src/library/steps.ts'
 
@@ -35,13 +35,19 @@ test('the README says that WireGuard has no pass for exactly as long as that is 
   expect(/WireGuard.*has not passed/.test(readme)).toBe(!hasPass)
 })
 
-test('a slow test that failed or never ran is named, and only passes are counted', () => {
+test('a slow test that failed or never ran is named, each failure is counted, and the stand-in is counted apart', () => {
+  const earlier = ['failed', 'passed'].map((result) => ({ result, release: '0.7.0' }))
   const results = [
     { name: 'a', entry: { result: 'passed', release: '0.10.0' } },
     { name: 'b', entry: { result: 'passed', release: '0.9.0' } },
-    { name: 'c', entry: { result: 'failed', release: '0.8.0', reason: 'a case' } },
+    { name: 'c', entry: { result: 'failed', release: '0.8.0', reason: 'a case', earlier } },
     { name: 'd', entry: undefined },
+    { name: 'drill/e', entry: { result: 'passed', release: '0.11.0' } },
   ]
-  expect(slowTestSentence(results)).toMatch(/^2 of 4 .* 0.9.0 to 0.10.0\. \*\*Failed:\*\* `c`\. Not run: `d`\.\n$/)
-  expect(slowTestTable(results)).toContain('| `c` | **failed** with 0.8.0 | a case |\n| `d` | not run |')
+  expect(slowTestSentences(results)).toMatch(
+    /^- On K3s and Cilium, 2 of 4 .* 0.9.0 to 0.10.0\.\n- On a stand-in.* 1 of 1 .*\n- `c` \*\*failed.* 2 of 3 recorded runs.*\n- `d` has not run/,
+  )
+  expect(slowTestTables(results)).toContain(
+    '| `c` | **failed** | 0.8.0 | 3 | 2 | a case |\n| `d` | not run |  | 0 | 0 |',
+  )
 })

@@ -98,7 +98,11 @@ test.each(
 test('every command in the manual exists, with its options', async () => {
   const root = await rootCommand(['fleet', 'lab', 'rehearse'])
   const lines = pages.flatMap((page) =>
-    [...read(page).matchAll(/(?:^|`)migrate ([a-z][^`#\n]*)/gm)].map(([, line]) => line),
+    [
+      ...read(page)
+        .replace(/```text\n.*?```/gs, '')
+        .matchAll(/(?:^ *|`)migrate ([a-z][^`#\n]*)/gm),
+    ].map(([, line]) => line),
   )
   const wrong = lines.filter((line) => {
     const words = line.split(/ +/)

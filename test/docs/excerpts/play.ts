@@ -1,4 +1,5 @@
 /** Plays stories on the simulator, and cuts named excerpts out of what `migrate` prints. */
+import type { Site } from '../../simulator/owner/site.ts'
 import { flannelSite } from '../../simulator/sick/sites.ts'
 import { Story } from '../../simulator/sick/story.ts'
 import { screenOf } from './screen.ts'
@@ -18,8 +19,11 @@ export interface Command {
 /** It begins on flannel. One server has the agents a1 and a2, and three servers have a1. */
 export interface ManualStory {
   servers: 1 | 3
-  /** A text is an event of test/simulator/sick/main.ts: `down:s1`, `wait 60s`, `heal`. Its commands are not shown or checked. */
-  events: (Command | string)[]
+  /**
+   * A text is an event of test/simulator/sick/main.ts: `down:s1`, `wait 60s`, `heal`. Its commands are not shown or checked.
+   * A function changes the cluster or the inventory.
+   */
+  events: (Command | string | ((site: Site) => void))[]
 }
 
 function placeOf(lines: readonly string[], pattern: RegExp, start = 0): number {
@@ -34,6 +38,21 @@ export const lastLines =
   (count: number): Cut =>
   (lines) =>
     lines.slice(-count)
+
+export const firstLines =
+  (count: number): Cut =>
+  (lines) =>
+    lines.slice(0, count)
+
+export const firstParagraph: Cut = (lines) => lines.slice(0, lines.includes('') ? lines.indexOf('') : undefined)
+
+export const lastParagraph: Cut = (lines) => lines.slice(lines.lastIndexOf('') + 1)
+
+/** The last line that is not indented, with what follows it: how a command says why it stopped. */
+export const lastMessage: Cut = (lines) => lines.slice(lines.findLastIndex((line) => /^\S/.test(line)))
+
+/** The first question, with its answers. */
+export const firstQuestion: Cut = (lines) => firstParagraph(lines.slice(placeOf(lines, /^\? /)))
 
 /** From the first line that matches, to the end, or up to the next line that matches `before`. */
 export const from =
@@ -58,10 +77,9 @@ export async function excerptsOf({ servers, events }: ManualStory, hear = (_: st
   story.site.state.pace = 1
   const found: [name: string, text: string][] = []
   for (const event of events) {
-    if (typeof event === 'string') {
-      await story.play(event)
-      continue
-    }
+    if (typeof event === 'string') await story.play(event)
+    if (typeof event === 'function') event(story.site)
+    if (typeof event !== 'object') continue
     const { run, exits = 0, excerpts = {} } = event
     const { text, exitCode = exits } = await screenOf(story, run.replace('migrate ', ''))
     hear(`$ ${run}\n${text}\n`)

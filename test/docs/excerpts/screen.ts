@@ -13,20 +13,23 @@ import { compareEvidence } from '../../../src/report/evidence-counts.ts'
 import { preflightText } from '../../../src/report/findings-text.ts'
 import { leftOpenText } from '../../../src/report/left-open.ts'
 import { planText } from '../../../src/report/plan-text.ts'
+import { type Ask, guidedOperator } from '../../../src/report/prompts.ts'
 import { plainRenderer } from '../../../src/report/renderer.ts'
 import { rollbackText } from '../../../src/report/rollback-text.ts'
 import { runEndText } from '../../../src/report/run-end.ts'
 import { statusText } from '../../../src/report/status-text.ts'
 import { verifyText } from '../../../src/report/verify-text.ts'
+import { testedLine } from '../../../src/run/tested-line.ts'
 import { readerOf } from '../../simulator/operator/context.ts'
 import { journalBytes } from '../../simulator/operator/disk.ts'
 import type { Site } from '../../simulator/owner/site.ts'
+import { unaltered } from '../../simulator/play.ts'
 import type { Story } from '../../simulator/sick/story.ts'
 
 /** Fits a page, also inside a numbered list. */
 const width = 100
 const terminal = { colour: false, width, verbose: false }
-const never = () => Promise.reject(new Error('a screen only reads the journal'))
+const never = () => Promise.reject(new Error('a screen only reads, and never chooses a rollback at a question'))
 
 export interface Screen {
   text: string
@@ -51,6 +54,17 @@ async function rollbackPreview(site: Site, to: string | null): Promise<string> {
   return rollbackText({ ...run, steps: rollbackSteps(run.plan, run.state, kept), to, kept }, terminal)
 }
 
+const unmeasured = '[… what was interrupted, and for how long]'
+
+/** Prints a question with its answers, and takes the yes that covers the most steps. */
+const sayingYes = (write: (text: string) => void): Ask => ({
+  async select(message, choices) {
+    write(`? ${message}\n${choices.map(({ name }) => `  ${name}\n`).join('')}\n`)
+    const [yes] = ['go-on', 'go'].flatMap((wanted) => choices.filter(({ value }) => value === wanted))
+    return yes?.value ?? null
+  },
+})
+
 /** `run`, `resume` and `rollback`. Their lines lack the time of day, which would change with each edit of the simulator. */
 async function driven(story: Story, line: string): Promise<Screen> {
   const { site } = story
@@ -59,12 +73,20 @@ async function driven(story: Story, line: string): Promise<Screen> {
   const write = (part: string) => {
     text += part.replace(/^\d\d:\d\d:\d\d {2}/, '')
   }
-  const { handle } = plainRenderer(write, () => site.state.nowMs, option('until'))
-  story.alter = (context) => ({ ...context, emit: handle })
+  const renderer = plainRenderer(write, () => site.state.nowMs, option('until'))
+  const asking = { ask: sayingYes(write), write, renderer, text: terminal, rollbackPreview: never }
+  story.alter = (context) => ({
+    ...context,
+    emit: renderer.handle,
+    ...(!line.includes('--yes') && { operator: guidedOperator({ ...asking, plan: context.plan }) }),
+  })
   const { code } = await story.play(line)
+  story.alter = unaltered
   if (code === 'killed') return { text, exitCode: code }
   const [run] = await runsOf(site)
-  if (site.thrown === undefined) text += runEndText({ ...run, attempts: [], pairs: [], beforehand: [] }, width)
+  // The simulator's probes measure nothing, so the first line would only say that.
+  if (site.thrown === undefined)
+    text += runEndText({ ...run, attempts: [], pairs: [], beforehand: [] }, width).replace(/^\n.*/, `\n${unmeasured}`)
   if (run !== undefined) text += leftOpenText(run.plan, run.state, width)
   if (site.thrown !== undefined) text += failureText(failureOf(site.thrown))
   return { text, exitCode: code }
@@ -93,7 +115,7 @@ export async function screenOf(story: Story, line: string): Promise<Screen> {
       return { text: preflightText((await site.plan()).plan.findings, terminal).join('\n') }
     case 'plan -o plan.json':
       site.saved = await site.plan()
-      return { text: planText(site.saved.plan, terminal) }
+      return { text: planText(site.saved.plan, { ...terminal, tested: testedLine(site.saved, site.inventory) }) }
     case 'status':
       return { text: statusText(site.inventory.cluster.name, await runsOf(site), null, width) }
     case 'verify':
