@@ -10,6 +10,7 @@ import { hasLastValues, keepsLastValues } from '../cluster/cilium/standing.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import type { Flows } from '../cluster/flows/facts.ts'
 import { podsAdoptable } from '../cluster/in-place/checks.ts'
+import { nodesOfRole } from '../cluster/steps/step.ts'
 import { type FoundMove, findMove } from '../cluster/take-over/find-move.ts'
 import {
   type Installed,
@@ -17,6 +18,7 @@ import {
   readInstalledChart,
   withInstalled,
 } from '../cluster/take-over/installed-settings.ts'
+import { type EarlierRun, likelyMoveStart } from '../cluster/take-over/move-start.ts'
 import { type Origin, originOf } from '../cluster/take-over/origin.ts'
 import { type Progress, progressOf } from '../cluster/take-over/progress.ts'
 import { type RunEnd, resume } from '../engine/execute.ts'
@@ -66,8 +68,8 @@ interface Given {
   id: string
   createdAt: string
   chartPath: string
-  /** Of this machine's run of the move: the facts of its plan, and whether it has the record of before. */
-  earlier?: { facts: Facts; hasRecord: boolean } | undefined
+  /** Of this machine's run of the move: its plan with its facts, and whether it has the record of before. */
+  earlier?: (EarlierRun & { hasRecord: boolean }) | undefined
 }
 
 const noFlows: Flows = {
@@ -76,7 +78,7 @@ const noFlows: Flows = {
   goesOnUntilMs: null,
   flows: [],
   cronJobs: {},
-  leftOut: ['the flows recorded on flannel are on the machine that began the move'],
+  leftOut: ['only the machine that began the move has the flows that were recorded on flannel'],
 }
 
 /** Changes nothing. null: no move in place is under way. */
@@ -92,7 +94,11 @@ export async function planTakeOver(
   const move = await findMove(cluster, Object.fromEntries(known))
   if (move === null) return null
   const flows = earlier ? earlier.facts.flows : noFlows
-  const facts = { ...move.unmoved, ...(flows && { flows }) }
+  const servers = nodesOfRole(move.facts, 'server')
+  const starts = Object.entries(move.origins)
+    .filter(([name]) => servers.includes(name))
+    .map(([name, origin]) => [name, origin.moveStart ?? likelyMoveStart(name, origin, earlier)] as const)
+  const facts = { ...move.unmoved, ...(flows && { flows }), moveStart: Object.fromEntries(starts) }
 
   const { chart } = move.facts.kube.cilium
   const { version = written.cilium.version, repo, packed } = await readInstalledChart(cluster.kube, move.facts)

@@ -59,6 +59,7 @@ export async function readTakeOver(
     chartPath: chartCopyIn(join(store.root, 'runs', id, 'backups')),
     earlier: planned && {
       facts: parseFacts(planned.facts, `the facts of run ${earlier.runId}`, 'Use the version of migrate that made it'),
+      plan: planned.plan,
       hasRecord: earlier.state.records.has('before'),
     },
   })
@@ -90,7 +91,7 @@ export async function inheritedRun(
   await writeDurably(fileOf(run), `${JSON.stringify({ format: 1, ...succession, ...asFound, ...source }, null, 2)}\n`)
 
   const username = userName()
-  const stages = `The stages of ${written.cilium.wanted?.file} are left: migrate run`
+  const stages = `A take-over does not apply your values file ${written.cilium.wanted?.file}. To apply it after the move, run: migrate run`
   const records: JournalRecord[] = [
     ...(earlier ? await recordOfBefore(await store.openRun(earlier.runId), earlier.state, run) : []),
     ...(earlier ? [{ kind: 'lock-broken', nonce: '', runId: earlier.runId, user: username } as const] : []),
@@ -130,7 +131,7 @@ function savedOf(run: RunFiles): z.infer<typeof savedSchema> | null {
     if (cause instanceof InputError) throw cause
     throw new InputError(
       `${fileOf(run)} is damaged`,
-      { next: `Delete ${run.dir}, and take the move over again` },
+      { next: `Delete the folder ${run.dir}. Then run the command again: it takes the move over from the cluster` },
       cause,
     )
   }
@@ -139,7 +140,7 @@ function savedOf(run: RunFiles): z.infer<typeof savedSchema> | null {
 /** Whether the run has Cilium's settings from the cluster, and not from the inventory. */
 export const goesByRelease = (run: RunFiles): boolean => savedOf(run)?.installed !== undefined
 
-/** For a run that goes on. null: it has taken no other over. */
+/** For a run that continues. null: it has taken no other over. */
 export function successionOf(
   run: RunFiles,
   written: Inventory,

@@ -2,12 +2,12 @@
 
 /** What is done with several things. Each may use those that it names, and all of the two tables below. */
 const work = {
-  collect: ['writes', 'recovery', 'flows', 'in-place', 'probes', 'load-balancer', 'release', 'guard'],
+  collect: ['writes', 'recovery', 'drift', 'flows', 'in-place', 'probes', 'load-balancer', 'release', 'guard'],
   writes: ['gentle-restart', 'in-place', 'release'],
   recovery: ['in-place', 'pod-restart', 'probes', 'release', 'guard'],
   'way-back': ['in-place', 'release', 'guard'],
+  'take-over': ['drift', 'stages', 'cleanup'],
   drift: ['stages', 'release'],
-  'take-over': ['stages', 'cleanup'],
   install: ['stages', 'preflight', 'gentle-restart', 'in-place', 'waves', 'pod-restart', 'release', 'cleanup'],
   flows: ['stages', 'preflight', 'probes'],
   stages: ['preflight', 'in-place', 'waves', 'probes', 'load-balancer', 'release', 'cleanup', 'guard'],

@@ -31,7 +31,7 @@ test('a rollback keeps what people have changed since the run', async () => {
   expect(edited).not.toEqual([])
 
   expect(await play(simulation, base, 'back', 'stop', unaltered)).toEqual({
-    error: expect.stringContaining('what they forbid would be open: shop/own'),
+    error: expect.stringContaining('the traffic that these forbid: shop/own'),
   })
   // Such a policy only allows what kube-router allows.
   Object.assign(policy.metadata, { labels: { 'app.kubernetes.io/managed-by': 'cni-migrate' } })

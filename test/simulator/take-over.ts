@@ -10,11 +10,20 @@ import type { Simulation } from './simulation.ts'
 
 let runs = 0
 
-/** The simulation gets the new machine's disk. null: no move is under way. */
-export async function takeOver(simulation: Simulation, first: Base, inventory: Inventory = first.run.inventory) {
+/**
+ * The simulation gets the new machine's disk. null: no move is under way.
+ * @param isOwn the first machine plans its own run again
+ */
+export async function takeOver(
+  simulation: Simulation,
+  first: Base,
+  inventory: Inventory = first.run.inventory,
+  isOwn = false,
+) {
   runs += 1
   const runId = `20260102-000000-${runs.toString(16).padStart(4, '0')}`
-  const given = { id: runId, createdAt: new Date(simulation.state.nowMs).toISOString(), chartPath: '' }
+  const earlier = isOwn ? { ...first.run, hasRecord: false } : undefined
+  const given = { id: runId, createdAt: new Date(simulation.state.nowMs).toISOString(), chartPath: '', earlier }
   const planned = await simulation.drive(() =>
     simulation.process('alice', (process) =>
       planTakeOver({ ...accessOf(process, inventory), reader: readerOf(process, inventory) }, inventory, given),

@@ -7,6 +7,7 @@ import { parsedJson } from '../../engine/records.ts'
 import { agentSchema } from '../cilium/degraded.ts'
 import { installationSchema } from '../cilium/installation.ts'
 import { etcdSchema } from '../datastore/facts.ts'
+import { moveStartSchema } from '../drift/move-start.ts'
 import type { ClusterFamily, Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
 import { flowsSchema } from '../flows/facts.ts'
 import { guardsSchema } from '../guard/facts.ts'
@@ -104,6 +105,7 @@ export const factsSchema = z.object({
   repository: repositorySchema.exactOptional(),
   writes: writesSchema.exactOptional(),
   flows: flowsSchema.exactOptional(),
+  moveStart: z.record(z.string(), moveStartSchema).exactOptional(),
 }) satisfies z.ZodType<Facts>
 
 /** The families that are read once for the whole cluster. */
@@ -122,6 +124,7 @@ export const clusterFamilies: readonly ClusterFamily[] = factsSchema
     'chart',
     'repository',
     'flows',
+    'moveStart',
   ]).options
 
 /**

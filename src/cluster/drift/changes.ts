@@ -1,5 +1,6 @@
 /** What the changes of a run mean for Cilium's release and K3s' flags. They may be those of an earlier release. Pure. */
 import { z } from 'zod'
+import type { PlannedStep } from '../../engine/model.ts'
 import { k3sFlags } from '../k3s/flags.ts'
 import { ciliumInstalled, isUninstalledByUndo } from '../release/installed.ts'
 import { ciliumValuesSet } from '../release/values-set.ts'
@@ -10,6 +11,9 @@ export interface RunChange {
   target: string
   change: unknown
 }
+
+export const plannedChanges = (steps: readonly PlannedStep[]): RunChange[] =>
+  steps.flatMap(({ operation = '', tasks }) => tasks.map(({ target, change }) => ({ operation, target, change })))
 
 const onRelease = [ciliumInstalled.name, ciliumValuesSet.name, 'cilium.nodes-reachable']
 const onReleaseInRollback = ['stage.agents-way-back', 'cilium.agents-way-back']
@@ -23,15 +27,16 @@ export const undoWritesValues = (one: RunChange): boolean =>
   (writesRelease(one) && !undoRemovesCilium(one)) || onReleaseInRollback.includes(one.operation)
 
 const text = z.string().nullish()
-const release = z
-  .union([z.string().transform((values) => ({ values })), z.object({ version: text, values: text })])
-  .nullish()
+const described = z.object({
+  version: text,
+  values: text,
+  install: z.enum(['helm-chart-object', 'helm']).optional().catch(undefined),
+})
+const release = z.union([z.string().transform((values) => ({ values })), described]).nullish()
 const releases = z.object({ before: release, after: release, remember: release })
 
 /** Each release that these changes have found or set. */
-export const releasesIn = (
-  changes: readonly RunChange[],
-): { version?: string | null | undefined; values?: string | null | undefined }[] =>
+export const releasesIn = (changes: readonly RunChange[]): z.infer<typeof described>[] =>
   changes
     .filter((one) => writesRelease(one) || undoWritesValues(one))
     .flatMap(({ change }) => Object.values(releases.safeParse(change).data ?? {}).flatMap((one) => one ?? []))

@@ -1,4 +1,4 @@
-/** A journal says what a run did, not what is true today. These checks come before it goes on, in either direction. Pure. */
+/** A journal says what a run did, not what is true today. These checks come before it continues, in either direction. Pure. */
 import type { Finding } from '../../engine/model.ts'
 import { iptablesFitsWayBack } from '../cilium/old-iptables.ts'
 import { isMigrated, standingOf } from '../cilium/standing.ts'
@@ -12,14 +12,13 @@ import { servesServices } from '../stages/stage.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { flagsSetBy, type RunChange, releasesIn, undoRemovesCilium, undoWritesValues } from './changes.ts'
 import { flagsComeBack, networkFlags } from './flags.ts'
-import { installerSame, type KnownRun, valuesSame, versionSame } from './release.ts'
+import { policiesBeforeMove } from './move-start.ts'
+import { type KnownRun, releaseSame, releaseSameSinceMoveBegan } from './release.ts'
 
 /** For a run that has still to change Cilium's values. */
 export const releaseStillOurs = (run: KnownRun, now: Facts): Finding[] => [
   ...managerPaused(now, 'change'),
-  ...installerSame(run, now),
-  ...versionSame(run, now),
-  ...valuesSame(run, now, false),
+  ...releaseSame(run, now, true),
   ...failureKeepsCilium(now, 'blocks'),
 ]
 
@@ -29,31 +28,42 @@ export const needsLook = (undone: readonly RunChange[]): boolean =>
   flagsSetBy(undone).length > 0 ||
   endsCommit(undone)
 
-/** A node that the run does not know would be left behind. One that joined with flannel, and has no agent, needs nothing. */
-function noNewNodes({ inventory }: KnownRun, { kube }: Facts): Finding[] {
+/** A node that is not in the inventory would be left behind. One that joined with flannel, and has no agent, needs nothing. */
+function noNewNodes({ inventory, facts }: KnownRun, { kube }: Facts): Finding[] {
+  const here = about('nodes-of-run', 'the run knows every node')
   const hasAgent = (name: string) => kube.cilium.agents.some(({ node }) => node === name)
-  const names = kube.nodes
-    .filter((node) => !hasRunFlannel(node) || hasAgent(node.name))
+  const unlisted = kube.nodes.filter(({ name }) => !inventory.nodes.some((node) => node.name === name))
+  const missing = unlisted.map(({ name }) => name).filter((name) => Object.hasOwn(facts.nodes, name))
+  const joined = unlisted
+    .filter((node) => !missing.includes(node.name) && (!hasRunFlannel(node) || hasAgent(node.name)))
     .map(({ name }) => name)
-    .filter((name) => !inventory.nodes.some((node) => node.name === name))
-  const [first] = names
-  if (first === undefined) return []
   return [
-    about('nodes-of-run', 'the run knows every node').blocks(
-      `${firstFew(names)} joined the cluster after this run, and a rollback would leave it on another network than the others`,
-      `take it out of the cluster first: kubectl drain ${first} --ignore-daemonsets, remove K3s there (docs/after-the-move.md#stop-or-remove-a-node), then kubectl delete node ${first}. Install K3s there again after the rollback`,
+    ...missing.map((name) =>
+      here.blocks(
+        `${name} is missing from the inventory, but it is part of this run and still a node of the cluster. The rollback cannot restore a node that the inventory does not list`,
+        `put ${name} back into the inventory. If ${name} is gone for good, delete it from the cluster instead: kubectl delete node ${name}`,
+      ),
     ),
+    ...joined
+      .slice(0, 1)
+      .map((first) =>
+        here.blocks(
+          `${firstFew(joined)} joined the cluster after this run began. The rollback does not change such a node, so its pods would be on another network than all others`,
+          `take each such node out of the cluster first: run kubectl drain ${first} --ignore-daemonsets, remove K3s from it (docs/after-the-move.md#stop-or-remove-a-node), then run kubectl delete node ${first}. After the rollback, install K3s on it again`,
+        ),
+      ),
   ]
 }
 
 /** Those that were there before the run were not enforced then either. */
 function noCiliumPolicies({ facts }: KnownRun, { installation }: Facts): Finding[] {
-  const added = installation?.policies.filter((name) => !facts.installation?.policies.includes(name)) ?? []
+  const before = new Set(policiesBeforeMove(facts))
+  const added = installation?.policies.filter((name) => !before.has(name)) ?? []
   if (added.length === 0) return []
   return [
     about('cilium-policies', 'no policy needs Cilium').blocks(
-      `only Cilium enforces these policies, so what they forbid would be open: ${firstFew(added)}`,
-      'write a NetworkPolicy for each one that you need. Then save and delete them. To list them: kubectl get cnp,ccnp -A',
+      `only Cilium enforces CiliumNetworkPolicies, so the rollback would allow the traffic that these forbid: ${firstFew(added)}`,
+      'write a NetworkPolicy for each of these policies that you still need. Then save a copy of the CiliumNetworkPolicies, and delete them. To list them: kubectl get cnp,ccnp -A',
     ),
   ]
 }
@@ -69,16 +79,14 @@ function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[
   if (needsCilium && now.kube.cilium.chart === null)
     return [
       about('cilium-still-installed', "Cilium's release still exists").blocks(
-        `the cluster is ${standingText(standingOf(now))}, and the release that this run changed is gone`,
-        'this run can no longer be rolled back. To see what is possible: migrate plan',
+        `this run changed Cilium's helm release, and that release no longer exists. The cluster is ${standingText(standingOf(now))}`,
+        'this run can no longer be rolled back. To see what you can do instead, run: migrate plan',
       ),
     ]
   if (!removes && !writes) return endsCommit(undone) ? noCiliumPolicies(run, now) : []
   return [
     ...managerPaused(now, removes ? 'remove' : 'change'),
-    ...installerSame(run, now),
-    ...(writes ? versionSame(run, now) : []),
-    ...valuesSame(run, now, !writes),
+    ...releaseSameSinceMoveBegan(run, now, writes),
     // On the way to flannel, a rollback can do without its changes of values.
     ...(removes || endsCommit(undone) ? [] : failureKeepsCilium(now, 'blocks')),
     ...(removes || endsCommit(undone) ? noCiliumPolicies(run, now) : []),

@@ -6,15 +6,16 @@ import { isOwnDropIn } from '../k3s/flag-edits.ts'
 import { flagsWithout } from '../k3s/flags.ts'
 import { about } from '../steps/finding.ts'
 import type { FlagSet } from './changes.ts'
+import { flagsBeforeMove } from './move-start.ts'
 
 type K3s = NodeFacts['k3s']
 
 const harms: Readonly<Record<string, (value: string) => string | false>> = {
   'flannel-backend': (value) =>
-    value === 'none' ? 'pods would have no network' : 'flannel would not fit the running pods',
+    value === 'none' ? 'pods would have no network' : 'flannel would use another backend than before the run',
   'disable-network-policy': (value) => value === 'true' && 'nothing would enforce NetworkPolicies',
-  'disable-kube-proxy': (value) => value === 'true' && 'nothing would serve Services',
-  'cluster-cidr': () => 'flannel would not fit the running pods',
+  'disable-kube-proxy': (value) => value === 'true' && 'Services would not work, because kube-proxy would not run',
+  'cluster-cidr': () => 'flannel would use another address range than the running pods have',
 }
 
 /** Owners copy our flags into their own files. Ours hides that until it is gone. */
@@ -36,16 +37,17 @@ export function flagsComeBack(
 ): Finding[] {
   return serversOf(now).flatMap(({ name, k3s }) => {
     const former = planned.nodes[name]?.k3s ?? k3s
+    const before = flagsBeforeMove(planned, name)
     const own = undone.filter(({ target }) => target === name)
     return [...new Set(keys)].flatMap((key) => {
-      const [flag, wanted] = [afterUndo(k3s, former, key, own), former.flags[key]?.value]
+      const [flag, wanted] = [afterUndo(k3s, former, key, own), before[key]]
       const harm = flag && wanted !== undefined && flag.value !== wanted && harms[key]?.(flag.value)
       if (!harm) return []
       return about('k3s-flags-come-back', 'K3s gets its former network back')
         .on(name)
         .blocks(
-          `${key} is ${flag.value} in ${flag.from}, and the run did not write that. After the rollback, ${harm}`,
-          `on ${name}, write ${key}: ${wanted} there${flag === k3s.flags[key] ? '. If K3s has started with it, restart K3s on the servers, then on the agents' : ''}`,
+          `${key} is ${flag.value} in ${flag.from}. This run did not write that, so the rollback does not undo it. After the rollback, ${harm}`,
+          `on ${name}, set ${key}: ${wanted} in ${flag.from}${flag === k3s.flags[key] ? `. If K3s has started with the value ${flag.value}, restart K3s on the servers, then on the agents` : ''}`,
         )
     })
   })

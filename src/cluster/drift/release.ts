@@ -1,7 +1,9 @@
 /** What the owner has done to Cilium's release since a run was planned. The run's next write would undo it. Pure. */
 import semver from 'semver'
-import type { Finding } from '../../engine/model.ts'
+import { type Finding, isBlocking } from '../../engine/model.ts'
+import type { ChartSource } from '../../inventory/schema.ts'
 import { isSetBy, theChartConfig } from '../cilium/chart-config.ts'
+import { stageOf } from '../cilium/health.ts'
 import { installedValues } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { parsedYaml, valuesWithoutSecrets } from '../facts/secrets.ts'
@@ -12,6 +14,7 @@ import { about, firstFew } from '../steps/finding.ts'
 import { differences, isSameValue, isUnder, taken, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { type RunChange, releasesIn } from './changes.ts'
+import { type MoveRelease, mergedRelease } from './move-start.ts'
 
 /** A run, with the facts that it was planned from. */
 export interface KnownRun extends PlanningContext {
@@ -21,10 +24,21 @@ export interface KnownRun extends PlanningContext {
 
 const here = about('cilium-unchanged', "Cilium's release is as the run left it")
 
-const knownReleases = ({ facts, changes }: KnownRun) => [
-  ...[facts.kube.cilium.chart, facts.installation?.declared, facts.installation?.deployed].flatMap((one) => one ?? []),
-  ...releasesIn(changes),
-]
+/** A chart's file has its own version, whatever the inventory calls it. */
+export const versionOfChartFile = (chart: ChartSource): string | null =>
+  'path' in chart ? semver.valid(chart.images?.image?.tag ?? null) : null
+
+/** All that the run has found or set. The last version is the one that it installs. */
+function releaseOfRun({ inventory: { cilium }, facts, changes }: KnownRun): MoveRelease {
+  const found = [facts.kube.cilium.chart, facts.installation?.declared, facts.installation?.deployed]
+  const releases = [...found.flatMap((one) => one ?? []), ...releasesIn(changes)]
+  const versions = releases.flatMap(({ version }) => version || [])
+  return {
+    install: cilium.install,
+    versions: [versionOfChartFile(cilium.chart) ?? [], versions.length > 0 ? versions : cilium.version].flat(),
+    valueSets: [...new Set(releases.flatMap(({ values }) => values ?? []))],
+  }
+}
 
 const valuesOf = (text: string): Values => Object(parsedYaml(valuesWithoutSecrets(text)))
 
@@ -34,37 +48,35 @@ export function valuesChangedSince(planned: Facts, now: Facts): string[] {
   return differences(then, today)
 }
 
-export function installerSame({ inventory }: KnownRun, { kube }: Facts): Finding[] {
-  const { install } = inventory.cilium
+function installerSame({ install }: MoveRelease, { kube }: Facts): Finding[] {
   const by = kube.cilium.chart?.by ?? install
   if (by === install) return []
   return [
     by === 'helm'
       ? here.blocks(
-          "K3s no longer manages Cilium's release, and the run can only act through K3s' HelmChart object",
-          'give the release back to K3s: migrate export FOLDER, then kubectl apply -f FOLDER/helmchart.yaml',
+          "the run manages Cilium through K3s' HelmChart object kube-system/cilium, and that object no longer exists",
+          'give the release back to K3s: run migrate export FOLDER, then kubectl apply -f FOLDER/helmchart.yaml',
         )
       : here.blocks(
-          "a HelmChart object now manages Cilium's release, and would undo what the run does with helm",
-          'take the release away from K3s, by the commands that migrate export prints',
+          "the run manages Cilium with helm, but K3s' HelmChart object kube-system/cilium now manages it too, and would undo the run's changes",
+          'take the release away from K3s: run migrate export FOLDER, then the commands that it prints',
         ),
   ]
 }
 
-export function versionSame(run: KnownRun, { installation }: Facts): Finding[] {
-  const { chart, version: wanted } = run.inventory.cilium
-  const releases = knownReleases(run)
-  // A chart's file has its own version, whatever the inventory calls it.
-  const ofFile = 'path' in chart ? semver.valid(chart.images?.image?.tag ?? null) : null
+function otherVersion({ versions, valueSets }: MoveRelease, { installation }: Facts): string | undefined {
   const isKnown = (version: string) =>
-    version === ofFile || releases.some((one) => one.version === version || one.values?.includes(`v${version}`))
+    versions.includes(version) || valueSets.some((set) => set.includes(`v${version}`))
   const { declared, deployed, agentVersion } = installation ?? {}
-  const other = [declared?.version, deployed?.version, agentVersion].find((one) => one && !isKnown(one))
-  if (!other) return []
-  const ours = releases.findLast(({ version }) => version)?.version ?? wanted
+  return [declared?.version, deployed?.version, agentVersion].find((one) => one && !isKnown(one)) ?? undefined
+}
+
+function versionSame(known: MoveRelease, now: Facts): Finding[] {
+  const [other, ours] = [otherVersion(known, now), known.versions.at(-1)]
+  if (other === undefined) return []
   return [
     here.blocks(
-      `Cilium is now ${other}, and the run would give the running agents ${ours} or its values`,
+      `Cilium is now ${other}, but the run was planned for ${ours}. It would restart Cilium's agents with that version, or with values that were made for it`,
       `bring Cilium back to ${ours} with the tool that changed it, one minor version at a time`,
     ),
   ]
@@ -73,39 +85,113 @@ export function versionSame(run: KnownRun, { installation }: Facts): Finding[] {
 /** A run sets these for a moment, and K3s may add `global`. */
 const transient = ['annotations', 'updateStrategy', 'global']
 
-/** `paths`: where the present values differ from the nearest that the run has found or set. `former`: without that. */
-function ownersValues(run: KnownRun, { installation }: Facts): { paths: string[]; present: Values; former: Values }[] {
-  const known = [...new Set(knownReleases(run).flatMap(({ values }) => values ?? []))].map(valuesOf)
+interface OwnersValues {
+  /** Where the present values differ from the nearest known ones. */
+  paths: string[]
+  present: Values
+  /** The present values without that difference. */
+  former: Values
+}
+
+/** @param only other paths are not looked at */
+function ownersValues(
+  { valueSets }: MoveRelease,
+  planned: Facts,
+  { installation }: Facts,
+  only?: readonly string[],
+): OwnersValues[] {
+  const known = valueSets.map(valuesOf)
   const { declared, deployed, chartConfig } = installation ?? {}
-  const planned = installedValues(run.facts)
+  const plannedValues = installedValues(planned)
   return [declared, deployed].flatMap((release) => {
     if (!release) return []
     const present = valuesOf(release.values)
     const isAsIn = (values: Values, path: string) => isSameValue(valueAt(values, path), valueAt(present, path))
     // A HelmChartConfig from before the run adds its values to each set that the run writes.
-    const wasConfigured = (path: string) => isSetBy(chartConfig, path) && isAsIn(planned, path)
+    const wasConfigured = (path: string) => isSetBy(chartConfig, path) && isAsIn(plannedValues, path)
     const changedFrom = (values: Values) =>
       differences(values, present).filter(
         (path) => !isUnder(path, transient) && !isAsIn(values, path) && !wasConfigured(path),
       )
     const [nearest = present] = known.toSorted((a, b) => changedFrom(a).length - changedFrom(b).length)
-    const paths = changedFrom(nearest)
+    const paths = changedFrom(nearest).filter((path) => only === undefined || isUnder(path, only))
     return paths.length === 0 ? [] : { paths, present, former: taken(present, nearest, paths) }
   })
 }
 
-/** @param isRemoved Cilium is only uninstalled, so no agent restarts with other values */
-export function valuesSame(run: KnownRun, now: Facts, isRemoved: boolean): Finding[] {
-  const found = ownersValues(run, now).map(({ paths, present, former }) => {
+/** @param writes the run still writes Cilium's values. Otherwise it only uninstalls Cilium, so no agent restarts with other values */
+function valuesSame(run: KnownRun, now: Facts, changes: readonly OwnersValues[], writes: boolean): Finding[] {
+  const found = changes.map(({ paths, present, former }) => {
     const effects = featuresLost(present, former).map(({ feature, effect }) => `. Without ${feature}, ${effect}`)
-    const changesTraffic = !isRemoved && beyondSettings(run, present, former).some((path) => !isUnder(path, ['hubble']))
+    const changesTraffic = writes && beyondSettings(run, present, former).some((path) => !isUnder(path, ['hubble']))
     const what = paths.every((path) => isSetBy(now.installation?.chartConfig, path))
-      ? `${theChartConfig} has set these values since the run was planned`
-      : 'these values were changed outside the run, and that would be lost'
+      ? `${theChartConfig} has set these values of Cilium since the run was planned`
+      : 'these values of Cilium were changed outside the run, and the change would be lost'
     const detail = `${what}: ${firstFew(paths, 10)}${effects.join('')}`
     return effects.length > 0 || changesTraffic
-      ? here.blocks(detail, 'take that change back first, with the tool that made it')
-      : here.warns(detail, 'keep a copy, if you need them again: helm get values cilium -n kube-system')
+      ? here.blocks(detail, 'restore the former values first, with the tool that changed them')
+      : here.warns(detail, 'if you will need these values again, save them: helm get values cilium -n kube-system')
   })
   return found.toSorted((a, b) => Number(b.level === 'blocks') - Number(a.level === 'blocks')).slice(0, 1)
+}
+
+/**
+ * What the owner has changed since the run was planned.
+ * @param writes as for `valuesSame`
+ */
+export function releaseSame(run: KnownRun, now: Facts, writes: boolean): Finding[] {
+  const known = releaseOfRun(run)
+  return [
+    ...installerSame(known, now),
+    ...(writes ? versionSame(known, now) : []),
+    ...valuesSame(run, now, ownersValues(known, run.facts, now), writes),
+  ]
+}
+
+/** Whether a take-over has found the release as the move installs it. */
+export const isReleaseOfMove = (ofMove: MoveRelease, { inventory, facts }: PlanningContext): boolean =>
+  inventory.cilium.install === ofMove.install &&
+  facts.installation?.error === null &&
+  otherVersion(ofMove, facts) === undefined &&
+  ownersValues(ofMove, facts, facts).length === 0
+
+/** As `releaseSame`, and also what the owner had changed before this run took the move over. */
+export function releaseSameSinceMoveBegan(run: KnownRun, now: Facts, writes: boolean): Finding[] {
+  const since = releaseSame(run, now, writes)
+  const { moveStart, installation } = run.facts
+  if (moveStart === undefined || (!installation?.declared && !installation?.error)) return since
+  const ofMove = mergedRelease(Object.values(moveStart).flatMap(({ release }) => release ?? []))
+  if (ofMove === undefined || !installation.declared)
+    return [
+      here.unsure(
+        'this run took the move over, and could not find out which version and values of Cilium the move had installed. So the rollback cannot tell whether somebody has changed them since',
+        'if somebody has upgraded Cilium or changed its values, undo that before the rollback. To see the values: helm get values cilium -n kube-system',
+      ),
+      ...since,
+    ]
+
+  // It has written Cilium's last values itself, with the owner's changes. The undo of that keeps them, and works with any installer.
+  const isAdopted = writes && stageOf(installation.declared.values) === 'trial'
+  const restarts = writes && !isAdopted
+  const foundValues = ownersValues(ofMove, run.facts, run.facts)
+  const foundPaths = foundValues.flatMap(({ paths }) => paths)
+  const hadOtherInstaller = !isAdopted && run.inventory.cilium.install !== ofMove.install
+  const hadOtherVersion = restarts && otherVersion(ofMove, run.facts) !== undefined
+  const stillThere = [
+    ...(hadOtherInstaller ? installerSame(ofMove, now) : []),
+    ...(hadOtherVersion ? versionSame(ofMove, now) : []),
+    ...valuesSame(run, now, ownersValues(ofMove, run.facts, now, foundPaths), restarts),
+  ]
+  if (stillThere.some(isBlocking)) return stillThere
+  const wasRefused =
+    hadOtherInstaller || hadOtherVersion || valuesSame(run, run.facts, foundValues, restarts).some(isBlocking)
+  // The owner has done as the refusal said. This run's plan still has their change, and would bring it back.
+  if (wasRefused && since.some(isBlocking))
+    return [
+      here.blocks(
+        "this run took the move over while Cilium's release had a change that has been undone since. The run's plan still has that change, so its rollback no longer fits the release",
+        `if the move has not finished, take it over again: delete the folder runs/${run.begun?.id} in migrate's state folder (.migrate/${run.inventory.cluster.name} by default)`,
+      ),
+    ]
+  return [...stillThere, ...since]
 }

@@ -49,6 +49,7 @@ export type ClusterFamily = Exclude<
   | 'repository'
   | 'flows'
   | 'traffic'
+  | 'moveStart'
 >
 /** The names of parts of a node's families: of `netfilter`, `etcd` and `k3s`. */
 export type NodePart = 'iptables' | 'etcd-health' | 'cni-dirs'

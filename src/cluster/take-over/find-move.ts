@@ -62,7 +62,7 @@ export async function findMove(
   const gone = nodes.names.find((name) => !registered.has(name))
   if (gone !== undefined)
     throw new InputError(`${gone} is no longer a node of the cluster. Nothing was changed`, {
-      next: 'Take it out of the inventory, and type the command again',
+      next: `Take ${gone} out of the inventory, and run the command again`,
     })
 
   const moving = Object.values(all.nodes).filter(

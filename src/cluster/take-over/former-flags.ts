@@ -48,7 +48,7 @@ function refuseUnloaded({ name }: Node, k3s: K3s, { flags }: Origin): void {
     if (isOffInFile === (now.value === off)) continue
     throw new InputError(`${name}: systemd has not read ${now.from} since its last change. Nothing was changed`, {
       host: name,
-      next: `On ${name}: systemctl daemon-reload. Then type the command again`,
+      next: `Run systemctl daemon-reload on ${name}. Then run this command again`,
     })
   }
 }
@@ -66,7 +66,10 @@ export async function formerFlags(node: Node, now: K3s, origin: Origin): Promise
   for (const [path, edits] of Map.groupBy(editedFlags(now, origin), (edit) => edit.path)) {
     const [masked, real] = [now.files[path], await readFile(node, path)]
     if (masked === undefined || real?.sha256 !== masked.sha256)
-      throw new FailedError(`${node.name}: ${path} changed while it was read`, { host: node.name, next: 'try again' })
+      throw new FailedError(`${node.name}: ${path} changed while it was read`, {
+        host: node.name,
+        next: 'Run the command again',
+      })
     for (const { key, value, from } of edits) k3s.flags[key] = { value, from }
     const text = unedited(textOf(real.bytes), path, edits)
     if (text === null) {

@@ -94,7 +94,7 @@ export function installedSettings(
   })
   if (bare === undefined || !isMembers(values) || (stage !== 'trial' && !isLast))
     throw new InputError("Cilium's release does not have the values of a move in place. Nothing was changed", {
-      next: "Give it its former values again, or go on from the machine that has the run's folder",
+      next: "Restore the values that the move gave Cilium's release, or continue on the machine that has the run's folder",
     })
   const plain = withInstalled(inventory, bare, source)
   const own = isOrdinary

@@ -1,6 +1,6 @@
 /**
  * What a node was before the move, as far as a rollback needs it and the node no longer shows it. Each node keeps its own, so that any
- * machine can take the move over. What one node says here is used on that node alone.
+ * machine can take the move over. What one node says here is applied to that node alone.
  */
 import { z } from 'zod'
 import { readFile, removeFile, writeFileAtomic } from '../../access/ssh/files.ts'
@@ -10,6 +10,7 @@ import { FailedError } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import { purgeOf } from '../cleanup/purge.ts'
+import { moveStartSchema } from '../drift/move-start.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { pathSchema } from '../facts/names.ts'
 import { backendNames } from '../flannel/network.ts'
@@ -40,6 +41,8 @@ const originSchema = z.object({
     'disable-network-policy': flag(z.enum(['true', 'false'])),
   }),
   hadKubeRouter: z.boolean(),
+  /** Only servers have it, and none on which an earlier release began the move. */
+  moveStart: moveStartSchema.exactOptional(),
 })
 export type Origin = z.infer<typeof originSchema>
 
@@ -63,6 +66,13 @@ export function originOf(node: NodeFacts, images: readonly string[]): Origin {
   }
 }
 
+/** A record that `readOrigin` would refuse must not stop a take-over. Without one, its rollback says what it can't check. */
+export function withMoveStart(origin: Origin, start: unknown): Origin {
+  const { data: moveStart } = moveStartSchema.safeParse(start)
+  const fits = moveStart !== undefined && Buffer.byteLength(JSON.stringify(moveStart)) < mostBytes / 2
+  return fits ? { ...origin, moveStart } : origin
+}
+
 /** With the run by whose id nodes know its guards and probes. */
 export type KeptOrigin = Origin & { runId?: string | undefined }
 
@@ -73,7 +83,7 @@ export async function readOrigin(node: Node): Promise<KeptOrigin | null> {
   const refusal = (why: string) =>
     new FailedError(`${node.name}: ${originFile} was not written by migrate: ${why}. Nothing was changed`, {
       host: node.name,
-      next: 'Find out who has changed it. To do without it, delete it: docs/recovery.md#from-another-machine',
+      next: `Find out who has changed that file. To take the move over without it, delete it on ${node.name}: docs/recovery.md#from-another-machine`,
     })
   if (file.bytes.length > mostBytes) throw refusal('it is too large')
   let value: unknown
@@ -84,7 +94,7 @@ export async function readOrigin(node: Node): Promise<KeptOrigin | null> {
   }
   const { data, error } = originSchema.extend({ runId: runIdSchema.optional().catch(undefined) }).safeParse(value)
   if (data !== undefined) return data
-  throw refusal(`${error.issues[0]?.path.slice(0, 2).join('.').slice(0, 80)} is wrong`)
+  throw refusal(`${error.issues[0]?.path.slice(0, 2).join('.').slice(0, 80)} has an invalid value`)
 }
 
 async function keep({ nodes }: World, target: string, origin: Origin, { runId }: TaskContext): Promise<void> {

@@ -3,18 +3,22 @@ import type { Facts } from '../facts/facts.ts'
 import { imagesToPull } from '../stages/value-sets.ts'
 import type { PlanningContext, StepTable } from '../steps/declare.ts'
 import { minutes, onEveryNode } from '../steps/step.ts'
-import { originGone, originKept, originOf } from './origin.ts'
+import { moveStartToKeep } from './move-start.ts'
+import { originGone, originKept, originOf, withMoveStart } from './origin.ts'
 
 const planned = (context: PlanningContext) => (_facts: Facts, name: string) => {
   const node = context.facts.nodes[name]
-  return node ? originOf(node, imagesToPull(context, 'move')) : null
+  if (!node) return null
+  const origin = originOf(node, imagesToPull(context, 'move'))
+  // A server can read Cilium's values from the API anyway. An agent can't, and its word must not decide for the cluster.
+  return node.unit.role === 'server' ? withMoveStart(origin, moveStartToKeep(context, node)) : origin
 }
 
 export const originSteps = {
   'origin-kept': (context) => ({
     ...onEveryNode,
     title: 'Save on each node the former state that a rollback needs',
-    why: 'Then any machine can finish the move or roll it back.',
+    why: 'With that state, any machine that reaches the nodes can finish the move or roll it back.',
     operation: bind(originKept, planned(context)),
     undoWhileDown: 'goes-on',
     risk: 'none',

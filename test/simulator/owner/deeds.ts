@@ -145,14 +145,15 @@ export const repairs: [RegExp, (site: Site, ...named: string[]) => unknown][] = 
   [/Cilium was installed by helm, but/, (site) => setChart(site)],
   [/bring Cilium back to (\S+) /, (site, version) => setChart(site, { ...deployed(site.state), version })],
   [
-    /on s1, write (\S+): (\S+) there(\. If K3s has started)?/,
+    /on s1, set (\S+): (\S+) in \S+\w(\. If K3s has started)?/,
     async (site, key, value, isInForce) => {
       setFlag(site, key, value)
       if (isInForce) await restartK3s(site)
     },
   ],
-  [/would be lost: ((?:[\w.-]*\w(?:, )?)+).*\n.*take that change back/, takeValuesBack],
-  [/Then save and delete them/, ({ state }) => delete state.objects[policyKey]],
+  [/would be lost: ((?:[\w.-]*\w(?:, )?)+).*\n.*restore the former values/, takeValuesBack],
+  [/save a copy of the CiliumNetworkPolicies/, ({ state }) => delete state.objects[policyKey]],
+  [/take it over again: delete the folder/, deeds["loses the runs' folder"]],
   [/add it under "nodes"/, listNodes],
   [/kubectl delete node a2/, (site) => remove(site.simulation) && listNodes(site)],
   [
