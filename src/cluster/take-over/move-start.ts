@@ -1,7 +1,7 @@
 /** Makes the record that each server keeps for the checks of a rollback from another machine. Pure. */
 import type { Plan } from '../../engine/model.ts'
 import { plannedChanges, releasesIn } from '../drift/changes.ts'
-import { flagValues, type MoveRelease, type MoveStart, mergedRelease } from '../drift/move-start.ts'
+import { flagValues, type MoveRelease, type MoveStart, mergedRelease, moveStartSchema } from '../drift/move-start.ts'
 import { isReleaseOfMove, versionOfChartFile } from '../drift/release.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { valuesWithoutSecrets } from '../facts/secrets.ts'
@@ -50,15 +50,17 @@ export function likelyMoveStart(server: string, { flags }: Origin, earlier: Earl
   const inherited = earlier?.facts.moveStart?.[server]
   if (inherited) return inherited
   const node = earlier?.facts.nodes[server]
-  // A run whose facts show Cilium was itself a take-over. No move in place begins without kube-proxy.
-  if (!earlier || !node || earlier.facts.installation?.declared)
-    return { policies: [], flags: { ...flagValues(flags), 'disable-kube-proxy': 'false' } }
+  // No move in place begins without kube-proxy.
+  const unknown = { policies: [], flags: { ...flagValues(flags), 'disable-kube-proxy': 'false' } }
+  // A run whose facts show Cilium was itself a take-over.
+  if (!earlier || !node || earlier.facts.installation?.declared) return unknown
   const releases = releasesIn(plannedChanges(earlier.plan.steps))
   const install = releases.find((one) => one.install)?.install
   const versions = [...new Set(releases.flatMap(({ version }) => version ?? []))]
   const sets = [...new Set(releases.flatMap(({ values }) => values ?? []))]
-  return {
+  const start = {
     ...beforeMove(earlier.facts, node),
     ...(install && versions.length > 0 && { release: { install, versions, valueSets: sets } }),
   }
+  return moveStartSchema.safeParse(start).data ?? unknown
 }
