@@ -11,7 +11,7 @@ import { evidenceBefore, quiet, safety, startWithFlannel, stopForFlannel, verifi
 
 const goal = 'flannel'
 
-/** A rollback of a finished move that has failed leaves the cluster in the commit. */
+/** If the rollback of a finished move fails, it leaves the cluster in the state `commit`. */
 const ifInCommit = ({ facts }: RunbookContext, step: Step): Step => (standingOf(facts).state === 'commit' ? step : [])
 const restOfMove = [
   builtin['decision-gone'](),

@@ -1,6 +1,6 @@
 /**
  * The stage `services` of your-cilium alone, without a values file. Cilium and kube-proxy both serve for a while: Cilium takes
- * over wave by wave, and only then does K3s restart without kube-proxy, in waves too. kube-proxy's rules go last.
+ * over wave by wave, and only then does K3s restart without kube-proxy, in waves too. kube-proxy's rules are removed last.
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'
 import { builtin, isKubeProxyReplaced, onRollback, singleStage, wavesOf } from '../src/library/steps.ts'

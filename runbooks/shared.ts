@@ -1,63 +1,82 @@
-/** What several runbooks have in common. */
+/**
+ * The steps that several runbooks have in common. `builtin[id]()` acts in the run, and `onRollback[id]()` acts only in a
+ * rollback. A plan leaves out the steps that its cluster does not need.
+ */
 import { phase, type RunbookContext } from '../src/library/authoring.ts'
 import { builtin, onRollback, stagesOf, standingOf, valuesOverridden } from '../src/library/steps.ts'
 
-/** Only the steps of the cluster's datastore are planned. */
+/** A plan has only the steps for the kind of datastore that its cluster uses. Each backup includes the server token. */
 export const datastoreBackup = [
-  builtin['etcd-snapshot'](),
-  builtin['sqlite-backup'](),
-  builtin['database-confirmed'](),
-  builtin['database-backup'](),
+  builtin['etcd-snapshot'](), // with etcd: take a snapshot, check it, and copy it to the operator's machine
+  builtin['sqlite-backup'](), // with SQLite: copy the database to the operator's machine, and check it
+  builtin['database-confirmed'](), // with an external database: check that the inventory names the operator's own backup
+  builtin['database-backup'](), // with an external database: copy only the server token
 ]
 
-export const evidenceBefore = phase('evidence', 'Evidence before', [builtin['evidence-before']()])
-/** The probes measure every outage from here on. */
-export const backupsAndProbes = [builtin.backup(), datastoreBackup, onRollback['traffic-way-back'](), builtin.measure()]
-export const safety = phase('safety', 'Safety', backupsAndProbes)
-/** CronJobs and Flux are suspended until `unquiet`. */
-export const quiet = phase('quiet', 'Quiet', [builtin.quiet()])
+export const evidenceBefore = phase('evidence', 'Evidence before', [
+  builtin['evidence-before'](), // record which connections work, the REJECT counters, and all firewall rules
+])
 
-/** The end of a run that began with `evidenceBefore` and `safety`. */
+export const backupsAndProbes = [
+  builtin.backup(), // copy every file and firewall rule that the run will change to the operator's machine
+  datastoreBackup,
+  onRollback['traffic-way-back'](), // check that the connections that worked before the run work again
+  builtin.measure(), // start probes between pods, which measure every outage from here on
+]
+export const safety = phase('safety', 'Safety', backupsAndProbes)
+
+export const quiet = phase('quiet', 'Quiet', [
+  builtin.quiet(), // suspend CronJobs and Flux until the step `unquiet`
+])
+
+/** The end of a run that began with `evidenceBefore` and `safety`. `ifOpened` is for a refused connection that now works. */
 export const verification = (options: { ifOpened: 'blocks' | 'warns' }) => [
-  builtin.measured(),
-  builtin['evidence-after'](),
-  builtin['connectivity-kept'](options),
+  builtin.measured(), // stop the probes, and save the outages that they measured
+  builtin['evidence-after'](), // record again which connections work
+  builtin['connectivity-kept'](options), // stop the run if a connection fails that worked before
 ]
 
 // From flannel to Cilium
 
+/**
+ * The pre-flight checks of every move. They change nothing.
+ * `besideFlannel`: Cilium will start while flannel still runs. `nodeByNode`: the pods will move one group of nodes at a time.
+ */
 export const moveChecks = ({ besideFlannel, nodeByNode = false }: { besideFlannel: boolean; nodeByNode?: boolean }) => [
-  builtin['inventory-complete'](),
-  builtin['cluster-whole'](),
-  builtin['k3s-as-expected'](),
-  builtin['api-found'](),
-  builtin['rule-sets']({ besideFlannel }),
-  builtin['ranges-free']({ besideFlannel }),
-  builtin['installer-ready'](),
-  builtin['values-fit'](),
-  builtin['hosts-fit'](),
-  builtin['kernels-fit'](),
-  builtin['network-open'](),
-  builtin['nobody-interferes'](),
-  builtin['writes-allowed']({ nodeByNode }),
-  builtin['pods-can-move'](),
-  builtin['policies-same'](),
-  builtin['flows-kept'](),
+  builtin['inventory-complete'](), // the inventory lists exactly the cluster's nodes
+  builtin['cluster-whole'](), // the cluster is healthy
+  builtin['k3s-as-expected'](), // migrate understands K3s' flags, and can edit them
+  builtin['api-found'](), // Cilium's agent will reach the API from every node
+  builtin['rule-sets']({ besideFlannel }), // migrate understands the nodes' firewall rules
+  builtin['ranges-free']({ besideFlannel }), // Cilium's pod range and tunnel port are free, and the MTU fits
+  builtin['installer-ready'](), // K3s' Helm controller, or helm, can install Cilium
+  builtin['values-fit'](), // Cilium's chart and agents accept the Helm values
+  builtin['hosts-fit'](), // the nodes have enough disk space, matching clocks and the needed programs
+  builtin['kernels-fit'](), // the kernels have what Cilium needs
+  builtin['network-open'](), // no firewall between the nodes drops Cilium's packets
+  builtin['nobody-interferes'](), // no upgrade or GitOps tool will change the cluster during the run
+  builtin['writes-allowed']({ nodeByNode }), // the API accepts a dry run of each write that the run will make
+  builtin['pods-can-move'](), // no pod needs something that it would lose on Cilium
+  builtin['policies-same'](), // the NetworkPolicies mean the same under Cilium
+  builtin['flows-kept'](), // the connections that `migrate baseline` recorded would work on Cilium
 ]
 
 export const quietBeforeMove = phase('quiet', 'Quiet', [
-  builtin['needs-tried'](),
-  onRollback['services-way-back'](),
-  builtin.quiet(),
-  builtin['flows-recorded'](),
-  builtin['policies-corrected'](),
+  builtin['needs-tried'](), // check that SELinux and AppArmor let migrate's systemd units do their work
+  onRollback['services-way-back'](), // make every node serve all Services again
+  builtin.quiet(), // suspend CronJobs and Flux
+  builtin['flows-recorded'](), // stop recording which workloads talk to each other on flannel
+  builtin['policies-corrected'](), // if the inventory asks for it, correct policies that Cilium reads differently
 ])
 
-export const moved = [builtin['pods-carried'](), builtin['leftovers-gone']()]
+export const moved = [
+  builtin['pods-carried'](), // check that every pod is on Cilium, and that every tunnel is up
+  builtin['leftovers-gone'](), // check that nothing of flannel and kube-router is left
+]
 
 export const validateMove = phase('validate', 'Validate', [
   moved,
-  builtin.unquiet(),
+  builtin.unquiet(), // resume the CronJobs and Flux objects that `quiet` suspended
   verification({ ifOpened: 'blocks' }),
 ])
 
@@ -70,40 +89,48 @@ export const isMoved = (context: RunbookContext): boolean =>
 // From Cilium to flannel
 
 export const stopForFlannel = [
-  phase('stop', 'Stop K3s', [builtin['stop-agents']({ flannel: 'on' }), builtin['stop-servers']({ flannel: 'on' })]),
-  phase('flags', 'Flags', [builtin.flags({ flannel: 'on' })]),
+  phase('stop', 'Stop K3s', [
+    builtin['stop-agents']({ flannel: 'on' }), // stop K3s on the agents
+    builtin['stop-servers']({ flannel: 'on' }), // stop K3s on the servers
+  ]),
+  phase('flags', 'Flags', [
+    builtin.flags({ flannel: 'on' }), // turn flannel and the policy controller on in K3s' configuration
+  ]),
 ]
 
 export const startWithFlannel = phase('start', 'Start K3s', [
-  builtin['start-servers']({ flannel: 'on' }),
-  builtin['servers-settled']({ flannel: 'on' }),
-  builtin['start-agents']({ flannel: 'on' }),
-  builtin['nodes-heard']({ flannel: 'on' }),
+  builtin['start-servers']({ flannel: 'on' }), // start K3s on the servers
+  builtin['servers-settled']({ flannel: 'on' }), // wait until the datastore and the control plane are healthy
+  builtin['start-agents']({ flannel: 'on' }), // start K3s on the agents
+  builtin['nodes-heard']({ flannel: 'on' }), // wait until every node sends heartbeats, and runs with the new flags
 ])
 
 // From kube-proxy to Cilium
 
 /** `again`: an earlier step of the run has edited K3s' flags. */
 export const kubeProxyOff = ({ again }: { again: boolean }) => [
-  builtin['kube-proxy-off-kept'](),
-  onRollback['kube-proxy-off-agents-back'](),
-  onRollback['kube-proxy-off-servers-back'](),
-  builtin['kube-proxy-off-flags']({ again }),
-  builtin['kube-proxy-off-servers'](),
-  builtin['kube-proxy-off-agents'](),
-  builtin['kube-proxy-off-released'](),
-  builtin['kube-proxy-rules'](),
-  builtin['kube-proxy-gone'](),
+  builtin['kube-proxy-off-kept'](), // let Services keep their endpoints while K3s restarts
+  onRollback['kube-proxy-off-agents-back'](), // restart K3s on the agents, with kube-proxy
+  onRollback['kube-proxy-off-servers-back'](), // restart K3s on the servers, with kube-proxy
+  builtin['kube-proxy-off-flags']({ again }), // set disable-kube-proxy in K3s' configuration
+  builtin['kube-proxy-off-servers'](), // restart K3s on the servers, one at a time
+  builtin['kube-proxy-off-agents'](), // restart K3s on the agents, a few at a time
+  builtin['kube-proxy-off-released'](), // restore any Service that the first step has left changed
+  builtin['kube-proxy-rules'](), // remove kube-proxy's rules
+  builtin['kube-proxy-gone'](), // check that kube-proxy runs nowhere, and has left nothing
 ]
 
 // From one routing mode to another
 
+/** `values` is the new routing mode. `repaired` is a tunnel, with Cilium replacing kube-proxy only if K3s runs without it. */
 export const changeRouting = (values: 'native' | 'tunnel' | 'repaired') => [
   phase('routing', 'Change the routing', [
-    onRollback['agents-way-back']({ values }),
-    builtin['routing-values']({ values }),
-    builtin.agents({ values }),
-    builtin.strategy({ values }),
+    onRollback['agents-way-back']({ values }), // restart Cilium's agents in their former mode
+    builtin['routing-values']({ values }), // change the Helm values, without restarting Cilium's agents
+    builtin.agents({ values }), // restart all of Cilium's agents at once
+    builtin.strategy({ values }), // restore the update strategy of the agents' DaemonSet
   ]),
-  phase('proof', 'Check the routing', [builtin['routing-in-force']({ values })]),
+  phase('proof', 'Check the routing', [
+    builtin['routing-in-force']({ values }), // check that every node routes in the new mode
+  ]),
 ]

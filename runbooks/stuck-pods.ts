@@ -1,6 +1,6 @@
 /**
- * Cleans up after a CNI changed or broke, or a node was switched off: stuck pods, and namespaces stuck in Terminating. Shows what
- * holds each of them, then does the least that helps. The steps are ordered by what they can cost: sandboxes, pods that are
+ * Cleans up after a CNI changed or broke, or a node was switched off: stuck pods, and namespaces stuck in Terminating. Shows why
+ * each of them is stuck, then makes the smallest change that frees it. The steps are ordered by what they can cost: sandboxes, pods that are
  * recreated, pods that are not, finalizers, namespaces.
  *
  * It has few checks, because it is for clusters that are not healthy, with any CNI.

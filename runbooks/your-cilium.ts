@@ -1,6 +1,7 @@
 /**
- * From the cluster as it is to the Cilium of the person's values file: the move, unless Cilium runs already, and then the stages
- * that these values need. Each stage ends with a full verify, whose step has the stage's id: a place to stop, or to roll back to.
+ * Gives the cluster the Cilium that the user's values file describes. It moves the cluster from flannel, unless Cilium runs already.
+ * Then it applies the values in stages. Each stage ends with a full verify, in a step that has the stage's id. The user can stop
+ * at that step, or roll back to it.
  */
 import { defineRunbook, type Phase, phase, type Step } from '../src/library/authoring.ts'
 import { builtin, type Stage, stagesOf } from '../src/library/steps.ts'
@@ -29,7 +30,7 @@ const withMoveInPlace = (move: Stage, later: Stage[]): Phase[] => [
   ...inPlace,
   stagePhase(move),
   phase('moved', 'End of the move', [builtin['origin-gone']()]),
-  ...(later.length > 0 ? [quiet] : []), // Flux would undo the values
+  ...(later.length > 0 ? [quiet] : []), // suspend CronJobs, and Flux, which would undo the values
   ...later.map(stagePhase),
   validate,
 ]

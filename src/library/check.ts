@@ -51,14 +51,15 @@ const definitionSchema = z.strictObject({
 })
 
 /**
- * A step that changes nothing. The run goes on only when it passes.
+ * A step that changes nothing. The run continues only when the check passes.
  * @throws InputError with the file, line and key of a mistake
  */
 export function check(definition: CheckDefinition): Step {
   const place = placeOf()
   parseDefinition('check', definitionSchema, definition, place)
   const { id, title, on = 'cluster', preflight = false, timeoutMs = 60_000 } = definition
-  const { why = 'Your runbook adds this check.', fix = `see what the check ${id} of your runbook tries` } = definition
+  const { why = 'Your runbook adds this check.', fix = `open your runbook, and see what the check ${id} tests` } =
+    definition
   const targets = (facts: Facts): Target[] => targetsOf(on, facts, place)
   const finding = (facts: Facts, target: Target): Finding => {
     const problem = answerOf(facts, id, target)
@@ -87,7 +88,7 @@ async function problemOn({ passes }: CheckDefinition, access: Access, target: Ta
     const verdict: unknown = await callOn(access, { target, mode: 'read', timeoutMs: readLimitMs }, passes)
     const { ok = verdict, status, exitCode } = Object(verdict)
     if (ok === true) return null
-    if (ok !== false) return 'passes returned neither true nor false'
+    if (ok !== false) return 'the function passes returned neither true nor false'
     if (typeof status === 'number') return `HTTP status ${status}`
     return typeof exitCode === 'number' ? `exit code ${exitCode}` : 'the check did not pass'
   } catch (error) {

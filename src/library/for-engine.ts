@@ -100,7 +100,7 @@ function insert(lists: Listed[][], insertion: Insertion, context: RunbookContext
   }
 }
 
-/** Steps that end what others begin. Without them, CronJobs would stay suspended, or probes go on. */
+/** Steps that end what others begin. Without them, CronJobs would stay suspended, or probes would keep running. */
 const ends: Readonly<Record<string, readonly string[]>> = {
   unquiet: ['quiet'],
   'switch-measured': ['measure'],
@@ -130,7 +130,7 @@ function refuseRepeated(steps: readonly Listed[], { name, place: defined }: Runb
     throw mistake(
       place,
       `${name} has two steps with the id "${id}"`,
-      'Give yours another id: the journal names steps by it',
+      'Give your step another id. Each id must be unique, because the journal names steps by their ids',
     )
   }
 }

@@ -42,7 +42,7 @@ export interface RunbookDefinition<Options> {
   /** In kebab-case. Plans and journals name the runbook by it. */
   readonly name: string
   readonly description: string
-  /** Each key becomes an option of `preflight`, `plan` and `run`: `appUrl` is `--app-url`. The plan holds the values. */
+  /** Each key becomes an option of `preflight`, `plan` and `run`: `appUrl` is `--app-url`. The plan stores the values. */
   readonly options?: z.ZodObject & z.ZodType<Options>
   /** In any other state of the cluster, the plan has no change, and names the command that fits. Absent: every state. */
   readonly startsFrom?: readonly ClusterState[]
@@ -77,7 +77,7 @@ export interface Insertion {
   place: string | undefined
 }
 
-/** What a Runbook holds besides its public face. */
+/** What a Runbook has besides its public methods. */
 export interface RunbookParts extends RunbookDefinition<unknown> {
   readonly options: z.ZodObject
   readonly insertions: readonly Insertion[]

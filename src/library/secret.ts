@@ -7,7 +7,7 @@ import { mistake, placeOf } from './place.ts'
  */
 export function secret(value: string | undefined): string {
   if (typeof value !== 'string' || value === '')
-    throw mistake(placeOf(), 'the secret is missing or empty', 'Set the variable that this line reads')
+    throw mistake(placeOf(), 'the secret is missing or empty', 'Set the environment variable that this line reads')
   declareSecret(value)
   return value
 }

@@ -18,7 +18,7 @@ export function startingFrom<One extends Runbook<Facts, World, unknown>>(
 ): One {
   const gate = preflightGate({
     title: 'The runbook fits the state of the cluster',
-    why: 'From another state, its steps could take the cluster down.',
+    why: 'A runbook that starts from a state that it was not written for could take the cluster down.',
     reads: standingFamilies,
     check: (facts) => [startsHere(facts, runbook.name, states)],
   })

@@ -31,7 +31,7 @@ export interface StepDefinition<State> {
   on: On
   /** Looks, and changes nothing: `plan` calls it. Plan and journal keep what it returns, which is JSON without secrets. */
   read(context: StepContext): State | Promise<State>
-  /** Whether the target needs no change. After `apply`, `read` is repeated until this holds. */
+  /** Whether the target needs no change. After `apply`, `read` is repeated until this is true. */
   isDone(state: State): boolean
   /** Must be safe on a change that was half made: `resume` calls it again. */
   apply: Action<State>
@@ -97,7 +97,7 @@ export function step<State>(definition: StepDefinition<State>): Step {
     id: own.id,
     title: own.title,
     why: own.why ?? 'Your runbook adds this step.',
-    risk: own.risk ?? 'The runbook does not say.',
+    risk: own.risk ?? 'Your runbook names no risk for this step.',
     order: own.order ?? 'serial',
     timeoutMs: own.timeoutMs ?? 300_000,
     ...(own.outage && { outage: own.outage }),
@@ -127,7 +127,9 @@ function operationOf(own: Own): Operation<Facts, World, undefined, Change> {
       try {
         const state = await readState(own, world, target)
         if (isDone(own, state) === done) return
-        task.say(`waiting for ${done ? 'isDone to hold' : 'the undo to show'}: read returns ${shown(state)}`)
+        task.say(
+          `waiting for ${done ? 'isDone to be true' : 'isDone to be false after the undo'}: read returns ${shown(state)}`,
+        )
       } catch (error) {
         // What the step restarted may not answer yet.
         if (!(error instanceof FailedError)) throw error
@@ -167,13 +169,17 @@ function isDone(own: Own, state: Json): boolean {
 async function readState(own: Own, access: Access, target: Target): Promise<Json> {
   const state = await callOn(access, { target, mode: 'read', timeoutMs: readLimitMs }, own.read).catch((error) => {
     if (error instanceof InputError) throw error
-    const next = 'Check the target, and the read of this step. Where a command may fail, use $`…`.nothrow()'
+    const next =
+      "Check that the node or the API answers, and check this step's function read. If a command is allowed to fail, use $`…`.nothrow()"
     const context = { next, ...(error instanceof MigrateError ? error.context : {}), step: own.id }
     throw new FailedError(at(own.place, `${own.id}: read failed: ${messageOf(error)}`), context, error)
   })
   const refused = (what: string, next: string) => mistake(own.place, `${own.id}: read returned ${what}`, next)
   if (!z.json().safeParse(state).success)
-    throw refused('something that is not JSON', 'Return plain data, with null for nothing. Of a command: $`…`.text()')
+    throw refused(
+      'something that is not JSON',
+      'Return plain data, with null for nothing. To return the output of a command, use $`…`.text()',
+    )
   const json = JSON.stringify(state)
   if (json.length > maxStateChars)
     throw refused(`${json.length} characters; the limit is ${maxStateChars}`, 'Return only what isDone and undo need')
@@ -181,7 +187,7 @@ async function readState(own: Own, access: Access, target: Target): Promise<Json
   if (createRedactor().mask(json) !== json)
     throw refused(
       'what looks like a secret',
-      'Plans and journals keep the state. Return a digest, and let apply keep a copy on the node',
+      'Plans and journals store what read returns. Return a digest instead, and let apply keep a copy of the secret on the node',
     )
   return JSON.parse(json) as Json
 }

@@ -49,7 +49,7 @@ export function targetsOf(on: On, facts: Facts, place: string | undefined): Targ
   const known = [...Object.keys(facts.nodes), ...Object.keys(facts.silent ?? {})]
   const unknown = on.find((name) => !known.includes(name))
   if (unknown === undefined) return [...new Set(on)]
-  throw mistake(place, `on: the inventory has no node "${unknown}"`, `Name some of: ${known.join(', ')}`)
+  throw mistake(place, `on: the inventory has no node "${unknown}"`, `Name nodes of the inventory: ${known.join(', ')}`)
 }
 
 interface Call {

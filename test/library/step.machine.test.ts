@@ -50,8 +50,8 @@ describe('a step', () => {
   })
 
   test.each([
-    ['apply', 'waiting for isDone to hold: read returns "none"'],
-    ['undo', 'waiting for the undo to show: read returns "new"'],
+    ['apply', 'waiting for isDone to be true: read returns "none"'],
+    ['undo', 'waiting for isDone to be false after the undo: read returns "new"'],
   ])('whose %s changes nothing does not count as done', async (key, said) => {
     const { context } = await localRun([write('new', { [key]: () => {}, timeoutMs: 4000 })])
     await expect(execute(await context()).then(async () => rollback(await context(), null))).rejects.toThrow(said)
@@ -66,7 +66,7 @@ describe('a step', () => {
     const arm = vi.spyOn(guards, 'arm')
     expect(plan.steps[0].guard).toMatchObject({ targets: ['s1'], does: expect.stringContaining(tables[0]) })
     await execute(await context())
-    await expect(rollback(await context(), null)).rejects.toThrow('waiting for the undo to show')
+    await expect(rollback(await context(), null)).rejects.toThrow('waiting for isDone to be false after the undo')
     expect(guards.acts()).toEqual(['arm s1', 'disarm s1', 'arm s1', 'disarm s1'])
     expect(arm.mock.calls[0][2]).toEqual({ agent: false, tables, always: true })
     expect(() => write('new', { guard: { tables: ['filter'] } })).toThrow('step: guard: expected true, or tables')
@@ -183,7 +183,7 @@ describe('a check', () => {
       'blocks',
       'fetch failed: refused',
     ],
-    [() => {}, 'blocks', 'passes returned neither true nor false'],
+    [() => {}, 'blocks', 'the function passes returned neither true nor false'],
   ])('of pre-flight is a finding of the plan: %#', async (passes, level, detail) => {
     const { plan } = await localRun([checking(passes, { preflight: true })])
     expect(plan.findings).toMatchObject([{ title: 'It is up', level, detail }])
