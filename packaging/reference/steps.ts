@@ -18,6 +18,52 @@ const optionsOf = (declaration: Declaration): [string, z.ZodType][] =>
 
 const isRequired = (schema: z.ZodType): boolean => !schema.safeParse(undefined).success
 
+/** An option without the wrappers that `.default()`, `.optional()` and `.transform()` put around it, outermost first. */
+function layersOf(schema: z.core.$ZodType): z.core.$ZodType[] {
+  if (schema instanceof z.ZodDefault || schema instanceof z.ZodOptional) return [schema, ...layersOf(schema.unwrap())]
+  return schema instanceof z.ZodPipe ? [schema, ...layersOf(schema.in)] : [schema]
+}
+
+/** The values that an option takes, with its default marked. Empty if they can't be listed. */
+function valuesOf(layers: readonly z.core.$ZodType[]): string {
+  const usual = layers.find((one) => one instanceof z.ZodDefault)?.def.defaultValue
+  const inner = layers.at(-1)
+  const values = inner instanceof z.ZodEnum ? inner.options : inner instanceof z.ZodBoolean ? [true, false] : []
+  return values.map((value) => `${code(String(value))}${value === usual ? ' (default)' : ''}`).join(', ')
+}
+
+/**
+ * A row for each option. Steps share a row if the option has the same meaning and values in them.
+ * @throws Error for an option whose declaration has no `.describe()`
+ */
+export function optionTable(steps: readonly [string, Declaration][]): string {
+  const uses = steps.flatMap(([id, declaration]) =>
+    optionsOf(declaration).map(([name, schema]) => {
+      const layers = layersOf(schema)
+      const meaning = layers.map((one) => z.globalRegistry.get(one)?.description).find(Boolean)
+      if (!meaning) throw new Error(`the option ${name} of the step ${id} has no explanation: add .describe('…') to it`)
+      return { id, name, meaning, values: valuesOf(layers) }
+    }),
+  )
+  const rows = [...Map.groupBy(uses, ({ name }) => name)]
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .flatMap(([name, ofName]) => {
+      const variants = [...Map.groupBy(ofName, ({ meaning, values }) => `${meaning} ${values}`).values()]
+      return variants.flatMap((same, at) =>
+        same
+          .slice(0, 1)
+          .map(({ meaning, values }) => [
+            variants.length === 1 ? code(name) : `${code(name)} of ${same.map(({ id }) => code(id)).join(', ')}`,
+            values,
+            at > 0 && meaning === ofName[0]?.meaning
+              ? `The same as the first ${code(name)}, with fewer values.`
+              : meaning,
+          ]),
+      )
+    })
+  return table(['option', 'values', 'meaning'], rows)
+}
+
 /** A title can depend on the options, so each required one gets a sample. */
 function bodyOf(declaration: Declaration): StepBody {
   if (typeof declaration === 'function') return declaration(context)
@@ -65,5 +111,7 @@ export function stepTables(): string {
         true,
       ),
     ),
+    '## Options of steps\n',
+    optionTable(all),
   ].join('\n')
 }

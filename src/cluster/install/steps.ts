@@ -1,6 +1,5 @@
 /** Cilium brought to the nodes stage by stage, and removed on rollback. */
 
-import { z } from 'zod'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { canaryText, hasCanary } from '../../inventory/roles.ts'
 import type { Inventory } from '../../inventory/schema.ts'
@@ -19,7 +18,14 @@ import { guardedAgents, guardedInstall } from '../release/guarded-steps.ts'
 import { ciliumInstalled } from '../release/installed.ts'
 import { plannedChart } from '../release/installers.ts'
 import { imagesToPull } from '../stages/value-sets.ts'
-import { type PlanningContext, policies, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
+import {
+  nodeByNode,
+  type PlanningContext,
+  policies,
+  rollbackOnly,
+  type StepTable,
+  withOptions,
+} from '../steps/declare.ts'
 import { all, minutes, onCluster, onEveryNode } from '../steps/step.ts'
 import { valuesAfterMove } from '../values/ordinary.ts'
 import type { Values } from '../values/paths.ts'
@@ -93,26 +99,24 @@ export const installSteps = {
   }),
 
   /** `nodeByNode`: both networks carry pods for a while. */
-  'cilium-beside': withOptions(
-    { nodeByNode: z.boolean().default(false), policies },
-    ({ inventory, nodeByNode, policies }) =>
-      guardedInstall({
-        ...onCluster,
-        title: `Install Cilium beside flannel on ${canaryText(inventory)}, without any pod on it`,
-        why: 'If Cilium cannot start, it shows here, while everything still runs.',
-        operation: ciliumAt(
-          inventory,
-          inventory.cilium.move.kind === 'in-place' ? 'trial' : nodeByNode ? 'node-by-node' : 'beside',
-          policies,
-        ),
-        afterwards: (facts) => rangeChange(facts, inventory),
-        // The release runs agents only on nodes with the label, so the others can be cleaned while it stays.
-        undoWhileDown: 'waits',
-        risk: 'an agent that crashes could cut its node off',
-        timeoutMs: minutes(10),
-        takesMs: 20_000,
-        when: flannelRuns,
-      }),
+  'cilium-beside': withOptions({ nodeByNode, policies }, ({ inventory, nodeByNode, policies }) =>
+    guardedInstall({
+      ...onCluster,
+      title: `Install Cilium beside flannel on ${canaryText(inventory)}, without any pod on it`,
+      why: 'If Cilium cannot start, it shows here, while everything still runs.',
+      operation: ciliumAt(
+        inventory,
+        inventory.cilium.move.kind === 'in-place' ? 'trial' : nodeByNode ? 'node-by-node' : 'beside',
+        policies,
+      ),
+      afterwards: (facts) => rangeChange(facts, inventory),
+      // The release runs agents only on nodes with the label, so the others can be cleaned while it stays.
+      undoWhileDown: 'waits',
+      risk: 'an agent that crashes could cut its node off',
+      timeoutMs: minutes(10),
+      takesMs: 20_000,
+      when: flannelRuns,
+    }),
   ),
 
   'cni-seed': ({ inventory }) => ({

@@ -181,6 +181,11 @@ const releaseServices: ChangeBody = {
   risk: 'none',
 }
 
+const again = z
+  .boolean()
+  .default(false)
+  .describe("Set `true` if an earlier step of the same run has already edited K3s' flags.")
+
 export const rollingSteps = {
   'services-kept': keepServices,
   'services-released': releaseServices,
@@ -211,7 +216,7 @@ export const rollingSteps = {
   'kube-proxy-off-agents-back': restartOnRollback(kubeProxyOff, 'agent'),
   'kube-proxy-off-servers-back': restartOnRollback(kubeProxyOff, 'server'),
   /** `again`: an earlier step of the run has edited the same files. */
-  'kube-proxy-off-flags': withOptions({ again: z.boolean().default(false) }, (given) =>
+  'kube-proxy-off-flags': withOptions({ again }, (given) =>
     setFlags({ ...kubeProxyOff, ...(given.again && { again: true }) })(given),
   ),
   'kube-proxy-off-servers': restartServers(kubeProxyOff),

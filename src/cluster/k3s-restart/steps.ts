@@ -28,11 +28,16 @@ const isAlone = (inventory: Inventory) => serversOf(inventory).length === 1
 
 const allVote = membersUp((count) => `${count} of ${count}`)
 
-/** What the flags become. */
 const flannel = z
   .enum(['off', 'on'])
   .default('off')
   .transform((state) => (state === 'off' ? flannelOff : flannelOn))
+  .describe('Whether the run turns flannel and the policy controller `off` or `on` in K3s.')
+
+const ready = z
+  .boolean()
+  .default(true)
+  .describe('Whether the nodes must be Ready. Set `false` if they have no CNI at this point of the run.')
 
 export const k3sSteps = {
   'cluster-way-back': withOptions({ flannel }, ({ flannel: { when } }) =>
@@ -139,8 +144,7 @@ export const k3sSteps = {
     availability: allVote,
   })),
 
-  /** `ready`: the nodes have a CNI by then, and must be Ready. */
-  'nodes-heard': withOptions({ flannel, ready: z.boolean().default(true) }, ({ flannel: { when }, ready }) => ({
+  'nodes-heard': withOptions({ flannel, ready }, ({ flannel: { when }, ready }) => ({
     kind: 'gate',
     title: 'Every node sends heartbeats, and K3s runs with its new flags',
     why: 'After a restart "Ready" may be stale. Leases and heartbeats are not.',

@@ -28,8 +28,12 @@ const restartMs = 20_000
 /** The same when a pod also waits for pods that have not moved yet. */
 const restartApartMs = 30_000
 
-/** Whether pods on flannel and on Cilium reach each other meanwhile. */
-const networks = z.enum(['connected', 'apart']).default('connected')
+const to = z.enum(['cilium', 'flannel']).default('cilium').describe('The network that the recreated pods use.')
+
+const networks = z
+  .enum(['connected', 'apart'])
+  .default('connected')
+  .describe('Whether pods on flannel and pods on Cilium can reach each other while this step runs.')
 type Networks = z.output<typeof networks>
 
 const toCilium = ({ cilium: { move } }: Inventory, networks: Networks) => ({
@@ -60,15 +64,12 @@ const toFlannel = {
 }
 
 export const podSteps = {
-  pods: withOptions(
-    { to: z.enum(['cilium', 'flannel']).default('cilium'), networks, wave: wave.optional(), includeUnreachable },
-    (given) => ({
-      ...(given.to === 'flannel'
-        ? toFlannel
-        : { ...toCilium(given.inventory, given.networks), ...(given.wave && inWave(given.wave, given.networks)) }),
-      targets: nodesFor(given),
-    }),
-  ),
+  pods: withOptions({ to, networks, wave: wave.optional(), includeUnreachable }, (given) => ({
+    ...(given.to === 'flannel'
+      ? toFlannel
+      : { ...toCilium(given.inventory, given.networks), ...(given.wave && inWave(given.wave, given.networks)) }),
+    targets: nodesFor(given),
+  })),
 
   'pods-way-back': withOptions({ wave: wave.optional() }, (given) =>
     rollbackOnly({

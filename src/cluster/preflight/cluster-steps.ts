@@ -26,7 +26,7 @@ import { withoutKubeProxy } from '../k3s/service-flags.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
 import { type Gate, preflightGate } from '../steps/step.ts'
 import { backendKnown, familiesKnown } from './flannel-checks.ts'
-import { apiPaths, type Goal, goal, goals, timed } from './goal.ts'
+import { apiPaths, type Goal, goal, goalAmong, timed } from './goal.ts'
 import { filesLeftAlone, killallUnused, networkdKeepsRoutes, noAutomaticUpgrades } from './host-checks.ts'
 import { gitopsPaused } from './pod-checks.ts'
 import { idleFlags } from './uplink.ts'
@@ -128,7 +128,7 @@ export const clusterChecks = {
   ),
 
   /** In place of cluster-whole, where Cilium may be what is broken. */
-  'control-plane-whole': withOptions({ goal: goals.extract(['flannel', 'routing']) }, ({ goal }) =>
+  'control-plane-whole': withOptions({ goal: goalAmong(['flannel', 'routing']) }, ({ goal }) =>
     preflightGate({
       title: 'The control plane is healthy, and every node sends heartbeats',
       why:
@@ -144,7 +144,7 @@ export const clusterChecks = {
   ),
 
   'k3s-as-expected': withOptions(
-    { goal: goals.extract(['cilium', 'flannel', 'services', 'recovery']).default('cilium') },
+    { goal: goalAmong(['cilium', 'flannel', 'services', 'recovery']).default('cilium') },
     ({ inventory, goal }) =>
       timed(
         goal,

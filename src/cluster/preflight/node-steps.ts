@@ -18,7 +18,7 @@ import { nodePortsFit } from '../values/node-ports.ts'
 import { podsInRange, rangeLargeEnough, rangesFree } from '../values/pod-range-checks.ts'
 import { ciliumValues } from '../values/values.ts'
 import { checksumOffload } from './card-checks.ts'
-import { goal, goals, timed } from './goal.ts'
+import { goal, goalAmong, timed } from './goal.ts'
 import { clocksAgree, diskSpaceFree, namesResolve } from './host-checks.ts'
 import { firewalldLetsCiliumServe, localServices } from './kube-proxy-checks.ts'
 import { limitsWithoutKubeProxy } from './kube-proxy-limits.ts'
@@ -103,34 +103,32 @@ export const nodeChecks = {
       ],
     }),
 
-  'kernels-fit': withOptions(
-    { goal: goals.extract(['cilium', 'services']).default('cilium') },
-    ({ inventory, goal }) =>
-      goal === 'cilium'
-        ? preflightGate({
-            title: 'The kernels have what Cilium needs',
-            why: 'If an agent cannot load its programs, its node has no pods.',
-            reads: ['kernel', 'host', 'upkeep', 'network', 'kube', 'k3s'],
-            check: (facts) => [
-              ...kernelVersion(facts, inventory),
-              ...kernelOptions(facts, backendOf(facts) !== 'host-gw'),
-              ...kernelHasBtf(facts, btfNeed(facts, inventory.cilium)),
-              ...bpfMounted(facts),
-              ...cgroupV2(facts),
-              ...rpFilter(facts, inventory),
-              ...checksumOffload(facts),
-            ],
-          })
-        : preflightGate({
-            title: 'The nodes have what Cilium needs for Services',
-            why: 'Cilium translates addresses when a program connects.',
-            reads: ['kernel', 'host', 'firewall'],
-            check: (facts) => [
-              ...kernelVersion(facts, inventory),
-              ...cgroupV2(facts),
-              ...firewalldLetsCiliumServe(facts),
-            ],
-          }),
+  'kernels-fit': withOptions({ goal: goalAmong(['cilium', 'services']).default('cilium') }, ({ inventory, goal }) =>
+    goal === 'cilium'
+      ? preflightGate({
+          title: 'The kernels have what Cilium needs',
+          why: 'If an agent cannot load its programs, its node has no pods.',
+          reads: ['kernel', 'host', 'upkeep', 'network', 'kube', 'k3s'],
+          check: (facts) => [
+            ...kernelVersion(facts, inventory),
+            ...kernelOptions(facts, backendOf(facts) !== 'host-gw'),
+            ...kernelHasBtf(facts, btfNeed(facts, inventory.cilium)),
+            ...bpfMounted(facts),
+            ...cgroupV2(facts),
+            ...rpFilter(facts, inventory),
+            ...checksumOffload(facts),
+          ],
+        })
+      : preflightGate({
+          title: 'The nodes have what Cilium needs for Services',
+          why: 'Cilium translates addresses when a program connects.',
+          reads: ['kernel', 'host', 'firewall'],
+          check: (facts) => [
+            ...kernelVersion(facts, inventory),
+            ...cgroupV2(facts),
+            ...firewalldLetsCiliumServe(facts),
+          ],
+        }),
   ),
 
   'network-open': ({ inventory }) =>

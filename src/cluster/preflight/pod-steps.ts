@@ -5,7 +5,7 @@ import { type StepTable, withOptions } from '../steps/declare.ts'
 import { preflightGate } from '../steps/step.ts'
 import { ciliumPodsAdmitted } from './cilium-webhooks.ts'
 import { cniFolderReady, noOtherPlugins } from './cni-checks.ts'
-import { goals } from './goal.ts'
+import { goalAmong } from './goal.ts'
 import { hostPorts } from './host-ports.ts'
 import { stickyServices } from './kube-proxy-checks.ts'
 import { podsCanRestart, podsKeepRunning } from './move-checks.ts'
@@ -13,34 +13,30 @@ import { oldRangeUnused } from './old-range.ts'
 import { dnsCaches, nfsThroughServices, webhooksStayReachable } from './pod-checks.ts'
 
 export const podChecks = {
-  'pods-can-move': withOptions(
-    { goal: goals.extract(['cilium', 'flannel']).default('cilium') },
-    ({ inventory, goal }) => {
-      const podsRestart = goal === 'flannel' || inventory.cilium.move.kind === 'restart'
-      return preflightGate({
-        title: podsRestart ? 'Pods can be recreated' : 'Pods can move while they run',
-        why: podsRestart
-          ? 'All pods of a node restart within seconds.'
-          : 'Cilium must give them all that they have today.',
-        reads:
-          goal === 'cilium' ? ['obstacles', 'kube', 'host', 'cni', 'k3s', 'network'] : ['obstacles', 'kube', 'host'],
-        check: (facts) => [
-          ...(goal === 'cilium'
-            ? [...noOtherPlugins(facts), ...cniFolderReady(facts, inventory), ...hostPorts(facts, inventory)]
-            : []),
-          ...(podsRestart ? podsCanRestart : podsKeepRunning)(facts, inventory),
-          ...(goal === 'cilium'
-            ? [
-                ...ciliumPodsAdmitted(facts),
-                ...networkNeedsMet(facts, inventory),
-                dnsCaches(facts),
-                ...oldRangeUnused(facts, inventory),
-              ]
-            : []),
-        ],
-      })
-    },
-  ),
+  'pods-can-move': withOptions({ goal: goalAmong(['cilium', 'flannel']).default('cilium') }, ({ inventory, goal }) => {
+    const podsRestart = goal === 'flannel' || inventory.cilium.move.kind === 'restart'
+    return preflightGate({
+      title: podsRestart ? 'Pods can be recreated' : 'Pods can move while they run',
+      why: podsRestart
+        ? 'All pods of a node restart within seconds.'
+        : 'Cilium must give them all that they have today.',
+      reads: goal === 'cilium' ? ['obstacles', 'kube', 'host', 'cni', 'k3s', 'network'] : ['obstacles', 'kube', 'host'],
+      check: (facts) => [
+        ...(goal === 'cilium'
+          ? [...noOtherPlugins(facts), ...cniFolderReady(facts, inventory), ...hostPorts(facts, inventory)]
+          : []),
+        ...(podsRestart ? podsCanRestart : podsKeepRunning)(facts, inventory),
+        ...(goal === 'cilium'
+          ? [
+              ...ciliumPodsAdmitted(facts),
+              ...networkNeedsMet(facts, inventory),
+              dnsCaches(facts),
+              ...oldRangeUnused(facts, inventory),
+            ]
+          : []),
+      ],
+    })
+  }),
 
   'pods-unharmed': preflightGate({
     title: 'Pods and their clients tolerate the change',

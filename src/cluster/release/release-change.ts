@@ -24,12 +24,18 @@ import { ciliumAgentsRestarted } from './agents-restarted.ts'
 import { plannedChart } from './installers.ts'
 import type { ReleaseRef } from './values-set.ts'
 
-/** `repaired`: a tunnel, and Cilium replaces kube-proxy exactly when K3s runs without it. */
-export const routing = z.enum(['native', 'tunnel', 'repaired'])
+export const routing = z
+  .enum(['native', 'tunnel', 'repaired'])
+  .describe(
+    'The routing mode that Cilium gets. `repaired` is a tunnel, with Cilium replacing kube-proxy only if K3s runs without kube-proxy.',
+  )
 export type Routing = z.output<typeof routing>
 
-/** `services`: Cilium serves all Services. */
-export const values = z.enum([...routing.options, 'services'])
+export const values = z
+  .enum([...routing.options, 'services'])
+  .describe(
+    "The change to Cilium's Helm values. `native` and `tunnel` set that routing mode. `repaired` sets a tunnel, with Cilium replacing kube-proxy only if K3s runs without kube-proxy. `services` lets Cilium serve all Services.",
+  )
 type Values = z.output<typeof values>
 
 interface ReleaseChange {

@@ -63,8 +63,11 @@ export interface StageDefinition {
   changesSourceIps?: true
 }
 
-/** One of `stagesOf`. Its id takes the place of `stage` in a step's id. */
-export const stage = z.custom<Stage>((given) => typeof Object(given).id === 'string', 'one of stagesOf(context)')
+export const stage = z
+  .custom<Stage>((given) => typeof Object(given).id === 'string', 'one of stagesOf(context)')
+  .describe(
+    "One of `stagesOf(context)`. The stage's id replaces the word `stage` in the step's id: `stage-values` becomes `hubble-values`.",
+  )
 
 /** Those that change the release's values, and restart the agents. */
 export const withOwnRestart = (stages: readonly Stage[]): Stage[] => stages.filter((one) => !one.sharesWith)

@@ -13,7 +13,7 @@ export interface PlanningContext {
   inventory: Inventory
   /** As read for the plan. */
   facts: Facts
-  /** The plan of the run that goes on. Absent while a plan is made or checked. */
+  /** The plan of the run that is being continued. Absent while a plan is made or checked. */
   begun?: Plan
 }
 
@@ -54,18 +54,36 @@ export const rollbackOnly = <Note>({
   risk: 'none: nothing happens now',
 })
 
-/** Nodes that move together. A step of a wave has the wave's number at the end of its id. */
-export const wave = z.strictObject({ number: z.int().min(1), nodes: z.array(z.string()).readonly() })
+// Options that several steps have. docs/steps.md shows the description of each option.
+
+export const wave = z
+  .strictObject({ number: z.int().min(1), nodes: z.array(z.string()).readonly() })
+  .describe(
+    "One of `waves(context)`. The step acts only on the nodes of this wave, and its id ends with the wave's number: `builtin.cordon({ wave })` is `cordon-2` for the second wave.",
+  )
 export type Wave = z.output<typeof wave>
 
-/** Whether NetworkPolicies are enforced while pods are on two networks. */
-export const policies = z.enum(['open', 'closed']).default('open')
+export const policies = z
+  .enum(['open', 'closed'])
+  .default('open')
+  .describe(
+    'What happens to NetworkPolicies while some pods are on flannel and others on Cilium. `open`: no policy is enforced. `closed`: a pod that a policy selects reaches only pods on its own network.',
+  )
 
-/** Whether flannel still carries the pods when Cilium starts. */
-export const besideFlannel = z.boolean().default(true)
+export const besideFlannel = z
+  .boolean()
+  .default(true)
+  .describe('Whether the pods still use flannel when Cilium starts. Set `false` if your runbook removes flannel first.')
 
-/** Also for nodes that did not answer when the plan was made. */
-export const includeUnreachable = z.boolean().default(false)
+export const nodeByNode = z
+  .boolean()
+  .default(false)
+  .describe('Set `true` if the pods move one wave of nodes at a time, so that both networks have pods for a while.')
+
+export const includeUnreachable = z
+  .boolean()
+  .default(false)
+  .describe('Set `true` to run the step also on nodes that did not answer when the plan was made.')
 
 /** The nodes that a step with these options is for. */
 export const nodesFor =

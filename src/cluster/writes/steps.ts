@@ -1,8 +1,7 @@
-import { z } from 'zod'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelRuns } from '../flannel/flags.ts'
-import { type PlanningContext, type StepTable, withOptions } from '../steps/declare.ts'
+import { nodeByNode, type PlanningContext, type StepTable, withOptions } from '../steps/declare.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { preflightGate } from '../steps/step.ts'
 import type { Purpose } from './facts.ts'
@@ -53,7 +52,7 @@ function isMade(purpose: Purpose, { facts, inventory: { cilium } }: PlanningCont
 
 export const writeChecks = {
   /** `nodeByNode`: the move cordons nodes, and restarts K3s on one after the other. */
-  'writes-allowed': withOptions({ nodeByNode: z.boolean().default(false) }, (given) => ({
+  'writes-allowed': withOptions({ nodeByNode }, (given) => ({
     ...preflightGate({
       title: 'The API takes the writes of the run',
       why: 'An admission policy or a webhook would otherwise stop the run half-way. Each write is tried as a dry run.',

@@ -219,9 +219,16 @@ function withFlows(context: PlanningContext, gate: GateBody): GateBody {
 const openedByLaterStages = (given: PlanningContext & { stage: Stage }, now: Facts): Finding[] =>
   firewallKept(now, given.inventory, given.stage.values, valuesAtEnd(given)).filter(isBlocking)
 
+const ifOpened = z
+  .enum(['blocks', 'warns'])
+  .default('blocks')
+  .describe(
+    'Whether the check blocks the run or only warns, if a connection that was refused before the run now works.',
+  )
+
 export const verificationSteps = {
   /** The last gate of a run. `ifOpened`: what a connection counts as that was refused before and works now. */
-  'connectivity-kept': withOptions({ ifOpened: z.enum(['blocks', 'warns']).default('blocks') }, (given) =>
+  'connectivity-kept': withOptions({ ifOpened }, (given) =>
     withFlows(given, verified(given.inventory, given.ifOpened)),
   ),
 

@@ -1,0 +1,22 @@
+import { expect, test } from 'vitest'
+import { z } from 'zod'
+import { optionTable } from '../../packaging/reference/steps.ts'
+import { withOptions } from '../../src/cluster/steps/declare.ts'
+import { tables } from '../../src/library/builtin.ts'
+
+const stepWith = (options) => [['drain', withOptions(options, () => null)]]
+
+test('every option of a built-in step has an explanation', () => {
+  expect(optionTable(tables.flatMap((table) => Object.entries(table)))).toContain('| `ifOpened` | `blocks` (default)')
+})
+
+test('an option without an explanation is refused', () => {
+  expect(() => optionTable(stepWith({ force: z.boolean().default(false) }))).toThrow(
+    'the option force of the step drain has no explanation',
+  )
+})
+
+test('an explanation is found behind a default, and the default is marked', () => {
+  const force = z.boolean().describe('Evicts all pods.').default(false)
+  expect(optionTable(stepWith({ force }))).toContain('| `force` | `true`, `false` (default) | Evicts all pods. |')
+})
