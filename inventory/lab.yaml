@@ -1,7 +1,8 @@
 # yaml-language-server: $schema=./schema.json
 #
-# The practice cluster of `migrate lab up`: three servers and one agent, named "lab". `lab up` writes its own inventory.yaml.
-# Copy this file to try other settings of Cilium:
+# An inventory for the practice cluster that `migrate lab up` creates by default. It is named "lab", and has three servers
+# and one agent. You do not need this file to practise, because `lab up` writes an inventory.yaml of its own.
+# To try other settings of Cilium, edit a copy of this file, and name your copy after -i:
 #   migrate lab exec -- migrate plan -i inventory/lab.yaml
 cluster:
   name: lab
@@ -15,6 +16,6 @@ nodes:
   - { name: s3, role: server, address: 192.168.77.13 }
   - { name: a1, role: agent, address: 192.168.77.21 }
 cilium:
-  # The version that the practice cluster reports.
+  # The version of Cilium that the practice cluster's stand-in imitates.
   version: 1.17.6
 stateDir: /var/lib/cni-migrate-lab/lab/.migrate

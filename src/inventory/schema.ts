@@ -57,9 +57,11 @@ const ssh = {
     .meta({ examples: ['root'] }),
   port: port.describe('Port of sshd. Default: from your ssh configuration, else 22.').meta({ examples: [2222] }),
   identityFile: text
-    .describe('Private key. Default: your ssh agent, then the keys of your ssh configuration.')
+    .describe('The file with your private SSH key. Default: your ssh agent, then the keys of your ssh configuration.')
     .meta({ examples: ['~/.ssh/id_ed25519'] }),
-  configFile: text.describe('Your ssh configuration. Default: ~/.ssh/config.').meta({ examples: ['./ssh_config'] }),
+  configFile: text
+    .describe('The file with your ssh configuration. Default: ~/.ssh/config.')
+    .meta({ examples: ['./ssh_config'] }),
   knownHostsFile: z
     .union([text, z.array(text).min(1)], 'a path or a list of paths')
     .describe(
@@ -74,7 +76,7 @@ const ssh = {
   client: z
     .enum(sshClients)
     .describe(
-      '`node-ssh` is built in, and `openssh` is your ssh program. Default: node-ssh, or openssh if node-ssh cannot log in.',
+      'Which SSH client to use. `node-ssh` is built into `migrate`, and `openssh` is your own ssh program. Default: node-ssh, or openssh if node-ssh cannot log in.',
     )
     .meta({ examples: ['openssh'] }),
 }
@@ -104,9 +106,13 @@ const node = z.strictObject({
   address: z
     .string()
     .refine(isHost, 'an IP address or a host name')
-    .describe('Where SSH reaches the node: an IP address or a name, also one from your ssh configuration.')
+    .describe(
+      'The address at which SSH reaches the node: an IP address, a DNS name, or a `Host` from your ssh configuration.',
+    )
     .meta({ examples: ['192.168.1.11'] }),
-  ssh: sshOverrides.optional().describe('SSH settings of this node. They override the common ones.'),
+  ssh: sshOverrides
+    .optional()
+    .describe('SSH settings of this node. They override the settings under the top-level key `ssh`.'),
 })
 
 /** helm takes the URL as an argument, which every user of this machine can read. */
@@ -139,13 +145,13 @@ const cilium = z.strictObject({
     )
     .default(defaultPodCidr)
     .describe(
-      "`keep`: Cilium takes over K3s' pod range, and running pods move with their addresses. Or a new range for pods, which restarts every pod: IPv4, with a /24 for each node. A new range must not overlap K3s' cluster-cidr (10.42.0.0/16) and service-cidr (10.43.0.0/16), or a network of the nodes. You can't change it later.",
+      "With `keep`, Cilium takes over K3s' pod range, and the running pods keep their addresses. If you give a new range instead, the move restarts every pod. A new range must be IPv4, and large enough to give each node a /24. It must not overlap K3s' cluster-cidr (10.42.0.0/16) and service-cidr (10.43.0.0/16), or a network of the nodes. You can't change the range later.",
     )
     .meta({ examples: ['10.60.0.0/16'] }),
   tunnelPort: port
     .default(8473)
     .describe(
-      "UDP port of Cilium's VXLAN tunnel. Open it between the nodes. flannel uses 8472; with that port only `--order flannel-first` works.",
+      "UDP port of Cilium's VXLAN tunnel. Open it between the nodes. If you choose flannel's port, 8472, you must use `--order flannel-first`.",
     )
     .meta({ examples: [8474] }),
   mtu: z
@@ -162,7 +168,7 @@ const cilium = z.strictObject({
     .min(1)
     .optional()
     .describe(
-      "Network interfaces that Cilium uses. `enp+` means all whose names begin with enp. Default: the interfaces with the nodes' INTERNAL-IP; without kube-proxy, also those that clients use.",
+      "Network interfaces that Cilium uses. `enp+` means all whose names begin with enp. Default: the interfaces with the nodes' INTERNAL-IP. If Cilium replaces kube-proxy, also the interfaces through which clients arrive.",
     )
     .meta({ examples: [['eth1']] }),
   chart: chart.default({ repo: 'https://helm.cilium.io' }),
@@ -170,30 +176,32 @@ const cilium = z.strictObject({
     .enum(['helm-chart-object', 'helm'])
     .default('helm-chart-object')
     .describe(
-      "`helm-chart-object`: K3s' own Helm controller installs Cilium. `helm`: the helm program on your machine does.",
+      "How Cilium is installed. With `helm-chart-object`, K3s' own Helm controller installs it. With `helm`, the helm program on your machine installs it.",
     ),
   kubeProxyReplacement: z
     .boolean()
     .default(false)
-    .describe('Cilium replaces kube-proxy. Leave it `false` for the migration.'),
+    .describe(
+      'Whether Cilium replaces kube-proxy. Leave it `false` for the move. To replace kube-proxy after the move, use `valuesFile`.',
+    ),
   hubble: z.boolean().default(false).describe('Enables Hubble.'),
   auditPolicies: z
     .boolean()
     .default(false)
     .describe(
-      'Adds a step in which Cilium only logs what NetworkPolicies would drop, before the step that drops it. Read the log in each agent with `hubble observe --verdict AUDIT` (needs `hubble: true`). Has no effect with `--policies closed`, and does not go with `podCidr: keep`.',
+      'Adds a step in which Cilium only logs the packets that NetworkPolicies would drop, before it begins to drop them. To read that log, set `hubble: true`, and run `hubble observe --verdict AUDIT` in each Cilium pod. This key has no effect with `--policies closed`, and is not allowed with `podCidr: keep`.',
     ),
   allowClearText: z
     .boolean()
     .optional()
     .describe(
-      'Only if flannel uses WireGuard: allows Cilium values that would send traffic unencrypted. Default: such values block the run.',
+      'Allows Helm values with which Cilium would not encrypt traffic that flannel encrypts today. This matters only if flannel uses WireGuard. Default: such values block the run.',
     ),
   correctPolicies: z
     .boolean()
     .default(false)
     .describe(
-      'Adds a step that corrects NetworkPolicies which mean something else under Cilium, before anything moves. `migrate policies` shows them. A rollback restores them.',
+      'Adds a step that corrects the NetworkPolicies that Cilium would read differently, before any pod moves. `migrate policies` shows the corrections. A rollback restores your original policies.',
     ),
   values: z
     .record(z.string(), z.json())
@@ -203,7 +211,7 @@ const cilium = z.strictObject({
   valuesFile: text
     .exactOptional()
     .describe(
-      'The Helm values that Cilium should have at the end: a values file, a Flux HelmRelease, an Argo CD Application or a K3s HelmChart. Default: none.',
+      'A file with the Helm values that Cilium should have after the move. It can be a plain values file, a Flux HelmRelease, an Argo CD Application or a K3s HelmChart. Default: none.',
     )
     .meta({ examples: ['./cilium-values.yaml'] }),
   loadBalancerPool: z
@@ -211,7 +219,7 @@ const cilium = z.strictObject({
     .refine((range) => parseAddressRange(range) !== null, 'FIRST-LAST or a network: IPv4, at most a /16')
     .exactOptional()
     .describe(
-      "Free addresses in the nodes' network, for Services of type LoadBalancer. ServiceLB is switched off, and each Service gets a new address. Only with `l2announcements` in `valuesFile`, and without MetalLB. Default: none, and ServiceLB stays.",
+      "Free addresses in the nodes' network, for Services of type LoadBalancer. The run switches ServiceLB off, and each Service gets a new address. You can use this key only if `valuesFile` turns `l2announcements` on, and the cluster has no MetalLB. Default: none, and ServiceLB stays.",
     )
     .meta({ examples: ['192.168.1.240-192.168.1.250'] }),
 })
@@ -223,7 +231,9 @@ const approvals = z.strictObject({
       z.string().regex(publicKey, 'a public key, type and base64'),
     )
     .refine((keys) => Object.keys(keys).length > 0, 'at least one name with its key')
-    .describe('Who may approve: names, each with the first two words of a public SSH key.')
+    .describe(
+      "The people who may approve a plan. For each name, give the first two words of that person's public SSH key.",
+    )
     .meta({
       examples: [{ alice: 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAVhZGRyZXNzZXMgYW5kIGtleXMgYXJlIGV4YW1wbGVz' }],
     }),
@@ -231,7 +241,7 @@ const approvals = z.strictObject({
     .int()
     .min(1)
     .default(1)
-    .describe('How many of them must approve a plan.')
+    .describe('How many of these people must approve a plan.')
     .meta({ examples: [2] }),
 })
 
@@ -251,20 +261,20 @@ export const inventorySchema = z.strictObject({
   ssh: sshDefaults
     .default({})
     .describe(
-      'How to reach the nodes. Whatever is not set here comes from your ssh configuration: if `ssh ADDRESS` reaches a node, you need nothing here.',
+      'How to reach the nodes. Whatever you do not set here comes from your ssh configuration. If `ssh ADDRESS` reaches a node, you need nothing here.',
     ),
   lifeboat: z
     .string()
     .optional()
     .describe(
-      'The server that gets Cilium last, so that one server stays as it was until all others work. Default: the last server.',
+      'The server that gets Cilium last, so that one server stays untouched until Cilium is healthy on all other nodes. Default: the last server.',
     )
     .meta({ examples: ['s3'] }),
   canary: z
     .string()
     .optional()
     .describe(
-      'The node that gets Cilium first. The others follow when Cilium is healthy there. Default: the first agent, else the first server that is not the lifeboat.',
+      'The node that gets Cilium first. The other nodes get Cilium only when it is healthy on this node. Default: the first agent, else the first server that is not the lifeboat.',
     )
     .meta({ examples: ['a1'] }),
   maxWaveSize: z
@@ -273,7 +283,7 @@ export const inventorySchema = z.strictObject({
     .max(10_000)
     .optional()
     .describe(
-      "The most nodes that may restart K3s or Cilium's agent at the same time. You can change it while a run has stopped. Default: a third of the agents, at least 4.",
+      "The largest number of nodes that may restart K3s or Cilium's agent at the same time. You can change it while a run is stopped. Default: a third of the agents, at least 4.",
     )
     .meta({ examples: [10] }),
   cilium: cilium.describe('Which Cilium is installed, and how.'),
@@ -283,7 +293,7 @@ export const inventorySchema = z.strictObject({
         .array(z.string().regex(/^[a-z][a-z0-9-]*$/, 'the name of a flag, without "--"'))
         .default([])
         .describe(
-          'Pre-flight blocks on K3s flags that it does not know. List such a flag here once you are sure that it does not affect the network.',
+          'Pre-flight blocks the run if K3s has a flag that `migrate` does not know. List such a flag here once you are sure that it does not affect the network.',
         )
         .meta({ examples: [['some-new-flag']] }),
       databaseBackup: z
@@ -292,7 +302,7 @@ export const inventorySchema = z.strictObject({
         .max(200)
         .exactOptional()
         .describe(
-          'Only with an external database (`datastore-endpoint`): where your own backup of it is. Pre-flight blocks without it. Plans show this text, so write no password. Default: none.',
+          'If K3s uses an external database (`datastore-endpoint`), back it up yourself, and write here where that backup is. Pre-flight blocks the run until you do. Plans show this text, so do not include a password. Default: none.',
         )
         .meta({ examples: ['db1:/var/backups/k3s.dump'] }),
     })
@@ -303,7 +313,9 @@ export const inventorySchema = z.strictObject({
       externalTargets: z
         .array(z.string().refine(isHostPort, 'host:port'))
         .default([])
-        .describe('Addresses outside the cluster that pods must reach before and after, as host:port.')
+        .describe(
+          'Addresses outside the cluster that pods must be able to reach before and after the move, each as host:port.',
+        )
         .meta({ examples: [['example.org:443']] }),
       exclude: z
         .strictObject({
@@ -311,22 +323,26 @@ export const inventorySchema = z.strictObject({
             .array(z.string().regex(/^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/, 'the name of a namespace'))
             .max(1000)
             .default([])
-            .describe('No probe starts in these namespaces, or goes to their pods, Services and ingresses.')
+            .describe(
+              '`migrate` makes no test connection from these namespaces, or to their pods, Services and ingresses.',
+            )
             .meta({ examples: [['databases']] }),
           ports: z
             .array(z.int().min(1).max(65535))
             .max(1000)
             .default([])
-            .describe('No probe goes to these ports, or to a Service or host port that leads to one.')
+            .describe(
+              '`migrate` makes no test connection to these ports, or to a Service or host port that leads to one of them.',
+            )
             .meta({ examples: [[3306]] }),
         })
         .exactOptional()
         .describe(
-          'Namespaces and ports that are never probed, so a run does not check them. Set this before the baseline.',
+          'Namespaces and ports to which `migrate` makes no test connections. A run does not notice if they stop working. Set this before you run `migrate baseline`.',
         ),
     })
     .default({ externalTargets: [] })
-    .describe('What is probed before and after the migration, in addition to pods and services.'),
+    .describe('Which test connections `migrate` makes before and after the move, besides those to pods and Services.'),
   flows: z
     .strictObject({
       accept: z
@@ -339,7 +355,7 @@ export const inventorySchema = z.strictObject({
         .max(1000)
         .default([])
         .describe(
-          'Flows and traffic paths that may stop, and ports that may open. Copy each name from its finding. `*` stands for every client.',
+          'The connections that may stop working, and the closed ports that may open, without blocking the run. Copy each name from the message that blocks the run. As the client, `*` stands for every client.',
         )
         .meta({ examples: [['home/assistant -> 224.0.0.251:5353/udp']] }),
     })
@@ -353,7 +369,7 @@ export const inventorySchema = z.strictObject({
   runbook: text
     .optional()
     .describe(
-      'The runbook to use if --runbook is not given: a built-in one, or a file of your own. Default: your-cilium with `cilium.valuesFile`, else the move that `cilium.podCidr` chooses.',
+      'The runbook to use if --runbook is not given: a built-in one, or a file of your own. Default: your-cilium if `cilium.valuesFile` is set. Otherwise the move in place if `cilium.podCidr` is `keep`, and else the move that restarts all pods at once.',
     )
     .meta({ examples: ['./ours.ts'] }),
   stateDir: text
