@@ -94,21 +94,22 @@ const clientOutsideSeen = otherSource(
   ({ from }, before, after) => from === 'outside' && isOfNode(before) && after === 'the client',
 )
 
-const policiesSeeOthers = 'may be refused or let in where they are not today, because policies see another source'
+const policiesSeeOthers = 'may be refused or allowed differently from today, because policies will see another source'
 const clusterIpsFromOutside = 'outside the cluster that reach ClusterIPs through a node'
 
-const serviceLbLoses = 'ServiceLB can lose large UDP packets on a node that runs no pod of a Local Service'
+const serviceLbLoses =
+  'ServiceLB can lose large UDP packets on a node that runs no pod of a Service with externalTrafficPolicy: Local'
 
 const always: Known[] = [
   ...otherSources,
   {
-    words: 'take larger packets',
+    words: 'accept larger packets',
     of: 'fate',
     covers: (_, before, after) => before.fate === 'arrives after MTU discovery' && after.fate === 'arrives',
   },
-  closes('no multicast, broadcast', ({ to }) => to === 'multicast'),
+  closes('pods lose multicast, broadcast', ({ to }) => to === 'multicast'),
   closes(
-    'or fragmented ping for pods',
+    'and fragmented pings',
     ({ protocol, size }) => protocol === 'ICMP' && among(size, "nodes' MTU", 'fragmented'),
   ),
   closes(
@@ -134,11 +135,11 @@ const always: Known[] = [
 
 const besideKubeProxy: Known[] = [
   closes(
-    'pods will reach the load balancer addresses of Local Services only from nodes that run one of their pods',
+    'pods will reach the load balancer addresses of Services with externalTrafficPolicy: Local only from nodes that run one of their pods',
     (cell) => isLocalFromAfar(cell) && cell.to === 'LoadBalancer' && cell.via === "server's node",
   ),
   closes(
-    'pods will reach the externalIPs of Local Services only from nodes that run one of their pods',
+    'pods will reach the externalIPs of Services with externalTrafficPolicy: Local only from nodes that run one of their pods',
     (cell) => isLocalFromAfar(cell) && cell.to === 'external IP',
   ),
   closes(
@@ -184,7 +185,7 @@ const withoutKubeProxy: Known[] = [
     covers: ({ from }, _, after) => from === 'outside' && after.fate === 'name not found',
   },
   closes(
-    'nodes, and with Local also pods, will reach externalIPs only if your network routes them back to a node',
+    'nodes will reach these externalIPs only if your network routes the addresses back to a node',
     (cell) => cell.to === 'external IP' && (isFromHost(cell) || (isFromPod(cell) && cell.traffic === 'Local')),
   ),
   opens(
@@ -194,7 +195,7 @@ const withoutKubeProxy: Known[] = [
 ]
 
 const routedIntoTunnel = closes(
-  "a client outside that an ipBlock names may not reach a pod's address through another node",
+  "an external client that an ipBlock allows may fail to reach a pod's address through another node",
   ({ from, to, via }) => from === 'outside' && among(to, 'pod', 'headless') && via === 'other node',
 )
 
@@ -202,13 +203,13 @@ const routedIntoTunnel = closes(
 const isLargeInWireguard = (cell: Cell) => cell.size === "pods' MTU" && isLargeRequest({ ...cell, size: "nodes' MTU" })
 
 const withWireguard: Known[] = [
-  closes('or fragmented ping for pods', ({ protocol, size }) => protocol === 'ICMP' && size === "pods' MTU"),
+  closes('and fragmented pings', ({ protocol, size }) => protocol === 'ICMP' && size === "pods' MTU"),
   closes(serviceLbLoses, (cell, before) => before.source === 'ServiceLB on the other node' && isLargeInWireguard(cell)),
 ]
 
 const overIpv6: Known[] = [
   {
-    words: "large IPv6 packets no longer meet flannel's smaller tunnel",
+    words: "large IPv6 packets are no longer limited by flannel's smaller MTU",
     of: 'fate',
     // What arrived still does. A ping that had no answer may be dropped earlier.
     covers: ({ size, policy, protocol }, before, after) =>
@@ -227,11 +228,11 @@ const overIpv6: Known[] = [
 ]
 
 const atIpv6Loopback = opens(
-  'NodePorts and host ports will answer a node at ::1',
+  'NodePorts and host ports will answer programs on the node at ::1',
   (cell) => isAtNodesPort(cell) && cell.via === 'localhost',
 )
 
-const trueClient = 'Nodes and policies then see the true client of what another node passes on'
+const trueClient = "When a node forwards a client's packets, other nodes and policies will see that client's address"
 
 const withNativeRouting: Known[] = [
   { words: trueClient, of: 'source', covers: (cell, _, after) => cell.to === 'node' && after.source === 'the client' },
@@ -246,7 +247,7 @@ const withNativeRouting: Known[] = [
  * the client's node, its answer bypasses kube-proxy and is lost. So only a loss is excused, also one of some connections.
  */
 const nativeBesideKubeProxy: Known = {
-  words: "pods may get no answer at another node's NodePort of a Local Service",
+  words: "pods may get no answer at another node's NodePort of these Services with externalTrafficPolicy: Local",
   of: 'fate',
   covers: (cell, before, after) =>
     arrives(before) &&
@@ -266,7 +267,7 @@ const podsAtNodePorts = opens(
 
 const withDsr: Known[] = [
   closes(
-    'UDP from outside that fills the MTU or needs fragments is lost on its way to another node',
+    'UDP packets from outside that fill the MTU or are fragmented get lost on their way to another node',
     (cell) =>
       cell.from === 'outside' &&
       isAtDoor(cell) &&

@@ -80,7 +80,7 @@ export function eventText(event: EngineEvent): string | null {
       return event.targets.length === 1
         ? null
         : visible(
-            `next are ${event.targets.length} nodes at once, with ${event.left || 'none'} left after them: ${firstFew(event.targets)}`,
+            `next are ${event.targets.length} nodes at once, with ${event.left || 'none'} left after them: ${firstFew(event.targets, 5)}`,
           )
     case 'task-in-doubt':
       return visible(`${event.target}: checking whether the interrupted change was completed`)

@@ -78,7 +78,7 @@ const shownOutages = 2
 function totals(plan: Plan, colours: Colours, { width, tested }: PlanOptions, isWhole: boolean): string[] {
   const summary = summarise(plan)
   const where = [
-    summary.nodes.length > 0 ? `on ${firstFew(summary.nodes)}` : '',
+    summary.nodes.length > 0 ? `on ${firstFew(summary.nodes, 5)}` : '',
     summary.changesCluster ? 'in the Kubernetes API' : '',
   ].filter((part) => part !== '')
   const params = paramsText(plan.params)

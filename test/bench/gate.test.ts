@@ -61,7 +61,10 @@ test('a stage may end only the connections that its plan names', () => {
   expect(ended("open connections from outside\n  the cluster to host ports and ServiceLB's addresses")).toEqual([
     'pod to outside',
   ])
-  expect(ended('open connections of pods to the outside over IPv6. They end')).toEqual(['host port', 'pod to outside'])
+  expect(ended('open connections of pods to the outside over IPv6. These connections break')).toEqual([
+    'host port',
+    'pod to outside',
+  ])
 })
 
 test('a part goes on after a check has thrown, and keeps all problems and figures', async () => {

@@ -24,7 +24,7 @@ function named(before, after, cluster, plan = wholePlan) {
 test('a known difference counts only if the plan has its words, in whatever lines', () => {
   const pings = (plan) => named(seen('the client'), lost, beside, plan)
   expect(pings('')).toEqual([])
-  const found = pings('  afterwards   no multicast, broadcast or fragmented\n               ping for pods')
+  const found = pings('  afterwards   pods lose multicast, broadcast and fragmented\n               pings')
   expect(new Set(found.map(({ protocol, size }) => `${protocol} ${size}`))).toEqual(
     new Set(["ICMP nodes' MTU", 'ICMP fragmented', 'UDP small']),
   )
@@ -37,8 +37,8 @@ test('back on flannel, no difference is known', () => {
 
 test('a new fate and a new source each need their words', () => {
   const [before, after] = [seen('the other node', 'arrives after MTU discovery'), seen('the client')]
-  expect(named(before, after, beside, 'take larger packets')).toEqual([])
-  expect(named(before, after, beside, 'take larger packets; pods see other source addresses')).not.toEqual([])
+  expect(named(before, after, beside, 'accept larger packets')).toEqual([])
+  expect(named(before, after, beside, 'accept larger packets; pods see other source addresses')).not.toEqual([])
 })
 
 test.each([beside, without, overIpv6])('no words excuse the faults that matter most: %o', (cluster) => {
@@ -67,7 +67,7 @@ test('with native routing beside kube-proxy, only a loss at a Local NodePort is 
       before,
       after,
       { ...beside, routesNatively: true },
-      "pods may get no answer at another node's NodePort of a Local Service",
+      "pods may get no answer at another node's NodePort of these Services with externalTrafficPolicy: Local",
     )
   expect(excused(seen('the client'), lost)).not.toEqual([])
   expect(excused(lost, seen('the client'))).toEqual([])

@@ -50,7 +50,7 @@ test('without a server that never comes back nothing is changed, until a new pla
   // The run had stopped K3s on the agent.
   const stopped = await migrate(lab, ['preflight', '-i', fewer])
   expect(stopped.code, stopped.stderr).toBe(3)
-  expect(stopped.stdout).toMatch(/start it on a1: systemctl start --no-block k3s-agent/)
+  expect(stopped.stdout).toMatch(/start K3s on a1: systemctl start --no-block k3s-agent/)
   await onNode(lab, 'a1', 'systemctl start --no-block k3s-agent')
   await expect.poll(() => migrate(lab, ['preflight', '-i', fewer]), { interval: 1_000 }).toMatchObject({ code: 0 })
   const { code, stderr } = await migrate(lab, ['run', '--yes', '-i', fewer])

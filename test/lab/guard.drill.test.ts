@@ -33,7 +33,7 @@ async function incident(nodes: readonly string[], ...command: string[]) {
     'nobody touched a power switch',
   ).toEqual(pids)
   const said = stdout + stderr
-  for (const node of nodes) expect(said).toMatch(new RegExp(`${node}: its guard fired at .*set eth0 up`))
+  for (const node of nodes) expect(said).toMatch(new RegExp(`${node}: its guard timer fired at .*set eth0 up`))
   expect(said).toMatch(/next: .*migrate resume/i)
 }
 
@@ -53,7 +53,7 @@ const live = ['--runbook', 'k3s-flannel-to-cilium-live', '--policies', 'open']
 async function expectBackAndHeld(): Promise<void> {
   const status = await mustMigrate(lab, 'status')
   for (const node of cut) {
-    expect(status).toContain(`${node}: its guard fired`)
+    expect(status).toContain(`${node}: its guard timer fired`)
     expect(status).toContain(`A guard (migrate's safety timer) has stopped Cilium's agent on ${node},`)
     expect(await onNode(lab, node, 'cat /run/cilium')).toContain("holds Cilium's agent down")
   }
@@ -100,7 +100,7 @@ test('when migrate is killed with guards armed, no healthy node loses its agent,
   const receipts = `for guard in /var/lib/cni-migrate/*/guard; do [ ! -d $guard ] || until cat ${receipt}; do sleep 1; done; done`
   const said = await Promise.all(lab.nodes.map((one) => onNode(lab, one.name, `${receipts}; [ ! -f /run/cilium ]`)))
   expect(said.filter(Boolean), 'only the canary had a guard').toEqual([expect.stringMatching(/^spared: /)])
-  expect(await mustMigrate(lab, 'rollback', '--yes')).toMatch(/its guard came due, and changed nothing/)
+  expect(await mustMigrate(lab, 'rollback', '--yes')).toMatch(/its guard timer expired, and changed nothing/)
   await expectNoGuards()
   expect(differences(before, await settledState(lab))).toEqual([])
 })

@@ -76,7 +76,7 @@ test('a node that is cut off at the switch takes all nodes back to flannel', asy
     }
     const { code, said } = await resumed
     expect(code, said).toBe(exitCodes.failed)
-    expect(said).toMatch(/The switch was not confirmed/)
+    expect(said).toMatch(/The switch to Cilium was not confirmed/)
     expect(await until('resume', 'trial')).toContain('migrate rollback --to before-switch')
   })
 })

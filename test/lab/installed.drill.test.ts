@@ -152,7 +152,7 @@ test('a run fails with K3s stopped, is killed while pods move, and is resumed to
 })
 
 test('afterwards the same pairs connect, and nothing is left to do', async () => {
-  expect(await migrate(0, 'verify --verbose')).toContain('pairs that connected before connect now')
+  expect(await migrate(0, 'verify --verbose')).toContain('the tested connections that worked before still work')
   expect(await migrate(0, 'plan')).toContain('Nothing to do')
   await piped(0, 'migrate', 'report')
 })

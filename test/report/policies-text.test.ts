@@ -19,7 +19,7 @@ test('lists what closes by policy, with the reason, the connections and what to 
 
     Closes: allowed today, times out under Cilium (1)
       shop/from-pods
-          under Cilium, its ranges do not match pods, nodes or the API servers
+          under Cilium, its ipBlock ranges do not match pods, nodes or the API servers
             nodes -> shop/web:8080/tcp
             shop/web -> shop/web:8080/tcp
           To do: select pods with podSelector and namespaceSelector, not by address

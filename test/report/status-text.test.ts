@@ -89,7 +89,7 @@ test('a move in place is in the trial until its commit changes something', () =>
     return statusText('home', [{ runId: 'r2', dir: '/runs/r2', state }], null, 80)
   }
   expect(text()).toMatch(
-    /in the trial: Cilium carries.*migrate resume +commits.*migrate rollback --to before-switch +switches back/s,
+    /in the trial: the pods use Cilium.*migrate resume +ends the trial.*migrate rollback --to before-switch +switches back/s,
   )
   expect(text({ kind: 'intent', taskId: 't0', stepId: 'flags', target: 's1', change: {}, undo })).toContain(
     'unfinished',
@@ -104,8 +104,8 @@ test('after a switch back it says who carries the pods, until the run goes on', 
   }
   const back = { kind: 'rollback-finished', to: 'proved' }
   expect(text(back)).toMatch(
-    /unfinished: switched back, so flannel carries.*checkpoint +before-switch.*resume --until trial +switches/s,
+    /unfinished: switched back, so the pods use flannel.*checkpoint +before-switch.*resume --until trial +switches/s,
   )
-  expect(text()).not.toContain('flannel carries')
-  expect(text(back, { kind: 'step-started', stepId: 'switch' })).not.toContain('flannel carries')
+  expect(text()).not.toContain('the pods use flannel')
+  expect(text(back, { kind: 'step-started', stepId: 'switch' })).not.toContain('the pods use flannel')
 })

@@ -129,7 +129,7 @@ test('before and now. What was not measured is not a zero', () => {
 
 test('a loss that the plan named is not called nothing', () => {
   const findings = [
-    about('foretold-paths', 'pods reach NodePorts').warns('as the plan said, a/b lost one', 'use its name'),
+    about('foretold-paths', 'pods reach NodePorts').warns('as the plan announced, a/b lost one', 'use its name'),
   ]
   expect(verifyText({ ...well, findings }, screen)[0]).toMatch(
     /^Some connections no longer work, as the plan announced\./,

@@ -141,7 +141,7 @@ const docker = link('docker0', { kind: 'bridge', addresses: ['172.17.0.1/16'] })
 
 test.each<[object, Change[], RegExp]>([
   [{ bpf: { vlanBypass: [10] } }, [only('a1', vlan(20, {}))], /^blocks: .*frames of eth0.20 on a1 \|/],
-  [{ devices: ['eth0'] }, [tailscale], /^warns: .*no NodePort.* behind tailscale0 on s1, s2, s3, a1/],
+  [{ devices: ['eth0'] }, [tailscale], /^warns: .*no NodePort.* behind tailscale0 on s1, s2, s3 and 1 more/],
   [{ devices: ['eth+', 'bond0'] }, oneNameTwoThings, /^blocks: .*eth1 of bond0 on a1/],
   [{ devices: ['eth1'] }, publicCard('eth1'), /^blocks: .*lack .* eth0 on s1/],
   [{}, [twoAddresses], /^warns: .*one address .*eth0 on s1 \|.*nodePort.addresses/],
@@ -153,8 +153,8 @@ test.each<[object, Change[], RegExp]>([
 })
 
 test.each<[object, Change[], RegExp]>([
-  [{ bpf: { vlanBypass: [] } }, [1, 2, 3, 4, 5, 6].map((id) => vlan(id)), /over 5 VLANs/],
-  [{ MTU: 0 }, [only('s2', tailscale)], /take 1280 from tailscale0 on s2/],
+  [{ bpf: { vlanBypass: [] } }, [1, 2, 3, 4, 5, 6].map((id) => vlan(id)), /more than 5 VLANs/],
+  [{ MTU: 0 }, [only('s2', tailscale)], /use 1280 from tailscale0 on s2/],
 ])('%j would do harm, and is filled in', (file, changes, harm) => {
   const [values, facts] = [{ ...noKubeProxy, ...file }, onFlannel(...changes)]
   expect(devicesFit(facts, values).map(({ detail }) => detail)).toContainEqual(expect.stringMatching(harm))

@@ -100,7 +100,7 @@ test('when all of it is done, nothing is left to do', () => {
 
 test('what would leave the cluster without Services blocks the run', () => {
   expect(blockers(moved({ k8sServiceHost: '' }))[0]).toMatch(/no k8sServiceHost/)
-  expect(blockers(moved({ k8sServiceHost: '10.43.0.1', k8sServicePort: 443 }))[0]).toMatch(/the nodes tried 127/)
+  expect(blockers(moved({ k8sServiceHost: '10.43.0.1', k8sServicePort: 443 }))[0]).toMatch(/the nodes tested 127/)
   expect(blockers(moved({ loadBalancer: { mode: 'dsr' } }))[0]).toMatch(/loadBalancer\.mode is "dsr"/)
   expect(blockers(routedFacts('tunnel')).join()).toMatch(/no k8sServiceHost/)
 })

@@ -33,7 +33,7 @@ test('frozen rules: nothing but those is changed, on every node, and all that un
   const purge = changes.find(({ stepId }) => stepId === 'frozen-rules')
   expect(purge?.tasks.map(({ target }) => target)).toEqual(['s1', 's2', 's3', 'a1'])
   expect(purge?.undo).toEqual({ how: "restore the rules and ipsets from the run's backup" })
-  expect(purge?.guard?.does).toMatch(/restores the tables/)
+  expect(purge?.guard?.does).toMatch(/restores the iptables tables/)
   expect(JSON.stringify(purge?.tasks)).not.toContain('FLANNEL')
 })
 

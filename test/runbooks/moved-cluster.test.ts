@@ -99,7 +99,7 @@ test.each([
     { deployed: { version: '1.20.0', values: 'debug: { enabled: true }' } },
     /^helm has applied values that the HelmChart object lacks/,
   ],
-  [{ error: 'forbidden' }, /^who manages Cilium was not read: forbidden/],
+  [{ error: 'forbidden' }, /^migrate could not read which tool manages Cilium: forbidden/],
 ])('what was changed past the release blocks: %#', async (installation, words) => {
   expect((await planned(moved(installation), metrics)).blockers).toMatch(words)
 })
@@ -123,7 +123,7 @@ test("a values file names the owner's values that it would drop", async () => {
     { encryption: { enabled: true, type: 'wireguard' }, bgpControlPlane: { enabled: true }, pprof: { enabled: true } },
   )
   const { blockers, warnings } = await planned(facts, file({ hubble: { enabled: true } }))
-  expect(blockers).toMatch(/clear text.*BGP sessions would end/s)
+  expect(blockers).toMatch(/unencrypted.*BGP sessions would end/s)
   expect(warnings).toMatch(/values.yaml lacks these installed values.*pprof.enabled: true/)
   expect(warnings).not.toMatch(/lacks these.*(podAnnotations|updateStrategy)/)
   const meant = file({ encryption: { enabled: false }, bgpControlPlane: { enabled: false } })
@@ -134,7 +134,7 @@ test('a node that disagrees is named, and decides for no other', async () => {
   const facts = moved()
   facts.nodes.a1.k3s = { ...facts.nodes.a1.k3s, cni: bundledCni, containerdTemplate: false }
   expect(standingOf(facts).state).toBe('cilium')
-  expect((await planned(facts, metrics)).blockers).toMatch('a1 says that its K3s runs flannel')
+  expect((await planned(facts, metrics)).blockers).toMatch('a1 reports that its K3s runs flannel')
 })
 
 test('without the API, the state is not known, and nothing is called done', async () => {

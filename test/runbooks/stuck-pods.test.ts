@@ -54,7 +54,7 @@ test('a node that is not in the inventory stands in nobody’s way: its pods are
   const warnings = findings.filter(({ level }) => level === 'warns').map(({ detail }) => detail)
   expect(warnings).toEqual([
     expect.stringMatching(/off .* is a node of the cluster, but not in/),
-    expect.stringMatching(/^shop\/there .* Not touched: /),
+    expect.stringMatching(/^shop\/there .* migrate leaves this pod alone: /),
   ])
 })
 
@@ -84,5 +84,7 @@ test('nothing hangs: nothing to do. The API is away: that is not nothing', async
 test('only what cannot be freed hangs: it is told all the same', async () => {
   const { steps, findings } = planned(await stuckFacts(new StuckApi([aPod('there', terminating, {}, 'off')])))
   expect(steps.flatMap(({ tasks }) => tasks)).toEqual([])
-  expect(findings.some(({ detail }) => detail.startsWith('shop/there') && detail.includes('Not touched'))).toBe(true)
+  expect(
+    findings.some(({ detail }) => detail.startsWith('shop/there') && detail.includes('migrate leaves this pod alone')),
+  ).toBe(true)
 })

@@ -99,7 +99,7 @@ test('a key that does not reach the agent is named, and so is a variable that on
     expect.stringMatching(/^warns .* v.yaml:1: MTU does nothing: the agent gets mtu=1300/),
   ])
   expect(await problems(home('extraEnv: [{name: CILIUM_IPAM, value: cluster-pool}]'), 'values-agents')).toEqual([
-    expect.stringMatching(/^warns .*extraEnv sets ipam, which was not judged/),
+    expect.stringMatching(/^warns .*extraEnv sets ipam, which migrate did not check/),
   ])
 })
 
@@ -127,7 +127,7 @@ describe('a cold start', () => {
     [`${replaced}k8sServiceHostRef: {name: api}`, undefined, /^blocks .*no address of the API/],
     [`${replaced}k8sServiceHostRef: {name: api, key: host}`, undefined, /^unknown .*ConfigMap/],
     [`${replaced}operator: {hostNetwork: false}`, undefined, /^blocks .*in its own pod/],
-    [api('api.lan'), undefined, /^warns .*is a name, and was not tried/],
+    [api('api.lan'), undefined, /^warns .*is a name, and was not tested/],
     [api('api.lan'), inCluster, /^blocks .*only DNS servers in this cluster: 192.168.77.53/],
     [api('api.lan'), dnsIn(['192.168.77.53', '192.168.77.1']), /^warns/],
     [api('api.lan'), dnsIn(['192.168.77.53'], ['api.lan']), /^warns/],
@@ -156,7 +156,7 @@ describe('a cold start', () => {
   test('all agents depend on one of three servers', () => {
     const { facts } = contextWith(null)
     expect(cold(contextWith(api(facts.nodes.s2.address)))).toEqual([
-      expect.stringMatching(/^warns .*is the server s2. All agents depend on it/),
+      expect.stringMatching(/^warns .*is the server s2. While that server is down/),
     ])
   })
 
@@ -169,7 +169,7 @@ describe('a cold start', () => {
     }
     expect(await blockers(home(api('localhost'), alone))).toEqual([])
     expect(await blockers(home(api('localhost', 7443), alone))).toEqual([expect.stringMatching(/api-address/)])
-    expect(await blockers(home(api('localhost')))).toEqual([expect.stringMatching(/on agents nothing answers/)])
+    expect(await blockers(home(api('localhost')))).toEqual([expect.stringMatching(/on K3s agents, nothing answers/)])
   })
 })
 
@@ -197,8 +197,8 @@ describe('ports that only the values need', () => {
     expect(closed).toContainEqual(expect.stringMatching(/^blocks .*closes 51871\/udp => .*ufw allow proto udp/))
     expect(closed).toContainEqual(expect.stringMatching(/^warns .*closes 4244\/tcp/))
     expect(await problems(home(text, withUfw('8473/udp', '51871/udp', '4244/tcp')), 'ports-open')).toEqual([
-      expect.stringMatching(/^unknown .*51871\/udp was not tried/),
-      expect.stringMatching(/^unknown .*4244\/tcp was not tried/),
+      expect.stringMatching(/^unknown .*51871\/udp was not tested/),
+      expect.stringMatching(/^unknown .*4244\/tcp was not tested/),
     ])
   })
 

@@ -54,14 +54,16 @@ describe.each(ways)('%s', (_, said) => {
     const advice = new RegExp(`set service-node-port-range to ${narrow} `)
     const found = said(ports, [usual, nodePorts(range)])
     expect(found).toEqual(
-      matching(/^blocks: .* 0 of the ephemeral ports .*opens no connection/, /^blocks: .*builds no/),
+      matching(/^blocks: .* 0 of the ephemeral ports .*opens no connection/, /^blocks: .*can't build/),
     )
     expect(found).toEqual(matching(advice, advice))
     expect(said(ports, [usual, nodePorts(narrow)])).toEqual([])
   })
 
   test('a plain cluster gets two warnings', () => {
-    expect(said(limits, [])).toEqual(matching(/^warns: iptables masq/, /^warns: .*can't be seen.*lbExternalClusterIP/))
+    expect(said(limits, [])).toEqual(
+      matching(/^warns: iptables masq/, /^warns: .*can't see whether.*lbExternalClusterIP/),
+    )
   })
 
   test('a host port among the NodePorts blocks', () => {
@@ -186,10 +188,10 @@ test.each<[string, object, Change, (facts: Facts) => void, RegExp | null]>([
     {},
     only('s2', ({ kernel }) => Object.assign(kernel ?? {}, { endsSockets: false })),
     nothing,
-    /^warns: .*of s2 can't end/,
+    /^warns: .*of s2 can't close/,
   ],
   ['XDP on two devices', { loadBalancer: { acceleration: 'best-effort' } }, tailscale, nothing, /^warns: .*neighbour/],
-  ['DSR', { loadBalancer: { mode: 'dsr' } }, nothing, nothing, /^warns: .*can't be seen.*TCP Fast Open/],
+  ['DSR', { loadBalancer: { mode: 'dsr' } }, nothing, nothing, /^warns: .*can't see whether.*TCP Fast Open/],
 ])('limitations: %s', (_, file, change, spoil, said) => {
   const found = saidOf(
     /no limitation|do without kube-proxy|NFS/,
@@ -202,7 +204,7 @@ test.each<[string, object, Change, (facts: Facts) => void, RegExp | null]>([
 test.each([
   ['snat', []],
   ['hybrid', [/NodePorts of other nodes.*shop\/it/]],
-  ['dsr', [/NodePorts of other nodes.*shop\/it/, /UDP from outside.*shop\/it/]],
+  ['dsr', [/NodePorts of other nodes.*shop\/it/, /UDP packets from outside.*shop\/it/]],
 ])('a NodePort for UDP, with the mode %s', (mode, said) => {
   const facts = spoiled(onFlannel(), service([{ protocol: 'UDP', port: 9, nodePort: 30_009, targetPort: 9 }]))
   const found = saidOf(/no limitation/, { ...quiet, loadBalancer: { mode } }, facts)

@@ -212,7 +212,7 @@ test("Envoy's stage says that it never ran, and the rollback that the plan names
   expect(findings.filter(({ id }) => id === 'stages-proved').map(({ detail, fix }) => `${detail} ${fix}`)).toEqual(
     expect.arrayContaining([
       expect.stringMatching(/^the stage hubble, .* is not tested.*--to move$/),
-      expect.stringMatching(/^the stage envoy, .* is not tested: Envoy itself never ran.*--to hubble$/),
+      expect.stringMatching(/^the stage envoy, .* is not tested: migrate was never tested.*--to hubble$/),
     ]),
   )
 })

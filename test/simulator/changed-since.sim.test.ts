@@ -47,5 +47,7 @@ test('a rollback keeps what people have changed since the run', async () => {
   }
   const notes = (await runState(simulation)).notes.map(({ message }) => message).join('\n')
   expect(notes).toContain('was changed after the run')
-  expect(notes).toContain('1 objects of the kind CiliumNetworkPolicy were written after the installation. They stay')
+  expect(notes).toContain(
+    '1 objects of the kind CiliumNetworkPolicy were created after Cilium was installed. They stay',
+  )
 })

@@ -24,7 +24,7 @@ test('no move begins under its values', async () => {
 
 test('a rollback refuses to drop its WireGuard', async () => {
   const site = await configure(moved.fork(), 'encryption: {enabled: true, type: wireguard}')
-  expect(await site.type('rollback')).toMatch(/HelmChartConfig .* has set .*encryption.enabled.*clear text/)
+  expect(await site.type('rollback')).toMatch(/HelmChartConfig .* has set .*encryption.enabled.*unencrypted/)
   expect(site.state.nodes.s1.runs.flannel).toBe(false)
 })
 

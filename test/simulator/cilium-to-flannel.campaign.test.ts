@@ -67,7 +67,9 @@ test('a rollback works until Cilium is uninstalled; afterwards it is refused bef
   const after = await stopBefore('cilium-leftovers')
   const state = endStateOf(after.state)
   expect(await play(after, back, 'back', 'stop', unaltered)).toMatchObject({
-    error: expect.stringMatching(/Uninstall Cilium \(cluster\) can't be rolled back: .*run k3s-flannel-to-cilium/),
+    error: expect.stringMatching(
+      /Uninstall Cilium \(cluster\) can't be rolled back: .*use the runbook k3s-flannel-to-cilium/,
+    ),
   })
   const isLock = (line: string) => line.includes('/var/lib/cni-migrate/lock/')
   expect(differences(state, endStateOf(after.state)).filter((line) => !isLock(line))).toEqual([])

@@ -123,7 +123,9 @@ test('one that is replaced under its name stops neither way', async () => {
   remove(simulation)()
   await simulation.idle(20_000)
   expect(await arrive(simulation.fork(), first, 'back')).toBe('arrived')
-  expect(await arrive(simulation, first, 'forward')).toMatch('a2 is new or was replaced: it has no keeper')
+  expect(await arrive(simulation, first, 'forward')).toMatch(
+    "a2 is new or was replaced: it lacks migrate's service cni-migrate-handover",
+  )
   await expectEnds(simulation, first, (await takeOver(simulation, first)).go)
 })
 
@@ -158,7 +160,9 @@ test('one that is replaced before the switch gets no agent: that would take its 
   const { simulation, first } = await moveTo('canary-healthy', large)
   remove(simulation)()
   await simulation.idle(20_000)
-  expect(await arrive(simulation, first, 'forward')).toBe('a2 is new or was replaced: it has no keeper')
+  expect(await arrive(simulation, first, 'forward')).toBe(
+    "a2 is new or was replaced: it lacks migrate's service cni-migrate-handover",
+  )
   expect(simulation.state.cilium.agents.a2).toBeUndefined()
 })
 

@@ -128,7 +128,7 @@ test("a node that has joined with Cilium is refused also if the other machine's 
 test('the switch back in the trial is not refused, and the rest of the rollback is', async () => {
   const site = elsewhere(await changed(await changed(trial, 'switches WireGuard on'), 'writes a CiliumNetworkPolicy'))
   expect(await site.type('rollback --to before-switch')).toBeNull()
-  expect(await site.type('rollback')).toMatch(/in clear text.*shop\/own/s)
+  expect(await site.type('rollback')).toMatch(/unencrypted.*shop\/own/s)
 })
 
 test('a take-over that prepares the nodes again does not take the changes for its own', async () => {
@@ -138,7 +138,7 @@ test('a take-over that prepares the nodes again does not take the changes for it
   const kept = third.state.nodes.s1.files[originFile].text
   expect(await third.type('resume --until proved')).toBeNull()
   expect(third.state.nodes.s1.files[originFile].text).not.toBe(kept)
-  expect(await checked(elsewhere(third))).toMatch(/in clear text.*shop\/own/s)
+  expect(await checked(elsewhere(third))).toMatch(/unencrypted.*shop\/own/s)
 })
 
 test('a take-over that has finished the move with an upgraded Cilium can roll it back', async () => {

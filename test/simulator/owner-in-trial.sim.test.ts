@@ -40,7 +40,7 @@ test('a new application whose policy has no DNS', async () => {
     apply(state, 'networking.k8s.io/v1', 'NetworkPolicy', spec)
   })
   expect(await arrive(simulation, base, 'forward')).toBe('arrived')
-  expect(warnings(simulation)).toMatch(/shop\/added-1 .*Egress policies in shop deny it$/m)
+  expect(warnings(simulation)).toMatch(/shop\/added-1 .*Egress policies in shop deny DNS$/m)
   expect(warnings(simulation)).not.toMatch(/worked before|is gone/)
 })
 
@@ -63,7 +63,7 @@ test('a CiliumNetworkPolicy closes a NodePort, also through a second switch', as
   )
   expect(await arrive(simulation, base, 'back', 'proved')).toBe('arrived')
   expect(await arrive(simulation, base, 'forward')).toBe('arrived')
-  expect(warnings(simulation)).toMatch(/outside -> shop\/web:30080\/tcp.* may forbid it: shop\/own/)
+  expect(warnings(simulation)).toMatch(/outside -> shop\/web:30080\/tcp.* may forbid that traffic: shop\/own/)
 })
 
 test('what the move has cut off blocks, until the names in the error are accepted', async () => {
@@ -73,7 +73,7 @@ test('what the move has cut off blocks, until the names in the error are accepte
   const accept = [...error.matchAll(/"(\S+ -> \S+)"/g)].map(([, name]) => name)
   const run = { ...base.run, inventory: { ...base.run.inventory, flows: { accept } } }
   expect(await arrive(simulation, { ...base, run }, 'forward')).toBe('arrived')
-  expect(warnings(simulation)).toMatch(/-> nodes:10250\/tcp.* You accepted that/)
+  expect(warnings(simulation)).toMatch(/-> nodes:10250\/tcp.* You accepted this loss/)
 })
 
 test('the report does not take a take-over for a kill', async () => {

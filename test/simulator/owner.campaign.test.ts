@@ -121,7 +121,9 @@ describe("in a take-over, one agent's word decides for no other", () => {
   test('that it has committed', async () => {
     const site = Object.assign(beginnings.trial.fork(), { runs: [] })
     site.state.nodes.a1.handover.committed = true
-    expect(await site.type('run')).toMatch('flannel stands by. a1 says that it has committed')
+    expect(await site.type('run')).toMatch(
+      'flannel stays ready as a fallback. a1 reports that it has ended the trial on Cilium',
+    )
     const back = site.fork()
     expect(await back.type('rollback --to before-switch')).toBeNull()
     expect(Object.values(back.state.nodes).map(({ unit, handover }) => [unit.starts, handover.network])).toEqual([
@@ -136,7 +138,7 @@ describe("in a take-over, one agent's word decides for no other", () => {
     const site = Object.assign(beginnings.prepared.fork(), { runs: [] })
     site.state.nodes.a1.handover.proposal = { network: 'cilium', untilMs: site.state.nowMs + 10_000 }
     await site.simulation.idle(2_000)
-    expect(await site.type('run')).toMatch('a1 says that Cilium carries its pods')
+    expect(await site.type('run')).toMatch('a1 reports that its pods use Cilium')
     expect(await site.type('resume --until switch')).toBeNull()
     expect(passedGates(site)).toContain('proved')
   })

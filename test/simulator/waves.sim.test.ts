@@ -191,7 +191,9 @@ test('an unhealthy node elsewhere keeps the next wave from beginning, until it i
 test('lost pairs keep the next wave from beginning, also in a resume. They do not stop a rollback', async () => {
   const simulation = beforeAgents.fork()
   const alter = losingPairs(() => node(simulation, 'a3').runs?.flannel === false)
-  const ended = expect.stringMatching(/3 of 4 nodes are done, and the others are untouched.*pairs no longer connect/s)
+  const ended = expect.stringMatching(
+    /3 of 4 nodes are done, and the others are untouched.*tested connections no longer work/s,
+  )
   expect(await go(simulation, 'forward', undefined, { alter })).toMatchObject({ ended, k3s: 'a1 | a2 a3' })
   expect(await go(simulation, 'forward', undefined, { alter })).toMatchObject({ ended, k3s: '' })
   expect((await go(simulation, 'back', 'commit', { alter: losingPairs(() => true) })).ended).toBe('arrived')

@@ -101,12 +101,12 @@ const files: Action[] = [
   ],
   [/set another cilium\.tunnelPort/g, ({ inventory: { cilium } }) => cilium.tunnelPort++],
   [
-    /add it under "nodes"$/g,
+    /add the node under "nodes" in the inventory$/g,
     ({ inventory, node: { name, address, unit } }) =>
       Object.assign(inventory, { nodes: [...inventory.nodes, { name, address, role: unit.role, ssh: {} }] }),
   ],
   [
-    /set its role to (\w+)/g,
+    /set the node's role to (\w+)/g,
     ({ inventory, node }, role) =>
       Object.assign(inventory.nodes.find(({ name }) => name === node.name) ?? {}, { role }),
   ],
@@ -145,7 +145,7 @@ const k3s: Action[] = [
       ),
   ],
   [
-    /set it to (\w+), the default, on all servers/g,
+    /set egress-selector-mode to (\w+), the default, on all servers/g,
     (scene, value) => {
       for (const node of Object.values(scene.facts.nodes).filter(({ unit }) => unit.role === 'server'))
         setFlag({ ...scene, node: node as Scene['node'] }, scene.finding.detail.split(' ')[0] ?? '', value)

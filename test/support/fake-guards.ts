@@ -44,7 +44,8 @@ export class FakeGuards implements NetworkGuards {
   }
 
   #refuseFired(node: string): void {
-    if (this.receipts.has(node)) throw new GuardFiredError(`${node}: its guard has fired`)
+    if (this.receipts.has(node))
+      throw new GuardFiredError(`${node}: its guard timer has fired, to restore the node's network`)
   }
 
   async arm(node: string, _run: string, { agent }: { agent: boolean }, afterMs: number): Promise<'armed' | 'renewed'> {

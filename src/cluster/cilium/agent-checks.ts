@@ -1,6 +1,6 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import { about } from '../steps/finding.ts'
+import { about, firstFew } from '../steps/finding.ts'
 import { ciliumProblem, linksProblem, nodesOfAgents } from './health.ts'
 
 /** Whether Cilium's DaemonSet covers every node. A node without an agent would keep its old routes. */
@@ -11,7 +11,7 @@ export function agentsEverywhere({ kube, nodes }: Facts): Finding[] {
   return [
     here.blocks(
       `Cilium's DaemonSet has agents on ${desired} of ${wanted} nodes`,
-      "find the node without an agent: kubectl -n kube-system get pods -o wide -l k8s-app=cilium. Then correct the DaemonSet's nodeSelector or tolerations",
+      "find the node without a Cilium agent: kubectl -n kube-system get pods -o wide -l k8s-app=cilium. Then correct the DaemonSet's nodeSelector or tolerations",
     ),
   ]
 }
@@ -24,7 +24,7 @@ export function agentsHealthy(facts: Facts, tunnelPort: number): Finding[] {
   const values = facts.kube.cilium.chart?.values ?? ''
   const names = nodesOfAgents(facts, values)
   const problem = ciliumProblem(facts, values) ?? linksProblem(facts, tunnelPort, names)
-  return [problem === null ? here.fine(names.join(', ')) : here.blocks(problem, readAgentLog)]
+  return [problem === null ? here.fine(firstFew(names)) : here.blocks(problem, readAgentLog)]
 }
 
 /**
@@ -41,9 +41,9 @@ export function ciliumFails({ silent = {}, kube, nodes }: Facts): Finding {
     network.links.some(({ name, up }) => name === 'cilium_vxlan' && !up),
   )
   return withoutTunnel.length > 0
-    ? here.fine(`cilium_vxlan is DOWN on ${withoutTunnel.map(({ name }) => name).join(', ')}`)
+    ? here.fine(`cilium_vxlan is DOWN on ${firstFew(withoutTunnel.map(({ name }) => name))}`)
     : here.blocks(
-        `it works: every node answers, and all ${daemonSet.ready} agents are ready`,
-        'to leave a working Cilium: migrate plan --runbook cilium-to-flannel',
+        `Cilium works: every node answers, and all ${daemonSet.ready} agents are ready`,
+        'to replace a working Cilium with flannel: migrate plan --runbook cilium-to-flannel',
       )
 }

@@ -37,8 +37,7 @@ export function podsProblem(
   const unread = unreadProblem(facts, target)
   if (unread !== null) return unread
   const left = sandboxesOn(facts, target, network === 'cilium' ? 'flannel' : 'cilium', move)
-  if (left.length > 0)
-    return `${left.length} pods are still on the old network (${left.slice(0, 3).map(namespacedName).join(', ')})`
+  if (left.length > 0) return `${left.length} pods are still on the old network (${firstFew(left.map(namespacedName))})`
   const expected = facts.kube.pods.filter(
     (pod) => pod.node === target && ready.includes(namespacedName(pod)) && !hasEnded(pod),
   )
@@ -100,7 +99,10 @@ function nodesConnected(facts: Facts, tunnelPort: number): Finding {
   if (config?.['routing-mode'] === 'native') {
     const here = about('cilium-routes', "every node has routes to the other nodes' pods")
     if (config['auto-direct-node-routes'] === 'false')
-      return here.unsure('Cilium writes none, so they were not compared', 'see whether pods on different nodes connect')
+      return here.unsure(
+        'Cilium is not set up to write these routes, so migrate did not check them',
+        'see whether pods on different nodes connect',
+      )
     const problem = routingProblem(facts, 'native', tunnelPort)
     return problem === null ? here.fine('native routing') : here.blocks(problem, readAgentLog)
   }
@@ -116,7 +118,7 @@ function nodesConnected(facts: Facts, tunnelPort: number): Finding {
     ? here.fine(`UDP ${tunnelPort}`)
     : here.blocks(
         problem,
-        'on that node: ip link delete cilium_vxlan. Then delete its Cilium agent pod, which restarts it',
+        "on that node: ip link delete cilium_vxlan. Then delete the node's Cilium agent pod, so that the agent restarts",
       )
 }
 
@@ -130,7 +132,7 @@ export function noPodOnCilium({ nodes }: Facts, move: Move): Finding[] {
   if (silent.length > 0)
     return [
       here.unknown(
-        `containerd does not answer on ${silent.map(({ name }) => name).join(', ')}`,
+        `containerd does not answer on ${firstFew(silent.map(({ name }) => name))}`,
         "read K3s' log there: journalctl -u 'k3s*'",
       ),
     ]
@@ -143,7 +145,7 @@ export function noPodOnCilium({ nodes }: Facts, move: Move): Finding[] {
       ? here.fine(`0 of ${running.length}`)
       : here.blocks(
           `these pods already have ${move.kind === 'in-place' ? 'interfaces of Cilium' : `addresses from ${move.podCidr}`}: ${firstFew(moved.map(namespacedName))}`,
-          "K3s uses a CNI configuration of Cilium. Look for it on the pods' nodes in /var/lib/rancher/k3s/agent/etc/cni/net.d",
+          "K3s uses a CNI configuration of Cilium. Look for that file on the pods' nodes in /var/lib/rancher/k3s/agent/etc/cni/net.d",
         ),
   ]
 }

@@ -33,7 +33,7 @@ export const agentFamily: Family<AgentFacts> = {
 
 /** It only warns: whether traffic suffers, the probes tell. */
 export function agentsWhole({ nodes }: Facts): Finding[] {
-  const check = about('agent-degraded', "Cilium's agents call none of their parts degraded")
+  const check = about('agent-degraded', "Cilium's agents report no degraded module")
   const silent = Object.values(nodes).flatMap(({ name, agent }) => (agent ? [] : name))
   const look = 'cilium-dbg shell -- db/show health'
   const found = Object.values(nodes).flatMap(({ name, agent }) => {
@@ -41,8 +41,14 @@ export function agentsWhole({ nodes }: Facts): Finding[] {
     if (parts.length === 0) return []
     return check
       .on(name)
-      .warns(`Cilium's agent on ${name} calls this degraded: ${firstFew(parts, 3)}`, `in its pod: ${look}`)
+      .warns(
+        `Cilium's agent on ${name} reports these modules as degraded: ${firstFew(parts)}`,
+        `for details, run in that agent's pod: ${look}`,
+      )
   })
-  if (silent.length > 0) found.push(check.notes(`no agent told which of its parts are degraded on ${firstFew(silent)}`))
+  if (silent.length > 0)
+    found.push(
+      check.notes(`Cilium's agent on ${firstFew(silent)} did not report whether any of its modules is degraded`),
+    )
   return orFine(found, check, 'none')
 }

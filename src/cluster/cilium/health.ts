@@ -1,5 +1,6 @@
 import { parseYaml, sameValues } from '../../base/yaml-text.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { firstFew } from '../steps/finding.ts'
 import { admittedLabel, hasLabels, labelsOf, stageAnnotation } from './labels.ts'
 
 /** How packets travel between pods of different nodes. native: as they are, through routes. tunnel: inside VXLAN packets. */
@@ -59,7 +60,7 @@ export function ciliumProblem(facts: Facts, values: string): string | null {
   const agents = cilium.agents.filter((agent) => facts.nodes[agent.node] !== undefined)
   const note = waitingNote(agents)
   const { desired, ready, updated, generation, observed } = cilium.daemonSet
-  if (!sameValues(cilium.chart.values, values)) return 'the release has other values'
+  if (!sameValues(cilium.chart.values, values)) return "Cilium's Helm release does not have the planned values"
   if (observed < generation || desired === 0) return 'the DaemonSet has not started the agents yet'
   const stage = stageOf(values)
   const outdated = agents.filter((agent) => agent.annotations[stageAnnotation] !== stage).length
@@ -71,7 +72,7 @@ export function ciliumProblem(facts: Facts, values: string): string | null {
   if (desired < names.length) return `${desired} of ${names.length} nodes have an agent`
   if (cilium.operatorReady === 0) return "Cilium's operator is not ready"
   const without = names.filter((name) => !hasPodRange(facts, name))
-  return without.length > 0 ? `no pod range yet for ${without.join(', ')}` : null
+  return without.length > 0 ? `no pod range yet for ${firstFew(without)}` : null
 }
 
 /** Whether Cilium runs with these values on one node, whatever the others do. */
@@ -157,7 +158,7 @@ function routesProblem(facts: Facts, { name, network }: NodeFacts, mode: Routing
       if (wanted.length === 0)
         return `${name}: no route to ${range} (pods on ${other.name}) through ${mode === 'tunnel' ? 'cilium_host' : address}`
       const old = routes.find((route) => !wanted.includes(route))
-      if (old !== undefined) return `${name}: a route of the old mode still exists: ${old}`
+      if (old !== undefined) return `${name}: a route of the former routing mode still exists: ${old}`
     }
   }
   return null

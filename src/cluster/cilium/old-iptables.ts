@@ -20,7 +20,7 @@ const useLegacy = (node: string): string =>
   `on ${node}: update-alternatives --set iptables /usr/sbin/iptables-legacy && update-alternatives --set ip6tables /usr/sbin/ip6tables-legacy && reboot. If only K3s uses iptables there, a restart of K3s is enough: ${page}`
 
 const wouldOpen = (program: IptablesProgram | null): string =>
-  `iptables ${program?.version} (nf_tables). Beside Cilium, kube-router would rewrite a rule so that the host's firewall accepts every packet`
+  `iptables ${program?.version} (nf_tables). With that version, kube-router would damage a rule of Cilium, so that the host's firewall accepts every packet`
 
 const runsKubeRouter = ({ nodes }: Facts): boolean =>
   Object.values(nodes).some(
@@ -41,7 +41,7 @@ function nowAndAfterRestart(node: NodeFacts): Finding[] {
   const { name, unit, netfilter } = node
   const { running = null, next = null, host = null } = netfilter.programs ?? {}
   const here = check.on(name)
-  const restart = `K3s takes another iptables when it starts. On ${name}: systemctl restart ${unit.name}`
+  const restart = `K3s picks up another iptables when it restarts. On ${name}: systemctl restart ${unit.name}`
   if (losesMarks(running))
     return [here.blocks(`K3s uses ${wouldOpen(running)}`, losesMarks(next) ? useLegacy(name) : restart)]
   if (running === null && losesMarks(host) && !losesMarks(next))
@@ -76,13 +76,13 @@ export function firewallsNotBypassed(facts: Facts, level: 'blocks' | 'warns'): F
     if (hasKubeRouter && losesMarks(ofK3s))
       return found(
         `the firewall of ${name} is off: with iptables ${ofK3s?.version}, kube-router makes CILIUM_INPUT and CILIUM_OUTPUT accept every packet`,
-        `end the move now: finish it with migrate resume, or remove Cilium with migrate rollback. A switch back does not help. To stay in the trial: ${page}#in-a-running-trial`,
+        `end the move now: finish it with migrate resume, or remove Cilium with migrate rollback. Switching the pods back to flannel is not enough. To stay in the trial: ${page}#in-a-running-trial`,
       )
     // An old program prints a whole rule like a damaged one.
     const [damaged] = (!losesMarks(programs.reader) && acceptsAll.exec(rules)) || []
     if (damaged === undefined) return []
     return found(
-      `the firewall of ${name} is off: a rule has lost its condition, as when an iptables before 1.8.8 restores it: ${damaged}`,
+      `the firewall of ${name} is off: a rule of Cilium has lost its condition, which happens when an iptables before 1.8.8 restores the rule: ${damaged}`,
       `let Cilium write its rules again: kubectl -n kube-system delete pod -l k8s-app=cilium --field-selector spec.nodeName=${name}`,
     )
   })

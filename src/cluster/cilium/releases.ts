@@ -13,7 +13,7 @@ interface Series {
   kubernetes: readonly [first: number, last: number]
 }
 
-export const rehearseFirst = 'try it on a copy of your cluster first: migrate rehearse'
+export const rehearseFirst = 'test the move on a copy of your cluster first: migrate rehearse'
 
 const latest: Series = { newest: '1.20.5', kubernetes: [33, 36] }
 

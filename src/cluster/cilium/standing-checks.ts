@@ -12,15 +12,15 @@ export function managerText({ kind, namespace, name }: Manager): string {
 
 const stateTexts: Record<ClusterState, string> = {
   flannel: 'on flannel',
-  prepared: 'before the switch: flannel carries the pods',
-  trial: 'in the trial: Cilium carries the pods, and flannel stands by',
-  commit: 'in the commit: Cilium carries the pods',
+  prepared: 'before the switch to Cilium: the pods use flannel',
+  trial: 'in the trial: the pods use Cilium, and flannel stays ready as a fallback',
+  commit: 'in the commit: the pods use Cilium, and flannel is being removed',
   restarting: 'in the middle of a move that restarts pods',
   cilium: 'on Cilium',
-  'stray-keepers': 'on Cilium, with what a second move has left',
-  both: "on flannel by K3s' flags, with Cilium installed beside it",
+  'stray-keepers': 'on Cilium, with leftovers of a second move on its nodes',
+  both: "on flannel according to K3s' flags, with Cilium installed beside it",
   neither: "on neither K3s' flannel nor Cilium",
-  unknown: 'in a state that is not known',
+  unknown: "in a state that migrate can't determine",
 }
 
 /** Goes on from "the cluster is". */
@@ -29,24 +29,25 @@ export function standingText({ state, cilium, dissenters }: Standing): string {
   const which = `${version ? ` ${version}` : ''}${manager ? `, managed by ${managerText(manager)}` : ''}`
   const others = [...Map.groupBy(dissenters, ({ says }) => says)].map(
     ([says, same]) =>
-      `. ${same.length > 1 ? 'Each of ' : ''}${firstFew(same.map(({ node }) => node))} says that ${says}`,
+      `. ${same.length > 1 ? 'Each of ' : ''}${firstFew(same.map(({ node }) => node))} reports that ${says}`,
   )
   return stateTexts[state] + which + others.join('')
 }
 
-const endTheMove = "end that move first: migrate resume (or: migrate rollback). Neither needs the run's folder"
+const endTheMove =
+  "first finish that move with migrate resume, or undo it with migrate rollback. Both commands work without the run's folder"
 
 const commandsThatFit: Record<ClusterState, string> = {
-  flannel: 'move it to Cilium first: migrate plan',
+  flannel: 'move the cluster to Cilium first: migrate plan',
   prepared: endTheMove,
   trial: endTheMove,
   commit: endTheMove,
   restarting:
-    'end that move first: migrate resume (or: migrate rollback). If its run is lost: migrate plan --runbook k3s-flannel-to-cilium',
+    "first finish that move with migrate resume, or undo it with migrate rollback. If the run's folder is lost: migrate plan --runbook k3s-flannel-to-cilium",
   cilium: "to change only Cilium's values: migrate plan --runbook your-cilium",
-  'stray-keepers': 'remove that, and stay on Cilium: migrate rollback',
-  both: 'to remove Cilium: migrate plan --runbook cilium-to-flannel. To keep it, switch flannel off on every server',
-  neither: 'if a run has stopped half-way: migrate resume (or: migrate rollback)',
+  'stray-keepers': 'to remove the leftovers and stay on Cilium: migrate rollback',
+  both: 'to remove Cilium: migrate plan --runbook cilium-to-flannel. To keep Cilium, switch flannel off on every server',
+  neither: 'if a run has stopped half-way, finish it with migrate resume, or undo it with migrate rollback',
   unknown: 'make sure that the API answers, and that all servers have the same flannel-backend',
 }
 
@@ -54,7 +55,7 @@ const commandsThatFit: Record<ClusterState, string> = {
 export function noMoveInPlace(facts: Facts): Finding[] {
   const standing = standingOf(facts)
   if (!isMovingInPlace(standing.state) && standing.state !== 'stray-keepers') return []
-  const here = about('no-move-in-place', 'no move in place is under way')
+  const here = about('no-move-in-place', 'no other move is in progress')
   return [here.blocks(`the cluster is ${standingText(standing)}`, commandsThatFit[standing.state])]
 }
 
@@ -65,7 +66,8 @@ export function startsHere(facts: Facts, runbook: string, states: readonly Clust
   if (states.includes(standing.state)) return here.fine(found)
   const level = standing.state === 'unknown' ? here.unknown : here.blocks
   return (
-    noMoveInPlace(facts)[0] ?? level(`${found}. ${runbook} does not start from there`, commandsThatFit[standing.state])
+    noMoveInPlace(facts)[0] ??
+    level(`${found}. The runbook ${runbook} can't start from that state`, commandsThatFit[standing.state])
   )
 }
 
@@ -77,7 +79,7 @@ export function nodesAgree(facts: Facts): Finding[] {
     about('nodes-agree', "every node is on the cluster's network")
       .on(node)
       .blocks(
-        `the servers' flags say that the cluster is ${stateTexts[state]}, but ${node} says that ${says}`,
+        `the servers' flags say that the cluster is ${stateTexts[state]}, but ${node} reports that ${says}`,
         `if the flags are right, restart K3s on ${node}, and recreate its pods`,
       ),
   )

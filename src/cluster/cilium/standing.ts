@@ -89,15 +89,15 @@ function stateWithoutKeepers(facts: Facts): ClusterState {
 }
 
 const keeperWords = {
-  prepared: 'flannel carries its pods',
-  trial: 'Cilium carries its pods',
-  commit: 'it has committed',
+  prepared: 'its pods use flannel',
+  trial: 'its pods use Cilium',
+  commit: 'it has ended the trial on Cilium',
 }
 
 function dissentOf(facts: Facts, node: NodeFacts, state: ClusterState): string | null {
   const { handover, k3s } = node
   if (handover) {
-    if (state === 'stray-keepers') return 'it has a keeper'
+    if (state === 'stray-keepers') return "it has migrate's service cni-migrate-handover"
     const own = handover.committed ? 'commit' : handover.network === 'cilium' ? 'trial' : 'prepared'
     if (own !== state) return keeperWords[own]
   }

@@ -23,7 +23,7 @@ async function admitNobody(world: World, target: string, task: TaskContext): Pro
 
 export const ciliumPodsAdmittedOnRollback = onRollback({
   name: 'policies.mixed-way-back',
-  how: 'until all pods are back, let other nodes and their pods on Cilium connect, whatever the policies say',
+  how: 'until all pods are back on flannel, allow connections from other nodes and from their pods on Cilium, whatever the policies say',
   async run(world, target, _note, task) {
     await admitNobody(world, target, task)
     const facts = await world.look(['kube'], [target])

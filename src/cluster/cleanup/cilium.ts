@@ -142,7 +142,7 @@ export const ciliumAbsent: Operation<Facts, World, undefined, AbsentChange> = {
     const left = ciliumAbsent.diff(await world.look(['network', 'cni', 'netfilter'], [target]), target, undefined)
     if (left) throw new FailedError(`still to do: ${ciliumAbsent.render(left).summary}`, { host: target })
   },
-  undo: { notNeeded: "Cilium's agent creates them again when it is installed" },
+  undo: { notNeeded: "Cilium's agent creates these interfaces and files again when it is installed" },
 }
 
 const endAgent = shellFile(import.meta.url, './end-agent.sh')
@@ -157,7 +157,7 @@ export const ciliumRollback = onRollback({
     sysctls: sysctlsOf(facts, target),
     existed: Object.keys(facts.nodes[target]?.cni.files ?? {}).filter((path) => !/\s/.test(path)),
   }),
-  how: "under a guard, remove Cilium's interfaces, rules, BPF programs and files from the node, and restore the sysctls and the names of CNI configurations",
+  how: "with a guard timer armed, remove Cilium's interfaces, rules, BPF programs and files from the node, and restore the sysctls and the names of CNI configurations",
   run: (world, target, note, task) =>
     undoUnderGuard(world, [target], { agent: false, tables: [] }, task, async (own) => {
       const kept = note.existed.filter(

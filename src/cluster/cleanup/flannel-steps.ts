@@ -8,7 +8,7 @@ import { netfilterPurged } from './purge.ts'
 const flannelRules: ChangeBody = guardedRules({
   ...onEveryNode,
   title: "Remove flannel's rules and its port mappings",
-  why: 'FLANNEL-POSTRTG would rewrite the source of packets, and old host ports forward to pods that are gone.',
+  why: 'FLANNEL-POSTRTG would rewrite the source of packets, and old host port rules forward to pods that are gone.',
   operation: bind(netfilterPurged, () => ({ owner: 'flannel' as const })),
   risk: 'none for pods on Cilium',
   checkedAgainBy: 'leftovers-gone',
@@ -22,13 +22,13 @@ export const flannelSteps = {
   'hostport-rules': {
     ...flannelRules,
     title: "Remove port mappings of flannel's pods",
-    why: 'Old host ports forward to pods that are gone.',
+    why: 'Old host port rules forward to pods that are gone.',
   },
 
   'flannel-files': guardedLinks({
     ...onEveryNode,
     title: "Remove flannel's interfaces, routes, leases and configuration files",
-    why: 'They would swallow packets if the range is used again, and they name pods that are gone.',
+    why: "flannel's routes would swallow packets if its pod range is used again, and its leases name pods that are gone.",
     operation: bind(flannelAbsent, () => undefined),
     risk: 'a pod that is still on flannel loses its network',
     checkedAgainBy: 'leftovers-gone',
@@ -38,7 +38,7 @@ export const flannelSteps = {
   'leftovers-gone': {
     kind: 'gate',
     title: 'Nothing of flannel and kube-router is left',
-    why: 'Every rule, interface, route and file is listed again.',
+    why: 'The run reads every rule, interface, route and file again.',
     reads: ['netfilter', 'network', 'cni'],
     check: (facts) => leftoversGone(facts),
     timeoutMs: minutes(1),

@@ -63,7 +63,10 @@ export const flannelAbsent: Operation<Facts, World, undefined, FlannelChange> = 
   },
   async verify(world, target) {
     const left = flannelAbsent.diff(await world.look(['network', 'cni'], [target]), target, undefined)
-    if (left) throw new FailedError(`flannel has left ${[...left.links, ...left.paths].join(', ')}`, { host: target })
+    if (left)
+      throw new FailedError(`these leftovers of flannel still exist: ${[...left.links, ...left.paths].join(', ')}`, {
+        host: target,
+      })
   },
   undo: { notNeeded: 'K3s creates the interfaces and files again when the rollback starts it with flannel' },
 }
@@ -83,6 +86,9 @@ export function leftoversGone(facts: Facts): Finding[] {
     const toDo = [...rules, ...(rest ? [flannelAbsent.render(rest).summary] : [])]
     return toDo.length === 0
       ? here.fine('no rules, interfaces or files')
-      : here.blocks(`still to do: ${toDo.join('; ')}`, 'once no run is under way: migrate plan --runbook after-update')
+      : here.blocks(
+          `still to do: ${toDo.join('; ')}`,
+          'when no other run is in progress, run: migrate plan --runbook after-update',
+        )
   })
 }

@@ -10,21 +10,21 @@ import { netfilterPurged, readsOf } from './purge.ts'
 
 const everywhere = {
   title: "Remove kube-router's rules and ipsets",
-  why: 'Nothing updates them, so they refuse every new pod address. From here until policies are on again, no NetworkPolicy is enforced.',
+  why: 'Nothing updates these rules any more, so they refuse every new pod address. From this step until the step policies-on, no NetworkPolicy is enforced.',
   risk: 'every pod is open to every other until the step policies-on',
   exposure: 'no NetworkPolicy is enforced: every pod can reach every other',
 }
 
 /** With closed policies, when all pods of a wave are on Cilium, which enforces their policies. */
 const inWave = {
-  title: "Remove kube-router's frozen rules and ipsets from the nodes of this wave",
-  why: "Cilium enforces their policies now, and kube-router's rules mistake marks on Cilium's packets for their own.",
-  risk: 'on rollback, pods of these nodes are open from their return to flannel until the policy controller runs again',
+  title: "Remove kube-router's stale rules and ipsets from the nodes of this wave",
+  why: "Cilium enforces the policies on these nodes now, and kube-router's rules mistake marks on Cilium's packets for their own.",
+  risk: "in a rollback, no policy protects the pods of these nodes from their return to flannel until K3s' policy controller runs again",
 }
 
 const inPlace = {
   title: everywhere.title,
-  why: 'Nothing updates them any more, and Cilium enforces the policies.',
+  why: "Nothing updates kube-router's rules any more, and Cilium enforces the policies.",
   risk: 'none',
 }
 
@@ -46,8 +46,8 @@ export const kubeRouterSteps = {
   /** For a cluster whose policy controller was switched off earlier: K3s runs, and nothing else changes. */
   'frozen-rules': guardedRules({
     kind: 'change',
-    title: "Remove kube-router's frozen rules and ipsets",
-    why: 'Nothing updates them, so they refuse every new pod address.',
+    title: "Remove kube-router's stale rules and ipsets",
+    why: 'Nothing updates these rules any more, so they refuse every new pod address.',
     operation: bind(frozenRulesPurged, () => undefined),
     undoWhileDown: 'goes-on',
     targets: all,
@@ -59,7 +59,7 @@ export const kubeRouterSteps = {
   'frozen-rules-gone': {
     kind: 'gate',
     title: 'Nothing of kube-router is left, and nothing writes its rules again',
-    why: 'Every rule and ipset is listed again.',
+    why: 'The run reads every rule and ipset again.',
     reads: ['netfilter', 'sandboxes', 'k3s'],
     check: kubeRouterGone,
     timeoutMs: minutes(1),
@@ -68,8 +68,8 @@ export const kubeRouterSteps = {
   /** It stands where the run stops enforcing policies. A rollback from an earlier step opens nothing. */
   'mixed-way-back': rollbackOnly({
     ...onEveryNode,
-    title: 'keep pods open to those that are still on Cilium',
-    why: 'kube-router cannot see which of them connects, and would refuse all until they have moved back.',
+    title: 'let pods that are still on Cilium connect to pods that are back on flannel',
+    why: 'kube-router cannot tell which pod on Cilium connects, so it would refuse all of them until they are back on flannel.',
     operation: ciliumPodsAdmittedOnRollback,
   }),
 
@@ -77,7 +77,7 @@ export const kubeRouterSteps = {
   'policies-way-back': rollbackOnly({
     ...onEveryNode,
     title: 'enforce every policy again',
-    why: 'All pods are on one network then.',
+    why: 'At that point, all pods are on flannel again.',
     operation: nobodyAdmittedOnRollback,
   }),
 } satisfies StepTable

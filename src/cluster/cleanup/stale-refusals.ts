@@ -47,7 +47,7 @@ const owner: Owner = { finders: () => [staleRefusals], ownsSet: () => false }
 /** Deletes them until there are none: kube-router may be writing just now. */
 const deleteRefusals = (world: World, target: string, task: TaskContext): Promise<void> =>
   waitFor(world, task, `${target} to serve every Service`, async () =>
-    (await purge(world, target, owner, task)) ? 'kube-router had restored stale REJECT rules of Services' : null,
+    (await purge(world, target, owner, task)) ? 'kube-router had restored stale REJECT rules for Services' : null,
   )
 
 export const refusalsGone: Operation<Facts, World, undefined, object> = {
@@ -59,7 +59,7 @@ export const refusalsGone: Operation<Facts, World, undefined, object> = {
   render: () => ({ summary: 'delete rules that refuse a Service although it has pods, if there are any' }),
   apply: (world, target, _change, task) => deleteRefusals(world, target, task),
   verify: async () => {},
-  undo: { notNeeded: 'the rules were wrong' },
+  undo: { notNeeded: 'the deleted rules were stale' },
 }
 
 export const refusalsGoneOnRollback = onRollback({

@@ -44,16 +44,16 @@ export async function restoreSysctls(world: World, node: string, saved: Sysctls)
   await askHost(world.nodes.get(node), 'restore-sysctls', { saved: lines }, { mode: 'write', timeoutMs: 30_000 })
 }
 
-/** It stands before the way back of the agents, so a rollback does this when they have their former values. */
+/** It stands before the step that restarts the agents on rollback, so a rollback does this when they have their former values. */
 export const sysctlsRollback = (before: Values, after: Values) =>
   rollbackOnly({
     title: 'restore the sysctls that the agents have changed',
-    why: 'An agent never takes back a sysctl, such as the ports that it has reserved.',
+    why: 'A Cilium agent never resets a sysctl that it has changed, such as the list of reserved ports.',
     operation: onRollback({
       name: 'cilium.sysctls-way-back',
       reads: ['kernel'],
       note: (facts, target) => changedBy(before, after, sysctlsOf(facts, target)),
-      how: 'give the sysctls that Cilium has changed with these values their former values',
+      how: 'restore the sysctls that Cilium changed because of these values',
       run: (world, target, saved) => restoreSysctls(world, target, saved),
     }),
     targets: all,

@@ -1,7 +1,7 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
-import { about } from '../steps/finding.ts'
+import { about, firstFew } from '../steps/finding.ts'
 import { nodesOfRole } from '../steps/step.ts'
 import { type Datastore, datastoreOf, hasEtcd } from './kind.ts'
 
@@ -25,7 +25,8 @@ export function datastoreReady(facts: Facts): Finding[] {
         'look at them on the node: curl http://127.0.0.1:2381/metrics',
       )
     const found = `99 % of etcd's writes (fsync) take up to ${p99Ms < 10 ? p99Ms.toFixed(1) : Math.round(p99Ms)} ms`
-    if (p99Ms > tooSlowMs) return here.blocks(`${found}. Members lose their leader when writes are that slow`, fix)
+    if (p99Ms > tooSlowMs)
+      return here.blocks(`${found}. etcd's members lose their leader when writes are that slow`, fix)
     return p99Ms > slowMs ? here.warns(`${found}. etcd needs less than ${slowMs} ms`, fix) : here.fine(found)
   })
   if (servers.length === 1) return disks
@@ -49,14 +50,14 @@ const names: Readonly<Record<Datastore, string>> = {
 
 /** A server with a datastore of its own is a cluster of its own. */
 export function oneDatastore(facts: Facts): Finding {
-  const here = about('datastore-supported', "K3s' datastore is known")
+  const here = about('datastore-supported', "migrate supports K3s' datastore")
   const servers = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server')
   const kinds = servers.map((node) => ({ name: node.name, kind: datastoreOf({ nodes: { [node.name]: node } }) }))
   const datastore = datastoreOf(facts)
   const isShared = servers.length === 1 || kinds.every(({ kind }) => kind === datastore && kind !== 'sqlite')
   if (isShared) return here.fine(names[datastore])
   return here.blocks(
-    `the servers do not share one: ${kinds.map(({ name, kind }) => `${name} has ${names[kind]}`).join(', ')}`,
+    `the servers do not share one datastore: ${firstFew(kinds.map(({ name, kind }) => `${name} has ${names[kind]}`))}`,
     'list only the nodes of one cluster in the inventory',
   )
 }

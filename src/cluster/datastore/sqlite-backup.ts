@@ -45,7 +45,7 @@ export const sqliteBackup: Operation<Facts, World, Backup, Backup> = {
     task.say('checking the copy')
     const problem = await checkSqliteFile(world.backups.pathOf(target, `${folderOf(change)}/state.db`))
     if (problem !== null)
-      throw new FailedError(`the copy of ${database} is no backup: ${problem}`, {
+      throw new FailedError(`the copy of ${database} is not a usable backup: ${problem}`, {
         host: target,
         next: `if a second copy fails too, look for errors of the disk or the database on ${target}: journalctl -k; journalctl -u 'k3s*'`,
       })
@@ -61,7 +61,8 @@ async function copyOnServer(world: World, target: string, task: TaskContext): Pr
     const command = script('copy-sqlite', copyScript, [database, copies])
     const { stdout } = await mustWrite(world.nodes.get(target), command, task.remainingMs())
     name = stdout.trim()
-    if (name === 'again') return 'SQLite began a new log during the copy. It helps to pause what writes most to the API'
+    if (name === 'again')
+      return 'SQLite began a new write-ahead log during the copy. It helps to pause the programs that write most to the API'
     if (/^[A-Za-z0-9]{6}$/.test(name)) return null
     throw new FailedError(`${target}: unexpected output of the copy of ${database}`, { host: target })
   })

@@ -34,7 +34,7 @@ export function startsAfter({ nodes }: Facts, target: string): string | null {
 export async function etcdRuns(world: World, servers: readonly string[], task: TaskContext): Promise<void> {
   const untilMs = world.clock.nowMs() + longestMs
   while (!(await isRunning(world, servers)) && world.clock.nowMs() < untilMs) {
-    task.say(`waiting for etcd on ${servers.join(', ')}, so that they do not wait for each other`)
+    task.say(`waiting for etcd on ${servers.join(', ')}, so that these servers do not block each other when they start`)
     await world.clock.sleep(200, task.signal)
   }
 }

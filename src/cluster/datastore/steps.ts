@@ -33,11 +33,11 @@ const only = (datastore: Datastore) => ({ when: (facts: Facts) => datastoreOf(fa
 const onOneServer = ({ lifeboat }: Inventory, datastore: Datastore) =>
   ({
     kind: 'change',
-    why: 'It is the last resort. It restores API objects, not the network of the nodes.',
+    why: 'This backup is the last resort. It restores API objects, not the network of the nodes.',
     targets: () => [lifeboat],
     undoWhileDown: 'goes-on',
     order: 'serial',
-    risk: 'none: a large database takes a while',
+    risk: 'none, but a large database takes a while',
     timeoutMs: minutes(15),
     takesMs: 10_000,
     ...only(datastore),
@@ -49,7 +49,7 @@ export const backupSteps = {
     title: 'Copy every file and firewall rule that will change to this machine',
     why: 'A rollback needs these copies, so they are made before anything changes.',
     operation: bind(backupTaken, () => undefined),
-    risk: 'none: it only reads',
+    risk: 'none: this step only reads',
     timeoutMs: minutes(5),
   })),
 
@@ -81,7 +81,7 @@ export const backupSteps = {
   'database-confirmed': ({ inventory }) => ({
     ...preflightGate({
       title: 'You have backed up the external database',
-      why: 'migrate cannot back it up.',
+      why: 'migrate cannot back up an external database.',
       reads: [],
       check: () => [databaseBackedUp(inventory)],
     }),

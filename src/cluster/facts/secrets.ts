@@ -221,7 +221,7 @@ export function withSecrets(text: string, sources: readonly (string | object)[])
       .find((value) => isLeaf(value) && !isMark(value) && markOf(value) === leaf)
     if (found !== undefined) return found
     throw new FailedError(`the secret ${path.join('.')} is not the one that the plan was made with`, {
-      next: 'Set the old value again',
+      next: "Restore the secret's former value",
     })
   })
   return isDeepStrictEqual(settings, real) ? text : yamlText(real)

@@ -13,18 +13,18 @@ import { idleRules } from './idle-rules.ts'
 import { type Cause, type Opening, openingsOn, type Transition } from './openings.ts'
 import { servedPorts } from './served-ports.ts'
 
-const check = about('firewall-kept', "what the nodes' firewalls close stays closed")
+const check = about('firewall-kept', "what the nodes' firewalls block stays blocked")
 
 /** `keep` lets the rule work, and `close` is the better way where something opens. */
 const causes: Record<Cause, { why: string; keep: string; close?: string }> = {
   services: {
-    why: 'without kube-proxy, Cilium takes the packets of Services before any rule sees them',
+    why: 'without kube-proxy, Cilium takes the packets of Services before any firewall rule sees them',
     keep: 'keep kube-proxy',
     close:
-      'give the pods behind it a NetworkPolicy that admits only their real clients (docs/firewalls.md#keep-it-closed), or keep kube-proxy',
+      'give the pods behind that port a NetworkPolicy that admits only their real clients (docs/firewalls.md#keep-it-closed), or keep kube-proxy',
   },
   'host-routing': {
-    why: "with eBPF host routing, pods' packets to and from outside pass no rule",
+    why: "with eBPF host routing, pods' packets to and from outside bypass the firewall's rules",
     keep: "write bpf.hostLegacyRouting: true in Cilium's values",
   },
   forward: {
@@ -32,20 +32,20 @@ const causes: Record<Cause, { why: string; keep: string; close?: string }> = {
     keep: 'add the same rule to FORWARD of the table mangle: docs/firewalls.md#keep-it-closed',
   },
   'between-pods': {
-    why: 'Cilium carries packets between pods past the rules',
-    keep: 'write a NetworkPolicy in its place, and exclude the pod range from the rule',
+    why: "Cilium's traffic between pods bypasses the firewall's rules",
+    keep: 'write a NetworkPolicy that does what the rule did, and exclude the pod range from the rule',
   },
   names: {
     why: "Cilium's pods have other interfaces or addresses",
     keep: "add the same rule for Cilium's pod range",
   },
   tunnel: {
-    why: "pods' packets between nodes move to another port, or out of conntrack",
+    why: "pods' packets between nodes will use another port, or bypass conntrack",
     keep: 'add the same rule for the new port, without a condition on the state',
   },
   listener: {
-    why: "Cilium listens there, and only the pod network's UDP port is closed",
-    keep: 'close them to all but the nodes and your monitoring',
+    why: "Cilium listens on these ports, and your rules close only the pod network's UDP port",
+    keep: 'close these ports to all but the nodes and your monitoring',
   },
 }
 
@@ -54,7 +54,6 @@ const nodesOf = (some: readonly { node: string }[]): string => firstFew(unique(s
 const rulesOf = (some: readonly { rule: string }[]): string =>
   firstFew(
     unique(some.map(({ rule }) => `"${rule.length > 240 ? `${rule.slice(0, 160)} ... ${rule.slice(-60)}` : rule}"`)),
-    20,
   )
 
 /** One finding for each cause, however many nodes have it. */
@@ -62,7 +61,7 @@ const byCause = <One extends { cause: Cause }>(all: readonly One[], find: (cause
   [...Map.groupBy(all, ({ cause }) => cause)].map(([cause, some]) => find(cause, some))
 
 const openingText = (cause: Cause, some: readonly Opening[]): string =>
-  `${firstFew(unique(some.map(({ what }) => what)), 10)} would open on ${nodesOf(some)}: ${causes[cause].why}. Your rules: ${rulesOf(some)}`
+  `${firstFew(unique(some.map(({ what }) => what)))} would become reachable on ${nodesOf(some)}: ${causes[cause].why}. Your rules: ${rulesOf(some)}`
 
 function openingFindings(
   openings: readonly Opening[],
@@ -79,7 +78,7 @@ function openingFindings(
       // No rule was written for these ports, and none leads to a pod.
       check[cause === 'listener' ? 'warns' : 'blocks'](
         openingText(cause, some),
-        `${wayToClose(cause)}. To let it open, ${howToAccept(some.map(({ name }) => name))}`,
+        `${wayToClose(cause)}. To accept that it becomes reachable, ${howToAccept(some.map(({ name }) => name))}`,
       ),
     ),
     ...byCause(given, (cause, some) => check.notes(`${openingText(cause, some)} (accepted)`)),
@@ -93,7 +92,7 @@ function firstTunnel({ from, to }: Transition): Finding[] {
   return [
     about('tunnel-new', 'no new port leads to the pods').notes(
       `Cilium's tunnel listens at ${next.port}/udp, and anyone who reaches it can send packets to pods. Today no port allows that`,
-      'close it to all but the nodes: docs/firewalls.md#ports',
+      'close that port to all but the nodes: docs/firewalls.md#ports',
     ),
   ]
 }
@@ -132,14 +131,14 @@ export function firewallKept(facts: Facts, inventory: Inventory, before: Values 
     ...byCause(idle, (cause, some) =>
       check.warns(
         `rules on ${nodesOf(some)} will stop working: ${causes[cause].why}. Your rules: ${rulesOf(some)}`,
-        `if you need them, ${causes[cause].keep}`,
+        `if you need these rules, ${causes[cause].keep}`,
       ),
     ),
     ...(unjudged.length === 0
       ? []
       : [
           check.unsure(
-            `migrate could not judge these rules on ${nodesOf(unjudged)}: ${rulesOf(unjudged)}`,
+            `migrate can't tell whether these rules on ${nodesOf(unjudged)} will still work under Cilium: ${rulesOf(unjudged)}`,
             'compare them with docs/firewalls.md#rules-that-stop-working',
           ),
         ]),

@@ -19,7 +19,7 @@ export interface Cause {
 const stranger: End = { kind: 'address', address: '203.0.113.1' }
 const protocols: Readonly<Record<string, Flow['protocol']>> = { tcp: 'TCP', udp: 'UDP', sctp: 'SCTP' }
 const allowNodes =
-  'write policyCIDRMatchMode: [nodes] in the values (see docs/policies.md#ipblock). Or allow the entities host, remote-node and kube-apiserver in a CiliumNetworkPolicy. Pre-flight does not read that policy, so it blocks until you accept the flow'
+  'write policyCIDRMatchMode: [nodes] in the values (see docs/policies.md#ipblock). Or allow the entities host, remote-node and kube-apiserver in a CiliumNetworkPolicy. The pre-flight check does not read such a policy, so it blocks the run until you list the flow in flows.accept'
 const named = (policies: Iterable<Policy>) => firstFew([...policies].map((one) => `${one.namespace}/${one.name}`))
 
 /** Some pods of a workload. */
@@ -69,24 +69,27 @@ export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: PodsOf) {
       ...(flow.from.kind === 'pod' ? judges.later.selecting(flow.from.pod, 'Egress') : []),
       ...(flow.to.kind === 'pod' ? judges.later.selecting(flow.to.pod, 'Ingress') : []),
     ]
-    const allowIt = 'allow it in a NetworkPolicy'
+    const allowIt = 'allow the flow in a NetworkPolicy'
     if (!isEnforced)
       return { why: `no policy is enforced today, and Cilium will enforce ${named(selecting)}`, fix: allowIt }
     if (flow.protocol === 'other')
       return {
-        why: `under ${named(selecting)}, Cilium lets only TCP, UDP and SCTP to a port through, and no ping`,
-        fix: 'allow it in a rule without ports',
+        why: `under ${named(selecting)}, Cilium allows only TCP, UDP and SCTP to the listed ports, and no ping`,
+        fix: 'allow the flow in a policy rule without ports',
       }
     // The policies have changed since.
     if (judges.today.verdict(flow).allowed === false) return null
     if (isHidden)
       return {
         why: `the node masquerades the client, so that no ipBlock of ${named(selecting)} matches it under Cilium`,
-        fix: 'set externalTrafficPolicy: Local on its Service',
+        fix: "set externalTrafficPolicy: Local on the server's Service",
       }
     const { why, fix } = whyDifferent(reasonOf(flow, false))
     const isOfNode = [flow.from, flow.to].some(({ kind }) => kind === 'node')
-    return { why: `${named(decidersOf(judges, flow))} allows it today, but ${why}`, fix: isOfNode ? allowNodes : fix }
+    return {
+      why: `${named(decidersOf(judges, flow))} allows the flow today, but ${why}`,
+      fix: isOfNode ? allowNodes : fix,
+    }
   }
 
   return (recorded: RecordedFlow): Cause | null => {

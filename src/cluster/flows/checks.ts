@@ -25,7 +25,11 @@ function findingOf(alike: readonly Loss[]): Finding[] {
   const what = `${firstFew(clients)} -> ${server}${flow.service === null ? '' : ` (Service ${flow.service})`}`
   const detail = `${what} would stop${stage === 'move' ? '' : ` in the stage ${stage}`}: ${why}`
   const remedy = `${fix}. To accept its loss, ${howToAccept(names)}`
-  return [doubt === undefined ? check.blocks(detail, remedy) : check.warns(`${detail}. But ${doubt}`, remedy)]
+  return [
+    doubt === undefined
+      ? check.blocks(detail, remedy)
+      : check.warns(`${detail}. This may not matter, because ${doubt}`, remedy),
+  ]
 }
 
 export function flowsKept(context: PlanningContext, recorded: Flows): Finding[] {
@@ -37,20 +41,20 @@ export function flowsKept(context: PlanningContext, recorded: Flows): Finding[] 
   const counted = (flows: readonly Loss['flow'][]) => new Set(flows.map(flowName)).size
   const sure = counted(recorded.flows.filter(({ answered }) => answered))
   const given = counted(losses.filter((loss) => !open.includes(loss)).map(({ flow }) => flow))
-  const summary = `${sure} flows were answered in ${duration(recorded.untilMs - recorded.fromMs)}; accepted as lost: ${given}`
+  const summary = `${sure} recorded flows got an answer in ${duration(recorded.untilMs - recorded.fromMs)}; flows whose loss you accepted: ${given}`
   return [
     ...found.slice(0, mostFindings),
     ...(found.length > mostFindings
       ? [
           check.warns(
             `${found.length - mostFindings} more recorded flows would stop`,
-            'repair or accept these first, and plan again',
+            'repair or accept the listed flows first, and plan again to see the others',
           ),
         ]
       : []),
     ...(recorded.leftOut.length === 0
       ? []
-      : [check.unsure(`flows may be missing: ${firstFew(recorded.leftOut)}`, 'see docs/flows.md#limits')]),
+      : [check.unsure(`the recording may lack some flows: ${firstFew(recorded.leftOut)}`, 'see docs/flows.md#limits')]),
     ...(found.length === 0 && recorded.leftOut.length === 0 ? [check.fine(summary)] : []),
   ]
 }

@@ -141,8 +141,12 @@ export function flowsOf(
     leftOut: [
       ...problems,
       ...tables.flatMap((table) => gapsOf(table, 0.01)),
-      ...(unknown > 0 ? [`${unknown} flows are of pods that had ended before their address was known`] : []),
-      ...(flows.length > mostFlows ? [`${flows.length - mostFlows} flows are beyond the limit of ${mostFlows}`] : []),
+      ...(unknown > 0
+        ? [`${unknown} flows belong to pods that ended before migrate could tell which pod had the address`]
+        : []),
+      ...(flows.length > mostFlows
+        ? [`${flows.length - mostFlows} flows were left out, because migrate keeps at most ${mostFlows}`]
+        : []),
     ],
   }
 }

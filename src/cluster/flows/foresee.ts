@@ -31,8 +31,8 @@ const write = (value: string, { stage }: ValueSet): string =>
 
 const checksSources = ({ values }: ValueSet) => String(valueAt(values, 'daemon.enableSourceIPVerification')) !== 'false'
 const foreignSource = (router: string, set: ValueSet): Cause => ({
-  why: `${router} routes it without NAT, and Cilium drops a pod's packets that have another source address`,
-  fix: `let that pod masquerade, or give it hostNetwork. Or ${write('daemon.enableSourceIPVerification: false', set)}, which lets every pod forge its source, and route without cni0`,
+  why: `${router} routes the flow without NAT, and Cilium drops a pod's packets that have another source address`,
+  fix: `let that pod masquerade, or give it hostNetwork. Or ${write('daemon.enableSourceIPVerification: false', set)}, and use routes that do not name cni0. That value lets every pod forge its source address`,
 })
 
 function byProtocol({ protocol }: RecordedFlow, set: ValueSet): Cause | null {
@@ -42,13 +42,13 @@ function byProtocol({ protocol }: RecordedFlow, set: ValueSet): Cause | null {
       ? null
       : { why: 'Cilium drops SCTP by default', fix: write('sctp.enabled: true', set) }
   const why = 'Cilium drops all protocols but TCP, UDP and ICMP by default'
-  const otherwise = 'carry it in UDP, or give the pods hostNetwork'
+  const otherwise = 'tunnel that protocol in UDP, or give the pods hostNetwork'
   if (semver.lt(semver.coerce(set.version) ?? '0.0.0', '1.19.0')) return { why, fix: otherwise }
   if (isOn(set.values, 'extraConfig.enable-extended-ip-protocols')) return null
   return { why, fix: `${write('extraConfig.enable-extended-ip-protocols: "true"', set)}. Or ${otherwise}` }
 }
 
-export const noGroups = 'Cilium carries no multicast or broadcast between pods'
+export const noGroups = 'Cilium forwards no multicast or broadcast between pods'
 
 /** What Cilium does not carry as flannel did, whatever the policies say. */
 function byDatapath(flow: RecordedFlow, set: ValueSet): Cause | null {
@@ -118,8 +118,8 @@ export function lossesOf(context: PlanningContext, recorded: Flows): Loss[] {
 
   function throughRouter(flow: RecordedFlow, set: ValueSet): (Cause & Pick<Loss, 'doubt'>) | null {
     const near = checksSources(set) ? suspectsOf(flow) : []
-    const doubt = 'your network may instead route it to the node'
-    return near.length === 0 ? null : { ...foreignSource(`perhaps ${firstFew(near, 3)}`, set), doubt }
+    const doubt = 'your network may route that address to the node instead'
+    return near.length === 0 ? null : { ...foreignSource(`perhaps ${firstFew(near)}`, set), doubt }
   }
 
   function doubtOf({ answered, client, server }: RecordedFlow): Pick<Loss, 'doubt'> {
@@ -128,7 +128,7 @@ export function lossesOf(context: PlanningContext, recorded: Flows): Loss[] {
     )
     const gone = owners.find((workload) => !pods.has(workload))
     if (gone !== undefined) return { doubt: `${gone} has no pod on the pod network now` }
-    return answered ? {} : { doubt: 'it was not answered' }
+    return answered ? {} : { doubt: 'the flow got no answer on flannel' }
   }
 
   return recorded.flows.filter(mayHaveWorked).flatMap((flow) => {

@@ -20,7 +20,7 @@ export const isBroken = (flow: JudgedFlow): boolean => flow.state === 'dropped' 
 /** `41 of 57 recorded flows were seen working on Cilium in 2 h; 14 not seen yet, 2 dropped` */
 export function flowCounts({ flows, fromMs, untilMs, changedMs = fromMs }: JudgedFlows): string {
   const known = flows.filter(({ state }) => state !== 'new-drop')
-  if (known.length === 0) return 'No flow of your own was recorded on flannel, so none can be compared'
+  if (known.length === 0) return 'No traffic of your applications was recorded on flannel, so none can be compared'
   const count = (state: JudgedFlow['state']) => known.filter((flow) => flow.state === state).length
   const [works, unseen, unanswered] = [count('works'), count('not-seen'), count('unanswered')]
   const time =
@@ -37,7 +37,7 @@ export function dropText({ name, state, reason, droppedMs, unwell }: JudgedFlow,
   const dropped = state === 'partly-dropped' ? 'is dropped for some of its clients' : 'is dropped'
   const how = state === 'unanswered' ? 'gets no answer' : dropped
   const when = droppedMs === null ? '' : `, last ${duration(Math.max(1000, nowMs - droppedMs))} ago`
-  return `${name} ${how}: ${reason}${when}${unwell.length === 0 ? '' : `. ${firstFew(unwell, 3)}`}`
+  return `${name} ${how}: ${reason}${when}${unwell.length === 0 ? '' : `. ${firstFew(unwell)}`}`
 }
 
 /** @param waits whether the caller asks again, so that a drop of the last seconds can hold it up */
@@ -45,7 +45,7 @@ export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean })
   const { flows, untilMs, leftOut, crowded = [] } = judged
   const open = (state: JudgedFlow['state']) => flows.filter((flow) => flow.state === state && !isMeant(flow))
   const repair = ({ name, remedy }: JudgedFlow) =>
-    `${remedy ?? 'see docs/flows.md#in-the-trial'}. This finding clears when the flow gets an answer again. To accept its loss, ${howToAccept([name])}`
+    `${remedy ?? 'see docs/flows.md#in-the-trial'}. This finding clears when the flow gets an answer again. To accept the loss of the flow, ${howToAccept([name])}`
   const dropped = [
     ...open('dropped').map((flow) => check.blocks(dropText(flow, untilMs), repair(flow))),
     ...open('just-dropped').map(({ name, reason }) =>
@@ -56,11 +56,11 @@ export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean })
     ),
     ...flows
       .filter((flow) => isMeant(flow) && isFailing(flow) && flow.state !== 'new-drop')
-      .map((flow) => check.warns(`${dropText(flow, untilMs)}. ${flow.intended ?? 'You accepted that'}`)),
+      .map((flow) => check.warns(`${dropText(flow, untilMs)}. ${flow.intended ?? 'You accepted this loss'}`)),
     ...open('new-drop').map((flow) =>
       check.warns(
-        `${dropText(flow, untilMs)}. The baseline did not see it work on flannel`,
-        'find out whether you need it',
+        `${dropText(flow, untilMs)}. The baseline does not show that this flow worked on flannel`,
+        'find out whether you need this flow',
       ),
     ),
   ]
@@ -68,18 +68,20 @@ export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean })
   const rest = dropped.length - mostFindings
   return [
     ...dropped.slice(0, mostFindings),
-    ...(rest > 0 ? [check.warns(`${rest} more flows are dropped`, 'for all of them: migrate report')] : []),
-    ...(unwell.length > 0 ? [check.warns(`since the switch, ${firstFew(unwell)}`, 'read their logs')] : []),
+    ...(rest > 0 ? [check.warns(`${rest} more flows are dropped`, 'to see all of them: migrate report')] : []),
+    ...(unwell.length > 0
+      ? [check.warns(`since the switch to Cilium, ${firstFew(unwell)}`, 'read the logs of these pods')]
+      : []),
     ...(crowded.length > 0
       ? [
           check.warns(
-            `${firstFew(crowded)} had too many flows that the baseline lacks, as after a port scan: of these, drops may be missing`,
+            `${firstFew(crowded)} saw too many flows that are not in the baseline, as after a port scan. Drops of these new flows may be missing here`,
             'see docs/flows.md#limits',
           ),
         ]
       : []),
     ...(leftOut.length > 0
-      ? [check.unsure(`drops may be missing: ${firstFew(leftOut)}`, 'see docs/flows.md#limits')]
+      ? [check.unsure(`some dropped flows may be missing here: ${firstFew(leftOut)}`, 'see docs/flows.md#limits')]
       : []),
     ...(dropped.length + leftOut.length === 0 ? [check.fine(flowCounts(judged))] : []),
   ]
@@ -96,7 +98,7 @@ export function judgedNow(context: PlanningContext, { kube, traffic }: Facts): J
 }
 
 /** For a gate that reads `kube` and `traffic`. */
-export function flowsHold(context: PlanningContext, now: Facts): Finding[] {
+export function flowsStillWork(context: PlanningContext, now: Facts): Finding[] {
   const judged = judgedNow(context, now)
   return judged === null ? [] : flowFindings(judged, { waits: true })
 }

@@ -11,7 +11,7 @@ import { dropWeigher } from './drop-weight.ts'
 import type { Flows, RecordedFlow, SeenFlow, Traffic } from './facts.ts'
 import { lossesOf, mayHaveWorked, noGroups, podsByWorkload } from './foresee.ts'
 import { flowName } from './names.ts'
-import { type Blame, blamer, isUnaccepted } from './unanswered.ts'
+import { type Blame, causeFinder, isUnaccepted } from './unanswered.ts'
 
 const judgedFlowSchema = z.object({
   name: z.string(),
@@ -210,7 +210,7 @@ export function judgeFlows(
   const closedBy = closedSince(context.facts, { ...context.facts, kube })
   const connectionsOf = connectionFinder(kube, (workload) => pods.get(workload) ?? [])
   const whyMeant = (drop: SeenFlow) => (drop.reason?.startsWith('Policy denied') ? closedBy(connectionsOf(drop)) : null)
-  const blameOf = blamer(context, kube, traffic)
+  const blameOf = causeFinder(context, kube, traffic)
   function blameOfOwn(flow: SeenFlow): Blame | null {
     const blame = blameOf(flow)
     // Our probes also try nodes and hosts that the client never calls. They are judged by themselves.

@@ -54,7 +54,7 @@ export const recordingEnded: Operation<Facts, World, undefined, { recording: fal
   render: () => ({ summary: 'remove the service cni-migrate-flows and its files, if a baseline left them' }),
   apply: removeRecorder,
   verify: async () => {},
-  undo: { notNeeded: "the run's plan keeps the flows for later plans" },
+  undo: { notNeeded: "the run's plan keeps the recorded flows for later plans" },
 }
 
 const template = z.object({ metadata: z.object({ labels: z.record(z.string(), z.string()) }) })
@@ -86,7 +86,7 @@ export async function readRecording(
 }
 
 const onlyNow =
-  'no baseline has flows, so only open connections and those of the last two minutes are known (for all: migrate baseline --flows-for 1d)'
+  'no baseline has recorded flows, so migrate knows only the open connections and those of the last two minutes (to record a whole day: migrate baseline --flows-for 1d)'
 
 /** What conntrack has now. Changes nothing. undefined: flannel carries no node alone. */
 export async function glanceAtFlows(cluster: Cluster, kube: KubeFacts): Promise<Flows | undefined> {

@@ -2,7 +2,7 @@ import { bind } from '../../engine/model.ts'
 import type { StepTable } from '../steps/declare.ts'
 import { minutes, onEveryNode, preflightGate } from '../steps/step.ts'
 import { flowsKept } from './checks.ts'
-import { flowsHold, watchesFlows } from './held.ts'
+import { flowsStillWork, watchesFlows } from './held.ts'
 import { recordingEnded } from './recorder.ts'
 import { unwatched, watched } from './watcher.ts'
 
@@ -13,7 +13,7 @@ export const flowSteps = {
     return {
       ...preflightGate({
         title: "The cluster's own traffic would work on Cilium",
-        why: 'Probes try only chosen pairs of pods. The recorded flows show which connections your pods really make.',
+        why: "migrate's probes test only chosen pairs of pods. The recorded flows show which connections your pods really make.",
         reads: ['kube'],
         check: (facts) => (flows === undefined ? [] : flowsKept({ ...context, facts }, flows)),
       }),
@@ -23,8 +23,8 @@ export const flowSteps = {
 
   'flows-recorded': (context) => ({
     ...onEveryNode,
-    title: 'End the recording of flows',
-    why: 'Beside Cilium, conntrack sees only a part of the packets. The plan has what was recorded.',
+    title: 'Stop recording the flows on flannel',
+    why: 'Once Cilium runs, conntrack sees only some of the packets. The plan keeps the flows that were recorded so far.',
     operation: bind(recordingEnded, () => undefined),
     undoWhileDown: 'goes-on',
     risk: 'none',
@@ -35,10 +35,10 @@ export const flowSteps = {
   'flows-watched': (context) => ({
     ...onEveryNode,
     title: 'Record which flows work on Cilium, and which it drops',
-    why: 'verify and the commit use this record. The nodes keep recording while this machine is off.',
+    why: 'migrate verify and the check before the commit use this record. The nodes keep recording while your machine is off.',
     operation: bind(watched(context.facts), () => undefined),
     undoWhileDown: 'waits',
-    risk: "it uses a few percent of a core on each node, partly in Cilium's agent",
+    risk: "the recording uses a few percent of a CPU core on each node, partly in Cilium's agent",
     timeoutMs: minutes(2),
     when: () => watchesFlows(context),
   }),
@@ -48,7 +48,7 @@ export const flowSteps = {
     title: 'No flow that worked on flannel is dropped',
     why: 'Until the commit, you can repair a dropped flow within seconds by switching back to flannel.',
     reads: ['kube', 'traffic'],
-    check: (now) => flowsHold(context, now),
+    check: (now) => flowsStillWork(context, now),
     timeoutMs: minutes(1),
     isLimitFixed: true,
     when: () => watchesFlows(context),
@@ -57,7 +57,7 @@ export const flowSteps = {
   'flows-unwatched': (context) => ({
     ...onEveryNode,
     title: 'Stop recording flows',
-    why: 'The move leaves nothing on the nodes. The report has the last result.',
+    why: 'The move leaves nothing on the nodes. migrate report still shows the last result.',
     operation: bind(unwatched, () => undefined),
     risk: 'none',
     timeoutMs: minutes(2),

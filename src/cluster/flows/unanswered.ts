@@ -54,7 +54,7 @@ function otherNodeJudge(facts: Facts, { node, firewall }: Server, source: string
 }
 
 /** @returns for a flow that `isUnaccepted`. null: its server was stopped */
-export function blamer(
+export function causeFinder(
   { facts, inventory }: PlanningContext,
   kube: Facts['kube'],
   { servers = [] }: Traffic,
@@ -84,7 +84,7 @@ export function blamer(
     if (refusal === undefined || (before && !judgeOf(before).isOpenToday(port))) return null
     return {
       on: 'rule',
-      reason: `${node.name} refuses it by the rule "${refusal.rule.text.slice(0, 200)}"`,
+      reason: `${node.name} refuses the flow by the rule "${refusal.rule.text.slice(0, 200)}"`,
       remedy: howToOpen(node, source, [port], judge),
     }
   }
@@ -96,8 +96,8 @@ export function blamer(
     if (!ready.has(node)) return { on: 'unknown', reason: `${node} is not ready`, remedy: `bring ${node} back` }
     const remedy = `check the server, and the firewall of ${[...new Set([from, node])].join(' and ')}`
     return protocol === 'udp'
-      ? { on: 'unknown', reason: 'UDP may need none', remedy }
-      : { on: 'way', reason: `no answer comes from ${node}, although its server runs`, remedy }
+      ? { on: 'unknown', reason: 'a UDP flow may need no answer', remedy }
+      : { on: 'way', reason: `no answer comes from ${node}, although the flow's server runs there`, remedy }
   }
 
   return (flow) => {
@@ -109,11 +109,12 @@ export function blamer(
     const read = current.get(serverNode ?? '')
     if (read === undefined) {
       if (reason === reset) return null
-      const what = serverNode === undefined ? 'its server is outside the cluster' : `${serverNode} could not be read`
+      const what =
+        serverNode === undefined ? "the flow's server is outside the cluster" : `${serverNode} could not be read`
       return {
         on: 'unknown',
         reason: `${what}, so it is not known whether the move is the cause`,
-        remedy: `try the server from ${from} itself. If it answers there, check that node's rules for forwarding and masquerading`,
+        remedy: `connect to the server from ${from} itself. If the server answers there, check that node's rules for forwarding and masquerading`,
       }
     }
     const called = { protocol, port: port ?? 0, address }

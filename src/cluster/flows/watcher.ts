@@ -68,7 +68,7 @@ export const unwatched: Change = {
   diff: () => ({ watching: false }),
   render: () => ({ summary: 'remove the service cni-migrate-drops and its files' }),
   apply: removeWatcher,
-  undo: { notNeeded: 'no packet depends on it' },
+  undo: { notNeeded: 'no packet depends on the service cni-migrate-drops' },
 }
 
 const time = z.string().transform((text) => Date.parse(text))

@@ -62,7 +62,7 @@ export class RolloutPause {
       : 'the API did not list the pods, so a rollout may not have paused'
     await task.note(
       `rollouts not paused ${wasRead ? clock.nowMs() : 'without the API'}`,
-      `${what}. If it ends a pod now, clients on a node that restarts may lose requests`,
+      `${what}. If a rollout ends a pod now, clients on a node that restarts may lose requests`,
     )
   }
 

@@ -153,7 +153,7 @@ async function release(world: World, services: readonly Service[], task: TaskCon
     return readableCommand(['kubectl', '-n', namespace, 'patch', 'service', ...names, '--type', 'merge', '-p', patch])
   })
   const key = `Services not released: ${titlesOf(missed)}`
-  const text = `publishNotReadyAddresses stays on ${firstFew(titlesOf(missed))}, so clients also reach pods that are not ready (${missed[0].why}). Remove it: ${commands.join('; ')}`
+  const text = `publishNotReadyAddresses stays on ${firstFew(titlesOf(missed))}, so clients also reach pods that are not ready (${missed[0].why}). Remove that setting: ${commands.join('; ')}`
   await (isLastTry ? leave(task, key, text) : task.note(key, text))
 }
 
@@ -164,7 +164,7 @@ async function releaseAll(world: World, task: TaskContext): Promise<void> {
   await leave(
     task,
     'Services not read',
-    `a Service may still have publishNotReadyAddresses from a restart (${kept}). When the API is back, migrate status names it`,
+    `a Service may still have publishNotReadyAddresses from a restart of K3s (${kept}). When the API is back, migrate status names such a Service`,
   )
 }
 
@@ -187,7 +187,7 @@ export async function keepServices(world: World, node: string, task: TaskContext
   if (atRisk.length > 0)
     await task.note(
       `Services kept on ${node}: ${titles}`,
-      `setting publishNotReadyAddresses on ${firstFew(titles, 3)} while ${node} restarts`,
+      `setting publishNotReadyAddresses on ${firstFew(titles)} while ${node} restarts`,
     )
   // Nobody watches those that an interrupted restart has left. If one stays, `releaseServices` says so.
   const services = new Set([...atRisk, ...keptFor(kube, node, task)])
@@ -242,7 +242,7 @@ export const servicesKept: Operation<Facts, World, undefined, { services: string
   },
   render: ({ services }) => ({
     summary:
-      "while its pods' node restarts, a Service gets publishNotReadyAddresses, until one of its pods comes or goes",
+      'while K3s restarts on the node that has all pods of a Service, set publishNotReadyAddresses on that Service, until one of its pods is added or removed',
     notes: [...services, 'any other Service that has all its pods on one node by then'],
   }),
   apply: async () => {},
@@ -256,5 +256,5 @@ export const servicesReleased: Operation<Facts, World, undefined, Record<never, 
   diff: ({ kube }) => (keptByUs(kube).length === 0 ? null : {}),
   render: () => ({ summary: releasing }),
   apply: (world, _target, _change, task) => releaseAll(world, task),
-  undo: { notNeeded: 'each restart of the rollback keeps its own Services' },
+  undo: { notNeeded: 'the rollback protects these Services in the same way whenever it restarts K3s' },
 }

@@ -7,7 +7,7 @@ import { guardMs } from './network-guards.ts'
 
 const nodesCheck = about('nodes-answer', 'every node answers')
 const apiCheck = about('api-answers', 'the Kubernetes API answers')
-const hint = `A guard brings the node back within ${guardMs / 60_000} min if it was armed there. Otherwise power-cycle the node`
+const hint = `If a guard (migrate's safety timer) was armed on the node, it restores the node's network within ${guardMs / 60_000} min. Otherwise power-cycle the node`
 
 /** Warns about nodes and an API that do not answer. The run can begin without them, and waits for them later. */
 export function silentNodes({ silent = {}, kube }: Facts): Finding[] {
@@ -15,7 +15,7 @@ export function silentNodes({ silent = {}, kube }: Facts): Finding[] {
     nodesCheck
       .on(name)
       .warns(
-        `the node is unreachable (${why}). Steps marked "${name}?" find out what to do there when it answers`,
+        `the node is unreachable (${why}). The steps that the plan marks with "${name}?" decide what to do on that node once it answers`,
         hint,
       ),
   )
@@ -24,7 +24,7 @@ export function silentNodes({ silent = {}, kube }: Facts): Finding[] {
     kube.reachable
       ? apiCheck.fine('yes')
       : apiCheck.warns(
-          `${kube.error ?? 'no reason given'}. The run waits for it`,
+          `${kube.error ?? 'no reason given'}. The run waits for the API`,
           "start K3s on every server where it is down. Its log says why: journalctl -u 'k3s*'",
         ),
   ]
@@ -33,7 +33,7 @@ export function silentNodes({ silent = {}, kube }: Facts): Finding[] {
 /** Blocks until every node answers. */
 export function nodesAnswer({ silent = {} }: Facts): Finding[] {
   const missing = Object.entries(silent).map(([name, why]) =>
-    nodesCheck.on(name).blocks(`${why}. ${hint}`, "if it still does not answer, look at the node's console"),
+    nodesCheck.on(name).blocks(`${why}. ${hint}`, "if the node still does not answer, look at the node's console"),
   )
   return missing.length > 0 ? missing : [nodesCheck.fine('yes')]
 }
@@ -44,7 +44,7 @@ export function lifeboatAnswers({ silent = {} }: Facts, inventory: Inventory): F
   const isAlone = !hasLifeboat(inventory)
   const check = isAlone
     ? about('lifeboat-answers', 'the server answers')
-    : about('lifeboat-answers', 'the lifeboat answers')
+    : about('lifeboat-answers', 'the lifeboat (the server that gets Cilium last) answers')
   const here = check.on(lifeboat)
   const fix = isAlone
     ? `${hint}. Then plan again`

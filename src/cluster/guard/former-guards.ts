@@ -22,10 +22,10 @@ export const formerGuardsEnded: Operation<Facts, World, undefined, GuardsFacts> 
   fingerprint: () => 'guards of other runs',
   render: ({ runs, holdsAgent }) => ({
     summary: [
-      ...(runs.length > 0 ? [`remove the guards of ${runs.join(', ')}`] : []),
+      ...(runs.length > 0 ? [`remove the guard timers of the runs ${runs.join(', ')}`] : []),
       ...(holdsAgent ? ["let Cilium's agent start again"] : []),
     ].join(', and '),
-    notes: ['waits until no guard is armed, and notes what each did'],
+    notes: ['wait until no guard timer is armed, and record what each one did'],
   }),
   async apply({ guards, clock }, target, { runs }, task) {
     for (const run of runs) {
@@ -44,5 +44,5 @@ export const formerGuardsEnded: Operation<Facts, World, undefined, GuardsFacts> 
     const left = formerGuardsEnded.diff(await world.look(['guards'], [target]), target, undefined)
     if (left) throw new FailedError(`still to do: ${formerGuardsEnded.render(left).summary}`, { host: target })
   },
-  undo: { notNeeded: 'these guards have done their work' },
+  undo: { notNeeded: 'these guard timers are no longer needed' },
 }

@@ -87,7 +87,7 @@ export function networkGuards(
       if (kind === 'none' || kind === 'armed' || kind === 'gone' || kind === 'restoring') return { kind }
       const lines = (mark: string) =>
         receipt.filter((line) => line.startsWith(mark)).map((line) => line.slice(mark.length))
-      if (kind === 'spared') return { kind, why: lines('spared: ')[0] ?? 'its receipt is lost' }
+      if (kind === 'spared') return { kind, why: lines('spared: ')[0] ?? "the guard's record of why it fired is lost" }
       if (kind !== 'fired') throw new FailedError(`unexpected state of the guard on ${name}: ${first}`, { host: name })
       const [why] = lines('why: ')
       const did = { done: lines('done: '), failed: lines('failed: ') }
@@ -120,6 +120,8 @@ async function change(node: Node, name: string, text: string, args: readonly str
     })
   } catch (error) {
     if (!(error instanceof CommandFailedError) || error.status !== 95) throw error
-    throw new GuardFiredError(`${node.name}: its guard has fired`, { host: node.name })
+    throw new GuardFiredError(`${node.name}: its guard timer has fired, to restore the node's network`, {
+      host: node.name,
+    })
   }
 }

@@ -39,7 +39,10 @@ export const undoUnderGuard: typeof underGuard = async (world, nodes, scope, tas
       return [node]
     } catch (error) {
       if (!(error instanceof FailedError) || isSilence(error) || error instanceof GuardFiredError) throw error
-      await task.note(`unguarded ${node}`, `${node}: the rollback goes on without a guard: ${error.message}`)
+      await task.note(
+        `unguarded ${node}`,
+        `${node}: the rollback could not arm a guard timer on this node, and continues without one: ${error.message}`,
+      )
       // Removes what was written of it.
       await world.guards.disarm(node, task.runId)
       if (release && scope.agent) await world.guards.release(node)
@@ -95,7 +98,7 @@ async function disarm(world: Guarded, node: string, task: TaskContext): Promise<
       if (isSilence(error) && clock.nowMs() >= untilMs)
         throw await outcomeOfGuards(world, [node], task, messageOf(error))
       if (!(error instanceof FailedError) || clock.nowMs() >= untilMs) throw withGuards(error, guards, [node])
-      task.say(`waiting for a new connection to ${node}, to disarm its guard: ${error.message}`)
+      task.say(`waiting for a new connection to ${node}, to disarm its guard timer: ${error.message}`)
     }
     await clock.sleep(2_000, task.signal)
   }
@@ -212,7 +215,7 @@ async function renew(
     if (end === 'renewed') continue
     if (end instanceof GuardFiredError || !(end === 'silent' || end instanceof MigrateError)) lost.abort(end)
     else if (isLast && end instanceof CommandFailedError)
-      lost.abort(new FailedError(`${node} answers, but its guard can't be renewed`))
+      lost.abort(new FailedError(`${node} answers, but migrate can't extend its guard timer`))
     else if (isLast) lost.abort(new FailedError(`${node} has not answered for ${Math.round(silentMs / 1000)} s`))
   }
 }
@@ -242,7 +245,7 @@ async function outcomeOfGuards(
         if (state.kind === 'fired') fired.add(node)
         return
       }
-      task.say(`${why}. Waiting for the guards on ${[...waiting].join(', ')}`)
+      task.say(`${why}. Waiting for the guard timers to restore the network of ${[...waiting].join(', ')}`)
       await clock.sleep(2_000, task.signal).catch(() => undefined)
     }
   }
@@ -252,25 +255,27 @@ async function outcomeOfGuards(
   const unrestored = without === '' ? '' : `. No guard has fired on ${without}`
   const restored = back === '' ? '' : `. Guards have restored the network of ${back}`
   const silent = waiting.size === 0 ? '' : `. Nothing is known yet about ${[...waiting].join(', ')}`
-  return new UnknownOutcomeError(`${why}, so the step was given up${restored}${unrestored}${silent}`, {
-    next: 'find out what cut the nodes off, and repair it before you go on',
+  return new UnknownOutcomeError(`${why}, so migrate stopped the step${restored}${unrestored}${silent}`, {
+    next: 'find out what cut the nodes off, and repair that before you continue',
   })
 }
 
 /** A step that fails leaves its guards armed: an agent may still start, and cut its node off. */
 function withGuards(error: unknown, { timeMs }: NetworkGuards, nodes: readonly string[]): unknown {
   if (!(error instanceof MigrateError) || nodes.length === 0) return error
-  const note = `guards stay armed on ${nodes.join(', ')}, and restore a node that is cut off within ${timeMs / 1000} s`
+  const note = `guard timers stay armed on ${nodes.join(', ')}: if one of these nodes is cut off, its guard restores its network within ${timeMs / 1000} s`
   error.context.next = error.context.next === undefined ? note : `${error.context.next}; ${note}`
   return error
 }
 
 async function noteOutcome(state: GuardState, node: string, task: TaskContext): Promise<void> {
   if (state.kind === 'spared')
-    await task.note(`spared ${node}`, `${node}: its guard came due, and changed nothing: ${state.why}`)
+    await task.note(`spared ${node}`, `${node}: its guard timer expired, and changed nothing: ${state.why}`)
   if (state.kind !== 'fired') return
   const stoppedAgent = state.done.some((done) => done.startsWith('hold '))
-  const next = stoppedAgent ? "; migrate resume lets Cilium's agent start again, migrate rollback removes it" : ''
+  const next = stoppedAgent
+    ? "; to let Cilium's agent start again, run migrate resume. To remove Cilium, run migrate rollback"
+    : ''
   await task.note(`guard ${node} ${state.atMs}`, `${firedText(state, node)}${next}`)
 }
 
@@ -278,10 +283,10 @@ async function noteOutcome(state: GuardState, node: string, task: TaskContext): 
 export function firedText(state: Extract<GuardState, { kind: 'fired' }>, node: string): string {
   const at = state.atMs === 0 ? 'an unknown time' : `${new Date(state.atMs).toISOString().slice(11, 19)} UTC`
   const parts = [
-    `${node}: its guard fired at ${at}${state.why === undefined ? '' : `: ${state.why}`}`,
+    `${node}: its guard timer fired at ${at}${state.why === undefined ? '' : `: ${state.why}`}`,
     ...(state.done.length > 0 ? [`done: ${[...new Set(state.done)].join(', ')}`] : []),
     ...(state.failed.length > 0 ? [`FAILED: ${[...new Set(state.failed)].join(', ')}`] : []),
-    ...(state.whole ? [] : ['it was interrupted']),
+    ...(state.whole ? [] : ['the guard was interrupted']),
   ]
   return parts.join('; ')
 }

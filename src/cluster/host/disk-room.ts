@@ -61,10 +61,14 @@ export function roomLeft(facts: Facts): Finding[] {
     return ofDisks.concat(
       here.warns(
         `/run on ${name} has ${inMiB(run.freeBytes)} of ${inMiB(run.totalBytes)} free. When it is full, no pod starts there`,
-        'see what fills it: du -ax /run | sort -n | tail. Files named core.* under /run/cilium are of crashes, and can go',
+        'see what fills it: du -ax /run | sort -n | tail. Files named core.* under /run/cilium are crash dumps, and you can delete them',
       ),
     )
   })
   const isRunRead = nodes.every(({ host }) => host.run !== undefined)
-  return orFine(found, check, isRunRead ? 'they have room' : 'the disks have room; /run was not read')
+  return orFine(
+    found,
+    check,
+    isRunRead ? 'the disks and /run have enough free space' : 'the disks have room; /run was not read',
+  )
 }

@@ -2,7 +2,7 @@ import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { about, onEachNode, readAgain } from '../steps/finding.ts'
+import { about, firstFew, onEachNode, readAgain } from '../steps/finding.ts'
 import { installAdvice } from './programs.ts'
 
 /*
@@ -53,7 +53,7 @@ export function kernelVersion(facts: Facts, { cilium }: Inventory): Finding[] {
     if (running === null)
       return here.unknown(
         `the kernel's version "${host.kernel}" cannot be compared`,
-        `make sure that it is ${need.kernel} or later`,
+        `make sure that the kernel is ${need.kernel} or later`,
       )
     if (!isKernelEnough(host.kernel, cilium.version))
       return here.blocks(
@@ -117,14 +117,14 @@ export interface BtfNeed {
 export function kernelHasBtf(facts: Facts, { version, cause, instead }: BtfNeed): Finding[] {
   return onEachNode(facts, 'kernel', about('kernel-btf', 'the kernel has BTF'), ({ btf }, here, { name }) => {
     if (btf === undefined)
-      return cause ? here.unknown(`the saved facts of ${name} do not say whether it has`, readAgain) : []
+      return cause ? here.unknown(`the saved facts of ${name} do not say whether its kernel has BTF`, readAgain) : []
     if (btf) return here.fine('in /sys/kernel/btf/vmlinux')
     const lacks = 'the kernel was built without CONFIG_DEBUG_INFO_BTF, like that of Raspberry Pi OS'
     const other = `boot ${name} with a kernel that has /sys/kernel/btf/vmlinux, such as Ubuntu's`
     return cause
-      ? here.blocks(`${lacks}. Cilium ${version} needs it to load ${cause}`, `${instead}, or ${other}`)
+      ? here.blocks(`${lacks}. Cilium ${version} needs BTF to load ${cause}`, `${instead}, or ${other}`)
       : here.warns(
-          `${lacks}. Cilium needs it from 1.20 on, and without kube-proxy from 1.19.8 on`,
+          `${lacks}. Cilium needs BTF from 1.20 on, and without kube-proxy from 1.19.8 on`,
           `before you upgrade Cilium, ${other}`,
         )
   })
@@ -184,7 +184,7 @@ export function cgroupV2(facts: Facts): Finding[] {
       if (!filesystems.includes('cgroup2'))
         return here.blocks('the kernel has no cgroup v2', 'use a kernel with cgroup v2: version 4.5 or later')
       const path = mounts.find(({ type }) => type === 'cgroup2')?.path
-      return here.fine(path === undefined ? 'Cilium mounts it' : `mounted at ${path}`)
+      return here.fine(path === undefined ? 'Cilium mounts cgroup v2' : `mounted at ${path}`)
     },
   )
 }
@@ -201,7 +201,7 @@ export function rpFilter(facts: Facts, { cilium }: Inventory): Finding[] {
     (kernel, here) => {
       if (kernel.lateRpFilter.length > 0)
         return here.blocks(
-          `${kernel.lateRpFilter.join(', ')} sets rp_filter and is read after Cilium's 99-zzz-override_cilium.conf`,
+          `${firstFew(kernel.lateRpFilter)} sets rp_filter and is read after Cilium's 99-zzz-override_cilium.conf`,
           'rename the file so that it sorts before 99-zzz',
         )
       const strict = ['all', 'default'].filter((which) => kernel.sysctls[`net.ipv4.conf.${which}.rp_filter`] === '1')
@@ -216,7 +216,9 @@ export function rpFilter(facts: Facts, { cilium }: Inventory): Finding[] {
               '/etc/sysctl.d is read-only, so Cilium cannot keep systemd from setting rp_filter on new interfaces',
               'set net.ipv4.conf.*.rp_filter to 0 yourself, and sysctlfix.enabled to false under cilium.values in the inventory',
             )
-      return here.fine(strict.length > 0 ? 'it is strict now, and Cilium turns it off' : 'it is not strict')
+      return here.fine(
+        strict.length > 0 ? 'rp_filter is strict now, and Cilium turns it off' : 'rp_filter is not strict',
+      )
     },
   )
 }

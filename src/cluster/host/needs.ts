@@ -13,7 +13,10 @@ const needsTried: Operation<Facts, World, undefined, { tries: true }> = {
   diff: () => ({ tries: true }),
   predict: (facts) => facts,
   fingerprint: () => null,
-  render: () => ({ summary: 'try netlink, BPF, iptables and our files from a systemd unit, in a network of its own' }),
+  render: () => ({
+    summary:
+      "test whether a systemd unit may use netlink, BPF, iptables and migrate's files, in a separate network namespace",
+  }),
   apply: async () => {},
   // Here, so that a resumed run tries it again.
   async verify({ nodes }, target) {
@@ -21,20 +24,20 @@ const needsTried: Operation<Facts, World, undefined, { tries: true }> = {
     if (unmet.length === 0) return
     throw new FailedError(`on ${target}, a systemd unit can't ${unmet.join('; and ')}`, {
       host: target,
-      next: `Look for a denial on ${target}: journalctl -k -g 'avc|apparmor'. Allow it`,
+      next: `Look for a denial on ${target}: journalctl -k -g 'avc|apparmor'. Then allow what was denied`,
     })
   },
-  undo: { notNeeded: 'it changes nothing' },
+  undo: { notNeeded: 'the test changes nothing' },
 }
 
 export const hostSteps = {
   'needs-tried': {
     ...onEveryNode,
-    title: 'Check on each node that systemd units may do what the guard and the keeper need',
+    title: "Check on each node that systemd units may do what migrate's services need",
     why: 'SELinux or AppArmor may deny a systemd unit something that works over SSH.',
     operation: bind(needsTried, () => undefined),
     undoWhileDown: 'goes-on',
-    risk: 'none: it leaves nothing',
+    risk: 'none: the test leaves nothing on the node',
     timeoutMs: minutes(10),
   },
 } satisfies StepTable

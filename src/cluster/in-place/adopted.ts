@@ -1,6 +1,7 @@
 import { CommandFailedError } from '../../access/ssh/errors.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { firstFew } from '../steps/finding.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { handoverOf, withChangedHandover } from './facts.ts'
@@ -46,7 +47,7 @@ export const podsAdopted: Operation<Facts, World, undefined, { pluginFolder: str
   predict: (facts, target) => withChangedHandover(facts, target, { adoptsPods: true }),
   fingerprint: ({ pluginFolder }) => pluginFolder,
   render: ({ pluginFolder }) => ({
-    summary: `give each pod a Cilium endpoint; install ${pluginFolder}/cni-migrate, which does it for new pods`,
+    summary: `give each pod a Cilium endpoint; install ${pluginFolder}/cni-migrate, which does the same for new pods`,
     notes: ["a pod's interface on the node is renamed to lxc…, and a tc filter keeps its packets on flannel"],
   }),
   async apply(world, target, { pluginFolder }, task) {
@@ -58,16 +59,16 @@ export const podsAdopted: Operation<Facts, World, undefined, { pluginFolder: str
       const waiting = await adoptAll(world, target, 'adopt', task)
       if (waiting !== null) return waiting
       const left = notAdopted(await world.look(['handover'], [target]), target)
-      return left.length === 0 ? null : `not yet: ${left.join(', ')}`
+      return left.length === 0 ? null : `these pods have none yet: ${firstFew(left)}`
     }),
   undoUses: layoutSchema.pick({ pluginFolder: true }),
   undo: {
-    how: "delete the endpoints, remove Cilium's programs from the pods' interfaces, and give these their names back",
+    how: "delete the endpoints, remove Cilium's programs from the pods' interfaces, and restore the names of these interfaces",
     async run(world, target, _change, task) {
       // A node that was down at the switch back follows when its K3s has started.
-      await waitFor(world, task, `${target} to read that flannel carries the pods`, async () => {
+      await waitFor(world, task, `${target} to learn that the pods must use flannel`, async () => {
         const handover = handoverOf(await world.look(['handover'], [target]), target)
-        return handover?.keeperRuns && handover.network !== 'flannel' ? 'it has not switched back yet' : null
+        return handover?.keeperRuns && handover.network !== 'flannel' ? 'the node has not switched back yet' : null
       })
       await tell(world, target, 'release', {}, task.remainingMs())
     },

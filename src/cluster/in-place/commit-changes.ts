@@ -15,7 +15,7 @@ const acceptsPods = (rules: string): boolean =>
   !/^-A KUBE-ROUTER-INPUT ! -i cni0 .*cni-migrate.* -j RETURN$/m.test(rules)
 
 /** Whether flannel's bridge or kube-router's rules still serve its pods: an earlier release has switched it, or its keeper has failed. */
-export function isKinder({ handover, netfilter }: NodeFacts): boolean {
+export function stillUsesFlannelInTrial({ handover, netfilter }: NodeFacts): boolean {
   if (handover?.network !== 'cilium' || handover.committed) return false
   return !handover.isStrict || rulesetNames.some((name) => acceptsPods(netfilter.rulesets[name] ?? ''))
 }
@@ -25,12 +25,13 @@ const named = (all: readonly string[]): string => firstFew([...new Set(all)])
 const pairsOf = (flows: NonNullable<Facts['flows']>['flows']): string =>
   named(flows.map(({ client, server }) => `${client.name} -> ${server.name}`))
 
-const tryFirst = 'to try that first: migrate rollback --to before-switch, then migrate resume --until trial'
+const tryFirst =
+  'to test that before the commit, run migrate rollback --to before-switch, and then migrate resume --until trial'
 
-function ofKinderTrial(facts: Facts): Finding[] {
+function ofNodesStillUsingFlannel(facts: Facts): Finding[] {
   const pods = networkedPods(facts).filter(({ node }) => {
     const on = facts.nodes[node ?? '']
-    return on !== undefined && !on.handover?.isStrict && isKinder(on)
+    return on !== undefined && !on.handover?.isStrict && stillUsesFlannelInTrial(on)
   })
   const workloads = new Set(pods.map(flowNameOf))
   const groups = (facts.flows?.flows ?? []).filter(
@@ -38,12 +39,12 @@ function ofKinderTrial(facts: Facts): Finding[] {
   )
   const clients = pods.filter(isVpnClient).map(flowNameOf)
   const changes = [
-    groups.length > 0 && `multicast and broadcast end with the commit: ${pairsOf(groups)}`,
+    groups.length > 0 && `these multicast or broadcast flows work now, and will stop at the commit: ${pairsOf(groups)}`,
     clients.length > 0 &&
-      `after the commit a new pod has a /32, and these VPN clients may need their subnet: ${named(clients)}`,
+      `these VPN clients still have their subnet. After the commit, a new pod has a /32, which may break them: ${named(clients)}`,
   ]
   return changes.flatMap((change) =>
-    change ? check.warns(`an earlier release began this trial, so ${change}`, tryFirst) : [],
+    change ? check.warns(`an earlier release of migrate began this trial, so ${change}`, tryFirst) : [],
   )
 }
 
@@ -61,26 +62,28 @@ function ofIdentityMark({ kube, flows }: Facts): Finding[] {
     ? []
     : [
         check.warns(
-          `only after the commit, ${ownNodePorts}: ${pairsOf(concerned)}`,
-          "to try such a flow now, use the Service's name",
+          `${ownNodePorts} only after the commit, not in the trial: ${pairsOf(concerned)}`,
+          "to test such a flow in the trial, let the client use the Service's name",
         ),
       ]
 }
 
 /** Until the commit, its answer takes the route to its subnet, whose MTU needs fragments. */
-export const largePings = "a moved pod answers a ping of its node that is as large as the node's MTU"
+export const largePings = "a pod answers a ping from its node that is as large as the node's MTU"
 
 function ofSubnetRoute({ flows }: Facts): Finding[] {
   const concerned = (flows?.flows ?? []).filter(
     ({ client, protocol, answered }) => answered && client.name === 'own-node' && protocol === 'icmp',
   )
-  return concerned.length === 0 ? [] : [check.notes(`only after the commit, ${largePings}: ${pairsOf(concerned)}`)]
+  return concerned.length === 0
+    ? []
+    : [check.notes(`${largePings} only after the commit, not in the trial: ${pairsOf(concerned)}`)]
 }
 
 /** Only what concerns this cluster's pods and recorded flows. */
 export const commitChanges = (facts: Facts): Finding[] =>
   orFine(
-    [...ofKinderTrial(facts), ...ofIdentityMark(facts), ...ofSubnetRoute(facts)],
+    [...ofNodesStillUsingFlannel(facts), ...ofIdentityMark(facts), ...ofSubnetRoute(facts)],
     check,
-    'no known change concerns its pods or recorded flows',
+    "the commit makes no known change to this cluster's pods or recorded flows",
   )

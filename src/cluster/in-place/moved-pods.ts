@@ -39,7 +39,7 @@ export const movedFamily: Family<Moved> = {
   },
 }
 
-const movedPodsCheck = about('moved-pods', 'moved pods have the same MTU and routes as new pods')
+const movedPodsCheck = about('moved-pods', 'the pods that moved to Cilium have the same MTU and routes as new pods')
 
 /** Says nothing of a node on which no moved pod runs. */
 export function movedPodsAlike({ nodes }: Facts): Finding[] {
@@ -49,7 +49,7 @@ export function movedPodsAlike({ nodes }: Facts): Finding[] {
     if (moved === undefined) return []
     if (moved.unlike.length === 0) return moved.like.length === 0 ? [] : here.fine(`${moved.like.length} pods`)
     return here.blocks(
-      `large UDP packets can be lost to and from ${firstFew(moved.unlike)}, which still have flannel's`,
+      `these pods still have flannel's MTU or routes, so they can lose large UDP packets: ${firstFew(moved.unlike)}`,
       `repair them without a restart: ${handover ? 'migrate resume --until trial' : 'migrate run --runbook after-update'}`,
     )
   })
@@ -71,8 +71,8 @@ export const podsRepaired: Operation<Facts, World, undefined, { pods: string[] |
   // Pods end at any time.
   fingerprint: () => null,
   render: ({ pods }) => ({
-    summary: `give ${pods?.length ?? 'the'} moved pods the MTU, the routes and the altname of Cilium's own`,
-    notes: [pods ? firstFew(pods, 10) : 'it could not be read which of them need it'],
+    summary: `give ${pods?.length ?? 'the'} moved pods the same MTU, routes and interface altname as the pods that Cilium creates`,
+    notes: [pods ? firstFew(pods) : 'migrate could not read which pods need this repair'],
   }),
   async apply(world, target, _change, task) {
     await askHost(world.nodes.get(target), 'repair-pods', {}, { mode: 'write', timeoutMs: task.remainingMs() })
@@ -81,7 +81,9 @@ export const podsRepaired: Operation<Facts, World, undefined, { pods: string[] |
     const moved = (await world.look(['moved'], [target])).nodes[target]?.moved
     if (moved?.unlike.length !== 0)
       throw new FailedError(
-        moved ? `not repaired: ${firstFew(moved.unlike)}` : `Cilium's agent on ${target} does not report its MTU`,
+        moved
+          ? `these pods still have flannel's MTU or routes: ${firstFew(moved.unlike)}`
+          : `Cilium's agent on ${target} does not report its MTU`,
         { host: target },
       )
   },

@@ -37,21 +37,21 @@ const whereToWrite = ({ cilium }: Inventory): string =>
 
 function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] {
   if (pods.length === 0) return []
-  const here = about('bandwidth-limits', 'bandwidth limits keep holding')
+  const here = about('bandwidth-limits', 'the bandwidth limits of pods stay enforced')
   const { values, wanted, version, move } = inventory.cilium
   const limits = `the bandwidth limits of ${named(pods)}`
-  const which = semver.lt(version, '1.18.0') ? 'what leaves the node' : 'what leaves or enters the node'
+  const which = semver.lt(version, '1.18.0') ? 'traffic that leaves the node' : 'traffic that leaves or enters the node'
   const isManaged = (those: unknown) => String(valueAt(those, 'bandwidthManager.enabled')) === 'true'
   const between = `Cilium ${version} limits only ${which}, and nothing between pods of one node`
   if (isManaged(values))
-    return [here.warns(`${limits} change with the move. ${between}`, 'make sure that this is enough')]
+    return [here.warns(`${limits} change with the move. ${between}`, 'make sure that these weaker limits are enough')]
   const from = move.kind === 'in-place' ? 'from the step adopt' : 'from the moment at which each pod moves'
-  const back = move.kind === 'in-place' ? '. A rollback restores them, but for pods that started meanwhile' : ''
+  const back = move.kind === 'in-place' ? '. A rollback restores them, except for pods that started on Cilium' : ''
   return [
     isManaged(wanted?.values)
       ? here.warns(
-          `${limits} are not enforced ${from} until the stage bandwidth, which includes the trial. Then ${between}${back}`,
-          'if the network cannot bear that, scale these pods to 0 meanwhile',
+          `${limits} are not enforced ${from} until the stage bandwidth, so not in the trial either. After that stage, ${between}${back}`,
+          "if your network can't take the unlimited traffic, scale these workloads to 0 for that time",
         )
       : here.warns(
           `${limits} are not enforced ${from} on: Cilium ignores them by default${back}`,
@@ -62,8 +62,8 @@ function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] 
 
 const whenSubnetGoes = ({ cilium }: Inventory): string =>
   cilium.move.kind === 'in-place'
-    ? 'at its first restart after the switch (to try that, restart it in the trial)'
-    : 'as it moves'
+    ? 'at its first restart after the switch (to test that, restart the pod in the trial)'
+    : 'when it moves to Cilium'
 
 export const isVpnClient = ({ managesNetwork, vpnClient }: Pod): boolean =>
   managesNetwork === 'gluetun' || vpnClient === true
@@ -80,7 +80,7 @@ function subnetFirewalls(pods: readonly Pod[], inventory: Inventory): Finding[] 
           "list the pod's ports in gluetun's FIREWALL_INPUT_PORTS before the move",
         )
       : here.warns(
-          `the VPN client in ${named(some)} may admit only the pod's subnet. ${loses}. Then it drops other pods and the kubelet's probes`,
+          `the VPN client in ${named(some)} may admit only the pod's subnet. ${loses}. Then the VPN client drops packets of other pods and the kubelet's probes`,
           `before the move, ${admitPods}`,
         ),
   )
@@ -92,7 +92,7 @@ function foreignSources(pods: readonly Pod[], { cilium }: Inventory): Finding[] 
   return [
     about('pod-source-addresses', 'pods send only from their own address').warns(
       `${named(pods)} can route for others, as a VPN server does. Cilium drops a pod's packets that have another source address`,
-      `if such a pod routes, let it masquerade. Or write daemon.enableSourceIPVerification: false under cilium.values: then every pod can forge its source. If it is a VPN's client, its subnet becomes a /32: ${admitPods}`,
+      `if such a pod routes, let it masquerade. Or write daemon.enableSourceIPVerification: false under cilium.values: then every pod can forge its source. If the pod is a VPN client, its subnet becomes a /32, so ${admitPods}`,
     ),
   ]
 }
@@ -100,13 +100,13 @@ function foreignSources(pods: readonly Pod[], { cilium }: Inventory): Finding[] 
 /** What native routing beside kube-proxy does otherwise than host-gw: docs/networks.md#host-gw */
 function directRouting(facts: Facts): Finding[] {
   if (backendOf(facts) !== 'host-gw' || facts.kube.nodes.length < 2) return []
-  const here = about('native-like-host-gw', 'native routing does what host-gw did')
+  const here = about('native-like-host-gw', "Cilium's native routing behaves like flannel's host-gw")
   const local = facts.kube.services.filter(
     ({ localOnly, ports }) => localOnly && ports.some(({ nodePort }) => nodePort),
   )
   return [
     here.warns(
-      "Cilium masquerades nothing between nodes. Nodes and policies then see the true client of what another node passes on, and of a pod's own packets",
+      "Cilium masquerades nothing between nodes. So firewalls and policies will see the address of the original client or pod, where they see a node's address today",
       "allow the pod range in the nodes' firewalls",
     ),
     ...(local.length === 0
@@ -116,7 +116,7 @@ function directRouting(facts: Facts): Finding[] {
             facts,
             ({ client, via }) => client.kind === 'workload' && via === 'node',
             here.warns(
-              `pods may get no answer at another node's NodePort of a Local Service: ${named(local)}`,
+              `pods may get no answer at another node's NodePort of these Services with externalTrafficPolicy: Local: ${named(local)}`,
               "let pods use the Service's own name",
             ),
           ),

@@ -15,7 +15,7 @@ import { about } from '../steps/finding.ts'
 
 const check = about('nodes-in-move', 'every node takes part in the move')
 /** A run that has stopped with these words is planned again. */
-export const lacksKeeper = 'it has no keeper'
+export const lacksKeeper = "it lacks migrate's service cni-migrate-handover"
 const bringAlong = 'migrate resume --until trial'
 
 /**
@@ -36,10 +36,13 @@ export function newcomers(facts: Facts, { nodes }: Pick<Inventory, 'nodes'>, hav
       const here = check.on(node.name)
       return hasFlannel(node)
         ? here.blocks(
-            `${node.name} (${node.internalIp}) has joined with flannel. While Cilium carries the others, policies refuse its pods`,
+            `${node.name} (${node.internalIp}) has joined with flannel. While the other nodes are on Cilium, their policies refuse this node's pods`,
             `add it under "nodes" in the inventory, then: ${bringAlong}`,
           )
-        : here.unsure(`${node.name} is not in the inventory, and was not checked`, 'add it under "nodes"')
+        : here.unsure(
+            `${node.name} is not in the inventory, and was not checked`,
+            'add the node under "nodes" in the inventory',
+          )
     })
   const isSwitched = listed.some(({ handover }) => handover?.network === 'cilium')
   const without = listed

@@ -15,7 +15,7 @@ import type { Network } from './facts.ts'
 export const answerMs = { least: 5_000, most: 8_000 }
 /** The lease. The longest leaves 2 s of P18 for the switch back; node-program/internal/lease knows it too. */
 export const holdMs = { least: 10_000, most: 13_000 }
-/** From the request to the moment. The way back does not wait long for a slow node, which is late then. */
+/** From the request to the moment. A switch back does not wait long for a slow node, which is late then. */
 const longestLeadMs = { cilium: 30_000, flannel: 8_000 }
 
 export interface NodePace {
@@ -55,12 +55,16 @@ export function whyTooSlow(paces: readonly NodePace[]): string | null {
   const mostCommandMs = answerMs.most / 2
   const reasons = paces.flatMap((pace) => {
     if (pace.commandMs > mostCommandMs)
-      return [`${pace.node} takes ${duration(pace.commandMs)} to answer, and the limit is ${duration(mostCommandMs)}`]
+      return [
+        `${pace.node} takes ${duration(pace.commandMs)} to answer a command, and the limit is ${duration(mostCommandMs)}`,
+      ]
     return leadOf(pace) > longestLeadMs.cilium
-      ? [`${pace.node} needs ${duration(leadOf(pace))} to prepare, and the limit is ${duration(longestLeadMs.cilium)}`]
+      ? [
+          `${pace.node} needs ${duration(leadOf(pace))} to prepare the switch, and the limit is ${duration(longestLeadMs.cilium)}`,
+        ]
       : []
   })
-  return reasons.length === 0 ? null : firstFew(reasons, 3)
+  return reasons.length === 0 ? null : firstFew(reasons)
 }
 
 /** To go back by itself, a node runs iptables once for each family. It begins 1.5 s before its lease ends, and has 2 s after that. */
@@ -68,15 +72,15 @@ const mostStartMs = 1_500
 
 /** Says nothing of a node whose facts lack the time: the switch measures every node again, and waits for one that is too slow. */
 export function nodesQuick(facts: Facts): Finding[] {
-  const check = about('handover-pace', 'the node is quick enough for a safe switch')
+  const check = about('handover-pace', 'the node is quick enough for a safe switch to Cilium')
   return Object.values(facts.nodes).flatMap(({ name, host: { startMs: costMs } }) => {
     if (costMs === undefined) return []
     const here = check.on(name)
     return costMs <= mostStartMs
-      ? here.fine(`it starts a program within ${mostStartMs} ms`)
+      ? here.fine(`the node starts a program within ${mostStartMs} ms`)
       : here.blocks(
-          `it takes ${costMs} ms to start a program, and the limit is ${mostStartMs} ms. After a switch that fails, it would not be back on flannel within 15 s`,
-          `take load off ${name}, or give it more CPU, and plan again. Or let pods restart: set cilium.podCidr to a free range, such as 10.52.0.0/16`,
+          `the node takes ${costMs} ms to start a program, and the limit is ${mostStartMs} ms. If the switch to Cilium failed, the node would not be back on flannel within 15 s`,
+          `take load off ${name}, or give it more CPU, and plan again. Or choose a move that restarts the pods: set cilium.podCidr to a free range, such as 10.52.0.0/16`,
         )
   })
 }

@@ -70,13 +70,13 @@ export function policyMapsAgree(facts: Facts): Finding {
   if (unread.length > 0)
     return here.unknown(
       `Cilium's agent on ${firstFew(unread.map(({ name }) => name))} does not list its endpoints`,
-      'read its log: kubectl -n kube-system logs -l k8s-app=cilium',
+      "read the agent's log: kubectl -n kube-system logs -l k8s-app=cilium",
     )
   const known = knownPods(facts)
   if (known.length === 0)
     return here.unknown(
-      "no endpoint in the agents' lists belongs to a known pod, so no map was compared",
-      'flannel still carries every packet. If pods run, this release lists them in another form: migrate rollback, and take another cilium.version',
+      "migrate could not match any endpoint of Cilium's agents to a pod, so it compared no policy map",
+      "all pods still use flannel. If pods are running, this release of Cilium lists them in a format that migrate can't read: run migrate rollback, and set another cilium.version",
     )
   const judge = judgeOf(facts.kube, ciliumOf(facts))
   const peers = oneOfEach(known, ({ identity }) => identity).slice(0, mostPeers)
@@ -93,10 +93,10 @@ export function policyMapsAgree(facts: Facts): Finding {
   const wrong = compared.filter((one) => one !== null)
   return wrong.length === 0
     ? here.fine(
-        `${known.length} pods; ${compared.length} combinations of pod, peer and port${kube.cilium.rules ? "; none that a policy of Cilium's own kinds decides" : ''}`,
+        `${known.length} pods; ${compared.length} combinations of pod, peer and port${kube.cilium.rules ? "; those that a policy of Cilium's own kinds decides were left out" : ''}`,
       )
     : here.blocks(
-        `${wrong.length} of ${compared.length} combinations differ: ${firstFew(wrong, 3)}`,
-        'flannel still carries every packet. Compare with migrate policies, or roll back: migrate rollback',
+        `${wrong.length} of ${compared.length} combinations of pod, peer and port differ from the NetworkPolicies: ${firstFew(wrong)}`,
+        'all pods still use flannel. To see what each policy allows, run migrate policies. To remove Cilium, run migrate rollback',
       )
 }

@@ -42,7 +42,7 @@ export async function tell<Name extends RequestName>(
   const outcome = await world.nodes.get(node).run(command)
   if (outcome.kind === 'exited' && outcome.code === hasNoKeeper) {
     if (undoing.includes(name)) return {} as Answer<Name>
-    throw new NoKeeperError(`${node} has no keeper`, { host: node })
+    throw new NoKeeperError(`${node} has no keeper: it lacks migrate's service cni-migrate-handover`, { host: node })
   }
   if (outcome.kind !== 'exited' || outcome.code !== 0) throw outcomeError(node, command, outcome)
   return answerIn(node, name, requests[name].answer, outcome.stdout) as Answer<Name>

@@ -3,26 +3,26 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { faultAfterItself } from '../policies/release-faults.ts'
-import { about } from '../steps/finding.ts'
+import { about, firstFew } from '../steps/finding.ts'
 import { podLinks } from './facts.ts'
 import { routerOf } from './layout.ts'
 
 const otherRelease =
-  'no packet has gone through Cilium yet. Roll back (migrate rollback), and set another cilium.version. Or let pods restart: set cilium.podCidr to a free range'
+  'no packet has gone through Cilium yet. Roll back (migrate rollback), and set another cilium.version. Or choose a move that restarts the pods: set cilium.podCidr to a free range'
 
 /** Before any pod is adopted: a program that is not behind our filter would get the pod's packets at once. */
 export function roomForFlannel({ nodes, kube }: Facts): Finding[] {
   return Object.values(nodes).map(({ name, handover, network }) => {
-    const here = about('handover-room', 'Cilium will take no packet before the switch').on(name)
+    const here = about('handover-room', 'Cilium will handle no packet before the switch').on(name)
     const priority = handover?.filterPriority
     if (priority === undefined)
       return here.blocks(
         'Cilium has no tc filter on cilium_host yet. Its agent may still be compiling, or it ignores bpf.enableTCX: false',
-        `while clang runs on ${name}, wait and then resume. If the filter never comes: ${otherRelease}`,
+        `if clang still runs on ${name}, wait and then run migrate resume. If the filter never appears: ${otherRelease}`,
       )
     if (priority < 2)
       return here.blocks(
-        `its tc filter has priority ${priority}, so the filter of migrate can't run before it`,
+        `Cilium's tc filter has priority ${priority}, so the filter of migrate can't run before it`,
         otherRelease,
       )
     const { podCidr, podCidr6 } = kube.nodes.find((node) => node.name === name) ?? {}
@@ -32,8 +32,11 @@ export function roomForFlannel({ nodes, kube }: Facts): Finding[] {
       (one) => !one.startsWith('fe80:') && !routers.includes(one.replace(/\/(32|128)$/, '')),
     )
     return others.length > 0
-      ? here.blocks(`its router has taken ${others.join(', ')}, which a pod may have`, otherRelease)
-      : here.fine(`its tc filters have priority ${priority}, and its router has the address of cni0`)
+      ? here.blocks(
+          `Cilium has taken ${firstFew(others)} as its router address, and a pod may have the same address`,
+          otherRelease,
+        )
+      : here.fine(`Cilium's tc filters have priority ${priority}, and its router has the address of cni0`)
   })
 }
 
@@ -42,7 +45,7 @@ const results = ({ handover }: NodeFacts, what: string): readonly string[] => ha
 const tableProblems: Readonly<Record<string, string>> = {
   'services-unread': "migrate can't find the API's Service in Cilium's list of Services",
   refused: "Cilium's connection table refuses the entries that migrate writes",
-  differs: 'cilium-dbg reads another entry than migrate wrote',
+  differs: "cilium-dbg reads back a different entry from the one that migrate wrote into Cilium's connection table",
 }
 
 function tableFits(node: NodeFacts): Finding {
@@ -50,8 +53,8 @@ function tableFits(node: NodeFacts): Finding {
   const [result = ''] = results(node, 'table')
   if (result === 'same') return here.fine('three entries were written, and cilium-dbg read them back')
   return here.warns(
-    `${tableProblems[result] ?? "Cilium's connection table could not be tried"}. So no switch hands over open connections, to Cilium or back: open TCP connections through a Service, or of a pod with policies, may be reset`,
-    'go on if your applications connect again. Otherwise: migrate rollback, and set another cilium.version',
+    `${tableProblems[result] ?? "Cilium's connection table could not be tried"}. So a switch to Cilium or back can't preserve connection state: open TCP connections through a Service, or of a pod with policies, may be reset`,
+    'if your applications reconnect by themselves, continue. Otherwise run migrate rollback, and set another cilium.version',
   )
 }
 
@@ -59,7 +62,13 @@ function filterFirst(node: NodeFacts): Finding[] {
   const here = about('handover-filter', "the tc filter of migrate runs before Cilium's program").on(node.name)
   const [result] = results(node, 'filters')
   if (result === 'first') return [here.fine('on the interface of every pod')]
-  if (result === 'behind') return [here.blocks('Cilium gets the packets of a pod already', 'migrate rollback')]
+  if (result === 'behind')
+    return [
+      here.blocks(
+        'Cilium already handles the packets of a pod, although the nodes have not switched',
+        'migrate rollback',
+      ),
+    ]
   const hasPods = node.handover && podLinks(node.handover).some((link) => link.startsWith('lxc'))
   return hasPods ? [here.unknown("tc lists Cilium's program on no pod's interface", otherRelease)] : []
 }
@@ -70,8 +79,8 @@ function nodeKnown(node: NodeFacts): Finding[] {
   if (result === undefined) return []
   return [
     result === 'passed'
-      ? here.fine('in a dry run, to a pod that a policy protects')
-      : here.blocks("in a dry run, a pod's policy dropped a packet with the node's mark", otherRelease),
+      ? here.fine('a dry run let a probe through to a pod that a policy protects')
+      : here.blocks("in a dry run, a pod's policy dropped a packet from the pod's own node", otherRelease),
   ]
 }
 
@@ -80,29 +89,31 @@ function policiesHold(nodes: readonly NodeFacts[], { kube }: Facts): Finding[] {
   const here = about('handover-dry-run', "Cilium's programs drop what policies forbid")
   const dropping = nodes.filter((node) => results(node, 'forbidden').includes('dropped'))
   const open = nodes.find((node) => results(node, 'forbidden').includes('passed'))
-  const probesFollow = 'nothing: the switch tries forbidden pairs, and goes back to flannel if one connects'
+  const probesFollow =
+    'nothing to do: the switch to Cilium tests forbidden connections, and returns to flannel if one succeeds'
   if (open) return [here.on(open.name).warns('in a dry run, a packet passed that NetworkPolicies forbid', probesFollow)]
   if (kube.policies.length === 0) return []
   const tried = dropping.filter((node) => results(node, 'to-itself').includes('passed'))
   if (tried.some((node) => results(node, 'after-itself').includes('passed')))
     return [here.warns(`In a dry run, a forbidden packet passed. ${faultAfterItself.what}`, faultAfterItself.fix)]
-  if (tried.length > 0) return [here.fine('in a dry run, also after a pod had connected to itself through a Service')]
+  if (tried.length > 0)
+    return [here.fine('they did in a dry run, also after a pod had connected to itself through a Service')]
   return [
     here.unsure(
       dropping.length > 0
-        ? 'they do in a dry run. It was not tried after a pod has connected to itself: that needs a pod that a policy protects, and that is the only pod of a Service'
-        : 'not tried: that needs two pods on one node whose connection a policy forbids, and eBPF programs that support a dry run',
+        ? 'they did in a dry run. The case of a pod that has connected to itself was not tested: that needs a pod that a policy protects, and that is the only pod of a Service'
+        : 'not tested: the test needs two pods on one node whose connection a policy forbids, and eBPF programs that support a dry run',
       probesFollow,
     ),
   ]
 }
 
-export function releaseHolds(facts: Facts): Finding[] {
+export function releaseSupportsSwitch(facts: Facts): Finding[] {
   const nodes = Object.values(facts.nodes).filter(({ handover }) => handover?.tried)
   if (nodes.length === 0)
     return [
       about('handover-tried', 'this release of Cilium was tried on the nodes').unsure(
-        'an earlier release of migrate planned this run, without that step',
+        "an earlier release of migrate planned this run, without the step that tests Cilium's release",
       ),
     ]
   return [

@@ -9,7 +9,7 @@ import { mustAnswer, type World } from '../steps/world.ts'
 import { dryPackets } from './dry-run.ts'
 import { routerOf } from './layout.ts'
 import { tell } from './program.ts'
-import { releaseHolds } from './release-proof.ts'
+import { releaseSupportsSwitch } from './release-proof.ts'
 
 async function tryOn(world: World, node: string, task: TaskContext): Promise<void> {
   const facts = await together(world, task).look(['kube'])
@@ -31,7 +31,8 @@ export const releaseTried: Operation<Facts, World, undefined, Record<never, neve
   predict: (facts) => facts,
   fingerprint: () => null,
   render: () => ({
-    summary: "write three entries into Cilium's connection table, read them back and delete them; dry-run its programs",
+    summary:
+      "write three entries into Cilium's connection table, read them back and delete them; dry-run Cilium's eBPF programs",
   }),
   apply: (world, target, _change, task) =>
     waitFor(world, task, `Cilium's agent on ${target}`, () => tryOn(world, target, task).then(() => null)),
@@ -39,12 +40,15 @@ export const releaseTried: Operation<Facts, World, undefined, Record<never, neve
     const isOwn = (finding: Finding) => finding.target === target && isBlocking(finding)
     const facts = await world.look(['handover'], [target])
     if (facts.nodes[target]?.handover?.tried === undefined)
-      throw new FailedError(`${target} has kept no result`, { host: target })
-    const failed = releaseHolds(facts).filter(isOwn)
+      throw new FailedError(`${target} has saved no result of the test of Cilium's release`, { host: target })
+    const failed = releaseSupportsSwitch(facts).filter(isOwn)
     if (failed.length > 0)
-      throw new FailedError(['this release of Cilium does not fit a move in place', ...linesOf(failed)].join('\n'), {
-        host: target,
-      })
+      throw new FailedError(
+        ['this release of Cilium does not support a move without pod restarts', ...linesOf(failed)].join('\n'),
+        {
+          host: target,
+        },
+      )
   },
-  undo: { notNeeded: "the result goes with the keeper's files" },
+  undo: { notNeeded: "the test's result is deleted with the other files of the service cni-migrate-handover" },
 }

@@ -15,8 +15,8 @@ import { layoutOf } from './layout.ts'
 import { movedPodsAlike, podsRepaired } from './moved-pods.ts'
 import { holdMs, nodesQuick } from './pace.ts'
 import { policyMapsAgree } from './policy-proof.ts'
-import { endpointsReady, keepersWork, tunnelsCarry } from './proof.ts'
-import { releaseHolds, roomForFlannel } from './release-proof.ts'
+import { endpointsReady, keepersWork, tunnelsPassLargePackets } from './proof.ts'
+import { releaseSupportsSwitch, roomForFlannel } from './release-proof.ts'
 import { releaseTried } from './release-tried.ts'
 import { standingBy, standingByWithoutFlannel, stoodDown } from './standby.ts'
 import { switched } from './switched.ts'
@@ -29,18 +29,18 @@ const layout =
 
 const differences = [
   'denied connections and pings time out instead of being refused',
-  'no multicast, broadcast or fragmented ping for pods',
-  'pods see other source addresses and take larger packets',
+  'pods lose multicast, broadcast and fragmented pings',
+  'pods see other source addresses and accept larger packets',
 ]
 const differencesOfIpv6 = [
-  "large IPv6 packets no longer meet flannel's smaller tunnel",
+  "large IPv6 packets are no longer limited by flannel's smaller MTU",
   'UDP to a host port at ::1 reaches its pod',
 ]
 
 export const handoverSteps = {
   'handover-fits': ({ inventory }) =>
     preflightGate({
-      title: 'Running pods can be handed over to Cilium',
+      title: 'Running pods can move to Cilium',
       why: 'No pod is restarted, so each must work with the interface that it has.',
       reads: ['kube', 'host', 'k3s', 'network', 'handover', 'interfaces', 'sandboxes'],
       check: (facts) => [
@@ -56,8 +56,8 @@ export const handoverSteps = {
 
   decision: {
     ...onCluster,
-    title: 'Record in the cluster that flannel carries the pods',
-    why: 'Every node follows this one record, also when this machine is gone.',
+    title: 'Record in the cluster that the pods use flannel',
+    why: 'Every node reads from this record which network to use, even if your machine is disconnected.',
     operation: bind(decisionMade, () => undefined),
     // A node that returns learns from it that flannel carries the pods.
     undoWhileDown: 'waits',
@@ -68,17 +68,17 @@ export const handoverSteps = {
   keeper: (context) => ({
     ...onEveryNode,
     title: "Start a service on each node that keeps the pods' routes on flannel",
-    why: "Cilium's agent writes routes for the same addresses. The service also switches back when a switch is not confirmed.",
+    why: "Cilium's agent writes routes for the same addresses. If migrate does not confirm the switch to Cilium, the service also switches its node back to flannel.",
     operation: bind(isMigrated(context.facts) ? standingByWithoutFlannel : standingBy, layout(context)),
     undoWhileDown: 'goes-on',
-    risk: 'none: the routes lead where they did',
+    risk: 'none: packets take the same routes as before',
     // Each node may be sent the program, all through this machine's line.
     timeoutMs: minutes(10),
   }),
 
   'room-for-flannel': {
     kind: 'gate',
-    title: 'Cilium will take no packet before the switch',
+    title: 'Cilium will handle no packet before the switch',
     why: "The tc filter of migrate must run before Cilium's program, or a pod would be on Cilium as soon as it has an endpoint.",
     reads: ['kube', 'network', 'handover'],
     check: roomForFlannel,
@@ -89,7 +89,7 @@ export const handoverSteps = {
   adopt: {
     ...onEveryNode,
     title: 'Give every running pod a Cilium endpoint',
-    why: 'Cilium then knows each pod and its policies. flannel still carries every packet.',
+    why: 'Cilium then knows each pod and its policies. All pods still use flannel.',
     operation: bind(podsAdopted, () => undefined),
     undoWhileDown: 'goes-on',
     risk: "with Linux before 6.2, each pod's interface is down for a millisecond",
@@ -100,7 +100,7 @@ export const handoverSteps = {
   'release-tried': {
     ...onEveryNode,
     title: 'Check that this release of Cilium supports the switch',
-    why: 'The switch uses its connection table, its list of endpoints and its eBPF programs. Each release can change them.',
+    why: "The switch to Cilium relies on Cilium's connection table, list of endpoints and eBPF programs. Each release can change them.",
     operation: bind(releaseTried, () => undefined),
     risk: 'none: no packet is sent',
     timeoutMs: minutes(5),
@@ -109,7 +109,7 @@ export const handoverSteps = {
 
   proved: ({ inventory }) => ({
     kind: 'gate',
-    title: 'Cilium is ready to carry every pod',
+    title: 'Cilium is ready to take over every pod',
     why: 'Endpoints, policy maps and tunnels are checked before a packet depends on them.',
     reads: ['kube', 'network', 'endpoints', 'handover', 'moved'],
     check: (facts) => [
@@ -118,8 +118,8 @@ export const handoverSteps = {
       ...endpointsReady(facts),
       ...movedPodsAlike(facts),
       policyMapsAgree(facts),
-      ...releaseHolds(facts),
-      ...tunnelsCarry(facts, inventory.cilium.tunnelPort),
+      ...releaseSupportsSwitch(facts),
+      ...tunnelsPassLargePackets(facts, inventory.cilium.tunnelPort),
     ],
     timeoutMs: minutes(5),
   }),
@@ -127,13 +127,13 @@ export const handoverSteps = {
   switch: {
     ...onCluster,
     title: 'Switch all nodes to Cilium at the same moment',
-    why: 'flannel and kube-router stand by, and K3s is not touched. A rollback switches back in seconds.',
+    why: 'flannel and kube-router stay ready as a fallback, and K3s is not touched. A rollback switches back in seconds.',
     operation: bind(switched, () => undefined),
     // Its keeper takes a node that returns to flannel. After `commit` it would not, so a rollback ends there.
     undoWhileDown: 'goes-on',
-    risk: 'if Cilium drops traffic that worked on flannel, it is lost until the probes notice and the nodes switch back',
+    risk: "if Cilium drops traffic that worked on flannel, that traffic is lost until migrate's probes notice and the nodes switch back",
     outage: {
-      what: 'packets between nodes. Open TCP connections survive, but for two kinds: one through a Service or NodePort that is less than a second old, and one of a pod to itself through a Service, or to a NodePort with externalTrafficPolicy: Local',
+      what: 'packets between nodes. Open TCP connections survive, except those through a Service or NodePort that are less than a second old, and those of a pod to itself through a Service, or to a NodePort with externalTrafficPolicy: Local',
       expectedMs: 500,
     },
     afterwards: (facts) =>
@@ -150,16 +150,16 @@ export const handoverSteps = {
   commit: {
     ...onEveryNode,
     title: 'End the trial: the nodes stay on Cilium',
-    why: 'The next steps take flannel away. To go on trying, stop here.',
+    why: 'The next steps remove flannel. To test Cilium for longer, stop here.',
     operation: bind(committed, () => undefined),
-    risk: 'flannel can no longer take over within seconds',
+    risk: 'you can no longer switch back to flannel within seconds',
     pointOfNoReturn: 'a rollback takes minutes and restarts K3s on every node, but no pod',
     timeoutMs: minutes(10),
   },
 
   'keeper-gone': (context) => ({
     ...onEveryNode,
-    title: 'Remove the service that kept the routes, and its files',
+    title: "Remove the service cni-migrate-handover, which maintained the pods' routes, and its files",
     why: "Cilium's own routes now do the same job.",
     operation: bind(stoodDown, layout(context)),
     risk: 'none',
@@ -169,8 +169,8 @@ export const handoverSteps = {
 
   'decision-gone': {
     ...onCluster,
-    title: 'Remove the record of which network carries the pods',
-    why: 'No node reads it any more.',
+    title: 'Remove the record of which network the pods use',
+    why: 'No node reads that record any more.',
     operation: bind(decisionGone, () => undefined),
     risk: 'none',
     timeoutMs: minutes(1),
@@ -179,9 +179,9 @@ export const handoverSteps = {
   'pods-mended': {
     ...onEveryNode,
     title: 'Give the moved pods the same MTU and routes as new pods',
-    why: "Up to 0.6.0, migrate left them flannel's smaller MTU, and large UDP packets are lost.",
+    why: "Up to 0.6.0, migrate left these pods with flannel's smaller MTU, so they lose large UDP packets.",
     operation: bind(podsRepaired, () => undefined),
-    risk: 'none: no pod restarts, and its connections stay',
+    risk: 'none: no pod restarts, and connections stay open',
     timeoutMs: minutes(5),
     takesMs: 5_000,
   },

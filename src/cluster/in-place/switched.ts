@@ -25,7 +25,7 @@ const probed = ['kube', 'sandboxes', 'reachability', 'entrances', 'doors', 'ways
 
 /** Two attempts must fail: one can meet a Service whose pod is ending. The second time, the agents tell what they drop. */
 async function pathsKept(world: World, before: Facts, task: TaskContext): Promise<void> {
-  task.say('all nodes are on Cilium; trying the traffic paths before that is confirmed')
+  task.say('all nodes are on Cilium; testing the traffic before the switch is confirmed')
   const attempt = async () => {
     const now = await world.look(probed)
     const failed = lostPaths(before, now)
@@ -46,11 +46,11 @@ async function pathsKept(world: World, before: Facts, task: TaskContext): Promis
     ...(lost.length === 0
       ? []
       : [
-          `${lost.length} paths worked on flannel and fail on Cilium:`,
+          `${lost.length} traffic paths worked on flannel and fail on Cilium:`,
           ...lostPathsText(lost, drops, now),
           orAccept(lost),
         ]),
-    ...opened.map(({ id, detail, fix }) => (id === 'doors-closed' ? `${detail}. To go on, ${fix}` : detail)),
+    ...opened.map(({ id, detail, fix }) => (id === 'doors-closed' ? `${detail}. To continue, ${fix}` : detail)),
     ...(fault ? [fault.detail] : []),
   ]
   throw new FailedError(lines.join('\n'), fault ? { next: fault.fix } : {})
@@ -73,7 +73,7 @@ async function switchOrGoBack(world: World, task: TaskContext): Promise<void> {
       () => 'All nodes are back on flannel',
       messageOf,
     )
-    throw new FailedError(`The switch was not confirmed. ${outcome}.\n${error.message}`, error.context, error)
+    throw new FailedError(`The switch to Cilium was not confirmed. ${outcome}.\n${error.message}`, error.context, error)
   }
 }
 
@@ -89,17 +89,17 @@ export const switched: Operation<Facts, World, undefined, Record<never, never>> 
     ),
   fingerprint: () => 'cilium',
   render: () => ({
-    summary: "on all nodes at one moment: hand the open TCP connections to Cilium, and let it carry the pods' packets",
+    summary: 'on all nodes at one moment: hand the open TCP connections to Cilium, and put the pods on Cilium',
     notes: [
-      "then the pods leave flannel's bridge, and rules of the keeper make kube-router and flannel accept none of their packets",
-      'then try pairs of pods, the paths into the cluster and UDP, and write network: cilium to the ConfigMap',
-      `without that, each node switches back by itself after ${holdMs.least / 1000} s; with a slow node, after up to ${holdMs.most / 1000} s`,
+      "then detach the pods from flannel's bridge, and add rules so that kube-router and flannel no longer accept the pods' packets",
+      "then test connections between pods, the paths into the cluster and UDP, and confirm the switch: write network: cilium to migrate's ConfigMap",
+      `without that confirmation, each node switches back to flannel by itself after ${holdMs.least / 1000} s; with a slow node, after up to ${holdMs.most / 1000} s`,
     ],
   }),
   apply: (world, _target, _change, task) => switchOrGoBack(world, task),
   async verify(world) {
     const left = notSwitched(await world.look(['handover']))
-    if (left.length > 0) throw new FailedError(`not on Cilium: ${left.join(', ')}`)
+    if (left.length > 0) throw new FailedError(`these nodes are not on Cilium: ${left.join(', ')}`)
   },
   undo: {
     how: 'switch all nodes back to flannel at one moment. Until its next boot, a node keeps nf_conntrack_tcp_be_liberal=1',

@@ -11,19 +11,19 @@ import { about, firstFew } from '../steps/finding.ts'
 import { podLinks } from './facts.ts'
 
 export const trialFinding: Finding = about('in-trial', 'the cluster is in the trial').fine(
-  'Cilium carries the pods; flannel and kube-router stand by',
+  'the pods use Cilium; flannel stays ready as a fallback',
 )
 
 export const afterTrial = [
-  'migrate resume                        commits',
+  'migrate resume                        ends the trial, and removes flannel',
   'migrate rollback --to before-switch   switches back to flannel in seconds',
-  'migrate rollback                      does that, and then removes Cilium',
+  'migrate rollback                      switches back, and then removes Cilium',
 ]
 
-export const switchedBack = 'flannel carries the pods, and Cilium is still installed'
+export const switchedBack = 'the pods use flannel, and Cilium is still installed'
 
 export const afterSwitchBack = [
-  'migrate verify                 compares the traffic with before',
+  'migrate verify                 compares the traffic with the record from before the move',
   'migrate resume --until trial   switches to Cilium again',
   'migrate rollback               removes Cilium',
 ]
@@ -32,7 +32,7 @@ export const afterSwitchBack = [
 export function everyPodHasEndpoint({ kube, nodes }: Facts): Finding[] {
   return Object.values(nodes).map(({ name, endpoints, sandboxes, handover }) => {
     const here = about('pod-endpoints', 'every pod has its Cilium endpoint').on(name)
-    if (!endpoints) return here.unknown('the agent did not list its endpoints', readAgentLog)
+    if (!endpoints) return here.unknown("Cilium's agent did not list its endpoints", readAgentLog)
     const known = new Set(endpoints.map(({ pod }) => pod))
     // Pods end while the cluster is read. Their interfaces are read last.
     const links = handover ? podLinks(handover) : []
@@ -43,8 +43,8 @@ export function everyPodHasEndpoint({ kube, nodes }: Facts): Finding[] {
     return without.length === 0
       ? here.fine('yes')
       : here.blocks(
-          `the agent has no endpoint for ${firstFew(without)}`,
-          'delete these pods, so that they start with one. Or go back to flannel: migrate rollback',
+          `Cilium's agent has no endpoint for ${firstFew(without)}`,
+          'delete these pods, so that their replacements get an endpoint. Or roll back to flannel: migrate rollback',
         )
   })
 }
@@ -52,7 +52,7 @@ export function everyPodHasEndpoint({ kube, nodes }: Facts): Finding[] {
 /** @throws InputError for the values of a Cilium that still depends on flannel */
 export function refuseValuesOfTrial(values: string): void {
   if (stageOf(values) !== 'trial') return
-  throw new InputError("Cilium's release has the values of a move that has not ended", {
-    next: 'First finish it with migrate resume, or go back to flannel with migrate rollback',
+  throw new InputError("Cilium's Helm release still has the temporary values of a move that has not ended", {
+    next: 'First finish the move with migrate resume, or return to flannel with migrate rollback',
   })
 }

@@ -32,7 +32,7 @@ const healthy = (
   { inventory: { cilium }, besideFlannel }: { inventory: Inventory; besideFlannel: boolean },
 ): GateBody => ({
   kind: 'gate',
-  title: `Cilium is healthy on ${where}${besideFlannel ? ' and has no pod' : ''}`,
+  title: `Cilium is healthy on ${where}${besideFlannel ? ' and serves no pod yet' : ''}`,
   why: 'Cilium must be healthy here before the next step.',
   reads: ['kube', 'network', 'etcd', 'sandboxes'],
   check: (facts) => [
@@ -48,7 +48,7 @@ export const admissionSteps = {
     admit({
       title: `Allow Cilium on ${canaryText(inventory)}${hasCanary(inventory) ? ' only' : ''}`,
       why: hasCanary(inventory)
-        ? 'If something goes wrong, it goes wrong on one node.'
+        ? 'If Cilium causes a problem, only one node is affected.'
         : 'Until the move ends, Cilium runs only on nodes with this label.',
       targets: () => [inventory.canary],
       risk: 'none: nothing is installed yet',
@@ -66,7 +66,7 @@ export const admissionSteps = {
         title: `Start Cilium on the other nodes, but not on ${lifeboatText(inventory)}`,
         why: `Cilium is healthy on ${inventory.canary}.`,
         targets: (facts) => restOf(inventory, facts),
-        risk: 'an agent that crashes could cut its node off',
+        risk: 'a Cilium agent that crashes could cut its node off the network',
       }),
       () => 'taken-away',
     ),
@@ -83,7 +83,7 @@ export const admissionSteps = {
         title: `Start Cilium on ${lifeboatText(inventory)}`,
         why: 'Cilium is healthy on all other nodes.',
         targets: () => (hasCanary(inventory) ? [inventory.lifeboat] : []),
-        risk: 'an agent that crashes could cut its node off',
+        risk: 'a Cilium agent that crashes could cut its node off the network',
       }),
       () => 'taken-away',
     ),
@@ -93,7 +93,7 @@ export const admissionSteps = {
   'admission-ends': {
     ...onEveryNode,
     title: 'Remove the labels that allowed Cilium on some nodes only',
-    why: 'It runs on every node now, also on nodes that join later.',
+    why: 'Cilium runs on every node now, also on nodes that join later.',
     operation: bind(nodeLabelsAbsent, () => ({ ...admittedLabel, ...onCiliumLabel })),
     risk: 'none',
     timeoutMs: minutes(2),

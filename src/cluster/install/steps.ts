@@ -76,20 +76,20 @@ export const installSteps = {
   images: (context) => ({
     ...onEveryNode,
     title: "Pull Cilium's images on every node",
-    why: 'During the outage nothing can be pulled.',
+    why: 'No image can be pulled while the pod network is down.',
     operation: bind(imagesPresent, () => imagesToPull(context, 'move')),
     // Cilium's operator may run on any node until the release is removed.
     undoWhileDown: 'waits',
-    risk: 'disk space and bandwidth',
+    risk: 'the images use disk space and bandwidth',
     timeoutMs: minutes(15),
     takesMs: 60_000,
-    skippable: 'Cilium then pulls them when it starts, which takes longer',
+    skippable: 'Cilium then pulls its images when it starts, which takes longer',
     when: flannelRuns,
   }),
 
   'cilium-way-back': rollbackOnly({
     title: 'remove what Cilium left on the nodes',
-    why: 'Its interfaces, rules and files stay after it is uninstalled.',
+    why: "Cilium's interfaces, rules and files stay on the nodes after Cilium is uninstalled.",
     operation: ciliumRollback,
     undoWhileDown: 'goes-on',
     targets: all,
@@ -102,8 +102,8 @@ export const installSteps = {
   'cilium-beside': withOptions({ nodeByNode, policies }, ({ inventory, nodeByNode, policies }) =>
     guardedInstall({
       ...onCluster,
-      title: `Install Cilium beside flannel on ${canaryText(inventory)}, without any pod on it`,
-      why: 'If Cilium cannot start, it shows here, while everything still runs.',
+      title: `Install Cilium beside flannel on ${canaryText(inventory)}, while all pods stay on flannel`,
+      why: 'If Cilium cannot start, you find out now, while everything still runs on flannel.',
       operation: ciliumAt(
         inventory,
         inventory.cilium.move.kind === 'in-place' ? 'trial' : nodeByNode ? 'node-by-node' : 'beside',
@@ -112,7 +112,7 @@ export const installSteps = {
       afterwards: (facts) => rangeChange(facts, inventory),
       // The release runs agents only on nodes with the label, so the others can be cleaned while it stays.
       undoWhileDown: 'waits',
-      risk: 'an agent that crashes could cut its node off',
+      risk: 'a Cilium agent that crashes could cut its node off the network',
       timeoutMs: minutes(10),
       takesMs: 20_000,
       when: flannelRuns,
@@ -122,10 +122,10 @@ export const installSteps = {
   'cni-seed': ({ inventory }) => ({
     ...onEveryNode,
     title: "Write Cilium's CNI configuration where containerd will look for it",
-    why: 'Without it nodes come back NotReady, and no pod can start.',
+    why: 'Without that configuration, nodes come back NotReady, and no pod can start.',
     operation: bind(cniSeeded, (facts: Facts) => ({ portmap: usesPortmap(facts, inventory) })),
     undoWhileDown: 'goes-on',
-    risk: 'none: K3s with flannel looks elsewhere',
+    risk: 'none: K3s with flannel reads another directory',
     timeoutMs: minutes(2),
     when: flannelRuns,
   }),
@@ -133,10 +133,10 @@ export const installSteps = {
   'cni-portmap': ({ inventory }) => ({
     ...onEveryNode,
     title: 'Copy the portmap plugin to where containerd will look for it',
-    why: 'Pods with host ports cannot start without it, and Cilium does not bring it.',
+    why: 'Pods with host ports cannot start without portmap, and Cilium does not install that plugin.',
     operation: bind(cniPortmap, (facts: Facts) => ({ needed: usesPortmap(facts, inventory) })),
     undoWhileDown: 'goes-on',
-    risk: 'none: K3s with flannel looks elsewhere',
+    risk: 'none: K3s with flannel reads another directory',
     timeoutMs: minutes(2),
     when: flannelRuns,
   }),
@@ -149,7 +149,7 @@ export const installSteps = {
       why: 'Nodes stay NotReady until they have a CNI.',
       operation: ciliumAt(inventory, 'carrying'),
       afterwards: (facts) => rangeChange(facts, inventory),
-      risk: 'no pod can start before Cilium runs; an agent that crashes could cut its node off',
+      risk: 'no pod can start before Cilium runs; a Cilium agent that crashes could cut its node off the network',
       timeoutMs: minutes(10),
       takesMs: 40_000,
       outage: {
@@ -164,9 +164,9 @@ export const installSteps = {
     guardedAgents({
       ...onCluster,
       title: 'Let Cilium write its CNI configuration where containerd looks without flannel',
-      why: 'Without it nodes come back NotReady, and no pod can start.',
+      why: 'Without that configuration, nodes come back NotReady, and no pod can start.',
       operation: ciliumAt(inventory, 'carrying', policies),
-      risk: 'its agents restart one after the other; their pods still talk to each other',
+      risk: "Cilium's agents restart one after the other; pods stay connected meanwhile",
       ...agentsInTurn(inventory),
       when: flannelRuns,
     }),
@@ -174,16 +174,16 @@ export const installSteps = {
 
   'node-config': ({ inventory }) => ({
     ...nodeConfig(inventory, { there: true }),
-    title: 'Configure what Cilium does on a node that has moved to it',
-    why: 'Nodes move by a label, one wave after the other.',
+    title: 'Configure what Cilium does on a node that has moved to Cilium',
+    why: 'A label moves a node to Cilium. The run labels one group of nodes (a wave) after the other.',
     undoWhileDown: 'goes-on',
     risk: 'none: no node has the label yet',
   }),
 
   'node-config-gone': ({ inventory }) => ({
     ...nodeConfig(inventory, { there: false }),
-    title: 'Remove the configuration for single nodes',
-    why: 'All nodes are alike now.',
+    title: "Remove the configuration that applied Cilium's settings to single nodes",
+    why: 'All nodes are on Cilium now.',
     risk: 'none',
   }),
 
@@ -192,7 +192,7 @@ export const installSteps = {
     guardedAgents({
       ...onCluster,
       title: 'Log what NetworkPolicies would drop, and drop nothing yet',
-      why: 'Look at the log before the next step, which cuts these connections off. With hubble: true in the inventory, in each agent: kubectl -n kube-system exec POD -c cilium-agent -- hubble observe --verdict AUDIT',
+      why: 'Look at the log before the next step, which cuts these connections off. With hubble: true in the inventory, run for each Cilium pod: kubectl -n kube-system exec POD -c cilium-agent -- hubble observe --verdict AUDIT',
       operation: ciliumAt(context.inventory, 'auditing'),
       risk: 'none for connections: nothing is dropped yet',
       ...agentsInTurn(context.inventory),
@@ -204,7 +204,7 @@ export const installSteps = {
     guardedAgents({
       ...onCluster,
       title: 'Enforce NetworkPolicies with Cilium',
-      why: 'From here on a denied connection times out. With kube-router it was refused.',
+      why: 'From here on a denied connection times out. With kube-router it was refused at once.',
       operation: ciliumAtEnd(given),
       risk: 'policies that name addresses of pods or nodes mean something else under Cilium',
       exposure: 'nothing more than policies allow: Cilium enforces them on every pod',
@@ -216,10 +216,10 @@ export const installSteps = {
   'cilium-alone': (context) => {
     const step = {
       ...onCluster,
-      title: 'Give Cilium its final values, without what it needed beside flannel',
+      title: 'Give Cilium its final values, without the settings that it needed beside flannel',
       why: 'The cluster then works like one that was installed with Cilium, also for nodes that join later.',
       operation: ciliumAtEnd(context),
-      risk: 'its agents restart in waves. Their pods stay connected, and policies stay enforced',
+      risk: "Cilium's agents restart, a few nodes at a time. Pods stay connected, and policies stay enforced",
     }
     const isInTurn = isPlannedWithoutWaves(context) || context.inventory.nodes.length === 1
     return holdingNewPods(
@@ -232,7 +232,7 @@ export const installSteps = {
   'former-cni': {
     ...onEveryNode,
     title: "Remove Cilium's files from K3s' former CNI directories",
-    why: 'If K3s runs flannel again one day, it would find them before its own.',
+    why: "If K3s runs flannel again one day, it would find Cilium's files before its own.",
     operation: bind(formerCniAbsent, () => undefined),
     risk: 'none',
     timeoutMs: minutes(2),
@@ -246,7 +246,7 @@ export const installSteps = {
   }) => ({
     kind: 'gate',
     title: 'Every pod is on Cilium, every tunnel is up, the cluster is healthy',
-    why: 'Checked for each pod: its sandbox, its address and its Cilium endpoint.',
+    why: "The run checks each pod's sandbox, address and Cilium endpoint.",
     reads: ['kube', 'sandboxes', 'network', 'etcd', 'handover'],
     check: (facts) => [...podsOnCilium(facts, move, tunnelPort), ...clusterHealthy(facts)],
     timeoutMs: minutes(5),

@@ -5,7 +5,7 @@ import { deletionOf, successorOf } from '../../inventory/dead-nodes.ts'
 import { apiAddress, type Inventory, isLoopback } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
-import { about, onEachNode, orFine, readAgain } from '../steps/finding.ts'
+import { about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding.ts'
 import { awaitsRestart, onServers } from './flag-checks.ts'
 import { defaultConfig } from './flag-edits.ts'
 import { knownK3sFaults } from './known-faults.ts'
@@ -44,13 +44,20 @@ export function inventoryComplete(
           )
         : found(
             `${name} (${internalIp}) is a node of the cluster, but not in ${inventory.file}`,
-            ready ? 'add it under "nodes"' : `start it, and add it under "nodes". If it is gone for good: ${deletion}`,
+            ready
+              ? 'add the node under "nodes" in the inventory'
+              : `start the node, and add it under "nodes" in the inventory. If the node is gone for good: ${deletion}`,
           )
     })
   const wrongRoles = inventory.nodes.flatMap(({ name, role: listed }) => {
     const role = facts.nodes[name]?.unit.role
     if (role === undefined || role === listed) return []
-    return check.on(name).blocks(`${name} runs as ${role}, but the inventory says ${listed}`, `set its role to ${role}`)
+    return check
+      .on(name)
+      .blocks(
+        `${name} runs as ${role}, but the inventory says ${listed}`,
+        `set the node's role to ${role} in the inventory`,
+      )
   })
   return orFine([...unlisted, ...wrongRoles], check, `${inventory.nodes.length} nodes`)
 }
@@ -64,7 +71,7 @@ export function k3sRunning(facts: Facts): Finding[] {
       .on(name)
       .blocks(
         `${unit.name} on ${name} is ${unit.activeState}`,
-        `start it on ${name}: systemctl start --no-block ${unit.name}`,
+        `start K3s on ${name}: systemctl start --no-block ${unit.name}`,
       ),
   )
   return orFine(findings, check, 'yes')
@@ -98,10 +105,10 @@ export function k3sVersion(facts: Facts): Finding[] {
   return [
     versions.length > 1
       ? here.warns(
-          `the nodes run different releases of K3s: ${versions.join(', ')}`,
-          'upgrade first: after two changes at once the cause of a problem is hard to find',
+          `the nodes run different releases of K3s: ${firstFew(versions)}`,
+          'first upgrade all nodes to one release: after two changes at once the cause of a problem is hard to find',
         )
-      : here.fine(versions.join(', ')),
+      : here.fine(firstFew(versions)),
     ...knownK3sFaults(facts),
   ]
 }
@@ -127,12 +134,12 @@ export function containerdOwn(facts: Facts): Finding[] {
     const here = about('containerd-config', "containerd's configuration comes from K3s alone").on(name)
     if (k3s.containerdTemplate && k3s.templateKeepsCni)
       return here.warns(
-        `${name} has a template that adds to K3s' own configuration, and names no CNI directory. The move was never tried with one`,
-        'after the run, test the pods that need it, such as those with a GPU',
+        `${name} has a containerd template that adds to K3s' own configuration, and names no CNI directory. The move was never tested with such a template`,
+        'after the run, test the pods that need that template, such as those with a GPU',
       )
     return k3s.containerdTemplate
       ? here.blocks(
-          `${name} has a template, config.toml.tmpl or config-v3.toml.tmpl, in ${k3s.flags['data-dir']?.value ?? defaultDataDir}/agent/etc/containerd. Its CNI directories may not change when flannel is switched off (k3s#7999, k3s#9557)`,
+          `${name} has a containerd template, config.toml.tmpl or config-v3.toml.tmpl, in ${k3s.flags['data-dir']?.value ?? defaultDataDir}/agent/etc/containerd. Its CNI directories may not change when flannel is switched off (k3s#7999, k3s#9557)`,
           'remove the template, or only its CNI section if it extends the base template; restart K3s; plan again',
         )
       : here.fine('no template')
@@ -142,7 +149,7 @@ export function containerdOwn(facts: Facts): Finding[] {
 const whyNot: Readonly<Record<string, string>> = {
   ipvs: 'Beside Cilium, NodePorts then do not reach pods on other nodes (cilium#18610)',
   nftables:
-    'That was tried only in the move in place, without a values file. If Cilium replaced kube-proxy, its tables would stay',
+    "That mode was tested only in the move without pod restarts, and without a values file. If Cilium replaced kube-proxy, kube-proxy's nftables tables would stay",
 }
 
 /**
@@ -179,7 +186,7 @@ export function kubeProxyMode(facts: Facts, takesNftables = false): Finding[] {
     const mode = [...(flag?.value ?? '').matchAll(/(?:^|,)(?:--)?proxy-mode=([a-z]+)/g)].at(-1)?.[1] ?? 'iptables'
     if (mode === 'nftables' && takesNftables)
       return here.warns(
-        `kube-proxy uses nftables (${flag?.from}). One move was tried with that, and no boot, which can change the order of its NAT and Cilium's`,
+        `kube-proxy uses nftables (${flag?.from}). That mode was tested in one move only, and without a reboot. A reboot can change the order of kube-proxy's and Cilium's NAT rules`,
         'reboot one node in the trial, and then run migrate verify',
       )
     if (mode !== 'iptables')
@@ -190,7 +197,7 @@ export function kubeProxyMode(facts: Facts, takesNftables = false): Finding[] {
     return network.links.some((link) => link.name === 'kube-ipvs0')
       ? here.blocks(
           `${name} has the interface kube-ipvs0, so kube-proxy uses IPVS, or did before`,
-          `reboot ${name}: its flags say iptables, and the interface and the old rules do not come back`,
+          `reboot ${name}. Its flags say iptables, so the reboot removes the interface and the old rules for good`,
         )
       : here.fine('yes')
   })
@@ -218,7 +225,7 @@ export function egressSelector(facts: Facts): Finding[] {
     ? [
         here.blocks(
           `egress-selector-mode is ${mode.value} (${mode.from}): the API server would not reach webhooks and aggregated APIs`,
-          `set it to agent, the default, ${onServers(facts)} and restart K3s`,
+          `set egress-selector-mode to agent, the default, ${onServers(facts)} and restart K3s`,
         ),
       ]
     : [here.fine(`egress-selector-mode is ${mode.value}`)]
@@ -236,12 +243,14 @@ export function localApi(facts: Facts, inventory: Inventory): Finding[] {
     return Object.values(facts.nodes).map(({ name, unit, k3s }) => {
       if (k3s.localApi) return check.on(name).fine('yes')
       if (isStopped(unit))
-        return check.on(name).unsure(`not tested: K3s is stopped on ${name}`, 'start it, then plan again')
+        return check.on(name).unsure(`not tested: K3s is stopped on ${name}`, 'start K3s, then plan again')
       const moved = (['https-listen-port', 'lb-server-port'] as const)
         .filter((key) => k3s.flags[key] !== undefined && k3s.flags[key].from !== 'default')
         .map((key) => `${key} is ${k3s.flags[key]?.value}`)
       const why = moved.length > 0 ? ` (${moved.join(', ')})` : ''
-      return check.on(name).blocks(`on ${name} the API does not answer there${why}, and Cilium needs it`, fix)
+      return check
+        .on(name)
+        .blocks(`on ${name} the API does not answer at that address${why}, and Cilium needs the API`, fix)
     })
   if (host === 'auto')
     return [check.blocks('"k8sServiceHost: auto" needs a ConfigMap of kubeadm, which K3s does not have', fix)]
@@ -249,17 +258,26 @@ export function localApi(facts: Facts, inventory: Inventory): Finding[] {
     const agents = Object.values(facts.nodes).filter((node) => node.unit.role === 'agent')
     const servers = Object.values(facts.nodes).filter((node) => node.unit.role === 'server')
     if (servers.some(({ k3s }) => Number(k3s.flags['https-listen-port']?.value ?? 6443) !== port))
-      return [check.unknown("on loopback, only port 6444 and the servers' own port are known", fix)]
+      return [
+        check.unknown("on a loopback address, migrate can check only port 6444 and the servers' own API port", fix),
+      ]
     if (agents.length > 0)
-      return [check.blocks(`on agents nothing answers there (${agents.map((node) => node.name).join(', ')})`, fix)]
+      return [
+        check.blocks(
+          `on K3s agents, nothing answers at that address (${firstFew(agents.map((node) => node.name))})`,
+          fix,
+        ),
+      ]
     // With bind-address, K3s listens on loopback too.
-    return [check.notes(`${host}:${port} answers only on servers. On an agent that joins, Cilium would not start`, fix)]
+    return [
+      check.notes(`${host}:${port} answers only on servers. On a K3s agent that joins, Cilium would not start`, fix),
+    ]
   }
   if (!ipaddr.isValid(host))
     return [
       check.blocks(
         `${host} is a name. It may not resolve while Cilium starts, and without the API Cilium does not start`,
-        'use an address instead',
+        'use an IP address instead',
       ),
     ]
   const tries = (facts.paths ?? []).filter((path) => path.address === host && path.port === port)
@@ -291,7 +309,7 @@ export function nodeIpSet(facts: Facts): Finding[] {
     return onUplink.length === 1 && onUplink[0]?.startsWith(`${known}/`)
       ? here.fine(`${known} is the only address of ${device}`)
       : here.warns(
-          `node-ip is not set on ${name}, and its uplink has several addresses: ${onUplink.join(', ')}. The cluster uses ${known}`,
+          `node-ip is not set on ${name}, and its uplink has several addresses: ${firstFew(onUplink)}. The cluster uses ${known}`,
           // A dual-stack K3s does not start with only one.
           `set "node-ip: ${known}${internalIp6 ? `,${internalIp6}` : ''}" in ${k3s.config ?? defaultConfig}`,
         )
@@ -330,8 +348,8 @@ export function virtualAddresses(facts: Facts): Finding[] {
   const hosts = Map.groupBy(joined, ({ host }) => host)
   const fronts = [...hosts].map(([host, nodes]) =>
     check.warns(
-      `${nodes.map(({ name }) => name).join(', ')} reach the API through ${host}, which may be a load balancer or a virtual address`,
-      'if so, it sees the API as down during the announced outage: check that it forwards again afterwards',
+      `${firstFew(nodes.map(({ name }) => name))} reach the API through ${host}, which may be a load balancer or a virtual address`,
+      'if it is one, it sees the API as down during the announced outage. Afterwards, check that it forwards requests again',
     ),
   )
   const further = virtualApiAddresses(facts)
@@ -340,8 +358,8 @@ export function virtualAddresses(facts: Facts): Finding[] {
       check
         .on(holder)
         .warns(
-          `${holder} has the further address ${address}, which may be a virtual address for the API`,
-          'if so, it may move or be down while K3s restarts: check that one server has it afterwards',
+          `${holder} has the additional address ${address}, which may be a virtual address for the API`,
+          'if it is one, the address may move or be down while K3s restarts. Afterwards, check that one server has the address',
         ),
     )
   const balancers = onEachNode(facts, 'upkeep', check, ({ units }, here, { name }) => {
@@ -350,7 +368,7 @@ export function virtualAddresses(facts: Facts): Finding[] {
       ? null
       : here.warns(
           `${active.join(' and ')} runs on ${name}`,
-          'check that it does not move addresses or traffic when its health checks fail during the announced outage',
+          'check that this program does not move addresses or traffic when its health checks fail during the announced outage',
         )
   })
   const pods = facts.kube.pods.filter((pod) => announcers.test(pod.name))
@@ -359,7 +377,7 @@ export function virtualAddresses(facts: Facts): Finding[] {
       ? []
       : [
           check.warns(
-            `${[...new Set(pods.map((pod) => pod.owner ?? pod.name))].join(', ')} announces addresses from inside the cluster`,
+            `${firstFew([...new Set(pods.map((pod) => pod.owner ?? pod.name))])} announces addresses from inside the cluster`,
             'after the move, test every LoadBalancer address from outside',
           ),
         ]

@@ -57,7 +57,7 @@ export const containerdFamily: Family<ContainerdFacts> = {
   },
 }
 
-const check = about('containerd-folders', "containerd's CNI folders follow K3s' flags")
+const check = about('containerd-folders', "containerd's CNI folders are those that K3s' flags set")
 
 function importFindings({ name, containerd }: NodeFacts, harms: (folder: string) => boolean): Finding[] {
   const harming = (containerd?.named ?? []).filter(({ folder }) => harms(folder))
@@ -65,7 +65,7 @@ function importFindings({ name, containerd }: NodeFacts, harms: (folder: string)
     check
       .on(name)
       .blocks(
-        `containerd on ${name} imports ${file}, which names ${firstFew(some.map(({ folder }) => folder))}. It would go on looking there, and new pods would get no network (k3s#9557)`,
+        `containerd on ${name} imports ${file}, which names ${firstFew(some.map(({ folder }) => folder))}. containerd would keep looking there, and new pods would get no network (k3s#9557)`,
         'remove the CNI section from that file, and from what writes it, such as the NVIDIA container toolkit; restart K3s; plan again',
       ),
   )
@@ -78,26 +78,26 @@ function answerFindings({ name, containerd }: NodeFacts): Finding[] {
     return [here.unsure(`the saved facts lack the files that containerd imports on ${name}`, readAgain)]
   if (containerd === null) return [here.unsure(`containerd's config.toml on ${name} could not be read`, look)]
   const { given, used } = containerd
-  if (used === null) return [here.unsure(`containerd on ${name} did not tell its CNI folders`, look)]
+  if (used === null) return [here.unsure(`containerd on ${name} did not report its CNI folders`, look)]
   const expected = given.length > 0 ? given : [defaultConfDir, defaultBinDir]
   if (expected.every((folder) => used.includes(folder))) return []
   return [
     here.blocks(
-      `containerd on ${name} uses ${firstFew(used)}, but by K3s' configuration it should use ${firstFew(expected)}`,
+      `containerd on ${name} uses ${firstFew(used)}, but according to K3s' configuration it should use ${firstFew(expected)}`,
       `restart K3s on ${name}, so that containerd reads its files again; plan again`,
     ),
   ]
 }
 
 /** Before a move to Cilium. */
-export function containerdFollows(facts: Facts): Finding[] {
+export function containerdUsesK3sFolders(facts: Facts): Finding[] {
   const found = Object.values(facts.nodes).flatMap((node) => {
     const ofFiles = importFindings(node, () => true)
     return ofFiles.length > 0 ? ofFiles : answerFindings(node)
   })
-  return orFine(found, check, 'it uses those of K3s, and no file that it imports names any')
+  return orFine(found, check, "containerd uses K3s' folders, and no file that it imports names other ones")
 }
 
-/** Before the way back, which a file with flannel's own folders does not hinder. Says nothing else. */
+/** Before a return to flannel, which a file with flannel's own folders does not hinder. Says nothing else. */
 export const containerdCanReturn = (facts: Facts): Finding[] =>
   Object.values(facts.nodes).flatMap((node) => importFindings(node, (folder) => !folder.includes('/rancher/k3s/')))

@@ -53,7 +53,7 @@ export function effectiveFlags(sources: FlagSources): Flags {
   const add = (name: string, one: Given) => {
     if (!takesValue(name) && !isTruth(one.value))
       throw new FailedError(`${one.from}: ${name} must be true or false, but is ${visible(one.value) || 'empty'}`, {
-        next: 'correct it: K3s cannot start with it either',
+        next: 'correct that value: K3s cannot start with it either',
       })
     given.set(name, [...(given.get(name) ?? []), one])
   }
@@ -200,13 +200,13 @@ const entriesOf = memoized((text, path): [string, string[] | null][] => {
   const { contents, errors } = document
   if (errors[0] !== undefined)
     throw new FailedError(`${path} is not YAML: ${errors[0].message.split('\n')[0]}`, {
-      next: 'correct it: K3s cannot start with it either',
+      next: 'correct that file: K3s cannot start with it either',
     })
   // The time for resolving them grows with the square of their number.
   visit(document, {
     Alias: (_key, { source }) => {
       throw new FailedError(`${path}: *${source} is an alias, which migrate does not read`, {
-        next: 'write out the value that it stands for',
+        next: 'write out the value that the alias stands for',
       })
     },
   })

@@ -126,7 +126,7 @@ export function flagsInForce(facts: Facts): Finding[] {
     return here.blocks(
       differences.join('; '),
       changed.some((key) => harmfulAtRestart(key, flags[key]?.value, started['flannel-backend']?.value))
-        ? `undo the edit: write ${former} again. Do not restart K3s on ${name} before`
+        ? `undo the edit: write ${former} again. Do not restart K3s on ${name} until then`
         : `restart K3s on ${name}, or undo the edit`,
     )
   })
@@ -165,13 +165,14 @@ export function flagsSupported(facts: Facts, accepted: readonly string[]): Findi
             .on(name)
             .unknown(
               `${which} is a flag that migrate does not know, so its effect on the network is unknown`,
-              `read about it. If it is harmless, add it to the inventory under k3s.harmlessFlags`,
+              `look the flag up in K3s' documentation. If it does not affect the network, add it to the inventory under k3s.harmlessFlags`,
             )
         : check
             .on(name)
             .blocks(
               `${which} is not supported: ${known.why}`,
-              known.instead ?? (known.stays ? 'stay with flannel' : 'remove it and restart K3s, or stay with flannel'),
+              known.instead ??
+                (known.stays ? 'stay with flannel' : 'remove the flag and restart K3s, or stay with flannel'),
             )
     })
   })
@@ -194,7 +195,7 @@ export function flagsEditable(facts: Facts, wantedOn: (server: string) => Readon
       if (inVariable.length > 0)
         return here.blocks(
           `${inVariable.join(' and ')} on ${name} is set by ${k3s.flags[inVariable[0] ?? '']?.from}`,
-          `take it out of the variable, and write ${asLines(inVariable)} into ${config}`,
+          `remove the setting from the variable, and write ${asLines(inVariable)} into ${config}`,
         )
       const files = k3sFlags.diff(facts, name, { flags: wanted })?.files ?? []
       return files.flatMap(({ path, kind, edits, notPlain }) => {
@@ -203,7 +204,7 @@ export function flagsEditable(facts: Facts, wantedOn: (server: string) => Readon
         if (!isUnit && /^https?:/.test(config))
           return here.blocks(
             `K3s on ${name} reads its configuration from ${config}`,
-            'save it as a file on the node, name that file in --config or K3S_CONFIG_FILE, and restart K3s',
+            'save the configuration as a file on the node, name that file in --config or K3S_CONFIG_FILE, and restart K3s',
           )
         if (!isUnit && semver.satisfies(semver.coerce(k3s.version) ?? '', '<1.21'))
           return here.blocks(
@@ -214,7 +215,7 @@ export function flagsEditable(facts: Facts, wantedOn: (server: string) => Readon
         if ((k3s.readOnly ?? []).some((one) => path === one || path.startsWith(`${one}/`)))
           return here.blocks(
             `${path} on ${name} cannot be written: its file system is read-only`,
-            isUnit ? moveOut : `make ${config}.d writable, or start K3s with --config and a file in a folder that is`,
+            isUnit ? moveOut : `make ${config}.d writable, or start K3s with --config and a file in a writable folder`,
           )
         if (notPlain)
           return here.blocks(

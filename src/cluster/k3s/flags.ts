@@ -122,12 +122,12 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
     for (const { path, edits } of change.files.filter(({ kind }) => kind === 'unit'))
       await task.note(
         `${toDo}${target} ${asArguments(edits)}`,
-        `${target}: your playbook or K3s' install command would write ${path} again. Give it these arguments, in place of their former values: ${asArguments(edits)}`,
+        `${target}: your playbook or K3s' install command would overwrite ${path}. Give that playbook or command these arguments, in place of their former values: ${asArguments(edits)}`,
       )
   },
   undoUses: z.object({ files: z.array(z.object({ path: pathSchema })) }),
   undo: {
-    how: 'restore the previous files from the backup; remove the ones that were added. What others changed in them since stays',
+    how: 'restore the previous files from the backup; remove the files that the run added. Changes that others have made in them since are kept',
     async run(world, target, change, task) {
       const node = world.nodes.get(target)
       for (const file of change.files) {
@@ -181,7 +181,7 @@ async function keepingLaterChanges(
   const kept = merged !== false && merged.trim() !== ''
   await task.note(
     `changed since ${target} ${file.path}`,
-    `${target}: ${file.path} was changed after the run. ${kept ? 'Only what the run wrote was reverted' : 'The previous file is restored'}. The changed one is in the run's folder, under backups/${target}`,
+    `${target}: ${file.path} was changed after the run. ${kept ? 'Only what the run wrote was reverted' : 'The previous file is restored'}. The changed file is in the run's folder, under backups/${target}`,
   )
   return kept ? bytesOf(merged) : null
 }

@@ -18,7 +18,7 @@ const faults: readonly Fault[] = [
   {
     check: about('k3s-without-flannel', 'K3s starts without flannel'),
     releases: { '1.26.13': '1.26.14', '1.27.10': '1.27.11', '1.28.6': '1.28.7', '1.29.1': '1.29.2' },
-    what: 'may not start when only flannel is switched off. This move also switches the policy controller off, which avoids it',
+    what: 'may not start when only flannel is switched off. This move also switches the policy controller off, which avoids the fault',
     source: 'k3s#9570',
     touches: () => true,
   },
@@ -30,7 +30,7 @@ const faults: readonly Fault[] = [
       '1.29.4 - 1.29.6': '1.29.7',
       '1.30.0 - 1.30.2': '1.30.3',
     },
-    what: 'may save a snapshot on the server that "server:" names. The run then stops before its first change',
+    what: 'may save a snapshot on the server that the flag "server:" names, and not on the one that is asked. The run then stops before its first change',
     source: 'k3s#10513',
     touches: (facts) =>
       hasEtcd(facts) && Object.values(facts.nodes).some(({ etcd, k3s }) => etcd && k3s.flags.server !== undefined),

@@ -43,7 +43,7 @@ export const judged: Readonly<Record<string, Flag>> = {
 
 const ownContainerd = "containers do not run in K3s' own containerd, whose CNI directories the move changes"
 const withTailscale = 'flannel runs inside a VPN, and its routes belong to Tailscale'
-const separateRoles = 'servers with separate roles were never tried'
+const separateRoles = 'servers with separate roles were never tested'
 
 interface Unsupported {
   why: string
@@ -66,7 +66,7 @@ export const unsupported: Readonly<Record<string, Unsupported>> = {
     why: "nodes reach each other by their external addresses, and Cilium's tunnel and WireGuard go to their InternalIP",
     isBoolean: true,
     instead:
-      'if the InternalIPs are in one network that you trust, such as a VPN, remove it and restart K3s on every node. Otherwise stay with flannel',
+      'if the InternalIPs are in one network that you trust, such as a VPN, remove the flag and restart K3s on every node. Otherwise stay with flannel',
   },
   rootless: { why: 'K3s does not run as root', isBoolean: true, stays: true },
   'disable-agent': { why: separateRoles, isBoolean: true, stays: true },

@@ -39,10 +39,10 @@ export function virtualAddressMoves(facts: Facts, restarts: readonly string[]): 
   const isAlone = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server').length === 1
   return virtualApiAddresses(facts).map(({ address, holder }) =>
     restarts.length === 0
-      ? check.fine(`${address} stays on ${holder}: K3s does not restart. Every stage tries it`)
+      ? check.fine(`${address} stays on ${holder}: K3s does not restart. The run tests that address after every stage`)
       : check.warns(
-          `${address} is on ${holder}. It ${isAlone ? 'does not answer' : 'may move to another server'} while K3s restarts there, in ${restarts.join(' and ')}. Every stage tries it`,
-          'expect open connections to it, such as those of kubectl, to end then',
+          `${address} is on ${holder}. It ${isAlone ? 'does not answer' : 'may move to another server'} while K3s restarts there, in ${restarts.join(' and ')}. The run tests that address after every stage`,
+          'expect open connections to that address, such as those of kubectl, to break when K3s restarts',
         ),
   )
 }

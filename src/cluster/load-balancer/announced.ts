@@ -87,7 +87,9 @@ async function toCilium(world: World, change: AnnouncedChange, task: TaskContext
     change.advertisements.length === 0 ? null : listedOrNull('MetalLB still announces', await readAnnounced(kube)),
   )
   if (stillAnnounced !== null)
-    throw new HopelessError(stillAnnounced, { next: 'see which speaker says so: kubectl get servicel2statuses -A' })
+    throw new HopelessError(stillAnnounced, {
+      next: 'see which speaker still announces: kubectl get servicel2statuses -A',
+    })
   await createAll(kube, change.policies)
   const missing = await leftAfterWaiting(world, change, task, 'Cilium to announce', () => withoutLease(kube, change))
   if (missing !== null)
@@ -113,7 +115,7 @@ async function toMetalLb(world: World, change: AnnouncedChange, task: TaskContex
   await waitForWebhook(world, change.advertisements, task)
   await deleteAll(kube, change.policies)
   const held = await leftAfterWaiting(world, change, task, 'Cilium to stop announcing', async () =>
-    listedOrNull('an agent of Cilium still holds', await heldLeases(kube)),
+    listedOrNull('a Cilium agent still holds the lease of', await heldLeases(kube)),
   )
   await waitFor(world, task, 'MetalLB to take its advertisements back', async () => {
     await Promise.all(change.advertisements.map((one) => switchOn(kube, one)))
@@ -121,7 +123,10 @@ async function toMetalLb(world: World, change: AnnouncedChange, task: TaskContex
   })
   // An agent that is down never gives its lease back. Its node still serves the address, so that is better than nobody.
   if (held !== null)
-    await task.note('leases held', `${held}. Its node may answer for that address until the agent runs again`)
+    await task.note(
+      'leases held',
+      `${held}. That agent's node may answer ARP for the address until the agent runs again`,
+    )
   for (const { metadata } of await leasesOf(kube))
     await kube.delete(kinds.lease, metadata.name, ciliumOperator.namespace)
 }
@@ -181,7 +186,10 @@ export const addressesAnnounced: Operation<Facts, World, Layout | null, Announce
         (await readAnnounced(world.kube)).length > 0 ? null : 'MetalLB announces no Service',
       )
       if (problem !== null)
-        await task.note('nothing announced', `${problem}. That is right only if none has a ready pod`)
+        await task.note(
+          'nothing announced',
+          `${problem}. That is expected only if no LoadBalancer Service has a ready pod`,
+        )
     },
   },
 }

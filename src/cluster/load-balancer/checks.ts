@@ -55,21 +55,21 @@ function announcersFit(facts: Facts, layout: Layout, devices: readonly string[])
         : [
             reached.warns(
               `${what} is in no network of the nodes`,
-              'make sure that your router asks for it with ARP on their network',
+              "make sure that your router asks for that address with ARP on the nodes' network",
             ),
           ]),
       ...ifAny(
         withoutPod.map(({ name }) => name),
         (listed) =>
           reached.blocks(
-            `${what} has externalTrafficPolicy: Local. Cilium may announce it from ${listed}, where it has no ready pod, and clients would be dropped`,
-            'set externalTrafficPolicy: Cluster, or run a pod of it on every node that may announce',
+            `${what} has externalTrafficPolicy: Local. Cilium may announce it from ${listed}, where the Service has no ready pod, and clients would be dropped`,
+            'set externalTrafficPolicy: Cluster, or run a pod of the Service on every node that may announce',
           ),
       ),
       ...(isLocal && withoutPod.length === 0
         ? [
             reached.warns(
-              `${what} has externalTrafficPolicy: Local. Its address stays on a node while the pod there restarts`,
+              `${what} has externalTrafficPolicy: Local. Its address stays on a node, and drops clients, while the pod there restarts`,
               'set externalTrafficPolicy: Cluster if that matters',
             ),
           ]
@@ -84,7 +84,7 @@ function nobodyElse({ pools, policies }: Balancers): Finding[] {
   return ifAny(others, (listed) =>
     movable.blocks(
       `Cilium has pools or announcement policies already, which would act beside the present load balancer: ${listed}`,
-      'delete them, and apply them again after the run',
+      'delete these objects, and apply them again after the run',
     ),
   )
 }
@@ -151,20 +151,20 @@ function leasesRenewed({ placed }: Layout, inventory: Inventory): Finding[] {
   if (placed.length <= mostServices || valueAt(writtenValues(inventory.cilium), 'k8sClientRateLimit.qps')) return []
   return [
     movable.warns(
-      `every agent asks the API for the leases of ${placed.length} Services every 2 s, and may lose one to its rate limit`,
+      `every agent asks the API for the leases of ${placed.length} Services every 2 s, and may lose a lease because of its API rate limit`,
       `write k8sClientRateLimit: {qps: ${placed.length}, burst: ${2 * placed.length}} in your values`,
     ),
   ]
 }
 
 function nothingMoves(facts: Facts, { pools }: Balancers): Finding {
-  if (pools.length > 0 && !serviceLbRuns(facts)) return movable.fine('it has its pools already')
+  if (pools.length > 0 && !serviceLbRuns(facts)) return movable.fine('Cilium has its pools already')
   const stays = serviceLbRuns(facts)
     ? ' ServiceLB stays. Create no pool beside it: both would write the address of every Service'
     : ''
   return movable.warns(
-    `no address moves: there is no MetalLB, and the inventory names no pool.${stays}`,
-    'to let Cilium give the addresses, set cilium.loadBalancerPool in the inventory',
+    `no LoadBalancer address moves to Cilium: there is no MetalLB, and the inventory names no pool.${stays}`,
+    'to let Cilium assign the addresses, set cilium.loadBalancerPool in the inventory',
   )
 }
 
@@ -174,13 +174,13 @@ export function addressesCanMove(facts: Facts, inventory: Inventory): Finding[] 
   if (!wantsAnnouncements(inventory))
     return [
       movable.blocks(
-        'the inventory names a pool, but nobody would announce its addresses',
+        'the inventory names a pool, but nothing would announce its addresses',
         'write l2announcements.enabled: true in your values, or remove cilium.loadBalancerPool',
       ),
     ]
   if (balancers === undefined) return [movable.unknown('the saved facts lack the load balancers', readAgain)]
   if (balancers.error !== null)
-    return [movable.unknown(`they could not be read: ${balancers.error}`, 'correct that, and plan again')]
+    return [movable.unknown(`the load balancers could not be read: ${balancers.error}`, 'correct that, and plan again')]
   const layout = addressesToMove({ facts, inventory }) === null ? null : layoutOf(facts, inventory)
   if (layout === null) return [nothingMoves(facts, balancers)]
   const { metalLb } = balancers
@@ -199,15 +199,15 @@ export function addressesCanMove(facts: Facts, inventory: Inventory): Finding[] 
 
 /** Just before the move, with the values that Cilium has now. The plan has shown the warnings. */
 export function readyForAddresses(facts: Facts, inventory: Inventory): Finding[] {
-  const here = about('addresses-movable', 'Cilium is ready for the addresses')
+  const here = about('addresses-movable', 'Cilium is ready to take over the LoadBalancer addresses')
   const layout = layoutOf(facts, inventory)
   if (facts.balancers === undefined || layout === null)
-    return [here.blocks('MetalLB is gone since the plan', 'migrate rollback, then plan again')]
+    return [here.blocks('MetalLB has been removed since the plan was made', 'migrate rollback, then plan again')]
   return [
     ...nothingInTheWay(facts, facts.balancers, layout, presentSettings(facts)).filter(({ level }) => level !== 'warns'),
     facts.kube.cilium.config?.['enable-l2-announcements'] === 'true'
-      ? here.fine('its L2 announcements are on')
-      : here.blocks('its L2 announcements are off', 'set l2announcements.enabled: true in its values'),
+      ? here.fine("Cilium's L2 announcements are on")
+      : here.blocks("Cilium's L2 announcements are off", "set l2announcements.enabled: true in Cilium's values"),
   ]
 }
 
@@ -218,7 +218,12 @@ export function servicesReady(facts: Facts, inventory: Inventory): Finding[] {
   return [
     ...(layout?.from === 'MetalLB' ? metalLbAddressesKept(layout).filter(({ level }) => level !== 'warns') : []),
     ...(unmarked.length === 0
-      ? [kept.fine('each has the labels and annotations that Cilium needs')]
-      : [kept.blocks(`these are new, or have lost their marks: ${firstFew(unmarked)}`, 'migrate resume writes them')]),
+      ? [kept.fine('each Service has the labels and annotations that Cilium needs')]
+      : [
+          kept.blocks(
+            `these Services are new, or have lost the labels and annotations that Cilium needs: ${firstFew(unmarked)}`,
+            'run migrate resume, which adds these labels and annotations',
+          ),
+        ]),
   ]
 }

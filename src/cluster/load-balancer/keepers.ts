@@ -41,7 +41,12 @@ function judged({ kube, obstacles }: Facts, keeper: Keeper): Finding[] {
   const later = `${afterwards}: ${removalOf(keeper)}`
   const twice = 'would switch MetalLB on again, and every address would be announced twice'
   if (kind === 'MetalLB')
-    return [check.blocks(`MetalLB's operator ${twice}`, `delete its Deployment, and keep the MetalLB object ${name}`)]
+    return [
+      check.blocks(
+        `MetalLB's operator ${twice}`,
+        `delete the operator's Deployment, and keep the MetalLB object ${name}`,
+      ),
+    ]
   if (kind === 'Kustomization' || kind === 'HelmRelease') {
     const object = kube.flux.find((one) => one.kind === kind && titleOf(one) === titleOf(keeper))
     const what = `Flux's ${kind} ${titleOf(keeper)}`
@@ -59,13 +64,18 @@ function judged({ kube, obstacles }: Facts, keeper: Keeper): Finding[] {
     const syncing = obstacles?.argo.find((one) => isApplicationOf(keeper, one))
     const what = `Argo CD's Application ${name}`
     if (obstacles === undefined || obstacles.unread.Application !== undefined)
-      return [check.unknown(`whether ${what} syncs by itself was not read`, 'plan again when Applications can be read')]
+      return [
+        check.unknown(
+          `migrate could not read whether ${what} syncs by itself`,
+          'plan again when Applications can be read',
+        ),
+      ]
     return [
       syncing === undefined
         ? check.warns(`if you sync ${what} or apply its manifests, that ${twice}`, later)
         : check.blocks(
             `${what} syncs by itself. It ${twice}`,
-            `before the run: remove syncPolicy.automated from it, in Git if it comes from there. ${later}`,
+            `before the run: remove syncPolicy.automated from the Application, in Git if the Application comes from there. ${later}`,
           ),
     ]
   }
@@ -78,5 +88,5 @@ export const metalLbStaysOff = (facts: Facts, keepers: readonly Keeper[]): Findi
   orFine(
     keepers.flatMap((keeper) => judged(facts, keeper)),
     check,
-    'no object of it names Flux, Argo CD, Helm or a manifest of K3s',
+    'no object of MetalLB names Flux, Argo CD, Helm or a manifest of K3s',
   )

@@ -80,7 +80,9 @@ export const servicesMarked: Operation<Facts, World, Layout | null, { markings: 
       return has !== undefined && namesIn(one.after).some((name) => has[name] !== one.after[name])
     })
     if (lost.length > 0)
-      throw new FailedError(`something has removed the marks of ${firstFew(lost.map(titleOf))} again`)
+      throw new FailedError(
+        `something has removed Cilium's labels or annotations from ${firstFew(lost.map(titleOf))} again`,
+      )
     for (const one of markings.filter(({ after }) => namesIn(after).length > 0))
       await task.note(
         `${toDo}marks of ${titleOf(one)}`,

@@ -21,7 +21,7 @@ export function metalLbMovable(facts: Facts, metalLb: MetalLb, layout: Layout, {
   return [
     ...when(
       metalLb.hasPeers,
-      'MetalLB has BGP peers, and only its layer 2 mode can move',
+      "MetalLB has BGP peers, and migrate can replace only MetalLB's layer 2 mode",
       `delete its BGPPeers if you don't need them, ${stay}`,
     ),
     ...when(
@@ -32,12 +32,12 @@ export function metalLbMovable(facts: Facts, metalLb: MetalLb, layout: Layout, {
     ...when(
       metalLb.controller === null,
       `no Deployment in ${namespace} runs MetalLB's controller`,
-      `install it there, ${stay}`,
+      `install the controller there, ${stay}`,
     ),
     ...when(
       shouldAnnounce && announced.length === 0 && !advertisements.some(({ isOff }) => isOff),
-      'MetalLB does not say what it announces, so a run could not see it stop',
-      'upgrade MetalLB to 0.14.7 or later. Then this lists its Services: kubectl get servicel2statuses -A',
+      "MetalLB does not report what it announces, so migrate can't tell when MetalLB has stopped announcing",
+      'upgrade MetalLB to 0.14.7 or later. Then this command lists the announced Services: kubectl get servicel2statuses -A',
     ),
     ...when(
       facts.kube.pods.some(({ labels }) => 'svccontroller.k3s.cattle.io/svcname' in labels),
@@ -46,12 +46,12 @@ export function metalLbMovable(facts: Facts, metalLb: MetalLb, layout: Layout, {
     ),
     ...when(
       cilium.loadBalancerPool !== undefined,
-      "the pools come from MetalLB's, so the inventory's is not used",
+      "migrate copies MetalLB's pools, so it does not use the pool in the inventory",
       'remove cilium.loadBalancerPool from the inventory',
     ),
     ...ifAny(titles(ofClass), (listed) =>
       movable.blocks(
-        `these have MetalLB's loadBalancerClass, which can't be changed and which Cilium does not serve: ${listed}`,
+        `these Services have MetalLB's loadBalancerClass, which can't be changed and which Cilium does not serve: ${listed}`,
         `create them again without a class, and run MetalLB without --lb-class; ${stay}`,
       ),
     ),
@@ -79,13 +79,13 @@ export function metalLbAddressesKept(layout: Layout): Finding[] {
   const blockers = [
     ...ifAny(titles(outside), (listed) =>
       kept.blocks(
-        `Cilium would take their addresses, which are in no IPv4 pool of MetalLB: ${listed}`,
+        `Cilium would take the addresses away from these Services, because the addresses are in no IPv4 pool of MetalLB: ${listed}`,
         `give them an address of a pool, ${stay}`,
       ),
     ),
     ...ifAny(titles(asksOther), (listed) =>
       kept.blocks(
-        `these ask Cilium for another address than they have: ${listed}`,
+        `these Services ask Cilium for an address that differs from their present one: ${listed}`,
         `correct or remove their spec.loadBalancerIP and ${marks.ips.key}`,
       ),
     ),
@@ -97,8 +97,8 @@ export function metalLbAddressesKept(layout: Layout): Finding[] {
       : [kept.fine(`${services.length - pending.length} Services keep their addresses`)]),
     ...ifAny(titles(pending), (listed) =>
       kept.warns(
-        `these have no address, and Cilium may give them any free one: ${listed}`,
-        `to choose one, annotate them with ${marks.ips.key}`,
+        `these Services have no address, and Cilium may give them any free one: ${listed}`,
+        `to choose the address, annotate each Service with ${marks.ips.key}`,
       ),
     ),
   ]
@@ -121,25 +121,25 @@ export function differences({ pools }: MetalLb, layout: Layout): Finding[] {
   return [
     ...ifAny([...new Set(byLabel)], (listed) =>
       alike.warns(
-        `Cilium knows the Services of these pools only by a label: ${listed}`,
-        `give new ones the label ${marks.pool.key}=POOL`,
+        `Cilium assigns addresses from these pools only to Services that have a label: ${listed}`,
+        `give new Services the label ${marks.pool.key}=POOL`,
       ),
     ),
     ...ifAny(titles(asking), (listed) =>
       alike.warns(
         `Cilium does not read MetalLB's annotations, so the run adds Cilium's to ${listed}`,
-        'after the run, add them to the manifests too: it lists them',
+        'after the run, add these annotations to your manifests too. The run lists them',
       ),
     ),
     ...ifAny(titles(classless(layout).filter((one) => one.marks.announce !== undefined)), (listed) =>
       alike.warns(
         `a shared address is announced for only one of its Services, and not for ${listed}`,
-        `if you delete that one, remove the label ${marks.announce.key} from another`,
+        `if you delete the Service that is announced, remove the label ${marks.announce.key} from another Service that shares the address`,
       ),
     ),
     ...ifAny(open.length > 1 ? named(({ name, priority }) => priority > 0 && open.includes(name)) : [], (listed) =>
       alike.warns(
-        `Cilium has no priorities, which these pools have: ${listed}`,
+        `these pools have priorities, which Cilium does not support: ${listed}`,
         `where the pool matters, annotate the Service with ${marks.ips.key}`,
       ),
     ),
@@ -155,8 +155,8 @@ export function differences({ pools }: MetalLb, layout: Layout): Finding[] {
       pools.flatMap(({ addresses }) => addresses.filter((text) => parseAddressRange(text) === null)),
       (listed) =>
         alike.warns(
-          `only IPv4 ranges up to a /16 move, and not ${listed}`,
-          "add them to Cilium's pools after the run, if you need them",
+          `migrate copies only IPv4 ranges up to a /16, so it does not copy ${listed}`,
+          "add these ranges to Cilium's pools after the run, if you need them",
         ),
     ),
   ]

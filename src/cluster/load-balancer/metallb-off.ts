@@ -50,7 +50,7 @@ export const metalLbOff: Operation<Facts, World, undefined, { workloads: Switche
   },
   async verify(world, _target, { workloads, removals }, task) {
     for (const one of workloads) await waitUntilStopped(world, one, task)
-    const how = removals.join('; ') || 'delete it the way you installed it'
+    const how = removals.join('; ') || 'delete MetalLB with the tool that installed it'
     await task.note(`${toDo}MetalLB`, `MetalLB is switched off. Once you need no rollback: ${how}`)
   },
   undo: {

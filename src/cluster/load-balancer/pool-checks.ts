@@ -27,31 +27,34 @@ export function poolFits(facts: Facts, layout: Layout): Finding[] {
     ),
     ...ifAny(titles(ofOthers), (listed) =>
       movable.blocks(
-        `neither ServiceLB nor MetalLB gave these their addresses: ${listed}`,
+        `neither ServiceLB nor MetalLB gave these Services their addresses: ${listed}`,
         'uninstall that load balancer first, or remove cilium.loadBalancerPool',
       ),
     ),
     ...ifAny(titles(services.filter(({ addresses: [address = ''] }) => !isInPools(address, layout))), (listed) =>
-      kept.blocks(`the pool is too small for these, or lacks the address that they ask for: ${listed}`, enlarge),
+      kept.blocks(
+        `the pool is too small for these Services, or lacks the address that they ask for: ${listed}`,
+        enlarge,
+      ),
     ),
     ...ifAny(
       sharers.flatMap(([address, all]) => (address !== undefined && all.length > 1 ? titles(all) : [])),
       (listed) =>
         kept.blocks(
-          `several of these ask for the same address: ${listed}`,
-          `give each its own spec.loadBalancerIP or ${marks.ips.key}`,
+          `several of these Services ask for the same address: ${listed}`,
+          `give each Service its own spec.loadBalancerIP or ${marks.ips.key}`,
         ),
     ),
     ...services.flatMap(({ service, addresses: [address] }) =>
       address === undefined || service.addresses.includes(address)
         ? []
         : kept.warns(
-            `${titleOf(service)} moves from ${firstFew(service.addresses, 3) || 'no address'} to ${address}`,
+            `${titleOf(service)} moves from ${firstFew(service.addresses) || 'no address'} to ${address}`,
             `point DNS, port forwards and clients to ${address}`,
           ),
     ),
     movable.warns(
-      "nobody has checked that the pool's addresses are free",
+      "migrate has not checked that the pool's addresses are free",
       'keep the pool out of the range of your DHCP server',
     ),
   ]

@@ -60,7 +60,7 @@ async function poolProblem(
   if (conflict !== undefined) return `the pool ${name} has a conflict: ${conflict.message}`
   return conditions.some(({ type }) => type === 'cilium.io/IPsUsed')
     ? null
-    : `the operator has not taken the pool ${name} yet`
+    : `Cilium's operator has not accepted the pool ${name} yet`
 }
 
 async function addressProblem(kube: KubeApi, { addresses }: PoolsChange): Promise<string | null> {

@@ -18,7 +18,7 @@ export const loadBalancerSteps = {
   'addresses-can-move': ({ inventory }) => ({
     ...preflightGate({
       title: 'LoadBalancer addresses can move to Cilium',
-      why: 'Cilium takes every Service without a class as soon as it has a pool.',
+      why: 'As soon as Cilium has an address pool, it takes over every LoadBalancer Service that has no loadBalancerClass.',
       reads: ['balancers', 'kube', 'obstacles', 'k3s', 'network'],
       check: (facts) => addressesCanMove(facts, inventory),
     }),
@@ -30,13 +30,13 @@ export const loadBalancerSteps = {
     title: 'Add the labels and annotations that Cilium needs to the Services',
     why: 'Cilium has its own annotations for an address and for sharing it, and selects Services by label.',
     operation: bind(servicesMarked, (facts) => layoutOf(facts, inventory)),
-    risk: 'none: nothing reads them yet',
+    risk: 'none: nothing reads these labels and annotations yet',
     checkedAgainBy: 'addresses-claimed',
   }),
 
   'addresses-ready': ({ inventory }) => ({
     kind: 'gate',
-    title: 'Cilium is ready for the addresses',
+    title: 'Cilium is ready to take over the LoadBalancer addresses',
     why: 'Services may have changed since the plan, and Cilium has other values now.',
     reads: ['balancers', 'kube', 'network'],
     check: (facts) => readyForAddresses(facts, inventory),
@@ -48,10 +48,10 @@ export const loadBalancerSteps = {
     title: hasMetalLb(context)
       ? 'Let Cilium announce the addresses instead of MetalLB'
       : 'Let Cilium announce the addresses',
-    why: 'One node answers ARP for each address, and never two.',
+    why: 'Exactly one node must answer ARP for each address.',
     operation: bind(addressesAnnounced, (facts) => layoutOf(facts, context.inventory)),
     risk: hasMetalLb(context)
-      ? 'if Cilium does not announce, MetalLB does again after some seconds. If migrate is killed between the two, nobody does until you resume'
+      ? 'if Cilium does not announce the addresses, MetalLB announces them again after some seconds. If migrate is killed during this step, nothing may announce them until you run migrate resume'
       : 'another machine may have one of the addresses',
     ...(hasMetalLb(context) && {
       outage: { what: 'LoadBalancer addresses, for clients that must ask with ARP', expectedMs: 2_000 },
@@ -61,11 +61,11 @@ export const loadBalancerSteps = {
   'metallb-off': {
     ...onCluster,
     title: 'Switch MetalLB off',
-    why: 'Only one program may give addresses to Services. Its objects stay for a rollback.',
+    why: "Only one program may give addresses to Services. MetalLB's objects stay for a rollback.",
     operation: bind(metalLbOff, () => undefined),
     risk: 'a new Service gets no address until the next step',
     afterwards: () =>
-      'Cilium gives and announces the LoadBalancer addresses. MetalLB is switched off, and still installed',
+      'Cilium assigns and announces the LoadBalancer addresses. MetalLB is switched off, and still installed',
   },
 
   'addresses-claimed': ({ inventory }) => ({

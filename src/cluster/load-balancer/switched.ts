@@ -52,7 +52,7 @@ export async function existing(kube: KubeApi, { kind, namespace, name }: Switche
   const object = await kube.get(switches[kind].kind, name, namespace)
   if (object !== null) return object
   throw new HopelessError(`the ${kind} ${titleOf({ namespace, name })} no longer exists`, {
-    next: 'install it again first',
+    next: 'create that object again first',
   })
 }
 

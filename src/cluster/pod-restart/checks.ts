@@ -24,7 +24,7 @@ export function podsOnFlannel(facts: Facts): Finding[] {
       problem === null ? pods.fine('yes') : pods.blocks(problem, seeEvents),
       left === null
         ? leftovers.fine('no interfaces, rules or files')
-        : leftovers.blocks(`still to do: ${ciliumAbsent.render(left).summary}`, 'to see the details: migrate plan'),
+        : leftovers.blocks(`still to do: ${ciliumAbsent.render(left).summary}`, 'to see what is left: migrate plan'),
     ]
   })
 }

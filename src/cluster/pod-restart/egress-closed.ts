@@ -65,7 +65,7 @@ export const egressFromFlannelClosed: Operation<Facts, World, { podCidr: string 
   // Pods can change until the step runs.
   fingerprint: () => null,
   render: ({ ruleset, sources, input }) => ({
-    summary: `drop new connections to moved pods from pods with restricted egress (${sources.length})`,
+    summary: `drop new connections from pods whose egress a policy restricts (${sources.length}) to pods that are on Cilium`,
     diffs: [{ subject: `${ruleset}: input of iptables-restore --noflush`, before: null, after: input }],
   }),
   apply: (world, target, { ruleset, input }) => changeRules(world.nodes.get(target), 'iptables-add', ruleset, input),

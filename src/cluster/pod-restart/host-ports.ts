@@ -18,7 +18,7 @@ const patienceMs = 40_000
  * @param facts of now, with the node's rules and sandboxes
  * @param stopping the sandboxes that `work` stops
  */
-export async function withHostPortsFollowing(
+export async function withHostPortsUpdated(
   world: World,
   target: string,
   facts: Facts,

@@ -14,9 +14,10 @@ import { hasEnded, unreadProblem, waitingProblem } from '../pods/readiness.ts'
 import { isDns, isReplica, type Pod, turnsOf } from '../pods/turns.ts'
 import { type Pair, pair } from '../probes/pairs.ts'
 import { measure } from '../probes/reachability.ts'
+import { firstFew } from '../steps/finding.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
-import { withHostPortsFollowing } from './host-ports.ts'
+import { withHostPortsUpdated } from './host-ports.ts'
 
 /*
  * Only the sandbox's `pause` is ended: the kubelet then ends the containers gracefully. crictl stopp kills them at
@@ -130,7 +131,7 @@ const mostPorts = 4
 /** Stops a node's sandboxes in turns. Each turn begins when the pods that it needs serve again. */
 export async function recreatePods(world: World, target: string, move: Move, task: TaskContext): Promise<void> {
   const facts = await readPods(world, target, task)
-  await withHostPortsFollowing(world, target, facts, move.pick(facts), task, () =>
+  await withHostPortsUpdated(world, target, facts, move.pick(facts), task, () =>
     stopInTurns(world, target, move, facts, task),
   )
 }
@@ -151,7 +152,7 @@ async function stopInTurns(world: World, target: string, move: Move, facts: Fact
     // One that is not ready and not stopped here may have been stopped just before a resume.
     const needed = turn.after.filter((pod) => wasReady(pod) || !stopping.has(namespacedName(pod)))
     await waitUntilServing(world, target, move, needed, openBefore, task)
-    task.say(`recreating ${fewNames(turn.sandboxes.map(namespacedName))}`)
+    task.say(`recreating ${firstFew(turn.sandboxes.map(namespacedName))}`)
     const ids = turn.sandboxes.map(({ id }) => id)
     const atOnce = new Set(turn.sandboxes.filter((one) => ending.has(namespacedName(one))).map(({ id }) => id))
     await followMeanwhile(world, target, task, () => stopSandboxes(world, target, ids, task, atOnce))
@@ -159,9 +160,6 @@ async function stopInTurns(world: World, target: string, move: Move, facts: Fact
   // The next node may have their other replicas.
   if (move.isConnected) await waitUntilServing(world, target, move, serving, openBefore, task)
 }
-
-const fewNames = (names: readonly string[]): string =>
-  names.slice(0, 3).join(', ') + (names.length > 3 ? ` and ${names.length - 3} more` : '')
 
 /** The pairs that are known to connect now. Pods move, even if that can't be tried. */
 async function answering(world: World, pairs: readonly Pair[], facts: Facts): Promise<Pair[]> {
@@ -203,10 +201,13 @@ async function waitUntilServing(
     const expected = openBefore.filter(({ to }) => pods.some((pod) => namespacedName(pod) === to))
     const answered = new Set((await answering(world, expected, facts)).map(({ to }) => to))
     const silent = expected.map(({ to }) => to).filter((to) => !answered.has(to))
-    const late = fewNames([...new Set([...waiting.map(namespacedName), ...silent])])
+    const late = firstFew([...new Set([...waiting.map(namespacedName), ...silent])])
     if (late === '') return null
-    if (world.clock.nowMs() < untilMs) return `not serving yet: ${late}`
-    await task.note(`late ${late}`, `${target}: went on after ${patienceMs / 1000} s, but not serving yet: ${late}`)
+    if (world.clock.nowMs() < untilMs) return `these pods do not serve yet: ${late}`
+    await task.note(
+      `late ${late}`,
+      `${target}: migrate continued after ${patienceMs / 1000} s, although these pods do not serve yet: ${late}`,
+    )
     return null
   }
   await waitForPods(world, target, move.reads, problem, task)

@@ -17,7 +17,7 @@ import { podsOnFlannel } from './to-flannel.ts'
 
 const inPlace = {
   kind: 'change',
-  why: 'A pod keeps the network that its sandbox was created with. A restart of K3s does not change it.',
+  why: 'A pod keeps the network that its sandbox was created with. A restart of K3s does not change that network.',
   order: 'serial',
   risk: 'every container restarts once; each pod keeps its name and its node',
   timeoutMs: minutes(20),
@@ -49,7 +49,7 @@ const toCilium = ({ cilium: { move } }: Inventory, networks: Networks) => ({
 const inWave = ({ nodes, number }: Wave, networks: Networks) =>
   ({
     title: 'Recreate every pod of the wave, DNS first',
-    why: `${inPlace.why} To honour PodDisruptionBudgets, first run in another terminal: kubectl drain --ignore-daemonsets ${nodes.join(' ')}. Pods that stay are recreated.`,
+    why: `${inPlace.why} To honour PodDisruptionBudgets, first run in another terminal: kubectl drain --ignore-daemonsets ${nodes.join(' ')}. The run recreates the pods that are still there.`,
     // Nodes that move together could restart all replicas of a workload at once. With the networks apart they must: a pod may be
     // ready only when it reaches pods of the other nodes again.
     order: networks === 'connected' ? 'serial' : 'parallel',

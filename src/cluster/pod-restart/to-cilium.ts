@@ -12,6 +12,7 @@ import type { Facts } from '../facts/facts.ts'
 import { flannelLease } from '../flannel/files.ts'
 import type { Sandbox } from '../pods/containerd.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
+import { firstFew } from '../steps/finding.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import type { World } from '../steps/world.ts'
 import { readLeftovers, removeLeftovers } from './pod-leftovers.ts'
@@ -86,7 +87,7 @@ export const podsRecreated: Operation<Facts, World, { move: Move }, PodsChange> 
   render: renderPods,
   apply: (world, target, { ready }, task) => movePods(world, target, 'cilium', { ready, isConnected: true }, task),
   verify: (world, target, change, task) => waitUntilMoved(world, target, 'cilium', change.ready, task),
-  undo: { notNeeded: 'an earlier step moves the pods back, once K3s runs flannel again' },
+  undo: { notNeeded: 'another step of the rollback moves the pods back, once K3s runs flannel again' },
 }
 
 /** The same where pods on flannel and on Cilium may not reach each other: flannel is gone, or policies are closed. */
@@ -117,7 +118,7 @@ export const podsToFlannelOnRollback = onRollback({
     if (ready.length < readyBefore.length)
       await task.note(
         `failing ${target}`,
-        `${target}: not waited for, because they failed before their move back: ${failing.join(', ')}`,
+        `${target}: migrate did not wait for these pods, because they were failing before they moved back to flannel: ${firstFew(failing)}`,
       )
     // People roll back because Cilium fails.
     await movePods(world, target, 'flannel', { ready, isConnected: false }, task)

@@ -11,9 +11,9 @@ export const toFlannelSteps = {
   'cilium-uninstalled': {
     ...onCluster,
     title: 'Uninstall Cilium',
-    why: 'Its agents would create again what is removed, and they hold what flannel needs.',
+    why: "Cilium's agents would create again what the next steps remove, and they occupy what flannel needs.",
     operation: bind(ciliumUninstalled, () => undefined),
-    risk: "running pods still talk to each other, but none can start until flannel runs. It can't be rolled back from here on",
+    risk: "running pods still talk to each other, but none can start until flannel runs. From this step on, the run can't be rolled back",
     timeoutMs: minutes(10),
     outage: { what: 'new pods, until flannel runs', expectedMs: 120_000 },
   },
@@ -22,7 +22,7 @@ export const toFlannelSteps = {
     guardedLeftovers({
       ...onNodes(nodesFor(given)),
       title: "Remove Cilium's interfaces, rules, BPF programs and files",
-      why: 'They stay after Cilium is uninstalled, and its tunnel keeps flannel from starting.',
+      why: "These leftovers stay after Cilium is uninstalled, and Cilium's tunnel keeps flannel from starting.",
       operation: bind(ciliumAbsent, () => undefined),
       risk: 'pods on Cilium lose their network until they are recreated',
       timeoutMs: minutes(2),
@@ -33,7 +33,7 @@ export const toFlannelSteps = {
   'pods-on-flannel': {
     kind: 'gate',
     title: 'Every pod is on flannel, nothing of Cilium is left, the cluster is healthy',
-    why: 'Every pod, interface, rule and file is listed again.',
+    why: 'The run reads every pod, interface, rule and file again.',
     reads: ['kube', 'sandboxes', 'cni', 'network', 'netfilter', 'k3s', 'etcd'],
     check: (facts) => [...podsOnFlannel(facts), ...clusterHealthy(facts)],
     timeoutMs: minutes(5),

@@ -90,5 +90,5 @@ export const podsOnFlannel: Operation<Facts, World, undefined, PodsChange> = {
     await removeLeftovers(world, target, before, task)
   },
   verify: waitUntilMoved,
-  undo: { notNeeded: 'there is no other network to move them to' },
+  undo: { notNeeded: 'there is no other network to move the pods to' },
 }

@@ -49,8 +49,8 @@ export const waveSteps = {
   /** With closed policies, before the first pod moves. */
   'egress-closed': ({ inventory }) => ({
     ...onEveryNode,
-    title: 'Block pods with restricted egress from reaching pods that have moved',
-    why: "kube-router's frozen rules would do it, but Cilium's rules come first and accept all traffic to Cilium's own interface.",
+    title: 'Block pods with restricted egress from reaching pods that have moved to Cilium',
+    why: "kube-router's stale rules would block these connections, but Cilium's rules come first and accept all traffic to Cilium's own interface.",
     operation: bind(egressFromFlannelClosed, () => ({ podCidr: inventory.cilium.podCidr })),
     risk: 'none: no pod is on Cilium yet',
     timeoutMs: minutes(1),
@@ -60,7 +60,7 @@ export const waveSteps = {
   cordon: withOptions({ wave }, (given) => ({
     ...cordoning(given, { cordoned: true }),
     title: 'Cordon the nodes of this wave',
-    why: 'A pod that is scheduled meanwhile could start on either network.',
+    why: 'A pod that is scheduled while its node moves could start on either network.',
     risk: 'none for running pods',
   })),
 
@@ -71,7 +71,7 @@ export const waveSteps = {
         title: 'Switch the nodes of this wave to Cilium for new pods',
         why: "Cilium's agent restarts and writes the CNI configuration that new pods use.",
         operation: bind(nodeOnCilium, () => undefined),
-        risk: 'none for running pods; an agent that crashes could cut its node off',
+        risk: 'none for running pods; a Cilium agent that crashes could cut its node off the network',
         timeoutMs: minutes(10),
         takesMs: 15_000,
         ...(given.policies === 'closed' && given.wave.number === 1 ? { outage: networksApart(given.inventory) } : {}),
@@ -86,8 +86,8 @@ export const waveSteps = {
   'egress-open': withOptions({ wave }, (given) =>
     guardedRules({
       ...onNodes(nodesFor(given)),
-      title: 'Remove the rules that blocked pods of this wave from reaching moved pods',
-      why: 'These pods have moved too, and Cilium enforces their policies.',
+      title: 'Remove the rules that blocked pods of this wave from reaching pods on Cilium',
+      why: 'These pods are on Cilium too now, and Cilium enforces their policies.',
       operation: purgedForGood('cni-migrate', 'no pod has these addresses now'),
       risk: 'none',
       checkedAgainBy: 'leftovers-gone',

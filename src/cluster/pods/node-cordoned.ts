@@ -30,7 +30,7 @@ export const nodeCordoned: Operation<Facts, World, boolean, { cordoned: boolean 
       throw new FailedError(`${target} is not ${cordoned ? 'cordoned' : 'schedulable'}`, { host: target })
   },
   undo: {
-    how: 'cordon or uncordon the node, as it was before',
+    how: 'cordon or uncordon the node, to restore its former state',
     run: (world, target, { cordoned }) => setUnschedulable(world, target, !cordoned),
   },
 }

@@ -8,9 +8,9 @@ const quiet: ChangeBody = {
   title: 'Suspend CronJobs and Flux',
   why: 'New pods would start on a network that is being removed, and Flux would undo changes.',
   operation: bind(cronJobsAndFluxSuspended, () => ({ suspend: true })),
-  risk: 'jobs that are due meanwhile do not run',
+  risk: 'jobs that are due during the run do not run',
   timeoutMs: minutes(2),
-  skippable: 'the move works without it, but jobs that start meanwhile may fail',
+  skippable: 'the move works without this step, but jobs that start meanwhile may fail',
 }
 
 export const quietSteps = {
@@ -19,7 +19,7 @@ export const quietSteps = {
   unquiet: {
     ...quiet,
     title: 'Resume the CronJobs and Flux objects that this run suspended',
-    why: 'They have the annotation that migrate set. Others stay as they are.',
+    why: 'migrate resumes only the objects that have its annotation. Others stay as they are.',
     operation: bind(cronJobsAndFluxSuspended, () => ({ suspend: false })),
     risk: 'none',
   },

@@ -92,7 +92,7 @@ export const cronJobsAndFluxSuspended: Operation<Facts, World, { suspend: boolea
       )
   },
   undo: {
-    how: 'resume exactly what was suspended, or suspend again what was resumed',
+    how: 'undo this step: resume the objects that it suspended, or suspend the objects that it resumed',
     async run(world, _target, { suspend, items }) {
       // What people have suspended or resumed since stays as it is.
       const left = new Set(itemsLeft(await readKube(world), !suspend).map(titleOf))

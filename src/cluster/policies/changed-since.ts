@@ -58,7 +58,7 @@ export function closedSince(before: Facts, now: Facts): (flows: readonly Flow[])
       .flatMap(sidesOf)
       .flatMap(([end, direction]) => (end.kind === 'pod' ? selecting(end.pod, direction) : []))
     if (policies.length > 0)
-      return `Since a change of yours, NetworkPolicies forbid it: ${listed(policies.map(namespacedName))}`
+      return `After a change that you made, NetworkPolicies forbid that traffic: ${listed(policies.map(namespacedName))}`
     const rules = flows.flatMap(sidesOf).flatMap(([end, direction]) => {
       // Beside a NetworkPolicy, a rule that denies nothing can only allow more.
       const isIsolated = end.kind === 'pod' && selecting(end.pod, direction).length > 0
@@ -66,6 +66,6 @@ export function closedSince(before: Facts, now: Facts): (flows: readonly Flow[])
       return [...tighter, ...removed].filter((rule) => selects(now.kube, rule, end, direction))
     })
     if (rules.length === 0) return null
-    return `Since a change of yours, policies of Cilium's own kinds may forbid it: ${listed(rules.map(ruleName))}`
+    return `After a change that you made, Cilium's own policies may forbid that traffic: ${listed(rules.map(ruleName))}`
   }
 }

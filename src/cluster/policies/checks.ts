@@ -14,7 +14,7 @@ import { matches, policiesOf } from './verdict.ts'
 /** Why kube-router and Cilium differ, and what to do. docs/policies.md#differences */
 const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
   inRange: {
-    why: 'under Cilium, its ranges do not match pods, nodes or the API servers',
+    why: 'under Cilium, its ipBlock ranges do not match pods, nodes or the API servers',
     fix: 'select pods with podSelector and namespaceSelector, not by address',
   },
   bothWays: {
@@ -22,7 +22,7 @@ const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
     fix: 'add a rule for the other direction',
   },
   narrowestDecides: {
-    why: 'an exception of one range is in another range: kube-router refuses it, Cilium allows it',
+    why: 'an address that one ipBlock excepts is inside another ipBlock: kube-router refuses that address, Cilium allows it',
     fix: 'write the exception into both ranges',
   },
   unknownPortOpens: {
@@ -31,10 +31,13 @@ const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
   },
   sctp: { why: 'Cilium drops SCTP by default', fix: 'set sctp.enabled: true under cilium.values' },
   seesLabel: {
-    why: 'it selects by a label that does not exist for Cilium',
+    why: 'it selects by a label that Cilium ignores',
     fix: 'give these pods a label of their own, and select that',
   },
-  several: { why: 'kube-router and Cilium read it differently in several ways', fix: 'write it in a simpler way' },
+  several: {
+    why: 'kube-router and Cilium interpret the policy differently in several ways',
+    fix: 'simplify the policy',
+  },
 }
 export const whyDifferent = (reason: Reason): { why: string; fix: string } => reasons[reason]
 
@@ -59,7 +62,7 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
       ...found,
       ...incomplete.map((namespace) =>
         check.unsure(
-          `the policies of ${namespace} were not compared completely: it has too many pods and policies`,
+          `the policies of ${namespace} were not compared completely: that namespace has too many pods and policies`,
           'compare them yourself: docs/policies.md#differences',
         ),
       ),
@@ -67,8 +70,8 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
         ? []
         : [
             check.warns(
-              `no pod is selected now by ${firstFew(waiting)}. Once one is, kube-router and Cilium may read the policy differently`,
-              'look at their ranges, labels and port names: docs/policies.md#differences',
+              `no pod is selected now by ${firstFew(waiting)}. When such a policy selects a pod, kube-router and Cilium may interpret the policy differently`,
+              "look at these policies' ranges, labels and port names: docs/policies.md#differences",
             ),
           ]),
     ],
@@ -178,7 +181,7 @@ export function policiesEnforcedNow(facts: Facts): Finding[] {
             'nothing to do: the migration removes these rules. Connections that they refuse now can work afterwards',
           )
         : here.fine('the policy controller is off and left no rules')
-    if (hasRules) return here.fine('kube-router enforces them')
+    if (hasRules) return here.fine('kube-router enforces the policies')
     return policies === 0
       ? here.fine('there are no policies')
       : here.warns(

@@ -70,7 +70,7 @@ export const policiesCorrected: Operation<Facts, World, Inventory['cilium'], Cor
       later === 0
         ? []
         : [
-            `${later} more corrections are CiliumNetworkPolicies. Write them with migrate policies -o, and apply them later`,
+            `${later} more corrections are CiliumNetworkPolicies. Save them with migrate policies -o FOLDER, and apply them after the move`,
           ],
   }),
   async apply({ kube }, _target, { corrections }) {

@@ -82,7 +82,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
         facts,
         ({ via }) => via === 'node' || via === 'external-address',
         check.warns(
-          `clients of NodePorts, host ports and external addresses may be refused or let in where they are not today, because policies see another source: ${firstFew(guarded)}`,
+          `clients of NodePorts, host ports and external addresses may be refused or allowed differently from today, because policies will see another source address: ${firstFew(guarded)}`,
           "let pods use the Service's own name. For clients outside, set externalTrafficPolicy: Local. Then policies see the IP of the client",
         ),
       ),

@@ -9,10 +9,10 @@ export const policySteps = {
   'policies-corrected': ({ inventory: { cilium } }) => ({
     ...onCluster,
     title: 'Correct NetworkPolicies that mean something else under Cilium',
-    why: 'Under kube-router nothing changes. Under Cilium they will mean what they mean today.',
+    why: 'The corrections change nothing under kube-router. Under Cilium, the corrected policies will mean what they mean today.',
     operation: bind(policiesCorrected, () => cilium),
     undoWhileDown: 'waits',
-    risk: 'a tool that deploys your policies can undo it: correct them there too',
+    risk: "a tool that deploys your policies can undo the corrections, so correct the policies in that tool's source too",
     timeoutMs: minutes(2),
     when: (facts) => cilium.correctPolicies && flannelRuns(facts),
   }),

@@ -15,7 +15,7 @@ export function checksumOffload(facts: Facts): Finding[] {
     return driver === 'vmxnet3'
       ? here.warns(
           `${device} is a vmxnet3 card. Some versions write wrong checksums into VXLAN packets (cilium#21801)`,
-          `if TCP hangs while ping works: ${commandOn(node, 'ethtool')} -K ${device} tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off`,
+          `if TCP hangs while ping works, run: ${commandOn(node, 'ethtool')} -K ${device} tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off`,
         )
       : here.fine(driver === undefined ? 'the network interface has no driver' : `the driver is ${driver}`)
   })
@@ -32,10 +32,12 @@ function flannelTuned(facts: Facts): Finding[] {
   if (successor === null) return []
   return onEachNode(facts, 'upkeep', check, ({ flannelTuning }, here) =>
     flannelTuning.length === 0
-      ? here.fine('no unit, script, cron job, udev rule or network file in the usual places names only them')
+      ? here.fine(
+          "no unit, script, cron job, udev rule or network file in the usual places names only flannel's interfaces",
+        )
       : here.warns(
           `${firstFew(flannelTuning)} names flannel. Its settings will not apply to Cilium's interface ${successor}`,
-          `if it works around a fault of the network card, do the same for ${successor} in that file`,
+          `if that file works around a fault of the network card, do the same for ${successor} in that file`,
         ),
   )
 }

@@ -33,18 +33,18 @@ export const ciliumChecks = {
         ...valuesSafe(inventory, facts),
         ...(backendOf(facts) === 'host-gw'
           ? []
-          : routedByTunnel(facts, 'agents would be brought back to the tunnel one by one')),
+          : routedByTunnel(facts, "the move would switch Cilium's agents back to a tunnel one by one")),
       ],
     }),
 
   'cilium-removable': ({ inventory }) =>
     preflightGate({
       title: 'Cilium can be uninstalled',
-      why: 'Only what installed Cilium can uninstall it.',
+      why: 'Only the tool that installed Cilium can uninstall it.',
       reads: ['kube', 'operator', 'k3s'],
       check: (facts) => [
         ...ciliumRemovable(facts, inventory.cilium.install),
-        ...routedByTunnel(facts, "the routes that it leaves to other nodes look like anyone else's"),
+        ...routedByTunnel(facts, "migrate can't tell the routes that Cilium leaves behind from your own routes"),
       ],
     }),
 
@@ -56,8 +56,8 @@ export const ciliumChecks = {
   }),
 
   'agents-can-start': preflightGate({
-    title: 'No webhook refuses new agents',
-    why: 'Agents are pods, and they are created while pods on different nodes do not reach each other.',
+    title: "No admission webhook refuses new pods of Cilium's agents",
+    why: "Cilium's agents are pods, and they are created while pods on different nodes do not reach each other.",
     reads: ['obstacles', 'kube'],
     check: webhooksReachable,
   }),

@@ -33,7 +33,7 @@ export function ciliumPodsAdmitted(facts: Facts): Finding[] {
         : []
     if (!matches(newPods.namespaces, system) || !ciliumLabels.some((labels) => matches(newPods.pods, labels))) return []
     return check.warns(
-      `${webhook} must admit Cilium's pods${newPods.hasConditions ? ', unless its matchConditions exempt them' : ''}, and the pods of ${namespacedName(service)} that serve it will need Cilium. While they are down, no agent can be created, so they may stay down`,
+      `${webhook} must admit Cilium's pods${newPods.hasConditions ? ', unless its matchConditions exempt them' : ''}, and the pods of ${namespacedName(service)} that serve it will need Cilium. While the webhook's pods are down, no Cilium agent can be created, so both may stay down`,
       exemption,
     )
   })

@@ -19,7 +19,7 @@ import {
   virtualAddresses,
 } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
-import { containerdCanReturn, containerdFollows } from '../k3s/containerd.ts'
+import { containerdCanReturn, containerdUsesK3sFolders } from '../k3s/containerd.ts'
 import { agentFlags, flagsEditable, flagsInForce, flagsSupported, serverFlagsAgree } from '../k3s/flag-checks.ts'
 import { controllerOff } from '../k3s/kube-router-checks.ts'
 import { withoutKubeProxy } from '../k3s/service-flags.ts'
@@ -32,14 +32,14 @@ import { gitopsPaused } from './pod-checks.ts'
 import { idleFlags } from './uplink.ts'
 
 const ifLeftOut: Record<Goal, string> = {
-  cilium: 'A node left out would keep flannel.',
-  flannel: 'A node left out would keep Cilium.',
-  routing: 'A node that the inventory lacks would stay in the old mode, cut off from the others.',
+  cilium: 'A node that the inventory lacks would keep flannel.',
+  flannel: 'A node that the inventory lacks would keep Cilium.',
+  routing: 'A node that the inventory lacks would stay in the old routing mode, cut off from the others.',
   services: 'A node that the inventory lacks would lose its Services.',
   purge: 'A node that the inventory lacks keeps its rules.',
   recovery: 'A node that the inventory lacks keeps what Cilium left there.',
   stuck:
-    "Pods on a node that the inventory lacks are not touched. Take a node that doesn't answer out of the inventory: every node in it must answer.",
+    "Pods on a node that the inventory lacks are not touched. Take a node that doesn't answer out of the inventory: every node in the inventory must answer.",
 }
 
 const k3sCanStop = (facts: Facts) => [oneDatastore(facts), ...dataDirDefault(facts), ...containersSurviveStop(facts)]
@@ -59,7 +59,7 @@ const k3sFor = (inventory: Inventory) =>
         ...kubeProxyMode(facts, inventory.cilium.move.kind !== 'restart' && inventory.cilium.wanted === undefined),
         ...flagsSettled(facts),
         ...containerdOwn(facts),
-        ...containerdFollows(facts),
+        ...containerdUsesK3sFolders(facts),
         ...egressSelector(facts),
         ...k3sVersion(facts),
       ],
@@ -117,7 +117,7 @@ export const clusterChecks = {
   'cluster-whole': withOptions({ goal }, ({ goal }) =>
     preflightGate({
       title: 'The cluster is healthy',
-      why: `Otherwise the ${goal === 'cilium' ? 'move' : 'change'} is blamed for what was broken before.`,
+      why: `If something is broken already, you can't tell later whether the ${goal === 'cilium' ? 'move' : 'change'} broke it.`,
       reads: goal === 'cilium' ? ['etcd', 'kube', 'unit', 'k3s', 'host'] : ['etcd', 'kube'],
       check: (facts) => [
         ...(goal === 'cilium' ? k3sRunning(facts) : []),
@@ -133,8 +133,8 @@ export const clusterChecks = {
       title: 'The control plane is healthy, and every node sends heartbeats',
       why:
         goal === 'flannel'
-          ? 'Servers are stopped and started. Nodes need not be Ready: Cilium may be their problem.'
-          : 'Nothing else must work: this runbook repairs the rest.',
+          ? 'The run stops and starts K3s on the servers. Nodes need not be Ready, because Cilium may be why they are not.'
+          : 'This runbook needs only the control plane and the nodes. It repairs the rest.',
       reads: ['etcd', 'kube'],
       check: (facts) => [
         ...clusterHealthy(facts, { nodesReady: false }),
@@ -165,7 +165,7 @@ export const clusterChecks = {
 
   'controller-off': preflightGate({
     title: "Nothing writes kube-router's rules now",
-    why: 'Rules in use enforce policies, and must stay.',
+    why: 'If kube-router still runs, its rules enforce your policies, and must stay.',
     reads: ['k3s', 'kube'],
     check: (facts) => [...controllerOff(facts), ...flagsInForce(facts)],
   }),
@@ -173,15 +173,15 @@ export const clusterChecks = {
   'api-found': ({ inventory }) =>
     preflightGate({
       title: 'Every node reaches the API and keeps its address',
-      why: 'Without the API no Cilium agent starts, and without an agent no pod.',
+      why: 'Without the API no Cilium agent starts, and without a Cilium agent no pod starts.',
       reads: ['k3s', 'kube', 'network', 'host', 'upkeep', ...apiPaths(inventory)],
       check: (facts) => [...localApi(facts, inventory), ...nodeIpSet(facts), ...virtualAddresses(facts)],
     }),
 
   'nobody-interferes': withOptions({ goal }, ({ inventory: { cilium }, goal }) =>
     preflightGate({
-      title: 'Nothing else changes the cluster meanwhile',
-      why: 'An upgrade or a GitOps tool in the middle of the run would undo or break it.',
+      title: 'Nothing else changes the cluster during the run',
+      why: 'An upgrade or a GitOps tool in the middle of the run would undo or break the move.',
       reads: ['upkeep', 'host', 'kube', 'obstacles'],
       check: (facts) => [
         ...(goal === 'cilium' ? [...networkdKeepsRoutes(facts), ...killallUnused(facts)] : []),

@@ -16,7 +16,7 @@ export function cniDirsAgree(facts: Facts): Finding[] {
   const here = about('cni-folders', 'all nodes have their CNI files in the same folders')
   const places = Map.groupBy(Object.values(facts.nodes), ({ k3s: { cni } }) => `${cni.confDir} and ${cni.binDir}`)
   if (places.size === 1) return [here.fine([...places.keys()].join())]
-  const listed = [...places].map(([place, nodes]) => `${place} on ${nodes.map(({ name }) => name).join(', ')}`)
+  const listed = [...places].map(([place, nodes]) => `${place} on ${firstFew(nodes.map(({ name }) => name))}`)
   return [
     here.blocks(
       `the folders differ: ${listed.join('; ')}`,
@@ -65,8 +65,8 @@ export function cniFolderReady(facts: Facts, inventory: Inventory): Finding[] {
           .filter(({ path }) => path < conflistPath)
           .map(({ path }) =>
             here.blocks(
-              `${path} comes before Cilium's configuration by its name, so pods would get that network`,
-              `on ${name}, move it to another folder. K3s with flannel does not read it`,
+              `${path} sorts before Cilium's CNI configuration by name, so pods would get that network`,
+              `on ${name}, move that file to another folder. K3s with flannel does not read it`,
             ),
           ),
         ...configurations
@@ -106,13 +106,13 @@ export function noOtherPlugins(facts: Facts): Finding[] {
     const here = check.on(name)
     const plugins = first.text === null ? null : pluginsIn(first.text)
     if (plugins === null)
-      return here.unknown(`${first.path} cannot be read as a CNI configuration`, 'look at it yourself')
+      return here.unknown(`${first.path} cannot be read as a CNI configuration`, 'check that file yourself')
     const others = plugins.filter((type) => !expectedPlugins.includes(type))
     if (others.length === 0) return []
     return here.blocks(
-      `${first.path} has ${others.join(' and ')}. Under Cilium, pods would start without it`,
+      `${first.path} has ${others.join(' and ')}. Under Cilium, pods would start without that plugin`,
       'remove the plugin before the run: Istio and Linkerd can use init containers instead. After the run, install it again for /etc/cni/net.d, with cni.exclusive: false in the values of Cilium',
     )
   })
-  return orFine(found, check, 'no configuration that containerd uses names another')
+  return orFine(found, check, 'no configuration that containerd uses names another plugin')
 }

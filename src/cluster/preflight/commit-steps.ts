@@ -1,7 +1,7 @@
 /** The last check before flannel goes. */
 import { agentsHealthy } from '../cilium/agent-checks.ts'
 import { firewallsNotBypassed } from '../cilium/old-iptables.ts'
-import { commitChanges, isKinder } from '../in-place/commit-changes.ts'
+import { commitChanges, stillUsesFlannelInTrial } from '../in-place/commit-changes.ts'
 import { allOnCilium, keepersWork } from '../in-place/proof.ts'
 import { inventoryComplete } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
@@ -18,7 +18,7 @@ export const commitChecks = {
     check(now) {
       const facts = { ...now, ...(flows && { flows }) }
       // On the other nodes, the owner's rules judge the pods already.
-      const nodes = Object.fromEntries(Object.entries(facts.nodes).filter(([, node]) => isKinder(node)))
+      const nodes = Object.fromEntries(Object.entries(facts.nodes).filter(([, node]) => stillUsesFlannelInTrial(node)))
       return [
         ...inventoryComplete(facts, inventory),
         ...clusterHealthy(facts),

@@ -9,23 +9,30 @@ import { type About, about, firstFew, orFine } from '../steps/finding.ts'
 
 /** flannel says itself which backend it runs: a file of its own (flannel-conf) or a VPN can replace what the flag says. */
 export function backendKnown(facts: Facts, move: Move): Finding[] {
-  const check = about('flannel-vxlan', "flannel's backend can be moved")
+  const check = about('flannel-vxlan', "migrate supports flannel's backend")
   const flag = Object.values(facts.nodes).find((node) => node.unit.role === 'server')?.k3s.flags['flannel-backend']
   if (flag === undefined) return [check.unknown('no server has a flannel-backend', 'check the flags of the servers')]
   const kind = flag.value.split('=')[0] ?? ''
   if (kind === 'none') return flannelOffByRun(facts, check)
   const backend = backendNames.find((name) => name === flag.value)
   if (backend === undefined)
-    return [check.blocks(`flannel-backend is ${flag.value}, and only ${backendNames.join(', ')} can be moved`, stay)]
+    return [
+      check.blocks(`flannel-backend is ${flag.value}, and migrate supports only ${backendNames.join(', ')}`, stay),
+    ]
   if (backend !== 'vxlan' && move.kind === 'restart')
-    return [check.blocks(`flannel-backend is ${backend}, which moves only in place`, inPlace)]
+    return [
+      check.blocks(
+        `flannel-backend is ${backend}, which migrate supports only if the pods keep their addresses`,
+        inPlace,
+      ),
+    ]
   const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
     const own = facts.kube.nodes.find((one) => one.name === name)?.annotations[backendAnnotation]
     const file = k3s.flags['flannel-conf']?.value
     const here = check.on(name)
     // Such a file can also set the MTU, the port and a pre-shared key.
     if (file !== undefined && backend !== 'vxlan')
-      return here.blocks(`flannel on ${name} reads ${file}, and that was never tried with ${backend}`, withoutFile)
+      return here.blocks(`flannel on ${name} reads ${file}, and that was never tested with ${backend}`, withoutFile)
     if (own === backends[backend].type || (own === undefined && file === undefined)) return []
     const what = own === undefined ? 'flannel does not say which backend it runs' : `flannel runs ${own}`
     return here.blocks(
@@ -38,7 +45,7 @@ export function backendKnown(facts: Facts, move: Move): Finding[] {
 
 const stay = 'stay with flannel'
 const inPlace = 'set cilium.podCidr in the inventory to keep'
-const withoutFile = `choose the backend by flannel-backend alone, remove flannel-conf, and restart K3s. Or ${stay}`
+const withoutFile = `choose the backend only with flannel-backend, remove flannel-conf, and restart K3s. Or ${stay}`
 
 export function familiesKnown(facts: Facts, move: Move): Finding[] {
   const check = about('ipv4-only', 'pods and Services have IPv4 addresses first')
@@ -51,9 +58,20 @@ export function familiesKnown(facts: Facts, move: Move): Finding[] {
   const [any, first] = [ranges[0], ranges.find(({ value }) => value.split(',')[0]?.includes(':'))]
   if (any === undefined) return [check.fine('yes')]
   if (first !== undefined)
-    return [check.on(first.name).blocks(`${first.what}: the move's tunnel, proofs and guards rely on IPv4`, stay)]
+    return [
+      check
+        .on(first.name)
+        .blocks(
+          `${first.what}: Cilium's tunnel and migrate's safety checks need IPv4 as the first address family`,
+          stay,
+        ),
+    ]
   if (move.kind === 'restart')
-    return [check.on(any.name).blocks(`${any.what}: dual-stack moves only in place`, inPlace)]
+    return [
+      check
+        .on(any.name)
+        .blocks(`${any.what}: migrate supports dual-stack only if the pods keep their addresses`, inPlace),
+    ]
   const lacking = facts.kube.nodes.filter(({ internalIp6, podCidr6 }) => !internalIp6 || !podCidr6)
   if (lacking.length > 0)
     return [
@@ -78,14 +96,14 @@ function flannelOffByRun(facts: Facts, here: About): Finding[] {
     return [
       here.blocks(
         `flannel-backend is none in ${running.k3s.flags['flannel-backend']?.from}, but K3s on ${running.name} still runs flannel`,
-        `undo the edit, for example "flannel-backend: ${backendOf(facts)}". Do not restart K3s before: pods would have no network`,
+        `undo the edit, for example "flannel-backend: ${backendOf(facts)}". Do not restart K3s until then: pods would have no network`,
       ),
     ]
   const { chart, daemonSet } = facts.kube.cilium
   return [
     chart === null && daemonSet === null
       ? here.blocks(
-          "flannel-backend is none, and Cilium is not installed: pods have a network that is not K3s' own flannel. This move knows only that one",
+          "flannel-backend is none, and Cilium is not installed: pods have a network that is not K3s' own flannel. migrate can only move from K3s' flannel",
           'stay with the present network. If a run was stopped half-way: migrate resume, or migrate rollback. If that run has lost a node for good: migrate plan --runbook cilium-to-flannel',
         )
       : here.blocks(

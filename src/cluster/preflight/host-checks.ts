@@ -37,7 +37,7 @@ export function diskSpaceFree(facts: Facts, { lifeboat }: Inventory): Finding[] 
       ...(forBackup === null
         ? [
             here.unsure(
-              'the size of the datastore is not known, so neither is that of its backup',
+              "the size of the datastore is not known, so migrate can't tell how much space its backup needs",
               'make sure that twice the size of /var/lib/rancher/k3s/server/db is free',
             ),
           ]
@@ -108,7 +108,7 @@ function upgradersInCluster({ kube }: Facts): Finding[] {
     if (pod === undefined) return []
     return noUpgrade.warns(
       `${pod.namespace}/${pod.name} ${does}`,
-      `pause it until the run is done: ${pause(pod.namespace, workloadForKubectl(pod))}`,
+      `pause that program until the run is done: ${pause(pod.namespace, workloadForKubectl(pod))}`,
     )
   })
 }
@@ -124,7 +124,7 @@ function upgradersOnNodes(facts: Facts): Finding[] {
       ? here.fine('automatic upgrades are off')
       : here.warns(
           `${active.join(' and ')} ${active.length === 1 ? 'is' : 'are'} active, and can start an upgrade during the run`,
-          `stop it until the run is done: systemctl stop ${active.join(' ')}`,
+          `stop automatic upgrades until the run is done: systemctl stop ${active.join(' ')}`,
         )
   })
 }
@@ -147,8 +147,8 @@ export function filesLeftAlone(facts: Facts): Finding[] {
     return active.length === 0
       ? here.fine('none is active')
       : here.warns(
-          `${active.join(' and ')} can write K3s' files back and restart K3s on ${name}`,
-          `stop it until the run is done: systemctl stop ${active.join(' ')}. Before you start it again, give it the K3s flags that the run has set`,
+          `${active.join(' and ')} can overwrite K3s' files and restart K3s on ${name}`,
+          `stop that program until the run is done: systemctl stop ${active.join(' ')}. Before you start it again, give it the K3s flags that the run has set`,
         )
   })
 }
@@ -180,10 +180,10 @@ export function killallUnused(facts: Facts): Finding[] {
   return onEachNode(facts, 'upkeep', check, ({ killing }, here) => {
     if (killing === undefined) return null
     return killing.length === 0
-      ? here.fine('no unit, script or cron job in the usual places does')
+      ? here.fine('no unit, script or cron job in the usual places calls it')
       : here.warns(
-          `${firstFew(killing)} runs k3s-killall.sh. With Cilium, that can cut the node off`,
-          "remove Cilium's interfaces first in that file: docs/after-the-move.md#stop-or-remove-a-node",
+          `${firstFew(killing)} runs k3s-killall.sh. With Cilium, that can cut the node off the network`,
+          "make that file remove Cilium's interfaces before it calls k3s-killall.sh: docs/after-the-move.md#stop-or-remove-a-node",
         )
   })
 }

@@ -23,11 +23,12 @@ export function apiWithoutServices(facts: Facts, inventory: Inventory): Finding[
   const here = about('api-without-kube-proxy', "Cilium's agents find the API without kube-proxy")
   const values = apiValues.safeParse(parseYaml(facts.kube.cilium.chart?.values ?? '') ?? {}).data
   const urls = values?.k8s?.apiServerURLs
-  if (urls) return [here.unsure(`the nodes did not try ${urls}`, 'make sure that none of these addresses is a Service')]
+  if (urls)
+    return [here.unsure(`the nodes did not test ${urls}`, 'make sure that none of these addresses is a Service')]
   if (!values?.k8sServiceHost)
     return [
       here.blocks(
-        "the release's values have no k8sServiceHost, so the agents look for the API at a Service, which only they would serve",
+        "the release's values have no k8sServiceHost, so the agents look for the API at its Service address, which does not work until the agents run",
         'set k8sServiceHost: 127.0.0.1 and k8sServicePort: 6444 in the values first',
       ),
     ]
@@ -36,8 +37,8 @@ export function apiWithoutServices(facts: Facts, inventory: Inventory): Finding[
   if (own === `${host}:${port}`) return localApi(facts, inventory)
   return [
     here.blocks(
-      `the release's values have the API at ${own}, but the nodes tried ${host}:${port}`,
-      "in the inventory, under cilium.values, set k8sServiceHost and k8sServicePort to the release's",
+      `the release's values have the API at ${own}, but the nodes tested ${host}:${port}`,
+      'in the inventory, under cilium.values, set k8sServiceHost and k8sServicePort to the values that the release has',
     ),
   ]
 }
@@ -58,7 +59,7 @@ export function firewalldLetsCiliumServe(facts: Facts): Finding[] {
     about('firewall-services', "firewalld lets Cilium's Services pass"),
     ({ firewalld }, here) =>
       firewalld === null
-        ? here.fine('it is not active')
+        ? here.fine('firewalld is not active')
         : here.warns(
             'firewalld 1.2.1 and later can break TCP when Cilium replaces kube-proxy (cilium#35388)',
             'switch firewalld off on this node first, or be ready to roll back',
@@ -68,14 +69,14 @@ export function firewalldLetsCiliumServe(facts: Facts): Finding[] {
 
 /** kube-proxy and Cilium do not know each other's clients. */
 export function stickyServices({ kube }: Facts): Finding {
-  const here = about('session-affinity', 'clients stay with their pod')
+  const here = about('session-affinity', 'clients of Services with sessionAffinity keep their pod')
   if (kube.services.some(({ sticky }) => sticky === undefined))
     return here.unsure('the saved facts do not say which Services have sessionAffinity', readAgain)
   const sticky = kube.services.flatMap(({ namespace, name, sticky }) => (sticky ? [`${namespace}/${name}`] : []))
   return sticky.length === 0
     ? here.fine('no Service has sessionAffinity')
     : here.warns(
-        `each client may reach another pod once, when Cilium takes over: ${firstFew(sticky)}`,
+        `when Cilium takes over from kube-proxy, each client of these Services may be sent to another pod once, despite sessionAffinity: ${firstFew(sticky)}`,
         'if the application keeps sessions in a pod, tell its users that they may have to log in again',
       )
 }
@@ -92,7 +93,7 @@ export function localServices({ kube }: Facts): Finding[] {
     found.length === 0
       ? here.fine('no Service has externalTrafficPolicy: Local')
       : here.warns(
-          `after the move, pods reach the external addresses and NodePorts of ${firstFew(found)} only on nodes that run a pod of it`,
+          `after the move, pods reach the external addresses and NodePorts of ${firstFew(found)} only from nodes that run a pod of that Service`,
           "let pods use the Service's own name. Programs that call your public names from inside, such as single sign-on or cert-manager's self-check, need a DNS entry in the cluster for them",
         ),
   ]

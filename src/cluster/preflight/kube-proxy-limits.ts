@@ -43,7 +43,7 @@ const sctp: Limit = ({ kube }, values) => {
   )
   if (broken.length === 0) return null
   return check.blocks(
-    `Cilium serves SCTP only with sctp.enabled, and never changes its ports: ${named(broken)}`,
+    `Cilium serves SCTP only with sctp.enabled, and never translates SCTP ports: ${named(broken)}`,
     'write sctp.enabled: true, and give these Services no NodePort and a targetPort that is the number of their port. Or keep kube-proxy',
   )
 }
@@ -56,7 +56,7 @@ const loopbackHostPorts: Limit = ({ kube }) => {
   if (pods.length === 0) return null
   return check.warns(
     `Cilium does not support host ports with a hostIP on loopback: ${named(pods)}`,
-    'try them afterwards. If they fail, let their clients on the node use a Service',
+    'test these host ports after the run. If they fail, let their clients on the node use a Service',
   )
 }
 
@@ -68,8 +68,8 @@ const ipv6Loopback: Limit = ({ kube }) => {
   ]
   if (!isDualStack(kube) || open.length === 0) return null
   return check.notes(
-    `NodePorts and host ports will answer a node at ::1, as they do at 127.0.0.1: ${named(open)}`,
-    'nothing, unless a program on a node expects that they do not',
+    `NodePorts and host ports will answer programs on the node at ::1, as they do at 127.0.0.1: ${named(open)}`,
+    'nothing to do, unless a program on a node expects these ports to be closed at ::1',
   )
 }
 
@@ -79,7 +79,7 @@ const cephPeers: Limit = ({ nodes, obstacles }) => {
   const old = Object.values(nodes).filter(({ host }) => semver.satisfies(semver.coerce(host.kernel) ?? '', '<5.8'))
   if (old.length === 0) return null
   return check.warns(
-    `Ceph refuses monitors behind a Service unless the kernel has eBPF hooks for getpeername. That of ${named(old)} may be too old`,
+    `Ceph refuses monitors behind a Service unless the kernel has eBPF hooks for getpeername. The kernel of ${named(old)} may be too old`,
     'update to Linux 5.8 or later first',
   )
 }
@@ -89,7 +89,7 @@ const staleUdpSockets: Limit = ({ nodes }, values) => {
   if (lacking.length === 0) return null
   const whose = isOn(values, 'socketLB.hostNamespaceOnly') ? 'of the node and of hostNetwork pods' : 'of pods'
   return check.warns(
-    `the kernel of ${named(lacking)} can't end sockets. Connected UDP sockets ${whose} keep sending to a Service's pod after it is gone`,
+    `the kernel of ${named(lacking)} can't close sockets on Cilium's behalf. Connected UDP sockets ${whose} keep sending to a Service's pod after it is gone`,
     'use a kernel with CONFIG_INET_DIAG, CONFIG_INET_UDP_DIAG and CONFIG_INET_DIAG_DESTROY, or restart such clients when they hang',
   )
 }
@@ -100,8 +100,8 @@ const neighbours: Limit = ({ nodes }, values) => {
   const several = Object.values(nodes).filter((node) => devicesOf(node, values).length > 1)
   if (several.length === 0) return null
   return check.warns(
-    `Cilium has several devices on ${named(several)}. Its neighbour discovery may not follow when they change`,
-    "restart a node's agent after you add or remove an interface there",
+    `Cilium has several devices on ${named(several)}. Its neighbour discovery may not notice when these devices change`,
+    "restart a node's Cilium agent after you add or remove an interface there",
   )
 }
 
@@ -109,7 +109,7 @@ const twoTranslators: Limit = (_facts, values) =>
   isOn(values, 'bpf.masquerade') || values.enableIPv4Masquerade === false
     ? null
     : check.notes(
-        'iptables masquerades beside the NodePorts of Cilium. Both may choose the same source port, and a connection is then dropped',
+        'iptables masquerades packets while Cilium serves NodePorts. If both choose the same source port, a connection is dropped',
         'if that happens, write bpf.masquerade: true in a values file, and run migrate again',
       )
 
@@ -118,7 +118,7 @@ const routedClients: Limit = ({ kube }, values) => {
   const ranged = kube.policies.filter((policy) => blocksOf(policy).length > 0)
   if (!isOn(values, 'bpf.masquerade') || isNative(values) || kube.nodes.length === 1 || ranged.length === 0) return null
   return check.warns(
-    `with eBPF masquerading, a client outside that an ipBlock names may not reach a pod's address through another node: ${named(ranged)}`,
+    `with eBPF masquerading, an external client that an ipBlock allows may fail to reach a pod's address through another node: ${named(ranged)}`,
     "if your network has a route to the pods' range, route each node's range to that node. Or leave bpf.masquerade off",
   )
 }
@@ -136,8 +136,8 @@ const externalIps: Limit = (facts, values) => {
     facts,
     ({ client, via }) => client.kind !== 'network' && via === 'external-address',
     check.warns(
-      `nodes, and with Local also pods, will reach externalIPs only if your network routes them back to a node: ${named(lost)}`,
-      "let them use the Service's ClusterIP. For nodes, bpf.disableExternalIPMitigation: true does as kube-proxy does",
+      `nodes will reach these externalIPs only if your network routes the addresses back to a node. With externalTrafficPolicy: Local, the same applies to pods: ${named(lost)}`,
+      "let these clients use the Service's ClusterIP. For nodes, bpf.disableExternalIPMitigation: true restores kube-proxy's behaviour",
     ),
   )
 }
@@ -150,8 +150,8 @@ const nodePortsOfOthers: Limit = (facts) => {
   )
   if (opened.length === 0 || facts.kube.nodes.length === 1) return null
   return check.notes(
-    `a node will reach its own pods through the NodePorts of other nodes, where Local or a policy refuses that today: ${named(opened)}`,
-    'nothing, unless a check on a node expects that refusal. A node can always reach its own pods',
+    `a node will reach its own pods through the NodePorts of other nodes, although externalTrafficPolicy: Local or a policy refuses that today: ${named(opened)}`,
+    'nothing to do, unless a check on a node expects that refusal. A node can always reach its own pods',
   )
 }
 
@@ -166,7 +166,7 @@ const podsAtNodePorts: Limit = (facts, values, version) => {
     guardedDoors(facts).length > 0 ||
     kube.policies.some(({ spec }) => spec.policyTypes?.includes('Egress'))
   return check[mayRefuse ? 'warns' : 'notes'](
-    `pods will reach the NodePorts of other nodes as they reach the Service itself, where Local or a policy refuses that today: ${named(doors)}`,
+    `pods will reach the NodePorts of other nodes as they reach the Service itself, although externalTrafficPolicy: Local or a policy refuses that today: ${named(doors)}`,
     "check that you do not rely on that refusal. Policies must then allow the two pods, not a node's address",
   )
 }
@@ -180,7 +180,7 @@ const largeDatagrams: Limit = ({ kube }, values) => {
   )
   if (valueAt(values, 'loadBalancer.mode') !== 'dsr' || doors.length === 0) return null
   return check.warns(
-    `with DSR, UDP from outside that fills the MTU or needs fragments is lost on its way to another node: ${named(doors)}`,
+    `with direct server return (DSR), UDP packets from outside that fill the MTU or are fragmented get lost on their way to another node: ${named(doors)}`,
     'write loadBalancer.mode: hybrid, or set externalTrafficPolicy: Local',
   )
 }
@@ -195,7 +195,7 @@ function unseen(values: Values): Finding[] {
     ],
     [
       !isOn(values, 'socketLB.hostNamespaceOnly'),
-      "pods that pass on others' packets to Services, such as a VPN server",
+      'pods that forward packets of others to Services, such as a VPN server',
       'socketLB.hostNamespaceOnly: true',
     ],
     [
@@ -209,8 +209,8 @@ function unseen(values: Values): Finding[] {
   if (lost.length === 0) return []
   return [
     about('kube-proxy-users', 'all clients can do without kube-proxy').unsure(
-      `these can't be seen from the cluster, and would stop working: ${lost.map(([, who]) => who).join('; ')}`,
-      `if you have them, write in Cilium's values, in the same order: ${lost.map(([, , value]) => value).join('; ')}`,
+      `migrate can't see whether you have these clients, and they would stop working: ${lost.map(([, who]) => who).join('; ')}`,
+      `if you have such clients, write the matching value in Cilium's values (in the same order): ${lost.map(([, , value]) => value).join('; ')}`,
     ),
   ]
 }
@@ -234,5 +234,9 @@ const limits = [
 /** @param values those with which Cilium will serve Services */
 export function limitsWithoutKubeProxy(facts: Facts, values: Values, version: string): Finding[] {
   const found = limits.flatMap((limit) => limit(facts, values, version) ?? [])
-  return [...nodePortsFit(facts, values), ...orFine(found, check, 'none that the facts show'), ...unseen(values)]
+  return [
+    ...nodePortsFit(facts, values),
+    ...orFine(found, check, 'migrate found no client that needs kube-proxy'),
+    ...unseen(values),
+  ]
 }

@@ -29,14 +29,14 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
     ...warn(
       hasFault ? balanced : [],
       (names) =>
-        `with Cilium ${cilium.version} beside kube-proxy, pods will reach the load balancer addresses of Local Services only from nodes that run one of their pods (cilium#47204): ${names}. Single sign-on and cert-manager's self-check call such addresses`,
-      'set cilium.version in the inventory to 1.19.7, 1.20.1 or a later patch release, or run a pod of each on every node',
+        `with Cilium ${cilium.version} beside kube-proxy, pods will reach the load balancer addresses of Services with externalTrafficPolicy: Local only from nodes that run one of their pods (cilium#47204): ${names}. Single sign-on and cert-manager's self-check call such addresses`,
+      'set cilium.version in the inventory to 1.19.7, 1.20.1 or a later patch release, or run a pod of each of these Services on every node',
     ),
     ...warn(
       local.filter(({ externalIps }) => externalIps !== undefined),
       (names) =>
-        `pods will reach the externalIPs of Local Services only from nodes that run one of their pods: ${names}`,
-      "let pods use the Service's own name, or run a pod of each on every node",
+        `pods will reach the externalIPs of Services with externalTrafficPolicy: Local only from nodes that run one of their pods: ${names}`,
+      "let pods use the Service's own name, or run a pod of each of these Services on every node",
     ),
   ]
   const found = [
@@ -45,7 +45,8 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
     ),
     ...warn(
       serviceLbRuns(facts) ? balanced.filter(({ ports }) => ports.some(({ protocol }) => protocol === 'UDP')) : [],
-      (names) => `ServiceLB can lose large UDP packets on a node that runs no pod of a Local Service: ${names}`,
+      (names) =>
+        `ServiceLB can lose large UDP packets on a node that runs no pod of a Service with externalTrafficPolicy: Local: ${names}`,
       'let clients use only the addresses that the Service publishes',
     ),
   ]
@@ -77,7 +78,7 @@ export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings): Finding
   if (harmed.length === 0) return []
   return [
     about('servicelb-bypassed', 'clients of ServiceLB reach their Service directly').warns(
-      `without kube-proxy, Cilium ${version} may send clients through ServiceLB's pod, after any restart of an agent (cilium#44730). Then Local Services and policies see that pod as the client, and large UDP packets are lost: ${named(harmed)}`,
+      `without kube-proxy, Cilium ${version} may send clients through ServiceLB's pod, after any restart of an agent (cilium#44730). Then policies, and Services with externalTrafficPolicy: Local, see that pod as the client, and large UDP packets are lost: ${named(harmed)}`,
       'keep kube-proxy until you have Cilium 1.20, or let Cilium take the addresses over: docs/load-balancer.md',
     ),
   ]

@@ -93,7 +93,7 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
             ? []
             : [
                 here.warns(
-                  `${ruleset} has rules for ${isKept ? '' : `today's pod range ${ranges} or `}flannel's interfaces, which will not apply to Cilium's pods: ${firstFew(named, 20)}`,
+                  `${ruleset} has rules for ${isKept ? '' : `today's pod range ${ranges} or `}flannel's interfaces, which will not apply to Cilium's pods: ${firstFew(named)}`,
                   isKept
                     ? `add the same rules for the pod range ${clusterCidrs[Number(ruleset.startsWith('ip6'))] ?? ranges}, or for Cilium's interfaces: ${interfaces}`
                     : `add the same rules for Cilium's pod range ${podCidr}`,
@@ -113,7 +113,7 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
         ? []
         : [
             here.warns(
-              `nftables has rules for flannel's pods, which will not apply to Cilium's: ${firstFew(native, 20)}`,
+              `nftables has rules for flannel's pods, which will not apply to Cilium's: ${firstFew(native)}`,
               `add the same rules for ${podRanges.join(' and ')}`,
             ),
           ]),
@@ -134,8 +134,8 @@ export function rulesOfIptablesOnly(facts: Facts): Finding[] {
       : check
           .on(name)
           .blocks(
-            `nft itself added rules on ${name}, which iptables would restore without their conditions: ${firstFew(nativeRules, 3)}`,
-            'move them into a table of their own, such as "nft add table inet mine"; that one is never touched',
+            `on ${name}, nft has added rules to iptables' tables. iptables would restore these rules without their conditions: ${firstFew(nativeRules)}`,
+            'move these rules into a table of their own, such as "nft add table inet mine"; migrate never touches such a table',
           ),
   )
   return orFine(found, check, 'yes')
@@ -154,7 +154,7 @@ export function denyingInputs(node: NodeFacts, source: string) {
           ruleset,
           rules: rulesFrom(table, 'INPUT'),
           insert: (matches: string) =>
-            `on ${name}: ${commandOn(node, ruleset.replace('-', 'tables-'))} -I INPUT ${matches} -j ACCEPT. Save the rule where the others are saved`,
+            `on ${name}: ${commandOn(node, ruleset.replace('-', 'tables-'))} -I INPUT ${matches} -j ACCEPT. Save the rule with your other rules, so that it survives a reboot`,
         })),
     )
 }
@@ -226,7 +226,7 @@ export function oneIptablesBackend(facts: Facts): Finding[] {
     if (second !== undefined)
       return here.warns(
         `Kubernetes has rules in ${used.join(' and ')}. Some are left over, and still apply`,
-        "migrate removes those of kube-router and flannel from both. To remove kube-proxy's old rules too, reboot the node after the run",
+        "migrate removes the rules of kube-router and flannel from both backends. To remove kube-proxy's old rules too, reboot the node after the run",
       )
     if (backend === undefined)
       return host.commands['iptables-nft-save'] === false && host.commands['iptables-legacy-save'] === false
@@ -241,7 +241,7 @@ export function oneIptablesBackend(facts: Facts): Finding[] {
     if (netfilter.defaultBackend !== null && netfilter.defaultBackend !== backend)
       return here.warns(
         `K3s uses the ${backend} backend, and the node's own iptables uses ${netfilter.defaultBackend}. So "iptables -S" does not show Kubernetes' rules`,
-        `to see them, use ${saver(backend)}. Do not switch the backend during the run`,
+        `to see Kubernetes' rules, use ${saver(backend)}. Do not switch the backend during the run`,
       )
     const foreign = rulesetNames.filter(
       (ruleset) => netfilter.rulesets[ruleset] && !used.includes(ruleset) && ruleset.split('-')[1] !== backend,

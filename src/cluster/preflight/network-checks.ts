@@ -35,7 +35,7 @@ export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
       .on(node.name)
       .warns(
         `${active} is active. A reload deletes or reorders the rules of Cilium and kube-proxy`,
-        'change its rules before the run, and leave it alone until the run is done',
+        "change the firewall's rules before the run, and do not reload the firewall until the run is done",
       )
     const closed = ranges.filter((range) => !allows(range))
     if (closed.length === 0) return [here.fine(`${active} allows ${ranges.join(' and ')}`), reload]
@@ -97,7 +97,7 @@ function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
     findings.push(isVital(first) ? here.blocks(found, open) : here.warns(found, open))
   }
   for (const [why, those] of Map.groupBy(untried, (path) => path.why ?? '')) {
-    const found = `${nameOf(first)} was not tried: ${firstFew(those.map(ends))}: ${why}`
+    const found = `${nameOf(first)} was not tested: ${firstFew(those.map(ends))}: ${why}`
     findings.push(otherEvidence(here, first, found, those, facts) ?? worst(found, open))
   }
   return findings.length > 0 ? findings : [here.fine(`all ${paths.length} connections worked`)]
@@ -112,13 +112,13 @@ function otherEvidence(
   facts: Facts,
 ): Finding | null {
   const carries = (link: string) => protocol === 'udp' && those.every(({ to }) => usesPort(facts, to, link, port))
-  if (carries(flannelVxlan)) return here.fine('flannel uses it today')
-  if (carries('cilium_vxlan')) return here.fine("Cilium's tunnel uses it already")
+  if (carries(flannelVxlan)) return here.fine('flannel uses this port today')
+  if (carries('cilium_vxlan')) return here.fine("Cilium's tunnel uses this port already")
   if (protocol === 'icmp') return null
   const byRules = those.map((path) => verdictOn(facts, path))
   return byRules.every((verdict) => verdict === 'open')
     ? here.unsure(
-        `${found}. The nodes' own firewalls allow it`,
+        `${found}. The nodes' own firewalls allow this port`,
         'if there is a firewall between the nodes, make sure that it allows this port',
       )
     : null
@@ -154,12 +154,12 @@ export function tunnelOpenInWireguard(facts: Facts, { cilium }: Inventory): Find
     const here = about('ports-open', `${port}/udp is open on cilium_wg0 (Cilium's tunnel)`).on(node.name)
     const packets = all.filter((_, at) => facts.kube.nodes[at]?.name !== node.name)
     if (packets.some((packet) => firewallVerdict(node, packet) === 'closed'))
-      return here.blocks("the node's own firewall closes it", openingCommands(node, all))
+      return here.blocks("the node's own firewall closes this port", openingCommands(node, all))
     return denyingInputs(node, '0.0.0.0')
       .filter(({ rules }) => !packets.every((packet) => rules.some((rule) => mayAccept(rule, packet))))
       .map(({ ruleset, insert }) =>
         here.blocks(
-          `INPUT denies by default in ${ruleset}, and no rule accepts it`,
+          `INPUT denies by default in ${ruleset}, and no rule accepts this port`,
           insert(`-i ${device} -p udp --dport ${port}`),
         ),
       )
@@ -178,9 +178,9 @@ export function tunnelStaysInTailscale(facts: Facts): Finding[] {
     if (Number.isNaN(bypass) || !clusterDevice(facts, name)?.name.startsWith('tailscale')) return []
     const here = about('tailscale-tunnel', "Cilium's tunnel stays inside Tailscale").on(name)
     return first(/ fwmark 0x400\/0xf00 lookup 52\b/) < bypass
-      ? here.fine('a routing rule keeps it there')
+      ? here.fine('a routing rule keeps the tunnel inside Tailscale')
       : here.warns(
-          "about one workload in 256 gets a packet mark that Tailscale uses too. Its pods can't reach other nodes (cilium#36104)",
+          "about one workload in 256 gets a packet mark that Tailscale uses too. Such a workload's pods can't reach other nodes (cilium#36104)",
           `on ${name}, now and at every boot: ip rule add fwmark 0x400/0xf00 lookup 52 priority ${Math.min(bypass - 1, 5199)}`,
         )
   })
@@ -212,7 +212,7 @@ export function oneSegment(facts: Facts): Finding[] {
       : check
           .on(name)
           .blocks(
-            `${far.join(', ')} can be reached only through a gateway`,
+            `${firstFew(far)} can be reached only through a gateway`,
             'keep the tunnel. Native routing would need other means, such as BGP, which this runbook does not set up',
           )
   })

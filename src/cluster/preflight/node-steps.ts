@@ -55,8 +55,8 @@ export const nodeChecks = {
     timed(
       goal,
       preflightGate({
-        title: 'The firewall rules are understood',
-        why: 'Rules that are not understood stay in force.',
+        title: "migrate understands the nodes' firewall rules",
+        why: 'migrate leaves a rule that it does not understand in place, where it could block traffic.',
         reads: goal === 'cilium' ? ['netfilter', 'k3s', 'kube', 'host', 'network'] : ['netfilter', 'host'],
         check: (facts) => [
           ...rulesOfIptablesOnly(facts),
@@ -77,7 +77,7 @@ export const nodeChecks = {
   'ranges-free': withOptions({ besideFlannel }, ({ inventory, besideFlannel }) =>
     preflightGate({
       title: "Cilium's pod range and tunnel port are free, and the MTU fits",
-      why: "The range can't be changed later, and a port that is in use fails silently.",
+      why: "The pod range can't be changed later, and the tunnel fails silently if its port is in use.",
       reads: ['network', 'k3s', 'host', 'kube', 'kernel'],
       check: (facts) => [
         ...rangesFree(facts, inventory, besideFlannel),
@@ -107,7 +107,7 @@ export const nodeChecks = {
     goal === 'cilium'
       ? preflightGate({
           title: 'The kernels have what Cilium needs',
-          why: 'If an agent cannot load its programs, its node has no pods.',
+          why: 'If a Cilium agent cannot load its eBPF programs, no pod can start on its node.',
           reads: ['kernel', 'host', 'upkeep', 'network', 'kube', 'k3s'],
           check: (facts) => [
             ...kernelVersion(facts, inventory),
@@ -121,7 +121,7 @@ export const nodeChecks = {
         })
       : preflightGate({
           title: 'The nodes have what Cilium needs for Services',
-          why: 'Cilium translates addresses when a program connects.',
+          why: "Cilium translates a Service's address in the kernel when a program connects.",
           reads: ['kernel', 'host', 'firewall'],
           check: (facts) => [
             ...kernelVersion(facts, inventory),
@@ -133,8 +133,8 @@ export const nodeChecks = {
 
   'network-open': ({ inventory }) =>
     preflightGate({
-      title: 'The network between the nodes carries what Cilium sends',
-      why: 'If a firewall drops a port, Cilium seems broken.',
+      title: "The network between the nodes lets Cilium's traffic through",
+      why: "If a firewall blocks one of Cilium's ports, Cilium seems broken.",
       reads: ['paths', 'firewall', 'netfilter', 'host', 'network', 'k3s', 'kube', 'etcd'],
       check: (facts) => [
         ...sameUplink(facts),

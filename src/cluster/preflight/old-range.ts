@@ -14,7 +14,7 @@ import { wireguardPort } from '../values/like-flannel.ts'
 const ofBackend = {
   vxlan: '',
   'host-gw': '; the move ends in native routing, without a tunnel',
-  'wireguard-native': `; in the move, Cilium's WireGuard (UDP ${wireguardPort}) encrypts what flannel's did, and a tc filter on each uplink drops what would leave without it. The pods' MTU between nodes is up to 65 bytes less: docs/networks.md`,
+  'wireguard-native': `; in the move, Cilium's WireGuard (UDP ${wireguardPort}) encrypts what flannel's WireGuard encrypted, and a tc filter on each uplink drops packets that would leave unencrypted. The pods' MTU between nodes is up to 65 bytes less: docs/networks.md`,
 }
 
 /** For the head of a plan. */
@@ -52,25 +52,29 @@ export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
   if (files.length > 0)
     found.push(
       check.warns(
-        `${change}. K3s has a proxy, and would send requests for webhooks and metrics-server there: ${firstFew(files)}`,
+        `${change}. K3s uses an HTTP proxy, and would send requests for webhooks and metrics-server there: ${firstFew(files)}`,
         `add ${podCidr} to NO_PROXY in these files before the run, which restarts K3s`,
       ),
     )
   if (holders.length > 0)
     found.push(
       check.warns(
-        `${change}. These name the old range, or a part of it: ${firstFew(holders, 20)}`,
-        `add ${podCidr} beside it before the run, unless it is there already. Secrets and files in volumes were not searched`,
+        `${change}. These objects and files name the old pod range, or a part of it: ${firstFew(holders)}`,
+        `add ${podCidr} beside the old range before the run, unless it is there already. Secrets and files in volumes were not searched`,
       ),
     )
   if (search === undefined)
-    found.push(check.unsure(`${change}. The saved facts lack what names the old range`, readAgain))
+    found.push(check.unsure(`${change}. The saved facts do not say which objects name the old pod range`, readAgain))
   else if (search.incomplete.length > 0)
     found.push(
       check.unsure(
-        `${change}. Not searched completely (unreadable, or ${mostSearched} objects and more): ${search.incomplete.join(', ')}`,
+        `${change}. These kinds were not searched completely for the old pod range, because they are unreadable or have ${mostSearched} objects or more: ${search.incomplete.join(', ')}`,
         `search them yourself: kubectl get ${search.incomplete.join(',').toLowerCase()} -A -o yaml | grep -F ${old.replace(/(\.0)*\/\d+$/, '.')}`,
       ),
     )
-  return orFine(found, check, `${change}. No ConfigMap or workload names it. Secrets and volumes were not searched`)
+  return orFine(
+    found,
+    check,
+    `${change}. No ConfigMap or workload names the old pod range. Secrets and volumes were not searched`,
+  )
 }

@@ -36,7 +36,7 @@ export function budgetsAllow(facts: Facts): Finding[] {
     .filter((budget) => budget.allowed === 0 && !longhorns.has(namespacedName(budget)))
     .map((budget) =>
       check.warns(
-        `${namespacedName(budget)} allows no disruption now (${budget.healthy} healthy, ${budget.wanted} wanted), but pods restart without regard to it`,
+        `${namespacedName(budget)} allows no disruption now (${budget.healthy} healthy, ${budget.wanted} wanted), but the run restarts pods regardless of that budget`,
         `${isOneNode(facts) ? '' : 'add a replica on another node first, or '}announce that these pods will be down for a few seconds`,
       ),
     )
@@ -56,8 +56,8 @@ export function podsEndSoon(facts: Facts): Finding[] {
     ? [check.fine('their grace periods are shorter')]
     : [
         check.warns(
-          `each of these may take longer to terminate, and takes no new connections meanwhile: ${firstFew(slow.map((pod) => `${namespacedName(pod)} (${pod.graceSeconds} s)`))}`,
-          'tell their users, or set a shorter terminationGracePeriodSeconds before',
+          `each of these pods may take longer to terminate, and takes no new connections meanwhile: ${firstFew(slow.map((pod) => `${namespacedName(pod)} (${pod.graceSeconds} s)`))}`,
+          'tell their users, or set a shorter terminationGracePeriodSeconds before the run',
         ),
       ]
 }
@@ -82,7 +82,7 @@ export function podsStartAgain(facts: Facts): Finding[] {
       : [
           check.warns(
             `restartPolicy is Never, so these pods will end as Failed: ${firstFew(others.map(namespacedName))}`,
-            'wait until they are done. Or create them again after the run',
+            'wait until these pods have finished. Or create them again after the run',
           ),
         ]),
     ...(ofJobs.length === 0
@@ -148,8 +148,8 @@ function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
     const shutOut = pods.filter((pod) => shutsOutServers(facts, pod))
     if (shutOut.length > 0)
       return check.blocks(
-        `${webhook} will not be reached under Cilium. NetworkPolicies allow the API servers of other nodes today, and deny them then: ${firstFew(shutOut.map(({ name }) => name))}`,
-        'allow its port from everywhere (a rule without "from"), or set its failurePolicy to Ignore during the move',
+        `${webhook} will not be reached under Cilium. NetworkPolicies allow the API servers of other nodes today, and will deny them under Cilium: ${firstFew(shutOut.map(({ name }) => name))}`,
+        'allow the webhook\'s port from everywhere (a rule without "from"), or set its failurePolicy to Ignore during the move',
       )
     // It guards Longhorn's own objects and volumes, which `volumesSafe` speaks of.
     if (service.name === 'longhorn-admission-webhook') return []
@@ -157,7 +157,7 @@ function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
     if (affected.length === 0 || (pods.length > 0 && (!podsRestart || pods.every((pod) => pod.hostNetwork)))) return []
     return check.warns(
       `${webhook} ${pods.length === 0 ? 'has no running pod' : 'is down while its pods restart'}. Until it answers, the API refuses changes to ${firstFew(affected)}`,
-      `${isOneNode(facts) ? '' : 'run two replicas on different nodes, or '}set its failurePolicy to Ignore during the move`,
+      `${isOneNode(facts) ? '' : 'run two replicas on different nodes, or '}set the webhook's failurePolicy to Ignore during the move`,
     )
   })
   return orFine(
@@ -283,8 +283,8 @@ export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
     return servedElsewhere.has(kind)
       ? []
       : check.unsure(
-          `migrate does not know the storage ${kind === 'other' ? 'of these volumes' : kind}. If pods serve it, its volumes can fail while they restart: ${claims}`,
-          'find out whether its servers are pods. If so, scale the workloads that use these volumes to 0 before the move',
+          `migrate does not know the storage ${kind === 'other' ? 'of these volumes' : kind}. If pods serve that storage, its volumes can fail while these pods restart: ${claims}`,
+          'find out whether pods serve that storage. If so, scale the workloads that use these volumes to 0 before the move',
         )
   })
   return orFine(
@@ -325,7 +325,7 @@ export function gitopsPaused(
     found.push(
       check.warns(
         `Argo CD syncs by itself: ${firstFew(applications.map(namespacedName))}`,
-        `stop it until the move is done: kubectl -n ${controller} --replicas 0`,
+        `stop Argo CD until the move is done: kubectl -n ${controller} --replicas 0`,
       ),
     )
   const fleet = facts.kube.pods.find(({ name, phase }) => /^fleet-agent(-|$)/.test(name) && phase === 'Running')
@@ -333,7 +333,7 @@ export function gitopsPaused(
     found.push(
       check.warns(
         `Fleet syncs by itself: ${namespacedName(fleet)}`,
-        `stop it until the move is done: kubectl -n ${fleet.namespace} scale ${workloadForKubectl(fleet)} --replicas 0`,
+        `stop Fleet until the move is done: kubectl -n ${fleet.namespace} scale ${workloadForKubectl(fleet)} --replicas 0`,
       ),
     )
   const cilium = facts.kube.flux.filter(({ kind, name }) => kind === 'HelmRelease' && name === 'cilium')
@@ -341,7 +341,7 @@ export function gitopsPaused(
   if (cilium.length > 0 && standingOf(facts).cilium === null)
     found.push(
       check.warns(
-        `Flux has a HelmRelease ${cilium.map(namespacedName).join(', ')}: after the run it would replace Cilium's values by its own`,
+        `Flux has a HelmRelease ${firstFew(cilium.map(namespacedName))}: after the run it would replace Cilium's values by its own`,
         'give that HelmRelease the values of the plan before Flux is resumed',
       ),
     )
@@ -350,14 +350,14 @@ export function gitopsPaused(
   const both = `${active} objects of Flux and ${jobs} CronJobs`
   const said = {
     'the start': `the run suspends and resumes ${both}`,
-    'the stages': `${both} go on during the move. The run suspends them for the stages after it`,
-    never: `nothing is paused: ${both} go on`,
+    'the stages': `${both} keep running during the move. The run suspends them for the stages after the move`,
+    never: `nothing is paused: ${both} keep running`,
   }
   return [
     ...orFine(
       found,
       check,
-      mayUndo ? 'no Argo CD or Fleet that syncs by itself' : 'the move needs none of them stopped',
+      mayUndo ? 'no Argo CD or Fleet that syncs by itself' : 'the move needs none of them to be stopped',
     ),
     about('jobs-paused', 'CronJobs and Flux do not disturb the run').fine(said[from]),
   ]
@@ -371,7 +371,7 @@ export function dnsCaches(facts: Facts): Finding {
   )
   if (caching.length === 0) return check.fine('no node has the interface of a NodeLocal DNSCache')
   return check.unsure(
-    `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tried with it`,
+    `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tested with it`,
     'allow DNS to the nodes in your policies: under Cilium, no ipBlock matches the address of the cache. Test DNS after the run',
   )
 }

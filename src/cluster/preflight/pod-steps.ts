@@ -19,7 +19,7 @@ export const podChecks = {
       title: podsRestart ? 'Pods can be recreated' : 'Pods can move while they run',
       why: podsRestart
         ? 'All pods of a node restart within seconds.'
-        : 'Cilium must give them all that they have today.',
+        : 'Cilium must support every network feature that the pods use today.',
       reads: goal === 'cilium' ? ['obstacles', 'kube', 'host', 'cni', 'k3s', 'network'] : ['obstacles', 'kube', 'host'],
       check: (facts) => [
         ...(goal === 'cilium'
@@ -40,7 +40,7 @@ export const podChecks = {
 
   'pods-unharmed': preflightGate({
     title: 'Pods and their clients tolerate the change',
-    why: 'No pod restarts, but what kube-proxy remembers of clients is lost.',
+    why: "No pod restarts, but kube-proxy's session affinity is lost.",
     reads: ['obstacles', 'kube'],
     check: (facts) => [
       ...webhooksStayReachable(facts),
@@ -53,7 +53,7 @@ export const podChecks = {
   'policies-same': ({ inventory }) =>
     preflightGate({
       title: 'Policies will mean what they mean today',
-      why: 'Cilium reads address ranges differently, and drops what kube-router refuses.',
+      why: 'Cilium interprets ipBlock differently, and silently drops the connections that kube-router rejects.',
       reads: ['kube'],
       check: (facts) => [
         ...policiesSame(facts, inventory),

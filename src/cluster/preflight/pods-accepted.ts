@@ -33,7 +33,7 @@ export function howToOpen(node: NodeFacts, range: string, ports: readonly OwnPor
   const packets = ports.map(({ protocol, port }) => ({ source: range, protocol, port, device: undefined }))
   const [trusting] = packets.map((packet) => trustingCommands(node, [packet])).filter((command) => command !== '')
   const insertions = unique(ports.flatMap(judge.refusals).map((refusal) => insertion(node, range, refusal)))
-  return `on ${node.name}: ${trusting ?? `${insertions.join(' && ')}. Save the rule where the others are saved`}`
+  return `on ${node.name}: ${trusting ?? `${insertions.join(' && ')}. Save the rule with your other rules, so that it survives a reboot`}`
 }
 
 /** As recorded flows to that port are named, so that one entry accepts both. */
@@ -41,7 +41,7 @@ const lossName = ({ protocol, port }: OwnPort, range: string): string =>
   `* -> nodes:${port}/${protocol}${range.includes(':') ? '6' : ''}`
 
 const portsText = (ports: readonly OwnPort[]): string =>
-  firstFew(unique(ports.map(({ port, protocol, owner }) => `${port}/${protocol}${owner ? ` (${owner})` : ''}`)), 10)
+  firstFew(unique(ports.map(({ port, protocol, owner }) => `${port}/${protocol}${owner ? ` (${owner})` : ''}`)))
 
 function findingsOn(facts: Facts, node: NodeFacts, range: string, judge: OwnNodeJudge, accepted: readonly string[]) {
   const here = check.on(node.name)
@@ -49,7 +49,7 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, judge: OwnNode
   const isLost = (port: OwnPort) => isRefused(port) && judge.isOpenToday(port)
   const fix = (ports: readonly OwnPort[]) => howToOpen(node, range, ports, judge)
   const byRules = (ports: readonly OwnPort[]) =>
-    firstFew(unique(ports.flatMap(judge.refusals).map(({ rule }) => `"${rule.text.slice(0, 200)}"`)), 3)
+    firstFew(unique(ports.flatMap(judge.refusals).map(({ rule }) => `"${rule.text.slice(0, 200)}"`)))
 
   const needed = (node.unit.role === 'server' ? [api, kubelet] : [kubelet]).filter(isRefused)
   const [denying] = needed.length === 0 ? [] : denyingInputs(node, range)
@@ -63,11 +63,11 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, judge: OwnNode
     isAccepted(lossName(port, range), accepted) ? 'given' : 'lost',
   )
   const loss = (what: string, ports: readonly OwnPort[]) =>
-    `pods on ${node.name} would lose ${what}. Only a rule of kube-router, or one for flannel's pods, lets them in today. Yours will refuse them: ${byRules(ports)}`
+    `pods on ${node.name} would lose access to ${what}. Only a rule of kube-router, or one for flannel's pods, lets them in today. These rules of yours will refuse them: ${byRules(ports)}`
   if (lost.length > 0)
     return here.blocks(
       loss(`${portsText(lost)} of their own node`, lost),
-      `${fix(lost)}. If no pod needs them, ${howToAccept(lost.map((port) => lossName(port, range)))}`,
+      `${fix(lost)}. If no pod needs these ports, ${howToAccept(lost.map((port) => lossName(port, range)))}`,
     )
   if (given.length > 0) return here.notes(`${loss(`${portsText(given)} of their own node`, given)} (accepted)`)
   if (!isLost(anyOther)) return []
@@ -86,5 +86,5 @@ export function nodesAcceptPods(facts: Facts, move: Move, accepted: readonly str
       findingsOn(facts, node, range, ownNodeJudge(facts, node, firewall, { range, ranges }), accepted),
     )
   })
-  return orFine(found, check, 'no rule was found that would newly refuse them')
+  return orFine(found, check, 'no rule was found that would newly refuse the pods')
 }

@@ -58,10 +58,10 @@ function byAddresses(facts: Facts, node: NodeFacts, known: Facts['kube']['nodes'
     check
       .on(node.name)
       .blocks(
-        `flannel sends it to ${now}${on(from)}, and Cilium would send it to ${later}${on(to)}: another network, which may be slower, unencrypted or closed`,
+        `flannel sends pod traffic to ${now}${on(from)}, and Cilium would send it to ${later}${on(to)}. That is another network, which may be slower, unencrypted or closed`,
         ways.length === 0
           ? 'stay with flannel'
-          : `let both use one network first, the same on every node: ${ways.join(', or ')}. Then reboot ${node.name}. Or stay with flannel`,
+          : `first let flannel and the node's address use one network, the same on every node: ${ways.join(', or ')}. Then reboot ${node.name}. Or stay with flannel`,
       ),
   ]
 }
@@ -78,7 +78,7 @@ function byFlag(facts: Facts, { name, k3s }: NodeFacts): Finding[] {
     check
       .on(name)
       .blocks(
-        `flannel sends it through ${now}, and Cilium would send it to ${later.address} on ${later.name}: perhaps unencrypted, or not at all`,
+        `flannel sends pod traffic through ${now}, and Cilium would send it to ${later.address} on ${later.name}: perhaps unencrypted, or not at all`,
         `give K3s the address of ${now} as node-ip first, or stay with flannel`,
       ),
   ]
@@ -93,7 +93,7 @@ export function sameUplink(facts: Facts): Finding[] {
         .on(node.name)
         .blocks(
           `flannel reaches ${node.name} at ${end.address}, by its annotation ${overwriteAnnotation}. Cilium would send to its InternalIP ${end.internalIp}, which other sites may not reach`,
-          'first connect the sites by a VPN, give K3s its address as node-ip, and remove the annotation. Or stay with flannel',
+          "first connect the sites by a VPN, give K3s the node's VPN address as node-ip, and remove the annotation. Or stay with flannel",
         )
     const known = facts.kube.nodes.find(({ name }) => name === node.name)
     // The annotations stay when flannel is off.

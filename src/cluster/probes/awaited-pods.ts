@@ -29,8 +29,8 @@ export function podsAwaited(before: Facts, now: Facts): Finding[] {
   const theirs = paths.filter((one) => endsOf(one).some((end) => awaited.some(({ uid }) => uid === end?.uid)))
   return [
     allPairsTried.blocks(
-      `these pods were ready before and are not now, so their connections were not tried: ${firstFew(awaited.map(namespacedName), 10)}`,
-      `see why: kubectl describe pod -n NAMESPACE NAME. If a pod fails for a reason of its own, delete it, then: migrate resume. ${orAccept(theirs)}`,
+      `these pods were ready before and are not now, so their connections were not tried: ${firstFew(awaited.map(namespacedName))}`,
+      `see why: kubectl describe pod -n NAMESPACE NAME. If a pod's failure has nothing to do with the network, delete the pod, and then run migrate resume. ${orAccept(theirs)}`,
     ),
   ]
 }

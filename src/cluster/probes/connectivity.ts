@@ -21,7 +21,7 @@ import { followed } from './successors.ts'
 
 type Recorded = ReachabilityFacts[number]
 
-const check = about('pairs-kept', 'pairs that connected before connect now')
+const check = about('pairs-kept', 'the tested connections that worked before still work')
 
 /**
  * Compares which pairs connected before and which do now. A lost pair blocks. An opened pair is good if policies allow it,
@@ -31,17 +31,16 @@ const check = about('pairs-kept', 'pairs that connected before connect now')
 export function connectivityKept(before: Facts | null, now: Facts, ifOpened: 'blocks' | 'warns' = 'blocks'): Finding[] {
   if (!before?.reachability || !now.reachability) {
     const when = before?.reachability ? 'now' : 'before'
-    return [check.unknown(`it was not recorded which pairs connect ${when}`)]
+    return [check.unknown(`it was not recorded which pods can connect ${when}`)]
   }
   const { lost, kept, others } = pairsCompared(before, now, ifOpened)
   const recorded = before.reachability.length
   return [
     lost.length === 0
-      ? check.fine(`${kept} of ${recorded} pairs connected before, and do now`)
+      ? check.fine(`${kept} of ${recorded} tested connections worked before, and still work`)
       : check.blocks(
-          `${lost.length} of ${recorded} pairs no longer connect: ${firstFew(
+          `${lost.length} of ${recorded} tested connections no longer work: ${firstFew(
             lost.map((one) => `${pairText(one)} (${one.outcome})`),
-            10,
           )}`,
           `look for policies whose ipBlock is meant for pods, nodes or the API (docs/policies.md#ipblock). ${orAccept(lost)}`,
         ),
@@ -99,8 +98,8 @@ function foretoldPairs(before: Facts, now: Facts, pairs: readonly Recorded[]): F
   const policies = [...new Set(pairs.flatMap((pair) => policiesThatDiffer(before, pair, ciliumOf(now))))].sort()
   return [
     about('policies-same', 'policies allow the same connections under Cilium').warns(
-      `${pairs.length} pairs no longer connect, as the plan said, because of ${firstFew(policies)}: ${firstFew(pairs.map(pairText), 10)}`,
-      'if an application needs them, apply corrected policies: migrate policies -o FOLDER',
+      `${pairs.length} connections no longer work, as the plan announced, because of ${firstFew(policies)}: ${firstFew(pairs.map(pairText))}`,
+      'if an application needs these connections, apply the corrected policies that this command writes: migrate policies -o FOLDER',
     ),
   ]
 }
@@ -108,8 +107,8 @@ function foretoldPairs(before: Facts, now: Facts, pairs: readonly Recorded[]): F
 function closedPairs(pairs: readonly string[]): Finding[] {
   if (pairs.length === 0) return []
   return [
-    about('pairs-newly-denied', 'pairs that policies forbid no longer connect').warns(
-      `${pairs.length} pairs connected before, because policies were not enforced for them. NetworkPolicies forbid them: ${firstFew(pairs, 10)}`,
+    about('pairs-newly-denied', 'connections that policies forbid no longer work').warns(
+      `${pairs.length} connections worked before, because policies were not enforced for them. NetworkPolicies forbid them: ${firstFew(pairs)}`,
       'make sure that no application needs these connections',
     ),
   ]
@@ -125,26 +124,26 @@ function openedPairs(
   const by = Map.groupBy(opened, (one) => (mayBeOpened(one) ? null : pairAllowed(now, one, cilium)))
   const names = (allowed: boolean | null) => (by.get(allowed) ?? []).map(pairText)
   const [forbidden, allowed, unknown] = [names(false), names(true), names(null)]
-  const here = about('pairs-still-closed', 'pairs that did not connect before still do not')
+  const here = about('pairs-still-closed', 'connections that failed before still fail')
   const findings: Finding[] = []
   if (forbidden.length > 0)
     findings.push(
       here[ifOpened](
-        `${forbidden.length} pairs connect now and did not before, although NetworkPolicies forbid them: ${firstFew(forbidden, 10)}`,
-        'policies may not be enforced yet (docs/policies.md#old-entries). Do not go on while this persists',
+        `${forbidden.length} connections work now and failed before, although NetworkPolicies forbid them: ${firstFew(forbidden)}`,
+        'policies may not be enforced yet (docs/policies.md#old-entries). Do not continue the move while this persists',
       ),
     )
   if (unknown.length > 0)
     findings.push(
       here.warns(
-        `${unknown.length} pairs connect now and did not before, and it is not known whether NetworkPolicies allow them: ${firstFew(unknown, 10)}`,
+        `${unknown.length} connections work now and failed before, and it is not known whether NetworkPolicies allow them: ${firstFew(unknown)}`,
         'check whether a policy should forbid them',
       ),
     )
   if (allowed.length > 0)
     findings.push(
-      about('pairs-allowed', 'pairs that policies allow connect').fine(
-        `${allowed.length} pairs failed before although NetworkPolicies allow them, and connect now: ${firstFew(allowed, 10)}`,
+      about('pairs-allowed', 'connections that policies allow work').fine(
+        `${allowed.length} connections failed before although NetworkPolicies allow them, and work now: ${firstFew(allowed)}`,
       ),
     )
   return findings
@@ -153,18 +152,18 @@ function openedPairs(
 export function halfOpenPairs(pairs: readonly Path[]): Finding[] {
   if (pairs.length === 0) return []
   return [
-    about('pairs-half-open', 'forbidden pairs get no answer').warns(
-      `${pairs.length} got a handshake, and no connection: ${firstFew(pairs.map(pairText), 3)}. ${faultAfterItself.what}`,
+    about('pairs-half-open', 'forbidden connections get no answer').warns(
+      `${pairs.length} forbidden connections got a TCP handshake, and nothing more: ${firstFew(pairs.map(pairText))}. ${faultAfterItself.what}`,
       faultAfterItself.fix,
     ),
   ]
 }
 
-export const allPairsTried = about('pairs-tried', 'all recorded pairs were tried again')
+export const allPairsTried = about('pairs-tried', 'all recorded connections were tested again')
 
 function missingPairs(missing: readonly string[]): Finding[] {
   if (missing.length === 0) return []
-  const detail = `${missing.length} pairs were not tried, because one of their pods no longer exists or is not ready: ${firstFew(missing, 10)}`
+  const detail = `${missing.length} connections were not tested, because one of their pods no longer exists or is not ready: ${firstFew(missing)}`
   return [allPairsTried.warns(detail)]
 }
 

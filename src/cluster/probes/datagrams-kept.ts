@@ -52,12 +52,14 @@ export function lossesOf(before: Facts, now: Facts): Weighed<Loss>[] {
   const intentions = intentionsOf(before, now)
   // No policy lets some sizes through and stops others, so only its name excuses that.
   return weighed(losses, intentions).map((one) =>
-    one.arrivedBytes?.length && !intentions.isLetGo(one) ? { ...one, intended: null } : one,
+    one.arrivedBytes?.length && !intentions.isLossAccepted(one) ? { ...one, intended: null } : one,
   )
 }
 
 export const lostSizes = ({ lostBytes, sentBytes }: Loss): string =>
-  lostBytes.length === sentBytes.length ? 'all sizes lost' : `${lostBytes.join(', ')} bytes lost`
+  lostBytes.length === sentBytes.length
+    ? 'datagrams of all sizes were lost'
+    : `datagrams of ${lostBytes.join(', ')} bytes were lost`
 
 const listed = (losses: readonly Loss[]): string =>
   firstFew(
@@ -65,7 +67,6 @@ const listed = (losses: readonly Loss[]): string =>
       (one) =>
         `${one.from.replace(/^node:/, '')} -> ${one.what} at ${socketText(one.address, one.port)} (${lostSizes(one)})`,
     ),
-    8,
   )
 
 function whereToLook(losses: readonly Loss[]): string {
@@ -89,34 +90,37 @@ export function datagramsKept(before: Facts, now: Facts): Finding[] {
   const sizes = [...new Set(whole.flatMap(({ sentBytes }) => sentBytes))].toSorted((a, b) => a - b)
   const findings = [
     ...of('lost', (some) =>
-      check.blocks(`${some.length} paths lose datagrams: ${listed(some)}`, `${whereToLook(some)}. ${orAccept(some)}`),
+      check.blocks(
+        `${some.length} paths lose UDP datagrams: ${listed(some)}`,
+        `${whereToLook(some)}. ${orAccept(some)}`,
+      ),
     ),
     ...intendedFindings(check, all),
     ...of('doubtful', (some) =>
       check.unsure(
-        `${some.length} paths lose datagrams that were not seen to arrive before: ${listed(some)}`,
-        `if they should arrive: ${whereToLook(some)}`,
+        `${some.length} paths lose UDP datagrams, and no record shows that they worked before: ${listed(some)}`,
+        `if the datagrams should arrive: ${whereToLook(some)}`,
       ),
     ),
     ...of('forbidden', (some) =>
       check.warns(
-        `NetworkPolicies forbid ${some.length} paths that worked before: ${listed(some)}`,
-        'if an application needs them, allow them. To see what changed under Cilium: migrate policies',
+        `NetworkPolicies forbid ${some.length} UDP paths that worked before: ${listed(some)}`,
+        'if an application needs these paths, allow them in a policy. To see what changed under Cilium: migrate policies',
       ),
     ),
     ...of('foretold', (some) =>
-      check.warns(`as the plan said, ${externalIpsLeave}: ${listed(some)}`, 'use the ClusterIP: docs/traffic.md'),
+      check.warns(`as the plan announced, ${externalIpsLeave}: ${listed(some)}`, 'use the ClusterIP: docs/traffic.md'),
     ),
     ...(untried.length === 0
       ? []
       : [
           check.unsure(
-            `${untried.length} of ${now.datagrams.length} paths were not tried, because a pod has ended or its node's kernel has no nftables: ${firstFew([...new Set(untried.map(({ what }) => what))])}`,
-            'if this stays so, install nftables on their nodes, or try UDP with your applications',
+            `${untried.length} of ${now.datagrams.length} UDP paths were not tested, because a pod has ended or its node's kernel has no nftables: ${firstFew([...new Set(untried.map(({ what }) => what))])}`,
+            'if the paths stay untested, install nftables on their nodes, or test UDP with your applications',
           ),
         ]),
   ]
   if (findings.length === 0 && whole.length === 0)
-    return [check.unsure('policies forbid every path that was tried', 'try UDP with your applications')]
-  return orFine(findings, check, `on ${whole.length} paths, with ${sizes.join(', ')} bytes`)
+    return [check.unsure('policies forbid every UDP path that was tested', 'test UDP with your applications')]
+  return orFine(findings, check, `datagrams of ${sizes.join(', ')} bytes arrived on ${whole.length} paths`)
 }

@@ -80,15 +80,22 @@ export function doorsKept(before: Facts, now: Facts, { flows }: Pick<Inventory, 
     if (one.outcome !== 'open') return isShut(one) ? 'shut' : 'untried'
     return isAccepted(nameOf(one), flows?.accept ?? []) ? 'accepted' : 'opened'
   })
-  const text = (doors: readonly Tried[]) => `closed to your machine before, and open now: ${listed(doors)}`
+  const text = (doors: readonly Tried[]) =>
+    `these ports were closed to your machine before, and are open now: ${listed(doors)}`
   return [
     opened &&
       check[wasInReach(before) ? 'blocks' : 'warns'](
         text(opened),
-        `close it again (docs/firewalls.md#keep-it-closed). If you opened it, or your machine is in another network now, ${howToAccept(opened.map(nameOf))}`,
+        `close these ports again (docs/firewalls.md#keep-it-closed). If you opened them, or your machine is in another network now, ${howToAccept(opened.map(nameOf))}`,
       ),
     accepted && check.notes(`${text(accepted)} (accepted)`),
-    untried && check.unsure(`closed before, and could not be tried now: ${listed(untried)}`, 'try them yourself'),
-    shut && !opened ? check.fine(`${shut.length} did not answer your machine before, and do not now`) : undefined,
+    untried &&
+      check.unsure(
+        `these ports were closed before, and could not be tested now: ${listed(untried)}`,
+        'test these ports yourself',
+      ),
+    shut && !opened
+      ? check.fine(`${shut.length} ports did not answer your machine before, and still do not`)
+      : undefined,
   ].filter((one) => one !== undefined)
 }

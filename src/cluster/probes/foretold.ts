@@ -48,7 +48,7 @@ function isClosedByEgress({ kind, from, address, port, outcome }: TrafficPath, n
   )
 }
 
-export const externalIpsLeave = 'without kube-proxy, packets to externalIPs leave for your network'
+export const externalIpsLeave = 'without kube-proxy, packets to externalIPs are sent out to your network'
 
 /** Those of nodes (CVE-2020-8554), and with Local also those of pods. Clients outside must still arrive. */
 export function leavesForNetwork({ from, address }: Pick<TrafficPath, 'from' | 'address'>, { kube }: Facts): boolean {
@@ -67,10 +67,11 @@ export function foretold(path: TrafficPath, now: Facts): string | null {
   if (path.outcome !== 'ok' && leavesForNetwork(path, now)) return externalIpsLeave
   if (now.kube.cilium.config === null || !path.from.includes('/')) return null
   if (isLocalElsewhere(path, now))
-    return 'pods reach the addresses of a Local Service only from nodes that run one of its pods'
-  if (isClosedByEgress(path, now)) return "an egress policy that allows a pod does not allow that pod's ports on a node"
+    return 'pods reach the addresses of a Service with externalTrafficPolicy: Local only from nodes that run one of its pods'
+  if (isClosedByEgress(path, now))
+    return "an egress policy that allows a pod does not allow that pod's NodePorts and host ports"
   return isMasqueradedInTrial(path, now)
-    ? "in the trial, policies don't know a pod that calls a port of its own node"
+    ? 'in the trial, policies do not recognise a pod that connects to a NodePort or host port of its own node'
     : null
 }
 
@@ -79,7 +80,7 @@ export const foretoldLosses = (now: Facts): Finding[] =>
     why === null
       ? []
       : about('foretold-paths', 'pods reach NodePorts, host ports and external addresses').warns(
-          `as the plan said, ${why}: ${firstFew(paths.map(({ from, what, address, port }) => `${from} -> ${what} at ${address}:${port}`))}`,
+          `as the plan announced, ${why}: ${firstFew(paths.map(({ from, what, address, port }) => `${from} -> ${what} at ${address}:${port}`))}`,
           "let pods use the Service's own name: docs/traffic.md",
         ),
   )

@@ -20,7 +20,7 @@ export interface Intentions {
   /** As `flows.accept` takes it: `outside -> shop/web:30080/tcp` */
   nameOf(path: AnyPath): string
   /** Whether `flows.accept` has its name, or that of its flow, which ends behind the Service. */
-  isLetGo(path: AnyPath): boolean
+  isLossAccepted(path: AnyPath): boolean
   /** null: nothing shows that it is meant to fail. */
   whyClosed(path: AnyPath): string | null
   /** Whether a changed policy of Cilium's own kinds may let it through. */
@@ -63,7 +63,7 @@ export function intentionsOf(before: Facts, now: Facts): Intentions {
     )
   }
 
-  function isLetGo(path: AnyPath): boolean {
+  function isLossAccepted(path: AnyPath): boolean {
     const isNamed = (name: string) => isAccepted(name, now.accepted ?? [])
     const { backends = [] } = hopsOf(path, now).at(-1) ?? {}
     return (
@@ -74,7 +74,7 @@ export function intentionsOf(before: Facts, now: Facts): Intentions {
   }
 
   function whyClosed(path: AnyPath): string | null {
-    if (isLetGo(path)) return 'You accepted that'
+    if (isLossAccepted(path)) return 'You accepted this loss'
     const stopped = hopsOf(path, before)
       .flatMap(({ service }) => (service && !isDns(service) ? namespacedName(service) : []))
       .find((name) => hasPods(before, name) && !hasPods(now, name))
@@ -83,7 +83,7 @@ export function intentionsOf(before: Facts, now: Facts): Intentions {
 
   return {
     nameOf,
-    isLetGo,
+    isLossAccepted,
     whyClosed,
     mayBeOpened: (path) => rules.length > 0 && flowsOf(path).some((flow) => isUnderRules(now.kube, flow, rules)),
     hasNewClient: ({ from }) => from.includes('/') && !workloads.has(endName(from)),
@@ -103,7 +103,9 @@ export const isUnintended = ({ intended }: Weighed<unknown>): boolean => intende
 /** One warning for each reason. */
 export const intendedFindings = (check: About, paths: readonly Weighed<unknown>[]): Finding[] =>
   [...Map.groupBy(paths, ({ intended }) => intended)].flatMap(([why, some]) =>
-    why === null ? [] : check.warns(`no answer: ${firstFew([...new Set(some.map(({ name }) => name))], 10)}. ${why}`),
+    why === null
+      ? []
+      : check.warns(`no answer on these connections: ${firstFew([...new Set(some.map(({ name }) => name))])}. ${why}`),
   )
 
 /** Of more clients, all are suggested. */

@@ -121,7 +121,7 @@ export function lostPathsText(paths: readonly LostPath[], { drops, unwatched }: 
   }))
   const lines = groups.flatMap(({ place, group, dropped }) => {
     const hows = [...Map.groupBy(group, ({ how }) => how)].map(
-      ([how, some]) => `${how} from ${[...new Set(some.map(sourceText))].join(', ')}`,
+      ([how, some]) => `${how} from ${firstFew([...new Set(some.map(sourceText))])}`,
     )
     return [`  ${place}: ${hows.join('; ')}`, ...dropsText(dropped).map((text) => `    Cilium dropped packets ${text}`)]
   })
@@ -132,15 +132,15 @@ export function lostPathsText(paths: readonly LostPath[], { drops, unwatched }: 
     ({ group, dropped }) => dropped.length === 0 && group.some(({ how }) => how === 'refused'),
   )
   const whereElse = isRefused
-    ? "It reports none when it refuses a Service for which it knows no pod: see cilium-dbg service list in the agent of the client's node."
+    ? "Cilium reports no drop when it refuses a Service for which it knows no pod. To check that, run cilium-dbg service list in the Cilium pod of the client's node."
     : 'Look at MTUs, routes and iptables rules.'
   return [
     ...lines,
     unwatched.length > 0
-      ? `What Cilium dropped could not be read on ${firstFew(unwatched)}.`
+      ? `migrate could not read which packets Cilium dropped on ${firstFew(unwatched)}.`
       : `Cilium reported no drop on ${explained.size > 0 ? 'the other' : 'these'} paths. ${whereElse}`,
     ...(others.length === 0
       ? []
-      : [`It dropped other packets, which policies may be meant to forbid, ${firstFew(others, 3)}.`]),
+      : [`Cilium dropped other packets, perhaps because policies forbid them, ${firstFew(others)}.`]),
   ]
 }

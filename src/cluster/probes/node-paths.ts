@@ -117,7 +117,7 @@ export function pathsOfValues(facts: Facts, cilium: Inventory['cilium']): PathsF
   const ports = portsOfValues(cilium, backendOf(facts))
   const idOf = ({ from, to, protocol, port }: Omit<Target, 'ours'>) => [from, to, protocol, port].join(' ')
   const tried = new Map(facts.paths?.map((path) => [idOf(path), path]))
-  const why = 'these facts were saved with other values'
+  const why = 'the saved facts were made with other values for Cilium'
   return choosePaths(facts, cilium)
     .filter(({ protocol, port }) => ports.some((one) => one.protocol === protocol && one.port === port))
     .map(({ ours: _, ...path }) => tried.get(idOf(path)) ?? { ...path, outcome: 'not-tried', listening: false, why })

@@ -99,5 +99,5 @@ export function notRepresented(pods: readonly KubePod[], facts: Facts): string[]
     ...missing('policies', ({ policies }) => policies),
   ]
   const without = left.length === 0 ? '' : `; none from ${left.join(', ')}`
-  return [`connections were tried from ${chosen.length} of ${all.length} pods only${without}`]
+  return [`connections were tested from only ${chosen.length} of ${all.length} pods${without}`]
 }

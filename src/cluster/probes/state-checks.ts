@@ -29,7 +29,7 @@ export function dnsAnswered(
   allowedBefore: ReadonlySet<string> | null,
 ): Finding[] {
   const check = about('dns', 'the cluster DNS answers pods of every namespace')
-  if (tried.length === 0) return [check.unknown('not tried: there is no running pod, or no kube-dns Service')]
+  if (tried.length === 0) return [check.unknown('not tested: there is no running pod, or no kube-dns Service')]
   const byNamespace = Map.groupBy(tried, ({ from }) => from.split('/')[0] ?? '')
   const groups = [...byNamespace].flatMap(([namespace, pods]) => {
     const byCause = Map.groupBy(
@@ -39,14 +39,11 @@ export function dnsAnswered(
     return [...byCause].map(([cause, unanswered]) => ({ namespace, pods, cause, unanswered }))
   })
   const findings = groups.map(({ namespace, pods, cause, unanswered }) => {
-    const which = firstFew(
-      unanswered.map(({ from, outcomes }) => `${from} (${outcomes.at(-1)})`),
-      10,
-    )
-    const detail = `${unanswered.length} of ${pods.length} tried pods in ${namespace} got no answer: ${which}`
+    const which = firstFew(unanswered.map(({ from, outcomes }) => `${from} (${outcomes.at(-1)})`))
+    const detail = `${unanswered.length} of ${pods.length} tested pods in ${namespace} got no DNS answer: ${which}`
     if (cause === 'no-policy') {
       return check.blocks(
-        `${detail}. No policy denies it`,
+        `${detail}. No policy denies DNS`,
         withNames(
           "see whether all pods fail or only those on one node, and what is dropped there: run cilium-dbg monitor --type drop in that node's Cilium pod",
           unanswered,
@@ -54,12 +51,12 @@ export function dnsAnswered(
       )
     }
     const isLost = cause === 'newly-denied'
-    const denied = `${detail}. Egress policies in ${namespace} deny it${isLost ? ' under Cilium, and allowed it under kube-router' : ''}`
+    const denied = `${detail}. Egress policies in ${namespace} deny DNS${isLost ? ' under Cilium, and allowed it under kube-router' : ''}`
     const fix = `unless this is intended, allow UDP and TCP port 53 to the namespace kube-system in an egress policy of ${namespace}`
     return isLost ? check.blocks(denied, withNames(fix, unanswered)) : check.warns(denied, fix)
   })
   if (findings.length > 0) return findings
-  return [check.fine(`${tried.length} pods in ${byNamespace.size} namespaces asked, and all got an answer`)]
+  return [check.fine(`${tried.length} pods in ${byNamespace.size} namespaces sent a DNS query, and all got an answer`)]
 }
 
 /** The same on flannel, from the recorded reachability. */
@@ -81,14 +78,11 @@ export function hostPortsLead(
   explain: (dead: ProbedState['hostPorts'][number]) => Cause | null,
 ): Finding[] {
   const check = about('host-ports', 'host ports forward to their pods')
-  if (hostPorts.length === 0) return [check.fine('there is no host port that another node could try')]
+  if (hostPorts.length === 0) return [check.fine('there is no host port that another node could test')]
   const answering = hostPorts.filter(({ direct: { id } }) => direct[id])
   const dead = answering.filter((one) => !connects(one))
   const shown = (list: typeof hostPorts) =>
-    firstFew(
-      list.map((one) => `${one.toNode}:${one.port} of ${one.pod} (${one.outcomes.at(-1)} from ${one.fromNode})`),
-      10,
-    )
+    firstFew(list.map((one) => `${one.toNode}:${one.port} of ${one.pod} (${one.outcomes.at(-1)} from ${one.fromNode})`))
   if (dead.length > 0) {
     const cause = dead.map(explain).find((one) => one !== null)
     return [
@@ -103,7 +97,7 @@ export function hostPortsLead(
     const detail = `${unknown.length} of ${hostPorts.length} host ports cannot be judged, because their pods do not answer either: ${shown(unknown)}`
     return [check.unknown(detail)]
   }
-  return [check.fine(`${answering.length} of ${hostPorts.length} host ports were tried from another node: all answer`)]
+  return [check.fine(`${answering.length} of ${hostPorts.length} host ports were tested from another node: all answer`)]
 }
 
 /** Whether data larger than a packet arrives between pods on different nodes. If not, the pods' MTU is too large. */
@@ -121,8 +115,8 @@ export function largePacketsCross(paths: readonly LargePath[]): Finding[] {
   if (stuck.length > 0)
     findings.push(
       check.blocks(
-        `in ${stuck.length} of ${paths.length} directions connections open, but 6000 bytes do not arrive: ${firstFew(stuck.map(shown), 10)}`,
-        "the pods' MTU is too large for the network between these nodes. With VXLAN it must be 50 bytes less than the uplink's: set MTU in the values of Cilium's chart, and recreate the pods",
+        `in ${stuck.length} of ${paths.length} directions between nodes, connections open, but a transfer of 6000 bytes does not arrive: ${firstFew(stuck.map(shown))}`,
+        "the pods' MTU is too large for the network between these nodes. With VXLAN, the pods' MTU must be 50 bytes less than that of the node's interface: set MTU in the values of Cilium's chart, and recreate the pods",
       ),
     )
   // Policies may leave no pair for a direction. The MTU is a property of a node, so other directions show it as well.
@@ -130,7 +124,7 @@ export function largePacketsCross(paths: readonly LargePath[]): Finding[] {
   if (unknown.length > 0)
     findings.push(
       notKnown(
-        `not known for ${unknown.length} of ${paths.length} directions, because no pair there connects for long enough: ${firstFew(unknown.map(shown), 10)}`,
+        `large packets were not tested in ${unknown.length} of ${paths.length} directions between nodes, because no connection there stays open for long enough: ${firstFew(unknown.map(shown))}`,
       ),
     )
   if (findings.length === 0)
@@ -165,16 +159,16 @@ export function policiesEnforced(
       ? []
       : [
           about('policies-enforced', 'NetworkPolicies are enforced').unsure(
-            `${unjudged} pairs were not judged, because policies of Cilium's own kinds select their pods`,
-            'try these policies yourself',
+            `${unjudged} connections were not checked, because a CiliumNetworkPolicy or CiliumClusterwideNetworkPolicy selects their pods`,
+            'test these policies yourself',
           ),
         ]),
     ...halfOpenPairs(measured.filter(({ outcomes }) => outcomes.includes('half-open'))),
     ...(narrower.length === 0
       ? []
       : [
-          about('policies-same', 'policies allow the same as under kube-router').warns(
-            `${narrower.length} pairs were allowed under kube-router and are denied under Cilium: ${firstFew(narrower.map(pairText), 10)}`,
+          about('policies-same', 'policies allow the same connections as under kube-router').warns(
+            `${narrower.length} connections were allowed under kube-router and are denied under Cilium: ${firstFew(narrower.map(pairText))}`,
             'if an ipBlock is meant for pods or nodes, replace it by selectors, or by a CiliumNetworkPolicy with entities: docs/policies.md#ipblock',
           ),
         ]),
@@ -182,24 +176,21 @@ export function policiesEnforced(
 }
 
 function deniedPairs(open: readonly Tried[], denied: number, ifOpened: 'blocks' | 'warns'): Finding {
-  const here = about('pairs-denied', 'pairs that policies deny do not connect')
-  if (denied === 0) return here.fine('no policy denies any of the tried pairs')
-  if (open.length === 0) return here.fine(`${denied} denied pairs were tried: none connects`)
+  const here = about('pairs-denied', 'connections that policies deny are blocked')
+  if (denied === 0) return here.fine('no policy denies any of the tested connections')
+  if (open.length === 0) return here.fine(`${denied} denied connections were tested, and all are blocked`)
   return here[ifOpened](
-    `${open.length} of ${denied} denied pairs connect, so policies are not enforced there: ${firstFew(open.map(pairText), 10)}`,
+    `${open.length} of ${denied} denied connections work, so policies are not enforced there: ${firstFew(open.map(pairText))}`,
     "run cilium-dbg endpoint list in the Cilium pod of the destination's node, and look at enable-policy in the ConfigMap cilium-config. If both are right, see docs/policies.md#old-entries",
   )
 }
 
 function allowedPairs(shut: readonly Named<Tried>[], allowed: number): Finding {
-  const here = about('pairs-allowed', 'pairs that policies allow connect')
-  if (shut.length === 0) return here.fine(`${allowed} allowed pairs were tried: all connect`)
-  const which = firstFew(
-    shut.map((one) => `${pairText(one)} (${one.outcomes.at(-1)})`),
-    10,
-  )
+  const here = about('pairs-allowed', 'connections that policies allow work')
+  if (shut.length === 0) return here.fine(`${allowed} allowed connections were tested, and all work`)
+  const which = firstFew(shut.map((one) => `${pairText(one)} (${one.outcomes.at(-1)})`))
   return here.blocks(
-    `${shut.length} of ${allowed} allowed pairs do not connect in ${shut[0]?.outcomes.length} attempts: ${which}`,
+    `${shut.length} of ${allowed} allowed connections failed in ${shut[0]?.outcomes.length} attempts: ${which}`,
     withNames(
       "see what is dropped: run cilium-dbg monitor --type drop in the Cilium pod of the destination's node. If all pods on a node fail, look at its tunnel: ip -s link show cilium_vxlan",
       shut,

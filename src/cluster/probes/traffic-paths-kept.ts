@@ -31,7 +31,7 @@ const subjects: Record<TrafficPath['kind'], { check: Check; look: string }> = {
   },
   'node-to-pod': {
     check: about('way-node-to-pod', 'nodes reach the pods'),
-    look: 'on the first node, look at the route: ip route get ADDRESS',
+    look: 'on the sending node, look at the route: ip route get ADDRESS',
   },
   'host-port': {
     check: about('way-host-port', 'host ports answer'),
@@ -68,7 +68,7 @@ export const sourceText = ({ from }: Pick<TrafficPath, 'from'>): string =>
 
 export function outcomeText({ kind, address, outcome, status }: TrafficPath): string {
   if (status !== undefined) return `HTTP ${status}`
-  return kind === 'ingress' && address === null ? 'no address of this cluster to try' : outcome
+  return kind === 'ingress' && address === null ? 'this cluster has no such address to test' : outcome
 }
 
 /** `host port of edge/gate at 192.0.2.7:443 (timeout from s1, s2)`, once for each destination and outcome. */
@@ -77,9 +77,8 @@ function listed(paths: readonly TrafficPath[], outcomeOf = outcomeText): string 
   const groups = Map.groupBy(paths, (one) => `${placeOf(one)} ${outcomeOf(one)}`)
   return firstFew(
     [...groups.values()].flatMap((group) =>
-      group.slice(0, 1).map((one) => `${placeOf(one)} (${outcomeOf(one)} from ${firstFew(group.map(sourceText), 3)})`),
+      group.slice(0, 1).map((one) => `${placeOf(one)} (${outcomeOf(one)} from ${firstFew(group.map(sourceText))})`),
     ),
-    4,
   )
 }
 
@@ -108,7 +107,7 @@ function lostFindings(lost: readonly Weighed<TrafficPath>[], explain: Explain): 
     group.slice(0, 1).map(({ path, cause }) => {
       const paths = group.map((one) => one.path)
       const here = subjects[path.kind].check
-      const detail = `${paths.length} worked before and ${paths.length === 1 ? 'does' : 'do'} not now: ${listed(paths)}`
+      const detail = `${paths.length} worked before and ${paths.length === 1 ? 'does' : 'do'} not work now: ${listed(paths)}`
       if (cause === null)
         return here.blocks(`${detail}. The cause is not known`, `${subjects[path.kind].look}. ${orAccept(paths)}`)
       const said = `${cause.says}. ${detail}`
@@ -156,13 +155,15 @@ function compare({ working, lost, never, withdrawn, gone, intended }: Outcomes, 
     const failing = never.filter((one) => isOfKind(one) && one.from !== outside && !explain(one)?.isHarmless)
     const cause = failing.map(explain).find((one) => one !== null)
     return [
-      ...(kept === 0 || [...lost, ...withdrawn].some(isOfKind) ? [] : [here.fine(`${kept} worked before, and do now`)]),
+      ...(kept === 0 || [...lost, ...withdrawn].some(isOfKind)
+        ? []
+        : [here.fine(`${kept} worked before, and still work`)]),
       ...(failing.length === 0
         ? []
         : [
             here.unsure(
               `${failing.length === 1 ? '1 fails, and was' : `${failing.length} fail, and were`} not seen to work before: ${listed(failing)}${cause ? `. ${cause.says}` : ''}`,
-              `if they should work, ${cause?.fix ?? subjects[kind].look}`,
+              `if these paths should work, ${cause?.fix ?? subjects[kind].look}`,
             ),
           ]),
     ]
@@ -173,7 +174,7 @@ function compare({ working, lost, never, withdrawn, gone, intended }: Outcomes, 
     ...lostFindings(lost, explain),
     ...when(withdrawn, () =>
       subjects['load-balancer'].check.blocks(
-        `their Services no longer have these addresses: ${firstFew([...new Set(withdrawn.map(({ what, address }) => `${what} (${address})`))])}`,
+        `the Services no longer have these addresses: ${firstFew([...new Set(withdrawn.map(({ what, address }) => `${what} (${address})`))])}`,
         `${subjects['load-balancer'].look}. ServiceLB's pods are kube-system/svclb-*. ${orAccept(withdrawn)}`,
       ),
     ),
@@ -183,21 +184,21 @@ function compare({ working, lost, never, withdrawn, gone, intended }: Outcomes, 
     ...ofKinds,
     ...when(unreached, () =>
       fromOutside.unsure(
-        `your machine does not reach ${unreached.length} addresses, and was not seen to before: ${listed(unreached)}`,
+        `your machine does not reach ${unreached.length} addresses, and no record shows that it did before: ${listed(unreached)}`,
         tryYourself,
       ),
     ),
     ...when(gone, () =>
       about('ways-tried-again', 'all traffic paths that worked were tested again').warns(
-        `${gone.length} of the traffic paths that worked could not be tried again, because a pod or an object is gone or not ready: ${listed(gone, () => 'not tried')}`,
+        `${gone.length} of the traffic paths that worked could not be tested again, because a pod or an object is gone or not ready: ${listed(gone, () => 'not tested')}`,
         'make sure that this is intended',
       ),
     ),
   ]
 }
 
-const fromOutside = about('reached-from-outside', 'clients outside the cluster reach it')
-const tryYourself = 'try them from where your clients are'
+const fromOutside = about('reached-from-outside', 'clients outside the cluster reach the cluster')
+const tryYourself = 'test these addresses from where your clients are'
 
 /** What the inventory excludes, and what is beyond the limits for large clusters. */
 function beyondLimits(now: Facts): Finding[] {
@@ -209,11 +210,15 @@ function beyondLimits(now: Facts): Finding[] {
     ...(now.unprobed?.ports ?? []).map((port) => `port ${port}`),
   ]
   const limits = [
-    ...(excluded.length > 0 ? [`probes.exclude of the inventory leaves out ${firstFew(excluded, 10)}`] : []),
-    ...(more > 0 ? [`${more} more addresses were not tried: at most ${mostEntrances} are`] : []),
-    ...(count('ingress') < mostIngressRequests ? [] : [`at most ${mostIngressRequests} rules of ingresses are tried`]),
-    ...(count('aggregated-api', 'api-server') < mostExtensions ? [] : [`at most ${mostExtensions} APIs are asked`]),
-    ...(count('webhook', 'api-server') < mostExtensions ? [] : [`at most ${mostExtensions} webhooks are asked`]),
+    ...(excluded.length > 0 ? [`probes.exclude of the inventory leaves out ${firstFew(excluded)}`] : []),
+    ...(more > 0 ? [`${more} more addresses were not tested, because migrate tests at most ${mostEntrances}`] : []),
+    ...(count('ingress') < mostIngressRequests
+      ? []
+      : [`migrate tests at most ${mostIngressRequests} rules of ingresses`]),
+    ...(count('aggregated-api', 'api-server') < mostExtensions
+      ? []
+      : [`migrate tests at most ${mostExtensions} aggregated APIs`]),
+    ...(count('webhook', 'api-server') < mostExtensions ? [] : [`migrate tests at most ${mostExtensions} webhooks`]),
   ]
   return limits.length === 0
     ? []
@@ -227,8 +232,8 @@ export const trafficPathsLost = (before: Facts, now: Facts): Outcomes => outcome
 /** Compares every path. If an earlier release recorded `before`, it says what can't be compared. */
 export function trafficPathsKept(before: Facts, now: Facts, explain: Explain): Finding[] {
   const unrecorded = about('ways-compared', 'every traffic path into and out of the cluster was compared').unsure(
-    `an earlier release made the record. It lacks pods to nodes, ingresses, aggregated APIs, webhooks, and ports ${before.entrances ? 'from inside the cluster' : 'on nodes and load balancers'}`,
-    'read what fails now, and try your applications',
+    `an earlier release of migrate recorded the state before the move. That record lacks traffic from pods to nodes, ingresses, aggregated APIs, webhooks, and ports ${before.entrances ? 'from inside the cluster' : 'on nodes and load balancers'}`,
+    'read the findings about what fails now, and test your applications',
   )
   return [
     ...compare(outcomesOf(before, now, all), explain),
@@ -241,7 +246,7 @@ export function trafficPathsKept(before: Facts, now: Facts, explain: Explain): F
 /** Compares only what the operator's machine reached. */
 export function entrancesKept(before: Facts | null, now: Facts): Finding[] {
   if (!before?.entrances || !now.entrances)
-    return [fromOutside.unknown('these addresses were not tried', 'plan and run again')]
+    return [fromOutside.unknown('these addresses were not tested', 'plan and run again')]
   if (before.entrances.length === 0 && !now.unprobed)
     return [fromOutside.fine('no Service or pod has a TCP port outside the cluster')]
   return [...compare(outcomesOf(before, now, pathsFromOutside), () => null), ...beyondLimits(now)]

@@ -111,7 +111,7 @@ export function chooseTrafficPaths(facts: Facts, recorded: readonly TrafficPath[
 const probedDuring = { 'host-port': 6, 'load-balancer': 4, 'pod-to-node': 3 } as const
 
 /** The few paths that are probed all through a run. Ports are tried from nodes, which stay while pods restart. */
-export function pathsToFollow(facts: Facts): Pair[] {
+export function pathsToProbeDuringRun(facts: Facts): Pair[] {
   const all = chooseTrafficPaths(facts).filter(({ pathKind, from, port }) =>
     pathKind === 'pod-to-node' ? port === kubeletPort : from.startsWith('node:'),
   )

@@ -116,11 +116,11 @@ export const ciliumAgentsRemoved: Operation<Facts, World, { limitMinutes: number
   verify: (world, _target, _change, task) =>
     waitFor(world, task, "Cilium's DaemonSets to disappear", async () => {
       const left = await Promise.all(daemonSets.map((name) => world.kube.get(daemonSet, name, namespace)))
-      return left.some((one) => one !== null) ? 'something has created them again' : null
+      return left.some((one) => one !== null) ? 'something has created the DaemonSets again' : null
     }),
   undo: {
     impossible:
-      'the agents would cut the nodes off again. Repair the cause, then install Cilium with k3s-flannel-to-cilium',
+      'the agents would cut the nodes off again. Repair the cause, then install Cilium with the runbook k3s-flannel-to-cilium',
   },
 }
 
@@ -207,9 +207,10 @@ export const ciliumReleaseDeleted: Operation<Facts, World, undefined, ReleaseCha
       const left = cilium.daemonSet ?? ciliumReleaseDeleted.diff(facts, CLUSTER, undefined)
       return left === null
         ? null
-        : `some of it still exists: ${cilium.kinds.filter(isOwnKind).join(', ') || 'the release'}`
+        : `parts of Cilium still exist: ${cilium.kinds.filter(isOwnKind).join(', ') || 'the release'}`
     }),
   undo: {
-    impossible: "Cilium's agents are gone. Repair the cause, then install Cilium with k3s-flannel-to-cilium",
+    impossible:
+      "Cilium's agents are gone. Repair the cause, then install Cilium with the runbook k3s-flannel-to-cilium",
   },
 }

@@ -27,7 +27,7 @@ export const recoverySteps = {
   'lifeboat-answers': ({ inventory }) =>
     preflightGate({
       title: 'At least one server answers, and Cilium is unhealthy',
-      why: 'Everything else that the incident broke does not block this run.',
+      why: 'This run needs only one server that answers. Other damage does not block it.',
       reads: [],
       check: (facts) => [
         ...lifeboatAnswers(facts, inventory),
@@ -43,9 +43,9 @@ export const recoverySteps = {
   'cilium-agents': {
     ...onCluster,
     title: "Remove Cilium's agents as soon as the API answers",
-    why: 'They would cut off every node that comes back.',
+    why: "Cilium's agents would cut off every node that comes back.",
     operation: bind(ciliumAgentsRemoved, () => ({ limitMinutes: patienceMinutes })),
-    risk: "pods on Cilium keep their network, but no new pod can start. It can't be rolled back from here on",
+    risk: "pods on Cilium keep their network, but no new pod can start. From this step on, the run can't be rolled back",
     timeoutMs: minutes(patienceMinutes),
   },
 
@@ -79,8 +79,8 @@ export const recoverySteps = {
 
   'former-guards': withOptions({ includeUnreachable }, (given) => ({
     ...onNodes(nodesFor(given)),
-    title: 'End guards that an earlier run left',
-    why: 'They would restore what is removed now, and keep the agents of a later run stopped.',
+    title: 'Remove the guard timers that an earlier run left on the nodes',
+    why: "These timers would restore what this run removes, and would keep Cilium's agents stopped in a later run.",
     operation: bind(formerGuardsEnded, () => undefined),
     risk: 'none: Cilium is gone',
     timeoutMs: minutes(5),
@@ -89,7 +89,7 @@ export const recoverySteps = {
   'dns-answers': {
     kind: 'gate',
     title: "The cluster's DNS answers pods",
-    why: 'Tried from inside pods.',
+    why: 'The run sends DNS queries from inside pods.',
     reads: ['kube', 'sandboxes', 'reachability'],
     check: dnsReached,
     timeoutMs: minutes(5),
@@ -106,8 +106,8 @@ export const recoverySteps = {
         about('cilium-crash-cause', 'the cause of the crashes is fixed').warns(
           errors.length > 0
             ? errors.join('; ')
-            : 'no node had a log of them. Usually the agents could not reach the API at their configured address, or their tunnel port was in use',
-          'repair the cause first. migrate preflight shows what it finds. Then migrate plan leads to Cilium with a guard on every node',
+            : 'no node had a log of the crashes. Usually the agents could not reach the API at their configured address, or their tunnel port was in use',
+          'repair the cause first. migrate preflight shows what it finds. Then migrate plan plans a new move to Cilium, with a guard timer on every node',
         ),
       ]
     },

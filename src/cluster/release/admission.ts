@@ -48,7 +48,7 @@ export const ciliumAdmitted: Operation<Facts, World, undefined, Record<never, ne
       await waitFor(world, task, `Cilium's agent on ${target} to stop`, async () => {
         const { cilium } = await readKube(together(world, task))
         const hasAgent = cilium.daemonSet !== null && cilium.agents.some((agent) => agent.node === target)
-        return hasAgent ? 'it still runs' : null
+        return hasAgent ? 'the agent still runs' : null
       })
       // The operator taints a node while its agent ends. The uninstall removes that, but waits for nodes that are down.
       const tainted = task.down === undefined ? null : await world.kube.get(node, target)
@@ -82,7 +82,7 @@ export const nodeLabelsAbsent: Operation<Facts, World, Labels, { labels: Labels 
     const removals = Object.keys(labels).map((key) => `${key}-`)
     await task.note(
       `${toDo}labels of ${target}`,
-      `${target} keeps labels that nothing reads any more (${missed.why}). Remove them: ${readableCommand(['kubectl', 'label', 'node', target, ...removals])}`,
+      `${target} still has labels of migrate that nothing reads any more (${missed.why}). Remove them: ${readableCommand(['kubectl', 'label', 'node', target, ...removals])}`,
     )
   },
   // A label that stays does no harm.

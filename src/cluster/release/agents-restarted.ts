@@ -76,8 +76,8 @@ export async function recreateAgents(world: World, nodes: readonly string[], tas
   await deleteAgents(world, old)
   const problemOn = ({ kube }: Facts, node: string) => {
     const own = kube.cilium.agents.filter((agent) => agent.node === node)
-    if (own.some(({ name }) => old.includes(name))) return 'the old one still runs'
-    return own.some(({ ready }) => ready) ? null : (own[0]?.waiting ?? 'it is not ready yet')
+    if (own.some(({ name }) => old.includes(name))) return 'the old agent still runs'
+    return own.some(({ ready }) => ready) ? null : (own[0]?.waiting ?? 'the new agent is not ready yet')
   }
   const problem = (facts: Facts) => {
     if (!facts.kube.reachable) return 'the API does not answer'
@@ -86,7 +86,7 @@ export async function recreateAgents(world: World, nodes: readonly string[], tas
     const why = problemOn(facts, late[0])
     return nodes.length === 1 ? why : `${nodes.length - late.length} of ${nodes.length} are ready (${late[0]}: ${why})`
   }
-  await waitForAgents(world, task, `a new agent on ${firstFew(nodes, 3)}`, ['kube'], problem, nodes)
+  await waitForAgents(world, task, `a new agent on ${firstFew(nodes)}`, ['kube'], problem, nodes)
 }
 
 export const recreateAgent = (world: World, node: string, task: TaskContext): Promise<void> =>

@@ -17,7 +17,7 @@ export function installerReady(facts: Facts, install: InstalledBy): Finding[] {
   return [
     ...(installedBy !== undefined && installedBy !== install
       ? [
-          about('cilium-installer', 'cilium.install is what installed Cilium').blocks(
+          about('cilium-installer', 'cilium.install in the inventory names the tool that installed Cilium').blocks(
             `Cilium was installed by ${installedBy}, but cilium.install in the inventory is ${install}`,
             `set cilium.install to ${installedBy}`,
           ),
@@ -43,7 +43,7 @@ export function noOtherCilium(facts: Facts): Finding[] {
       ? here.fine('yes')
       : here.blocks(
           'a Cilium is installed that did not come from migrate. The move would replace all its values',
-          'copy the values that you need to cilium.values in the inventory, then uninstall it. If its agents crash: migrate plan --runbook cilium-crashloop-recovery',
+          'copy the values that you need to cilium.values in the inventory, then uninstall that Cilium. If its agents crash: migrate plan --runbook cilium-crashloop-recovery',
         ),
   ]
 }
@@ -51,7 +51,7 @@ export function noOtherCilium(facts: Facts): Finding[] {
 function helmControllerRuns(facts: Facts): Finding {
   const check = about('helm-controller', "K3s' helm controller runs")
   const off = Object.values(facts.nodes).find(({ k3s }) => k3s.flags['disable-helm-controller']?.value === 'true')
-  if (off === undefined) return check.fine('it is not disabled')
+  if (off === undefined) return check.fine('the helm controller is not disabled')
   return check
     .on(off.name)
     .blocks(
@@ -67,7 +67,7 @@ function helmRuns({ operator }: Facts): Finding {
   const major = semver.coerce(version)?.major
   if (version !== null && major !== undefined && major >= 3) return here.fine(version)
   return here.blocks(
-    version === null ? (error ?? 'helm did not run') : `its version is ${version}`,
+    version === null ? (error ?? 'helm did not run') : `helm's version is ${version}`,
     'install helm 3 or later, or set cilium.install to helm-chart-object in the inventory',
   )
 }
@@ -95,12 +95,19 @@ export function agentsAdmitted({ kube }: Facts): Finding {
  * and the step would wait for them until its time is up.
  */
 function agentsUnderstood(version: string): Finding {
-  const here = about('cilium-understood', 'migrate can parse what the agents report')
+  const here = about('cilium-understood', "migrate can parse what Cilium's agents report")
   // It may come from the cluster, where it can be any text.
   const known = semver.coerce(version)
-  if (known === null) return here.unknown(`"${version}" is no version of Cilium`, 'set the version of its release')
+  if (known === null)
+    return here.unknown(
+      `"${version}" is not a version of Cilium`,
+      'set cilium.version to the version of the installed release',
+    )
   return semver.lt(known, '1.16.0')
-    ? here.blocks(`Cilium ${version} answers in another form than 1.16 and later`, 'update Cilium to 1.16 or later')
+    ? here.blocks(
+        `the agents of Cilium ${version} report in a format that migrate can't read. migrate needs 1.16 or later`,
+        'update Cilium to 1.16 or later',
+      )
     : here.fine(`Cilium ${version}`)
 }
 
@@ -151,7 +158,7 @@ export function ciliumRemovable(facts: Facts, install: InstalledBy): Finding[] {
       ),
     ]
   }
-  if (!daemonSet) return [here.fine('it is already uninstalled')]
+  if (!daemonSet) return [here.fine('Cilium is already uninstalled')]
   return [
     here.blocks(
       `Cilium's DaemonSet exists, but ${noRelease}`,
@@ -167,7 +174,7 @@ export function kubernetesTested(facts: Facts, cilium: CiliumSettings): Finding[
   const here = about('cilium-kubernetes-version', `Cilium ${version} is tested with this Kubernetes`)
   const kubernetes = semver.coerce(kube.version)
   const tested = testedKubernetes(version)
-  const tryIt = 'try this pair first: migrate lab up --k3s like -i INVENTORY'
+  const tryIt = 'first test this combination on a practice cluster: migrate lab up --k3s like -i INVENTORY'
   const understood = agentsUnderstood(version)
   if (understood.level !== 'fine') return [understood]
   if (kubernetes === null || tested === undefined)

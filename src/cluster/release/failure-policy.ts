@@ -20,7 +20,7 @@ export function failureKeepsCilium({ installation, kube }: Facts, level: 'blocks
   if (kube.cilium.chart?.by === 'helm') return []
   // A change asks again before each write.
   if (installation?.error && level === 'warns')
-    return [here.unsure(`Cilium's release was not read: ${installation.error}`, 'type the command again')]
+    return [here.unsure(`Cilium's release was not read: ${installation.error}`, 'run the command again')]
   return uninstalls(installation?.chartConfig) ? [here[level](danger, repair)] : []
 }
 

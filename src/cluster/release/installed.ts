@@ -78,7 +78,7 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
         after: change.after.values,
       },
       ...[change.after.meanwhile ?? []].flat().map(({ values }) => ({
-        subject: 'the same, only while the agents restart',
+        subject: 'the values that apply only while the agents restart',
         before: change.after.values,
         after: values,
       })),
@@ -107,7 +107,7 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
     })
   },
   undo: {
-    how: 'restore the old values; if Cilium was not installed before, uninstall it and delete its CRDs, except those of which people have objects',
+    how: 'restore the old values; if Cilium was not installed before, uninstall it and delete its CRDs, except CRDs that still have your objects',
     async run(world, _target, change, task) {
       if (!change.before) return await uninstall(world, change.kindsBefore, task)
       const { before, after } = change
@@ -141,7 +141,7 @@ async function uninstall(world: World, kindsBefore: readonly string[], task: Tas
       kept.add(name)
       await task.note(
         `kept ${name}`,
-        `${objects.length} objects of the kind ${spec.names.kind} were written after the installation. They stay in the API, and have no effect without Cilium`,
+        `${objects.length} objects of the kind ${spec.names.kind} were created after Cilium was installed. They stay in the API, and have no effect without Cilium`,
       )
     }
   }

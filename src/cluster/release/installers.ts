@@ -52,7 +52,7 @@ export function chartText(chart: PlannedChart): string {
 async function packedChart({ inventory }: World, planned: { sha256: string | null }) {
   const { chart } = inventory.cilium
   const path = 'path' in chart ? chart.path : ''
-  const next = `Put the planned file back. To download a released chart: helm pull cilium --repo https://helm.cilium.io --version ${inventory.cilium.version}`
+  const next = `Restore the chart file that the plan was made with. To download a released chart: helm pull cilium --repo https://helm.cilium.io --version ${inventory.cilium.version}`
   const content = await readOwnFile(path).catch((cause: unknown) => {
     if (cause instanceof MigrateError) throw cause
     throw new FailedError(`the chart ${path} cannot be read: ${messageOf(cause)}`, { next }, cause)
@@ -272,7 +272,7 @@ async function copyInstead(world: World, { chart, version }: ChartRelease, task:
   if (!copy) return null
   await task.note(
     `${toDo}chart`,
-    `${chart.repo} did not give the chart, so the HelmChart object kube-system/cilium got the run's copy as chartContent. Before you upgrade Cilium, check that it names chart, repo and version in its place`,
+    `${chart.repo} did not deliver the chart, so migrate put its own copy into the HelmChart object kube-system/cilium, as chartContent. Before you upgrade Cilium, check that this object has chart, repo and version instead of chartContent`,
   )
   return { chartContent: Buffer.from(copy.content).toString('base64') }
 }

@@ -45,7 +45,7 @@ function remarksOn({ file, values, release }: Wanted, installed: Values, version
   return [
     ...(own.length > 0
       ? [
-          `The release lacks these values of ${file}: ${firstFew(own)}. Unless they are the chart's defaults, your file changes Cilium. To do that under guards first: migrate plan`,
+          `The release lacks these values of ${file}: ${firstFew(own)}. Unless they are the chart's defaults, applying your file changes Cilium. To let migrate make that change first, with its checks and guard timers: migrate plan`,
         ]
       : []),
     ...(isOther ? [`${file}:${stated.line} asks for the chart ${stated.text}, and ${version} is installed.`] : []),
@@ -72,7 +72,7 @@ export function ownFile(
     remarks:
       completed === null
         ? [
-            `No copy of ${wanted.file} was written: a parameter or an alias there stands in the way. Before you apply that file, copy these from values.yaml: ${paths}`,
+            `migrate wrote no copy of ${wanted.file}, because it can't edit a parameter or a YAML alias there. Before you apply that file, copy these values into it from values.yaml: ${paths}`,
           ]
         : remarksOn(wanted, installed, release.version),
   }

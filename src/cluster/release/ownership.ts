@@ -12,25 +12,31 @@ import { markOf } from '../values/routing-values.ts'
 
 /** Needs the facts `installation` and `obstacles`. */
 export function managerPaused(facts: Facts, what: 'change' | 'remove'): Finding[] {
-  const here = about('cilium-managed', 'no other tool writes Cilium meanwhile')
+  const here = about('cilium-managed', 'no other tool changes Cilium during the run')
   const { kube, obstacles, installation } = facts
   if (kube.reachable && installation?.error)
-    return [here.unknown(`who manages Cilium was not read: ${installation.error}`, 'type the command again')]
+    return [
+      here.unknown(`migrate could not read which tool manages Cilium: ${installation.error}`, 'run the command again'),
+    ]
   const manager = standingOf(facts).cilium?.manager
   if (!manager) return []
   const { kind, namespace, name } = manager
   const undoes = `${managerText(manager)} manages Cilium, and would ${what === 'change' ? 'undo this change' : 'install it again'}`
   const inSource =
-    what === 'change' ? 'give its source the new values, from migrate export' : 'remove Cilium from its source'
+    what === 'change'
+      ? "put the new values, which migrate export writes, into that tool's source"
+      : "remove Cilium from that tool's source"
   const paused = [here.warns(`${undoes} when it is applied next`, `before that, ${inSource}`)]
-  const active = (pause: string) => [here.blocks(undoes, `${pause}. Before it is applied again, ${inSource}`)]
+  const active = (pause: string) => [here.blocks(undoes, `${pause}. Before you let that tool sync again, ${inSource}`)]
   if (kind === 'Addon') return paused
   if (kind === 'Application') {
     // An incident's facts lack the Applications.
     if (obstacles === undefined) return paused
     const syncs =
       obstacles.unread.Application !== undefined || obstacles.argo.some((one) => isApplicationOf(manager, one))
-    return syncs ? active('remove syncPolicy.automated from it, in Git if it comes from there') : paused
+    return syncs
+      ? active('remove syncPolicy.automated from the Application, in Git if the Application comes from there')
+      : paused
   }
   const object = kube.flux.find((one) => one.kind === kind && one.namespace === namespace && one.name === name)
   // Its labels stay when the object is deleted.
@@ -38,8 +44,8 @@ export function managerPaused(facts: Facts, what: 'change' | 'remove'): Finding[
   return object.suspended ? paused : active(`pause it: flux suspend ${kind.toLowerCase()} ${name} -n ${namespace}`)
 }
 
-const asDeclared = about('cilium-as-declared', 'Cilium runs as its release says')
-const orTakeAway = 'Or take the release away from K3s, as migrate export says, and set cilium.install to helm'
+const asDeclared = about('cilium-as-declared', 'the running Cilium matches its Helm release')
+const orTakeAway = 'Or stop K3s from managing the release, as migrate export explains, and set cilium.install to helm'
 
 /** After a `helm upgrade` past K3s' HelmChart object, or a new image, any change of values would bring the old version back. */
 export function versionAsDeclared({ installation }: Facts): Finding[] {
@@ -50,7 +56,7 @@ export function versionAsDeclared({ installation }: Facts): Finding[] {
   if (!other) return []
   return [
     asDeclared.blocks(
-      `Cilium ${other} runs, but its release names ${declared.version}. A change of values would install that`,
+      `Cilium ${other} runs, but its release names ${declared.version}. A change of values would install ${declared.version}`,
       other === deployed?.version
         ? `give the HelmChart object kube-system/cilium the chart ${other}. ${orTakeAway}`
         : `upgrade the release to the chart ${other}, or make this change with the tool that upgraded Cilium`,
@@ -95,7 +101,7 @@ export function noChartConfig({ installation }: Facts): Finding[] {
   return [
     chartConfigCheck.blocks(
       `${theChartConfig} would override the values of the move: ${firstFew(paths)}`,
-      "to get its values after the move, save it and name that file as cilium.valuesFile. Then remove it from K3s' manifests, and run: kubectl -n kube-system delete helmchartconfig cilium",
+      "to get its values after the move, save the HelmChartConfig to a file, and name that file as cilium.valuesFile. Then remove the HelmChartConfig from K3s' manifests, and run: kubectl -n kube-system delete helmchartconfig cilium",
     ),
   ]
 }

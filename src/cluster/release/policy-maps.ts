@@ -39,8 +39,7 @@ function isStarting(facts: Facts, node: string, name: string | null): boolean {
 
 function problemOf(facts: Facts, nodes: readonly string[]): Problem | null {
   const silent = silentAgents(facts, nodes)
-  if (silent.length > 0)
-    return { text: `Cilium's agent on ${firstFew(silent, 3)} does not list its endpoints`, nodes: [] }
+  if (silent.length > 0) return { text: `Cilium's agent on ${firstFew(silent)} does not list its endpoints`, nodes: [] }
   const endpoints = nodes.flatMap((node) =>
     (facts.nodes[node]?.endpoints ?? []).map((one) => ({
       ...one,
@@ -48,15 +47,11 @@ function problemOf(facts: Facts, nodes: readonly string[]): Problem | null {
       name: one.pod ?? `endpoint ${one.id} on ${node}`,
     })),
   )
-  const named = (which: typeof endpoints) =>
-    firstFew(
-      which.map(({ name }) => name),
-      3,
-    )
+  const named = (which: typeof endpoints) => firstFew(which.map(({ name }) => name))
   // An endpoint that is being made lets nothing in. In a cluster where pods keep starting, there always is one.
   const settled = (which: typeof endpoints) => which.filter(({ pod, node }) => !isStarting(facts, node, pod))
   const unready = settled(endpoints.filter(({ ready }) => !ready))
-  if (unready.length > 0) return { text: `not applied yet to ${named(unready)}`, nodes: [] }
+  if (unready.length > 0) return { text: `policies are not applied yet to ${named(unready)}`, nodes: [] }
   const [opened, shut] = [
     endpoints.filter((one) => one.opened.length > 0),
     settled(endpoints.filter((one) => one.shut.length > 0)),
@@ -64,7 +59,9 @@ function problemOf(facts: Facts, nodes: readonly string[]): Problem | null {
   const wrong = [...opened, ...shut]
   if (wrong.length === 0) return null
   const text =
-    opened.length > 0 ? `old entries leave ${named(opened)} open` : `allowed connections of ${named(shut)} are dropped`
+    opened.length > 0
+      ? `stale entries in Cilium's policy maps leave ${named(opened)} open`
+      : `allowed connections of ${named(shut)} are dropped`
   return { text, nodes: [...new Set(wrong.map(({ node }) => node))] }
 }
 
@@ -93,8 +90,8 @@ export async function settlePolicyMaps(world: World, task: TaskContext, among?: 
 
 /** Whether the kernel enforces what Cilium's agents say, as far as rules for every port go. */
 export function policyMapsFinding(facts: Facts): Finding {
-  const here = about('policy-maps', "the kernel has the agents' policies")
-  if (!facts.kube.reachable) return here.unknown(noApi, 'when it answers, type the command again')
+  const here = about('policy-maps', "the kernel enforces the policies that Cilium's agents report")
+  if (!facts.kube.reachable) return here.unknown(noApi, 'when the API answers, run the command again')
   const all = facts.kube.cilium.agents.map(({ node }) => node)
   if (all.length === 0) return here.fine('Cilium does not run')
   const [nodes, joined] = [all.filter((node) => node in facts.nodes), all.filter((node) => !(node in facts.nodes))]
@@ -102,13 +99,14 @@ export function policyMapsFinding(facts: Facts): Finding {
   // A run can't read a node that has joined without flannel, and must be able to end.
   if (problem === null && joined.length > 0)
     return here.unsure(
-      `the policies on ${firstFew(joined, 3)} were not compared`,
-      'once the inventory has every node: migrate verify',
+      `the policies on ${firstFew(joined)} were not compared`,
+      'add every node to the inventory, and then run migrate verify',
     )
-  if (problem === null) return here.fine(`on ${nodes.length} nodes. Rules for single ports were not compared`)
+  if (problem === null)
+    return here.fine(`compared on ${nodes.length} nodes, except for rules that apply to single ports`)
   return silentAgents(facts, nodes).length > 0
     ? here.unknown(problem.text, 'when all agents are ready, run migrate verify again')
-    : here.blocks(problem.text, 'Cilium repairs it within 15 minutes. Then run migrate verify again')
+    : here.blocks(problem.text, 'Cilium repairs its policy maps within 15 minutes. Then run migrate verify again')
 }
 
 /**

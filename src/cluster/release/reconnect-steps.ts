@@ -57,11 +57,11 @@ const agentsReconnected: Operation<Facts, World, undefined, { agents: Agents }> 
     await deleteAgents(world, namesOf(lifeboat))
   },
   verify: (world, _target, { agents }, task) => waitForNew(world, agents, task),
-  undo: { how: "disarm this step's guards; the new agents stay", run: async () => {} },
+  undo: { how: "disarm this step's guard timers; the new agents stay", run: async () => {} },
 }
 
 const step = {
-  why: 'They may not notice for two minutes that the API is back. Services and DNS would point to old addresses.',
+  why: 'The agents may not notice for two minutes that the API is back. Services and DNS would point to old addresses.',
   targets: () => [CLUSTER],
   order: 'serial',
   timeoutMs: minutes(10),
@@ -91,7 +91,7 @@ async function reconnectWhatWorks(world: World, task: TaskContext): Promise<void
       if (isLate())
         return await own.note(
           'no new agents',
-          "Cilium's agents did not come back in time. Pods may lose Services until they have moved back",
+          "Cilium's agents did not come back in time. Pods may lose Services until the pods are back on flannel",
         )
     }
   }
@@ -107,7 +107,7 @@ export const reconnectSteps = {
       kind: 'change',
       title: "Restart Cilium's agents, with the same settings",
       operation: bind(agentsReconnected, () => undefined),
-      risk: 'none for running pods; an agent that crashes could cut its node off',
+      risk: 'none for running pods; a Cilium agent that crashes could cut its node off the network',
       takesMs: 40_000,
     },
     // On rollback, the steps that installed it come later.
@@ -117,10 +117,10 @@ export const reconnectSteps = {
   /** It stands right after pods-way-back, so a rollback does this right before. */
   'reconnect-way-back': rollbackOnly({
     ...step,
-    title: "restart Cilium's agents that still carry pods",
+    title: "restart Cilium's agents on nodes that still have pods on Cilium",
     operation: onRollback({
       name: 'cilium.reconnect-way-back',
-      how: `restart the healthy agents that carry pods, under guards; wait at most ${patienceMs / 1000} s for them`,
+      how: `restart the healthy agents that still serve pods, with a guard timer on each node; wait at most ${patienceMs / 1000} s for them`,
       run: (world, _target, _note, task) => reconnectWhatWorks(world, task),
     }),
   }),

@@ -49,11 +49,11 @@ export async function askRepository(
 const withoutCurl = 127
 const curlErrors: Readonly<Record<number, string>> = {
   5: "the proxy's name does not resolve",
-  6: 'its name does not resolve',
+  6: "the repository's name does not resolve",
   7: 'no connection',
-  22: 'it does not give index.yaml',
+  22: 'the repository does not serve index.yaml',
   28: 'no answer in 10 s',
-  60: 'its certificate is not trusted',
+  60: "the repository's certificate is not trusted",
 }
 
 /** It only warns: the Job has certificates of its own, and one that gets no chart changes nothing. */
@@ -63,8 +63,8 @@ export function repositoryReached(facts: Facts, cilium: CiliumSettings): Finding
   const { url, servers } = repository
   const here = about('chart-repository', "the servers reach the chart's repository")
   const fix = facts.kube.cilium.chart
-    ? 'let the servers reach it before the run'
-    : `let the servers reach it, or name the chart's file as cilium.chart.path. To get it: helm pull cilium --repo ${url} --version ${cilium.version}`
+    ? 'let the servers reach the repository before the run'
+    : `let the servers reach the repository, or name the chart's file as cilium.chart.path. To get that file: helm pull cilium --repo ${url} --version ${cilium.version}`
   const found = [...Map.groupBy(servers, ({ curlExitCode }) => curlExitCode)].flatMap(([code, those]) => {
     if (code === 0) return []
     const names = firstFew(those.map(({ name }) => name))

@@ -3,6 +3,7 @@ import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import { withCilium } from '../cilium/predicted.ts'
 import type { Facts } from '../facts/facts.ts'
+import { firstFew } from '../steps/finding.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { type InstalledBy, installerOf } from './installers.ts'
@@ -57,12 +58,12 @@ export const ciliumUninstalled: Operation<Facts, World, undefined, UninstallChan
   async verify(world, _target, _change, task) {
     await waitFor(world, task, "Cilium's release to disappear", async () => {
       const { cilium } = await readKube(world)
-      return cilium.chart || cilium.daemonSet ? 'it still exists' : null
+      return cilium.chart || cilium.daemonSet ? 'the release still exists' : null
     })
     await kindsGone(world, isOwnKind, task)
   },
   undo: {
-    impossible: 'pods lose their network with Cilium. To install it again, run k3s-flannel-to-cilium',
+    impossible: 'pods lose their network with Cilium. To install Cilium again, use the runbook k3s-flannel-to-cilium',
   },
 }
 
@@ -80,7 +81,7 @@ export const isOwnKind = (kind: string): boolean => ownKinds.includes(kind)
 export const kindsGone = (world: World, isGoing: (kind: string) => boolean, task: TaskContext): Promise<void> =>
   waitFor(world, task, "Cilium's CRDs to disappear", async () => {
     const left = (await readKube(world)).cilium.kinds.filter(isGoing)
-    return left.length > 0 ? `${left.join(', ')} still exist` : null
+    return left.length > 0 ? `${firstFew(left)} still exist` : null
   })
 
 /** Deletes the kinds that only Cilium writes, with all their objects. For the end of it, see `kindsGone`. */

@@ -38,11 +38,11 @@ async function releaseProblem(world: World, values: string): Promise<string | nu
   const kube = await readKube(world)
   if (isHelmJobWaiting(kube)) await letHelmJobStart(world.kube)
   const { chart, daemonSet } = kube.cilium
-  if (!chart || !sameValues(chart.values, values)) return 'the release has other values'
+  if (!chart || !sameValues(chart.values, values)) return "Cilium's Helm release does not have the planned values"
   const { strategy } = routingOf(values)
   if (daemonSet?.strategy !== strategy) return `the DaemonSet's strategy is ${daemonSet?.strategy}, not ${strategy}`
   const record = await readHelmRelease(world.kube, 'kube-system', 'cilium')
-  return record !== null && sameRouting(record.values, values) ? null : 'helm has not applied them yet'
+  return record !== null && sameRouting(record.values, values) ? null : 'helm has not applied the values yet'
 }
 
 /**

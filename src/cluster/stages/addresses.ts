@@ -13,7 +13,7 @@ export const nodeAddresses: StageDefinition = {
     const lacking = protectingValues(context.facts, { version: releaseOf(context).version, values: context.now })
     const isWanted = context.end.defaultLBServiceIPAM === 'none' || addressesToMove(context) === 'ServiceLB'
     if (!claimsAddresses(context.now) || !('defaultLBServiceIPAM' in lacking) || !isWanted) return null
-    const title = 'Pods reach the nodes beside ServiceLB'
+    const title = 'Let pods reach the nodes while ServiceLB runs'
     return { title, values: { ...context.now, ...lacking }, isTested: false }
   },
 }
@@ -32,7 +32,7 @@ export const addresses: StageDefinition = {
     const isUnread = Boolean(context.facts.balancers?.error)
     if (from === null && !isUnread && isDeepStrictEqual(values, context.now)) return null
     return {
-      title: from === null ? 'L2 announcements' : `LoadBalancer addresses, from ${from} to Cilium`,
+      title: from === null ? 'L2 announcements' : `Move the LoadBalancer addresses from ${from} to Cilium`,
       values:
         from === 'ServiceLB' && dropsOtherPorts(releaseOf(context).version) && !argsOf(values).includes(sparesNodes)
           ? { ...values, extraArgs: [...argsOf(values), sparesNodes] }

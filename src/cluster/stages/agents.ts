@@ -17,7 +17,9 @@ import type { Stage } from './stage.ts'
 
 /** A pod does not tell which settings it has read. So this is always a change, and a resume repeats it. */
 const always = { reads: [], diff: () => ({}), predict: (facts: Facts) => facts, fingerprint: () => 'restart' }
-const restartedLater = { notNeeded: 'the rollback restarts it later, after it has restored the former values' }
+const restartedLater = {
+  notNeeded: "the rollback restarts Cilium's agent later, after it has restored the former values",
+}
 
 export const agentRestarted: Operation<Facts, World, undefined, object> = {
   ...always,
@@ -63,7 +65,7 @@ interface Restart {
 }
 
 export const restartAsIn = ({ isAtOnce }: Stage): Restart => ({
-  how: 'restart the operator, and under guards the agents that this stage has restarted',
+  how: "restart Cilium's operator. Then restart the agents that this stage has restarted, with a guard timer on each node",
   async run(world, touched, _values, task) {
     await restartOperator(world, task)
     if (!isAtOnce) await restartAgents(world, touched, task)
@@ -73,7 +75,7 @@ export const restartAsIn = ({ isAtOnce }: Stage): Restart => ({
 
 /** Also for an emergency, so it needs no operator, and waits for the nodes' routes. */
 export const restartInFormerMode: Restart = {
-  how: 'restart all agents at once under guards, if any was restarted in this run',
+  how: 'if this run has restarted any Cilium agent, restart all agents at once, with a guard timer on each node',
   async run(world, touched, values, task) {
     if (touched.length === 0) return
     const agents = (await readKube(world)).cilium.agents.map(({ name }) => name)

@@ -24,18 +24,18 @@ function kernelsFit(facts: Facts, values: Values): Finding[] {
   return onEachNode(facts, 'kernel', check, ({ config, sysctls }, here, { name }) => {
     // Every kernel that runs Cilium has NET_SCHED. Facts of earlier releases have none of these options.
     if (config?.options.NET_SCHED === undefined)
-      return here.unsure('its options are not known', config === null ? undefined : readAgain)
+      return here.unsure("the kernel's options are not known", config === null ? undefined : readAgain)
     if (sysctls[queue] === undefined)
       return here.warns(
-        `${name} has no ${queue}, as in a container. Its agent switches the manager off, and enforces no limit`,
+        `${name} has no ${queue}, as in a container. Cilium's agent there switches the bandwidth manager off, and enforces no limit`,
         'run pods that need a limit on other nodes',
       )
     const lacking = needed.filter((option) => config.options[option] === undefined)
     return here.blocksIf(
       lacking.length === 0
         ? null
-        : `it lacks ${lacking.map((one) => `CONFIG_${one}`).join(' and ')}, so the agent would exit`,
-      'boot a kernel that has them, or remove bandwidthManager from your values',
+        : `the kernel lacks ${lacking.map((one) => `CONFIG_${one}`).join(' and ')}, so Cilium's agent would exit`,
+      'boot a kernel that has these options, or remove bandwidthManager from your values',
     )
   })
 }
@@ -46,7 +46,7 @@ export const bandwidth: StageDefinition = {
   plan(context) {
     if (!changesUnder(context, ['bandwidthManager'])) return null
     const values = taken(context.now, context.end, ['bandwidthManager'])
-    return { title: `The bandwidth manager${isOn(values, enabled) ? '' : ' goes'}`, values, isTested: false }
+    return { title: `The bandwidth manager${isOn(values, enabled) ? '' : ' is switched off'}`, values, isTested: false }
   },
   check: (context, facts) => (isOn(runAtEnd(context), enabled) ? kernelsFit(facts, runAtEnd(context)) : []),
 }
@@ -57,15 +57,15 @@ export const bandwidthSteps = {
     ({ stage: { values } }): GateBody => ({
       kind: 'gate',
       title: 'The bandwidth manager runs on every node',
-      why: 'An agent that cannot use it only logs that, and no limit holds.',
+      why: 'If a Cilium agent cannot use the bandwidth manager, it only logs that, and enforces no limit.',
       reads: ['kernel'],
       check: (facts) =>
         onEachNode(facts, 'kernel', about('bandwidth-manager', 'the bandwidth manager runs'), ({ sysctls }, here) =>
           sysctls[queue] === 'fq'
             ? here.fine(`${queue} is fq`)
             : here[sysctls[queue] === undefined ? 'warns' : 'blocks'](
-                `${queue} is ${sysctls[queue] ?? 'absent'}, so the agent has switched it off. No limit holds on this node`,
-                "look for 'bandwidth manager' in the log of its agent",
+                `${queue} is ${sysctls[queue] ?? 'absent'}, so Cilium's agent has switched the bandwidth manager off. No limit is enforced on this node`,
+                "look for 'bandwidth manager' in the log of that node's Cilium agent",
               ),
         ),
       timeoutMs: minutes(1),

@@ -99,7 +99,7 @@ function chartAccepts(context: PlanningContext, sets: readonly ValueSet[], retir
         ? `install helm, and name the chart's file as cilium.chart.path. To get it: helm pull cilium --repo ${cilium.chart.repo} --version ${sets[0]?.version}`
         : 'install helm on this machine, and plan again'
     if (problems.length === 0)
-      return [here.unsure('not checked: these facts have no answer of helm to these values', readAgain)]
+      return [here.unsure("not checked: the saved facts lack helm's output for them", readAgain)]
     return [here.unsure(`not checked: ${problems.join('; ')}`, fix)]
   }
   const refused = sets.findLast(({ rendering }) => rendering?.refusal !== null)
@@ -173,8 +173,8 @@ const notJudged = ({ flags, values }: ValueSet): Problem[] =>
     .map(([flag]) => ({
       path: 'extraEnv',
       level: 'warns',
-      what: `sets ${flag}, which was not judged`,
-      instead: "use the chart's own key for it",
+      what: `sets ${flag}, which migrate did not check`,
+      instead: "use the chart's own key for that flag",
     }))
 
 /** One finding for each key. What only a stage on the way breaks says so. */
@@ -207,7 +207,7 @@ function askedFor(kind: string, own: Values): [path: string | undefined, fix: st
   if (kind === 'ServiceMonitor') return [monitorsIn(own)[0], withoutMonitors(own)]
   const method = pathsIn(own).find((path) => kind === 'Certificate' && valueAt(own, path) === 'certmanager')
   if (method !== undefined) return [method, `install cert-manager first. Or write ${method}: helm`]
-  return [undefined, 'install its CRD first, or switch off the value that asks for it']
+  return [undefined, 'install the missing CRD first, or switch off the value that asks for it']
 }
 
 function kindsServed(context: PlanningContext, sets: readonly ValueSet[]): Finding[] {
@@ -233,7 +233,10 @@ function kindsServed(context: PlanningContext, sets: readonly ValueSet[]): Findi
   })
   if (!lacksGateway) return found
   const detail = `${whereIs(context, 'gatewayAPI.enabled')}: gatewayAPI.enabled does nothing without the CRDs of the Gateway API`
-  return [...found, here.warns(detail, "install them before the run: Cilium's operator looks for them when it starts")]
+  return [
+    ...found,
+    here.warns(detail, "install these CRDs before the run: Cilium's operator looks for them when it starts"),
+  ]
 }
 
 export function valuesFit(context: PlanningContext): Finding[] {

@@ -34,11 +34,11 @@ export function chartConfigFits(context: PlanningContext, start: Values, end: Va
     futile.length > 0 &&
       chartConfigCheck.blocks(
         `${theChartConfig} would override these values of the plan: ${firstFew(futile)}`,
-        'take them out of that object, or make this change there',
+        'remove these values from the HelmChartConfig, or make this change there',
       ),
     unseen.length > 0 &&
       chartConfigCheck.blocks(
-        `${theChartConfig} changes how packets travel, and the stages are planned from the HelmChart object, which lacks: ${firstFew(unseen)}`,
+        `${theChartConfig} changes how packets travel, but migrate plans from the HelmChart object, which lacks these values: ${firstFew(unseen)}`,
         giveToChartObject,
       ),
   ].filter((one) => one !== false)

@@ -10,7 +10,7 @@ export const chartSteps = {
   'values-fit': (context) => ({
     ...preflightGate({
       title: "Cilium's chart, its agents and the nodes accept your values",
-      why: 'What the chart refuses would stop the run half-way. What an agent refuses makes it crash.',
+      why: 'A value that the chart refuses would stop the run half-way. A value that an agent refuses makes the agent crash.',
       reads: [],
       check: () => valuesFit(context),
     }),
@@ -22,9 +22,9 @@ export const chartSteps = {
     title: 'Pull the images that your values add, on every node',
     why: 'A registry that is down must not stop a stage half-way.',
     operation: bind(imagesPresent, () => imagesToPull(context, 'stages')),
-    risk: 'disk space and bandwidth',
+    risk: 'the images use disk space and bandwidth',
     timeoutMs: minutes(15),
     takesMs: 60_000,
-    skippable: 'they are then pulled when their pods start',
+    skippable: 'the images are then pulled when their pods start',
   }),
 } satisfies StepTable

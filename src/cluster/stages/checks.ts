@@ -79,14 +79,18 @@ export function valuesReachable(context: PlanningContext): Finding[] {
     const restarting = pool === k3sPodRange(facts) ? '' : orMove(`${pool}, which restarts every pod`)
     const instead = inventory.cilium.move.kind === 'in-place' ? restarting : orMove('keep')
     if (changes('ipam.mode'))
-      return blocks('ipam.mode', 'Running pods keep their addresses only if it stays', write('ipam.mode') + instead)
+      return blocks(
+        'ipam.mode',
+        'Running pods keep their addresses only if that value stays the same',
+        write('ipam.mode') + instead,
+      )
     if (!pools.includes(range))
       return blocks(
         list,
         `The pods have addresses of ${range}`,
         `write [${range}] there${orMove(pools.includes(k3sPodRange(facts)) ? 'keep, and write ipam.mode: kubernetes' : `${pools[0]}, which restarts every pod`)}`,
       )
-    return usesPool && changes(mask) ? blocks(mask, 'Each node has its part of the range already', write(mask)) : []
+    return usesPool && changes(mask) ? blocks(mask, 'Each node has its part of the pod range already', write(mask)) : []
   }
 
   const port = Number(start.tunnelPort ?? 8472)
@@ -192,8 +196,8 @@ function stagesTested(context: PlanningContext, stages: readonly Stage[]): Findi
     const earlier = stages[stages.findIndex((one) => one.id === (sharesWith ?? id)) - 1]?.id
     const { notTried } = stageOrder.find((one) => one.id === id) ?? {}
     return check.untried(
-      `the stage ${id}, which changes ${keysChanged(context, stage)}, is not tested${notTried ? `: ${notTried}` : ''}. It runs under guards, and verify follows`,
-      `afterwards, try what you need of it. To go back: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
+      `the stage ${id}, which changes ${keysChanged(context, stage)}, is not tested${notTried ? `: ${notTried}` : ''}. Guard timers protect the nodes during that stage, and the run checks the traffic afterwards`,
+      `afterwards, test the features that you need from that stage. To undo the stage: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
     )
   })
   const seen = stages.filter(isUsual).map(({ id }) => id)
@@ -241,7 +245,7 @@ function newPortsOpen({ inventory }: PlanningContext, now: Facts, start: Values)
 function btfKept(context: PlanningContext, now: Facts, start: Values, end: Values): Finding[] {
   const { version } = releaseOf(context)
   const cause = btfNeededFor(version, start) ? null : btfNeededFor(version, end)
-  return cause === null ? [] : kernelHasBtf(now, { version, cause, instead: 'do without that' })
+  return cause === null ? [] : kernelHasBtf(now, { version, cause, instead: 'do without that feature' })
 }
 
 export function stagesFit(context: PlanningContext, now: Facts): Finding[] {

@@ -22,7 +22,7 @@ import { needOfCilium } from './in-cluster.ts'
 import type { ValueSet } from './value-sets.ts'
 
 const check = about('cold-start', 'Cilium starts after a power cut')
-const dead = 'After a power cut, no agent would start'
+const dead = 'After a power cut, no Cilium agent would start'
 const localApi = 'write k8sServiceHost: 127.0.0.1 and k8sServicePort: 6444, where K3s serves the API on every node'
 
 interface Endpoint {
@@ -46,7 +46,7 @@ function apisOf(values: Values): { path: string; endpoints: Endpoint[] } {
 /** An address that works, as long as something else does. */
 function apiDependsOn({ facts }: PlanningContext, host: string, hasKubeProxy: boolean): string | undefined {
   if (!ipaddr.isValid(host) && !isLoopback(host) && !Object.hasOwn(facts.nodes, host))
-    return 'is a name, and was not tried. If a DNS server in this cluster answers for it, no agent starts after a power cut'
+    return 'is a name, and was not tested. If a DNS server in this cluster answers for it, no Cilium agent starts after a power cut'
   if (virtualApiAddresses(facts).some(({ address }) => address === host)) {
     const announcer = facts.kube.pods.find(
       ({ name, owner }) => /^kube-vip/.test(name) && owner?.startsWith('DaemonSet/'),
@@ -62,7 +62,7 @@ function apiDependsOn({ facts }: PlanningContext, host: string, hasKubeProxy: bo
       (name === host || network.links.some(({ addresses }) => addresses.some((one) => one.startsWith(`${host}/`)))),
   )
   return server && servers.length > 1
-    ? `is the server ${server.name}. All agents depend on it: while it is down, none starts or learns of a change`
+    ? `is the server ${server.name}. While that server is down, no Cilium agent starts or learns of a change`
     : undefined
 }
 
@@ -78,11 +78,11 @@ function wayToApi(context: PlanningContext, { asRun, values }: ValueSet): Findin
     return [
       isInConfigMap
         ? check.unsure(
-            `${whereIs(context, 'k8sServiceHostRef')}: the API's address is in a ConfigMap, which was not read. If it needs Cilium, no agent starts after a power cut`,
+            `${whereIs(context, 'k8sServiceHostRef')}: the API's address is in a ConfigMap, which was not read. If that address needs Cilium, no Cilium agent starts after a power cut`,
             `remove k8sServiceHostRef, and ${localApi}`,
           )
         : check.blocks(
-            `${at}: the agents get no address of the API, and only they would serve its Service. ${dead}`,
+            `${at}: Cilium's agents get no address of the API, and the API's Service does not work until they run. ${dead}`,
             fix,
           ),
     ]
@@ -137,5 +137,5 @@ export function startsCold(context: PlanningContext, sets: readonly ValueSet[]):
       const stage = set === sets.at(-1) ? '' : `. This applies to the stage ${set.stage}`
       if (!found.has(finding.detail)) found.set(finding.detail, { ...finding, detail: finding.detail + stage })
     }
-  return orFine([...found.values()], check, 'it needs no pod and no Service to reach the API or to get its images')
+  return orFine([...found.values()], check, 'Cilium needs no pod and no Service to reach the API or to get its images')
 }

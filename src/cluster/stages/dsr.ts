@@ -21,7 +21,12 @@ export const dsrReady: StageDefinition = {
   plan(context) {
     if (!needsDsr(context) || isOn(context.now, understandsDsr)) return null
     const values = withValue(taken(context.now, context.end, ['loadBalancer.dsrDispatch']), understandsDsr, true)
-    return { title: 'Every node understands DSR', values, isTested: wasTried(context), canShare: true }
+    return {
+      title: 'Prepare every node for direct server return (DSR)',
+      values,
+      isTested: wasTried(context),
+      canShare: true,
+    }
   },
 }
 
@@ -34,7 +39,7 @@ export const dsr: StageDefinition = {
           values: taken(context.now, context.end, ['loadBalancer.mode', 'loadBalancer.dsrDispatch', understandsDsr]),
           isTested: wasTried(context),
           outage: {
-            what: 'open connections from outside the cluster to a pod on another node. They end',
+            what: 'open connections from outside the cluster to a pod on another node. These connections break',
             expectedMs: 1_000,
           },
         }

@@ -26,7 +26,7 @@ const hasProxy = (values: Values): boolean => String(inForce(values, 'l7Proxy'))
 
 /** Seen once, and the cause is not known. */
 const podConnectionsMayEnd: Outage = {
-  what: 'open connections between pods of different nodes. Single ones may end',
+  what: 'open connections between pods of different nodes. A few of them may break',
   expectedMs: 1_000,
 }
 
@@ -72,7 +72,7 @@ export const envoy: StageDefinition = {
     const hasGateways = isOn(values, 'gatewayAPI.enabled')
     const title = hasGateways ? 'Envoy and the Gateway API' : 'Envoy'
     return {
-      title: has ? title : 'The L7 proxy goes',
+      title: has ? title : 'The L7 proxy is switched off',
       values,
       isTested: !has,
       // Then nothing starts that the stage must wait for.
@@ -81,7 +81,7 @@ export const envoy: StageDefinition = {
     }
   },
   check: nodesFitEnvoy,
-  notTried: 'Envoy itself never ran with migrate, and no step sends a request through it',
+  notTried: 'migrate was never tested with a running Envoy, and no step sends a request through Envoy',
 }
 
 export function envoyEverywhere({ kube }: Facts, values: Values): Finding[] {
@@ -110,7 +110,7 @@ export const envoySteps = {
     ({ stage: { values } }): GateBody => ({
       kind: 'gate',
       title: 'Envoy is ready on every node',
-      why: 'It is ready only when the agent of its node serves it. No request is sent through it.',
+      why: 'Envoy is ready only when the Cilium agent of its node serves it. This check sends no request through Envoy.',
       reads: ['kube'],
       check: (facts) => envoyEverywhere(facts, values),
       timeoutMs: minutes(5),

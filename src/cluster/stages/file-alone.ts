@@ -24,7 +24,7 @@ export function fileSafeAlone(context: PlanningContext): Finding[] {
   return [
     here.warns(
       `${wanted.file} would harm the cluster if helm, Flux or Argo CD applied it as it is: ${harm}. The run adds these values to the release, not to your file`,
-      'keep your tool from applying it. After the run, migrate export FOLDER writes a copy that has them',
+      'keep your tool from applying that file. After the run, migrate export FOLDER writes a complete copy',
     ),
   ]
 }

@@ -19,7 +19,7 @@ function releaseSame({ wanted }: CiliumSettings, version: string): Finding[] {
       ? []
       : [
           here.warns(
-            `${at(stated)}: the release's ${what} is ${stated.text}${stated.absentKey ? ` without ${stated.absentKey}` : ''}, and migrate's is ${ours}. Applied, this file would install a second Cilium`,
+            `${at(stated)}: the release's ${what} is ${stated.text}${stated.absentKey ? ` without ${stated.absentKey}` : ''}, and migrate's is ${ours}. If you applied this file, it would install a second Cilium`,
             stated.absentKey ? `add ${stated.absentKey}: ${ours}` : `write ${ours} there`,
           ),
         ]
@@ -56,7 +56,7 @@ function imagesSame(context: PlanningContext, { values, version }: ValueSet): Fi
   return [
     about('values-images', "your values name the images of the chart's release").warns(
       `${whereIs(context, path)}: ${path} is ${valueAt(values, path)}, and the chart and all checks are for ${version}`,
-      'remove the tags and digests of the images, so that they follow the chart',
+      'remove the tags and digests of the images, so that the chart chooses the images',
     ),
   ]
 }
@@ -65,7 +65,7 @@ const keysOnce = ({ wanted }: CiliumSettings): Finding[] =>
   (wanted?.repeated ?? []).map(({ text, line }) =>
     about('values-repeated', 'no key appears twice in your values').warns(
       `${wanted?.file}:${line}: ${text} appears twice. helm uses only this later one, and ignores all of the earlier one`,
-      'merge the two',
+      'merge the two entries',
     ),
   )
 

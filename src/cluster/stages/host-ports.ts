@@ -17,7 +17,7 @@ export const hasPortmap = (values: Values): boolean => valueAt(values, 'cni.chai
 
 /** With any restart of agents that serve Services. */
 export const hostPortConnectionsEnd: Outage = {
-  what: "open connections from outside the cluster to host ports and ServiceLB's addresses. They may end",
+  what: "open connections from outside the cluster to host ports and ServiceLB's addresses. These connections may break",
   expectedMs: 1_000,
 }
 

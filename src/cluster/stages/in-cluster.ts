@@ -31,7 +31,8 @@ function isBehindHosts({ kube }: Facts, { namespace, selector }: Facts['kube']['
 
 function addressNeeds(context: PlanningContext, address: string, port: number, hasKubeProxy: boolean): string | null {
   const { facts, inventory } = context
-  if (ciliumPodRanges(facts, inventory.cilium.move).some((range) => isInCidr(address, range))) return 'is that of a pod'
+  if (ciliumPodRanges(facts, inventory.cilium.move).some((range) => isInCidr(address, range)))
+    return 'is the address of a pod'
   const service = serviceAt(facts, address, port)
   if (service === undefined) return null
   const named = `belongs to the Service ${service.namespace}/${service.name}`

@@ -16,9 +16,9 @@ import { writtenValues } from '../values/written.ts'
 
 /** Features that are off by default, and what the cluster loses without each. */
 const features: Readonly<Record<string, string>> = {
-  encryption: 'packets of pods would cross the wire in clear text',
+  encryption: 'packets of pods would travel between nodes unencrypted',
   bgpControlPlane: 'the BGP sessions would end, and your routers would lose their routes to the cluster',
-  l2announcements: 'nobody would announce the LoadBalancer addresses',
+  l2announcements: 'nothing would announce the LoadBalancer addresses',
   gatewayAPI: 'your Gateways would stop serving',
   ingressController: "Cilium's Ingresses would stop serving",
   egressGateway: "pods would leave the cluster with their node's address",
@@ -57,12 +57,12 @@ export function ownersValuesKept(context: PlanningContext): Finding[] {
   const found = lost.map(({ feature, effect }) =>
     here.blocks(
       `Cilium runs with ${feature}.enabled, and ${file} lacks it: ${effect}`,
-      `copy ${feature} into that file, ${toKeep}. If it should go, write ${feature}.enabled: false`,
+      `copy ${feature} into that file, ${toKeep}. To switch the feature off, write ${feature}.enabled: false`,
     ),
   )
   if (others.length === 0) return found
-  const detail = `${file} lacks these installed values, so the chart's defaults replace them: ${firstFew(others, 20)}`
-  return [...found, here.warns(detail, `copy those that you need, ${toKeep}`)]
+  const detail = `${file} lacks these installed values, so the chart's defaults replace them: ${firstFew(others)}`
+  return [...found, here.warns(detail, `copy the values that you need, ${toKeep}`)]
 }
 
 /** The chart stays as it is, but values can name another image. */
@@ -76,7 +76,7 @@ export function versionKept(context: PlanningContext): Finding[] {
     const tag = String(named).split('@')[0]?.split(':').at(-1) ?? ''
     if (path === undefined || semver.valid(tag) === running) return []
     return about('cilium-version-kept', "Cilium's version stays").blocks(
-      `${path} would change Cilium from ${running ?? 'its version'} to ${tag}, and migrate upgrades nothing`,
+      `${path} would change Cilium from ${running ?? 'its version'} to ${tag}, and migrate does not upgrade Cilium`,
       `give ${path} its installed value. To upgrade: docs/after-the-move.md#upgrade-cilium`,
     )
   })

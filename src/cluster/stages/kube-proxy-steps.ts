@@ -27,7 +27,7 @@ import { all, type ChangeBody, type GateBody, isDone, minutes, onEveryNode } fro
 const kubeProxyRules: ChangeBody = guardedRules({
   ...onEveryNode,
   title: "Remove kube-proxy's rules",
-  why: 'K3s leaves them, and nothing updates them. They would send connections from the node to pods that are gone.',
+  why: 'K3s leaves these rules behind, and nothing updates them. They would send connections from the node to pods that are gone.',
   operation: purgedForGood('kube-proxy', 'kube-proxy writes its rules again when the rollback restarts K3s with it'),
   risk: 'none: Cilium serves every Service by now',
   timeoutMs: minutes(2),
@@ -67,13 +67,13 @@ export const kubeProxySteps = {
   'kube-proxy-gone': {
     kind: 'gate',
     title: 'kube-proxy runs nowhere, and nothing of it is left',
-    why: 'Flags and rules are read again.',
+    why: "The run reads K3s' flags and the nodes' rules again.",
     reads: ['k3s', 'kube', 'netfilter', 'sandboxes'],
     check: (facts) => [
       ...flagsInForce(facts),
       about('kube-proxy-gone', "no node has kube-proxy's rules").blocksIf(
-        isDone(facts, [kubeProxyRules]) ? null : 'they are there again, so a kube-proxy still runs',
-        'look for one outside K3s: kubectl get daemonsets -A',
+        isDone(facts, [kubeProxyRules]) ? null : "kube-proxy's rules are there again, so a kube-proxy still runs",
+        'look for a kube-proxy outside K3s: kubectl get daemonsets -A',
       ),
     ],
     timeoutMs: minutes(2),
@@ -90,7 +90,7 @@ export const kubeProxySteps = {
   'services-served': withOptions({ includeUnreachable }, (given) => ({
     ...staleRefusals,
     kind: 'change',
-    title: 'Let every node serve all Services',
+    title: 'Delete stale rules that refuse connections to Services',
     operation: bind(refusalsGone, () => undefined),
     targets: nodesFor(given),
     risk: 'none',
@@ -99,7 +99,7 @@ export const kubeProxySteps = {
   /** For a run that begins with kube-router. It stands early, so a rollback does this late. */
   'services-way-back': rollbackOnly({
     ...staleRefusals,
-    title: 'let every node serve all Services',
+    title: 'delete stale rules that refuse connections to Services',
     operation: refusalsGoneOnRollback,
     targets: all,
     when: flannelRuns,

@@ -13,6 +13,6 @@ export const maglev: StageDefinition = {
     if (!changesUnder(context, paths)) return null
     const values = taken(context.now, context.end, paths)
     const isOn = valueAt(values, 'loadBalancer.algorithm') === 'maglev'
-    return { title: isOn ? 'Maglev' : 'Maglev goes', values, isTested: isOn, canShare: true }
+    return { title: isOn ? 'Maglev' : 'Maglev is switched off', values, isTested: isOn, canShare: true }
   },
 }

@@ -27,7 +27,10 @@ export const masquerading: StageDefinition = {
     const values = mergeValues(taken(now, end, devicePaths(now, end)), {
       bpf: { masquerade: valueAt(end, 'bpf.masquerade'), hostLegacyRouting: true },
     })
-    const outage = { what: 'open connections of pods to the outside over IPv6. They end', expectedMs: 1_000 }
+    const outage = {
+      what: 'open connections of pods to the outside over IPv6. These connections break',
+      expectedMs: 1_000,
+    }
     const stage = { title: 'eBPF masquerading', values, isTested: true, canShare: isOnlySettings }
     return masqueradedIpv6(facts, values) ? { ...stage, outage } : stage
   },
@@ -42,7 +45,10 @@ export const hostRouting: StageDefinition = {
           title: 'eBPF host routing',
           values: taken(now, end, ['bpf.hostLegacyRouting']),
           isTested: true,
-          outage: { what: 'open connections of pods to nodes and to the outside. They end', expectedMs: 1_000 },
+          outage: {
+            what: 'open connections of pods to nodes and to the outside. These connections break',
+            expectedMs: 1_000,
+          },
         },
 }
 
@@ -104,13 +110,13 @@ function masqueradeRule({ inventory, facts, stage }: PlanningContext & { stage: 
 export const masqueradingSteps = {
   'stage-rule-added': withOptions({ stage }, (given) => ({
     ...masqueradeRule(given, true),
-    title: "Add a rule that masquerades the pods' packets meanwhile",
-    why: 'An agent removes its own rule seconds before its programs masquerade.',
+    title: "Add a temporary rule that masquerades the pods' packets",
+    why: 'A Cilium agent removes its own iptables rule seconds before its eBPF programs start to masquerade.',
   })),
 
   'stage-rule-gone': withOptions({ stage }, (given) => ({
     ...masqueradeRule(given, false),
-    title: 'Delete the rule that masqueraded meanwhile',
+    title: 'Delete the temporary masquerading rule',
     why: "Cilium's programs masquerade on every node now.",
   })),
 } satisfies StepTable

@@ -25,7 +25,7 @@ const keepsTunnel = 'egressGateway.enabled'
 
 /** A node gives what it passes on the address of the interface that it leaves by, and that is no longer the tunnel. */
 const forwardedEnd: Outage = {
-  what: 'open connections from outside the cluster or from a node to a pod on another node. They end',
+  what: 'open connections from outside the cluster or from a node to a pod on another node. These connections break',
   expectedMs: 1_000,
 }
 
@@ -54,7 +54,7 @@ export const tunnelOff: StageDefinition = {
     const isOurs = isOn(now, keepsTunnel) && !(isOn(start, keepsTunnel) && isOn(end, keepsTunnel))
     if (!isNative(now) || !isNative(end) || !isOurs) return null
     const values = taken(withValue(now, keepsTunnel, undefined), end, ['tunnelPort', 'tunnelProtocol'])
-    return { title: 'The tunnel goes', values, isTested: true }
+    return { title: 'The tunnel is switched off', values, isTested: true }
   },
 }
 
@@ -85,14 +85,14 @@ export const nativeRoutingSteps = {
     rollbackOnly({
       ...routesCopy(given, 'add'),
       title: "keep the routes to other nodes' pods while the agents restart",
-      why: 'An agent routes into its tunnel seconds before its programs carry such packets.',
+      why: 'A Cilium agent routes packets into its tunnel seconds before its eBPF programs can forward them.',
     }),
   ),
 
   'stage-routes-gone': withOptions({ stage }, (given) =>
     rollbackOnly({
       ...routesCopy(given, 'delete'),
-      title: 'delete the copy of the routes',
+      title: "delete the temporary copy of the routes to other nodes' pods",
       why: 'Every node uses its tunnel again.',
     }),
   ),

@@ -45,13 +45,13 @@ const nodesReachable: Operation<Facts, World, ReleaseRef, Change> = {
   },
   fingerprint: ({ release }) => release.version,
   render: ({ release, before, after }) => ({
-    summary: `change the values of Cilium ${release.version}, and restart its agents wave by wave`,
+    summary: `change the values of Cilium ${release.version}, and restart its agents a few nodes at a time`,
     diffs: [{ subject: 'values of the chart kube-system/cilium', before, after }],
   }),
   apply: (world, _target, { release, after }, task) => rollOut(world, release, after, task),
   verify: (world, _target, { after }, task) => valuesInForce(world, after, task),
   undo: {
-    how: 'restore the old values, and restart the agents wave by wave',
+    how: 'restore the old values, and restart the agents a few nodes at a time',
     async run(world, _target, { release, before }, task) {
       const { chart } = (await readKube(world)).cilium
       if (!chart || !sameValues(chart.values, before)) await rollOut(world, release, before, task)
@@ -64,9 +64,9 @@ export const nodesReachableSteps = {
     guardedAgents({
       ...onCluster,
       title: 'Let pods reach the nodes whose addresses ServiceLB publishes',
-      why: "From 1.19 on, Cilium drops packets to all other ports of a load balancer's address.",
+      why: "From 1.19 on, Cilium drops packets to a load balancer's address on every port that no Service uses.",
       operation: bind(nodesReachable, () => releaseOf(context)),
-      risk: 'its agents restart. Their pods stay connected, and policies stay enforced',
+      risk: "Cilium's agents restart. Pods stay connected, and policies stay enforced",
       afterwards: () => "Cilium's own pools give addresses only to Services with one of its loadBalancerClasses",
       timeoutMs: minutes(10) + context.inventory.nodes.length * 30_000,
       takesMs: 20_000 + wavesTakeMs(inWaves(context.inventory, { check: 'nothing' }), context.facts, agentRestartMs),

@@ -33,7 +33,7 @@ const notInGate = ['nodePort.addresses', 'loadBalancer.serviceTopology', 'sctp.e
 const likeKubeProxy = ['bpf.lbExternalClusterIP', ...notInGate]
 
 export const outsideConnectionsEnd: Outage = {
-  what: 'open connections from outside the cluster to Services and host ports. They end',
+  what: 'open connections from outside the cluster to Services and host ports. These connections break',
   expectedMs: 1_000,
 }
 
@@ -55,7 +55,7 @@ export const services: StageDefinition = {
     const ports = ['nodePort.range', 'nodePort.autoProtectPortRange', 'nodePort.directRoutingDevice']
     const wanted = taken(now, end, ['kubeProxyReplacement', ...ports, ...devicePaths(now, end), ...likeKubeProxy])
     return {
-      title: 'Cilium serves Services, and kube-proxy goes',
+      title: 'Cilium replaces kube-proxy',
       values: servesServices(now)
         ? wanted
         : mergeValues(
@@ -78,7 +78,7 @@ export const services: StageDefinition = {
 
 const devicesFreed = onRollback({
   name: 'stage.devices-freed',
-  how: "take the programs that serve Services off the node's devices, so that kube-proxy gets what comes from outside",
+  how: "detach Cilium's programs for Services from the node's interfaces, so that kube-proxy gets the traffic from outside",
   async run({ nodes }, target) {
     await askHost(nodes.get(target), 'free-devices', {}, { mode: 'write', timeoutMs: 60_000 })
   },
@@ -98,8 +98,8 @@ function canFreeDevices(values: Values): boolean {
 export const servicesSteps = {
   'stage-devices-freed': withOptions({ stage }, (given) =>
     rollbackOnly({
-      title: 'let kube-proxy serve clients outside before the agents restart',
-      why: 'An agent that starts stops translating answers seconds before it stops forwarding requests.',
+      title: "let kube-proxy serve external clients before Cilium's agents restart",
+      why: 'When a Cilium agent restarts, it stops translating replies seconds before it stops forwarding requests.',
       operation: devicesFreed,
       targets: all,
       order: 'parallel',

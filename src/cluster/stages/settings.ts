@@ -150,10 +150,14 @@ export const settings: StageDefinition = {
     if (paths.length === 0 && !isAtConnect) return null
     const values = taken(now, end, isAtConnect ? [...paths, 'socketLB.hostNamespaceOnly'] : paths)
     return {
-      title: context.inventory.cilium.wanted ? 'Your settings replace those of the move' : 'Your settings',
+      title: context.inventory.cilium.wanted
+        ? 'Your settings replace the temporary settings of the move'
+        : 'Your settings',
       values,
       isTested: !isAtConnect,
-      ...(isAtConnect && { outage: { what: 'open connections of pods to Services. They end', expectedMs: 1_000 } }),
+      ...(isAtConnect && {
+        outage: { what: 'open connections of pods to Services. These connections break', expectedMs: 1_000 },
+      }),
     }
   },
 }

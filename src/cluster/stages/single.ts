@@ -31,7 +31,7 @@ export function singleStage(context: PlanningContext, wanted: z.output<typeof va
   const stage = { before: parseYaml(before) ?? {}, values: parseYaml(after), text: after, isTested: true }
   return wanted === 'services'
     ? { ...stage, id: 'services', title: 'Cilium serves Services', outage: outsideConnectionsEnd }
-    : { ...stage, id: 'routing', title: 'Another routing mode', outage: podsApart, isAtOnce: true }
+    : { ...stage, id: 'routing', title: 'Change the routing mode', outage: podsApart, isAtOnce: true }
 }
 
 const inStage = (context: PlanningContext, wanted: z.output<typeof values>) => ({
@@ -66,7 +66,7 @@ export const singleStageSteps = {
     values === 'services'
       ? preflightGate({
           title: "Cilium's release can be changed, and its agents need no kube-proxy",
-          why: 'An agent that finds no API never starts, and its node has no Services.',
+          why: "A Cilium agent that can't reach the API never starts, and its node has no Services.",
           reads: [
             'kube',
             'operator',
@@ -88,7 +88,7 @@ export const singleStageSteps = {
         })
       : preflightGate({
           title: "Cilium's release can be changed, and its values fit the new mode",
-          why: 'With values that do not fit, no agent would start again on any node.',
+          why: 'With values that do not fit, no Cilium agent would start again on any node.',
           reads: ['kube', 'operator', 'k3s', 'host', 'network'],
           check: (facts) => [
             ...releaseChangeable(facts, inventory.cilium),
@@ -110,8 +110,8 @@ export const singleStageSteps = {
         ? stageSteps['stage-agents-back'].body(inStage(given, 'services'))
         : rollbackOnly({
             ...onCluster,
-            title: 'restart the agents in their former mode',
-            why: 'They read their mode only when they start, so the former values must be back first.',
+            title: "restart Cilium's agents in their former routing mode",
+            why: 'The agents read their routing mode only when they start, so the former values must be back first.',
             operation: agentsRollback(given, restartInFormerMode),
             timeoutMs: minutes(10),
           }),
@@ -139,8 +139,8 @@ export const singleStageSteps = {
     const outdated = given.facts.kube.cilium.agents.map(({ name }) => name)
     return guardedAgents({
       ...onCluster,
-      title: 'Restart all agents at once, and wait until every node routes in the new mode',
-      why: 'Nodes in different modes exchange no pod packets, so all change together.',
+      title: 'Restart all Cilium agents at once, and wait until every node routes in the new mode',
+      why: 'Nodes in different modes exchange no pod packets, so all nodes change together.',
       operation: bind(ciliumAgentsRestarted, () => ({ ...routingOf(after), outdated })),
       risk: 'if an agent does not come back, pods on its node reach no other node',
       timeoutMs: minutes(10),
@@ -155,7 +155,7 @@ export const singleStageSteps = {
     return {
       kind: 'gate',
       title: 'Every node routes in the new mode, and the release says so too',
-      why: "Read from each node's interfaces and routes.",
+      why: "The run reads each node's interfaces and routes.",
       reads: ['kube', 'network'],
       check: (now) => routingInForce(now, routingOf(after), after),
       timeoutMs: minutes(2),

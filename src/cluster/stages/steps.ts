@@ -54,9 +54,12 @@ export function strategyRestored(given: PlanningContext & { stage: Stage }): Cha
   return {
     ...onCluster,
     title: "Restore the update strategy of the agents' DaemonSet",
-    why: 'The run can stop here for as long as you like. No agent restarts now, because all are up to date.',
+    why: 'The run can stop here for as long as you like. No Cilium agent restarts now, because all agents are up to date.',
     operation: bind(
-      { ...ciliumValuesSet, undo: { notNeeded: "the undo of the stage's values replaces these" } },
+      {
+        ...ciliumValuesSet,
+        undo: { notNeeded: 'the rollback restores all former values of this stage in another step' },
+      },
       () => ({ ...releaseOf(given), values, back: values }),
     ),
     risk: 'none',
@@ -74,7 +77,7 @@ export const stageSteps = {
 
   'stages-fit': (context) =>
     preflightGate({
-      title: 'The stages lead to your values',
+      title: 'Your values can be applied in stages after the move',
       why: 'A problem with your values would otherwise show only after the move.',
       reads: [
         'kube',
@@ -95,7 +98,7 @@ export const stageSteps = {
   'stage-portmap-back': withOptions({ stage }, (given) =>
     rollbackOnly({
       title: 'let portmap serve host ports again',
-      why: 'Beside kube-proxy, Cilium serves none.',
+      why: 'While kube-proxy runs, Cilium serves no host ports.',
       operation: portmapRollback(given.stage.before),
       targets: all,
       order: 'parallel',
@@ -109,7 +112,7 @@ export const stageSteps = {
   'stage-agents-back': withOptions({ stage }, (given) =>
     rollbackOnly({
       title: "restart Cilium's operator and agents with their former values",
-      why: 'They read their values only when they start, so the former values must be back first.',
+      why: 'The operator and the agents read their values only when they start, so the former values must be back first.',
       operation: agentsRollback(given, restartAsIn(given.stage)),
       targets: () => [CLUSTER],
       order: 'serial',
@@ -121,16 +124,16 @@ export const stageSteps = {
     ...onCluster,
     title: "Change the release's values without restarting its agents",
     why: given.stage.isTested
-      ? 'The agents restart in the next steps, under guards.'
-      : 'This stage is not tested on a real cluster. The agents restart in the next steps, under guards.',
+      ? "Cilium's agents restart in the next steps, with a guard timer on each node."
+      : "This stage is not tested on a real cluster. Cilium's agents restart in the next steps, with a guard timer on each node.",
     operation: bind(ciliumValuesSet, ({ kube }: Facts) => ({
       ...releaseOf(given),
       values: heldBack(textOf(given.stage), given.stage.id),
       back: heldBack(kube.cilium.chart?.values ?? '', `before-${given.stage.id}`),
     })),
     risk: given.stage.isAtOnce
-      ? 'an agent that restarts by itself before the others, after a crash or a boot, reaches no pod of another node'
-      : 'none: an agent that restarts by itself works beside the others',
+      ? 'if a Cilium agent restarts before the others, after a crash or a reboot, the pods on its node reach no pod of another node'
+      : 'none: if a Cilium agent restarts early with the new values, it still works with the others',
     timeoutMs: minutes(5),
     takesMs: 10_000,
   })),
@@ -138,9 +141,9 @@ export const stageSteps = {
   'stage-operator': withOptions({ stage }, () => ({
     ...onCluster,
     title: "Restart Cilium's operator",
-    why: 'It creates the CustomResourceDefinitions that agents with the new values wait for.',
+    why: 'The operator creates the CustomResourceDefinitions that agents with the new values wait for.',
     operation: bind(operatorRestarted, () => undefined),
-    risk: 'none: no packet depends on it',
+    risk: 'none: no packet depends on the operator',
     timeoutMs: minutes(5),
     takesMs: 10_000,
   })),
@@ -153,16 +156,16 @@ export const stageSteps = {
           ? 'Restart all agents at once'
           : `Restart Cilium's agent on ${firstFew(given.wave.nodes)}`,
         why: given.stage.isAtOnce
-          ? 'Nodes with the old and the new values exchange no pod packets, so all change together.'
-          : 'It reads the new values. Its pods stay connected, and policies stay enforced.',
+          ? 'Nodes with the old and the new values exchange no pod packets, so all nodes change together.'
+          : 'The agent reads the new values when it starts. Pods stay connected, and policies stay enforced.',
         operation: bind(agentRestarted, () => undefined),
-        risk: 'an agent that crashes could cut its node off. Until it is back, policies there drop pods that start elsewhere',
+        risk: 'a Cilium agent that crashes could cut its node off the network. While an agent is down, policies on its node refuse pods that start on other nodes',
         timeoutMs: minutes(10),
         takesMs: agentRestartMs,
         ...(!given.stage.isAtOnce && { waves: inWaves(given.inventory, { check: 'probes', isNumbered: true }) }),
         ...(given.stage.outage && given.wave.number === 1 && { outage: given.stage.outage }),
       },
-      // With these values it could cut its node off again. The stage's way back lets it start.
+      // With these values it could cut its node off again. The stage's rollback lets it start.
       () => 'left',
     ),
   ),
@@ -174,8 +177,11 @@ export const stageSteps = {
       ...onEveryNode,
       title: "Remove portmap's rules",
       why: 'Cilium serves host ports now. Nothing would remove the rules of a pod that ends.',
-      operation: purgedForGood('portmap', 'the rollback writes them later, when portmap is back'),
-      risk: 'a host port on 127.0.0.1 stops answering: Cilium serves none there',
+      operation: purgedForGood(
+        'portmap',
+        "the rollback writes portmap's rules in a later step, once portmap is in use again",
+      ),
+      risk: 'a host port on 127.0.0.1 stops answering: Cilium serves no host ports on that address',
       timeoutMs: minutes(2),
       when: () => dropsPortmap(given.stage),
     }),

@@ -51,7 +51,7 @@ export const rollbackOnly = <Note>({
   kind: 'change',
   title: `On rollback: ${title}`,
   operation: { ...bind(operation, () => undefined), actsOnlyOnRollback: true },
-  risk: 'none: nothing happens now',
+  risk: 'none: this step acts only in a rollback',
 })
 
 // Options that several steps have. docs/steps.md shows the description of each option.

@@ -88,6 +88,6 @@ export function unlessUnused({ flows }: Facts, isHit: (flow: RecordedFlow) => bo
   }
 }
 
-/** "a, b, c and 4 more" */
-export const firstFew = (items: readonly string[], most = 5): string =>
+/** "a, b, c and 4 more". A finding lists at most three examples. */
+export const firstFew = (items: readonly string[], most = 3): string =>
   `${items.slice(0, most).join(', ')}${items.length > most ? ` and ${items.length - most} more` : ''}`

@@ -23,7 +23,7 @@ function where(facts: Facts, found: (node: NodeFacts) => readonly string[]): str
   const nodes = Object.values(facts.nodes).map((node) => ({ name: node.name, items: found(node) }))
   const told = Map.groupBy(
     nodes.filter(({ items }) => items.length > 0),
-    ({ items }) => items.join(', '),
+    ({ items }) => firstFew(items),
   )
   return [...told].map(([items, those]) => `${items} on ${firstFew(those.map(({ name }) => name))}`).join('; ')
 }
@@ -37,7 +37,8 @@ function vlansPass(facts: Facts, values: Values): Finding[] {
     const { passed } = vlanFilterOf(node, values)
     return passed.length > mostVlans ? namesOf(passed) : []
   })
-  if (tooMany) return [here.blocks(`an agent can't build its programs for over ${mostVlans} VLANs: ${tooMany}`, fix)]
+  if (tooMany)
+    return [here.blocks(`a Cilium agent can't build its programs for more than ${mostVlans} VLANs: ${tooMany}`, fix)]
   const all = where(facts, ({ network }) => namesOf(network.links.filter(({ kind }) => kind === 'vlan')))
   return all ? [here.fine(all)] : []
 }
@@ -52,7 +53,7 @@ function mtuIsTheNetworks(facts: Facts, values: Values): Finding[] {
   if (!other || !Number.isFinite(least)) return []
   return [
     about('cilium-mtu', "Cilium's MTU fits the network between the nodes").warns(
-      `that network has ${least}, but the agents take ${other}`,
+      `the network between the nodes has an MTU of ${least}, but Cilium's agents use ${other}`,
       `write MTU: ${least} in Cilium's values`,
     ),
   ]
@@ -76,7 +77,7 @@ function servedEverywhere(facts: Facts, values: Values): Finding[] {
   const several = where(facts, (node) =>
     namesOf(outerLinks(node).filter((link) => devicesOf(node, values).includes(link) && ipv4Of(link).length > 1)),
   )
-  const add = "add them to devices in Cilium's values, or to cilium.devices in the inventory"
+  const add = "add these interfaces to devices in Cilium's values, or to cilium.devices in the inventory"
   const masquerades = isOn(values, 'bpf.masquerade') ? ', and does not masquerade what pods send there' : ''
   const found = [
     ports &&
@@ -89,13 +90,13 @@ function servedEverywhere(facts: Facts, values: Values): Finding[] {
       !noUplink &&
       here.warns(
         `Cilium serves no NodePort, host port or LoadBalancer address to clients behind ${left}${masquerades}`,
-        `if these interfaces need that, ${add}`,
+        `if clients there need these Services, ${add}`,
       ),
     several &&
       wordsAt(values, 'nodePort.addresses').length === 0 &&
       here.warns(
-        `Cilium serves NodePorts and host ports on one address of an interface, a private one first. These have more: ${several}`,
-        "if clients use the others, write nodePort.addresses: [0.0.0.0/0] in Cilium's values",
+        `Cilium serves NodePorts and host ports on one address of an interface, a private one first. These interfaces have several addresses: ${several}`,
+        "if clients use the other addresses, write nodePort.addresses: [0.0.0.0/0] in Cilium's values",
       ),
   ].filter((one) => typeof one === 'object')
   return found.length > 0 ? found : [here.fine(where(facts, (node) => namesOf(devicesOf(node, values))))]

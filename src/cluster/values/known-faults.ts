@@ -79,7 +79,7 @@ const skipsPolicyOnce: Fault = {
   what: "may skip a pod's ingress policies for one packet, after that pod has connected to itself through a Service",
   source: 'cilium#48521',
   fix: ({ kube }) =>
-    `${testsKubernetes('1.19.0', kube.version) ? 'use Cilium 1.19, or go on' : 'go on if you can accept that'}: before the switch, a move in place looks for this fault, and warns if it is there`,
+    `${testsKubernetes('1.19.0', kube.version) ? 'use Cilium 1.19, or continue' : 'continue if you can accept that'}: before the switch, a move without pod restarts tests for this fault, and warns if it finds the fault`,
   judge: ({ kube }) =>
     kube.policies.length === 0
       ? { level: 'fine', here: 'The cluster has no NetworkPolicy' }
@@ -111,5 +111,5 @@ export function knownFaults(facts: Facts, cilium: CiliumSettings): Finding[] {
       const detail = `Cilium ${version} ${what} (${source}). ${here}`
       return level === 'fine' ? noKnownBug.fine(detail) : noKnownBug[level](detail, fix(facts))
     })
-  return orFine([...nodesSpared(facts, release), ...found], noKnownBug, `none is known of ${version}`)
+  return orFine([...nodesSpared(facts, release), ...found], noKnownBug, `no fault of ${version} is known`)
 }

@@ -44,18 +44,18 @@ export const encryptionOverrides = (values: Values): string[] =>
 
 /** The key that leaves packets unencrypted, and what follows from it. */
 function inClearText(values: Values): { path: string; what: string } | null {
-  const all = "without Cilium's WireGuard, all packets of pods would cross the wire in clear text"
+  const all = "without Cilium's WireGuard, all packets of pods would travel between nodes unencrypted"
   if (!isOn(values, 'encryption.enabled')) return { path: 'encryption.enabled', what: all }
   if (valueAt(values, 'encryption.type') !== 'wireguard') return { path: 'encryption.type', what: all }
   if (values.routingMode === 'native')
     return {
       path: 'routingMode',
-      what: 'with native routing, packets between nodes and pods of other nodes, and those that a node passes on from a NodePort, would cross the wire in clear text',
+      what: 'with native routing, packets between nodes and pods of other nodes, and those that a node forwards from a NodePort, would travel between nodes unencrypted',
     }
   const [path] = encryptionOverrides(values)
   return path === undefined
     ? null
-    : { path, what: 'it overrides enable-wireguard or routing-mode, so packets may cross the wire in clear text' }
+    : { path, what: 'it overrides enable-wireguard or routing-mode, so packets may travel between nodes unencrypted' }
 }
 
 /** Says nothing unless flannel had WireGuard, and Cilium has it at the start. @param placeOf where a key was set */
@@ -72,10 +72,10 @@ export function encryptionKept(
   const detail = `${placeOf(cause.path)}: ${cause.path}: ${cause.what}`
   return [
     inventory.cilium.allowClearText
-      ? here.warns(`${detail}. You allowed that`)
+      ? here.warns(`${detail}. You allowed that with cilium.allowClearText`)
       : here.blocks(
           detail,
-          'keep the tunnel, and encryption with the type wireguard. If you mean it, set cilium.allowClearText: true in the inventory',
+          'keep the tunnel, and encryption with the type wireguard. To accept unencrypted traffic, set cilium.allowClearText: true in the inventory',
         ),
   ]
 }

@@ -135,7 +135,7 @@ const inValues = (lost: LostValues): string =>
 
 /** Up to the command that restarts the agents. */
 export const repairOf = (lost: LostValues): string =>
-  `add them to the values that helm, Flux or Argo CD applies: ${inValues(lost)}. Then restart the agents${lost['cni.chainingMode'] ? ', and after them the pods with host ports' : ''}`
+  `add these values to the values that helm, Flux or Argo CD applies: ${inValues(lost)}. Then restart the agents${lost['cni.chainingMode'] ? ', and after them the pods with host ports' : ''}`
 
 /** On which the tunnel should run now. */
 export const tunnelPortOf = (facts: Facts, planned: number): number => {
@@ -158,7 +158,7 @@ export function valuesKept(facts: Facts, cilium: CiliumSettings): Finding[] {
       port !== cilium.tunnelPort &&
       here.warns(
         `Cilium no longer has tunnelPort: ${cilium.tunnelPort}, so its tunnel has moved to UDP ${port}`,
-        `to move it back would cut the nodes off from each other again. Let your firewalls treat ${port} as they treat ${cilium.tunnelPort}, and set cilium.tunnelPort: ${port} in the inventory`,
+        `moving the tunnel back would cut the nodes off from each other again. Let your firewalls treat ${port} as they treat ${cilium.tunnelPort}, and set cilium.tunnelPort: ${port} in the inventory`,
       ),
     usesPortmap &&
       facts.kube.cilium.chart !== null &&
@@ -168,9 +168,9 @@ export function valuesKept(facts: Facts, cilium: CiliumSettings): Finding[] {
         'take extraInitContainers from the files of an earlier migrate export, or add the plugin by hand on each new node: docs/after-the-move.md#new-nodes',
       ),
     config['cni-config']?.endsWith('\n') === true &&
-      about('cni-config-trimmed', "no value of ours makes Cilium's agents warn").warns(
+      about('cni-config-trimmed', "no value that migrate set makes Cilium's agents warn").warns(
         'extraConfig.cni-config ends with a line break, so each agent logs "Mismatch found", and cilium connectivity test fails for that. Traffic is not affected',
-        'in Cilium\'s values, change "cni-config: |" to "cni-config: |-". If K3s has the release: kubectl -n kube-system edit helmchart cilium',
+        'in Cilium\'s values, change "cni-config: |" to "cni-config: |-". If K3s manages the release: kubectl -n kube-system edit helmchart cilium',
       ),
   ].filter((one) => one !== false)
   return orFine(found, here, 'yes')

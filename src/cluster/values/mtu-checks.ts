@@ -4,7 +4,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
-import { about } from '../steps/finding.ts'
+import { about, firstFew } from '../steps/finding.ts'
 import { isNamed } from './devices.ts'
 import { ciliumOverheadBytes } from './like-flannel.ts'
 
@@ -47,7 +47,7 @@ function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
   })
   if (mtus.length === 0 && cilium.mtu === undefined)
     return here.unknown('the network interfaces between the nodes are not known', 'set cilium.mtu in the inventory')
-  const all = mtus.map(({ name, mtu }) => `${name} ${mtu}`).join(', ')
+  const all = firstFew(mtus.toSorted((a, b) => a.mtu - b.mtu).map(({ name, mtu }) => `${name} ${mtu}`))
   const least = Math.min(...mtus.map(({ mtu }) => mtu))
   const mtu = cilium.mtu ?? least
   if (mtu > least && least >= leastBytes)
@@ -57,8 +57,8 @@ function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
     )
   if (least < leastBytes)
     return here.blocks(
-      `a node's network interface has an MTU below ${leastBytes} (${all}). Cilium was never tried with that`,
-      `raise it to ${leastBytes} or more where the interface is configured, and restart K3s there`,
+      `a node's network interface has an MTU below ${leastBytes} (${all}). The move was never tested with such an MTU`,
+      `raise the MTU to ${leastBytes} or more where the interface is configured, and restart K3s there`,
     )
   const backend = backendOf(facts)
   const ofPods = mtu - ciliumOverheadBytes[backend]

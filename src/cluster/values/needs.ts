@@ -8,15 +8,15 @@ interface Need {
 
 const api = {
   why: 'K3s serves the API there on every node',
-  without: 'no agent finds the API after the next boot, so no pod gets ready',
+  without: 'no Cilium agent finds the API after the next boot, so no pod gets ready',
 }
 const pool = { why: 'the pods have their addresses from it', without: "new nodes get ranges outside the pods' range" }
 const native = { why: 'flannel had host-gw', without: 'pods lose other nodes until all agents have restarted' }
-const nativeRange = { why: pool.why, without: 'no agent starts' }
-const encrypted = { why: 'flannel had WireGuard', without: 'packets of pods cross the wire in clear text' }
+const nativeRange = { why: pool.why, without: 'no Cilium agent starts' }
+const encrypted = { why: 'flannel had WireGuard', without: 'packets of pods travel between nodes unencrypted' }
 const networkName = {
   why: "portmap finds a running pod's rules by the name of its network",
-  without: 'a host port stays dead once its pod has restarted',
+  without: 'a host port stops answering once its pod has restarted',
 }
 
 export const needs = {

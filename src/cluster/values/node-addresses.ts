@@ -80,18 +80,18 @@ export function protectingValues(
 }
 
 const theFault = (version: string): string =>
-  `Cilium ${version} drops packets to all other ports of a load balancer's address, and ServiceLB uses the addresses of the nodes (cilium#44430)`
+  `Cilium ${version} drops packets to a load balancer's address on every port that no Service uses, and ServiceLB uses the addresses of the nodes (cilium#44430)`
 
 /** What the fault does to a cluster with these Services at its nodes, and whether that is so now. */
 function harm(facts: Facts, { version, replacesKubeProxy }: Release, services: string): [isNow: boolean, what: string] {
   if (dropsAtOwnNode(version))
     return replacesKubeProxy
-      ? [true, `Without kube-proxy, ${services} can cut off the nodes themselves, also SSH`]
+      ? [true, `Without kube-proxy, ${services} can cut off the nodes themselves, including SSH`]
       : [true, `With ${services}, no pod reaches a node`]
   const what = `With ${services}, no pod reaches another node`
   if (!replacesKubeProxy && !servesBalancersBesideKubeProxy(version))
     return [false, `${what}, at the latest without kube-proxy`]
-  return facts.kube.nodes.length > 1 ? [true, what] : [false, `${what}, once there is one`]
+  return facts.kube.nodes.length > 1 ? [true, what] : [false, `${what}, as soon as such a Service exists`]
 }
 
 /** Empty: the release lacks the fault. */
@@ -146,10 +146,10 @@ function installedRelease({ kube }: Pick<Facts, 'kube'>, version: string): Relea
 /** A run of an earlier release has installed Cilium without the value, or somebody has taken it out. */
 function repairing(facts: Facts): string {
   if (!flannelRuns(facts))
-    return 'add that value where your own tool keeps the values. Without one: migrate plan --runbook after-update'
+    return "add that value where your own tool keeps Cilium's values. If you have no such tool: migrate plan --runbook after-update"
   return Object.values(facts.nodes).some(({ handover }) => handover)
     ? 'install Cilium again, now with that value: migrate rollback --to keeper, then migrate resume'
-    : 'go back with migrate rollback, and plan again: the move now sets that value'
+    : 'run migrate rollback, and plan again: the move now sets that value'
 }
 
 /** Of the installed release. */

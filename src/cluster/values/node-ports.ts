@@ -54,23 +54,23 @@ function troubleOn(node: NodeFacts, range: PortRange, values: Values): Trouble |
   const [ephemeral, reserved] = [ephemeralOf(node) ?? usualEphemeral, reservedOf(node)]
   const theirs = `the ephemeral ports ${rangeText(ephemeral)}`
   if (range.last < ephemeral.first) return null
-  if (range.first > ephemeral.last) return ['blocks', `the agent exits, because the range lies above ${theirs}`]
+  if (range.first > ephemeral.last) return ['blocks', `Cilium's agent exits, because the range lies above ${theirs}`]
   if (reserved.some((one) => covers(one, range))) return null
   if (String(valueAt(values, 'nodePort.autoProtectPortRange')) === 'false')
     return [
       'blocks',
-      `the agent exits, because nodePort.autoProtectPortRange is false and the range overlaps ${theirs}`,
+      `Cilium's agent exits, because nodePort.autoProtectPortRange is false and the range overlaps ${theirs}`,
     ]
   const free = freePorts(ephemeral, [...reserved, range])
   const effect = free === 0 ? ': the node opens no connection, not even to the API' : ''
-  return ifFew(free, `the agent reserves the range, and ${free} of ${theirs} are left${effect}`)
+  return ifFew(free, `Cilium's agent reserves the range, and ${free} of ${theirs} are left${effect}`)
 }
 
 /** Cilium translates source ports to those above its range. */
 const translationTrouble = ({ last }: PortRange): Trouble | null =>
   last === lastPort
-    ? ['blocks', 'no port is left above it for translated connections, so the agent builds no programs']
-    : ifFew(lastPort - last, `only ${lastPort - last} ports are left above it for translated connections`)
+    ? ['blocks', "no port is left above that range for NAT, so Cilium's agent can't build its programs"]
+    : ifFew(lastPort - last, `only ${lastPort - last} ports are left above that range for NAT`)
 
 function servicesOutside({ kube }: Facts, range: PortRange): string {
   const outside = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort && !has(range, nodePort)))
@@ -111,7 +111,7 @@ export function nodePortsFit(facts: Facts, values: Values): Finding[] {
     const outside = servicesOutside(facts, range)
     found.push(
       check.warns(
-        `K3s gives NodePorts from ${rangeText(ofK3s)}, and Cilium expects ${rangeText(range)}. The others do not answer on 127.0.0.1, and can clash with a node's own connections${outside && `: ${outside}`}`,
+        `K3s gives NodePorts from ${rangeText(ofK3s)}, and Cilium expects ${rangeText(range)}. NodePorts outside Cilium's range do not answer on 127.0.0.1, and can clash with a node's own connections${outside && `: ${outside}`}`,
         "give both the same range: service-node-port-range in K3s, nodePort.range in Cilium's values",
       ),
     )

@@ -81,7 +81,7 @@ function overlaps({ name, k3s, network }: NodeFacts, podCidr: string, k3sRange: 
       isAround(cidr, podCidr) && isAround(cidr, k3sRange)
         ? here.warns(
             `${podCidr} lies inside ${what}, as K3s' own ${k3sRange} does`,
-            `make sure that no machine behind that route has an address in ${podCidr}: nodes and pods would lose it`,
+            `make sure that no machine behind that route has an address in ${podCidr}: nodes and pods would no longer reach that machine`,
           )
         : here.blocks(
             `${podCidr} overlaps ${what}`,
@@ -128,7 +128,7 @@ function wireguardPortTaken({ name, network }: NodeFacts): Finding[] {
   return [
     about('ranges-free', `UDP port ${wireguardPort} is free for Cilium's WireGuard`)
       .on(name)
-      .blocks('another program uses this port, and Cilium has no other', 'give that program another port'),
+      .blocks("another program uses this port, and Cilium can't use another one", 'give that program another port'),
   ]
 }
 

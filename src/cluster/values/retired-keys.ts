@@ -25,7 +25,7 @@ const renamed = (path: string, since: string, to: string): Retired => ({
   instead: () => `rename ${path} to ${to}`,
 })
 const refused = (retired: Retired): Retired => ({ ...retired, isRefused: true })
-const partOfReplacement = "it is part of kube-proxy's replacement"
+const partOfReplacement = "the feature is part of kube-proxy's replacement"
 const containerRuntime = remove('containerRuntime', '1.16', 'Cilium needs to know nothing of containerd')
 
 export const retiredKeys: readonly Retired[] = [
@@ -54,15 +54,15 @@ export const retiredKeys: readonly Retired[] = [
   ),
   refused(renamed('proxy.prometheus', '1.16', 'envoy.prometheus')),
   refused(remove('endpointStatus', '1.16', 'the feature is gone')),
-  refused(remove('remoteNodeIdentity', '1.16', 'it is always on')),
+  refused(remove('remoteNodeIdentity', '1.16', 'the feature is always on')),
   remove('bgp', '1.17', 'BGP is now bgpControlPlane.enabled, with a CiliumBGPClusterConfig'),
   refused(renamed('enableCiliumEndpointSlice', '1.18', 'ciliumEndpointSlice.enabled')),
-  remove('enableRuntimeDeviceDetection', '1.18', 'it is always on'),
+  remove('enableRuntimeDeviceDetection', '1.18', 'the feature is always on'),
   remove('externalIPs', '1.18', partOfReplacement),
   remove('hostPort', '1.18', partOfReplacement),
   remove('nodePort.enabled', '1.19', partOfReplacement),
-  remove('sessionAffinity', '1.19', 'it is always on'),
-  remove('svcSourceRangeCheck', '1.19', 'it is always on'),
+  remove('sessionAffinity', '1.19', 'the feature is always on'),
+  remove('svcSourceRangeCheck', '1.19', 'the feature is always on'),
   renamed('l2podAnnouncements.interface', '1.19', 'l2podAnnouncements.interfacePattern'),
   ...['enabled', 'cidr', 'allowRemoteNodeIdentities'].map((key) =>
     renamed(`encryption.strictMode.${key}`, '1.20', `encryption.strictMode.egress.${key}`),

@@ -32,7 +32,7 @@ export const dangerousWithTunnel: readonly Danger[] = [
     'loadBalancer.mode',
     'blocks',
     (value) => value === 'dsr' || value === 'hybrid',
-    'an agent with a vxlan tunnel exits with it',
+    'with this value, a Cilium agent that uses a vxlan tunnel exits',
   ],
 ]
 
@@ -61,17 +61,17 @@ export function routingValuesSafe(facts: Facts, inventory: Inventory, mode: Rout
 /** Always a warning: a node cannot see what the network between the nodes drops. */
 function podAddressesAllowed(): Finding {
   return about('routing-pod-addresses', 'the network between the nodes accepts pod addresses').warns(
-    'with native routing, packets between nodes carry pod addresses, not node addresses. Clouds drop such packets by default, and firewalls may drop them too. Nodes and policies then see the true client of what another node passes on',
+    "with native routing, packets between nodes have pod addresses, not node addresses. Clouds drop such packets by default, and firewalls may drop them too. When a node forwards a client's packets, other nodes and policies will see that client's address",
     'in a cloud, switch off the source/destination check of these machines. Allow the pod range in firewalls. If pods lose connections afterwards: migrate rollback',
   )
 }
 
 /** Cilium raises only the MTU of a pod's default route, and some moved pods have more (docs/traffic.md#with-native-routing). */
 function movedPodsForward({ kube }: Facts): Finding {
-  const here = about('moved-pods-forward', 'moved pods pass on packets of the full size')
+  const here = about('moved-pods-forward', 'pods that moved to Cilium can forward packets of the full size')
   const routers = kube.pods.filter((pod) => pod.managesNetwork && !pod.hostNetwork && !isOfServiceLb(pod))
   return here[routers.length > 0 ? 'warns' : 'notes'](
-    `without the tunnel, a moved pod with routes of its own, such as ${firstFew(routers.map(namespacedName)) || 'a VPN gateway'}, loses large packets that it passes on to pods or its node`,
+    `without the tunnel, a moved pod with routes of its own, such as ${firstFew(routers.map(namespacedName)) || 'a VPN gateway'}, loses large packets that it forwards to pods or its node`,
     'after the run, recreate such pods. If an earlier release of migrate moved this cluster, first: migrate run --runbook after-update',
   )
 }
@@ -93,7 +93,7 @@ export function routingInForce(
     ),
     about('cilium-config', "the ConfigMap cilium-config matches the release's values").blocksIf(
       configProblem(facts.kube.cilium.config, values),
-      'find out who changed it: kubectl -n kube-system get configmap cilium-config -o yaml --show-managed-fields',
+      'find out who changed the ConfigMap: kubectl -n kube-system get configmap cilium-config -o yaml --show-managed-fields',
       mode,
     ),
   ]

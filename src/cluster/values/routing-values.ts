@@ -25,7 +25,7 @@ function read(values: string): Values {
   } catch (error) {
     if (!(error instanceof z.ZodError || error instanceof YAMLError)) throw error
     const why = error instanceof z.ZodError ? z.prettifyError(error) : error.message
-    const next = 'correct them first: helm get values cilium -n kube-system shows them'
+    const next = "correct the release's values first: helm get values cilium -n kube-system shows them"
     throw new FailedError(`the values of the release kube-system/cilium are not valid: ${why}`, { next }, error)
   }
 }

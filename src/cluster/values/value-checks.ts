@@ -3,7 +3,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { isValues } from '../../inventory/values-file/wanted.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
-import { about, type Check, orFine } from '../steps/finding.ts'
+import { about, type Check, firstFew, orFine } from '../steps/finding.ts'
 
 /** A value of the chart that does harm: its path, when it does, and what happens then. */
 export type Danger = readonly [
@@ -29,7 +29,7 @@ const dangerous: readonly Danger[] = [
   ['tunnelProtocol', 'blocks', (value) => value !== 'vxlan', 'this runbook checks the ports of vxlan only'],
   ['tunnelPort', 'blocks', always, 'set cilium.tunnelPort in the inventory instead, which is checked'],
   ['ipam', 'blocks', always, 'set cilium.podCidr in the inventory instead'],
-  ['policyEnforcementMode', 'blocks', always, 'the runbook changes this value from stage to stage'],
+  ['policyEnforcementMode', 'blocks', always, 'the runbook changes this value during the move'],
   ['cni', 'warns', isMoreThanExclusive, 'the runbook sets where and when the CNI configuration is written'],
   [
     'hostFirewall.enabled',
@@ -83,7 +83,7 @@ const dangerousInPlace: readonly Danger[] = [
     'ipv4NativeRoutingCIDR',
     'blocks',
     always,
-    "the runbook sets it, so that Cilium does not masquerade flannel's packets",
+    "the runbook sets this value, so that Cilium does not masquerade flannel's packets",
   ],
   ['endpointHealthChecking.enabled', 'blocks', Boolean, 'each agent would take an address that a pod may have'],
 ]
@@ -96,15 +96,15 @@ function unlikeFlannel(facts: Facts): Danger[] {
     ['routingMode', 'blocks', (value) => value !== mode, `this runbook needs the mode ${mode}`],
     isDirect
       ? ['autoDirectNodeRoutes', 'blocks', (value) => !value, 'no node would have routes to the pods of the others']
-      : ['autoDirectNodeRoutes', 'blocks', Boolean, 'an agent with a tunnel exits with it'],
+      : ['autoDirectNodeRoutes', 'blocks', Boolean, 'with this value, a Cilium agent that uses a tunnel exits'],
     [
       'encryption.enabled',
       'warns',
       (value) => Boolean(value) && !isEncrypted,
-      'what it adds to each packet is not checked',
+      'migrate does not check how many bytes this setting adds to each packet',
     ],
     ...(ipv6PodRange(facts) ? ofIpv6 : []).map(
-      (path): Danger => [path, 'blocks', always, "the runbook sets it by K3s' flags"],
+      (path): Danger => [path, 'blocks', always, "the runbook sets this value according to K3s' flags"],
     ),
   ]
 }
@@ -127,7 +127,7 @@ export function valuesSafe({ cilium, nodes }: Inventory, facts: Facts): Finding[
     (path) => `remove ${path} from cilium.values in the inventory`,
   )
   const own = Object.keys(values)
-  return orFine(found, check, own.length === 0 ? 'cilium.values is empty' : own.join(', '))
+  return orFine(found, check, own.length === 0 ? 'cilium.values is empty' : firstFew(own))
 }
 
 /** One finding for each dangerous value that is set in the chart's values. */

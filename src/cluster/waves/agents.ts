@@ -62,7 +62,9 @@ const holdWith = (
       await valuesInForce(world, values, own)
       await waitFor(world, own, "Cilium's DaemonSet", async () => {
         const { daemonSet } = (await readKube(world)).cilium
-        return daemonSet && daemonSet.observed >= daemonSet.generation ? null : 'it has not taken the new values yet'
+        return daemonSet && daemonSet.observed >= daemonSet.generation
+          ? null
+          : 'the agent does not run with the new values yet'
       })
     },
     under,
@@ -112,7 +114,7 @@ function heldBack(installed: BoundOperation<Facts, World>): BoundOperation<Facts
     verify: (world, target, change, task) =>
       underGuardsLeft(world, world.nodes.names, scope, task, (own) => installed.verify(world, target, change, own)),
     undo: {
-      how: 'restore the old values, and restart the agents in waves',
+      how: 'restore the old values, and restart the agents a few nodes at a time',
       async run(world, target, change, task) {
         const { before, after, back } = change as HeldChange
         if (before !== null) {

@@ -78,14 +78,17 @@ async function untilFit(
   task: TaskContext,
 ): Promise<void> {
   const untilMs = world.clock.nowMs() + patienceMs
-  await waitFor(world, task, 'the check before the next wave', async () => {
+  await waitFor(world, task, 'the check before the next group of nodes', async () => {
     const found = await obstacles(world, check)
     if (found[0] === undefined) return null
     if (world.clock.nowMs() < untilMs) return found[0].detail
     const stands = `${doneCount} of ${doneCount + left.length} nodes are done, and the others are untouched`
-    throw new BlockedError([`the check before the next wave failed. ${stands}`, ...linesOf(found)].join('\n'), {
-      next: 'Fix what is listed',
-    })
+    throw new BlockedError(
+      [`the check before the next group of nodes failed. ${stands}`, ...linesOf(found)].join('\n'),
+      {
+        next: 'Fix what is listed',
+      },
+    )
   })
 }
 

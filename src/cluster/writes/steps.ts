@@ -10,13 +10,13 @@ import type { Purpose } from './facts.ts'
 const meanings: Record<Purpose, { what: string; ifRefused?: string }> = {
   chart: { what: "write Cilium's chart and values to" },
   label: { what: "set the label for Cilium's agents on" },
-  decision: { what: 'record which network carries the pods in' },
+  decision: { what: 'record which network the pods use in' },
   cordon: { what: 'cordon' },
   policy: { what: 'correct' },
   suspend: { what: 'suspend' },
   taint: {
     what: 'taint a node, such as',
-    ifRefused: 'A node that joins in the trial then gets pods, and policies on the other nodes refuse them',
+    ifRefused: 'A node that joins in the trial then gets pods, and policies on the other nodes refuse these pods',
   },
   service: {
     what: 'set publishNotReadyAddresses on',
@@ -24,10 +24,10 @@ const meanings: Record<Purpose, { what: string; ifRefused?: string }> = {
   },
 }
 
-const exempt = 'let that admission policy or webhook pass the user system:admin during the run'
+const exempt = 'let that admission policy or webhook allow the user system:admin during the run'
 
 function writesAllowed({ kube, writes = [] }: Facts, counts: (purpose: Purpose) => boolean): Finding[] {
-  const here = about('writes-allowed', 'the API takes the writes of the run')
+  const here = about('writes-allowed', 'the API accepts the writes of the run')
   if (!kube.reachable) return [here.unknown('the API does not answer, so no write was tried')]
   const tried = writes.filter(({ purpose }) => counts(purpose))
   const refused = tried.filter(({ refusal }) => refusal !== null)
@@ -54,7 +54,7 @@ export const writeChecks = {
   /** `nodeByNode`: the move cordons nodes, and restarts K3s on one after the other. */
   'writes-allowed': withOptions({ nodeByNode }, (given) => ({
     ...preflightGate({
-      title: 'The API takes the writes of the run',
+      title: 'The API accepts the writes of the run',
       why: 'An admission policy or a webhook would otherwise stop the run half-way. Each write is tried as a dry run.',
       reads: ['kube', 'writes'],
       check: (facts) => writesAllowed(facts, (purpose) => isMade(purpose, given, given.nodeByNode)),

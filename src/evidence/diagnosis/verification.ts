@@ -8,7 +8,7 @@ import { isInTrial, isMigrated } from '../../cluster/cilium/standing.ts'
 import { leftoversGone } from '../../cluster/cleanup/flannel.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { firewallKept } from '../../cluster/firewall/checks.ts'
-import { flowsHold, watchesFlows } from '../../cluster/flows/held.ts'
+import { flowsStillWork, watchesFlows } from '../../cluster/flows/held.ts'
 import { roomLeft } from '../../cluster/host/disk-room.ts'
 import { movedPodsAlike } from '../../cluster/in-place/moved-pods.ts'
 import { newcomers } from '../../cluster/in-place/newcomers.ts'
@@ -211,7 +211,7 @@ function withFlows(context: PlanningContext, gate: GateBody): GateBody {
   return {
     ...gate,
     reads: [...gate.reads, 'traffic'],
-    check: (now, ...rest) => [...gate.check(now, ...rest), ...flowsHold(context, now)],
+    check: (now, ...rest) => [...gate.check(now, ...rest), ...flowsStillWork(context, now)],
   }
 }
 

@@ -10,7 +10,7 @@ import { choosePairs } from '../../cluster/probes/choose-pairs.ts'
 import { collectProbe, forgetProbe, probeContinuously, runPace } from '../../cluster/probes/continuous.ts'
 import { locate, type Pair, pairId, pairSchema } from '../../cluster/probes/pairs.ts'
 import { measure } from '../../cluster/probes/reachability.ts'
-import { pathsToFollow } from '../../cluster/probes/traffic-paths.ts'
+import { pathsToProbeDuringRun } from '../../cluster/probes/traffic-paths.ts'
 import { mustAnswer, type World } from '../../cluster/steps/world.ts'
 import type { Clock, Operation } from '../../engine/model.ts'
 import { type Attachments, readAttachments, withAttachments } from './attachments.ts'
@@ -61,7 +61,7 @@ const continuousShare = 0.5
 /** What is probed during a run, if it connects at the beginning. */
 export const pairsToFollow = (facts: Facts, externalTargets: readonly string[]): Pair[] => [
   ...choosePairs(facts, externalTargets, continuousShare, talkingPairs(facts)),
-  ...pathsToFollow(facts),
+  ...pathsToProbeDuringRun(facts),
 ]
 
 /** Its owner has removed the Service, as in a trial of days. That is no outage. An address that was withdrawn is one. */

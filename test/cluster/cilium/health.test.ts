@@ -42,7 +42,9 @@ describe('ciliumProblem and agentProblem', () => {
       owner: 'Job/helm-install-cilium',
       waiting: 'CrashLoopBackOff',
     })
-    expect(ciliumProblem(facts, values('enforcing', 'a: b'))).toBe('the release has other values')
+    expect(ciliumProblem(facts, values('enforcing', 'a: b'))).toBe(
+      "Cilium's Helm release does not have the planned values",
+    )
     const why = '(helm: CrashLoopBackOff. See: kubectl -n kube-system logs job/helm-install-cilium)'
     Object.assign(facts.kube.cilium.chart ?? {}, { values: values('enforcing') })
     expect(ciliumProblem(facts, values('enforcing'))).toBe(`0 of 4 agents run with the new values ${why}`)
@@ -93,7 +95,7 @@ describe('routingProblem', () => {
     const facts = routedFacts('native')
     facts.nodes.s2?.network.routes.push('10.52.0.0/24 via 10.52.1.1 dev cilium_host proto kernel mtu 1450')
     expect(routingProblem(facts, 'native', 8473)).toBe(
-      's2: a route of the old mode still exists: 10.52.0.0/24 via 10.52.1.1 dev cilium_host proto kernel mtu 1450',
+      's2: a route of the former routing mode still exists: 10.52.0.0/24 via 10.52.1.1 dev cilium_host proto kernel mtu 1450',
     )
   })
 

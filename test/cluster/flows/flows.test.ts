@@ -45,7 +45,7 @@ describe("a node's table", () => {
       'pod 10.42.2.7 a/b 950 id ns\n',
     )
     expect(flows).toEqual([])
-    expect(leftOut).toEqual([expect.stringMatching(/^1 flows are of pods that had ended/)])
+    expect(leftOut).toEqual([expect.stringMatching(/^1 flows belong to pods that ended/)])
   })
 
   test.each([
@@ -104,10 +104,16 @@ describe('the plan', () => {
     ],
     ['pod:shop/web at:10.42.1.5 50 0 - 1 0', /^blocks: shop\/web -> shop\/db\/esp .*enable-extended-ip-protocols/],
     ['pod:shop/web at:10.42.1.5 132 38412 - 1 0', /^blocks: .*sctp.enabled: true under cilium.values/],
-    ['net:10.8.0.0/24:shop/vpn pod:shop/web 6 80 - 1 0', /^blocks: 10.8.0.0\/24 -> .*shop\/vpn routes it without NAT/],
-    ['pod:shop/web net:10.8.0.0/24:shop/vpn 6 80 - 1 0', /^blocks: .*shop\/vpn routes it without NAT/],
-    ['pod:shop/web group:224.0.0.18 112 0 - 0 0', /^warns: .*vrrp.*But it was not answered/],
-    ['pod:shop/gone at:10.42.1.5 47 0 - 1 0', /^warns: .*But shop\/gone has no pod/],
+    [
+      'net:10.8.0.0/24:shop/vpn pod:shop/web 6 80 - 1 0',
+      /^blocks: 10.8.0.0\/24 -> .*shop\/vpn routes the flow without NAT/,
+    ],
+    ['pod:shop/web net:10.8.0.0/24:shop/vpn 6 80 - 1 0', /^blocks: .*shop\/vpn routes the flow without NAT/],
+    [
+      'pod:shop/web group:224.0.0.18 112 0 - 0 0',
+      /^warns: .*vrrp.*This may not matter, because the flow got no answer on flannel/,
+    ],
+    ['pod:shop/gone at:10.42.1.5 47 0 - 1 0', /^warns: .*This may not matter, because shop\/gone has no pod/],
   ])('names %s', (row, finding) => expect(told([row])).toEqual([expect.stringMatching(finding)]))
 
   test.each([
@@ -142,7 +148,7 @@ describe('the plan', () => {
   test.each(['web', 'report'])('names the policy that allows %s only by its address', (client) => {
     expect(told([toDb.replace('web', client)], { facts: cluster([byAddress]) })).toEqual([
       expect.stringMatching(
-        `^blocks: shop/${client} -> shop/db:5432/tcp would stop: shop/policy-0 allows it today, but`,
+        `^blocks: shop/${client} -> shop/db:5432/tcp would stop: shop/policy-0 allows the flow today, but`,
       ),
     ])
   })
@@ -173,7 +179,9 @@ describe('the plan', () => {
     const rows = ['web', 'vpn'].map((client) => `pod:shop/${client} group:broadcast 17 9 - 1 0`)
     const accept = JSON.parse(`[${told(rows)[0].split('in the inventory: ')[1]}]`)
     expect(told(rows, { accept: accept.slice(1) })).toEqual([expect.stringMatching(/^blocks: shop\/vpn -> /)])
-    expect(told(rows, { accept })).toEqual(['fine: 2 flows were answered in 10 min; accepted as lost: 2'])
+    expect(told(rows, { accept })).toEqual([
+      'fine: 2 recorded flows got an answer in 10 min; flows whose loss you accepted: 2',
+    ])
     expect(told(rows, { accept: ['* -> broadcast:9/udp'] })).toEqual(isFine)
   })
 })

@@ -48,13 +48,17 @@ test('a drop blocks, with the pods that suffer, unless it was accepted', () => {
   const unwell = [{ workload: 'shop/web', text: 'web-1 has restarted' }]
   const text = 'shop/web -> shop/db:5432/tcp is dropped: Policy denied, last 10 s ago'
   expect(said([worked], seen, { unwell })).toEqual([`blocks: ${text}. web-1 has restarted`])
-  expect(said([worked], seen, { accept: ['* -> shop/db:5432/tcp'] })).toEqual([`warns: ${text}. You accepted that`])
+  expect(said([worked], seen, { accept: ['* -> shop/db:5432/tcp'] })).toEqual([
+    `warns: ${text}. You accepted this loss`,
+  ])
 })
 
 test('what was refused before, or would be, is no finding. What the baseline missed only warns', () => {
   expect(states([`${toDb} - 0 0`], [drop(500, 990)])).toEqual([])
   expect(states([], [drop(500, 990)], { facts: cluster([{ policyTypes: ['Ingress'] }]) })).toEqual([])
-  expect(said([], [drop(500, 990)])).toEqual([expect.stringMatching(/^warns: .*baseline did not see it work/)])
+  expect(said([], [drop(500, 990)])).toEqual([
+    expect.stringMatching(/^warns: .*baseline does not show that this flow worked/),
+  ])
 })
 
 test('what slipped through while kube-router had no rules for a new pod has not worked', () => {
@@ -160,7 +164,7 @@ describe('a policy that the owner writes in the trial', () => {
     ['CiliumNetworkPolicy', onCilium([], ofCilium)],
   ])('explains what policies drop, and nothing else: %s', (_kind, now) => {
     for (const seen of [drop(900, 990), drop(995, 995)]) {
-      expect(said([worked], [seen], { now })[0]).toMatch(/^warns: .*Since a change of yours/)
+      expect(said([worked], [seen], { now })[0]).toMatch(/^warns: .*After a change that you made/)
       expect(judged([worked], [seen], { now }).flows.some(isBroken)).toBe(false)
     }
     expect(said([worked], [drop(900, 990).replace('Policy_denied', 'No_tunnel')], { now })[0]).toMatch(/^blocks/)

@@ -96,7 +96,7 @@ describe('in the trial', { timeout: 120_000 }, () => {
       ...many((_, at) => denied(`192.168.1.8:40000 -> ${web}:${1000 + at} tcp SYN`)),
     ])
     expect(seen).toMatchObject({ broken: [], leftOut: [] })
-    expect(seen.warnings).toContainEqual(expect.stringContaining('s1 had too many flows that the baseline lacks'))
+    expect(seen.warnings).toContainEqual(expect.stringContaining('s1 saw too many flows that are not in the baseline'))
     const lines = [denied(`${web}:40000 -> ${vpn}:80 tcp SYN`), denied(`192.168.1.7:40000 -> ${web}:80 tcp SYN`)]
     expect((await seenAfter(lines)).broken).toEqual([
       '192.168.1.0/24 -> shop/web:80/tcp',

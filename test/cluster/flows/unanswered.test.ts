@@ -56,7 +56,9 @@ describe('a pod that calls its own node', () => {
     ).toMatchObject([
       {
         level: 'blocks',
-        detail: expect.stringMatching(`^shop/web -> nodes:9100/tcp is dropped: s1 refuses it by the rule .*${rule}`),
+        detail: expect.stringMatching(
+          `^shop/web -> nodes:9100/tcp is dropped: s1 refuses the flow by the rule .*${rule}`,
+        ),
         fix: expect.stringContaining('-I INPUT -s 10.42.0.0/16 -j ACCEPT'),
       },
     ])

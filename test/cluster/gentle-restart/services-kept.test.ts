@@ -161,7 +161,7 @@ test.each(troubles)('when its removal %s, the command is given, and at last left
   api.world.kube.patch = patch
   await releaseServices(api.world, 's1', task, async () => {})
   await servicesKept.undo.run(api.world, 'cluster', {}, { ...task, isRollback: true })
-  const message = `publishNotReadyAddresses stays on shop/web, so clients also reach pods that are not ready (${why}). Remove it: kubectl -n shop patch service web --type merge -p '{"metadata":{"annotations":{"cni-migrate.io/publishes-unready":null}},"spec":{"publishNotReadyAddresses":null}}'`
+  const message = `publishNotReadyAddresses stays on shop/web, so clients also reach pods that are not ready (${why}). Remove that setting: kubectl -n shop patch service web --type merge -p '{"metadata":{"annotations":{"cni-migrate.io/publishes-unready":null}},"spec":{"publishNotReadyAddresses":null}}'`
   expect([...notes].slice(1)).toEqual([
     ['Services not released: shop/web', message],
     ['to do Services not released: shop/web', message],

@@ -13,7 +13,7 @@ test('waits for a guard that is still armed, notes what it did, and lets the age
   expect(guards.acts()).toEqual(['arm s1', 'forget s1', 'release s1'])
   expect([...guards.receipts.keys(), ...guards.held]).toEqual([])
   expect([...notes.values()]).toEqual([
-    expect.stringMatching(/^s1: its guard fired at [\d:]+ UTC; done: set eth0 up, hold Cilium's agent down$/),
+    expect.stringMatching(/^s1: its guard timer fired at [\d:]+ UTC; done: set eth0 up, hold Cilium's agent down$/),
   ])
 })
 
@@ -27,7 +27,7 @@ test('has nothing to do where no guard is left, or where old facts do not say', 
   node.guards = { runs: ['20260101-200000-1a2b'], holdsAgent: true }
   const change = formerGuardsEnded.diff(facts, 's1', undefined)
   expect(change && formerGuardsEnded.render(change).summary).toBe(
-    "remove the guards of 20260101-200000-1a2b, and let Cilium's agent start again",
+    "remove the guard timers of the runs 20260101-200000-1a2b, and let Cilium's agent start again",
   )
   expect(change && formerGuardsEnded.diff(formerGuardsEnded.predict(facts, 's1', change), 's1', undefined)).toBeNull()
 })

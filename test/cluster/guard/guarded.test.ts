@@ -95,7 +95,9 @@ test('undo goes on where no guard can be armed, with a note, and guards the othe
   const notes = new Map()
   await step().operation.undo.run(world, CLUSTER, { before: 'x' }, noting(notes))
   expect([done, guardedNow()]).toEqual([['undo under s2, held '], ''])
-  expect([...notes.values()]).toEqual(['s1: the rollback goes on without a guard: No space left on device'])
+  expect([...notes.values()]).toEqual([
+    's1: the rollback could not arm a guard timer on this node, and continues without one: No space left on device',
+  ])
 })
 
 test('undo waits for a node that does not answer, unless it is known to be down', async () => {

@@ -69,7 +69,7 @@ test.each([
   expect(isInDoubt(error)).toBe(true)
   expect(error).toMatchObject({
     message: expect.stringMatching(
-      /^a has not answered for (55|60) s, so the step was given up\. Guards have restored the network of a, b$/,
+      /^a has not answered for (55|60) s, so migrate stopped the step\. Guards have restored the network of a, b$/,
     ),
   })
   const firedMs = guards.receipts.get('a')?.atMs ?? 0
@@ -78,7 +78,7 @@ test.each([
   expect(firedMs - cutMs, 'P6').toBeLessThanOrEqual(guardMs)
   expect([...notes.keys()].map((key) => key.split(' ')[1]).sort()).toEqual(nodes)
   expect([...notes.values()].sort()[0]).toMatch(
-    /^a: its guard fired at .* UTC; done: set eth0 up, hold Cilium's agent down; .*resume/,
+    /^a: its guard timer fired at .* UTC; done: set eth0 up, hold Cilium's agent down; .*resume/,
   )
 })
 
@@ -171,7 +171,7 @@ test('a step that is given up names the nodes whose guards changed nothing', asy
     await new Promise(() => {})
   })
   await expect(lost).rejects.toThrow(/restored the network of a\. No guard has fired on b$/)
-  expect(notes.get('spared b')).toBe('b: its guard came due, and changed nothing: 192.0.2.1 answers')
+  expect(notes.get('spared b')).toBe('b: its guard timer expired, and changed nothing: 192.0.2.1 answers')
 })
 
 test('a guard that is gone is not taken for a node that is cut off, nor for one that was restored', async () => {
@@ -184,7 +184,7 @@ test('a guard that is gone is not taken for a node that is cut off, nor for one 
     await guards.clock.sleep(1_000)
   }
   expect(await lost).toBe(
-    "a answers, but its guard can't be renewed, so the step was given up. Guards have restored the network of b. No guard has fired on a",
+    "a answers, but migrate can't extend its guard timer, so migrate stopped the step. Guards have restored the network of b. No guard has fired on a",
   )
 })
 
@@ -204,13 +204,15 @@ describe('disarming after a step that succeeded', () => {
     await underGuard({ guards, clock: guards.clock }, nodes, scope, saying(), async () => {})
     expect(guards.armed.size).toBe(0)
     expect(said).toContain(
-      'waiting for a new connection to a, to disarm its guard: a: no connection: no answer in 10 s',
+      'waiting for a new connection to a, to disarm its guard timer: a: no connection: no answer in 10 s',
     )
   })
 
   test('goes on trying until the guard is due, which tells by that that the node is cut off', async () => {
     const lost = under(async () => void guards.cut.add('a'))
-    await expect(lost).rejects.toThrow('a: no answer, so the step was given up. Guards have restored the network of a')
+    await expect(lost).rejects.toThrow(
+      'a: no answer, so migrate stopped the step. Guards have restored the network of a',
+    )
     expect([...guards.held]).toEqual(['a'])
   })
 })
@@ -277,7 +279,7 @@ test('a failed step keeps its error, which adds what the guards will do', async 
   })
   await expect(failed).rejects.toMatchObject({
     message: 'the chart is broken',
-    context: { next: expect.stringContaining('guards stay armed on a, b') },
+    context: { next: expect.stringContaining('guard timers stay armed on a, b') },
   })
   expect([...guards.armed.keys()], 'only what was verified is disarmed').toEqual(nodes)
 })

@@ -113,5 +113,5 @@ test.each([
   leaveGuard({ at, ended: at })
   execFileSync('ln', ['-s', 'fired', join(folder, 'decided')])
   const state = await guards.look('n1', 'r1')
-  expect(state.kind === 'fired' && firedText(state, 'n1')).toBe(`n1: its guard fired ${said}`)
+  expect(state.kind === 'fired' && firedText(state, 'n1')).toBe(`n1: its guard timer fired ${said}`)
 })

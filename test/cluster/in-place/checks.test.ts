@@ -62,7 +62,7 @@ describe('nodes', () => {
       facts.nodes.a1.sandboxes.find(({ ready, netns }) => ready && netns),
       { ip: '10.42.99.2' },
     )
-    expect(blocked(facts)).toEqual([expect.stringMatching(/^blocks a1: .*outside the node's range .*\(10.42.99.2\)/)])
+    expect(blocked(facts)).toEqual([expect.stringMatching(/^blocks a1: .*outside their node's range .*\(10.42.99.2\)/)])
   })
 
   test("block in another run's handover", () => {
@@ -94,10 +94,15 @@ describe('pods', () => {
   })
 
   test.each([
-    ['a machine with the bridge binding', { 'kubevirt.io': 'virt-launcher' }, ['u'], 'a KubeVirt machine'],
-    ['a machine that nobody has looked at', { 'kubevirt.io': 'virt-launcher' }, undefined, 'a KubeVirt machine'],
+    ['a machine with the bridge binding', { 'kubevirt.io': 'virt-launcher' }, ['u'], 'a KubeVirt virtual machine'],
+    [
+      'a machine that nobody has looked at',
+      { 'kubevirt.io': 'virt-launcher' },
+      undefined,
+      'a KubeVirt virtual machine',
+    ],
     ['a machine that has kept its eth0', { 'kubevirt.io': 'virt-launcher' }, [], null],
-    ['another pod without its eth0', {}, ['u'], 'it has replaced its eth0'],
+    ['another pod without its eth0', {}, ['u'], 'the pod has replaced its eth0'],
   ])('%s', (_, labels, changed, what) => {
     const facts = someFacts()
     facts.kube.pods.push({ ...facts.kube.pods[0], namespace: 'vms', name: 'one', uid: 'u', node: 'a1', labels })

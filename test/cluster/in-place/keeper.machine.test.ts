@@ -146,9 +146,9 @@ describeOnNodes('the keeper', () => {
     }
     await cluster.adopt()
     await n0.sh('cd /var/lib/cni-migrate/handover; mv routes-flannel aside')
-    await eventually(found).toMatch(/^warns: it has been failing for .*routes-flannel/)
+    await eventually(found).toMatch(/^warns: the service has been failing for .*routes-flannel/)
     await n0.sh(`systemctl restart ${keeper}; cd /var/lib/cni-migrate/handover; mv aside routes-flannel`)
-    await eventually(found).toMatch(/^fine: its last error ended .* ago: .*routes-flannel/)
+    await eventually(found).toMatch(/^fine: the service's last error ended .* ago: .*routes-flannel/)
 
     await cluster.decide(null)
     await eventually(found).toMatch(/^warns: .* can't read the ConfigMap/)

@@ -30,7 +30,7 @@ test("with Cilium's bandwidth manager, it says what is not limited", () => {
   expect(said(limited, { values, version: '1.19.4' })).toEqual(
     one(/leaves or enters the node, and nothing between pods of one/),
   )
-  expect(said(limited, { values, version: '1.17.6' })).toEqual(one(/limits only what leaves the node/))
+  expect(said(limited, { values, version: '1.17.6' })).toEqual(one(/limits only traffic that leaves the node/))
 })
 
 test('with the manager in the values file, it says from when to when no limit holds', () => {
@@ -48,9 +48,9 @@ test.each([
   ['a sidecar', { initContainers: [{ ...gluetun, restartPolicy: 'Always' }] }],
 ])('gluetun as %s is named, and how the trial shows its fault', (_, spec) => {
   expect(said({ spec }, { ...withPodCidr('keep') })).toEqual(
-    one(/^warns pod-firewalls .*shop\/odd.*restart it in the trial.* => .*FIREWALL_INPUT_PORTS/),
+    one(/^warns pod-firewalls .*shop\/odd.*restart the pod in the trial.* => .*FIREWALL_INPUT_PORTS/),
   )
-  expect(said({ spec })).toEqual(one(/\/32 as it moves/))
+  expect(said({ spec })).toEqual(one(/\/32 when it moves to Cilium/))
 })
 
 const withSettings = (settings: Record<string, string>, rights: object = netAdmin) => ({
@@ -71,7 +71,7 @@ test.each([
 
 test('a pod that may be a client, for all that shows, is never sent to the host network', () => {
   const [line] = said({ spec: { containers: [netAdmin] } })
-  expect(line).toMatch(/If it is a VPN's client, its subnet becomes a \/32/)
+  expect(line).toMatch(/If the pod is a VPN client, its subnet becomes a \/32/)
   expect(line).not.toContain('hostNetwork')
 })
 

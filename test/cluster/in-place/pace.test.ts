@@ -22,8 +22,8 @@ test('the way back waits only so long, whatever a node says', () => {
 
 test('a node that is too slow for the switch is named, with its time', () => {
   expect(whyTooSlow(slow(4_000, 20_000))).toBeNull()
-  expect(whyTooSlow(slow(4_500, 400))).toBe('a1 takes 4.5 s to answer, and the limit is 4 s')
-  expect(whyTooSlow(slow(1_000, 40_000))).toBe('a1 needs 42 s to prepare, and the limit is 30 s')
+  expect(whyTooSlow(slow(4_500, 400))).toBe('a1 takes 4.5 s to answer a command, and the limit is 4 s')
+  expect(whyTooSlow(slow(1_000, 40_000))).toBe('a1 needs 42 s to prepare the switch, and the limit is 30 s')
 })
 
 test.each([

@@ -99,6 +99,6 @@ test('a proof over no pod stops the run', () => {
   for (const node of Object.values(facts.nodes)) node.endpoints = endpointsOf('shop/unknown', 100, open)
   expect(policyMapsAgree(facts)).toMatchObject({
     level: 'unknown',
-    detail: expect.stringContaining('no map was compared'),
+    detail: expect.stringContaining('it compared no policy map'),
   })
 })

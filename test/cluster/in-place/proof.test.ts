@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { Handover } from '../../../src/cluster/in-place/facts.ts'
-import { allOnCilium, endpointsReady, tunnelsCarry } from '../../../src/cluster/in-place/proof.ts'
+import { allOnCilium, endpointsReady, tunnelsPassLargePackets } from '../../../src/cluster/in-place/proof.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { trialFacts } from '../../support/kept-facts.ts'
 
@@ -17,7 +17,7 @@ test('endpoints: an unready one blocks', () => {
   facts.nodes.s3.endpoints?.push({ id: 2, pod: null, ready: false, opened: [], shut: [] })
   expect(endpointsReady(facts).map(({ level, detail }) => `${level}: ${detail}`)).toEqual([
     'fine: 1 pods',
-    'blocks: not ready: shop/web-1',
+    'blocks: these endpoints are not ready: shop/web-1',
     'fine: 1 pods',
     'fine: 1 pods',
   ])
@@ -34,13 +34,13 @@ test.each([
   [{ a: 'passed', b: 'unknown' }, 'unknown', false],
   [{}, 'unknown', false],
 ] as const)('tunnels %j: %s', (tunnels, level, stops) => {
-  const [found] = tunnelsCarry(withS1({ tunnels }), 8473)
+  const [found] = tunnelsPassLargePackets(withS1({ tunnels }), 8473)
   expect([found.level, isBlocking(found)]).toEqual([level, stops])
 })
 
 test('a single node needs no tunnel', () => {
   const facts = trialFacts()
-  expect(tunnelsCarry({ ...facts, nodes: { s1: facts.nodes.s1 } }, 8473)).toEqual([])
+  expect(tunnelsPassLargePackets({ ...facts, nodes: { s1: facts.nodes.s1 } }, 8473)).toEqual([])
 })
 
 test.each([
@@ -49,5 +49,8 @@ test.each([
   { decision: 'flannel' },
 ] as const)('no commit with %j', (changed) => {
   expect(allOnCilium(trialFacts()).level).toBe('fine')
-  expect(allOnCilium(withS1(changed))).toMatchObject({ level: 'blocks', detail: expect.stringMatching(/ of s1$/) })
+  expect(allOnCilium(withS1(changed))).toMatchObject({
+    level: 'blocks',
+    detail: expect.stringMatching(/ of s1 use flannel$/),
+  })
 })

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { dryPackets } from '../../../src/cluster/in-place/dry-run.ts'
 import { routerOf } from '../../../src/cluster/in-place/layout.ts'
-import { releaseHolds, roomForFlannel } from '../../../src/cluster/in-place/release-proof.ts'
+import { releaseSupportsSwitch, roomForFlannel } from '../../../src/cluster/in-place/release-proof.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { trialFacts } from '../../support/kept-facts.ts'
 
@@ -24,7 +24,7 @@ function notFine(tried: object | undefined) {
   const facts = trialFacts()
   facts.kube.policies = [closing({})]
   Object.assign(facts.nodes.s1.handover, { tried: tried && { ...fits, ...tried }, bridged: ['lxc0123456789ab'] })
-  return releaseHolds(facts).filter(({ level }) => level !== 'fine')
+  return releaseSupportsSwitch(facts).filter(({ level }) => level !== 'fine')
 }
 
 test('a release that fits is fine', () => {
@@ -34,13 +34,13 @@ test('a release that fits is fine', () => {
 test.each([
   [{ table: ['differs'] }, false, 'may be reset'],
   [{ table: [] }, false, 'could not be tried'],
-  [{ filters: ['behind'] }, true, 'gets the packets'],
+  [{ filters: ['behind'] }, true, 'already handles the packets'],
   [{ filters: ['unread'] }, true, "no pod's interface"],
-  [{ 'from-node': ['dropped'] }, true, "the node's mark"],
+  [{ 'from-node': ['dropped'] }, true, "the pod's own node"],
   [{ forbidden: ['passed'] }, false, 'a packet passed that NetworkPolicies forbid'],
   [{ 'after-itself': ['dropped', 'passed'] }, false, 'This release of Cilium has a fault'],
-  [{ 'to-itself': ['dropped'] }, false, 'not tried after a pod has connected to itself'],
-  [{ forbidden: [] }, false, 'not tried'],
+  [{ 'to-itself': ['dropped'] }, false, 'a pod that has connected to itself was not tested'],
+  [{ forbidden: [] }, false, 'not tested'],
   [undefined, false, 'an earlier release of migrate'],
 ])('%j stops the run: %s', (tried, stops, said) => {
   expect(notFine(tried).map((one) => [isBlocking(one), one.detail])).toEqual([[stops, expect.stringContaining(said)]])

@@ -30,10 +30,10 @@ describe('verify in the trial', () => {
       return verifyText({ against, watched: null, compared: null, findings, evidence }, { colour: false, width: 80 })
     }
     expect(shown(trialFacts()).slice(-4)).toEqual([
-      'This is the trial: Cilium carries the pods; flannel and kube-router stand by.',
-      'migrate resume                        commits',
+      'This is the trial: the pods use Cilium; flannel stays ready as a fallback.',
+      'migrate resume                        ends the trial, and removes flannel',
       'migrate rollback --to before-switch   switches back to flannel in seconds',
-      'migrate rollback                      does that, and then removes Cilium',
+      'migrate rollback                      switches back, and then removes Cilium',
     ])
     expect(shown(keptFacts()).join()).not.toContain('trial')
   })
@@ -58,7 +58,7 @@ describe('verify in the trial', () => {
     facts.nodes.a1.handover.network = 'flannel'
     expect(blocking(verify(facts))).toMatchObject([
       { target: 'a1', title: 'every pod is on Cilium' },
-      { target: 's2', detail: 'the agent has no endpoint for shop/web-1' },
+      { target: 's2', detail: "Cilium's agent has no endpoint for shop/web-1" },
     ])
   })
 })
@@ -67,7 +67,9 @@ describe('the other runbooks', () => {
   const refusals = (name: string, facts) => {
     const runbook = forEngine(runbooks[name], keepInventory)
     const [checks] = runbook.phases(runbook.parseParams(name === 'routing-mode-change' ? { to: 'native' } : {}), facts)
-    return checks.steps.flatMap((gate) => gate.check(facts, {})).filter(({ title }) => /move in place/.test(title))
+    return checks.steps
+      .flatMap((gate) => gate.check(facts, {}))
+      .filter(({ title }) => /no other move is in progress/.test(title))
   }
 
   test.each([

@@ -159,7 +159,7 @@ test('servers start when etcd runs on the one before, and those last that the ot
   api.onLook = () => looks.shift()?.()
   await k3sStarted.apply(world, 's1', last, task)
   expect(commands).toEqual(['systemctl restart --no-block k3s'])
-  expect(shown).toEqual(['waiting for etcd on s3, so that they do not wait for each other'])
+  expect(shown).toEqual(['waiting for etcd on s3, so that these servers do not block each other when they start'])
 })
 
 test('a server starts all the same when the one before does not', async () => {

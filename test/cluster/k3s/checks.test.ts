@@ -32,7 +32,7 @@ eachIsTold([
       node.k3s.version = 'v1.33.1+k3s1'
     }),
     'warns',
-    /upgrade first/,
+    /first upgrade all nodes/,
   ],
   [
     'a release that may not start without flannel',
@@ -78,7 +78,7 @@ eachIsTold([
     'kube-proxy with nftables',
     on('a1', flag('kube-proxy-arg', 'proxy-mode=nftables')),
     'blocks',
-    /uses nftables .*tried only in the move in place/,
+    /uses nftables .*tested only in the move without pod restarts/,
   ],
   [
     'a configuration file of kube-proxy',
@@ -148,7 +148,7 @@ eachIsTold([
 test.each([
   ['nodes join by a /32 of a server', '/32', '192.168.77.222', /^a1 reach the API through 192.168.77.222/],
   ["nodes join by keepalived's /24", '/24', '192.168.77.222', /^a1 reach the API through 192.168.77.222/],
-  ['only people use it', '/32', '192.168.77.11', /^s1 has the further address 192.168.77.222/],
+  ['only people use it', '/32', '192.168.77.11', /^s1 has the additional address 192.168.77.222/],
 ])('a virtual address is named once: %s', (_, prefix, joined, named) => {
   const told = found((facts) => {
     on('s1', ({ network }) =>

@@ -25,7 +25,7 @@ eachIsTold([
     'flannel with WireGuard',
     onServers(flag('flannel-backend', 'wireguard-native')),
     'blocks',
-    /moves only in place.*podCidr in the inventory to keep/,
+    /only if the pods keep their addresses.*podCidr in the inventory to keep/,
   ],
   [
     'Calico or kube-flannel instead',
@@ -111,7 +111,7 @@ test('no restart is advised that would leave the cluster without a CNI', () => {
   const facts = someFacts()
   flannelOff(facts)
   expect(flagsInForce(facts)[0]?.fix).toBe(
-    'undo the edit: write "flannel-backend: vxlan" again. Do not restart K3s on s1 before',
+    'undo the edit: write "flannel-backend: vxlan" again. Do not restart K3s on s1 until then',
   )
 })
 

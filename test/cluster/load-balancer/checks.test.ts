@@ -48,7 +48,9 @@ test('the usual MetalLB moves without a warning', async () => {
 
 test('a MetalLB that was removed since the plan blocks the stage', async () => {
   const found = readyForAddresses(await factsWith(web), inventoryWith())
-  expect(said(found.filter(isBlocking))).toBe('MetalLB is gone since the plan. migrate rollback, then plan again')
+  expect(said(found.filter(isBlocking))).toBe(
+    'MetalLB has been removed since the plan was made. migrate rollback, then plan again',
+  )
 })
 
 test("a tenant's DaemonSet with the speaker's image is not taken for MetalLB", async () => {
@@ -75,7 +77,7 @@ test.each([
   [
     'an annotation for another address',
     [...usual, balanced('shop/x', '192.168.77.241', { annotations: { 'lbipam.cilium.io/ips': '192.168.77.242' } })],
-    /another address than they have: shop\/x/,
+    /an address that differs from their present one: shop\/x/,
   ],
   [
     "MetalLB's class",
@@ -132,7 +134,7 @@ test('what Cilium cannot say is named', async () => {
     balanced('shop/x', null),
   )
   expect(blockers(facts)).toBe('')
-  for (const text of [/not fd00::\/120/, /only by a label: kept/, /no address.*shop\/x/])
+  for (const text of [/not copy fd00::\/120/, /only to Services that have a label: kept/, /no address.*shop\/x/])
     expect(warnings(facts)).toMatch(text)
 })
 
@@ -189,7 +191,7 @@ test('with a pool, the plan shows the old and new address of each Service', asyn
 
 test.each([
   [{ loadBalancerPool: '192.168.77.240/31' }, /too small.*shop\/b/],
-  [{ loadBalancerPool: '192.168.77.240/29', values: {} }, /nobody would announce/],
+  [{ loadBalancerPool: '192.168.77.240/29', values: {} }, /nothing would announce/],
   [{ loadBalancerPool: '192.168.77.0/24' }, /addresses that nodes have: 192.168.77.11/],
 ])('the pool of %o blocks', async (cilium, text) => expect(blockers(await factsWith(...atNodes), cilium)).toMatch(text))
 

@@ -140,7 +140,7 @@ describe('two replicas on one node', () => {
     const seconds = [since('web-1') - since('web-2'), since('web-2')].map((ms) => Math.floor(ms / 1000))
     return { seconds, notes: [...notes.values()] }
   }
-  const late = (name: string) => `s1: went on after 30 s, but not serving yet: shop/${name}`
+  const late = (name: string) => `s1: migrate continued after 30 s, although these pods do not serve yet: shop/${name}`
 
   test.each([
     ['each is waited for until it is ready, however long', { readyAfterMs: 90_000 }, [90, 90]],

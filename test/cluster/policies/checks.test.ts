@@ -54,7 +54,7 @@ test("the policies of K3s' hardening guide leave Traefik's clients as they are",
   expect(await warnings(intraNamespace)).toEqual([expect.stringContaining('kube-system/traefik')])
   // This cluster has another LoadBalancer, which the guide's policies do guard.
   expect(await warnings(intraNamespace, ...exceptions)).toEqual([
-    expect.stringMatching(/source: kube-system\/svclb-shop-\S+, kube-system\/svclb-shop-\S+$/),
+    expect.stringMatching(/source address: kube-system\/svclb-shop-\S+, kube-system\/svclb-shop-\S+$/),
   ])
   const shop = forEverybody('shop', { 'svccontroller.k3s.cattle.io/svcname': 'shop' })
   expect(await warnings(intraNamespace, ...exceptions, shop)).toEqual([])

@@ -17,7 +17,7 @@ eachIsTold([
     'Linkerd, in the network of flannel',
     configured('10-flannel.conflist', { plugins: [flannel, { type: 'portmap' }, { type: 'linkerd-cni' }] }),
     'blocks',
-    /10-flannel\.conflist has linkerd-cni\. Under Cilium, pods would start without it/,
+    /10-flannel\.conflist has linkerd-cni\. Under Cilium, pods would start without that plugin/,
   ],
   ['Multus', configured('00-multus.conf', { type: 'multus', delegates: [flannel] }), 'blocks', /has multus/],
   ['a configuration that is none', configured('05-mine.conflist', '{"plugins":'), 'unknown', /cannot be read/],
@@ -31,7 +31,7 @@ const inDefaultFolder = (name: string, plugins: string[]) =>
   })
 
 eachIsTold([
-  ['an older name', inDefaultFolder('00-multus.conf', ['multus']), 'blocks', /00-multus\.conf comes before Cilium's/],
+  ['an older name', inDefaultFolder('00-multus.conf', ['multus']), 'blocks', /00-multus\.conf sorts before Cilium's/],
   [
     'an earlier try of Cilium, without host ports',
     inDefaultFolder('05-cilium.conflist', ['cilium-cni']),

@@ -59,7 +59,9 @@ test('nothing is said of a cluster that no change concerns', () => {
 describe('a trial that an earlier release began', () => {
   test('does not commit while pods would lose a port of their node', () => {
     expect(said({ isStrict: false, change: withExporter(firewall()) })).toEqual([
-      expect.stringMatching(/^blocks: pods on a1 would lose 9100\/tcp.* -I INPUT -s 10\.42\.0\.0\/16 -j ACCEPT/),
+      expect.stringMatching(
+        /^blocks: pods on a1 would lose access to 9100\/tcp.* -I INPUT -s 10\.42\.0\.0\/16 -j ACCEPT/,
+      ),
     ])
   })
 
@@ -95,7 +97,7 @@ describe('a strict trial', () => {
       flow({ kind: 'workload', name: 'shop/web' }, { via, client: { kind: 'workload', name: `via/${via}` } }),
     )
     expect(said({ isStrict: true, flows, change })).toEqual([
-      expect.stringMatching(/^warns: only after the commit.*: via\/node -> shop\/web\. /),
+      expect.stringMatching(/^warns: .* only after the commit.*: via\/node -> shop\/web\. /),
     ])
   })
 })

@@ -42,7 +42,9 @@ test('a port that only kube-router opens blocks, and the command ends that', () 
     {
       level: 'blocks',
       target: 's1',
-      detail: expect.stringMatching(/^pods on s1 would lose 9100\/tcp \(watch\/exporter\) of .*-A INPUT -j REJECT/),
+      detail: expect.stringMatching(
+        /^pods on s1 would lose access to 9100\/tcp \(watch\/exporter\) of .*-A INPUT -j REJECT/,
+      ),
       fix: expect.stringContaining('on s1: iptables-nft -I INPUT -s 10.42.0.0/16 -j ACCEPT.'),
     },
   ])
@@ -59,7 +61,7 @@ test.each([
   ["a rule for flannel's bridge in place of kube-router", host(['-A INPUT -i cni0 -j ACCEPT', ...onlyK3s, reject])],
   ['facts without listeners, but with the pod', onHostNetwork(oracle(null), 'TCP', 9100)],
 ])('it blocks with %s', (_, facts) => {
-  expect(told(facts)).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('lose 9100/tcp') }])
+  expect(told(facts)).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('lose access to 9100/tcp') }])
 })
 
 test('a UDP port counts if a pod declares it, or was seen to call it', () => {
@@ -67,7 +69,7 @@ test('a UDP port counts if a pod declares it, or was seen to call it', () => {
   const server = { kind: 'node', name: 'nodes', address: '192.168.77.11' }
   const flows = [{ client: { kind: 'workload', name: 'shop/web' }, server, protocol: 'udp', port: 53, answered: true }]
   for (const facts of [onHostNetwork(quiet(), 'UDP', 53), { ...quiet(), flows: { flows } }])
-    expect(told(facts)).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('lose 53/udp') }])
+    expect(told(facts)).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('lose access to 53/udp') }])
 })
 
 test.each([

@@ -46,7 +46,7 @@ test('a tunnel that was not tried blocks if a firewall may close it', () => {
   if (s2?.firewall) s2.firewall.ufw = { incoming: 'deny', rules: [] }
   expect(portsOpen(facts)).toMatchObject([{ level: 'blocks', detail: "the node's own firewall closes 8473/udp" }])
   s2?.firewall?.silent.push('ufw')
-  expect(portsOpen(facts)).toMatchObject([{ level: 'unknown', detail: '8473/udp was not tried: s1 to s2: no bash' }])
+  expect(portsOpen(facts)).toMatchObject([{ level: 'unknown', detail: '8473/udp was not tested: s1 to s2: no bash' }])
   expect(portsOpen(facts)[0]?.atWorst).toBeUndefined()
 })
 

@@ -129,7 +129,7 @@ describe('representative pods', () => {
     const chosen = representativePods(facts.kube.pods, facts)
     expect(chosen).toHaveLength(40)
     expect(chosen.map(({ name }) => name)).toContain('web-199')
-    expect(notRepresented(facts.kube.pods, facts)).toEqual(['connections were tried from 40 of 200 pods only'])
+    expect(notRepresented(facts.kube.pods, facts)).toEqual(['connections were tested from only 40 of 200 pods'])
   })
 
   test('leave out some namespaces of a large cluster, and those are listed', () => {
@@ -140,7 +140,7 @@ describe('representative pods', () => {
     }))
     const facts = clusterFacts(list, { policies: ['ns-48'] })
     const [text] = notRepresented(facts.kube.pods, facts)
-    expect(text).toMatch(/^connections .* 40 of 50 pods only; none from 10 of 50 namespaces \(ns-\d\d, .* and 5 more\)/)
+    expect(text).toMatch(/^connections .* only 40 of 50 pods; none from 10 of 50 namespaces \(ns-\d\d, .* and 7 more\)/)
     // The pod on another node and the one under a policy differ from all others, so they are chosen first.
     expect(text).not.toMatch(/nodes|policies/)
   })

@@ -78,7 +78,7 @@ describe('connectivity before and now', () => {
     const found = connectivityKept(underPolicies('ok', byRange), underPolicies('timeout', byRange))
     expect(found.map(({ level }) => level)).toEqual(['fine', 'warns'])
     expect(found[1]?.detail).toBe(
-      '1 pairs no longer connect, as the plan said, because of shop/p0: shop/web-0 -> shop/web-1:8080',
+      '1 connections no longer work, as the plan announced, because of shop/p0: shop/web-0 -> shop/web-1:8080',
     )
   })
 

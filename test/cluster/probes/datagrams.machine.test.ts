@@ -123,7 +123,7 @@ describe('datagrams', () => {
     expect(now.datagrams.filter(({ arrivedBytes }) => arrivedBytes !== null)).toEqual([])
     // The namespace of the last pod.
     expect(await sh('s1', 'nsenter --net=/mnt/none grep ^Udp: /proc/net/snmp | tail -n 1')).toMatch(/^Udp: 0 0 /)
-    expect(datagramsKept(now, now)).toMatchObject([{ detail: expect.stringContaining('were not tried') }])
+    expect(datagramsKept(now, now)).toMatchObject([{ detail: expect.stringContaining('were not tested') }])
   })
 
   test('are no longer counted after a while, if nobody asks for the count', async () => {

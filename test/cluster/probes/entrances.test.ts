@@ -117,7 +117,7 @@ test('addresses beyond the limit are not called fine', async () => {
   expect(entrancesKept(tried, tried).at(-1)).toMatchObject({
     level: 'unknown',
     atWorst: 'warns',
-    detail: `${entrancesOf(facts).length - 128} more addresses were not tried: at most 128 are`,
+    detail: `${entrancesOf(facts).length - 128} more addresses were not tested, because migrate tests at most 128`,
   })
 })
 

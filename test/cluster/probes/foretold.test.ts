@@ -44,7 +44,9 @@ test('the plan names what Cilium changes for Services with Local, where it can a
 test('a pod that is refused at such an address only warns', () => {
   expect(onCilium(withLocal(), '1.19.4', fromPodOn('s1', 'load-balancer'), 'refused')).toEqual({
     blocks: false,
-    warnings: [expect.stringMatching(/^as the plan said.*shop\/web-s1 -> external address of kube-system\/traefik/)],
+    warnings: [
+      expect.stringMatching(/^as the plan announced.*shop\/web-s1 -> external address of kube-system\/traefik/),
+    ],
   })
 })
 
@@ -54,7 +56,7 @@ test("so does one at ServiceLB's host port, but only where that is the Service's
   const refused = fromPodOn('s2', 'host-port')
   expect(onCilium(facts, '1.19.4', refused, 'refused')).toEqual({
     blocks: false,
-    warnings: [expect.stringMatching(/^as the plan said.*host port of kube-system\/svclb/)],
+    warnings: [expect.stringMatching(/^as the plan announced.*host port of kube-system\/svclb/)],
   })
   facts.kube.services[0].addresses = ['198.51.100.1']
   expect(onCilium(facts, '1.19.4', refused, 'refused').blocks).toBe(true)
@@ -103,7 +105,7 @@ function withPolicy(direction) {
 test('the plan names the ports at which policies judge differently', () => {
   expect(warnings(nodePortsSame(withLocal()))).toEqual([])
   expect(warnings(nodePortsSame(withPolicy('Ingress')))).toEqual([
-    expect.stringMatching(/another source: kube-system\/traefik, kube-system\/svclb$/),
+    expect.stringMatching(/another source address: kube-system\/traefik, kube-system\/svclb$/),
   ])
   expect(warnings(nodePortsSame(withPolicy('Egress')))).toEqual([
     expect.stringMatching(/^egress .*: kube-system\/all$/),
@@ -120,13 +122,16 @@ test('in the trial, a policy may drop a pod that calls a NodePort of its own nod
   expect(blocks(withLocal({ localOnly: false }), atOwnNode, trial)).toBe(true)
 })
 
-test('a pod whose egress policy allows only pods loses their ports on nodes, as the plan said, and that holds up no switch', () => {
+test('a pod whose egress policy allows only pods loses their ports on nodes, as the plan announced, and that holds up no switch', () => {
   const facts = withPolicy('Egress')
   const atNodePort = fromPodOn('a1', 'node-port')
   const lose = (fails, config = {}) => onCilium(facts, '1.19.11', fails, 'timeout', config)
   expect(lose(atNodePort).blocks).toBe(true)
   facts.kube.policies[0].namespace = 'shop'
-  expect(lose(atNodePort)).toEqual({ blocks: false, warnings: [expect.stringMatching(/^as the plan said, an egress/)] })
+  expect(lose(atNodePort)).toEqual({
+    blocks: false,
+    warnings: [expect.stringMatching(/^as the plan announced, an egress/)],
+  })
   expect(lose(atNodePort, noProxy).blocks).toBe(true)
   expect(lose(fromPodOn('a1', 'pod-to-node')).blocks).toBe(true)
   facts.kube.policies[0].spec.egress.push({ to: [], ports: [] })

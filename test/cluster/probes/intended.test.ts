@@ -81,7 +81,7 @@ describe.each(Object.entries(paths))('the loss of %s', (name, tried) => {
     ['a tighter one of those', [rule({ ingress: [{ fromEntities: ['all'] }] })], [rule(closing)], 'blog/own'],
     ['a clusterwide one', [], [rule(labelled({ 'k8s:io.kubernetes.pod.namespace': 'blog' }), null)], ': own'],
     ['one that denies', [policy([{}])], [policy([{}]), rule({ ingressDeny: [{ fromEntities: ['all'] }] })], 'blog/own'],
-    ['its name was accepted', [], [(facts) => Object.assign(facts, { accepted: [name] })], 'You accepted that'],
+    ['its name was accepted', [], [(facts) => Object.assign(facts, { accepted: [name] })], 'You accepted this loss'],
   ])('only warns after: %s', (_what, was, is, why) => {
     const [before, now] = [cluster(tried(true), ...was), cluster(tried(false), ...is)]
     expect(verify(before, now).filter(({ level }) => level !== 'fine')).toMatchObject([
@@ -120,7 +120,7 @@ test('no policy explains that only large datagrams are lost', () => {
 
 test.each([
   [[], 'worse', ''],
-  [['* -> blog/blog:8080/tcp'], 'none', 'You accepted that'],
+  [['* -> blog/blog:8080/tcp'], 'none', 'You accepted this loss'],
 ])("a baseline and the report go by the flow's name too: %j", (accepted, change, note) => {
   const [before, now] = [true, false].map((works) => {
     const attempts = Array.from({ length: 30 }, (_, at) => [at * 1000, 1, outcomeOf(works).outcome])

@@ -50,13 +50,13 @@ test('every lost path is listed by its destination, with the drops of its own pa
   const textWith = (unwatched: string[]) =>
     lostPathsText(lostPaths(before, now), { drops: parseDrops('s2', said), unwatched }, now)
   expect(textWith([])).toEqual([
-    '  TCP to kubelet of a1 at 192.168.77.14:10250: timeout from shop/web-s1, kube-system/traefik, shop/web-s3, shop/web-a1',
+    '  TCP to kubelet of a1 at 192.168.77.14:10250: timeout from shop/web-s1, kube-system/traefik, shop/web-s3 and 1 more',
     '  TCP to NodePort of kube-system/traefik at 192.168.77.12:30080 (externalTrafficPolicy: Local): timeout from shop/web-s2, shop/web-s3, shop/web-s1',
     `    Cilium dropped packets on s2: Policy denied (2, such as ${answer})`,
     expect.stringMatching(/^Cilium reported no drop on the other paths/),
-    expect.stringMatching(/^It dropped other packets, .* on s2: Policy denied \(1,/),
+    expect.stringMatching(/^Cilium dropped other packets, .* on s2: Policy denied \(1,/),
   ])
-  expect(textWith(['a1'])).toContain('What Cilium dropped could not be read on a1.')
+  expect(textWith(['a1'])).toContain('migrate could not read which packets Cilium dropped on a1.')
 })
 
 test('a refusal without a drop may be that of Cilium, which reports none for a Service without a pod', () => {

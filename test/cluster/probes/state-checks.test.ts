@@ -17,10 +17,10 @@ describe('NetworkPolicies', () => {
 
   test('are fine if allowed pairs connect and denied ones do not', () => {
     expect(policiesEnforced([allowed, denied], 0)).toEqual([
-      expect.objectContaining({ level: 'fine', detail: '1 denied pairs were tried: none connects' }),
-      expect.objectContaining({ level: 'fine', detail: '1 allowed pairs were tried: all connect' }),
+      expect.objectContaining({ level: 'fine', detail: '1 denied connections were tested, and all are blocked' }),
+      expect.objectContaining({ level: 'fine', detail: '1 allowed connections were tested, and all work' }),
     ])
-    expect(policiesEnforced([], 0)[0]?.detail).toBe('no policy denies any of the tried pairs')
+    expect(policiesEnforced([], 0)[0]?.detail).toBe('no policy denies any of the tested connections')
   })
 
   test('block if a denied pair connects or an allowed one does not, and the pair is named', () => {
@@ -34,12 +34,12 @@ describe('NetworkPolicies', () => {
     )
     expect(open).toMatchObject({
       level: 'blocks',
-      detail: expect.stringMatching(/^1 of 1 denied pairs connect.*pay\/cli -> shop\/web:8080/),
+      detail: expect.stringMatching(/^1 of 1 denied connections work.*pay\/cli -> shop\/web:8080/),
     })
     expect(shut).toMatchObject({
       level: 'blocks',
       detail: expect.stringMatching(
-        /^1 of 2 allowed pairs do not connect in 3 attempts: shop\/cli -> shop\/web:8080 \(timeout\)/,
+        /^1 of 2 allowed connections failed in 3 attempts: shop\/cli -> shop\/web:8080 \(timeout\)/,
       ),
     })
   })
@@ -59,7 +59,7 @@ describe('NetworkPolicies', () => {
     const found = policiesEnforced([tried('pay/cli', 'shop/web', false, ['timeout'], true)], 0)
     expect(found[2]).toMatchObject({
       level: 'warns',
-      detail: expect.stringMatching(/^1 pairs were allowed under kube/),
+      detail: expect.stringMatching(/^1 connections were allowed under kube/),
     })
   })
 
@@ -79,7 +79,10 @@ describe('the cluster DNS', () => {
 
   test('is fine if it answers pods of every namespace', () => {
     expect(dnsAnswered([shop, tried('pay/cli', dns, true, ['ok'])], null)).toEqual([
-      expect.objectContaining({ level: 'fine', detail: '2 pods in 2 namespaces asked, and all got an answer' }),
+      expect.objectContaining({
+        level: 'fine',
+        detail: '2 pods in 2 namespaces sent a DNS query, and all got an answer',
+      }),
     ])
   })
 
@@ -88,7 +91,7 @@ describe('the cluster DNS', () => {
     expect(found).toHaveLength(1)
     expect(found[0]).toMatchObject({
       level: 'blocks',
-      detail: '1 of 1 tried pods in pay got no answer: pay/cli (timeout). No policy denies it',
+      detail: '1 of 1 tested pods in pay got no DNS answer: pay/cli (timeout). No policy denies DNS',
     })
   })
 
@@ -96,7 +99,7 @@ describe('the cluster DNS', () => {
     const denied = [tried('pay/cli', dns, false, ['timeout'])]
     expect(dnsAnswered(denied, new Set(['pay/cli']))[0]).toMatchObject({
       level: 'blocks',
-      detail: expect.stringMatching(/Egress policies in pay deny it under Cilium, and allowed it under kube-router$/),
+      detail: expect.stringMatching(/Egress policies in pay deny DNS under Cilium, and allowed it under kube-router$/),
     })
     expect(dnsAnswered(denied, new Set(['pay/other']))[0]?.level).toBe('warns')
     expect(dnsAnswered(denied, null)[0]?.level).toBe('warns')
@@ -107,7 +110,7 @@ describe('the cluster DNS', () => {
     expect(dnsAnswered(pods, new Set(['pay/open', 'pay/lost']))).toMatchObject([
       { level: 'blocks', detail: expect.stringMatching(/: pay\/open \(timeout\)\. No policy/) },
       { level: 'blocks', detail: expect.stringMatching(/: pay\/lost \(timeout\)\. .* under kube-router$/) },
-      { level: 'warns', detail: expect.stringMatching(/: pay\/caged \(timeout\)\. .* deny it$/) },
+      { level: 'warns', detail: expect.stringMatching(/: pay\/caged \(timeout\)\. .* deny DNS$/) },
     ])
   })
 
@@ -130,7 +133,7 @@ describe('host ports', () => {
   test('block if they do not answer although the pod does', () => {
     expect(found('ok', true)).toMatchObject({
       level: 'fine',
-      detail: '1 of 1 host ports were tried from another node: all answer',
+      detail: '1 of 1 host ports were tested from another node: all answer',
     })
     expect(found('timeout', true)).toMatchObject({
       level: 'blocks',
@@ -138,7 +141,7 @@ describe('host ports', () => {
     })
   })
 
-  test('are unknown if the pod does not answer either, unless policies deny it', () => {
+  test('are unknown if the pod does not answer either, unless policies deny DNS', () => {
     expect(found('timeout', false)?.level).toBe('unknown')
     expect(found('timeout', false, false)?.level).toBe('fine')
   })
@@ -169,7 +172,7 @@ describe('large packets', () => {
     expect(largePacketsCross([path('s1', 's2'), path('s2', 's1', 'unknown')])).toEqual([
       expect.objectContaining({
         level: 'unknown',
-        detail: expect.stringMatching(/^not known for 2 of 2 directions.*: s1 -> s2, s2 -> s1/),
+        detail: expect.stringMatching(/^large packets were not tested in 2 of 2 directions.*: s1 -> s2, s2 -> s1/),
       }),
     ])
   })
@@ -177,7 +180,11 @@ describe('large packets', () => {
   test('are only a warning if other directions show that both nodes are fine', () => {
     const paths = [path('s1', 's2', 'passed'), path('s2', 's1', 'passed'), path('s1', 's3', 'passed'), path('s3', 's1')]
     expect(largePacketsCross([...paths, path('s3', 's2', 'passed')])).toMatchObject([
-      { level: 'unknown', atWorst: 'warns', detail: expect.stringMatching(/^not known for 1 of 5 .*: s3 -> s1$/) },
+      {
+        level: 'unknown',
+        atWorst: 'warns',
+        detail: expect.stringMatching(/^large packets were not tested in 1 of 5 .*: s3 -> s1$/),
+      },
     ])
     expect(largePacketsCross(paths)[0]).not.toHaveProperty('atWorst')
   })

@@ -116,7 +116,7 @@ describe('ciliumAgentsRemoved', () => {
     const over = new AbortController()
     const task = { ...noting(new Map(), over.signal), say: (line: string) => over.abort(new Error(line)) }
     await expect(ciliumAgentsRemoved.verify(world, 'cluster', { limitMinutes: 1, silent: [] }, task)).rejects.toThrow(
-      'something has created them again',
+      'something has created the DaemonSets again',
     )
   })
 })

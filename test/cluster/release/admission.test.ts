@@ -73,7 +73,7 @@ describe('ciliumAdmitted', () => {
     const said: string[] = []
     if ('run' in ciliumAdmitted.undo) await ciliumAdmitted.undo.run(api.world, 'a1', {}, saying(said))
     expect(api.node('a1').labels).toEqual({})
-    expect(said).toEqual(["waiting for Cilium's agent on a1 to stop: it still runs"])
+    expect(said).toEqual(["waiting for Cilium's agent on a1 to stop: the agent still runs"])
   })
 })
 

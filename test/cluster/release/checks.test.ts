@@ -18,7 +18,9 @@ describe('installerReady', () => {
   const levels = (found: readonly Finding[]) => found.map(({ level, detail }) => [level, detail])
 
   test("helm-chart-object: K3s' helm controller must run", () => {
-    expect(levels(installerReady(someFacts(), 'helm-chart-object'))).toEqual([['fine', 'it is not disabled']])
+    expect(levels(installerReady(someFacts(), 'helm-chart-object'))).toEqual([
+      ['fine', 'the helm controller is not disabled'],
+    ])
     const facts = someFacts()
     for (const name of ['s1', 's2', 's3'])
       Object.assign(facts.nodes[name]?.k3s.flags ?? {}, { 'disable-helm-controller': { value: 'true', from: '/c' } })
@@ -29,8 +31,8 @@ describe('installerReady', () => {
 
   test.each([
     ['v3.19.0', null, 'fine', 'v3.19.0'],
-    ['v2.17.0', null, 'blocks', 'its version is v2.17.0'],
-    ['nonsense', null, 'blocks', 'its version is nonsense'],
+    ['v2.17.0', null, 'blocks', "helm's version is v2.17.0"],
+    ['nonsense', null, 'blocks', "helm's version is nonsense"],
     [null, 'bash: helm: command not found', 'blocks', 'bash: helm: command not found'],
   ] as const)('helm %s', (version, error, level, detail) => {
     expect(levels(installerReady(withHelm(version, error), 'helm'))).toEqual([[level, detail]])
@@ -96,13 +98,16 @@ describe('releaseChangeable', () => {
 test('a Cilium whose agents cannot be understood is refused, installed or to be installed', () => {
   const facts = routedFacts('tunnel')
   const old = { ...someInventory.cilium, version: '1.14.19' }
-  const refused = { level: 'blocks', detail: 'Cilium 1.14.19 answers in another form than 1.16 and later' }
+  const refused = {
+    level: 'blocks',
+    detail: "the agents of Cilium 1.14.19 report in a format that migrate can't read. migrate needs 1.16 or later",
+  }
   expect(kubernetesTested(facts, old)).toMatchObject([refused])
   expect(releaseChangeable(facts, someInventory.cilium)).not.toContainEqual(expect.objectContaining(refused))
   facts.kube.cilium.chart = { by: 'helm-chart-object', version: '1.14.19', values: someValues('tunnel') }
   expect(releaseChangeable(facts, old)).toContainEqual(expect.objectContaining(refused))
   facts.kube.cilium.chart.version = 'stable'
-  const unknown = { level: 'unknown', detail: '"stable" is no version of Cilium' }
+  const unknown = { level: 'unknown', detail: '"stable" is not a version of Cilium' }
   expect(releaseChangeable(facts, old)).toContainEqual(expect.objectContaining(unknown))
 })
 

@@ -226,7 +226,7 @@ describe('a HelmChart object', () => {
     const note = vi.fn()
     await installer[how](release, { ...task(), note })
     expect([sourceNow(), spec.chartContent]).toEqual([['chartContent'], content('kept')])
-    expect(note).toHaveBeenCalledWith('to do chart', expect.stringContaining('did not give the chart'))
+    expect(note).toHaveBeenCalledWith('to do chart', expect.stringContaining('did not deliver the chart'))
     isGone = false
     await installer.apply(release, task())
     expect(sourceNow()).toEqual(['chart', 'repo', 'version'])

@@ -116,13 +116,17 @@ test.each([
 test('the plan says what breaks if Argo CD applies a file with one value', () => {
   const [found] = fileSafeAlone(contextOf(kinds['an Application with parameters']))
   expect(found).toMatchObject({ level: 'warns', fix: expect.stringContaining('migrate export') })
-  for (const harm of ['tunnelPort, pods lose other nodes', 'pods no longer reach the nodes', 'a host port stays dead'])
+  for (const harm of [
+    'tunnelPort, pods lose other nodes',
+    'pods no longer reach the nodes',
+    'a host port stops answering',
+  ])
     expect(found.detail).toContain(harm)
 })
 
 test("the API's address is missed only without kube-proxy, also if the inventory has it", () => {
   const api = { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444 }
   const detail = (text: string) => fileSafeAlone(contextOf(text, api))[0].detail
-  expect(detail('kubeProxyReplacement: true')).toContain('no agent finds the API after the next boot')
+  expect(detail('kubeProxyReplacement: true')).toContain('no Cilium agent finds the API after the next boot')
   expect(detail('kubeProxyReplacement: false')).not.toContain('API')
 })

@@ -93,7 +93,9 @@ test('agents write the maps again where they differ, until none does', async () 
   const world = { look: async () => facts, inventory: someInventory, nodes, clock: new ToyClock() }
   await settlePolicyMaps(world as unknown as World, task)
   expect(sent).toEqual(['[apply-policies-again]', '[apply-policies-again]'])
-  expect(said[0]).toBe('waiting for the policies of each pod: old entries leave shop/web open')
+  expect(said[0]).toBe(
+    "waiting for the policies of each pod: stale entries in Cilium's policy maps leave shop/web open",
+  )
 })
 
 test('a node that joined during the run is not waited for: nobody can ask it', async () => {
@@ -127,7 +129,10 @@ test('while the API does not answer, the maps are not taken for right', async ()
 
 test('verify blocks for an open pod, and does not know about a silent agent', () => {
   const { facts, s1 } = openCluster()
-  expect(policyMapsFinding(facts)).toMatchObject({ level: 'blocks', detail: 'old entries leave shop/web open' })
+  expect(policyMapsFinding(facts)).toMatchObject({
+    level: 'blocks',
+    detail: "stale entries in Cilium's policy maps leave shop/web open",
+  })
   s1.endpoints = [{ id: 7, pod: 'shop/web', ready: true, opened: [], shut: [{ direction: 'egress', identity: 5 }] }]
   expect(policyMapsFinding(facts).detail).toBe('allowed connections of shop/web are dropped')
   s1.endpoints = null

@@ -147,9 +147,9 @@ test('waits for the release, the DaemonSet, helm’s record and the ConfigMap', 
   }
   await ciliumValuesSet.verify(world, CLUSTER, planned, { ...noting(new Map(), signal), say })
   expect(said).toEqual([
-    expect.stringContaining('the release has other values'),
+    expect.stringContaining("Cilium's Helm release does not have the planned values"),
     expect.stringContaining("the DaemonSet's strategy is RollingUpdate, not OnDelete"),
-    expect.stringContaining('helm has not applied them yet'),
+    expect.stringContaining('helm has not applied the values yet'),
     expect.stringContaining('cilium-config has routing-mode: tunnel, not native'),
   ])
 })

@@ -21,8 +21,8 @@ function withKernel(options: object, queue?: string) {
 
 test.each([
   [{ NET_SCHED: 'y', NET_SCH_FQ: 'm' }, 'fq_codel', {}, /^fine/],
-  [{ NET_SCHED: 'y' }, 'fq_codel', {}, /^blocks it lacks CONFIG_NET_SCH_FQ,/],
-  [{ NET_SCHED: 'y', NET_SCH_FQ: 'm' }, 'fq_codel', { bbr: true }, /^blocks it lacks CONFIG_TCP_CONG_BBR/],
+  [{ NET_SCHED: 'y' }, 'fq_codel', {}, /^blocks the kernel lacks CONFIG_NET_SCH_FQ,/],
+  [{ NET_SCHED: 'y', NET_SCH_FQ: 'm' }, 'fq_codel', { bbr: true }, /^blocks the kernel lacks CONFIG_TCP_CONG_BBR/],
   [{ NET_SCHED: 'y' }, undefined, {}, /^warns .*as in a container.*enforces no limit/],
   [{}, 'fq_codel', {}, /^unknown/],
 ])('the bandwidth manager on a kernel with %j and the queue %s', (options, queue, more, expected) => {

@@ -56,7 +56,7 @@ describe('with helm', () => {
     ['monitor: false\ncgroup:\n', /^v.yaml:2: the chart says: .*nil pointer.* => remove cgroup: /],
     // Only the rendering tells what these keys of the test's chart do.
     ['direct: true', /autoDirectNodeRoutes needs native routing/],
-    ['kubeProxyReplacement: true\ninCluster: true', /the agents get no address of the API/],
+    ['kubeProxyReplacement: true\ninCluster: true', /Cilium's agents get no address of the API/],
     ['development: true', /each start pulls quay.io\/cilium\/cilium:v1.19.6/],
     ['monitor: true', /^the cluster's APIs were not read. Your values need ServiceMonitor/],
   ])('%j', async (text, finding) => {

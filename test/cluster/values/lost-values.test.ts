@@ -50,7 +50,7 @@ test('as the move left it, nothing is lost', () => {
 test('verify names each lost value and its repair, and blames nothing else', () => {
   expect(newlySaid(withThreeValues())).toEqual([
     expect.stringMatching(
-      /^blocks values-kept: .*a host port stays dead.* \| .*ipam.mode: kubernetes, cni.chainingMode: portmap, cni.configMap: cilium-config, extraConfig.cni-config: '\{.*"cbr0".*rollout restart/,
+      /^blocks values-kept: .*a host port stops answering.* \| .*ipam.mode: kubernetes, cni.chainingMode: portmap, cni.configMap: cilium-config, extraConfig.cni-config: '\{.*"cbr0".*rollout restart/,
     ),
     expect.stringMatching(/^warns values-kept: .*moved to UDP 8472 \| .*set cilium.tunnelPort: 8472/),
     expect.stringMatching(/^warns values-kept: .*no pod starts on a new node/),

@@ -83,7 +83,9 @@ describe('traffic paths', () => {
   test('that an earlier release did not record are said to be unknown, and do not block', () => {
     const found = verify(defaultK3s(), withPaths(defaultK3s(), is('pod-to-node')))
     expect(found.filter(isBlocking)).toEqual([])
-    expect(found.map(({ detail }) => detail).join()).toMatch(/kubelet of s1.*an earlier release made the record/)
+    expect(found.map(({ detail }) => detail).join()).toMatch(
+      /kubelet of s1.*an earlier release of migrate recorded the state/,
+    )
   })
 
   test('are not fine while the API is down', () => {
@@ -172,10 +174,10 @@ test('a policy that shuts out clients blocks, unless it is new', () => {
     entrances: [{ what: 'NodePort of kube-system/traefik', address: '192.168.77.11', port: 30080, outcome }],
   })
   const found = [closed, before].flatMap((was) => notFine(reached(was, 'open'), reached(closed, 'timeout')))
-  const detail = expect.stringContaining('NetworkPolicies forbid it: kube-system/closed')
+  const forbid = (what: string) => expect.stringContaining(`NetworkPolicies forbid ${what}: kube-system/closed`)
   expect(found.filter(({ title }) => title === 'NodePorts answer')).toMatchObject([
-    { level: 'blocks', detail },
-    { level: 'warns', detail },
+    { level: 'blocks', detail: forbid('it') },
+    { level: 'warns', detail: forbid('that traffic') },
   ])
 })
 

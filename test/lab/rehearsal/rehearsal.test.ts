@@ -37,7 +37,12 @@ const rehearsal = (problem: string | null): Rehearsal => ({
   ],
   interruptions: [{ stepId: 'pods', what: "each node's pods", expectedMs: 10_000, longestMs: 5_400, pairs: 12 }],
   policies: [
-    { policy: 'shop/office', effect: 'closes', why: 'its ranges do not match pods', connections: ['a -> b:80'] },
+    {
+      policy: 'shop/office',
+      effect: 'closes',
+      why: 'its ipBlock ranges do not match pods',
+      connections: ['a -> b:80'],
+    },
   ],
   findings: [{ level: 'warns', title: 'policies', target: 's1', detail: 'web accepts more' }],
   notProved: ['containers are placeholders'],
@@ -47,7 +52,7 @@ test('the page begins with the result and ends with what is not tested', () => {
   const passed = rehearsalText(rehearsal(null), 100)
   expect(passed[0]).toContain('resumed, power-cycled and rolled back in 10 min')
   expect(passed.join('\n')).toMatch(/pods +each node's pods +10 s +5\.4 s +12/)
-  expect(passed).toContain('  shop/office closes a -> b:80: its ranges do not match pods')
+  expect(passed).toContain('  shop/office closes a -> b:80: its ipBlock ranges do not match pods')
   expect(passed.join('\n')).toMatch(/pi +6\.1\.21-v8\+ +a1 +6\.1\.0-50-amd64 +emulated machine/)
   expect(passed.at(-1)).toBe('  containers are placeholders')
   const failed = rehearsalText(rehearsal('flannel is still there\nnext line'), 100)

@@ -7,7 +7,7 @@ import { describePod, heldByFinalizers, isPod, remedyOf, stuckNamespaces, stuckP
 /** What is still stuck at the end of a run: steps may have been skipped, and not everything can be freed. */
 export function stillStuck(facts: Facts): Finding[] {
   const check = about('nothing-stuck', 'nothing is stuck')
-  const fix = 'to see what it waits for: migrate plan --runbook stuck-pods'
+  const fix = 'to see what the object waits for: migrate plan --runbook stuck-pods'
   const pods = stuckPods(facts).map(({ pod, why }) => check.warns(describePod(facts, pod, why), fix))
   const namespaces = stuckNamespaces(facts).map(({ name, remaining }) =>
     check.warns(`the namespace ${name} is still Terminating, with ${remaining.length} objects in it`, fix),
@@ -25,7 +25,7 @@ export function stuckLeftAlone(facts: Facts): Finding[] {
   const pods = stuckPods(facts).flatMap(({ pod, why }) => {
     const remedy = remedyOf(facts, pod)
     if (remedy.do !== 'nothing') return []
-    const detail = `${describePod(facts, pod, why)}. Not touched: ${remedy.because}`
+    const detail = `${describePod(facts, pod, why)}. migrate leaves this pod alone: ${remedy.because}`
     return [canBeFreed.on(pod.node ?? undefined).warns(detail, remedy.fix)]
   })
   const namespaces = stuckNamespaces(facts).flatMap((namespace) => [
@@ -42,17 +42,14 @@ const conditionsOf = ({ conditions }: StuckNamespace): string =>
 function kindsNotListed(facts: Facts, namespace: StuckNamespace): Finding[] {
   const { name, unread } = namespace
   if (unread.length === 0) return []
-  const kinds = firstFew(
-    unread.map(({ what, why }) => `${what} (${why})`),
-    10,
-  )
+  const kinds = firstFew(unread.map(({ what, why }) => `${what} (${why})`))
   const silent = (facts.stuck?.silentApis ?? []).map((api) => `${api.name} (${api.message})`)
   return [
     canBeFreed.warns(
       `the namespace ${name} may not be empty: some kinds of objects cannot be listed: ${kinds}${conditionsOf(namespace)}`,
       silent.length === 0
         ? 'repair the API that serves these kinds'
-        : `these APIServices do not answer: ${firstFew(silent, 10)}. Repair their pods, which may be on the old network. If you do not need one: kubectl delete apiservice NAME`,
+        : `these APIServices do not answer: ${firstFew(silent)}. Repair their pods, which may be on the old network. If you do not need one: kubectl delete apiservice NAME`,
     ),
   ]
 }
@@ -68,7 +65,7 @@ function objectsNotTouched(facts: Facts, namespace: StuckNamespace): Finding[] {
   if (objects.length === 0) return []
   return [
     canBeFreed.warns(
-      `the namespace ${namespace.name} has objects that are not touched: ${firstFew(objects, 10)}${conditionsOf(namespace)}`,
+      `the namespace ${namespace.name} has objects that migrate leaves alone: ${firstFew(objects)}${conditionsOf(namespace)}`,
       'wait until Kubernetes deletes them; if it does not, read their events',
     ),
   ]

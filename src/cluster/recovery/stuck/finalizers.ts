@@ -2,6 +2,7 @@ import { FailedError } from '../../../base/errors.ts'
 import { CLUSTER, type Operation } from '../../../engine/model.ts'
 import type { Facts } from '../../facts/facts.ts'
 import { backUpObject } from '../../steps/backups.ts'
+import { firstFew } from '../../steps/finding.ts'
 import { waitFor } from '../../steps/wait-for.ts'
 import type { World } from '../../steps/world.ts'
 import { readStuck } from './read.ts'
@@ -81,7 +82,7 @@ export const stuckFinalizersRemoved: Operation<Facts, World, undefined, Finalize
       if (facts.stuck === undefined || facts.stuck.error !== null)
         return `the API does not answer: ${facts.stuck?.error ?? ''}`
       const left = stillHeld(facts, change)
-      return left.length === 0 ? null : left.map(titleOf).join(', ')
+      return left.length === 0 ? null : firstFew(left.map(titleOf))
     }),
   undo: {
     impossible:
@@ -177,7 +178,7 @@ export const stuckNamespacesFinalized: Operation<Facts, World, undefined, Namesp
     waitFor(world, task, 'the namespaces to be deleted', async () => {
       const existing = await Promise.all(change.namespaces.map((one) => exists(world, one)))
       const left = change.namespaces.filter((_one, index) => existing[index])
-      return left.length === 0 ? null : left.map(({ name }) => name).join(', ')
+      return left.length === 0 ? null : firstFew(left.map(({ name }) => name))
     }),
   undo: { impossible: 'a deleted namespace cannot be restored. It was empty: create it again if you need it' },
 }

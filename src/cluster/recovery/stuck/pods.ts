@@ -5,6 +5,7 @@ import type { Facts } from '../../facts/facts.ts'
 import { stopSandboxes } from '../../pod-restart/recreate.ts'
 import { namespacedName } from '../../pods/namespaced-name.ts'
 import { backUpObject } from '../../steps/backups.ts'
+import { firstFew } from '../../steps/finding.ts'
 import { waitFor } from '../../steps/wait-for.ts'
 import type { World } from '../../steps/world.ts'
 import type { StuckPod } from './facts.ts'
@@ -59,7 +60,7 @@ export const stuckSandboxesStopped: Operation<Facts, World, undefined, Sandboxes
     const ids = new Set(idsOf(change))
     const left = sandboxes.filter(({ id, ready }) => ready && ids.has(id))
     if (left.length > 0)
-      throw new FailedError(`these sandboxes were not stopped: ${left.map(namespacedName).join(', ')}`, {
+      throw new FailedError(`these sandboxes were not stopped: ${firstFew(left.map(namespacedName))}`, {
         host: target,
       })
   },
@@ -127,7 +128,7 @@ export const stuckPodsDeleted: Operation<Facts, World, { owned: boolean }, PodsC
       const { stuck } = await world.look(['stuck'], [])
       if (stuck === undefined || stuck.error !== null) return `the API does not answer: ${stuck?.error ?? ''}`
       const left = change.pods.filter(({ uid }) => !isDeleted(stuck.pods.find((pod) => pod.uid === uid)))
-      return left.length === 0 ? null : left.map(namespacedName).join(', ')
+      return left.length === 0 ? null : firstFew(left.map(namespacedName))
     }),
   undo: {
     impossible:

@@ -7,12 +7,12 @@ import { stuckFinalizersRemoved, stuckNamespacesFinalized } from './finalizers.t
 import { stuckPodsDeleted, stuckSandboxesStopped } from './pods.ts'
 import { isAnythingStuck } from './stuck.ts'
 
-const skippable = 'they stay stuck, and nothing else depends on it'
+const skippable = 'these objects stay stuck, and no other step depends on this one'
 
 const stuckPods: ChangeBody = {
   kind: 'change',
   title: 'Delete stuck pods that a controller recreates',
-  why: 'Their kubelet never finishes deleting them, so their controller does not replace them.',
+  why: 'The kubelet never finishes deleting these pods, so their controller does not replace them.',
   operation: bind(stuckPodsDeleted, () => ({ owned: true })),
   targets: all,
   order: 'serial',
@@ -24,14 +24,14 @@ const stuckPods: ChangeBody = {
 export const stuckSteps = {
   'api-answers': preflightGate({
     title: 'The API answers',
-    why: 'It says what is stuck.',
+    why: 'migrate reads from the API what is stuck.',
     reads: ['kube'],
     check: apiAnswers,
   }),
 
   'left-alone': preflightGate({
-    title: 'What is stuck and stays untouched',
-    why: 'Listed with the reason and with what helps instead.',
+    title: 'List the stuck objects that this run leaves alone',
+    why: 'For each object, the list says why it is left alone, and what you can do instead.',
     reads: ['stuck', 'kube', 'sandboxes', 'containers'],
     check: stuckLeftAlone,
   }),
@@ -39,7 +39,7 @@ export const stuckSteps = {
   'stuck-sandboxes': {
     ...onEveryNode,
     title: 'Create a new sandbox for pods in ContainerCreating',
-    why: 'Their sandbox belongs to a network that is gone. A new sandbox keeps the pod, its name and its node.',
+    why: 'The sandboxes of these pods belong to a network that is gone. A new sandbox keeps the pod, its name and its node.',
     operation: bind(stuckSandboxesStopped, () => undefined),
     risk: 'none: their containers do not run',
     timeoutMs: minutes(2),
@@ -51,15 +51,15 @@ export const stuckSteps = {
   'stuck-bare-pods': {
     ...stuckPods,
     title: 'Delete stuck pods that NOTHING recreates',
-    why: 'They do not run and never will. Skip this step if you still want to look at them.',
+    why: 'These pods do not run and never will. Skip this step if you still want to look at them.',
     operation: bind(stuckPodsDeleted, () => ({ owned: false })),
-    risk: "they are gone for good, with their logs. Their manifests stay in the run's folder",
+    risk: "these pods are deleted for good, with their logs. Their manifests stay in the run's folder",
   },
 
   'stuck-finalizers': {
     ...onCluster,
     title: 'Remove finalizers whose controller is gone',
-    why: 'These objects are deleted and wait for that controller. Finalizers of Kubernetes itself stay.',
+    why: 'These objects are being deleted, and wait for that controller. Finalizers of Kubernetes itself stay.',
     operation: bind(stuckFinalizersRemoved, () => undefined),
     risk: 'what the controller would have cleaned up stays: a volume, a DNS record, a machine elsewhere. Make sure that the controller is gone for good',
     timeoutMs: minutes(3),
@@ -69,7 +69,7 @@ export const stuckSteps = {
   'stuck-namespaces': {
     ...onCluster,
     title: 'Finalize stuck namespaces that are empty',
-    why: 'Every kind of object in the API was listed, and nothing is left in them. Their controller gets the first try.',
+    why: "migrate listed every kind of object, and found none in these namespaces. It first lets Kubernetes' namespace controller try to delete them.",
     operation: bind(stuckNamespacesFinalized, () => undefined),
     risk: 'an object that is created at this very moment stays in the datastore without its namespace',
     timeoutMs: minutes(15),
@@ -79,7 +79,7 @@ export const stuckSteps = {
   'still-stuck': {
     kind: 'gate',
     title: 'Report what is still stuck',
-    why: 'Steps may have been skipped, and not everything can be fixed from here.',
+    why: "Steps may have been skipped, and migrate can't repair everything.",
     reads: ['stuck', 'kube', 'sandboxes', 'containers'],
     check: stillStuck,
     timeoutMs: minutes(1),

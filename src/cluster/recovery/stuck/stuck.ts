@@ -3,6 +3,7 @@
 import type { Facts } from '../../facts/facts.ts'
 import { apiAskedMs } from '../../host/pace.ts'
 import type { Sandbox } from '../../pods/containerd.ts'
+import { firstFew } from '../../steps/finding.ts'
 import type { Remaining, StuckNamespace, StuckPod } from './facts.ts'
 
 /** Kubelets and controllers take their time. This long after it should be gone, an object is stuck. */
@@ -99,7 +100,7 @@ export function remedyOf(facts: Facts, pod: StuckPod): Remedy {
     return nothing(`its containers may still run, because ${there.because}`, 'bring the node back, then plan again')
   if (there.state === 'running')
     return nothing(
-      `its containers still run on ${pod.node}: ${there.containers.join(', ')}`,
+      `its containers still run on ${pod.node}: ${firstFew(there.containers)}`,
       `read K3s' log on ${pod.node}: journalctl -u 'k3s*'`,
     )
   if (pod.dueMs !== null) {
@@ -107,7 +108,7 @@ export function remedyOf(facts: Facts, pod: StuckPod): Remedy {
     const finalizers = removable(pod.finalizers)
     return finalizers.length > 0
       ? { do: 'remove-finalizers', finalizers }
-      : nothing(`it waits for ${pod.finalizers.join(', ')}`, 'wait: Kubernetes removes this finalizer by itself')
+      : nothing(`the pod waits for ${pod.finalizers.join(', ')}`, 'wait: Kubernetes removes this finalizer by itself')
   }
   if (pod.phase !== 'Pending') return { do: 'delete' }
   const ready = there.sandboxes.filter((sandbox) => sandbox.ready)
@@ -115,7 +116,7 @@ export function remedyOf(facts: Facts, pod: StuckPod): Remedy {
   if (there.sandboxes.length === 0)
     return nothing(
       `${pod.node} cannot create its sandbox, and could not create one for a new pod either`,
-      'repair what its last event names',
+      "repair what the pod's last event names",
     )
   // The kubelet cannot remove the network of the old sandbox, and stopping the sandbox fails for the same reason. A new
   // pod has no old sandbox.

@@ -74,7 +74,7 @@ const exits = (path: string, isBroken: Test, what: string, instead: string, sour
   instead,
   source,
   level: 'blocks',
-  what: `${what}, or the agent exits`,
+  what: `${what}, or Cilium's agent exits`,
 })
 const idle = (path: string, isBroken: Test, without: string, instead: string, source: string): Rule => ({
   path,

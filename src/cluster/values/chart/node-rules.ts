@@ -53,15 +53,26 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
   if (leftOut && patterns.length > 0 && !isOn(values, 'forceDeviceDetection')) {
     const hasNone = nodes.some(({ network }) => !network.links.some(({ name }) => isNamed(name, patterns)))
     const what = `leaves out the interface with the node's address on ${leftOut}`
-    add(hasNone ? 'blocks' : 'warns', 'devices', what, 'remove devices: Cilium finds them. Or add these interfaces')
+    add(
+      hasNone ? 'blocks' : 'warns',
+      'devices',
+      what,
+      'remove devices: Cilium detects the interfaces by itself. Or add these interfaces',
+    )
   }
 
   const smaller = those((node) => (deviceOf(node)?.mtu ?? Number.NaN) < Number(values.MTU) && `${deviceOf(node)?.mtu}`)
-  if (smaller) add('blocks', 'MTU', `is larger than that of the network on ${smaller}`, 'remove MTU: Cilium finds it')
+  if (smaller)
+    add(
+      'blocks',
+      'MTU',
+      `is larger than that of the network on ${smaller}`,
+      'remove MTU: Cilium detects the MTU by itself',
+    )
 
   const slow = those((node) => withoutXdp.exec(node.kernel?.drivers[deviceOf(node)?.name ?? ''] ?? '')?.[0])
   if (valueAt(values, 'loadBalancer.acceleration') === 'native' && slow) {
-    const what = `needs a driver with XDP, and Cilium does not list the one of ${slow}`
+    const what = `needs a driver with XDP, and Cilium does not list the driver of ${slow}`
     add('warns', 'loadBalancer.acceleration', what, 'write loadBalancer.acceleration: best-effort')
   }
 
@@ -71,7 +82,7 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
   })
   const forEnvoy = small && envoyAskedBy(values)
   if (forEnvoy) {
-    const what = `starts Envoy, which crashes with the few address bits of the kernel on ${small} (cilium/proxy#1027)`
+    const what = `starts Envoy, which crashes because the kernel has too few virtual address bits on ${small} (cilium/proxy#1027)`
     const without = "write envoy.enabled: false, and do without HTTP policies, Cilium's ingress and gateways"
     const mayRunElsewhere = ['envoy.nodeSelector', 'envoy.affinity'].some((path) => valueAt(values, path) !== undefined)
     add(

@@ -14,7 +14,7 @@ test('only pods that no step frees are listed, such as one on a node that does n
     level: 'warns',
     target: 'off',
     detail: expect.stringMatching(
-      /^shop\/there .*Not touched: its containers may still run, because off is not in the inventory$/,
+      /^shop\/there .*migrate leaves this pod alone: its containers may still run, because off is not in the inventory$/,
     ),
   })
 })
@@ -51,7 +51,7 @@ test('an object with a finalizer of Kubernetes itself is not touched', async () 
     ]),
   )
   expect(findings.map(({ detail }) => detail)).toEqual([
-    'the namespace old has objects that are not touched: Widget old/disk (kubernetes.io/pvc-protection)',
+    'the namespace old has objects that migrate leaves alone: Widget old/disk (kubernetes.io/pvc-protection)',
   ])
 })
 

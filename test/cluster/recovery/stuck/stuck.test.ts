@@ -110,7 +110,7 @@ describe('what can be done', () => {
       'held by a finalizer of Kubernetes itself',
       { ...terminating, graceSeconds: 0, finalizers: ['batch.kubernetes.io/job-tracking'] },
       facts(),
-      { do: 'nothing', because: 'it waits for batch.kubernetes.io/job-tracking' },
+      { do: 'nothing', because: 'the pod waits for batch.kubernetes.io/job-tracking' },
     ],
     ['a static pod', { ...terminating, isStatic: true }, facts(), { do: 'nothing' }],
     ['failed', { phase: 'Failed' }, facts(), { do: 'delete' }],
@@ -146,7 +146,7 @@ describe('what can be done', () => {
       {
         do: 'nothing',
         because: expect.stringMatching(/could not create one for a new pod either/),
-        fix: 'repair what its last event names',
+        fix: "repair what the pod's last event names",
       },
     ],
   ])('%s', (_what, over, known, way) => {
