@@ -83,10 +83,13 @@ export function readOnly(node: Node): Node {
     reconnect: () => node.reconnect(),
     async run(command) {
       if (command.mode === 'read') return node.run(command)
-      throw new FailedError(`${node.name}: refused while only reading: ${describeCommand(command)}`, {
-        host: node.name,
-        next: 'this is a bug in migrate: please report it',
-      })
+      throw new FailedError(
+        `${node.name}: refused to make a change, because this command only reads: ${describeCommand(command)}`,
+        {
+          host: node.name,
+          next: 'this is a bug in migrate: please report it',
+        },
+      )
     },
   }
 }

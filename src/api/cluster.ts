@@ -198,7 +198,7 @@ async function answerOf(ask: () => unknown, stop: AbortSignal): Promise<StepAnsw
     const known = (['go', 'skip', 'stop', 'rollback'] as const).find((word) => word === answer)
     if (known !== undefined) return known
     throw new InputError(`confirm answered ${String(answer)}`, {
-      next: "Let it answer 'go', 'skip', 'stop' or 'rollback', then resume",
+      next: "Make confirm return 'go', 'skip', 'stop' or 'rollback', then resume",
     })
   } finally {
     stop.removeEventListener('abort', onStop)

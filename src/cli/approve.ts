@@ -20,8 +20,8 @@ export async function approvePlan(
   const inventory = inventoryOf(options, false)
   const { approvals } = inventory
   if (approvals === undefined) {
-    throw new InputError(`${inventory.file} demands no approvals`, {
-      next: 'Name who may approve in the inventory: approvals.keys (docs/inventory.md)',
+    throw new InputError(`${inventory.file} requires no approvals, so there is nothing to sign`, {
+      next: 'To require approvals, list who may approve under approvals.keys in the inventory (docs/inventory.md)',
     })
   }
   const { plan, facts } = await readPlan(path, inventory, flags.runbook)

@@ -31,7 +31,7 @@ export async function baseline(flags: WatchFlags & { flowsFor?: number }, self: 
     : `Saved the baseline in ${file}`
   const next = [
     ...(evidence.flows ? ['To see which flows Cilium would stop: migrate plan'] : []),
-    'After the migration, compare: migrate verify',
+    'After the migration, compare the cluster with this baseline: migrate verify',
   ]
   process.stdout.write(`${[...evidenceText(evidence, options.terminal.width), '', saved, ...next].join('\n')}\n`)
 }

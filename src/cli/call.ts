@@ -53,8 +53,8 @@ export function inventoryOfRuns({ inventoryFile, stateDir }: CommonOptions, chec
 /** @throws InputError when questions cannot be asked and `--yes` is missing */
 export function requireAnswers({ yes }: DriveFlags, { json, terminal }: CommonOptions, command: string): void {
   if (yes || (terminal.interactive && !json)) return
-  const why = json ? '--json cannot ask questions' : 'there is no terminal for questions'
+  const why = json ? 'with --json, migrate cannot ask questions' : 'there is no terminal in which to ask questions'
   throw new InputError(`${why}, and --yes is missing. Nothing was changed`, {
-    next: `To go on without questions: migrate ${command} --yes`,
+    next: `To run without questions: migrate ${command} --yes`,
   })
 }

@@ -15,15 +15,18 @@ function initCommand(): Command {
     )
     .action(async (from, flags, self) => (await import('./init.ts')).init(from, flags, self))
   return withExamples(command, {
-    'migrate init 192.168.1.11': 'ask this server for all nodes, try ssh to each, and write inventory.yaml',
-    'migrate init hosts.ini -i home/inventory.yaml': 'the same, with the users and keys that Ansible uses',
+    'migrate init 192.168.1.11': 'ask this server for all nodes, test SSH to each node, and write inventory.yaml',
+    'migrate init hosts.ini -i home/inventory.yaml':
+      'write the inventory from an Ansible inventory, with its users and keys',
   })
 }
 
 function preflightCommand(): Command {
   return withRunbookOptions(withCommonOptions(new Command('preflight')))
-    .description('check whether a run can begin. Changes no setting, but runs a temporary program as root on each node')
-    .option('--verbose', 'list the notes, and the checks that passed')
+    .description(
+      'check whether the cluster is ready for a run. Changes no setting, but runs a temporary program as root on each node',
+    )
+    .option('--verbose', 'also list the notes, and the checks that passed')
     .action(async (flags, self) => (await import('./preflight.ts')).preflight(flags, self))
 }
 
@@ -39,8 +42,10 @@ function diagnoseCommand(): Command {
         'test whether these CronJobs cause the failures: watch, suspend them, watch again, resume them. Names: namespace/name,namespace/name',
       ).argParser(cronJobNames),
     )
-    .addOption(durationOption('--for <time>', 'how long they are suspended', 10_000, 3_600_000).default(300_000, '5m'))
-    .option('--restore', 'only resume the CronJobs that a killed test left suspended')
+    .addOption(
+      durationOption('--for <time>', 'how long the CronJobs stay suspended', 10_000, 3_600_000).default(300_000, '5m'),
+    )
+    .option('--restore', 'only resume the CronJobs that an interrupted --suspend-cronjobs test left suspended')
     .action(async (flags, self) => (await import('./diagnose.ts')).diagnoseCluster(flags, self))
   return withExamples(withWatchOptions(command, 60_000, '60s'), {
     'migrate diagnose --duration 10m': 'watch for ten minutes',
@@ -60,7 +65,7 @@ function baselineCommand(): Command {
     .addOption(
       durationOption(
         '--flows-for <time>',
-        'keep recording flows on the nodes for this long, such as 1d or 7d. Later plans use them',
+        'keep recording flows on the nodes for this long, such as 1d or 7d. migrate plan then checks these flows',
         60_000,
         14 * 86_400_000,
       ),
@@ -68,14 +73,18 @@ function baselineCommand(): Command {
     .action(async (flags, self) => (await import('./baseline.ts')).baseline(flags, self))
   return withExamples(withWatchOptions(command, 600_000, '10m'), {
     'migrate baseline --duration 1h': 'watch for one hour. Problems that come and go need a longer time',
-    'migrate baseline --flows-for 7d': 'also let the nodes record for a week, to catch the weekly backup',
+    'migrate baseline --flows-for 7d':
+      'also record flows on the nodes for a week, to include weekly jobs such as a backup',
   })
 }
 
 function policiesCommand(): Command {
   const command = withCommonOptions(new Command('policies'))
     .description('compare what every NetworkPolicy does today with what it will do under Cilium. Changes no setting')
-    .option('--facts <file>', 'compare saved facts, without contacting the cluster')
+    .option(
+      '--facts <file>',
+      'compare the policies in a file from migrate plan --save-facts, without contacting the cluster',
+    )
     .option('-o, --output <folder>', 'write corrected policies into this folder')
     .action(async (flags, self) => (await import('./policies.ts')).policies(flags, self))
   return withExamples(command, {
@@ -92,13 +101,10 @@ function planCommand(): Command {
     .option('--diff [step...]', 'show changes as diffs: of all steps, or of the steps you name')
     .option('--verbose', 'list every step, the notes, and the checks that passed')
     .addOption(
-      new Option('--compare', 'compare the possible moves in a table, instead of showing one plan').conflicts([
-        ...builtInOptionKeys,
-        'runbook',
-        'output',
-        'format',
-        'diff',
-      ]),
+      new Option(
+        '--compare',
+        'compare the ways to move this cluster in a table, instead of showing one plan',
+      ).conflicts([...builtInOptionKeys, 'runbook', 'output', 'format', 'diff']),
     )
     .addOption(
       new Option('--show <file>', 'show a saved plan, exactly as a run would do it').conflicts([
@@ -110,9 +116,12 @@ function planCommand(): Command {
       ]),
     )
     .option('-o, --output <file>', 'save the plan, to run it later: migrate run FILE')
-    .option('--facts <file>', 'plan from saved facts, without contacting the cluster')
+    .option('--facts <file>', 'plan from a file that --save-facts wrote, without contacting the cluster')
     .addOption(
-      new Option('--save-facts <file>', 'save the facts that the plan is made from, for --facts').conflicts('facts'),
+      new Option(
+        '--save-facts <file>',
+        'save what was read from the cluster and its nodes (the facts), for use with --facts',
+      ).conflicts('facts'),
     )
     .addOption(new Option('--format <format>', 'output format').choices(['text', 'markdown', 'json']).default('text'))
     .action(async (flags, self) => (await import('./plan.ts')).plan(flags, self))
@@ -128,13 +137,13 @@ function approveCommand(): Command {
     withCommonOptions(new Command('approve')),
     'the runbook file that the plan was made with',
   )
-    .description('sign a plan with your SSH key, if the inventory demands approvals')
+    .description('sign a plan with your SSH key, if the inventory requires approvals')
     .argument('<plan>', 'file written by `migrate plan -o`')
     .option('--key <file>', 'your SSH key: a private key, or a public one whose private half is in your agent')
-    .option('--yes', 'do not ask')
+    .option('--yes', 'do not ask for confirmation')
     .action(async (path, flags, self) => (await import('./approve.ts')).approvePlan(path, flags, self))
   return withExamples(command, {
-    'migrate approve plan.json': 'show the plan, ask, then write your signature beside it',
+    'migrate approve plan.json': "show the plan, ask for confirmation, then save your signature beside the plan's file",
   })
 }
 
@@ -144,7 +153,7 @@ const correctedFile = "use this corrected runbook file instead of the copy in th
 const trialFor = () =>
   durationOption(
     '--trial-for <time>',
-    'stay in the trial for this long, but switch back if Cilium drops a flow of the baseline',
+    'after the switch to Cilium, wait this long before the commit. If Cilium drops a flow of the baseline meanwhile, switch back to flannel',
     60_000,
     14 * 86_400_000,
   )
@@ -157,20 +166,24 @@ function runCommand(): Command {
     .option('--until <step>', until)
     .addOption(trialFor())
     .action(async (file, flags, self) => (await import('./run.ts')).run(file, flags, self))
-  return withExamples(withDriveOptions(command, 'ask nothing. Any difference from the plan stops the run'), {
-    'migrate run': 'make a plan and run it, step by step',
-    'migrate run --until trial': 'switch to Cilium, and stop while flannel still stands by',
-    'migrate run plan.json': 'run exactly the plan that you saved with migrate plan -o plan.json',
-  })
+  return withExamples(
+    withDriveOptions(command, 'ask no questions. If the cluster differs from what the plan expects, the run stops'),
+    {
+      'migrate run': 'make a plan and run it, step by step',
+      'migrate run --until trial':
+        'switch the pods to Cilium, and stop while you can still switch back to flannel in seconds',
+      'migrate run plan.json': 'run exactly the plan that you saved with migrate plan -o plan.json',
+    },
+  )
 }
 
 function resumeCommand(): Command {
   const command = withRunbookFile(withCommonOptions(new Command('resume')), correctedFile)
-    .description('go on with a run or a rollback that has stopped')
+    .description('continue a run or a rollback that has stopped')
     .option('--until <step>', until)
     .addOption(trialFor())
     .action(async (flags, self) => (await import('./resume.ts')).resumeRun(flags, self))
-  return withDriveOptions(command, 'ask nothing. Any difference from the plan stops the run')
+  return withDriveOptions(command, 'ask no questions. If the cluster differs from what the plan expects, the run stops')
 }
 
 function rollbackCommand(): Command {
@@ -178,17 +191,23 @@ function rollbackCommand(): Command {
     .description('undo what the last run changed: everything, or back to a checkpoint')
     .option('--to <step>', 'undo only the steps after this checkpoint. migrate status lists the checkpoints')
     .action(async (flags, self) => (await import('./rollback.ts')).rollBack(flags, self))
-  return withExamples(withDriveOptions(command, 'do not ask, and go on without what is broken'), {
-    'migrate rollback': 'show what will be undone, ask, then undo everything',
-    'migrate rollback --to canary': 'undo only what was done after the step "canary"',
-  })
+  return withExamples(
+    withDriveOptions(command, 'ask no questions, and continue without the nodes or components that are broken'),
+    {
+      'migrate rollback': 'show what will be undone, ask, then undo everything',
+      'migrate rollback --to canary': 'undo only what was done after the step "canary"',
+    },
+  )
 }
 
 function verifyCommand(): Command {
   const command = withCommonOptions(new Command('verify'))
     .description('compare the cluster with how it was before the migration. Changes no setting')
-    .option('--baseline <file>', 'baseline to compare with (default: the newest, or else what the newest run recorded)')
-    .option('--verbose', 'list every figure, the pairs that changed, and the checks that passed')
+    .option(
+      '--baseline <file>',
+      'baseline to compare with (default: the newest baseline; without one, what the newest run recorded before its first change)',
+    )
+    .option('--verbose', 'list every figure, the connections that changed, and the checks that passed')
     .action(async (flags, self) => (await import('./verify.ts')).verify(flags, self))
   return withExamples(withWatchOptions(command, 60_000, '60s'), {
     'migrate verify --duration 10m': 'watch for ten minutes, which finds rarer problems',
@@ -197,8 +216,10 @@ function verifyCommand(): Command {
 
 function statusCommand(): Command {
   return withCommonOptions(new Command('status'))
-    .description('list the runs of this cluster, and what you can do next. Contacts the nodes only if a step broke off')
-    .option('--follow', 'print what the newest run does, from another terminal, until it ends')
+    .description(
+      'list the runs of this cluster, and what you can do next. Contacts the nodes only if a step was interrupted',
+    )
+    .option('--follow', 'show the progress of the newest run until it ends, for example in a second terminal')
     .action(async (flags, self) => (await import('./status.ts')).status(flags, self))
 }
 
@@ -208,7 +229,7 @@ function reportCommand(): Command {
     .option('--run <id>', 'which run (default: the newest). migrate status lists them')
     .option('-o, --output <file>', "file to write (default: report.html in the run's folder)")
     .addOption(
-      new Option('--live', 'show the newest run in a browser on this machine, until it ends').conflicts([
+      new Option('--live', 'show the newest run in a browser on this machine, until the run ends').conflicts([
         'run',
         'output',
       ]),
@@ -230,7 +251,7 @@ const exportCommand = (): Command =>
       .action(async (folder, flags, self) => (await import('./export.ts')).exportRelease(folder, flags, self)),
     {
       'migrate export clusters/home/cilium':
-        'write values.yaml, flux.yaml, helmchart.yaml and, with cilium.valuesFile, a completed copy of it',
+        'write values.yaml, flux.yaml, helmchart.yaml and, with cilium.valuesFile, a copy of that file with the missing values added',
     },
   )
 
@@ -248,11 +269,11 @@ const watchCommand = (): Command =>
 /** Their options are much code, so it is loaded only when they are called. */
 const loadedLate = {
   fleet: {
-    does: 'move many clusters in waves. Needs PostgreSQL. More than two clusters were only simulated',
+    does: 'move many clusters in waves. Needs PostgreSQL. With more than two clusters, tested only in simulation',
     load: async () => (await import('./fleet.ts')).fleetCommand(),
   },
   rehearse: {
-    does: 'try the whole migration on a copy of your cluster, on this machine. Needs Linux and root. Only its parts are tested',
+    does: 'try the whole migration on a copy of your cluster, on this machine. Needs Linux and root. Its parts are tested, but not the whole command',
     load: async () => (await import('./rehearse.ts')).rehearseCommand(),
   },
   lab: {

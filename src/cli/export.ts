@@ -45,7 +45,7 @@ function ownFileOf(
   const file = {
     name: isFree(basename(path)) ? basename(path) : `your-${basename(path)}`,
     text: Buffer.from(bytes).includes('\r\n') ? text.replaceAll('\n', '\r\n') : text,
-    reader: `your tool: your own file, with ${added === 1 ? '1 value' : `${added} values`} added`,
+    reader: `the tool that you use now: a copy of your values file, with ${added === 1 ? '1 value' : `${added} values`} added`,
   }
   return { files: [file], remarks }
 }
@@ -71,7 +71,7 @@ export function filesFor(
   const replacing = changing.find(({ name }) => isOriginal(name))
   if (replacing !== undefined)
     throw new InputError(
-      `${join(folder, replacing.name)} is your own file, and would be replaced. Nothing was written`,
+      `${join(folder, replacing.name)} is your own file, and the export would replace it. Nothing was written`,
       {
         next: 'Name another folder: migrate export FOLDER',
       },
@@ -86,7 +86,9 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
   await using cluster = openForReading(inventory, terminal)
   const release = await readInstalled(cluster.kube)
   if (release === null)
-    throw new InputError('the cluster has no release of Cilium', { next: 'To see what a move would do: migrate plan' })
+    throw new InputError('Cilium has no Helm release in this cluster, so there is nothing to export', {
+      next: 'To see what a move would do: migrate plan',
+    })
   refuseValuesOfTrial(release.values)
   const { chart } = inventory.cilium
   const repo = 'repo' in chart ? chart.repo : 'https://helm.cilium.io'
@@ -109,10 +111,13 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
     ),
     ...remarks.flatMap((remark) => ['', ...paragraph(visible(remark), terminal.width)]),
     ...(release.chartObject?.isAsInstalled === false
-      ? ['', "These files have what helm has installed. K3s' HelmChart object has other values, or another version."]
+      ? ['', "These files describe the installed release. K3s' HelmChart object has other values, or another version."]
       : []),
     ...('path' in chart
-      ? ['', `The inventory takes the chart from a file. These files name ${repo}: change that if you use another.`]
+      ? [
+          '',
+          `The inventory takes the chart from a file. The exported files name the repository ${repo} instead. If you use another repository, edit them.`,
+        ]
       : []),
     ...(isExposed
       ? [
@@ -128,7 +133,7 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
       ? [
           '',
           "K3s' helm controller manages Cilium now. Detach it from K3s before Flux, Argo CD or helm takes over.",
-          'Run these three lines together. They leave Cilium running, but the last one alone would uninstall it:',
+          'Run these three commands together, and Cilium keeps running. The last command alone would uninstall Cilium:',
           ...releaseFromK3s.map((line) => `  ${line}`),
         ]
       : []),

@@ -22,7 +22,7 @@ export function failureOf(error: unknown): Failure {
   return {
     exitCode: exitCodes.failed,
     message: `${bounded(maskKnownPatterns(message))} (this is a bug in migrate, not in your cluster)`,
-    next: `Report it with ${writeStack(error)}. To see whether a run can go on: migrate status`,
+    next: `Report it with ${writeStack(error)}. To see whether a run can continue: migrate status`,
   }
 }
 
@@ -40,7 +40,7 @@ function writeStack(error: unknown): string {
     writeFileSync(file, `${maskKnownPatterns(text)}\n`, { mode: 0o600 })
     return `the file ${file}`
   } catch (cause) {
-    return `the command that you typed (the stack trace could not be saved: ${messageOf(cause)})`
+    return `the command that you ran (the stack trace could not be saved: ${messageOf(cause)})`
   }
 }
 

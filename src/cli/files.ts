@@ -34,7 +34,7 @@ export const isOneOf = (path: string, files: readonly (string | undefined)[]): b
 /** A rollback needs the inventory as it was. @throws InputError when a command would write a file that it reads */
 export function refuseToReplace(written: string | undefined, read: readonly (string | undefined)[]): void {
   if (written !== undefined && isOneOf(written, read))
-    throw new InputError(`${written} is a file that this command reads. It was left as it is`, {
+    throw new InputError(`${written} is an input of this command, so it was not overwritten`, {
       next: 'Choose another name for the new file.',
     })
 }

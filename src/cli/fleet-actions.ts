@@ -52,7 +52,7 @@ async function withDatabase(file: FleetFile, work: (database: Database) => Promi
   await using database = await openDatabase(file)
   await work(database).catch((error: unknown) => {
     if (error instanceof MigrateError || error instanceof TypeError) throw error
-    const next = 'When it answers, see whether the request has arrived: migrate fleet status'
+    const next = 'When the database answers again, check whether your request was saved: migrate fleet status'
     throw new FailedError(`the database failed: ${problemOf(error)}`, { next }, error)
   })
 }
@@ -70,7 +70,9 @@ async function confirm(self: Command, question: string): Promise<void> {
 
 /** Prints a line when something has changed. The workers do the work, so nothing is lost when this ends. */
 async function follow(database: Database, planning?: { hasEnded(): Promise<boolean> }): Promise<void> {
-  printNote(`the workers go on after Ctrl-C${planning ? '' : '. To stop the fleet: migrate fleet pause'}`)
+  printNote(
+    `Ctrl-C ends only this display, and the workers continue${planning ? '' : '. To stop the fleet: migrate fleet pause'}`,
+  )
   let [last, lastMs] = ['', 0]
   for (;;) {
     let line: string
@@ -107,7 +109,7 @@ const exitCodeOfRun = ({ state, counts }: FleetStatus): number =>
 export async function worker(self: Command): Promise<void> {
   const { fleet, name = hostname(), ...flags } = self.opts<Flags & { name?: string; concurrency: number }>()
   if (!namePattern.test(name))
-    throw new InputError(`"${visible(name)}" is no name for a worker`, {
+    throw new InputError(`"${visible(name)}" is not a valid name for a worker`, {
       next: 'Use letters, digits and "-": --name NAME',
     })
   const { stop, abort } = processInterrupts(process)
@@ -132,7 +134,9 @@ export async function plan(self: Command): Promise<void> {
     const status = await readStatus(database, choice)
     const group = status.groups.find(({ id }) => id === show)
     if (typeof show === 'string' && group === undefined)
-      throw new InputError(`there is no group ${visible(show)}`, { next: 'To see all: migrate fleet plan --show' })
+      throw new InputError(`there is no group ${visible(show)}`, {
+        next: 'To see all groups: migrate fleet plan --show',
+      })
     print(self, status, () => (group ? wholeGroup(self, group) : planText(status, widthOf(self))))
     if (listing !== null && status.counts.held) process.exitCode = exitCodes.blocked
   })
@@ -150,11 +154,11 @@ export const approve = (self: Command): Promise<void> =>
     })
     const { groups, state } = await readStatus(database, { names: members.map(({ name }) => name), labels: {} })
     if (!commonOptions(self).json) for (const shown of groups) process.stdout.write(`${wholeGroup(self, shown)}\n`)
-    await confirm(self, `Approve this for ${clustersText(members.length)}?`)
+    await confirm(self, `Approve this plan for ${clustersText(members.length)}?`)
     const clusters = await orders.approve(database, group, members)
     const next =
       state === 'running'
-        ? 'The next waves take them'
+        ? 'The next waves will move them'
         : `To move them: migrate fleet ${state === 'idle' ? 'run' : 'resume'}`
     print(self, { kind: 'fleet-approved', group, clusters }, () =>
       sentence(self, `Approved for ${clustersText(clusters)}. ${next}`),
@@ -175,10 +179,10 @@ export const pause = (self: Command): Promise<void> =>
     const takenBack = await orders.pause(database)
     const isPaused = takenBack !== null
     const kept = takenBack?.length
-      ? ` Not rolled back after all: ${namesText(takenBack)}. They keep their changes, and resume would move them on. To undo them: migrate fleet rollback CLUSTER.`
+      ? ` The pause cancelled the rollback of: ${namesText(takenBack)}. These clusters keep their changes, and migrate fleet resume would continue their move. To roll one back: migrate fleet rollback CLUSTER.`
       : ''
     const text = isPaused
-      ? `Paused. Runs in progress stop at a checkpoint where nothing is down.${kept} To see them: migrate fleet status. To go on: migrate fleet resume`
+      ? `Paused. Runs in progress stop at a checkpoint where nothing is down.${kept} To see the runs: migrate fleet status. To continue: migrate fleet resume`
       : 'The fleet is not running. Nothing was changed'
     print(self, { kind: 'fleet-paused', isPaused, notRolledBack: takenBack ?? [] }, () => sentence(self, text))
   })
@@ -202,10 +206,12 @@ export async function rollback(self: Command): Promise<void> {
     const names = (await orders.chosen(database, choice)).filter(orders.canRollBack).map(({ name }) => name)
     if (names.length === 0)
       throw new InputError('the fleet has changed none of these clusters', {
-        next: 'To see all: migrate fleet status --all',
+        next: 'To see all clusters: migrate fleet status --all',
       })
-    printNote('a rollback can interrupt traffic. On a worker, migrate rollback -i INVENTORY shows what, and then asks')
-    await confirm(self, `Roll back ${namesText(names)} now, whatever their windows?`)
+    printNote(
+      'a rollback can interrupt traffic. To see what it would interrupt on one cluster, run this on its worker: migrate rollback -i INVENTORY. That command asks before it changes anything',
+    )
+    await confirm(self, `Roll back ${namesText(names)} now, even outside their maintenance windows?`)
     const asked = new Set(await orders.rollBack(database, choice))
     await followToEnd(self, database, ({ clusters }) =>
       clusters.some(({ name, run }) => asked.has(name) && run?.hasChanges) ? exitCodes.failed : exitCodes.done,
@@ -233,11 +239,13 @@ export const takeover = (self: Command): Promise<void> =>
     const [gone = ''] = self.args
     const { to, breakLocks = false } = self.opts<{ to: string; breakLocks?: boolean }>()
     const clusters = await orders.takeOver(database, gone, to, breakLocks)
-    const locks = breakLocks ? 'It breaks the locks' : `A cluster stays locked while ${gone} may still work on it`
+    const locks = breakLocks
+      ? 'The new worker breaks the locks of the lost one'
+      : `A cluster stays locked while ${gone} may still work on it`
     print(self, { kind: 'fleet-taken-over', from: gone, to, clusters }, () =>
       sentence(
         self,
-        `${to} takes over ${clustersText(clusters)} from ${gone}. ${locks}. To see them: migrate fleet status`,
+        `${to} takes over ${clustersText(clusters)} from ${gone}. ${locks}. To see the clusters: migrate fleet status`,
       ),
     )
   })

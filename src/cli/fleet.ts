@@ -51,22 +51,34 @@ export function fleetCommand(): Command {
       )
       .option('--state-dir <folder>', "folder for plans and runs (default: each inventory's stateDir)"),
     withChoice(
-      subcommand('plan', 'plan the clusters, and group the plans that do the same. Changes no setting of a cluster'),
-      'only these',
+      subcommand(
+        'plan',
+        'plan the clusters, and group the plans that make the same changes. Changes no setting of a cluster',
+      ),
+      'only these clusters',
     ).option('--show [group]', 'show the plans that were made, or every line of one group'),
     withLabels(subcommand('approve', 'approve the plans of a group'))
-      .argument('<group>', 'its id, from migrate fleet plan')
-      .option('--yes', 'do not ask'),
-    subcommand('run', 'move the approved clusters in waves, one canary first').option('--no-wait', noWait),
+      .argument('<group>', 'id of the group, from migrate fleet plan')
+      .option('--yes', 'do not ask for confirmation'),
+    subcommand('run', 'move the approved clusters in waves. The first wave is a single cluster').option(
+      '--no-wait',
+      noWait,
+    ),
     subcommand('pause', 'start no more runs. Runs in progress stop at a checkpoint where nothing is down'),
-    withChoice(subcommand('resume', 'go on after a pause or a stop'), 'held clusters to try again')
-      .option('--all', 'try all held clusters again')
+    withChoice(
+      subcommand('resume', 'continue after the fleet was paused or has stopped'),
+      'clusters to try again, of those that a problem has stopped (state "held")',
+    )
+      .option('--all', 'try again all clusters that a problem has stopped (state "held")')
       .option('--no-wait', noWait),
-    withChoice(subcommand('rollback', 'pause the fleet, and undo its runs on these clusters'), 'which')
+    withChoice(
+      subcommand('rollback', 'pause the fleet, and undo its runs on these clusters'),
+      'the clusters to roll back',
+    )
       .option('--all', 'every cluster that the fleet has changed')
-      .option('--yes', 'do not ask')
+      .option('--yes', 'do not ask for confirmation')
       .option('--no-wait', noWait),
-    withChoice(subcommand('status', 'show where the fleet stands. Contacts no node'), 'only these')
+    withChoice(subcommand('status', 'show the state of the fleet. Contacts no node'), 'only these clusters')
       .option('--all', 'list every cluster and every decision')
       .option('--html <file>', 'also write the status as an HTML file, which opens offline'),
     subcommand('takeover', 'move the clusters of a permanently lost worker to another worker')
@@ -77,9 +89,9 @@ export function fleetCommand(): Command {
   const fleet = new Command('fleet')
   for (const command of commands) fleet.addCommand(command)
   return withExamples(fleet, {
-    'migrate fleet worker': 'in a terminal of its own, or as a service',
+    'migrate fleet worker': 'start a worker, in a terminal of its own or as a service',
     'migrate fleet plan': 'plan all clusters of fleet.yaml, and show the groups',
     'migrate fleet approve GROUP': 'one approval for all clusters of a group',
-    'migrate fleet run': 'move them in waves',
+    'migrate fleet run': 'move the approved clusters in waves',
   })
 }

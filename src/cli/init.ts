@@ -44,7 +44,7 @@ export async function init(from: string, _flags: object, self: Command): Promise
     { kind: 'inventory', file: inventory.file, isNew, nodes: tried, ...(standing && { move: standing }) },
     () => resultText(inventoryFile, isNew, tried, standing, terminal),
   )
-  for (const { name } of absent) note(`${inventoryFile} lacks the node ${name}`)
+  for (const { name } of absent) note(`the cluster has the node ${name}, which is missing from ${inventoryFile}`)
   for (const node of nodes.filter(({ ready }) => !ready))
     note(`${node.name} is not Ready. If it is gone for good: ${deletionOf(node, nodes)}`)
   if (tried.some(({ problem }) => problem !== null)) process.exitCode = exitCodes.failed
@@ -121,12 +121,12 @@ function resultText(
     ]),
     isNew ? `Wrote ${file}.` : `${file} existed already. It was not changed.`,
     ...(problems.length > 0
-      ? ['Then run this command again.']
+      ? ['When SSH works on every node, run this command again.']
       : standing === null
-        ? ['What blocks a migration, and what warns: migrate preflight']
+        ? ['To check whether the cluster is ready for a migration: migrate preflight']
         : [
             ...paragraph(visible(`A move is ${standing}.`), terminal.width),
-            'To go on from this machine: migrate resume (or: migrate rollback)',
+            'To continue the move from this machine: migrate resume (or: migrate rollback)',
           ]),
   ]
 }

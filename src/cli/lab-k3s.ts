@@ -72,8 +72,8 @@ export function withLabOptions(command: Command, defaults: Defaults): Command {
         addMirror,
       ),
     )
-    .option('--images <dir>', 'without a network: folder with image archives for K3s and Cilium')
-    .option('--chart <file>', "without a network: Cilium's packed chart")
+    .option('--images <dir>', 'for use without a network: a folder with the image archives of K3s and Cilium')
+    .option('--chart <file>', "for use without a network: Cilium's Helm chart, as a .tgz file")
 }
 
 /** Digits only: `Number` would also accept "", "1e1" and "0x2". The lab checks how many are possible. */
@@ -123,7 +123,7 @@ export async function chosenK3s(
   const kit = k3s === undefined && !needsRelease ? projectKit() : undefined
   if (kit !== undefined) {
     if (inventory === undefined && mirror === undefined) return kit
-    throw new InputError('-i and --mirror are only for a K3s that is downloaded', {
+    throw new InputError('-i and --mirror work only if migrate downloads K3s', {
       next: 'Add --k3s like, or --k3s stable',
     })
   }
@@ -179,7 +179,7 @@ export function onlyVersion(ofNodes: readonly string[], cluster: string): string
     })
   }
   if (isVersion(version)) return version
-  throw new InputError(`${cluster} runs K3s ${version}, which is no release that can be downloaded`, {
+  throw new InputError(`${cluster} runs K3s ${version}, which is not a release that can be downloaded`, {
     next: `Name a release: --k3s VERSION. Or ${giveFiles}`,
   })
 }

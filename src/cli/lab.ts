@@ -39,11 +39,11 @@ export function labCommand(): Command {
   )
   withLabOptions(upCommand, {
     servers: '3; with --datastore sqlite: 1',
-    agents: "the scenario's, mostly 1",
-    datastore: 'sqlite for one server of a release, else etcd',
-    iptables: "the scenario's, mostly nft",
+    agents: 'depends on the scenario, mostly 1',
+    datastore: 'sqlite for one server with a real K3s, else etcd',
+    iptables: 'depends on the scenario, mostly nft',
     host: 'plain',
-    k3s: 'stable; with -i: like; in a clone: the stand-in',
+    k3s: 'stable; with -i: like; in a clone of the project: the stand-in, which imitates K3s',
   })
     .addOption(new Option('--flannel-backend <name>', 'backend of flannel (default: vxlan)').choices(backendNames))
     .option('--dual-stack', 'give nodes, pods and Services IPv6 addresses too')
@@ -90,7 +90,7 @@ export function labCommand(): Command {
   ofOneLab('break', 'switch a node off or on, or give it a fault')
     .argument('<node>', 'such as s2')
     .argument('[what]', 'power-off, power-on, cut-off, or a fault as NAME or NAME=VALUE')
-    .addOption(new Option('--mend <fault>', 'end this fault').choices(['cut-off', ...Object.keys(faults)]))
+    .addOption(new Option('--mend <fault>', 'repair this fault').choices(['cut-off', ...Object.keys(faults)]))
     .addHelpText('after', `\nFaults:\n${faultTable()}`)
     .action(async (node: string, what: string | undefined, options: { name: string; mend?: Repairable }) => {
       printLine(await breakOrRepair(options.name, node, what, options.mend))
@@ -122,7 +122,7 @@ async function breakOrRepair(
   if (repair !== undefined) {
     if (repair === 'cut-off') await cable(lab, node, 'in')
     else repairNode(lab, node, repair)
-    return `${node}: ${repair} has ended`
+    return `${node}: the fault ${repair} is repaired`
   }
   if (what === 'power-off') {
     await power(lab, node, 'off')
@@ -134,11 +134,11 @@ async function breakOrRepair(
   }
   if (what === 'cut-off') {
     await cable(lab, node, 'out')
-    return `${node} is cut off. To end it: migrate lab break --name ${lab} ${node} --mend cut-off`
+    return `${node} is cut off. To reconnect it: migrate lab break --name ${lab} ${node} --mend cut-off`
   }
   const fault = parseFault(what ?? '')
   breakNode(lab, node, fault)
-  return `${node}: ${faults[fault.name].does}. To end it: migrate lab break --name ${lab} ${node} --mend ${fault.name}`
+  return `${node}: ${faults[fault.name].does}. To repair it: migrate lab break --name ${lab} ${node} --mend ${fault.name}`
 }
 
 const scenarioTable = (): string => helpTable(Object.entries(scenarios).map(([name, { summary }]) => [name, summary]))
@@ -147,7 +147,7 @@ function faultTable(): string {
   const rows = [
     ['power-off', 'a power cut: all processes end at once. /run, interfaces and rules are lost, files stay'],
     ['power-on', 'power is back. K3s starts by itself'],
-    ['cut-off', 'its cable is pulled: it runs, but reaches nobody'],
+    ['cut-off', "the node's network cable is pulled: the node runs, but reaches nothing"],
     ...Object.entries(faults).map(([name, fault]) => [
       fault.value === '' ? name : `${name}=${fault.value}`,
       fault.does,

@@ -20,7 +20,9 @@ export async function reportLive(store: RunStore, run: RunFiles, json: boolean):
   }
   const begun = await readJournal(run.journal)
   if (begun.length === 0 || hasEnded(begun))
-    throw new InputError(`run ${run.runId} does not go on`, { next: 'To write its report: migrate report' })
+    throw new InputError(`run ${run.runId} is not in progress, so there is nothing to show live`, {
+      next: 'To write its report: migrate report',
+    })
 
   let sections = await draw(begun)
   const server = await servePage(() => asCalled(livePage(about, sections)))

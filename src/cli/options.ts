@@ -31,7 +31,10 @@ export interface DriveFlags {
 export function withDriveOptions(command: Command, yes: string): Command {
   return command
     .option('--yes', yes)
-    .option('--break-lock <nonce>', 'take over the lock of a run that will never go on. The lock error shows the nonce')
+    .option(
+      '--break-lock <nonce>',
+      'break the lock of a run that will never continue. The error about the lock shows the nonce to give',
+    )
 }
 
 /** An option for a length of time within limits. Its value is in milliseconds. */

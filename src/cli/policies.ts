@@ -64,11 +64,11 @@ function nextSteps(corrections: readonly Correction[], folder: string | undefine
     ...(of('before').length === 0
       ? []
       : [
-          'Apply these before the move. Under kube-router nothing changes:',
+          'Apply these policies before the move. They change nothing under kube-router:',
           `  kubectl apply -f ${join(folder, 'before')}`,
         ]),
     ...(of('after').length === 0
       ? []
-      : ['Apply these as soon as Cilium is installed:', `  kubectl apply -f ${join(folder, 'after')}`]),
+      : ['Apply these policies as soon as Cilium is installed:', `  kubectl apply -f ${join(folder, 'after')}`]),
   ]
 }

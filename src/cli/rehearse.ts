@@ -33,14 +33,17 @@ const say = (line: string) => process.stderr.write(`${visible(line)}\n`)
 
 export function rehearseCommand(): Command {
   const command = withRunbookOptions(withCommonOptions(new Command('rehearse')))
-    .option('--facts <file>', 'copy the cluster from saved facts, without contacting it')
+    .option(
+      '--facts <file>',
+      'build the copy from a file that migrate plan --save-facts wrote, without contacting the cluster',
+    )
     .option('--name <lab>', 'name of the copy', 'rehearsal')
   withLabOptions(command, {
-    servers: 'as your cluster, up to 3',
-    agents: 'as your cluster, up to 4 nodes in all',
-    datastore: 'as your cluster',
-    iptables: 'as your cluster',
-    host: 'as your cluster',
+    servers: 'as many as your cluster has, up to 3',
+    agents: 'as many as your cluster has, up to 4 nodes in all',
+    datastore: 'the same as in your cluster',
+    iptables: 'the same as in your cluster',
+    host: 'the same as in your cluster',
     k3s: 'like',
   })
     .option('--keep', 'keep the copy, to look at it. After a failure it is always kept')
@@ -71,14 +74,14 @@ export function rehearseCommand(): Command {
         throw new InputError(
           `${plan.runbook} would change nothing on ${facts.cluster}, so there is nothing to rehearse`,
           {
-            next: 'To see why, give the same runbook to: migrate plan',
+            next: 'To see why, run this with the same runbook: migrate plan',
           },
         )
       }
       const k3s = local ?? (await downloadedK3s(flags, facts, inventory))
       if (isKit(k3s) && !k3s.movesInPlace && inventory.cilium.move.kind === 'in-place') {
         throw new InputError(
-          `with cilium.podCidr: keep, a rehearsal needs a real K3s and Cilium: ${k3s.summary} moves no running pods`,
+          `with cilium.podCidr: keep, a rehearsal needs a real K3s and Cilium: ${k3s.summary} cannot move running pods`,
           {
             next: 'Add --k3s like. Without a network: --k3s FILE --images DIR --chart FILE',
           },
@@ -108,9 +111,10 @@ export function rehearseCommand(): Command {
     })
   return withExamples(command, {
     'migrate rehearse': 'copy your cluster, with its version of K3s, and rehearse the migration',
-    'migrate rehearse --facts facts.json': 'the same, from: migrate plan --save-facts facts.json',
-    'migrate rehearse --vm a1=debian-12': "with Debian 12's kernel on the copy's first agent",
-    'migrate rehearse --k3s k3s --images images --chart cilium.tgz': 'without a download',
+    'migrate rehearse --facts facts.json':
+      'rehearse from a file that this command wrote: migrate plan --save-facts facts.json',
+    'migrate rehearse --vm a1=debian-12': "rehearse with Debian 12's kernel on the copy's first agent",
+    'migrate rehearse --k3s k3s --images images --chart cilium.tgz': 'rehearse with local files, and download nothing',
   })
 }
 

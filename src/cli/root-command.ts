@@ -22,12 +22,12 @@ export async function rootCommand(args: readonly string[]): Promise<Command> {
       `
 First migration:
   migrate init ADDRESS                 write an inventory, from one server
-  migrate preflight                    see what blocks, and how to fix it
-  migrate baseline                     measure the network before
+  migrate preflight                    see what blocks a run, and how to fix it
+  migrate baseline                     measure the network before the move
   migrate plan -o plan.json            see every step, and save the plan
-  migrate run plan.json --until trial  switch to Cilium; flannel stands by
-  migrate verify                       compare with before
-  migrate resume                       commit, or go on after a stop
+  migrate run plan.json --until trial  switch to Cilium, but keep flannel ready
+  migrate verify                       compare the network with the baseline
+  migrate resume                       commit to Cilium, or continue after a stop
 
 If the trial goes wrong:
   migrate rollback --to before-switch  switch back to flannel within seconds
@@ -37,7 +37,7 @@ Exit codes:
   1  failed
   2  wrong option, inventory or other input. Nothing was changed
   3  blocked by a check, a lock or a difference from the plan
-  4  stopped. To go on: migrate resume
+  4  stopped. To continue: migrate resume
   5  verify found the cluster worse than before`,
     )
   for (const command of await commandsFor(args)) {

@@ -52,6 +52,6 @@ function refuseOtherOptions({ plan, own }: Planned, inventory: Inventory, given:
   const { parseParams } = runbookOfPlan(plan, inventory, own)
   if (isDeepStrictEqual(parseParams({ ...Object(plan.params), ...given }), parseParams(plan.params))) return
   throw new InputError(`plan ${plan.id} was made with other options. Nothing was changed`, {
-    next: "Leave out the runbook's options: the plan has them. Or make a new plan with yours",
+    next: "Leave out the runbook's options, because the plan already has its own. To use your options, make a new plan: migrate plan",
   })
 }

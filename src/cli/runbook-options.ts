@@ -42,7 +42,7 @@ const specsOf = new WeakMap<Command, readonly OptionSpec[]>()
 /** The runbook's own options follow in addRunbookOptions. */
 export function withRunbookOptions(command: Command): Command {
   specsOf.set(command, [])
-  const does = `what to do: a runbook from below, or your own file, such as ./ours.ts (default: the inventory's, else ${valuesRunbook} with cilium.valuesFile or on a cluster that has moved, else ${inPlaceRunbook} with cilium.podCidr: keep, else ${restartingRunbook})`
+  const does = `which steps to run: a runbook from the list below, or your own file, such as ./ours.ts (default: the inventory's, else ${valuesRunbook} with cilium.valuesFile or on a cluster that has moved, else ${inPlaceRunbook} with cilium.podCidr: keep, else ${restartingRunbook})`
   const option = new Option('--runbook <name>', does).argParser((name) => {
     if (isRunbookFile(name) || runbookNames.includes(name)) return name
     throw new InvalidArgumentError(`Allowed choices are ${runbookNames.join(', ')}, or a file such as ./ours.ts.`)
@@ -68,7 +68,7 @@ export async function addRunbookOptions(command: Command, args: readonly string[
   for (const spec of specs) {
     if (spec.flag === '--help' || command.options.some((taken) => taken.attributeName() === spec.key)) {
       throw new InputError(`${file}: its option ${spec.key} is also an option of migrate ${command.name()}`, {
-        next: 'Give it another name in the runbook',
+        next: 'Rename that option in the runbook',
       })
     }
     for (const option of optionsFor(spec)) command.addOption(option)

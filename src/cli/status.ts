@@ -11,7 +11,7 @@ import { leftText } from '../report/left-text.ts'
 import { isShown } from '../report/run-history.ts'
 import { statusText } from '../report/status-text.ts'
 import { isWatched, lastFlows } from '../run/flows.ts'
-import { brokeOff, leftNow } from '../run/left-now.ts'
+import { leftNow, wasInterrupted } from '../run/left-now.ts'
 import { heldLock } from '../run/locks.ts'
 import { commonOptions, inventoryOfRuns } from './call.ts'
 import { growing } from './following.ts'
@@ -32,7 +32,7 @@ export async function status({ follow }: { follow?: true }, command: Command): P
   const flows = watched === undefined ? null : lastFlows(watched)
   // A run that is still at work takes its changes back itself.
   const isBroken =
-    lock?.mayBeAlive === false && runs.some(({ runId, state }) => runId === lock.owner.runId && brokeOff(state))
+    lock?.mayBeAlive === false && runs.some(({ runId, state }) => runId === lock.owner.runId && wasInterrupted(state))
   const now = isBroken ? await leftNow(inventory) : null
   if (now?.unread.length)
     printNote(

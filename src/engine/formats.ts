@@ -16,7 +16,7 @@ export function ofLaterRelease(what: string, release?: unknown): InputError {
   const [by, needed] = isLaterRelease(release)
     ? [`migrate ${release}`, `${release} or later`]
     : ['a later release of migrate', 'the newest release']
-  return new InputError(`${what} was written by ${by}, and this is ${toolVersion()}. Nothing was changed`, {
+  return new InputError(`${what} was written by ${by}, and this is migrate ${toolVersion()}. Nothing was changed`, {
     next: `Update migrate to ${needed}, then try again`,
   })
 }

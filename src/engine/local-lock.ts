@@ -53,7 +53,7 @@ function parseLock(path: string, text: string): LockOwner {
     return lockOwnerSchema.parse(JSON.parse(text))
   } catch (cause) {
     throw new InputError(
-      `${path} is not a lock of migrate`,
+      `${path} is not a lock file that migrate wrote`,
       { next: `If no other migrate runs on this cluster: rm ${path}` },
       cause,
     )

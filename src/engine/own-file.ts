@@ -22,12 +22,12 @@ export function refuseOthers(path: string, found: Stats): void {
   const isSticky = found.isDirectory() && (mode & 0o1000) !== 0
   if ((mode & others) !== 0 && !isSticky) {
     throw new InputError(`${path} can be written by other users (mode ${(mode & 0o777).toString(8)})`, {
-      next: `Check that nobody changed it, then: chmod go-w ${path}`,
+      next: `Check that nobody else has changed the file, then: chmod go-w ${path}`,
     })
   }
   if (!isTrusted(uid)) {
     throw new InputError(`${path} belongs to user ${uid}, who can change it`, {
-      next: `Check that nobody changed it, then: sudo chown ${process.getuid?.()} ${path}`,
+      next: `Check that nobody else has changed the file, then: sudo chown ${process.getuid?.()} ${path}`,
     })
   }
 }

@@ -176,7 +176,7 @@ export async function openDatabase({ name, databaseUrl, settings }: FleetFile): 
     await database[Symbol.asyncDispose]()
     if (error instanceof MigrateError) throw error
     throw new MigrateError(`${shown} can't be used: ${problemOf(error)}. Nothing was changed`, exitCodes.failed, {
-      next: 'Check that PostgreSQL runs and has this database. To see one cluster without it, on its worker: migrate status -i INVENTORY',
+      next: 'Check that PostgreSQL runs and has this database. To see one cluster without the database, run this on its worker: migrate status -i INVENTORY',
     })
   }
 }

@@ -59,7 +59,10 @@ const schema = z.strictObject({
           .array(
             z
               .string()
-              .refine((window) => openings(window) !== null, 'days, then two different times')
+              .refine(
+                (window) => openings(window) !== null,
+                'days of the week, then a start time and a different end time',
+              )
               .meta({ examples: ['Mon-Fri 22:00-05:00'] }),
           )
           .min(1)
@@ -97,7 +100,9 @@ function databaseProblem(written: string | undefined, ofVariable: string | undef
   if (written === undefined) return ofVariable ? null : `missing; ${expectedUrl}, or the variable ${urlVariable}`
   if (!isDatabaseUrl(written)) return expectedUrl
   const { password, searchParams } = new URL(written)
-  return password || searchParams.has('password') ? 'it has a password; put that into ~/.pgpass or PGPASSWORD' : null
+  return password || searchParams.has('password')
+    ? 'the URL contains a password; put the password into ~/.pgpass or PGPASSWORD'
+    : null
 }
 
 function bytesOf(file: string): Buffer {
@@ -135,11 +140,15 @@ export function readFleetFile(file: string, ofVariable = process.env[urlVariable
       : [{ path: ['runbook'], text: expectedRunbook }]),
     ...clusters.flatMap(({ windows, timeZone }, at) =>
       windows !== undefined && timeZone === undefined
-        ? { path: ['clusters', at, 'timeZone'], text: 'missing; windows need one, such as Europe/Berlin' }
+        ? {
+            path: ['clusters', at, 'timeZone'],
+            text: 'missing; maintenance windows need a time zone, such as Europe/Berlin',
+          }
         : [],
     ),
   ])
-  if (ofVariable && !isDatabaseUrl(ofVariable)) throw refusal(`${urlVariable}: ${expectedUrl}`, 'Correct or unset it')
+  if (ofVariable && !isDatabaseUrl(ofVariable))
+    throw refusal(`${urlVariable}: ${expectedUrl}`, 'Correct or unset that environment variable')
   const ms = (text: string): number => parseDuration(text) ?? 0
   return {
     name,

@@ -198,11 +198,12 @@ export async function abandon(tables: Tables, jobs: readonly Job[]): Promise<voi
     'job = any($1)',
     jobs.map(({ id }) => id),
   )
-  const reason = 'its workflow ended without a result, and its run may have begun. To go on: migrate fleet resume --all'
+  const reason =
+    'the job for this cluster ended without a result, and its run may have begun. To continue: migrate fleet resume --all'
   const names = left.map(({ name }) => name)
   await tables.setMembers(names, { ...noJob, state: 'held', cause: 'failed', reason, wantsRollback: false })
   if (left.every(({ action }) => action === 'plan')) return
-  const why = `the workflow of ${names[0]} ended without a result`
+  const why = `the job for ${names[0]} ended without a result`
   await tables.setControl({ state: 'stopped', reason: why })
   await tables.keep('the fleet', `stopped: ${why}`, left)
 }

@@ -29,7 +29,7 @@ export async function chosen(tables: Tables, { names, labels, wave }: Choice): P
   const known = new Set(namesOf(await tables.members('name = any($1)', names)))
   const unknown = names.find((name) => !known.has(name))
   if (unknown !== undefined)
-    throw refusal(`the fleet has no cluster ${unknown}`, 'To see all: migrate fleet status --all')
+    throw refusal(`the fleet has no cluster ${unknown}`, 'To see all clusters: migrate fleet status --all')
   const where = '(cardinality($1::text[]) = 0 or name = any($1)) and labels @> $2 and ($3::int is null or wave = $3)'
   return await tables.members(where, names, labels, wave ?? null)
 }
@@ -57,7 +57,7 @@ async function enter(tables: Tables, { clusters }: Listing): Promise<void> {
 async function enqueue(database: Database, tables: Tables, control: Control, workflowName: string, input: unknown) {
   if (!(await tables.workers()).some((worker) => isUp(worker, control.nowMs))) {
     throw new MigrateError('no worker is up. Nothing was changed', exitCodes.blocked, {
-      next: 'Start one, and leave it running: migrate fleet worker',
+      next: 'Start a worker, and leave it running: migrate fleet worker',
     })
   }
   const pool = { systemDatabaseUrl: database.url, systemDatabasePool: database.pool }
@@ -93,7 +93,10 @@ export async function awaitingApproval(tables: Tables, typed: string, choice: Ch
   const members = await chosen(tables, choice)
   const waiting = members.filter(({ state, plan, job }) => state === 'planned' && plan?.group === typed && job === null)
   if (waiting.length > 0) return waiting
-  throw refusal(`no cluster of a group ${typed} waits for an approval`, 'To see the groups: migrate fleet plan --show')
+  throw refusal(
+    `no group ${typed} has a cluster that waits for an approval`,
+    'To see the groups: migrate fleet plan --show',
+  )
 }
 
 /** Covers the plans that were shown, and no plan that was made since. @returns how many */
@@ -119,7 +122,10 @@ export const run = (database: Database, listing: Listing): Promise<void> =>
     await enter(tables, listing)
     const approved = await tables.members(`state = 'approved'`)
     if (approved.length === 0)
-      throw refusal('no approved cluster waits', 'First: migrate fleet plan. Then: migrate fleet approve GROUP')
+      throw refusal(
+        'no approved cluster is waiting to be moved',
+        'First: migrate fleet plan. Then: migrate fleet approve GROUP',
+      )
     await tables.keep(person(), 'started', approved)
     await nextTurn(database, tables, control, { state: 'running', waveSize: 0, settings: listing.settings })
   })
@@ -132,7 +138,11 @@ export const pause = (database: Database): Promise<string[] | null> =>
     await tables.setMembers(namesOf(queued), { wantsRollback: false })
     // Why it has stopped itself must stay on the screen.
     if (state !== 'stopped') await tables.setControl({ state: 'paused', reason: `by ${person()}` })
-    await tables.keep(person(), queued.length === 0 ? 'paused' : 'paused, and took back rollbacks', queued)
+    await tables.keep(
+      person(),
+      queued.length === 0 ? 'paused' : 'paused, and cancelled the rollbacks that had not begun',
+      queued,
+    )
     return namesOf(queued)
   })
 
@@ -144,7 +154,10 @@ export const resume = (database: Database, listing: Listing, again: Choice | nul
     const members = again === null ? [] : await chosen(tables, again)
     const held = members.filter(({ state, approval, job }) => state === 'held' && approval !== null && job === null)
     if (again !== null && held.length === 0)
-      throw refusal('none of these clusters is held with an approved plan', 'To plan them again: migrate fleet plan')
+      throw refusal(
+        'none of these clusters can be tried again: that needs the state "held" and an approved plan',
+        'To plan them again: migrate fleet plan',
+      )
     const hasBegun = ({ run }: Member): boolean => run?.hasChanges === true
     const fresh = { cause: null, reason: null }
     await tables.setMembers(namesOf(held.filter(hasBegun)), { ...fresh, state: 'stopped', wave: control.wave })
@@ -180,6 +193,10 @@ export const takeOver = (database: Database, gone: string, heir: string, isDead:
     if (isDead) await tables.rows('update fleet.workers set "isDead" = true where name = $1', gone)
     const members = await tables.members('worker = $1', gone)
     await tables.setMembers(namesOf(members), { worker: heir })
-    await tables.keep(person(), `gave the work of ${gone} to ${heir}${isDead ? ', to break its locks' : ''}`, members)
+    await tables.keep(
+      person(),
+      `gave the work of ${gone} to ${heir}${isDead ? ', with permission to break its locks' : ''}`,
+      members,
+    )
     return members.length
   })

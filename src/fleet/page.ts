@@ -7,9 +7,9 @@ import {
   clustersText,
   countsText,
   detailText,
+  fleetStateText,
   namesText,
   nextSteps,
-  standsText,
   stateWords,
   workerText,
 } from './text.ts'
@@ -101,13 +101,13 @@ function summary(status: FleetStatus): Markup {
     ['Moved', sum('moved'), `of ${clustersText(clusters.length)}`],
     ['Under way', sum('moving', 'rolling-back', 'stopped', 'trial'), `${sum('trial')} in the trial`],
     ['Held', sum('held'), `${begun} with a run that has begun`],
-    ['As they were', sum('rolled-back', 'approved', 'planned', 'new'), `${sum('rolled-back')} rolled back`],
+    ['Unchanged', sum('rolled-back', 'approved', 'planned', 'new'), `${sum('rolled-back')} rolled back`],
   ]
   const tone = { idle: counts.held ? 'open' : 'good', running: 'running', paused: 'undone', stopped: 'open' }[
     status.state
   ]
   return html`<header><p class="kind">Fleet, as of ${timeText(status.at)}</p><h1>${status.fleet}</h1>
-<p class="outcome ${tone} ${status.reason === null ? '' : 'long'}">${standsText(status)}</p>
+<p class="outcome ${tone} ${status.reason === null ? '' : 'long'}">${fleetStateText(status)}</p>
 <dl class="key">${key.map(([title = '', figure = '', note = '']) => html`<div><dt>${title}</dt><dd>${figure}</dd><dd class="note">${note}</dd></div>`)}</dl>
 ${bar(counts, clusters.length || 1)}
 <ul class="legend">${states.map((state) => (counts[state] ? html`<li>${swatch(state)}${countsText({ [state]: counts[state] })}</li>` : null))}</ul></header>`
@@ -165,12 +165,12 @@ export function fleetPage(status: FleetStatus): string {
     [
       'groups',
       'Groups',
-      html`<p>The plans of a group do the same. One approval covers them.</p>${status.groups.map(group)}`,
+      html`<p>All plans of a group make the same changes. One approval covers them.</p>${status.groups.map(group)}`,
     ],
     [
       'workers',
       'Workers',
-      htmlTable('Each has the run folders of its clusters', titles('Worker', 'Host', 'Jobs', 'State'), workers),
+      htmlTable('Each worker has the run folders of its clusters', titles('Worker', 'Host', 'Jobs', 'State'), workers),
     ],
     ['decisions', 'Decisions', htmlTable('The latest first', titles('When', 'Who', 'What', 'Clusters'), decisions)],
   ] as const

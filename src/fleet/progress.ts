@@ -72,7 +72,7 @@ export function progressText(progress: Progress, isPlanning: boolean): string {
   const running = inWave === '' ? 'before the next wave' : `wave ${wave}: ${inWave}`
   const resting =
     rollbacks === busy ? `rolling back: ${clustersText(busy)} left` : `${state}: ${clustersText(busy)} still under way`
-  const words = { verification: 'Verifying until', window: 'Waiting for a window that opens' }
+  const words = { verification: 'Verifying until', window: 'Waiting for a maintenance window that opens' }
   return line(
     state === 'running' ? running : resting,
     // A canary is watched step by step. More would be noise.

@@ -96,7 +96,7 @@ function doing(
   const endMs = verifiedUntilMs(state, byState.find((one) => one.state === state)?.arrivedMs ?? null, control.settings)
   if (wave === control.wave && endMs !== null && control.nowMs < endMs) return `verifying until ${timeText(iso(endMs))}`
   const isClosed = ['approved', 'stopped', 'trial'].includes(state) && untilOpenMs(hours, control.nowMs) > 0
-  return isClosed && hours !== null ? `waits for its window: ${hoursText(hours)}` : null
+  return isClosed && hours !== null ? `waits for its maintenance window: ${hoursText(hours)}` : null
 }
 
 export const timeText = (time: string): string => `${time.slice(0, 19).replace('T', ' ')} UTC`

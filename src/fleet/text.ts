@@ -25,10 +25,10 @@ export const countsText = (counts: FleetStatus['counts']): string =>
     .map(([state, count]) => `${count.toLocaleString('en')} ${stateWords[state as State]}`)
     .join(', ')
 
-export const namesText = (names: readonly string[], most = 4): string =>
+export const namesText = (names: readonly string[], most = 3): string =>
   names.length > most ? `${names.slice(0, most).join(', ')} and ${names.length - most} more` : names.join(', ')
 
-export const standsText = ({ state, reason, wave }: FleetStatus): string =>
+export const fleetStateText = ({ state, reason, wave }: FleetStatus): string =>
   ({ idle: 'idle', running: `running, wave ${wave}`, paused: `paused ${reason}`, stopped: `stopped: ${reason}` })[state]
 
 export function workerText({ isUp, heir, seenAt }: FleetStatus['workers'][number]): string {
@@ -45,18 +45,18 @@ export function nextSteps({ state, counts, workers, groups, clusters }: FleetSta
   const group = groups.find(({ unapproved }) => unapproved > 0)
   const begun = clusters.find((one) => one.state === 'held' && one.run?.hasChanges)?.name
   const steps: [unknown, string, string][] = [
-    [missing, `Start ${missing} again, on its machine`, `worker --name ${missing}`],
-    [missing, 'If it is gone for good', `takeover ${missing} --to WORKER`],
-    [begun, 'Try a held run again, and go on with the fleet', `resume ${begun}`],
-    [begun, 'Or undo it', `rollback ${begun}`],
+    [missing, `Start the worker ${missing} again, on its machine`, `worker --name ${missing}`],
+    [missing, 'If that worker is permanently lost', `takeover ${missing} --to WORKER`],
+    [begun, 'Retry a cluster that a problem has stopped, and continue the fleet', `resume ${begun}`],
+    [begun, 'Or roll that cluster back', `rollback ${begun}`],
     [
       counts.new || clusters.some((one) => one.state === 'held' && !one.run?.hasChanges),
-      'Plan what has not begun',
+      'Plan the clusters that have not begun',
       'plan',
     ],
     [group, 'Approve a group', `approve ${group?.id}`],
     [state === 'idle' && counts.approved, 'Move the approved clusters', 'run'],
-    [state === 'paused' || state === 'stopped', 'Go on', 'resume'],
+    [state === 'paused' || state === 'stopped', 'Continue the fleet', 'resume'],
   ]
   return steps.flatMap(([applies, why, command]) => (applies ? [[why, `migrate fleet ${command}`]] : []))
 }
@@ -93,7 +93,10 @@ function heldLines({ clusters }: FleetStatus, width: number): string[] {
       ...lines(reason.slice(0, 4).join('\n'), width, '    '),
     ]
   }
-  return [`Held: ${clustersText(held.length)}`, ...firstOf(kinds, 8, show, 'migrate fleet status --all')]
+  return [
+    `Held (stopped by a problem): ${clustersText(held.length)}`,
+    ...firstOf(kinds, 8, show, 'migrate fleet status --all'),
+  ]
 }
 
 /** @param isWhole every line. Otherwise the largest group shows its steps, and the others how they differ from it */
@@ -122,7 +125,7 @@ export function groupLines(group: Group, largest: Group | undefined, width: numb
 
 function page(status: FleetStatus, width: number, parts: readonly string[][]): string {
   const head = [
-    ...paragraph(`Fleet ${status.fleet}: ${standsText(status)}`, width),
+    ...paragraph(`Fleet ${status.fleet}: ${fleetStateText(status)}`, width),
     ...paragraph([clustersText(status.clusters.length), countsText(status.counts)].filter(Boolean).join(': '), width),
   ]
   const next = nextSteps(status).flatMap(([why, command]) => paragraph(`${why}: ${command}`, width))
@@ -133,7 +136,8 @@ function page(status: FleetStatus, width: number, parts: readonly string[][]): s
 export function planText(status: FleetStatus, width: number): string {
   const { groups } = status
   const shown = groups.slice(0, 20).map((group) => groupLines(group, groups[0], width, false))
-  const more = groups.length > 20 ? [`... and ${groups.length - 20} smaller groups: --label, or --json`] : []
+  const more =
+    groups.length > 20 ? [`... and ${groups.length - 20} smaller groups. To see them, add --label or --json`] : []
   return page(status, width, [...shown, more, heldLines(status, width)])
 }
 

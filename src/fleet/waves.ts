@@ -65,7 +65,7 @@ export function stopReason(
   { wave, failures, settings }: Pick<Control, 'wave' | 'failures' | 'settings'>,
   members: number,
 ): string | null {
-  if (cause === 'lost-node') return `${name} has lost a node`
+  if (cause === 'lost-node') return `${name} has a node that no longer answers`
   if (!isFailure(cause) || failures * 100 < settings.failuresPercent * members) return null
   return `${failures} of ${members} in wave ${wave} failed, and the limit is ${settings.failuresPercent}%`
 }

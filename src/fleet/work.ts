@@ -96,7 +96,7 @@ async function plan({ member }: Ticket, { cluster, planning }: Site, status: Sta
 }
 
 const otherRun = ({ runId }: Run): Outcome =>
-  held('blocked', `run ${runId} is not the fleet's. See it on the worker: migrate status`)
+  held('blocked', `run ${runId} was not started by the fleet. To see it, run on the worker: migrate status`)
 
 const noFolder = ({ name, run }: Member, cluster: Cluster): Outcome =>
   held(
@@ -144,7 +144,10 @@ async function rollBack({ member }: Ticket, site: Site, status: Status): Promise
   // The library would go on to the run before this one.
   if (run === undefined || (!run.hasChanges && run.direction === 'forward')) return { state: 'rolled-back' }
   if (!run.next.includes('rollback'))
-    return held('blocked', `run ${run.runId} can't be undone as a whole. See it on the worker: migrate status`)
+    return held(
+      'blocked',
+      `run ${run.runId} can't be undone as a whole. To see what you can do, run on the worker: migrate status`,
+    )
   const { end } = await site.cluster.rollback(driving(site, status))
   return end === 'rolled-back' ? { state: end } : held('blocked', 'its rollback was interrupted')
 }
@@ -220,6 +223,6 @@ export async function work(ticket: Ticket, site: Site, tries: Tries): Promise<Ou
   if (run !== undefined) return { ...summaryOf(run), ...outcome }
   // The database learns of a run only when its job ends, so not of one whose worker was lost in it.
   const isInherited = action === 'move' && member.worker !== site.name && outcome.state === 'held'
-  const warning = `it may be half moved: ${member.worker} was moving it, and its run is not here`
+  const warning = `this cluster may be half moved: the worker ${member.worker} was moving it, and this worker does not have that run's folder`
   return isInherited ? { ...outcome, reason: `${warning}\n${outcome.reason}` } : outcome
 }

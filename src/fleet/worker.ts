@@ -69,7 +69,8 @@ class Running implements Host {
   }
 
   complain(error: unknown): void {
-    if (this.#problem === null) this.options.say(`waiting for the database: ${problemOf(error)}. Runs under way go on`)
+    if (this.#problem === null)
+      this.options.say(`waiting for the database: ${problemOf(error)}. Runs in progress continue`)
     this.#problem = problemOf(error)
   }
 
@@ -232,7 +233,7 @@ export async function runWorker(options: WorkerOptions): Promise<void> {
     JSON.stringify([worker.process]),
   )
   if (entered.length === 0)
-    throw refusal(`another worker has taken over from ${name}`, 'Start this one under a new name: --name NAME')
+    throw refusal(`another worker has taken over from ${name}`, 'Start this worker under a new name: --name NAME')
   await worker.look()
   registerWorkflows(worker)
   const quiet = (): void => {}
@@ -255,7 +256,7 @@ export async function runWorker(options: WorkerOptions): Promise<void> {
   await worker.beat()
   say(`worker ${name} of the fleet ${fleet.name} is up, for ${concurrency} clusters at a time`)
   options.stop.addEventListener('abort', () =>
-    say(`ending when the runs on ${worker.jobs} clusters have stopped. To end at once: Ctrl-C`),
+    say(`this worker exits when its runs on ${worker.jobs} clusters have stopped. To exit at once: Ctrl-C`),
   )
   const every = async (ms: number, task: () => Promise<void>): Promise<never> => {
     for (;;)

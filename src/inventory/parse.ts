@@ -94,7 +94,9 @@ function roles({ nodes, lifeboat, canary }: InventoryFile): Problem[] {
   }
   const others = nodes.map((node) => node.name).filter((name) => name !== (lifeboat ?? servers.at(-1)))
   if (canary === undefined || others.includes(canary)) return []
-  const why = nodes.some((node) => node.name === canary) ? 'is the lifeboat' : 'is not in nodes'
+  const why = nodes.some((node) => node.name === canary)
+    ? 'is the lifeboat (the server that gets Cilium last)'
+    : 'is not in nodes'
   return [
     { path: ['canary'], text: `${canary} ${why}; expected another node: ${others.join(', ') || '(there is none)'}` },
   ]
@@ -112,7 +114,12 @@ function approvers({ approvals }: InventoryFile): Problem[] {
       text: `${owner(keys[name])} has the same key; one person can't approve twice`,
     })),
     ...(needed > names.length
-      ? [{ path: ['approvals', 'needed'], text: `only ${names.length} may approve; expected at most ${names.length}` }]
+      ? [
+          {
+            path: ['approvals', 'needed'],
+            text: `approvals.keys lists only ${names.length}; expected at most ${names.length}`,
+          },
+        ]
       : []),
   ]
 }

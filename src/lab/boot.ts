@@ -53,7 +53,7 @@ export async function bootMachines(
   writeFileSync(`${dir}/operatorpw.password`, `${sudoPassword}\n`, { mode: 0o600 })
   const token = randomBytes(16).toString('hex')
   if (!isKit(k3s) && !hasSysResource())
-    say('this machine lacks CAP_SYS_RESOURCE: containerd and Cilium get settings that do without it')
+    say('this machine lacks CAP_SYS_RESOURCE: containerd and Cilium are configured to work without it')
   const built = isKit(k3s) ? await buildKit(k3s, `${dir}/built`, say) : []
   writeMigrate(dir)
   writeSsh(name, nodes)

@@ -63,7 +63,7 @@ export async function installMissing(packages: Packages, why: string, say: (line
   if (missing.length === 0) return
   if (!existsSync('/usr/bin/apt-get')) {
     throw new InputError(`these packages are missing on this machine: ${missing.join(', ')}`, {
-      next: 'Install them yourself: this program can do it only with apt-get.',
+      next: 'Install these packages yourself: migrate can install them only with apt-get.',
     })
   }
   say(`installing ${missing.join(', ')} with apt-get: ${why}`)

@@ -63,9 +63,12 @@ export const hasKit = (folder: string): boolean => existsSync(fileOf(folder))
 /** @returns it with absolute paths. @throws InputError when kit.json is wrong */
 export function readKit(folder: string): Kit {
   if (isSea()) {
-    throw new InputError('the stand-in needs Node.js on the nodes, and the single executable cannot provide it', {
-      next: 'Use --k3s stable, or the npm package.',
-    })
+    throw new InputError(
+      'the stand-in for K3s needs Node.js on the nodes, and the single executable cannot provide it',
+      {
+        next: 'Use --k3s stable, or the npm package.',
+      },
+    )
   }
   try {
     const kit = kitSchema.parse(JSON.parse(readWritten(fileOf(folder)).toString('utf8')))

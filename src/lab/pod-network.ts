@@ -19,9 +19,9 @@ export async function checkPodNetwork(
   { isKit, hasContainers }: { isKit: boolean; hasContainers: boolean },
 ): Promise<void> {
   if (isKit && (flannelBackend !== 'vxlan' || dualStack))
-    throw new InputError('the stand-in has only VXLAN and IPv4', { next: 'Use a real K3s: --k3s stable' })
+    throw new InputError('the stand-in for K3s supports only VXLAN and IPv4', { next: 'Use a real K3s: --k3s stable' })
   if (flannelBackend === 'wireguard-native' && hasContainers && !(await hasWireguard()))
     throw new InputError("this machine's kernel has no WireGuard, and nodes that are containers use that kernel", {
-      next: 'Make them virtual machines: --vm all',
+      next: 'Make the nodes virtual machines: --vm all',
     })
 }

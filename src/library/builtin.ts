@@ -35,7 +35,7 @@ import { isDone as areDone, type Change, type Gate, type Recording } from '../cl
 import { originSteps } from '../cluster/take-over/steps.ts'
 import { wayBackSteps } from '../cluster/way-back/steps.ts'
 import { writeChecks } from '../cluster/writes/steps.ts'
-import { trafficWayBackSteps } from '../evidence/diagnosis/traffic-way-back.ts'
+import { trafficAfterRollbackSteps } from '../evidence/diagnosis/traffic-after-rollback.ts'
 import { verificationSteps } from '../evidence/diagnosis/verification.ts'
 import { outageSteps } from '../evidence/outages/steps.ts'
 import { parseDefinition } from './definition.ts'
@@ -68,7 +68,7 @@ export const tables = [
   kubeRouterSteps,
   flannelSteps,
   verificationSteps,
-  trafficWayBackSteps,
+  trafficAfterRollbackSteps,
   singleStageSteps,
   nodesReachableSteps,
   kubeProxySteps,

@@ -96,7 +96,9 @@ export function stageText({ stage, names }: TestStage): string {
     case 'not-waited-for':
       return `Watching now, although these Jobs still run: ${list}`
     case 'resumed':
-      return names.length === 0 ? 'No CronJob was left suspended by a test.' : `Resumed: ${list}`
+      return names.length === 0
+        ? 'No test has left a CronJob suspended, so there is nothing to resume.'
+        : `Resumed: ${list}`
   }
 }
 
@@ -137,8 +139,8 @@ export function controlledTestText(result: TestResult, options: TextOptions): st
 }
 
 function verdict(failures: Rate | null, sharePercent: number): string {
-  const churn = `Before, ${sharePercent} % of the pods that started or ended were theirs.`
-  if (failures === null) return `No result: failures were not measured both times. ${churn}`
+  const churn = `Before the suspension, ${sharePercent} % of the pods that started or ended belonged to these CronJobs.`
+  if (failures === null) return `No result: failures were not measured both before and during the suspension. ${churn}`
   switch (failures.change) {
     case 'fixed':
       return `Almost no attempt failed while these CronJobs were suspended, so they cause the failures. ${churn}`

@@ -1,8 +1,10 @@
 import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible, visibleLines } from '../base/visible.ts'
+import { firstFew } from '../cluster/steps/finding.ts'
 import type { Diagnoses } from '../evidence/diagnosis/diagnose.ts'
 import type { Advice, Detail, Diagnosis, Figure, Point } from '../evidence/diagnosis/diagnosis.ts'
+import { mostNamed } from './findings-text.ts'
 import { type Cell, type TextOptions, table, wrap } from './table.ts'
 
 type Colours = ReturnType<typeof createColors>
@@ -37,7 +39,7 @@ function oneText(diagnosis: Diagnosis, number: number, colours: Colours, width: 
     '',
     ...text(diagnosis.what),
     '',
-    ...table([[{ text: 'where', style: colours.bold }, visible(diagnosis.where.join(', '))]], inner),
+    ...table([[{ text: 'where', style: colours.bold }, visible(whereText(diagnosis))]], inner),
     '',
     colours.bold('Figures'),
     ...indented(figuresText(diagnosis.figures, inner - 2)),
@@ -56,6 +58,9 @@ function oneText(diagnosis: Diagnosis, number: number, colours: Colours, width: 
   const [first = '', ...others] = rest
   return [`${number}. ${first}`, ...indented(others, 3)]
 }
+
+const whereText = ({ where }: Diagnosis) =>
+  `${firstFew(where, mostNamed)}${where.length > mostNamed ? ' (--json lists all)' : ''}`
 
 const sinceText = ({ sinceMs }: Diagnosis) =>
   sinceMs === null ? 'since before the watch began' : `since ${new Date(sinceMs).toISOString()}`
@@ -77,9 +82,7 @@ function figuresText(figures: readonly Figure[], width: number): string[] {
       visible(figure.what),
       figureValue(figure),
       figure.interval === undefined ? '' : `${number(figure.interval[0])} to ${number(figure.interval[1])}`,
-      figure.threshold === undefined
-        ? ''
-        : `bad from ${figureValue({ value: figure.threshold, unit: figure.unit })} on`,
+      figure.threshold === undefined ? '' : `limit: ${figureValue({ value: figure.threshold, unit: figure.unit })}`,
     ]),
     width,
   )

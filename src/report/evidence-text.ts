@@ -27,8 +27,11 @@ export function evidenceText(evidence: Evidence, width: number): string[] {
     ...section('Failed, although no policy denies them', failures(evidence.series, width)),
     ...section('Connected, although a policy denies them', opened(evidence.series, width)),
     ...section('First connections of new pods, which policies allow', newPods(evidence, width)),
-    ...section('Refused by kube-router, by pod', rejects(evidence, lengthMs, width)),
-    ...section('Syncs of kube-router, and changes in the cluster', reconciles(evidence, lengthMs, width)),
+    ...section('Packets that kube-router refused, by pod', rejects(evidence, lengthMs, width)),
+    ...section(
+      'Rule syncs of kube-router, and the changes in the cluster that cause them',
+      reconciles(evidence, lengthMs, width),
+    ),
     ...section(
       'Not measured',
       evidence.notMeasured.flatMap((one) => wrap(visible(one), width - 2)),
@@ -68,10 +71,10 @@ function flows({ flows: recorded, untilMs }: Evidence, width: number): string[] 
   const { goesOnUntilMs } = recorded
   const until = (ms: number) => `${new Date(ms).toISOString().slice(0, 16).replace('T', ' ')} UTC`
   return [
-    `${answered.size} answered and ${others.size} unanswered, in ${duration(recorded.untilMs - recorded.fromMs)}.`,
+    `${answered.size} flows got an answer and ${others.size} got none, in ${duration(recorded.untilMs - recorded.fromMs)}.`,
     goesOnUntilMs !== null && goesOnUntilMs > untilMs
-      ? `The nodes go on recording until ${until(goesOnUntilMs)}. This machine may be off meanwhile.`
-      : 'For what runs only at night or once a week: migrate baseline --flows-for 7d',
+      ? `The nodes keep recording flows until ${until(goesOnUntilMs)}. This machine may be off meanwhile.`
+      : 'To also record traffic that occurs only at night or once a week: migrate baseline --flows-for 7d',
     ...recorded.leftOut.map((one) => `Left out: ${visible(one)}`),
   ].flatMap((line) => wrap(line, width - 2))
 }

@@ -11,7 +11,7 @@ interface FindingsOptions extends TextOptions {
   afterRun?: true
 }
 
-/** A finding names this many nodes, and counts the others. */
+/** A finding names this many nodes or other examples, and counts the others. */
 export const mostNamed = 3
 
 interface Group {
@@ -135,6 +135,6 @@ export function verdict(findings: readonly Finding[]): string {
   const warnings = warningsOf(findings).length
   if (blocking > 0) return `Blocked: ${counted(blocking, 'finding')} must be fixed before a run.`
   if (warnings === 0) return 'Nothing blocks a run.'
-  const but = findings.some(changesTraffic) ? ', but it may change who can connect' : ''
+  const but = findings.some(changesTraffic) ? ', but the run may change which connections are allowed' : ''
   return `Nothing blocks a run${but}. Read the ${warnings === 1 ? 'warning' : `${warnings} warnings`} first.`
 }

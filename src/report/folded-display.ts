@@ -48,7 +48,7 @@ export class FoldedDisplay extends StepDisplay {
       ({ text, sinceMs }) => `${text} (${duration(Math.max(1, Math.round((this.#now() - sinceMs) / 1000)) * 1000)})`,
     )
     const lines = [...this.#failures, ...atWork].slice(0, shownRows)
-    if (lines.length > 0) super.said(row, [`${this.#countText()}, ${atWork.length} at work`, ...lines].join('\n'))
+    if (lines.length > 0) super.said(row, [`${this.#countText()}, ${atWork.length} in progress`, ...lines].join('\n'))
     super.tick(status)
   }
 

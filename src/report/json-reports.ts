@@ -29,7 +29,10 @@ export function baselineJson(report: Omit<z.input<typeof baselineReportSchema>, 
   return printedJson({ kind: 'baseline', ...report })
 }
 
-const left = z.array(leftSchema).exactOptional().describe('What a run has left that hurts. Absent before 0.21.0.')
+const left = z
+  .array(leftSchema)
+  .exactOptional()
+  .describe('Problems that an unfinished run has left behind. Absent before 0.21.0.')
 
 /** What `migrate diagnose --json` prints, on one line. See schema/diagnosis.json. */
 export const diagnosisReportSchema = z.object({

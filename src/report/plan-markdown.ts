@@ -44,7 +44,7 @@ export function planMarkdown(plan: Plan, tested?: string): string {
           `${plain(what)}: ${duration(expectedMs)}`,
         ]),
         ...summary.open.map(({ from, to, what, lastsMs }) => [
-          `Open from ${code(from)} to ${to === null ? 'the end' : code(to)}`,
+          `Unprotected from ${code(from)} to ${to === null ? 'the end' : code(to)}`,
           plain(`${what}: about ${duration(lastsMs)}`),
         ]),
         ...summary.pointsOfNoReturn.map(({ from, why }) => [`Rollback from ${code(from)} on`, plain(why)]),
@@ -93,7 +93,7 @@ function rollbackSection(plan: Plan): string[] {
   if (steps.length === 0) return []
   return [
     '## Only on rollback',
-    'A rollback undoes the steps from last to first. Between them it does the following, if the run came that far.',
+    'A rollback undoes the steps from last to first. It also runs the following extra steps, if the run got that far.',
     rows(
       steps.map((step) => [
         String(stepNumber(plan, step.stepId) + 1),

@@ -21,7 +21,7 @@ export const policiesSchema = z.object({
       connections: z.array(z.string()),
     }),
   ),
-  unchanged: z.number().describe('Restricted connections that both decide alike.'),
+  unchanged: z.number().describe('Connections that a policy restricts, and that kube-router and Cilium treat alike.'),
   incomplete: z.array(z.string()).describe('Namespaces that were not compared completely.'),
   corrections: z.array(
     z.object({ policy: z.string(), apply: z.enum(['before', 'after']), name: z.string(), manifest: z.string() }),
@@ -58,7 +58,7 @@ export function policiesLine({ differences, unchanged }: PolicyComparison): stri
 }
 
 /** More connections of one policy are counted. */
-const mostConnections = 6
+const mostConnections = 3
 
 /** What opens comes first: it is the most dangerous, and nobody notices it. */
 export function policiesText(compared: Compared, { colour, width }: TextOptions): string[] {
@@ -88,7 +88,7 @@ function differenceText({ policy, reason, connections }: PolicyDifference, width
     `  ${visible(policy)}`,
     ...indented(why),
     ...connections.slice(0, mostConnections).map((one) => `        ${visible(one)}`),
-    ...(rest > 0 ? [`        and ${rest} more`] : []),
+    ...(rest > 0 ? [`        and ${rest} more (--json lists all)`] : []),
     ...indented(`To do: ${fix}`),
   ]
 }

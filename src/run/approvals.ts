@@ -22,7 +22,7 @@ const bareKey = (text: string) => text.trim().split(/\s+/).slice(0, 2).join(' ')
 function nameOf(publicKey: string, { keys }: Approvals): string {
   const name = Object.keys(keys).find((candidate) => keys[candidate] === bareKey(publicKey))
   if (name !== undefined) return name
-  throw new InputError(`this key may not approve plans: ${bareKey(publicKey)}`, {
+  throw new InputError(`the inventory does not list this key as one that may approve plans: ${bareKey(publicKey)}`, {
     next: `Use the key of ${Object.keys(keys).join(' or ')}: --key FILE. Or add yours to approvals.keys in the inventory`,
   })
 }

@@ -33,7 +33,7 @@ export function runbookOf(name: string, inventory: Inventory, begun?: Plan): Eng
   const runbook = Object.values(runbooks).find((one) => one.name === name)
   if (runbook !== undefined) return forEngine(runbook as Runbook, inventory, begun)
   throw new InputError(`there is no runbook "${name}"; expected one of ${Object.keys(runbooks).join(', ')}`, {
-    next: 'A plan of another version of migrate is carried on with that version.',
+    next: 'Another version of migrate may have made this plan. If so, use that version.',
   })
 }
 
@@ -73,9 +73,9 @@ export const runbookOfRun = (plan: Plan, inventory: Inventory, own: RunbookFile 
 
 export function unnamedFile(plan: Plan): InputError {
   return new InputError(
-    `plan ${plan.id} was made with the runbook file ${entryOf(plan)}. A plan never loads code by itself`,
+    `plan ${plan.id} was made with the runbook file ${entryOf(plan)}. For safety, migrate loads that file only if you name it`,
     {
-      next: 'Read that file. Then name it: add --runbook FILE, or the key runbook to the inventory',
+      next: 'Read that file. If you trust it, add --runbook FILE, or set the key runbook in the inventory',
     },
   )
 }
@@ -130,7 +130,9 @@ export async function fileOfRun(
 ): Promise<RunbookFile | undefined> {
   if (plan.source === undefined) {
     if (named === undefined) return undefined
-    throw new InputError(`run ${run.runId} has the built-in runbook ${plan.runbook}`, { next: 'Leave out --runbook' })
+    throw new InputError(`run ${run.runId} uses the built-in runbook ${plan.runbook}, which --runbook cannot replace`, {
+      next: 'Leave out --runbook',
+    })
   }
   if (named !== undefined) {
     const own = await loadRunbookFile(named)
@@ -138,14 +140,14 @@ export async function fileOfRun(
     const name = `runbook-${digestOf(sourceOf(own)).slice(0, 12)}.json`
     await keepCopy(run, own, name)
     note(
-      `${named} is not what run ${run.runId} was planned with. It is used this once, and kept in ${join(run.dir, name)}`,
+      `${named} differs from the runbook that run ${run.runId} was planned with. Only this command uses it. A copy is kept in ${join(run.dir, name)}`,
     )
     return own
   }
   const copy = readCopy(run, plan)
   if (!isUnchanged(copy))
     note(
-      `${copy.file} or one of its imports has changed or is gone. Run ${run.runId} goes on with its copy of them. To use a corrected file instead, add --runbook FILE`,
+      `${copy.file} or one of its imports has changed or is gone. Run ${run.runId} continues with its own copy of these files. To use a corrected file instead, add --runbook FILE`,
     )
   return await loadRunbookTexts(copy)
 }

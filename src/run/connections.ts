@@ -113,7 +113,7 @@ export function noteLeftByTests({ kube }: Facts, note: Person['note']): boolean 
   const left = kube.cronJobs.filter(({ byTest }) => byTest).map(({ namespace, name }) => `${namespace}/${name}`)
   if (left.length === 0) return false
   note(
-    `a controlled test suspended these CronJobs: ${left.join(', ')}. If no test is running, resume them: migrate diagnose --restore`,
+    `migrate diagnose --suspend-cronjobs has suspended these CronJobs: ${left.join(', ')}. If no test is running, resume them: migrate diagnose --restore`,
   )
   return true
 }

@@ -39,7 +39,7 @@ export async function keepDownload(
   if (packed !== null) await backups.put(CLUSTER, nameOf(release.version), packed)
   else
     note(
-      `the run keeps no copy of the chart, because helm is missing or could not download it. To change Cilium's values it needs ${repo}`,
+      `the run keeps no copy of the chart, because helm is missing or could not download it. So ${repo} must be reachable whenever the run changes Cilium's values`,
     )
 }
 

@@ -129,7 +129,7 @@ export async function inventoryToGoOn(
   if (inventory.digests.includes(plan.inventoryDigest)) {
     await keepFiles(run, inventory)
     if (!isDeepStrictEqual(unlessUnreadable(opened.readValuesFile)?.values, wanted?.values))
-      note(`${valuesFile} has changed or is gone. Run ${run.runId} goes on with its copy`)
+      note(`${valuesFile} has changed or is gone. Run ${run.runId} continues with its own copy of that file`)
     return inventory
   }
   const isValuesFileGone = valuesFile !== undefined && wanted === undefined
@@ -137,10 +137,12 @@ export async function inventoryToGoOn(
   if (gone === undefined || !hasSameNodes(inventory, file)) return inventory
   if (isValuesFileGone && (direction === 'forward' || hasBegunStages(plan, state))) {
     throw new InputError(`${gone} can't be read, and run ${run.runId} has no copy of it. Nothing was changed`, {
-      next: 'Put the file back as it was: the stages of this run follow from it',
+      next: "Restore that file as it was. The run's stages are computed from it",
     })
   }
-  note(`${gone} can't be read, and run ${run.runId} does without it. Of the inventory, only its nodes were compared`)
+  note(
+    `${gone} can't be read, so run ${run.runId} continues without it. migrate checked that the inventory has the same nodes as the plan, but could not check its other settings`,
+  )
   return { ...inventory, digests: [plan.inventoryDigest] }
 }
 

@@ -13,7 +13,7 @@ import type { Inventory } from '../inventory/schema.ts'
 import { type Connections, systemClock } from './connections.ts'
 
 /** Whether a task of the run has failed or was interrupted. Only such a task leaves what it should have taken back. */
-export const brokeOff = ({ finished, isTakenOver, steps }: RunState): boolean =>
+export const wasInterrupted = ({ finished, isTakenOver, steps }: RunState): boolean =>
   finished === null &&
   !isTakenOver &&
   [...steps.values()]

@@ -20,14 +20,14 @@ export const defaultRunbookOf = (inventory: Inventory): string =>
 export function refuseOtherRange(runbook: string, { cilium, file }: Inventory): void {
   if (cilium.move.kind === 'in-place' && restartsPods(runbook)) {
     throw new InputError(`${runbook} restarts pods into a new range, but ${file} has cilium.podCidr: keep`, {
-      next: `Write a free range there, such as cilium.podCidr: ${defaultPodCidr}. Or restart no pod: --runbook ${inPlaceRunbook}`,
+      next: `Set an unused range in the inventory, such as cilium.podCidr: ${defaultPodCidr}. Or, to move without restarting pods: --runbook ${inPlaceRunbook}`,
     })
   }
   if (cilium.move.kind === 'restart' && runbook === inPlaceRunbook) {
     throw new InputError(
       `${runbook} keeps the pods' addresses, but ${file} gives Cilium the new range ${cilium.podCidr}`,
       {
-        next: 'Write cilium.podCidr: keep there',
+        next: 'Set cilium.podCidr: keep in the inventory',
       },
     )
   }

@@ -14,7 +14,9 @@ import type { RunbookFile } from './runbook-file.ts'
 
 export const inventoryDigest = (inventory: Inventory): string => inventory.digests[0]
 
-const asItWas = { next: 'Use the inventory as it was then: -i FILE. Or make a new plan: migrate plan' }
+const asItWas = {
+  next: 'Use the inventory as it was when the plan was made: -i FILE. Or make a new plan: migrate plan',
+}
 
 /** @param keys those that have changed, if that is known */
 export function otherInventory(
@@ -59,7 +61,7 @@ export function planAgain(
   const next = `Make a new plan: ${planCommand(plan, path)}`
   const otherRelease = (): OtherReleaseError =>
     new OtherReleaseError(
-      `${path} was made by migrate ${plan.toolVersion}, and this is ${toolVersion}, which would not run it exactly as it reads`,
+      `${path} was made by migrate ${plan.toolVersion}, and this is migrate ${toolVersion}, which would not do exactly what that plan shows`,
       { next: inventory.approvals === undefined ? next : `${next}. The new plan needs new approvals` },
     )
   if (isLaterRelease(plan.toolVersion)) throw otherRelease()
@@ -87,24 +89,30 @@ export function planAgain(
     findings: findings.filter(({ id }) => !['flows-kept', 'firewall-kept', 'own-rules-accept'].includes(id ?? '')),
   })
   if (differences(asJson(others(plan)), asJson(others(again))).length === 0)
-    throw new InputError(`${path} was made with another flows.accept than ${inventory.file} has, or was changed`, {
-      next,
-    })
+    throw new InputError(
+      `flows.accept in ${inventory.file} has changed since ${path} was made, or that plan was edited`,
+      {
+        next,
+      },
+    )
   // Nor does it cover maxWaveSize.
   if (different.every((one) => /^\$\.steps\[\d+\]\.(waves|takesMs|timeoutMs)\b/.test(one.path)))
-    throw new InputError(`${path} was made with another maxWaveSize than ${inventory.file} has, or was changed`, {
-      next,
-    })
+    throw new InputError(
+      `maxWaveSize in ${inventory.file} has changed since ${path} was made, or that plan was edited`,
+      {
+        next,
+      },
+    )
   // The digest covers the values, and findings also name the file and its lines.
   const { wanted } = inventory.cilium
   if (wanted !== undefined && different.every((one) => one.path.startsWith('$.findings'))) {
-    throw new InputError(`the findings in ${path} are not those that ${wanted.file} gives now`, {
-      next: `Its name, lines or version have changed, or the plan's file has. ${next}`,
+    throw new InputError(`the findings in ${path} differ from those that ${wanted.file} gives now`, {
+      next: `The name, lines or version of the values file have changed, or the plan was edited. ${next}`,
     })
   }
   const places = different.length === 1 ? 'one place' : `${different.length} places`
   throw new InputError(
-    `${path} does not show what it would do. It differs in ${places} from the plan that its facts lead to. The first is ${first.path.replace('$', 'plan')}: ${short(first.before)} instead of ${short(first.now)}`,
+    `${path} does not show what it would do. It differs in ${places} from the plan that migrate computes from the same facts. The first difference is ${first.path.replace('$', 'plan')}: ${short(first.before)} instead of ${short(first.now)}`,
     { next: `Someone or something changed this file: find out who gave it to you. ${next}` },
   )
 }

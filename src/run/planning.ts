@@ -43,8 +43,8 @@ export async function choose(inventory: Inventory, named: string | undefined, gi
   const options: unknown = JSON.parse(JSON.stringify(parseParams(given)))
   // Every later command gets the options from the plan, and checks them again.
   if (!isDeepStrictEqual(JSON.parse(JSON.stringify(parseParams(options))), options))
-    throw new InputError(`${name}: its options change when they are checked twice`, {
-      next: 'Remove the transform from their schema',
+    throw new InputError(`${name}: the runbook's schema changes the values of its options each time it parses them`, {
+      next: "Remove the transform from the schema of the runbook's options",
     })
   for (const [key, value] of Object.entries(Object(options))) {
     const typed = [value]
@@ -52,9 +52,12 @@ export async function choose(inventory: Inventory, named: string | undefined, gi
       .flatMap((one) => (typeof one === 'string' ? `${flagOf(key)} ${one}` : []))
       .join(' ')
     if (createRedactor().mask(typed) === typed) continue
-    throw new InputError(`${flagOf(key)}'s value looks like a secret, and plans and journals keep all options`, {
-      next: 'Let the runbook read it from a variable: secret(process.env.NAME)',
-    })
+    throw new InputError(
+      `${flagOf(key)}'s value looks like a secret, and plans and journals store all options in clear text`,
+      {
+        next: 'Let the runbook read the secret from an environment variable: secret(process.env.NAME)',
+      },
+    )
   }
   const isDefault = (named ?? inventory.runbook) === undefined && Object.keys(given).length === 0
   return { ...chosen, options, isDefault }

@@ -46,7 +46,9 @@ export async function openForRollback(
     // The file may be meant for another cluster of the same name.
     const words = new Set(text.split(/[\s,'"{}[\]]+/))
     if (!copy?.nodes.every(({ address }) => words.has(address))) throw error
-    note(`the rollback reaches the nodes as run ${found?.runId} did, so you can fix this later: ${mistake}`)
+    note(
+      `the inventory has a mistake, so the rollback uses the copy that run ${found?.runId} saved. You can fix the mistake later: ${mistake}`,
+    )
     return copy
   }
 }

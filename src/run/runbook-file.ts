@@ -68,7 +68,7 @@ export const loadRunbookTexts = ({ file, texts }: RunbookTexts): Promise<Runbook
     (known) => isDeepStrictEqual(known.texts, texts),
     (path) => {
       const text = texts[relative(dirname(file), path)]
-      if (text === undefined) throw new Error('the copy lacks it')
+      if (text === undefined) throw new Error("the run's copy of the runbook lacks this file")
       return text
     },
   )
@@ -147,7 +147,11 @@ function admit(now: Loading, path: string, place: string | undefined): string {
   if (!/\.(m?[jt]s|json)$/.test(path))
     throw mistake(place, `${path} is not a .ts, .js or .json file`, 'Name the file with its ending: ./steps.ts')
   if (Object.keys(now.texts).length > maxFiles)
-    throw mistake(place, `a runbook may have ${maxFiles} local imports`, 'Make a package of them')
+    throw mistake(
+      place,
+      `a runbook may import at most ${maxFiles} local files`,
+      'Move the imported files into an npm package',
+    )
   try {
     now.texts[relative(dirname(now.file), path)] ??= now.read(path)
   } catch (error) {
@@ -180,11 +184,15 @@ const resolveImport: ResolveHookSync = (specifier, context, next) => {
       url = found.url
     } catch (error) {
       const reason = messageOf(error).replace(/ imported from .*/s, '')
-      throw mistake(place, reason, `Install it beside the runbook. For zod: import { z } from 'cni-migrate'`)
+      throw mistake(place, reason, `Install that package beside the runbook. For zod: import { z } from 'cni-migrate'`)
     }
   }
   if (loading === null || !parentURL.endsWith(loading.query))
-    throw mistake(place, `${specifier} is imported too late for the plan's digests`, 'Import it at the top of the file')
+    throw mistake(
+      place,
+      `${specifier} is imported after the runbook has loaded, so the plan cannot record its checksum`,
+      'Import it at the top of the file',
+    )
   return { url: admit(loading, fileURLToPath(url), place), shortCircuit: true }
 }
 

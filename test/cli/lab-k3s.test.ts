@@ -18,6 +18,6 @@ test('a lab is like a cluster whose nodes run one released version', async () =>
     'the nodes of home run different versions of K3s: v1.34.4+k3s1, v1.33.1+k3s1',
   )
   await expect(runningVersion(clusterWith('v1.34.4+own-build'), 'home')).rejects.toThrow(
-    /no release that can be downloaded/,
+    /not a release that can be downloaded/,
   )
 })

@@ -63,13 +63,13 @@ const wrong: [args: string[], said: string][] = [
   [['status', '-i', bad], 'bad.yaml:3:16 nodes[0].rol: unknown key. Did you mean "role"?'],
   [['-i', bad, 'status'], 'bad.yaml:3:5 nodes[0].role: missing; expected "server" or "agent"'],
   [['plan', '-i', hostile], 'found "\\u001b[2J\\u0007"'],
-  [['run', '-i', example, '--json'], '--json cannot ask questions'],
+  [['run', '-i', example, '--json'], 'with --json, migrate cannot ask questions'],
   [['resume', '--yes', '-i', own, '--state-dir', at('state')], 'a has no unfinished run'],
   [['resume', '--yes', '-i', inPlace, '--state-dir', at('state')], "the cluster can't be read"],
   [['rollback', '--yes', '-i', own, '--state-dir', at('state')], 'that can be rolled back'],
   [['verify', '-i', example, '--state-dir', at('state')], 'there is nothing to compare with'],
-  [['plan', '-i', example, '--facts', at('f.json'), '-o', at('f.json')], 'is a file that this command reads'],
-  [['plan', '-i', own, '--facts', at('none.json'), '-o', own], 'is a file that this command reads'],
+  [['plan', '-i', example, '--facts', at('f.json'), '-o', at('f.json')], 'is an input of this command'],
+  [['plan', '-i', own, '--facts', at('none.json'), '-o', own], 'is an input of this command'],
   [['plan', '-i', example, '--facts', at('none.json')], 'none.json is not a facts file: ENOENT'],
   [
     ['plan', '-i', example, '--facts', file('f.json', '{"format": 2}')],
@@ -101,8 +101,8 @@ describe('a wrong call', () => {
     const { code, stdout, stderr } = await spawn(['run', '-i', example])
     expect([code, stdout]).toEqual([2, ''])
     expect(stderr).toBe(
-      'error: there is no terminal for questions, and --yes is missing. Nothing was changed\n' +
-        '  next: To go on without questions: migrate run --yes\n',
+      'error: there is no terminal in which to ask questions, and --yes is missing. Nothing was changed\n' +
+        '  next: To run without questions: migrate run --yes\n',
     )
   })
 })
@@ -148,8 +148,8 @@ describe('a correct call', () => {
     expect(help.stdout.split('\n').filter((line) => line.length > 80)).toEqual([])
     expect((await call('completion', 'bash')).stdout).toContain('cni-migrate complete -- ')
     const failed = await call('run', '-i', example, '--json')
-    expect(failed.stderr).toContain('next: To go on without questions: cni-migrate run --yes')
-    expect(JSON.parse(failed.stdout).next).toBe('To go on without questions: migrate run --yes')
+    expect(failed.stderr).toContain('next: To run without questions: cni-migrate run --yes')
+    expect(JSON.parse(failed.stdout).next).toBe('To run without questions: migrate run --yes')
   })
 
   test('status of a cluster without runs', async () => {

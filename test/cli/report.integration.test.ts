@@ -128,7 +128,7 @@ test('--live: a browser sees the run as it goes on, until it ends', async () => 
   expect(await changes.text()).toMatch(/<b>Finished.*event: end\ndata:\n\n$/s)
 
   expect(await report('--live')).toBe(2)
-  expect(said).toContain('run r1 does not go on')
+  expect(said).toContain('run r1 is not in progress, so there is nothing to show live')
 })
 
 test('following a run whose command was killed ends, and says what can be done', async () => {

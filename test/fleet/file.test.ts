@@ -28,18 +28,21 @@ test('the example of the docs is a fleet', () => {
 test.each([
   [good.replace('30m', '30'), '3:20 waves.verifyFor: found the number 30; expected text in quotes, such as "30m"'],
   [good.replace('30m', 'soon'), '3:20 waves.verifyFor: found "soon"; expected a time from 0s to 720h, such as 30m'],
-  [good.replace('me@', 'me:hunter2@'), '2:11 database: it has a password; put that into ~/.pgpass or PGPASSWORD'],
+  [
+    good.replace('me@', 'me:hunter2@'),
+    '2:11 database: the URL contains a password; put the password into ~/.pgpass or PGPASSWORD',
+  ],
   [good.replace('postgres:', 'mysql:'), '2:11 database: expected postgres://USER@HOST/DATABASE'],
   [`${good}runbook: sideways\n`, '6:10 runbook: expected a .ts or .js file that exists, or one of'],
   [`${good}    window: []\n`, '6:5 clusters[0].window: unknown key. Did you mean "windows"?'],
-  [`${good}    windows: [22:00-05:00]\n`, '5:5 clusters[0].timeZone: missing; windows need one'],
+  [`${good}    windows: [22:00-05:00]\n`, '5:5 clusters[0].timeZone: missing; maintenance windows need a time zone'],
   [
     `${good}    timeZone: Berlin\n`,
     '6:15 clusters[0].timeZone: found "Berlin"; expected a time zone, such as Europe/Berlin',
   ],
   [
     `${good}    windows: [nights]\n`,
-    '6:15 clusters[0].windows[0]: found "nights"; expected days, then two different times',
+    '6:15 clusters[0].windows[0]: found "nights"; expected days of the week, then a start time and a different end time',
   ],
   [`${good}  - inventory: ./a.yaml\n`, '6:16 clusters[1].inventory: clusters[0] is called a too'],
   [

@@ -39,7 +39,7 @@ test('a node that is lost in a rollback stops the fleet, and a pause says which 
   expect(await pause(database)).toEqual(['b'])
   expect(await database.control()).toMatchObject({ state: 'stopped', reason: 'a has lost a node' })
   expect(await database.rows('select what, plans from fleet.decisions order by id desc limit 1')).toEqual([
-    { what: 'paused, and took back rollbacks', plans: { b: 'first' } },
+    { what: 'paused, and cancelled the rollbacks that had not begun', plans: { b: 'first' } },
   ])
 })
 

@@ -10,7 +10,7 @@ test('hundreds of clusters fit 80 columns and a page of text, with those first t
     const lines = text.split('\n')
     expect(lines.filter((line) => line.length > 80)).toEqual([])
     expect(lines.length).toBeLessThan(60)
-    expect(text).toContain('Held: 4 clusters\n  shop-32 (lost-node, run begun)')
+    expect(text).toContain('Held (stopped by a problem): 4 clusters\n  shop-32 (lost-node, run begun)')
   }
   expect(planText(status, 80)).toContain('only here: cilium-beside: + MTU: 1420')
 })

@@ -29,7 +29,7 @@ test.each([
   ['but only in a window', [one('a', 'trial', 0, 3_500_000, closed)], 3_500_000, { waitMs: 100_000 }],
   ['until then it is watched', [one('a', 'trial', 0, 6000, closed)], 6000, { waitMs: 600_000 }],
   [
-    'also while another waits for its window',
+    'also while another waits for its maintenance window',
     [one('a', 'moved'), one('b', 'stopped', 0, 0, closed)],
     600_000,
     { jobs: [['a', 'verify']] },
@@ -50,7 +50,7 @@ test.each([
 })
 
 test.each([
-  ['lost-node', 1, 'a has lost a node'],
+  ['lost-node', 1, 'a has a node that no longer answers'],
   ['failed', 1, null],
   ['worse', 2, '2 of 8 in wave 4 failed, and the limit is 25%'],
   ['drift', 2, null],

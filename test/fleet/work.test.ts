@@ -107,7 +107,9 @@ test('a step is given up when the guard of one node has fired twice in it', asyn
 
 test('an heir that lacks the run says that the cluster may be half moved', async () => {
   expect((await job({ runs: [] })).reason).toMatch(/^this worker lacks/)
-  expect((await job({ runs: [], worker: 'gone' })).reason).toMatch(/^it may be half moved: gone was moving it/)
+  expect((await job({ runs: [], worker: 'gone' })).reason).toMatch(
+    /^this cluster may be half moved: the worker gone was moving it/,
+  )
 })
 
 test('a lock is known by its code, whatever the texts say', async () => {

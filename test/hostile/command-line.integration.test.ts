@@ -59,7 +59,7 @@ const calls: [what: string, files: Record<string, string | Buffer>, call: string
     'ten megabytes',
     { 'i.yaml': Buffer.alloc(10 * 1024 * 1024, 'a') },
     ['plan'],
-    /i\.yaml is past a limit: it has more than 2,000,000 bytes/,
+    /i\.yaml is too large: it has more than 2,000,000 bytes/,
   ],
   ['tabs', { 'i.yaml': 'cluster:\n\tname: x\n' }, ['plan'], /i\.yaml:2:1 the line is indented with a tab; use spaces/],
   [
@@ -78,7 +78,7 @@ const calls: [what: string, files: Record<string, string | Buffer>, call: string
     'facts nested without end',
     { 'i.yaml': good, 'facts.json': '['.repeat(100_000) + ']'.repeat(100_000) },
     ['plan', '--facts', 'facts.json'],
-    /facts\.json is past a limit: it has more than 100 levels/,
+    /facts\.json is too large: it has more than 100 levels/,
   ],
   [
     'rules that are cut off',

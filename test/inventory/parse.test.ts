@@ -81,7 +81,7 @@ const corpus: Record<string, [text: string, errors: string[]]> = {
   ],
   'canary that is the lifeboat': [
     `${good}canary: s2\n`,
-    ['i.yaml:7:9 canary: s2 is the lifeboat; expected another node: s1, a1'],
+    ['i.yaml:7:9 canary: s2 is the lifeboat (the server that gets Cilium last); expected another node: s1, a1'],
   ],
   'canary that does not exist': [
     `${good}lifeboat: s1\ncanary: s9\n`,
@@ -158,13 +158,13 @@ describe('a wrong inventory', () => {
   test('a billion laughs attack is refused', () => {
     const levels = Array.from({ length: 9 }, (_, n) => `l${n + 1}: &l${n + 1} [${Array(9).fill(`*l${n}`).join(', ')}]`)
     expect(errorsOf(`l0: &l0 [x]\n${levels.join('\n')}\n`)).toEqual([
-      expect.stringMatching(/^i\.yaml:7:10 is past a limit: .* 200,000 values, with its aliases/),
+      expect.stringMatching(/^i\.yaml:7:10 is too large: .* 200,000 values, with its aliases/),
     ])
   })
 
   test('a binary file and a file that is too large are refused', () => {
     expect(errorsOf(Uint8Array.from([0x63, 0xff, 0xfe]))).toEqual(['i.yaml:1 the line is not UTF-8 text'])
-    expect(errorsOf(new Uint8Array(2_000_001))).toEqual(['i.yaml is past a limit: it has more than 2,000,000 bytes'])
+    expect(errorsOf(new Uint8Array(2_000_001))).toEqual(['i.yaml is too large: it has more than 2,000,000 bytes'])
   })
 })
 

@@ -75,14 +75,14 @@ test.each([
   ['', 'v.yaml:1 the file is empty'],
   ['- a\n', "v.yaml:1:1 expected a map (key: value) with Cilium's values"],
   ['kind: Namespace\n', 'v.yaml:1 no object in this file installs the chart cilium'],
-  [`${plain}---\n${plain}`, 'v.yaml:7 values for Cilium again, after line 1'],
+  [`${plain}---\n${plain}`, 'v.yaml:7 a second set of values for Cilium begins here, after the one at line 1'],
   ['cluster: {name: home}\nnodes: []\ncilium: {}\n', 'this file is an inventory'],
   [
     `${flux}  valuesFrom: [{kind: ConfigMap, name: v}]\n`,
     'v.yaml:14:3 spec.valuesFrom: these values are in another file',
   ],
   [argo('      valueFiles: [v.yaml]'), 'v.yaml:8:7 spec.sources[1].helm.valueFiles'],
-  [`${k3s}  set:\n    devices[0]: eth0\n`, 'v.yaml:6:5 spec.set."devices[0]": only plain keys'],
+  [`${k3s}  set:\n    devices[0]: eth0\n`, 'v.yaml:6:5 spec.set."devices[0]": migrate reads only plain keys'],
   [`${k3s}  valuesContent: |\n    a: 1\n    b: *c\n`, /^v.yaml:7:\d+ this alias has no anchor/],
   [`a: 1\nk8sServiceHost: "$\{VIP}"\n`, 'v.yaml:2 k8sServiceHost: has a variable'],
   ['a: 1\nb: "{{ address }}"\n', 'v.yaml:2 b: has a template'],
@@ -90,7 +90,7 @@ test.each([
   ['a: 1\n{% if bgp %}\nb: 1\n{% endif %}\n', 'v.yaml:2 this is a template'],
   ['a: 1\n#% if bgp %#\nb: 1\n#% endif %#\n', 'v.yaml:2 this is a template'],
   ['a: ENC[AES256_GCM,data:x]\n', 'v.yaml:1 a: encrypted by SOPS'],
-  ['a: .inf\n', 'v.yaml:1 a: helm takes no .inf'],
+  ['a: .inf\n', 'v.yaml:1 a: helm does not accept .inf'],
   ['a: 1\n---\n'.repeat(101), 'more than 100 documents'],
 ])('%j is refused', (text, error) => expect(() => parsed(text)).toThrow(error))
 

@@ -52,7 +52,7 @@ test("at 1 Mbit/s, the plan says how far the nodes' program is, and leaves it th
   await using _line = await thinLine()
   const { code, stdout, stderr } = await migrate(lab, ['plan'])
   expect(code, stdout + stderr).toBe(0)
-  expect(stderr).toContain('so your ssh program is tried')
+  expect(stderr).toContain('so migrate tries your ssh program')
   expect(stderr).toMatch(/sending the nodes' program to 2 nodes, [\d.]+ of [\d.]+ MB, about .* left/)
   for (const kept of await onBoth('ls /var/lib/rancher/k3s/data/cni-migrate')) expect(kept).toMatch(/^\w+\.visit\n$/)
 })

@@ -72,7 +72,7 @@ describe('killed while the CronJobs are suspended', () => {
     expect(await cronJobs()).toEqual(all('true controlled-test'))
     expect(await timers()).toEqual(lab.nodes.filter(({ role }) => role === 'server').map((node) => node.name))
     const { stderr } = await migrate(lab, ['preflight'])
-    expect(stderr).toContain(`a controlled test suspended these CronJobs: ${jobs.join(', ')}`)
+    expect(stderr).toContain(`migrate diagnose --suspend-cronjobs has suspended these CronJobs: ${jobs.join(', ')}`)
     expect(stderr).toContain('migrate diagnose --restore')
   })
 
@@ -80,7 +80,7 @@ describe('killed while the CronJobs are suspended', () => {
     expect(await mustMigrate(lab, 'diagnose', '--restore')).toContain(`Resumed: ${jobs.toSorted().join(', ')}`)
     expect(await cronJobs()).toEqual(all('false'))
     expect(await timers()).toEqual([])
-    expect(await mustMigrate(lab, 'diagnose', '--restore')).toContain('No CronJob was left suspended by a test')
+    expect(await mustMigrate(lab, 'diagnose', '--restore')).toContain('No test has left a CronJob suspended')
   })
 
   test('without an operator, a server resumes them by itself', async () => {

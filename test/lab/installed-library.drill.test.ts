@@ -123,7 +123,7 @@ test('a step in the default migration is killed, resumed and rolled back; a chan
 
   appendFileSync(join(mine, 'workloads.ts'), '// changed\n')
   expect(await migrate(2, `run plan.json ${ours} --yes`)).toContain('workloads.ts differs')
-  expect(await migrate(0, 'resume --yes')).toContain('goes on with its copy')
+  expect(await migrate(0, 'resume --yes')).toContain('continues with its own copy')
   expect(await replicas()).toBe(2)
   await endApplication()
   expect(Number((await application).stdout)).toBe(1)

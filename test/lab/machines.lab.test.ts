@@ -249,7 +249,9 @@ test.each([
   expect(ownProcesses().filter((text) => text.includes(killed))).toEqual([])
 })
 
-test("a lab has no way out, so none is made while the nodes' program can't be built", async ({ onTestFinished }) => {
+test("a lab has no way out, so none is made while migrate's helper program for the nodes can't be built", async ({
+  onTestFinished,
+}) => {
   const folder = mkdtempSync(join(tmpdir(), 'no-go-'))
   symlinkSync('/bin/false', join(folder, 'go'))
   const proxy = createServer((_, answer) => answer.writeHead(404).end()).listen(0, '127.0.0.1')
@@ -261,7 +263,7 @@ test("a lab has no way out, so none is made while the nodes' program can't be bu
   const GOPROXY = `http://127.0.0.1:${proxy.address().port}`
   const env = { XDG_CACHE_HOME: folder, PATH: `${folder}:${process.env.PATH}`, GOPROXY }
   const { stderr } = await run([process.execPath, 'src/cli/main.js', 'lab', 'up', '--name', killed], { env })
-  expect(stderr).toContain("the nodes' program can't be built")
+  expect(stderr).toContain("migrate's helper program for the nodes can't be built")
   expect(list().map((one) => one.name)).not.toContain(killed)
 })
 

@@ -43,7 +43,7 @@ test('a run that stops with K3s stopped says that the cluster is not safe, and s
 
 test('the order flannel-first on iptables-legacy, with the flags in ExecStart, changes nothing else and ends the move', async () => {
   await mustMigrate(lab, 'resume', '--yes')
-  expect(await mustMigrate(lab, 'status')).not.toContain('not safe')
+  expect(await mustMigrate(lab, 'status')).not.toContain('Do not leave the cluster')
   await expectPlanted(lab, planted)
   const measured = summarize(outagesOf(attemptsOfNewestRun(lab)))
   expect(measured.working).toBeGreaterThanOrEqual(15)

@@ -20,7 +20,7 @@ test('most likely cause first, with figures, evidence, advice and source', () =>
   const places = order.map((word) => text.indexOf(word))
   expect(places).toEqual(places.toSorted((a, b) => a - b))
   expect(places.every((place) => place > 0)).toBe(true)
-  expect(text).toMatch(/failed attempts of the affected pairs +30 % +\d/)
+  expect(text).toMatch(/failed attempts of the affected connections +30 % +\d/)
 })
 
 test('says that nothing was found, and what was not measured', () => {

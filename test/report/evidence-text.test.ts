@@ -24,8 +24,10 @@ test('failed pairs are listed, the worst first, with kinds of failure and bursts
   expect(shares).toEqual(shares.toSorted((a, b) => b - a))
   expect(failed).toMatch(/refused \d+/)
   expect(failed.replaceAll(/\s+/g, ' ')).toMatch(/in bursts \(p (<|=) 0\.\d+\)/)
-  expect(part(all, 'Refused by kube-router, by pod')).toMatch(/\d+ packets +\d+ per hour +95 % interval \d+ to \d+/)
-  expect(part(all, 'Syncs of kube-router, and changes in the cluster')).toMatch(/\d+ times/)
+  expect(part(all, 'Packets that kube-router refused, by pod')).toMatch(
+    /\d+ packets +\d+ per hour +95 % interval \d+ to \d+/,
+  )
+  expect(part(all, 'Rule syncs of kube-router, and the changes in the cluster that cause them')).toMatch(/\d+ times/)
   for (const line of all.split('\n')) expect(line.length).toBeLessThanOrEqual(100)
 })
 
@@ -48,5 +50,7 @@ test('says what was not measured, instead of zero', () => {
   evidence.notMeasured = ['rejects on s1: no iptables']
   const all = text(evidence)
   expect(part(all, 'Not measured')).toContain('rejects on s1: no iptables')
-  expect(part(all, 'Syncs of kube-router, and changes in the cluster')).toMatch(/s1 +not measured/)
+  expect(part(all, 'Rule syncs of kube-router, and the changes in the cluster that cause them')).toMatch(
+    /s1 +not measured/,
+  )
 })

@@ -160,7 +160,7 @@ test('live: a step on a hundred nodes is a count, the first nodes at work, and t
   for (const target of targets.slice(0, 60)) renderer.handle({ kind: 'task-done', stepId, target, durationMs: 1 })
   renderer.handle({ kind: 'task-said', stepId, target: 'a61', message: 'waiting for its heartbeat' })
   renderer.handle({ kind: 'task-failed', stepId, target: 'a90', error: 'exit 1', inDoubt: false })
-  await expect.poll(() => stripVTControlCharacters(text)).toContain('60 of 100 nodes done, 1 failed, 29 at work')
+  await expect.poll(() => stripVTControlCharacters(text)).toContain('60 of 100 nodes done, 1 failed, 29 in progress')
   await renderer.close()
   const shown = stripVTControlCharacters(text)
   expect(shown).toContain('a61: waiting for its heartbeat')

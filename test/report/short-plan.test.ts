@@ -47,7 +47,7 @@ test('a policy that will cut off DNS is the first warning, and the verdict does 
   const plan = await homePlan(undefined, [{ namespace: 'web', name: 'out', spec }])
   const text = planText(plan, { colour: false, width: 120, verbose: false })
   expect(text).toMatch(/^Warnings \(2\)\n {2}- web\/out cuts off DNS: /m)
-  expect(text).toContain('Nothing blocks a run, but it may change who can connect.')
+  expect(text).toContain('Nothing blocks a run, but the run may change which connections are allowed.')
 })
 
 test('the summary says what was tested, as no warning, and does not promise every rollback', async () => {
@@ -70,7 +70,9 @@ test('each phase says what it does, and only --verbose lists the ids', async () 
   const plan = await homePlan()
   const [short, whole] = [false, true].map((verbose) => planText(plan, { colour: false, width: 2000, verbose }))
   // The example has SQLite, so no etcd snapshot is promised.
-  expect(short).toMatch(/^ {2}Safety \(.*\): back up files and firewall rules; copy SQLite's database; start probing$/m)
+  expect(short).toMatch(
+    /^ {2}Safety \(.*\): back up files and firewall rules; copy SQLite's database; start measuring interruptions$/m,
+  )
   expect(short).toMatch(/^ {2}Commit \(.*restart K3s without flannel and kube-router$/m)
   for (const id of ['origin-kept', 'room-for-flannel'])
     expect([short, whole].map((text) => text.includes(id))).toEqual([false, true])

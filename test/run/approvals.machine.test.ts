@@ -42,5 +42,7 @@ test('a plan runs when enough of the named people have signed it, and no other p
 })
 
 test('a key that the inventory does not name is refused', async () => {
-  await expect(approve(path, planFixture, approvals, key('mallory'))).rejects.toThrow('this key may not approve plans')
+  await expect(approve(path, planFixture, approvals, key('mallory'))).rejects.toThrow(
+    'the inventory does not list this key as one that may approve plans',
+  )
 })

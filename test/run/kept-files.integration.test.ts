@@ -138,7 +138,7 @@ describe('a run without copies', () => {
     withoutCopies()
     removeFiles()
     await goOn('rollback')
-    expect(notes).toEqual([expect.stringContaining('only its nodes were compared')])
+    expect(notes).toEqual([expect.stringContaining('could not check its other settings')])
     await expect(goOn('forward')).rejects.toThrow('has no copy of it')
     const stepId = plan.steps.find(({ phaseId }) => phaseId === 'hubble')?.stepId ?? ''
     const inStage = foldState([{ kind: 'step-started', stepId, seq: 0, time: '', prev: '' }])

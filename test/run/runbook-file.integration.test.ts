@@ -84,7 +84,11 @@ describe('options come from the schema', () => {
     ['token: z.string()', ['--token', 'abc'], "--token's value looks like a secret"],
     ['output: z.string()', [], 'its option output is also an option of migrate plan'],
     ['order: z.string()', [], 'already has an option'],
-    ['name: z.string().transform((name) => name + name)', ['--name', 'a'], 'change when they are checked twice'],
+    [
+      'name: z.string().transform((name) => name + name)',
+      ['--name', 'a'],
+      'changes the values of its options each time',
+    ],
   ])('and are refused: %s %j', async (shape, args, message) => {
     const refused = await plan('--runbook', withOptions(shape), ...args)
     expect(refused).toMatchObject({ code: 2, stderr: expect.stringContaining(message) })
@@ -124,7 +128,7 @@ test.each(['ours.ts', 'title.ts'])('%s is refused when others can change it, bef
 test('a local file that is imported after the digests were made is refused', async () => {
   put('late.ts', '')
   await plan('--runbook', ours("globalThis.importLate = () => import('./late.ts')\nexport default base"))
-  await expect(globalThis.importLate()).rejects.toThrow('imported too late')
+  await expect(globalThis.importLate()).rejects.toThrow('imported after the runbook has loaded')
 })
 
 describe('a saved plan', () => {
@@ -163,7 +167,7 @@ describe('a saved plan', () => {
   })
 
   test('is never written over the runbook', async () => {
-    expect((await plan('--runbook', ours(), '-o', path('title.ts'))).stderr).toContain('a file that this command reads')
+    expect((await plan('--runbook', ours(), '-o', path('title.ts'))).stderr).toContain('is an input of this command')
   })
 })
 
@@ -175,7 +179,7 @@ describe('a run', () => {
     return { run, notes, reopen: (named?: string) => fileOfRun(run, file.plan, named, (note) => notes.push(note)) }
   }
 
-  test('goes on with its copy when the files are broken or gone, and says so', async () => {
+  test('continues with its own copy when the files are broken or gone, and says so', async () => {
     const { reopen, notes } = await begun()
     const { texts } = await reopen()
     expect(notes).toEqual([])
@@ -186,7 +190,7 @@ describe('a run', () => {
     await plan('--runbook', ours('export default base'))
     for (const name of ['ours.ts', 'title.ts']) rmSync(path(name))
     expect((await reopen()).texts).toEqual(texts)
-    expect(notes[1]).toContain('goes on with its copy')
+    expect(notes[1]).toContain('continues with its own copy')
   })
 
   test('refuses a copy that was changed, and takes a corrected file that is named', async () => {
@@ -195,7 +199,7 @@ describe('a run', () => {
     writeFileSync(copy, readFileSync(copy, 'utf8').replace('It is up', 'It is on'))
     await expect(reopen()).rejects.toThrow('was changed after it was written')
     expect((await reopen(ours('export default base // corrected'))).texts['ours.ts']).toContain('corrected')
-    expect(notes).toEqual([expect.stringContaining('It is used this once')])
+    expect(notes).toEqual([expect.stringContaining('Only this command uses it')])
   })
 })
 

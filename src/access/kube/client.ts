@@ -170,7 +170,9 @@ export function openKube(servers: readonly Node[]): KubeApi {
         next = metadata?._continue || metadata?.continue
         if (!next) return found
       }
-      throw new FailedError(`${what}: the Kubernetes API sent ${found.length} objects, and more would follow`)
+      throw new FailedError(
+        `${what}: the Kubernetes API sent ${found.length} objects, and has more, which is more than migrate reads`,
+      )
     },
     async get(kind, name, namespace) {
       const result = await orNull(() =>
@@ -241,7 +243,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
 export function readOnlyKube(api: KubeApi): KubeApi {
   const refuse = (what: string) => () =>
     Promise.reject(
-      new FailedError(`refused while only reading: ${what} would change the cluster`, {
+      new FailedError(`${what} would change the cluster, and was refused because this command only reads`, {
         next: 'this is a bug in migrate: please report it',
       }),
     )

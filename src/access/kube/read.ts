@@ -25,7 +25,7 @@ function parsed<S extends z.ZodType>(schema: S, { kind }: KindRef, object: unkno
   if (result.success) return result.data
   const issue = result.error.issues[0]
   throw new FailedError(`${kind} ${nameOf(object)}: ${issue?.path.join('.')}: ${issue?.message}`, {
-    next: 'migrate does not know this form of the object: please report it',
+    next: 'migrate cannot parse this object: please report this as a bug',
   })
 }
 

@@ -95,7 +95,7 @@ export async function* changes(api: KubeApi, kind: KindRef, options: WatchOption
 /** The version from which to continue; null: list the objects again. Throws errors that a new request would not solve. */
 function afterError(error: unknown, kind: KindRef, version: string | null, options: WatchOptions): string | null {
   const trouble = (why: string) =>
-    options.onTrouble?.(`watching ${kind.kind}: ${why}; changes in that time were seen later`)
+    options.onTrouble?.(`watching ${kind.kind}: ${why}; changes during the gap were recorded late`)
   if (error instanceof KubeUnreachableError) {
     trouble(error.message)
     return version

@@ -62,15 +62,18 @@ async function find(architecture: Architecture, say: (line: string) => void): Pr
   const digest = programDigests[architecture]
   const found = [join(sourceFolder(), `builds/${digest}.gz`), cachedAt(digest)].find(existsSync)
   if (found !== undefined) return readFileSync(found)
-  say(`building the nodes' program for ${architecture}. That takes a minute or two, once`)
+  say(`building migrate's helper program for ${architecture} nodes. That takes a minute or two, and happens only once`)
   const built = await compile(architecture, say).catch((error: unknown) => {
     const next = `Let this machine reach Go's module proxy (HTTPS_PROXY, GOPROXY). Or install a released package of cni-migrate, which has the program`
-    throw new FailedError(`the nodes' program can't be built: ${messageOf(error)}`, { next }, error)
+    throw new FailedError(`migrate's helper program for the nodes can't be built: ${messageOf(error)}`, { next }, error)
   })
   if (built === digest) return readFileSync(cachedAt(digest))
-  throw new FailedError(`the nodes' program was built with the SHA-256 ${built}, and must have ${digest}`, {
-    next: `If you have changed node-program/: npm run program. Otherwise take go off the PATH, so that migrate downloads an unchanged ${goVersion}`,
-  })
+  throw new FailedError(
+    `migrate's helper program for the nodes was built with the SHA-256 ${built}, but must have ${digest}`,
+    {
+      next: `If you have changed node-program/, run: npm run program. Otherwise take go off the PATH, so that migrate downloads an unchanged ${goVersion}`,
+    },
+  )
 }
 
 /** Gives a build, packed with gzip. */

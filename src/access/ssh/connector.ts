@@ -50,7 +50,7 @@ export class Connector {
       if (endpoint.client !== undefined || endpoint.own === undefined) throw error.failure
       this.needOwnSsh.add(error.label)
       this.noteOnce(
-        `the built-in SSH client can't use ${error.message}, so your ssh program is tried. To begin with it, set ssh.client: openssh in the inventory`,
+        `the built-in SSH client can't use ${error.message}, so migrate tries your ssh program. To always use your ssh program, set ssh.client: openssh in the inventory`,
       )
       return await this.openWith('openssh', endpoint)
     }

@@ -80,7 +80,7 @@ export function hostKeyProblem(place: HostKeyPlace, expected: ExpectedKeys, key:
   const scan = readableCommand(['ssh-keyscan', '-t', scanType(type), '-p', String(place.knownPort), place.knownAs])
   const file = place.knownHostsFiles[0] ?? '~/.ssh/known_hosts'
   const add =
-    `compare it with \`ssh-keygen -lf /etc/ssh/ssh_host_${scanType(type)}_key.pub\` on the node's own console. ` +
+    `compare that fingerprint with \`ssh-keygen -lf /etc/ssh/ssh_host_${scanType(type)}_key.pub\` on the node's own console. ` +
     `Only if both are the same, run here: ${scan} >> ${readableCommand([file])}`
   const problem = (message: string, next: string) =>
     new HostKeyError(`${place.label}: ${message}. Nothing was sent to it.`, { host: place.label, next })

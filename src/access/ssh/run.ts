@@ -46,7 +46,7 @@ export function outcomeError(
   const context = { host, command: shown }
   if (outcome.kind === 'unknown')
     return new (outcome.isClosedByUs ? ReconnectedError : UnknownOutcomeError)(
-      `${host}: it is not known whether this finished: ${shown}: ${outcome.reason}`,
+      `${host}: it is not known whether this command finished: ${shown}: ${outcome.reason}`,
       context,
     )
   const how = outcome.kind === 'exited' ? `exit code ${outcome.code}` : `killed by ${outcome.signal}`

@@ -57,7 +57,7 @@ export function operatorEnvironment(): OperatorEnvironment {
  */
 export async function resolveEndpoint(node: SshHost, environment: OperatorEnvironment, depth = 0): Promise<Endpoint> {
   const { name: label, address, ssh: settings } = node
-  if (depth > 8) throw new InputError(`${label}: more than eight jump hosts in a row: does ProxyJump lead in a circle?`)
+  if (depth > 8) throw new InputError(`${label}: more than eight jump hosts in a row: check ProxyJump for a loop`)
   const options = await askSsh(node, environment)
   const first = (name: string) => options?.get(name)?.[0]
   const host = first('hostname') ?? address
@@ -94,7 +94,9 @@ export async function resolveEndpoint(node: SshHost, environment: OperatorEnviro
     own: options ? { environment, address, settings, options } : undefined,
     notes: options
       ? []
-      : ['this machine has no ssh program, so your ssh configuration was not read: only the inventory counts'],
+      : [
+          'this machine has no ssh program, so your ssh configuration was not read: only the SSH settings of the inventory are used',
+        ],
   }
 }
 

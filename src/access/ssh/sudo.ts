@@ -107,7 +107,7 @@ export class SudoPasswords {
           next: `try: ssh ${user}@${node} sudo -v`,
         })
       state.asked++
-      state.current = this.newEntry(`Wrong on ${node}: sudo password of ${user} for every node that asks`)
+      state.current = this.newEntry(`${node} refused that password. sudo password of ${user} for every node that asks`)
     }
   }
 

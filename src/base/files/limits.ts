@@ -30,7 +30,7 @@ export type Limit = (typeof limits)[keyof typeof limits]
  */
 export function refusePast({ most, of }: Limit, count: number, where: string): void {
   if (count <= most) return
-  throw new InputError(`${where} is past a limit: it has more than ${most.toLocaleString('en')} ${of}`, {
+  throw new InputError(`${where} is too large: it has more than ${most.toLocaleString('en')} ${of}`, {
     next: 'Check that this is the right file, and that it is not damaged. docs/limits.md lists the limits',
   })
 }

@@ -91,7 +91,7 @@ export function yamlValue(contents: unknown, { asHelm, where, wrong, twice }: Re
         continue
       }
       const name = read(pair.key, level)
-      if (typeof name === 'object' && name !== null) wrong(offsetOf(pair.key), 'a list or a map is no key')
+      if (typeof name === 'object' && name !== null) wrong(offsetOf(pair.key), 'a list or a map cannot be a key')
       const key =
         !asHelm && isScalar(pair.key)
           ? (pair.key.source ?? '')

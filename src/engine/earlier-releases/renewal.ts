@@ -22,7 +22,7 @@ const renewals = <Facts, World>({ context, steps, state }: Session<Facts, World>
 
 /**
  * Renews on these targets, which must be locked.
- * @param ifFailed nothing may bar the way back, so a rollback only notes a failure
+ * @param ifFailed nothing may block a rollback, so a rollback only notes a failure
  */
 export async function renew<Facts, World>(
   session: Session<Facts, World>,

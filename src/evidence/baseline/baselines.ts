@@ -94,6 +94,6 @@ export async function readBaseline(path: string, cluster: string): Promise<Evide
   const result = evidenceSchema.safeParse(value, untilFirstIssue)
   if (!result.success) throw new InputError(`${path} is not a baseline:\n${z.prettifyError(result.error)}`, { next })
   if (result.data.cluster !== cluster)
-    throw new InputError(`the baseline ${path} is of the cluster ${result.data.cluster}, not of ${cluster}`, { next })
+    throw new InputError(`the baseline ${path} is for the cluster ${result.data.cluster}, not for ${cluster}`, { next })
   return result.data
 }

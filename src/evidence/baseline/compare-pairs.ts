@@ -81,7 +81,7 @@ export function comparePairs(before: Evidence, after: Evidence): PairCompared[] 
     const pair = comparePair(named, one, other, one && other ? obstacle(one, other, before, after) : null)
     if (!pair.before || !pair.after || pair.after.bad.share <= pair.before.bad.share) return [pair]
     if (pair.allowed === false) {
-      const note = "policies of Cilium's own kinds were changed in between"
+      const note = 'CiliumNetworkPolicies or their clusterwide kind changed between the two measurements'
       return [intentions.mayBeOpened(pair) ? { ...pair, ...notComparable, note } : pair]
     }
     const intended = intentions.whyClosed(pair)
@@ -96,7 +96,7 @@ function obstacle(one: Series, other: Series, before: Evidence, after: Evidence)
   // If only the verdict changed, Cilium reads the same policies differently: docs/policies.md#differences
   // Such a pair is compared, to report the difference.
   if (one.allowed !== other.allowed && !isDeepStrictEqual(policiesAt(one, before), policiesAt(other, after)))
-    return `policies were changed in between: ${verdictOf(one)} before, ${verdictOf(other)} now`
+    return `policies changed between the two measurements: ${verdictOf(one)} before, ${verdictOf(other)} now`
   if (!one.attempts.some(isMeasured)) return 'could not be tried before'
   return other.attempts.some(isMeasured) ? null : 'could not be tried now'
 }
@@ -117,7 +117,7 @@ function comparePair(
 ): PairCompared {
   const named = { id, from, to, port, ...(ipv6 && { ipv6 }), sort, allowed }
   if (!one || !other) {
-    const note = one ? 'not tried now: one end no longer exists' : 'not tried before'
+    const note = one ? 'not tried now: its source or its destination no longer exists' : 'not tried before'
     const sides = { before: one ? sideAlone(one) : null, after: other ? sideAlone(other) : null }
     return { ...named, ...notComparable, ...sides, note }
   }

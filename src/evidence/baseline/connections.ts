@@ -153,7 +153,9 @@ export function collectAttempts(matrix: readonly ChosenPair[], facts: Facts) {
     problems(): string[] {
       const lost = matrix.filter(({ id }) => !addresses.has(id)).map(({ id }) => id)
       return [
-        ...(lost.length === 0 ? [] : [`${lost.join(', ')}: not tried, because one end does not exist`]),
+        ...(lost.length === 0
+          ? []
+          : [`${lost.join(', ')}: not tried, because the source or the destination does not exist`]),
         ...(withoutSource.size === 0
           ? []
           : [`${[...withoutSource].join(', ')}: not tried while the source did not exist`]),

@@ -109,7 +109,7 @@ export async function watchFreshPods(
   const freshPods = (await Promise.all(trying)).filter((one) => one !== null)
   if (freshPods.length === 0 && problems.size === 0)
     problems.add(
-      'no pod started whose connections depend on a policy. Watch for longer, or restart a Deployment meanwhile',
+      'no pod whose connections depend on a policy started during the measurement. Watch for longer, or restart a Deployment meanwhile',
     )
   return { freshPods, problem: problems.size === 0 ? null : [...problems].join('; ') }
 }

@@ -81,7 +81,7 @@ export async function gather(options: GatherOptions): Promise<Evidence> {
 /** Rejects on an abort, without waiting for attempts that take seconds to end. `over` releases it. */
 function whenAborted(abort: AbortSignal, over: AbortSignal): Promise<never> {
   const next =
-    'To keep the results, press Ctrl-C only once. What is left on the nodes ends by itself, and the next run of the command removes it.'
+    'To keep the results, press Ctrl-C only once. The probes on the nodes stop by themselves. When you run this command again, it removes their files.'
   return new Promise((_, reject) => {
     const end = () => reject(new FailedError('stopped at once: nothing was saved', { next }))
     if (abort.aborted) end()

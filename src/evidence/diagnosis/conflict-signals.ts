@@ -28,7 +28,7 @@ export type Signals = Record<SignalName, Signal> & { malformed: Signal }
 const claims = {
   syncTime: 'kube-proxy needs more than 5 s to write its rules (p99)',
   syncAge: 'kube-proxy has written no rules for more than 60 s',
-  pending: 'more and more endpoint changes wait, for over 2 min',
+  pending: 'the queue of endpoint changes in kube-proxy has been growing for over 2 min',
   lock: 'programs wait for the xtables lock more than once a minute',
   conntrack: 'the conntrack table is more than 75 % full',
   rules: 'there are more than 10,000 iptables rules',

@@ -84,7 +84,8 @@ async function whileSuspended(options: ControlledTestOptions, again: readonly Se
     await suspendCronJobs(kube, cronJobs)
     onStage({ stage: 'suspended', names: cronJobs })
     await waitForJobs(options)
-    if (stop.aborted) throw new FailedError('test stopped before anything was measured without the CronJobs')
+    if (stop.aborted)
+      throw new FailedError('the test stopped before it had measured anything with the CronJobs suspended')
     return (await watch(again)).evidence
   } finally {
     onStage({ stage: 'resumed', names: await resumeLeft(kube, servers).catch(notResumed) })
@@ -94,7 +95,7 @@ async function whileSuspended(options: ControlledTestOptions, again: readonly Se
 function notResumed(error: unknown): never {
   const why = messageOf(error)
   const next =
-    'Resume them now: migrate diagnose --restore. Otherwise the servers do it when the time of the test is over.'
+    "Resume the CronJobs now: migrate diagnose --restore. Otherwise a timer on the servers resumes them when the test's time is over."
   throw new FailedError(`the CronJobs are still suspended: ${why}`, { next }, error)
 }
 

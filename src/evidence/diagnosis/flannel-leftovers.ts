@@ -14,7 +14,7 @@ export const flannelLeftovers: Rule = {
     if (found.length === 0) return notFound
     const points = [
       point('flannel is off on every server', true, 'flannel-backend: none'),
-      point('rules of flannel are left', true, rulesByNode(found)),
+      point("flannel's iptables rules are still there", true, rulesByNode(found)),
     ]
     return diagnosed({
       rule: 'flannel-leftovers',

@@ -50,7 +50,7 @@ export const freshPods: Rule = {
       rule: 'fresh-pods',
       title: 'kube-router refuses the first connections of new pods',
       what: 'A new pod is not yet in the sets of addresses that policies allow. Until kube-router rewrites its rules, its connections are refused. Short Jobs and CronJobs may fail entirely.',
-      where: refused.map(({ pod }) => pod.pod).slice(0, 8),
+      where: refused.map(({ pod }) => pod.pod),
       sinceMs: null,
       confidence,
       figures: [
@@ -61,10 +61,12 @@ export const freshPods: Rule = {
       disproof: 'new pods connect at once',
       advice: [
         {
-          text: 'Move to Cilium, which knows a pod before it starts. Check first whether the cluster is ready:',
+          text: 'Move to Cilium, which applies the policies to a pod before the pod starts. Check first whether the cluster is ready:',
           command: 'migrate preflight',
         },
-        { text: 'Until then: let new pods retry for some seconds, for example in an init container.' },
+        {
+          text: 'Until you have moved to Cilium, let new pods retry for some seconds, for example in an init container.',
+        },
       ],
       source: 'kube-router#873',
     })

@@ -17,7 +17,7 @@ export const frozenRules: Rule = {
     const allSampled = sampled.length === found.length
     const points = [
       point('the policy controller is off on every server', true, 'disable-network-policy: true'),
-      point('rules of kube-router are left', true, rulesByNode(found)),
+      point("kube-router's iptables rules are still there", true, rulesByNode(found)),
       point(
         'nothing updates these rules',
         allSampled ? true : undefined,

@@ -125,13 +125,13 @@ export function fixesFor(facts: Facts, rule: HostNetworkRule): Advice[] {
     {
       text: `Fix 2: allow only the addresses of these nodes${addresses.length > 1 ? ", including those of flannel's tunnel" : ''}. ${undo(fromNodes.name)}`,
       warning:
-        'it stops working when a node is added or gets another address. Cilium does not match nodes by ipBlock, unless policyCIDRMatchMode is nodes',
+        'this fix stops working when a node is added or gets another address. Cilium does not match nodes by ipBlock, unless policyCIDRMatchMode is nodes',
       manifest: fromNodes.manifest,
     },
     {
       text: `Fix 3, under Cilium: allow the nodes by this policy, and keep ${policyName}. Cilium does not solve this by itself, although some reports say so: no selector matches hostNetwork pods there either.`,
       warning:
-        'every process on every node can then connect to these ports. It can be applied only after Cilium is installed',
+        'every process on every node can then connect to these ports. You can apply this policy only after Cilium is installed',
       manifest: ciliumPolicy(rule),
     },
     {

@@ -1,4 +1,5 @@
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { firstFew } from '../../cluster/steps/finding.ts'
 import type { Evidence, Series } from '../baseline/evidence.ts'
 import { type LatencyMode, latencyModes } from '../baseline/patterns.ts'
 import { confidenceOf, type Detail, type Figure, notFound, point, type Rule } from './diagnosis.ts'
@@ -149,7 +150,7 @@ function judgePath(evidence: Evidence, path: Path) {
     point(
       'all pods that the selector names use the host network',
       true,
-      `${rule.sources.length}: ${rule.sources.slice(0, 4).map(namespacedName).join(', ')}`,
+      `${rule.sources.length}: ${firstFew(rule.sources.map(namespacedName), 3)}`,
     ),
     point('their nodes cannot connect to backends on other nodes', crossFails, `${shareText(far)} failed`),
     point(
@@ -176,8 +177,8 @@ function judgePath(evidence: Evidence, path: Path) {
     what: `The policy ${namespacedName(rule.policy)} allows pods by label, but all those pods use the host network. Their packets come from a node's address, so the rule never matches. They reach backends on their own node, and none on other nodes. A proxy among them waits for a backend that does not answer and then tries the next, so requests are either fast or take seconds.`,
     where: [
       `policy ${namespacedName(rule.policy)}`,
-      ...rule.sources.slice(0, 4).map((pod) => `${namespacedName(pod)} (${pod.node ?? '-'})`),
-      ...rule.backends.slice(0, 4).map((pod) => `backend ${namespacedName(pod)} (${pod.node ?? '-'})`),
+      ...rule.sources.map((pod) => `${namespacedName(pod)} (${pod.node ?? '-'})`),
+      ...rule.backends.map((pod) => `backend ${namespacedName(pod)} (${pod.node ?? '-'})`),
     ],
     sinceMs: null,
     confidence,

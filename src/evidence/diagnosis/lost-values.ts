@@ -18,7 +18,7 @@ export const valuesLost: Rule = {
       confidence: 'certain',
       figures: [{ what: 'values that Cilium lacks', value: paths.length, unit: 'count' }],
       points: paths.map((path) => point(`Cilium lacks ${path}`, true, needs[path].why)),
-      disproof: '`helm get values cilium -n kube-system` shows them',
+      disproof: '`helm get values cilium -n kube-system` shows these values',
       advice: [{ text: `To repair it, ${repairOf(lost)}.`, command: restartAgents }],
       source: 'docs/values.md#the-values-at-the-end',
     })

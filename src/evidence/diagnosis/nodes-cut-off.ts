@@ -1,4 +1,5 @@
 import { chartVersionOf } from '../../cluster/cilium/standing.ts'
+import { firstFew } from '../../cluster/steps/finding.ts'
 import { nodesSparedNow, servicesAtNodes } from '../../cluster/values/node-addresses.ts'
 import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
@@ -15,25 +16,25 @@ export const nodesCutOff: Rule = {
       return {
         ...notFound,
         notMeasured: [
-          'whether Cilium cuts pods off from the nodes: its release names no version. migrate verify judges it',
+          'whether Cilium cuts pods off from the nodes: its Helm release names no version. migrate verify checks this',
         ],
       }
     const isNow = found.level === 'blocks'
     return diagnosed({
       rule: 'nodes-cut-off',
-      title: 'Cilium drops packets of pods to the nodes',
+      title: 'Cilium drops packets from pods to the nodes',
       what: `${found.detail}.`,
       where: services.map((name) => `Service ${name}`),
       sinceMs: null,
       confidence: isNow ? 'likely' : 'possible',
       figures: [{ what: "LoadBalancer Services at a node's address", value: services.length, unit: 'count' }],
       points: [
-        point("a LoadBalancer Service has a node's address", true, services.join(', ')),
-        point('Cilium takes such addresses for its own', true, 'defaultLBServiceIPAM: lbipam'),
-        point('this release does so on such a cluster', isNow, version),
+        point("a LoadBalancer Service has a node's address", true, firstFew(services, 3)),
+        point('Cilium handles such addresses as LoadBalancer addresses', true, 'defaultLBServiceIPAM: lbipam'),
+        point('this release of Cilium has the fault on a cluster like this one', isNow, version),
       ],
       disproof: "`cilium-dbg bpf lb list` in an agent has no line ADDRESS:0/ANY for a node's address",
-      advice: [{ text: `Give Cilium defaultLBServiceIPAM: none. To do so, ${found.fix}` }],
+      advice: [{ text: `Set defaultLBServiceIPAM: none in Cilium's values. To do so, ${found.fix}` }],
       source: 'docs/versions.md#known-faults; cilium#44430',
     })
   },

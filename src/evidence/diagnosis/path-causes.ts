@@ -52,7 +52,7 @@ const lostPortmap: Finder = ({ kind }, now) => {
   if (paths.length === 0) return null
   return {
     says: `Cilium has lost ${paths.join(', ')}`,
-    fix: 'give Cilium the values that it lacks, as this report says. Then run migrate verify again',
+    fix: 'restore the missing Helm values of Cilium, as the finding about them in this output says. Then run migrate verify again',
   }
 }
 
@@ -74,7 +74,7 @@ const firewall: Finder = ({ kind, from, address }, now, before) => {
   if (name === undefined) return null
   const range = now.kube.cilium.config?.['cluster-pool-ipv4-cidr'] ?? 'POD-RANGE'
   const command = name === 'ufw' ? `ufw allow from ${range}` : forFirewalld(`--zone=trusted --add-source=${range}`)
-  return { says: `${name} allows the pods' former range, and not their new one`, fix: `on these nodes: ${command}` }
+  return { says: `${name} allows the pods' former range, and not their new one`, fix: `run on these nodes: ${command}` }
 }
 
 const noReadyPod: Finder = (path, now) => {

@@ -34,7 +34,7 @@ export function policyTests(evidence: Evidence, pods: readonly string[]): Advice
 function testA(pod: string, egress: Policy): Advice {
   const { name, manifest } = additionTo(egress, 'open-egress-test', { policyTypes: ['Egress'], egress: [{}] })
   return {
-    text: `Test A: allow all egress of ${pod}. Apply this policy in addition to ${egress.namespace}/${egress.name}; ingress stays restricted. If connections still fail, the egress rules are not the cause: go on with test B. Undo: kubectl -n ${egress.namespace} delete networkpolicy ${name}`,
+    text: `Test A: allow all egress of ${pod}. Apply this policy in addition to ${egress.namespace}/${egress.name}; ingress stays restricted. If connections still fail, the egress rules are not the cause: continue with test B. Undo: kubectl -n ${egress.namespace} delete networkpolicy ${name}`,
     warning: 'until you undo it, all pods that this policy selects can connect to anything',
     manifest,
   }

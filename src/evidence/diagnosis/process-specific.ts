@@ -94,7 +94,7 @@ function policyPoint({ pod, own }: Suspect, evidence: Evidence): Point {
   const failing = own.filter(isIntermittent)
   const failures = tally(failing).failed
   if (tally(failing.filter(isSelected)).failed === 0)
-    return point(claim, true, `no policy selects the pairs of the ${failures} failures`)
+    return point(claim, true, `no policy selects the source or destination of the ${failures} failures`)
   const rejects = rejectCounters(evidence, failing)
   if (rejects.sampled.length === 0) return point(claim, undefined, rejects.problems[0] ?? 'REJECT counters not sampled')
   return point(
@@ -160,7 +160,7 @@ const testPod = 'migrate-netdebug'
 
 /** `diagnose` changes nothing on a node, so it does not create this namespace itself. */
 const freshNotMeasured = ({ node }: Suspect): string =>
-  `the same targets from a fresh network namespace on ${node}: diagnose changes no node. The pod ${testPod} in the advice does it`
+  `whether a fresh network namespace on ${node} reaches the same targets, because diagnose changes no node. To test that, use the pod ${testPod} from the advice`
 
 function adviceFor({ pod, node, own }: Suspect, facts: Facts): Advice[] {
   const [namespace = 'default'] = pod.split('/')
@@ -196,7 +196,8 @@ function adviceFor({ pod, node, own }: Suspect, facts: Facts): Advice[] {
     },
     {
       text: 'As a workaround, take the pod out of its network namespace: hostNetwork: true with dnsPolicy: ClusterFirstWithHostNet.',
-      warning: 'its ports then open on the node, and no NetworkPolicy selects the pod, under kube-router or Cilium',
+      warning:
+        "the pod's ports then open on the node, and no NetworkPolicy selects the pod, under kube-router or Cilium",
     },
     { text: 'Do not expect Cilium to fix this: the same process will run in the new network namespace.' },
   ]

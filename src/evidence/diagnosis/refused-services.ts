@@ -12,8 +12,8 @@ export const refusedServices: Rule = {
     const count = new Set(found.flatMap(({ services }) => services)).size
     return diagnosed({
       rule: 'refused-services',
-      title: 'nodes refuse Services that have pods',
-      what: 'kube-proxy refused these Services while they had no pods. Later it deleted that rule, but kube-router wrote it back. These nodes refuse the Services until kube-proxy writes its rules again, which can take an hour.',
+      title: 'nodes refuse connections to Services that have pods',
+      what: 'While these Services had no pods, kube-proxy had a rule that refused connections to them. kube-proxy later deleted that rule, but kube-router wrote it back. These nodes refuse the Services until kube-proxy writes its rules again, which can take an hour.',
       where,
       sinceMs: null,
       confidence: 'certain',

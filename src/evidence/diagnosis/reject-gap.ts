@@ -142,7 +142,7 @@ function burstFigures(affected: readonly WatchedPair[]): Figure[] {
   const bursts = worst && summarizeBursts(burstsOf(worst.series.attempts, ([, , outcome]) => outcome !== 'ok'))
   if (!bursts) return []
   return [
-    { what: 'bursts of failures, worst pair', value: bursts.bursts, unit: 'count' },
+    { what: 'bursts of failures, worst connection', value: bursts.bursts, unit: 'count' },
     { what: 'median length of a burst', value: Math.round(bursts.medianMs), unit: 'ms' },
     { what: 'longest burst', value: Math.round(bursts.longestMs), unit: 'ms' },
   ]
@@ -234,8 +234,8 @@ export const rejectGap: Rule = {
       diagnosis: {
         rule: 'reject-gap',
         title: 'kube-router rejects connections while it rewrites its rules',
-        what: "kube-router rewrites its iptables rules when a pod, an endpoint or a policy changes. For a moment, the rules that allow a pod's traffic are missing. The REJECT rule at the end of the pod's KUBE-POD-FW chain then refuses every new connection, to any target. Open connections go on.",
-        where: [...pods.slice(0, 8), ...new Set(affected.map(({ series }) => `node ${series.fromNode}`))],
+        what: "kube-router rewrites its iptables rules when a pod, an endpoint or a policy changes. For a moment, the rules that allow a pod's traffic are missing. The REJECT rule at the end of the pod's KUBE-POD-FW chain then refuses every new connection, to any target. Connections that are already open keep working.",
+        where: [...pods, ...new Set(affected.map(({ series }) => `node ${series.fromNode}`))],
         sinceMs: beganMs(affected, evidence),
         confidence,
         figures: figuresOf(evidence, affected, rejects),
@@ -259,14 +259,14 @@ function figuresOf(
   const watchedMs = evidence.untilMs - evidence.fromMs
   const reconciles = evidence.rejects.reduce((most, one) => Math.max(most, one.reconcilesMs.length), 0)
   return [
-    failureRate('failed attempts of the affected pairs', affected),
+    failureRate('failed attempts of the affected connections', affected),
     ...burstFigures(affected),
     { what: 'packets rejected for the affected pods', value: rejects.packets, unit: 'packets' },
     perMinute('rewrites of the rules, busiest node', reconciles, watchedMs),
     perHour('changes that cause a rewrite', reconcileCauses(evidence).length, watchedMs),
     { what: 'NetworkPolicies', value: evidence.facts.kube.policies.length, unit: 'count' },
     ...(rejects.gaps > 0
-      ? [{ what: 'samples that caught a chain without allowing rules', value: rejects.gaps, unit: 'count' } as const]
+      ? [{ what: "samples in which a pod's chain had no allow rules", value: rejects.gaps, unit: 'count' } as const]
       : []),
   ]
 }

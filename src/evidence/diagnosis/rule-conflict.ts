@@ -56,7 +56,7 @@ function adviceFor(branch: Branch, { node, read }: NodeConflict, damaged: boolea
   const cordon: Advice = {
     text: `Cordon ${node} until this is fixed.`,
     command: `kubectl cordon ${node}`,
-    warning: 'pods that must move have one node less to go to',
+    warning: 'no new pod is scheduled on this node, so the other nodes must have room',
   }
   const contention: Advice[] = [
     {
@@ -158,8 +158,8 @@ export const ruleConflict: Rule = {
       explanations[branch],
       ...(branch === 'contention' && has('malformed') ? [explanations.corruption] : []),
       isLocal
-        ? 'Only the nodes named below show it, so look for the cause there.'
-        : 'All nodes show it, so look for a cause in the whole cluster: a roll-out, or an API server that does not answer.',
+        ? 'Only the nodes named below show this problem, so look for the cause there.'
+        : 'All nodes show this problem, so look for a cause in the whole cluster: a roll-out, or an API server that does not answer.',
     ]
     return {
       diagnosis: {

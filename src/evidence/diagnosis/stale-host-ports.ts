@@ -51,7 +51,7 @@ export const staleHostPorts: Rule = {
       ({ phase, hostPorts }) => phase === 'Running' && hostPorts.some((port) => ports.includes(port)),
     )
     const points = [
-      point('host port rules of deleted pods are left', true, `${entries}, ports ${ports.join(', ') || '-'}`),
+      point('host port rules of deleted pods are still there', true, `${entries}, ports ${ports.join(', ') || '-'}`),
       point(
         'a running pod uses one of these ports',
         blocked.length > 0,
@@ -62,7 +62,7 @@ export const staleHostPorts: Rule = {
       diagnosis: {
         rule: 'stale-host-ports',
         title: 'host ports forward to deleted pods',
-        what: 'The chain CNI-HOSTPORT-DNAT still has rules of deleted pods. They stand first and send connections to an address that no longer exists. A running pod with the same port gets none.',
+        what: 'The chain CNI-HOSTPORT-DNAT still has rules of deleted pods. These rules come first, and send connections to an address that no longer exists. A running pod with the same port gets no connections.',
         where: found.map(({ node, ports: own }) => `node ${node}: ${own.join(', ')}`),
         sinceMs: null,
         confidence: confidenceOf(points, true) ?? 'possible',

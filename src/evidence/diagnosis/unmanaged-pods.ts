@@ -74,7 +74,7 @@ export const unmanagedPods: Rule = {
       rule: 'unmanaged-pods',
       title: 'pods still use the network of the old CNI',
       what: 'These pods were created before the CNI was changed, and kept their old network. New pods cannot reach them, and no policy protects them. The API still shows them as Running and Ready.',
-      where: left.slice(0, 12).map(({ namespace, name, node }) => `${namespace}/${name} (${node ?? '-'})`),
+      where: left.map(({ namespace, name, node }) => `${namespace}/${name} (${node ?? '-'})`),
       sinceMs: null,
       confidence: confidenceOf(points, true) ?? 'possible',
       figures: [{ what: `pods on the old network, of ${pods.length}`, value: left.length, unit: 'count' }],
@@ -83,7 +83,7 @@ export const unmanagedPods: Rule = {
       advice: [
         {
           text: `Delete these pods. Their controllers create new ones, on the new network.${left.length > 3 ? ' The command deletes the first three.' : ''}`,
-          warning: 'each is down for a moment, and a pod without a controller does not come back',
+          warning: 'each deleted pod is down for a moment, and a pod without a controller does not come back',
           command: left
             .slice(0, 3)
             .map(({ namespace, name }) => `kubectl -n ${namespace} delete pod ${name}`)

@@ -32,7 +32,7 @@ export const vxlanPortClash: Rule = {
     const points = [
       point('a tunnel is DOWN', true, found.map(({ node, down }) => `${node}: ${down}`).join(', ')),
       point(
-        'another tunnel has its port',
+        'another tunnel uses the same UDP port',
         holders.length === found.length,
         holders.length === 0 ? 'none that is up; it may be gone by now' : `${holders.join(', ')} on UDP ${first.port}`,
       ),
@@ -52,7 +52,7 @@ export const vxlanPortClash: Rule = {
           text: "Give Cilium's tunnel another port: set cilium.tunnelPort in the inventory, for example to 8473.",
         },
         {
-          text: "If flannel's tunnel is gone and Cilium's is still DOWN: set it up on the node, or restart Cilium's agent there.",
+          text: "If flannel's tunnel is gone and Cilium's is still DOWN: bring Cilium's interface up on the node, or restart Cilium's agent there.",
           command: 'ip link set cilium_vxlan up',
         },
       ],

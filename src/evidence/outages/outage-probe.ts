@@ -41,7 +41,7 @@ export const measuring: Operation<Facts, World, { running: boolean }, ProbingCha
   },
   verify: async () => {},
   undo: {
-    how: 'stop a running probe and remove it from the nodes; start a stopped one again, to measure the rollback',
+    how: 'if the probe is running, stop it and remove it from the nodes. If it has stopped, start it again to measure the rollback',
     async run(world, _target, change, task) {
       if (change.running) return await world.probe.stop(task.runId, await world.look(['kube']))
       try {
@@ -49,7 +49,7 @@ export const measuring: Operation<Facts, World, { running: boolean }, ProbingCha
       } catch (error) {
         if (!(error instanceof MigrateError)) throw error
         // A rollback must not fail because it cannot be measured.
-        task.say(`the rollback is not measured: ${error.message}`)
+        task.say(`interruptions during the rollback are not measured: ${error.message}`)
       }
     },
   },

@@ -6,20 +6,20 @@ import { measuring } from './outage-probe.ts'
 const measure: ChangeBody = {
   kind: 'change',
   title: 'Probe chosen pairs of pods until the end',
-  why: 'The outage of each pod is measured, not guessed.',
+  why: 'The run measures for how long each probed pod is unreachable.',
   operation: bind(measuring, () => ({ running: true })),
   undoWhileDown: 'waits',
   targets: () => [CLUSTER],
   order: 'serial',
   risk: 'a few new connections a second to pods, host ports and kubelets',
   timeoutMs: minutes(1),
-  skippable: 'nothing depends on it, but the outage is then not measured',
+  skippable: 'no other step needs this one, but interruptions are then not measured',
 }
 
 const measured: ChangeBody = {
   ...measure,
   title: 'Stop probing and keep the results',
-  why: 'They show the measured outage beside the expected one.',
+  why: 'The results show how long each outage lasted, beside the time that the plan expected.',
   operation: bind(measuring, () => ({ running: false })),
   risk: 'none',
 }
@@ -30,7 +30,7 @@ export const outageSteps = {
   'evidence-before': {
     kind: 'record',
     title: 'Record connectivity, REJECT counters and all firewall rules',
-    why: 'The end of the run is compared with it.',
+    why: 'At its end, the run compares the cluster with this record.',
     reads: [...recorded, 'endpoints', 'doors', 'ways', 'datagrams', 'probed'],
     saveAs: 'before',
   },
@@ -49,7 +49,7 @@ export const outageSteps = {
   'evidence-after': {
     kind: 'record',
     title: 'Record the connectivity between pods',
-    why: 'The end of the run is compared with it.',
+    why: 'At its end, the run compares the cluster with this record.',
     reads: recorded,
     saveAs: 'after',
   },

@@ -22,7 +22,7 @@ export const alerts: readonly Alert[] = [
     annotations: {
       summary: 'kube-router refuses allowed connections on {{ $labels.instance }}',
       description:
-        'It refused {{ $value | humanize }} packets in an hour, of a pod whose policy allows all that it does. Other pods that a policy selects are refused too. To find the cause: migrate diagnose',
+        'kube-router refused {{ $value | humanize }} packets in an hour from a test pod whose policy allows all its traffic. Other pods that a policy selects are refused too. To find the cause: migrate diagnose',
     },
   },
   {
@@ -33,7 +33,7 @@ export const alerts: readonly Alert[] = [
     annotations: {
       summary: 'Pods on {{ $labels.instance }} cannot always connect',
       description:
-        "{{ $value | humanizePercentage }} of new connections to the cluster's DNS fail. Look at CoreDNS, then type: migrate diagnose",
+        "{{ $value | humanizePercentage }} of new connections to the cluster's DNS fail. Look at CoreDNS, then run: migrate diagnose",
     },
   },
   {
@@ -43,7 +43,7 @@ export const alerts: readonly Alert[] = [
     annotations: {
       summary: 'Programs wait for the xtables lock on {{ $labels.instance }}',
       description:
-        'They waited {{ $value | humanizeDuration }} in 15 minutes. Meanwhile kube-proxy cannot change Services. To find who holds the lock: migrate diagnose',
+        'Programs waited {{ $value | humanizeDuration }} in 15 minutes. Meanwhile kube-proxy cannot change Services. To find who holds the lock: migrate diagnose',
     },
   },
   {
@@ -54,7 +54,7 @@ export const alerts: readonly Alert[] = [
     annotations: {
       summary: 'kube-router filters pods on {{ $labels.instance }} again',
       description:
-        'It had no rules there a day ago. Check that the servers of K3s still have disable-network-policy. Then type: migrate verify',
+        'kube-router had no rules on this node a day ago. Check that the servers of K3s still have disable-network-policy. Then run: migrate verify',
     },
   },
   {
@@ -64,7 +64,7 @@ export const alerts: readonly Alert[] = [
     labels: warning,
     annotations: {
       summary: 'No data for the {{ $labels.part }} on {{ $labels.instance }}',
-      description: `They were last measured {{ $value | humanizeDuration }} ago. Look at the pod: kubectl -n ${namespace} get pods -o wide`,
+      description: `The last measurement was {{ $value | humanizeDuration }} ago. Look at the pod: kubectl -n ${namespace} get pods -o wide`,
     },
   },
 ]

@@ -32,7 +32,8 @@ export const panels: readonly Panel[] = [
   },
   {
     title: 'Packets that kube-router refuses, per hour',
-    description: 'By workload. Some are refused rightly: what a policy forbids. Ends with the move.',
+    description:
+      'By workload. This includes packets that a policy rightly forbids. After the move to Cilium, there are none.',
     unit: 'short',
     queries: [{ expr: perHour('cni_migrate_refused_packets_total', 'workload'), legend: '{{workload}}' }],
   },
@@ -59,7 +60,7 @@ export const panels: readonly Panel[] = [
   },
   {
     title: 'Last measured',
-    description: 'Above a minute or two, the other panels say nothing about this node.',
+    description: 'If this is more than a minute or two, the other panels have no current data for this node.',
     unit: 's',
     queries: [
       {

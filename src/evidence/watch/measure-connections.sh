@@ -9,7 +9,7 @@ set -u
 count() {
   {
     metric cni_migrate_connections_total counter "New connections from a pod to the cluster's DNS." '' "$tried"
-    metric cni_migrate_failed_connections_total counter 'Those that were refused or timed out.' '' "$failed"
+    metric cni_migrate_failed_connections_total counter 'New connections that were refused or timed out.' '' "$failed"
     measured "$(date +%s)"
   } | save || exit 1
 }

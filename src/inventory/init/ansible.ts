@@ -99,7 +99,9 @@ function hostFrom(name: string, vars: Vars): Host {
       ...(key === undefined ? {} : { identityFile: key.startsWith('~') ? key : resolve(key) }),
       ...(jump === undefined ? {} : { proxyJump: jump }),
     },
-    ...(isUnread ? { note: `${name}: its ansible_host is a template or in a vault, so ssh is given its name` } : {}),
+    ...(isUnread
+      ? { note: `${name}: its ansible_host is a template or in a vault, so the host's name is used as its SSH address` }
+      : {}),
     ...(/ProxyCommand/i.test(options)
       ? { note: `${name}: Ansible uses a ProxyCommand. Put it into ~/.ssh/config for this host` }
       : {}),

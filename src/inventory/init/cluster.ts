@@ -80,7 +80,7 @@ async function throughHosts(hosts: readonly Host[], help: Help): Promise<Found> 
   if (hosts.length === 1 && first?.context.next !== undefined) throw first
   const next =
     first?.context.next ??
-    'Name a server of K3s: agents do not know the others. If its K3s is starting, try again in a minute'
+    'Name a K3s server, because an agent cannot list the nodes. If K3s is still starting on that server, try again in a minute'
   if (hosts.length === 1 && first !== undefined) throw new FailedError(first.message, { next }, first)
   throw new FailedError(`none of ${hosts.length} hosts answered as a server of K3s`, { next })
 }

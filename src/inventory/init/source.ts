@@ -27,7 +27,7 @@ const next =
 export function readSource(from: string): Source {
   if (existsSync(from)) return readFile(from)
   const host = /[/\\]|\.(ya?ml|json|ini|cfg)$/i.test(from) ? null : hostOf(from)
-  if (host === null || !isHost(host.address)) throw new InputError(`${from} is no file and no address`, { next })
+  if (host === null || !isHost(host.address)) throw new InputError(`${from} is neither a file nor an address`, { next })
   return { kind: 'hosts', hosts: [host] }
 }
 
@@ -58,9 +58,9 @@ function checked(file: string, hosts: readonly Host[]): Source {
   for (const { name, address, ssh } of hosts) {
     const refuse = (what: string) =>
       new InputError(`${file}: ${shorten(name ?? address)}: ${what}`, { next: `Fix ${file}` })
-    if (!isHost(address)) throw refuse(`${shorten(JSON.stringify(address))} is no IP address and no host name`)
+    if (!isHost(address)) throw refuse(`${shorten(JSON.stringify(address))} is neither an IP address nor a host name`)
     if (!z.int().min(1).max(65_535).optional().safeParse(ssh.port).success)
-      throw refuse('its port is no number from 1 to 65535')
+      throw refuse('its port is not a number from 1 to 65535')
   }
   return { kind: 'hosts', hosts }
 }

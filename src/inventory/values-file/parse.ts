@@ -35,7 +35,10 @@ const wrong = ({ file, yaml }: Source, path: Path, text: string): InputError =>
 export function parseValuesFile(bytes: Uint8Array, file: string): Wanted {
   const text = textOf(bytes, file)
   const template = (line: number) =>
-    mistakes([`${file}:${line} this is a template, not YAML`], 'Render it, and name the result as cilium.valuesFile')
+    mistakes(
+      [`${file}:${line} this is a template, not YAML`],
+      'Render the template, and name the result as cilium.valuesFile',
+    )
   const hidden = hiddenTemplateLine(text)
   if (hidden !== undefined) throw template(hidden)
   let found: Found
@@ -43,7 +46,7 @@ export function parseValuesFile(bytes: Uint8Array, file: string): Wanted {
     const sources = parseYamlFiles(text, file, nextFor(file), 'last wins').map((yaml) => sourceOf(file, yaml))
     found = chosen(file, sources)
   } catch (error) {
-    const isBroken = error instanceof InputError && /not valid YAML|is no key/.test(error.message)
+    const isBroken = error instanceof InputError && /not valid YAML|cannot be a key/.test(error.message)
     const line = isBroken ? templateLine(text) : undefined
     throw line === undefined ? error : template(line)
   }
@@ -53,12 +56,13 @@ export function parseValuesFile(bytes: Uint8Array, file: string): Wanted {
   if (open.length === 0) return wanted
   throw mistakes(
     open.map(([path, what]) => `${placeOf(wanted, path)} ${shorten(path)}: ${what}`),
-    `migrate fills nothing in. Fix ${file}, or name a copy with the real values as cilium.valuesFile`,
+    `migrate does not fill in placeholders. Fix ${file}, or name a copy with the real values as cilium.valuesFile`,
   )
 }
 
 const nonJson = (value: Json, path = ''): [string, string][] => {
-  if (typeof value === 'number' && !Number.isFinite(value)) return [[path.slice(1), 'helm takes no .inf and no .nan']]
+  if (typeof value === 'number' && !Number.isFinite(value))
+    return [[path.slice(1), 'helm does not accept .inf or .nan']]
   if (typeof value !== 'object' || value === null) return []
   return Object.entries(value).flatMap(([key, one]) => nonJson(one, `${path}.${key}`))
 }
@@ -98,7 +102,10 @@ function chosen(file: string, sources: readonly Source[]): Found {
   }
   if (second !== undefined) {
     const [one, other] = [first, second].map(({ source, holder }) => lineIn(source, holder?.names[0] ?? []))
-    throw mistakes([`${file}:${other} values for Cilium again, after line ${one}; merge them into one`], nextFor(file))
+    throw mistakes(
+      [`${file}:${other} a second set of values for Cilium begins here, after the one at line ${one}; merge the two`],
+      nextFor(file),
+    )
   }
   const { source, holder } = first
   if (holder !== undefined) return held(source, holder, written)
@@ -243,7 +250,12 @@ function setLayers(source: Source, path: Path): Layer[] {
     : Object.entries(isValues(given) ? given : {}).map(([name, value]) => ({ name, value, place: [...path, name] }))
   return entries.map(({ name, value, forceString, place }) => {
     const isPlain = /^[\w-]+(\.[\w-]+){0,20}$/.test(name ?? '') && Object(value) !== value && !/^\{[^{]/.test(value)
-    if (!isPlain) throw wrong(source, place, 'only plain keys with plain values are read here; move it to the values')
+    if (!isPlain)
+      throw wrong(
+        source,
+        place,
+        'migrate reads only plain keys with plain values here; move this entry into the Helm values',
+      )
     const isTyped = forceString !== true && /^(true|false|null|0|-?[1-9]\d{0,14})$/.test(value)
     const keys = String(name).split('.')
     const line = lineIn(source, place)

@@ -18,7 +18,7 @@ const architectures: Partial<Record<NodeJS.Architecture, Architecture>> = { x64:
 
 function ownArchitecture(): Architecture {
   const architecture = architectures[process.arch]
-  if (architecture === undefined) throw new InputError(`K3s is not downloaded for ${process.arch}`)
+  if (architecture === undefined) throw new InputError(`migrate cannot download K3s for ${process.arch}`)
   return architecture
 }
 

@@ -35,7 +35,10 @@ export function firewallOf(
   if (tables.length === 0) return { files: [], differences }
   const rules = addresses.inText(`${tables.join('\n')}\n`)
   return {
-    differences: [...differences, `every node has the firewall rules of ${name}, and K3s' own ports are open`],
+    differences: [
+      ...differences,
+      `every node of the copy has the firewall rules of ${name}, and K3s' own ports are open`,
+    ],
     files: [
       { path: '/etc/firewall-copy.rules', content: rules, mode: 0o600 },
       {

@@ -64,7 +64,7 @@ export async function bringImages(
 async function load(lab: Pick<Lab, 'exec'>, node: string, image: Image, archive?: Uint8Array): Promise<void> {
   const must = async (argv: readonly [string, ...string[]], stdin: Uint8Array | string = '') => {
     const { code, stderr } = await lab.exec(node, argv, { stdin })
-    if (code !== 0) throw new FailedError(`${node} did not take the image ${byTag(image)}: ${stderr.trim()}`)
+    if (code !== 0) throw new FailedError(`${node} could not import the image ${byTag(image)}: ${stderr.trim()}`)
   }
   const images = ['k3s', 'ctr', '--namespace=k8s.io', 'images'] as const
   if (archive) await must([...images, 'import', '-'], archive)

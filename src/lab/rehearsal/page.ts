@@ -24,7 +24,7 @@ export function rehearsalText(rehearsal: Rehearsal, width: number): string[] {
   return [
     ...wrap(
       failed === undefined
-        ? `The copy was moved, killed, resumed, power-cycled and rolled back in ${duration(rehearsal.tookMs)}, ${withK3s(k3s)}.`
+        ? `The rehearsal moved the copy, killed and resumed the run, cut the power, and rolled back. That took ${duration(rehearsal.tookMs)}, ${withK3s(k3s)}.`
         : `The rehearsal failed: ${visible(failed.name)}.`,
       width,
     ),

@@ -94,7 +94,7 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
   let version: string | null = null
   if (lab !== undefined) {
     if (!isKit(k3s)) version = (await lab.exec('s1', ['k3s', '--version'])).stdout.split(' ')[2] ?? null
-    notProved.push(...listed('values that the copy needs otherwise', writeInventory(lab, inventory)))
+    notProved.push(...listed('settings that had to be changed for the copy', writeInventory(lab, inventory)))
     const planFile = join(lab.stateDir, 'plan.json')
     const planCopy = async () => {
       await migrate(lab, ['plan', ...options.runbookArguments, '-o', planFile], [exitCodes.done, exitCodes.blocked])
@@ -124,7 +124,10 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
         )
       const moved = await move(lab, [planFile, ...options.runbookArguments], own.killedIn, stage)
       const canVerify = own.steps.some(({ kind }) => kind === 'record')
-      if (!canVerify) notProved.push('the copy was not compared with before: the runbook records nothing')
+      if (!canVerify)
+        notProved.push(
+          'the copy was not compared with its state before the run, because the runbook does not record that state',
+        )
       if (moved && canVerify) findings.push(...notFine((await stage('verify', () => verify(lab))) ?? null))
       if (stages.every(({ problem }) => problem === null)) {
         // A cluster can run on for weeks on what it has in memory, and still not boot.
@@ -195,7 +198,10 @@ async function move(lab: Lab, runArguments: readonly string[], killedIn: string,
     const { code, stderr } = await lab.run(['migrate', 'run', ...runArguments, '--yes', '-i', lab.inventoryFile], {
       env: { MIGRATE_FAULT_POINT: `task.afterApply:${killedIn}` },
     })
-    if (code === exitCodes.done) throw new FailedError(`the run was not killed: ${killedIn} had nothing left to change`)
+    if (code === exitCodes.done)
+      throw new FailedError(
+        `the rehearsal did not test a kill and a resume, because the step ${killedIn} had nothing left to change`,
+      )
     if (code !== 128 + 9) throw new MigrateError(lastLines(stderr), exitCodes.failed)
     return true
   })

@@ -88,7 +88,10 @@ async function fetchKernel(name: DebianKernel, folder: string, say: (line: strin
   const script = ['sh', '-eu', '-c', fetchScript, 'fetch-kernel', folder, debianMirror, suite]
   const { code, stderr } = await run(['flock', `${places.cache}/kernel.lock`, ...script])
   if (code === 0) return
-  throw new FailedError(`the kernel of ${name} could not be had:\n${stderr.trim().split('\n').slice(-5).join('\n')}`, {
-    next: `Check that apt-get reaches ${debianMirror}. Or name a kernel's file: --vm NODE=FILE`,
-  })
+  throw new FailedError(
+    `the kernel of ${name} could not be downloaded or unpacked:\n${stderr.trim().split('\n').slice(-5).join('\n')}`,
+    {
+      next: `Check that apt-get reaches ${debianMirror}. Or name a kernel's file: --vm NODE=FILE`,
+    },
+  )
 }

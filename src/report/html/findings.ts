@@ -1,6 +1,7 @@
 import { duration } from '../../base/duration.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Advice, Diagnosis, Figure, Point } from '../../evidence/diagnosis/diagnosis.ts'
+import { mostNamed } from '../findings-text.ts'
 import { countFindings, sortFindings } from '../plan-summary.ts'
 import { html, htmlTable, type Markup, notMeasured, numeric } from './html.ts'
 import type { Measured, ReportData } from './report-data.ts'
@@ -38,12 +39,12 @@ function diagnosisMarkup(diagnosis: Diagnosis): Markup {
 <h4>${title} <span class="badge ${confidence}">${confidence}</span></h4>
 <p>${what}</p>
 <dl>
-${where.length === 0 ? null : html`<dt>Where</dt> <dd>${where.join(', ')}</dd>`}
+${where.length === 0 ? null : html`<dt>Where</dt> <dd>${whereMarkup(where)}</dd>`}
 <dt>Since</dt> <dd>${sinceMs === null ? 'before the watch began' : `${dateAndTime(sinceMs)} UTC`}</dd>
 <dt>Not the cause if</dt> <dd>${disproof}</dd>
 <dt>Source</dt> <dd>${source}</dd>
 </dl>
-${htmlTable('Figures', ['What', numeric('Measured'), numeric('95 % interval'), numeric('Bad from')], figures.map(figureRow))}
+${htmlTable('Figures', ['What', numeric('Measured'), numeric('95 % interval'), numeric('Limit')], figures.map(figureRow))}
 ${points.length === 0 ? null : htmlTable('Evidence', ['Result', 'Statement', 'Figure'], points.map(pointRow))}
 ${details.map((detail) => htmlTable(detail.title, detail.head, detail.rows))}
 ${advice.map(adviceMarkup)}
@@ -99,4 +100,9 @@ function checkTable(caption: string, findings: readonly Finding[]): Markup {
       finding.fix ?? '',
     ]),
   )
+}
+
+function whereMarkup(where: readonly string[]): Markup {
+  const rest = where.slice(mostNamed)
+  return html`${where.slice(0, mostNamed).join(', ')}${rest.length === 0 ? null : html`<details><summary>${rest.length} more</summary>${rest.join(', ')}</details>`}`
 }

@@ -67,7 +67,7 @@ function compared(judged: JudgedFlows): Markup {
     ]),
   )
   const table = htmlTable(
-    flows.length > mostRows ? `The first ${mostRows} flows. migrate verify --json has all` : 'All flows',
+    flows.length > mostRows ? `The first ${mostRows} flows. To get all: migrate verify --json` : 'All flows',
     ['Flow', 'State', 'Last on flannel, UTC', 'Last answered, UTC'],
     flows
       .slice(0, mostRows)
@@ -78,12 +78,12 @@ function compared(judged: JudgedFlows): Markup {
   const legend = html`<p class="note">Arrows go from client to server. Thick: dropped. Dashed: not seen yet. Thin: works. DNS, and nodes that reach their own pods, are drawn only if dropped.</p>`
   return html`${map.boxes.length === 0 ? html`<p>${says}</p>${table}` : figure({ title: 'Who talks to whom', says, picture: picture(map), legend, table })}
 ${dropped.length === 0 ? null : drops}
-${leftOut.map((one) => html`<p>Drops may be missing: ${one}.</p>`)}`
+${leftOut.map((one) => html`<p>The list of dropped flows may be incomplete: ${one}.</p>`)}`
 }
 
 /** The cluster's own traffic, before and on Cilium. */
 export function flowSection({ flows }: ReportData): Markup {
   return html`<section id="flows"><h2>Flows</h2>
-${flows === null ? html`<p>Not compared. That takes a move in place that was planned after a baseline, and a check since its switch.</p>` : compared(flows)}
+${flows === null ? html`<p>Flows were not compared. The comparison needs a move in place that was planned after migrate baseline, and a check after the switch to Cilium.</p>` : compared(flows)}
 </section>`
 }

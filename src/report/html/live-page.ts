@@ -52,11 +52,11 @@ export function liveSections(run: LiveRun): string {
   const lines = journal.flatMap((entry) => journalLine(plan, entry) ?? [])
   const running = html`<p class="outcome running"><b>${state.direction === 'rollback' ? 'Rolling back' : 'Running'}</b></p>`
   return html`<header>
-<p class="kind">A run as it goes on</p>
+<p class="kind">A run in progress</p>
 <h1>${plan.cluster}</h1>
 ${nowMs === null ? outcomeOf(state) : running}
 <p class="quiet">${plan.runbook} · run ${run.runId} · since ${dateAndTime(Date.parse(state.startedAt ?? ''))} UTC</p>
-${nowMs !== null || state.next.length === 0 ? null : notMeasured('It does not go on by itself.', 'What you can do:', nextCommandText(state))}
+${nowMs !== null || state.next.length === 0 ? null : notMeasured('The run has stopped, and does not continue by itself.', 'What you can do:', nextCommandText(state))}
 ${figuresMarkup([lastStep(run), time(run), changes(run, state), controlPlane(run)])}
 </header>
 <section><h2>Timeline</h2>
@@ -97,7 +97,7 @@ function changes({ plan }: LiveRun, state: RunState): KeyFigure {
     .flatMap(({ tasks }) => [...tasks.values()].map(({ status }) => status))
   const failed = statuses.filter((status) => status === 'failed' || status === 'undo-failed').length
   return {
-    name: 'Changes in force',
+    name: 'Changes applied',
     value: `${statuses.filter((status) => status === 'done').length} of ${summarise(plan).changes}`,
     note: failed === 0 ? 'None failed' : html`<strong class="bad">${failed} failed</strong>`,
   }
@@ -110,7 +110,7 @@ function controlPlane({ plan, journal, nowMs }: LiveRun): KeyFigure {
     const { lasts, expectedMs = 0 } = outage ?? {}
     return lasts === undefined ? [] : [{ stepId, lasts, expectedMs }]
   })
-  if (announced.length === 0) return { name, value: 'no', note: 'No step interrupts it' }
+  if (announced.length === 0) return { name, value: 'no', note: 'No step interrupts the API' }
   const spans = announced.flatMap(({ stepId, lasts }) => interruptions(stepId, lasts, journal))
   const untilMs = nowMs ?? Date.parse(journal.at(-1)?.time ?? '')
   const totalMs = spans.reduce((sum, { startMs, endMs }) => sum + (endMs ?? untilMs) - startMs, 0)

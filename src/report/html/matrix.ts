@@ -34,7 +34,7 @@ ${source === null ? missing() : matrixFigure(source.cells, source.from)}
 function missing(): Markup {
   return notMeasured(
     'Connectivity was not measured.',
-    'A run records it before its first change. To measure for longer, make a baseline before the run:',
+    'A run records connectivity before its first change. To measure for longer, make a baseline before the run:',
     'migrate baseline --duration 10m',
   )
 }
@@ -55,7 +55,7 @@ function sourceOf({ baseline, verification, comparison, before, after }: ReportD
     : '. The run recorded nothing at its end.'
   return {
     cells: recordedCells(before, after),
-    from: `Each pair was tried once before the first change, ${shownDate(before.readAt)} UTC${atEnd}`,
+    from: `Each connection was tried once before the first change, ${shownDate(before.readAt)} UTC${atEnd}`,
   }
 }
 
@@ -133,12 +133,12 @@ function half({ from, to }: Cell, seen: Seen | null, when: string) {
 function says(cells: readonly Cell[]): string {
   const both = cells.filter(({ before, after }) => before !== null && after !== null)
   const count = (test: (cell: Cell) => boolean) => both.filter(test).length
-  if (both.length === 0) return `${cells.length} pairs were tried before, and none after.`
+  if (both.length === 0) return `${cells.length} connections were tried before the run, and none after it.`
   const worked = count(({ before }) => before?.look === 'works')
   const kept = count(({ before, after }) => before?.look === 'works' && after?.look === 'works')
   const refused = count(({ before, after }) => before?.look === 'refused' && after?.look === 'timeout')
   return [
-    `${both.length} pairs were tried before and after. ${worked} worked before, and ${kept === worked ? 'all of them' : `${kept} of them`} work after.`,
+    `${both.length} connections were tried before and after the run. ${worked} worked before, and ${kept === worked ? 'all of them' : `${kept} of them`} work after.`,
     `Worse: ${count(({ change }) => change === 'worse')}. Better: ${count(({ change }) => change === 'better')}.`,
     refused > 0
       ? `Refused at once before, and timing out now: ${refused}. This is expected: kube-router rejects such packets, and Cilium drops them.`
@@ -159,7 +159,7 @@ function cellTable(cells: readonly Cell[]): Markup {
   const order = { worse: 0, better: 1, none: 2 }
   const verdict = { worse: html`<strong class="bad">worse</strong>`, better: html`<strong>better</strong>`, none: '' }
   return htmlTable(
-    'All pairs, changed ones first',
+    'All connections, changed ones first',
     ['From', 'To', 'Before', 'After', 'Change'],
     cells
       .toSorted((a, b) => order[a.change] - order[b.change])

@@ -57,7 +57,7 @@ function stepTable(steps: readonly StepOutage[]): Markup {
       'Announced as interrupted',
       numeric('Expected'),
       numeric('Lasted'),
-      numeric('Longest of a pair'),
+      numeric('Longest on one connection'),
       numeric('Pairs'),
     ],
     rows,
@@ -89,13 +89,13 @@ function pairFigure(data: ReportData): Markup {
     .toSorted((a, b) => (a.outages[0]?.startMs ?? 0) - (b.outages[0]?.startMs ?? 0))
   const { pairs, working, interrupted, longestMs, notBack } = summarize(data.pairs)
   const says = [
-    `${pairs} pairs were tried up to twice a second. ${working} worked at first, and ${interrupted} of these were interrupted, for ${duration(longestMs)} at most.`,
+    `${pairs} connections were tried up to twice a second. ${working} worked at first, and ${interrupted} of these were interrupted, for ${duration(longestMs)} at most.`,
     notBack.length === 0 ? 'All of them work again.' : `${notBack.length} did not work again: ${notBack.join(', ')}.`,
     interrupted > cut.length ? `The picture shows the ${cut.length} longest.` : '',
     'Times are from the clocks of the nodes.',
   ]
   return figure({
-    title: 'Interruptions of each pair',
+    title: 'Interruptions of each connection',
     says: says.filter((sentence) => sentence !== '').join(' '),
     legend: html`<ul class="legend"><li><span class="swatch away"></span>no connection</li>
 ${notBack.length > 0 ? html`<li><span class="swatch failed"></span>still failing at the end</li>` : null}
@@ -189,7 +189,7 @@ const interruptionsText = (outages: readonly Outage[], beforehand: boolean) =>
 
 function pairTable({ pairs, beforehand }: ReportData): Markup {
   return htmlTable(
-    'Pairs by their longest interruption',
+    'Connections by their longest interruption',
     ['Pair', numeric('Attempts'), numeric('Longest'), numeric('At most'), numeric('Total'), 'Interruptions'],
     pairs
       .toSorted((a, b) => b.longestMs - a.longestMs)

@@ -157,7 +157,8 @@ const perHour = (count: number, { fromMs, untilMs }: Evidence) =>
 function saysOf({ when, evidence, rate }: MeasuredTime): string {
   const reconciles = evidence.rejects.reduce((sum, { reconcilesMs }) => sum + reconcilesMs.length, 0)
   const gaps = evidence.rejects.reduce((sum, one) => sum + one.gaps.length, 0)
-  const seen = gaps === 0 ? '' : `. ${gaps} times the rules of a pod were active before they allowed anything`
+  const seen =
+    gaps === 0 ? '' : `. ${gaps} times, a pod's firewall chain was active before its allow rules were written`
   const problems = evidence.rejects.flatMap(({ node, problem }) => (problem === null ? [] : [`${node}: ${problem}`]))
   const { count, perHour: anHour, interval } = rate
   const [low, high] = interval.map((one) => one.toFixed(0))

@@ -79,14 +79,18 @@ function restarts(name: string, { plan, journal }: Pick<ReportData, 'plan' | 'jo
   const steps = plan.steps.filter(
     ({ operation, outage, tasks }) => operation === 'k3s.restarted' && outage !== undefined && tasks.length > 0,
   )
-  if (steps.length === 0) return missing(name, 'no step interrupts it')
+  if (steps.length === 0) return missing(name, 'no step interrupts the API')
   if (steps.some(({ tasks }) => tasks.length > 1)) return missing(name, 'servers restart one by one: see Interruptions')
   const tries = runHistory(plan, journal).tasks.filter(
     ({ stepId, end }) => steps.some((step) => step.stepId === stepId) && end !== 'undone' && end !== 'undo-failed',
   )
   if (tries.length === 0) return { name, value: 'never', note: 'the run has not restarted the server' }
   if (tries.some(({ end }) => end !== 'done'))
-    return { name, value: 'not known', note: 'a restart of the only server was not seen to end' }
+    return {
+      name,
+      value: 'not known',
+      note: 'the only server was restarted, and the end of that restart was not recorded',
+    }
   const totalMs = tries.reduce((sum, { startMs, endMs }) => sum + endMs - startMs, 0)
   const expectedMs = steps.reduce((sum, { outage }) => sum + (outage?.expectedMs ?? 0), 0)
   return {
@@ -106,7 +110,7 @@ function longestOutage({ pairs, beforehand }: ReportData): KeyFigure {
   return {
     name,
     value: duration(longestMs),
-    note: `${interrupted} of ${working} pairs were interrupted${notOnly}. ${back}`,
+    note: `${interrupted} of ${working} connections were interrupted${notOnly}. ${back}`,
   }
 }
 
@@ -117,7 +121,7 @@ function podWait({ journal }: ReportData): KeyFigure[] {
 }
 
 function kept({ before, after }: ReportData): KeyFigure {
-  const name = 'Pairs that still connect'
+  const name = 'Connections that still work'
   if (!before?.reachability || !after?.reachability) return missing(name, 'not recorded before and after')
   const compared = recordedCells(before, after)
   const workedBefore = compared.filter((pair) => pair.before?.look === 'works')

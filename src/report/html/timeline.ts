@@ -171,15 +171,15 @@ function sayings(
     case 'found-done':
       return entry.intent === undefined
         ? null
-        : html`${entry.target}: ${titleOf(entry.stepId)}: had an unknown result, and was found done`
+        : html`${entry.target}: ${titleOf(entry.stepId)}: had an unknown result, and a later check showed that it was done`
     case 'reopened':
-      return html`${entry.target}: ${titleOf(entry.stepId)}: a later check found that this is needed again`
+      return html`${entry.target}: ${titleOf(entry.stepId)}: a later check found that this step must run again`
     case 'noted':
       return html`<strong>${entry.message}</strong>`
     case 'skipped':
       return html`Skipped by ${entry.by}: ${titleOf(entry.stepId)}`
     case 'drift':
-      return html`${entry.target}: ${titleOf(entry.stepId)}: not as planned (${entry.what.map(({ path }) => path).join(', ')}); the operator's answer: ${entry.answer}`
+      return html`${entry.target}: ${titleOf(entry.stepId)}: changed since the plan was made (${entry.what.map(({ path }) => path).join(', ')}); the operator's answer: ${entry.answer}`
     case 'stop-requested':
       return html`The operator asked to stop after the current task`
     case 'stopped':

@@ -91,7 +91,7 @@ test("a namespace's own finalizers are removed only by its finalize subresource"
   if (held === null) throw new Error('the namespace is gone already')
   await kube.patch(namespaces, 'old', undefined, { spec: { finalizers: [] } })
   expect(await kube.get(namespaces, 'old')).not.toBeNull()
-  await expect(readOnlyKube(kube).finalize(held)).rejects.toThrow('refused while only reading')
+  await expect(readOnlyKube(kube).finalize(held)).rejects.toThrow('was refused because this command only reads')
   await expect(kube.finalize({ ...held, metadata: { ...held.metadata, resourceVersion: '1' } })).rejects.toMatchObject({
     status: 409,
   })
@@ -197,10 +197,12 @@ test('a dry run passes the read-only gate, gets the answer of the real write, an
   const patch = { verb: 'patch', kind, name: 'dry', namespace: 'n', patch: { data: { network: 'cilium' } } } as const
   await reading.dryRun({ verb: 'create', object })
   await expect(reading.dryRun(patch)).rejects.toMatchObject({ status: 404 })
-  await expect(reading.create(object)).rejects.toThrow('refused while only reading')
+  await expect(reading.create(object)).rejects.toThrow('was refused because this command only reads')
   const stored = await kube.create(object)
   await expect(reading.dryRun({ verb: 'create', object })).rejects.toMatchObject({ status: 409 })
   await reading.dryRun(patch)
-  await expect(reading.patch(kind, 'dry', 'n', patch.patch)).rejects.toThrow('refused while only reading')
+  await expect(reading.patch(kind, 'dry', 'n', patch.patch)).rejects.toThrow(
+    'was refused because this command only reads',
+  )
   expect(await kube.get(kind, 'dry', 'n')).toEqual(stored)
 })

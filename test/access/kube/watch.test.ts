@@ -116,7 +116,7 @@ test('a watch continues after the API did not answer, and reports the gap', asyn
     'resourceVersion=201',
     'resourceVersion=205',
   ])
-  expect(troubles).toEqual(['watching Pod: connection refused; changes in that time were seen later'])
+  expect(troubles).toEqual(['watching Pod: connection refused; changes during the gap were recorded late'])
 })
 
 test('an error that a new request would not solve ends the watch', async () => {

@@ -36,7 +36,10 @@ test.each(Object.keys(needs))('ssh takes over for %s, says so once, and is not s
   const server = await realSshd(keys, settings)
   const { nodes, node, notes } = reach(['n1', 'n2'].map((name) => server.host(name, ssh)))
   for (const name of ['n1', 'n2', 'n1']) expect(await nodes.get(name).run(hello)).toMatchObject({ stdout: 'in\n' })
-  expect([server.logins(), notes]).toEqual([2, [expect.stringContaining(`can't use ${what}, so your ssh`)]])
+  expect([server.logins(), notes]).toEqual([
+    2,
+    [expect.stringContaining(`can't use ${what}, so migrate tries your ssh`)],
+  ])
   const before = server.connections()
   await node.reconnect()
   expect(server.connections()).toBe(before + 1)

@@ -149,7 +149,9 @@ describe('a read-only node', () => {
   test('runs reads, and refuses writes before they are sent', async () => {
     const node = answering(ended('x'))
     expect(await readOnly(node).run(read)).toMatchObject({ stdout: 'x' })
-    await expect(readOnly(node).run({ ...read, mode: 'write' })).rejects.toThrow(/n1: refused while only reading/)
+    await expect(readOnly(node).run({ ...read, mode: 'write' })).rejects.toThrow(
+      /n1: refused to make a change, because this command only reads/,
+    )
     expect(node.ran).toHaveLength(1)
   })
 })

@@ -96,7 +96,7 @@ describe('becoming root', () => {
     const { node, attempts } = await nodeWith('password', ['wrong', 'correct horse'])
     expect(await node.run(cat)).toMatchObject({ stdout: 'payload\n' })
     expect(attempts().slice(0, 2)).toEqual(['wrong', 'correct horse'])
-    expect(node.asked[1]).toMatch(/Wrong on n1/)
+    expect(node.asked[1]).toMatch(/n1 refused that password/)
   })
 
   test('after three wrong passwords the command does not run', async () => {

@@ -90,7 +90,7 @@ describe('an inventory', () => {
     '1.2.3.4.5',
   ])('%s is no address', (text) => {
     expect(() => load(inventory.replace('192.0.2.11', `"${text}"`))).toThrow(/:5:\d+ nodes\[0\]\.address/)
-    expect(() => readSource(text)).toThrow(/no file and no address/)
+    expect(() => readSource(text)).toThrow(/neither a file nor an address/)
   })
   test.each(['$HOME/runs', '%USERPROFILE%/runs', '~alice/runs'])('%s is no folder', (text) => {
     expect(() => load(`${inventory}stateDir: "${text}"\n`)).toThrow(/:12:11 stateDir: .*not expanded/)
@@ -123,7 +123,7 @@ describe('init makes up no host and drops none', () => {
     ['a quote that is not closed', ini.replace('host=', 'host="'), /hosts:2 a quote is not closed/],
     ['a range that runs backwards', '[all]\nn[9:1]\n', /hosts:2 expected a host, or a range/],
     ['/etc/hosts', '192.0.2.11 s1\n', /hosts:1 expected one host a line/],
-    ['half an address', ini.replace('192.0.2.11', '192.0.11'), /s1: "192.0.11" is no IP address/],
+    ['half an address', ini.replace('192.0.2.11', '192.0.11'), /s1: "192.0.11" is neither an IP address/],
   ])('%s', (_name, text, error) => {
     expect(() => readSource(saved('hosts', text))).toThrow(error)
   })

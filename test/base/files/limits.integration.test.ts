@@ -42,7 +42,7 @@ test.each([
   ['nesting by aliases', () => `a0: &a0 []\n${many(101, (at) => `a${at + 1}: &a${at + 1} [*a${at}]\n`)}`, '100 levels'],
   ['a long text, many times', () => `a: &a ${'x'.repeat(100_000)}\nb: [${'*a,'.repeat(101)}]`, '10,000,000 characters'],
 ])('past a limit: %s', (_name, text, limit) => {
-  expect(() => readSource(saved(text()))).toThrow(`is past a limit: it has more than ${limit}`)
+  expect(() => readSource(saved(text()))).toThrow(`is too large: it has more than ${limit}`)
 })
 
 test('signs inside of the texts of JSON are not counted', () => {

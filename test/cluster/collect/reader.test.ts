@@ -200,7 +200,7 @@ describe('a later read', () => {
 
 test('the error names every node that failed', async () => {
   await expect(setUp({ fail: ['n1'] }).reader.read(all, 'all', null)).rejects.toThrow(
-    /n1: it is not known whether this finished/,
+    /n1: it is not known whether this command finished/,
   )
   await expect(setUp({ fail: ['n1', 'n2'] }).reader.read(all, 'all', null)).rejects.toThrow(/n1: [\s\S]*\nn2: /)
 })
@@ -220,7 +220,7 @@ describe('in a run that can go on without some nodes', () => {
     const facts = await reader.read(all, 'answering', null)
     expect(Object.keys(facts.nodes)).toEqual(['n1'])
     expect(factsSchema.parse(facts).silent).toEqual({
-      n2: expect.stringMatching(/^n2: it is not known whether this finished/),
+      n2: expect.stringMatching(/^n2: it is not known whether this command finished/),
     })
     asked.length = 0
     await reader.read(['kube'], 'all', facts)

@@ -153,7 +153,9 @@ test('a saved plan whose findings name lines that have moved says so', async () 
   const { inventory, facts } = contextWith('externalIPs: {enabled: true}')
   const plan = planFrom(facts, inventory, await choose(inventory, undefined, {}))
   const moved = contextWith('# a comment\nexternalIPs: {enabled: true}').inventory
-  expect(() => planAgain('p.json', { plan, facts }, moved, plan.toolVersion)).toThrow('not those that v.yaml gives now')
+  expect(() => planAgain('p.json', { plan, facts }, moved, plan.toolVersion)).toThrow(
+    'differ from those that v.yaml gives now',
+  )
 })
 
 test('a kind needs its CRD', () => {

@@ -14,6 +14,6 @@ test('a plan that was made with another limit has another estimate, and is refus
   const [usual, limited] = [await planWith({}), await planWith({ maxWaveSize: 1 })]
   expect(takesMs(limited.plan.steps)).toBeGreaterThan(takesMs(usual.plan.steps))
   expect(() => planAgain('plan.json', limited, inventory, limited.plan.toolVersion)).toThrow(
-    'plan.json was made with another maxWaveSize',
+    /^maxWaveSize in .* has changed since plan\.json was made/,
   )
 })

@@ -66,7 +66,7 @@ test('a folder that others can write to is refused', async () => {
 
 test('a baseline of another cluster is refused, and the error names both', async () => {
   const path = await openBaselines(state, cluster).save(evidence, 'baseline')
-  await expect(readBaseline(path, 'other')).rejects.toThrow(`is of the cluster ${cluster}, not of other`)
+  await expect(readBaseline(path, 'other')).rejects.toThrow(`is for the cluster ${cluster}, not for other`)
 })
 
 test.each([

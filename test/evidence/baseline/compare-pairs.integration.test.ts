@@ -68,7 +68,7 @@ test('a pair that was tried in one period only cannot be compared', () => {
     someEvidence([someSeries('shop/cli>shop/new', ok)]),
   )
   expect(compared.map(({ verdict, note }) => [verdict, note])).toEqual([
-    ['not-comparable', 'not tried now: one end no longer exists'],
+    ['not-comparable', 'not tried now: its source or its destination no longer exists'],
     ['not-comparable', 'not tried before'],
   ])
 })

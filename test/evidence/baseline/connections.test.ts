@@ -61,7 +61,7 @@ describe('collected attempts', () => {
     collected.add([{ node: 'n1', attempts: [attempt('nobody', 1, 'ok')], broken: 2 }])
     expect(collected.series(new Map()).map(({ id }) => id)).toEqual(['open'])
     expect(collected.problems()).toEqual([
-      'denied, unclear: not tried, because one end does not exist',
+      'denied, unclear: not tried, because the source or the destination does not exist',
       '2 results of the probe could not be read',
     ])
   })

@@ -90,7 +90,7 @@ test('after Ctrl-C while it waits for Jobs, the CronJobs are resumed and the tes
   api.runningJobs = [aJob('infra', 'often-1', 'often', 1)]
   const sleep = async () => stop.abort()
   const ended = controlledTest(options({ clock: { nowMs: () => nowMs, sleep } }))
-  await expect(ended).rejects.toThrow('test stopped before anything was measured without the CronJobs')
+  await expect(ended).rejects.toThrow('the test stopped before it had measured anything with the CronJobs suspended')
   expect(events.at(-1)).toBe('resumed infra/often infra/seldom')
   expect(api.running()).toEqual(cronJobs)
   expect(timer.at(-1)).toBe('disarm')

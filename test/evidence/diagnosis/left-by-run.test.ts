@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { UnreachableError } from '../../../src/access/ssh/errors.ts'
 import { leftByRun } from '../../../src/evidence/diagnosis/left-by-run.ts'
 import { leftText } from '../../../src/report/left-text.ts'
-import { brokeOff, readLeft } from '../../../src/run/left-now.ts'
+import { readLeft, wasInterrupted } from '../../../src/run/left-now.ts'
 
 const object = (name: string, more: object) => ({ namespace: 'shop', name, ...more })
 
@@ -52,7 +52,7 @@ test.each([
   ['done', 'in-doubt', true],
 ])('status looks at the cluster after a task that is %s, with the undo %s: %s', (outcome, undo, looks) => {
   const steps = new Map([['x', { tasks: new Map([['a1', { intents: [{ outcome, undo }] }]]) }]])
-  expect(brokeOff({ finished: null, isTakenOver: false, steps })).toBe(looks)
+  expect(wasInterrupted({ finished: null, isTakenOver: false, steps })).toBe(looks)
 })
 
 test('nodes and an API that fail or hang are named as unread', async () => {

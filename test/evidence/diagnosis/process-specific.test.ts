@@ -14,7 +14,7 @@ test('the points rule out the other causes, each with its figure', () => {
     'true: 112 of 240 (46.7 %), 2 targets',
     'true: 0 of 240 (0 %) failed',
     'true: 0 of 240 (0 %) failed',
-    'true: no policy selects the pairs of the 112 failures',
+    'true: no policy selects the source or destination of the 112 failures',
     'true: none',
     'true: 900 of 262144',
     'true: 100 of 100 look-ups',
@@ -55,7 +55,9 @@ describe('the test pod of the advice', () => {
 
   test('is not created by diagnose, and the report says why', () => {
     expect(notMeasured).toEqual([
-      expect.stringMatching(/^the same targets from a fresh network namespace on s1: diagnose changes no node/),
+      expect.stringMatching(
+        /^whether a fresh network namespace on s1 reaches the same targets, because diagnose changes no node/,
+      ),
     ])
   })
 })

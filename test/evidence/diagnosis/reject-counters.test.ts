@@ -68,7 +68,7 @@ test('pods on a node with fewer than two samples are reported with the reason', 
   expect(rejectCounters({ ...evidence, rejects: once }, failing()).sampled).toEqual([])
 })
 
-test('samples that caught a chain without allowing rules are counted for their own pod', () => {
+test("samples in which a pod's chain had no allow rules are counted for their own pod", () => {
   const evidence = evidenceWith(() => 0)
   const [first] = evidence.rejects
   first?.gaps.push({ atMs: fromMs, namespace: 'a', pod: 'x', what: 'policy-chain-empty' })

@@ -77,7 +77,7 @@ export function someStatus(count: number): FleetStatus {
     fleet: 'shops',
     at,
     state: 'stopped',
-    reason: 'shop-32 has lost a node',
+    reason: 'shop-32 has a node that no longer answers',
     wave: 19,
     counts: countStates(clusters),
     groups: [group, { ...group, ...other }],

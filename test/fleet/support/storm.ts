@@ -40,7 +40,7 @@ export async function storm(count: number, largest: number): Promise<string> {
   async function attend() {
     const status = await readProgress(fleet.database)
     if (status.state === 'stopped') {
-      expect((await fleet.status()).reason).toMatch(/^shop-\d+ has lost a node$/)
+      expect((await fleet.status()).reason).toMatch(/^shop-\d+ has a node that no longer answers$/)
       stops++
       expect(await fleet.fleet('resume', '--no-wait')).toMatchObject({ code: 0 })
     }

@@ -5,7 +5,7 @@ const inventory =
 const emptyMaps = (count: number) => `[${'{},'.repeat(count - 1)}{}]`
 const beside = (file: string, text: () => string) => () => ({ 'inventory.yaml': inventory, [file]: text() })
 const withFacts = ['plan', '--facts', 'facts.json']
-const tooMany = /is past a limit: it has more than 3,000,000 lists and maps/
+const tooMany = /is too large: it has more than 3,000,000 lists and maps/
 
 /** Files that take a hundred times their size in memory if they are parsed and checked to their end. */
 export const largeFiles = [
@@ -35,6 +35,6 @@ export const largeFiles = [
     name: '1.8 MB of {} as an inventory',
     files: beside('inventory.yaml', () => `nodes: ${emptyMaps(6e5)}`),
     call: withFacts,
-    said: /is past a limit: it has more than 200,000 YAML tokens/,
+    said: /is too large: it has more than 200,000 YAML tokens/,
   },
 ]

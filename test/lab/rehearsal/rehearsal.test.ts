@@ -50,7 +50,7 @@ const rehearsal = (problem: string | null): Rehearsal => ({
 
 test('the page begins with the result and ends with what is not tested', () => {
   const passed = rehearsalText(rehearsal(null), 100)
-  expect(passed[0]).toContain('resumed, power-cycled and rolled back in 10 min')
+  expect(passed[0]).toContain('killed and resumed the run, cut the power, and rolled back')
   expect(passed.join('\n')).toMatch(/pods +each node's pods +10 s +5\.4 s +12/)
   expect(passed).toContain('  shop/office closes a -> b:80: its ipBlock ranges do not match pods')
   expect(passed.join('\n')).toMatch(/pi +6\.1\.21-v8\+ +a1 +6\.1\.0-50-amd64 +emulated machine/)

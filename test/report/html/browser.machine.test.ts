@@ -101,7 +101,7 @@ describe('in Chromium', () => {
       // By role and name, as a screen reader finds them.
       for (const name of [
         /^The run, node by node/,
-        /^Interruptions of each pair/,
+        /^Interruptions of each connection/,
         /^Connectivity/,
         /^Packets refused/,
       ]) {

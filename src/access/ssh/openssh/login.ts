@@ -108,7 +108,7 @@ function failureOf({ label, user, host, port }: Endpoint, said: string): Error {
     const why = said.split('\n').filter((line) => aboutHostKey.test(line))
     return new HostKeyError(`${label}: ssh does not trust the host's key: ${why.join(' ')} Nothing was sent to it.`, {
       host: label,
-      next: "compare it with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the node's own console. Only if both are the same, put that key, or the authority that signed it, into known_hosts",
+      next: "compare the key's fingerprint with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the node's own console. Only if both are the same, put that key, or the authority that signed it, into known_hosts",
     })
   }
   if (/Permission denied \(|Too many authentication failures/.test(said))

@@ -71,7 +71,7 @@ async function trafficWorks(world: World, task: TaskContext): Promise<void> {
     })
 }
 
-export const trafficWayBackSteps = {
+export const trafficAfterRollbackSteps = {
   'traffic-way-back': rollbackOnly({
     ...onCluster,
     title: 'test the traffic that worked before the run',
