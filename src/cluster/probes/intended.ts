@@ -100,12 +100,16 @@ export const weighed = <Tried extends AnyPath>(
 
 export const isUnintended = ({ intended }: Weighed<unknown>): boolean => intended === null
 
+/** A finding shows only three names, and a loss for clients outside the cluster matters most. */
+function outsideFirst(paths: readonly { name: string }[]): string[] {
+  const isOutside = (name: string) => Number(name.startsWith('outside '))
+  return [...new Set(paths.map(({ name }) => name))].toSorted((a, b) => isOutside(b) - isOutside(a))
+}
+
 /** One warning for each reason. */
 export const intendedFindings = (check: About, paths: readonly Weighed<unknown>[]): Finding[] =>
   [...Map.groupBy(paths, ({ intended }) => intended)].flatMap(([why, some]) =>
-    why === null
-      ? []
-      : check.warns(`no answer on these connections: ${firstFew([...new Set(some.map(({ name }) => name))])}. ${why}`),
+    why === null ? [] : check.warns(`no answer on these connections: ${firstFew(outsideFirst(some))}. ${why}`),
   )
 
 /** Of more clients, all are suggested. */
