@@ -121,7 +121,7 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
   const causeOf = causesIn(cilium, before, now)
   return [
     ...listed,
-    ...intendedFindings(about('pairs-allowed', 'pairs that policies allow connect'), failing),
+    ...intendedFindings(about('pairs-allowed', 'connections that policies allow work'), failing),
     ...policiesEnforced(unintended(judged), probed.policies.length - judged.length, ifOpened),
     ...(dns.length === 0 && probed.dns.length > 0 ? [] : dnsAnswered(dns, new Set(served.map(({ from }) => from)))),
     // Without a record of host ports, their pods show which ones should answer.
