@@ -219,7 +219,7 @@ const plants: {
     what: 'a policy enforced too much',
     plant: () => dropInPod('shop', 'ip saddr != $router tcp dport 8080'),
     repair: () => inPod('shop', 'web', 'nft delete table inet planted'),
-    title: 'pairs that policies allow connect',
+    title: 'connections that policies allow work',
     detail: /allowed connections failed in .*-> shop\/web-.*\(timeout\)/,
   },
   {
