@@ -212,7 +212,7 @@ const plants: {
     what: 'a policy not enforced',
     plant: () => letAllIn('pay', 'web', 'update'),
     repair: () => letAllIn('pay', 'web', 'delete'),
-    title: 'pairs that policies deny do not connect',
+    title: 'connections that policies deny are blocked',
     detail: /denied connections work, so policies are not enforced there: .*-> pay\/web-/,
   },
   {
