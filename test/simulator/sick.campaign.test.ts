@@ -1,19 +1,28 @@
 /** SICK_SEEDS=1000 plays more cases, from SICK_FROM on. */
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { exitCodes } from '../../src/base/errors.ts'
-import { caseOf, siteOf } from './sick/cases.ts'
-import { playCase } from './sick/judge.ts'
+import { type Case, caseOf, siteOf } from './sick/cases.ts'
+import { playCase, type Verdict } from './sick/judge.ts'
 import { carriersOf, runningPodFaults } from './sick/new-pods.ts'
 import { Story } from './sick/story.ts'
 
 const seeds = Array.from(
-  { length: Number(process.env.SICK_SEEDS ?? 16) },
+  { length: Number(process.env.SICK_SEEDS ?? 20) },
   (_, at) => at + Number(process.env.SICK_FROM ?? 1),
 )
 
+const { done, stopped } = exitCodes
+const codesOf = ({ exits }: Verdict) => exits.map(({ code }) => code)
+
+/** Every property must hold. */
+async function played(one: Case): Promise<Verdict> {
+  const verdict = await playCase(one)
+  expect(verdict.broken, verdict.told.join('\n')).toEqual({})
+  return verdict
+}
+
 test.each(seeds)('case %d: well nodes start pods, and a rollback brings them back to flannel', async (seed) => {
-  const { broken, told } = await playCase(await caseOf(seed))
-  expect(broken, told.join('\n')).toEqual({})
+  await played(await caseOf(seed))
 })
 
 test.each([
@@ -48,42 +57,122 @@ test.each([
     ['rollback --to before-switch, k3s-stopped:s1 at 58th, kill at 168th', 'wait 600s'],
   ],
 ])('a rollback ends well if %s', async (_what, cluster, from, events) => {
-  const { broken, told } = await playCase({ cluster, from, events })
-  expect(broken, told.join('\n')).toEqual({})
+  await played({ cluster, from, events })
 })
 
 test.each([
-  ['k3s-fails:s1 at 30s', 'cilium', 'K3s has not started on s1'],
-  ['k3s-fails:s1 at task.beforeUndo:commit', 'cilium', 'K3s has not started on s1'],
-  ['down:s1 at 30s', 'cilium', "no answer from s1, and a2 can't go back"],
-  ['down:s1 at task.beforeUndo:commit-agents-back', 'cilium', "no answer from s1, and a1 can't go back"],
-  // The agents have flannel by then, and need no server.
-  ['down:s1 at task.beforeUndo:commit', 'flannel', 'could not be written'],
-])('a rollback that loses the only server (%s) leaves both agents on %s', async (trouble, network, why) => {
-  const story = new Story(await siteOf({ cluster: 'one server', from: 'pods-carried', events: [] }))
-  const { state } = story.site
-  for (const command of [`rollback, ${trouble}`, 'rollback']) {
-    const { code, error } = await story.play(command)
-    expect(error).toContain(why)
-    expect(code).toBe(network === 'cilium' ? exitCodes.stopped : exitCodes.failed)
-    const up = Object.values(state.nodes).filter(({ powered }) => powered)
-    expect(up.map(carriersOf)).toEqual(up.map(() => [network]))
-    expect(runningPodFaults(state, up)).toEqual([])
-  }
-  await story.play('heal')
-  expect(await story.play('rollback')).toMatchObject({ code: exitCodes.done })
+  ['k3s-fails:s1 at 1th'],
+  ['k3s-fails:s1 at flannel:s1'],
+  ['down:s1 at 1th'],
+  ['down:s1 at flannel:s1'],
+  ['down:s1 at flannel:a1'],
+])('a rollback that loses the only server (%s) keeps the agents together, and names it', async (trouble) => {
+  const events = [`rollback, ${trouble}`, 'rollback']
+  const { exits } = await played({ cluster: 'one server', from: 'pods-carried', events })
+  for (const { error } of exits.slice(0, 2)) expect(error).toContain('s1')
 })
 
 test.each([
-  ['one server', ['down:s1'], 'rollback', 'bring back s1'],
-  [
-    'three servers',
-    [],
-    'rollback, down:s2 at task.beforeUndo:commit-agents-back, down:s3 at task.beforeUndo:commit-agents-back',
-    'bring back s2, s3',
-  ],
-])('a rollback that lacks the API on %s names the servers that are down', async (cluster, before, command, advice) => {
-  const story = new Story(await siteOf({ cluster, from: 'finished', events: [] }))
-  for (const event of before) await story.play(event)
-  expect((await story.play(command)).error).toContain(advice)
+  ['one server', ['down:s1', 'rollback'], ['s1']],
+  ['three servers', ['rollback, down:s2 at flannel:s1, down:s3 at flannel:s1'], ['s2', 's3']],
+])('a rollback that lacks the API on %s names the servers that are down', async (cluster, events, names) => {
+  const { exits } = await played({ cluster, from: 'finished', events })
+  for (const name of names) expect(exits[0].error).toContain(name)
+})
+
+describe('after a finished move on three servers', () => {
+  const finished = (...events: string[]): Case => ({ cluster: 'three servers', from: 'finished', events })
+
+  test('an agent that got "no flannel" from a server that missed the rollback is repaired by the next', async () => {
+    const events = ['agents dial s1', 'down:s1', 'wait 60s', 'rollback']
+    const afterHealing = ['down:a1 for 20s', 'wait 120s']
+    const story = new Story(await siteOf(finished()))
+    for (const event of [...events, 'heal', 'wait 120s', ...afterHealing]) await story.play(event)
+    // So it was on a real cluster.
+    const { s1, a1 } = story.site.state.nodes
+    expect(s1).toMatchObject({ nodeReady: true, runs: { flannel: false } })
+    expect(a1).toMatchObject({ nodeReady: false, runs: { flannel: false } })
+    expect(codesOf(await played({ ...finished(...events), afterHealing }))).toEqual([stopped, done])
+  })
+
+  test.each(['10s', 'flannel:s2', 'flannel:s3'])('a server that boots at %s is taken along', async (moment) => {
+    const one = finished('agents dial s1', 'down:s1', 'wait 60s', `rollback, heal down:s1 at ${moment}`)
+    expect(codesOf(await played(one))).toEqual([done])
+  })
+
+  // For 40 s the API still calls the node Ready.
+  test.each([
+    ['s1', '1s'],
+    ['s1', '60s'],
+    ['s2', '1s'],
+    ['s3', '1s'],
+  ])('the etcd member of %s was cut off %s ago: the others get flannel', async (name, time) => {
+    const verdict = await played(finished(`etcd-cut-off:${name}`, `wait ${time}`, 'rollback'))
+    expect(codesOf(verdict)).toEqual([stopped, done])
+    expect(verdict.exits[0].error).toContain(name)
+  })
+
+  // In any order of restarts, one dies after its own, one in it, and one before it.
+  test.each(['s1', 's2', 's3'])('%s dies when two servers have flannel: the others get it', async (name) => {
+    const verdict = await played(finished(`rollback, down:${name} at flannel:2`))
+    expect(codesOf(verdict)).toEqual([stopped, done])
+    expect(verdict.exits[0].error).toContain(name)
+  })
+
+  test.each([
+    'answer-lost:a1 at 1th',
+    'answer-lost:s2 at flannel:s2',
+    'write-unanswered:s2 at 10th',
+    'write-unanswered:a1 at flannel:s1',
+    'write-unanswered:a1 at flannel:a1',
+  ])('%s costs no node', async (trouble) => {
+    expect(codesOf(await played(finished(`rollback, ${trouble}`)))).toEqual([done])
+  })
+
+  test.each([
+    [['down:s2', 'wait 60s', 'rollback']],
+    [['rollback, down:s3 at 10th']],
+  ])('with %j, a question names the quorum', async (events) => {
+    expect((await played(finished(...events))).questions.join('\n')).toContain('quorum')
+  })
+
+  test('an operator who refuses the loss of the quorum keeps it, and all stay on Cilium', async () => {
+    const story = new Story(await siteOf(finished()))
+    const goOnWithout = async (text: string) => !text.includes('quorum')
+    story.alter = (context) => ({ ...context, operator: { ...context.operator, goOnWithout } })
+    await story.play('down:s2')
+    expect(await story.play('rollback')).toMatchObject({ code: stopped })
+    const { state } = story.site
+    const { s1, s3, a1 } = state.nodes
+    expect(state.quorumLosses ?? []).toEqual([])
+    expect([s1, s3, a1].map(carriersOf)).toEqual([['cilium'], ['cilium'], ['cilium']])
+    expect(runningPodFaults(state, [s1, s3, a1])).toEqual([])
+  })
+
+  test.each(['s1', 's2'])('s1 has no SSH, and the agent dials %s', async (name) => {
+    const verdict = await played(finished(`agents dial ${name}`, 'no-ssh:s1', 'rollback'))
+    expect(codesOf(verdict)).toEqual([stopped, done])
+    expect(verdict.exits[0].error).toContain('s1')
+  })
+})
+
+describe.each([
+  ['one server', 'trial', 'a2'],
+  ['one server', 'finished', 'a2'],
+  ['three servers', 'trial', 's2'],
+  ['three servers', 'finished', 's2'],
+])('%s, from %s, and %s is gone for good', (cluster, from, name) => {
+  const [dies, isDeleted] = [
+    [`down:${name}`, 'wait 60s'],
+    [`gone:${name}`, 'wait 60s'],
+  ]
+
+  test('a rollback that has waited for it finishes', async () => {
+    const events = [...dies, 'rollback', ...isDeleted]
+    expect(codesOf(await played({ cluster, from, events }))).toEqual([stopped, done])
+  })
+
+  test('a rollback that begins without it finishes', async () => {
+    expect(codesOf(await played({ cluster, from, events: [...dies, ...isDeleted] }))).toEqual([done])
+  })
 })

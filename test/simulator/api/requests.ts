@@ -6,10 +6,11 @@ import {
   type Answer,
   type ApiRequest,
   type ClusterState,
-  isReached,
   kubeletLives,
   type NodeState,
+  reachesApi,
 } from '../cluster/state.ts'
+import { deletePod } from '../cluster/workloads.ts'
 import { rawAnswer } from './raw.ts'
 import { objectsOf } from './views.ts'
 
@@ -83,10 +84,12 @@ function remove(state: ClusterState, kind: string, name: string, namespace?: str
     const [, serial, node = ''] = ofAgent
     const [agent, host] = [state.cilium.agents[node], state.nodes[node]]
     if (`${agent?.serial}` !== serial) return
-    if (isForced || (kubeletLives(host) && isReached(host))) delete state.cilium.agents[node]
+    if (isForced || (kubeletLives(host) && reachesApi(host))) delete state.cilium.agents[node]
     else agent.terminating = true
     return
   }
+  const pod = kind === 'Pod' && state.pods.find((one) => one.name === name && one.namespace === namespace)
+  if (pod) deletePod(state, pod, isForced)
   if (kind === 'DaemonSet' && name === 'cilium') state.cilium.withoutAgents = true
   if (kind === 'Deployment') state.cilium.withoutOperator = true
   if (kind === 'Deployment' && state.cilium.withoutAgents) state.cilium.operatorReady = 0
@@ -110,13 +113,15 @@ const isFree = (before: KubeObject, now: KubeObject): boolean =>
   now.metadata.deletionTimestamp !== undefined &&
   now.kind !== 'Namespace'
 
-/** Labels, and whether pods may come, are all that is changed of nodes here. */
+/** Labels, annotations, and whether pods may come, are all that is changed of nodes here. */
 function patchNode(state: ClusterState, name: string, patch: unknown): Answer {
   const node = state.nodes[name]
   if (!node) return kubeError(404, `Node ${name} not found`)
   const object = objectsOf(state, 'Node').find(({ metadata }) => metadata.name === name)
   const { metadata, spec } = merged(object, patch) as KubeObject & { spec?: Partial<NodeState> }
   node.labels = metadata.labels ?? {}
+  const { 'k3s.io/node-args': _, ...annotations } = metadata.annotations ?? {}
+  node.annotations = annotations
   node.unschedulable = spec?.unschedulable ?? false
   node.taints = spec?.taints
   return { kind: 'object', object: objectsOf(state, 'Node').find(({ metadata }) => metadata.name === name) ?? null }

@@ -57,6 +57,7 @@ function podObject(state: ClusterState, pod: PodState): KubeObject {
       uid: `uid-of-${podKey(pod)}`,
       labels: pod.labels,
       ...(pod.annotations ? { annotations: pod.annotations } : {}),
+      ...(pod.deleted && { deletionTimestamp: iso(state.nowMs) }),
       ownerReferences: [{ kind: pod.owner.split('/')[0], name: pod.owner.split('/')[1] }],
     } as KubeObject['metadata'],
     spec: {
@@ -207,8 +208,10 @@ export function objectsOf(state: ClusterState, kind: string): KubeObject[] {
   switch (kind) {
     case 'Node':
       return Object.values(state.nodes).map((node) => nodeObject(state, node))
-    case 'Pod':
-      return [...state.pods.map((pod) => podObject(state, pod)), ...agentPods(state), ...helmPods(state), ...stored]
+    case 'Pod': {
+      const known = state.pods.filter(({ deleted }) => deleted !== 'forced')
+      return [...known.map((pod) => podObject(state, pod)), ...agentPods(state), ...helmPods(state), ...stored]
+    }
     case 'Lease':
       return [...stored, ...leases(state)]
     case 'DaemonSet':

@@ -1,3 +1,4 @@
+import { oneOf } from '../random.ts'
 import {
   agentSettings,
   ciliumKinds,
@@ -26,12 +27,13 @@ import { apiServers, due, electionMs, hasQuorum, memberVotes } from './schedule.
 import {
   type ClusterState,
   hasEndpoint,
-  isReached,
   kubeletLives,
   type NodeState,
   type PodState,
   podKey,
+  reachesApi,
 } from './state.ts'
+import { endPod, reconcileReplacements, scheduleReplacements } from './workloads.ts'
 
 /** By hand. */
 const switchedOffMs = 5_000
@@ -48,7 +50,7 @@ export function advanceTo(state: ClusterState, atMs: number): void {
   const beatMs = Math.floor(state.nowMs / heartbeatEveryMs) * heartbeatEveryMs
   for (const name in state.nodes) {
     const node = state.nodes[name]
-    if (kubeletLives(node) && isReached(node)) node.heartbeatMs = beatMs
+    if (kubeletLives(node) && reachesApi(node)) node.heartbeatMs = beatMs
   }
 }
 
@@ -65,11 +67,12 @@ export function reconcile(state: ClusterState): void {
   if (!isApiUp) state.control.led = false
   else if (!state.control.led) due(state, 'lead', 3_000, 15_000)
   if (state.control.led) reconcileChart(state)
+  reconcileReplacements(state)
   if (isApiUp) for (const node of Object.values(state.nodes)) taintUnready(state, node)
   reconcileBalancers(state)
   const podsOf = Map.groupBy(state.pods, ({ node }) => node)
   for (const node of Object.values(state.nodes))
-    if (kubeletLives(node)) reconcileNode(state, node, podsOf.get(node.name) ?? [], isApiUp && isReached(node))
+    if (kubeletLives(node)) reconcileNode(state, node, podsOf.get(node.name) ?? [], isApiUp && reachesApi(node))
 }
 
 function reconcileUnit(state: ClusterState, node: NodeState, isApiUp: boolean): void {
@@ -80,10 +83,11 @@ function reconcileUnit(state: ClusterState, node: NodeState, isApiUp: boolean): 
   if (node.role === 'agent') return
   if (phase === 'starting') {
     if (node.etcdSinceMs === null) due(state, `etcd:${node.name}`, 500, 1_500)
+    else if (node.etcdCutOff) return
     else if (!memberVotes(state, node)) due(state, `vote:${node.name}`, electionMs)
     else if (hasQuorum(state)) due(state, `active:${node.name}`, 2_000, 6_000)
   }
-  if (phase === 'active' && !memberVotes(state, node)) due(state, `vote:${node.name}`, electionMs)
+  if (phase === 'active' && !node.etcdCutOff && !memberVotes(state, node)) due(state, `vote:${node.name}`, electionMs)
   if (phase === 'active' && !hasQuorum(state)) due(state, `lost:${node.name}`, 10_000)
 }
 
@@ -116,7 +120,8 @@ function reconcileNode(state: ClusterState, node: NodeState, pods: readonly PodS
   collectDead(state, node)
   for (const pod of pods) {
     const sandbox = sandboxOf(node, pod)
-    if (!sandbox) due(state, `sandbox:${podKey(pod)}`, 400, 1_200)
+    if (pod.deleted && isApiUp) due(state, `deleted:${podKey(pod)}`, 1_000, 3_000)
+    else if (!sandbox) due(state, `sandbox:${podKey(pod)}`, 400, 1_200)
     else if (!pod.ready) due(state, `ready:${podKey(pod)}`, 500, 2_000)
     if (isApiUp) reportStatus(state, pod, sandbox?.ip ?? (pod.hostNetwork ? node.address : null))
   }
@@ -143,6 +148,7 @@ export function happen(state: ClusterState, key: string): void {
   else if (what === 'lead' && apiServers(state).length > 0) {
     state.control = { led: true, renewedMs: state.nowMs }
   } else if (what === 'kind') removeKind(state, of)
+  else if (what === 'scheduler') scheduleReplacements(state)
   else if (what === 'routes') syncRoutes(state)
   else if (what === 'observe') state.cilium.observed = state.cilium.generation
   else if (what === 'operator' && state.cilium.release !== null && state.control.led && !state.cilium.withoutAgents) {
@@ -214,7 +220,7 @@ function ofNode(state: ClusterState, what: string, node: NodeState): void {
 function runAgent(state: ClusterState, node: NodeState): void {
   const { release, agents } = state.cilium
   if (release === null || !hasAgent(state, node)) return
-  if (node.agentHeld || !isReached(node) || apiServers(state).length === 0) return
+  if (node.agentHeld || !reachesApi(node) || apiServers(state).length === 0) return
   if (node.agentCrashes) {
     // Its pod is there. It makes nothing on the node, and what an earlier agent made stays.
     const { stage, template } = release.settings
@@ -271,10 +277,15 @@ function whenReady(state: ClusterState, node: NodeState): void {
   }
 }
 
-/** An agent takes flannel and the policy controller from whichever server answers, once, when it starts. */
+/** An agent takes flannel, the policy controller and kube-proxy from one server, once, when it starts (pkg/agent/config/config.go). */
 function agentSettingsFrom(state: ClusterState): NodeState['runs'] {
-  const [server] = apiServers(state)
-  return server?.runs ? { ...server.runs, args: ['agent'] } : null
+  const [first, ...others] = apiServers(state)
+  if (first === undefined) return null
+  const server =
+    state.dials === 'any'
+      ? oneOf(state, [first, ...others])
+      : (others.find(({ name }) => name === state.dials) ?? first)
+  return server.runs ? { ...server.runs, args: ['agent'] } : null
 }
 
 export function start(state: ClusterState, node: NodeState): void {
@@ -300,6 +311,7 @@ function ofPod(state: ClusterState, what: string, pod: PodState): void {
   const node = state.nodes[pod.node]
   if (!node || !kubeletLives(node)) return
   const sandbox = sandboxOf(node, pod)
+  if (what === 'deleted') endPod(state, pod)
   if (what === 'sandbox' && !sandbox) makeSandbox(state, node, pod)
   if (what === 'ready' && sandbox) pod.ready = true
 }

@@ -1,4 +1,3 @@
-import { cached } from '../../../src/base/cached.ts'
 import { parseYaml } from '../../../src/base/yaml-text.ts'
 import { chainOf, ensureRule, freshChain, tableOf } from './netfilter.ts'
 import { replaceEach, replaceRoute } from './routes.ts'
@@ -154,16 +153,15 @@ function proxyRules(node: NodeState): void {
 export const confDirOf = (node: NodeState): string =>
   node.files[containerdConfig]?.text.includes('[plugins.cri.cni]') ? agentConfDir : defaultConfDir
 
-/** The folder of a network's configuration. Empty for other files. */
-const folderOfConf = cached((path) => /^(.*)\/[^/]*\.(conf|conflist|json)$/.exec(path)?.[1] ?? '')
+const isConfIn = (dir: string, path: string): boolean =>
+  path[dir.length] === '/' && path.startsWith(dir) && /^\/[^/]*\.(conf|conflist|json)$/.test(path.slice(dir.length))
 
 /** The network that containerd would give a new pod, or null: none is configured. */
 export function networkInForce(node: NodeState): 'flannel' | 'cilium' | null {
   const dir = confDirOf(node)
-  const confs = Object.keys(node.files)
-    .filter((path) => folderOfConf(path) === dir)
-    .sort()
-  const first = confs[0]
+  // In one pass: every event asks.
+  let first: string | undefined
+  for (const path of Object.keys(node.files)) if (isConfIn(dir, path) && !(first < path)) first = path
   if (first === undefined) return null
   if (first === adoptingConflist || first.endsWith('/10-flannel.conflist')) return 'flannel'
   return first.endsWith('/05-cilium.conflist') ? 'cilium' : null

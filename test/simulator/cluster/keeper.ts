@@ -7,7 +7,7 @@ import { putLink } from './k3s.ts'
 import { syncPolicies } from './kube-router.ts'
 import { chainOf, tableOf } from './netfilter.ts'
 import { apiServers, schedule } from './schedule.ts'
-import { type ClusterState, type HandoverState, isReached, kubeletLives, type NodeState } from './state.ts'
+import { type ClusterState, type HandoverState, kubeletLives, type NodeState, reachesApi } from './state.ts'
 
 const everyMs = 1_000
 const name = 'kube-system/cni-migrate-handover'
@@ -15,7 +15,7 @@ const name = 'kube-system/cni-migrate-handover'
 /** Reads the ConfigMap as the kubelet, through the node's own K3s. null: it can't. */
 function readDecision(state: ClusterState, node: NodeState): { network: Network; uncommit?: string } | null {
   const mayRead = state.objects[`Role ${name}`] !== undefined && state.objects[`RoleBinding ${name}`] !== undefined
-  if (!mayRead || !kubeletLives(node) || !isReached(node) || apiServers(state).length === 0) return null
+  if (!mayRead || !kubeletLives(node) || !reachesApi(node) || apiServers(state).length === 0) return null
   const data = Object(state.objects[`ConfigMap ${name}`]?.data)
   return data.network === 'flannel' || data.network === 'cilium' ? data : null
 }
@@ -43,7 +43,7 @@ export const wakeForSwitch = (state: ClusterState, node: NodeState, atMs: number
 
 /** node-program/internal/decision/joiners.go. Only migrate removes the taint here, so that tests see whether it does. */
 function taintJoiners(state: ClusterState, server: NodeState): void {
-  if (!kubeletLives(server) || !isReached(server) || apiServers(state).length === 0) return
+  if (!kubeletLives(server) || !reachesApi(server) || apiServers(state).length === 0) return
   if (Object(state.objects[`ConfigMap ${name}`]?.data).network !== 'cilium') return
   for (const node of Object.values(state.nodes)) {
     if (node.joinedMs === undefined || hasLabels(node.labels, admittedLabel) || joinerKey in node.labels) continue

@@ -135,7 +135,7 @@ function backendsOf(state: ClusterState, isIt: (spec: ServiceSpec) => boolean): 
   if (!service) return []
   const { selector } = service.spec as { selector: Record<string, string> }
   return state.pods
-    .filter((pod) => pod.namespace === service.metadata.namespace && pod.ready)
+    .filter((pod) => pod.namespace === service.metadata.namespace && pod.ready && !pod.deleted)
     .filter((pod) => Object.entries(selector).every(([key, value]) => pod.labels[key] === value))
     .flatMap((pod) => {
       const node = state.nodes[pod.node]

@@ -30,6 +30,7 @@ export const servers = (state: ClusterState): NodeState[] =>
 /** Its etcd process runs and is connected. */
 export const memberVotes = (state: ClusterState, node: NodeState): boolean =>
   isReached(node) &&
+  !node.etcdCutOff &&
   node.etcdSinceMs !== null &&
   state.nowMs - node.etcdSinceMs >= electionMs &&
   state.nowMs >= node.etcdLagsUntilMs

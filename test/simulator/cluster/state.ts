@@ -41,6 +41,18 @@ export interface ClusterState extends RandomState {
   helmFails?: true
   /** Which of our writes the API's admission denies. */
   denies?: 'Services' | 'all but Leases' | 'all'
+  /** Our requests get no answer. Those of the nodes do. */
+  apiHangs?: true
+  /** The operator's machine reaches nothing. */
+  operatorAway?: true
+  /** The last server at which a request of this command hung, and when the client gives it up for the next. */
+  tunnel?: { index: number; failsAtMs: number }
+  /** Which server an agent dials at its start, of those that can serve it: `any`, or a name. Absent: the first. */
+  dials?: string
+  /** Pods that replace deleted ones, and have no node yet. */
+  unscheduled?: PodState[]
+  /** Our stops and restarts of K3s that ended etcd's quorum. */
+  quorumLosses?: { node: string; atMs: number }[]
 }
 
 export type WorldEvent = { atMs: number } & (
@@ -217,6 +229,12 @@ export interface NodeState {
   k3sFails?: true
   /** So does Cilium's agent. */
   agentCrashes?: true
+  /** Its sshd refuses connections. */
+  noSsh?: true
+  /** The next command runs, and its answer is lost. `write`: the next one that writes. */
+  losesAnswer?: 'any' | 'write'
+  /** Its etcd member has no connection to its peers. */
+  etcdCutOff?: true
   /** Until then its etcd member has no connection to its peers. */
   etcdLagsUntilMs: number
   /** When its etcd member was started; null: it does not run. */
@@ -269,6 +287,8 @@ export interface PodState {
   status: { ip: string | null; ready: boolean }
   /** It runs and answers; the kubelet has seen it. */
   ready: boolean
+  /** It was deleted, and runs on until its kubelet hears of that. `forced`: the API has forgotten it already. */
+  deleted?: 'gracefully' | 'forced'
 }
 
 /** The chart's values that make a difference here, but for what agents read in the ConfigMap. */
@@ -337,6 +357,9 @@ export interface CiliumState {
 
 /** Somebody on the network hears it. */
 export const isReached = (node: NodeState): boolean => node.powered && node.cutOffs.at(-1)?.toMs !== null
+
+/** A server's kubelet and keeper ask only its own API server, which needs its own etcd member. */
+export const reachesApi = (node: NodeState): boolean => isReached(node) && !node.etcdCutOff
 
 /** K3s' containerd, kubelet and the rest of it that serves the node. */
 export const kubeletLives = (node: NodeState): boolean => node.powered && node.unit.phase === 'active'

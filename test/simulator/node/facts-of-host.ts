@@ -14,7 +14,7 @@ export const hostSections: SectionsOf = (state, node, nodeNames) => {
     ['host.os', 'ID=debian\nVERSION_ID="12"\n'],
     ['host.boot', `boot-${node.boots}-of-${node.name}\n`],
     ['host.disks', `/dev/vda1 ${80 * 1024 ** 2} 1 ${freeKib} 50% /\n`],
-    ['host.run', `tmpfs ${800 * 1024} 1 ${790 * 1024} 2% /run\n`],
+    ['host.run', `tmpfs ${800 * 1024} 1 ${node.runFull ? 0 : 790 * 1024} 2% /run\n`],
     ['host.addresses', addressesJson(node)],
     ['host.default', 'default via 192.168.77.1 dev eth0\n'],
     ['host.commands', lines(commands.split(' ').map((command) => `${command} yes`))],

@@ -98,7 +98,17 @@ const rm: Handler = (_state, node, { args }) => {
   return said('')
 }
 
-export const programs: Readonly<Record<string, Handler>> = { systemctl, ip, k3s, rm }
+const watchingQuorum =
+  (handler: Handler): Handler =>
+  (state, node, call) => {
+    const hadQuorum = hasQuorum(state)
+    const ended = handler(state, node, call)
+    if (hadQuorum && !hasQuorum(state))
+      state.quorumLosses = [...(state.quorumLosses ?? []), { node: node.name, atMs: state.nowMs }]
+    return ended
+  }
+
+export const programs: Readonly<Record<string, Handler>> = { systemctl: watchingQuorum(systemctl), ip, k3s, rm }
 
 const iptablesRestore: Handler = (state, node, { args: [ruleset], input }) => {
   if (ruleset !== 'ip-nft') throw new Error(`the simulated nodes have no rule set ${ruleset}`)

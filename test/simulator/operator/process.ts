@@ -36,6 +36,7 @@ export class OperatorProcess {
     this.simulation = simulation
     this.id = id
     this.operator = operator
+    delete simulation.state.tunnel
     this.death = new Promise((resolve) => {
       this.#die = resolve
     })

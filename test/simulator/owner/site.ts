@@ -44,6 +44,8 @@ export class Site {
   mistake: Mistake = {}
   /** What the last command threw, also if it only stopped as asked. */
   thrown: unknown
+  /** Called where the command line shows the preview of a rollback. */
+  preview: ((context, rollback) => Promise<void>) | undefined
 
   constructor(simulation: Simulation, inventory: Inventory) {
     this.simulation = simulation
@@ -118,7 +120,12 @@ export class Site {
     const runs = await Promise.all(this.runs.map(async (run) => ({ ...run, state: await runState(run) })))
     let run = verb === 'resume' ? runs.find(({ state }) => state.next.includes('resume')) : toRollBack(runs)
     const more = this.inventory.nodes.length - (run?.of.inventory.nodes.length ?? 0)
-    const hasOtherNodes = verb === 'resume' ? more !== 0 : more < 0
+    const isRollback = verb === 'rollback' || run?.state.direction === 'rollback'
+    if (isRollback && more < 0) {
+      const { nodes, lifeboat, canary } = this.inventory
+      run = { ...run, of: { ...run.of, inventory: { ...run.of.inventory, nodes, lifeboat, canary } } }
+    }
+    const hasOtherNodes = !isRollback && more !== 0
     if (!run || (hasOtherNodes && isInPlace(run.of.plan) && isUnderWay(run.state))) {
       const taken = await takeOver(this.simulation, {}, this.inventory).catch((error) => {
         if (run || !(error instanceof FailedError)) throw error
@@ -128,11 +135,12 @@ export class Site {
       run = { of: taken.run, disk: this.simulation.disk, alter: taken.breaking, state: await runState(this.simulation) }
       this.runs = [run]
     }
-    await this.#work(run, (context) =>
-      verb === 'resume'
-        ? resumeMove(context, run.state, until)
-        : rollback(context, to === undefined ? null : stepNamed(run.of.plan.steps, to)),
-    )
+    await this.#work(run, async (context) => {
+      if (verb === 'resume') return await resumeMove(context, run.state, until)
+      const kept = to === undefined ? null : stepNamed(run.of.plan.steps, to)
+      await this.preview?.(context, { plan: run.of.plan, state: run.state, to: kept })
+      return await rollback(context, kept)
+    })
   }
 
   #work({ of, disk, alter }: Run, work) {

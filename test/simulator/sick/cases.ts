@@ -2,15 +2,20 @@
 import { expect } from 'vitest'
 import type { Site } from '../owner/site.ts'
 import { between, nextRandom, oneOf, type RandomState } from '../random.ts'
-import { ofCluster, ofNodes, type Sick } from './sicknesses.ts'
+import { disabling, lostAnswers } from './history.ts'
+import { kindOf, ofCluster, ofNodes, type Sick } from './sicknesses.ts'
 import { flannelSite } from './sites.ts'
 
 const clusters = {
   'one server': () => flannelSite(1, false),
   'three servers': () => flannelSite(3, false),
   stages: () => flannelSite(1, true),
+  'three servers and stages': () => flannelSite(3, true),
 }
 type Cluster = keyof typeof clusters
+
+const hasThreeServers = (cluster: Cluster): boolean => cluster.startsWith('three servers')
+export const hasStages = (cluster: Cluster): boolean => cluster.endsWith('stages')
 
 export interface Case {
   cluster: Cluster
@@ -20,6 +25,8 @@ export interface Case {
   deed?: string
   /** As main.ts takes them. Every case then ends with a rollback, and with healing. */
   events: string[]
+  /** Between the healing and the last rollback. */
+  afterHealing?: string[]
 }
 
 /** One undisturbed run, with a copy of the site at each checkpoint. */
@@ -59,56 +66,111 @@ export async function siteOf({ cluster, from }: Case): Promise<Site> {
 
 const any = <T>(random: RandomState, list: readonly T[]): T => oneOf(random, list as [T, ...T[]])
 
-/** The API has a quorum in every case, or gets one when K3s is started: without it, no node starts a pod. */
+/** Those that keep a node from flannel are likelier. */
+const ofOneNode = [...Object.keys(ofNodes), 'down', 'down', 'no-ssh', 'etcd-cut-off']
+
+/** Up to two. Two of nodes are on different nodes, and may take the quorum or the only server. */
 function sicknessesOf(random: RandomState, cluster: Cluster): Sick[] {
-  const isAlone = cluster !== 'three servers'
-  const names = isAlone ? ['s1', 'a1', 'a2'] : ['s1', 's2', 's3', 'a1']
+  let names = hasThreeServers(cluster) ? ['s1', 's2', 's3', 'a1'] : ['s1', 'a1', 'a2']
   const ofNode = (): Sick => {
-    const name = any(random, Object.keys(ofNodes))
-    const mayBeServer = !isAlone || name === 'agent-crashes' || name === 'k3s-stopped'
-    return `${name}:${any(random, mayBeServer ? names : names.slice(1))}` as Sick
+    const kind = any(random, hasThreeServers(cluster) ? ofOneNode : ofOneNode.filter((one) => one !== 'etcd-cut-off'))
+    const name = any(random, kind === 'etcd-cut-off' ? names.filter((one) => one.startsWith('s')) : names)
+    names = names.filter((one) => one !== name)
+    return `${kind}:${name}` as Sick
   }
-  const ofAll = () => any(random, [...Object.keys(ofCluster), 'agent-crashes:all']) as Sick
-  const kinds = any(random, [[], [ofNode], [ofNode], [ofNode], [ofAll], [ofAll], [ofNode, ofAll]])
+  const ofAll = () =>
+    any(random, [...Object.keys(ofCluster), 'api-hangs', 'operator-away', 'agent-crashes:all']) as Sick
+  const [one, two] = [[ofNode], [ofNode, ofNode]]
+  const kinds = any(random, [[], one, one, one, two, two, two, [ofAll], [ofAll], [ofNode, ofAll], [ofNode, ofAll]])
   const chosen = kinds.map((kind) => kind())
-  return chosen.every((one) => one.startsWith('agent-crashes')) ? chosen.slice(-1) : chosen
+  return chosen.every((sick) => sick.startsWith('agent-crashes')) ? chosen.slice(-1) : chosen
 }
 
 /** Early moments are likelier, because many commands are short. */
 const momentOf = (random: RandomState): string =>
   `${Math.round(200 ** nextRandom(random))}${any(random, ['th', 'th', 's'])}`
 
-const deeds = ['upgrades Cilium', 'switches WireGuard on', 'writes a CiliumNetworkPolicy']
+const happens = (random: RandomState, chance: number): boolean => nextRandom(random) < chance
 
-export async function caseOf(seed: number): Promise<Case> {
-  const random = { random: seed * 7_919 }
-  const happens = (chance: number) => nextRandom(random) < chance
-  const cluster = any<Cluster>(random, ['one server', 'one server', 'one server', 'stages', 'three servers'])
-  const ids = [...(await copiesOf(cluster)).keys()]
+/** When a sickness begins, and whether it ends before the case does. @returns events before the command, and troubles in it */
+function courseOf(random: RandomState, sick: Sick): { before: string[]; meanwhile: string[] } {
+  const at = `at ${momentOf(random)}`
+  if (sick === 'operator-away') return { before: [], meanwhile: [`${sick} ${at} for ${between(random, 120, 400)}s`] }
+  if (lostAnswers.includes(kindOf(sick))) return { before: [], meanwhile: [`${sick} ${at}`] }
+  const ends = happens(random, 0.5)
+  if (happens(random, 0.55)) return { before: [sick], meanwhile: ends ? [`heal ${sick} ${at}`] : [] }
+  const time = ends ? ` for ${Math.round(5 * 60 ** nextRandom(random))}s` : ''
+  return { before: [], meanwhile: [`${sick} ${at}${time}`] }
+}
+
+const deeds = ['upgrades Cilium', 'switches WireGuard on', 'writes a CiliumNetworkPolicy']
+const hidesApi = (sick: Sick): boolean => sick === 'api-hangs' || sick === 'operator-away'
+
+/** By the seed's remainder, so that any ten seeds in a row have six with three servers. */
+const clusterOf = (seed: number): Cluster =>
+  (
+    [
+      'three servers and stages',
+      'three servers',
+      'one server',
+      'three servers',
+      'one server',
+      'three servers',
+      'stages',
+      'three servers',
+      'one server',
+      'three servers',
+    ] as const
+  )[seed % 10]
+
+function checkpointOf(random: RandomState, cluster: Cluster, ids: readonly string[]): string {
   const since = (id: string) => ids.slice(ids.indexOf(id))
   // Most checkpoints come before the first change, and the hard ones after the commit.
-  const parts = [ids, since('decision'), ['flannel', 'trial', 'trial'], since('commit'), since('commit'), ['finished']]
-  const from = any(random, any(random, cluster === 'stages' ? [since('move'), since('move'), ['finished']] : parts))
-  const sicknesses = sicknessesOf(random, cluster)
-  const ahead = since(from).slice(1, -1)
+  const ofMove = [ids, since('decision'), ['flannel', 'trial', 'trial'], since('commit'), since('commit')]
+  const parts = hasStages(cluster) ? [since('move'), since('move')] : [...ofMove, ['finished']]
+  return any(random, any(random, [...parts, ['finished']]))
+}
+
+function commandOf(random: RandomState, from: string, ids: readonly string[]): string {
+  const ahead = ids.slice(ids.indexOf(from) + 1, -1)
   const verb = from === 'flannel' ? 'run' : 'resume'
-  const command = any(random, [
-    'rollback',
-    ...(since('switch').includes(from) ? ['rollback --to before-switch'] : []),
+  return any(random, [
+    ...(from === 'flannel' ? ['rollback'] : ['rollback', 'rollback', 'rollback']),
+    ...(ids.indexOf(from) >= ids.indexOf('switch') ? ['rollback --to before-switch'] : []),
     ...(ahead.length > 0
       ? [verb, verb, `${verb} --until ${ahead[between(random, 0, Math.min(ahead.length - 1, 15))]}`]
       : []),
   ])
+}
+
+export async function caseOf(seed: number): Promise<Case> {
+  const random = { random: seed * 7_919 }
+  const cluster = clusterOf(seed)
+  const ids = [...(await copiesOf(cluster)).keys()]
+  const from = checkpointOf(random, cluster, ids)
+  const sicknesses = sicknessesOf(random, cluster)
+  const command = commandOf(random, from, ids)
   // What the owner has changed is read from the API.
-  if (from === 'finished' && !sicknesses.includes('k3s-stopped:s1') && happens(0.25))
+  const ofServers = sicknesses.filter((sick) => disabling.includes(kindOf(sick)) && sick.includes(':s'))
+  const hasApi = ofServers.length < (hasThreeServers(cluster) ? 2 : 1) && !sicknesses.some(hidesApi)
+  if (from === 'finished' && hasApi && happens(random, 0.15))
     return { cluster, from, deed: any(random, deeds), events: [...sicknesses, command] }
-  const [before, meanwhile] = happens(0.7) ? [sicknesses, []] : [[], sicknesses]
-  const troubles = [...meanwhile, ...(happens(0.5) ? ['kill'] : [])].map((one) => `${one} at ${momentOf(random)}`)
+  const courses = sicknesses.map((sick) => courseOf(random, sick))
+  const before = courses.flatMap((one) => one.before)
+  const kill = happens(random, 0.35) ? [`kill at ${momentOf(random)}`] : []
+  const troubles = [...courses.flatMap((one) => one.meanwhile), ...kill]
   const events = [
+    'agents dial any',
+    ...(happens(random, 0.2) ? [`questions wait ${between(random, 120, 400)}s`] : []),
     ...before,
-    ...(before.length > 0 && happens(0.7) ? ['wait 60s'] : []),
+    ...(before.length > 0 && happens(random, 0.7) ? ['wait 60s'] : []),
     [command, ...troubles].join(', '),
-    ...(happens(0.8) ? ['wait 600s'] : []),
+    ...(happens(random, 0.7) ? ['wait 600s'] : []),
   ]
-  return { cluster, from, events }
+  const [only = '', second] = sicknesses
+  const staysDown = only.startsWith('down:') && !second && !troubles.some((one) => /^heal | for /.test(one))
+  if (staysDown && hasApi && !hasStages(cluster) && happens(random, 0.5))
+    return { cluster, from, events: [...events, only.replace('down:', 'gone:'), 'wait 60s'] }
+  const reboots = sicknesses.length > 0 && happens(random, 0.4)
+  return { cluster, from, events, ...(reboots && { afterHealing: ['down:a1 for 20s', 'wait 120s'] }) }
 }

@@ -1,5 +1,8 @@
-/** What 0.20.10 did to a sick cluster, planted again. None shows while all is well. */
+/** What 0.20.10 did to a sick cluster, planted again, and mistakes against P4 and P30. */
+import { mustWrite } from '../../../src/access/ssh/run.ts'
 import { FailedError } from '../../../src/base/errors.ts'
+import { agentConfDir } from '../cluster/k3s.ts'
+import type { ClusterState } from '../cluster/state.ts'
 import type { Alter } from '../play.ts'
 import type { Case } from './cases.ts'
 import type { Property } from './judge.ts'
@@ -54,6 +57,31 @@ const needsServicePatch: Alter = (context) => {
   return { ...context, world: { ...context.world, nodes: { ...nodes, get } } }
 }
 
+/** Does something more when the journal gets a record of this kind. */
+const atRecord =
+  (kind: string, act: (context: Context, state: ClusterState) => unknown): Alter =>
+  (context, { state }) => {
+    const append = async (line: Uint8Array) => {
+      await context.journal.append(line)
+      if (JSON.parse(Buffer.from(line).toString()).kind === kind) await act(context, state)
+    }
+    return { ...context, journal: { ...context.journal, append } }
+  }
+
+const restartsTwoServers = atRecord('rollback-started', async ({ world: { nodes } }) => {
+  for (const name of ['s1', 's2'])
+    await mustWrite(nodes.get(name), ['systemctl', 'restart', '--no-block', 'k3s'], 30_000)
+})
+
+const cordonsHealthyNode = atRecord('rollback-finished', ({ world: { kube } }) =>
+  kube.patch({ apiVersion: 'v1', kind: 'Node' }, 'a1', undefined, { spec: { unschedulable: true } }),
+)
+
+const losesCniConfiguration = atRecord(
+  'rollback-finished',
+  (_context, { nodes }) => delete nodes.a1.files[`${agentConfDir}/10-flannel.conflist`],
+)
+
 const cluster = 'one server'
 
 export const mistakes: { what: string; alter: Alter; shownBy: Case; breaks: Property }[] = [
@@ -74,5 +102,23 @@ export const mistakes: { what: string; alter: Alter; shownBy: Case; breaks: Prop
     alter: needsServicePatch,
     shownBy: { cluster, from: 'trial', events: ['services-denied', 'resume'] },
     breaks: 'not stopped',
+  },
+  {
+    what: 'two of three servers restart at once, and nobody is asked',
+    alter: restartsTwoServers,
+    shownBy: { cluster: 'three servers', from: 'trial', events: ['rollback'] },
+    breaks: 'quorum',
+  },
+  {
+    what: 'a healthy node is cordoned',
+    alter: cordonsHealthyNode,
+    shownBy: { cluster, from: 'trial', events: ['rollback'] },
+    breaks: 'given up',
+  },
+  {
+    what: 'a rollback ends with 0 while a node has no CNI configuration',
+    alter: losesCniConfiguration,
+    shownBy: { cluster, from: 'trial', events: ['rollback'] },
+    breaks: 'exit 0',
   },
 ]

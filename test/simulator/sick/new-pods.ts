@@ -3,7 +3,15 @@ import { runningSandboxes } from '../cluster/handover.ts'
 import { pod } from '../cluster/make.ts'
 import { makeSandbox, sandboxOf } from '../cluster/pods.ts'
 import { type End, isConnected, isServed } from '../cluster/reach.ts'
-import { type ClusterState, isReached, kubeletLives, type Network, type NodeState, podKey } from '../cluster/state.ts'
+import {
+  type ClusterState,
+  isReached,
+  kubeletLives,
+  type Network,
+  type NodeState,
+  podKey,
+  reachesApi,
+} from '../cluster/state.ts'
 import { copyOf } from '../copy.ts'
 import { sight } from '../sighting.ts'
 
@@ -11,6 +19,7 @@ import { sight } from '../sighting.ts'
 function startPod(state: ClusterState, node: NodeState): End | string {
   if (!isReached(node)) return 'it is down'
   if (!kubeletLives(node)) return 'K3s does not run'
+  if (!reachesApi(node)) return 'its etcd member is cut off'
   const taint = node.taints?.find(({ effect }) => effect !== 'PreferNoSchedule')
   if (taint || node.unschedulable) return `it has the taint ${taint?.key ?? 'of a cordon'}`
   const fresh = pod('shop', `new-${node.name}`, node.name, {})
@@ -23,10 +32,16 @@ function startPod(state: ClusterState, node: NodeState): End | string {
 
 /**
  * Starts a pod on each of these nodes, in a copy of the cluster. Each must have Services, and reach the new pods of the others.
+ * @param prepare changes each node of the copy first
  * @returns by node, why it fails. Empty: all are well
  */
-export function newPodFaults(cluster: ClusterState, names: readonly string[]): Record<string, string> {
+export function newPodFaults(
+  cluster: ClusterState,
+  names: readonly string[],
+  prepare?: (node: NodeState) => void,
+): Record<string, string> {
   const state = copyOf(cluster)
+  for (const name of names) prepare?.(state.nodes[name])
   const started = names.map((name) => startPod(state, state.nodes[name]))
   const ends = started.filter((one) => typeof one !== 'string')
   const faultOf = (end: End): string | null => {
@@ -43,7 +58,7 @@ export function runningPodFaults(state: ClusterState, nodes: readonly NodeState[
   const { open } = sight(state)
   const ends = nodes.flatMap((node) =>
     state.pods
-      .filter((one) => one.node === node.name && !one.hostNetwork)
+      .filter((one) => one.node === node.name && !one.hostNetwork && !one.deleted)
       .map((one) => ({ node, pod: one, sandbox: sandboxOf(node, one) })),
   )
   const running = ends.filter((end) => end.sandbox && end.pod.ready)

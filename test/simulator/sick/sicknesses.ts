@@ -1,11 +1,13 @@
 /** What breaks in a cluster, and stays broken until somebody heals it. */
 import { end, powerOff, powerOn, reconcile, start } from '../cluster/evolve.ts'
 import { due } from '../cluster/schedule.ts'
-import { type ClusterState, type NodeState, unheardMs } from '../cluster/state.ts'
+import { type ClusterState, kubeletLives, type NodeState, unheardMs } from '../cluster/state.ts'
 
 interface Sickness<Of> {
   begin(of: Of, state: ClusterState): void
   heal(of: Of, state: ClusterState): void
+  /** It has ended without a healing. */
+  isOver?(of: Of): boolean
 }
 
 function stopK3s(node: NodeState): void {
@@ -16,6 +18,12 @@ function startK3s(node: NodeState, state: ClusterState): void {
   if (node.powered) start(state, node)
 }
 
+const losing = (losesAnswer: NodeState['losesAnswer']): Sickness<NodeState> => ({
+  begin: (node) => Object.assign(node, { losesAnswer }),
+  heal: (node) => delete node.losesAnswer,
+  isOver: (node) => node.losesAnswer === undefined,
+})
+
 export const ofNodes = {
   'agent-crashes': {
     begin(node, { cilium }) {
@@ -24,7 +32,7 @@ export const ofNodes = {
     },
     heal: (node) => delete node.agentCrashes,
   },
-  'k3s-stopped': { begin: stopK3s, heal: startK3s },
+  'k3s-stopped': { begin: stopK3s, heal: startK3s, isOver: kubeletLives },
   'k3s-fails': {
     begin(node, state) {
       node.k3sFails = true
@@ -40,6 +48,13 @@ export const ofNodes = {
     begin: (node, state) => powerOff(state, node, Number.POSITIVE_INFINITY),
     heal: (node, state) => powerOn(state, node),
   },
+  'no-ssh': { begin: (node) => Object.assign(node, { noSsh: true }), heal: (node) => delete node.noSsh },
+  'etcd-cut-off': {
+    begin: (node) => Object.assign(node, { etcdCutOff: true }),
+    heal: (node) => delete node.etcdCutOff,
+  },
+  'answer-lost': losing('any'),
+  'write-unanswered': losing('write'),
   'run-full': { begin: (node) => Object.assign(node, { runFull: true }), heal: (node) => delete node.runFull },
   'disk-full': {
     begin(node) {
@@ -64,6 +79,11 @@ export const ofCluster = {
     begin: (state) => Object.assign(state, { helmFails: true }),
     heal: (state) => delete state.helmFails,
   },
+  'api-hangs': { begin: (state) => Object.assign(state, { apiHangs: true }), heal: (state) => delete state.apiHangs },
+  'operator-away': {
+    begin: (state) => Object.assign(state, { operatorAway: true }),
+    heal: (state) => delete state.operatorAway,
+  },
   'services-denied': denying('Services'),
   'writes-denied': denying('all but Leases'),
   'all-denied': denying('all'),
@@ -72,12 +92,14 @@ export const ofCluster = {
 /** Such as `helm-fails`, `down:a2` or `agent-crashes:all`. */
 export type Sick = keyof typeof ofCluster | `${keyof typeof ofNodes}:${string}`
 
+export const kindOf = (sick: Sick): string => sick.split(':')[0]
+
 export function nodesWith({ nodes }: ClusterState, sick: Sick): NodeState[] {
   const [, where] = sick.split(':')
   return Object.values(nodes).filter(({ name }) => where === name || where === 'all')
 }
 
-function act(state: ClusterState, sick: Sick, what: keyof Sickness<unknown>): void {
+function act(state: ClusterState, sick: Sick, what: 'begin' | 'heal'): void {
   const [name] = sick.split(':')
   const nodes = nodesWith(state, sick)
   if (sick in ofCluster) ofCluster[sick][what](state, state)
@@ -93,6 +115,11 @@ export function sicken(state: ClusterState, sick: Sick): void {
   act(state, sick, 'begin')
   // Controllers notice a node's silence, though nothing else may happen.
   due(state, `unheard-${sick}`, unheardMs / state.pace)
+}
+
+export function isOver(state: ClusterState, sick: Sick): boolean {
+  const { isOver } = ofNodes[kindOf(sick)] ?? {}
+  return isOver !== undefined && nodesWith(state, sick).every(isOver)
 }
 
 export const heal = (state: ClusterState, sick: Sick): void => act(state, sick, 'heal')

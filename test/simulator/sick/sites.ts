@@ -2,6 +2,7 @@
 import { inventoryOf } from '../base.ts'
 import { inPlace } from '../campaign.ts'
 import { makeCluster } from '../cluster/make.ts'
+import type { ClusterState } from '../cluster/state.ts'
 import type { OperatorProcess } from '../operator/process.ts'
 import { Site } from '../owner/site.ts'
 import { Simulation } from '../simulation.ts'
@@ -25,8 +26,16 @@ export function flannelSite(servers: 1 | 3, hasStages: boolean): Site {
   return new Site(simulation, { ...inventory, cilium })
 }
 
-/** Of a command: `40s` after its start, at its `12th` write, or at a fault point such as `task.afterApply:commit`. */
+/**
+ * Of a command: `40s` after its start, at its `12th` write, at a fault point such as `task.afterApply:commit`, or as soon as K3s
+ * runs with flannel on a node, or on so many: `flannel:s1`, `flannel:2`.
+ */
 export type Moment = string
+
+function hasFlannel({ nodes }: ClusterState, which: string): boolean {
+  if (!/^\d+$/.test(which)) return nodes[which].runs.flannel
+  return Object.values(nodes).filter(({ runs }) => runs.flannel).length >= Number(which)
+}
 
 /** Has each happen once, in the next command, if that lasts so long. */
 export function atMoments(simulation: Simulation, troubles: [Moment, (process: OperatorProcess) => void][]): void {
@@ -37,6 +46,7 @@ export function atMoments(simulation: Simulation, troubles: [Moment, (process: O
     for (; read < trace.length; read++) if (trace[read].kind === 'sent') writes += 1
     const isNow = (moment: Moment): boolean => {
       const [, count, unit] = /^(\d+)(s|th)$/.exec(moment) ?? []
+      if (moment.startsWith('flannel:')) return hasFlannel(state, moment.slice('flannel:'.length))
       if (unit === undefined) return moment === point
       return (unit === 's' ? (state.nowMs - startMs) / 1000 : writes) >= Number(count)
     }

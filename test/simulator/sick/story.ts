@@ -2,75 +2,169 @@
 import { duration } from '../../../src/base/duration.ts'
 import type { EngineEvent } from '../../../src/engine/operator.ts'
 import { eventText } from '../../../src/report/event-text.ts'
+import { reconcile } from '../cluster/evolve.ts'
+import { hasQuorum } from '../cluster/schedule.ts'
+import { deleteNode } from '../cluster/workloads.ts'
 import type { OperatorProcess } from '../operator/process.ts'
 import type { Site } from '../owner/site.ts'
 import { type Alter, unaltered } from '../play.ts'
-import { heal, type Sick, sicken } from './sicknesses.ts'
+import { heal, isOver, nodesWith, type Sick, sicken } from './sicknesses.ts'
 import { atMoments } from './sites.ts'
 
 export type Exit = Awaited<ReturnType<Site['exit']>> & { tookMs: number }
 
+/** A sickness, from its beginning to its end. `toMs` is infinite while it lasts. */
+export interface Episode {
+  sick: Sick
+  fromMs: number
+  toMs: number
+}
+
+const msOf = (seconds: string): number => Number.parseInt(seconds, 10) * 1000
+
 export class Story {
   readonly site: Site
-  sick: Sick[] = []
+  readonly episodes: Episode[] = []
+  /** What the operator was asked. The answer is yes, unless `alter` gives another. */
+  readonly questions: { text: string; atMs: number; waitedMs: number }[] = []
   /** Gets each line that `migrate` says. */
-  hear: (line: string) => void = () => undefined
-  /** Called at each instant of a command, with the time since its start. */
-  look: (afterMs: number) => void = () => undefined
+  hear: ((line: string) => void) | undefined
+  /** Called at each instant of a command. */
+  look: () => void = () => undefined
+  /** Called when a command ends, before anything else happens. */
+  atExit: (exit: Exit) => void = () => undefined
   /** A mistake that a test plants. */
   alter: Alter = unaltered
+  #answerMs = 0
 
   constructor(site: Site) {
     this.site = site
   }
 
+  get #lasting(): Episode[] {
+    return this.episodes.filter(({ toMs }) => toMs === Number.POSITIVE_INFINITY)
+  }
+
+  get sick(): Sick[] {
+    return this.#lasting.map(({ sick }) => sick)
+  }
+
   /** @returns how the command ended. null: the event is no command */
   async play(event: string): Promise<Exit | null> {
-    const { simulation, state } = this.site
-    const [verb, word] = event.split(/,? /)
+    const [verb, word, last] = event.split(/,? /)
     if (['run', 'resume', 'rollback', 'verify'].includes(verb)) return await this.#type(event)
-    if (verb === 'wait') await simulation.idle(Number.parseInt(word, 10) * 1000)
-    else if (verb === 'heal') for (const sick of this.sick.splice(0)) heal(state, sick)
-    else this.#sicken(event as Sick)
+    if (verb === 'wait') await this.site.simulation.idle(msOf(word))
+    else if (verb === 'agents') this.site.state.dials = last
+    else if (verb === 'questions') this.#answerMs = msOf(last)
+    else if (verb.startsWith('gone:')) this.#takeOut(verb.slice('gone:'.length))
+    else this.#befall(event)
+    this.#noteEnds()
     return null
   }
 
-  #sicken(sick: Sick): void {
-    sicken(this.site.state, sick)
-    this.sick.push(sick)
+  /** `down:a2`, `down:a2 for 90s`, `heal down:a2` or `heal` */
+  #befall(event: string): void {
+    const { simulation, state } = this.site
+    const [first, second, time] = event.split(' ')
+    if (first === 'heal') {
+      for (const episode of this.#lasting) if ([undefined, episode.sick].includes(second as Sick)) this.#heal(episode)
+      return
+    }
+    const episode = { sick: first as Sick, fromMs: state.nowMs, toMs: Number.POSITIVE_INFINITY }
+    if (this.sick.includes(episode.sick)) return
+    sicken(state, episode.sick)
+    this.episodes.push(episode)
+    if (time !== undefined) simulation.wakeAfter(msOf(time), () => this.#heal(episode))
+  }
+
+  #heal(episode: Episode): void {
+    if (!this.#lasting.includes(episode)) return
+    episode.toMs = this.site.state.nowMs
+    heal(this.site.state, episode.sick)
+  }
+
+  #noteEnds(): void {
+    const { state } = this.site
+    for (const episode of this.#lasting) if (isOver(state, episode.sick)) episode.toMs = state.nowMs
+  }
+
+  /** docs/recovery.md#a-node-is-gone-for-good */
+  #takeOut(name: string): void {
+    const { site } = this
+    const { state, inventory } = site
+    if (!(name in state.nodes)) throw new Error(`gone:${name}: there is no such node`)
+    if (!hasQuorum(state)) throw new Error(`gone:${name}: without a quorum, no Node can be deleted`)
+    for (const episode of this.#lasting)
+      if (nodesWith(state, episode.sick).length === 1 && episode.sick.endsWith(`:${name}`)) episode.toMs = state.nowMs
+    deleteNode(state, name)
+    reconcile(state)
+    const nodes = inventory.nodes.filter((node) => node.name !== name)
+    const lifeboat =
+      inventory.lifeboat === name ? nodes.findLast(({ role }) => role === 'server').name : inventory.lifeboat
+    const others = nodes.filter((node) => node.name !== lifeboat)
+    const canary = inventory.canary === name ? others.at(-1).name : inventory.canary
+    site.inventory = { ...inventory, nodes, lifeboat, canary }
   }
 
   async #type(event: string): Promise<Exit> {
     const { site } = this
     const [line, ...meanwhile] = event.split(', ')
     const startMs = site.state.nowMs
-    const troubles = meanwhile.map((one) => one.split(' at '))
-    const befall = (what: string) => (process: OperatorProcess) =>
-      what === 'kill' ? process.die() : this.#sicken(what as Sick)
+    const waiting = new Set(meanwhile)
+    const withoutMoment = (trouble: string) => trouble.replace(/ at \S+/, '')
+    const befall = (trouble: string) => (process: OperatorProcess) => {
+      waiting.delete(trouble)
+      if (trouble.startsWith('kill ')) process.die()
+      else this.#befall(withoutMoment(trouble))
+    }
     atMoments(
       site.simulation,
-      troubles.map(([what, moment]) => [moment, befall(what)]),
+      meanwhile.map((trouble) => [/ at (\S+)/.exec(trouble)[1], befall(trouble)]),
     )
     const { onInstant } = site.simulation
     site.simulation.onInstant = (process, point) => {
-      this.look(site.state.nowMs - startMs)
+      this.#noteEnds()
+      this.look()
       onInstant(process, point)
     }
-    const waits = new Map<string, string>()
-    const emit = (said: EngineEvent) => {
-      if (said.kind === 'task-said') {
-        if (waits.get(said.target) === said.message) return
-        waits.set(said.target, said.message)
-      }
-      const text = said.kind === 'step-started' ? `[${said.step.stepId}]` : eventText(said)
-      const news = said.kind === 'task-said' ? `${said.target}: ${said.message}` : text
-      if (news !== null) this.hear(`${duration(site.state.nowMs - startMs).padStart(12)}  ${news}`)
+    const tell = (news: string) => this.hear?.(`${duration(site.state.nowMs - startMs).padStart(12)}  ${news}`)
+    const emit = this.hear ? listener(tell) : () => undefined
+    site.mistake = {
+      context: (context, simulation) => this.#asking(this.alter({ ...context, emit }, simulation), tell),
     }
-    site.mistake = { context: (context, simulation) => this.alter({ ...context, emit }, simulation) }
-    const exit = await site.exit(line)
+    const exit = { ...(await site.exit(line)), tookMs: site.state.nowMs - startMs }
     site.simulation.onInstant = () => undefined
+    this.#noteEnds()
+    this.atExit(exit)
     // The command has ended before their moment.
-    for (const [what] of troubles) if (what !== 'kill' && !this.sick.includes(what as Sick)) this.#sicken(what as Sick)
-    return { ...exit, tookMs: site.state.nowMs - startMs }
+    for (const trouble of waiting) if (!trouble.startsWith('kill ')) this.#befall(withoutMoment(trouble))
+    return exit
+  }
+
+  #asking(context: Parameters<Alter>[0], tell: (news: string) => void): ReturnType<Alter> {
+    const { operator, clock } = context
+    const goOnWithout = async (text: string) => {
+      tell(`asks: ${text}`)
+      this.questions.push({ text, atMs: this.site.state.nowMs, waitedMs: this.#answerMs })
+      if (this.#answerMs > 0) await clock.sleep(this.#answerMs)
+      return (await operator.goOnWithout?.(text)) ?? true
+    }
+    return { ...context, operator: { ...operator, goOnWithout } }
+  }
+}
+
+/** Leaves out what a wait repeats. */
+function listener(tell: (news: string) => void): (said: EngineEvent) => void {
+  const waits = new Map<string, string>()
+  return (said) => {
+    if (said.kind === 'task-said') {
+      if (waits.get(said.target) !== said.message) tell(`${said.target}: ${said.message}`)
+      waits.set(said.target, said.message)
+      return
+    }
+    if (said.kind === 'round-waiting' && waits.get('') === said.what) return
+    waits.set('', said.kind === 'round-waiting' ? said.what : '')
+    const news = said.kind === 'step-started' ? `[${said.step.stepId}]` : eventText(said)
+    if (news !== null) tell(news)
   }
 }
