@@ -5,8 +5,8 @@
  * `builtin[id]()` is a step that ships with migrate. `onRollback[id]()` is a step that does nothing in the run, and acts only in
  * a rollback. A plan leaves out the steps that its cluster does not need.
  *
- * From top to bottom, the list is the run. A rollback goes from bottom to top, and runs each `onRollback` that it passes. It brings the
- * pods back first, and goes on past what is broken: src/cluster/way-back/legs.ts.
+ * From top to bottom, the list is the run. A rollback has its own order, which brings the pods back to flannel first, and
+ * continues past what is broken: src/cluster/rollback/order.ts.
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'
 import { builtin, onRollback } from '../src/library/steps.ts'
@@ -57,6 +57,7 @@ export const inPlace = [
     builtin['trial-holds'](), // check that the cluster is still on Cilium, and healthy
     builtin.commit(), // end the trial: tell every node to stay on Cilium
     onRollback['commit-way-back'](), // get each node ready to start K3s with flannel again
+    onRollback['cordon-left-behind'](), // cordon each node that must stay on Cilium, and move CoreDNS off it
     builtin['fresh-etcd-snapshot'](), // with etcd: take another snapshot, because the trial may have lasted for days
     builtin['fresh-sqlite-backup'](), // with SQLite: copy the database again
     builtin['measure-commit'](), // start the probes again, to measure what the restarts interrupt

@@ -190,6 +190,7 @@ function rollbackCommand(): Command {
   const command = withRunbookFile(withCommonOptions(new Command('rollback')), correctedFile)
     .description('undo what the last run changed: everything, or back to a checkpoint')
     .option('--to <step>', 'undo only the steps after this checkpoint. migrate status lists the checkpoints')
+    .option('--verbose', 'also name each step that is undone')
     .action(async (flags, self) => (await import('./rollback.ts')).rollBack(flags, self))
   return withExamples(
     withDriveOptions(command, 'ask no questions, and continue without the nodes or components that are broken'),
@@ -217,7 +218,7 @@ function verifyCommand(): Command {
 function statusCommand(): Command {
   return withCommonOptions(new Command('status'))
     .description(
-      'list the runs of this cluster, and what you can do next. Contacts the nodes only if a step was interrupted',
+      'list the runs of this cluster, and what you can do next. Contacts the nodes only if a step was interrupted, or a rollback is unfinished',
     )
     .option('--follow', 'show the progress of the newest run until it ends, for example in a second terminal')
     .action(async (flags, self) => (await import('./status.ts')).status(flags, self))

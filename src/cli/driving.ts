@@ -1,11 +1,11 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { printedJson } from '../base/visible.ts'
+import { BlockedError } from '../base/errors.ts'
+import { printedJson, visibleLines } from '../base/visible.ts'
 import type { RunEnd } from '../engine/execute.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { Finding, Plan } from '../engine/model.ts'
-import { processInterrupts } from '../engine/operator.ts'
-import { rollbackSteps } from '../engine/rollback.ts'
+import { type NodeRow, processInterrupts } from '../engine/operator.ts'
 import type { RunFiles } from '../engine/run-store.ts'
 import { foldState } from '../engine/state.ts'
 import { readRecordedAttempts } from '../evidence/outages/outage-probe.ts'
@@ -15,40 +15,52 @@ import { waitingFile, waitsFor } from '../report/event-text.ts'
 import { jsonRenderer } from '../report/json-renderer.ts'
 import { leftOpenText } from '../report/left-open.ts'
 import { type Live, liveRenderer } from '../report/live-renderer.ts'
+import { nodeTable } from '../report/node-table.ts'
 import { failedBefore, interruptedBeforehand, stepOutages } from '../report/outages.ts'
 import { guidedOperator, unattendedOperator } from '../report/prompts.ts'
 import type { Renderer } from '../report/renderer.ts'
 import { plainRenderer } from '../report/renderer.ts'
-import { rollbackText } from '../report/rollback-text.ts'
 import { runEndText } from '../report/run-end.ts'
 import { carryOut, type Job } from '../run/jobs.ts'
 import { probeFolder } from '../run/probe-folder.ts'
 import { type ProbeGlance, probeGlance } from '../run/probe-glance.ts'
 import type { CommonOptions } from './call.ts'
+import { printLast } from './failure.ts'
 import { baselineBefore, recordedFacts, savedEvidence } from './files.ts'
 import type { DriveFlags } from './options.ts'
+import { previewOf } from './rollback-preview.ts'
 import { personAt, promptAsk, type Terminal } from './terminal.ts'
 
 /** Carries out a job, and shows its progress. Ctrl-C stops it. */
 export async function drive(
   job: Job,
   { json, terminal }: CommonOptions,
-  { yes, breakLock }: DriveFlags,
+  { yes, breakLock, verbose }: DriveFlags & { verbose?: true },
 ): Promise<RunEnd> {
   const { inventory, run, file } = job
   using interrupts = processInterrupts(process)
   let glance: ProbeGlance | undefined
-  const renderer = rendererFor(json, terminal, { until: job.until, probes: () => glance?.text() ?? null })
+  let nodes: readonly NodeRow[] = []
+  let rollbackPreview = async () => ''
+  const renderer = rendererFor(json, terminal, { until: job.until, verbose, probes: () => glance?.text() ?? null })
   const work: Job['work'] = async (context, person) => {
     await using own = probeGlance(context.world.nodes, context.idOnNodes ?? context.runId, Date.now)
     glance = own
+    rollbackPreview = async () => {
+      const rollback = { plan: job.plan, state: foldState(await readJournal(run.journal)), to: null }
+      return (await previewOf(context, rollback, { ...terminal, verbose: false, isAsked: true }).catch(refusalText))
+        .text
+    }
     return await job.work(context, person)
   }
   try {
-    const operator = yes ? unattendedOperator : guided(run, job.plan, renderer, interrupts.stop, terminal)
+    const write = (part: string) => process.stdout.write(part)
+    const asking = { write, renderer, plan: job.plan, text: terminal, rollbackPreview: () => rollbackPreview() }
+    const operator = yes ? unattendedOperator : guidedOperator({ ...asking, ask: promptAsk(interrupts.stop) })
     const result = await carryOut({ ...job, work }, personAt(terminal), {
       emit(event) {
         if (event.kind === 'gate-waiting') keepWaits(run, event.findings)
+        if (event.kind === 'nodes-seen' && !json) nodes = event.nodes
         renderer.handle(event)
       },
       operator,
@@ -57,7 +69,10 @@ export async function drive(
     })
     await renderer.close()
     await showEnd(inventory, file.plan, run, json, terminal)
+    if (nodes.length > 0) write(nodeTable(nodes, terminal))
     return result
+  } catch (error) {
+    throw nodes.length > 0 ? printLast(error, nodeTable(nodes, terminal)) : error
   } finally {
     await renderer.close()
     // A journal that can't be read must not hide the error that ended the run.
@@ -77,19 +92,16 @@ function keepWaits({ logDir }: RunFiles, findings: readonly Finding[]): void {
   }
 }
 
-function guided(run: RunFiles, plan: Plan, renderer: Renderer, stop: AbortSignal, text: Terminal) {
-  const write = (part: string) => process.stdout.write(part)
-  const rollbackPreview = async () => {
-    const state = foldState(await readJournal(run.journal))
-    return rollbackText({ runId: run.runId, plan, state, steps: rollbackSteps(plan, state, null), to: null }, text)
-  }
-  return guidedOperator({ ask: promptAsk(stop), write, renderer, plan, text, rollbackPreview })
-}
+/** At a run's question, a rollback that would refuse must not end the run. */
+const refusalText = (error: unknown): Promise<never> | { text: string } =>
+  error instanceof BlockedError ? { text: `${visibleLines(error.message)}\n` } : Promise.reject(error)
 
 function rendererFor(json: boolean, terminal: Terminal, live: Live): Renderer {
   const write = (text: string) => process.stdout.write(text)
   if (json) return jsonRenderer(write, Date.now)
-  return terminal.live ? liveRenderer(process.stdout, Date.now, live) : plainRenderer(write, Date.now, live.until)
+  return terminal.live
+    ? liveRenderer(process.stdout, Date.now, live)
+    : plainRenderer(write, Date.now, live.until, live.verbose)
 }
 
 /** Prints what was interrupted: a few lines for people, every outage for programs. */

@@ -44,6 +44,16 @@ function writeStack(error: unknown): string {
   }
 }
 
+const lastTexts = new WeakMap<object, string>()
+
+/** Has this text printed below the error. @returns the error */
+export function printLast<Thrown>(error: Thrown, text: string): Thrown {
+  if (error instanceof Error) lastTexts.set(error, text)
+  return error
+}
+
+export const lastTextOf = (error: unknown): string => lastTexts.get(Object(error)) ?? ''
+
 /** For people, on stderr: what went wrong, where, and what to do next. */
 export function failureText(failure: Failure): string {
   // Stopping on request is not an error.

@@ -1,6 +1,7 @@
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
-import { exitCodes, InputError } from '../base/errors.ts'
+import { BlockedError, exitCodes, InputError } from '../base/errors.ts'
 import { printedJson } from '../base/visible.ts'
 import { standingOf } from '../cluster/cilium/standing.ts'
 import { withFindingIds } from '../cluster/earlier-releases/findings.ts'
@@ -18,11 +19,13 @@ import { changesText, digestsText, planText } from '../report/plan-text.ts'
 import { policiesLine } from '../report/policies-text.ts'
 import { wrap } from '../report/table.ts'
 import { runbookOf } from '../run/chosen-runbook.ts'
+import { storeOf } from '../run/jobs.ts'
 import { releaseOfPlan } from '../run/kept-files.ts'
 import { moveOf, movesToCompare, restartsPods } from '../run/moves.ts'
 import { OtherReleaseError } from '../run/plan-check.ts'
 import { choose, planFrom, readFacts, readPlan, withChart } from '../run/planning.ts'
 import { testedLine } from '../run/tested-line.ts'
+import { openRollback } from '../run/unfinished-rollback.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, refuseToReplace, saveFacts, writeNamed } from './files.ts'
 import { policiesAfter } from './policies-after.ts'
@@ -50,6 +53,7 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
   const { json, terminal } = options
   const inventory = inventoryOf(options, flags.facts === undefined && flags.show === undefined)
   if (flags.show !== undefined) return await showSaved(flags.show, inventory, flags, options)
+  if (flags.facts === undefined) await adviseRollback(inventory, flags.runbook !== undefined)
   const choice = await choose(inventory, flags.compare ? moveOf(inventory) : flags.runbook, optionsOf(self))
   const { file, texts = {} } = choice.own ?? {}
   const sources = Object.keys(texts).map((path) => join(file ?? '', '..', path))
@@ -88,6 +92,15 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
     const until = plan.steps.some(({ stepId }) => stepId === 'trial') ? ' --until trial' : ''
     process.stderr.write(`Saved the plan in ${output}. To run it: migrate run ${output}${namedAgain(flags)}${until}\n`)
   }
+}
+
+/** Half-way through a rollback, the findings of a move would mislead. Who names a runbook may want one that repairs the cluster. */
+async function adviseRollback(inventory: Inventory, namesRunbook: boolean): Promise<void> {
+  const rollback = existsSync(inventory.stateDir) ? await openRollback(await storeOf(inventory)) : null
+  if (rollback === null) return
+  const [message, next] = ['the rollback of the last run is not finished', `To continue it, run: ${rollback.command}`]
+  if (!namesRunbook) throw new BlockedError(`${message}, so no plan was made`, { next })
+  printNote(`${message}. ${next}`)
 }
 
 /** A plan of another release, or whose chart is gone, is shown as it was written, with why it can't be run. */

@@ -75,10 +75,10 @@ export async function migrate(args: readonly string[]): Promise<number> {
   } catch (error) {
     // Commander has already printed its error or the help.
     if (error instanceof CommanderError) return error.exitCode === 0 ? exitCodes.done : exitCodes.input
-    const { failureJson, failureOf, failureText } = await import('./failure.ts')
+    const { failureJson, failureOf, failureText, lastTextOf } = await import('./failure.ts')
     const failure = failureOf(error)
     if (isJson(args)) process.stdout.write(failureJson(failure))
-    process.stderr.write(failureText(failure))
+    process.stderr.write(failureText(failure) + lastTextOf(error))
     return failure.exitCode
   }
 }

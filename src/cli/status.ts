@@ -1,18 +1,22 @@
 import type { Command } from 'commander'
 import { statusOf } from '../api/status.ts'
-import { InputError, messageOf } from '../base/errors.ts'
+import { InputError, MigrateError, messageOf } from '../base/errors.ts'
 import { printedJson, visible } from '../base/visible.ts'
 import { firstFew } from '../cluster/steps/finding.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
+import type { OpenedInventory } from '../inventory/load.ts'
 import { lastFlowsText } from '../report/flows-text.ts'
 import { journalLine } from '../report/journal-text.ts'
 import { leftOpenText } from '../report/left-open.ts'
 import { leftText } from '../report/left-text.ts'
+import { type UnfinishedRollback, unfinishedRollbackText } from '../report/node-table.ts'
 import { isShown } from '../report/run-history.ts'
 import { statusText } from '../report/status-text.ts'
+import { systemClock } from '../run/connections.ts'
 import { isWatched, lastFlows } from '../run/flows.ts'
-import { leftNow, wasInterrupted } from '../run/left-now.ts'
+import { glance, leftNow, wasInterrupted } from '../run/left-now.ts'
 import { heldLock } from '../run/locks.ts'
+import { openRollback, readRollback } from '../run/unfinished-rollback.ts'
 import { commonOptions, inventoryOfRuns } from './call.ts'
 import { growing } from './following.ts'
 import { printNote } from './terminal.ts'
@@ -38,17 +42,36 @@ export async function status({ follow }: { follow?: true }, command: Command): P
     printNote(
       `could not read ${firstFew(now.unread)}, so the list of what the interrupted run has left behind may be incomplete`,
     )
+  const rollback = await rollbackNow(inventory, store)
+  const nodes = rollback?.now && { nodes: rollback.nodes }
   if (json)
-    process.stdout.write(printedJson({ ...statusOf(name, runs, lock?.owner ?? null), ...(flows && { flows }), ...now }))
+    process.stdout.write(
+      printedJson({ ...statusOf(name, runs, lock?.owner ?? null), ...(flows && { flows }), ...now, ...nodes }),
+    )
   else
     process.stdout.write(
       leftText(now?.left ?? [], terminal)
         .map((line) => `${line}\n`)
         .join('') +
-        statusText(name, runs, lock, terminal.width) +
+        statusText(name, runs, lock, terminal.width, Boolean(nodes)) +
         (watched ? lastFlowsText(flows, terminal.width) : '') +
-        (await leftOpen(store, terminal.width)),
+        (await leftOpen(store, terminal.width)) +
+        (rollback ? unfinishedRollbackText(rollback, terminal) : ''),
     )
+}
+
+/** `status` must answer also if the run's plan is damaged, or a node wants a password. */
+async function rollbackNow(opened: OpenedInventory, store: RunStore): Promise<UnfinishedRollback | null> {
+  const unread = (error: unknown): null => {
+    if (!(error instanceof MigrateError)) throw error
+    printNote(`could not read where the nodes stand: ${error.message}`)
+    return null
+  }
+  const open = await openRollback(store).catch(unread)
+  if (open === null) return null
+  const inventory = opened.with({ chart: { repo: '' } })
+  const read = glance(inventory, (cluster) => readRollback({ ...cluster, inventory, clock: systemClock }, open))
+  return (await read.catch(unread)) ?? { command: open.command, now: null, nodes: [] }
 }
 
 async function leftOpen(store: RunStore, width: number): Promise<string> {

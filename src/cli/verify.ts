@@ -12,11 +12,15 @@ import { verification, verifiedFamilies } from '../evidence/diagnosis/verificati
 import type { Inventory } from '../inventory/schema.ts'
 import { compareEvidence } from '../report/evidence-counts.ts'
 import type { Verified } from '../report/json-reports.ts'
+import { nodeTable } from '../report/node-table.ts'
 import { verdictOf, verifyText } from '../report/verify-text.ts'
+import { systemClock } from '../run/connections.ts'
 import { flowsLacking, verifyFlows } from '../run/flows.ts'
 import { storeOf } from '../run/jobs.ts'
-import { endVisit, verifyRun } from '../run/verify.ts'
+import { openRollback, readRollback } from '../run/unfinished-rollback.ts'
+import { endVisit, notVerified, verifyRun } from '../run/verify.ts'
 import { type CommonOptions, commonOptions, inventoryOf, printResult } from './call.ts'
+import { printLast } from './failure.ts'
 import type { WatchFlags } from './options.ts'
 import { openForReading } from './session.ts'
 import { personAt } from './terminal.ts'
@@ -30,6 +34,7 @@ interface Flags extends WatchFlags {
 export async function verify(flags: Flags, self: Command): Promise<void> {
   const options = commonOptions(self)
   const inventory = inventoryOf(options, true)
+  await refuseInRollback(inventory, options)
   const baseline = await baselineOf(inventory, flags.baseline)
   const verified = baseline
     ? await againstBaseline(inventory, options, flags, baseline)
@@ -38,6 +43,16 @@ export async function verify(flags: Flags, self: Command): Promise<void> {
     verifyText(verified, { ...options.terminal, verbose: flags.verbose === true }),
   )
   process.exitCode = { worse: exitCodes.worse, unknown: exitCodes.failed, same: exitCodes.done }[verdictOf(verified)]
+}
+
+/** Half-way through a rollback, every comparison would blame the wrong thing. */
+async function refuseInRollback(inventory: Inventory, { terminal }: CommonOptions): Promise<void> {
+  const open = await openRollback(await storeOf(inventory))
+  if (open === null) return
+  await using cluster = openForReading(inventory, terminal)
+  const { nodes, kube } = cluster
+  const rollback = await readRollback({ inventory, nodes, kube, clock: systemClock }, open)
+  throw printLast(notVerified(open.command, rollback.now), nodeTable(rollback.nodes, terminal))
 }
 
 interface Baseline {

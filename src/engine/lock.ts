@@ -180,7 +180,7 @@ class Locks implements HeldLocks {
     if (holder !== null) throw heldBy(holder, place, this.#options)
     throw new BlockedError(`${place.name}: somebody has removed the lock of run ${this.#options.owner.runId}`, {
       code: 'locked',
-      next: 'Find out who else works on this cluster. Then: migrate resume',
+      next: 'Find out who else works on this cluster. Then run: migrate resume',
     })
   }
 
@@ -197,10 +197,11 @@ class Locks implements HeldLocks {
 
   async lockMissing(targets: readonly Target[], brokenRuns: Iterable<string>): Promise<void> {
     for (const run of brokenRuns) this.#brokenRuns.add(run)
-    for (const place of [...this.#skipped]) {
+    for (const place of [...this.#skipped, ...this.#down.keys()]) {
       if (place.target === undefined || !targets.includes(place.target)) continue
       await this.#take(place, false)
       this.#skipped.delete(place)
+      this.#down.delete(place)
     }
   }
 
@@ -324,7 +325,7 @@ async function releaseLeftover(place: LockPlace, { owner, mayBeAlive }: LockOpti
   )
 }
 
-export const ifGoneForGood = 'If it is gone for good, see docs/recovery.md#a-node-that-does-not-answer'
+export const ifGoneForGood = 'If it is gone for good, see docs/recovery.md#a-node-is-gone-for-good'
 
 async function acquire(
   place: LockPlace,
@@ -339,7 +340,7 @@ async function acquire(
     throw new FailedError(
       `${place.name} could not be locked: ${messageOf(cause)}`,
       {
-        next: `No node is changed without its lock. When it answers again: migrate status. ${ifGoneForGood}`,
+        next: `No node is changed without its lock. When the node answers again, run: migrate status. ${ifGoneForGood}`,
       },
       cause,
     )
@@ -353,12 +354,12 @@ function heldBy(holder: LockOwner, place: LockPlace, { owner, mayBeAlive }: Lock
   if (holder.succeeds === owner.runId)
     return new BlockedError(`run ${owner.runId} was taken over. ${locked}`, {
       code: 'locked',
-      next: `Leave the move to ${user}. To take it back from there, ${breakIt}`,
+      next: `Leave the move to ${user}. To continue it from this machine instead, ${breakIt}`,
     })
   if (!mayBeAlive(holder))
     return new BlockedError(`${locked}. That process has ended`, {
       code: 'locked',
-      next: `Go on with that run: migrate resume, or migrate rollback. If it is over for good, ${breakIt}`,
+      next: `To continue that run, use migrate resume or migrate rollback. If nobody will ever continue it, ${breakIt}`,
     })
   return new BlockedError(`${locked}${runId === owner.runId ? ', which may still be running' : ''}`, {
     code: 'locked',

@@ -52,10 +52,10 @@ export interface TaskContext {
   readonly isRollback?: true
   /** Only in a rollback that goes on without some nodes: these nodes. Nothing may be sent to them. */
   readonly down?: readonly Target[]
-  /** Only in a rollback that can go on without this task: how long each of its waits may last. Progress extends it: patience.ts. */
+  /** Only in a rollback that works in rounds: how long each wait may last. Progress extends it: patience.ts. */
   readonly patienceMs?: number
-  /** Only in a rollback: it goes on without this node, as if it were down. */
-  leaveBehind?(node: Target, why: string): void
+  /** Only there too. Looks at the cluster again, and throws unless the rollback would still begin this task on the target. */
+  recheck?(target: Target): Promise<void>
   /** The tasks that run at the same time. They all get the same object. Absent outside a step's own changes. */
   readonly wave?: RunningWave
 }

@@ -23,7 +23,7 @@ export interface Operator {
    * Asked when the change that `target` needs now differs from the plan. `accept`: make the change that it needs now.
    */
   drift(step: PlannedStep, target: Target, moved: readonly Difference[]): Promise<'accept' | 'stop'>
-  /** Asked once in a rollback, when it must do without something. `cost` says what follows. Absent: it goes on. */
+  /** Asked in a rollback before it does harm that it can't avoid. `cost` says which. Absent: it continues. */
   goOnWithout?(cost: string): Promise<boolean>
 }
 
@@ -66,6 +66,17 @@ export function processInterrupts(source: SignalSource): Interrupts & Disposable
       source.off('SIGTERM', listener)
     },
   }
+}
+
+/** Where a node stands in a rollback, as it was just read. */
+export interface NodeRow {
+  name: Target
+  /** Of its pods. */
+  network: 'flannel' | 'cilium' | 'none' | 'unknown'
+  k3s: 'running' | 'starting' | 'failing' | 'stopped' | 'unknown'
+  startsPods: 'yes' | 'no' | 'unknown'
+  /** For people. null: nothing. */
+  toDo: string | null
 }
 
 /**
@@ -113,6 +124,11 @@ export type EngineEvent =
       to: string | null
       steps: readonly { stepId: string; targets: Target[] }[]
     }
+  /** A rollback in rounds has looked at the cluster, and undoes these steps next. */
+  | { kind: 'round-started'; title: string; steps: readonly { stepId: string; targets: readonly Target[] }[] }
+  | { kind: 'round-waiting'; what: string }
+  /** Its last look. */
+  | { kind: 'nodes-seen'; nodes: readonly NodeRow[] }
   | { kind: 'undo-started'; stepId: string; target: Target; taskId: string; how: string; timeoutMs: number }
   | { kind: 'undo-done'; stepId: string; target: Target; durationMs: number }
   | { kind: 'undo-failed'; stepId: string; target: Target; error: string; inDoubt: boolean }

@@ -1,30 +1,14 @@
-import { BlockedError, InputError } from '../base/errors.ts'
+import { BlockedError, InputError, messageOf } from '../base/errors.ts'
 import { checkpointName } from './checkpoint-name.ts'
 import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
-import { CLUSTER, type Plan, type PlannedStep, type Target, undoNote } from './model.ts'
+import { type Plan, type PlannedStep, undoNote } from './model.ts'
 import { nextCommandText, reachableCheckpoints, rollbackTowards } from './next-commands.ts'
-import { awaitLocks, changeStep, deletion, type RunContext, type Session, stopRun, withSession } from './session.ts'
-import { type IntentState, isInForce, nextTaskId, notUndone, type RunState } from './state.ts'
-import { type Course, stuckKey, targetsOf, undoLeg } from './undo-leg.ts'
-import {
-  acts,
-  type Down,
-  firstLegs,
-  type Leg,
-  leftText,
-  refuseIfAllWaits,
-  type Undoing,
-  urgentCount,
-  whenBack,
-} from './way-back.ts'
-
-/** What a rollback undoes of one step. */
-export interface RollbackStep {
-  stepId: string
-  title: string
-  /** The latest first. */
-  intents: readonly IntentState[]
-}
+import { inReverseOrder } from './reverse-order.ts'
+import { inRounds } from './rounds.ts'
+import type { Down } from './rounds-model.ts'
+import { awaitLocks, changeStep, type RunContext, type Session, stopRun, withSession } from './session.ts'
+import { type IntentState, nextTaskId, notUndone, type RunState } from './state.ts'
+import { countAsUndone, type RollbackStep, targetsOf } from './undo.ts'
 
 /**
  * The steps that a rollback undoes, the last one first: every change after the checkpoint that is not undone, whatever
@@ -86,8 +70,8 @@ async function recordMissed<Facts, World>(
 }
 
 /**
- * Undoes the run's changes, with a journal record before each undo: in reverse order, unless the context has a way back. Continues a
- * rollback that was interrupted. While nodes are down or changes are stuck, it undoes what is safe without them, and stops.
+ * Undoes the run's changes: in rounds if the context has them, and else in reverse order. Continues a rollback that was interrupted.
+ * While nodes are down, it undoes what is safe without them, and stops.
  * @param to id of the step whose checkpoint is kept; null undoes everything
  * @throws BlockedError: one of the changes can't be undone, or the context's check refuses. Nothing was undone
  * @throws StoppedError, FailedError, InputError as execute
@@ -103,99 +87,42 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
   if (state.finished === 'rolled-back') return
   const wanted = rollbackSteps(context.plan, state, to)
   refuseImpossible(session, state, wanted)
-  const legs = context.wayBack?.(context.plan, wanted, to) ?? wanted.map(({ stepId }) => ({ stepId }))
-  const course: Course = { command: rollbackTowards(to), behind: new Set(), stuck: new Map(), hasAgreed: false }
-  const slow = locks.unlocked
+  const [command, slow] = [rollbackTowards(to), locks.unlocked]
+  const rounds = context.rounds?.(context.plan, state, to, context.emit)
   await renew(session, (target) => !slow.includes(target), 'note')
-  const check = (down: readonly Target[] | null) =>
-    context.checkRollback?.(
-      session.state(),
-      wanted.flatMap(({ intents }) => intents),
-      down,
-    )
+  const undone = wanted.flatMap(({ intents }) => intents)
   const lookAround = async (): Promise<Down> => {
-    const down = await awaitSlowNodes(session, slow)
-    await check([...down.keys()])
-    return down
+    const down = await awaitLocks(session)
+    await renew(session, (target) => slow.includes(target) && !locks.unlocked.includes(target), 'note')
+    await noteUnrenewed(session, [...down.keys()])
+    await context.checkRollback?.(session.state(), undone, [...down.keys()])
+    return new Map([...down].map(([name, error]) => [name, messageOf(error.cause ?? error)]))
   }
-  const left = (some: readonly Leg[]) => withIntents(session, some, to)
-  const atFirst = left(legs)
-  const urgent = atFirst.slice(0, urgentCount(atFirst))
-  const known = acts(urgent) ? undefined : await lookAround()
-  // What is urgent has waited for a slow node once already.
-  if (known === undefined && slow.length === 0) await check(null)
-  if (known !== undefined && state.direction === 'forward') refuseIfAllWaits(atFirst, known, course.command)
-  if (state.direction !== 'rollback' || state.rollbackTo !== to) {
+  const begin = async (): Promise<void> => {
     const { user, host } = context.locks.owner
-    await journal.append({ kind: 'rollback-started', to, operator: `${user}@${host}` })
+    if (state.direction !== 'rollback' || state.rollbackTo !== to)
+      await journal.append({ kind: 'rollback-started', to, operator: `${user}@${host}` })
+    await recordMissed(session, wanted)
+    const shown = rounds?.order.flatMap((id) => wanted.find(({ stepId }) => stepId === id) ?? []) ?? wanted
+    const steps = shown.map(({ stepId, intents }) => ({ stepId, targets: targetsOf(intents) }))
+    context.emit({ kind: 'rollback-started', runId: context.runId, to, steps })
   }
-  await recordMissed(session, wanted)
-  const shown = firstLegs(atFirst).map(({ stepId, intents }) => ({ stepId, targets: targetsOf(intents) }))
-  context.emit({ kind: 'rollback-started', runId: context.runId, to, steps: shown })
-  const undoInTurn = async (some: readonly Leg[]) => {
-    for (const leg of some) {
-      const [now] = leg.after !== undefined && isInForce(session.state(), leg.after) ? [] : left([leg])
-      if (now !== undefined && !(await undoLeg(session, course, now))) return
-    }
-  }
-  await undoInTurn(urgent)
-  const down = known ?? (await lookAround())
-  for (const name of down.keys()) course.behind.add(name)
-  if (down.size > 0)
-    context.emit({ kind: 'nodes-down', nodes: [...down].map(([name, { message }]) => ({ name, error: message })) })
-  await undoInTurn(atFirst.slice(urgent.length))
-  await stopIfLeft(session, course, left(legs), [...down.keys()])
+  if (rounds) {
+    const down = rounds.urgent(slow) === null ? await lookAround() : undefined
+    // What is urgent has waited for a slow node once already.
+    if (down === undefined && slow.length === 0) await context.checkRollback?.(state, undone, null)
+    await begin()
+    await inRounds(session, rounds, command, async () => down ?? (await lookAround()))
+    const needless = rollbackSteps(context.plan, session.state(), to).flatMap(({ intents }) => intents)
+    for (const intent of needless) await countAsUndone(session, intent)
+  } else await inReverseOrder(session, wanted, await lookAround(), command, begin)
   const refusals = to === null ? await locks.releaseLeftovers() : []
   if (refusals.length > 0) {
     const reason = ['every change is undone, but a lock of this run is left', ...refusals].join('\n')
-    await stopRun(session, reason, context.plan.steps[0]?.stepId ?? '', `When that is repaired: ${course.command}`)
+    await stopRun(session, reason, undefined, `When that is repaired: ${command}`)
   }
   await journal.append({ kind: 'rollback-finished', to })
   context.emit({ kind: 'rollback-finished', to })
-}
-
-/** Lists what is left, and why. @throws StoppedError */
-async function stopIfLeft<Facts, World>(
-  session: Session<Facts, World>,
-  { behind, stuck, command }: Course,
-  left: readonly Undoing[],
-  down: readonly Target[],
-): Promise<void> {
-  const [first] = left
-  if (first === undefined) return
-  const lines = firstLegs(left).flatMap(({ stepId, intents }) =>
-    targetsOf(intents).flatMap((target) => {
-      const why = stuck.get(stuckKey({ stepId, target }))
-      return why === undefined ? [] : `${stepId}${target === CLUSTER ? '' : ` on ${target}`}: ${why}`
-    }),
-  )
-  const rest =
-    behind.size > 0 ? `the rest of the rollback waits for ${[...behind].join(', ')}` : 'the rollback is not complete'
-  const gone = behind.size > 0 ? await deletion(session) : null
-  const repair = lines.length === 0 && down.length > 0 ? whenBack(down, command) : `When that is repaired: ${command}`
-  const reason = [`${rest}. Left ${leftText(left)}`, ...lines, ...(gone ? [gone.message] : [])].join('\n')
-  await stopRun(session, reason, first.stepId, gone ? `${gone.context.next}: ${command}` : repair)
-}
-
-/** @param slow nodes that were not locked when the rollback began */
-async function awaitSlowNodes<Facts, World>(session: Session<Facts, World>, slow: readonly Target[]): Promise<Down> {
-  const down = await awaitLocks(session)
-  await renew(session, (target) => slow.includes(target) && !session.locks.unlocked.includes(target), 'note')
-  await noteUnrenewed(session, [...down.keys()])
-  return down
-}
-
-/** Those of the legs whose steps still have changes in force. */
-function withIntents<Facts, World>(session: Session<Facts, World>, legs: readonly Leg[], to: string | null): Undoing[] {
-  const steps = new Map(rollbackSteps(session.context.plan, session.state(), to).map((step) => [step.stepId, step]))
-  return legs.flatMap((leg) => {
-    const { intents = [] } = steps.get(leg.stepId) ?? {}
-    if (intents.length === 0) return []
-    const { operation, undoWhileDown } = changeStep(session, leg.stepId)
-    // Another step that undoes a lost one knows its operation, but not its place.
-    const whileDown = leg.whileDown ?? (session.steps.has(leg.stepId) ? undoWhileDown : undefined)
-    return { ...leg, intents, acts: 'run' in operation.undo, ...(whileDown && { whileDown }) }
-  })
 }
 
 /** Throws before anything is undone, and says what is possible instead. */

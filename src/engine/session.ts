@@ -15,13 +15,12 @@ import {
   type Runbook,
   type Step,
   type Target,
-  type TaskContext,
 } from './model.ts'
 import { nextCommandText, rollbackTowards } from './next-commands.ts'
 import { type Emit, type Interrupts, type Operator, StoppedError } from './operator.ts'
 import { stepsById } from './planner.ts'
+import type { Rounds } from './rounds-model.ts'
 import { followState, hasNoChanges, type IntentState, notUndone, type RunState, takenOverKey } from './state.ts'
-import type { Leg } from './way-back.ts'
 
 /** The facts that record steps save in the run's folder. */
 export interface RecordFiles {
@@ -50,6 +49,8 @@ export interface RunContext<Facts, World> {
   interrupts: Interrupts
   locks: LockOptions
   emit: Emit
+  /** Targets have left since the plan was made. The runbook may then lack steps of their waves, which others undo. */
+  lacksTargets?: boolean
   /** Whether another machine could take the run over where it stands. Then it goes on only if it finds its locks. */
   canBeTakenOver?(state: RunState): boolean
   /** Called under the locks, before the run begins or goes on. It refuses by throwing. */
@@ -64,10 +65,8 @@ export interface RunContext<Facts, World> {
     undone: readonly IntentState[],
     down: readonly Target[] | null,
   ): Promise<readonly Finding[]>
-  /** The legs of a rollback that undoes these steps, the last one first. null: that is its order, and a failure ends it. */
-  wayBack?(plan: Plan, steps: readonly { stepId: string }[], to: string | null): readonly Leg[] | null
-  /** For legs that need room. @returns whether the node was full, and is no longer */
-  makeRoom?(world: World, target: Target, task: TaskContext): Promise<boolean>
+  /** For a rollback that has a goal. null: it undoes the steps in reverse order, and a failure ends it. */
+  rounds?(plan: Plan, state: RunState, to: string | null, emit: Emit): Rounds | null
   /** What stops the way forward at once, whichever step has read these facts. */
   obstacle?(facts: Facts, state: RunState): Promise<BlockedError | null>
   /** The time so far that counts against no task's limit. It only grows. */
@@ -136,11 +135,11 @@ async function refuseIfTakenOver<Facts, World>(session: Session<Facts, World>): 
   if (locks.wasKept || !hadLocks || !context.canBeTakenOver?.(state())) return
   await awaitLocks(session)
   if (locks.wasKept) return
-  const message = `run ${context.runId} was taken over from elsewhere, so its journal is out of date`
+  const message = `run ${context.runId} was taken over from another machine, so this machine's record of it is out of date`
   const stepId = state().checkpoints.at(-1) ?? ''
   await journal.append({ kind: 'noted', stepId, target: CLUSTER, key: takenOverKey, message })
   throw new BlockedError(`${message}. Nothing was changed`, {
-    next: 'To see where the move stands, and go on from there: migrate resume (or: migrate rollback)',
+    next: 'Run migrate resume or migrate rollback. Each first reads from the cluster where the move stands',
   })
 }
 
@@ -181,7 +180,7 @@ async function releaseAtTheEnd(locks: HeldLocks, state: RunState): Promise<void>
     const ended = state.finished === 'done' ? 'the run has finished' : 'the rollback is done'
     const message = `${ended}, but a lock could not be released: ${messageOf(cause)}`
     if (state.finished === null) throw new FailedError(message, { nextCommand: nextCommandText(state) }, cause)
-    const next = `The next run from this folder takes the lock over. From elsewhere, add --break-lock ${locks.nonce}`
+    const next = `The next run from this folder takes the lock over. On another machine, add --break-lock ${locks.nonce}`
     throw new FailedError(message, { code: 'lock-left', next }, cause)
   }
 }
@@ -207,7 +206,7 @@ async function openSession<Facts, World>(
   const steps = stepsById(phases)
   const { plan: carriedOn, ...changes } = continued(plan, phases, context.initialFacts)
   for (const { stepId, kind } of plan.steps) {
-    if (steps.get(stepId)?.kind === kind || changes.lost.includes(stepId)) continue
+    if (steps.get(stepId)?.kind === kind || changes.lost.includes(stepId) || context.lacksTargets) continue
     throw new InputError(`step ${stepId} (${kind}) of the plan is not in runbook ${runbook.name}`, {
       next: `Use migrate ${plan.toolVersion}, which made this plan`,
     })
@@ -355,10 +354,10 @@ export function lostStep<Facts, World>({ context }: Session<Facts, World>, stepI
 export async function stopRun<Facts, World>(
   { context, journal, state }: Session<Facts, World>,
   reason: string,
-  stepId: string,
+  stepId: string | undefined,
   next = nextCommandText(state()),
 ): Promise<never> {
   await journal.append({ kind: 'stopped', reason })
   context.emit({ kind: 'stopped', reason })
-  throw new StoppedError(reason, { step: stepId, next })
+  throw new StoppedError(reason, { ...(stepId !== undefined && { step: stepId }), next })
 }

@@ -11,8 +11,8 @@ type Paced<Facts, World> = Pick<ChangeStep<Facts, World>, 'id' | 'title' | 'orde
 interface InRollback {
   /** What continues it. */
   nextCommand: string
-  /** The nodes that it goes on without, by now. */
-  down(): readonly Target[]
+  /** The nodes that it does without. */
+  down: readonly Target[]
 }
 
 /**
@@ -52,7 +52,7 @@ async function choose<Facts, World>(
   rollback: InRollback | undefined,
 ): Promise<readonly Target[]> {
   const nextCommand = rollback?.nextCommand ?? nextCommandText(session.state())
-  const down = rollback?.down() ?? []
+  const down = rollback?.down ?? []
   const { world, interrupts } = session.context
   // What the wait says stands with the first target that waits.
   const [target = ''] = progress.left

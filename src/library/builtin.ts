@@ -25,6 +25,7 @@ import { podChecks } from '../cluster/preflight/pod-steps.ts'
 import { recoverySteps } from '../cluster/recovery/steps.ts'
 import { stuckSteps } from '../cluster/recovery/stuck/steps.ts'
 import { reconnectSteps } from '../cluster/release/reconnect-steps.ts'
+import { rollbackOnlySteps } from '../cluster/rollback/steps.ts'
 import { chartSteps } from '../cluster/stages/chart-steps.ts'
 import { kubeProxySteps } from '../cluster/stages/kube-proxy-steps.ts'
 import { nodesReachableSteps } from '../cluster/stages/nodes-reachable.ts'
@@ -33,7 +34,6 @@ import { stageSteps } from '../cluster/stages/steps.ts'
 import type { Declaration, PlanningContext, RollbackBody, StepBody, StepTable, Wave } from '../cluster/steps/declare.ts'
 import { isDone as areDone, type Change, type Gate, type Recording } from '../cluster/steps/step.ts'
 import { originSteps } from '../cluster/take-over/steps.ts'
-import { wayBackSteps } from '../cluster/way-back/steps.ts'
 import { writeChecks } from '../cluster/writes/steps.ts'
 import { trafficAfterRollbackSteps } from '../evidence/diagnosis/traffic-after-rollback.ts'
 import { verificationSteps } from '../evidence/diagnosis/verification.ts'
@@ -64,7 +64,7 @@ export const tables = [
   handoverSteps,
   commitChecks,
   originSteps,
-  wayBackSteps,
+  rollbackOnlySteps,
   kubeRouterSteps,
   flannelSteps,
   verificationSteps,

@@ -4,7 +4,7 @@ import { visible } from '../base/visible.ts'
 import { firstFew } from '../cluster/steps/finding.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
 import type { Difference } from '../engine/json.ts'
-import { type Finding, isBlocking } from '../engine/model.ts'
+import { CLUSTER, type Finding, isBlocking } from '../engine/model.ts'
 import type { EngineEvent } from '../engine/operator.ts'
 import { mostNamed, warningsOf } from './findings-text.ts'
 import { summarise } from './plan-summary.ts'
@@ -108,11 +108,14 @@ export function eventText(event: EngineEvent): string | null {
     }
     case 'recorded':
       return visible(`saved the record "${event.name}" in ${event.file}`)
-    case 'rollback-started': {
-      const { length } = event.steps
-      const steps = length === 0 ? 'nothing to undo' : `${length} ${length === 1 ? 'step' : 'steps'}`
-      return visible(`rolling back ${event.to === null ? 'everything' : `to ${checkpointName(event.to)}`}: ${steps}`)
+    case 'rollback-started':
+      return visible(`rolling back ${event.to === null ? 'everything' : `to ${checkpointName(event.to)}`}`)
+    case 'round-started': {
+      const nodes = [...new Set(event.steps.flatMap(({ targets }) => targets))].filter((target) => target !== CLUSTER)
+      return visible(`${event.title}${nodes.length > 0 ? `: ${firstFew(nodes)}` : ''}`)
     }
+    case 'round-waiting':
+      return visible(`waiting for ${event.what}`)
     case 'undo-started':
       return visible(
         `${event.target}: rolling back ${event.stepId}: ${event.how} (at most ${duration(event.timeoutMs)})`,

@@ -14,6 +14,14 @@ const ended = { ...task, durationMs: milliseconds }
 const failed = { ...task, error: z.string(), inDoubt: z.boolean() }
 const begun = { ...task, taskId, timeoutMs: milliseconds }
 
+export const nodeRowSchema = z.strictObject({
+  name: target,
+  network: z.enum(['flannel', 'cilium', 'none', 'unknown']),
+  k3s: z.enum(['running', 'starting', 'failing', 'stopped', 'unknown']),
+  startsPods: z.enum(['yes', 'no', 'unknown']),
+  toDo: z.string().nullable().describe('For people. null: nothing is left to do on this node.'),
+})
+
 const bodies = {
   'run-started': {
     runId: z.string(),
@@ -59,6 +67,9 @@ const bodies = {
     to: z.string().nullable(),
     steps: z.array(z.strictObject({ stepId, targets: z.array(target) })),
   },
+  'round-started': { title: z.string(), steps: z.array(z.strictObject({ stepId, targets: z.array(target) })) },
+  'round-waiting': { what: z.string() },
+  'nodes-seen': { nodes: z.array(nodeRowSchema) },
   'undo-started': { ...begun, how: z.string() },
   'undo-done': ended,
   'undo-failed': failed,

@@ -10,17 +10,21 @@ import { stepHeadings } from './step-headings.ts'
 
 export interface Live {
   until?: string | undefined
+  /** A rollback in rounds shows each of its steps. */
+  verbose?: boolean | undefined
   /** What the probes see, in a few words. Asked each second while a step is on the screen. */
   probes?(): string | null
 }
 
 /** A run on a terminal. Each step is a list of its targets with spinners, drawn by listr2. The rest is plain lines. */
-export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, probes }: Live = {}): Renderer {
+export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, verbose, probes }: Live = {}): Renderer {
   const headings = stepHeadings(until)
   let progress = ''
   let undoTargets = new Map<string, readonly string[]>()
   let display: StepDisplay | null = null
   let undoing = ''
+  /** While one display shows a whole round of a rollback: the last step of each target. */
+  let lastSteps: Map<string, string> | null = null
   /** Printed when the step's display closes, because the display shows only the last message. */
   const noted: string[] = []
   /** Only one display can draw at a time: the next one waits until the last one has released the screen. */
@@ -77,7 +81,23 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, prob
         say(event)
         break
       }
+      case 'round-waiting':
+        close()
+        if (undoing !== text) say(event)
+        undoing = text
+        break
+      case 'round-started':
+        undoing = ''
+        undoTargets = new Map(event.steps.map(({ stepId, targets }) => [stepId, targets]))
+        if (verbose) break
+        lastSteps = new Map(event.steps.flatMap(({ stepId, targets }) => targets.map((target) => [target, stepId])))
+        open(visible(event.title), [...lastSteps.keys()], true)
+        break
       case 'undo-started':
+        if (lastSteps !== null) {
+          display?.started(event.target, visible(event.target), event.timeoutMs)
+          break
+        }
         if (undoing !== event.stepId) {
           undoing = event.stepId
           open(visible(`roll back ${event.stepId}`), undoTargets.get(event.stepId) ?? [event.target], true)
@@ -107,8 +127,12 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, prob
         break
       case 'task-done':
       case 'task-found-done':
-      case 'undo-done':
         display?.ended(event.target, text, false)
+        break
+      case 'undo-done':
+        if (lastSteps === null) display?.ended(event.target, text, false)
+        else if (lastSteps.get(event.target) === event.stepId)
+          display?.ended(event.target, visible(event.target), false)
         break
       case 'task-failed':
       case 'undo-failed':

@@ -74,7 +74,7 @@ export function guidedOperator(options: {
   async function askWithout(cost: string): Promise<boolean> {
     write(`\n${paragraph(visible(cost), text.width, '', '').join('\n')}\n`)
     const answer = await ask.select('Continue the rollback?', [
-      { value: 'go', name: 'Yes, and do not ask again' },
+      { value: 'go', name: 'Yes, continue' },
       { value: 'stop', name: 'No, stop here. Repair the problem, then run the rollback again' },
     ])
     return answer === 'go'

@@ -31,10 +31,12 @@ interface Wait {
 const ages = /\b\d+ s ago/g
 
 /** Plain lines with the time in UTC: for pipes, CI, NO_COLOR and logs. */
-export function plainRenderer(write: (text: string) => void, now: Now, until?: string): Renderer {
+export function plainRenderer(write: (text: string) => void, now: Now, until?: string, verbose = false): Renderer {
   const headings = stepHeadings(until)
   const deadlines = new Map<string, number>()
   const said = new Map<string, { atMs: number; gist: string }>()
+
+  let isInRounds = false
 
   const line = (text: string, indent = '') => {
     for (const part of text.split('\n')) write(`${new Date(now()).toISOString().slice(11, 19)}  ${indent}${part}\n`)
@@ -58,12 +60,18 @@ export function plainRenderer(write: (text: string) => void, now: Now, until?: s
     }
     // No event tells the limit of a task that is only checked again.
     if (event.kind === 'task-in-doubt') deadlines.delete(event.target)
+    isInRounds ||= event.kind === 'round-started'
+    // The round's own line says enough.
+    if (isInRounds && !verbose && (event.kind === 'undo-started' || event.kind === 'undo-done')) return
     if (event.kind === 'task-said') {
       if (event.remainingMs !== undefined) deadlines.set(event.target, now() + event.remainingMs)
       const deadlineMs = deadlines.get(event.target)
       const text = visible(`${event.target}: ${event.message}`)
       const again = event.message.startsWith('waiting') ? visible(`${event.target}: still waiting`) : text
       wait(event.target, { text, gist: text, again }, deadlineMs === undefined ? undefined : deadlineMs - now())
+    } else if (event.kind === 'round-waiting') {
+      const text = eventText(event) ?? ''
+      wait(text, { text, gist: text, again: text }, undefined)
     } else if (event.kind === 'gate-waiting') {
       const text = waitingFor(event.findings)
       wait(event.stepId, { text, gist: text.replace(ages, ''), again: 'still waiting' }, event.remainingMs)

@@ -3,7 +3,6 @@
  * Names of operations and ids of steps never change, so this also holds for plans of earlier releases.
  */
 import type { Outage, Plan, PlannedStep, Target } from '../engine/model.ts'
-import type { RollbackStep } from '../engine/rollback.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
 import { usualStepMs } from './plan-summary.ts'
 
@@ -35,7 +34,11 @@ const measuredMs = {
   fromMaglev: 11_000,
 }
 
-export function rollbackEffects(plan: Plan, state: RunState, steps: readonly RollbackStep[]): RollbackEffects {
+export function rollbackEffects(
+  plan: Plan,
+  state: RunState,
+  steps: readonly { stepId: string; intents: readonly { target: Target }[] }[],
+): RollbackEffects {
   const undone = steps.flatMap(({ stepId, intents }) => {
     const planned = plan.steps.find((step) => step.stepId === stepId)
     return planned === undefined ? [] : [{ ...planned, on: [...new Set(intents.map(({ target }) => target))] }]

@@ -1,11 +1,10 @@
 import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
-import { restsInTrial } from '../cluster/in-place/checkpoints.ts'
-import { inOrder } from '../cluster/way-back/legs.ts'
+import { checkpointName } from '../engine/checkpoint-name.ts'
 import type { Finding, Plan } from '../engine/model.ts'
-import type { RollbackStep } from '../engine/rollback.ts'
 import type { RunState } from '../engine/state.ts'
+import type { RollbackStep } from '../engine/undo.ts'
 import { findingsText } from './findings-text.ts'
 import { roughly, undoText } from './plan-summary.ts'
 import { type RollbackEffects, rollbackEffects } from './rollback-effects.ts'
@@ -16,27 +15,25 @@ interface Rollback {
   plan: Plan
   state: RunState
   steps: readonly RollbackStep[]
-  /** As the person has named it. */
+  /** The id of the checkpoint that is kept. */
   to: string | null
-  /** The id of that checkpoint's step, if it is another. */
-  kept?: string | null
   /** Of its pre-flight. */
   findings?: readonly Finding[]
 }
 
-/** What a rollback interrupts and leaves unprotected, then what it will undo, in its order. */
+/** For a rollback in reverse order: what it interrupts and leaves unprotected, then what it will undo, in its order. */
 export function rollbackText(
-  { runId, plan, state, steps, to, kept = to, findings = [] }: Rollback,
+  { runId, plan, state, steps, to, findings = [] }: Rollback,
   { colour, width }: TextOptions,
 ): string {
-  const title = visible(`Rollback of run ${runId}${to === null ? '' : ` to ${to}`}`)
+  const title = visible(`Rollback of run ${runId}${to === null ? '' : ` to ${checkpointName(to)}`}`)
   if (steps.length === 0) return `${wrap(`${title}: there is nothing to undo.`, width).join('\n')}\n`
   const colours = createColors(colour)
   const effects = effectRows(rollbackEffects(plan, state, steps)).map(([name, text]) => [
     name,
     { text: visible(text), style: colours.yellow },
   ])
-  const undone = inOrder(plan, steps, kept).flatMap(({ stepId, intents }) => {
+  const undone = steps.flatMap(({ stepId, intents }) => {
     const undo = plan.steps.find((step) => step.stepId === stepId)?.undo
     const targets = [...new Set(intents.map(({ target }) => target))].join(' ')
     const text = visible(`${stepId} on ${targets}: ${undo === undefined ? '' : undoText(undo)}`)
@@ -49,12 +46,8 @@ export function rollbackText(
     colours.bold('It undoes these steps, in this order:'),
     ...undone,
     ...(findings.length === 0 ? [] : ['', ...findingsText(findings, { colour, width, verbose: false })]),
-    ...(to === null && restsInTrial(state) ? ['', ...wrap(fromTrial, width)] : []),
   ].join('\n')}\n`
 }
-
-const fromTrial =
-  'flannel carries the pods again after a few seconds. Then Cilium is removed. To keep it ready: migrate rollback --to before-switch'
 
 const afterwards = 'until you resume the run or roll back further'
 

@@ -5,7 +5,7 @@ import { isRollbackNote } from '../cluster/steps/on-rollback.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
 import type { LockOwner } from '../engine/lock.ts'
 import { toDo } from '../engine/model.ts'
-import { nextCommands, reachableCheckpoints, toRollBack } from '../engine/next-commands.ts'
+import { nextCommands, reachableCheckpoints, rollbackTowards, toRollBack } from '../engine/next-commands.ts'
 import type { RunSummary } from '../engine/run-store.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
 import { indentedTable, paragraph } from './table.ts'
@@ -24,7 +24,7 @@ export function standing(state: RunState): string {
     inDoubt.length === 0
       ? ''
       : `, ${inDoubt.length} ${inDoubt.length === 1 ? 'task' : 'tasks'} with unknown result (migrate resume first checks what was done)`
-  const why = state.stopped === null ? '' : `: ${state.stopped}`
+  const why = state.stopped === null ? '' : `: ${state.stopped.replaceAll('\n', ' ')}`
   return `${state.direction === 'rollback' ? 'being rolled back' : 'unfinished'}${doubt}${why}`
 }
 
@@ -51,15 +51,25 @@ const lastCheckpoint = ({ checkpoints, steps }: RunState): string | undefined =>
       ![...(steps.get(stepId)?.tasks.values() ?? [])].some(({ intents }) => isRollbackNote(intents[0]?.change)),
   )
 
-/** All runs of a cluster, newest first, the checkpoints for a rollback, and who holds the lock. */
-export function statusText(cluster: string, runs: readonly RunSummary[], lock: HeldLock | null, width: number): string {
+/**
+ * All runs of a cluster, newest first, the checkpoints for a rollback, and who holds the lock.
+ * @param areNodesShown a table of the nodes follows. What the last rollback has seen is out of date beside it
+ */
+export function statusText(
+  cluster: string,
+  runs: readonly RunSummary[],
+  lock: HeldLock | null,
+  width: number,
+  areNodesShown = false,
+): string {
   const none = paragraph(
     `${visible(cluster)} has no run on this machine. To find out whether a move was started from another machine: migrate init ADDRESS. To see what a run would do: migrate plan`,
     width,
   )
-  const newest = toRollBack(runs)
+  const newest = areNodesShown ? undefined : toRollBack(runs)
+  const shown = areNodesShown ? runs.map((run) => ({ ...run, state: { ...run.state, stopped: null } })) : runs
   const parts = [
-    ...(runs.length === 0 ? [none] : runs.map((run) => runLines(run, width))),
+    ...(runs.length === 0 ? [none] : shown.map((run) => runLines(run, width))),
     ...(newest === undefined ? [] : [checkpointLines(newest, width), noteLines(newest, width)]),
     lock === null ? [] : lockLines(lock, runs, width),
   ]
@@ -74,6 +84,7 @@ export const timeText = (iso: string): string => iso.replace(/^(.{10})T(.{8})(\.
 
 function choicesOf(state: RunState): readonly string[] {
   if (state.next.length === 0) return []
+  if (state.direction === 'rollback') return [rollbackTowards(state.rollbackTo)]
   if (restsInTrial(state)) return afterTrial
   return restsSwitchedBack(state) ? afterSwitchBack : nextCommands(state)
 }

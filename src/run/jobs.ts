@@ -12,17 +12,18 @@ import { execute, type RunEnd } from '../engine/execute.ts'
 import { linesOf } from '../engine/gate-step.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
 import { rollbackTowards, toRollBack } from '../engine/next-commands.ts'
-import { type RollbackStep, rollback, rollbackSteps } from '../engine/rollback.ts'
+import { rollback, rollbackSteps } from '../engine/rollback.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import type { RunContext } from '../engine/session.ts'
 import type { RunState } from '../engine/state.ts'
+import type { RollbackStep } from '../engine/undo.ts'
 import type { OpenedInventory } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { keepCopy } from './chosen-runbook.ts'
 import { connectRun, type Driving, type Person } from './connections.ts'
 import { helmsOf, keepDownload } from './kept-download.ts'
 import { keepFiles } from './kept-files.ts'
-import { buildFor, buildForWayBack } from './needed-builds.ts'
+import { buildFor, buildForRollback } from './needed-builds.ts'
 import { continuedPlan } from './plan-check.ts'
 import { type Planned, timeId } from './planning.ts'
 import { type RunToGoOn, runToGoOn } from './run-to-go-on.ts'
@@ -51,7 +52,7 @@ export async function admit(
   const blocking = plan.findings.filter(isBlocking)
   if (blocking.length > 0) {
     throw new BlockedError(`plan ${plan.id} is blocked. Nothing was changed:\n${linesOf(blocking).join('\n')}`, {
-      next: 'Fix these findings, then check again: migrate preflight',
+      next: 'Fix these findings, and then check again: migrate preflight',
     })
   }
   // After the findings: a blocked plan may have only its checks, and so lack the step.
@@ -109,9 +110,12 @@ export async function resumeJob(
   if (until !== undefined && !isForward)
     throw new InputError(`run ${runId} is being rolled back`, { next: 'Leave out --until' })
   if (runbook !== undefined && isForward && inventory.approvals !== undefined) {
-    throw new InputError(`${inventory.file} demands approved plans, so a run goes on only with the approved runbook`, {
-      next: 'Leave out --runbook. Or roll back, and have a new plan approved: migrate rollback',
-    })
+    throw new InputError(
+      `${inventory.file} demands approved plans, so a run can continue only with the approved runbook`,
+      {
+        next: 'Leave out --runbook. Or roll back, and have a new plan approved: migrate rollback',
+      },
+    )
   }
   const none = new InputError(`${inventory.cluster.name} has no unfinished run in ${store.root}`, {
     next: 'To see all runs: migrate status. To start one: migrate run',
@@ -121,7 +125,7 @@ export async function resumeJob(
   const last = lastStep(job.plan, until)
   const work: Job['work'] = async (context) => {
     const { note } = person
-    await (isForward ? buildFor(context.initialFacts, note) : buildForWayBack(job.plan, context.initialFacts, note))
+    await (isForward ? buildFor(context.initialFacts, note) : buildForRollback(job.plan, context.initialFacts, note))
     return await begin(() => resumeMove(context, state, last))
   }
   return { ...job, work, until: last }
@@ -132,7 +136,7 @@ function admitTakeOver({ inventory, plan }: Pick<Job, 'inventory' | 'plan'>, ear
   const back = 'migrate rollback'
   if (earlier?.direction === 'rollback')
     throw new InputError('the nodes have changed since the rollback began', {
-      next: `Go on with it: ${rollbackTowards(earlier.rollbackTo)}`,
+      next: `To continue the rollback, run: ${rollbackTowards(earlier.rollbackTo)}`,
     })
   if (inventory.approvals !== undefined)
     throw new InputError(`${inventory.file} demands approved plans, and a take-over has none. Nothing was changed`, {
@@ -140,9 +144,12 @@ function admitTakeOver({ inventory, plan }: Pick<Job, 'inventory' | 'plan'>, ear
     })
   const blocking = plan.findings.filter(isBlocking)
   if (blocking.length > 0)
-    throw new BlockedError(`a new node can't take part. Nothing was changed:\n${linesOf(blocking).join('\n')}`, {
-      next: `Fix these findings, then: migrate resume (or: ${back})`,
-    })
+    throw new BlockedError(
+      `a new node can't be added to the move. Nothing was changed:\n${linesOf(blocking).join('\n')}`,
+      {
+        next: `Fix these findings, and then run: migrate resume. To roll back instead, run: ${back}`,
+      },
+    )
 }
 
 /** @param options.to the step whose checkpoint is kept */
@@ -166,7 +173,7 @@ export async function rollbackJob(
   const kept = to === undefined ? null : stepNamed(job.plan.steps, to)
   const steps = rollbackSteps(job.plan, job.state, kept)
   const work: Job['work'] = async (context) => {
-    await buildForWayBack(job.plan, context.initialFacts, person.note)
+    await buildForRollback(job.plan, context.initialFacts, person.note)
     await begin(() => rollback(context, kept))
     return 'rolled-back'
   }

@@ -47,17 +47,23 @@ async function hasKnownKey(node: Inventory['nodes'][number]): Promise<boolean> {
  * A short look at the cluster, which asks for no password.
  * @returns null where a node's host key is not known: the run's folder is a copy, and the addresses may be those of other machines
  */
-export async function leftNow(inventory: Pick<Inventory, 'nodes'>): Promise<LeftNow | null> {
+export async function glance<Seen>(
+  inventory: Pick<Inventory, 'nodes'>,
+  read: (cluster: Pick<Connections, 'nodes' | 'kube'>) => Promise<Seen>,
+): Promise<Seen | null> {
   const [first] = inventory.nodes
   if (first === undefined || !(await hasKnownKey(first))) return null
   const nodes = openNodes(inventory, { secrets: nobody, redactor: createRedactor(), mode: 'read' })
   const kube = openKube(inventory.nodes.filter(({ role }) => role === 'server').map(({ name }) => nodes.get(name)))
   try {
-    return await readLeft({ nodes, kube: readOnlyKube(kube) }, AbortSignal.timeout(patienceMs))
+    return await read({ nodes, kube: readOnlyKube(kube) })
   } finally {
     await Promise.all([kube.close(), nodes.close('stays')])
   }
 }
+
+export const leftNow = (inventory: Pick<Inventory, 'nodes'>): Promise<LeftNow | null> =>
+  glance(inventory, (cluster) => readLeft(cluster, AbortSignal.timeout(patienceMs)))
 
 export async function readLeft(
   { nodes, kube }: Pick<Connections, 'nodes' | 'kube'>,

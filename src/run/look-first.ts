@@ -6,6 +6,7 @@ import { type ClusterState, standingFamilies, standingOf } from '../cluster/cili
 import { standingText } from '../cluster/cilium/standing-checks.ts'
 import {
   flagsSetBy,
+  plannedChanges,
   type RunChange,
   undoRemovesCilium,
   undoWritesValues,
@@ -20,7 +21,7 @@ import { managerPaused } from '../cluster/release/ownership.ts'
 import { ciliumUninstalled } from '../cluster/release/uninstalled.ts'
 import { about, firstFew } from '../cluster/steps/finding.ts'
 import { linesOf } from '../engine/gate-step.ts'
-import { type Clock, type FactsReader, type Finding, isBlocking, type Plan, type PlannedStep } from '../engine/model.ts'
+import { type Clock, type FactsReader, type Finding, isBlocking, type Plan } from '../engine/model.ts'
 import { hasNoChanges, type IntentState, isInForce, type RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { isSecondMove } from './earlier-releases/second-move.ts'
@@ -33,9 +34,6 @@ export interface RunOnCluster {
   reader: FactsReader<Facts>
   clock: Clock
 }
-
-const plannedChanges = (steps: readonly PlannedStep[]): RunChange[] =>
-  steps.flatMap(({ operation = '', tasks }) => tasks.map(({ target, change }) => ({ operation, target, change })))
 
 function changesOf({ steps }: Plan, intents: readonly IntentState[]): RunChange[] {
   const operations = new Map(steps.map(({ stepId, operation }) => [stepId, operation]))
@@ -61,8 +59,8 @@ export async function checkWayForward(
 ): Promise<void> {
   const { plan, facts, reader } = run
   if (isSecondMove(run))
-    throw new BlockedError('this run would move a cluster that is on Cilium already. Nothing was changed', {
-      next: 'To remove what it has left, and stay on Cilium: migrate rollback',
+    throw new BlockedError('this run would move a cluster that is already on Cilium. Nothing was changed', {
+      next: 'To remove what the run has left and stay on Cilium, run: migrate rollback',
     })
   if (startsFrom === undefined || startsFrom.includes('unknown')) return
   const left = plannedChanges(plan.steps.filter(({ stepId }) => !state.checkpoints.includes(stepId)))
@@ -82,14 +80,14 @@ export async function checkWayForward(
   refuseBlocking(
     found,
     'the run',
-    `Fix these findings, then: migrate resume${isFresh ? '. Or plan again: migrate plan' : ''}`,
+    `Fix these findings, and then run: migrate resume${isFresh ? '. Or make a new plan: migrate plan' : ''}`,
   )
 }
 
 function refuseOtherState({ id }: Plan, planned: Facts, now: Facts): void {
   if (!now.kube.reachable)
     throw new BlockedError(`the Kubernetes API does not answer: ${now.kube.error}. Nothing was changed`, {
-      next: 'When it answers: migrate resume',
+      next: 'When the API answers, run: migrate resume',
     })
   const [then, today] = [standingOf(planned), standingOf(now)]
   if (then.state === today.state) return
@@ -124,6 +122,27 @@ const urgentPatienceMs = 3_000
 
 const looked = about('rollback-checked', 'the cluster was read before the rollback')
 
+/** A node that does not answer keeps the facts of the plan. The API gets a try for each server, because one of them may be sick. */
+async function readWhatAnswers(
+  reader: FactsReader<Facts>,
+  families: readonly string[],
+  names: readonly string[],
+  { facts, inventory }: RunOnCluster,
+): Promise<Facts> {
+  const unlessSilent = (error: unknown) => (error instanceof FailedError ? null : Promise.reject(error))
+  const readNode = async (name: string) => (await reader.read(families, [name], facts).catch(unlessSilent))?.nodes[name]
+  const readApi = async (tries: number): Promise<Facts> => {
+    const read = await reader.read(ofRelease, [], facts)
+    return read.kube.reachable || tries === 0 ? read : await readApi(tries - 1)
+  }
+  const servers = inventory.nodes.filter(({ role }) => role === 'server').length
+  const [api, ...nodes] = await Promise.all([readApi(servers - 1), ...names.map(readNode)])
+  return {
+    ...api,
+    nodes: { ...api.nodes, ...Object.fromEntries(nodes.flatMap((node) => (node ? [[node.name, node]] : []))) },
+  }
+}
+
 /** @param down nodes that do not answer. null: that is not known yet */
 async function rollbackFindings(
   run: RunOnCluster,
@@ -131,31 +150,29 @@ async function rollbackFindings(
   undone: readonly RunChange[],
   down: readonly string[] | null,
 ): Promise<Finding[]> {
-  const { inventory, facts, reader, clock } = run
+  const { inventory, reader, clock } = run
   if (isSecondMove(run))
     return [
       looked.warns(
-        "this run began on a cluster that was on Cilium already, and it stays there. In place of restoring flannel's routes, the rollback removes the keepers and flannel's bridge, and restarts Cilium's agents",
+        "the cluster was already on Cilium when this run began, so it stays on Cilium. The rollback removes the service cni-migrate-handover and flannel's bridge, and restarts Cilium's agents",
       ),
     ]
   if (!needsLook(undone)) return []
   const restartsK3s = flagsSetBy(undone).length > 0
   const asked = inventory.nodes.filter(({ name, role }) => !down?.includes(name) && (restartsK3s || role === 'server'))
-  const families = [...ofRelease, 'k3s', 'unit', ...(restartsK3s ? ['netfilter'] : [])]
-  const reading = reader
-    .read(
-      families,
-      asked.map(({ name }) => name),
-      facts,
-    )
-    .catch((error: unknown) => {
-      if (down === null && error instanceof FailedError) return null
-      throw error
-    })
+  const families = ['k3s', 'unit', ...(restartsK3s ? ['netfilter'] : [])]
+  const reading = readWhatAnswers(
+    reader,
+    families,
+    asked.map(({ name }) => name),
+    run,
+  )
   const now = await (down === null && beginsWithSwitch(state) ? within(clock, urgentPatienceMs, reading) : reading)
   if (now === null)
     return [
-      looked.unsure('the cluster could not be read at once. The rollback checks it before it changes Cilium or K3s'),
+      looked.unsure(
+        'the cluster is slow to answer, so the rollback switches to flannel first. It checks the cluster before it changes Cilium or K3s',
+      ),
     ]
   const found = rollbackFits(knownRun(run, state), now, undone)
   if (now.kube.reachable) return found
@@ -166,7 +183,8 @@ async function rollbackFindings(
   )
   const off = inventory.nodes.filter(({ name, role }) => role === 'server' && down?.includes(name))
   const fix =
-    [...off.map(({ name }) => `bring back ${name}`), ...starts].join('; ') || 'repair that first: docs/recovery.md'
+    [...off.map(({ name }) => `bring back ${name}`), ...starts].join('; ') ||
+    'bring the API back first: docs/recovery.md#the-api-is-down'
   // A run that has not ended may be why: then its rollback brings the API back.
   return [...found, state.finished === null ? looked.unsure(unread) : looked.unknown(unread, fix)]
 }
@@ -186,18 +204,17 @@ export async function checkRollback(
   down: readonly string[] | null,
 ): Promise<Finding[]> {
   const all = changesOf(run.plan, intents)
-  // Once flannel carries the pods, a rollback that removes Cilium writes no values any more.
-  const isRemoving = all.some(undoRemovesCilium) && state.steps.has('switch') && !isInForce(state, 'switch')
+  // Once the pods are on flannel, a rollback that removes Cilium writes no values any more.
+  const removes = all.some(undoRemovesCilium) || !isInForce(state, 'cilium-beside')
+  const isRemoving = removes && state.steps.has('switch') && !isInForce(state, 'switch')
   const undone = isRemoving ? all.filter((one) => !undoWritesValues(one)) : all
   const findings = await rollbackFindings(run, state, undone, down)
   const isLate = state.finished !== null && undone.some(undoRemovesCilium)
   const next = [
-    'Fix these findings, then type the command again',
+    'Fix these findings, and then repeat the command',
     ...(beginsWithSwitch(state) ? ['To switch back to flannel now: migrate rollback --to before-switch'] : []),
     ...(isLate
-      ? [
-          'Or plan a way to flannel from where the cluster stands, which restarts every pod: migrate plan --runbook cilium-to-flannel',
-        ]
+      ? ['Or return to flannel with a new run, which restarts every pod: migrate plan --runbook cilium-to-flannel']
       : []),
   ]
   refuseBlocking(findings, 'the rollback', next.join('. '))

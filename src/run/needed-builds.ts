@@ -16,7 +16,7 @@ export async function buildFor({ nodes }: Facts, say: Say): Promise<void> {
 }
 
 /** A switch back must not wait for a program that the nodes have. A step that does need it fails with the same error. */
-export async function buildForWayBack(plan: Plan, facts: Facts, say: Say): Promise<void> {
+export async function buildForRollback(plan: Plan, facts: Facts, say: Say): Promise<void> {
   if (isEarlierRelease(plan.toolVersion)) await buildForTakeOver(facts, say)
 }
 

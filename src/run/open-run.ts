@@ -10,7 +10,6 @@ import { clusterFamilies, nodeFamilies } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { talkingPairs } from '../cluster/flows/talking.ts'
 import { guardMsOf, networkGuards } from '../cluster/guard/network-guards.ts'
-import { clusterPace } from '../cluster/host/pace.ts'
 import { choosePairs } from '../cluster/probes/choose-pairs.ts'
 import { readDatagrams } from '../cluster/probes/datagrams.ts'
 import { readDoors } from '../cluster/probes/doors.ts'
@@ -22,12 +21,10 @@ import { measure } from '../cluster/probes/reachability.ts'
 import { followed } from '../cluster/probes/successors.ts'
 import { readTrafficPaths } from '../cluster/probes/traffic-paths.ts'
 import type { OutageProbe, World } from '../cluster/steps/world.ts'
-import { wayBackOf } from '../cluster/way-back/legs.ts'
-import { makeRoom } from '../cluster/way-back/make-room.ts'
 import { tryWrites } from '../cluster/writes/facts.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
-import type { Clock, FactsReader, Plan } from '../engine/model.ts'
+import type { Clock, FactsReader, Plan, ReadTargets } from '../engine/model.ts'
 import type { RecordFiles, RunContext } from '../engine/session.ts'
 import { foldState, isInForce, type RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
@@ -36,6 +33,7 @@ import { askingSteps } from '../library/for-engine.ts'
 import { runbookOfRun } from './chosen-runbook.ts'
 import { checkRollback, checkWayForward } from './look-first.ts'
 import { deletionLookout, newcomerLookout } from './node-changes.ts'
+import { roundsOf } from './rollback-rounds.ts'
 import type { RunbookFile } from './runbook-file.ts'
 
 /** A cluster's nodes and API: real ones, or those of a simulation. */
@@ -165,7 +163,25 @@ export const isInPlace = ({ steps }: Plan): boolean => steps.some(({ stepId }) =
 /** Whether the nodes show that the run is in the middle of a move in place. Up to 0.14.0, only their keepers did. */
 export function isUnderWay(state: RunState): boolean {
   const [first, last] = state.steps.has('origin-kept') ? ['origin-kept', 'origin-gone'] : ['keeper', 'keeper-gone']
-  return state.finished === null && isInForce(state, first) && !isInForce(state, last)
+  // A rollback can't undo `last` on a node that is down.
+  const isRollingBack = [...(state.steps.get(last)?.tasks.values() ?? [])].some(({ status }) => status === 'undone')
+  return (
+    state.finished === null &&
+    isInForce(state, first) &&
+    (!isInForce(state, last) || (state.direction === 'rollback' && isRollingBack))
+  )
+}
+
+/** A look at some families returns the others as last read: at first from the plan, without the nodes that have left since. */
+export function looking(reader: FactsReader<Facts>, planned: Facts, { nodes }: Pick<Inventory, 'nodes'>) {
+  const kept = Object.entries(planned.nodes).filter(([name]) => nodes.some((node) => node.name === name))
+  let known: Facts = { ...planned, nodes: Object.fromEntries(kept) }
+  const read = async (families: readonly string[], names: ReadTargets, before?: Facts) => {
+    known = await reader.read(families, names, known, before && { before })
+    return known
+  }
+  const look: World['look'] = (families, names) => read(families, names ?? 'all')
+  return { look, compare: (families: readonly string[], before?: Facts) => read(families, 'all', before) }
 }
 
 /** Everything that the engine needs for one run. */
@@ -174,12 +190,7 @@ export function openRun(parts: RunParts): Context {
   const runbook = runbookOfRun(parts.plan, inventory, own)
   const asking = askingSteps(runbook, runbook.parseParams(parts.plan.params), parts.initialFacts)
   const reader = withAnswers(parts.reader, parts, asking)
-  // A look at some families returns the others as last read.
-  let known = parts.initialFacts
-  const look: World['look'] = async (families, names) => {
-    known = await reader.read(families, names ?? 'all', known)
-    return known
-  }
+  const { look, compare } = looking(reader, parts.initialFacts, inventory)
   const { local, ...lockOptions } = locks
   const cluster = { inventory, kube, clock, reader }
   const deletedNodes = deletionLookout(cluster)
@@ -192,8 +203,9 @@ export function openRun(parts: RunParts): Context {
     // On a thin line that takes minutes, in whichever task needs the program first.
     excusedMs: () => nodes.programSendingMs?.() ?? 0,
     checkRollback: (...given) => checkRollback(run, ...given),
-    wayBack: (...given) => wayBackOf(...given, clusterPace(parts.initialFacts)),
-    makeRoom,
+    lacksTargets: Object.keys(parts.initialFacts.nodes).some((name) => !nodes.names.includes(name)),
+    rounds: (plan, ...given) =>
+      roundsOf({ world: { inventory, look, clock }, plan, facts: parts.initialFacts }, ...given),
     ...(isInPlace(parts.plan) && {
       canBeTakenOver: isUnderWay,
       obstacle: newcomerLookout(cluster),
@@ -212,8 +224,7 @@ export function openRun(parts: RunParts): Context {
         const record = foldState(await readJournal(parts.journal)).records.get('before')
         // `load` has checked the digest, so these are the facts that the run saved.
         const before = record && ((await records.load(record.file, record.sha256)) as Facts)
-        known = await reader.read(families, 'all', known, before && { before })
-        return { before, now: known }
+        return { before, now: await compare(families, before) }
       },
       backups,
       clock,

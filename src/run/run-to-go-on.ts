@@ -4,6 +4,8 @@ import { existsSync } from 'node:fs'
 import { FailedError, InputError } from '../base/errors.ts'
 import { beforeSwitch } from '../cluster/in-place/checkpoints.ts'
 import { lacksKeeper } from '../cluster/in-place/newcomers.ts'
+import { goalOf } from '../cluster/rollback/round.ts'
+import { stepNamed } from '../cluster/stages/step-named.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
 import { rollbackCommand, rollbackTowards } from '../engine/next-commands.ts'
@@ -14,7 +16,7 @@ import { type OpenedInventory, packedChart } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { fileOfRun } from './chosen-runbook.ts'
 import type { Person } from './connections.ts'
-import { changedKeys, isOfNodes, missingNodes, withPlannedNodes } from './inventory-edits.ts'
+import { changedKeys, isOfNodes, missingNodes, plannedNodes, withPlannedNodes } from './inventory-edits.ts'
 import { inventoryCopyOf, inventoryToGoOn, unlessUnreadable } from './kept-files.ts'
 import { buildForTakeOver } from './needed-builds.ts'
 import { isInPlace, isUnderWay } from './open-run.ts'
@@ -69,8 +71,11 @@ export async function runToGoOn(
     return otherInventory(file.plan, written, keys, { next: afterEdit(run, state, keys, canGoBack) })
   }
   // A node that has only joined needs nothing from a rollback, and the switch back is urgent.
-  const keys = isUnedited ? [] : stored ? missingNodes(written, file) : changedKeys(opened, written, run, file)
-  if (keys === null) throw refusal([])
+  const changed = isUnedited ? [] : stored ? missingNodes(written, file) : changedKeys(opened, written, run, file)
+  if (changed === null) throw refusal([])
+  const gone = direction === 'rollback' ? nodesGone(written, file, to ?? state.rollbackTo) : []
+  const isOfGone = (key: string) => gone.some((name) => [`nodes.${name}`, 'lifeboat', 'canary'].includes(key))
+  const keys = changed.filter((key) => !isOfGone(key))
   const followsNodes = isInPlace(file.plan) && isUnderWay(state) && file.plan.source === undefined
   const mustPlanAgain = followsNodes && keys.some((key) => key.startsWith('nodes'))
   const edits = mustPlanAgain ? keys.filter((key) => !isOfNodes(key)) : keys
@@ -87,10 +92,17 @@ export async function runToGoOn(
     if (mustPlanAgain) throw refusal(keys)
   }
   const fitting = isUnedited ? written : withPlannedNodes(written, file)
-  const { inventory = fitting, ...succession } = successionOf(run, fitting) ?? {}
+  const { inventory: asTaken = fitting, ...succession } = successionOf(run, fitting) ?? {}
+  const inventory = gone.length > 0 ? withPlannedNodes(asTaken, file) : asTaken
   const own = await fileOfRun(run, file.plan, named, person.note)
   const plan = continuedPlan(file, inventory, own)
   return { inventory, run, file, own, plan, state, ...succession, begin: (work) => work() }
+}
+
+/** The nodes of the plan that the inventory no longer has, if the rollback can do without them. It asks the API whether they are gone. */
+function nodesGone({ nodes }: Inventory, file: PlanFile, to: string | null): string[] {
+  const gone = plannedNodes(file).flatMap(({ name }) => (nodes.some((node) => node.name === name) ? [] : name))
+  return gone.length > 0 && goalOf(file.plan, to && stepNamed(file.plan.steps, to)) !== null ? gone : []
 }
 
 function afterEdit(run: RunFiles, state: RunState, keys: readonly string[], canGoBack: boolean): string {
@@ -98,12 +110,12 @@ function afterEdit(run: RunFiles, state: RunState, keys: readonly string[], canG
   const isInTrial = isInForce(state, 'switch') && !isInForce(state, 'commit')
   const back = canGoBack && (isInTrial ? rollbackTowards(beforeSwitch.name) : rollbackCommand(state))
   return [
-    'Take the edit back until the run has ended, and type the command again',
-    existsSync(copy) && `The inventory as it was is ${copy}`,
+    'Undo your edit until the run has ended, and repeat the command',
+    existsSync(copy) && `The run's copy of the inventory is ${copy}`,
     (keys.length === 0 || keys.some(isOfNodes)) &&
-      'If only an address is new, keep the old one, and name the new one as its HostName in ~/.ssh/config',
-    keys.some((key) => key.startsWith('probes')) && 'To let a lost path go, name it under flows.accept',
-    back && `This works with the edit too: ${back}`,
+      'If a node has a new address, keep the old address in the inventory, and give the new one as HostName in ~/.ssh/config',
+    keys.some((key) => key.startsWith('probes')) && 'To accept the loss of a connection, list it under flows.accept',
+    back && `A rollback works in spite of the edit: ${back}`,
   ]
     .filter(Boolean)
     .join('. ')

@@ -1,4 +1,4 @@
-import { InputError } from '../base/errors.ts'
+import { FailedError, InputError } from '../base/errors.ts'
 import { parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import type { JudgedFlows } from '../cluster/flows/judge.ts'
@@ -10,9 +10,16 @@ import { verification, verifiedFamilies } from '../evidence/diagnosis/verificati
 import type { Inventory } from '../inventory/schema.ts'
 import { type Connections, connect, type Person } from './connections.ts'
 import { verifyFlows } from './flows.ts'
+import { openRollback } from './unfinished-rollback.ts'
 
 /** The name under which a run saves its facts before its first change. */
 const recordName = 'before'
+
+/** @param now sentences about where the nodes stand */
+export const notVerified = (command: string, now: readonly string[] = []): FailedError =>
+  new FailedError([...now, 'The rollback is not finished, so verify has compared nothing.'].join('. '), {
+    next: `To continue the rollback, run: ${command}`,
+  })
 
 /** Tries each pair once and compares with what the run recorded before its first change. */
 export async function verifyRun(
@@ -20,6 +27,8 @@ export async function verifyRun(
   person: Person,
 ): Promise<{ runId: string; before: Facts; now: Facts; findings: Finding[]; flows: JudgedFlows | null }> {
   const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
+  const rollback = await openRollback(store)
+  if (rollback !== null) throw notVerified(rollback.command)
   const { runId, facts: before } = await recordOf(store)
   await using cluster = connect(inventory, person, 'read')
   await endVisit(cluster, store)

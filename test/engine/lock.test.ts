@@ -76,7 +76,9 @@ test('the lock of a process that has ended: the error says how to go on', async 
     code: 'locked',
     message: expect.stringContaining('for run r2. That process has ended'),
     context: {
-      next: expect.stringMatching(/^Go on with that run: migrate resume, or migrate rollback.*--break-lock theirs$/),
+      next: expect.stringMatching(
+        /^To continue that run, use migrate resume or migrate rollback.*--break-lock theirs$/,
+      ),
     },
   })
 })

@@ -22,6 +22,16 @@ class NodeLock extends MemoryLock {
   }
 }
 
+/** Undoes the switch before any look, and then calls the goal reached. */
+const urgently = {
+  rounds: () => ({
+    order: ['switch'],
+    urgent: (down) => ({ kind: 'act', title: 'switch', actions: [{ stepId: 'switch', targets: [CLUSTER], down }] }),
+    next: async () => ({ kind: 'end', nodes: [], left: null }),
+    tried() {},
+  }),
+}
+
 const onCluster = { targets: () => [CLUSTER] }
 const goesOn = { undoWhileDown: 'goes-on' } as const
 const move = [
@@ -55,7 +65,7 @@ async function after(steps: readonly ToyStep[], toolVersion?: string) {
 test.each(nodes)('with %s down, the others go back, and a second rollback finishes', async (down) => {
   const { machine, locks, origin, switchOff, switchOn, has } = await after(move)
   switchOff(down)
-  const reason = `the rest of the rollback waits for ${down}. Left on ${down}: adopt, prepare; on the cluster: release, shared`
+  const reason = `the rest of the rollback waits for ${down}. These steps are not undone everywhere: adopt, release, prepare, shared`
   await expect(machine.rollback()).rejects.toMatchObject({
     exitCode: 4,
     message: reason,
@@ -86,7 +96,7 @@ test.each(nodes)('what is urgent does not wait until the connection to %s has fa
   machine.world.onWrite = (_target, key) => {
     if (key === 'network') switchedMs = machine.clock.nowMs()
   }
-  await machine.rollback('adopt')
+  await machine.rollback('adopt', urgently)
   expect(switchedMs - beganMs).toBeLessThan(failsAfterMs / 3)
 })
 
@@ -101,12 +111,12 @@ test('a check that refuses at once comes before everything', async () => {
 test('one that must first know which nodes are down comes after what is urgent, and before everything else', async () => {
   const checkRollback = async (_state, _undone, down) =>
     down ? Promise.reject(new BlockedError('a node has joined')) : []
-  for (const [steps, direction] of [
-    [move, 'rollback'],
-    [move.slice(0, -1), 'forward'],
+  for (const [steps, how, direction] of [
+    [move, urgently, 'rollback'],
+    [move.slice(0, -1), {}, 'forward'],
   ] as const) {
     const { machine, has } = await after(steps)
-    await expect(rollback({ ...machine.context(), checkRollback }, null)).rejects.toThrow('a node has joined')
+    await expect(rollback({ ...machine.context(), checkRollback, ...how }, null)).rejects.toThrow('a node has joined')
     expect([has('network'), has('adopted'), (await machine.state()).direction]).toEqual([[], nodes, direction])
   }
 })
@@ -143,7 +153,7 @@ describe('nothing is rolled back, and the run can still go on,', () => {
   test('when the last step does not say that it is safe', async () => {
     expect(await refuses([...move, setStep('commit', 'committed', 'yes')], (run) => run.switchOff('b'))).toMatchObject({
       exitCode: 1,
-      message: expect.stringMatching(/^node b could not be locked: no answer in 10 s\nNothing was rolled back/),
+      message: expect.stringMatching(/^b does not answer: no answer in 10 s\nNothing was rolled back/),
     })
   })
 
@@ -202,7 +212,7 @@ describe("another release's program on the nodes", () => {
   test('is replaced before a rollback relies on it, and on a slow node when that answers', async () => {
     const { machine, answers, done } = await withOldProgram()
     answers('b', () => machine.clock.sleep(4_000))
-    await machine.rollback()
+    await machine.rollback('adopt', urgently)
     expect(done).toEqual(['renewed a', 'renewed c', 'switched', 'renewed b'])
   })
 

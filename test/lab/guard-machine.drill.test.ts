@@ -167,7 +167,7 @@ test('after it has fired, each reboot keeps the agent from starting before K3s s
   expect(await onNode(lab, 's1', 'ls /run/cilium 2>&1 || :')).toContain('No such file')
 })
 
-test('released by hand as docs/recovery.md#guards says, the agent starts again, also after the next boot', async () => {
+test('released by hand as docs/guards.md says, the agent starts again, also after the next boot', async () => {
   await fireNow()
   await reboot()
   await onNode(lab, 's1', 'rm -r /var/lib/cni-migrate/*/guard; rm /run/cilium')

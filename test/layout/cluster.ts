@@ -5,7 +5,7 @@ const work = {
   collect: ['writes', 'recovery', 'drift', 'flows', 'in-place', 'probes', 'load-balancer', 'release', 'guard'],
   writes: ['gentle-restart', 'in-place', 'release'],
   recovery: ['in-place', 'pod-restart', 'probes', 'release', 'guard'],
-  'way-back': ['in-place', 'release', 'guard'],
+  rollback: ['in-place', 'release', 'cleanup', 'guard'],
   'take-over': ['drift', 'stages', 'cleanup'],
   drift: ['stages', 'release'],
   install: ['stages', 'preflight', 'gentle-restart', 'in-place', 'waves', 'pod-restart', 'release', 'cleanup'],

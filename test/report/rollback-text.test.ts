@@ -119,12 +119,6 @@ describe('in place', () => {
       )
   })
 
-  test('from the trial, it says that the switch back comes first, and how to stop there', () => {
-    expect(preview(plan, { through: 'trial' })).toMatch(/flannel carries the pods again.*--to before-switch/s)
-    for (const course of [{ through: 'trial', to: 'proved' }, { through: 'proved' }, {}])
-      expect(preview(plan, course)).not.toContain('flannel carries the pods again')
-  })
-
   test('from the end, only what a restart of K3s interrupts', () => {
     expect(effects(plan).filter((line) => !/packets between nodes/.test(line))).toEqual([
       expect.stringMatching(/^interrupted {2}20 s: some new connections to the API/),

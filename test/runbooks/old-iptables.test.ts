@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { iptablesFitsWayBack } from '../../src/cluster/cilium/old-iptables.ts'
+import { iptablesFitsRollback } from '../../src/cluster/cilium/old-iptables.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 import { both, flag, found, foundInPlace, on, onServers } from './spoiled.ts'
 
@@ -41,6 +41,6 @@ test('it blocks the move in place, and not the order that removes kube-router fi
 })
 
 test('a rollback restarts K3s, so only the next start counts', () => {
-  expect(told(iptablesFitsWayBack(factsWith(has(old))))).toMatch(/^blocks s2/)
-  expect(iptablesFitsWayBack(factsWith(has(old, old, recent)))).toEqual([])
+  expect(told(iptablesFitsRollback(factsWith(has(old))))).toMatch(/^blocks s2/)
+  expect(iptablesFitsRollback(factsWith(has(old, old, recent)))).toEqual([])
 })

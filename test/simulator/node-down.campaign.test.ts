@@ -38,12 +38,12 @@ async function expectRolledBack(simulation: Simulation): Promise<void> {
   expect(broken(simulation)).toEqual([])
 }
 
-test('a rollback from the trial says at once that flannel carries the pods', async () => {
+test('a rollback from the trial says at once that the pods are back on flannel', async () => {
   const simulation = at('trial-holds')
   const { notes, alter } = listening(simulation)
   expect(await go(simulation, 'back', undefined, alter)).toBe('arrived')
   expect(notes).toMatchObject([
-    { message: 'flannel carries the pods again' },
+    { message: 'the pods are back on flannel' },
     { message: expect.stringMatching(/^the slowest node, \w+, switched in \d+ ms$/) },
   ])
   expect(notes[0]?.afterMs).toBeLessThan(2_000)
@@ -57,12 +57,12 @@ describe('in the trial', () => {
     simulation.powerOff(down, downMs)
     const sentBefore = trace.length
     const { notes, alter } = listening(simulation)
-    expect(await go(simulation, 'back', undefined, alter)).toMatch(`waits for ${down}. Left on ${down}: adopt, `)
-    expect(notes[0]?.message).toMatch(`flannel carries the pods again, except on ${down}.`)
-    expect(notes[0]?.afterMs).toBeLessThan(5_000)
-    expect(standing(await runState(simulation))).toMatch(
-      `being rolled back: the rest of the rollback waits for ${down}`,
+    expect(await go(simulation, 'back', undefined, alter)).toMatch(
+      `${down} does not answer over SSH.\n3 of 4 nodes are on flannel`,
     )
+    expect(notes[0]?.message).toMatch(`the pods are back on flannel, except on ${down}`)
+    expect(notes[0]?.afterMs).toBeLessThan(5_000)
+    expect(standing(await runState(simulation))).toMatch(`being rolled back: ${down} does not answer`)
     expect(trace.slice(sentBefore).filter((one) => one.kind === 'sent' && one.to === down)).toSatisfy((sent) =>
       sent.every(({ what }: { what: string }) => isLocking(what) || what.includes('"kind":"Node"')),
     )
@@ -81,7 +81,7 @@ describe('in the trial', () => {
     const simulation = at('trial-holds')
     const { state } = simulation
     if (state.nodes.a1) cutOff(state, state.nodes.a1, downMs)
-    expect(await go(simulation, 'back')).toMatch('waits for a1')
+    expect(await go(simulation, 'back')).toMatch('a1 does not answer')
     expect(networksOf(simulation).a1).toBe('cilium')
     await simulation.idle(downMs + 30_000)
     expect(endStateOf(state).reach).toEqual(origin.reach)
@@ -92,7 +92,7 @@ describe('in the trial', () => {
     const simulation = at('trial-holds')
     simulation.powerOff('a1', downMs)
     const backMs = simulation.state.nowMs + downMs
-    expect(await go(simulation, 'back')).toMatch('waits for a1')
+    expect(await go(simulation, 'back')).toMatch('a1 does not answer')
     await simulation.idle(backMs - simulation.state.nowMs + 10)
     expect(networksOf(simulation).a1).toBe('cilium')
     await expectRolledBack(simulation)
@@ -101,9 +101,10 @@ describe('in the trial', () => {
   test('a switch back needs nothing of the node that is off', async () => {
     const simulation = at('trial-holds')
     simulation.powerOff('a1', downMs)
-    expect(await go(simulation, 'back', 'proved')).toBe('arrived')
+    expect(await go(simulation, 'back', 'proved')).toMatch('a1 does not answer over SSH.\n3 of 4 nodes are on flannel')
     await simulation.idle(downMs + 60_000)
     expect(networksOf(simulation)).toEqual(allOn('flannel'))
+    expect(await go(simulation, 'back', 'proved')).toBe('arrived')
     expect(await go(simulation, 'forward', 'switch')).toBe('arrived')
     expect([networksOf(simulation), broken(simulation)]).toEqual([allOn('cilium'), []])
   })
@@ -113,16 +114,22 @@ describe('in the trial', () => {
     simulation.powerOff('a1', downMs)
     killAt(simulation, `task.afterUndo:${id}`)
     expect(await go(simulation, 'back')).toBe('killed')
-    expect(await go(simulation, 'back')).toMatch('waits for a1')
+    expect(await go(simulation, 'back')).toMatch('a1 does not answer')
     await simulation.idle(downMs + 60_000)
+    await expectRolledBack(simulation)
+  })
+
+  test('two servers that return while the rollback runs are taken along', async () => {
+    const simulation = at('trial-holds')
+    for (const name of ['s1', 's2']) simulation.powerOff(name, downMs)
     await expectRolledBack(simulation)
   })
 
   test("without etcd's quorum the rollback says so, and all nodes agree when the servers are back", async () => {
     const simulation = at('trial-holds')
-    for (const name of ['s1', 's2']) simulation.powerOff(name, downMs)
-    expect(await go(simulation, 'back')).toMatch(/API does not answer on any server.*may still name Cilium/)
-    await simulation.idle(downMs + 60_000)
+    for (const name of ['s1', 's2']) simulation.powerOff(name, 10 * downMs)
+    expect(await go(simulation, 'back')).toMatch(/etcd has no quorum.*may still name Cilium/s)
+    await simulation.idle(10 * downMs + 60_000)
     expect(networksOf(simulation)).toEqual(allOn('cilium'))
     await expectRolledBack(simulation)
   })
@@ -134,13 +141,13 @@ describe('in the trial', () => {
     simulation.powerOff('a1', downMs)
     const sentBefore = trace.length
     const { notes, alter } = listening(simulation)
-    expect(await go(simulation, 'back', 'proved', alter)).toBe('arrived')
+    expect(await go(simulation, 'back', 'proved', alter)).toMatch('a1 does not answer')
     const requests = trace
       .slice(sentBefore)
       .flatMap((one) => (one.kind === 'sent' ? one.words.filter((word) => /^(take-over|propose)$/.test(word)) : []))
     expect(requests).toEqual(['take-over', 'take-over', 'take-over', 'propose', 'propose', 'propose'])
     await simulation.idle(downMs + 60_000)
-    expect(await go(simulation, 'forward', 'proved', alter)).toBe('arrived')
+    expect(await go(simulation, 'back', 'proved', alter)).toBe('arrived')
     expect(notes.at(-1)?.message).toBe(`a1: replaced the keeper with the version from migrate ${toolVersion()}`)
     expect(broken(simulation)).toEqual([])
   })
@@ -149,7 +156,7 @@ describe('in the trial', () => {
 test.each(['commit', 'decision-gone'])('after %s, the others go back without a node that is off', async (id) => {
   const simulation = at(id)
   simulation.powerOff('a1', 5 * downMs)
-  expect(await go(simulation, 'back')).toMatch('waits for a1')
+  expect(await go(simulation, 'back')).toMatch('a1 does not answer')
   const { a1: _, ...others } = simulation.state.nodes
   expect(new Set(Object.values(others).flatMap(carriersOf))).toEqual(new Set(['flannel']))
   await simulation.idle(5 * downMs + 60_000)

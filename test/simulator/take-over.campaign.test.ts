@@ -180,7 +180,7 @@ describe('the first machine returns', () => {
     await expectEnd(simulation, go, 'forward')
     simulation.disk = disk
     const from = simulation.trace.length
-    expect(await arrive(simulation, base, way)).toMatch('was taken over from elsewhere')
+    expect(await arrive(simulation, base, way)).toMatch('was taken over from another machine')
     expect(writes(simulation, from)).toEqual([])
     expect((await runState(simulation)).next).toEqual([])
     expect(differences(ends.forward, endStateOf(simulation.state))).toEqual([])

@@ -85,13 +85,20 @@ export function openKube(servers: readonly Node[]): KubeApi {
     return loading
   }
 
+  let rotations = 0
   const call = async <T>(what: string, run: () => Promise<T>): Promise<T> => {
+    const rotationsBefore = rotations
     try {
       return await run()
     } catch (error) {
       const known = asKubeError(error, what)
       // The next call goes to another server: this one may accept connections and have no leader.
-      if (known instanceof KubeUnreachableError || (known instanceof KubeError && known.status >= 500)) rotate()
+      const isOfServer = known instanceof KubeUnreachableError || (known instanceof KubeError && known.status >= 500)
+      // Calls that fail together count once, or they would lead back to the same server.
+      if (isOfServer && rotations === rotationsBefore) {
+        rotations += 1
+        rotate()
+      }
       throw known
     }
   }

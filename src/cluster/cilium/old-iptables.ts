@@ -57,7 +57,7 @@ export function iptablesFitsCilium(facts: Facts): Finding[] {
 }
 
 /** Before a rollback restarts K3s with kube-router while Cilium still runs. Reads `netfilter`. */
-export const iptablesFitsWayBack = (facts: Facts): Finding[] => Object.values(facts.nodes).flatMap(afterRestart)
+export const iptablesFitsRollback = (facts: Facts): Finding[] => Object.values(facts.nodes).flatMap(afterRestart)
 
 const acceptsAll = /^-A CILIUM_(INPUT|OUTPUT) (-m comment --comment "[^"\n]*" )?-j ACCEPT$/m
 

@@ -1,6 +1,6 @@
 /** A journal says what a run did, not what is true today. These checks come before it continues, in either direction. Pure. */
 import type { Finding } from '../../engine/model.ts'
-import { iptablesFitsWayBack } from '../cilium/old-iptables.ts'
+import { iptablesFitsRollback } from '../cilium/old-iptables.ts'
 import { isMigrated, standingOf } from '../cilium/standing.ts'
 import { standingText } from '../cilium/standing-checks.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -106,7 +106,7 @@ export function rollbackFits(run: KnownRun, now: Facts, undone: readonly RunChan
     run.begun?.steps.some(({ stepId }) => stepId === 'cilium-beside')
   return [
     ...flagsComeBack(run.facts, now, flags, keys),
-    ...(meetsKubeRouter ? iptablesFitsWayBack(now) : []),
+    ...(meetsKubeRouter ? iptablesFitsRollback(now) : []),
     ...(now.kube.reachable ? [...releaseComesBack(run, now, undone), ...noNewNodes(run, now)] : []),
   ]
 }

@@ -3,7 +3,6 @@ import type { Operation } from '../../engine/model.ts'
 import { forwardJump } from '../cleanup/owners.ts'
 import { ownedBy } from '../cleanup/purge.ts'
 import type { Facts } from '../facts/facts.ts'
-import { withOneServer } from '../k3s/one-server.ts'
 import { isActive, isComing } from '../k3s/unit.ts'
 import { HopelessError, waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
@@ -23,7 +22,7 @@ function noK3s({ nodes }: Facts, name: string): string | null {
   const unit = nodes[name]?.unit
   if (unit === undefined || isActive(unit)) return null
   if (isComing(unit)) return `${unit.name} is starting`
-  throw new HopelessError(`${unit.name} does not run on ${name}. Read there: journalctl -u ${unit.name}`)
+  throw new HopelessError(`${unit.name} does not run on ${name}. On that node, read journalctl -u ${unit.name}`)
 }
 
 /** From here on the node goes back to flannel only after a rollback, because flannel may be gone. */
@@ -37,8 +36,8 @@ export const committed: Operation<Facts, World, undefined, { hadKubeRouter: bool
   render: () => ({
     summary: "check that Cilium's CNI files are in place, and tell the keeper to stay on Cilium",
     notes: [
-      'until the keeper goes, a tc filter on lo makes connections to port 6444 wait while K3s restarts',
-      'until then, the drop-in /etc/cni/net.d/cbr0/cni-migrate.conf makes containerd hold new pods, which pauses rollouts',
+      'until the keeper is removed, a tc filter on lo makes connections to port 6444 wait while K3s restarts',
+      'until the keeper is removed, the drop-in /etc/cni/net.d/cbr0/cni-migrate.conf makes containerd hold new pods, which pauses rollouts',
     ],
   }),
   async apply(world, target) {
@@ -52,14 +51,12 @@ export const committed: Operation<Facts, World, undefined, { hadKubeRouter: bool
     how: "wait for flannel and kube-router, and tell flannel's IPAM the address of every pod",
     // The next undo switches to flannel, and its policies must hold by then.
     run: (world, target, { hadKubeRouter }, task) =>
-      withOneServer(world, target, task, () =>
-        waitFor(world, task, `flannel and kube-router on ${target}`, async () => {
-          const facts = await world.look(['unit', 'iptables'], [target])
-          if (hadKubeRouter && !hasKubeRouter(facts, target))
-            return noK3s(facts, target) ?? 'kube-router has not written its rules yet'
-          await tell(world, target, 'uncommit', {}, timeoutMs)
-          return null
-        }),
-      ),
+      waitFor(world, task, `flannel and kube-router on ${target}`, async () => {
+        const facts = await world.look(['unit', 'iptables'], [target])
+        if (hadKubeRouter && !hasKubeRouter(facts, target))
+          return noK3s(facts, target) ?? 'kube-router has not written its rules yet'
+        await tell(world, target, 'uncommit', {}, timeoutMs)
+        return null
+      }),
   },
 }

@@ -71,7 +71,7 @@ const leaving = (layout: Layout, network: Network): Given<'stand-down'> => ({
 
 async function mustBeGone(world: World, target: string): Promise<void> {
   if (handoverOf(await world.look(['handover'], [target]), target) !== null)
-    throw new FailedError(`${target} still has the keeper's files`, { host: target })
+    throw new FailedError(`${target} still has files of the service cni-migrate-handover`, { host: target })
 }
 
 /** A node that can't read the decision would go back to flannel while the others stay on Cilium. */
@@ -162,7 +162,7 @@ export const stoodDown: Operation<Facts, World, Layout | null, Keeper> = {
     const problem = async () => routingProblem(await world.look(['network']), mode, world.inventory.cilium.tunnelPort)
     await waitFor(world, task, "Cilium's own routes", () => readTogether(world, task, 'the routes of all', problem))
     // An agent writes its configuration a moment after it is ready.
-    await waitFor(world, task, `the keeper of ${target} to go`, async () => {
+    await waitFor(world, task, `the service cni-migrate-handover to be removed from ${target}`, async () => {
       await standDown(world, target, leaving(layout, 'cilium'))
       return null
     })

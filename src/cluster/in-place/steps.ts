@@ -91,7 +91,6 @@ export const handoverSteps = {
     title: 'Give every running pod a Cilium endpoint',
     why: 'Cilium then knows each pod and its policies. All pods still use flannel.',
     operation: bind(podsAdopted, () => undefined),
-    undoWhileDown: 'goes-on',
     risk: "with Linux before 6.2, each pod's interface is down for a millisecond",
     timeoutMs: minutes(10),
     takesMs: 10_000,
@@ -129,8 +128,6 @@ export const handoverSteps = {
     title: 'Switch all nodes to Cilium at the same moment',
     why: 'flannel and kube-router stay ready as a fallback, and K3s is not touched. A rollback switches back in seconds.',
     operation: bind(switched, () => undefined),
-    // Its keeper takes a node that returns to flannel. After `commit` it would not, so a rollback ends there.
-    undoWhileDown: 'goes-on',
     risk: "if Cilium drops traffic that worked on flannel, that traffic is lost until migrate's probes notice and the nodes switch back",
     outage: {
       what: 'packets between nodes. Open TCP connections survive, except those through a Service or NodePort that are less than a second old, and those of a pod to itself through a Service, or to a NodePort with externalTrafficPolicy: Local',

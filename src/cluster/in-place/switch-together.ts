@@ -127,7 +127,7 @@ async function meanwhile(
 
 /** Writes the decision for Cilium, and waits until these nodes have read it. */
 async function confirm(world: Switching, nodes: readonly string[], task: TaskContext) {
-  await waitFor(world, task, 'the API to take the decision for cilium', () =>
+  await waitFor(world, task, 'the API to record that the pods use Cilium', () =>
     decide(world.kube, 'cilium').then(() => null),
   )
   const behind = new Set(nodes)
@@ -138,7 +138,7 @@ async function confirm(world: Switching, nodes: readonly string[], task: TaskCon
     await Promise.all([...behind].map(ask))
     return behind.size === 0 ? null : `not yet ${firstFew([...behind])}`
   }
-  await waitFor(world, task, 'every node to read the decision', problem, 250)
+  await waitFor(world, task, `every node to read the ConfigMap ${decisionName}`, problem, 250)
 }
 
 /**
@@ -175,8 +175,8 @@ export async function switchToCilium(
 
 const backText = (missing: readonly string[]): string =>
   missing.length === 0
-    ? 'flannel carries the pods again'
-    : `flannel carries the pods again, except on ${missing.join(', ')}. A node that does not answer follows by itself when it reaches the API`
+    ? 'the pods are back on flannel'
+    : `the pods are back on flannel, except on ${firstFew([...missing])}`
 
 /** The answers of those that gave one. */
 async function answered<Value>(promises: Promise<Value>[]): Promise<Value[]> {
@@ -219,23 +219,23 @@ async function stayWithoutRecord(
   const names = firstFew([...missing])
   if (missing.length > 0 && !isRefused)
     throw new FailedError(
-      `${unwritten}. The nodes that answer are on flannel for now. When the API is back, every node follows its ConfigMap, which may still name Cilium`,
+      `${unwritten}. The nodes that answer are on flannel for now. That ConfigMap may still name Cilium, so they may return to Cilium when the API is back`,
       { next: `Bring back ${names}` },
     )
   await Promise.all(switched.map((node) => tellSoon(world, node, 'stay', {}, patienceMs)))
   if (missing.length > 0)
     throw new StoppedError(`${unwritten}. So the pods of ${names} stay on Cilium, and reach no other node`, {
-      next: `When ${names} answers, or the API takes the write`,
+      next: `Bring back ${names}, or repair what makes the API refuse the write`,
     })
   await task.note(
     `stay at ${world.clock.nowMs()}`,
-    `${unwritten}. It still names Cilium, so each node was told to stay on flannel`,
+    `${unwritten}. That ConfigMap still names Cilium, so migrate has told each node to ignore it and to stay on flannel`,
   )
 }
 
 /**
  * Switches the nodes that answer in time, without waiting for the others or for the API. Then each of the others switches as soon as it can.
- * Those that the task knows to be down are no failure, and a rollback goes on without those that miss it.
+ * Those that the task knows to be down are no failure.
  * @param suspect the node on which the switch to Cilium failed
  * @throws FailedError with the nodes that did not answer. They follow when they read the decision
  */
@@ -280,10 +280,9 @@ export async function switchToFlannel(world: World, task: TaskContext, suspect?:
   await Promise.all([lateOnes, recording])
   // The servers' keepers do that too, if they run.
   await untaintJoiners(world, task, false)
-  if (failures.size > 0 && (task.leaveBehind === undefined || switched.length === 0))
+  if (failures.size > 0)
     throw new FailedError(
-      `${[...failures.values()].join('; ')}. The other nodes are on flannel. A node that missed this follows by itself when it reaches the API`,
+      `${[...failures.values()].join('; ')}. The other nodes are on flannel. A node that has missed the switch back makes it by itself when it reaches the API`,
     )
-  for (const [node, why] of failures) task.leaveBehind?.(node, why)
-  if (failures.size < late.length) await tellSwitched()
+  if (late.length > 0) await tellSwitched()
 }

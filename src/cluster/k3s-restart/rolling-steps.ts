@@ -12,8 +12,8 @@ import { kubeProxyRuns, serviceLbRuns, withoutKubeProxy, withoutServiceLb } from
 import { type PlanningContext, policies, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
 import { type ChangeBody, minutes, nodesOfRole, onNodes } from '../steps/step.ts'
 import { inWaves } from '../waves/in-waves.ts'
+import { k3sRestartedOnRollback } from './on-rollback.ts'
 import { k3sRestarted } from './stop-start-restart.ts'
-import { k3sRestartedOnRollback, stoppedServersFirst } from './way-back.ts'
 
 interface Rolling {
   /** Title of the step that sets the flags. */
@@ -89,15 +89,12 @@ const inTurn = ({ flags, breaksPairs }: Rolling, role: Role, context: PlanningCo
     when: (facts: Facts) => nodesOfRole(facts, 'server').some((name) => k3sFlags.diff(facts, name, { flags }) !== null),
   }) as const
 
-const restartOnRollback = (rolling: Rolling, role: Role) => (context: PlanningContext) => {
-  const step = inTurn(rolling, role, context)
-  return rollbackOnly({
-    ...step,
-    waves: role === 'server' ? stoppedServersFirst(step.waves) : step.waves,
+const restartOnRollback = (rolling: Rolling, role: Role) => (context: PlanningContext) =>
+  rollbackOnly({
+    ...inTurn(rolling, role, context),
     title: `restart K3s on the ${role === 'server' && isAlone(context.inventory) ? role : `${role}s`} with its former flags`,
     operation: k3sRestartedOnRollback(rolling === commit),
   })
-}
 
 const setFlags =
   ({ title, flags, again, pointOfNoReturn }: Rolling) =>

@@ -221,18 +221,24 @@ export async function restartAlone(
   task: TaskContext,
 ): Promise<void> {
   await waitFor(world, task, 'the datastore to be healthy before the restart', async () =>
-    datastoreProblem(only(await together(world, task).look(['etcd'], serversOf(world, task)), serversOf(world, task))),
+    datastoreProblem(only(await together(world, task).look(['etcd'], serversOf(world)), serversOf(world))),
   )
   await keepServices(world, target, task)
   await restart(world, target, change.unit)
 }
 
 export const finishRestart = (world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> =>
-  releaseServices(world, target, task, () => waitForRestart(world, target, change, task))
+  releaseServices(world, target, task, () =>
+    waitFor(
+      world,
+      task,
+      `${change.unit} on ${target}, and a healthy cluster`,
+      restartProblem(world, target, change, task),
+    ),
+  )
 
-/** Without those that a rollback has left behind. It has said what that means for etcd's quorum. */
-const serversOf = ({ inventory }: World, { down = [] }: TaskContext): string[] =>
-  inventory.nodes.filter(({ name, role }) => role === 'server' && !down.includes(name)).map(({ name }) => name)
+const serversOf = ({ inventory }: World): string[] =>
+  inventory.nodes.filter(({ role }) => role === 'server').map(({ name }) => name)
 
 const only = (facts: Facts, names: readonly string[]): Facts => ({
   ...facts,
@@ -243,17 +249,26 @@ const only = (facts: Facts, names: readonly string[]): Facts => ({
  * The API, the servers and this node. Other agents are for the check between waves: one that is broken must not fail its whole
  * wave, nor bar the rollback that would repair it.
  */
-async function withServers(world: World, target: string, task: TaskContext): Promise<Facts> {
-  const servers = serversOf(world, task)
+async function withServers(world: World, target: string, servers: string[], task: TaskContext): Promise<Facts> {
   const own = (await world.look(['unit', 'etcd', 'k3s'], [target])).nodes[target]
   const facts = only(await together(world, task).look(['unit', 'etcd', 'kube'], servers), servers)
   return { ...facts, nodes: { ...facts.nodes, ...(own && { [target]: own }) } }
 }
 
-async function waitForRestart(world: World, target: string, change: RestartChange, task: TaskContext): Promise<void> {
+/**
+ * Asked again and again after a restart, it says what is still missing. null: the node is back.
+ * @param servers those that must be healthy too
+ */
+export function restartProblem(
+  world: World,
+  target: string,
+  change: RestartChange,
+  task: TaskContext,
+  servers = serversOf(world),
+): () => Promise<string | null> {
   const leases = newLeases(target, change.isLast === true && task.wave?.isLast !== false)
   let hasFrozenRules = change.leavesPoliciesToCilium === true
-  await waitFor(world, task, `${change.unit} on ${target}, and a healthy cluster`, async () => {
+  return async () => {
     // The API and the node are busy starting, so they are asked only once the unit is active.
     const node = (await world.look(['unit'], [target])).nodes[target]
     if (!node) return `${target} does not answer`
@@ -264,10 +279,10 @@ async function waitForRestart(world: World, target: string, change: RestartChang
     if (!isActive(node.unit)) return `${change.unit} is ${node.unit.activeState} (${node.unit.subState})`
     // Its kubelet starts seconds later, and needs the CPU that reading everything takes.
     if (!leases.isNew(await readHeartbeatMs(world.kube, target))) return 'its kubelet has sent no heartbeat yet'
-    const facts = await withServers(world, target, task)
+    const facts = await withServers(world, target, servers, task)
     const unreported = leases.problem(facts)
     return flagProblem(facts, target, change) ?? clusterProblem(facts) ?? unreported
-  })
+  }
 }
 
 /**

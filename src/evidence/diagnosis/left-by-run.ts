@@ -32,7 +32,7 @@ export function leftByRun({ nodes, kube }: Seen): Left[] {
       ([name]): Left => ({
         kind: 'stopped-agent',
         subject: name,
-        detail: `A guard (migrate's safety timer) has stopped Cilium's agent on ${name}, and keeps it stopped. If that node is on Cilium, no new pod can start there. To roll back instead of continuing: migrate rollback. If you no longer have the run's folder, see docs/recovery.md#guards`,
+        detail: `A guard (migrate's safety timer) has stopped Cilium's agent on ${name}, and keeps it stopped. If that node is on Cilium, no new pod can start there. To roll back instead of continuing: migrate rollback. If you no longer have the run's folder, see docs/guards.md`,
         command: 'migrate resume',
       }),
     )

@@ -26,14 +26,15 @@ async function failures(world: World): Promise<Finding[]> {
   )
 }
 
-/** A rollback from before the commit starts no K3s, and no wait mends the paths to a node that lacks it. */
-async function withoutK3s(world: World): Promise<string[]> {
-  const { nodes } = await world.look(['unit'])
-  return Object.values(nodes).flatMap(({ name, unit }) =>
-    isComing(unit)
-      ? []
-      : `${unit.name} is not running on ${name}. To see why, run on that node: journalctl -u ${unit.name}`,
-  )
+/** No wait repairs the traffic of a node without K3s. And nobody should accept lost traffic while a node is not Ready. */
+async function sickNodes(world: World, countsUnready: boolean): Promise<string[]> {
+  const { nodes, kube } = await world.look(['unit', 'kube'])
+  return Object.values(nodes).flatMap(({ name, unit }) => {
+    const listed = kube.nodes.find((node) => node.name === name)
+    if (!isComing(unit))
+      return `${unit.name} is not running on ${name}. To see why, run on that node: journalctl -u ${unit.name}`
+    return countsUnready && listed?.ready === false ? `${name} is not Ready: ${listed.readyMessage}` : []
+  })
 }
 
 /** As long as a run's own verify. It ends before the task's limit, so that the error can list all that fails. */
@@ -41,25 +42,27 @@ const patienceMs = minutes(5)
 /** A node that can't try its paths for so long, as with a full disk, leaves the check for later. */
 const unreadMs = minutes(2)
 
-async function trafficWorks(world: World, task: TaskContext): Promise<void> {
+async function trafficWorks(world: World, { patienceMs: ofRound, ...task }: TaskContext): Promise<void> {
   const beganMs = world.clock.nowMs()
   let readMs = beganMs
   const unread: string[] = []
   const problem = async (): Promise<string | null> => {
     const failed = await failures(world).catch((error: unknown) => {
-      if (!(error instanceof FailedError) || world.clock.nowMs() - readMs < unreadMs) throw error
+      // A round looks again by itself.
+      if (!(error instanceof FailedError) || (!ofRound && world.clock.nowMs() - readMs < unreadMs)) throw error
       unread.push(error.message)
       return []
     })
     readMs = world.clock.nowMs()
-    const stopped = failed.length > 0 ? await withoutK3s(world) : []
+    const isLate = world.clock.nowMs() - beganMs >= patienceMs
+    const stopped = failed.length > 0 ? await sickNodes(world, isLate || ofRound !== undefined) : []
     if (stopped.length > 0) {
       unread.push(
         [...stopped, 'Until then, these checks fail:', ...failed.map(({ detail }) => `  ${detail}`)].join('\n'),
       )
       return null
     }
-    if (failed.length === 0 || world.clock.nowMs() - beganMs < patienceMs) return failed[0]?.detail ?? null
+    if (failed.length === 0 || !isLate) return failed[0]?.detail ?? null
     throw new HopelessError(
       ['every change is undone, but some things that worked before the run still fail:', ...linesOf(failed)].join('\n'),
     )

@@ -1,6 +1,6 @@
 import { expect, it, test } from 'vitest'
+import { k3sRestartedOnRollback } from '../../../src/cluster/k3s-restart/on-rollback.ts'
 import { k3sRestarted, k3sStarted, k3sStopped } from '../../../src/cluster/k3s-restart/stop-start-restart.ts'
-import { k3sRestartedOnRollback } from '../../../src/cluster/k3s-restart/way-back.ts'
 import type { World } from '../../../src/cluster/steps/world.ts'
 import { noting } from '../../support/fake-guards.ts'
 import { NodesApi } from '../../support/nodes-api.ts'

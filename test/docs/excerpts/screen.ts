@@ -3,32 +3,33 @@
  * order of src/cli/, whose commands need real files and SSH. Every question is answered with yes.
  */
 import { failureOf, failureText } from '../../../src/cli/failure.ts'
-import { stepNamed } from '../../../src/cluster/stages/step-named.ts'
+import { previewOf } from '../../../src/cli/rollback-preview.ts'
 import { readJournal } from '../../../src/engine/journal.ts'
-import { toRollBack } from '../../../src/engine/next-commands.ts'
-import { rollbackSteps } from '../../../src/engine/rollback.ts'
+import { rollbackTowards } from '../../../src/engine/next-commands.ts'
 import { foldState } from '../../../src/engine/state.ts'
 import { verification, verifiedFamilies } from '../../../src/evidence/diagnosis/verification.ts'
 import { compareEvidence } from '../../../src/report/evidence-counts.ts'
 import { preflightText } from '../../../src/report/findings-text.ts'
 import { leftOpenText } from '../../../src/report/left-open.ts'
+import { nodeTable, unfinishedRollbackText } from '../../../src/report/node-table.ts'
 import { planText } from '../../../src/report/plan-text.ts'
 import { type Ask, guidedOperator } from '../../../src/report/prompts.ts'
 import { plainRenderer } from '../../../src/report/renderer.ts'
-import { rollbackText } from '../../../src/report/rollback-text.ts'
 import { runEndText } from '../../../src/report/run-end.ts'
 import { statusText } from '../../../src/report/status-text.ts'
 import { verifyText } from '../../../src/report/verify-text.ts'
+import { goalOfRun } from '../../../src/run/rollback-rounds.ts'
 import { testedLine } from '../../../src/run/tested-line.ts'
-import { readerOf } from '../../simulator/operator/context.ts'
+import { readRollback } from '../../../src/run/unfinished-rollback.ts'
+import { accessOf, readerOf } from '../../simulator/operator/context.ts'
 import { journalBytes } from '../../simulator/operator/disk.ts'
 import type { Site } from '../../simulator/owner/site.ts'
 import { unaltered } from '../../simulator/play.ts'
 import type { Story } from '../../simulator/sick/story.ts'
 
 /** Fits a page, also inside a numbered list. */
-const width = 100
-const terminal = { colour: false, width, verbose: false }
+const pageWidth = 100
+const terminalOf = (width: number) => ({ colour: false, width, verbose: false })
 const never = () => Promise.reject(new Error('a screen only reads, and never chooses a rollback at a question'))
 
 export interface Screen {
@@ -47,13 +48,6 @@ const runsOf = (site: Site) =>
     }),
   )
 
-async function rollbackPreview(site: Site, to: string | null): Promise<string> {
-  const run = toRollBack(await runsOf(site))
-  if (run === undefined) return ''
-  const kept = to === null ? null : stepNamed(run.plan.steps, to)
-  return rollbackText({ ...run, steps: rollbackSteps(run.plan, run.state, kept), to, kept }, terminal)
-}
-
 const unmeasured = '[… what was interrupted, and for how long]'
 
 /** Prints a question with its answers, and takes the yes that covers the most steps. */
@@ -66,22 +60,32 @@ const sayingYes = (write: (text: string) => void): Ask => ({
 })
 
 /** `run`, `resume` and `rollback`. Their lines lack the time of day, which would change with each edit of the simulator. */
-async function driven(story: Story, line: string): Promise<Screen> {
+async function driven(story: Story, line: string, width: number): Promise<Screen> {
   const { site } = story
+  const terminal = terminalOf(width)
   const option = (name: string) => new RegExp(`--${name} ([\\w-]+)`).exec(line)?.[1]
-  let text = line.startsWith('rollback') ? await rollbackPreview(site, option('to') ?? null) : ''
+  let [text, table, warned] = ['', '', []]
+  site.preview = async (context, rollback) => {
+    const { text: preview, costs } = await previewOf(context, rollback, { ...terminal, isAsked: true })
+    ;[text, warned] = [preview, costs]
+  }
   const write = (part: string) => {
     text += part.replace(/^\d\d:\d\d:\d\d {2}/, '')
   }
   const renderer = plainRenderer(write, () => site.state.nowMs, option('until'))
   const asking = { ask: sayingYes(write), write, renderer, text: terminal, rollbackPreview: never }
-  story.alter = (context) => ({
-    ...context,
-    emit: renderer.handle,
-    ...(!line.includes('--yes') && { operator: guidedOperator({ ...asking, plan: context.plan }) }),
-  })
+  story.alter = (context) => {
+    const guided = guidedOperator({ ...asking, plan: context.plan })
+    const goOnWithout = async (cost: string) => warned.includes(cost) || (await guided.goOnWithout(cost))
+    const emit = (event) => {
+      if (event.kind === 'nodes-seen') table = nodeTable(event.nodes, terminal)
+      renderer.handle(event)
+    }
+    return { ...context, emit, ...(!line.includes('--yes') && { operator: { ...guided, goOnWithout } }) }
+  }
   const { code } = await story.play(line)
   story.alter = unaltered
+  site.preview = undefined
   if (code === 'killed') return { text, exitCode: code }
   const [run] = await runsOf(site)
   // The simulator's probes measure nothing, so the first line would only say that.
@@ -89,7 +93,27 @@ async function driven(story: Story, line: string): Promise<Screen> {
     text += runEndText({ ...run, attempts: [], pairs: [], beforehand: [] }, width).replace(/^\n.*/, `\n${unmeasured}`)
   if (run !== undefined) text += leftOpenText(run.plan, run.state, width)
   if (site.thrown !== undefined) text += failureText(failureOf(site.thrown))
-  return { text, exitCode: code }
+  return { text: text + table, exitCode: code }
+}
+
+async function status(site: Site, width: number): Promise<string> {
+  const { simulation, inventory } = site
+  const runs = await runsOf(site)
+  const isRollback = runs[0]?.state.direction === 'rollback'
+  const text = statusText(inventory.cluster.name, runs, null, width, isRollback)
+  if (!isRollback) return text
+  const [{ state }, { plan, facts }] = [runs[0], site.runs[0].of]
+  const open = {
+    plan,
+    facts,
+    state,
+    goal: goalOfRun({ plan, facts }, state.rollbackTo),
+    command: rollbackTowards(state.rollbackTo),
+  }
+  const read = await simulation.drive(() =>
+    simulation.process('alice', (one) => readRollback(accessOf(one, inventory), open)),
+  )
+  return text + unfinishedRollbackText(read, terminalOf(width))
 }
 
 /** Without a baseline, so it compares with what the run recorded. */
@@ -104,12 +128,13 @@ async function verified({ simulation, inventory, runs: [{ of, disk }] }: Site): 
     evidence: compareEvidence(before, now),
   }
   const lacking = { watched: null, compared: null, left: [], flows: null }
-  return verifyText({ kind: 'verify', ...result, ...lacking }, terminal).join('\n')
+  return verifyText({ kind: 'verify', ...result, ...lacking }, terminalOf(pageWidth)).join('\n')
 }
 
 /** @param line what follows `migrate` */
-export async function screenOf(story: Story, line: string): Promise<Screen> {
+export async function screenOf(story: Story, line: string, width = pageWidth): Promise<Screen> {
   const { site } = story
+  const terminal = terminalOf(width)
   switch (line) {
     case 'preflight':
       return { text: preflightText((await site.plan()).plan.findings, terminal).join('\n') }
@@ -117,11 +142,11 @@ export async function screenOf(story: Story, line: string): Promise<Screen> {
       site.saved = await site.plan()
       return { text: planText(site.saved.plan, { ...terminal, tested: testedLine(site.saved, site.inventory) }) }
     case 'status':
-      return { text: statusText(site.inventory.cluster.name, await runsOf(site), null, width) }
+      return { text: await status(site, width) }
     case 'verify':
       return { text: await verified(site) }
     default:
       if (!/^(run|resume|rollback)\b/.test(line)) throw new Error(`the simulator can't show: migrate ${line}`)
-      return await driven(story, line)
+      return await driven(story, line, width)
   }
 }

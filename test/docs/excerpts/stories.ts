@@ -3,11 +3,17 @@ import {
   firstLines,
   firstParagraph,
   firstQuestion,
+  from,
   lastLines,
   lastMessage,
   lastParagraph,
   type ManualStory,
 } from './play.ts'
+
+const preview = from(/^Rollback of run/, /^resuming run/)
+const table = from(/^node +network/)
+/** The message with which a rollback stops, and the table below it. */
+const ending = (lines: string[]) => lines.slice(lines.findLastIndex((line) => line.includes('.; ')) + 1)
 
 export const stories: Record<string, ManualStory> = {
   move: {
@@ -22,10 +28,59 @@ export const stories: Record<string, ManualStory> = {
       },
       { run: 'migrate verify', excerpts: { verify: firstLines(1) } },
       { run: 'migrate status', excerpts: { 'status-in-trial': firstParagraph } },
-      { run: 'migrate rollback --to before-switch', excerpts: { 'switched-back': lastParagraph } },
+      { run: 'migrate rollback --to before-switch', excerpts: { 'switched-back': from(/^Switched back/) } },
       { run: 'migrate resume --until trial', exits: 4 },
       { run: 'migrate resume', excerpts: { 'commit-question': firstQuestion, finished: lastParagraph } },
       { run: 'migrate rollback' },
+    ],
+  },
+  'server-down': {
+    servers: 3,
+    events: [
+      'run',
+      'down:s1',
+      'wait 60s',
+      { run: 'migrate rollback', exits: 4, excerpts: { 'server-down-preview': preview, 'server-down': ending } },
+      'heal',
+      'agents dial s1',
+      'wait 100s',
+      'down:a1 for 10s',
+      'wait 100s',
+      { run: 'migrate status', excerpts: { 'agent-without-flannel': from(/^a1 is not Ready/) } },
+      { run: 'migrate rollback', excerpts: { 'rolled-back': table } },
+    ],
+  },
+  'member-cut-off': {
+    servers: 3,
+    events: [
+      'run',
+      'etcd-cut-off:s2',
+      'wait 60s',
+      { run: 'migrate rollback', exits: 4, excerpts: { 'member-cut-off': ending } },
+      'heal',
+      { run: 'migrate rollback' },
+    ],
+  },
+  'agent-trouble': {
+    servers: 1,
+    events: [
+      'run',
+      'k3s-fails:a1',
+      'down:a2',
+      'wait 60s',
+      { run: 'migrate rollback', exits: 4, excerpts: { 'agent-trouble': ending } },
+      'heal k3s-fails:a1',
+      'gone:a2',
+      { run: 'migrate rollback' },
+    ],
+  },
+  crash: {
+    servers: 1,
+    events: [
+      'run --until trial',
+      { run: 'migrate resume, kill at task.afterApply:commit-servers', exits: 'killed' },
+      { run: 'migrate status', excerpts: { 'status-after-crash': firstParagraph } },
+      { run: 'migrate resume' },
     ],
   },
   'after-the-move': {

@@ -35,7 +35,7 @@ test('asked whether to go on without a node, the operator says no: no pod has le
   story.alter = (context) => ({ ...context, operator: { ...context.operator, goOnWithout } })
   await story.play('down:a2')
   expect(await story.play('rollback')).toMatchObject({ code: 4 })
-  expect(costs).toEqual([expect.stringMatching(/^a2 can't go back to flannel now/)])
+  expect(costs).toEqual([expect.stringMatching(/^Unless a2 recovers first, its pods stay on Cilium/)])
   const { s1, a1 } = site.state.nodes
   expect([s1, a1].flatMap(carriersOf)).not.toContain('flannel')
   expect(newPodFaults(site.state, ['s1', 'a1'])).toEqual({})

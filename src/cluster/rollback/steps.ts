@@ -1,10 +1,11 @@
-/** Steps that only the ways back from a move in place have. legs.ts gives the first two their places. */
+/** Steps that only the rollbacks of a move in place have. order.ts gives them their places. */
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { underGuardsLeft, undoUnderGuard } from '../guard/under-guard.ts'
 import { stopCilium } from '../release/uninstalled.ts'
 import { rollbackOnly, type StepTable } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { all, minutes, onEveryNode } from '../steps/step.ts'
+import { cordonLeftBehind } from './cordon.ts'
 import { keeperRemoved } from './keeper-removed.ts'
 import { makeRoom } from './make-room.ts'
 
@@ -17,13 +18,22 @@ const nodesReady = onRollback({
   },
 })
 
-export const wayBackSteps = {
+export const rollbackOnlySteps = {
   'commit-way-back': rollbackOnly({
     title: 'get each node ready for flannel',
     why: 'A guard would undo what the rollback does, and K3s needs some space to start.',
     operation: nodesReady,
     targets: all,
     order: 'parallel',
+    timeoutMs: minutes(2),
+  }),
+
+  'cordon-left-behind': rollbackOnly({
+    title: 'cordon the nodes that stay on Cilium, and move CoreDNS off them',
+    why: 'Such a node can come back Ready, but without a pod network.',
+    operation: cordonLeftBehind,
+    targets: () => [CLUSTER],
+    order: 'serial',
     timeoutMs: minutes(2),
   }),
 

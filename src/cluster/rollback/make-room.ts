@@ -10,10 +10,9 @@ const madeRoom: Readonly<Record<string, string>> = {
   disk: "the disk was full. Cilium's CNI plugin was deleted to make room, so new pods start there only on flannel",
 }
 
-/** Only for a node on its way back to flannel, after the commit. @returns whether its /run or its disk was full */
-export async function makeRoom(world: World, target: string, task: TaskContext): Promise<boolean> {
+/** Only for a node that returns to flannel after the commit. */
+export async function makeRoom(world: World, target: string, task: TaskContext): Promise<void> {
   const { stdout } = await mustWrite(world.nodes.get(target), script('make-room', source, []), 60_000)
   const made = Object.entries(madeRoom).filter(([place]) => stdout.split('\n').includes(place))
   for (const [place, message] of made) await task.note(`room ${place} ${target}`, `${target}: ${message}`)
-  return made.length > 0
 }

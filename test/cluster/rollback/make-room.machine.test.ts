@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { quote } from '../../../src/base/quote.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
 
-const makeRoom = shellFile(import.meta.url, '../../../src/cluster/way-back/make-room.sh')
+const makeRoom = shellFile(import.meta.url, '../../../src/cluster/rollback/make-room.sh')
 
 /** On file systems of its own, with Cilium's plugin. @returns what the script says, the free MiB in /run, and the plugins */
 function afterFilling(...places: string[]) {

@@ -1,0 +1,42 @@
+import type { Facts } from '../cluster/facts/facts.ts'
+import type { World } from '../cluster/steps/world.ts'
+import type { Plan } from '../engine/model.ts'
+import { rollbackSteps } from '../engine/rollback.ts'
+import type { RunContext } from '../engine/session.ts'
+import type { RunState } from '../engine/state.ts'
+import { costsOf, previewText } from '../report/rollback-preview.ts'
+import { rollbackText } from '../report/rollback-text.ts'
+import type { TextOptions } from '../report/table.ts'
+import { beginsWithSwitch } from '../run/look-first.ts'
+import { goalOfRun, isUrgent, outlookOf } from '../run/rollback-rounds.ts'
+
+/** A person takes longer to read the preview of a switch back. */
+const urgentLookMs = 2_000
+
+/**
+ * Reads the cluster, and says what a rollback would do. `costs`: the harm that the text warns of.
+ * @param options.isAsked a person answers a question before anything happens
+ * @throws BlockedError if the rollback would refuse
+ */
+export async function previewOf(
+  { runId, world, initialFacts: facts, checkRollback }: RunContext<Facts, World>,
+  { plan, state, to }: { plan: Plan; state: RunState; to: string | null },
+  options: TextOptions & { verbose: boolean; isAsked: boolean },
+): Promise<{ text: string; costs: string[] }> {
+  const steps = rollbackSteps(plan, state, to)
+  const goal = goalOfRun({ plan, facts }, to)
+  const isHurried = goal !== null && isUrgent(goal, state)
+  const isRead = goal !== null && (!isHurried || options.isAsked)
+  const outlook = isRead
+    ? await outlookOf({ world, plan, facts }, goal, state, isHurried ? urgentLookMs : undefined)
+    : null
+  // A switch back waits for no node. The rollback checks the cluster in any case, once it has the locks.
+  const undone = steps.flatMap(({ intents }) => intents)
+  const down = outlook && [...outlook.sight.silent.keys()]
+  const findings = (!beginsWithSwitch(state) && (await checkRollback?.(state, undone, down))) || []
+  if (goal === null) return { text: rollbackText({ runId, plan, state, steps, to, findings }, options), costs: [] }
+  return {
+    text: previewText({ runId, plan, state, goal, to, outlook, findings }, options),
+    costs: costsOf({ outlook }),
+  }
+}

@@ -1,0 +1,89 @@
+/** What each node still lacks, and which actions are safe now. order.ts has the order. Pure. */
+import { CLUSTER, type PlannedStep } from '../../engine/model.ts'
+import type { Action, Decision } from '../../engine/rounds-model.ts'
+import { isInForce, notUndone, type RunState } from '../../engine/state.ts'
+import { briefMs } from '../steps/briefly.ts'
+import { isOwn, isRestart, order, type Part, type Task } from './order.ts'
+import { type Goal, leftBehind, type Round } from './round.ts'
+import { isHealthy, type Sight } from './sight.ts'
+
+/** How long the rollback waits for one thing before it continues without it. */
+export const patienceMs = 120_000
+
+/** What a step has done since the last rollback that finished, on the cluster and on the nodes that answer. */
+function tasksOf({ nodes }: Sight, state: RunState, step: PlannedStep): Task[] {
+  const own = state.steps.get(step.stepId)
+  if (own === undefined || (own.status === 'undone' && !isInForce(state, step.stepId))) return []
+  return [...own.tasks.values()].flatMap(({ target, intents }) => {
+    const [node, isOpen] = [nodes.find(({ name }) => name === target), notUndone({ intents }).length > 0]
+    return intents.length > 0 && (node || target === CLUSTER) ? { step, isOpen, ...(node && { node }) } : []
+  })
+}
+
+export const targetOf = ({ node }: Task): string => node?.name ?? CLUSTER
+
+/** A step that a round still needs. `ready`: the tasks that it may do now. */
+export type Work = { part: Part; step: PlannedStep; needed: Task[]; ready: Task[]; round: Round }
+
+export interface Memory {
+  /** The step that this command has undone last, if that worked. */
+  lastUndone?: string | undefined
+  mayTry(stepId: string, target: string): boolean
+}
+
+/** Walks the order from top to bottom. Once it has met work that is ready, the rest is only a forecast. */
+export function* survey(goal: Goal, sight: Sight, state: RunState, { lastUndone, mayTry }: Memory): Generator<Work> {
+  let round: Round = { ...sight, goal, behind: new Set(), stuck: new Set(), lastUndone }
+  for (const part of order) {
+    let isHalted = false
+    for (const step of goal.steps.filter((one) => part.has(one, goal))) {
+      const needed = tasksOf(sight, state, step).filter((task) =>
+        part.isNeeded ? part.isNeeded(round, task) : task.isOpen,
+      )
+      // Nothing says what depends on a person's own step, so it needs every node, and nothing passes it.
+      if (isOwn(step) && part.needs !== 'all' && sight.silent.size > 0 && isInForce(state, step.stepId))
+        return yield { part, step, needed, ready: [], round }
+      const ready = needed
+        .filter((task) => !isHalted && !(part.needs === 'node' && round.behind.has(targetOf(task))))
+        .filter((task) => mayTry(step.stepId, targetOf(task)) && (!part.isSafe || part.isSafe(round, task)))
+      if (needed.length > 0) yield { part, step, needed, ready, round }
+      if (ready.length === needed.length) continue
+      isHalted = part.needs === 'all'
+      const behind = needed.flatMap((task) => (part.needs === 'node' && !ready.includes(task) && task.node?.name) || [])
+      round = { ...round, behind: new Set([...round.behind, ...behind]), stuck: new Set([...round.stuck, step.stepId]) }
+    }
+  }
+}
+
+function actionOf({ part, step, ready, round }: Work): Action {
+  const targets = ready.map(targetOf)
+  const sick = round.nodes.filter((node) => isRestart(step) && !isHealthy(node)).map(({ name }) => name)
+  const down = [...leftBehind(round), ...sick].filter((name) => !targets.includes(name))
+  // A restart waits for what only the API shows. Without the API, the next round waits for K3s instead.
+  const patience = { patienceMs: round.pace * (round.kube === null && isRestart(step) ? briefMs : patienceMs) }
+  return {
+    stepId: step.stepId,
+    targets,
+    down,
+    isInWaves: isRestart(step) && !!part.waits,
+    ...(!isOwn(step) && patience),
+  }
+}
+
+/**
+ * null: nothing more can be done.
+ * @param questionOf what the operator must still agree to before this work
+ */
+export function decide(work: readonly Work[], questionOf: (work: Work) => string | undefined): Decision | null {
+  const waits = ({ part, round }: Work) => part.waits && round.recovering.length > 0
+  const first = work.find((one) => one.ready.length > 0 || waits(one))
+  if (first === undefined) return null
+  if (waits(first)) return { kind: 'wait', text: `K3s and etcd to work on ${first.round.recovering.join(', ')}` }
+  const text = questionOf(first)
+  if (text !== undefined) return { kind: 'ask', text }
+  const own = work.filter(({ part, ready }) => part === first.part && ready.length > 0)
+  // Each restart of K3s gets a round of its own.
+  const restartAt = own.findIndex(({ step }) => isRestart(step))
+  const actions = own.slice(0, restartAt === -1 ? undefined : Math.max(1, restartAt)).map(actionOf)
+  return { kind: 'act', title: first.part.title, actions }
+}

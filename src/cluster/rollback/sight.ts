@@ -1,0 +1,62 @@
+/** What one round of a rollback has read, and what follows from it for each node. Pure. */
+import type { KubeFacts } from '../../access/kube/facts.ts'
+import type { NodeRow } from '../../engine/operator.ts'
+import type { NodeFacts } from '../facts/facts.ts'
+import { runsFlannel } from '../k3s/facts.ts'
+import { isActive } from '../k3s/unit.ts'
+
+export interface Sight {
+  nowMs: number
+  /** How many times their usual length waits get on this cluster. */
+  pace: number
+  /** Those that answer. */
+  nodes: readonly NodeFacts[]
+  /** The others, with why. */
+  silent: ReadonlyMap<string, string>
+  /** The names of all servers, also of silent ones. */
+  servers: readonly string[]
+  /** null: the API does not answer. */
+  kube: KubeFacts | null
+  /** The nodes that are not healthy, and have not had their time to recover by themselves. */
+  recovering: readonly string[]
+  allStartPods: boolean
+}
+
+export const isServer = ({ unit }: NodeFacts): boolean => unit.role === 'server'
+const isMember = ({ etcd }: NodeFacts): boolean => etcd?.initialized === true
+const votes = ({ etcd }: NodeFacts): boolean => etcd?.hasLeader === true && !etcd.isLearner
+
+export const isHealthy = (node: NodeFacts): boolean => isActive(node.unit) && (!isMember(node) || votes(node))
+
+/** Only if the other members have a leader. Without a quorum, no member is to blame. */
+export const isCutOff = ({ nodes }: Sight, node: NodeFacts): boolean =>
+  isMember(node) && node.unit.mainPid !== 0 && !votes(node) && nodes.some(votes)
+
+/** How many members etcd has beyond its quorum. A server without SSH counts if every voter is connected to it. null: there is no etcd. */
+export function spareMembers({ nodes, servers }: Sight): number | null {
+  if (!nodes.some(isMember)) return null
+  const voters = nodes.filter(votes)
+  const connected = nodes.filter(({ etcd }) => etcd?.activePeers).length
+  const unseen = voters.length > 0 ? Math.min(...voters.map(({ etcd }) => (etcd?.activePeers ?? 0) + 1 - connected)) : 0
+  const silent = servers.length - nodes.filter(isServer).length
+  return (
+    voters.length + (connected > 0 ? Math.max(0, Math.min(silent, unseen)) : 0) - (Math.floor(servers.length / 2) + 1)
+  )
+}
+
+export const hasCiliumPods = ({ network }: NodeFacts): boolean =>
+  network.links.some(({ name }) => /^lxc[0-9a-f]{12}$/.test(name))
+
+export function networkOf({ kube }: Sight, node: NodeFacts): NodeRow['network'] {
+  if (!node.handover && !hasCiliumPods(node))
+    return runsFlannel(node) ? 'flannel' : kube?.cilium.daemonSet === null ? 'none' : 'cilium'
+  return node.handover ? (node.handover.network ?? 'unknown') : 'cilium'
+}
+
+export const hasSwitched = (sight: Sight): boolean => sight.nodes.some((node) => networkOf(sight, node) === 'flannel')
+
+/** systemd and containerd need about this much. */
+const leastFreeBytes = 16 * 1024 ** 2
+
+export const fullDisks = ({ host }: NodeFacts): string[] =>
+  [...host.disks, host.run ?? []].flat().flatMap(({ path, freeBytes }) => (freeBytes < leastFreeBytes ? path : []))

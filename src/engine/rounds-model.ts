@@ -1,0 +1,34 @@
+import type { Target } from './model.ts'
+import type { NodeRow } from './operator.ts'
+import type { RunState } from './state.ts'
+
+export interface Action {
+  stepId: string
+  targets: readonly Target[]
+  /** The nodes that it must do without. */
+  down: readonly Target[]
+  /** How long each of its waits may last. Absent: the step's own limit, and a failure ends the rollback. */
+  patienceMs?: number
+  /** Only the step's next wave acts in this round. */
+  isInWaves?: boolean
+}
+
+export type Decision =
+  | { kind: 'act'; title: string; actions: readonly Action[] }
+  | { kind: 'ask' | 'wait'; text: string }
+  /** `left` null: the goal is reached. */
+  | { kind: 'end'; nodes: NodeRow[]; left: { reason: string; next: string; isFailure: boolean } | null }
+
+export interface Rounds {
+  /** The ids of the steps that may act, in their order. */
+  order: readonly string[]
+  /** What can't wait for the first look. */
+  urgent(down: readonly Target[]): Decision | null
+  /** Looks and decides. It calls `reach` before it reads a node. `down`: those that did not answer when the rollback began. */
+  next(state: () => RunState, reach: (node: Target) => Promise<void>, down: Down): Promise<Decision>
+  tried(action: Action, beganMs: number, errors: ReadonlyMap<Target, unknown>): void
+  agreed(question: string): void
+}
+
+/** Nodes that do not answer, with why. */
+export type Down = ReadonlyMap<Target, string>

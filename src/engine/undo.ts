@@ -1,0 +1,109 @@
+/** Undoes the changes of one step, with a journal record before each. */
+import { messageOf } from '../base/errors.ts'
+import { faultPoint } from './fault-point.ts'
+import type { RunningWave, Target, TaskContext } from './model.ts'
+import { changeStep, type Session } from './session.ts'
+import { type IntentState, nextUndoTaskId, notUndone } from './state.ts'
+import { allEnded, runTask, type Task, type TaskTrouble, type Trouble } from './task.ts'
+import { wavesOf } from './waves.ts'
+
+/** What a rollback undoes of one step. */
+export interface RollbackStep {
+  stepId: string
+  title: string
+  /** The latest first. */
+  intents: readonly IntentState[]
+}
+
+export const targetsOf = (intents: readonly IntentState[]): Target[] => [...new Set(intents.map((one) => one.target))]
+
+export const titleOf = <Facts, World>({ context }: Session<Facts, World>, stepId: string): string =>
+  context.plan.steps.find((step) => step.stepId === stepId)?.title ?? stepId
+
+/** The targets of a step that are undone together, in turn. */
+export function undoWaves<Facts, World>(
+  session: Session<Facts, World>,
+  stepId: string,
+  left: readonly Target[],
+  rollback: { nextCommand: string; down: readonly Target[] },
+): AsyncGenerator<RunningWave> {
+  const { operation, waves, timeoutMs, order } = changeStep(session, stepId)
+  const title = titleOf(session, stepId)
+  const tasks = [...(session.state().steps.get(stepId)?.tasks.values() ?? [])]
+  const begun = targetsOf(
+    tasks.flatMap(notUndone).filter(({ undo, target }) => undo !== 'none' && left.includes(target)),
+  )
+  const start = { left, begun, doneCount: tasks.filter(({ status }) => status === 'undone').length, isRollback: true }
+  const paced = { id: stepId, title, order, timeoutMs, waves: operation.actsOnlyOnRollback && waves }
+  return wavesOf(session, paced, start, rollback)
+}
+
+type Undoing = Required<Pick<Task, 'stepId' | 'wave' | 'down' | 'copesWithDown'>> &
+  Pick<TaskContext, 'patienceMs' | 'recheck'>
+
+/** Undoes a step on the targets of a wave. A target on which it is undone already gets its last undo again. */
+export async function undoWave<Facts, World>(session: Session<Facts, World>, how: Undoing): Promise<TaskTrouble[]> {
+  const undoTarget = async (target: Target): Promise<TaskTrouble[]> => {
+    const { intents = [] } = session.state().steps.get(how.stepId)?.tasks.get(target) ?? {}
+    const open = notUndone({ intents }).toReversed()
+    const own = open.length > 0 ? open : intents.slice(-1)
+    for (const intent of own) {
+      if (session.context.interrupts.stop.aborted) return []
+      const trouble = await undoIntent(session, how, intent, intent === own.at(-1))
+      if (trouble !== null) return [{ target, trouble }]
+    }
+    return []
+  }
+  return (await allEnded(how.wave.targets.map(undoTarget))).flat()
+}
+
+const aboutUndo = (intent: IntentState) => ({
+  taskId: nextUndoTaskId(intent),
+  stepId: intent.stepId,
+  target: intent.target,
+  intent: intent.seq,
+})
+
+/** For a change that is gone, although its own undo never ran. */
+export async function countAsUndone<Facts, World>({ journal }: Session<Facts, World>, intent: IntentState) {
+  await journal.append({ kind: 'undo-intent', ...aboutUndo(intent) })
+  await journal.append({ kind: 'undone', ...aboutUndo(intent) })
+}
+
+/**
+ * Returns what went wrong, after it was written to the journal.
+ * @param isLast no other change of its step is left on its target
+ */
+async function undoIntent<Facts, World>(
+  session: Session<Facts, World>,
+  { wave, down, copesWithDown, stepId, ...ofRound }: Undoing,
+  intent: IntentState,
+  isLast: boolean,
+): Promise<Trouble | null> {
+  const { context, journal } = session
+  const { target, change } = intent
+  const { operation, timeoutMs } = changeStep(session, stepId)
+  const { undo } = operation
+  // The rollback has refused the last one before it began.
+  const how = 'how' in undo ? undo.how : 'notNeeded' in undo ? undo.notNeeded : undo.impossible
+  const about = aboutUndo(intent)
+  await journal.append({ kind: 'undo-intent', ...about })
+  context.emit({ kind: 'undo-started', stepId, target, taskId: about.taskId, how, timeoutMs })
+  const startedMs = context.clock.nowMs()
+  const trouble = await runTask(session, { stepId, target, wave, timeoutMs, down, copesWithDown }, async (given) => {
+    const task = { ...given, ...ofRound }
+    faultPoint('task.beforeUndo', stepId)
+    if ('run' in undo) await undo.run(context.world, target, change, task)
+    if ('run' in undo && isLast) await undo.verify?.(context.world, target, change, task)
+    faultPoint('task.afterUndo', stepId)
+  })
+  if (trouble === null) {
+    await journal.append({ kind: 'undone', ...about })
+    context.emit({ kind: 'undo-done', stepId, target, durationMs: context.clock.nowMs() - startedMs })
+  } else if (trouble.kind !== 'abandoned') {
+    const failure = { error: messageOf(trouble.error), inDoubt: trouble.kind === 'in-doubt' }
+    await journal.append({ kind: 'undo-failed', ...about, ...failure })
+    context.emit({ kind: 'undo-failed', stepId, target, ...failure })
+  }
+  return trouble
+}

@@ -1,0 +1,37 @@
+import { createColors } from 'picocolors'
+import { visible } from '../base/visible.ts'
+import type { NodeRow } from '../engine/operator.ts'
+import { paragraph, type TextOptions, table } from './table.ts'
+
+/** Where each node stands in a rollback. It is the last thing on the screen. */
+export function nodeTable(nodes: readonly NodeRow[], { colour, width }: TextOptions): string {
+  const { bold, yellow } = createColors(colour)
+  const head = ['node', 'network', 'K3s', 'starts pods', 'left to do'].map((text) => ({ text, style: bold }))
+  const rows = nodes.map(({ name, network, k3s, startsPods, toDo }) => [
+    visible(name),
+    network === 'cilium' ? 'Cilium' : network,
+    k3s,
+    startsPods,
+    toDo === null ? 'nothing' : { text: visible(toDo), style: yellow },
+  ])
+  return `\n${table([head, ...rows], width).join('\n')}\n`
+}
+
+/** What `status` has just read, while a rollback is unfinished. */
+export interface UnfinishedRollback {
+  /** The command that continues it. */
+  command: string
+  /** Whole sentences, without their full stops. null: the nodes were not read. */
+  now: readonly string[] | null
+  nodes: readonly NodeRow[]
+}
+
+export function unfinishedRollbackText(rollback: UnfinishedRollback, options: TextOptions): string {
+  const sentences = [
+    ...(rollback.now ?? []),
+    'The rollback is not finished',
+    `To continue it, run: ${rollback.command}`,
+  ]
+  const lines = paragraph(visible(sentences.join('. ')), options.width)
+  return `\n${lines.join('\n')}\n${rollback.now === null ? '' : nodeTable(rollback.nodes, options)}`
+}

@@ -1,0 +1,135 @@
+/** The preview of a rollback that works in rounds: what is broken now, what will happen, what that interrupts, and how long it takes. */
+import { createColors } from 'picocolors'
+import { duration } from '../base/duration.ts'
+import { visible } from '../base/visible.ts'
+import { restsInTrial } from '../cluster/in-place/checkpoints.ts'
+import { targetOf } from '../cluster/rollback/decide.ts'
+import type { Goal } from '../cluster/rollback/round.ts'
+import { firstFew } from '../cluster/steps/finding.ts'
+import { checkpointName } from '../engine/checkpoint-name.ts'
+import type { Finding, Plan, PlannedStep, Target } from '../engine/model.ts'
+import { notUndone, type RunState } from '../engine/state.ts'
+import { whatIsBroken, whereThePodsAre } from '../run/rollback-ending.ts'
+import type { Outlook } from '../run/rollback-look.ts'
+import { questionsAbout } from '../run/rollback-questions.ts'
+import { partsOf } from '../run/rollback-rounds.ts'
+import { findingsText } from './findings-text.ts'
+import { roughly, undoText } from './plan-summary.ts'
+import { rollbackEffects } from './rollback-effects.ts'
+import { firstSentence, indentedTable, paragraph, type TextOptions } from './table.ts'
+
+export interface Preview {
+  runId: string
+  plan: Plan
+  state: RunState
+  goal: Goal
+  /** The id of the checkpoint that is kept. */
+  to: string | null
+  /** null: the switch back is too urgent to read the nodes first. */
+  outlook: Outlook | null
+  findings: readonly Finding[]
+}
+
+interface Expected {
+  step: PlannedStep
+  targets: Target[]
+  isOfStages: boolean
+}
+
+/** Measured: docs/measurements.md#a-rollback-after-the-end */
+const usualMs = { restart: 35_000, stage: 60_000, uninstall: 30_000, step: 2_000 }
+const mostOutages = 3
+
+function expectedSteps({ goal, state, outlook }: Preview): Expected[] {
+  const open = ({ stepId }: PlannedStep) => [...(state.steps.get(stepId)?.tasks.values() ?? [])].flatMap(notUndone)
+  const all = outlook
+    ? // What needs every node is left out while one is sick.
+      outlook.work
+        .filter(({ part, ready }) => part.needs !== 'all' || ready.length > 0)
+        .map(({ step, needed }) => ({ step, targets: needed.map(targetOf) }))
+    : partsOf(goal).flatMap(({ steps }) =>
+        steps.map((step) => ({ step, targets: open(step).map(({ target }) => target) })),
+      )
+  return [...Map.groupBy(all, ({ step }) => step)]
+    .map(([step, alike]) => ({ step, targets: [...new Set(alike.flatMap(({ targets }) => targets))] }))
+    .filter(({ targets }) => targets.length > 0)
+    .map((one) => ({ ...one, isOfStages: one.step.operation === 'stage.agents-way-back' }))
+}
+
+/** What the rollback would ask about on its way, if the cluster stays as it is. */
+export const costsOf = ({ outlook }: Pick<Preview, 'outlook'>): string[] => [
+  ...new Set(outlook?.work.flatMap((one) => questionsAbout(one, one.needed))),
+]
+
+function whatHappens(expected: readonly Expected[], { removesCilium, isFlannel }: Goal): string[] {
+  const has = (id: string) => expected.some(({ step }) => step.stepId === id)
+  const restarted = [
+    ...new Set(expected.flatMap(({ step, targets }) => (step.operation === 'k3s.restart-way-back' ? targets : []))),
+  ]
+  const own = expected.filter(({ step }) => step.operation?.startsWith('own.')).map(({ step }) => step.title)
+  const removes = removesCilium && ['cilium-beside', 'cilium-way-back', 'keeper'].some(has)
+  const lines = [
+    expected.some(({ isOfStages }) => isOfStages) &&
+      "Give Cilium its former values, stage by stage. Cilium's agents restart.",
+    own.length > 0 && `Undo your own steps: ${firstFew(own, 3)}.`,
+    restarted.length > 0 && `Restart K3s with its former flags on ${firstFew(restarted, 4)}.`,
+    has('switch') && 'Switch the pods to flannel. No pod restarts.',
+    has('cilium-alone') && 'Keep Cilium installed, with the values of the trial.',
+    removes && 'Remove Cilium.',
+    has('traffic-way-back') &&
+      `${removes || !isFlannel ? 'Test' : 'Remove what the run has left, and test'} the traffic.`,
+  ].filter((line) => line !== false)
+  return lines.length > 0 ? lines : [expected.length > 0 ? 'Remove what the run has left.' : 'Check every node.']
+}
+
+function interruptions(preview: Preview, expected: readonly Expected[]): string[] {
+  const undone = expected.map(({ step, targets }) => ({
+    stepId: step.stepId,
+    intents: targets.map((target) => ({ target })),
+  }))
+  const losesQuorum = costsOf(preview).some((cost) => cost.includes('quorum'))
+  const lines = rollbackEffects(preview.plan, preview.state, undone).outages.map(({ what, expectedMs }) =>
+    losesQuorum && what.includes('API')
+      ? 'the API, as the warning says'
+      : `${firstSentence(what)}: ${duration(expectedMs)}`,
+  )
+  const more = lines.length > mostOutages ? [`and ${lines.length - mostOutages} more`] : []
+  return lines.length === 0 ? ['no traffic'] : [...new Set(lines.slice(0, mostOutages)), ...more]
+}
+
+function takesMs({ step: { stepId, operation, waves }, targets, isOfStages }: Expected): number {
+  if (operation === 'k3s.restart-way-back')
+    return Math.min(targets.length, waves?.length ?? targets.length) * usualMs.restart
+  if (isOfStages || stepId === 'cilium-alone') return usualMs.stage
+  return stepId === 'cilium-beside' ? usualMs.uninstall : usualMs.step
+}
+
+export function previewText(preview: Preview, { colour, width, verbose }: TextOptions & { verbose: boolean }): string {
+  const { runId, state, goal, to, outlook, findings } = preview
+  const { bold, yellow } = createColors(colour)
+  const expected = expectedSteps(preview)
+  const broken = outlook ? whatIsBroken(outlook.sight) : []
+  const now = outlook
+    ? [...broken, `${whereThePodsAre(outlook.sight)}${broken.length === 0 ? ', and healthy' : ''}`].join('. ')
+    : 'This is the trial. The rollback switches back first, and reads the nodes afterwards'
+  const steps = whatHappens(expected, goal)
+  const rows = [
+    ['now', { text: visible(`${now}.`), ...(broken.length > 0 && { style: yellow }) }],
+    ['next', steps.map((text, at) => visible(steps.length > 1 ? `${at + 1}. ${text}` : text)).join('\n')],
+    ['interrupts', interruptions(preview, expected).map(visible).join('\n')],
+    ['takes', `about ${roughly(expected.reduce((sum, one) => sum + takesMs(one), 0))}`],
+  ]
+  const listed = expected.flatMap(({ step: { stepId, undo }, targets }) =>
+    paragraph(visible(`${stepId} on ${targets.join(' ')}: ${undo ? undoText(undo) : ''}`), width, '  ', '    '),
+  )
+  return `${[
+    bold(visible(`Rollback of run ${runId}${to === null ? '' : ` to ${checkpointName(to)}`}`)),
+    ...indentedTable(rows, width),
+    ...costsOf(preview).flatMap((cost) => paragraph(visible(cost), width, 'Warning: ', '  ').map(yellow)),
+    ...(findings.length === 0 ? [] : findingsText(findings, { colour, width, verbose: false })),
+    ...(to === null && restsInTrial(state) ? paragraph(keepCilium, width) : []),
+    ...(verbose ? ['', bold('The steps, in this order:'), ...listed] : []),
+  ].join('\n')}\n`
+}
+
+const keepCilium = 'To keep Cilium installed for another try: migrate rollback --to before-switch'

@@ -1,0 +1,144 @@
+/** What a rollback says when it can do nothing more: whether its goal is reached, and else what is wrong and who must repair it. Pure. */
+import { FailedError, messageOf } from '../base/errors.ts'
+import type { NodeFacts } from '../cluster/facts/facts.ts'
+import { runsFlannel } from '../cluster/k3s/facts.ts'
+import { isActive, isComing, isStopped } from '../cluster/k3s/unit.ts'
+import { cordonKey } from '../cluster/rollback/cordon.ts'
+import { targetOf } from '../cluster/rollback/decide.ts'
+import type { Goal } from '../cluster/rollback/round.ts'
+import { isHealthy, isServer, networkOf, type Sight, spareMembers } from '../cluster/rollback/sight.ts'
+import { firstFew } from '../cluster/steps/finding.ts'
+import { ifGoneForGood } from '../engine/lock.ts'
+import { CLUSTER } from '../engine/model.ts'
+import type { NodeRow } from '../engine/operator.ts'
+import type { Decision } from '../engine/rounds-model.ts'
+import type { Outlook, RunOnWorld } from './rollback-look.ts'
+import { problemOf } from './rollback-problems.ts'
+import type { Try } from './rollback-tries.ts'
+
+/** After the last action, a node gets this long to become Ready. */
+const settleMs = 60_000
+const mostLines = 3
+
+const isListed = ({ kube }: Sight, name: string): boolean => kube?.nodes.some((node) => node.name === name) ?? true
+
+function k3sOf({ unit }: NodeFacts): NodeRow['k3s'] {
+  if (isActive(unit)) return 'running'
+  if (isComing(unit)) return 'starting'
+  return isStopped(unit) ? 'stopped' : 'failing'
+}
+
+export function nodeRows(names: readonly string[], { sight, work }: Outlook): NodeRow[] {
+  return names.map((name): NodeRow => {
+    const node = sight.nodes.find((one) => one.name === name)
+    const toDo = isListed(sight, name) ? 'bring it back, or delete it' : 'take it out of the inventory'
+    if (node === undefined) return { name, network: 'unknown', k3s: 'unknown', startsPods: 'unknown', toDo }
+    const problem = problemOf(sight, node)
+    const isCordoned = sight.kube?.nodes.some((one) => one.name === name && cordonKey in one.annotations)
+    const isLeft = work.some(({ needed }) => needed.some((task) => targetOf(task) === name))
+    return {
+      name,
+      network: networkOf(sight, node),
+      k3s: k3sOf(node),
+      startsPods: problem || isCordoned || sight.kube === null ? 'no' : 'yes',
+      toDo: problem?.repair ?? (problem || isCordoned || isLeft ? 'repeat the rollback' : null),
+    }
+  })
+}
+
+/** One sentence for each thing that is broken now. The nodes that are not Ready come first. */
+export function whatIsBroken(sight: Sight): string[] {
+  const isReady = ({ name }: NodeFacts) => (sight.kube?.nodes.some((one) => one.name === name && one.ready) ? 1 : 0)
+  const nodes = sight.nodes
+    .toSorted((a, b) => isReady(a) - isReady(b))
+    .flatMap((node) => problemOf(sight, node)?.says ?? [])
+  const silent = [...sight.silent.keys()]
+  const [listed, deleted] = [
+    silent.filter((name) => isListed(sight, name)),
+    silent.filter((name) => !isListed(sight, name)),
+  ]
+  const noApi = (spareMembers(sight) ?? 0) < 0 ? 'etcd has no quorum, so the API is down' : 'The API does not answer'
+  return [
+    ...nodes.slice(0, mostLines),
+    ...(nodes.length > mostLines ? [`${nodes.length - mostLines} more nodes start no pods`] : []),
+    ...(listed.length > 0 ? [`${firstFew(listed)} ${listed.length === 1 ? 'does' : 'do'} not answer over SSH`] : []),
+    ...(deleted.length > 0 ? [`The cluster no longer has ${firstFew(deleted)}`] : []),
+    ...(sight.kube === null ? [noApi] : []),
+  ]
+}
+
+export function whereThePodsAre(sight: Sight): string {
+  const all = sight.nodes.length + sight.silent.size
+  const count = (network: string) => sight.nodes.filter((node) => networkOf(sight, node) === network).length
+  const network = count('flannel') > 0 ? 'flannel' : 'Cilium'
+  const on = count(network.toLowerCase())
+  return on === all ? `All nodes are on ${network}` : `${on} of ${all} nodes are on ${network}`
+}
+
+/** An agent has no flags of its own to look at. */
+function staleServers(sight: Sight, tries: readonly Try[]): string[] {
+  const isRestarted = (name: string) => tries.some((one) => one.target === name && one.stepId === 'commit-agents-back')
+  const agents = sight.nodes.filter(
+    (node) => !isServer(node) && isHealthy(node) && !runsFlannel(node) && isRestarted(node.name),
+  )
+  const servers = sight.servers.filter((name) => !sight.nodes.some((node) => node.name === name && runsFlannel(node)))
+  if (agents.length === 0 || servers.length === 0) return []
+  return [
+    `${firstFew(agents.map(({ name }) => name))} restarted without flannel. An agent takes its flags from any server, and ${firstFew(servers)} still has flannel switched off. If you can't reach that server over SSH, stop K3s there from its console, or power it off`,
+  ]
+}
+
+export function ending(
+  { world, facts }: RunOnWorld,
+  goal: Goal,
+  { sight, work }: Outlook,
+  tries: readonly Try[],
+): Decision {
+  const names = world.inventory.nodes.map(({ name }) => name)
+  const nodes = nodeRows(names, { sight, work })
+  const passing = sight.nodes.filter((node) => problemOf(sight, node)?.mayPass).map(({ name }) => name)
+  const lastMs = tries.at(-1)?.endMs ?? 0
+  if (passing.length > 0 && sight.nowMs - lastMs < sight.pace * settleMs)
+    return { kind: 'wait', text: `${firstFew(passing)} to start pods` }
+
+  const unlisted = Object.keys(facts.nodes).filter(
+    (name) => !names.includes(name) && sight.kube && isListed(sight, name),
+  )
+  const broken = [
+    ...whatIsBroken(sight),
+    ...unlisted.map((name) => `${name} is a node of the cluster, but not of the inventory`),
+  ]
+  const isThere = nodes.every(({ network }) => network === (goal.isFlannel ? 'flannel' : 'cilium'))
+  if (broken.length === 0 && work.length === 0 && isThere) return { kind: 'end', nodes, left: null }
+
+  const failures = work.flatMap(({ part, step, needed }) =>
+    needed.flatMap((task) => {
+      const { error } = tries.findLast((one) => one.stepId === step.stepId && one.target === targetOf(task)) ?? {}
+      // Lost traffic is judged only on a healthy cluster.
+      const isShown = error && !(step.stepId === 'traffic-way-back' && broken.length > 0)
+      return isShown ? { title: part.title, stepId: step.stepId, target: targetOf(task), error } : []
+    }),
+  )
+  const failed = [...Map.groupBy(failures, ({ title }) => title)].slice(0, mostLines).map(([title, alike]) => {
+    const where = [...new Set(alike.flatMap(({ target }) => (target === CLUSTER ? [] : target)))]
+    return `The rollback could not ${title}${where.length > 0 ? ` (${firstFew(where)})` : ''}: ${messageOf(alike[0]?.error)}`
+  })
+  const staysOnCilium = goal.isFlannel && sight.nodes.length > 0 && nodes.every(({ network }) => network !== 'flannel')
+  const standing = staysOnCilium
+    ? 'The pods stay on Cilium, which keeps running, because not every healthy node can get flannel now'
+    : `${whereThePodsAre(sight)}, but the rollback is not finished`
+  const reason = [...broken, ...staleServers(sight, tries), ...failed, standing]
+    .map((line) => `${line.replace(/\.$/, '')}.`)
+    .join('\n')
+  const silent = [...sight.silent.keys()]
+  const next = silent.some((name) => !isListed(sight, name))
+    ? 'Take the deleted node out of the inventory. Then run'
+    : silent.length > 0
+      ? `${ifGoneForGood.replace('it is', `${firstFew(silent)} is`)}. Otherwise bring back ${firstFew(silent)}, and run`
+      : 'When that is repaired, run'
+  // The pods may not stay where they are, or they have lost traffic.
+  const isFailure = failures.some(
+    ({ stepId, error }) => ['switch', 'traffic-way-back'].includes(stepId) && error instanceof FailedError,
+  )
+  return { kind: 'end', nodes, left: { reason, next, isFailure } }
+}

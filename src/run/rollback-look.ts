@@ -1,0 +1,115 @@
+/** Reads every node and the API for one round. One that is down does not hold up the others. */
+import { duration } from '../base/duration.ts'
+import { FailedError, MigrateError } from '../base/errors.ts'
+import { within } from '../base/within.ts'
+import type { Facts, FamilyName, NodeFacts } from '../cluster/facts/facts.ts'
+import { isComing } from '../cluster/k3s/unit.ts'
+import { patienceMs, type Work } from '../cluster/rollback/decide.ts'
+import { isCutOff, isHealthy, type Sight } from '../cluster/rollback/sight.ts'
+import { readKube, type World } from '../cluster/steps/world.ts'
+import type { Plan } from '../engine/model.ts'
+import { problemOf } from './rollback-problems.ts'
+
+export interface RunOnWorld {
+  world: Pick<World, 'inventory' | 'look' | 'clock'>
+  plan: Plan
+  /** Of the plan. */
+  facts: Facts
+}
+
+/** What a rollback would find and do now. */
+export interface Outlook {
+  sight: Sight
+  work: readonly Work[]
+}
+
+/** What has answered before is asked again for this long: one lost answer gives nothing up. */
+const retryMs = 20_000
+const momentMs = 1_000
+/** A member that starts finds the others in less. */
+const etcdPatienceMs = 45_000
+
+const families: FamilyName[] = ['host', 'unit', 'guards', 'handover', 'network', 'cni', 'cni-dirs']
+const ofServers: FamilyName[] = ['k3s', 'etcd-health']
+
+/** That a node which is down could not be locked is no news, so this gives the cause. */
+const whyNot = (error: unknown) =>
+  error instanceof FailedError
+    ? (error.cause instanceof MigrateError ? error.cause : error).message
+    : Promise.reject(error)
+
+interface How {
+  /** Called before a node is read. */
+  reach?(node: string): Promise<void>
+  /** Those that were down last time. They get only a moment. */
+  silent?: ReadonlyMap<string, string>
+  /** Each gets one try, of at most this length. */
+  onceMs?: number
+  /** When the rollback last restarted K3s there. The node's time to recover begins anew then. */
+  restartedMs?(node: string): number
+}
+
+/** @param more what else the goal needs of each node */
+export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyName[] = []) {
+  const { inventory, clock } = world
+  const servers = inventory.nodes.flatMap(({ name, role }) => (role === 'server' ? name : []))
+  const unhealthySinceMs = new Map<string, number>()
+  /** A read that is too slow for one look goes on, and the next look takes it up. */
+  const reads = new Map<string, Promise<unknown>>()
+  const answered = new Map<string, boolean>()
+
+  async function ask<Answer extends object>(
+    key: string,
+    read: () => Promise<Answer>,
+    { silent, onceMs }: How,
+  ): Promise<Answer | string> {
+    const isPatient = onceMs === undefined && (answered.get(key) ?? !silent?.has(key))
+    const limitMs = onceMs ?? (isPatient ? pace * retryMs : momentMs)
+    const untilMs = clock.nowMs() + limitMs
+    for (;;) {
+      const reading = (reads.get(key) as Promise<Answer> | undefined) ?? read().finally(() => reads.delete(key))
+      reads.set(key, reading)
+      reading.then(
+        () => answered.set(key, true),
+        () => undefined,
+      )
+      const answer = await within(clock, Math.max(momentMs, untilMs - clock.nowMs()), reading.catch(whyNot))
+      if (answer !== null && typeof answer !== 'string') return answer
+      if (isPatient && clock.nowMs() + momentMs < untilMs) await clock.sleep(momentMs)
+      else {
+        answered.set(key, false)
+        return answer ?? silent?.get(key) ?? `no answer within ${duration(limitMs)}`
+      }
+    }
+  }
+
+  return async (how: How = {}): Promise<Sight> => {
+    const readNode = async (name: string) => {
+      await how.reach?.(name)
+      const facts = await world.look([...families, ...more, ...(servers.includes(name) ? ofServers : [])], [name])
+      return facts.nodes[name] as NodeFacts
+    }
+    const names = inventory.nodes.map(({ name }) => name)
+    const [kube, ...read] = await Promise.all([
+      ask(' API', () => readKube({ look: (wanted) => world.look(wanted, []) }), how),
+      ...names.map((name) => ask(name, () => readNode(name), how)),
+    ])
+    const [nowMs, nodes] = [clock.nowMs(), read.filter((one) => typeof one !== 'string')]
+    for (const name of names) {
+      if (!nodes.some((node) => node.name === name && !isHealthy(node))) unhealthySinceMs.delete(name)
+      else if (!unhealthySinceMs.has(name)) unhealthySinceMs.set(name, nowMs)
+    }
+    const silent = new Map(
+      names.flatMap((name, at) => (typeof read[at] === 'string' ? [[name, read[at]] as const] : [])),
+    )
+    const api = typeof kube === 'string' ? null : kube
+    const sight = { nowMs, pace, nodes, silent, servers, kube: api, recovering: [], allStartPods: false }
+    const mayRecover = (node: NodeFacts) => {
+      const sinceMs = Math.max(unhealthySinceMs.get(node.name) ?? 0, how.restartedMs?.(node.name) ?? 0)
+      const limitMs = pace * (isCutOff(sight, node) ? etcdPatienceMs : patienceMs)
+      return !isHealthy(node) && isComing(node.unit) && nowMs - sinceMs < limitMs
+    }
+    const recovering = nodes.filter(mayRecover).map(({ name }) => name)
+    return { ...sight, recovering, allStartPods: nodes.every((node) => problemOf(sight, node) === null) }
+  }
+}

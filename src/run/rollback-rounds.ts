@@ -1,0 +1,105 @@
+/** Gives the engine the rounds of a run's rollback, and the commands that only show them one look. */
+import { clusterPace } from '../cluster/host/pace.ts'
+import { decide, survey, type Work } from '../cluster/rollback/decide.ts'
+import { isRestart, order } from '../cluster/rollback/order.ts'
+import { type Goal, goalOf } from '../cluster/rollback/round.ts'
+import { isHealthy } from '../cluster/rollback/sight.ts'
+import { CLUSTER } from '../engine/model.ts'
+import type { Emit } from '../engine/operator.ts'
+import type { Decision, Down, Rounds } from '../engine/rounds-model.ts'
+import { isInForce, type RunState } from '../engine/state.ts'
+import { isSecondMove } from './earlier-releases/second-move.ts'
+import { ending } from './rollback-ending.ts'
+import { lookout, type Outlook, type RunOnWorld } from './rollback-look.ts'
+import { questionsAbout } from './rollback-questions.ts'
+import { mayRepeat, type Try } from './rollback-tries.ts'
+
+/** A connection to a node that is off fails within this time. */
+export const oneTryMs = 15_000
+/** So long may this machine reach no node at all, as on a laptop that has lost its network. */
+const awayMs = 600_000
+
+/** null: the run is undone in reverse order. */
+export const goalOfRun = (run: Pick<RunOnWorld, 'plan' | 'facts'>, to: string | null): Goal | null =>
+  isSecondMove(run) ? null : goalOf(run.plan, to)
+
+/** Whether the switch back is the first thing to do. It then waits for no look. */
+export const isUrgent = ({ steps }: Goal, state: RunState): boolean =>
+  steps.find(({ stepId }) => isInForce(state, stepId))?.stepId === 'switch' &&
+  // After a commit, only a look shows whether the nodes have flannel again.
+  (state.steps.get('commit')?.status ?? 'undone') === 'undone'
+
+export const partsOf = (goal: Goal) =>
+  order.map((part) => ({ part, steps: goal.steps.filter((step) => part.has(step, goal)) }))
+
+function lookoutOf({ world, facts }: RunOnWorld, goal: Goal) {
+  const readsRules = goal.steps.some(({ stepId }) => stepId === 'kube-proxy-off-flags')
+  return lookout(world, clusterPace(facts), readsRules ? ['iptables'] : [])
+}
+
+export function roundsOf(run: RunOnWorld, state: RunState, to: string | null, emit: Emit): Rounds | null {
+  const goal = goalOfRun(run, to)
+  if (goal === null) return null
+  const { clock, inventory } = run.world
+  const [look, parts] = [lookoutOf(run, goal), partsOf(goal)]
+  const [tries, agreed]: [Try[], string[]] = [[], []]
+  let [silent, reachedMs]: [Down | undefined, number] = [undefined, clock.nowMs()]
+  let lastRound = { situation: '', isLastChance: false }
+
+  const restarts = goal.steps.filter(isRestart).map(({ stepId }) => stepId)
+  const restartedMs = (node: string) =>
+    tries.findLast(({ stepId, target }) => target === node && restarts.includes(stepId))?.beganMs ?? 0
+
+  /** @param isLastChance nothing else is left to do, so the nodes that are down get their full time too */
+  const round = async (
+    now: () => RunState,
+    reach: (node: string) => Promise<void>,
+    down: Down,
+    isLastChance: boolean,
+  ): Promise<Decision> => {
+    const isThorough = isLastChance || silent?.size === inventory.nodes.length
+    const sight = await look({ reach, silent: silent ?? down, restartedMs, ...(isThorough && { onceMs: oneTryMs }) })
+    const lost = [...sight.silent].flatMap(([name, error]) => (silent?.has(name) ? [] : { name, error }))
+    if (lost.length > 0) emit({ kind: 'nodes-down', nodes: lost })
+    silent = sight.silent
+    if (sight.nodes.length > 0) reachedMs = sight.nowMs
+    else if (sight.nowMs - reachedMs < awayMs)
+      return { kind: 'wait', text: "any node to answer. Check this machine's network" }
+
+    const situation = `${sight.nodes.map((node) => `${node.name} ${isHealthy(node)}`)} ${sight.kube !== null}`
+    lastRound = { situation, isLastChance }
+    const mayTry = (stepId: string, target: string) =>
+      mayRepeat(
+        tries.filter((one) => one.stepId === stepId && one.target === target),
+        { situation, isLastChance, beganMs: sight.nowMs },
+      )
+    const lastUndone = tries.at(-1)?.error ? undefined : tries.at(-1)?.stepId
+    const work = [...survey(goal, sight, now(), { mayTry, lastUndone })]
+    const questionOf = (one: Work) => questionsAbout(one, one.ready).find((text) => !agreed.includes(text))
+    const decision = decide(work, questionOf) ?? ending(run, goal, { sight, work }, tries)
+    return decision.kind === 'end' && decision.left !== null && !isLastChance
+      ? await round(now, reach, down, true)
+      : decision
+  }
+
+  return {
+    order: [...new Set(parts.flatMap(({ steps }) => steps.map(({ stepId }) => stepId)))],
+    urgent(down) {
+      const { part } = parts.find(({ steps }) => steps.some(({ stepId }) => stepId === 'switch')) ?? {}
+      const actions = [{ stepId: 'switch', targets: [CLUSTER], down, patienceMs: oneTryMs }]
+      return part && isUrgent(goal, state) ? { kind: 'act', title: part.title, actions } : null
+    },
+    next: (now, reach, down) => round(now, reach, down, false),
+    tried({ stepId, targets }, beganMs, errors) {
+      for (const target of targets)
+        tries.push({ stepId, target, ...lastRound, beganMs, endMs: clock.nowMs(), error: errors.get(target) })
+    },
+    agreed: (question) => void agreed.push(question),
+  }
+}
+
+/** Takes no lock, and changes nothing. */
+export async function outlookOf(run: RunOnWorld, goal: Goal, state: RunState, onceMs = oneTryMs): Promise<Outlook> {
+  const sight = await lookoutOf(run, goal)({ onceMs })
+  return { sight, work: [...survey(goal, sight, state, { mayTry: () => true })] }
+}

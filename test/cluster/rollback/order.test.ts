@@ -1,0 +1,61 @@
+import { expect, test } from 'vitest'
+import { goalOf } from '../../../src/cluster/rollback/round.ts'
+import { type Sight, spareMembers } from '../../../src/cluster/rollback/sight.ts'
+import { partsOf } from '../../../src/run/rollback-rounds.ts'
+import { planOf } from '../../report/course.ts'
+import { keepInventory } from '../../support/kept-facts.ts'
+import { someFacts } from '../../support/some-facts.ts'
+
+const plan = planOf('k3s-flannel-to-cilium-in-place', {}, someFacts(), keepInventory)
+
+const order = (to: string | null) => [
+  ...new Set(partsOf(goalOf(plan, to)).flatMap(({ steps }) => steps.map(({ stepId }) => stepId))),
+]
+const among = (ids: readonly string[], wanted: readonly string[]) => ids.filter((id) => wanted.includes(id))
+
+test('the pods go back before anything is asked of helm, and no agent of Cilium restarts', () => {
+  const wanted = [
+    'commit-way-back',
+    'keeper-gone',
+    'commit-flags',
+    'commit-servers-back',
+    'commit-agents-back',
+    'commit',
+  ]
+  const removal = ['switch', 'cilium-stop-way-back', 'adopt', 'canary', 'cilium-way-back', 'keeper', 'cilium-beside']
+  expect(among(order(null), [...wanted, ...removal, 'cilium-alone'])).toEqual([...wanted, ...removal])
+})
+
+test('where Cilium stays, it gets the values of the trial once the pods are on flannel', () => {
+  const wanted = ['switch', 'cilium-alone']
+  expect(among(order('proved'), [...wanted, 'cilium-stop-way-back'])).toEqual(wanted)
+})
+
+test("every step that has an undo is in the order, but for the values that Cilium's removal takes away", () => {
+  const lacking = (to: string | null) =>
+    goalOf(plan, to).steps.flatMap(({ stepId }) => (order(to).includes(stepId) ? [] : stepId))
+  expect([null, 'canary', 'cilium-beside', 'proved'].map(lacking)).toEqual([['cilium-alone'], ['cilium-alone'], [], []])
+})
+
+test('a rollback into the commit, and one of a move that restarts pods, go in reverse order', () => {
+  expect(goalOf(plan, 'trial')).toBeNull()
+  expect(goalOf(planOf('k3s-flannel-to-cilium'), null)).toBeNull()
+})
+
+const member = (hasLeader: boolean | null, activePeers: number | null) => ({
+  unit: { role: 'server' },
+  etcd: { initialized: true, hasLeader, isLearner: hasLeader === null ? null : false, activePeers },
+})
+
+test.each([
+  ['all vote', [member(true, 2), member(true, 2), member(true, 2)], 1],
+  ['one is stopped', [member(true, 1), member(true, 1), member(null, null)], 0],
+  ['one is cut off', [member(true, 1), member(true, 1), member(false, 0)], 0],
+  ['one has no SSH, and the others are connected to it', [member(true, 2), member(true, 2)], 1],
+  ['one has no SSH, and only one other is connected to it', [member(true, 2), member(true, 1)], 0],
+  ['one is down', [member(true, 1), member(true, 1)], 0],
+  ['one is down, and one is connected but does not vote yet', [member(true, 1), member(false, 1)], -1],
+  ['two are down', [member(false, 0)], -2],
+])('what three members of etcd can spare if %s', (_what, nodes, spare) => {
+  expect(spareMembers({ nodes, servers: ['s1', 's2', 's3'] } as Sight)).toBe(spare)
+})

@@ -1,0 +1,48 @@
+import { expect, test } from 'vitest'
+import { screenOf } from '../docs/excerpts/screen.ts'
+import { siteOf } from './sick/cases.ts'
+import { Story } from './sick/story.ts'
+
+async function after(from: string, ...events: string[]) {
+  const story = new Story(await siteOf({ cluster: 'three servers', from, events: [] }))
+  for (const event of events) await story.play(event)
+  return async (line: string) => (await screenOf(story, line, 80)).text
+}
+
+const previewIn = (text: string) => text.slice(0, text.indexOf('resuming run')).trimEnd()
+
+test.each([
+  ['trial', []],
+  ['finished', []],
+  ['finished', ['down:s1', 'wait 60s']],
+  ['finished', ['etcd-cut-off:s2', 'k3s-fails:a1', 'wait 60s']],
+])('from %s with %j, the preview has at most 20 lines of 80 columns, and no step id', async (from, events) => {
+  const preview = previewIn(await (await after(from, ...events))('rollback'))
+  expect(preview.split('\n').length, preview).toBeLessThanOrEqual(20)
+  expect(preview).toMatch(/\n {2}now .*\n {2}next .*\n {2}interrupts .*\n {2}takes +about/s)
+  expect(preview).not.toMatch(/-back\b|keeper-gone|cilium-beside/)
+  expect(/below its\s+quorum/.test(preview)).toBe(events.length > 0)
+  expect(preview.includes('migrate rollback --to before-switch')).toBe(from === 'trial')
+})
+
+test('a node that is not Ready comes first, and the table last, in the rollback and in status', async () => {
+  const type = await after(
+    'finished',
+    'down:s1',
+    'wait 60s',
+    'rollback',
+    'heal',
+    'agents dial s1',
+    'wait 100s',
+    'down:a1 for 10s',
+    'wait 100s',
+  )
+  const status = await type('status')
+  expect(status).toMatch(/\n\na1 is not Ready, because its K3s runs without flannel\./)
+  expect(status).toMatch(
+    /run:\s+migrate\s+rollback\n\nnode .*\ns1 +none +running +no .*\ns2 +flannel +running +yes .*\ns3 .*\na1 +none +running +no .*\n$/,
+  )
+  const rollback = await type('rollback')
+  expect(rollback).toMatch(/now +a1 is not Ready/)
+  expect(rollback).toMatch(/\nnode .*\n(\w\d +flannel +running +yes +nothing\n){4}$/)
+})
