@@ -36,8 +36,9 @@ afterAll(() => (REAL_LAB === undefined ? takeDown(name) : undefined))
 /** It has neither the probe's clients nor their servers. */
 const victim = 'a1'
 
-async function newPodsStart(nodes = lab.nodes.map((node) => node.name)): Promise<void> {
+async function newPodsStart(nodes = lab.nodes.map((node) => node.name), tolerations = []): Promise<void> {
   const pods = nodes.map((node) => deployment({ namespace: space, name: `app-new-${node}` }, web(), { nodes: [node] }))
+  for (const { spec } of pods) Object.assign(spec.template.spec, { tolerations })
   await applyAndWait(lab, pods)
   await kubectl(
     lab,
@@ -89,7 +90,7 @@ test('with K3s stopped on one agent, the others go back, and it follows when it 
     const broken = `mkdir -p ${dropIn}; printf '[Service]\\nExecStartPre=/bin/false\\n' > ${dropIn}/broken.conf`
     await onNode(lab, victim, `${broken}; systemctl daemon-reload; systemctl stop k3s-agent`)
     const said = await timed('The rollback', () => operator.ends(exitCodes.stopped, ['rollback', '--yes']))
-    expect(said).toContain(`waits for ${victim}`)
+    expect(said).toContain(`K3s does not run on ${victim}`)
     for (const node of ['s1', 'a2']) expect(await traces(lab, node), node).not.toMatch(/cilium|lxc/i)
     await newPodsStart(['s1', 'a2'])
 
@@ -98,8 +99,10 @@ test('with K3s stopped on one agent, the others go back, and it follows when it 
       await expect.poll(() => onNode(lab, victim, 'cat /run/cni-migrate-handover/network')).toContain('flannel')
       return ''
     })
-    await newPodsStart([victim])
+    // The rollback has cordoned it, so only a pod that tolerates that starts there.
+    await newPodsStart([victim], [{ key: 'node.kubernetes.io/unschedulable', operator: 'Exists' }])
     await timed('The second rollback', () => operator.must('rollback', '--yes'))
+    expect(await kubectl(lab, 'get nodes')).not.toContain('SchedulingDisabled')
   }
   // CoreDNS and a backend of that Service may be on the victim.
   const isSpared = (path: string) => !/DNS|three backends/.test(path)

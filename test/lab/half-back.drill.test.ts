@@ -1,0 +1,39 @@
+/** 0.23.3 counted nodes as done or down by its journal. This release finishes a rollback that it has left. */
+import { join } from 'node:path'
+import { afterAll, expect, test } from 'vitest'
+import { exitCodes } from '../../src/base/errors.ts'
+import { power, up } from '../../src/lab/lab.ts'
+import { clusterDns } from '../../src/lab/scenarios/manifests.ts'
+import { buildProgramOf, checkOut } from '../support/earlier-release.ts'
+import { takeDown } from './support/fresh-lab.ts'
+import { onNode } from './support/lab-access.ts'
+import { mustMigrate } from './support/migrate.ts'
+import { everyNodeReady } from './support/nodes-ready.ts'
+import { traces } from './support/traces.ts'
+
+const name = 'half-back'
+afterAll(() => takeDown(name))
+
+test('a rollback that 0.23.3 has left with exit code 4, because a server was down, is finished', async () => {
+  await takeDown(name)
+  const workload = (_nodes, images) => ({ pods: 1, objects: clusterDns(images.dns) })
+  const lab = await up({ name, servers: 3, agents: 1, twin: { summary: 'DNS', minNodes: 2, workload } })
+  const clone = await checkOut('53bba56e')
+  await buildProgramOf(clone)
+  const earlier = async (command: string, code: number) => {
+    const env = { MIGRATE_INVENTORY: lab.inventoryFile }
+    const ended = await lab.run([process.execPath, join(clone, 'src/cli/main.js'), command, '--yes'], { env })
+    expect(ended.code, `${ended.stdout}\n${ended.stderr}`).toBe(code)
+  }
+  await earlier('run', exitCodes.done)
+  await power(name, 's1', 'off')
+  await earlier('rollback', exitCodes.stopped)
+  await power(name, 's1', 'on')
+
+  expect(await mustMigrate(lab, 'rollback', '--yes')).toMatch(/\ns1 +flannel +running +yes +nothing\n/)
+  await everyNodeReady(lab, 's2')
+  for (const node of lab.nodes) {
+    expect(await traces(lab, node.name)).toBe('')
+    expect(await onNode(lab, node.name, 'ip -o link')).toContain('flannel.1')
+  }
+})
