@@ -161,7 +161,7 @@ const trialFor = () =>
 function runCommand(): Command {
   const command = withRunbookOptions(withCommonOptions(new Command('run')))
     .description('run a plan. Asks before each step, unless --yes is given')
-    .addArgument(new Argument('[plan]', 'file written by `migrate plan -o`. Without it, the plan is made now'))
+    .addArgument(new Argument('[plan]', 'file written by `migrate plan -o`. Without a file, migrate makes a new plan'))
     .option('--verbose', 'list every step, the notes, and the checks that passed')
     .option('--until <step>', until)
     .addOption(trialFor())
@@ -274,7 +274,7 @@ const loadedLate = {
     load: async () => (await import('./fleet.ts')).fleetCommand(),
   },
   rehearse: {
-    does: 'try the whole migration on a copy of your cluster, on this machine. Needs Linux and root. Its parts are tested, but not the whole command',
+    does: 'try the whole migration on a copy of your cluster, on this machine. Needs Linux and root. Each part of this command is tested, but not the command as a whole',
     load: async () => (await import('./rehearse.ts')).rehearseCommand(),
   },
   lab: {

@@ -132,7 +132,7 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
     ...(release.chartObject
       ? [
           '',
-          "K3s' helm controller manages Cilium now. Detach it from K3s before Flux, Argo CD or helm takes over.",
+          "K3s' helm controller manages Cilium now. Detach Cilium's release from K3s before Flux, Argo CD or helm takes over.",
           'Run these three commands together, and Cilium keeps running. The last command alone would uninstall Cilium:',
           ...releaseFromK3s.map((line) => `  ${line}`),
         ]

@@ -42,7 +42,7 @@ export function fleetCommand(): Command {
     subcommand('worker', 'start a worker on this machine, which plans and moves clusters until Ctrl-C')
       .option(
         '--name <name>',
-        "name of this worker. It must be unique, and the same at each start (default: the host's name)",
+        "name of this worker. The name must be unique, and the same at each start (default: the host's name)",
       )
       .addOption(
         new Option('--concurrency <number>', 'how many clusters this worker moves at a time')
@@ -83,7 +83,10 @@ export function fleetCommand(): Command {
       .option('--html <file>', 'also write the status as an HTML file, which opens offline'),
     subcommand('takeover', 'move the clusters of a permanently lost worker to another worker')
       .argument('<worker>', 'the worker that is lost')
-      .requiredOption('--to <worker>', 'the worker that takes over. It needs the run folders of the lost one')
+      .requiredOption(
+        '--to <worker>',
+        'the worker that takes over. That worker needs the run folders of the lost worker',
+      )
       .option('--break-locks', 'also break the locks of the lost worker. First make sure that it has stopped'),
   ]
   const fleet = new Command('fleet')

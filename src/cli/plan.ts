@@ -110,7 +110,7 @@ async function showSaved(path: string, inventory: Inventory, flags: PlanFlags, o
   if ('path' in chart && chart.sha256 === null && 'sha256' in (releaseOfPlan(written)?.chart ?? {})) {
     show(written, flags, options)
     printNote(
-      `${chart.path} can't be read. Without that chart, migrate can't check ${path}. It shows the plan as it was saved, but will not run or approve it`,
+      `${chart.path} can't be read. Without that chart, migrate can't check ${path}. migrate shows the plan as it was saved, but will not run or approve it`,
     )
     return
   }

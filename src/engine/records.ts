@@ -33,7 +33,7 @@ export const findingSchema = z.strictObject({
 
 /** A Finding as `--json` prints it. */
 export const printedFindingSchema = findingSchema.omit({ id: true }).extend({
-  id: z.string().describe('Names the check. It stays the same in later releases; the title may change.'),
+  id: z.string().describe('Names the check. The id stays the same in later releases; the title may change.'),
 })
 
 export const undoSchema: z.ZodType<UndoNote> = z.union([

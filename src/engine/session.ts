@@ -139,7 +139,7 @@ async function refuseIfTakenOver<Facts, World>(session: Session<Facts, World>): 
   const stepId = state().checkpoints.at(-1) ?? ''
   await journal.append({ kind: 'noted', stepId, target: CLUSTER, key: takenOverKey, message })
   throw new BlockedError(`${message}. Nothing was changed`, {
-    next: 'Run migrate resume or migrate rollback. Each first reads from the cluster where the move stands',
+    next: 'Run migrate resume or migrate rollback. Both commands first read from the cluster where the move stands',
   })
 }
 

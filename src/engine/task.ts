@@ -159,7 +159,12 @@ export async function endOnTrouble<Facts, World>(
 ): Promise<void> {
   const abandoned = tasks.filter(({ trouble }) => trouble.kind === 'abandoned').map(({ target }) => target)
   if (abandoned.length > 0) {
-    await stopRun(session, `stopped at once; in doubt: ${what} on ${abandoned.join(', ')}`, stepId, nextCommand)
+    await stopRun(
+      session,
+      `stopped at once; the result is unknown: ${what} on ${abandoned.join(', ')}`,
+      stepId,
+      nextCommand,
+    )
   }
   const failed = tasks.flatMap(({ target, trouble }) => (trouble.kind === 'abandoned' ? [] : [{ target, ...trouble }]))
   const [first] = failed

@@ -101,7 +101,7 @@ const otherRun = ({ runId }: Run): Outcome =>
 const noFolder = ({ name, run }: Member, cluster: Cluster): Outcome =>
   held(
     'no-folder',
-    `this worker lacks ${cluster.describe().dir}. Copy it from the worker that had it, then: migrate fleet resume ${name}${run?.hasChanges ? '' : '. If it has no run, plan again: migrate fleet plan'}`,
+    `this worker lacks ${cluster.describe().dir}. Copy that folder from the worker that had it, then: migrate fleet resume ${name}${run?.hasChanges ? '' : '. If the cluster has no run, plan again: migrate fleet plan'}`,
   )
 
 function driving(site: Site, { lock }: Status): Parameters<Cluster['rollback']>[0] {

@@ -112,7 +112,7 @@ const node = z.strictObject({
     .meta({ examples: ['192.168.1.11'] }),
   ssh: sshOverrides
     .optional()
-    .describe('SSH settings of this node. They override the settings under the top-level key `ssh`.'),
+    .describe('SSH settings of this node. These settings override the settings under the top-level key `ssh`.'),
 })
 
 /** helm takes the URL as an argument, which every user of this machine can read. */
@@ -145,7 +145,7 @@ const cilium = z.strictObject({
     )
     .default(defaultPodCidr)
     .describe(
-      "With `keep`, Cilium takes over K3s' pod range, and the running pods keep their addresses. If you give a new range instead, the move restarts every pod. A new range must be IPv4, and large enough to give each node a /24. It must not overlap K3s' cluster-cidr (10.42.0.0/16) and service-cidr (10.43.0.0/16), or a network of the nodes. You can't change the range later.",
+      "With `keep`, Cilium takes over K3s' pod range, and the running pods keep their addresses. If you give a new range instead, the move restarts every pod. A new range must be IPv4, and large enough to give each node a /24. The new range must not overlap K3s' cluster-cidr (10.42.0.0/16) and service-cidr (10.43.0.0/16), or a network of the nodes. You can't change the range later.",
     )
     .meta({ examples: ['10.60.0.0/16'] }),
   tunnelPort: port
@@ -176,7 +176,7 @@ const cilium = z.strictObject({
     .enum(['helm-chart-object', 'helm'])
     .default('helm-chart-object')
     .describe(
-      "How Cilium is installed. With `helm-chart-object`, K3s' own Helm controller installs it. With `helm`, the helm program on your machine installs it.",
+      "How Cilium is installed. With `helm-chart-object`, K3s' own Helm controller installs it. With `helm`, the helm program on your machine installs Cilium.",
     ),
   kubeProxyReplacement: z
     .boolean()
@@ -206,12 +206,12 @@ const cilium = z.strictObject({
   values: z
     .record(z.string(), z.json())
     .default({})
-    .describe('More values for the Helm chart. They override the values that the migration sets.')
+    .describe('More values for the Helm chart. These values override the values that the migration sets.')
     .meta({ examples: [{ operator: { replicas: 1 } }] }),
   valuesFile: text
     .exactOptional()
     .describe(
-      'A file with the Helm values that Cilium should have after the move. It can be a plain values file, a Flux HelmRelease, an Argo CD Application or a K3s HelmChart. Default: none.',
+      'A file with the Helm values that Cilium should have after the move. The file can be a plain values file, a Flux HelmRelease, an Argo CD Application or a K3s HelmChart. Default: none.',
     )
     .meta({ examples: ['./cilium-values.yaml'] }),
   loadBalancerPool: z
@@ -274,7 +274,7 @@ export const inventorySchema = z.strictObject({
     .string()
     .optional()
     .describe(
-      'The node that gets Cilium first. The other nodes get Cilium only when it is healthy on this node. Default: the first agent, else the first server that is not the lifeboat.',
+      'The node that gets Cilium first. The other nodes get Cilium only when it is healthy on this node. Default: the first agent, else the first server that is not the `lifeboat` (the server that gets Cilium last).',
     )
     .meta({ examples: ['a1'] }),
   maxWaveSize: z
@@ -283,7 +283,7 @@ export const inventorySchema = z.strictObject({
     .max(10_000)
     .optional()
     .describe(
-      "The largest number of nodes that may restart K3s or Cilium's agent at the same time. You can change it while a run is stopped. Default: a third of the agents, at least 4.",
+      "The largest number of nodes that may restart K3s or Cilium's agent at the same time. You can change this number while a run is stopped. Default: a third of the agents, at least 4.",
     )
     .meta({ examples: [10] }),
   cilium: cilium.describe('Which Cilium is installed, and how.'),
@@ -293,7 +293,7 @@ export const inventorySchema = z.strictObject({
         .array(z.string().regex(/^[a-z][a-z0-9-]*$/, 'the name of a flag, without "--"'))
         .default([])
         .describe(
-          'Pre-flight blocks the run if K3s has a flag that `migrate` does not know. List such a flag here once you are sure that it does not affect the network.',
+          'Pre-flight blocks the run if K3s has a flag that `migrate` does not know. List an unknown K3s flag here once you are sure that the flag does not affect the network.',
         )
         .meta({ examples: [['some-new-flag']] }),
       databaseBackup: z
@@ -302,7 +302,7 @@ export const inventorySchema = z.strictObject({
         .max(200)
         .exactOptional()
         .describe(
-          'If K3s uses an external database (`datastore-endpoint`), back it up yourself, and write here where that backup is. Pre-flight blocks the run until you do. Plans show this text, so do not include a password. Default: none.',
+          'If K3s uses an external database (`datastore-endpoint`), back it up yourself, and write here where that backup is. Pre-flight blocks the run until you name the backup here. Plans show this text, so do not include a password. Default: none.',
         )
         .meta({ examples: ['db1:/var/backups/k3s.dump'] }),
     })
@@ -338,7 +338,7 @@ export const inventorySchema = z.strictObject({
         })
         .exactOptional()
         .describe(
-          'Namespaces and ports to which `migrate` makes no test connections. A run does not notice if they stop working. Set this before you run `migrate baseline`.',
+          'Namespaces and ports to which `migrate` makes no test connections. A run does not notice if the excluded namespaces and ports stop working. Set this before you run `migrate baseline`.',
         ),
     })
     .default({ externalTargets: [] })
@@ -369,7 +369,7 @@ export const inventorySchema = z.strictObject({
   runbook: text
     .optional()
     .describe(
-      'The runbook to use if --runbook is not given: a built-in one, or a file of your own. Default: your-cilium if `cilium.valuesFile` is set. Otherwise the move in place if `cilium.podCidr` is `keep`, and else the move that restarts all pods at once.',
+      'The runbook to use if --runbook is not given: a built-in one, or a file of your own. Default: your-cilium if `cilium.valuesFile` is set. Otherwise the default is the move without pod restarts if `cilium.podCidr` is `keep`, or else the move that restarts all pods at once.',
     )
     .meta({ examples: ['./ours.ts'] }),
   stateDir: text

@@ -81,7 +81,7 @@ export function readKit(folder: string): Kit {
     const why = cause instanceof z.ZodError ? z.prettifyError(cause) : messageOf(cause)
     throw new InputError(
       `${fileOf(folder)}: ${why}`,
-      { next: 'Its keys are described in the repository, in standin/README.md' },
+      { next: 'The keys of this file are described in the repository, in standin/README.md' },
       cause,
     )
   }

@@ -47,7 +47,7 @@ export async function ensureRootfs(say: (line: string) => void): Promise<string>
   chmodSync(places.cache, 0o700)
   if (existsSync(path)) return path
   say(
-    `building the root file system of the nodes in ${path}. This happens once: about 300 MB from ${debianMirror} (${release}), one minute`,
+    `building the root file system of the nodes in ${path}. The build happens once: it downloads about 300 MB from ${debianMirror} (${release}), and takes one minute`,
   )
   await build([], buildScript, [path, places.cache, recipe, release, debianMirror, packages.join(',')])
   return path

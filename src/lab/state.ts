@@ -120,7 +120,7 @@ export function writeInventory(
     cilium,
   }
   const head =
-    '# The practice cluster. Its nodes can be reached only with `migrate lab shell` and `migrate lab exec -- CMD`.\n'
+    "# The practice cluster. The lab's nodes can be reached only with `migrate lab shell` and `migrate lab exec -- CMD`.\n"
   // Without aliases, which not everyone can read.
   writeFileSync(`${dir}/inventory.yaml`, head + stringify(inventory, { aliasDuplicateObjects: false }), { mode: 0o600 })
 }

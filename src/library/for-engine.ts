@@ -118,7 +118,10 @@ function refuseNeeded(step: EngineStep, ids: readonly string[], place: string | 
   const refusal = (why: string, next: string) => mistake(place, `${step.id} can't be removed or replaced: ${why}`, next)
   if (isAsking(step)) return
   if (step.kind !== 'change' || step.skippable === undefined)
-    throw refusal(`${promises[step.kind]}. ${step.why}`, 'Keep it, and add your step with insertBefore or insertAfter')
+    throw refusal(
+      `${promises[step.kind]}. ${step.why}`,
+      'Keep that step, and add your step with insertBefore or insertAfter',
+    )
   const begun = ends[step.id]?.find((id) => ids.includes(id))
   if (begun !== undefined) throw refusal(`it ends what ${begun} begins`, `Remove or replace ${begun} first`)
 }

@@ -19,7 +19,10 @@ export const nodeRowSchema = z.strictObject({
   network: z.enum(['flannel', 'cilium', 'none', 'unknown']),
   k3s: z.enum(['running', 'starting', 'failing', 'stopped', 'unknown']),
   startsPods: z.enum(['yes', 'no', 'unknown']),
-  toDo: z.string().nullable().describe('For people. null: nothing is left to do on this node.'),
+  toDo: z
+    .string()
+    .nullable()
+    .describe('What to do on this node, as text for people. null means that nothing is left to do on this node.'),
 })
 
 const bodies = {

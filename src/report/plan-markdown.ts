@@ -93,7 +93,7 @@ function rollbackSection(plan: Plan): string[] {
   if (steps.length === 0) return []
   return [
     '## Only on rollback',
-    'A rollback undoes the steps from last to first. It also runs the following extra steps, if the run got that far.',
+    'A rollback undoes the steps from last to first. A rollback also runs the following extra steps, if the run got that far.',
     rows(
       steps.map((step) => [
         String(stepNumber(plan, step.stepId) + 1),

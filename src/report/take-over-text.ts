@@ -44,7 +44,7 @@ export function takeOverText({ move, plan, found, isOwn, forward }: Shown, optio
     ],
     forward?.catchesUp && [
       'first',
-      `all nodes switch back to flannel, as with migrate rollback --to before-switch. ${isCommitted ? 'That restarts K3s on each node, but restarts no pod' : 'No pod restarts'}`,
+      `all nodes switch back to flannel, as with migrate rollback --to before-switch. ${isCommitted ? 'The switch back restarts K3s on each node, but restarts no pod' : 'No pod restarts'}`,
     ],
     forward && ['steps', stepsLeft(plan, found, forward).join(', ') || 'none'],
   ].flatMap((row) => (row ? [row.map(visible)] : []))

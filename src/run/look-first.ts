@@ -171,7 +171,7 @@ async function rollbackFindings(
   if (now === null)
     return [
       looked.unsure(
-        'the cluster is slow to answer, so the rollback switches to flannel first. It checks the cluster before it changes Cilium or K3s',
+        'the cluster is slow to answer, so the rollback switches to flannel first. The rollback checks the cluster before it changes Cilium or K3s',
       ),
     ]
   const found = rollbackFits(knownRun(run, state), now, undone)

@@ -112,7 +112,7 @@ export function planAgain(
   }
   const places = different.length === 1 ? 'one place' : `${different.length} places`
   throw new InputError(
-    `${path} does not show what it would do. It differs in ${places} from the plan that migrate computes from the same facts. The first difference is ${first.path.replace('$', 'plan')}: ${short(first.before)} instead of ${short(first.now)}`,
+    `${path} does not show what it would do. The saved plan differs in ${places} from the plan that migrate computes from the same facts. The first difference is ${first.path.replace('$', 'plan')}: ${short(first.before)} instead of ${short(first.now)}`,
     { next: `Someone or something changed this file: find out who gave it to you. ${next}` },
   )
 }

@@ -191,7 +191,7 @@ const resolveImport: ResolveHookSync = (specifier, context, next) => {
     throw mistake(
       place,
       `${specifier} is imported after the runbook has loaded, so the plan cannot record its checksum`,
-      'Import it at the top of the file',
+      'Import that module at the top of the file',
     )
   return { url: admit(loading, fileURLToPath(url), place), shortCircuit: true }
 }

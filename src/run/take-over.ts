@@ -58,7 +58,11 @@ export async function readTakeOver(
     createdAt: now.toISOString(),
     chartPath: chartCopyIn(join(store.root, 'runs', id, 'backups')),
     earlier: planned && {
-      facts: parseFacts(planned.facts, `the facts of run ${earlier.runId}`, 'Use the version of migrate that made it'),
+      facts: parseFacts(
+        planned.facts,
+        `the facts of run ${earlier.runId}`,
+        'Use the version of migrate that made the run',
+      ),
       plan: planned.plan,
       hasRecord: earlier.state.records.has('before'),
     },

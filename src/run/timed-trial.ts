@@ -22,9 +22,12 @@ export function refuseUnjudged({ id, steps }: Plan, { trialFor, until }: { trial
   if (trialFor === undefined) return
   const ids = steps.map(({ stepId }) => stepId)
   if (!ids.includes('flows-watched') || !ids.includes(trialStep))
-    throw new InputError(`--trial-for: plan ${id} has no trial with flows to compare. Nothing was changed`, {
-      next: '--trial-for needs a move with cilium.podCidr: keep. If an earlier release of migrate made the plan, make a new plan: migrate plan',
-    })
+    throw new InputError(
+      `--trial-for: plan ${id} has no trial period in which migrate compares the traffic on Cilium with the traffic recorded on flannel. Nothing was changed`,
+      {
+        next: '--trial-for needs a move with cilium.podCidr: keep. If an earlier release of migrate made the plan, make a new plan: migrate plan',
+      },
+    )
   if (until !== undefined && ids.slice(0, ids.indexOf(trialStep)).includes(stepNamed(steps, until)))
     throw new InputError(`--until ${until} stops before the trial. Nothing was changed`, {
       next: 'Leave out --until or --trial-for',

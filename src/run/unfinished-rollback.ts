@@ -25,7 +25,7 @@ export async function openRollback(store: RunStore): Promise<OpenRollback | null
   if (run?.state.direction !== 'rollback') return null
   const { state, runId } = run
   const file = await (await store.openRun(runId)).plan()
-  const facts = parseFacts(file.facts, `the facts of run ${runId}`, 'Use the version of migrate that made it')
+  const facts = parseFacts(file.facts, `the facts of run ${runId}`, 'Use the version of migrate that made the run')
   const goal = goalOfRun({ plan: file.plan, facts }, state.rollbackTo)
   return goal && { plan: file.plan, facts, state, goal, command: rollbackTowards(state.rollbackTo) }
 }

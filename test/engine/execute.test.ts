@@ -165,7 +165,10 @@ test('Ctrl-C twice: the running task is in doubt; resume checks it and keeps its
     machine.abort.abort()
     return new Promise(() => undefined)
   }
-  await expect(machine.run()).rejects.toMatchObject({ exitCode: 4, message: expect.stringContaining('in doubt') })
+  await expect(machine.run()).rejects.toMatchObject({
+    exitCode: 4,
+    message: expect.stringContaining('the result is unknown'),
+  })
   expect((await machine.state()).steps.get('stop')?.tasks.get('b')?.status).toBe('in-doubt')
   machine.world.onWrite = () => undefined
   expect(await machine.resume()).toBe('finished')

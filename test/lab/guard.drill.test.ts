@@ -100,7 +100,9 @@ test('when migrate is killed with guards armed, no healthy node loses its agent,
   const receipts = `for guard in /var/lib/cni-migrate/*/guard; do [ ! -d $guard ] || until cat ${receipt}; do sleep 1; done; done`
   const said = await Promise.all(lab.nodes.map((one) => onNode(lab, one.name, `${receipts}; [ ! -f /run/cilium ]`)))
   expect(said.filter(Boolean), 'only the canary had a guard').toEqual([expect.stringMatching(/^spared: /)])
-  expect(await mustMigrate(lab, 'rollback', '--yes')).toMatch(/its guard timer expired, and changed nothing/)
+  expect(await mustMigrate(lab, 'rollback', '--yes')).toMatch(
+    /its guard timer \(which restores the network of a cut-off node\) expired, and changed nothing/,
+  )
   await expectNoGuards()
   expect(differences(before, await settledState(lab))).toEqual([])
 })

@@ -148,7 +148,9 @@ describe('in the trial', () => {
     expect(requests).toEqual(['take-over', 'take-over', 'take-over', 'propose', 'propose', 'propose'])
     await simulation.idle(downMs + 60_000)
     expect(await go(simulation, 'back', 'proved', alter)).toBe('arrived')
-    expect(notes.at(-1)?.message).toBe(`a1: replaced the keeper with the version from migrate ${toolVersion()}`)
+    expect(notes.at(-1)?.message).toBe(
+      `a1: replaced the keeper service (cni-migrate-handover) with the version from migrate ${toolVersion()}`,
+    )
     expect(broken(simulation)).toEqual([])
   })
 })

@@ -62,7 +62,9 @@ async function find(architecture: Architecture, say: (line: string) => void): Pr
   const digest = programDigests[architecture]
   const found = [join(sourceFolder(), `builds/${digest}.gz`), cachedAt(digest)].find(existsSync)
   if (found !== undefined) return readFileSync(found)
-  say(`building migrate's helper program for ${architecture} nodes. That takes a minute or two, and happens only once`)
+  say(
+    `building migrate's helper program for ${architecture} nodes. The build takes a minute or two, and happens only once`,
+  )
   const built = await compile(architecture, say).catch((error: unknown) => {
     const next = `Let this machine reach Go's module proxy (HTTPS_PROXY, GOPROXY). Or install a released package of cni-migrate, which has the program`
     throw new FailedError(`migrate's helper program for the nodes can't be built: ${messageOf(error)}`, { next }, error)

@@ -35,7 +35,7 @@ export function standingText({ state, cilium, dissenters }: Standing): string {
 }
 
 const endTheMove =
-  "first finish that move with migrate resume, or undo it with migrate rollback. Both commands work without the run's folder"
+  "first finish that move with migrate resume, or undo it with migrate rollback. Resume and rollback both work without the run's folder"
 
 const commandsThatFit: Record<ClusterState, string> = {
   flannel: 'move the cluster to Cilium first: migrate plan',

@@ -157,7 +157,7 @@ export const ciliumRollback = onRollback({
     sysctls: sysctlsOf(facts, target),
     existed: Object.keys(facts.nodes[target]?.cni.files ?? {}).filter((path) => !/\s/.test(path)),
   }),
-  how: "with a guard timer armed, remove Cilium's interfaces, rules, BPF programs and files from the node, and restore the sysctls and the names of CNI configurations",
+  how: "remove Cilium's interfaces, rules, BPF programs and files from the node, and restore the sysctls and the names of CNI configurations; a timer restores the node's network if that cuts the node off",
   run: (world, target, note, task) =>
     undoUnderGuard(world, [target], { agent: false, tables: [] }, task, async (own) => {
       const kept = note.existed.filter(

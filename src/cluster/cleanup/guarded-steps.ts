@@ -5,11 +5,11 @@ import { purgedTables } from './purge.ts'
 export const guardedRules = <Step extends ChangeBody>(step: Step): Step =>
   guarded(step, {
     scope: (change) => ({ agent: false, tables: purgedTables(change) }),
-    does: "checks whether it is cut off. If so, the guard restores the iptables tables that the step changed, their ipsets, and the node's interfaces, addresses and routes",
+    does: "checks whether it is cut off. If it is cut off, a timer on the node restores the iptables tables that the step changed, their ipsets, and the node's interfaces, addresses and routes",
   })
 
 export const guardedLinks = <Step extends ChangeBody>(step: Step): Step =>
   guarded(step, {
     scope: () => ({ agent: false, tables: [] }),
-    does: "checks whether it is cut off. If so, the guard restores the node's interfaces, addresses and routes",
+    does: 'checks whether it is cut off. If it is cut off, a timer on the node restores its interfaces, addresses and routes',
   })

@@ -77,7 +77,7 @@ export const kubeRouterSteps = {
   'policies-way-back': rollbackOnly({
     ...onEveryNode,
     title: 'enforce every policy again',
-    why: 'At that point, all pods are on flannel again.',
+    why: 'By this step of the rollback, all pods are on flannel again.',
     operation: nobodyAdmittedOnRollback,
   }),
 } satisfies StepTable

@@ -62,7 +62,7 @@ async function copyOnServer(world: World, target: string, task: TaskContext): Pr
     const { stdout } = await mustWrite(world.nodes.get(target), command, task.remainingMs())
     name = stdout.trim()
     if (name === 'again')
-      return 'SQLite began a new write-ahead log during the copy. It helps to pause the programs that write most to the API'
+      return 'SQLite began a new write-ahead log during the copy. The copy is more likely to succeed if you pause the programs that write most to the API'
     if (/^[A-Za-z0-9]{6}$/.test(name)) return null
     throw new FailedError(`${target}: unexpected output of the copy of ${database}`, { host: target })
   })

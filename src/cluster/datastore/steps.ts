@@ -33,7 +33,7 @@ const only = (datastore: Datastore) => ({ when: (facts: Facts) => datastoreOf(fa
 const onOneServer = ({ lifeboat }: Inventory, datastore: Datastore) =>
   ({
     kind: 'change',
-    why: 'This backup is the last resort. It restores API objects, not the network of the nodes.',
+    why: 'This backup is the last resort. The backup restores API objects, not the network of the nodes.',
     targets: () => [lifeboat],
     undoWhileDown: 'goes-on',
     order: 'serial',

@@ -8,7 +8,9 @@ const tokenPath = '/var/lib/rancher/k3s/server/token'
 export async function copyToken(world: World, server: string): Promise<void> {
   const token = await readFile(world.nodes.get(server), tokenPath)
   if (!token)
-    throw new FailedError(`${server} has no ${tokenPath}. The backup cannot be restored without it`, { host: server })
+    throw new FailedError(`${server} has no ${tokenPath}. The backup cannot be restored without that token`, {
+      host: server,
+    })
   await world.backups.put(server, 'snapshot/token', token.bytes)
 }
 

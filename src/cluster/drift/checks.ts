@@ -48,7 +48,7 @@ function noNewNodes({ inventory, facts }: KnownRun, { kube }: Facts): Finding[] 
       .slice(0, 1)
       .map((first) =>
         here.blocks(
-          `${firstFew(joined)} joined the cluster after this run began. The rollback does not change such a node, so its pods would be on another network than all others`,
+          `${firstFew(joined)} joined the cluster after this run began. The rollback does not change a node that joined later, so its pods would be on another network than all others`,
           `take each such node out of the cluster first: run kubectl drain ${first} --ignore-daemonsets, remove K3s from it (docs/after-the-move.md#stop-or-remove-a-node), then run kubectl delete node ${first}. After the rollback, install K3s on it again`,
         ),
       ),

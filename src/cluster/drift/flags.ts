@@ -46,7 +46,7 @@ export function flagsComeBack(
       return about('k3s-flags-come-back', 'K3s gets its former network back')
         .on(name)
         .blocks(
-          `${key} is ${flag.value} in ${flag.from}. This run did not write that, so the rollback does not undo it. After the rollback, ${harm}`,
+          `${key} is ${flag.value} in ${flag.from}. This run did not write that flag, so the rollback does not undo it. After the rollback, ${harm}`,
           `on ${name}, set ${key}: ${wanted} in ${flag.from}${flag === k3s.flags[key] ? `. If K3s has started with the value ${flag.value}, restart K3s on the servers, then on the agents` : ''}`,
         )
     })

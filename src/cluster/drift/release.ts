@@ -76,7 +76,7 @@ function versionSame(known: MoveRelease, now: Facts): Finding[] {
   if (other === undefined) return []
   return [
     here.blocks(
-      `Cilium is now ${other}, but the run was planned for ${ours}. It would restart Cilium's agents with that version, or with values that were made for it`,
+      `Cilium is now ${other}, but the run was planned for ${ours}. The run would restart Cilium's agents with that version, or with values that were made for it`,
       `bring Cilium back to ${ours} with the tool that changed it, one minor version at a time`,
     ),
   ]

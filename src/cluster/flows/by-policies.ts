@@ -19,7 +19,7 @@ export interface Cause {
 const stranger: End = { kind: 'address', address: '203.0.113.1' }
 const protocols: Readonly<Record<string, Flow['protocol']>> = { tcp: 'TCP', udp: 'UDP', sctp: 'SCTP' }
 const allowNodes =
-  'write policyCIDRMatchMode: [nodes] in the values (see docs/policies.md#ipblock). Or allow the entities host, remote-node and kube-apiserver in a CiliumNetworkPolicy. The pre-flight check does not read such a policy, so it blocks the run until you list the flow in flows.accept'
+  'write policyCIDRMatchMode: [nodes] in the values (see docs/policies.md#ipblock). Or allow the entities host, remote-node and kube-apiserver in a CiliumNetworkPolicy. The pre-flight check does not read CiliumNetworkPolicies, so it blocks the run until you list the flow in flows.accept'
 const named = (policies: Iterable<Policy>) => firstFew([...policies].map((one) => `${one.namespace}/${one.name}`))
 
 /** Some pods of a workload. */

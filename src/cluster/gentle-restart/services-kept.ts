@@ -164,7 +164,7 @@ async function releaseAll(world: World, task: TaskContext): Promise<void> {
   await leave(
     task,
     'Services not read',
-    `a Service may still have publishNotReadyAddresses from a restart of K3s (${kept}). When the API is back, migrate status names such a Service`,
+    `a Service may still have publishNotReadyAddresses from a restart of K3s (${kept}). When the API is back, migrate status names each Service that still has that setting`,
   )
 }
 

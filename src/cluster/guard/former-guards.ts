@@ -22,10 +22,12 @@ export const formerGuardsEnded: Operation<Facts, World, undefined, GuardsFacts> 
   fingerprint: () => 'guards of other runs',
   render: ({ runs, holdsAgent }) => ({
     summary: [
-      ...(runs.length > 0 ? [`remove the guard timers of the runs ${runs.join(', ')}`] : []),
+      ...(runs.length > 0
+        ? [`remove the guard timers (which restore a cut-off node's network) of the runs ${runs.join(', ')}`]
+        : []),
       ...(holdsAgent ? ["let Cilium's agent start again"] : []),
     ].join(', and '),
-    notes: ['wait until no guard timer is armed, and record what each one did'],
+    notes: ["wait until no timer that restores a cut-off node's network is armed, and record what each one did"],
   }),
   async apply({ guards, clock }, target, { runs }, task) {
     for (const run of runs) {
@@ -44,5 +46,5 @@ export const formerGuardsEnded: Operation<Facts, World, undefined, GuardsFacts> 
     const left = formerGuardsEnded.diff(await world.look(['guards'], [target]), target, undefined)
     if (left) throw new FailedError(`still to do: ${formerGuardsEnded.render(left).summary}`, { host: target })
   },
-  undo: { notNeeded: 'these guard timers are no longer needed' },
+  undo: { notNeeded: "the timers that would restore a cut-off node's network are no longer needed" },
 }

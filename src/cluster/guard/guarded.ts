@@ -94,7 +94,7 @@ function guardedUndo(
   if ('notNeeded' in undo) {
     return {
       // If the step was half done, its guards would fire during the rollback.
-      how: `disarm this step's guard timers. Nothing else is needed: ${undo.notNeeded}`,
+      how: `disarm this step's guard timers, which restore a cut-off node's network. Nothing else is needed: ${undo.notNeeded}`,
       async run(world, target, change, task) {
         await undoUnderGuard(world, nodesOf(world, target), { ...scope(change), tables: [] }, task, async () => {})
       },

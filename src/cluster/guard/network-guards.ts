@@ -87,8 +87,10 @@ export function networkGuards(
       if (kind === 'none' || kind === 'armed' || kind === 'gone' || kind === 'restoring') return { kind }
       const lines = (mark: string) =>
         receipt.filter((line) => line.startsWith(mark)).map((line) => line.slice(mark.length))
-      if (kind === 'spared') return { kind, why: lines('spared: ')[0] ?? "the guard's record of why it fired is lost" }
-      if (kind !== 'fired') throw new FailedError(`unexpected state of the guard on ${name}: ${first}`, { host: name })
+      if (kind === 'spared')
+        return { kind, why: lines('spared: ')[0] ?? "the record of why the node's safety timer fired is lost" }
+      if (kind !== 'fired')
+        throw new FailedError(`unexpected state of the safety timer (guard) on ${name}: ${first}`, { host: name })
       const [why] = lines('why: ')
       const did = { done: lines('done: '), failed: lines('failed: ') }
       return { kind, atMs: firedAtMs(at), whole: whole === 'yes', ...did, ...(why && { why }) }

@@ -41,7 +41,7 @@ export const undoUnderGuard: typeof underGuard = async (world, nodes, scope, tas
       if (!(error instanceof FailedError) || isSilence(error) || error instanceof GuardFiredError) throw error
       await task.note(
         `unguarded ${node}`,
-        `${node}: the rollback could not arm a guard timer on this node, and continues without one: ${error.message}`,
+        `${node}: the rollback could not arm a guard timer on this node (to restore its network if it is cut off), and continues without one: ${error.message}`,
       )
       // Removes what was written of it.
       await world.guards.disarm(node, task.runId)
@@ -98,7 +98,9 @@ async function disarm(world: Guarded, node: string, task: TaskContext): Promise<
       if (isSilence(error) && clock.nowMs() >= untilMs)
         throw await outcomeOfGuards(world, [node], task, messageOf(error))
       if (!(error instanceof FailedError) || clock.nowMs() >= untilMs) throw withGuards(error, guards, [node])
-      task.say(`waiting for a new connection to ${node}, to disarm its guard timer: ${error.message}`)
+      task.say(
+        `waiting for a new connection to ${node}, to disarm the timer that would restore its network: ${error.message}`,
+      )
     }
     await clock.sleep(2_000, task.signal)
   }
@@ -215,7 +217,11 @@ async function renew(
     if (end === 'renewed') continue
     if (end instanceof GuardFiredError || !(end === 'silent' || end instanceof MigrateError)) lost.abort(end)
     else if (isLast && end instanceof CommandFailedError)
-      lost.abort(new FailedError(`${node} answers, but migrate can't extend its guard timer`))
+      lost.abort(
+        new FailedError(
+          `${node} answers, but migrate can't extend its guard timer, which restores the node's network when it runs out`,
+        ),
+      )
     else if (isLast) lost.abort(new FailedError(`${node} has not answered for ${Math.round(silentMs / 1000)} s`))
   }
 }
@@ -270,7 +276,10 @@ function withGuards(error: unknown, { timeMs }: NetworkGuards, nodes: readonly s
 
 async function noteOutcome(state: GuardState, node: string, task: TaskContext): Promise<void> {
   if (state.kind === 'spared')
-    await task.note(`spared ${node}`, `${node}: its guard timer expired, and changed nothing: ${state.why}`)
+    await task.note(
+      `spared ${node}`,
+      `${node}: its guard timer (which restores the network of a cut-off node) expired, and changed nothing: ${state.why}`,
+    )
   if (state.kind !== 'fired') return
   const stoppedAgent = state.done.some((done) => done.startsWith('hold '))
   const next = stoppedAgent

@@ -118,7 +118,9 @@ export const cniPortmap: Operation<Facts, World, { needed: boolean }, CopyChange
   },
   async verify(world, target, { to }) {
     if (!(await world.look(['cni'], [target])).nodes[target]?.cni.files[to])
-      throw new FailedError(`${target} has no ${to}. Without it, pods with host ports cannot start`, { host: target })
+      throw new FailedError(`${target} has no ${to}. Without that plugin, pods with host ports cannot start`, {
+        host: target,
+      })
   },
   undo: {
     how: 'remove the copied plugin',

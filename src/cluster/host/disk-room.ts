@@ -60,7 +60,7 @@ export function roomLeft(facts: Facts): Finding[] {
     if (run === undefined || run.freeBytes >= run.totalBytes * leastFreeShareOfRun) return ofDisks
     return ofDisks.concat(
       here.warns(
-        `/run on ${name} has ${inMiB(run.freeBytes)} of ${inMiB(run.totalBytes)} free. When it is full, no pod starts there`,
+        `/run on ${name} has ${inMiB(run.freeBytes)} of ${inMiB(run.totalBytes)} free. When /run is full, no pod starts there`,
         'see what fills it: du -ax /run | sort -n | tail. Files named core.* under /run/cilium are crash dumps, and you can delete them',
       ),
     )

@@ -67,7 +67,7 @@ export function nodesFit(facts: Facts, inventory: Inventory): Finding[] {
     if (node.handover)
       return here.blocks(
         "another run has begun to move this node's pods",
-        "continue that move with migrate resume, or undo it with migrate rollback. Both commands work without that run's folder",
+        "continue that move with migrate resume, or undo it with migrate rollback. Resume and rollback both work without that run's folder",
       )
     const layout = layoutOf(facts, node.name, inventory)
     if (layout === null)

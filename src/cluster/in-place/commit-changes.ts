@@ -63,7 +63,7 @@ function ofIdentityMark({ kube, flows }: Facts): Finding[] {
     : [
         check.warns(
           `${ownNodePorts} only after the commit, not in the trial: ${pairsOf(concerned)}`,
-          "to test such a flow in the trial, let the client use the Service's name",
+          "to test a flow to a pod's own node in the trial, let the client use the Service's name",
         ),
       ]
 }

@@ -34,10 +34,10 @@ export const committed: Operation<Facts, World, undefined, { hadKubeRouter: bool
   predict: (facts, target) => withChangedHandover(facts, target, { committed: true }),
   fingerprint: () => 'committed',
   render: () => ({
-    summary: "check that Cilium's CNI files are in place, and tell the keeper to stay on Cilium",
+    summary: "check that Cilium's CNI files are in place, and tell the service cni-migrate-handover to stay on Cilium",
     notes: [
-      'until the keeper is removed, a tc filter on lo makes connections to port 6444 wait while K3s restarts',
-      'until the keeper is removed, the drop-in /etc/cni/net.d/cbr0/cni-migrate.conf makes containerd hold new pods, which pauses rollouts',
+      'until the service cni-migrate-handover is removed, a tc filter on lo makes connections to port 6444 wait while K3s restarts',
+      'until the service cni-migrate-handover is removed, the drop-in /etc/cni/net.d/cbr0/cni-migrate.conf makes containerd hold new pods, which pauses rollouts',
     ],
   }),
   async apply(world, target) {

@@ -46,7 +46,8 @@ function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] 
   if (isManaged(values))
     return [here.warns(`${limits} change with the move. ${between}`, 'make sure that these weaker limits are enough')]
   const from = move.kind === 'in-place' ? 'from the step adopt' : 'from the moment at which each pod moves'
-  const back = move.kind === 'in-place' ? '. A rollback restores them, except for pods that started on Cilium' : ''
+  const back =
+    move.kind === 'in-place' ? '. A rollback restores the bandwidth limits, except for pods that started on Cilium' : ''
   return [
     isManaged(wanted?.values)
       ? here.warns(
@@ -92,7 +93,7 @@ function foreignSources(pods: readonly Pod[], { cilium }: Inventory): Finding[] 
   return [
     about('pod-source-addresses', 'pods send only from their own address').warns(
       `${named(pods)} can route for others, as a VPN server does. Cilium drops a pod's packets that have another source address`,
-      `if such a pod routes, let it masquerade. Or write daemon.enableSourceIPVerification: false under cilium.values: then every pod can forge its source. If the pod is a VPN client, its subnet becomes a /32, so ${admitPods}`,
+      `if one of these pods routes traffic for others, let it masquerade that traffic. Or write daemon.enableSourceIPVerification: false under cilium.values: then every pod can forge its source. If the pod is a VPN client, its subnet becomes a /32, so ${admitPods}`,
     ),
   ]
 }

@@ -17,7 +17,7 @@ export function roomForFlannel({ nodes, kube }: Facts): Finding[] {
     const priority = handover?.filterPriority
     if (priority === undefined)
       return here.blocks(
-        'Cilium has no tc filter on cilium_host yet. Its agent may still be compiling, or it ignores bpf.enableTCX: false',
+        "Cilium has no tc filter on cilium_host yet. Cilium's agent may still be compiling, or it ignores bpf.enableTCX: false",
         `if clang still runs on ${name}, wait and then run migrate resume. If the filter never appears: ${otherRelease}`,
       )
     if (priority < 2)
@@ -97,11 +97,15 @@ function policiesHold(nodes: readonly NodeFacts[], { kube }: Facts): Finding[] {
   if (tried.some((node) => results(node, 'after-itself').includes('passed')))
     return [here.warns(`In a dry run, a forbidden packet passed. ${faultAfterItself.what}`, faultAfterItself.fix)]
   if (tried.length > 0)
-    return [here.fine('they did in a dry run, also after a pod had connected to itself through a Service')]
+    return [
+      here.fine(
+        'policies dropped the forbidden packets in a dry run, also after a pod had connected to itself through a Service',
+      ),
+    ]
   return [
     here.unsure(
       dropping.length > 0
-        ? 'they did in a dry run. The case of a pod that has connected to itself was not tested: that needs a pod that a policy protects, and that is the only pod of a Service'
+        ? 'policies dropped the forbidden packets in a dry run. The case of a pod that has connected to itself was not tested: that needs a pod that a policy protects, and that is the only pod of a Service'
         : 'not tested: the test needs two pods on one node whose connection a policy forbids, and eBPF programs that support a dry run',
       probesFollow,
     ),

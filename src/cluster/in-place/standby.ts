@@ -115,7 +115,10 @@ export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
   }),
   apply: (world, target, layout, task) => standBy(world, target, layout, 'flannel', task),
   verify: (world, target, _layout, task) => readsDecision(world, target, task),
-  renewal: { of: 'the keeper', run: (world, target, { pluginFolder }) => renewKeeper(world, target, pluginFolder) },
+  renewal: {
+    of: 'the keeper service (cni-migrate-handover)',
+    run: (world, target, { pluginFolder }) => renewKeeper(world, target, pluginFolder),
+  },
   undoUses: layoutSchema,
   undo: {
     how: "restore flannel's own routes, and remove the service, its files and the pinned routes",

@@ -282,7 +282,7 @@ export async function switchToFlannel(world: World, task: TaskContext, suspect?:
   await untaintJoiners(world, task, false)
   if (failures.size > 0)
     throw new FailedError(
-      `${[...failures.values()].join('; ')}. The other nodes are on flannel. A node that has missed the switch back makes it by itself when it reaches the API`,
+      `${[...failures.values()].join('; ')}. The other nodes are on flannel. A node that has missed the switch back to flannel switches by itself when it reaches the API`,
     )
   if (late.length > 0) await tellSwitched()
 }

@@ -167,13 +167,13 @@ const keepServices: ChangeBody = {
   title: 'Let Services keep their pods while K3s restarts',
   why: 'Up to Kubernetes 1.34, a restarted kubelet reports pods as not ready until it has probed them. A Service with no pod on another node would refuse its clients.',
   operation: bind(servicesKept, () => undefined),
-  risk: 'during the restart of its node, such a Service also sends clients to a pod that fails',
+  risk: 'during the restart of its node, a Service whose pods are all on that node also sends clients to a pod that fails',
 }
 
 const releaseServices: ChangeBody = {
   ...onCluster,
   title: 'Let Services drop pods that are not ready again',
-  why: 'Each restart does that itself, unless it was interrupted.',
+  why: 'Each restart of K3s restores the Services itself, unless the restart was interrupted.',
   operation: bind(servicesReleased, () => undefined),
   risk: 'none',
 }

@@ -37,7 +37,7 @@ const flannel = z
 const ready = z
   .boolean()
   .default(true)
-  .describe('Whether the nodes must be Ready. Set `false` if they have no CNI at this point of the run.')
+  .describe('Whether the nodes must be Ready. Set `false` if the nodes have no CNI at this point of the run.')
 
 export const k3sSteps = {
   'cluster-way-back': withOptions({ flannel }, ({ flannel: { when } }) =>
@@ -55,7 +55,7 @@ export const k3sSteps = {
   'stop-agents': withOptions({ flannel }, ({ inventory, flannel: { when } }) => ({
     ...onNodes(() => named(inventory, 'agent')),
     title: 'Stop K3s on the agents',
-    why: 'They read the new flags only when they start.',
+    why: 'K3s agents read the new flags only when they start.',
     operation: bind(k3sStopped, () => undefined),
     undoWhileDown: 'goes-on',
     risk: 'pods keep running; no new pod starts there',
@@ -69,7 +69,7 @@ export const k3sSteps = {
     title: isAlone(inventory)
       ? 'Stop K3s on the server'
       : 'Stop K3s on the servers, one after the other, the lifeboat last',
-    why: 'Flannel and kube-router run inside the k3s process. They can be switched only for the whole cluster.',
+    why: 'Flannel and kube-router run inside the k3s process. Both can be switched on or off only for the whole cluster.',
     operation: bind(k3sStopped, () => undefined),
     undoWhileDown: 'goes-on',
     targets: () => serversOf(inventory),
@@ -109,12 +109,12 @@ export const k3sSteps = {
     ...(isAlone(inventory)
       ? {
           title: 'Start K3s on the server',
-          why: 'It reads the new flags when it starts.',
+          why: 'K3s reads the new flags when it starts.',
           risk: 'the server may not come up: repair it and resume, or roll back',
         }
       : {
           title: 'Start K3s on the servers, seconds apart',
-          why: 'A server may be ready only when a second one is up, so none is waited for alone. Started at the same moment, they can wait half a minute for each other.',
+          why: 'A server may be ready only when a second one is up, so the run starts all servers before it waits for any. If servers start at the same moment, they can wait half a minute for each other.',
           risk: 'a server may not come up. The run waits for all: repair the server, then resume',
         }),
     operation: bind(k3sStarted, () => ({ flannel })),
@@ -136,7 +136,7 @@ export const k3sSteps = {
   'start-agents': withOptions({ flannel }, ({ inventory, flannel: { flannel } }) => ({
     ...onNodes(() => named(inventory, 'agent')),
     title: 'Start K3s on the agents',
-    why: 'After all servers, because an agent takes its settings from any server that answers.',
+    why: 'The agents start after all servers, because an agent takes its settings from any server that answers.',
     operation: bind(k3sStarted, () => ({ flannel })),
     risk: 'none for running pods',
     timeoutMs: minutes(5),

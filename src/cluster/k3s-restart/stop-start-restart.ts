@@ -186,7 +186,7 @@ async function brokenMember(world: World): Promise<string | null> {
   const problem = isWorking ? datastoreProblem(facts) : null
   return (
     problem &&
-    `${problem}. Repair that server. If it is down only because of Cilium, stop K3s there, then repeat migrate rollback`
+    `${problem}. Repair that server. If that server is down only because of Cilium, stop K3s there, then repeat migrate rollback`
   )
 }
 

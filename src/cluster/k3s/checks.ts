@@ -134,7 +134,7 @@ export function containerdOwn(facts: Facts): Finding[] {
     const here = about('containerd-config', "containerd's configuration comes from K3s alone").on(name)
     if (k3s.containerdTemplate && k3s.templateKeepsCni)
       return here.warns(
-        `${name} has a containerd template that adds to K3s' own configuration, and names no CNI directory. The move was never tested with such a template`,
+        `${name} has a containerd template that adds to K3s' own configuration, and names no CNI directory. The move was never tested with a custom containerd template`,
         'after the run, test the pods that need that template, such as those with a GPU',
       )
     return k3s.containerdTemplate
@@ -149,7 +149,7 @@ export function containerdOwn(facts: Facts): Finding[] {
 const whyNot: Readonly<Record<string, string>> = {
   ipvs: 'Beside Cilium, NodePorts then do not reach pods on other nodes (cilium#18610)',
   nftables:
-    "That mode was tested only in the move without pod restarts, and without a values file. If Cilium replaced kube-proxy, kube-proxy's nftables tables would stay",
+    "kube-proxy's nftables mode was tested only in the move without pod restarts, and without a values file. If Cilium replaced kube-proxy, kube-proxy's nftables tables would stay",
 }
 
 /**
@@ -186,7 +186,7 @@ export function kubeProxyMode(facts: Facts, takesNftables = false): Finding[] {
     const mode = [...(flag?.value ?? '').matchAll(/(?:^|,)(?:--)?proxy-mode=([a-z]+)/g)].at(-1)?.[1] ?? 'iptables'
     if (mode === 'nftables' && takesNftables)
       return here.warns(
-        `kube-proxy uses nftables (${flag?.from}). That mode was tested in one move only, and without a reboot. A reboot can change the order of kube-proxy's and Cilium's NAT rules`,
+        `kube-proxy uses nftables (${flag?.from}). kube-proxy's nftables mode was tested in one move only, and without a reboot. A reboot can change the order of kube-proxy's and Cilium's NAT rules`,
         'reboot one node in the trial, and then run migrate verify',
       )
     if (mode !== 'iptables')
@@ -197,7 +197,7 @@ export function kubeProxyMode(facts: Facts, takesNftables = false): Finding[] {
     return network.links.some((link) => link.name === 'kube-ipvs0')
       ? here.blocks(
           `${name} has the interface kube-ipvs0, so kube-proxy uses IPVS, or did before`,
-          `reboot ${name}. Its flags say iptables, so the reboot removes the interface and the old rules for good`,
+          `reboot ${name}. kube-proxy's flags select iptables mode, so the reboot removes the interface and the old rules for good`,
         )
       : here.fine('yes')
   })
@@ -276,7 +276,7 @@ export function localApi(facts: Facts, inventory: Inventory): Finding[] {
   if (!ipaddr.isValid(host))
     return [
       check.blocks(
-        `${host} is a name. It may not resolve while Cilium starts, and without the API Cilium does not start`,
+        `${host} is a name. That name may not resolve while Cilium starts, and without the API Cilium does not start`,
         'use an IP address instead',
       ),
     ]
@@ -349,7 +349,7 @@ export function virtualAddresses(facts: Facts): Finding[] {
   const fronts = [...hosts].map(([host, nodes]) =>
     check.warns(
       `${firstFew(nodes.map(({ name }) => name))} reach the API through ${host}, which may be a load balancer or a virtual address`,
-      'if it is one, it sees the API as down during the announced outage. Afterwards, check that it forwards requests again',
+      'if that address is a load balancer or a virtual address, it sees the API as down during the announced outage. Afterwards, check that it forwards requests again',
     ),
   )
   const further = virtualApiAddresses(facts)
@@ -359,7 +359,7 @@ export function virtualAddresses(facts: Facts): Finding[] {
         .on(holder)
         .warns(
           `${holder} has the additional address ${address}, which may be a virtual address for the API`,
-          'if it is one, the address may move or be down while K3s restarts. Afterwards, check that one server has the address',
+          'if that is a virtual address, it may move or be down while K3s restarts. Afterwards, check that one server has the address',
         ),
     )
   const balancers = onEachNode(facts, 'upkeep', check, ({ units }, here, { name }) => {

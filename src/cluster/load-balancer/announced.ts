@@ -188,7 +188,7 @@ export const addressesAnnounced: Operation<Facts, World, Layout | null, Announce
       if (problem !== null)
         await task.note(
           'nothing announced',
-          `${problem}. That is expected only if no LoadBalancer Service has a ready pod`,
+          `${problem}. Cilium should announce nothing only if no LoadBalancer Service has a ready pod`,
         )
     },
   },

@@ -69,7 +69,7 @@ function announcersFit(facts: Facts, layout: Layout, devices: readonly string[])
       ...(isLocal && withoutPod.length === 0
         ? [
             reached.warns(
-              `${what} has externalTrafficPolicy: Local. Its address stays on a node, and drops clients, while the pod there restarts`,
+              `${what} has externalTrafficPolicy: Local. The Service's address stays on a node, and drops clients, while the pod there restarts`,
               'set externalTrafficPolicy: Cluster if that matters',
             ),
           ]
@@ -160,7 +160,7 @@ function leasesRenewed({ placed }: Layout, inventory: Inventory): Finding[] {
 function nothingMoves(facts: Facts, { pools }: Balancers): Finding {
   if (pools.length > 0 && !serviceLbRuns(facts)) return movable.fine('Cilium has its pools already')
   const stays = serviceLbRuns(facts)
-    ? ' ServiceLB stays. Create no pool beside it: both would write the address of every Service'
+    ? ' ServiceLB stays. Create no Cilium address pool beside ServiceLB: both would write the address of every Service'
     : ''
   return movable.warns(
     `no LoadBalancer address moves to Cilium: there is no MetalLB, and the inventory names no pool.${stays}`,

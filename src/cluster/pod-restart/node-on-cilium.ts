@@ -61,7 +61,7 @@ export const nodeOnCilium: Operation<Facts, World, undefined, NodeOnCilium> = {
     ),
   undoUses: z.object({ confDir: pathSchema, strangers: z.array(pathSchema) }),
   undo: {
-    how: "remove the label; recreate the agent, unless a guard timer keeps it stopped; remove Cilium's CNI configuration and restore flannel's",
+    how: "remove the label; recreate the agent, unless the node's safety timer has stopped it to restore the network; remove Cilium's CNI configuration and restore flannel's",
     async run(world, target, { confDir, strangers }, task) {
       await world.kube.patch(node, target, undefined, { metadata: { labels: labelRemoval(onCiliumLabel) } })
       // An agent that a guard keeps stopped could cut the node off again.

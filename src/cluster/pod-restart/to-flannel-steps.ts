@@ -22,7 +22,7 @@ export const toFlannelSteps = {
     guardedLeftovers({
       ...onNodes(nodesFor(given)),
       title: "Remove Cilium's interfaces, rules, BPF programs and files",
-      why: "These leftovers stay after Cilium is uninstalled, and Cilium's tunnel keeps flannel from starting.",
+      why: "Cilium's interfaces, rules and files stay after Cilium is uninstalled, and Cilium's tunnel keeps flannel from starting.",
       operation: bind(ciliumAbsent, () => undefined),
       risk: 'pods on Cilium lose their network until they are recreated',
       timeoutMs: minutes(2),

@@ -87,7 +87,7 @@ export const waveSteps = {
     guardedRules({
       ...onNodes(nodesFor(given)),
       title: 'Remove the rules that blocked pods of this wave from reaching pods on Cilium',
-      why: 'These pods are on Cilium too now, and Cilium enforces their policies.',
+      why: 'The pods of this wave are on Cilium too now, and Cilium enforces their policies.',
       operation: purgedForGood('cni-migrate', 'no pod has these addresses now'),
       risk: 'none',
       checkedAgainBy: 'leftovers-gone',

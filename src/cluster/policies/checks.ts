@@ -70,7 +70,7 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
         ? []
         : [
             check.warns(
-              `no pod is selected now by ${firstFew(waiting)}. When such a policy selects a pod, kube-router and Cilium may interpret the policy differently`,
+              `no pod is selected now by ${firstFew(waiting)}. When one of these policies selects a pod, kube-router and Cilium may interpret the policy differently`,
               "look at these policies' ranges, labels and port names: docs/policies.md#differences",
             ),
           ]),
@@ -114,7 +114,7 @@ export function hostNetworkPeers(facts: Facts): Finding[] {
     if (meant.length === 0) return []
     const pods = [...new Set(meant.map(workloadTitle))]
     return check.warns(
-      `${namespace}/${name} selects ${firstFew(pods)}, which use the host network. No selector matches such pods, today or under Cilium. Their connections to or from other nodes are refused today and will time out under Cilium`,
+      `${namespace}/${name} selects ${firstFew(pods)}, which use the host network. No selector matches pods on the host network, today or under Cilium. Connections of these pods to or from other nodes are refused today and will time out under Cilium`,
       'allow the nodes instead: a CiliumNetworkPolicy with the entities host and remote-node, or an ipBlock with the nodes and policyCIDRMatchMode: [nodes]',
     )
   })

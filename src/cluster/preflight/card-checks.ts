@@ -14,7 +14,7 @@ export function checksumOffload(facts: Facts): Finding[] {
     const driver = drivers[device]
     return driver === 'vmxnet3'
       ? here.warns(
-          `${device} is a vmxnet3 card. Some versions write wrong checksums into VXLAN packets (cilium#21801)`,
+          `${device} is a vmxnet3 card. Some versions of its driver write wrong checksums into VXLAN packets (cilium#21801)`,
           `if TCP hangs while ping works, run: ${commandOn(node, 'ethtool')} -K ${device} tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off`,
         )
       : here.fine(driver === undefined ? 'the network interface has no driver' : `the driver is ${driver}`)
@@ -36,7 +36,7 @@ function flannelTuned(facts: Facts): Finding[] {
           "no unit, script, cron job, udev rule or network file in the usual places names only flannel's interfaces",
         )
       : here.warns(
-          `${firstFew(flannelTuning)} names flannel. Its settings will not apply to Cilium's interface ${successor}`,
+          `${firstFew(flannelTuning)} names flannel. The settings for flannel's interface will not apply to Cilium's interface ${successor}`,
           `if that file works around a fault of the network card, do the same for ${successor} in that file`,
         ),
   )

@@ -81,7 +81,7 @@ export function cniFolderReady(facts: Facts, inventory: Inventory): Finding[] {
           ? []
           : [
               here.warns(
-                `Cilium will rename ${firstFew(others)} to *.cilium_bak. Podman or nerdctl may need such files`,
+                `Cilium will rename ${firstFew(others)} to *.cilium_bak. Podman or nerdctl may need these CNI configurations`,
                 'if a program needs them, set cni.exclusive to false under cilium.values in the inventory',
               ),
             ]),

@@ -96,7 +96,7 @@ function flannelOffByRun(facts: Facts, here: About): Finding[] {
     return [
       here.blocks(
         `flannel-backend is none in ${running.k3s.flags['flannel-backend']?.from}, but K3s on ${running.name} still runs flannel`,
-        `undo the edit, for example "flannel-backend: ${backendOf(facts)}". Do not restart K3s until then: pods would have no network`,
+        `undo the edit, for example "flannel-backend: ${backendOf(facts)}". Do not restart K3s until you have undone the edit: pods would have no network`,
       ),
     ]
   const { chart, daemonSet } = facts.kube.cilium

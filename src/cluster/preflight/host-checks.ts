@@ -168,7 +168,7 @@ export function networkdKeepsRoutes(facts: Facts): Finding[] {
     return managed.length === 0
       ? here.fine(`${settings.join(' and ')} are off`)
       : here.warns(
-          `systemd-networkd runs with ${managed.map((key) => `${key}=yes`).join(' and ')}. When it restarts, as after an upgrade or "netplan apply", it removes Cilium's routes`,
+          `systemd-networkd runs with ${managed.map((key) => `${key}=yes`).join(' and ')}. When systemd-networkd restarts, as after an upgrade or "netplan apply", it removes Cilium's routes`,
           `set ${managed.map((key) => `${key}=no`).join(' and ')} under [Network] in /etc/systemd/networkd.conf.d/cilium.conf`,
         )
   })
@@ -180,9 +180,9 @@ export function killallUnused(facts: Facts): Finding[] {
   return onEachNode(facts, 'upkeep', check, ({ killing }, here) => {
     if (killing === undefined) return null
     return killing.length === 0
-      ? here.fine('no unit, script or cron job in the usual places calls it')
+      ? here.fine('no unit, script or cron job in the usual places calls k3s-killall.sh')
       : here.warns(
-          `${firstFew(killing)} runs k3s-killall.sh. With Cilium, that can cut the node off the network`,
+          `${firstFew(killing)} runs k3s-killall.sh. With Cilium, that script can cut the node off the network`,
           "make that file remove Cilium's interfaces before it calls k3s-killall.sh: docs/after-the-move.md#stop-or-remove-a-node",
         )
   })

@@ -90,7 +90,7 @@ const staleUdpSockets: Limit = ({ nodes }, values) => {
   const whose = isOn(values, 'socketLB.hostNamespaceOnly') ? 'of the node and of hostNetwork pods' : 'of pods'
   return check.warns(
     `the kernel of ${named(lacking)} can't close sockets on Cilium's behalf. Connected UDP sockets ${whose} keep sending to a Service's pod after it is gone`,
-    'use a kernel with CONFIG_INET_DIAG, CONFIG_INET_UDP_DIAG and CONFIG_INET_DIAG_DESTROY, or restart such clients when they hang',
+    'use a kernel with CONFIG_INET_DIAG, CONFIG_INET_UDP_DIAG and CONFIG_INET_DIAG_DESTROY, or restart UDP clients when they hang',
   )
 }
 
@@ -100,7 +100,7 @@ const neighbours: Limit = ({ nodes }, values) => {
   const several = Object.values(nodes).filter((node) => devicesOf(node, values).length > 1)
   if (several.length === 0) return null
   return check.warns(
-    `Cilium has several devices on ${named(several)}. Its neighbour discovery may not notice when these devices change`,
+    `Cilium has several devices on ${named(several)}. Cilium's neighbour discovery may not notice when these devices change`,
     "restart a node's Cilium agent after you add or remove an interface there",
   )
 }

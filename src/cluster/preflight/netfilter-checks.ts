@@ -225,7 +225,7 @@ export function oneIptablesBackend(facts: Facts): Finding[] {
     const [backend, second] = new Set(used.map((ruleset) => ruleset.split('-')[1]))
     if (second !== undefined)
       return here.warns(
-        `Kubernetes has rules in ${used.join(' and ')}. Some are left over, and still apply`,
+        `Kubernetes has rules in ${used.join(' and ')}. Some of these rules are left over, but still apply`,
         "migrate removes the rules of kube-router and flannel from both backends. To remove kube-proxy's old rules too, reboot the node after the run",
       )
     if (backend === undefined)

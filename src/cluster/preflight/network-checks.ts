@@ -34,7 +34,7 @@ export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
     const reload = about('firewall-reload', 'no firewall is reloaded during the run')
       .on(node.name)
       .warns(
-        `${active} is active. A reload deletes or reorders the rules of Cilium and kube-proxy`,
+        `${active} is active. A reload of the firewall deletes or reorders the rules of Cilium and kube-proxy`,
         "change the firewall's rules before the run, and do not reload the firewall until the run is done",
       )
     const closed = ranges.filter((range) => !allows(range))
@@ -180,7 +180,7 @@ export function tunnelStaysInTailscale(facts: Facts): Finding[] {
     return first(/ fwmark 0x400\/0xf00 lookup 52\b/) < bypass
       ? here.fine('a routing rule keeps the tunnel inside Tailscale')
       : here.warns(
-          "about one workload in 256 gets a packet mark that Tailscale uses too. Such a workload's pods can't reach other nodes (cilium#36104)",
+          "about one workload in 256 gets a packet mark that Tailscale uses too. The pods of a workload with that mark can't reach other nodes (cilium#36104)",
           `on ${name}, now and at every boot: ip rule add fwmark 0x400/0xf00 lookup 52 priority ${Math.min(bypass - 1, 5199)}`,
         )
   })

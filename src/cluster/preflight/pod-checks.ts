@@ -156,7 +156,7 @@ function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
     const affected = resources.filter((resource) => written.has(resource))
     if (affected.length === 0 || (pods.length > 0 && (!podsRestart || pods.every((pod) => pod.hostNetwork)))) return []
     return check.warns(
-      `${webhook} ${pods.length === 0 ? 'has no running pod' : 'is down while its pods restart'}. Until it answers, the API refuses changes to ${firstFew(affected)}`,
+      `${webhook} ${pods.length === 0 ? 'has no running pod' : 'is down while its pods restart'}. Until the webhook answers, the API refuses changes to ${firstFew(affected)}`,
       `${isOneNode(facts) ? '' : 'run two replicas on different nodes, or '}set the webhook's failurePolicy to Ignore during the move`,
     )
   })
@@ -284,7 +284,7 @@ export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
       ? []
       : check.unsure(
           `migrate does not know the storage ${kind === 'other' ? 'of these volumes' : kind}. If pods serve that storage, its volumes can fail while these pods restart: ${claims}`,
-          'find out whether pods serve that storage. If so, scale the workloads that use these volumes to 0 before the move',
+          'find out whether pods serve that storage. If pods serve that storage, scale the workloads that use these volumes to 0 before the move',
         )
   })
   return orFine(
@@ -357,7 +357,7 @@ export function gitopsPaused(
     ...orFine(
       found,
       check,
-      mayUndo ? 'no Argo CD or Fleet that syncs by itself' : 'the move needs none of them to be stopped',
+      mayUndo ? 'no Argo CD or Fleet that syncs by itself' : 'the move needs no GitOps tool to be stopped',
     ),
     about('jobs-paused', 'CronJobs and Flux do not disturb the run').fine(said[from]),
   ]
@@ -371,7 +371,7 @@ export function dnsCaches(facts: Facts): Finding {
   )
   if (caching.length === 0) return check.fine('no node has the interface of a NodeLocal DNSCache')
   return check.unsure(
-    `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tested with it`,
+    `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tested with NodeLocal DNSCache`,
     'allow DNS to the nodes in your policies: under Cilium, no ipBlock matches the address of the cache. Test DNS after the run',
   )
 }

@@ -73,7 +73,7 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, judge: OwnNode
   if (!isLost(anyOther)) return []
   const others = loss('the ports of their own node that your rules do not open', [anyOther])
   return node.network.tcpListeners === undefined
-    ? here.unsure(`${others}. It is not known what listens there`, fix([anyOther]))
+    ? here.unsure(`${others}. It is not known which programs listen on these ports`, fix([anyOther]))
     : here.warns(`${others}. Nothing listens at such a TCP port now`, fix([anyOther]))
 }
 

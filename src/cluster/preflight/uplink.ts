@@ -58,7 +58,7 @@ function byAddresses(facts: Facts, node: NodeFacts, known: Facts['kube']['nodes'
     check
       .on(node.name)
       .blocks(
-        `flannel sends pod traffic to ${now}${on(from)}, and Cilium would send it to ${later}${on(to)}. That is another network, which may be slower, unencrypted or closed`,
+        `flannel sends pod traffic to ${now}${on(from)}, and Cilium would send it to ${later}${on(to)}. Cilium would use another network than flannel, which may be slower, unencrypted or closed`,
         ways.length === 0
           ? 'stay with flannel'
           : `first let flannel and the node's address use one network, the same on every node: ${ways.join(', or ')}. Then reboot ${node.name}. Or stay with flannel`,

@@ -80,7 +80,7 @@ export const recoverySteps = {
   'former-guards': withOptions({ includeUnreachable }, (given) => ({
     ...onNodes(nodesFor(given)),
     title: 'Remove the guard timers that an earlier run left on the nodes',
-    why: "These timers would restore what this run removes, and would keep Cilium's agents stopped in a later run.",
+    why: "These timers would restore the network settings that this run removes, and would keep Cilium's agents stopped in a later run.",
     operation: bind(formerGuardsEnded, () => undefined),
     risk: 'none: Cilium is gone',
     timeoutMs: minutes(5),
@@ -107,7 +107,7 @@ export const recoverySteps = {
           errors.length > 0
             ? errors.join('; ')
             : 'no node had a log of the crashes. Usually the agents could not reach the API at their configured address, or their tunnel port was in use',
-          'repair the cause first. migrate preflight shows what it finds. Then migrate plan plans a new move to Cilium, with a guard timer on every node',
+          'repair the cause first. migrate preflight shows what it finds. Then migrate plan plans a new move to Cilium, in which a timer on each node restores its network if the node is cut off',
         ),
       ]
     },

@@ -16,7 +16,7 @@ export const guardedAgents = <Step extends ChangeBody>(
 ): Step =>
   guarded(step, {
     scope: () => ({ agent: true, tables: [] }),
-    does: "checks whether it is cut off. If so, the guard stops Cilium's agent and keeps it stopped, removes what Cilium added, and restores the node's interfaces, addresses, routes and rules",
+    does: "checks whether it is cut off. If it is cut off, a timer on the node stops Cilium's agent and keeps it stopped, removes what Cilium added, and restores the node's interfaces, addresses, routes and rules",
     agentInUndo,
     only,
   })
@@ -32,5 +32,5 @@ export const guardedInstall = <Step extends ChangeBody>(step: Step): Step =>
 export const guardedLeftovers = <Step extends ChangeBody>(step: Step): Step =>
   guarded(step, {
     scope: (change) => ({ agent: false, tables: ciliumTables(change) }),
-    does: "checks whether it is cut off. If so, the guard restores the iptables tables that the step changed, their ipsets, and the node's interfaces, addresses and routes",
+    does: "checks whether it is cut off. If it is cut off, a timer on the node restores the iptables tables that the step changed, their ipsets, and the node's interfaces, addresses and routes",
   })

@@ -45,7 +45,7 @@ function remarksOn({ file, values, release }: Wanted, installed: Values, version
   return [
     ...(own.length > 0
       ? [
-          `The release lacks these values of ${file}: ${firstFew(own)}. Unless they are the chart's defaults, applying your file changes Cilium. To let migrate make that change first, with its checks and guard timers: migrate plan`,
+          `The release lacks these values of ${file}: ${firstFew(own)}. Unless they are the chart's defaults, applying your file changes Cilium. To let migrate make that change first, with its checks and the timers that restore a cut-off node's network: migrate plan`,
         ]
       : []),
     ...(isOther ? [`${file}:${stated.line} asks for the chart ${stated.text}, and ${version} is installed.`] : []),

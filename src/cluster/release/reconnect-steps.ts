@@ -57,7 +57,10 @@ const agentsReconnected: Operation<Facts, World, undefined, { agents: Agents }> 
     await deleteAgents(world, namesOf(lifeboat))
   },
   verify: (world, _target, { agents }, task) => waitForNew(world, agents, task),
-  undo: { how: "disarm this step's guard timers; the new agents stay", run: async () => {} },
+  undo: {
+    how: "disarm this step's guard timers, which restore a cut-off node's network; the new agents stay",
+    run: async () => {},
+  },
 }
 
 const step = {
@@ -120,7 +123,7 @@ export const reconnectSteps = {
     title: "restart Cilium's agents on nodes that still have pods on Cilium",
     operation: onRollback({
       name: 'cilium.reconnect-way-back',
-      how: `restart the healthy agents that still serve pods, with a guard timer on each node; wait at most ${patienceMs / 1000} s for them`,
+      how: `restart the healthy agents that still serve pods, and wait at most ${patienceMs / 1000} s for them; a timer on each node restores its network if the restart cuts the node off`,
       run: (world, _target, _note, task) => reconnectWhatWorks(world, task),
     }),
   }),

@@ -95,7 +95,9 @@ async function cannotStart(
     throw error
   })
   const log = lines.length === 0 ? '' : `. Its log says: ${lines.join(' | ')}`
-  const why = visible(`${name} on ${node} can't start. It exited three times for the same reason: ${ended}${log}`)
+  const why = visible(
+    `${name} on ${node} can't start. The agent exited three times for the same reason: ${ended}${log}`,
+  )
   return new HopelessError(why, {
     host: node,
     next: `repair the cause${lines.length === 0 ? '' : `. The full log is in ${whereAgentLog(node)}`}`,

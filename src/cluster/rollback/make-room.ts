@@ -6,7 +6,7 @@ import type { World } from '../steps/world.ts'
 const source = shellFile(import.meta.url, './make-room.sh')
 
 const madeRoom: Readonly<Record<string, string>> = {
-  run: '/run was full. It has 64 MiB more until the next boot',
+  run: '/run was full. migrate made /run 64 MiB larger, until the next boot',
   disk: "the disk was full. Cilium's CNI plugin was deleted to make room, so new pods start there only on flannel",
 }
 

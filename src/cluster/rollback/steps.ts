@@ -11,7 +11,7 @@ import { makeRoom } from './make-room.ts'
 
 const nodesReady = onRollback({
   name: 'commit.way-back',
-  how: 'end a guard that the run has left, and make room if /run or the disk is full',
+  how: "stop any timer that the run has left to restore the node's network, and make room if /run or the disk is full",
   async run(world, target, _note, task) {
     await makeRoom(world, target, task)
     await underGuardsLeft(world, [target], { agent: false, tables: [] }, task, async () => {}, undoUnderGuard)
@@ -21,7 +21,7 @@ const nodesReady = onRollback({
 export const rollbackOnlySteps = {
   'commit-way-back': rollbackOnly({
     title: 'get each node ready for flannel',
-    why: 'A guard would undo what the rollback does, and K3s needs some space to start.',
+    why: "A timer that restores the node's network would undo what the rollback does, and K3s needs some space to start.",
     operation: nodesReady,
     targets: all,
     order: 'parallel',
@@ -30,7 +30,7 @@ export const rollbackOnlySteps = {
 
   'cordon-left-behind': rollbackOnly({
     title: 'cordon the nodes that stay on Cilium, and move CoreDNS off them',
-    why: 'Such a node can come back Ready, but without a pod network.',
+    why: 'A node that stays on Cilium can come back Ready, but without a pod network.',
     operation: cordonLeftBehind,
     targets: () => [CLUSTER],
     order: 'serial',
@@ -39,7 +39,7 @@ export const rollbackOnlySteps = {
 
   'cilium-stop-way-back': rollbackOnly({
     title: "stop Cilium's operator and agents",
-    why: 'Then Cilium can be taken off the nodes, also if helm fails.',
+    why: 'Once its pods are stopped, Cilium can be removed from the nodes even if helm fails.',
     operation: onRollback({
       name: 'cilium.stop-way-back',
       how: "begin the uninstall, and delete Cilium's operator and the agents' DaemonSet",

@@ -65,7 +65,7 @@ interface Restart {
 }
 
 export const restartAsIn = ({ isAtOnce }: Stage): Restart => ({
-  how: "restart Cilium's operator. Then restart the agents that this stage has restarted, with a guard timer on each node",
+  how: "restart Cilium's operator. Then restart the agents that this stage has restarted; a timer on each node restores its network if that cuts the node off",
   async run(world, touched, _values, task) {
     await restartOperator(world, task)
     if (!isAtOnce) await restartAgents(world, touched, task)
@@ -75,7 +75,7 @@ export const restartAsIn = ({ isAtOnce }: Stage): Restart => ({
 
 /** Also for an emergency, so it needs no operator, and waits for the nodes' routes. */
 export const restartInFormerMode: Restart = {
-  how: 'if this run has restarted any Cilium agent, restart all agents at once, with a guard timer on each node',
+  how: 'if this run has restarted any Cilium agent, restart all agents at once; a timer on each node restores its network if that cuts the node off',
   async run(world, touched, values, task) {
     if (touched.length === 0) return
     const agents = (await readKube(world)).cilium.agents.map(({ name }) => name)

@@ -196,7 +196,7 @@ function stagesTested(context: PlanningContext, stages: readonly Stage[]): Findi
     const earlier = stages[stages.findIndex((one) => one.id === (sharesWith ?? id)) - 1]?.id
     const { notTried } = stageOrder.find((one) => one.id === id) ?? {}
     return check.untried(
-      `the stage ${id}, which changes ${keysChanged(context, stage)}, is not tested${notTried ? `: ${notTried}` : ''}. Guard timers protect the nodes during that stage, and the run checks the traffic afterwards`,
+      `the stage ${id}, which changes ${keysChanged(context, stage)}, is not tested${notTried ? `: ${notTried}` : ''}. During that stage, a timer on each node restores its network if the node is cut off, and the run checks the traffic afterwards`,
       `afterwards, test the features that you need from that stage. To undo the stage: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
     )
   })

@@ -124,8 +124,8 @@ export const stageSteps = {
     ...onCluster,
     title: "Change the release's values without restarting its agents",
     why: given.stage.isTested
-      ? "Cilium's agents restart in the next steps, with a guard timer on each node."
-      : "This stage is not tested on a real cluster. Cilium's agents restart in the next steps, with a guard timer on each node.",
+      ? "Cilium's agents restart in the next steps, and a timer on each node restores its network if the restart cuts the node off."
+      : "This stage is not tested on a real cluster. Cilium's agents restart in the next steps, and a timer on each node restores its network if the restart cuts the node off.",
     operation: bind(ciliumValuesSet, ({ kube }: Facts) => ({
       ...releaseOf(given),
       values: heldBack(textOf(given.stage), given.stage.id),

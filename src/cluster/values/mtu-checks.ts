@@ -57,7 +57,7 @@ function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
     )
   if (least < leastBytes)
     return here.blocks(
-      `a node's network interface has an MTU below ${leastBytes} (${all}). The move was never tested with such an MTU`,
+      `a node's network interface has an MTU below ${leastBytes} (${all}). The move was never tested with an MTU that low`,
       `raise the MTU to ${leastBytes} or more where the interface is configured, and restart K3s there`,
     )
   const backend = backendOf(facts)

@@ -112,11 +112,13 @@ function judged(facts: Facts, release: Release, fix: string): Finding[] {
     return isOneServiceAway(facts, version)
       ? [
           noKnownBug.warns(
-            say('No Service has such an address now. The first one would cut pods off from the nodes'),
+            say(
+              "No Service has such an address now. The first Service with a node's address would cut pods off from the nodes",
+            ),
             fix,
           ),
         ]
-      : [noKnownBug.fine(say('ServiceLB is off, and no Service has such an address'))]
+      : [noKnownBug.fine(say("ServiceLB is off, and no Service has a node's address"))]
   const [isNow, what] = harm(facts, release, services)
   return [noKnownBug[isNow ? 'blocks' : 'warns'](say(`${what}, unless defaultLBServiceIPAM is none`), fix)]
 }

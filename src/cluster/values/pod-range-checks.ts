@@ -85,7 +85,7 @@ function overlaps({ name, k3s, network }: NodeFacts, podCidr: string, k3sRange: 
           )
         : here.blocks(
             `${podCidr} overlaps ${what}`,
-            'set another cilium.podCidr in the inventory. It cannot be changed after the installation',
+            'set another cilium.podCidr in the inventory. The pod range cannot be changed after Cilium is installed',
           ),
     )
 }

@@ -61,7 +61,7 @@ export function routingValuesSafe(facts: Facts, inventory: Inventory, mode: Rout
 /** Always a warning: a node cannot see what the network between the nodes drops. */
 function podAddressesAllowed(): Finding {
   return about('routing-pod-addresses', 'the network between the nodes accepts pod addresses').warns(
-    "with native routing, packets between nodes have pod addresses, not node addresses. Clouds drop such packets by default, and firewalls may drop them too. When a node forwards a client's packets, other nodes and policies will see that client's address",
+    "with native routing, packets between nodes have pod addresses, not node addresses. Clouds drop packets with pod addresses by default, and firewalls may drop them too. When a node forwards a client's packets, other nodes and policies will see that client's address",
     'in a cloud, switch off the source/destination check of these machines. Allow the pod range in firewalls. If pods lose connections afterwards: migrate rollback',
   )
 }
@@ -72,7 +72,7 @@ function movedPodsForward({ kube }: Facts): Finding {
   const routers = kube.pods.filter((pod) => pod.managesNetwork && !pod.hostNetwork && !isOfServiceLb(pod))
   return here[routers.length > 0 ? 'warns' : 'notes'](
     `without the tunnel, a moved pod with routes of its own, such as ${firstFew(routers.map(namespacedName)) || 'a VPN gateway'}, loses large packets that it forwards to pods or its node`,
-    'after the run, recreate such pods. If an earlier release of migrate moved this cluster, first: migrate run --runbook after-update',
+    'after the run, recreate the pods that have routes of their own. If an earlier release of migrate moved this cluster, first: migrate run --runbook after-update',
   )
 }
 

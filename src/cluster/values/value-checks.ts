@@ -66,7 +66,7 @@ const dangerousWithRestart: readonly Danger[] = [
     'policyAuditMode',
     'warns',
     Boolean,
-    `${neverEnforced}. To log them for one step, set cilium.auditPolicies in the inventory`,
+    `${neverEnforced}. To log what policies would drop during one step, set cilium.auditPolicies in the inventory`,
   ],
 ]
 
@@ -76,7 +76,7 @@ const dangerousInPlace: readonly Danger[] = [
     'kubeProxyReplacement',
     'blocks',
     always,
-    'kube-proxy stays during the move. A stage replaces it afterwards, if cilium.valuesFile says so',
+    'kube-proxy stays during the move. A stage replaces kube-proxy afterwards, if cilium.valuesFile says so',
   ],
   ['policyAuditMode', 'warns', Boolean, neverEnforced],
   [

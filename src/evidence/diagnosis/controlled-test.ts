@@ -95,7 +95,7 @@ async function whileSuspended(options: ControlledTestOptions, again: readonly Se
 function notResumed(error: unknown): never {
   const why = messageOf(error)
   const next =
-    "Resume the CronJobs now: migrate diagnose --restore. Otherwise a timer on the servers resumes them when the test's time is over."
+    "Resume the CronJobs now: migrate diagnose --restore. Otherwise a timer on the servers resumes the CronJobs when the test's time is over."
   throw new FailedError(`the CronJobs are still suspended: ${why}`, { next }, error)
 }
 

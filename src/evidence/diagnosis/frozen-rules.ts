@@ -27,7 +27,7 @@ export const frozenRules: Rule = {
     return diagnosed({
       rule: 'frozen-rules',
       title: 'the policy controller is off, but its old rules still refuse connections',
-      what: "K3s removes nothing when its policy controller is switched off. kube-router's rules stay as they were. They refuse new pods that they do not know. A new pod that gets a deleted pod's address also gets that pod's rules.",
+      what: "K3s removes nothing when its policy controller is switched off. kube-router's rules stay as they were. The stale rules refuse new pods that they do not know. A new pod that gets a deleted pod's address also gets that pod's rules.",
       where: found.map(({ node }) => `node ${node.name}`),
       sinceMs: null,
       confidence: confidenceOf(points, true) ?? 'possible',

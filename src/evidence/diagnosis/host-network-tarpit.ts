@@ -174,7 +174,7 @@ function judgePath(evidence: Evidence, path: Path) {
   return {
     rule: 'host-network-tarpit',
     title: 'a NetworkPolicy selects hostNetwork pods by label, and that never matches',
-    what: `The policy ${namespacedName(rule.policy)} allows pods by label, but all those pods use the host network. Their packets come from a node's address, so the rule never matches. They reach backends on their own node, and none on other nodes. A proxy among them waits for a backend that does not answer and then tries the next, so requests are either fast or take seconds.`,
+    what: `The policy ${namespacedName(rule.policy)} allows pods by label, but all those pods use the host network. Packets of hostNetwork pods come from a node's address, so the rule never matches. The hostNetwork pods reach backends on their own node, and none on other nodes. A proxy on the host network waits for a backend that does not answer and then tries the next, so requests are either fast or take seconds.`,
     where: [
       `policy ${namespacedName(rule.policy)}`,
       ...rule.sources.map((pod) => `${namespacedName(pod)} (${pod.node ?? '-'})`),

@@ -169,7 +169,7 @@ function adviceFor({ pod, node, own }: Suspect, facts: Facts): Advice[] {
     .filter((one) => isIntermittent(one) && !isWary(facts, one.series))
     .map(({ series: { address, port } }) => socketText(address, port))
   const freshPod: Advice = {
-    text: `Test it from a fresh pod on ${node}: apply this manifest. The pod connects to what ${pod} cannot reach, and logs each failure. If it logs nothing while ${pod} fails, the cause is inside ${pod}. If it fails too, the cause is the node or the targets. Undo: kubectl -n ${namespace} delete pod ${testPod}`,
+    text: `Test it from a fresh pod on ${node}: apply this manifest. The pod connects to what ${pod} cannot reach, and logs each failure. If the test pod logs nothing while ${pod} fails, the cause is inside ${pod}. If the test pod fails too, the cause is the node or the targets. Undo: kubectl -n ${namespace} delete pod ${testPod}`,
     command: `kubectl -n ${namespace} logs -f ${testPod}`,
     manifest: manifestOf({
       apiVersion: 'v1',
@@ -192,7 +192,7 @@ function adviceFor({ pod, node, own }: Suspect, facts: Facts): Advice[] {
   return [
     ...(targets.length === 0 ? [] : [freshPod]),
     {
-      text: `Restart ${pod}, and watch it again. If it works at first and then fails more and more, its own process is the cause. Switch off the process's multicast discovery (mDNS, SSDP) and its helper programs, one at a time.`,
+      text: `Restart ${pod}, and watch it again. If the test pod works at first and then fails more and more, its own process is the cause. Switch off the process's multicast discovery (mDNS, SSDP) and its helper programs, one at a time.`,
     },
     {
       text: 'As a workaround, take the pod out of its network namespace: hostNetwork: true with dnsPolicy: ClusterFirstWithHostNet.',
@@ -240,7 +240,7 @@ function judgeOne(suspect: Suspect, evidence: Evidence): Diagnosis | null {
   return {
     rule: 'process-specific',
     title: 'one pod loses connections, and other pods on its node do not',
-    what: `Connections from ${pod} fail at times, while other pods on ${node} connect. The points below check the other causes one by one: policies, rules, conntrack, routes and ARP. If all are ruled out, a process in the pod disturbs the pod's own network namespace, and with it every process there.`,
+    what: `Connections from ${pod} fail at times, while other pods on ${node} connect. The points below check the other causes one by one: policies, rules, conntrack, routes and ARP. If all other causes are ruled out, a process in the pod disturbs the pod's own network namespace, and with it every process there.`,
     where: [pod, `node ${node}`],
     sinceMs: beganMs(failing, evidence),
     confidence,

@@ -18,11 +18,11 @@ const explanations: Record<Branch, string> = {
   contention:
     'Several programs need the xtables lock, and each waits while another holds it. Services and new pods get their rules late.',
   corruption:
-    'Some rules have lost their match condition and now apply to all packets. This happens when a program saves and restores the tables with another version or backend of iptables.',
+    'Some rules have lost their match condition and now apply to all packets. Rules lose their condition when a program saves and restores the tables with another version or backend of iptables.',
   'too-many-rules':
     'kube-proxy reads and writes all rules in every sync, and holds the lock until it is done. With this many rules, that takes too long.',
   'watch-failure':
-    'kube-proxy is slow or has stopped, although nothing holds the lock and the rules are intact. Its connection to the API may be broken.',
+    "kube-proxy is slow or has stopped, although nothing holds the lock and the rules are intact. kube-proxy's connection to the API may be broken.",
   cni: 'kube-proxy works. The CNI does not set up the network of new pods.',
   conntrack: 'When the table is full, the kernel silently drops new connections, whatever the rules say.',
 }

@@ -52,7 +52,7 @@ export const twoBackends: Rule = {
     return diagnosed({
       rule: 'two-backends',
       title: 'Kubernetes rules are in both iptables backends, nft and legacy',
-      what: 'Every packet must pass both rule sets. What one allows, the other may still refuse. Either one set is left over from earlier, or two programs use different backends. Each iptables program shows only one of the sets.',
+      what: 'Every packet must pass both rule sets. What one allows, the other may still refuse. Either one set is left over from earlier, or two programs use different backends. Each iptables program shows only one of the two rule sets, nft or legacy.',
       where: found.map(({ node }) => `node ${node}`),
       sinceMs: null,
       confidence: confidenceOf(points, true) ?? 'possible',
@@ -69,7 +69,7 @@ export const twoBackends: Rule = {
           command: 'iptables-legacy-save; iptables-nft-save',
         },
         {
-          text: 'Let all programs use one backend: prefer-bundled-bin in the configuration of K3s, update-alternatives on the host. Restart them, and then remove the rules from the other set.',
+          text: 'Let all programs use one backend: prefer-bundled-bin in the configuration of K3s, update-alternatives on the host. Restart these programs, and then remove the rules from the other set.',
           warning: 'if you remove the set that is in use, Services and pods lose their connections',
         },
       ],

@@ -82,7 +82,7 @@ export const unmanagedPods: Rule = {
       disproof: '`kubectl get ciliumendpoints -A` lists every one of these pods',
       advice: [
         {
-          text: `Delete these pods. Their controllers create new ones, on the new network.${left.length > 3 ? ' The command deletes the first three.' : ''}`,
+          text: `Delete these pods. The controllers of the deleted pods create new pods, on the new network.${left.length > 3 ? ' The command deletes the first three.' : ''}`,
           warning: 'each deleted pod is down for a moment, and a pod without a controller does not come back',
           command: left
             .slice(0, 3)

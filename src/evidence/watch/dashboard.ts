@@ -21,7 +21,7 @@ export const panels: readonly Panel[] = [
   {
     title: 'New connections that fail',
     description:
-      "From a pod on each node to the cluster's DNS. All are allowed, so this should be 0 before and after the move.",
+      "From a pod on each node to the cluster's DNS. All these connections to DNS are allowed, so the share that fails should be 0 before and after the move.",
     unit: 'percentunit',
     queries: [
       {
@@ -33,13 +33,13 @@ export const panels: readonly Panel[] = [
   {
     title: 'Packets that kube-router refuses, per hour',
     description:
-      'By workload. This includes packets that a policy rightly forbids. After the move to Cilium, there are none.',
+      'By workload. The count includes packets that a policy rightly forbids. After the move to Cilium, kube-router refuses no packets.',
     unit: 'short',
     queries: [{ expr: perHour('cni_migrate_refused_packets_total', 'workload'), legend: '{{workload}}' }],
   },
   {
     title: 'Pods that kube-router filters',
-    description: 'Falls to 0 with the move, and should stay there.',
+    description: 'The number of pods that kube-router filters falls to 0 with the move, and should stay there.',
     unit: 'short',
     queries: [{ expr: 'max by (instance) (cni_migrate_kube_router_pods)', legend: '{{instance}}' }],
   },
@@ -60,7 +60,8 @@ export const panels: readonly Panel[] = [
   },
   {
     title: 'Last measured',
-    description: 'If this is more than a minute or two, the other panels have no current data for this node.',
+    description:
+      'If the last measurement is more than a minute or two old, the other panels have no current data for this node.',
     unit: 's',
     queries: [
       {

@@ -103,7 +103,7 @@ function hostFrom(name: string, vars: Vars): Host {
       ? { note: `${name}: its ansible_host is a template or in a vault, so the host's name is used as its SSH address` }
       : {}),
     ...(/ProxyCommand/i.test(options)
-      ? { note: `${name}: Ansible uses a ProxyCommand. Put it into ~/.ssh/config for this host` }
+      ? { note: `${name}: Ansible uses a ProxyCommand. Put that ProxyCommand into ~/.ssh/config for this host` }
       : {}),
   }
 }

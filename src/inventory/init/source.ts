@@ -70,7 +70,7 @@ function readOwn(file: string): string {
   try {
     if (statSync(file).isDirectory())
       throw new InputError(`${file} is a folder`, {
-        next: 'Name the file in it that lists the hosts, such as hosts.ini',
+        next: 'Name the file in that folder that lists the hosts, such as hosts.ini',
       })
     return textOf(readWritten(file, refuseOthers), file)
   } catch (error) {

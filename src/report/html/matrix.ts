@@ -141,7 +141,7 @@ function says(cells: readonly Cell[]): string {
     `${both.length} connections were tried before and after the run. ${worked} worked before, and ${kept === worked ? 'all of them' : `${kept} of them`} work after.`,
     `Worse: ${count(({ change }) => change === 'worse')}. Better: ${count(({ change }) => change === 'better')}.`,
     refused > 0
-      ? `Refused at once before, and timing out now: ${refused}. This is expected: kube-router rejects such packets, and Cilium drops them.`
+      ? `Refused at once before, and timing out now: ${refused}. The timeouts are expected: kube-router rejects packets that a policy forbids, and Cilium drops them.`
       : '',
   ]
     .filter((sentence) => sentence !== '')

@@ -48,7 +48,10 @@ ${provenance(data)}`,
 function provenance({ plan, journal, runDir, baseline, verification, toolVersion, madeAt }: ReportData): Markup {
   const rows: [string, Part][] = [
     ['Run', html`<code>${runDir}</code>`],
-    ['Journal', `${journal.length} entries. Each has the digest of the one before, and all digests were checked`],
+    [
+      'Journal',
+      `${journal.length} entries. Each entry has the digest of the entry before it, and all digests were checked`,
+    ],
     [
       'Plan',
       `${plan.id}, made ${dateAndTime(Date.parse(plan.createdAt))} UTC by migrate ${plan.toolVersion}; changes ${shortDigest(plan.changesDigest)}, facts ${shortDigest(plan.factsDigest)}, inventory ${shortDigest(plan.inventoryDigest)}`,

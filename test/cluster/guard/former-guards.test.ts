@@ -27,7 +27,7 @@ test('has nothing to do where no guard is left, or where old facts do not say', 
   node.guards = { runs: ['20260101-200000-1a2b'], holdsAgent: true }
   const change = formerGuardsEnded.diff(facts, 's1', undefined)
   expect(change && formerGuardsEnded.render(change).summary).toBe(
-    "remove the guard timers of the runs 20260101-200000-1a2b, and let Cilium's agent start again",
+    "remove the guard timers (which restore a cut-off node's network) of the runs 20260101-200000-1a2b, and let Cilium's agent start again",
   )
   expect(change && formerGuardsEnded.diff(formerGuardsEnded.predict(facts, 's1', change), 's1', undefined)).toBeNull()
 })

@@ -96,7 +96,7 @@ test('undo goes on where no guard can be armed, with a note, and guards the othe
   await step().operation.undo.run(world, CLUSTER, { before: 'x' }, noting(notes))
   expect([done, guardedNow()]).toEqual([['undo under s2, held '], ''])
   expect([...notes.values()]).toEqual([
-    's1: the rollback could not arm a guard timer on this node, and continues without one: No space left on device',
+    's1: the rollback could not arm a guard timer on this node (to restore its network if it is cut off), and continues without one: No space left on device',
   ])
 })
 

@@ -171,7 +171,9 @@ test('a step that is given up names the nodes whose guards changed nothing', asy
     await new Promise(() => {})
   })
   await expect(lost).rejects.toThrow(/restored the network of a\. No guard has fired on b$/)
-  expect(notes.get('spared b')).toBe('b: its guard timer expired, and changed nothing: 192.0.2.1 answers')
+  expect(notes.get('spared b')).toBe(
+    'b: its guard timer (which restores the network of a cut-off node) expired, and changed nothing: 192.0.2.1 answers',
+  )
 })
 
 test('a guard that is gone is not taken for a node that is cut off, nor for one that was restored', async () => {
@@ -184,7 +186,7 @@ test('a guard that is gone is not taken for a node that is cut off, nor for one 
     await guards.clock.sleep(1_000)
   }
   expect(await lost).toBe(
-    "a answers, but migrate can't extend its guard timer, so migrate stopped the step. Guards have restored the network of b. No guard has fired on a",
+    "a answers, but migrate can't extend its guard timer, which restores the node's network when it runs out, so migrate stopped the step. Guards have restored the network of b. No guard has fired on a",
   )
 })
 
@@ -204,7 +206,7 @@ describe('disarming after a step that succeeded', () => {
     await underGuard({ guards, clock: guards.clock }, nodes, scope, saying(), async () => {})
     expect(guards.armed.size).toBe(0)
     expect(said).toContain(
-      'waiting for a new connection to a, to disarm its guard timer: a: no connection: no answer in 10 s',
+      'waiting for a new connection to a, to disarm the timer that would restore its network: a: no connection: no answer in 10 s',
     )
   })
 

@@ -52,7 +52,7 @@ describe('routingValuesSafe', () => {
       values: someValues('tunnel', { loadBalancer: { mode: 'dsr' } }),
     }
     expect(problems(routingValuesSafe(facts, someInventory, 'native'))).toMatchObject([
-      { level: 'warns', detail: expect.stringMatching(/Clouds drop such packets/) },
+      { level: 'warns', detail: expect.stringMatching(/Clouds drop packets with pod addresses/) },
     ])
   })
 

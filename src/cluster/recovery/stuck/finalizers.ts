@@ -86,7 +86,7 @@ export const stuckFinalizersRemoved: Operation<Facts, World, undefined, Finalize
     }),
   undo: {
     impossible:
-      "a deleted object cannot be restored. Its manifest is in the run's folder, under backups/cluster/objects, so that you can create it again",
+      "a deleted object cannot be restored. The manifest is in the run's folder, under backups/cluster/objects, so that you can create it again",
   },
 }
 
@@ -180,5 +180,7 @@ export const stuckNamespacesFinalized: Operation<Facts, World, undefined, Namesp
       const left = change.namespaces.filter((_one, index) => existing[index])
       return left.length === 0 ? null : firstFew(left.map(({ name }) => name))
     }),
-  undo: { impossible: 'a deleted namespace cannot be restored. It was empty: create it again if you need it' },
+  undo: {
+    impossible: 'a deleted namespace cannot be restored. The namespace was empty: create it again if you need it',
+  },
 }

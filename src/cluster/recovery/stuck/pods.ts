@@ -132,6 +132,6 @@ export const stuckPodsDeleted: Operation<Facts, World, { owned: boolean }, PodsC
     }),
   undo: {
     impossible:
-      "a deleted pod cannot be restored. Its manifest is in the run's folder, under backups/<node>/objects/pods, so that you can create it again",
+      "a deleted pod cannot be restored. The manifest is in the run's folder, under backups/<node>/objects/pods, so that you can create it again",
   },
 }

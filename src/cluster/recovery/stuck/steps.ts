@@ -53,13 +53,13 @@ export const stuckSteps = {
     title: 'Delete stuck pods that NOTHING recreates',
     why: 'These pods do not run and never will. Skip this step if you still want to look at them.',
     operation: bind(stuckPodsDeleted, () => ({ owned: false })),
-    risk: "these pods are deleted for good, with their logs. Their manifests stay in the run's folder",
+    risk: "these pods are deleted for good, with their logs. The manifests of the deleted pods stay in the run's folder",
   },
 
   'stuck-finalizers': {
     ...onCluster,
     title: 'Remove finalizers whose controller is gone',
-    why: 'These objects are being deleted, and wait for that controller. Finalizers of Kubernetes itself stay.',
+    why: 'These objects are being deleted, and wait for a controller to remove their finalizers. Finalizers of Kubernetes itself stay.',
     operation: bind(stuckFinalizersRemoved, () => undefined),
     risk: 'what the controller would have cleaned up stays: a volume, a DNS record, a machine elsewhere. Make sure that the controller is gone for good',
     timeoutMs: minutes(3),
@@ -69,7 +69,7 @@ export const stuckSteps = {
   'stuck-namespaces': {
     ...onCluster,
     title: 'Finalize stuck namespaces that are empty',
-    why: "migrate listed every kind of object, and found none in these namespaces. It first lets Kubernetes' namespace controller try to delete them.",
+    why: "migrate listed every kind of object, and found none in these namespaces. migrate first lets Kubernetes' namespace controller try to delete them.",
     operation: bind(stuckNamespacesFinalized, () => undefined),
     risk: 'an object that is created at this very moment stays in the datastore without its namespace',
     timeoutMs: minutes(15),
