@@ -128,6 +128,6 @@ const rows = [
   ),
 ]
 const [restart, commit] = [measured('restart'), measured('commit')]
-const told = commit.said.split('\n').filter((line) => /\bwave\b|new pods?\b.*\d s\b/i.test(line))
+const told = commit.said.split('\n').filter((line) => /\bwave\b|nodes at once|new pods?\b.*\d s\b/i.test(line))
 console.log([...table(rows, 120), '', 'This release said:', ...told].join('\n'))
 if (lost(requests(commit)) > lost(requests(restart))) process.exitCode = 1

@@ -37,7 +37,7 @@ test('a node that is lost in a rollback stops the fleet, and a pause says which 
   await database.setMembers(['b'], { state: 'trial', wave: 1, run })
   await recorded('j', 'rollback', { state: 'held', cause: 'lost-node' })
   expect(await pause(database)).toEqual(['b'])
-  expect(await database.control()).toMatchObject({ state: 'stopped', reason: 'a has lost a node' })
+  expect(await database.control()).toMatchObject({ state: 'stopped', reason: 'a has a node that no longer answers' })
   expect(await database.rows('select what, plans from fleet.decisions order by id desc limit 1')).toEqual([
     { what: 'paused, and cancelled the rollbacks that had not begun', plans: { b: 'first' } },
   ])

@@ -73,7 +73,10 @@ test('one server, a kubeconfig or the list of another program is enough for an i
     expect(await asOwner(['preflight', '-i', inventory]), from).toMatchObject({ code: 0 })
   }
   const unknown = await asOwner(['init', address, '-i', join(lab.stateDir, 'none.yaml')], '/dev/null')
-  expect(unknown).toMatchObject({ code: 3, stderr: expect.stringMatching(/host key .* is unknown.*next: compare it/s) })
+  expect(unknown).toMatchObject({
+    code: 3,
+    stderr: expect.stringMatching(/host key .* is unknown.*next: compare that fingerprint/s),
+  })
 })
 
 test('while K3s runs the policy controller, the run is refused and says what to do instead', async () => {

@@ -205,7 +205,7 @@ test('the port that the plan names is the one that a pod loses with kube-router,
   const today = `${own}\n${ofKubeRouter}`
   expect([await lost(today), await lost(own)]).toEqual([[], [9100]])
   const [finding] = await judged(today)
-  expect(finding).toMatchObject({ level: 'blocks', detail: expect.stringContaining('lose 9100/tcp of') })
+  expect(finding).toMatchObject({ level: 'blocks', detail: expect.stringContaining('lose access to 9100/tcp of') })
   const [command] = /iptables-nft .*? ACCEPT/.exec(finding.fix)
   expect(await lost(`${own}\n${command}`)).toEqual([])
   expect(await judged(`${today}\n${command}`)).toMatchObject([{ level: 'fine' }])

@@ -75,7 +75,10 @@ describe('datagrams', () => {
       new Set(['node-to-pod', 'pod-to-pod', 'service', 'node-port', 'host-port']),
     )
     expect(datagramsKept(now, now)).toMatchObject([
-      { level: 'fine', detail: `on ${now.datagrams.length} paths, with 32, 1422, 1440, 1472, 4000 bytes` },
+      {
+        level: 'fine',
+        detail: `datagrams of 32, 1422, 1440, 1472, 4000 bytes arrived on ${now.datagrams.length} paths`,
+      },
     ])
     // InDatagrams and NoPorts.
     expect(await sh('dns', 'grep ^Udp: /proc/net/snmp | tail -n 1')).toMatch(/^Udp: 0 0 /)
@@ -90,9 +93,13 @@ describe('datagrams', () => {
     const now = await read()
     const [found, ...others] = datagramsKept(before, now)
     expect([found?.level, others]).toEqual(['blocks', []])
-    expect(found?.detail).toContain('a1 -> shop/web-a1 at 10.42.1.2:9 (1440, 1472, 4000 bytes lost)')
-    expect(found?.detail).toContain('s1 -> NodePort of shop/dns at 192.168.77.14:30053 (4000 bytes lost)')
-    expect(found?.detail).toContain('s1 -> host port of shop/dns at 192.168.77.14:5353 (4000 bytes lost)')
+    expect(found?.detail).toContain('a1 -> shop/web-a1 at 10.42.1.2:9 (datagrams of 1440, 1472, 4000 bytes were lost)')
+    expect(found?.detail).toContain(
+      's1 -> NodePort of shop/dns at 192.168.77.14:30053 (datagrams of 4000 bytes were lost)',
+    )
+    expect(found?.detail).toContain(
+      's1 -> host port of shop/dns at 192.168.77.14:5353 (datagrams of 4000 bytes were lost)',
+    )
     expect(datagramsKept(twoNodesWithUdp(), now).map(({ level }) => level)).toEqual(['blocks', 'unknown'])
   })
 
@@ -109,7 +116,9 @@ describe('datagrams', () => {
     )
     const [found, ...others] = datagramsKept(before, await read())
     expect([found?.level, others]).toEqual(['blocks', []])
-    expect(found?.detail).toContain('a1 -> shop/web-a1 at [fd00:42:0:1::2]:9 (1420, 1452, 3980 bytes lost)')
+    expect(found?.detail).toContain(
+      'a1 -> shop/web-a1 at [fd00:42:0:1::2]:9 (datagrams of 1420, 1452, 3980 bytes were lost)',
+    )
     expect(found?.detail).not.toContain('10.42.')
   })
 
