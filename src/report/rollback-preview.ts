@@ -38,7 +38,6 @@ interface Expected {
 
 /** Measured: docs/measurements.md#a-rollback-after-the-end */
 const usualMs = { restart: 35_000, stage: 60_000, uninstall: 30_000, step: 2_000 }
-const mostOutages = 3
 
 function expectedSteps({ goal, state, outlook }: Preview): Expected[] {
   const open = ({ stepId }: PlannedStep) => [...(state.steps.get(stepId)?.tasks.values() ?? [])].flatMap(notUndone)
@@ -88,13 +87,13 @@ function interruptions(preview: Preview, expected: readonly Expected[]): string[
     intents: targets.map((target) => ({ target })),
   }))
   const losesQuorum = costsOf(preview).some((cost) => cost.includes('quorum'))
-  const lines = rollbackEffects(preview.plan, preview.state, undone).outages.map(({ what, expectedMs }) =>
-    losesQuorum && what.includes('API')
-      ? 'the API, as the warning says'
-      : `${firstSentence(what)}: ${duration(expectedMs)}`,
-  )
-  const more = lines.length > mostOutages ? [`and ${lines.length - mostOutages} more`] : []
-  return lines.length === 0 ? ['no traffic'] : [...new Set(lines.slice(0, mostOutages)), ...more]
+  const lines = rollbackEffects(preview.plan, preview.state, undone).outages.map(({ what, expectedMs }) => {
+    if (losesQuorum && what.includes('API')) return 'the API, as the warning says'
+    // A connection that breaks does not come back after some time.
+    const ends = /^open connections.*?( may)? break$/s.exec(what)
+    return ends ? `${firstSentence(what)}${ends[1] ?? ''} break` : `${firstSentence(what)}: ${duration(expectedMs)}`
+  })
+  return lines.length === 0 ? ['no traffic'] : [...new Set(lines)]
 }
 
 function takesMs({ step: { stepId, operation, waves }, targets, isOfStages }: Expected): number {

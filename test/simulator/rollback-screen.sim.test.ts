@@ -25,6 +25,13 @@ test.each([
   expect(preview.includes('migrate rollback --to before-switch')).toBe(from === 'trial')
 })
 
+test('after the stages, the preview names the open connections that their rollback breaks', async () => {
+  const story = new Story(await siteOf({ cluster: 'stages', from: 'finished', events: [] }))
+  const preview = previewIn((await screenOf(story, 'rollback', 80)).text)
+  expect(preview.split('\n').length, preview).toBeLessThanOrEqual(20)
+  expect(preview.replaceAll(/\s+/g, ' ')).toMatch(/open connections from outside the cluster to Services.* break /)
+})
+
 test('a node that is not Ready comes first, and the table last, in the rollback and in status', async () => {
   const type = await after(
     'finished',
