@@ -122,7 +122,7 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
     ...(isExposed
       ? [
           '',
-          "ServiceLB publishes the nodes' addresses. Cilium 1.19 and later can then cut pods off from the nodes.",
+          "ServiceLB publishes the nodes' addresses. Cilium 1.19 and later can cut pods off from the nodes whose addresses it publishes.",
           'Add defaultLBServiceIPAM: none to the values: docs/after-the-move.md#upgrade-cilium',
         ]
       : []),

@@ -64,7 +64,7 @@ export async function status({ follow }: { follow?: true }, command: Command): P
 async function rollbackNow(opened: OpenedInventory, store: RunStore): Promise<UnfinishedRollback | null> {
   const unread = (error: unknown): null => {
     if (!(error instanceof MigrateError)) throw error
-    printNote(`could not read where the nodes stand: ${error.message}`)
+    printNote(`could not read the state of the nodes: ${error.message}`)
     return null
   }
   const open = await openRollback(store).catch(unread)

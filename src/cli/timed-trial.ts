@@ -52,7 +52,7 @@ export async function driveThroughTrial(
     if (isAsked) return error
     throw error
   })
-  if (typeof stopped === 'string') throw new FailedError(`the run was ${stopped} before its trial`)
+  if (typeof stopped === 'string') throw new FailedError(`the run was ${stopped} before its trial period on Cilium`)
   if (!(await isInTrial(job))) throw stopped
   const broken = await stay(job, forMs, options)
   if (broken === null) {

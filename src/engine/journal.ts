@@ -132,7 +132,7 @@ function checkLine(name: string, chain: Chain, value: unknown): JournalEntry {
   const line = chain.entries.length + 1
   const refuse = (problem: string): never => {
     throw new InputError(`${name}:${line}: ${problem}`, {
-      next: 'The journal was changed after it was written. Restore the journal from a backup.',
+      next: "The run's journal was changed after it was written. Restore the journal from a backup.",
     })
   }
   if (value === undefined) return refuse('not JSON, and it is not the last line')

@@ -340,7 +340,7 @@ async function acquire(
     throw new FailedError(
       `${place.name} could not be locked: ${messageOf(cause)}`,
       {
-        next: `No node is changed without its lock. When the node answers again, run: migrate status. ${ifGoneForGood}`,
+        next: `No node is changed without its lock, which migrate takes on the node first. When the node answers again, run: migrate status. ${ifGoneForGood}`,
       },
       cause,
     )

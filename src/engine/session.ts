@@ -139,7 +139,7 @@ async function refuseIfTakenOver<Facts, World>(session: Session<Facts, World>): 
   const stepId = state().checkpoints.at(-1) ?? ''
   await journal.append({ kind: 'noted', stepId, target: CLUSTER, key: takenOverKey, message })
   throw new BlockedError(`${message}. Nothing was changed`, {
-    next: 'Run migrate resume or migrate rollback. Both commands first read from the cluster where the move stands',
+    next: 'Run migrate resume or migrate rollback. Both commands first read from the cluster how far the move has got',
   })
 }
 
@@ -180,7 +180,7 @@ async function releaseAtTheEnd(locks: HeldLocks, state: RunState): Promise<void>
     const ended = state.finished === 'done' ? 'the run has finished' : 'the rollback is done'
     const message = `${ended}, but a lock could not be released: ${messageOf(cause)}`
     if (state.finished === null) throw new FailedError(message, { nextCommand: nextCommandText(state) }, cause)
-    const next = `The next run from this folder takes the lock over. On another machine, add --break-lock ${locks.nonce}`
+    const next = `The next run from this folder takes the lock over automatically. On another machine, add --break-lock ${locks.nonce}`
     throw new FailedError(message, { code: 'lock-left', next }, cause)
   }
 }
@@ -261,7 +261,7 @@ function checkChanges<Facts, World>(
     const issue = undoerOf(plan, steps, entry.stepId)?.operation.undoUses?.safeParse(entry.change).error?.issues[0]
     if (issue !== undefined)
       throw new InputError(`${name}:${entry.seq + 1}: ${['change', ...issue.path].join('.')}: ${issue.message}`, {
-        next: 'The journal was changed after it was written. Restore it from a copy.',
+        next: "The run's journal was changed after it was written. Restore it from a copy.",
       })
   }
 }

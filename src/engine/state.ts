@@ -357,7 +357,7 @@ class Fold {
     const found = this.#intents.get(intent)
     if (found === undefined)
       throw new InputError(`journal line ${seq + 1} refers to line ${intent + 1}, which is not an intent`, {
-        next: 'The journal was changed after it was written. Restore it from a copy.',
+        next: "The run's journal was changed after it was written. Restore it from a copy.",
       })
     this.#step(found.stepId)
     return found

@@ -72,10 +72,16 @@ async function choose<Facts, World>(
     const { message, context } = trouble.error
     await session.journal.append({
       kind: 'stopped',
-      reason: `blocked: the check between two waves of "${title}" failed`,
+      reason: `blocked: the check between two waves of nodes in "${title}" failed`,
     })
     throw new BlockedError(`${title}: ${message}`, { ...context, step: stepId, nextCommand })
   }
-  await endOnTrouble(session, stepId, `the check between two waves of "${title}"`, [{ target, trouble }], nextCommand)
+  await endOnTrouble(
+    session,
+    stepId,
+    `the check between two waves of nodes in "${title}"`,
+    [{ target, trouble }],
+    nextCommand,
+  )
   return chosen
 }

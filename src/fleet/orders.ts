@@ -39,7 +39,10 @@ async function enter(tables: Tables, { clusters }: Listing): Promise<void> {
   const workers = (await tables.workers()).map(({ name }) => name)
   const { name, home } = clusters.find(({ home }) => home !== null && !workers.includes(home)) ?? {}
   if (home)
-    throw refusal(`${name} names the worker ${home}, which has never been up`, `migrate fleet worker --name ${home}`)
+    throw refusal(
+      `${name} names the worker ${home}, which has never been started`,
+      `migrate fleet worker --name ${home}`,
+    )
   const listed = (table: string): string =>
     ['position', 'inventory', 'labels', 'hours', 'home'].map((key) => table + key).join()
   await tables.rows(

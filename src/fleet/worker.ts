@@ -254,7 +254,7 @@ export async function runWorker(options: WorkerOptions): Promise<void> {
   await DBOS.registerQueue(queueOf(name), { ...polled, workerConcurrency: concurrency })
   await DBOS.registerQueue(rolloutQueue, { onConflict: 'always_update' })
   await worker.beat()
-  say(`worker ${name} of the fleet ${fleet.name} is up, for ${concurrency} clusters at a time`)
+  say(`worker ${name} of the fleet ${fleet.name} is up, for work on ${concurrency} clusters at a time`)
   options.stop.addEventListener('abort', () =>
     say(`this worker exits when its runs on ${worker.jobs} clusters have stopped. To exit at once: Ctrl-C`),
   )

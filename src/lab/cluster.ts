@@ -102,7 +102,7 @@ async function waitForComponents({ lab, nodes, running, patience, say }: Cluster
   const signs = signsOfServing(running)
   if (signs.length === 0) return
   const timeoutMs = 300_000 * patience
-  say(`waiting up to ${timeoutMs / 1000} s until K3s' packaged components serve`)
+  say(`waiting up to ${timeoutMs / 1000} s until K3s' packaged components are working`)
   let waiting = signs
   const waitingFor = () =>
     `${waiting.map(([object]) => object).join(', ')} to serve. To see why, run on a server: k3s kubectl -n kube-system get pods`
@@ -201,7 +201,7 @@ async function get<T>(lab: string, server: string, schema: z.ZodType<T>, what: s
 /** The name of busybox's image, from K3s' air-gap archive. K3s may import the last archive only after it is ready. */
 function busyboxOn(lab: string, server: string): Promise<string> {
   const waitingFor = () =>
-    `a busybox among the images of ${server}. K3s' air-gap archive (k3s-airgap-images-*.tar.zst) has one: put it into the folder of --images`
+    `a busybox among the images of ${server}. K3s' air-gap archive (k3s-airgap-images-*.tar.zst) has a busybox image: put the archive into the folder of --images`
   return waitUntil({ waitingFor, timeoutMs: 120_000, everyMs: 1_000 }, async () =>
     (await imagesOn(lab, server)).find((name) => /busybox:/.test(name)),
   )

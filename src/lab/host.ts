@@ -88,7 +88,7 @@ async function loadModules(say: (line: string) => void): Promise<void> {
   }
   if (missing.includes('br_netfilter')) {
     say(
-      'loading the kernel module br_netfilter, which K3s nodes need. Its filtering is switched off for the bridges of this machine',
+      'loading the kernel module br_netfilter, which K3s nodes need. Filtering by br_netfilter is switched off for the bridges of this machine',
     )
     await mustRun(['modprobe', 'br_netfilter'])
     // Each network namespace has its own setting. It stays on in the nodes, where the default is 1.

@@ -36,7 +36,7 @@ export const readAgain = 'Plan again without --facts, so that the cluster is rea
 export function answerOf(facts: Facts, stepId: string, target: Target): Json {
   const answer = facts.answers?.[familyOf(stepId)]?.[target]
   if (answer !== undefined) return answer
-  throw new InputError(`the facts lack what the step ${stepId} reads on ${target}`, { next: readAgain })
+  throw new InputError(`the saved cluster facts lack what the step ${stepId} reads on ${target}`, { next: readAgain })
 }
 
 /** The same reader, which also knows the families of these steps. */

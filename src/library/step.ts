@@ -155,7 +155,7 @@ function operationOf(own: Own): Operation<Facts, World, undefined, Change> {
     verify: waitUntil(true),
     undo:
       typeof undo === 'function'
-        ? { how: "run the step's undo with the state from before", run: act(undo), verify: waitUntil(false) }
+        ? { how: "run the step's undo with the state from before the step", run: act(undo), verify: waitUntil(false) }
         : undo,
   }
 }
@@ -187,7 +187,7 @@ async function readState(own: Own, access: Access, target: Target): Promise<Json
   if (createRedactor().mask(json) !== json)
     throw refused(
       'what looks like a secret',
-      'Plans and journals store what read returns. Return a digest instead, and let apply keep a copy of the secret on the node',
+      "Plans and journals store what a step's function read returns. Return a digest instead, and let apply keep a copy of the secret on the node",
     )
   return JSON.parse(json) as Json
 }

@@ -69,7 +69,7 @@ export function eventText(event: EngineEvent): string | null {
       const list = (what: string, ids: readonly string[]) => (ids.length === 0 ? '' : `. ${what}: ${ids.join(', ')}`)
       return visible(
         `migrate ${event.from} planned this run, and migrate ${event.to} continues it with the planned steps` +
-          list('Checks and rollback steps that are added', event.gained) +
+          list('Checks and rollback steps that this version adds', event.gained) +
           list('New steps that this run leaves out', event.leftOut) +
           list('Steps that are no longer needed', event.lost),
       )

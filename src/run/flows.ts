@@ -94,7 +94,7 @@ export const flowsLacking = (baseline: { flows?: Flows }): Finding[] =>
   baseline.flows === undefined
     ? [
         compared.unsure(
-          'the baseline has no flows, because it is older than migrate 0.10.0. Only the probed connections are compared with it',
+          'the baseline has no flows, because it is older than migrate 0.10.0. Only the probed connections are compared with the baseline',
           'test your applications yourself. Before a move, make a new baseline: migrate baseline',
         ),
       ]

@@ -139,9 +139,12 @@ function admitTakeOver({ inventory, plan }: Pick<Job, 'inventory' | 'plan'>, ear
       next: `To continue the rollback, run: ${rollbackTowards(earlier.rollbackTo)}`,
     })
   if (inventory.approvals !== undefined)
-    throw new InputError(`${inventory.file} demands approved plans, and a take-over has none. Nothing was changed`, {
-      next: `Roll back, and have a new plan approved: ${back}`,
-    })
+    throw new InputError(
+      `${inventory.file} demands approved plans, and a take-over from another machine has none. Nothing was changed`,
+      {
+        next: `Roll back, and have a new plan approved: ${back}`,
+      },
+    )
   const blocking = plan.findings.filter(isBlocking)
   if (blocking.length > 0)
     throw new BlockedError(

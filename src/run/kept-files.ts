@@ -137,7 +137,7 @@ export async function inventoryToGoOn(
   if (gone === undefined || !hasSameNodes(inventory, file)) return inventory
   if (isValuesFileGone && (direction === 'forward' || hasBegunStages(plan, state))) {
     throw new InputError(`${gone} can't be read, and run ${run.runId} has no copy of it. Nothing was changed`, {
-      next: "Restore that file as it was. The run's stages are computed from it",
+      next: "Restore that file as it was. The run's changes to the Helm values are computed from that file",
     })
   }
   note(

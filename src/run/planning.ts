@@ -125,7 +125,7 @@ export function planFrom(facts: Facts, inventory: Inventory, chosen: Choice): Pl
   const [asking] = facts.answersFor === askerOf(choice) ? [] : askedWhenPlanning(choice, facts)
   if (asking !== undefined) {
     throw new InputError(
-      `these facts were not saved with this runbook and these options, so they lack what the step ${asking.id} reads`,
+      `these cluster facts were not saved with this runbook and these options, so they lack what the step ${asking.id} reads`,
       {
         next: `${readAgain}. Add --save-facts FILE to keep them`,
       },

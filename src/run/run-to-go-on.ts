@@ -143,8 +143,9 @@ export function inventoryToTakeOver(
 async function fromCluster(written: Inventory, person: Person, store: RunStore, none: InputError): Promise<RunToGoOn> {
   const takeOver = await readTakeOver(written, person, store).catch((cause: unknown) => {
     if (!(cause instanceof FailedError)) throw cause
-    const { next = 'Taking a move over needs every node and the API: docs/recovery.md#from-another-machine' } =
-      cause.context
+    const {
+      next = 'Taking over a move from another machine needs every node and the API: docs/recovery.md#from-another-machine',
+    } = cause.context
     throw new InputError(`${none.message}, and the cluster can't be read: ${cause.message}`, { next }, cause)
   })
   if (takeOver === null) throw new InputError(`${none.message}, and no move in place is under way`, none.context)

@@ -95,7 +95,7 @@ export async function inheritedRun(
   await writeDurably(fileOf(run), `${JSON.stringify({ format: 1, ...succession, ...asFound, ...source }, null, 2)}\n`)
 
   const username = userName()
-  const stages = `A take-over does not apply your values file ${written.cilium.wanted?.file}. To apply it after the move, run: migrate run`
+  const stages = `A take-over from another machine does not apply your values file ${written.cilium.wanted?.file}. To apply it after the move, run: migrate run`
   const records: JournalRecord[] = [
     ...(earlier ? await recordOfBefore(await store.openRun(earlier.runId), earlier.state, run) : []),
     ...(earlier ? [{ kind: 'lock-broken', nonce: '', runId: earlier.runId, user: username } as const] : []),
@@ -135,7 +135,9 @@ function savedOf(run: RunFiles): z.infer<typeof savedSchema> | null {
     if (cause instanceof InputError) throw cause
     throw new InputError(
       `${fileOf(run)} is damaged`,
-      { next: `Delete the folder ${run.dir}. Then run the command again: it takes the move over from the cluster` },
+      {
+        next: `Delete the folder ${run.dir}. Then run the command again: it reads the state of the move from the cluster, and takes over`,
+      },
       cause,
     )
   }

@@ -47,7 +47,7 @@ export interface SwitchBack {
 }
 
 const brokenFlows = (judged: JudgedFlows): SwitchBack => ({
-  what: `a flow broke in the trial, so the run switches back to flannel: ${judged.flows.find(isBroken)?.name}`,
+  what: `a connection broke in the trial on Cilium, so the run switches back to flannel: ${judged.flows.find(isBroken)?.name}`,
   because: 'Cilium dropped traffic that worked before',
   findings: flowFindings(judged, { waits: false }).filter(isBlocking),
 })
@@ -70,7 +70,7 @@ export async function watchTrial(job: Job, person: Person, { forMs, stop, onLook
   const endMs = systemClock.nowMs() + forMs
   for (;;) {
     if (!(await isInTrial(job)))
-      throw new StoppedError('another command has ended the trial', {
+      throw new StoppedError('another command has ended the trial period on Cilium', {
         next: 'To see where the run stands: migrate status',
       })
     const judged = await readFlows(inventory, store, cluster.reader, known).catch((error: unknown) => {
@@ -100,7 +100,7 @@ export async function watchTrial(job: Job, person: Person, { forMs, stop, onLook
 function unjudged(judged: JudgedFlows | null): never {
   const why = judged?.leftOut.join('; ') ?? "they can't be read"
   throw new StoppedError(
-    `the time of --trial-for is over, but the run did not commit, because some flows could not be checked: ${why}`,
+    `the time of --trial-for is over, but the run did not make the switch to Cilium final, because some flows could not be checked: ${why}`,
     { next: afterStop },
   )
 }

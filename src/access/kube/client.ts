@@ -178,7 +178,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
         if (!next) return found
       }
       throw new FailedError(
-        `${what}: the Kubernetes API sent ${found.length} objects, and has more, which is more than migrate reads`,
+        `${what}: the Kubernetes API sent ${found.length} objects, and has more, but migrate reads no more than that`,
       )
     },
     async get(kind, name, namespace) {

@@ -168,7 +168,7 @@ export class SshNode implements Node {
     if (!/password|authentication is required|terminal|askpass/i.test(without.said))
       throw new FailedError(`${this.name}: ${user} cannot become root: ${without.said || 'sudo gave no reason'}`, {
         host: this.name,
-        next: `on ${this.name}, allow ${user} to use sudo. Or log in as root: ssh.user in the inventory`,
+        next: `on ${this.name}, allow ${user} to use sudo. Or log in as root: set ssh.user in the inventory`,
       })
     const check = async (password: string) => (await this.attempt(connection, { kind: 'password', password })).started
     return { kind: 'password', password: await this.shared.passwords.obtain(user, this.name, check) }

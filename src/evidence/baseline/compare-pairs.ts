@@ -81,7 +81,7 @@ export function comparePairs(before: Evidence, after: Evidence): PairCompared[] 
     const pair = comparePair(named, one, other, one && other ? obstacle(one, other, before, after) : null)
     if (!pair.before || !pair.after || pair.after.bad.share <= pair.before.bad.share) return [pair]
     if (pair.allowed === false) {
-      const note = 'CiliumNetworkPolicies or their clusterwide kind changed between the two measurements'
+      const note = 'CiliumNetworkPolicies or CiliumClusterwideNetworkPolicies changed between the two measurements'
       return [intentions.mayBeOpened(pair) ? { ...pair, ...notComparable, note } : pair]
     }
     const intended = intentions.whyClosed(pair)
@@ -190,7 +190,8 @@ function judge(one: PairCompared, correctedP: number | null): Judged {
   }
   const kind = changedKind(before, after, allowed)
   if (kind !== null) return { verdict: 'changed-kind', correctedP, note: kind }
-  const chance = was === is ? '' : `${is > was ? 'more' : 'fewer'} than before, but that may be chance`
+  const chance =
+    was === is ? '' : `${is > was ? 'more' : 'fewer'} failed or late attempts than before, but that may be chance`
   return { verdict: 'same', correctedP, note: chance }
 }
 

@@ -52,7 +52,8 @@ function pendingOf(kubeProxy: NodeSignals['kubeProxy']): Signal {
   const forMs = last[0] - first[0]
   const alwaysWaiting = samples.every(([, pending]) => pending > 0)
   if (!alwaysWaiting) return { value: most, warns: false, shown: `${most} at most, sometimes none` }
-  if (forMs < thresholds.pendingMs) return unread(`${most} at most, but watched for only ${seconds(forMs)}`)
+  if (forMs < thresholds.pendingMs)
+    return unread(`${most} at most, but the node was watched for only ${seconds(forMs)}`)
   return { value: most, warns: last[1] > first[1], shown: `${first[1]} at first, ${last[1]} at the end` }
 }
 

@@ -49,7 +49,7 @@ export const freshPods: Rule = {
     return diagnosed({
       rule: 'fresh-pods',
       title: 'kube-router refuses the first connections of new pods',
-      what: 'A new pod is not yet in the sets of addresses that policies allow. Until kube-router rewrites its rules, its connections are refused. Short Jobs and CronJobs may fail entirely.',
+      what: "A new pod is not yet in the sets of addresses that policies allow. Until kube-router rewrites its rules, the new pod's connections are refused. Short Jobs and CronJobs may fail entirely.",
       where: refused.map(({ pod }) => pod.pod),
       sinceMs: null,
       confidence,

@@ -152,20 +152,24 @@ function judgePath(evidence: Evidence, path: Path) {
       true,
       `${rule.sources.length}: ${firstFew(rule.sources.map(namespacedName), 3)}`,
     ),
-    point('their nodes cannot connect to backends on other nodes', crossFails, `${shareText(far)} failed`),
     point(
-      'their nodes can connect to backends on the same node',
+      "the hostNetwork pods' nodes cannot connect to backends on other nodes",
+      crossFails,
+      `${shareText(far)} failed`,
+    ),
+    point(
+      "the hostNetwork pods' nodes can connect to backends on the same node",
       near.tried === 0 ? undefined : near.failed * 10 <= near.tried,
       near.tried === 0 ? 'not tried, or no backend runs on these nodes' : `${shareText(near)} failed`,
     ),
     point(
-      'requests through them are either fast or take seconds',
+      'requests through the hostNetwork pods are either fast or take seconds',
       times.length === 0 ? undefined : modes !== null,
       modes !== null
         ? `${milliseconds(modes.fast.medianMs)} or ${milliseconds(modes.slow.medianMs)}, of ${times.length} requests`
         : times.length === 0
           ? 'no request was tried'
-          : `${times.length}  requests, not split into fast and slow ones`,
+          : `${times.length} requests, whose times do not form a fast and a slow group`,
     ),
   ]
   const confidence = confidenceOf(points, crossFails === true)
@@ -185,7 +189,7 @@ function judgePath(evidence: Evidence, path: Path) {
     figures: [first, ...rest] as const,
     points,
     details: [nodeRows(evidence, path), ...backendRows(path)],
-    disproof: 'requests are just as slow after fix 1 is applied',
+    disproof: 'requests are just as slow after fix 1 (allow the ports from any source) is applied',
     advice: fixesFor(evidence.facts, rule),
     source:
       'How my NetworkPolicy turned ingress-nginx into a 5-second tarpit (field report); docs/policies.md#pods-on-the-host-network; cilium#14989',

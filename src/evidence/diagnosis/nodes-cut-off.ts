@@ -31,7 +31,7 @@ export const nodesCutOff: Rule = {
       points: [
         point("a LoadBalancer Service has a node's address", true, firstFew(services, 3)),
         point('Cilium handles such addresses as LoadBalancer addresses', true, 'defaultLBServiceIPAM: lbipam'),
-        point('this release of Cilium has the fault on a cluster like this one', isNow, version),
+        point('this release of Cilium drops such packets on a cluster like this one', isNow, version),
       ],
       disproof: "`cilium-dbg bpf lb list` in an agent has no line ADDRESS:0/ANY for a node's address",
       advice: [{ text: `Set defaultLBServiceIPAM: none in Cilium's values. To do so, ${found.fix}` }],

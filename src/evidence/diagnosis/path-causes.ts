@@ -74,7 +74,10 @@ const firewall: Finder = ({ kind, from, address }, now, before) => {
   if (name === undefined) return null
   const range = now.kube.cilium.config?.['cluster-pool-ipv4-cidr'] ?? 'POD-RANGE'
   const command = name === 'ufw' ? `ufw allow from ${range}` : forFirewalld(`--zone=trusted --add-source=${range}`)
-  return { says: `${name} allows the pods' former range, and not their new one`, fix: `run on these nodes: ${command}` }
+  return {
+    says: `${name} allows the pods' former address range, and not their new one`,
+    fix: `run on these nodes: ${command}`,
+  }
 }
 
 const noReadyPod: Finder = (path, now) => {

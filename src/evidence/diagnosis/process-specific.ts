@@ -192,7 +192,7 @@ function adviceFor({ pod, node, own }: Suspect, facts: Facts): Advice[] {
   return [
     ...(targets.length === 0 ? [] : [freshPod]),
     {
-      text: `Restart ${pod}, and watch it again. If the test pod works at first and then fails more and more, its own process is the cause. Switch off the process's multicast discovery (mDNS, SSDP) and its helper programs, one at a time.`,
+      text: `Restart ${pod}, and watch it again. If the restarted pod (not the test pod) works at first and then fails more and more, its own process is the cause. Switch off the process's multicast discovery (mDNS, SSDP) and its helper programs, one at a time.`,
     },
     {
       text: 'As a workaround, take the pod out of its network namespace: hostNetwork: true with dnsPolicy: ClusterFirstWithHostNet.',

@@ -68,7 +68,7 @@ function failsWithError({ affected, rejects }: Seen): Point {
   const errors = failures.filter(gotError).length
   const atOnce = failures.filter(gotErrorAtOnce).length
   const allCounted = rejects.packets >= failures.length
-  const late = atOnce < errors ? '; the kernel sends one error a second, so some arrive late' : ''
+  const late = atOnce < errors ? '; the kernel sends one ICMP error a second, so some arrive late' : ''
   return point(
     'failures return an error at once instead of timing out',
     errors * 2 >= failures.length || (errors > 0 && allCounted),
@@ -82,7 +82,7 @@ function countersRise({ pods, rejects }: Seen): Point {
   return point(
     claim,
     rejects.rise || rejects.gaps > 0 || (rejects.problems.length > 0 ? undefined : false),
-    `${rejects.packets} more packets than usual, around the failures; ${rejects.sampled.length} of ${pods.length} pods sampled`,
+    `${rejects.packets} more packets rejected than usual at the time of the failures; ${rejects.sampled.length} of ${pods.length} pods sampled`,
   )
 }
 
@@ -118,7 +118,11 @@ function comeWithChanges({ affected }: Seen, evidence: Evidence): Point {
     evidence,
   )
   const percent = (part: number) => `${Math.round(100 * part)} %`
-  return point(claim, holds, `${percent(failures)} of the failures are close to a change; by chance: ${percent(time)}`)
+  return point(
+    claim,
+    holds,
+    `${percent(failures)} of the failures are close in time to a change; expected by chance: ${percent(time)}`,
+  )
 }
 
 /** Compares pairs within the cluster. The controlled test compares two periods instead. */
@@ -191,7 +195,7 @@ function adviceFor(evidence: Evidence, pods: readonly string[]): Advice[] {
       ? []
       : [
           {
-            text: 'Test it: suspend the busiest CronJobs for 5 minutes, and compare the failures. The command resumes them at the end.',
+            text: 'Test it: suspend the busiest CronJobs for 5 minutes, and compare the failures. The command resumes the CronJobs at the end.',
             warning: 'these CronJobs do not run during the test',
             command: `migrate diagnose --suspend-cronjobs ${busiest.join(',')} --for 5m`,
           },
@@ -262,7 +266,7 @@ function figuresOf(
     failureRate('failed attempts of the affected connections', affected),
     ...burstFigures(affected),
     { what: 'packets rejected for the affected pods', value: rejects.packets, unit: 'packets' },
-    perMinute('rewrites of the rules, busiest node', reconciles, watchedMs),
+    perMinute('rewrites of the rules on the busiest node', reconciles, watchedMs),
     perHour('changes that cause a rewrite', reconcileCauses(evidence).length, watchedMs),
     { what: 'NetworkPolicies', value: evidence.facts.kube.policies.length, unit: 'count' },
     ...(rejects.gaps > 0

@@ -20,11 +20,11 @@ const explanations: Record<Branch, string> = {
   corruption:
     'Some rules have lost their match condition and now apply to all packets. Rules lose their condition when a program saves and restores the tables with another version or backend of iptables.',
   'too-many-rules':
-    'kube-proxy reads and writes all rules in every sync, and holds the lock until it is done. With this many rules, that takes too long.',
+    'kube-proxy reads and writes all rules in every sync, and holds the xtables lock until it is done. With this many rules, each sync takes too long.',
   'watch-failure':
-    "kube-proxy is slow or has stopped, although nothing holds the lock and the rules are intact. kube-proxy's connection to the API may be broken.",
+    "kube-proxy is slow or has stopped, although nothing holds the xtables lock and the rules are intact. kube-proxy's connection to the API may be broken.",
   cni: 'kube-proxy works. The CNI does not set up the network of new pods.',
-  conntrack: 'When the table is full, the kernel silently drops new connections, whatever the rules say.',
+  conntrack: 'When the conntrack table is full, the kernel silently drops new connections, whatever the rules say.',
 }
 
 /**
@@ -60,7 +60,7 @@ function adviceFor(branch: Branch, { node, read }: NodeConflict, damaged: boolea
   }
   const contention: Advice[] = [
     {
-      text: `Find out on ${node} which program holds the lock. If it restarts all the time, fix that first.`,
+      text: `Find out on ${node} which program holds the xtables lock. If that program restarts all the time, fix that first.`,
       command: 'lsof /run/xtables.lock',
     },
     cordon,

@@ -55,7 +55,7 @@ export const unmanagedPods: Rule = {
         `flannel-backend: none; Cilium on ${facts.kube.cilium.nodes.length} nodes`,
       ),
       point(
-        'pods have no Cilium endpoint and no address of Cilium',
+        "pods have no Cilium endpoint and no address from Cilium's range",
         true,
         `${left.length} of ${pods.length} running pods`,
       ),
@@ -77,7 +77,9 @@ export const unmanagedPods: Rule = {
       where: left.map(({ namespace, name, node }) => `${namespace}/${name} (${node ?? '-'})`),
       sinceMs: null,
       confidence: confidenceOf(points, true) ?? 'possible',
-      figures: [{ what: `pods on the old network, of ${pods.length}`, value: left.length, unit: 'count' }],
+      figures: [
+        { what: `pods on the old network (out of ${pods.length} running pods)`, value: left.length, unit: 'count' },
+      ],
       points,
       disproof: '`kubectl get ciliumendpoints -A` lists every one of these pods',
       advice: [

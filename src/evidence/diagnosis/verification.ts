@@ -248,7 +248,7 @@ export const verificationSteps = {
       return {
         ...gate,
         title: `Check this stage, which was applied together with ${sharesWith}`,
-        why: `The checks of ${sharesWith} have covered this stage too. A rollback undoes both stages together.`,
+        why: `The checks of ${sharesWith} have covered this stage of Helm value changes too. A rollback undoes both stages together.`,
         reads: ['kube'],
         check: (now) => [chartPodsReady(now)],
       }

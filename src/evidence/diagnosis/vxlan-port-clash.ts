@@ -34,7 +34,9 @@ export const vxlanPortClash: Rule = {
       point(
         'another tunnel uses the same UDP port',
         holders.length === found.length,
-        holders.length === 0 ? 'none that is up; it may be gone by now' : `${holders.join(', ')} on UDP ${first.port}`,
+        holders.length === 0
+          ? 'no other tunnel is up on that port; it may have been removed since'
+          : `${holders.join(', ')} on UDP ${first.port}`,
       ),
     ]
     return diagnosed({

@@ -18,7 +18,7 @@ import { type Host, hostOf, isLocal } from './hosts.ts'
 export type Source = { kind: 'kubeconfig'; file: string; text: string } | { kind: 'hosts'; hosts: readonly Host[] }
 
 const next =
-  'Name a server that ssh reaches: migrate init ADDRESS. Or a file: a kubeconfig, an inventory of Ansible, or the list of hosts of k3sup or k0sctl'
+  'Name a server that ssh reaches: migrate init ADDRESS. Or name a file: a kubeconfig, an inventory of Ansible, or the list of hosts of k3sup or k0sctl'
 
 /**
  * @param from `[user@]address[:port]`, or a file

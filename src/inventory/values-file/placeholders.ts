@@ -5,7 +5,7 @@ import type { Json } from '../../engine/json.ts'
 const kinds: readonly [pattern: RegExp, what: string][] = [
   // Not ${1}: that is Prometheus', in the chart's own defaults.
   [/\$\{[A-Za-z_]/, 'has a variable; write its value'],
-  [/\{\{|\{%|<%|<path:/, 'has a template; write the value that it gives'],
+  [/\{\{|\{%|<%|<path:/, 'has a template; replace it with the value that it produces'],
   [/^ENC\[/, 'encrypted by SOPS; name a decrypted copy of the file'],
 ]
 

@@ -200,7 +200,7 @@ async function move(lab: Lab, runArguments: readonly string[], killedIn: string,
     })
     if (code === exitCodes.done)
       throw new FailedError(
-        `the rehearsal did not test a kill and a resume, because the step ${killedIn} had nothing left to change`,
+        `the rehearsal did not test killing and resuming the run, because the step ${killedIn} had nothing left to change`,
       )
     if (code !== 128 + 9) throw new MigrateError(lastLines(stderr), exitCodes.failed)
     return true

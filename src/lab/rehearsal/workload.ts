@@ -63,7 +63,7 @@ export function placeholdersFor(
       'containers are placeholders that listen on the same TCP ports',
       ...(all.length > copied.length
         ? [
-            `${all.length - copied.length} of ${all.length} workloads are not copied; namespaces with policies come first`,
+            `${all.length - copied.length} of ${all.length} workloads are not copied; namespaces with policies are copied first`,
           ]
         : []),
       ...(leftOut > 0 ? [`workloads have at most ${mostReplicas} replicas. Pods left out: ${leftOut}`] : []),

@@ -23,7 +23,7 @@ export function checkVms(choice: VmChoice | undefined, nodes: readonly { name: s
     throw new InputError(`--vm needs x86-64, and this machine is ${process.arch}`, { next: 'Run it without --vm.' })
   if (isKit(k3s)) {
     throw new InputError(
-      '--vm needs a real K3s: the stand-in runs from shared folders, which a virtual machine does not get',
+      '--vm needs a real K3s: the stand-in that imitates K3s runs from shared folders, which a virtual machine does not get',
       {
         next: 'Use --k3s stable, or leave out --vm.',
       },

@@ -50,7 +50,7 @@ function provenance({ plan, journal, runDir, baseline, verification, toolVersion
     ['Run', html`<code>${runDir}</code>`],
     [
       'Journal',
-      `${journal.length} entries. Each entry has the digest of the entry before it, and all digests were checked`,
+      `${journal.length} entries. Each entry has the checksum of the entry before it, and all checksums were checked`,
     ],
     [
       'Plan',

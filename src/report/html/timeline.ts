@@ -161,7 +161,7 @@ function sayings(
     case 'lock-taken':
       return entry.unasked.length === 0
         ? null
-        : html`Locked, except for nodes that did not answer: ${entry.unasked.join(', ')}`
+        : html`The run locked the nodes, except for nodes that did not answer: ${entry.unasked.join(', ')}`
     case 'lock-broken':
       return html`Took over the lock of ${entry.user}’s run ${entry.runId}`
     case 'failed':
