@@ -57,7 +57,7 @@ export function closestTestText(cluster: ClusterKind, proofs: readonly Proof[] =
     )
   }
   const [closest] = proofs.filter(({ stages }) => stages.includes('move')).sort(byDistance)
-  if (closest === undefined) return 'the move has passed its test on no cluster'
+  if (closest === undefined) return 'the move has passed its test on no test cluster so far'
   const { servers, network, k3s, cilium, isBuiltFromSource } = closest
   const shape = [`${servers} ${servers === 1 ? 'server' : 'servers'}`, ...(network.length === 0 ? ['VXLAN'] : network)]
   return `closest to this cluster: ${shape.join(', ')}, K3s ${k3s} and Cilium ${cilium}, both ${isBuiltFromSource ? 'built from source' : 'as released'}`

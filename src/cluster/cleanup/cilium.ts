@@ -63,7 +63,7 @@ async function keepRulesRemoved(world: World, target: string, task: TaskContext)
     const node = (await world.look(['netfilter'], [target])).nodes[target]
     if (await purge(world, target, owners.cilium, task, node)) removedMs = world.clock.nowMs()
     else if (isLast || !node || purgeOf(node, 'kube-router') === null) return null
-    return 'a sync of kube-router may write them back'
+    return "a sync of kube-router may write Cilium's rules back"
   })
 }
 

@@ -53,7 +53,7 @@ export const sysctlsRollback = (before: Values, after: Values) =>
       name: 'cilium.sysctls-way-back',
       reads: ['kernel'],
       note: (facts, target) => changedBy(before, after, sysctlsOf(facts, target)),
-      how: 'restore the sysctls that Cilium changed because of these values',
+      how: 'restore the sysctls that Cilium changed because of its new Helm values',
       run: (world, target, saved) => restoreSysctls(world, target, saved),
     }),
     targets: all,

@@ -16,7 +16,7 @@ export async function checkSqliteFile(path: string): Promise<string | null> {
     if (first("SELECT type FROM sqlite_schema WHERE name = 'kine'") !== 'table') return "it lacks K3s' table, kine"
     const lacks = (prefix: string) => first(`SELECT 1 FROM kine WHERE name GLOB '${prefix}*' LIMIT 1`) === undefined
     if (lacks('/bootstrap/')) return "it lacks K3s' certificates"
-    return lacks('/registry/') ? 'it has no objects of the API' : null
+    return lacks('/registry/') ? 'it has no Kubernetes objects' : null
   } catch (error) {
     return `SQLite cannot read it: ${messageOf(error)}`
   }

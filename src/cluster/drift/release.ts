@@ -76,7 +76,7 @@ function versionSame(known: MoveRelease, now: Facts): Finding[] {
   if (other === undefined) return []
   return [
     here.blocks(
-      `Cilium is now ${other}, but the run was planned for ${ours}. The run would restart Cilium's agents with that version, or with values that were made for it`,
+      `Cilium is now ${other}, but the run was planned for ${ours}. The run would restart Cilium's agents with the planned version, or with values made for that version`,
       `bring Cilium back to ${ours} with the tool that changed it, one minor version at a time`,
     ),
   ]
@@ -164,7 +164,7 @@ export function releaseSameSinceMoveBegan(run: KnownRun, now: Facts, writes: boo
   if (ofMove === undefined || !installation.declared)
     return [
       here.unsure(
-        'this run took the move over, and could not find out which version and values of Cilium the move had installed. So the rollback cannot tell whether somebody has changed them since',
+        'this run took the move over from another run, and could not find out which version and values of Cilium the move had installed. So the rollback cannot tell whether somebody has changed them since',
         'if somebody has upgraded Cilium or changed its values, undo that before the rollback. To see the values: helm get values cilium -n kube-system',
       ),
       ...since,
@@ -189,7 +189,7 @@ export function releaseSameSinceMoveBegan(run: KnownRun, now: Facts, writes: boo
   if (wasRefused && since.some(isBlocking))
     return [
       here.blocks(
-        "this run took the move over while Cilium's release had a change that has been undone since. The run's plan still has that change, so its rollback no longer fits the release",
+        "this run took the move over from another run while Cilium's release had a change that has been undone since. The run's plan still has the undone change of Cilium's release, so its rollback no longer fits the release",
         `if the move has not finished, take it over again: delete the folder runs/${run.begun?.id} in migrate's state folder (.migrate/${run.inventory.cluster.name} by default)`,
       ),
     ]

@@ -143,5 +143,5 @@ export function firewallKept(facts: Facts, inventory: Inventory, before: Values 
           ),
         ]),
   ]
-  return [...orFine(found, check, 'no rule was found to stop working'), ...firstTunnel(transition)]
+  return [...orFine(found, check, 'no firewall rule was found to stop working'), ...firstTunnel(transition)]
 }

@@ -75,7 +75,7 @@ export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean })
     ...(crowded.length > 0
       ? [
           check.warns(
-            `${firstFew(crowded)} saw too many flows that are not in the baseline, as after a port scan. Drops of these new flows may be missing here`,
+            `${firstFew(crowded)} saw too many flows that are not in the baseline, as after a port scan. Drops of flows that were not recorded before the move may be missing here`,
             'see docs/flows.md#limits',
           ),
         ]

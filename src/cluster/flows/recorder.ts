@@ -51,7 +51,9 @@ export const recordingEnded: Operation<Facts, World, undefined, { recording: fal
   diff: () => ({ recording: false }),
   predict: (facts) => facts,
   fingerprint: ({ recording }) => recording,
-  render: () => ({ summary: 'remove the service cni-migrate-flows and its files, if a baseline left them' }),
+  render: () => ({
+    summary: 'remove the service cni-migrate-flows and its files, if a baseline (a recording of traffic) left them',
+  }),
   apply: removeRecorder,
   verify: async () => {},
   undo: { notNeeded: "the run's plan keeps the recorded flows for later plans" },

@@ -35,7 +35,7 @@ export const flowSteps = {
   'flows-watched': (context) => ({
     ...onEveryNode,
     title: 'Record which flows work on Cilium, and which it drops',
-    why: 'migrate verify and the check before the commit use this record. The nodes keep recording while your machine is off.',
+    why: "migrate verify and the check before the commit (flannel's removal) use this record. The nodes keep recording while your machine is off.",
     operation: bind(watched(context.facts), () => undefined),
     undoWhileDown: 'waits',
     risk: "the recording uses a few percent of a CPU core on each node, partly in Cilium's agent",

@@ -26,7 +26,7 @@ const pairsOf = (flows: NonNullable<Facts['flows']>['flows']): string =>
   named(flows.map(({ client, server }) => `${client.name} -> ${server.name}`))
 
 const tryFirst =
-  'to test that before the commit, run migrate rollback --to before-switch, and then migrate resume --until trial'
+  "to test that before the commit (flannel's removal), run migrate rollback --to before-switch, and then migrate resume --until trial"
 
 function ofNodesStillUsingFlannel(facts: Facts): Finding[] {
   const pods = networkedPods(facts).filter(({ node }) => {
@@ -39,9 +39,10 @@ function ofNodesStillUsingFlannel(facts: Facts): Finding[] {
   )
   const clients = pods.filter(isVpnClient).map(flowNameOf)
   const changes = [
-    groups.length > 0 && `these multicast or broadcast flows work now, and will stop at the commit: ${pairsOf(groups)}`,
+    groups.length > 0 &&
+      `these multicast or broadcast flows work now, and will stop at the commit (flannel's removal): ${pairsOf(groups)}`,
     clients.length > 0 &&
-      `these VPN clients still have their subnet. After the commit, a new pod has a /32, which may break them: ${named(clients)}`,
+      `these VPN clients still have flannel's subnet. After the commit, a new pod has a /32, which may break them: ${named(clients)}`,
   ]
   return changes.flatMap((change) =>
     change ? check.warns(`an earlier release of migrate began this trial, so ${change}`, tryFirst) : [],
@@ -85,5 +86,5 @@ export const commitChanges = (facts: Facts): Finding[] =>
   orFine(
     [...ofNodesStillUsingFlannel(facts), ...ofIdentityMark(facts), ...ofSubnetRoute(facts)],
     check,
-    "the commit makes no known change to this cluster's pods or recorded flows",
+    "the commit (flannel's removal) makes no known change to this cluster's pods or recorded flows",
   )

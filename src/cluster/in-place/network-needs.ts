@@ -51,7 +51,7 @@ function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] 
   return [
     isManaged(wanted?.values)
       ? here.warns(
-          `${limits} are not enforced ${from} until the stage bandwidth, so not in the trial either. After that stage, ${between}${back}`,
+          `${limits} are not enforced ${from} until the stage bandwidth, so not in the trial either. After the bandwidth stage, ${between}${back}`,
           "if your network can't take the unlimited traffic, scale these workloads to 0 for that time",
         )
       : here.warns(
@@ -63,7 +63,7 @@ function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] 
 
 const whenSubnetGoes = ({ cilium }: Inventory): string =>
   cilium.move.kind === 'in-place'
-    ? 'at its first restart after the switch (to test that, restart the pod in the trial)'
+    ? 'at its first restart after the switch to Cilium (to test that, restart the pod in the trial)'
     : 'when it moves to Cilium'
 
 export const isVpnClient = ({ managesNetwork, vpnClient }: Pod): boolean =>

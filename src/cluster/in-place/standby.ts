@@ -104,7 +104,7 @@ export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
   render: (layout) => ({
     summary: `start cni-migrate-handover.service; pin flannel's routes; give Cilium's router ${routerOf(layout.own)}`,
     notes: [
-      "at a switch, flannel's netlink socket in K3s gets a larger buffer: K3s crashes if that overflows",
+      "at a switch of networks, flannel's netlink socket in K3s gets a larger buffer: K3s crashes if that overflows",
       'until the pods are adopted, K3s and system.slice get four times their CPU weight',
       `while Cilium carries the pods, a node that joins gets the taint ${joinerKey}, with a label and an Event`,
     ],

@@ -176,7 +176,7 @@ export const handoverSteps = {
   'pods-mended': {
     ...onEveryNode,
     title: 'Give the moved pods the same MTU and routes as new pods',
-    why: "Up to 0.6.0, migrate left these pods with flannel's smaller MTU, so they lose large UDP packets.",
+    why: "Up to its version 0.6.0, migrate left these pods with flannel's smaller MTU, so they lose large UDP packets.",
     operation: bind(podsRepaired, () => undefined),
     risk: 'none: no pod restarts, and connections stay open',
     timeoutMs: minutes(5),

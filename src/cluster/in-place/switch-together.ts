@@ -219,7 +219,7 @@ async function stayWithoutRecord(
   const names = firstFew([...missing])
   if (missing.length > 0 && !isRefused)
     throw new FailedError(
-      `${unwritten}. The nodes that answer are on flannel for now. That ConfigMap may still name Cilium, so they may return to Cilium when the API is back`,
+      `${unwritten}. The nodes that answer are on flannel for now. migrate's ConfigMap may still name Cilium, so the nodes may return to Cilium when the API is back`,
       { next: `Bring back ${names}` },
     )
   await Promise.all(switched.map((node) => tellSoon(world, node, 'stay', {}, patienceMs)))
@@ -229,7 +229,7 @@ async function stayWithoutRecord(
     })
   await task.note(
     `stay at ${world.clock.nowMs()}`,
-    `${unwritten}. That ConfigMap still names Cilium, so migrate has told each node to ignore it and to stay on flannel`,
+    `${unwritten}. migrate's ConfigMap still names Cilium, so migrate has told each node to ignore it and to stay on flannel`,
   )
 }
 

@@ -93,7 +93,7 @@ export const switched: Operation<Facts, World, undefined, Record<never, never>> 
     notes: [
       "then detach the pods from flannel's bridge, and add rules so that kube-router and flannel no longer accept the pods' packets",
       "then test connections between pods, the paths into the cluster and UDP, and confirm the switch: write network: cilium to migrate's ConfigMap",
-      `without that confirmation, each node switches back to flannel by itself after ${holdMs.least / 1000} s; with a slow node, after up to ${holdMs.most / 1000} s`,
+      `without migrate's confirmation, each node switches back to flannel by itself after ${holdMs.least / 1000} s; with a slow node, after up to ${holdMs.most / 1000} s`,
     ],
   }),
   apply: (world, _target, _change, task) => switchOrGoBack(world, task),

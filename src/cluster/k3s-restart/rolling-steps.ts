@@ -101,7 +101,7 @@ const setFlags =
   ({ inventory }: PlanningContext): ChangeBody => ({
     ...onNodes((facts) => nodesOfRole(facts, 'server', inventory.lifeboat)),
     title,
-    why: 'Flags go into a drop-in file, which takes precedence; an argument is edited in the unit. Agents need no change.',
+    why: 'Flags go into a drop-in file, which takes precedence; an argument of K3s is edited in the unit. Agents need no change.',
     operation: bind(k3sFlags, () => ({ flags, ...(again ? { again } : {}) })),
     risk: 'none until K3s restarts',
     timeoutMs: minutes(2),
@@ -173,7 +173,7 @@ const keepServices: ChangeBody = {
 const releaseServices: ChangeBody = {
   ...onCluster,
   title: 'Let Services drop pods that are not ready again',
-  why: 'Each restart of K3s restores the Services itself, unless the restart was interrupted.',
+  why: 'Each restart of K3s also removes publishNotReadyAddresses from the Services again, unless the restart was interrupted.',
   operation: bind(servicesReleased, () => undefined),
   risk: 'none',
 }

@@ -95,7 +95,7 @@ export const k3sSteps = {
   flags: withOptions({ flannel }, ({ inventory, flannel: { title, wanted } }) => ({
     ...onNodes(() => serversOf(inventory)),
     title,
-    why: 'Flags go into a drop-in file, which takes precedence; an argument is edited in the unit. Agents need no change.',
+    why: 'Flags go into a drop-in file, which takes precedence; an argument of K3s is edited in the unit. Agents need no change.',
     operation: bind(k3sFlags, (facts, server) => ({ flags: wanted(facts, server) })),
     // An agent takes its flags from the servers when it returns. A server would start with the new ones.
     undoWhileDown: 'all-or-none',

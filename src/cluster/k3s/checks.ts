@@ -187,7 +187,7 @@ export function kubeProxyMode(facts: Facts, takesNftables = false): Finding[] {
     if (mode === 'nftables' && takesNftables)
       return here.warns(
         `kube-proxy uses nftables (${flag?.from}). kube-proxy's nftables mode was tested in one move only, and without a reboot. A reboot can change the order of kube-proxy's and Cilium's NAT rules`,
-        'reboot one node in the trial, and then run migrate verify',
+        'reboot one node in the trial (before flannel is removed), and then run migrate verify',
       )
     if (mode !== 'iptables')
       return here.blocks(

@@ -68,8 +68,7 @@ function textFiles(sections: Sections): Record<string, TextFile> {
     const [path = '', meta = '', text = ''] = fields.slice(at, at + 3)
     const [, mode, uid, gid, sha256] = /^([0-7]+) (\d+) (\d+) ([0-9a-f]{64})$/.exec(meta) ?? []
     length += text.length
-    if (length > mostTextLength)
-      throw new FailedError(`k3s.files: ${path}: K3s' files are larger than those of any node`)
+    if (length > mostTextLength) throw new FailedError(`k3s.files: ${path}: K3s' files are larger than migrate accepts`)
     if (!sha256) throw new FailedError(`k3s.files: ${path}: expected mode, owner and digest, got ${meta.slice(0, 80)}`)
     files[path] = {
       sha256,

@@ -168,7 +168,7 @@ export async function resumeCronJobs(kube: KubeApi): Promise<string[]> {
   const left = await suspendedByTests(kube)
   for (const title of left) await setSuspended(kube, cronJobNamed(title), null)
   const failed = await suspendedByTests(kube)
-  if (failed.length > 0) throw new FailedError(`not resumed after the controlled test: ${failed.join(', ')}`)
+  if (failed.length > 0) throw new FailedError(`still suspended after migrate's controlled test: ${failed.join(', ')}`)
   return left
 }
 

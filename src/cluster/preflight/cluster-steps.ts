@@ -150,7 +150,7 @@ export const clusterChecks = {
         goal,
         preflightGate({
           title: 'K3s is set up as this runbook expects',
-          why: 'For each flag, the run edits the file that takes precedence.',
+          why: 'For each flag, the run edits the file whose value K3s uses.',
           ...k3sFor(inventory)[goal],
         }),
       ),

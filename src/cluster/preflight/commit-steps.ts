@@ -13,7 +13,7 @@ export const commitChecks = {
   'trial-holds': ({ inventory, facts: { flows } }) => ({
     kind: 'gate',
     title: 'The cluster is still on Cilium, and healthy',
-    why: 'The trial may have lasted for days.',
+    why: 'The trial of Cilium may have lasted for days.',
     reads: ['kube', 'k3s', 'etcd', 'host', 'network', 'netfilter', 'firewall', 'handover'],
     check(now) {
       const facts = { ...now, ...(flows && { flows }) }

@@ -167,7 +167,7 @@ const podsAtNodePorts: Limit = (facts, values, version) => {
     kube.policies.some(({ spec }) => spec.policyTypes?.includes('Egress'))
   return check[mayRefuse ? 'warns' : 'notes'](
     `pods will reach the NodePorts of other nodes as they reach the Service itself, although externalTrafficPolicy: Local or a policy refuses that today: ${named(doors)}`,
-    "check that you do not rely on that refusal. Policies must then allow the two pods, not a node's address",
+    "check that you do not rely on that refusal. Policies must then allow the client pod and the Service's pod, not a node's address",
   )
 }
 

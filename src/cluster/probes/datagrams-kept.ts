@@ -71,7 +71,7 @@ const listed = (losses: readonly Loss[]): string =>
 
 function whereToLook(losses: readonly Loss[]): string {
   return losses.some(({ arrivedBytes }) => arrivedBytes?.length)
-    ? "small datagrams arrive, so compare the MTUs of the pod's interfaces, cilium_host and the node's own: ip link. If an earlier release moved the pods: migrate plan --runbook after-update. Between nodes, a firewall may drop fragments"
+    ? "small datagrams arrive, so compare the MTUs of the pod's interfaces, cilium_host and the node's own: ip link. If an earlier release of migrate moved the pods: migrate plan --runbook after-update. Between nodes, a firewall may drop fragments"
     : "see what is dropped: run cilium-dbg monitor --type drop in the Cilium pod of the destination's node"
 }
 

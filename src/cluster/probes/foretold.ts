@@ -71,7 +71,7 @@ export function foretold(path: TrafficPath, now: Facts): string | null {
   if (isClosedByEgress(path, now))
     return "an egress policy that allows a pod does not allow that pod's NodePorts and host ports"
   return isMasqueradedInTrial(path, now)
-    ? 'in the trial, policies do not recognise a pod that connects to a NodePort or host port of its own node'
+    ? 'in the trial (until flannel is removed), policies do not recognise a pod that connects to a NodePort or host port of its own node'
     : null
 }
 

@@ -117,7 +117,7 @@ export function pathsOfValues(facts: Facts, cilium: Inventory['cilium']): PathsF
   const ports = portsOfValues(cilium, backendOf(facts))
   const idOf = ({ from, to, protocol, port }: Omit<Target, 'ours'>) => [from, to, protocol, port].join(' ')
   const tried = new Map(facts.paths?.map((path) => [idOf(path), path]))
-  const why = 'the saved facts were made with other values for Cilium'
+  const why = 'the saved facts were collected for other Helm values of Cilium'
   return choosePaths(facts, cilium)
     .filter(({ protocol, port }) => ports.some((one) => one.protocol === protocol && one.port === port))
     .map(({ ours: _, ...path }) => tried.get(idOf(path)) ?? { ...path, outcome: 'not-tried', listening: false, why })
@@ -149,7 +149,7 @@ function judge(target: Target, id: number, outputs: ReadonlyMap<string, Output |
   if (typeof far === 'string') return notTried(`the second node ${far}`)
   if (far.arrived.some((one) => one.port === port && one.from === from)) return { ...path, outcome: 'open', why: null }
   if (!far.hasLasted) return notTried('the second node stopped listening before all nodes had tried')
-  if (!listened) return notTried('the second node could not listen there: the port is in use')
+  if (!listened) return notTried('the second node could not listen for the test packet: the port is in use')
   return { ...path, outcome: 'lost', why: null }
 }
 

@@ -181,7 +181,7 @@ function deniedPairs(open: readonly Tried[], denied: number, ifOpened: 'blocks' 
   if (open.length === 0) return here.fine(`${denied} denied connections were tested, and all are blocked`)
   return here[ifOpened](
     `${open.length} of ${denied} denied connections work, so policies are not enforced there: ${firstFew(open.map(pairText))}`,
-    "run cilium-dbg endpoint list in the Cilium pod of the destination's node, and look at enable-policy in the ConfigMap cilium-config. If both are right, see docs/policies.md#old-entries",
+    "run cilium-dbg endpoint list in the Cilium pod of the destination's node, and look at enable-policy in the ConfigMap cilium-config. If both show that policies are enforced, see docs/policies.md#old-entries",
   )
 }
 

@@ -248,6 +248,6 @@ export function entrancesKept(before: Facts | null, now: Facts): Finding[] {
   if (!before?.entrances || !now.entrances)
     return [fromOutside.unknown('these addresses were not tested', 'plan and run again')]
   if (before.entrances.length === 0 && !now.unprobed)
-    return [fromOutside.fine('no Service or pod has a TCP port outside the cluster')]
+    return [fromOutside.fine('no Service or pod has a TCP port for clients outside the cluster')]
   return [...compare(outcomesOf(before, now, pathsFromOutside), () => null), ...beyondLimits(now)]
 }

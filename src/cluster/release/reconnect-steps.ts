@@ -64,7 +64,7 @@ const agentsReconnected: Operation<Facts, World, undefined, { agents: Agents }> 
 }
 
 const step = {
-  why: 'The agents may not notice for two minutes that the API is back. Services and DNS would point to old addresses.',
+  why: "Cilium's agents may not notice for two minutes that the API is back. Services and DNS would point to old addresses.",
   targets: () => [CLUSTER],
   order: 'serial',
   timeoutMs: minutes(10),

@@ -65,7 +65,7 @@ interface Restart {
 }
 
 export const restartAsIn = ({ isAtOnce }: Stage): Restart => ({
-  how: "restart Cilium's operator. Then restart the agents that this stage has restarted; a timer on each node restores its network if that cuts the node off",
+  how: "restart Cilium's operator. Then restart the agents that this change of values has restarted; a timer on each node restores its network if that cuts the node off",
   async run(world, touched, _values, task) {
     await restartOperator(world, task)
     if (!isAtOnce) await restartAgents(world, touched, task)

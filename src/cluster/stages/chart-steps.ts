@@ -20,7 +20,7 @@ export const chartSteps = {
   'stage-images': (context) => ({
     ...onEveryNode,
     title: 'Pull the images that your values add, on every node',
-    why: 'A registry that is down must not stop a stage half-way.',
+    why: 'A registry that is down must not stop the run half-way.',
     operation: bind(imagesPresent, () => imagesToPull(context, 'stages')),
     risk: 'the images use disk space and bandwidth',
     timeoutMs: minutes(15),

@@ -115,7 +115,7 @@ export function valuesReachable(context: PlanningContext): Finding[] {
         changes(path)
           ? blocks(
               path,
-              'A change gives every pod another identity, and policies drop its packets meanwhile',
+              'A change of this value gives every pod another identity, and policies drop its packets meanwhile',
               write(path),
             )
           : [],
@@ -196,8 +196,8 @@ function stagesTested(context: PlanningContext, stages: readonly Stage[]): Findi
     const earlier = stages[stages.findIndex((one) => one.id === (sharesWith ?? id)) - 1]?.id
     const { notTried } = stageOrder.find((one) => one.id === id) ?? {}
     return check.untried(
-      `the stage ${id}, which changes ${keysChanged(context, stage)}, is not tested${notTried ? `: ${notTried}` : ''}. During that stage, a timer on each node restores its network if the node is cut off, and the run checks the traffic afterwards`,
-      `afterwards, test the features that you need from that stage. To undo the stage: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
+      `the stage ${id}, which changes ${keysChanged(context, stage)}, is not tested${notTried ? `: ${notTried}` : ''}. During that change of values, a timer on each node restores its network if the node is cut off, and the run checks the traffic afterwards`,
+      `afterwards, test the features that you need from the changed values. To undo the stage: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
     )
   })
   const seen = stages.filter(isUsual).map(({ id }) => id)

@@ -58,7 +58,7 @@ export function strategyRestored(given: PlanningContext & { stage: Stage }): Cha
     operation: bind(
       {
         ...ciliumValuesSet,
-        undo: { notNeeded: 'the rollback restores all former values of this stage in another step' },
+        undo: { notNeeded: 'the rollback restores all former values of this change in another step' },
       },
       () => ({ ...releaseOf(given), values, back: values }),
     ),
@@ -125,7 +125,7 @@ export const stageSteps = {
     title: "Change the release's values without restarting its agents",
     why: given.stage.isTested
       ? "Cilium's agents restart in the next steps, and a timer on each node restores its network if the restart cuts the node off."
-      : "This stage is not tested on a real cluster. Cilium's agents restart in the next steps, and a timer on each node restores its network if the restart cuts the node off.",
+      : "This change of values is not tested on a real cluster. Cilium's agents restart in the next steps, and a timer on each node restores its network if the restart cuts the node off.",
     operation: bind(ciliumValuesSet, ({ kube }: Facts) => ({
       ...releaseOf(given),
       values: heldBack(textOf(given.stage), given.stage.id),
@@ -176,7 +176,7 @@ export const stageSteps = {
     guardedRules({
       ...onEveryNode,
       title: "Remove portmap's rules",
-      why: 'Cilium serves host ports now. Nothing would remove the rules of a pod that ends.',
+      why: "Cilium serves host ports now. Nothing would remove portmap's rules of a deleted pod.",
       operation: purgedForGood(
         'portmap',
         "the rollback writes portmap's rules in a later step, once portmap is in use again",

@@ -83,7 +83,7 @@ export async function readOrigin(node: Node): Promise<KeptOrigin | null> {
   const refusal = (why: string) =>
     new FailedError(`${node.name}: ${originFile} was not written by migrate: ${why}. Nothing was changed`, {
       host: node.name,
-      next: `Find out who has changed that file. To take the move over without it, delete it on ${node.name}: docs/recovery.md#from-another-machine`,
+      next: `Find out who has changed that file. To continue the move without that file, delete it on ${node.name}: docs/recovery.md#from-another-machine`,
     })
   if (file.bytes.length > mostBytes) throw refusal('it is too large')
   let value: unknown

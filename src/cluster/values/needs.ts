@@ -11,7 +11,7 @@ const api = {
   without: 'no Cilium agent finds the API after the next boot, so no pod gets ready',
 }
 const pool = { why: 'the pods have their addresses from it', without: "new nodes get ranges outside the pods' range" }
-const native = { why: 'flannel had host-gw', without: 'pods lose other nodes until all agents have restarted' }
+const native = { why: 'flannel had host-gw', without: "pods can't reach other nodes until all agents have restarted" }
 const nativeRange = { why: pool.why, without: 'no Cilium agent starts' }
 const encrypted = { why: 'flannel had WireGuard', without: 'packets of pods travel between nodes unencrypted' }
 const networkName = {
@@ -43,14 +43,14 @@ export const needs = {
   MTU: { why: 'the pods have this MTU, and an agent could choose another', without: 'large packets may get lost' },
   'bpf.vlanBypass': { why: 'the nodes have VLANs', without: 'Cilium drops tagged frames' },
   'bpf.hostLegacyRouting': { why: "open connections of pods take the host's routes" },
-  'operator.replicas': { why: 'two replicas never run on one node' },
+  'operator.replicas': { why: 'two operator replicas never run on one node' },
   'operator.tolerations': { why: 'every node has a taint', without: "Cilium's operator finds no node" },
   'nodePort.range': {
     why: "K3s' service-node-port-range",
     without: 'NodePorts outside the usual range stop answering',
   },
   'socketLB.hostNamespaceOnly': {
-    why: 'pods rely on Services in their packets',
+    why: 'pods need their packets to keep the addresses of Services',
     without: 'some connections of pods to Services fail',
   },
   defaultLBServiceIPAM: {

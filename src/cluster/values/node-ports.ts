@@ -54,7 +54,8 @@ function troubleOn(node: NodeFacts, range: PortRange, values: Values): Trouble |
   const [ephemeral, reserved] = [ephemeralOf(node) ?? usualEphemeral, reservedOf(node)]
   const theirs = `the ephemeral ports ${rangeText(ephemeral)}`
   if (range.last < ephemeral.first) return null
-  if (range.first > ephemeral.last) return ['blocks', `Cilium's agent exits, because the range lies above ${theirs}`]
+  if (range.first > ephemeral.last)
+    return ['blocks', `Cilium's agent exits, because the NodePort range lies above ${theirs}`]
   if (reserved.some((one) => covers(one, range))) return null
   if (String(valueAt(values, 'nodePort.autoProtectPortRange')) === 'false')
     return [
@@ -63,14 +64,14 @@ function troubleOn(node: NodeFacts, range: PortRange, values: Values): Trouble |
     ]
   const free = freePorts(ephemeral, [...reserved, range])
   const effect = free === 0 ? ': the node opens no connection, not even to the API' : ''
-  return ifFew(free, `Cilium's agent reserves the range, and ${free} of ${theirs} are left${effect}`)
+  return ifFew(free, `Cilium's agent reserves the NodePort range, and ${free} of ${theirs} are left${effect}`)
 }
 
 /** Cilium translates source ports to those above its range. */
 const translationTrouble = ({ last }: PortRange): Trouble | null =>
   last === lastPort
-    ? ['blocks', "no port is left above that range for NAT, so Cilium's agent can't build its programs"]
-    : ifFew(lastPort - last, `only ${lastPort - last} ports are left above that range for NAT`)
+    ? ['blocks', "no port is left above the NodePort range for NAT, so Cilium's agent can't build its programs"]
+    : ifFew(lastPort - last, `only ${lastPort - last} ports are left above the NodePort range for NAT`)
 
 function servicesOutside({ kube }: Facts, range: PortRange): string {
   const outside = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort && !has(range, nodePort)))
@@ -93,7 +94,7 @@ export function nodePortsFit(facts: Facts, values: Values): Finding[] {
   const asK3s = `write nodePort.range: "${ofK3s.first},${ofK3s.last}" in Cilium's values`
   if (range === null) {
     const given = JSON.stringify(valueAt(values, 'nodePort.range'))
-    return [check.blocks(`nodePort.range is ${given}. The agent needs two ports, the lower first`, asK3s)]
+    return [check.blocks(`nodePort.range is ${given}. Cilium's agent needs two ports, the lower first`, asK3s)]
   }
   const nodes = Object.values(facts.nodes)
   const told = ([level, what]: Trouble, on = '') =>

@@ -76,7 +76,7 @@ const dangerousInPlace: readonly Danger[] = [
     'kubeProxyReplacement',
     'blocks',
     always,
-    'kube-proxy stays during the move. A stage replaces kube-proxy afterwards, if cilium.valuesFile says so',
+    'kube-proxy stays during the move. The run replaces kube-proxy afterwards, if cilium.valuesFile says so',
   ],
   ['policyAuditMode', 'warns', Boolean, neverEnforced],
   [
@@ -85,7 +85,7 @@ const dangerousInPlace: readonly Danger[] = [
     always,
     "the runbook sets this value, so that Cilium does not masquerade flannel's packets",
   ],
-  ['endpointHealthChecking.enabled', 'blocks', Boolean, 'each agent would take an address that a pod may have'],
+  ['endpointHealthChecking.enabled', 'blocks', Boolean, 'each Cilium agent would take an address that a pod may have'],
 ]
 
 function unlikeFlannel(facts: Facts): Danger[] {
@@ -114,7 +114,7 @@ export function valuesSafe({ cilium, nodes }: Inventory, facts: Facts): Finding[
   const { values } = cilium
   const check = about('values-safe', 'cilium.values do not break the migration')
   const isTooMany = (replicas: unknown) => Number(replicas) > nodes.length
-  const replicas: Danger = ['operator.replicas', 'warns', isTooMany, 'two replicas never run on one node']
+  const replicas: Danger = ['operator.replicas', 'warns', isTooMany, 'two operator replicas never run on one node']
   const found = dangersIn(
     values,
     [

@@ -16,7 +16,8 @@ const meanings: Record<Purpose, { what: string; ifRefused?: string }> = {
   suspend: { what: 'suspend' },
   taint: {
     what: 'taint a node, such as',
-    ifRefused: 'A node that joins in the trial then gets pods, and policies on the other nodes refuse these pods',
+    ifRefused:
+      'A node that joins in the trial (before flannel is removed) then gets pods, and policies on the other nodes refuse these pods',
   },
   service: {
     what: 'set publishNotReadyAddresses on',

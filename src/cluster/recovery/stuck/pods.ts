@@ -64,7 +64,7 @@ export const stuckSandboxesStopped: Operation<Facts, World, undefined, Sandboxes
         host: target,
       })
   },
-  undo: { notNeeded: 'no container ran in them, and the kubelet creates new ones' },
+  undo: { notNeeded: 'no container ran in these sandboxes, and the kubelet creates new ones' },
 }
 
 interface PodsChange {

@@ -16,7 +16,7 @@ const stuckPods: ChangeBody = {
   operation: bind(stuckPodsDeleted, () => ({ owned: true })),
   targets: all,
   order: 'serial',
-  risk: 'their nodes report that none of their containers runs. What they left on a node stays until its kubelet cleans up',
+  risk: "the pods' nodes report that none of their containers runs. What the pods left on a node stays until its kubelet cleans up",
   timeoutMs: minutes(2),
   skippable,
 }
