@@ -142,7 +142,7 @@ test.each([
     deletedMs = simulation.state.nowMs
     remove(simulation)
   }
-  expect(await arrive(simulation, first, way)).toContain('the cluster no longer has a2')
+  expect(await arrive(simulation, first, way)).toMatch(/the cluster no longer has a2/i)
   if (way === 'forward') expect(simulation.state.nowMs - deletedMs).toBeLessThan(30_000)
   // A rollback does not stop there.
   else expect(new Set(Object.values(simulation.state.nodes).flatMap(carriersOf))).toEqual(new Set(['flannel']))

@@ -48,7 +48,7 @@ export const isValues = named(
 const isOnHost = named('stage.devices-freed', 'stage.routes-delete', 'stage.masquerade', 'cilium.sysctls-way-back')
 const isGuard = named('netfilter.purged', 'flannel.absent', 'stage.agent-restarted')
 const isMark = named('origin-gone', 'flows-unwatched', 'admission-ends', 'decision-gone')
-const isLast = named('measure', 'traffic-way-back')
+const isLast = named('measure', 'measured', 'traffic-way-back')
 const hasOwnPlace = named('cilium-stop-way-back', 'cilium-beside', 'flows-watched', 'keeper-gone', 'cilium-alone')
 const isOfStage = (step: PlannedStep, { at }: Goal) =>
   at(step.stepId) > at('commit-agents') && ![isGuard, isMark, isLast, hasOwnPlace].some((is) => is(step))
@@ -58,6 +58,7 @@ const isLastRestart = (step: PlannedStep, { isFlannel }: Goal) =>
 const hasApi = ({ kube }: Round) => kube !== null
 const allAreHealthy = (round: Round) => hasApi(round) && leftBehind(round).length === 0 && round.nodes.every(isHealthy)
 const healthyServers = ({ nodes }: Round) => nodes.filter(isServer).filter(isHealthy)
+const isUnderWay = ({ goal, nodes }: Round) => goal.isFlannel && nodes.some((one) => one.handover || runsFlannel(one))
 const isPast = ({ stuck }: Round, ...ids: string[]) => !ids.some((id) => stuck.has(id))
 
 /** A K3s that runs flannel has none of the run's flags. Of a stage's flags, only kube-proxy's rules show anything. */
@@ -75,12 +76,16 @@ export const order: readonly Part[] = [
       isGuard(step) ? isOpen && node?.guards?.runs.length !== 0 : isOpen || (node && fullDisks(node).length > 0),
   },
   {
-    // This only spares connections. A rollback to flannel does without it once the keepers are back.
-    title: 'undo the stages',
+    title: 'start measuring the traffic',
+    has: named('measured'),
+    isNeeded: (round, { isOpen }) => isOpen && !isUnderWay(round),
+    isSafe: allAreHealthy,
+  },
+  {
+    // This only spares connections, so a rollback to flannel can do without it.
+    title: "undo the stages that changed Cilium's values",
     has: isOfStage,
-    isNeeded: ({ goal, nodes }, task) =>
-      !(goal.isFlannel && nodes.some((node) => node.handover || runsFlannel(node))) &&
-      (isRestart(task.step) ? needsRestart(task) : task.isOpen),
+    isNeeded: (round, task) => !isUnderWay(round) && (isRestart(task.step) ? needsRestart(task) : task.isOpen),
     isSafe: allAreHealthy,
     needs: 'all',
     waits: true,
@@ -165,7 +170,7 @@ export const order: readonly Part[] = [
     needs: 'all',
   },
   {
-    title: 'stop recording traffic, and remove what the stages have left',
+    title: 'stop recording traffic, and remove rules and routes of the move',
     has: (step, goal) => goal.isFlannel && (isOnHost(step) || named('quiet', 'measure-commit', 'flows-watched')(step)),
     isSafe: (round, { step }) =>
       isPast(round, 'switch') && (round.silent.size === 0 || step.stepId !== 'measure-commit'),
