@@ -6,7 +6,7 @@ import { isActive, isComing, isStopped } from '../cluster/k3s/unit.ts'
 import { cordonKey } from '../cluster/rollback/cordon.ts'
 import { targetOf } from '../cluster/rollback/decide.ts'
 import type { Goal } from '../cluster/rollback/round.ts'
-import { isHealthy, isServer, networkOf, type Sight, spareMembers } from '../cluster/rollback/sight.ts'
+import { isHealthy, isServer, networkOf, type Sight, spareMembers, strangers } from '../cluster/rollback/sight.ts'
 import { firstFew } from '../cluster/steps/finding.ts'
 import { ifGoneForGood } from '../engine/lock.ts'
 import { CLUSTER } from '../engine/model.ts'
@@ -107,6 +107,9 @@ export function ending(
   const broken = [
     ...whatIsBroken(sight),
     ...unlisted.map((name) => `${name} is a node of the cluster, but not of the inventory`),
+    ...strangers(sight)
+      .filter((name) => goal.isFlannel && work.length > 0 && !unlisted.includes(name))
+      .map((name) => `${name} has joined the cluster, and runs Cilium. Delete that node, and let it join again after the rollback`),
   ]
   const isThere = nodes.every(({ network }) => network === (goal.isFlannel ? 'flannel' : 'cilium'))
   if (broken.length === 0 && work.length === 0 && isThere) return { kind: 'end', nodes, left: null }

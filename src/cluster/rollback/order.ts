@@ -10,7 +10,7 @@ import { runsFlannel } from '../k3s/facts.ts'
 import { isActive, isComing } from '../k3s/unit.ts'
 import { cordonChanges } from './cordon.ts'
 import { type Goal, leftBehind, type Round } from './round.ts'
-import { fullDisks, hasCiliumPods, hasSwitched, isCutOff, isHealthy, isServer } from './sight.ts'
+import { fullDisks, hasCiliumPods, hasSwitched, isCutOff, isHealthy, isServer, strangers } from './sight.ts'
 
 /** One step on one node, or on the cluster. `isOpen`: the journal has a change there that is not undone. */
 export interface Task {
@@ -60,6 +60,7 @@ const allAreHealthy = (round: Round) => hasApi(round) && leftBehind(round).lengt
 const healthyServers = ({ nodes }: Round) => nodes.filter(isServer).filter(isHealthy)
 const isUnderWay = ({ goal, nodes }: Round) => goal.isFlannel && nodes.some((one) => one.handover || runsFlannel(one))
 const isPast = ({ stuck }: Round, ...ids: string[]) => !ids.some((id) => stuck.has(id))
+const mayChangeCilium = (round: Round) => hasApi(round) && isPast(round, 'switch') && strangers(round).length === 0
 
 /** A K3s that runs flannel has none of the run's flags. Of a stage's flags, only kube-proxy's rules show anything. */
 function needsRestart({ step: { stepId }, node, isOpen }: Task): boolean {
@@ -166,7 +167,7 @@ export const order: readonly Part[] = [
     title: "give Cilium the trial's values again",
     has: (step, { isFlannel, removesCilium }) =>
       isFlannel && !removesCilium && (isValues(step) || named('cilium-alone', 'admission-ends', 'origin-gone')(step)),
-    isSafe: (round) => isPast(round, 'switch') && allAreHealthy(round),
+    isSafe: (round) => mayChangeCilium(round) && allAreHealthy(round),
     needs: 'all',
   },
   {
@@ -178,10 +179,7 @@ export const order: readonly Part[] = [
   {
     title: 'stop Cilium',
     has: named('cilium-stop-way-back'),
-    isSafe: (round) =>
-      hasApi(round) &&
-      isPast(round, 'switch') &&
-      !round.nodes.some((one) => isHealthy(one) && round.behind.has(one.name)),
+    isSafe: (round) => mayChangeCilium(round) && !round.nodes.some((one) => isHealthy(one) && round.behind.has(one.name)),
   },
   {
     title: 'remove Cilium from the nodes',

@@ -53,6 +53,13 @@ export function networkOf({ kube }: Sight, node: NodeFacts): NodeRow['network'] 
   return node.handover ? (node.handover.network ?? 'unknown') : 'cilium'
 }
 
+/** The nodes that run Cilium, and that the inventory lacks. A rollback can't clean them, so it must not take their agent away. */
+export const strangers = ({ kube, nodes, silent }: Sight): string[] =>
+  (kube?.nodes ?? [])
+    .map(({ name }) => name)
+    .filter((name) => !silent.has(name) && !nodes.some((node) => node.name === name))
+    .filter((name) => kube?.cilium.agents.some(({ node }) => node === name))
+
 export const hasSwitched = (sight: Sight): boolean => sight.nodes.some((node) => networkOf(sight, node) === 'flannel')
 
 /** systemd and containerd need about this much. */
