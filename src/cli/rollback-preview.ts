@@ -8,10 +8,7 @@ import { costsOf, previewText } from '../report/rollback-preview.ts'
 import { rollbackText } from '../report/rollback-text.ts'
 import type { TextOptions } from '../report/table.ts'
 import { beginsWithSwitch } from '../run/look-first.ts'
-import { goalOfRun, isUrgent, outlookOf } from '../run/rollback-rounds.ts'
-
-/** A person takes longer to read the preview of a switch back. */
-const urgentLookMs = 2_000
+import { goalOfRun, isUrgent, outlookOf, urgentLookMs } from '../run/rollback-rounds.ts'
 
 /**
  * Reads the cluster, and says what a rollback would do. `costs`: the harm that the text warns of.

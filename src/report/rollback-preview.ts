@@ -12,7 +12,7 @@ import { notUndone, type RunState } from '../engine/state.ts'
 import { whatIsBroken, whereThePodsAre } from '../run/rollback-ending.ts'
 import type { Outlook } from '../run/rollback-look.ts'
 import { questionsAbout } from '../run/rollback-questions.ts'
-import { partsOf } from '../run/rollback-rounds.ts'
+import { isUrgent, partsOf, urgentLookMs } from '../run/rollback-rounds.ts'
 import { findingsText } from './findings-text.ts'
 import { roughly, undoText } from './plan-summary.ts'
 import { rollbackEffects } from './rollback-effects.ts'
@@ -78,7 +78,8 @@ function whatHappens(expected: readonly Expected[], { removesCilium, isFlannel }
     has('traffic-way-back') &&
       `${removes || !isFlannel ? 'Test' : 'Remove what the run has left, and test'} the traffic.`,
   ].filter((line) => line !== false)
-  return lines.length > 0 ? lines : [expected.length > 0 ? 'Remove what the run has left.' : 'Check every node.']
+  const rest = removesCilium ? 'Remove what the run has left.' : 'Finish the earlier rollback. Cilium stays installed.'
+  return lines.length > 0 ? lines : [expected.length > 0 ? rest : 'Check every node.']
 }
 
 function interruptions(preview: Preview, expected: readonly Expected[]): string[] {
@@ -108,8 +109,9 @@ export function previewText(preview: Preview, { colour, width, verbose }: TextOp
   const { bold, yellow } = createColors(colour)
   const expected = expectedSteps(preview)
   const broken = outlook ? whatIsBroken(outlook.sight) : []
+  const hurry = isUrgent(goal, state) && broken.some((line) => line.includes('not answer')) ? [`This check waited only ${duration(urgentLookMs)} for answers, so what did not answer may just be slow`] : []
   const now = outlook
-    ? [...broken, `${whereThePodsAre(outlook.sight)}${broken.length === 0 ? ', and healthy' : ''}`].join('. ')
+    ? [...broken, ...hurry, `${whereThePodsAre(outlook.sight)}${broken.length === 0 ? ', and healthy' : ''}`].join('. ')
     : 'This is the trial. The rollback switches back first, and reads the nodes afterwards'
   const steps = whatHappens(expected, goal)
   const rows = [

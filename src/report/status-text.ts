@@ -63,7 +63,7 @@ export function statusText(
   areNodesShown = false,
 ): string {
   const none = paragraph(
-    `${visible(cluster)} has no run on this machine. To find out whether a move was started from another machine: migrate init ADDRESS. To see what a run would do: migrate plan`,
+    `${visible(cluster)} has no run on this machine. If a move was started from another machine, migrate resume or migrate rollback finds it, and asks before it changes anything. To see what a run would do: migrate plan`,
     width,
   )
   const newest = areNodesShown ? undefined : toRollBack(runs)

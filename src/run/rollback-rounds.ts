@@ -16,6 +16,8 @@ import { mayRepeat, type Try } from './rollback-tries.ts'
 
 /** A connection to a node that is off fails within this time. */
 export const oneTryMs = 15_000
+/** For the preview of a switch back. A person takes longer to read it. */
+export const urgentLookMs = 2_000
 /** So long may this machine reach no node at all, as on a laptop that has lost its network. */
 const awayMs = 600_000
 

@@ -156,7 +156,7 @@ describe('a correct call', () => {
     const { code, stdout } = await spawn(['status', '-i', example, '--state-dir', 'state'])
     expect([code, stdout]).toEqual([
       0,
-      expect.stringMatching(/^home has no run on this machine.*migrate init.*migrate\splan\n$/s),
+      expect.stringMatching(/^home has no run on this machine.*migrate\sresume.*migrate\splan\n$/s),
     ])
   })
 

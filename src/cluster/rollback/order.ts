@@ -71,7 +71,7 @@ function needsRestart({ step: { stepId }, node, isOpen }: Task): boolean {
 
 export const order: readonly Part[] = [
   {
-    title: 'end the guards, and make room on full disks',
+    title: 'get each node ready for the rollback',
     has: (step, { at }) => step.stepId === 'commit-way-back' || (isGuard(step) && at(step.stepId) > at('switch')),
     isNeeded: (_round, { step, node, isOpen }) =>
       isGuard(step) ? isOpen && node?.guards?.runs.length !== 0 : isOpen || (node && fullDisks(node).length > 0),

@@ -68,7 +68,7 @@ export const staleHostPorts: Rule = {
         confidence: confidenceOf(points, true) ?? 'possible',
         figures: [
           { what: 'host port rules of deleted pods', value: entries, unit: 'rules' },
-          { what: 'running pods that use such a port', value: blocked.length, unit: 'count' },
+          { what: 'running pods whose host port has a stale rule', value: blocked.length, unit: 'count' },
         ],
         points,
         disproof: '`crictl pods` lists the sandbox ids that these rules name',
