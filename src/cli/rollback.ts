@@ -28,7 +28,7 @@ export async function rollBack(given: RollbackFlags, self: Command): Promise<voi
     process.stdout.write(text)
     // One question for the whole rollback: between two steps there is no good place to stop.
     if (!flags.yes && !(await confirmsRollback(promptAsk(new AbortController().signal), 'Roll back?')))
-      throw new StoppedError('nothing was rolled back', { next: 'To see what you can do: migrate status' })
+      throw new StoppedError('nothing was rolled back', { next: 'To decide what to do, see docs/recovery.md' })
     // The rollback asks again only about harm that the preview has not named.
     const goOnWithout = async (cost: string) =>
       costs.includes(cost) || ((await context.operator.goOnWithout?.(cost)) ?? true)

@@ -49,8 +49,8 @@ export interface RunContext<Facts, World> {
   interrupts: Interrupts
   locks: LockOptions
   emit: Emit
-  /** Targets have left since the plan was made. The runbook may then lack steps of their waves, which others undo. */
-  lacksTargets?: boolean
+  /** The targets that have left since the plan was made. The runbook may then lack steps of their waves, which others undo. */
+  goneTargets?: readonly Target[]
   /** Whether another machine could take the run over where it stands. Then it goes on only if it finds its locks. */
   canBeTakenOver?(state: RunState): boolean
   /** Called under the locks, before the run begins or goes on. It refuses by throwing. */
@@ -206,7 +206,7 @@ async function openSession<Facts, World>(
   const steps = stepsById(phases)
   const { plan: carriedOn, ...changes } = continued(plan, phases, context.initialFacts)
   for (const { stepId, kind } of plan.steps) {
-    if (steps.get(stepId)?.kind === kind || changes.lost.includes(stepId) || context.lacksTargets) continue
+    if (steps.get(stepId)?.kind === kind || changes.lost.includes(stepId) || context.goneTargets?.length) continue
     throw new InputError(`step ${stepId} (${kind}) of the plan is not in runbook ${runbook.name}`, {
       next: `Use migrate ${plan.toolVersion}, which made this plan`,
     })

@@ -109,7 +109,10 @@ export function previewText(preview: Preview, { colour, width, verbose }: TextOp
   const { bold, yellow } = createColors(colour)
   const expected = expectedSteps(preview)
   const broken = outlook ? whatIsBroken(outlook.sight) : []
-  const hurry = isUrgent(goal, state) && broken.some((line) => line.includes('not answer')) ? [`This check waited only ${duration(urgentLookMs)} for answers, so what did not answer may just be slow`] : []
+  const hurry =
+    isUrgent(goal, state) && broken.some((line) => line.includes('not answer'))
+      ? [`This check waited only ${duration(urgentLookMs)} for answers, so what did not answer may just be slow`]
+      : []
   const now = outlook
     ? [...broken, ...hurry, `${whereThePodsAre(outlook.sight)}${broken.length === 0 ? ', and healthy' : ''}`].join('. ')
     : 'This is the trial. The rollback switches back first, and reads the nodes afterwards'

@@ -203,7 +203,7 @@ export function openRun(parts: RunParts): Context {
     // On a thin line that takes minutes, in whichever task needs the program first.
     excusedMs: () => nodes.programSendingMs?.() ?? 0,
     checkRollback: (...given) => checkRollback(run, ...given),
-    lacksTargets: Object.keys(parts.initialFacts.nodes).some((name) => !nodes.names.includes(name)),
+    goneTargets: Object.keys(parts.initialFacts.nodes).filter((name) => !nodes.names.includes(name)),
     rounds: (plan, ...given) =>
       roundsOf({ world: { inventory, look, clock }, plan, facts: parts.initialFacts }, ...given),
     ...(isInPlace(parts.plan) && {

@@ -109,7 +109,10 @@ export function ending(
     ...unlisted.map((name) => `${name} is a node of the cluster, but not of the inventory`),
     ...strangers(sight)
       .filter((name) => goal.isFlannel && work.length > 0 && !unlisted.includes(name))
-      .map((name) => `${name} has joined the cluster, and runs Cilium. Delete that node, and let it join again after the rollback`),
+      .map(
+        (name) =>
+          `${name} has joined the cluster, and runs Cilium. Delete that node, and let it join again after the rollback`,
+      ),
   ]
   const isThere = nodes.every(({ network }) => network === (goal.isFlannel ? 'flannel' : 'cilium'))
   if (broken.length === 0 && work.length === 0 && isThere) return { kind: 'end', nodes, left: null }

@@ -82,7 +82,9 @@ export async function runToGoOn(
   // Nobody has approved the inventory of a take-over, which may even have had mistakes.
   const refused = goesByRelease(run) ? edits.filter((key) => key.startsWith('nodes')) : edits
   if (refused.length > 0) throw refusal(refused)
-  if (stored || edits.some((key) => key.startsWith('cilium')))
+  if (gone.length > 0)
+    person.note(`The inventory no longer has ${gone.join(', ')}, so the rollback covers only the other nodes`)
+  else if (stored || edits.some((key) => key.startsWith('cilium')))
     person.note(`${opened.file} has changed. Run ${runId} keeps the settings that it began with`)
 
   if (mustPlanAgain || (followsNodes && direction === 'forward' && waitsForNewNode(file.plan, state))) {

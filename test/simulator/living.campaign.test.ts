@@ -256,7 +256,8 @@ test.each(seeds)('scenario %d: the cluster lives and the folder is lost, in both
     for (const event of due) happen(event)
     await simulation.idle(80_000)
     // A rollback refuses a node that has joined without flannel, or that has got Cilium, and says to take it out.
-    if (chance.includes('joins') && (!state.nodes.a2.runs.flannel || ended.includes('Delete that node'))) remove(simulation)
+    if (chance.includes('joins') && (!state.nodes.a2.runs.flannel || ended.includes('Delete that node')))
+      remove(simulation)
     if (chance.includes('node') || between(random, 0, 3) === 0) {
       scenario.push('  planned again, without the folder')
       await startOver()

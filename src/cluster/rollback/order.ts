@@ -179,7 +179,8 @@ export const order: readonly Part[] = [
   {
     title: 'stop Cilium',
     has: named('cilium-stop-way-back'),
-    isSafe: (round) => mayChangeCilium(round) && !round.nodes.some((one) => isHealthy(one) && round.behind.has(one.name)),
+    isSafe: (round) =>
+      mayChangeCilium(round) && !round.nodes.some((one) => isHealthy(one) && round.behind.has(one.name)),
   },
   {
     title: 'remove Cilium from the nodes',

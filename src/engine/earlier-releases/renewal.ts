@@ -15,7 +15,7 @@ const renewals = <Facts, World>({ context, steps, state }: Session<Facts, World>
   [...state().steps.values()].flatMap(({ stepId, tasks }) => {
     const renewal = undoerOf(context.plan, steps, stepId)?.operation.renewal
     return [...tasks.values()].flatMap((task) => {
-      const intent = notUndone(task).at(-1)
+      const intent = context.goneTargets?.includes(task.target) ? undefined : notUndone(task).at(-1)
       return renewal && intent ? [{ stepId, target: task.target, change: intent.change, renewal }] : []
     })
   })
