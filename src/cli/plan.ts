@@ -1,7 +1,6 @@
-import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
-import { BlockedError, exitCodes, InputError } from '../base/errors.ts'
+import { exitCodes, InputError } from '../base/errors.ts'
 import { printedJson } from '../base/visible.ts'
 import { standingOf } from '../cluster/cilium/standing.ts'
 import { withFindingIds } from '../cluster/earlier-releases/findings.ts'
@@ -19,13 +18,12 @@ import { changesText, digestsText, planText } from '../report/plan-text.ts'
 import { policiesLine } from '../report/policies-text.ts'
 import { wrap } from '../report/table.ts'
 import { runbookOf } from '../run/chosen-runbook.ts'
-import { storeOf } from '../run/jobs.ts'
 import { releaseOfPlan } from '../run/kept-files.ts'
 import { moveOf, movesToCompare, restartsPods } from '../run/moves.ts'
 import { OtherReleaseError } from '../run/plan-check.ts'
 import { choose, planFrom, readFacts, readPlan, withChart } from '../run/planning.ts'
 import { testedLine } from '../run/tested-line.ts'
-import { openRollback } from '../run/unfinished-rollback.ts'
+import { adviseRollback } from './advise-rollback.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, refuseToReplace, saveFacts, writeNamed } from './files.ts'
 import { policiesAfter } from './policies-after.ts'
@@ -92,15 +90,6 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
     const until = plan.steps.some(({ stepId }) => stepId === 'trial') ? ' --until trial' : ''
     process.stderr.write(`Saved the plan in ${output}. To run it: migrate run ${output}${namedAgain(flags)}${until}\n`)
   }
-}
-
-/** Half-way through a rollback, the findings of a move would mislead. Who names a runbook may want one that repairs the cluster. */
-async function adviseRollback(inventory: Inventory, namesRunbook: boolean): Promise<void> {
-  const rollback = existsSync(inventory.stateDir) ? await openRollback(await storeOf(inventory)) : null
-  if (rollback === null) return
-  const [message, next] = ['the rollback of the last run is not finished', `To continue it, run: ${rollback.command}`]
-  if (!namesRunbook) throw new BlockedError(`${message}, so no plan was made`, { next })
-  printNote(`${message}. ${next}`)
 }
 
 /** A plan of another release, or whose chart is gone, is shown as it was written, with why it can't be run. */

@@ -8,6 +8,7 @@ import { admit, refuseUnsaved, runJob, storeOf } from '../run/jobs.ts'
 import { choose, type Planned, planNow, readPlan } from '../run/planning.ts'
 import { testedLine } from '../run/tested-line.ts'
 import { refuseUnjudged } from '../run/timed-trial.ts'
+import { adviseRollback } from './advise-rollback.ts'
 import { commonOptions, inventoryOf, printResult, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
 import { optionsOf } from './runbook-options.ts'
@@ -25,6 +26,8 @@ export async function run(planPath: string | undefined, flags: RunFlags, self: C
   const { verbose = false } = flags
   const inventory = inventoryOf(options, true)
   refuseUnsaved(inventory, planPath)
+  if (planPath === undefined && flags.breakLock === undefined)
+    await adviseRollback(inventory, flags.runbook !== undefined)
   const planned =
     planPath === undefined
       ? await planNow(inventory, personAt(terminal), await choose(inventory, flags.runbook, optionsOf(self)))

@@ -127,7 +127,7 @@ export function eventText(event: EngineEvent): string | null {
     case 'rollback-finished':
       return event.to === null ? 'everything is rolled back' : visible(`rolled back to ${checkpointName(event.to)}`)
     case 'stopped':
-      return visible(event.reason.replaceAll('\n', '; '))
+      return visible(event.reason.replaceAll('.\n', '. ').replaceAll('\n', '; '))
     default:
       return notes[event.kind] ?? null
   }
