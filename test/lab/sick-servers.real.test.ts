@@ -67,6 +67,11 @@ const hasFlannel = async (node: string) =>
   (await onNode(lab, node, 'cat /var/lib/rancher/k3s/agent/etc/containerd/config.toml')).includes(
     '/agent/etc/cni/net.d',
   )
+/** kube-router can lose a rule of iptables, but leaves a table of nft's own alone. */
+const block = (node: string, chains: readonly string[]) =>
+  onNode(lab, node, `nft -f - <<'END'\ntable inet cut {\n${chains.join('\n')}\n}\nEND`)
+const unblock = (node: string) => onNode(lab, node, 'nft delete table inet cut')
+const hooked = (hook: string) => `type filter hook ${hook} priority -300`
 const dnsPods = '-n kube-system get pods -l k8s-app=kube-dns'
 
 test('a server misses the rollback, and an agent then gets "no flannel" from it: the second rollback repairs both', async () => {
@@ -93,12 +98,12 @@ test('a server misses the rollback, and an agent then gets "no flannel" from it:
   ])
 
   // An agent dials any server that it knows. This one finds only s1.
-  const refusal = `INPUT -s ${lab.nodes.find((node) => node.name === 'a1').address} -p tcp --dport 6443 -j REJECT`
-  for (const server of ['s2', 's3']) await onNode(lab, server, `iptables -I ${refusal}`)
+  const refusal = `ip saddr ${lab.nodes.find((node) => node.name === 'a1').address} tcp dport 6443 reject`
+  for (const server of ['s2', 's3']) await block(server, [`chain input { ${hooked('input')}; ${refusal}; }`])
   await power(name, 'a1', 'off')
   await power(name, 'a1', 'on')
   await expect.poll(() => onNode(lab, 'a1', 'systemctl is-active k3s-agent || :'), polling).toBe('active\n')
-  for (const server of ['s2', 's3']) await onNode(lab, server, `iptables -D ${refusal}`)
+  for (const server of ['s2', 's3']) await unblock(server)
   await expect.poll(() => readiness('a1'), polling).toBe('False')
   expect(await hasFlannel('a1')).toBe(false)
 
@@ -106,6 +111,7 @@ test('a server misses the rollback, and an agent then gets "no flannel" from it:
     operator.ends(0, ['status']),
     operator.ends(1, ['verify']),
     operator.ends(3, ['plan']),
+    operator.ends(3, ['run', '--yes']),
   ])
   console.log(shown.join('\n'))
   for (const text of shown) expect(text).toMatch(/run:\s+migrate\s+rollback/)
@@ -129,19 +135,19 @@ test('a server boots during the rollback, and is taken along', async () => {
 
 test("one member's etcd ports are blocked: the healthy nodes go back, and the rollback names that member", async () => {
   await operator.must('run', '--yes')
-  // The rollback asks this server for the API first. kube-router and Cilium leave a table of nft's own alone.
   const drops = ['input', 'output'].map(
     (hook) =>
-      `chain ${hook} { type filter hook ${hook} priority -300; meta ${hook[0]}ifname "eth0" tcp dport { 2379, 2380 } drop; meta ${hook[0]}ifname "eth0" tcp sport { 2379, 2380 } drop; }`,
+      `chain ${hook} { ${hooked(hook)}; meta ${hook[0]}ifname "eth0" tcp dport { 2379, 2380 } drop; meta ${hook[0]}ifname "eth0" tcp sport { 2379, 2380 } drop; }`,
   )
-  await onNode(lab, 's3', `nft -f - <<'END'\ntable inet cut {\n${drops.join('\n')}\n}\nEND`)
+  // The rollback asks this server for the API first.
+  await block('s3', drops)
   await expect.poll(() => readiness('s3'), polling).toBe('Unknown')
   const said = await rollBack('The rollback with s3 cut off from etcd', exitCodes.stopped)
   expect(said).toContain('etcd on s3 has lost contact')
   for (const node of ['s1', 's2', 'a1']) expect(said).toMatch(new RegExp(`\n${node} +flannel +running +yes `))
   await reachDns('old', ['s1', 's2', 'a1'])
 
-  await onNode(lab, 's3', 'nft delete table inet cut')
+  await unblock('s3')
   await rollBack('The second rollback', exitCodes.done)
   await expectAllOnFlannel()
 })
