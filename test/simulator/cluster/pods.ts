@@ -167,6 +167,8 @@ const deadKeptMs = 60_000
 
 /** What the kubelet does about sandboxes that have ended: the plugins are told once, and a minute later they are forgotten. */
 export function collectDead(state: ClusterState, node: NodeState): void {
+  // Without a CNI configuration, containerd can't tell the plugins, and the kubelet tries again. On a real agent, flannel's lease went then.
+  if (networkInForce(node) === null) return
   for (const sandbox of node.sandboxes) if (!sandbox.ready && !sandbox.tornDown) tearDown(node, sandbox)
   const isOver = ({ stoppedMs }: Sandbox) => stoppedMs !== null && state.nowMs - stoppedMs > deadKeptMs
   if (node.sandboxes.some(isOver)) node.sandboxes = node.sandboxes.filter((sandbox) => !isOver(sandbox))
