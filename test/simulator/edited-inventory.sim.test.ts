@@ -144,6 +144,6 @@ test('resume refuses an edit, and both ways that it names work', async () => {
   const { message, context } = await jobForward().catch((error) => error)
   expect(message).toContain('cilium.hubble')
   expect(networksOf(await goBack(/migrate rollback --to ([\w-]+)/.exec(context.next)[1]))).toEqual(onFlannel)
-  cpSync(/as it was is (\S+)\. /.exec(context.next)[1], file)
+  cpSync(/copy of the inventory is (\S+)\. /.exec(context.next)[1], file)
   expect((await jobForward()).inventory).toEqual(inventory)
 })

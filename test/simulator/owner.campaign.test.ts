@@ -104,8 +104,8 @@ describe('a cluster that a second move has broken', () => {
 
     site.mistake = {}
     if (!hasFolder) site.runs = []
-    expect(await site.type('run')).toMatch('stay on Cilium: migrate rollback')
-    if (!wasRolledBack) expect(await site.type('resume')).toMatch('stay on Cilium: migrate rollback')
+    expect(await site.type('run')).toMatch('stay on Cilium, run: migrate rollback')
+    if (!wasRolledBack) expect(await site.type('resume')).toMatch('stay on Cilium, run: migrate rollback')
     expect(await site.type('rollback')).toBeNull()
     await rest(site)
     expect(differences(endStateOf(movedFormerly.state), endStateOf(site.state))).toEqual([])
