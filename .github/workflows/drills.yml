@@ -22,6 +22,7 @@ jobs:
           - drill/failing-server
           - drill/guard
           - drill/guard-machine
+          - drill/half-back
           - drill/home
           - drill/installed
           - drill/installed-library

@@ -58,6 +58,7 @@ jobs:
           - real/quiet-trial
           - real/runbooks
           - real/sick
+          - real/sick-servers
           - real/slow-boot
           - real/vm
           - real/wary-servers

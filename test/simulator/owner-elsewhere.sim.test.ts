@@ -93,7 +93,7 @@ const always = Object.keys(moments)
 const refusals: [deed: string, words: string, moments: string[]][] = [
   ['upgrades Cilium', 'Cilium is now 1.20.5, but the run was planned for 1.19.10', ['lastValues']],
   ["upgrades Cilium with helm, past K3s' object", 'Cilium is now 1.20.5', ['lastValues']],
-  ['switches WireGuard on', 'in clear text', always],
+  ['switches WireGuard on', 'unencrypted', always],
   ['gives Flux a HelmRelease', 'flux suspend', always],
   ['deletes the HelmChart object', 'give the release back to K3s', always],
   ['switches kube-proxy off', 'set disable-kube-proxy: false', always],

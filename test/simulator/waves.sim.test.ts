@@ -253,7 +253,7 @@ test('no guard is armed while helm gives the final values, which restarts no age
   expect(new Set(whileHelmWorks.map(String))).toEqual(new Set(['']))
 })
 
-test('a rollback that waits for K3s on one node arms no guard until flannel carries the pods', async () => {
+test('a rollback that waits for K3s on one node arms no guard until the pods use flannel', async () => {
   const simulation = beforeCilium.fork()
   expect((await go(simulation, 'forward')).ended).toBe('arrived')
   sicken(simulation.state, 'k3s-fails:a2')
@@ -264,7 +264,7 @@ test('a rollback that waits for K3s on one node arms no guard until flannel carr
       if (carriersOf(node(simulation, name)).includes('cilium')) guardedOnCilium.add(name)
   }
   const { ended } = await go(simulation, 'back', undefined, { onInstant })
-  expect([ended, [...guardedOnCilium]]).toEqual([expect.stringContaining('waits for a2'), []])
+  expect([ended, [...guardedOnCilium]]).toEqual([expect.stringContaining('K3s does not run on a2'), []])
 })
 
 test('a limit that is set after the plan holds for a resume, and for a rollback', async () => {

@@ -99,7 +99,7 @@ function chartAccepts(context: PlanningContext, sets: readonly ValueSet[], retir
         ? `install helm, and name the chart's file as cilium.chart.path. To get it: helm pull cilium --repo ${cilium.chart.repo} --version ${sets[0]?.version}`
         : 'install helm on this machine, and plan again'
     if (problems.length === 0)
-      return [here.unsure("not checked: the saved facts lack helm's output for these values", readAgain)]
+      return [here.unsure("not checked: the saved facts lack helm's output for them", readAgain)]
     return [here.unsure(`not checked: ${problems.join('; ')}`, fix)]
   }
   const refused = sets.findLast(({ rendering }) => rendering?.refusal !== null)

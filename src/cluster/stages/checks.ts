@@ -197,7 +197,7 @@ function stagesTested(context: PlanningContext, stages: readonly Stage[]): Findi
     const { notTried } = stageOrder.find((one) => one.id === id) ?? {}
     return check.untried(
       `the stage ${id}, which changes ${keysChanged(context, stage)}, is not tested${notTried ? `: ${notTried}` : ''}. During that change of values, a timer on each node restores its network if the node is cut off, and the run checks the traffic afterwards`,
-      `afterwards, test the features that you need from the changed values. To undo the stage: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
+      `afterwards, test what the changed values switch on. To undo the stage: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
     )
   })
   const seen = stages.filter(isUsual).map(({ id }) => id)

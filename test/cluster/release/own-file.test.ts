@@ -117,7 +117,7 @@ test('the plan says what breaks if Argo CD applies a file with one value', () =>
   const [found] = fileSafeAlone(contextOf(kinds['an Application with parameters']))
   expect(found).toMatchObject({ level: 'warns', fix: expect.stringContaining('migrate export') })
   for (const harm of [
-    'tunnelPort, pods lose other nodes',
+    "tunnelPort, pods can't reach other nodes",
     'pods no longer reach the nodes',
     'a host port stops answering',
   ])

@@ -13,7 +13,8 @@ import {
 const preview = from(/^Rollback of run/, /^resuming run/)
 const table = from(/^node +network/)
 /** The message with which a rollback stops, and the table below it. */
-const ending = (lines: string[]) => lines.slice(lines.findIndex((line) => line.includes('rollback is not finished')) + 1)
+const ending = (lines: string[]) =>
+  lines.slice(lines.findIndex((line) => line.includes('rollback is not finished')) + 1)
 
 export const stories: Record<string, ManualStory> = {
   move: {
