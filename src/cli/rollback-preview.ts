@@ -30,7 +30,9 @@ export async function previewOf(
   // A switch back waits for no node. The rollback checks the cluster in any case, once it has the locks.
   const undone = steps.flatMap(({ intents }) => intents)
   const down = outlook && [...outlook.sight.silent.keys()]
-  const findings = (!beginsWithSwitch(state) && (await checkRollback?.(state, undone, down))) || []
+  // If no node answers, the rollback says why when it tries to lock them.
+  const isChecked = !beginsWithSwitch(state) && outlook?.sight.nodes.length !== 0
+  const findings = (isChecked && (await checkRollback?.(state, undone, down))) || []
   if (goal === null) return { text: rollbackText({ runId, plan, state, steps, to, findings }, options), costs: [] }
   return {
     text: previewText({ runId, plan, state, goal, to, outlook, findings }, options),

@@ -120,6 +120,9 @@ function refuseBlocking(findings: readonly Finding[], what: string, next: string
 /** So long may a switch back wait for the checks of the rollback that it is part of. */
 const urgentPatienceMs = 3_000
 
+/** A try that takes longer has waited for every server. The pods wait too, so no further try begins then. */
+const apiRetriesMs = 30_000
+
 const looked = about('rollback-checked', 'the cluster was read before the rollback')
 
 /** A node that does not answer keeps the facts of the plan. The API gets a try for each server, because one of them may be sick. */
@@ -127,13 +130,14 @@ async function readWhatAnswers(
   reader: FactsReader<Facts>,
   families: readonly string[],
   names: readonly string[],
-  { facts, inventory }: RunOnCluster,
+  { facts, inventory, clock }: RunOnCluster,
 ): Promise<Facts> {
+  const untilMs = clock.nowMs() + apiRetriesMs
   const unlessSilent = (error: unknown) => (error instanceof FailedError ? null : Promise.reject(error))
   const readNode = async (name: string) => (await reader.read(families, [name], facts).catch(unlessSilent))?.nodes[name]
   const readApi = async (tries: number): Promise<Facts> => {
     const read = await reader.read(ofRelease, [], facts)
-    return read.kube.reachable || tries === 0 ? read : await readApi(tries - 1)
+    return read.kube.reachable || tries === 0 || clock.nowMs() > untilMs ? read : await readApi(tries - 1)
   }
   const servers = inventory.nodes.filter(({ role }) => role === 'server').length
   const [api, ...nodes] = await Promise.all([readApi(servers - 1), ...names.map(readNode)])

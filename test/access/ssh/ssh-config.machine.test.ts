@@ -82,7 +82,7 @@ Host b2
   })
 
   test('jump hosts that lead in a circle are an error', async () => {
-    await expect(endpoint('Host a\n  ProxyJump b\nHost b\n  ProxyJump a\n', {}, 'a')).rejects.toThrow(/circle/)
+    await expect(endpoint('Host a\n  ProxyJump b\nHost b\n  ProxyJump a\n', {}, 'a')).rejects.toThrow(/loop/)
   })
 })
 
