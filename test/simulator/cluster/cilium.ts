@@ -5,7 +5,7 @@ import { mergeValues } from '../../../src/cluster/values/values.ts'
 import { defaultConfDir, putFile, putLink, removeLink } from './k3s.ts'
 import { ensureRule, freshChain, tableOf } from './netfilter.ts'
 import { replaceEach, replaceRoute, routeTo } from './routes.ts'
-import { type AgentSettings, type ClusterState, isHeard, type NodeState } from './state.ts'
+import { type AgentSettings, type ClusterState, isHeard, kubeletLives, type NodeState, reachesApi } from './state.ts'
 
 export function agentSettings(values: string): AgentSettings {
   const read = parseYaml(values) as {
@@ -111,8 +111,9 @@ export function taintUnready(state: ClusterState, node: NodeState): void {
   if (!agent || operatorReady === 0 || withoutOperator) return
   const { taints = [] } = node
   const others = taints.filter(({ key }) => key !== notReadyTaint.key)
-  if (node.agentCrashes || (node.agentHeld && !agent.ready) || !isHeard(state, node))
-    node.taints = [...others, notReadyTaint]
+  // A kubelet that is back sends its next heartbeat without an event, so nothing would look again.
+  const isLost = !isHeard(state, node) && !(kubeletLives(node) && reachesApi(node))
+  if (node.agentCrashes || (node.agentHeld && !agent.ready) || isLost) node.taints = [...others, notReadyTaint]
   else if (agent.ready && others.length < taints.length) node.taints = others
 }
 
