@@ -68,6 +68,7 @@ export function whatIsBroken(sight: Sight): string[] {
 }
 
 export function whereThePodsAre(sight: Sight): string {
+  if (sight.nodes.length === 0) return 'It is not known which network the pods use'
   const all = sight.nodes.length + sight.silent.size
   const count = (network: string) => sight.nodes.filter((node) => networkOf(sight, node) === network).length
   const network = count('flannel') > 0 ? 'flannel' : 'Cilium'
