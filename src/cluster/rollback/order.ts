@@ -94,6 +94,8 @@ export const order: readonly Part[] = [
   {
     title: 'give back host ports and LoadBalancer addresses',
     has: (step, goal) => isOfStage(step, goal) && /^(balancer\.|stage\.portmap|own\.)/.test(step.operation ?? ''),
+    // Until its node runs flannel, a pod can still start without rules for its host ports.
+    isSafe: ({ goal }, { step, node }) => !goal.isFlannel || isOwn(step) || !node || runsFlannel(node),
   },
   {
     // Another machine needs these marks to take the move over.
