@@ -104,7 +104,7 @@ describe('a cluster that a second move has broken', () => {
 
     site.mistake = {}
     if (!hasFolder) site.runs = []
-    expect(await site.type('run')).toMatch('stay on Cilium, run: migrate rollback')
+    expect(await site.type('run')).toMatch('stay on Cilium: migrate rollback')
     if (!wasRolledBack) expect(await site.type('resume')).toMatch('stay on Cilium, run: migrate rollback')
     expect(await site.type('rollback')).toBeNull()
     await rest(site)
