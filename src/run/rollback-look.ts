@@ -45,7 +45,7 @@ interface How {
   silent?: ReadonlyMap<string, string>
   /** Each gets one try, of at most this length. */
   onceMs?: number
-  /** When the rollback last restarted K3s there. The node's time to recover begins anew then. */
+  /** When the rollback last restarted K3s there. A restart gives the node its full time to recover again. */
   restartedMs?(node: string): number
 }
 
