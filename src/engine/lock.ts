@@ -37,6 +37,8 @@ export interface LockPlace {
   readonly target?: Target
   /** Atomic. 'taken', or who holds it, which may be `owner` itself. Throws when the place does not answer. */
   acquire(owner: LockOwner): Promise<'taken' | LockOwner>
+  /** Swaps the lock with this nonce for that of `owner`, so that a crash leaves one of them. false: it has changed nothing. */
+  swap?(nonce: string, owner: LockOwner): Promise<boolean>
   /** Removes the lock with this nonce. Does nothing when there is another one or none. */
   release(nonce: string): Promise<void>
   inspect(): Promise<LockOwner | null>
@@ -269,13 +271,16 @@ class Locks implements HeldLocks {
     // Processes that took over from each other leave locks of one run with several nonces.
     const isBroken = holder.nonce === options.breakNonce || this.#brokenRuns.has(holder.runId)
     if (!isLeft && !isBroken) throw heldBy(holder, place, options)
+    let isSwapped: boolean | undefined
     try {
-      await place.release(holder.nonce)
+      // A node without a lock would look as if another machine had taken the run over.
+      isSwapped = await place.swap?.(holder.nonce, options.owner)
+      if (!isSwapped) await place.release(holder.nonce)
     } catch (error) {
       if (mayBeUnreachable) return false
       throw error
     }
-    const again = await acquire(place, options.owner, mayBeUnreachable)
+    const again = isSwapped ? 'taken' : await acquire(place, options.owner, mayBeUnreachable)
     if (again !== 'taken') throw heldBy(again === 'unreachable' ? holder : again, place, options)
     if (isOwnRun) {
       this.tookOver = holder

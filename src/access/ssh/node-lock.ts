@@ -8,6 +8,7 @@ import { stateFolder } from './state-folder.ts'
 const timeoutMs = 15_000
 
 const acquireScript = shellFile(import.meta.url, './take-lock.sh')
+const swapScript = shellFile(import.meta.url, './swap-lock.sh')
 const releaseScript = shellFile(import.meta.url, './release-lock.sh')
 const inspectScript = `cat "$1/lock/owner" 2>/dev/null || echo free`
 
@@ -38,6 +39,15 @@ export function nodeLock(node: Node, mayBeUnreachable = false): LockPlace {
       const command = script('take-lock', acquireScript, [stateFolder, JSON.stringify(lockOwnerSchema.parse(owner))])
       const { stdout } = await mustRun(node, { ...command, mode: 'write', timeoutMs })
       return stdout.trim() === 'taken' ? 'taken' : parse(stdout)
+    },
+    async swap(nonce, owner) {
+      const command = script('swap-lock', swapScript, [
+        stateFolder,
+        nonce,
+        JSON.stringify(lockOwnerSchema.parse(owner)),
+      ])
+      const { stdout } = await mustRun(node, { ...command, mode: 'write', timeoutMs })
+      return stdout.trim() === 'swapped'
     },
     async release(nonce) {
       const command = script('release-lock', releaseScript, [stateFolder, nonce])

@@ -50,6 +50,16 @@ test('only its owner can release the lock, and no file is left behind', async ()
   expect(readdirSync(node.varLib)).toEqual([])
 })
 
+test('a swap replaces only the lock that it names, and leaves no other file', async () => {
+  const lock = nodeLock(node)
+  expect(await lock.swap('a', owner('b'))).toBe(false)
+  await lock.acquire(owner('a'))
+  expect([await lock.swap('c', owner('b')), await lock.inspect()]).toEqual([false, owner('a')])
+  expect([await lock.swap('a', owner('b')), await lock.inspect()]).toEqual([true, owner('b')])
+  await lock.release('b')
+  expect(readdirSync(node.varLib)).toEqual([])
+})
+
 test('an owner file that migrate did not write is an error', async () => {
   mkdirSync(join(node.varLib, 'cni-migrate/lock'), { recursive: true })
   writeFileSync(join(node.varLib, 'cni-migrate/lock/owner'), '{"nonce":1}')
@@ -87,6 +97,18 @@ describe('on a full disk', () => {
     expect(await lock().acquire(owner('b'))).toBe('taken')
     rmSync(join(node.varLib, 'filling'))
     expect(await lock().acquire(owner('c'))).toEqual(owner('b'))
+  })
+
+  test('a swap without room keeps the old lock, and a lock in /run is swapped there', async () => {
+    await lock().acquire(owner('a'))
+    fill()
+    expect([await lock().swap('a', owner('b')), await lock().inspect()]).toEqual([false, owner('a')])
+    await lock().release('a')
+    fill()
+    await lock().acquire(owner('b'))
+    expect([await lock().swap('b', owner('c')), await lock().inspect()]).toEqual([true, owner('c')])
+    await lock().release('c')
+    expect([readdirSync(node.varLib), readdirSync(run())]).toEqual([['filling'], []])
   })
 
   test('a node that has no room even for the folder keeps no rollback out', async () => {

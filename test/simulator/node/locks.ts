@@ -12,6 +12,13 @@ const takeLock: Handler = (_state, node, { args: [folder = '', owner = ''] }) =>
   return said('taken\n')
 }
 
+const swapLock: Handler = (_state, node, { args: [folder = '', nonce, owner = ''] }) => {
+  const path = `${folder}/lock/owner`
+  if (node.diskFull || !node.files[path]?.text.includes(`"nonce":"${nonce}"`)) return said('')
+  node.files[path] = { text: owner, mode: 0o600 }
+  return said('swapped\n')
+}
+
 const inspectLock: Handler = (_state, node, { args: [folder = ''] }) =>
   said(node.files[`${folder}/lock/owner`]?.text ?? 'free\n')
 
@@ -27,6 +34,7 @@ const releaseLock: Handler = (_state, node, { args: [folder = '', nonce] }) => {
 
 export const lockScripts: Readonly<Record<string, Handler>> = {
   'take-lock': takeLock,
+  'swap-lock': swapLock,
   'inspect-lock': inspectLock,
   'release-lock': releaseLock,
 }

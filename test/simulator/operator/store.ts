@@ -122,6 +122,11 @@ export const traced = (process: OperatorProcess, place: LockPlace): LockPlace =>
       if (result === 'taken') tell('taken')
       return result
     },
+    async swap(nonce, owner) {
+      const isSwapped = (await place.swap?.(nonce, owner)) ?? false
+      if (isSwapped) tell('taken')
+      return isSwapped
+    },
     async release(nonce) {
       await place.release(nonce)
       tell('released')

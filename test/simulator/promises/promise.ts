@@ -18,4 +18,4 @@ export interface EnginePromise {
 
 /** Commands of locks, which come before every intent; and what only looks. */
 export const isLocking = (what: string): boolean =>
-  /^\[(take|release|inspect)-lock\]/.test(what) || /"(create|delete)".*"cni-migrate"/.test(what)
+  /^\[(take|swap|release|inspect)-lock\]/.test(what) || /"(create|delete)".*"cni-migrate"/.test(what)
