@@ -50,7 +50,7 @@ export interface TaskContext {
   note(key: string, message: string): Promise<void>
   /** The task is part of a rollback. */
   readonly isRollback?: true
-  /** Only in a rollback that goes on without some nodes: these nodes. Nothing may be sent to them. */
+  /** Only in a rollback that goes on without some nodes: these nodes. Nothing may be sent to them. `CLUSTER` stands for the API. */
   readonly down?: readonly Target[]
   /** Only in a rollback that works in rounds: how long each wait may last. Progress extends it: patience.ts. */
   readonly patienceMs?: number

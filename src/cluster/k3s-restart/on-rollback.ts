@@ -1,6 +1,6 @@
 /** K3s' restart with its former flags. */
 import { FailedError, messageOf } from '../../base/errors.ts'
-import type { TaskContext } from '../../engine/model.ts'
+import { CLUSTER, type TaskContext } from '../../engine/model.ts'
 import type { NodeFacts } from '../facts/facts.ts'
 import { keepServices, releaseServices } from '../gentle-restart/services-kept.ts'
 import { runsFlannel } from '../k3s/facts.ts'
@@ -20,7 +20,8 @@ async function lookAt(world: World, target: string): Promise<NodeFacts> {
 async function restartInRound(world: World, node: NodeFacts, change: RestartChange, task: TaskContext): Promise<void> {
   const { name, unit, etcd } = node
   const works = isActive(unit) && (!etcd?.initialized || etcd.hasLeader)
-  if (works) await keepServices(world, name, task)
+  const hasApi = !task.down?.includes(CLUSTER)
+  if (works && hasApi) await keepServices(world, name, task)
   if (isActive(unit) && unit.role === 'server') await task.recheck?.(name)
   await restart(world, name, unit.name)
   if (!works) return
@@ -31,7 +32,7 @@ async function restartInRound(world: World, node: NodeFacts, change: RestartChan
     })
     const isNew = now.unit.mainPid !== change.mainPid
     if (isNew && now.unit.subState.startsWith('auto-restart')) throw new HopelessError(`${unit.name} has ended again`)
-    return isNew && isActive(now.unit) && runsFlannel(now) !== change.flannel ? null : await problem()
+    return isNew && isActive(now.unit) && (!hasApi || runsFlannel(now) !== change.flannel) ? null : await problem()
   }
   await releaseServices(world, name, task, () => waitFor(world, task, `${unit.name} on ${name}`, untilBack))
 }

@@ -2,7 +2,6 @@
 import { CLUSTER, type PlannedStep } from '../../engine/model.ts'
 import type { Action, Decision } from '../../engine/rounds-model.ts'
 import { isInForce, notUndone, type RunState } from '../../engine/state.ts'
-import { briefMs } from '../steps/briefly.ts'
 import { isOwn, isRestart, order, type Part, type Task } from './order.ts'
 import { type Goal, leftBehind, type Round } from './round.ts'
 import { isHealthy, type Sight } from './sight.ts'
@@ -56,18 +55,13 @@ export function* survey(goal: Goal, sight: Sight, state: RunState, { lastUndone,
 }
 
 function actionOf({ part, step, ready, round }: Work): Action {
-  const targets = ready.map(targetOf)
-  const sick = round.nodes.filter((node) => isRestart(step) && !isHealthy(node)).map(({ name }) => name)
-  const down = [...leftBehind(round), ...sick].filter((name) => !targets.includes(name))
-  // A restart waits for what only the API shows. Without the API, the next round waits for K3s instead.
-  const patience = { patienceMs: round.pace * (round.kube === null && isRestart(step) ? briefMs : patienceMs) }
-  return {
-    stepId: step.stepId,
-    targets,
-    down,
-    isInWaves: isRestart(step) && !!part.waits,
-    ...(!isOwn(step) && patience),
-  }
+  const [isInTurns, hasApi] = [isRestart(step) && !!part.waits, round.kube !== null]
+  // Only the API shows which nodes can restart together.
+  const targets = ready.slice(0, isInTurns && !hasApi ? 1 : undefined).map(targetOf)
+  const sick = [...round.nodes.flatMap((node) => (isHealthy(node) ? [] : node.name)), ...(hasApi ? [] : [CLUSTER])]
+  const down = [...leftBehind(round), ...(isRestart(step) ? sick : [])].filter((name) => !targets.includes(name))
+  const patience = !isOwn(step) && { patienceMs: round.pace * patienceMs }
+  return { stepId: step.stepId, targets, down, isInWaves: isInTurns && hasApi, ...patience }
 }
 
 /**
