@@ -80,6 +80,20 @@ test.each([
   for (const name of names) expect(exits[0].error).toContain(name)
 })
 
+test.each([
+  '5th',
+  '8th',
+  '11th',
+])('a rollback that is killed at its %s write, while it takes the locks, is not mistaken for a take-over', async (moment) => {
+  const events = [`rollback, kill at ${moment}`, 'down:s1', 'rollback']
+  expect(codesOf(await played({ cluster: 'three servers', from: 'trial', events }))).toEqual(['killed', stopped, done])
+})
+
+test('Cilium without a tunnel keeps its routes if the rollback is killed just before the switch', async () => {
+  const events = ['all-denied for 178s', 'rollback, kill at flannel:a1', 'wait 600s']
+  await played({ cluster: 'three servers and stages', from: 'finished', events })
+})
+
 describe('after a finished move on three servers', () => {
   const finished = (...events: string[]): Case => ({ cluster: 'three servers', from: 'finished', events })
 
@@ -134,6 +148,10 @@ describe('after a finished move on three servers', () => {
     [['rollback, down:s3 at 10th']],
   ])('with %j, a question names the quorum', async (events) => {
     expect((await played(finished(...events))).questions.join('\n')).toContain('quorum')
+  })
+
+  test('an API that hangs does not hold up the restarts', async () => {
+    expect(codesOf(await played(finished('rollback, api-hangs at 18th, kill at 11s', 'rollback')))).toContain(stopped)
   })
 
   test('an operator who refuses the loss of the quorum keeps it, and all stay on Cilium', async () => {

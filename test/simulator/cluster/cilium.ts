@@ -268,9 +268,10 @@ export function startAgent(state: ClusterState, node: NodeState, settings: Agent
 
 /** How a node's packets get to the pods of another: by the tunnel, to the other itself, or not at all. */
 export function wayTo(from: NodeState, to: NodeState, second: 42 | 52): 'tunnel' | 'native' | null {
-  const route = routeTo(from, `10.${second}.${to.index}.0/24`)
+  const range = `10.${second}.${to.index}.0`
+  const route = routeTo(from, `${range}/25`) ?? routeTo(from, `${range}/24`)
   if (route === undefined) return null
-  return route.endsWith(' dev eth0') ? 'native' : 'tunnel'
+  return route.includes(' dev eth0 ') ? 'native' : 'tunnel'
 }
 
 /** Agents that run have routes to every range that a node has by now. */
@@ -281,7 +282,10 @@ export function syncRoutes(state: ClusterState): void {
     const routes = Object.values(state.nodes).flatMap((other) => {
       const range = state.cilium.ranges[other.name]
       if (other === node || range === undefined) return []
-      const way = agent.native ? `${other.address} dev eth0` : `${range.slice(0, 5)}.${node.index}.1 dev cilium_host`
+      // pkg/datapath/linux/node.go, createDirectRouteSpec
+      const way = agent.native
+        ? `${other.address} dev eth0 proto kernel`
+        : `${range.slice(0, 5)}.${node.index}.1 dev cilium_host`
       return `${range} via ${way}`
     })
     replaceEach(node, routes)

@@ -20,8 +20,8 @@ export const replaceRoute = (node: NodeState, route: string): boolean => replace
 
 /** As `ip route` lists what this line has set. */
 function listed(line: string): string {
-  const [, to, protocol = '', via = '', device, rest] =
-    /^route replace (\S+)( proto \S+)?( via \S+)?( dev \S+)(.*)$/.exec(line) ?? []
+  const [, to, protocol = '', via = '', device = ' dev eth0', rest] =
+    /^route replace (\S+)( proto \S+)?( via \S+)?( dev \S+)?(.*)$/.exec(line) ?? []
   return `${to}${via}${device}${protocol}${via === '' ? ' scope link' : ''}${rest}`
 }
 
