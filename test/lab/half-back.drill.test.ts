@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { exitCodes } from '../../src/base/errors.ts'
 import { power, up } from '../../src/lab/lab.ts'
-import { clusterDns } from '../../src/lab/scenarios/manifests.ts'
+import { clusterDns, namespace, serving } from '../../src/lab/scenarios/manifests.ts'
 import { buildProgramOf, checkOut } from '../support/earlier-release.ts'
 import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
@@ -16,8 +16,15 @@ afterAll(() => takeDown(name))
 
 test('a rollback that 0.23.3 has left with exit code 4, because a server was down, is finished', async () => {
   await takeDown(name)
-  const workload = (_nodes, images) => ({ pods: 1, objects: clusterDns(images.dns) })
-  const lab = await up({ name, servers: 3, agents: 1, twin: { summary: 'DNS', minNodes: 2, workload } })
+  const workload = (_nodes, images) => ({
+    pods: 3,
+    objects: [
+      ...clusterDns(images.dns),
+      namespace('shop'),
+      serving({ namespace: 'shop', name: 'web', replicas: 2 }, images.server),
+    ],
+  })
+  const lab = await up({ name, servers: 3, agents: 1, twin: { summary: 'DNS and two pods', minNodes: 2, workload } })
   const clone = await checkOut('53bba56e')
   await buildProgramOf(clone)
   const earlier = async (command: string, code: number) => {
