@@ -183,7 +183,7 @@ function servingOf(config: Config, password: string, etcd: EtcdClient, nodeName:
       const files = Object.fromEntries(names.map((file) => [file, read(`nodes/${name}/${file}`)]))
       return { ...files, 'client-ca.crt': read('client-ca.crt') }
     },
-    snapshot: (name) => takeSnapshot(name, nodeName),
+    snapshot: (name, dir) => takeSnapshot(name, dir, nodeName),
   }
 }
 

@@ -7,16 +7,16 @@ import { fatal, log } from './log.ts'
 import { SupervisorClient } from './supervisor-client.ts'
 import { parseToken } from './token.ts'
 
-const folder = etcdPaths.snapshots
-
 /** The server's half of `etcd-snapshot save`. A failure is recorded and answered with an empty list, as K3s does. */
-export async function takeSnapshot(name: string, nodeName: string): Promise<{ created: string[] }> {
+export async function takeSnapshot(name: string, dir: string, nodeName: string): Promise<{ created: string[] }> {
   if (existsSync(`${paths.faults}/snapshot-fails`)) {
     log('error', 'Failed to take etcd snapshot: rpc error: code = Unavailable')
     return { created: [] }
   }
   const file = `${name}-${nodeName}-${Math.floor(Date.now() / 1000)}`
-  mkdirSync(folder, { recursive: true, mode: 0o700 })
+  // K3s creates only its default folder.
+  if (dir === '') mkdirSync(etcdPaths.snapshots, { recursive: true, mode: 0o700 })
+  const folder = dir || etcdPaths.snapshots
   log('info', `Saving etcd snapshot to ${folder}/${file}`)
   const { tls } = etcdPaths
   await promisify(execFile)(
@@ -35,9 +35,14 @@ export async function takeSnapshot(name: string, nodeName: string): Promise<{ cr
   return { created: [file] }
 }
 
-/** `k3s etcd-snapshot save [--name NAME]`. @returns the exit code */
+/** `k3s etcd-snapshot save`. The stand-in never compresses or uploads a snapshot. @returns the exit code */
 export async function etcdSnapshot(args: string[]): Promise<number> {
-  const options = { name: { type: 'string', default: 'on-demand' } } as const
+  const options = {
+    name: { type: 'string', default: 'on-demand' },
+    'etcd-snapshot-dir': { type: 'string', default: '' },
+    'etcd-snapshot-compress': { type: 'string' },
+    'etcd-s3': { type: 'string' },
+  } as const
   const { values, positionals } = parseArgs({ args, options, allowPositionals: true })
   if (positionals.join() !== 'save') fatal('the stand-in knows only `etcd-snapshot save`')
   const tokenFile = `${paths.data}/server/token`
@@ -46,7 +51,7 @@ export async function etcdSnapshot(args: string[]): Promise<number> {
   const supervisor = new SupervisorClient('https://127.0.0.1:6443', 'server', token)
   try {
     await supervisor.trust(token)
-    const { created } = await supervisor.post<{ created: string[] }>('/db/snapshot', values)
+    const { created } = await supervisor.post<{ created: string[] }>('/db/snapshot', { name: values.name, dir: values['etcd-snapshot-dir'] })
     for (const file of created) log('info', `Snapshot ${file} saved.`)
     return 0
   } catch (error) {

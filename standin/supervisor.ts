@@ -17,7 +17,7 @@ export interface Serving {
   config: () => object
   bootstrap: () => object
   nodeCertificates: (nodeName: string, nodeIp: string) => Promise<object>
-  snapshot: (name: string) => Promise<object>
+  snapshot: (name: string, dir: string) => Promise<object>
 }
 
 /** One TLS listener for the supervisor and the API, as K3s' port 6443 is; 6444 on the loopback is the same. */
@@ -88,7 +88,7 @@ async function supervise(
   if (pathname === '/v1-k3s/node-certificates')
     return sendJson(response, 200, await serving.nodeCertificates(String(body.nodeName), String(body.nodeIp)))
   if (pathname === '/db/snapshot' && request.method === 'POST')
-    return sendJson(response, 200, await serving.snapshot(String(body.name)))
+    return sendJson(response, 200, await serving.snapshot(String(body.name), String(body.dir)))
   throw new ApiError(404, 'not found')
 }
 

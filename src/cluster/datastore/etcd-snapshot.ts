@@ -32,11 +32,8 @@ export const etcdSnapshot: Operation<Facts, World, { name: string }, SnapshotCha
   async apply(world, target, change, task) {
     const node = world.nodes.get(target)
     task.say('saving the etcd snapshot')
-    await mustWrite(
-      node,
-      ['k3s', 'etcd-snapshot', 'save', '--name', change.name],
-      Math.min(task.remainingMs(), 180_000),
-    )
+    const folder = (await world.look(['etcd'], [target])).nodes[target]?.etcd?.snapshotFolder
+    await mustWrite(node, saveCommand(change.name, folder), Math.min(task.remainingMs(), 180_000))
     const snapshot = await newSnapshot(world, target, change)
     task.say(`copying ${snapshot.name} (${Math.ceil(snapshot.sizeBytes / 1e6)} MB)`)
     const tell = (amount: string) => task.say(`copying ${snapshot.name}: ${amount}`, true)
@@ -53,6 +50,21 @@ export const etcdSnapshot: Operation<Facts, World, { name: string }, SnapshotCha
   },
   undo: { notNeeded: 'the snapshot is kept' },
 }
+
+/**
+ * The command reads config.yaml but not the unit, and its own flags win over both. K3s saves nothing if the bucket is down, and
+ * fails to restore a compressed snapshot (k3s#14526). An empty folder stands for K3s' default one.
+ */
+const saveCommand = (name: string, folder = ''): [string, ...string[]] => [
+  'k3s',
+  'etcd-snapshot',
+  'save',
+  '--name',
+  name,
+  `--etcd-snapshot-dir=${folder}`,
+  '--etcd-snapshot-compress=false',
+  '--etcd-s3=false',
+]
 
 async function newSnapshot(world: World, target: string, change: SnapshotChange) {
   const snapshots = (await world.look(['etcd'], [target])).nodes[target]?.etcd?.snapshots ?? []

@@ -21,6 +21,8 @@ export const etcdSchema = z
     dbSizeBytes: z.number().nullable().exactOptional(),
     /** Of SQLite's database and its log. Absent where there is none, and in facts of an older version. */
     sqliteSizeBytes: z.number().exactOptional(),
+    /** The folder that `etcd-snapshot-dir` names, if it exists. Otherwise `snapshots` are those in K3s' default folder. */
+    snapshotFolder: z.string().exactOptional(),
     snapshots: z.array(z.object({ name: z.string(), path: pathSchema, sizeBytes: z.number(), modifiedMs: z.number() })),
   })
   .nullable()
@@ -96,11 +98,13 @@ export const etcdFamily: Family<EtcdFacts> = {
   parse(sections) {
     if (sections.text('etcd.role') !== 'server') return null
     const sqliteSizes = sections.optional('etcd.sqlite')?.match(/^\d+$/gm)
+    const snapshotFolder = sections.optional('etcd.folder')
     return {
       initialized: sections.get('etcd.wal')?.code === 0,
       memberName: sections.optional('etcd.name')?.trim() || null,
       ...health(sections),
       ...(sqliteSizes && { sqliteSizeBytes: sqliteSizes.reduce((sum, size) => sum + Number(size), 0) }),
+      ...(snapshotFolder && { snapshotFolder }),
       snapshots: sections.lines('etcd.snapshots').map(snapshotOf),
     }
   },

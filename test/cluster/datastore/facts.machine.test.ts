@@ -25,6 +25,14 @@ test.each([
 ])('snapshots are found in the folder that %s names', async (_where, files, args) => {
   const found = await datastoreOf({ ...files, '/opt/snapshots/cni-migrate-s1-1': 'snapshot' }, args)
   expect(found?.snapshots.map(({ path }) => path)).toEqual(['/opt/snapshots/cni-migrate-s1-1'])
+  // A snapshot on demand goes there only if the command names the folder.
+  expect(found?.snapshotFolder).toMatch(/^\/opt\/snapshots\/?$/)
+})
+
+test("K3s' default folder is used if the configured one is missing", async () => {
+  const found = await datastoreOf({ [`${db}/snapshots/cni-migrate-s1-1`]: 'snapshot' }, ' --etcd-snapshot-dir=/opt/gone')
+  expect(found).not.toHaveProperty('snapshotFolder')
+  expect(found?.snapshots.map(({ name }) => name)).toEqual(['cni-migrate-s1-1'])
 })
 
 test("SQLite's size includes its log", async () => {
