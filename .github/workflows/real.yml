@@ -53,9 +53,11 @@ jobs:
           - real/metallb
           - real/migration
           - real/moved-pods
+          - real/piled-up
           - real/policies
           - real/power-off
           - real/quiet-trial
+          - real/restore
           - real/runbooks
           - real/sick
           - real/sick-servers

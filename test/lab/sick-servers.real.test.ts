@@ -4,17 +4,14 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { applyAndWait, web } from '../../bench/in-place/workload.ts'
 import { duration } from '../../src/base/duration.ts'
 import { exitCodes } from '../../src/base/errors.ts'
-import { find, type Lab, list, power } from '../../src/lab/lab.ts'
+import { type Lab, power } from '../../src/lab/lab.ts'
 import { deployment, namespace } from '../../src/lab/scenarios/manifests.ts'
-import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
-import { freshLab, takeDown } from './support/fresh-lab.ts'
+import type { Operator } from './support/default-k3s/operator.ts'
 import { onNode } from './support/lab-access.ts'
+import { leaveThreeServers, threeServers } from './support/three-servers.ts'
 import { traces } from './support/traces.ts'
 
 // The rollback of a finished move on three servers and an agent, while one server is sick. kubectl and the pods judge it.
-// REAL_LAB names a lab on flannel that stays afterwards.
-const { REAL_LAB } = process.env
-const name = REAL_LAB ?? 'real-servers'
 const space = 'sick-servers'
 const all = ['s1', 's2', 's3', 'a1']
 let lab: Lab
@@ -27,15 +24,10 @@ const podsOn = (prefix: string, nodes: readonly string[]) =>
   nodes.map((node) => deployment({ namespace: space, name: `${prefix}-${node}` }, web(), { nodes: [node] }))
 
 beforeAll(async () => {
-  const isThere = REAL_LAB !== undefined && list().some((one) => one.name === name && one.complete)
-  const twin = { summary: 'no pods', minNodes: 4, workload: () => ({ pods: 0, objects: [namespace('empty')] }) }
-  const disabled = ['traefik', 'metrics-server', 'local-storage'] as const
-  lab = isThere ? find(name) : await freshLab({ name, servers: 3, agents: 1, disabled, twin, say: console.log })
+  ;({ lab, operator } = await threeServers())
   await applyAndWait(lab, [namespace(space), ...podsOn('old', all)])
-  operator = await operatorOf(lab)
-  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep' })
 })
-afterAll(() => (REAL_LAB === undefined ? takeDown(name) : undefined))
+afterAll(leaveThreeServers)
 
 async function reachDns(prefix: string, nodes: readonly string[]): Promise<void> {
   const lookUp = 'nslookup -type=a kubernetes.default.svc.cluster.local'
@@ -81,7 +73,7 @@ test('a server misses the rollback, and an agent then gets "no flannel" from it:
   await kubectl('uncordon s2 s3 a1')
   await operator.must('run', '--yes')
 
-  await power(name, 's1', 'off')
+  await power(lab.name, 's1', 'off')
   const said = await rollBack('The rollback without s1', exitCodes.stopped)
   expect(said).toMatch(/below its\s+quorum/)
   expect(said).toMatch(
@@ -89,7 +81,7 @@ test('a server misses the rollback, and an agent then gets "no flannel" from it:
   )
   await reachDns('old', ['s2', 's3', 'a1'])
 
-  await power(name, 's1', 'on')
+  await power(lab.name, 's1', 'on')
   await expect.poll(() => onNode(lab, 's1', 'systemctl is-active k3s || :'), polling).toBe('active\n')
   await expect.poll(() => readiness('s1'), polling).toBe('True')
   expect([await hasFlannel('s1'), await kubectl('get node s1 --no-headers')]).toEqual([
@@ -100,8 +92,8 @@ test('a server misses the rollback, and an agent then gets "no flannel" from it:
   // An agent dials any server that it knows. This one finds only s1.
   const refusal = `ip saddr ${lab.nodes.find((node) => node.name === 'a1').address} tcp dport 6443 reject`
   for (const server of ['s2', 's3']) await block(server, [`chain input { ${hooked('input')}; ${refusal}; }`])
-  await power(name, 'a1', 'off')
-  await power(name, 'a1', 'on')
+  await power(lab.name, 'a1', 'off')
+  await power(lab.name, 'a1', 'on')
   await expect.poll(() => onNode(lab, 'a1', 'systemctl is-active k3s-agent || :'), polling).toBe('active\n')
   for (const server of ['s2', 's3']) await unblock(server)
   await expect.poll(() => readiness('a1'), polling).toBe('False')
@@ -123,12 +115,12 @@ test('a server misses the rollback, and an agent then gets "no flannel" from it:
 
 test('a server boots during the rollback, and is taken along', async () => {
   await operator.must('run', '--yes')
-  await power(name, 's1', 'off')
+  await power(lab.name, 's1', 'off')
   const rollback = rollBack('The rollback while s1 boots', exitCodes.done)
   // Now it has decided to do without s1, and the agent has still to get its flags.
   const journal = () => readFileSync(join(operator.newestRun(), 'journal.jsonl'), 'utf8')
   await expect.poll(journal, { ...polling, interval: 500 }).toMatch(/"undo-intent".*"commit-servers-back"/)
-  await power(name, 's1', 'on')
+  await power(lab.name, 's1', 'on')
   expect(await rollback).toContain('without s1')
   await expectAllOnFlannel()
 })

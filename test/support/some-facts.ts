@@ -144,6 +144,7 @@ export function someNode(name: string, index: number, role: 'server' | 'agent'):
       sysctlWritable: true,
       drivers: { eth0: 'e1000e' },
     },
+    manifests: [],
     firewall: { ufw: null, firewalld: null, silent: [] },
     containerd: { given: Object.values(bundledCni), named: [], used: Object.values(bundledCni) },
     upkeep: { units: { ...noManagers }, aptInstalls: false, networkd: {}, flannelTuning: [], killing: [] },
@@ -260,6 +261,7 @@ export function someFacts(): Facts {
       argo: [],
       volumes: [],
       rangeHolders: { found: [], incomplete: [] },
+      editedObjects: { found: [], incomplete: [] },
     },
     paths: nodes.flatMap((from) =>
       nodes

@@ -9,6 +9,7 @@ import { about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding
 import { awaitsRestart, onServers } from './flag-checks.ts'
 import { defaultConfig } from './flag-edits.ts'
 import { knownK3sFaults } from './known-faults.ts'
+import { runningVersion } from './restart-checks.ts'
 import { isStopped } from './unit.ts'
 import { virtualApiAddresses } from './virtual-address.ts'
 
@@ -101,7 +102,7 @@ export function containersSurviveStop(facts: Facts): Finding[] {
 
 export function k3sVersion(facts: Facts): Finding[] {
   const here = about('k3s-same-version', 'all nodes run the same K3s version')
-  const versions = [...new Set(Object.values(facts.nodes).map((node) => node.k3s.version))]
+  const versions = [...new Set(Object.values(facts.nodes).map((node) => runningVersion(facts, node)))]
   return [
     versions.length > 1
       ? here.warns(

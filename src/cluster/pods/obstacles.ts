@@ -3,9 +3,10 @@ import type { KubeApi } from '../../access/kube/api.ts'
 import { KubeError, KubeUnreachableError } from '../../access/kube/errors.ts'
 import { orElse, selectorSchema } from '../../access/kube/policy-spec.ts'
 import { FailedError } from '../../base/errors.ts'
+import { editedObjectsSchema, readEditedObjects } from '../k3s/edited-objects.ts'
 import { rangeHoldersSchema, readRangeHolders } from './range-holders.ts'
 
-/** Objects of the API that can stop pods from moving, or suffer when pods move. Only pre-flight reads them. */
+/** Objects of the API that can stop pods from moving, or suffer when pods move. Only pre-flight and the check before the commit read them. */
 export const obstaclesSchema = z.object({
   /** Kinds that could not be read, with the reason. Their lists are empty. */
   unread: z.record(z.string(), z.string()),
@@ -40,8 +41,9 @@ export const obstaclesSchema = z.object({
       accessModes: z.array(z.string()),
     }),
   ),
-  /** Absent in facts of an older version. */
+  /** These two are absent in facts of an older version. */
   rangeHolders: rangeHoldersSchema.exactOptional(),
+  editedObjects: editedObjectsSchema.exactOptional(),
 })
 type ObstaclesFacts = z.infer<typeof obstaclesSchema>
 
@@ -149,6 +151,7 @@ export async function readObstacles(api: KubeApi): Promise<ObstaclesFacts> {
   return {
     unread,
     rangeHolders: await readRangeHolders(api),
+    editedObjects: await readEditedObjects(api),
     disruptionBudgets: budgets
       .filter(({ status }) => (status?.expectedPods ?? 0) > 0)
       .map(({ metadata: { name, namespace }, status }) => ({

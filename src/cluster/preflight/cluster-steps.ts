@@ -22,6 +22,7 @@ import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { containerdCanReturn, containerdUsesK3sFolders } from '../k3s/containerd.ts'
 import { agentFlags, flagsEditable, flagsInForce, flagsSupported, serverFlagsAgree } from '../k3s/flag-checks.ts'
 import { controllerOff } from '../k3s/kube-router-checks.ts'
+import { restartChangesNothingElse } from '../k3s/restart-checks.ts'
 import { withoutKubeProxy } from '../k3s/service-flags.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
 import { type Gate, preflightGate } from '../steps/step.ts'
@@ -48,7 +49,7 @@ const flagsSettled = (facts: Facts) => [...serverFlagsAgree(facts), ...flagsInFo
 const k3sFor = (inventory: Inventory) =>
   ({
     cilium: {
-      reads: ['unit', 'k3s', 'containerd', 'etcd', 'kube', 'network'],
+      reads: ['unit', 'k3s', 'containerd', 'etcd', 'kube', 'network', 'manifests', 'obstacles'],
       check: (facts) => [
         ...k3sCanStop(facts),
         ...flagsSupported(facts, [...inventory.k3s.harmlessFlags, ...idleFlags(facts)]),
@@ -62,35 +63,40 @@ const k3sFor = (inventory: Inventory) =>
         ...containerdUsesK3sFolders(facts),
         ...egressSelector(facts),
         ...k3sVersion(facts),
+        ...restartChangesNothingElse(facts),
       ],
     },
     flannel: {
-      reads: ['unit', 'k3s', 'containerd', 'etcd', 'kube'],
+      reads: ['unit', 'k3s', 'containerd', 'etcd', 'kube', 'manifests', 'obstacles'],
       check: (facts) => [
         ...k3sCanStop(facts),
         ...flagsEditable(facts, (server) => flannelOn.wanted(facts, server)),
         ...flagsSettled(facts),
         ...containerdOwn(facts),
         ...containerdCanReturn(facts),
+        ...restartChangesNothingElse(facts),
       ],
     },
     services: {
-      reads: ['unit', 'k3s', 'etcd', 'kube', 'network'],
+      reads: ['unit', 'k3s', 'etcd', 'kube', 'network', 'manifests', 'obstacles'],
       check: (facts) => [
         ...k3sCanStop(facts),
         ...flagsSupported(facts, [...inventory.k3s.harmlessFlags, ...idleFlags(facts)]),
         ...flagsEditable(facts, () => withoutKubeProxy),
         ...kubeProxyMode(facts),
         ...flagsSettled(facts),
+        ...restartChangesNothingElse(facts),
       ],
     },
     recovery: {
-      reads: ['unit', 'k3s', 'etcd'],
+      reads: ['unit', 'k3s', 'etcd', 'kube', 'manifests', 'obstacles'],
       check: (facts) => [
         oneDatastore(facts),
         ...dataDirDefault(facts),
         ...serverFlagsAgree(facts),
         ...agentFlags(facts),
+        // The pods have no network until this runbook has restarted K3s.
+        ...restartChangesNothingElse(facts, 'warns'),
       ],
     },
   }) satisfies Partial<Record<Goal, Pick<Gate, 'reads' | 'check'>>>

@@ -5,6 +5,7 @@ import { commitChanges, stillUsesFlannelInTrial } from '../in-place/commit-chang
 import { allOnCilium, keepersWork } from '../in-place/proof.ts'
 import { inventoryComplete } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
+import { restartChangesNothingElse } from '../k3s/restart-checks.ts'
 import type { StepTable } from '../steps/declare.ts'
 import { minutes } from '../steps/step.ts'
 import { nodesAcceptPods } from './pods-accepted.ts'
@@ -14,7 +15,7 @@ export const commitChecks = {
     kind: 'gate',
     title: 'The cluster is still on Cilium, and healthy',
     why: 'The trial of Cilium may have lasted for days.',
-    reads: ['kube', 'k3s', 'etcd', 'host', 'network', 'netfilter', 'firewall', 'handover'],
+    reads: ['kube', 'k3s', 'etcd', 'host', 'network', 'netfilter', 'firewall', 'handover', 'manifests', 'obstacles'],
     check(now) {
       const facts = { ...now, ...(flows && { flows }) }
       // On the other nodes, the owner's rules judge the pods already.
@@ -30,6 +31,7 @@ export const commitChecks = {
           ? nodesAcceptPods({ ...facts, nodes }, inventory.cilium.move, inventory.flows?.accept)
           : []),
         ...commitChanges(facts),
+        ...restartChangesNothingElse(facts),
       ]
     },
     timeoutMs: minutes(5),

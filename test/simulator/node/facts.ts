@@ -43,6 +43,7 @@ const sectionsOf: Readonly<Record<NodeFamily, SectionsOf>> = {
   containerd: containerdSections,
   agent: agentSections,
   interfaces: () => [['interfaces.changed', '']],
+  manifests: () => [['manifests.files', '']],
 }
 
 const known = new Map<string, readonly NodeFamily[]>()

@@ -1,0 +1,45 @@
+/** The files in a server's folder `server/manifests`. K3s applies all of them at each start: pkg/deploy/controller.go. */
+import { basename } from 'node:path'
+import { z } from 'zod'
+import { shellFile } from '../../base/shell-file.ts'
+import type { Family } from '../facts/family.ts'
+
+/** Only files that K3s applies. `path` is relative to the folder. null: they could not be listed, or are too many. */
+export const manifestsSchema = z
+  .array(z.object({ path: z.string(), sha256: z.string(), modifiedMs: z.number() }))
+  .nullable()
+export type Manifest = NonNullable<z.infer<typeof manifestsSchema>>[number]
+
+declare module '../facts/facts.ts' {
+  interface NodeFacts {
+    manifests?: Manifest[] | null
+  }
+}
+
+/** The script prints one more. */
+export const mostManifests = 1_000
+
+export const manifestsFamily: Family<Manifest[] | null> = {
+  script: shellFile(import.meta.url, './read-manifests.sh'),
+  parse(sections) {
+    const listed = sections.optional('manifests.files')
+    if (listed === null) return null
+    const files = [...listed.matchAll(/^(\d+) ([0-9a-f]{64}) (.+)$/gm)].map(([, seconds, sha256 = '', path = '']) => ({
+      path,
+      sha256,
+      modifiedMs: Number(seconds) * 1000,
+    }))
+    if (files.length > mostManifests) return null
+    // A file NAME.skip makes K3s ignore NAME in every subfolder.
+    const names = new Set(files.map(({ path }) => basename(path)))
+    const isApplied = (name: string) => !name.startsWith('.') && !name.endsWith('.skip') && !names.has(`${name}.skip`)
+    return files.filter(({ path }) => isApplied(basename(path))).sort((a, b) => (a.path < b.path ? -1 : 1))
+  },
+}
+
+/** K3s tracks a manifest in an Addon object, and names that after the file, up to its first dot. */
+export const addonOf = (path: string): string => basename(path).split('.')[0] ?? ''
+
+/** The manifests that come with K3s. Each start writes them anew: pkg/deploy/stage.go. */
+export const isPackaged = (path: string): boolean =>
+  /^((ccm|coredns|local-storage|rolebindings|runtimes|traefik)\.yaml|metrics-server\/[^/]+)$/.test(path)

@@ -1,0 +1,50 @@
+import { gzipSync } from 'node:zlib'
+import { expect, test } from 'vitest'
+import { editedFields } from '../../../src/cluster/k3s/edited-objects.ts'
+
+/** An object that K3s has applied, with the fields that each manager has written last. */
+const object = (applied: object, live: object, writers: Record<string, object>) => ({
+  apiVersion: 'v1',
+  kind: 'Any',
+  ...live,
+  metadata: {
+    name: 'one',
+    annotations: { 'objectset.rio.cattle.io/applied': gzipSync(JSON.stringify(applied)).toString('base64') },
+    managedFields: Object.entries(writers).map(([manager, fieldsV1]) => ({ manager, fieldsV1 })),
+  },
+})
+
+const long = 'x'.repeat(64)
+const corefile = { 'f:data': { 'f:Corefile': {} } }
+const texts = [{ data: { Corefile: long } }, { data: { Corefile: `${long} and more`, NodeHosts: 's1' } }] as const
+
+test('a long text counts as edited by who wrote it last, because K3s records only its beginning', () => {
+  expect(editedFields(object(...texts, { 'kubectl-edit': corefile }))).toEqual(['data.Corefile'])
+  expect(editedFields(object(...texts, { 'deploy@s2': corefile }))).toEqual([])
+  expect(editedFields(object(...texts, { 'deploy@s2': corefile, 'kustomize-controller': corefile }))).toEqual([])
+})
+
+test('a field that the manifest does not set is safe', () => {
+  expect(editedFields(object(...texts, { 'k3s-supervisor@s1': { 'f:data': { 'f:NodeHosts': {} } } }))).toEqual([])
+})
+
+test('an item of a list is found by its key, and an edit that was undone is none', () => {
+  const withImage = (image: string) => ({ spec: { containers: [{ name: 'log' }, { name: 'dns', image }] } })
+  const writers = { 'kubectl-set': { 'f:spec': { 'f:containers': { 'k:{"name":"dns"}': { 'f:image': {} } } } } }
+  expect(editedFields(object(withImage('a'), withImage('b'), writers))).toEqual(['spec.containers.image'])
+  expect(editedFields(object(withImage('a'), withImage('a'), writers))).toEqual([])
+})
+
+test("a list that is written as a whole may have the API's defaults, but no further item", () => {
+  const withRules = (...ingress: object[]) => ({ spec: { ingress } })
+  const [applied, defaulted] = [{ ports: [{ port: 80 }] }, { ports: [{ port: 80, protocol: 'TCP' }] }]
+  const writers = { migrate: { 'f:spec': { 'f:ingress': {} } } }
+  expect(editedFields(object(withRules(applied), withRules(defaulted), writers))).toEqual([])
+  expect(editedFields(object(withRules(applied), withRules(defaulted, {}), writers))).toEqual(['spec.ingress'])
+})
+
+test('an empty list that a controller fills is no edit', () => {
+  expect(
+    editedFields(object({ rules: [] }, { rules: [{ verbs: ['get'] }] }, { controller: { 'f:rules': {} } })),
+  ).toEqual([])
+})

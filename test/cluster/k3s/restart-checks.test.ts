@@ -1,0 +1,85 @@
+import { describe, expect, test } from 'vitest'
+import { k3sVersion } from '../../../src/cluster/k3s/checks.ts'
+import { restartChangesNothingElse } from '../../../src/cluster/k3s/restart-checks.ts'
+import { commitChecks } from '../../../src/cluster/preflight/commit-steps.ts'
+import { foundInPlace } from '../../runbooks/spoiled.ts'
+import { keepInventory, trialFacts } from '../../support/kept-facts.ts'
+import { someFacts } from '../../support/some-facts.ts'
+
+const file = (path: string, sha256 = 'same', modifiedMs = 1_000) => ({ path, sha256, modifiedMs })
+const packaged = () =>
+  ['coredns.yaml', 'local-storage.yaml', 'rolebindings.yaml', 'traefik.yaml'].map((path) => file(path))
+
+/** Three servers with K3s' own manifests, and these further ones. */
+function cluster(own = {}, edited = []) {
+  const facts = someFacts()
+  for (const name of ['s1', 's2', 's3']) facts.nodes[name].manifests = [...packaged(), ...(own[name] ?? [])]
+  facts.obstacles.editedObjects.found = edited
+  return facts
+}
+const lines = (findings) =>
+  findings
+    .filter(({ id, level }) => ['k3s-manifests', 'k3s-program-on-disk'].includes(id) && level !== 'fine')
+    .map(({ level, detail, fix }) => `${level}: ${detail} => ${fix}`)
+const said = (facts) => lines(restartChangesNothingElse(facts))
+const corefile = { what: 'ConfigMap kube-system/coredns', addon: 'coredns', fields: ['data.Corefile'] }
+
+test('nothing is said of servers whose manifests agree, or that one server alone has', () => {
+  expect(said(cluster({ s1: [file('apps.yaml'), file('vip.yaml')], s2: [file('apps.yaml', 'same', 9e9)] }))).toEqual([])
+})
+
+describe('another release on disk', () => {
+  const upgraded = (facts) => {
+    for (const { k3s } of Object.values(facts.nodes)) k3s.version = 'v1.34.3+k3s1'
+    return facts
+  }
+  const blocker = expect.stringMatching(/^blocks: .* s1 runs v1.32.9\+k3s1, but has v1.34.3\+k3s1 on disk/)
+
+  test('blocks the move, whose plan names the release that runs', () => {
+    const facts = upgraded(cluster())
+    expect(lines(foundInPlace(facts, keepInventory))).toEqual([blocker])
+    expect(k3sVersion(facts)[0]).toMatchObject({ level: 'fine', detail: 'v1.32.9+k3s1' })
+  })
+
+  test('blocks the commit, if it came during the trial', () => {
+    const step = commitChecks['trial-holds']({ inventory: keepInventory, facts: someFacts() })
+    expect(lines(step.check(upgraded(trialFacts())))).toEqual([blocker])
+  })
+})
+
+test('copies that differ are named, also in different subfolders', () => {
+  const facts = cluster({ s1: [file('apps.yaml')], s3: [file('old/apps.yml', 'other')] })
+  expect(said(facts)).toEqual([expect.stringMatching(/^warns: .*apps.yaml \(s1 against s3\)/)])
+})
+
+test("an edit of K3s' own file is one warning, although the copies now differ too", () => {
+  const facts = cluster()
+  Object.assign(facts.nodes.s2.manifests.at(-1), { sha256: 'edited', modifiedMs: 60_000 })
+  expect(said(facts)).toEqual([expect.stringMatching(/^warns: .*traefik.yaml on s2.* => .*HelmChartConfig/)])
+})
+
+test.each([
+  [corefile, /coredns \(data.Corefile\).* => .*coredns-custom/],
+  [{ what: 'StorageClass local-path', addon: 'local-storage', fields: ['a'] }, /touch .*local-storage.yaml.skip$/],
+  [{ what: 'NetworkPolicy shop/db', addon: 'apps', fields: ['spec.ingress'] }, /make it in .*manifests\/apps.yaml too/],
+])('an edited object is named with a way to keep the edit: $what', (edited, warning) => {
+  expect(said(cluster({ s3: [file('apps.yaml')] }, [edited]))).toEqual([expect.stringMatching(warning)])
+})
+
+test('an edit is safe only when no server applies the manifest', () => {
+  const facts = cluster({}, [corefile])
+  for (const name of ['s1', 's2']) facts.nodes[name].manifests.shift()
+  expect(said(facts)).toHaveLength(1)
+  facts.nodes.s3.manifests.shift()
+  expect(said(facts)).toEqual([])
+})
+
+test.each([
+  ['saved facts without manifests', (facts) => delete facts.nodes.s1.manifests],
+  ['a folder that was not listed', (facts) => Object.assign(facts.nodes.s1, { manifests: null })],
+  ['a kind that was not read', (facts) => facts.obstacles.editedObjects.incomplete.push('Addon')],
+])('what is not known is not fine: %s', (_, spoil) => {
+  const facts = cluster()
+  spoil(facts)
+  expect(said(facts)).toEqual([expect.stringMatching(/^unknown: /)])
+})

@@ -1,0 +1,67 @@
+/** Follows "Restore the etcd snapshot" in docs/recovery.md, with the commands that stand there. */
+import { globSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, expect, test } from 'vitest'
+import { exitCodes } from '../../src/base/errors.ts'
+import { onNode } from './support/lab-access.ts'
+import { everyNodeReady } from './support/nodes-ready.ts'
+import { leaveThreeServers, threeServers } from './support/three-servers.ts'
+
+afterAll(leaveThreeServers)
+
+const manual = readFileSync(join(import.meta.dirname, '../../docs/recovery.md'), 'utf8')
+const steps = manual.split('### Restore the etcd snapshot')[1].split('\n## ')[0]
+/** The command of a numbered step. */
+function commandOf(number: number): string {
+  const step = steps.split(/\n(?=\d+\. )/).find((one) => one.startsWith(`${number}. `))
+  return (/```sh\n\s*(.*)/.exec(step) ?? /run `(.*?)`/.exec(step))[1]
+}
+
+/** No machine of the lab has this address. */
+const usualSettings = `etcd-snapshot-compress: true
+etcd-s3: true
+etcd-s3-endpoint: 192.168.77.250:9000
+etcd-s3-bucket: snapshots
+etcd-s3-access-key: nobody
+etcd-s3-secret-key: nothing`
+const dropIn = '/etc/rancher/k3s/config.yaml.d/snapshots.yaml'
+const unit = '/etc/systemd/system/k3s.service'
+const servers = ['s1', 's2', 's3']
+
+test('the snapshot of a run is restored on three servers that compress, and whose bucket does not answer', async () => {
+  const { lab, operator } = await threeServers()
+  const kubectl = (words: string, server = 's1') => onNode(lab, server, `k3s kubectl -n empty ${words}`)
+  // The last server takes the snapshot. Only its unit names the folder.
+  await onNode(
+    lab,
+    's3',
+    `mkdir -p /opt/snapshots && sed -i 's|^ *server \\\\$|    server --etcd-snapshot-dir=/opt/snapshots \\\\|' ${unit}`,
+  )
+  for (const server of servers) {
+    await onNode(lab, server, `mkdir -p $(dirname ${dropIn}) && echo '${usualSettings}' >${dropIn}`)
+    await onNode(lab, server, 'systemctl daemon-reload && systemctl restart k3s')
+  }
+  await everyNodeReady(lab, 's1')
+  await kubectl('create configmap before')
+
+  await operator.ends(exitCodes.stopped, ['run', '--yes', '--until', 'etcd-snapshot'])
+  const [copy] = globSync(`${operator.newestRun()}/backups/s3/snapshot/cni-migrate-s3-*`)
+  expect(await onNode(lab, 's3', 'ls /opt/snapshots')).toMatch(/^cni-migrate-s3-\d+$/m)
+  await kubectl('delete configmap before')
+  await kubectl('create configmap after')
+
+  // Steps 1 and 2 hold: s2 and s3 have joined s1.
+  await lab.exec('s1', ['sh', '-c', 'base64 -d >/root/snapshot'], { stdin: readFileSync(copy, 'base64') })
+  await Promise.all(servers.map((server) => onNode(lab, server, commandOf(4))))
+  expect(await onNode(lab, 's1', `${commandOf(5)} 2>&1`)).toContain('restart without --cluster-reset flag now')
+  await onNode(lab, 's1', commandOf(6))
+  for (const number of [7, 8]) for (const server of ['s2', 's3']) await onNode(lab, server, commandOf(number))
+  await onNode(lab, 'a1', commandOf(9))
+
+  await everyNodeReady(lab, 's1')
+  for (const server of servers)
+    expect(await kubectl('get configmaps -o name', server)).toBe('configmap/before\nconfigmap/kube-root-ca.crt\n')
+  await operator.must('rollback', '--yes')
+  await kubectl('delete configmap before')
+  for (const server of servers) await onNode(lab, server, `rm -rf ${dropIn} /root/old-db /root/snapshot`)
+})
