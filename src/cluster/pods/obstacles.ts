@@ -3,7 +3,7 @@ import type { KubeApi } from '../../access/kube/api.ts'
 import { KubeError, KubeUnreachableError } from '../../access/kube/errors.ts'
 import { orElse, selectorSchema } from '../../access/kube/policy-spec.ts'
 import { FailedError } from '../../base/errors.ts'
-import { editedObjectsSchema, readEditedObjects } from '../k3s/edited-objects.ts'
+import { editedObjectsSchema, readEditedObjects } from './edited-objects.ts'
 import { rangeHoldersSchema, readRangeHolders } from './range-holders.ts'
 
 /** Objects of the API that can stop pods from moving, or suffer when pods move. Only pre-flight and the check before the commit read them. */

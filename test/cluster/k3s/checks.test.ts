@@ -28,9 +28,10 @@ eachIsTold([
   ],
   [
     'two versions',
-    on('s1', (node) => {
-      node.k3s.version = 'v1.33.1+k3s1'
-    }),
+    (facts) => {
+      facts.nodes.s1.k3s.version = 'v1.33.1+k3s1'
+      facts.kube.nodes.find(({ name }) => name === 's1').kubeletVersion = 'v1.33.1+k3s1'
+    },
     'warns',
     /first upgrade all nodes/,
   ],

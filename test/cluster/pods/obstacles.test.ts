@@ -56,6 +56,7 @@ test('reads budgets, webhooks with failurePolicy Fail, Argo CD with automatic sy
   expect(facts).toEqual({
     unread: {},
     rangeHolders: { found: [], incomplete: [] },
+    editedObjects: { found: [], incomplete: [] },
     disruptionBudgets: [{ namespace: 'shop', name: 'web', allowed: 0, healthy: 1, wanted: 1 }],
     webhooks: [
       {

@@ -1,6 +1,6 @@
 import { gzipSync } from 'node:zlib'
 import { expect, test } from 'vitest'
-import { editedFields } from '../../../src/cluster/k3s/edited-objects.ts'
+import { editedFields } from '../../../src/cluster/pods/edited-objects.ts'
 
 /** An object that K3s has applied, with the fields that each manager has written last. */
 const object = (applied: object, live: object, writers: Record<string, object>) => ({
