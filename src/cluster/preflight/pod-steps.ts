@@ -1,4 +1,5 @@
 import { networkNeedsMet } from '../in-place/network-needs.ts'
+import { stallingPolicies } from '../in-place/stalling-policies.ts'
 import { hostNetworkPeers, pingUnderPolicies, policiesSame, sctpGetsThrough } from '../policies/checks.ts'
 import { nodePortsSame } from '../policies/node-ports.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
@@ -30,6 +31,7 @@ export const podChecks = {
           ? [
               ...ciliumPodsAdmitted(facts),
               ...networkNeedsMet(facts, inventory),
+              ...stallingPolicies(facts, inventory),
               dnsCaches(facts),
               ...oldRangeUnused(facts, inventory),
             ]
