@@ -35,7 +35,8 @@ kernel_missing_modules() {
 }
 kernel_sysctls() {
   list_sysctls
-  cd /proc/sys && grep -sH '' net/ipv4/conf/default/rp_filter net/ipv4/ip_forward net/ipv4/ip_local_port_range | sed 'y/\//./; s/:/ /'
+  cd /proc/sys && grep -sH '' net/ipv4/conf/default/rp_filter net/ipv4/conf/all/src_valid_mark net/ipv4/ip_forward \
+    net/ipv4/ip_local_port_range | sed 'y/\//./; s/:/ /'
 }
 # Files that turn rp_filter on for Cilium's devices, and are read after Cilium's. The order is that of their names, whatever folder they are in.
 kernel_late() {

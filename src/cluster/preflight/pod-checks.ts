@@ -6,8 +6,9 @@ import type { Facts } from '../facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import type { Pod } from '../pods/turns.ts'
 import { workloadForKubectl } from '../pods/workload.ts'
+import { nodeEnds } from '../policies/ends.ts'
 import { cilium } from '../policies/enforcers.ts'
-import { type End, policyVerdict } from '../policies/verdict.ts'
+import { policyVerdict } from '../policies/verdict.ts'
 import { about, type Check, firstFew, orFine, readAgain } from '../steps/finding.ts'
 
 const notSaved = (check: Check, what: string): Finding => check.unsure(`the saved facts have no ${what}`, readAgain)
@@ -176,10 +177,11 @@ export function podsOf(facts: Facts, service: { namespace: string; name: string 
 
 /** Whether a server other than the pod's own node reaches it today, and will not under Cilium. */
 function shutsOutServers(facts: Facts, pod: Pod): boolean {
-  const servers = facts.kube.nodes.filter(({ name }) => facts.nodes[name]?.unit.role === 'server' && name !== pod.node)
-  return servers.some(({ name, internalIp }) =>
+  const servers = nodeEnds(facts.kube).filter(
+    ({ name }) => facts.nodes[name]?.unit.role === 'server' && name !== pod.node,
+  )
+  return servers.some((from) =>
     pod.ports.some((port) => {
-      const from: End = { kind: 'node', name, addresses: [internalIp] }
       const flow = { from, to: { kind: 'pod', pod }, port, protocol: 'TCP' } as const
       return (
         policyVerdict(facts.kube, flow).allowed !== false && policyVerdict(facts.kube, flow, cilium).allowed === false

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { podsEndSoon } from '../../../src/cluster/preflight/pod-checks.ts'
-import { both, cilium, eachIsTold, found, obstacles, on, pod } from '../../runbooks/spoiled.ts'
+import { both, cilium, eachIsTold, found, obstacles, on, pod, policy } from '../../runbooks/spoiled.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 eachIsTold([
@@ -87,6 +87,19 @@ eachIsTold([
     }),
     'warns',
     /refuses changes to pods/,
+  ],
+  [
+    "a webhook whose policy admits the API servers by the pod range, which has flannel's own addresses",
+    (facts) => {
+      const service = { namespace: 'shop', name: 'w' }
+      facts.kube.services.push({ ...service, type: 'ClusterIP', selector: { app: 'w' }, ports: [] })
+      facts.kube.pods[0].labels = { app: 'w' }
+      const webhook = { kind: 'V', configuration: 'w', name: 'w.io', service, resources: ['clusters'] }
+      obstacles({ webhooks: [webhook] })(facts)
+      policy({ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '10.42.0.0/16' } }] }] })(facts)
+    },
+    'blocks',
+    /the webhook w.io of w.* will not be reached under Cilium/,
   ],
 ])
 

@@ -39,6 +39,20 @@ test("nobody is told to change an etcd member's address, or to route host-gw thr
   expect(fix('host-gw')).toBe('stay with flannel')
 })
 
+test('all nodes are offered only the repair that works on each of them', () => {
+  const found = sameUplink(withNodeIp(withNodeIp(onNetwork('vxlan'), 's1', 'wg0'), 'a1', 'wg0'))
+  expect(found.map(({ fix }) => fix?.match(/"[^"]*"/g))).toEqual([['"flannel-iface: wg0"'], ['"flannel-iface: wg0"']])
+})
+
+test("a flag that is in K3s' unit is given as a flag, and a public address is never offered for a private one", () => {
+  const facts = withNodeIp(onNetwork('vxlan'), 'a1', 'eth1')
+  facts.nodes.a1.k3s.flags['node-ip'] = { value: '100.64.0.9', from: '/etc/systemd/system/k3s-agent.service' }
+  expect(sameUplink(facts)[0].fix).toContain('"--node-ip=192.168.77.14" in /etc/systemd/system/k3s-agent.service')
+  facts.nodes.a1.network.links[0].addresses = ['203.0.113.14/24']
+  facts.kube.nodes[3].annotations[annotation] = '203.0.113.14'
+  expect(sameUplink(facts)[0].fix.match(/"[^"]*"/g)).toEqual(['"flannel-iface: eth1"'])
+})
+
 test("a second address of the same interface moves, and host-gw keeps flannel's gateways in both families", () => {
   const facts = withNodeIp(onNetwork('host-gw', { dualStack: true }), 'a1', 'eth0')
   const known = facts.kube.nodes[3]

@@ -90,3 +90,13 @@ test('where the agent already crashes Envoy, the plan says what to write', () =>
   expect(told({ envoy: { enabled: false }, disableEnvoyVersionCheck: true })).toEqual([])
   expect(told({ envoy: { enabled: false }, l7Proxy: false })).toEqual([])
 })
+
+test("src_valid_mark is named if the values start Cilium's Envoy", () => {
+  const facts = unusual()
+  facts.nodes.a1.kernel.sysctls['net.ipv4.conf.all.src_valid_mark'] = '1'
+  const told = (values) => nodeProblems({ facts, inventory: keepInventory }, values)
+  expect(told({ ingressController: { enabled: true } })).toMatchObject([
+    { level: 'warns', path: 'ingressController.enabled', what: expect.stringMatching(/src_valid_mark is 1, as on a1/) },
+  ])
+  expect(told({ envoy: { enabled: false } })).toEqual([])
+})

@@ -28,6 +28,9 @@ const kernels: readonly [path: string, kernel: string, isUsed: (values: Values) 
 /** Drivers of small machines that are not among those with XDP in Cilium's Documentation/reference-guides/bpf/progtypes.rst. */
 const withoutXdp = /^(e1000e?|r8169|r8152|bcmgenet|macb|lan78xx|smsc95xx|tg3)$/
 
+/** With it, the kernel takes a packet that Cilium has marked for its proxy for one with a forged source. */
+const validMark = 'net.ipv4.conf.all.src_valid_mark'
+
 export function nodeProblems({ facts, inventory }: PlanningContext, values: Values): Problem[] {
   const nodes = Object.values(facts.nodes)
   const deviceOf = ({ name }: NodeFacts) => clusterDevice(facts, name)
@@ -96,6 +99,14 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
   if (small && !forEnvoy && checksOwnEnvoy(values) && !isOn(values, noEnvoyCheck)) {
     const what = `is off, so the agent starts Envoy every two minutes, which crashes on ${small}. The core files can fill /run`
     add('warns', noEnvoyCheck, what, `write ${noEnvoyCheck}: true`)
+  }
+
+  const marking = firstFew(nodes.flatMap(({ name, kernel }) => (kernel?.sysctls[validMark] === '1' ? name : [])))
+  const proxied = marking && envoyAskedBy(values)
+  if (proxied) {
+    const what = `starts Envoy, which gets no packets while ${validMark} is 1, as on ${marking}. Tailscale and NetBird set it (cilium#47591)`
+    const instead = `on those nodes, set ${validMark} to 0 after each start of the VPN client, and test the VPN. Or do without HTTP policies, Cilium's ingress and gateways`
+    add('warns', proxied, what, instead)
   }
 
   // pkg/option/config.go
