@@ -24,9 +24,11 @@ export async function previewOf(
   const goal = goalOfRun({ plan, facts }, to)
   const isHurried = goal !== null && isUrgent(goal, state)
   const isRead = goal !== null && (!isHurried || options.isAsked)
-  const outlook = isRead
+  const seen = isRead
     ? await outlookOf({ world, plan, facts }, goal, state, isHurried ? urgentLookMs : undefined)
     : null
+  // If no node has answered in so short a time, that says more about this machine than about the nodes.
+  const outlook = isHurried && seen?.sight.nodes.length === 0 ? null : seen
   // A switch back waits for no node. The rollback checks the cluster in any case, once it has the locks.
   const undone = steps.flatMap(({ intents }) => intents)
   const down = outlook && [...outlook.sight.silent.keys()]

@@ -16,7 +16,6 @@ import { needsLook, releaseStillOurs, rollbackFits } from '../cluster/drift/chec
 import { type KnownRun, valuesChangedSince } from '../cluster/drift/release.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../cluster/facts/secrets.ts'
-import { isActive } from '../cluster/k3s/unit.ts'
 import { managerPaused } from '../cluster/release/ownership.ts'
 import { ciliumUninstalled } from '../cluster/release/uninstalled.ts'
 import { about, firstFew } from '../cluster/steps/finding.ts'
@@ -181,9 +180,10 @@ async function rollbackFindings(
   const found = rollbackFits(knownRun(run, state), now, undone)
   if (now.kube.reachable) return found
   const unread = `the Kubernetes API does not answer, so it is not known whether somebody has changed Cilium: ${now.kube.error}`
-  const stopped = Object.values(now.nodes).filter(({ unit }) => unit.role === 'server' && !isActive(unit))
+  const stopped = Object.values(now.nodes).filter(({ unit }) => unit.role === 'server' && unit.mainPid === 0)
   const starts = stopped.map(
-    ({ name, unit }) => `on ${name}: systemctl start ${unit.name}, and if it fails: journalctl -u ${unit.name}`,
+    ({ name, unit }) =>
+      `on ${name}: systemctl start --no-block ${unit.name}, and if it fails: journalctl -u ${unit.name}`,
   )
   const off = inventory.nodes.filter(({ name, role }) => role === 'server' && down?.includes(name))
   const fix =

@@ -83,6 +83,12 @@ export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyNa
     }
   }
 
+  /** After a failure, the next server is asked. One sick server does not mean that the API is down. */
+  const readApi = (tries: number): Promise<Facts['kube']> =>
+    readKube({ look: (wanted) => world.look(wanted, []) }).catch((error: unknown) =>
+      error instanceof FailedError && tries > 1 ? readApi(tries - 1) : Promise.reject(error),
+    )
+
   return async (how: How = {}): Promise<Sight> => {
     const readNode = async (name: string) => {
       await how.reach?.(name)
@@ -91,7 +97,7 @@ export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyNa
     }
     const names = inventory.nodes.map(({ name }) => name)
     const [kube, ...read] = await Promise.all([
-      ask(' API', () => readKube({ look: (wanted) => world.look(wanted, []) }), how),
+      ask(' API', () => readApi(servers.length), how),
       ...names.map((name) => ask(name, () => readNode(name), how)),
     ])
     const [nowMs, nodes] = [clock.nowMs(), read.filter((one) => typeof one !== 'string')]

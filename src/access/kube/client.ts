@@ -78,7 +78,7 @@ async function objectApi(dispatcher: Dispatcher): Promise<KubernetesObjectApi> {
 
 /** The API of a cluster, through SSH to its servers. Connects with the first call. */
 export function openKube(servers: readonly Node[]): KubeApi {
-  const { dispatcher, rotate } = tunnel(servers)
+  const { dispatcher, rotate, close } = tunnel(servers)
   let loading: Promise<KubernetesObjectApi> | undefined
   const objects = () => {
     loading ??= objectApi(dispatcher)
@@ -240,9 +240,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
         throw asKubeError(error, what)
       }
     },
-    async close() {
-      await dispatcher.destroy()
-    },
+    close,
   }
 }
 

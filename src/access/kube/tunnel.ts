@@ -150,37 +150,50 @@ class LimitedAnswer extends DecoratorHandler {
 }
 
 /** HTTP connections to the API through SSH. No port is opened on this machine, and the nodes need no open port but SSH. */
-export function tunnel(servers: readonly Node[]): { dispatcher: Dispatcher; rotate(): void } {
+export function tunnel(servers: readonly Node[]): { dispatcher: Dispatcher; rotate(): void; close(): Promise<void> } {
   const { open, rotate } = route(servers)
-  const agent = new Agent({
-    // Each watch keeps a connection, and four kinds are watched at once.
-    connections: 8,
-    headersTimeout: 10_000,
-    bodyTimeout: 20_000,
-    connect: (_options, callback) => {
-      open().then(
-        ({ stream, credentials: { ca, cert, key } }) => {
-          const secure = tlsConnect({
-            socket: stream,
-            ca,
-            cert,
-            key,
-            host: '127.0.0.1',
-            ALPNProtocols: ['http/1.1'],
-          })
-          const fail = (error: Error) => callback(error, null)
-          secure.once('error', fail)
-          secure.once('secureConnect', () => {
-            secure.off('error', fail)
-            // The SSH stream may be reset at any time. undici sees the event `close`.
-            secure.on('error', () => {})
-            callback(null, secure)
-          })
-        },
-        (error: Error) => callback(error, null),
-      )
+  const newPool = () =>
+    new Agent({
+      // Each watch keeps a connection, and four kinds are watched at once.
+      connections: 8,
+      headersTimeout: 10_000,
+      bodyTimeout: 20_000,
+      connect: (_options, callback) => {
+        open().then(
+          ({ stream, credentials: { ca, cert, key } }) => {
+            const secure = tlsConnect({
+              socket: stream,
+              ca,
+              cert,
+              key,
+              host: '127.0.0.1',
+              ALPNProtocols: ['http/1.1'],
+            })
+            const fail = (error: Error) => callback(error, null)
+            secure.once('error', fail)
+            secure.once('secureConnect', () => {
+              secure.off('error', fail)
+              // The SSH stream may be reset at any time. undici sees the event `close`.
+              secure.on('error', () => {})
+              callback(null, secure)
+            })
+          },
+          (error: Error) => callback(error, null),
+        )
+      },
+    })
+  let pool = newPool()
+  const pools = new Set([pool])
+  return {
+    dispatcher: pool.compose(() => (options, handler) => pool.dispatch(options, new LimitedAnswer(handler))),
+    // The open connections lead to the server that has failed. Their requests may end, and no new request uses them.
+    rotate() {
+      rotate()
+      const former = pool
+      former.close(() => pools.delete(former))
+      pool = newPool()
+      pools.add(pool)
     },
-  })
-  const dispatcher = agent.compose((dispatch) => (options, handler) => dispatch(options, new LimitedAnswer(handler)))
-  return { dispatcher, rotate }
+    close: async () => void (await Promise.all([...pools].map((one) => one.destroy()))),
+  }
 }

@@ -8,7 +8,7 @@ import { MigrateError } from '../../base/errors.ts'
 import { within } from '../../base/within.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import { tell } from '../in-place/program.ts'
+import { NoKeeperError, tell } from '../in-place/program.ts'
 import type { Given, HeldPod } from '../in-place/requests.ts'
 import { briefMs, tryToRead } from '../steps/briefly.ts'
 import type { World } from '../steps/world.ts'
@@ -164,7 +164,8 @@ export class Hold {
         if (!(error instanceof MigrateError)) throw error
         if (!this.isActive) return null
         if (error instanceof ReconnectedError || ++failures < 2) continue
-        this.failed.set(node, error.message)
+        // The rollback has removed the keeper there, so no Cilium has to know a new pod.
+        if (!(this.isRollback && error instanceof NoKeeperError)) this.failed.set(node, error.message)
         return null
       }
     }

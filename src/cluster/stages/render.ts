@@ -80,8 +80,10 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
   return { ...facts, chart: { ...read, problems } }
 }
 
+/** The facts may be a plan's, and have a server that has left the inventory since. */
 export const helmOnServer = (facts: Facts, nodes: Nodes): Helm | null =>
   nodesOfRole(facts, 'server')
+    .filter((name) => nodes.names.includes(name))
     .map((name) => facts.nodes[name] && helmOn(nodes.get(name), facts.nodes[name]))
     .find(Boolean) ?? null
 

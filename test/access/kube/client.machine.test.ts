@@ -206,3 +206,17 @@ test('a dry run passes the read-only gate, gets the answer of the real write, an
   )
   expect(await kube.get(kind, 'dry', 'n')).toEqual(stored)
 })
+
+test('after a server has failed, the next call goes to another one, although a connection to the first is open', async () => {
+  const credentials = { cert: readFileSync(join(folder, 'own.crt')), key: readFileSync(join(folder, 'own.key')) }
+  const resources = JSON.stringify({ resources: [{ name: 'pods', kind: 'Pod', namespaced: true }] })
+  await using withoutEtcd = createServer(credentials, ({ url }, response) => {
+    response.writeHead(url === '/api/v1' ? 200 : 500, { 'content-type': 'application/json' })
+    response.end(url === '/api/v1' ? resources : '{"message":"etcdserver: no leader"}')
+  })
+  await new Promise<void>((resolve) => withoutEtcd.listen(0, '127.0.0.1', resolve))
+  const api = openKube([withoutEtcd, server].map((one) => aServer(one.address().port)))
+  await Promise.all([1, 2, 3].map(() => expect(api.list(pods)).rejects.toThrow('no leader')))
+  await expect(api.list(pods, { namespace: 'none' })).resolves.toEqual([])
+  await api.close()
+})
