@@ -52,9 +52,10 @@ export class FoldedDisplay extends StepDisplay {
     super.tick(status)
   }
 
-  override close(): Promise<void> {
-    super.ended(row, [this.#countText(), ...this.#failures].join('\n'), this.#failures.length > 0)
-    return super.close()
+  override close(isCutShort: boolean): Promise<void> {
+    const isFailed = this.#failures.length > 0 || (isCutShort && this.#doneCount < this.#count)
+    super.ended(row, [this.#countText(), ...this.#failures].join('\n'), isFailed)
+    return super.close(isCutShort)
   }
 
   #countText(): string {

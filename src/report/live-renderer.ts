@@ -38,10 +38,10 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, verb
     const lines = wrapAnsi(text, stream.columns || Number.POSITIVE_INFINITY, { trim: false })
     queue = queue.then(() => stream.write(`${lines}\n`))
   }
-  const close = () => {
+  const close = (isCutShort = false) => {
     const last = display
     display = null
-    if (last !== null) queue = queue.then(() => last.close())
+    if (last !== null) queue = queue.then(() => last.close(isCutShort))
     for (const text of noted.splice(0)) print(text)
   }
   const open = (title: string, targets: readonly string[], parallel: boolean) => {
@@ -155,7 +155,7 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, verb
         break
       // The final error shows the reason, and what to do next.
       case 'stopped':
-        close()
+        close(true)
         break
       case 'locks-awaited':
       case 'run-finished':
@@ -178,7 +178,7 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, verb
     },
     async close() {
       clearInterval(ticker)
-      close()
+      close(true)
       await queue
     },
   }

@@ -185,9 +185,15 @@ export class StepDisplay {
     for (const renderer of this.#renderers) await renderer.continue()
   }
 
-  /** Leaves the last picture on the screen. Rows without news are marked as not started. */
-  async close(): Promise<void> {
+  /**
+   * Leaves the last picture on the screen. Rows without news are marked as not started.
+   * @param isCutShort the run has stopped, so what has not ended must not get a check mark
+   */
+  async close(isCutShort: boolean): Promise<void> {
     this.#closed = true
+    const unfinished = isCutShort ? [...this.#rows.values()].filter(({ hasEnded }) => !hasEnded) : []
+    for (const { wrapper, text } of unfinished) wrapper?.skip(`${text}: not finished`)
+    if (unfinished.length > 0) this.#step?.skip(this.#title)
     for (const row of this.#rows.values()) row.outcome.resolve()
     await this.#done
   }

@@ -99,6 +99,21 @@ test('a step with nothing to do is shown only if the run finds work for it', asy
   for (const text of await shown(work)) expect(text).toMatch(/\[\+\] .*Remove flannel.1 and cni0.*s1: done after/s)
 })
 
+test('live: a task that is interrupted gets no check mark, and neither does its step', async () => {
+  let text = ''
+  const stream = Object.assign(new PassThrough(), { isTTY: true, columns: 120, rows: 40 })
+  stream.on('data', (part: Buffer) => (text += part.toString()))
+  const renderer = liveRenderer(stream as unknown as NodeJS.WriteStream, Date.now)
+  renderer.handle({ kind: 'run-started', runId: 'r1', plan: planFixture, resumed: false })
+  renderer.handle({ kind: 'step-started', step: servers })
+  renderer.handle({ kind: 'task-started', stepId, target: 's1', taskId: 't', summary: 'stop K3s', timeoutMs: 1000 })
+  await expect.poll(() => text).toContain('stop K3s')
+  renderer.handle({ kind: 'stopped', reason: 'stopped at once' })
+  await renderer.close()
+  expect(stripVTControlCharacters(text)).toContain('stop K3s: not finished')
+  expect(text).not.toContain('✔')
+})
+
 test('json: one event a line, each by its schema; diffs are left to the plan', () => {
   const lines: string[] = []
   const { tick, now } = clock()
