@@ -89,8 +89,12 @@ export interface HeldLocks {
   lockMissing(targets: readonly Target[], brokenRuns: Iterable<string>): Promise<void>
   /** Asks one node. One that does not answer proves nothing. @throws BlockedError when somebody has broken the lock since */
   mustHold(): Promise<void>
-  /** Removes what earlier processes of this run left at places that this one could not lock. @returns the refusals */
-  releaseLeftovers(): Promise<string[]>
+  /**
+   * Releases the places that a run can do without, also of what earlier processes of this run left there. A rollback does that
+   * before it counts as finished, so that it can be repeated if the API has just gone down.
+   * @returns the refusals
+   */
+  releaseOptional(): Promise<string[]>
   release(): Promise<void>
 }
 
@@ -207,13 +211,23 @@ class Locks implements HeldLocks {
     }
   }
 
-  async releaseLeftovers(): Promise<string[]> {
+  async releaseOptional(): Promise<string[]> {
+    const refusals = await this.#releaseLeftovers()
+    for (const place of this.#inOrder(this.#taken).filter((one) => one.mayBeUnreachable && !isNode(one)))
+      await place.release(this.nonce).then(
+        () => this.#taken.delete(place),
+        (error: unknown) => refusals.push(`${place.name}: ${messageOf(error)}`),
+      )
+    return refusals
+  }
+
+  async #releaseLeftovers(): Promise<string[]> {
     await this.#attempts.ended()
     return (await Promise.all([...this.#skipped].map((place) => releaseLeftover(place, this.#options)))).flat()
   }
 
   async release(): Promise<void> {
-    await this.releaseLeftovers()
+    await this.#releaseLeftovers()
     await this.#release(this.#inOrder(this.#taken))
   }
 

@@ -116,7 +116,7 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
     const needless = rollbackSteps(context.plan, session.state(), to).flatMap(({ intents }) => intents)
     for (const intent of needless) await countAsUndone(session, intent)
   } else await inReverseOrder(session, wanted, await lookAround(), command, begin)
-  const refusals = to === null ? await locks.releaseLeftovers() : []
+  const refusals = to === null ? await locks.releaseOptional() : []
   if (refusals.length > 0) {
     const reason = ['every change is undone, but a lock of this run is left', ...refusals].join('\n')
     await stopRun(session, reason, undefined, `When that is repaired: ${command}`)

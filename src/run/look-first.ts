@@ -45,7 +45,8 @@ function knownRun({ inventory, plan, facts }: RunOnCluster, { steps }: RunState)
   return { inventory: inventoryWithoutSecrets(inventory), facts, begun: plan, changes }
 }
 
-const ofRelease = ['kube', 'installation', 'obstacles']
+const besideKube = ['installation', 'obstacles']
+const ofRelease = ['kube', ...besideKube]
 
 /**
  * @param startsFrom of the run's runbook. One that names no state, or is made for an incident, goes on in any
@@ -119,8 +120,8 @@ function refuseBlocking(findings: readonly Finding[], what: string, next: string
 /** So long may a switch back wait for the checks of the rollback that it is part of. */
 const urgentPatienceMs = 3_000
 
-/** A try that takes longer has waited for every server. The pods wait too, so no further try begins then. */
-const apiRetriesMs = 30_000
+/** One server that hangs takes less. The pods wait too, so no further try begins after this time. */
+const apiRetriesMs = 15_000
 
 const looked = about('rollback-checked', 'the cluster was read before the rollback')
 
@@ -135,8 +136,10 @@ async function readWhatAnswers(
   const unlessSilent = (error: unknown) => (error instanceof FailedError ? null : Promise.reject(error))
   const readNode = async (name: string) => (await reader.read(families, [name], facts).catch(unlessSilent))?.nodes[name]
   const readApi = async (tries: number): Promise<Facts> => {
-    const read = await reader.read(ofRelease, [], facts)
-    return read.kube.reachable || tries === 0 || clock.nowMs() > untilMs ? read : await readApi(tries - 1)
+    // The other families take many requests in a row, and each would wait for an API that hangs.
+    const read = await reader.read(['kube'], [], facts)
+    if (read.kube.reachable) return await reader.read(besideKube, [], read)
+    return tries === 0 || clock.nowMs() > untilMs ? read : await readApi(tries - 1)
   }
   const servers = inventory.nodes.filter(({ role }) => role === 'server').length
   const [api, ...nodes] = await Promise.all([readApi(servers - 1), ...names.map(readNode)])

@@ -94,6 +94,11 @@ test('Cilium without a tunnel keeps its routes if the rollback is killed just be
   await played({ cluster: 'three servers and stages', from: 'finished', events })
 })
 
+test('a rollback whose API goes down at its very end is unfinished, and the next one releases the Lease', async () => {
+  const events = ['rollback, k3s-fails:s1 at 20th']
+  expect(codesOf(await played({ cluster: 'one server', from: 'origin-kept', events }))).toEqual([stopped, done])
+})
+
 describe('after a finished move on three servers', () => {
   const finished = (...events: string[]): Case => ({ cluster: 'three servers', from: 'finished', events })
 
