@@ -295,7 +295,10 @@ class Locks implements HeldLocks {
       throw error
     }
     const again = isSwapped ? 'taken' : await acquire(place, options.owner, mayBeUnreachable)
-    if (again !== 'taken') throw heldBy(again === 'unreachable' ? holder : again, place, options)
+    // The last command of a process that was killed can arrive this late.
+    if (typeof again === 'object' && again.nonce !== holder.nonce)
+      return await this.#replace(again, place, mayBeUnreachable)
+    if (again !== 'taken') throw heldBy(holder, place, options)
     if (isOwnRun) {
       this.tookOver = holder
       this.#takenOver.add(place)

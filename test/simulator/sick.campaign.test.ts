@@ -94,6 +94,11 @@ test('Cilium without a tunnel keeps its routes if the rollback is killed just be
   await played({ cluster: 'three servers and stages', from: 'finished', events })
 })
 
+test('a lock that a killed rollback writes late does not block the next rollback', async () => {
+  const events = ['rollback, kill at 2th', 'rollback']
+  expect(codesOf(await played({ cluster: 'one server', from: 'origin-gone', events }))).toEqual(['killed', done])
+})
+
 test('a rollback whose API goes down at its very end is unfinished, and the next one releases the Lease', async () => {
   const events = ['rollback, k3s-fails:s1 at 20th']
   expect(codesOf(await played({ cluster: 'one server', from: 'origin-kept', events }))).toEqual([stopped, done])
