@@ -51,7 +51,10 @@ export async function etcdSnapshot(args: string[]): Promise<number> {
   const supervisor = new SupervisorClient('https://127.0.0.1:6443', 'server', token)
   try {
     await supervisor.trust(token)
-    const { created } = await supervisor.post<{ created: string[] }>('/db/snapshot', { name: values.name, dir: values['etcd-snapshot-dir'] })
+    const { created } = await supervisor.post<{ created: string[] }>('/db/snapshot', {
+      name: values.name,
+      dir: values['etcd-snapshot-dir'],
+    })
     for (const file of created) log('info', `Snapshot ${file} saved.`)
     return 0
   } catch (error) {

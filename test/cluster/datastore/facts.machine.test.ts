@@ -30,7 +30,10 @@ test.each([
 })
 
 test("K3s' default folder is used if the configured one is missing", async () => {
-  const found = await datastoreOf({ [`${db}/snapshots/cni-migrate-s1-1`]: 'snapshot' }, ' --etcd-snapshot-dir=/opt/gone')
+  const found = await datastoreOf(
+    { [`${db}/snapshots/cni-migrate-s1-1`]: 'snapshot' },
+    ' --etcd-snapshot-dir=/opt/gone',
+  )
   expect(found).not.toHaveProperty('snapshotFolder')
   expect(found?.snapshots.map(({ name }) => name)).toEqual(['cni-migrate-s1-1'])
 })

@@ -180,7 +180,7 @@ async function planFor(cluster: Cluster) {
   }
   facts.nodes = Object.fromEntries(nodes.map((node) => [node.name, node]))
   facts.kube.version = cluster.version ?? facts.kube.version
-  facts.kube.nodes = facts.kube.nodes.filter(isThere)
+  facts.kube.nodes = facts.kube.nodes.filter(isThere).map((node) => ({ ...node, kubeletVersion: k3s.version }))
   facts.kube.pods = facts.kube.pods.filter(({ node }) => isThere({ name: node ?? '' }))
   const inventory = { ...someInventory, nodes: someInventory.nodes.filter(isThere), lifeboat: 's1' }
   const meta = { id: 'p', createdAt: facts.readAt, toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
