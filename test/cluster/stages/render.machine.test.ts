@@ -124,7 +124,7 @@ describe('with helm', () => {
       },
     }
     const body = JSON.stringify({ groups: [{ versions: [{ groupVersion: 'apps/v1' }] }] })
-    const cluster = { nodes: { get: () => node }, kube: { raw: async () => ({ status: 200, body }) } }
+    const cluster = { nodes: { names: ['s1'], get: () => node }, kube: { raw: async () => ({ status: 200, body }) } }
     const repo = `http://127.0.0.1:${Object(server.address()).port}`
     const { context, said } = await judged('password: too-weak-1\nmonitr: true', { chart: { repo } }, facts, cluster)
     expect(context.facts.chart).toMatchObject({ renderedOn: where, apiVersions: ['apps/v1'] })
