@@ -100,8 +100,10 @@ test('a lock that a killed rollback writes late does not block the next rollback
 })
 
 test('a rollback whose API goes down at its very end is unfinished, and the next one releases the Lease', async () => {
-  const events = ['rollback, k3s-fails:s1 at 20th']
-  expect(codesOf(await played({ cluster: 'one server', from: 'origin-kept', events }))).toEqual([stopped, done])
+  const events = ['rollback, k3s-fails:s1 at 19th']
+  const verdict = await played({ cluster: 'one server', from: 'origin-kept', events })
+  expect(codesOf(verdict)).toEqual([stopped, done])
+  expect(verdict.exits[0].error).toContain('a lock of this run is left')
 })
 
 describe('after a finished move on three servers', () => {
