@@ -40,6 +40,6 @@ export const manifestsFamily: Family<Manifest[] | null> = {
 /** K3s tracks a manifest in an Addon object, and names that after the file, up to its first dot. */
 export const addonOf = (path: string): string => basename(path).split('.')[0] ?? ''
 
-/** The manifests that come with K3s. Each start writes them anew: pkg/deploy/stage.go. */
+/** The manifests that come with K3s. K3s overwrites them at each start: pkg/deploy/stage.go. */
 export const isPackaged = (path: string): boolean =>
   /^((ccm|coredns|local-storage|rolebindings|runtimes|traefik)\.yaml|metrics-server\/[^/]+)$/.test(path)

@@ -71,7 +71,7 @@ function filesRewritten(edited: readonly OnServer[]): Finding[] {
   return [...new Set(edited.map(({ path }) => path))].map((path) => {
     const servers = edited.flatMap((file) => (file.path === path ? file.server : []))
     return manifestsKept.warns(
-      `somebody has edited K3s' own manifest ${path} on ${firstFew(servers)}. A restart of K3s writes that file anew, and undoes the edit in the cluster`,
+      `somebody has edited K3s' own manifest ${path} on ${firstFew(servers)}. A restart of K3s overwrites that file, and undoes the edit in the cluster`,
       howToKeep(path),
     )
   })
