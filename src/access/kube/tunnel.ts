@@ -188,6 +188,8 @@ export function tunnel(servers: readonly Node[]): { dispatcher: Dispatcher; rota
     dispatcher: pool.compose(() => (options, handler) => pool.dispatch(options, new LimitedAnswer(handler))),
     // The open connections lead to the server that has failed. Their requests may end, and no new request uses them.
     rotate() {
+      // A call that fails because the client was closed must not open it again.
+      if (pool.destroyed) return
       rotate()
       const former = pool
       former.close(() => pools.delete(former))

@@ -219,4 +219,5 @@ test('after a server has failed, the next call goes to another one, although a c
   await Promise.all([1, 2, 3].map(() => expect(api.list(pods)).rejects.toThrow('no leader')))
   await expect(api.list(pods, { namespace: 'none' })).resolves.toEqual([])
   await api.close()
+  for (const _call of [1, 2, 3]) await expect(api.list(pods)).rejects.toThrow('destroyed')
 })
