@@ -17,6 +17,7 @@ import { noticed, unannounced } from '../in-place/judge.ts'
 import type { Recording } from '../matrix/outcome.ts'
 import { addWorkload as addMatrix } from '../matrix/workload.ts'
 import { acceptedDoor, closeDoors, type Doors } from './doors.ts'
+import { addEntrances, type Entrances, holdEntrances } from './entrances.ts'
 import {
   asOnFlannel,
   followsK3sRestart,
@@ -55,6 +56,7 @@ interface Start {
   flannel: readonly Recording[]
   routes: string
   doors: Doors
+  entrances: Entrances
   endTap: EndTap
 }
 
@@ -80,7 +82,7 @@ export async function prepare(lab: Lab, operator: Operator, { backend, oldIptabl
   await operator.init({ podCidr: 'keep', valuesFile: 'values.yaml', values })
   if (oldIptables) await addOldHosts(lab, operator, oldIptables)
   const doors = probes.use(await closeDoors(lab))
-  await Promise.all([addProbedPods(lab), addMatrix(lab), addNamesakes(lab)])
+  await Promise.all([addProbedPods(lab), addMatrix(lab), addNamesakes(lab), addEntrances(lab)])
   await acceptDoor(operator)
   const file = join(operator.home, 'plan.json')
   const plan = await operator.must('plan', '--verbose', '-o', file)
@@ -98,6 +100,7 @@ export async function prepare(lab: Lab, operator: Operator, { backend, oldIptabl
     steps,
     flannel,
     doors,
+    entrances: probes.use(await holdEntrances(lab)),
     routes: await routesOf(lab),
     endTap: await tapWire(lab),
   }
@@ -145,6 +148,7 @@ export function partsFrom(start: Start, afterCommit: readonly PlannedPart[]): Pl
   const allowed = { mayNewPodsWait: () => followsK3sRestart(operator, plan, Date.now()) }
   const trialAndEnd = trialBesideEnd(lab, operator)
   const allClosed = () => start.doors.judge(false)
+  const stillHeld = start.entrances.judge
   const othersClosed = () => start.doors.judge(true)
   const servicesAt = restarts.findIndex(({ stages }) => stages.includes('services'))
 
@@ -193,13 +197,13 @@ export function partsFrom(start: Start, afterCommit: readonly PlannedPart[]): Pl
       id: 'trial',
       title: 'to the trial, killed and resumed',
       stages: ['move'],
-      checks: [unnoticed(toTrial), matrix('trial', plan), trialAndEnd.inTrial, allClosed],
+      checks: [unnoticed(toTrial), stillHeld, matrix('trial', plan), trialAndEnd.inTrial, allClosed],
     },
     {
       id: 'switch',
       title: 'the switch back and forth',
       stages: ['move'],
-      checks: [unnoticed(backAndForth), () => nothingOnNodes(lab, crashesOfK3s), allClosed],
+      checks: [unnoticed(backAndForth), stillHeld, () => nothingOnNodes(lab, crashesOfK3s), allClosed],
     },
     {
       id: 'commit',
@@ -207,6 +211,7 @@ export function partsFrom(start: Start, afterCommit: readonly PlannedPart[]): Pl
       stages: ['move'],
       checks: [
         unnoticed(() => until('move')),
+        stillHeld,
         leftovers(lab, ofFlannel),
         matrix('move', plan),
         trialAndEnd.atEnd,

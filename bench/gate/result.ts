@@ -19,6 +19,8 @@ const figuresSchema = z
     openConnections: z.int(),
     /** The names of the paths whose open connections ended. */
     ended: z.array(z.string()),
+    /** Connections through each node that opened on flannel, and still answered. */
+    heldSinceFlannel: z.int(),
     forbiddenAttempts: z.int(),
     forbiddenThrough: z.int(),
     /** At ports that must stay closed. */

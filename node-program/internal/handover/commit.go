@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"slices"
-
-	"github.com/vishvananda/netlink"
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
@@ -29,7 +26,7 @@ func (node *Node) Commit(nothing) (nothing, error) {
 		}
 		return errors.Join(store.Put(node.state.Committed, "", 0o600), store.Remove(node.state.Uncommitted))
 	}
-	return node.withKeeper(plugInBehindCilium, func() error { return node.state.Switching.During(note) }, node.keepAddresses, func() error {
+	return node.withKeeper(plugInBehindCilium, func() error { return node.state.Switching.During(note) }, node.dropUnusedFlannelAddress, func() error {
 		errs.Warn(muteAPIPort())
 		// No pod can hold the commit back. The last gate names one that keeps a route of flannel.
 		errs.Warn(pods.RepairAll(node.state))
@@ -43,31 +40,6 @@ func requireFile(path, reason string) error {
 		return err
 	}
 	return errors.New(reason)
-}
-
-// keepAddresses puts the address of flannel's interface on the loopback until the next boot,
-// if the node's own connections to pods of other nodes have it.
-func (node *Node) keepAddresses() error {
-	tracked, listErr := kernel.ListTracked()
-	loopback, err := kernel.Link("lo")
-	if err := errors.Join(listErr, err); err != nil {
-		return err
-	}
-	for _, family := range node.settings.Families {
-		address := family.Own.Addr()
-		if slices.ContainsFunc(tracked, func(entry kernel.Tracked) bool { return entry.IsOpen && entry.Client.Addr() == address }) {
-			err = errors.Join(err, kernel.GiveAddress(loopback, kernel.Host(address), netlink.SCOPE_UNIVERSE))
-		}
-	}
-	return err
-}
-
-func (node *Node) dropAddresses() error {
-	loopback, err := kernel.Link("lo")
-	if err != nil {
-		return err
-	}
-	return errs.Each(node.settings.Families, func(family requests.Family) error { return kernel.TakeAddress(loopback, family.Own.Addr()) })
 }
 
 func (node *Node) requireFlannel() error {
@@ -94,7 +66,7 @@ func (node *Node) Uncommit(nothing) (nothing, error) {
 		node.requireFlannel,
 		node.prepareFlannel,
 		pods.PutAllBehind,
-		node.dropAddresses,
+		node.shareFlannelAddress,
 		node.unplugBehindCilium,
 		func() error {
 			// The keeper may do the same just now.

@@ -190,7 +190,7 @@ func restoreFlannel(routes []requests.Route) error {
 // unpin removes our routes, whose destinations are the same for both networks. On flannel, they stay until its own are back.
 func (node *Node) unpin(request requests.StandDown) error {
 	if request.Network == requests.Flannel {
-		if err := restoreFlannel(request.Routes); err != nil {
+		if err := errors.Join(restoreFlannel(request.Routes), node.dropFlannelAddress()); err != nil {
 			return err
 		}
 	}

@@ -22,7 +22,7 @@ import (
 func (node *Node) Boot() error {
 	// The uplink may come later. The keeper reports what lasts.
 	errs.Warn(node.raiseFence())
-	makeBridge := func() error {
+	supportFlannel := func() error {
 		isCommitted, err := store.Exists(node.state.Committed)
 		if isCommitted {
 			errs.Warn(muteAPIPort())
@@ -30,9 +30,9 @@ func (node *Node) Boot() error {
 		if isCommitted || err != nil {
 			return err
 		}
-		return node.makeBridge()
+		return errors.Join(node.makeBridge(), node.shareFlannelAddress())
 	}
-	if _, err := node.withKeeper(node.makeRouter, node.addRules, makeBridge); err != nil {
+	if _, err := node.withKeeper(node.makeRouter, node.addRules, supportFlannel); err != nil {
 		return err
 	}
 	// flannel's interface does come later.

@@ -1,5 +1,4 @@
 import { networkNeedsMet } from '../in-place/network-needs.ts'
-import { stallingPolicies } from '../in-place/stalling-policies.ts'
 import { hostNetworkPeers, pingUnderPolicies, policiesSame, sctpGetsThrough } from '../policies/checks.ts'
 import { nodePortsSame } from '../policies/node-ports.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
@@ -31,7 +30,6 @@ export const podChecks = {
           ? [
               ...ciliumPodsAdmitted(facts),
               ...networkNeedsMet(facts, inventory),
-              ...stallingPolicies(facts, inventory),
               dnsCaches(facts),
               ...oldRangeUnused(facts, inventory),
             ]

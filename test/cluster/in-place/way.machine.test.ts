@@ -33,6 +33,7 @@ async function shop() {
   return { cluster, n0, n1, client, near, far, neighbour, openAll, carriers }
 }
 const useAll = (connections) => Promise.all(connections.map((connection) => connection.use()))
+const addressesOfLoopback = async (node) => (await node.sh('ip -o address show lo')).match(/10\.[\d.]+/g) ?? []
 const thrice = (network: string) => [network, network, network]
 
 describeOnNodes('the way to Cilium and back', () => {
@@ -50,6 +51,8 @@ describeOnNodes('the way to Cilium and back', () => {
     ])
     expect(await carriers()).toEqual(thrice('flannel'))
     await useAll(held)
+    // Cilium must know flannel's address as the node's own before the first packet with it comes.
+    expect(await cluster.onAll(addressesOfLoopback)).toEqual([['10.42.0.0'], ['10.42.1.0']])
 
     await cluster.switchTo('cilium')
     await useAll(held)
@@ -79,6 +82,8 @@ describeOnNodes('the way to Cilium and back', () => {
     await useAll(held)
     expect(await carriers()).toEqual(thrice('cilium'))
     expect((await nodeState(n1)).filter((line) => /cni-migrate|197/.test(line))).toEqual([])
+    // Only the first node has masqueraded a connection to flannel's address.
+    expect(await cluster.onAll(addressesOfLoopback)).toEqual([['10.42.0.0'], []])
 
     await gone.end()
     const native = await startPod(n0, 'native', { hostPort: 8001 })
