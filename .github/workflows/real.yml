@@ -41,6 +41,7 @@ jobs:
       fail-fast: false
       matrix:
         test:
+          - real/all-at-once
           - real/crash-loop
           - real/default-k3s
           - real/firewall
@@ -57,6 +58,8 @@ jobs:
           - real/policies
           - real/power-off
           - real/quiet-trial
+          - real/rehearse
+          - real/repairs
           - real/restore
           - real/runbooks
           - real/sick
@@ -64,6 +67,8 @@ jobs:
           - real/slow-boot
           - real/vm
           - real/wary-servers
+          - real/watch
+          - real/why-move
     uses: ./.github/workflows/slow-test.yml
     with:
       test: ${{ matrix.test }}

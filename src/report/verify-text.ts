@@ -167,7 +167,7 @@ function periodsText(compared: PeriodsCompared, options: TextOptions & { verbose
   ]
 }
 
-function figures({ failures, rejects }: PeriodsCompared, { colour, width }: TextOptions) {
+function figures({ failures, rejects, newPods }: PeriodsCompared, { colour, width }: TextOptions) {
   const colours = createColors(colour)
   const style: Record<Change, (text: string) => string> = {
     fixed: colours.green,
@@ -179,11 +179,13 @@ function figures({ failures, rejects }: PeriodsCompared, { colour, width }: Text
     one === null
       ? [title, '-', '-', 'not measured both times', '']
       : [title, shown(one.before), shown(one.after), { text: one.change, style: style[one.change] }, probability(one.p)]
+  const counts = newPods ? [newPods.before, newPods.after].map(({ failed, tried }) => `${failed} of ${tried}`) : []
   return table(
     [
       ['in brackets: 95 % interval', 'before', 'now', '', ''],
       row('attempts that failed or were late', failures, percentages),
       row('packets refused by kube-router, per hour', rejects, perHour),
+      ...(newPods ? [['new pods whose first connection failed', ...counts, '', '']] : []),
     ],
     width,
   )

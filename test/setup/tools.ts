@@ -49,6 +49,15 @@ async function unpack(folder: string, packages: () => Promise<readonly string[]>
 export const fetchPromtool = (): Promise<void> =>
   unpack(promtoolRoot, async () => [(await run(['apt-cache', 'show', 'promtool'])).stdout ? 'promtool' : 'prometheus'])
 
+const monitoringRoot = join(toolsFolder, 'monitoring')
+
+/** The paths of Prometheus and node_exporter. Only one slow test needs them, so it fetches them itself. */
+export async function monitoringPrograms(): Promise<string[]> {
+  const names = ['prometheus', 'prometheus-node-exporter']
+  if (!existsSync(monitoringRoot)) await unpack(monitoringRoot, async () => names)
+  return names.map((name) => join(monitoringRoot, 'usr/bin', name))
+}
+
 /** With the libraries that this machine lacks. Installing it would open port 22. */
 export const fetchSshd = (): Promise<void> =>
   unpack(sshdRoot, async () => {

@@ -44,6 +44,9 @@ const hardlyAny = 0.01
 
 type Found<T> = Pick<Compared<T>, 'before' | 'after' | 'p'>
 
+/** Of the pods that started during a period, those whose first allowed connection failed. */
+const newPodsSchema = z.object({ tried: countSchema, failed: countSchema })
+
 export const periodsComparedSchema = z.object({
   pairs: z.array(pairComparedSchema),
   verdicts: z.record(z.enum(pairVerdicts), countSchema),
@@ -51,6 +54,8 @@ export const periodsComparedSchema = z.object({
   failures: comparedSchema(proportionSchema).nullable(),
   /** Packets that kube-router rejected, per hour. null: not counted in both periods. */
   rejects: comparedSchema(rateSchema).nullable(),
+  /** Only counted: they are too few for a verdict. Absent unless pods started in both periods. */
+  newPods: z.object({ before: newPodsSchema, after: newPodsSchema }).exactOptional(),
   notMeasured: z.array(z.string()),
 })
 export type PeriodsCompared = z.infer<typeof periodsComparedSchema>
@@ -67,18 +72,25 @@ export function comparePeriods(before: Evidence, after: Evidence): PeriodsCompar
     [failures, rejects].flatMap((one) => one?.p ?? []),
   )
   const corrected = whole.values()
+  const newPods = { before: newPodsOf(before), after: newPodsOf(after) }
   const count = (verdict: PairVerdict) => pairs.filter((one) => one.verdict === verdict).length
   return {
     pairs,
     verdicts: Object.fromEntries(pairVerdicts.map((one) => [one, count(one)])) as Record<PairVerdict, number>,
     failures: failures && judged(failures, corrected.next().value ?? 1, ({ share }) => share),
     rejects: rejects && judged(rejects, corrected.next().value ?? 1, ({ perHour }) => perHour),
+    ...(newPods.before.tried > 0 && newPods.after.tried > 0 && { newPods }),
     notMeasured: [
       ...before.notMeasured.map((what) => `before: ${what}`),
       ...after.notMeasured.map((what) => `now: ${what}`),
     ],
   }
 }
+
+const newPodsOf = ({ freshPods = [] }: Evidence): z.infer<typeof newPodsSchema> => ({
+  tried: freshPods.length,
+  failed: freshPods.filter(({ attempts }) => attempts[0]?.[2] !== 'ok').length,
+})
 
 /** Whether anything is worse in the second period. */
 export const isWorse = ({ verdicts, failures, rejects }: PeriodsCompared): boolean =>

@@ -2,7 +2,7 @@ import { duration } from '../../base/duration.ts'
 import { visible, visibleLines } from '../../base/visible.ts'
 import { firstFew } from '../../cluster/steps/finding.ts'
 import { table, wrap } from '../../report/table.ts'
-import { hasPassed, type Rehearsal } from './rehearsal.ts'
+import { findingText, hasPassed, type Rehearsal } from './rehearsal.ts'
 
 const withK3s = (version: string | null) => (version === null ? 'without a real K3s' : `with K3s ${visible(version)}`)
 
@@ -56,7 +56,7 @@ export function rehearsalText(rehearsal: Rehearsal, width: number): string[] {
     ),
     ...section(
       'Different after the move',
-      findings.flatMap(({ title, target, detail }) => wrap(visible(`${target} ${title}: ${detail}`.trim()), width - 2)),
+      findings.flatMap((one) => wrap(visible(findingText(one)), width - 2)),
     ),
     ...section(
       'Not tested',

@@ -85,6 +85,9 @@ export const rehearsalSchema = z.object({
 })
 export type Rehearsal = z.infer<typeof rehearsalSchema>
 
+export const findingText = ({ title, target, detail }: Rehearsal['findings'][number]): string =>
+  `${target} ${title}: ${detail}`.trim()
+
 export const hasPassed = ({ stages }: Rehearsal): boolean => stages.every(({ problem }) => problem === null)
 
 export const outlineOf = (plan: Plan, facts: Facts): Outline => ({

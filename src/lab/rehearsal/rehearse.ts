@@ -31,7 +31,7 @@ import type { Shape } from '../shape.ts'
 import { bringImages, type ImageSource, imagesToBring } from './images.ts'
 import { kernelsNotTried, kernelsOfCopy } from './kernels.ts'
 import { stepToKill } from './kill.ts'
-import { outlineOf, type Rehearsal, saveRehearsal } from './rehearsal.ts'
+import { findingText, outlineOf, type Rehearsal, saveRehearsal } from './rehearsal.ts'
 import { listed, twinOf } from './twin.ts'
 import { valuesForCopy } from './values.ts'
 
@@ -128,7 +128,12 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
         notProved.push(
           'the copy was not compared with its state before the run, because the runbook does not record that state',
         )
-      if (moved && canVerify) findings.push(...notFine((await stage('verify', () => verify(lab))) ?? null))
+      if (moved && canVerify) {
+        const found = notFine((await stage('verify', () => verify(lab))) ?? null)
+        // What did not work on the copy before the move, or could not be read, is no difference.
+        findings.push(...found.filter(({ level }) => level !== 'unknown'))
+        notProved.push(...found.filter(({ level }) => level === 'unknown').map(findingText))
+      }
       if (stages.every(({ problem }) => problem === null)) {
         // A cluster can run on for weeks on what it has in memory, and still not boot.
         const booted = await stage('power cut', () => cutPower(lab, say).then(() => true))
