@@ -5,7 +5,7 @@
 import { waitUntil } from '../../src/lab/host.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { ipv6Of } from '../../src/lab/layout.ts'
-import { deployment, namespace, policy, service } from '../../src/lab/scenarios/manifests.ts'
+import { deployment, namespace, policy, service, tcpPort } from '../../src/lab/scenarios/manifests.ts'
 import { listPods } from '../in-place/api.ts'
 import type { Path } from '../in-place/paths.ts'
 import { namespaceOfNode, namespaceOfPod } from '../in-place/places.ts'
@@ -19,11 +19,11 @@ const probePorts = { echo: 7730, bound: 7731, group: 7732 }
 const nodePorts = { here: 30_773, there: 30_774 }
 const sides = ['here', 'there'] as const
 
-/** The most usual ipBlock: all of the internet, and no private address. */
+/** The most usual ipBlock: HTTPS to all of the internet, and not to the cluster's ranges. */
 const usualPolicy = policy(space, 'to-the-internet', {
   podSelector: {},
   policyTypes: ['Egress'],
-  egress: [{ to: [{ ipBlock: { cidr: '0.0.0.0/0', except: ['10.0.0.0/8'] } }] }],
+  egress: [{ to: [{ ipBlock: { cidr: '0.0.0.0/0', except: ['10.0.0.0/8'] } }], ports: [tcpPort(443)] }],
 })
 
 export function addEntrances(lab: Lab): Promise<void> {

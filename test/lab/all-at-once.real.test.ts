@@ -73,7 +73,7 @@ describe.each([
     await expectPodsIn('10.42.')
     const before = await settingsOfK3s()
     await timed('The run', operator.killedAt(`task.afterApply:${step}`, 'run', '--yes', '--order', order))
-    expect(await onEach("systemctl is-active k3s k3s-agent | grep -cx active || :")).toContain('0\n')
+    expect(await onEach('systemctl is-active k3s k3s-agent | grep -cx active || :')).toContain('0\n')
 
     await timed('The resumed run', operator.must('resume', '--yes'))
     await expectPodsIn('10.52.')

@@ -37,10 +37,11 @@ test('stuck-pods frees a pod and two namespaces whose finalizers have no control
   await kubectl('-n with-object create configmap held')
   await kubectl(`-n with-object patch configmap held ${held}`)
   await kubectl(`-n living delete --wait=false ${pod} namespace/with-object namespace/held-itself`)
-  const left = () => kubectl(`-n living get --ignore-not-found -o name ${pod} namespace/with-object namespace/held-itself`)
+  const left = () =>
+    kubectl(`-n living get --ignore-not-found -o name ${pod} namespace/with-object namespace/held-itself`)
 
   // An object counts as stuck after a minute.
-  await expect.poll(() => mustMigrate(lab, 'plan', '--verbose', ...runbook), polling).toMatch(/held-itself/)
+  await expect.poll(() => mustMigrate(lab, 'plan', '--diff', ...runbook), polling).toMatch(/held-itself/)
   expect((await left()).trim().split('\n')).toHaveLength(3)
   console.log(await mustMigrate(lab, 'run', '--yes', ...runbook))
   expect(await left()).toBe('')
@@ -62,7 +63,7 @@ test('kube-router-purge removes the frozen rules that refuse a new pod, and no o
     (await attemptsFromPod(lab, { node: 'a1', pod: 'door', address, port: 8080, count: 3 })).map((one) => one === 'ok')
   const ipset = '/var/lib/rancher/k3s/data/current/bin/ipset'
   const ofKubeRouter = () =>
-    onEach(`{ iptables-save; ${ipset} list -n; } | grep -Ec 'KUBE-(ROUTER|POD-FW|NWPLCY|SRC|DST)' || :`)
+    onEach(`{ iptables-save; ${ipset} list -n; } | grep -vi planted | grep -Ec 'KUBE-(ROUTER|POD-FW|NWPLCY|SRC|DST)' || :`)
   expect(await connects()).toEqual([false, false, false])
   const frozen = await ofKubeRouter()
 

@@ -32,7 +32,14 @@ beforeAll(async () => {
     // This machine's build of it, in the node's network and on the node's files.
     const proc = `/proc/${leaderOf(name, node.name).pid}`
     const textfiles = `--collector.textfile.directory=${proc}/root/var/lib/prometheus/node-exporter`
-    start('nsenter', `--net=${proc}/ns/net`, exporter, '--collector.disable-defaults', '--collector.textfile', textfiles)
+    start(
+      'nsenter',
+      `--net=${proc}/ns/net`,
+      exporter,
+      '--collector.disable-defaults',
+      '--collector.textfile',
+      textfiles,
+    )
   }
   const settings = {
     global: { scrape_interval: '5s', evaluation_interval: '5s' },
