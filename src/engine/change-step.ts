@@ -179,11 +179,15 @@ function driftOf<Facts, World>(
   planned: PlannedTask | undefined,
   now: Json,
 ): Difference[] {
+  if (operation.mayShrink && isPartOf(planned?.fingerprint, now)) return []
   const moved = differences(planned?.fingerprint, now)
   if (moved.length === 0 || planned === undefined || !isEarlierRelease(context.plan.toolVersion)) return moved
   const expected = operation.diff(factsSoFar(context, steps, state()), planned.target)
   return expected === null ? moved : differences(operation.fingerprint(expected), now)
 }
+
+const isPartOf = (whole: Json | undefined, part: Json): boolean =>
+  Array.isArray(whole) && Array.isArray(part) && part.every((one) => whole.includes(one))
 
 function shorten(moved: readonly Difference[]): string {
   const show = (value: unknown): string => {

@@ -108,6 +108,8 @@ export interface Operation<Facts, World, Wanted, Change> {
    * any time.
    */
   fingerprint(change: Change): Json
+  /** The fingerprint lists objects that may come right by themselves. A list that only lacks some of the plan's is no drift. */
+  readonly mayShrink?: true
   render(change: Change): Rendering
   /**
    * Must be safe on a change that was half made, and while commands of an earlier attempt still run on the target: a

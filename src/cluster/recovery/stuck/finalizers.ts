@@ -61,6 +61,7 @@ export const stuckFinalizersRemoved: Operation<Facts, World, undefined, Finalize
       },
     }
   },
+  mayShrink: true,
   fingerprint: ({ objects }) =>
     objects.map((object) => `${titleOf(object)} ${object.uid}: ${[...object.finalizers].sort().join(', ')}`).sort(),
   render: ({ objects }) => ({
@@ -156,6 +157,7 @@ export const stuckNamespacesFinalized: Operation<Facts, World, undefined, Namesp
     const namespaces = facts.stuck.namespaces.filter(({ uid }) => !gone.has(uid))
     return { ...facts, stuck: { ...facts.stuck, namespaces } }
   },
+  mayShrink: true,
   fingerprint: (change) =>
     change.namespaces
       .map(

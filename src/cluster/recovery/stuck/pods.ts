@@ -48,6 +48,7 @@ export const stuckSandboxesStopped: Operation<Facts, World, undefined, Sandboxes
       stuck: { ...facts.stuck, pods: facts.stuck.pods.filter(({ uid }) => !uids.has(uid)) },
     }
   },
+  mayShrink: true,
   fingerprint: (change) => idsOf(change).sort(),
   render: ({ pods }) => ({
     summary: `stop the sandboxes of ${count(pods)}, so that the kubelet creates new ones`,
@@ -109,6 +110,7 @@ export const stuckPodsDeleted: Operation<Facts, World, { owned: boolean }, PodsC
       },
     }
   },
+  mayShrink: true,
   fingerprint: (change) => change.pods.map((pod) => `${namespacedName(pod)} ${pod.uid}`).sort(),
   render: ({ pods }) => ({
     summary: `delete ${count(pods)} by force, without a grace period`,
