@@ -36,6 +36,13 @@ const planted: KubeObject[] = [
     spec: { finalizers: ['kubernetes'] },
     metadata: { name: 'old', uid: 'uid-of-old', deletionTimestamp: before },
   },
+  // Kubernetes deletes the other namespace as soon as it is empty, so only this one is left for the last step.
+  {
+    apiVersion: 'v1',
+    kind: 'Namespace',
+    spec: { finalizers },
+    metadata: { name: 'abandoned', uid: 'uid-of-abandoned', deletionTimestamp: before },
+  },
   {
     apiVersion: 'v1',
     kind: 'ConfigMap',

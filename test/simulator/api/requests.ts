@@ -113,6 +113,15 @@ const isFree = (before: KubeObject, now: KubeObject): boolean =>
   now.metadata.deletionTimestamp !== undefined &&
   now.kind !== 'Namespace'
 
+/** The namespace controller removes only its own finalizer. */
+function removeIfEmptied(state: ClusterState, name: string): void {
+  const key = keyOf('Namespace', name)
+  const namespace = state.objects[key] as (KubeObject & { spec?: { finalizers?: string[] } }) | undefined
+  if (namespace?.metadata.deletionTimestamp === undefined || hasFinalizers(namespace)) return
+  if (namespace.spec?.finalizers?.some((one) => one !== 'kubernetes')) return
+  if (Object.values(state.objects).every(({ metadata }) => metadata.namespace !== name)) delete state.objects[key]
+}
+
 /** Labels, annotations, and whether pods may come, are all that is changed of nodes here. */
 function patchNode(state: ClusterState, name: string, patch: unknown): Answer {
   const node = state.nodes[name]
@@ -188,8 +197,10 @@ export function serve(state: ClusterState, request: ApiRequest): Answer {
       const object = merged(before, request.patch) as KubeObject
       // The API leaves out what is empty.
       if (Object.keys(object.metadata.annotations ?? {}).length === 0) delete object.metadata.annotations
-      if (isFree(before, object)) delete state.objects[key]
-      else state.objects[key] = object
+      if (isFree(before, object)) {
+        delete state.objects[key]
+        removeIfEmptied(state, request.namespace ?? '')
+      } else state.objects[key] = object
       return { kind: 'object', object }
     }
     case 'delete-condition':
