@@ -40,10 +40,13 @@ afterAll(() => takeDown(name))
 
 const kubectl = (words: string) => onNode(lab, 's1', `k3s kubectl -n ${space} ${words}`)
 
-/** Starts a pod that the policy admits, and returns whether the first connection of its program worked. */
+/**
+ * Starts a pod that the policy admits, and returns whether the first SYN of its program was answered.
+ * On one machine, a refusal comes before connect() listens for it. The program then sends its SYN again, after a second.
+ */
 async function connectsAtOnce(number: number): Promise<boolean> {
   const db = await kubectl("get pods -l app=db -o 'jsonpath={.items[0].status.podIP}'")
-  const script = `nc -w 3 ${db} 8080 -e true && echo connected || echo failed; sleep 8`
+  const script = `time -f 'took %e' nc -w 3 ${db} 8080 -e true && echo connected; sleep 8`
   const pod = {
     apiVersion: 'v1',
     kind: 'Pod',
@@ -58,7 +61,8 @@ async function connectsAtOnce(number: number): Promise<boolean> {
   await kubectl(`wait '--for=jsonpath={.status.phase}=Succeeded' --timeout=120s pod/job-${number}`)
   const said = await kubectl(`logs job-${number}`)
   await kubectl(`delete pod job-${number}`)
-  return said.includes('connected')
+  console.log(`job-${number}: ${said.replaceAll('\n', ' ')}`)
+  return said.includes('connected') && Number(/took (.*)/.exec(said)[1]) < 1
 }
 
 /** Runs `migrate` while such pods start one after the other. */
@@ -73,7 +77,7 @@ async function besideNewPods(...args: string[]): Promise<{ said: string; pods: n
   }
   const [said] = await Promise.all([running, startPods()])
   const failed = outcomes.filter((one) => !one).length
-  console.log(`${said}\nBy their own logs, ${failed} of ${outcomes.length} pods failed to connect.`)
+  console.log(`${said}\nBy their own logs, ${failed} of ${outcomes.length} pods did not connect at once.`)
   return { said, pods: outcomes.length, failed }
 }
 

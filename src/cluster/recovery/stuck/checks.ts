@@ -7,7 +7,7 @@ import { describePod, heldByFinalizers, isPod, remedyOf, stuckNamespaces, stuckP
 /** What is still stuck at the end of a run: steps may have been skipped, and not everything can be freed. */
 export function stillStuck(facts: Facts): Finding[] {
   const check = about('nothing-stuck', 'nothing is stuck')
-  const fix = 'to see what the object waits for: migrate plan --runbook stuck-pods'
+  const fix = 'to see what the object waits for: migrate plan --runbook stuck-pods --diff'
   const pods = stuckPods(facts).map(({ pod, why }) => check.warns(describePod(facts, pod, why), fix))
   const namespaces = stuckNamespaces(facts).map(({ name, remaining }) =>
     check.warns(`the namespace ${name} is still Terminating, with ${remaining.length} objects in it`, fix),
