@@ -32,6 +32,20 @@ const verified = (now: [id: string, text: string, allowed?: boolean][]): Verifie
   }
 }
 
+test('counts the new pods whose first connection failed, if pods started in both periods', () => {
+  const withPods = (...firsts: string[]) => ({
+    ...someEvidence([someSeries('shop/cli>shop/web', ok)]),
+    freshPods: firsts.map((first) => ({ attempts: [first, 'ok'].map((outcome, at) => [at * 500, 1, outcome]) })),
+  })
+  const row = (before, after) =>
+    verifyText(
+      { ...verified([]), compared: comparePeriods(before, after) },
+      { colour: false, width: 200, verbose: false },
+    ).find((line) => line.startsWith('new pods'))
+  expect(row(withPods('refused', 'refused', 'ok'), withPods('ok', 'timeout'))).toMatch(/failed +2 of 3 +1 of 2$/)
+  expect(row(withPods('refused'), withPods())).toBeUndefined()
+})
+
 test('lists what changed, with numbers, and counts the rest', () => {
   const text = verifyText(
     verified([

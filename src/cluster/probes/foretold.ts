@@ -8,7 +8,6 @@ import { guardedDoors } from '../policies/node-ports.ts'
 import { policyVerdict } from '../policies/verdict.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { servesBalancersBesideKubeProxy } from '../values/node-addresses.ts'
-import { pathsFromInside } from './entrances.ts'
 import type { TrafficPath } from './facts.ts'
 import { nodeAddress, nodeAt, podOf } from './pairs.ts'
 
@@ -75,12 +74,12 @@ export function foretold(path: TrafficPath, now: Facts): string | null {
     : null
 }
 
-export const foretoldLosses = (now: Facts): Finding[] =>
-  [...Map.groupBy(pathsFromInside(now), (path) => foretold(path, now))].flatMap(([why, paths]) =>
+export const foretoldLosses = (paths: readonly TrafficPath[], now: Facts): Finding[] =>
+  [...Map.groupBy(paths, (path) => foretold(path, now))].flatMap(([why, some]) =>
     why === null
       ? []
       : about('foretold-paths', 'pods reach NodePorts, host ports and external addresses').warns(
-          `as the plan announced, ${why}: ${firstFew(paths.map(({ from, what, address, port }) => `${from} -> ${what} at ${address}:${port}`))}`,
+          `as the plan announced, ${why}: ${firstFew(some.map(({ from, what, address, port }) => `${from} -> ${what} at ${address}:${port}`))}`,
           "let pods use the Service's own name: docs/traffic.md",
         ),
   )

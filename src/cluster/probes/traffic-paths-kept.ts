@@ -229,6 +229,14 @@ const all = (facts: Facts): TrafficPath[] => [...pathsFromInside(facts), ...path
 
 export const trafficPathsLost = (before: Facts, now: Facts): Outcomes => outcomesOf(before, now, all)
 
+/** The paths from inside, without those that were tried before and never worked. */
+function mayHaveWorked(before: Facts, now: Facts): TrafficPath[] {
+  const recorded = Map.groupBy(pathsFromInside(before), keyOf)
+  return pathsFromInside(now).filter(
+    (path) => recorded.get(keyOf(path))?.some(({ outcome }) => outcome === 'ok') ?? true,
+  )
+}
+
 /** Compares every path. If an earlier release recorded `before`, it says what can't be compared. */
 export function trafficPathsKept(before: Facts, now: Facts, explain: Explain): Finding[] {
   const unrecorded = about('ways-compared', 'every traffic path into and out of the cluster was compared').unsure(
@@ -237,7 +245,7 @@ export function trafficPathsKept(before: Facts, now: Facts, explain: Explain): F
   )
   return [
     ...compare(outcomesOf(before, now, all), explain),
-    ...foretoldLosses(now),
+    ...foretoldLosses(mayHaveWorked(before, now), now),
     ...(before.ways ? [] : [unrecorded]),
     ...beyondLimits(now),
   ]

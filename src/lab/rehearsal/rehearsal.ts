@@ -6,7 +6,7 @@ import { parseJson } from '../../base/nesting.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { ignoreInGit, makeFolder, writeDurably } from '../../engine/durable-file.ts'
 import { digestOf } from '../../engine/json.ts'
-import type { Plan } from '../../engine/model.ts'
+import type { Finding, Plan } from '../../engine/model.ts'
 import { isRollbackOnly, mayChange } from '../../report/plan-summary.ts'
 
 /** What a rehearsal was made for, to notice later that the cluster or the plan has changed since. */
@@ -87,6 +87,20 @@ export type Rehearsal = z.infer<typeof rehearsalSchema>
 
 export const findingText = ({ title, target, detail }: Rehearsal['findings'][number]): string =>
   `${target} ${title}: ${detail}`.trim()
+
+/**
+ * Sorts the findings of a `verify` that passed on the copy. What never worked there is no difference, but was not tested.
+ * `verify` calls that unknown, or warns of a pod that never had DNS.
+ */
+export function sortFindings(found: readonly Finding[]): { differences: Rehearsal['findings']; notProved: string[] } {
+  const open = found.filter(({ level }) => level !== 'fine')
+  const isDifference = ({ level, id }: Finding) => level !== 'unknown' && id !== 'dns'
+  const kept = ({ level, title, target = '', detail }: Finding) => ({ level, title, target, detail })
+  return {
+    differences: open.filter(isDifference).map(kept),
+    notProved: open.flatMap((one) => (isDifference(one) ? [] : findingText(kept(one)))),
+  }
+}
 
 export const hasPassed = ({ stages }: Rehearsal): boolean => stages.every(({ problem }) => problem === null)
 

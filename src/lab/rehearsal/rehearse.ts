@@ -31,7 +31,7 @@ import type { Shape } from '../shape.ts'
 import { bringImages, type ImageSource, imagesToBring } from './images.ts'
 import { kernelsNotTried, kernelsOfCopy } from './kernels.ts'
 import { stepToKill } from './kill.ts'
-import { findingText, outlineOf, type Rehearsal, saveRehearsal } from './rehearsal.ts'
+import { outlineOf, type Rehearsal, saveRehearsal, sortFindings } from './rehearsal.ts'
 import { listed, twinOf } from './twin.ts'
 import { valuesForCopy } from './values.ts'
 
@@ -129,10 +129,9 @@ export async function rehearse(options: RehearsalOptions): Promise<{ rehearsal: 
           'the copy was not compared with its state before the run, because the runbook does not record that state',
         )
       if (moved && canVerify) {
-        const found = notFine((await stage('verify', () => verify(lab))) ?? null)
-        // What did not work on the copy before the move, or could not be read, is no difference.
-        findings.push(...found.filter(({ level }) => level !== 'unknown'))
-        notProved.push(...found.filter(({ level }) => level === 'unknown').map(findingText))
+        const found = sortFindings((await stage('verify', () => verify(lab)))?.findings ?? [])
+        findings.push(...found.differences)
+        notProved.push(...found.notProved)
       }
       if (stages.every(({ problem }) => problem === null)) {
         // A cluster can run on for weeks on what it has in memory, and still not boot.
@@ -239,15 +238,10 @@ async function reportOf(lab: Lab, interruptions: Rehearsal['interruptions']): Pr
 async function verify(lab: Lab): Promise<Verified> {
   const said = await migrate(lab, ['verify', '--json'], [exitCodes.done, exitCodes.worse])
   const verified = verifiedSchema.parse(parseJson(said))
-  const worse = notFine(verified).filter(({ level }) => level === 'blocks')
+  const worse = verified.findings.filter(({ level }) => level === 'blocks')
   if (worse.length === 0) return verified
   throw new MigrateError(worse.map(({ title, detail }) => `${title}: ${detail}`).join('\n'), exitCodes.worse)
 }
-
-const notFine = (verified: Verified | null): Rehearsal['findings'] =>
-  (verified?.findings ?? [])
-    .filter(({ level }) => level !== 'fine')
-    .map(({ level, title, target, detail }) => ({ level, title, target: target ?? '', detail }))
 
 /** Runs `migrate` as an operator of the copy. @returns its output */
 async function migrate(lab: Lab, args: readonly string[], codes: readonly number[] = [0]): Promise<string> {

@@ -50,7 +50,16 @@ test('a pod that is refused at such an address only warns', () => {
   })
 })
 
-test("so does one at ServiceLB's host port, but only where that is the Service's address", () => {
+test('a path that never worked is not called an announced loss', () => {
+  const before = withPaths(withLocal())
+  const isRefused = fromPodOn('s1', 'load-balancer')
+  before.ways = before.ways.map((path) => (isRefused(path) ? { ...path, outcome: 'refused' } : path))
+  const now = structuredClone(before)
+  Object.assign(now.kube.cilium, { config: {}, chart: { by: 'helm', version: '1.19.4', values: '' } })
+  expect(warnings(trafficPathsKept(before, now, () => null))).toEqual([])
+})
+
+test("a refusal at ServiceLB's host port only warns too, where that is the Service's address", () => {
   const facts = withLocal()
   facts.kube.pods.find(({ name }) => name === 'traefik').node = 's1'
   const refused = fromPodOn('s2', 'host-port')

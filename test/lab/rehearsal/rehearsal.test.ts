@@ -1,10 +1,11 @@
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
+import { about } from '../../../src/cluster/steps/finding.ts'
 import { plan as makePlan } from '../../../src/engine/planner.ts'
 import { planNodes } from '../../../src/lab/layout.ts'
 import { kernelsNotTried, kernelsOfCopy } from '../../../src/lab/rehearsal/kernels.ts'
 import { rehearsalText, rehearsedLine } from '../../../src/lab/rehearsal/page.ts'
-import { changedSince, outlineOf, type Rehearsal } from '../../../src/lab/rehearsal/rehearsal.ts'
+import { changedSince, outlineOf, type Rehearsal, sortFindings } from '../../../src/lab/rehearsal/rehearsal.ts'
 import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
@@ -18,6 +19,15 @@ test('names what has changed since a rehearsal', () => {
   changed.kube.policies = [{ namespace: 'shop', name: 'new', spec: policySpecSchema.parse({}) }]
   expect(changedSince(outline(), outline())).toEqual([])
   expect(changedSince(outline(), outline(changed))).toEqual(['one NetworkPolicy'])
+})
+
+test('what never worked on the copy is listed as not tested, and not as different', () => {
+  const [ports, dns] = [about('host-ports', 'host ports answer'), about('dns', 'DNS answers')]
+  const found = [ports.fine('1 works'), ports.warns('2 are lost'), ports.unsure('3 never worked'), dns.warns('denied')]
+  expect(sortFindings(found)).toEqual({
+    differences: [{ level: 'warns', title: 'host ports answer', target: '', detail: '2 are lost' }],
+    notProved: ['host ports answer: 3 never worked', 'DNS answers: denied'],
+  })
 })
 
 const rehearsal = (problem: string | null): Rehearsal => ({
