@@ -56,7 +56,11 @@ async function moveThrough(
       if (!isDue || !isRunning) continue
       const fromMs = Date.now()
       say(`${next.kind}, after ${next.after}`)
-      await strike(lab, operator, next)
+      // A run that went on would change the cluster under the checks that follow.
+      await strike(lab, operator, next).catch(async (error: unknown) => {
+        if (isRunning) await operator.kill()
+        throw error
+      })
       struck.push({ ...next, fromMs, untilMs: Date.now() })
     }
     const { code, said } = await running
