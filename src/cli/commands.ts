@@ -32,9 +32,7 @@ function preflightCommand(): Command {
 
 function diagnoseCommand(): Command {
   const command = withCommonOptions(new Command('diagnose'))
-    .description(
-      'watch the network and name what is wrong with it. Changes no setting, except with --suspend-cronjobs. Tested only on simulated clusters',
-    )
+    .description('watch the network and name what is wrong with it. Changes no setting, except with --suspend-cronjobs')
     .option('--baseline <file>', 'diagnose a saved baseline instead of the cluster')
     .addOption(
       new Option(

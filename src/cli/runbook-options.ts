@@ -30,12 +30,6 @@ const builtInSpecs: OptionSpec[] = [
 
 export const builtInOptionKeys = builtInSpecs.map(({ key }) => key)
 
-/** No test runs these on a real K3s. */
-const onlySimulated: readonly string[] = ['kube-router-purge', 'stuck-pods']
-
-const describe = (name: string, description: string): string =>
-  onlySimulated.includes(name) ? `${description}. Tested only on simulated clusters` : description
-
 /** The commands that plan, with the options of their runbook. */
 const specsOf = new WeakMap<Command, readonly OptionSpec[]>()
 
@@ -50,7 +44,7 @@ export function withRunbookOptions(command: Command): Command {
   return command
     .addHelpText(
       'after',
-      () => `\nRunbooks:\n${helpTable(builtIn.map(({ name, description }) => [name, describe(name, description)]))}`,
+      () => `\nRunbooks:\n${helpTable(builtIn.map(({ name, description }) => [name, description]))}`,
     )
     .addOption(Object.assign(option, { argChoices: runbookNames }))
 }

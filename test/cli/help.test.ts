@@ -17,19 +17,12 @@ test.each([[[]], [['completion']]])('the help has every command in one of four g
   ])
 })
 
-test('the help marks the runbooks that no test names on a real K3s', async () => {
+test('a test on a real K3s names each runbook of the help', () => {
   const real = globSync('{test/**/*.real.test.ts,bench/gate/**/*.ts}').map((file) => readFileSync(file, 'utf8'))
   // An inventory chooses these, so a test need not name them.
   const chosen = ['k3s-flannel-to-cilium', 'k3s-flannel-to-cilium-in-place', 'your-cilium']
   const simulated = runbooks
     .map(({ name }) => name)
     .filter((name) => !chosen.includes(name) && !real.some((text) => text.includes(name)))
-  let help = ''
-  const plan = (await rootCommand([])).commands.find((one) => one.name() === 'plan')
-  plan.configureOutput({ writeOut: (text) => (help += text) }).outputHelp()
-  const marked = help
-    .split('\nRunbooks:\n')[1]
-    .split(/\n(?= {2}\S)/)
-    .filter((row) => /Tested\s+only\s+on\s+simulated/.test(row))
-  expect(marked.map((row) => row.trim().split(' ')[0])).toEqual(simulated)
+  expect(simulated).toEqual([])
 })

@@ -63,7 +63,9 @@ test('kube-router-purge removes the frozen rules that refuse a new pod, and no o
     (await attemptsFromPod(lab, { node: 'a1', pod: 'door', address, port: 8080, count: 3 })).map((one) => one === 'ok')
   const ipset = '/var/lib/rancher/k3s/data/current/bin/ipset'
   const ofKubeRouter = () =>
-    onEach(`{ iptables-save; ${ipset} list -n; } | grep -vi planted | grep -Ec 'KUBE-(ROUTER|POD-FW|NWPLCY|SRC|DST)' || :`)
+    onEach(
+      `{ iptables-save; ${ipset} list -n; } | grep -vi planted | grep -Ec 'KUBE-(ROUTER|POD-FW|NWPLCY|SRC|DST)' || :`,
+    )
   expect(await connects()).toEqual([false, false, false])
   const frozen = await ofKubeRouter()
 

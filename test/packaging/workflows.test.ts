@@ -47,7 +47,16 @@ test('each slow test has a weekly job', () => {
 
 test('that job sets each variable without which a real test is skipped or fails', () => {
   const { run } = jobsOf('slow-test.yml').run.steps.find(({ id }) => id === 'test')
-  const withDefault = ['REAL_LAB', 'REAL_SERVERS', 'REAL_KERNEL', 'REAL_TRIAL', 'REAL_WIREGUARD']
+  // Without REAL_IMAGES and REAL_CHART, a test downloads the releases.
+  const withDefault = [
+    'REAL_IMAGES',
+    'REAL_CHART',
+    'REAL_LAB',
+    'REAL_SERVERS',
+    'REAL_KERNEL',
+    'REAL_TRIAL',
+    'REAL_WIREGUARD',
+  ]
   const needed = choose(['real']).flatMap(({ file }) => read(file).match(/REAL_[A-Z0-9_]+/g) ?? [])
   expect(needed.filter((name) => !withDefault.includes(name) && !run.includes(`${name}=`))).toEqual([])
 })
