@@ -39,6 +39,7 @@ import {
   type Services,
   serviceChoices,
 } from './result.ts'
+import { countWorkload } from './workload.ts'
 
 interface Options {
   k3s: string
@@ -125,6 +126,7 @@ async function gate(): Promise<Result> {
   }
   await using probes = new AsyncDisposableStack()
   let later: PlannedPart[] = []
+  let workload: Result['workload']
   async function setUp() {
     await takeDown(name)
     const twin = { summary: 'the gate', minNodes: 2, workload: () => ({ pods: 0, objects: [namespace('empty')] }) }
@@ -149,6 +151,7 @@ async function gate(): Promise<Result> {
     else {
       const afterCommit = ciliumCli ? [await ciliumToolsPart(lab, operator, resolve(ciliumCli))] : []
       later = partsFrom(await prepare(lab, operator, { backend: flannelBackend, oldIptables, probes }), afterCommit)
+      workload = await countWorkload(lab)
     }
     return { problems: [] }
   }
@@ -167,6 +170,7 @@ async function gate(): Promise<Result> {
     builds,
     machine: { linux: release(), cores: availableParallelism() },
     cluster: { backend: flannelBackend, isDualStack: dualStack, ...shape },
+    ...(workload && { workload }),
     ...(oldIptables && { oldIptables }),
     ...(seed !== undefined && { seed }),
     ...(day && {

@@ -87,6 +87,8 @@ const resultSchema = z.object({
   }),
   machine: z.object({ linux: z.string(), cores: z.int() }),
   cluster: z.object({ backend: z.enum(backendNames), isDualStack: z.boolean(), servers: z.int(), agents: z.int() }),
+  /** On flannel, in all namespaces. Only a whole gate has it, and only from 0.25.1 on. */
+  workload: z.object({ pods: z.int(), policies: z.int(), newPodEveryMs: z.int() }).exactOptional(),
   /** One for each node that had iptables 1.8.7. */
   oldIptables: z.array(z.enum(preparations)).exactOptional(),
   /** Of a run with events, which has no stages and no rollback. */

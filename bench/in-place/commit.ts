@@ -1,6 +1,6 @@
 /**
  * Measures the commit on a real cluster of a server and several agents, beside a plain restart of K3s and the commit of an earlier
- * release (docs/measurements.md). All three work under the probe of observe.ts, which replaces a pod every five seconds.
+ * release (docs/measurements.md). All three work under the probe of observe.ts, which keeps replacing pods.
  *
  * Each release moves a fresh cluster. On the first one, K3s restarts on flannel before that, one node after the other.
  *

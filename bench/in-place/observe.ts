@@ -25,7 +25,9 @@ import { startProbe } from './probe.ts'
 import { show } from './show.ts'
 import { isNewcomer, space } from './workload.ts'
 
-const newPodEveryMs = 5_000
+/** Each new pod costs every node CPU time. Three servers on two cores have little to spare, and K3s exits if it starves. */
+export const newPodEveryMs = ({ nodes }: Pick<Lab, 'nodes'>): number =>
+  nodes.filter(({ role }) => role === 'server').length > 1 ? 15_000 : 5_000
 const lastPodsMs = 60_000
 
 async function serviceAddresses(lab: Lab): Promise<ServiceAddresses> {
@@ -141,7 +143,7 @@ function unsettled(paths: Record<string, Path>, { attempts }: Recorded): string[
 }
 
 /**
- * What `work` does to the workload. It starts when every path behaves; meanwhile a pod is replaced every five seconds.
+ * What `work` does to the workload. It starts when every path behaves; meanwhile pods are replaced, one at a time.
  * @throws what `work` throws; and before it, when a path does not behave within a minute
  */
 export async function observe(lab: Lab, work: () => Promise<unknown>, allowed: Allowed = {}): Promise<Figures> {
@@ -161,7 +163,7 @@ export async function observe(lab: Lab, work: () => Promise<unknown>, allowed: A
       if (needed.length > 0) waiting = unsettled(Object.fromEntries(needed), probe.recorded)
       return waiting.length === 0 ? true : undefined
     })
-    replaced = every(newPodEveryMs, stage.replaceOne, replacing.signal)
+    replaced = every(newPodEveryMs(lab), stage.replaceOne, replacing.signal)
     ;[startedMs, cpuBeforeMs] = [Date.now(), probe.cpuMs()]
     await work()
     tookMs = Date.now() - startedMs

@@ -58,7 +58,7 @@ async function writeFiles(): Promise<void> {
   write('values.json', JSON.stringify({ spec: { valuesContent: valuesOf('cilium-alone') } }))
 }
 
-/** Both ways work under the same probe, and with a new pod every five seconds. */
+/** Both ways work under the same probe, and while pods are replaced. */
 async function observedMs(what: string, work: () => Promise<unknown>): Promise<number> {
   const figures = await observe(lab, work)
   say(`${what}\n${show(figures)}`)
