@@ -74,6 +74,11 @@ export function clusterOf({ cluster: { backend, isDualStack, servers }, oldIptab
 const byReleases = (lead: string, results: readonly Result[], tableOf: (same: readonly Result[]) => string): string[] =>
   [...Map.groupBy(results, releasesOf)].flatMap(([releases, same]) => [`${lead} ${releases}:\n`, tableOf(same)])
 
+const workloadOf = ({ workload }: Result): string =>
+  workload
+    ? `, with ${workload.pods} pods, ${workload.policies} policies, and a new pod every ${seconds(workload.newPodEveryMs, 0)} s`
+    : ''
+
 export function triedTable(results: readonly Result[]): string {
   const whole = results.filter(isWhole)
   const stages = distinct(whole.toSorted((a, b) => b.parts.length - a.parts.length).flatMap(testedStages))
@@ -81,7 +86,12 @@ export function triedTable(results: readonly Result[]): string {
     const lacking = stages.filter((id) => !testedStages(one).includes(id))
     const tested = lacking.length === 0 ? 'all' : `all but ${lacking.map(code).join(', ')}`
     const result = one.passed ? 'passed' : '**failed**'
-    return [clusterOf(one), ourReleaseOf(one), result, lacking.length === stages.length ? 'none' : tested]
+    return [
+      clusterOf(one) + workloadOf(one),
+      ourReleaseOf(one),
+      result,
+      lacking.length === stages.length ? 'none' : tested,
+    ]
   }
   return [
     `The gate runs the stages ${stages.map(code).join(', ')}.\n`,

@@ -90,6 +90,13 @@ test('the manual shows how many cells differ from flannel, also if all were anno
   expect(figureTables([one, one])).toContain('| 3,294 of 11,928 | 0 |')
 })
 
+test('the manual says how much a cluster carried', () => {
+  const workload = { pods: 70, policies: 14, newPodEveryMs: 15_000 }
+  expect(triedTable([{ ...result(), workload }])).toContain(
+    '| 1 server, vxlan, with 70 pods, 14 policies, and a new pod every 15 s |',
+  )
+})
+
 test('the manual shows a failure', () => {
   expect(triedTable([result(), result('stage')])).toContain(
     '| 0.9.1 (0123abcd) | **failed** | all but `settings`, `hubble` |',
