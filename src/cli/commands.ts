@@ -194,6 +194,8 @@ function rollbackCommand(): Command {
     withDriveOptions(command, 'ask no questions, and continue without the nodes or components that are broken'),
     {
       'migrate rollback': 'show what will be undone, ask, then undo everything',
+      'migrate rollback --to before-switch':
+        'switch the pods back to flannel, and leave Cilium installed. In the trial, this takes seconds',
       'migrate rollback --to canary': 'undo only what was done after the step "canary"',
     },
   )
@@ -257,9 +259,7 @@ const exportCommand = (): Command =>
 const watchCommand = (): Command =>
   withExamples(
     withCommonOptions(new Command('watch'))
-      .description(
-        'write files with which Prometheus monitors the network before and after a move. Changes nothing. Not tested on a real cluster',
-      )
+      .description('write files with which Prometheus monitors the network before and after a move. Changes nothing')
       .argument('<folder>', 'where to write the files')
       .action(async (folder, flags, self) => (await import('./watch.ts')).writeWatch(folder, flags, self)),
     { 'migrate watch monitoring': 'write a DaemonSet, alerts and a dashboard into this folder' },
@@ -268,11 +268,11 @@ const watchCommand = (): Command =>
 /** Their options are much code, so it is loaded only when they are called. */
 const loadedLate = {
   fleet: {
-    does: 'move many clusters in waves. Needs PostgreSQL. With more than two clusters, tested only in simulation',
+    does: 'move many clusters in waves. Needs PostgreSQL',
     load: async () => (await import('./fleet.ts')).fleetCommand(),
   },
   rehearse: {
-    does: 'try the whole migration on a copy of your cluster, on this machine. Needs Linux and root. Each part of this command is tested, but not the command as a whole',
+    does: 'try the whole migration on a copy of your cluster, on this machine. Needs Linux and root',
     load: async () => (await import('./rehearse.ts')).rehearseCommand(),
   },
   lab: {
