@@ -50,7 +50,7 @@ const ourRelease = 'release of `migrate`'
 const ourReleaseOf = ({ release, commit }: Result): string => `${release} (${commit})`
 
 /** `0.20 in 6 runs, 0.23 in 1 run` */
-export function ourReleases(results: readonly Result[]): string {
+function ourReleases(results: readonly Result[]): string {
   const sorted = semver.sort(results.map(({ release }) => release))
   const bySeries = Map.groupBy(sorted, (one) => `${semver.major(one)}.${semver.minor(one)}`)
   return [...bySeries].map(([series, { length }]) => `${series} in ${counted(length, 'run')}`).join(', ')

@@ -2,17 +2,7 @@
 import type { Part, Result } from '../../bench/gate/result.ts'
 import { counted } from '../../src/report/table.ts'
 import { combinedParts } from './combined-parts.ts'
-import {
-  allReleases,
-  clusterOf,
-  hasEvents,
-  hasPassed,
-  isWhole,
-  machinesOf,
-  ourReleases,
-  outOf,
-  seconds,
-} from './gate.ts'
+import { allReleases, clusterOf, hasEvents, hasPassed, isWhole, machinesOf, outOf, seconds } from './gate.ts'
 import { table } from './markdown.ts'
 
 interface Subject {
@@ -50,17 +40,8 @@ function rowsOf({ title, isOf, has }: Subject, results: readonly Result[]): stri
   const passed = runs.filter(({ parts }) => parts.every(hasPassed))
   const failures = runs
     .filter((run) => !passed.includes(run))
-    .map(({ result, parts }) => [
-      clusterOf(result),
-      '[**failed**](docs/status.md#slow-tests)',
-      result.release,
-      ...figureCells(parts),
-    ])
-  const passes = [
-    `${passed.length} passed`,
-    ourReleases(passed.map(({ result }) => result)),
-    ...figureCells(passed.flatMap(({ parts }) => parts)),
-  ]
+    .map(({ result, parts }) => [clusterOf(result), '[**failed**](docs/status.md#slow-tests)', ...figureCells(parts)])
+  const passes = [`${passed.length} passed`, ...figureCells(passed.flatMap(({ parts }) => parts))]
   return [
     ...(passed.length === 0 ? [] : [[title, ...passes]]),
     ...failures.map(([which, ...cells], at) => [
@@ -70,22 +51,29 @@ function rowsOf({ title, isOf, has }: Subject, results: readonly Result[]): stri
   ]
 }
 
+const watchedRuns = (results: readonly Result[]): Result[] => results.filter((one) => isWhole(one) || hasEvents(one))
+
 export function headline(results: readonly Result[]): string {
-  const runs = results.filter((one) => isWhole(one) || hasEvents(one))
-  const mostNodes = Math.max(...runs.map(({ cluster }) => cluster.servers + cluster.agents))
+  const runs = watchedRuns(results)
   const head = [
     'what',
     'last runs',
-    'release of `migrate`',
     "longest gap in the pods' traffic, s",
     "for comparison, the gap in the nodes' own traffic, s",
     'open connections ended',
   ]
   return [
-    `[The release test](docs/measurements.md#the-gate) moves a cluster while it tries connections five times a second. The table covers the last run on each kind of cluster, [${counted(runs.length, 'run')}](bench/gate/results) in all. They used ${allReleases(runs)}. Each cluster had at most ${mostNodes} nodes, which **shared one machine** with ${machinesOf(runs)}, so no packet crossed a real network.\n`,
+    `[The gate](docs/measurements.md#the-gate), the test of each release, moves a cluster while it tries connections five times a second. The table covers the last run on each kind of cluster, [${counted(runs.length, 'run')}](bench/gate/results) in all.\n`,
     table(
       head,
       subjects.flatMap((subject) => rowsOf(subject, runs)),
     ),
   ].join('\n')
+}
+
+/** What the figures of `headline` were measured on. The README has it beside its other caveats about testing. */
+export function headlineCaveat(results: readonly Result[]): string {
+  const runs = watchedRuns(results)
+  const mostNodes = Math.max(...runs.map(({ cluster }) => cluster.servers + cluster.agents))
+  return `The runs in [the table of interruptions](#what-it-interrupts) used ${allReleases(runs)}. Each cluster had at most ${mostNodes} nodes, which **shared one machine** with ${machinesOf(runs)}, so no packet crossed a real network.\n`
 }

@@ -22,8 +22,8 @@ export type Pictured = z.infer<typeof picturedSchema>
 
 export const readPictured = (): Pictured => picturedSchema.parse(JSON.parse(readFileSync(picturedFile, 'utf8')))
 
-export const pictureWithCaption = ({ runId, release, k3s, cilium, nodes, circumstances }: Pictured): string =>
+export const pictureWithCaption = ({ k3s, cilium, nodes, circumstances }: Pictured): string =>
   `![The report of a run: how long it took, what was interrupted, and a timeline for each node](docs/report.png)
 
-*Run ${runId} of \`migrate\` ${release}, on ${counted(nodes, 'node')} with K3s ${k3s} and Cilium ${cilium}. ${circumstances}*
+*[A run](docs/report.json) on ${counted(nodes, 'node')} with K3s ${k3s} and Cilium ${cilium}. ${circumstances}*
 `

@@ -6,7 +6,7 @@ import { planExcerpt, runbookExcerpt } from './excerpts.ts'
 import { findingTable } from './findings.ts'
 import { figureTables, proofsOf, triedTable } from './gate.ts'
 import { goRequests } from './go-requests.ts'
-import { headline } from './headline.ts'
+import { headline, headlineCaveat } from './headline.ts'
 import { jsonSchemaText, keyTables } from './inventory.ts'
 import { jsonSchemas } from './json-schemas.ts'
 import { withGenerated } from './markdown.ts'
@@ -41,6 +41,7 @@ export const generatedFiles = async (): Promise<Generated[]> => [
     runbookExcerpt(),
     headline(readResults()),
     pictureWithCaption(readPictured()),
+    headlineCaveat(readResults()),
     slowTestSentences(slowResults()),
   ),
 ]

@@ -36,7 +36,7 @@ interface Expected {
   isOfStages: boolean
 }
 
-/** Rounded from the runs in docs/measurements.md#a-rollback-after-the-end. */
+/** Rounded from runs of the programs that docs/measurements.md#a-rollback-after-the-end names. */
 const usualMs = { restart: 35_000, stage: 60_000, uninstall: 30_000, step: 2_000 }
 
 function expectedSteps({ goal, state, outlook }: Preview): Expected[] {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { figureTables as eachTable, proofsOf, triedTable } from '../../packaging/reference/gate.ts'
-import { headline } from '../../packaging/reference/headline.ts'
+import { headline, headlineCaveat } from '../../packaging/reference/headline.ts'
 import { closestTestText, testedRelease } from '../../src/cluster/cilium/tested.ts'
 import { someFacts } from '../support/some-facts.ts'
 
@@ -111,10 +111,12 @@ test("the README's figures name their runs, and each failure has a row with its 
     seed,
     parts: [{ id: 'living', title: 'living', stages: [], tookMs: 1, problems, figures: { longestGapMs } }],
   })
-  const text = headline([result(), result('rollback'), withEvents(1, 90, []), withEvents(2, 60_000, ['a gap'])])
-  expect(text).toMatch(/\[4 runs\].* K3s 1.34.4 and Cilium 1.19.4, as released\..* 2 cores/)
-  expect(text).toContain('| the move | 2 passed | 0.9 in 2 runs | 0.31 |')
-  expect(text).toMatch(/^\| the move, while.* 1 passed \| 0.9 in 1 run \| 0.09 .*\n.*failed.* \| 0.9.1 \| 60.00 \|/m)
+  const runs = [result(), result('rollback'), withEvents(1, 90, []), withEvents(2, 60_000, ['a gap'])]
+  const text = headline(runs)
+  expect(text).toContain('[4 runs]')
+  expect(headlineCaveat(runs)).toMatch(/K3s 1.34.4 and Cilium 1.19.4, as released\..* 2 cores/)
+  expect(text).toContain('| the move | 2 passed | 0.31 |')
+  expect(text).toMatch(/^\| the move, while.* 1 passed \| 0.09 .*\n.*failed.* \| 60.00 \|/m)
   expect(text).toMatch(/^\| the rollback.* 1 passed .*\n\| the same, on 1 server, vxlan \| .*failed/m)
   expect(headline([result('commit')])).toMatch(/^\| the move, on 1 server, vxlan \| .*failed/m)
 })
@@ -130,5 +132,5 @@ test('several runs share one table, with the longest gap and its control path, t
   ]
   expect(figureTables(runs)).toContain('| trial | 1.0 | 0.40 | 0.05 | 1 of 50 |')
   expect(figureTables(runs)).toContain('| stage: **failed** |')
-  expect(headline(runs)).toContain('| the move | 2 passed | 0.9 in 2 runs | 0.40 | 0.05 | 1 of 50 |')
+  expect(headline(runs)).toContain('| the move | 2 passed | 0.40 | 0.05 | 1 of 50 |')
 })
