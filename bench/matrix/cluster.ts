@@ -1,6 +1,7 @@
 /** Where the matrix' pods and nodes are in a lab, and which addresses they have. */
-import semver from 'semver'
+
 import { z } from 'zod'
+import { balancesNodePortsAtClient } from '../../src/cluster/cilium/release-table.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { ipv6Of, namespaceOf, network } from '../../src/lab/layout.ts'
 import { ask, listPods, type Pod } from '../in-place/api.ts'
@@ -94,7 +95,7 @@ async function networkOf(lab: Lab, isIpv6: boolean): Promise<{ cluster: Recordin
     routesNatively: config?.data['routing-mode'] === 'native',
     encrypts: config?.data['enable-wireguard'] === 'true',
     isIpv6,
-    balancesAtClient: version !== undefined && semver.gte(version, '1.20.0'),
+    balancesAtClient: version !== undefined && balancesNodePortsAtClient(version),
     usesDsr: ['dsr', 'hybrid'].includes(config?.data['bpf-lb-mode'] ?? ''),
   }
   return { cluster, tunnelPort: Number(config?.data['tunnel-port']) }

@@ -1,4 +1,5 @@
 /** `npm run schema`: writes every file and every table of the manual that follows from the source, or from a record of runs. */
+
 import { readFileSync, writeFileSync } from 'node:fs'
 import { readResults } from '../../bench/gate/result.ts'
 import { commandTables } from './commands.ts'
@@ -11,6 +12,7 @@ import { jsonSchemaText, keyTables } from './inventory.ts'
 import { jsonSchemas } from './json-schemas.ts'
 import { withGenerated } from './markdown.ts'
 import { pictureWithCaption, readPictured } from './pictured.ts'
+import { releaseTable } from './releases.ts'
 import { describedRunbooks } from './runbooks.ts'
 import { slowResults, slowTestSentences, slowTestTables } from './slow-tests.ts'
 import { stepTables } from './steps.ts'
@@ -32,6 +34,7 @@ export const generatedFiles = async (): Promise<Generated[]> => [
   page('docs/commands.md', await commandTables()),
   page('docs/steps.md', stepTables()),
   page('docs/findings.md', findingTable()),
+  page('docs/versions.md', releaseTable()),
   ['src/cluster/cilium/tested.json', `${JSON.stringify(proofsOf(readResults()), null, 2)}\n`],
   page('docs/status.md', triedTable(readResults()), slowTestTables(slowResults())),
   page('docs/measurements.md', ...figureTables(readResults())),

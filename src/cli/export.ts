@@ -7,6 +7,7 @@ import { readWritten } from '../base/files/read.ts'
 import { textOf } from '../base/files/text.ts'
 import { printedJson, visible } from '../base/visible.ts'
 import { parseYaml } from '../base/yaml-text.ts'
+import { dropsOtherPorts } from '../cluster/cilium/release-table.ts'
 import { refuseValuesOfTrial } from '../cluster/in-place/trial.ts'
 import {
   type ExportedFile,
@@ -122,7 +123,7 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
     ...(isExposed
       ? [
           '',
-          "ServiceLB publishes the nodes' addresses. Cilium 1.19 and later can cut pods off from the nodes whose addresses it publishes.",
+          `ServiceLB publishes the nodes' addresses. Cilium ${dropsOtherPorts.first} and later can cut pods off from the nodes whose addresses it publishes.`,
           'Add defaultLBServiceIPAM: none to the values: docs/after-the-move.md#upgrade-cilium',
         ]
       : []),

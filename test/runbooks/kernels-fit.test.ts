@@ -28,7 +28,7 @@ eachIsTold([
     'blocks',
     /armv7l/,
   ],
-  ['an unknown Cilium', cilium({ version: '1.21.0' }), 'unknown', /does not know what Cilium releases after/],
+  ['an unknown Cilium', cilium({ version: '1.99.0' }), 'unknown', /does not know what Cilium releases after/],
   [
     'an option',
     on('s1', (node) => {

@@ -1,43 +1,37 @@
-/** Which release of Cilium fits which cluster. State of December 2026: docs/versions.md#which-cilium */
+/** Which release of Cilium fits which cluster: docs/versions.md#which-cilium */
+
 import semver from 'semver'
 import type { Facts } from '../facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
-import { isKernelEnough } from '../host/kernel-checks.ts'
-
-interface Series {
-  /** The newest release that is known here. */
-  newest: string
-  /** The newest that can replace kube-proxy on a kernel without BTF, if that is an earlier one. */
-  withoutBtf?: string
-  /** Minor versions of Kubernetes 1 that Cilium tests it with: Documentation/network/kubernetes/compatibility.rst */
-  kubernetes: readonly [first: number, last: number]
-}
+import {
+  type Linux,
+  linuxBeforeSeries,
+  minorOf,
+  needsBtfForIpv6Nat,
+  needsBtfForSockets,
+  releases,
+  type Series,
+  series,
+} from './release-table.ts'
 
 export const rehearseFirst = 'test the move on a copy of your cluster first: migrate rehearse'
 
-const latest: Series = { newest: '1.20.5', kubernetes: [33, 36] }
-
-/** The newest first. */
-const series: readonly Series[] = [
-  latest,
-  { newest: '1.19.11', withoutBtf: '1.19.7', kubernetes: [32, 35] },
-  { newest: '1.18.12', kubernetes: [30, 33] },
-  { newest: '1.17.18', kubernetes: [29, 32] },
-  { newest: '1.16.19', kubernetes: [27, 30] },
-]
-
-/**
- * The releases that need the kernel's BTF, as semver reads them.
- * - always: 1.20.2 loads no socket programs, and 1.20.0 fails with bpf.masquerade (cilium#48778, #47718).
- * - forSockets: the fix for Linux 7.2 asks the kernel's types in bpf_sock.c. 1.19 has it (cilium#48376), and 1.18 has
- *   another (#48405). That 1.19.8 is the first follows from the reports of that crash.
- * - forIpv6Nat: bpf/lib/nat.h has global functions, whose arguments the verifier checks by BTF (cilium#46511).
- */
-export const needBtf = { always: '>=1.20.0', forSockets: '>=1.19.8', forIpv6Nat: '>=1.19.3' }
-
 /** undefined: not known here. */
 export const seriesOf = (version: string): Series | undefined =>
-  series.find(({ newest }) => semver.satisfies(newest, `${semver.major(version)}.${semver.minor(version)}.x`))
+  series.find(({ newest }) => minorOf(newest) === minorOf(version))
+
+export const isAfterKnownSeries = releases(`>${minorOf(series[0].newest)}`)
+
+/** For a release that is newer than all known ones, what the newest needs. */
+export const linuxFor = (version: string): Linux =>
+  (isAfterKnownSeries(version) ? series[0] : seriesOf(version))?.linux ?? linuxBeforeSeries
+
+/** Whether this release of Cilium runs on this kernel. false for a kernel's version that can't be compared. */
+export function isKernelEnough(kernel: string, version: string): boolean {
+  const { kernel: least, rhel } = linuxFor(version)
+  const rhelBuild = Number(/^4\.18\.0-(\d+)\..*el8/.exec(kernel)?.[1] ?? 0)
+  return semver.gte(semver.coerce(kernel) ?? '0.0.0', least) || (rhel !== undefined && rhelBuild >= rhel.build)
+}
 
 export const testedKubernetes = (version: string): Series['kubernetes'] | undefined => seriesOf(version)?.kubernetes
 
@@ -73,7 +67,7 @@ export function testsKubernetes(version: string, kubernetes: string | null): boo
 /** Nearly all values replace kube-proxy sooner or later, and `migrate` changes no version. So it must run with those too. */
 function releaseFor(one: Series, { kernels, lacksBtf, hasIpv6 }: ClusterVersions): string | undefined {
   const release = (lacksBtf && one.withoutBtf) || one.newest
-  const fails = lacksBtf && semver.satisfies(release, hasIpv6 ? needBtf.forIpv6Nat : needBtf.forSockets)
+  const fails = lacksBtf && (hasIpv6 ? needsBtfForIpv6Nat : needsBtfForSockets)(release)
   return !fails && kernels.every((kernel) => isKernelEnough(kernel, release)) ? release : undefined
 }
 
@@ -81,5 +75,5 @@ function releaseFor(one: Series, { kernels, lacksBtf, hasIpv6 }: ClusterVersions
 export function bestRelease(cluster: ClusterVersions): string {
   const distance = (one: Series) => distanceOf(one, cluster.kubernetes)
   const nearestFirst = series.toSorted((a, b) => distance(a) - distance(b))
-  return nearestFirst.map((one) => releaseFor(one, cluster)).find(Boolean) ?? latest.newest
+  return nearestFirst.map((one) => releaseFor(one, cluster)).find(Boolean) ?? series[0].newest
 }

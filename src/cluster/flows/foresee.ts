@@ -1,8 +1,8 @@
 /** What Cilium would do with each recorded flow, with the values of every stage. Pure. */
 
-import semver from 'semver'
 import type { KubePod } from '../../access/kube/facts.ts'
 import { CLUSTER } from '../../engine/model.ts'
+import { hasExtendedProtocols } from '../cilium/release-table.ts'
 import type { Facts } from '../facts/facts.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
 import { flowNameOf } from '../pods/workload.ts'
@@ -43,7 +43,7 @@ function byProtocol({ protocol }: RecordedFlow, set: ValueSet): Cause | null {
       : { why: 'Cilium drops SCTP by default', fix: write('sctp.enabled: true', set) }
   const why = 'Cilium drops all protocols but TCP, UDP and ICMP by default'
   const otherwise = 'tunnel that protocol in UDP, or give the pods hostNetwork'
-  if (semver.lt(semver.coerce(set.version) ?? '0.0.0', '1.19.0')) return { why, fix: otherwise }
+  if (!hasExtendedProtocols(set.version)) return { why, fix: otherwise }
   if (isOn(set.values, 'extraConfig.enable-extended-ip-protocols')) return null
   return { why, fix: `${write('extraConfig.enable-extended-ip-protocols: "true"', set)}. Or ${otherwise}` }
 }

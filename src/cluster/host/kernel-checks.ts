@@ -1,8 +1,7 @@
-import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { about, firstFew, onEachNode, readAgain } from '../steps/finding.ts'
+import { about, firstFew, onEachNode } from '../steps/finding.ts'
 import { installAdvice } from './programs.ts'
 
 /*
@@ -14,62 +13,6 @@ import { installAdvice } from './programs.ts'
  * Strict rp_filter drops Cilium's packets. Its file in /etc/sysctl.d loses to one that sorts later (cilium#10645,
  * #20072).
  */
-
-/**
- * The kernel that each Cilium release needs, and the build from which RHEL 8's kernel 4.18 has the same features (8.6 is build 372,
- * 8.10 is build 553).
- */
-const needs = [
-  { from: '1.18.0', kernel: '5.10.0', rhelBuild: 553 },
-  { from: '1.16.0', kernel: '5.4.0', rhelBuild: 372 },
-  { from: '0.0.0', kernel: '4.19.57', rhelBuild: Number.POSITIVE_INFINITY },
-] as const
-
-/** The newest Cilium release in this list. */
-const newestKnown = '1.20'
-
-const architectures = ['x86_64', 'aarch64', 'arm64']
-
-const needOf = (version: string) => needs.find(({ from }) => semver.gte(version, from)) ?? needs[0]
-
-/** Whether this release of Cilium runs on this kernel. false for a version that can't be compared. */
-export function isKernelEnough(kernel: string, version: string): boolean {
-  const need = needOf(version)
-  const rhelBuild = Number(/^4\.18\.0-(\d+)\..*el8/.exec(kernel)?.[1] ?? 0)
-  return semver.gte(semver.coerce(kernel) ?? '0.0.0', need.kernel) || rhelBuild >= need.rhelBuild
-}
-
-export function kernelVersion(facts: Facts, { cilium }: Inventory): Finding[] {
-  const need = needOf(cilium.version)
-  const isNewer = semver.gt(cilium.version, `${newestKnown}.999`)
-  const check = about('kernel-version', `the kernel is new enough for Cilium ${cilium.version}`)
-  return onEachNode(facts, 'kernel', check, ({ arch }, here, { host }) => {
-    if (!architectures.includes(arch))
-      return here.blocks(
-        `the CPU architecture is ${arch}, and Cilium has images only for amd64 and arm64`,
-        'this node cannot run Cilium: replace it, or remove it from the cluster',
-      )
-    const running = semver.coerce(host.kernel)
-    if (running === null)
-      return here.unknown(
-        `the kernel's version "${host.kernel}" cannot be compared`,
-        `make sure that the kernel is ${need.kernel} or later`,
-      )
-    if (!isKernelEnough(host.kernel, cilium.version))
-      return here.blocks(
-        `the kernel is ${host.kernel}. Cilium ${cilium.version} needs ${need.kernel} or later`,
-        isKernelEnough(host.kernel, '1.17.0')
-          ? 'update the kernel, or set cilium.version in the inventory to a release of 1.17'
-          : 'update the kernel',
-      )
-    if (isNewer)
-      return here.unsure(
-        `the kernel is ${host.kernel}. migrate does not know what Cilium releases after ${newestKnown} need`,
-        `read "System Requirements" in the documentation of Cilium ${cilium.version}`,
-      )
-    return here.fine(`${host.kernel} on ${arch}`)
-  })
-}
 
 /** Without these, no agent starts, or no packet gets through the tunnel. */
 const essential = [
@@ -104,30 +47,6 @@ function modulesAdvice(node: NodeFacts): string {
   if (os.id === 'ubuntu')
     return installAdvice(node, [`linux-modules-extra-${kernel.endsWith('-raspi') ? 'raspi' : '$(uname -r)'}`])
   return `if the kernel was upgraded, reboot ${node.name}. Otherwise install the package with the modules of ${kernel}`
-}
-
-export interface BtfNeed {
-  version: string
-  /** What this release can't load without BTF. null: nothing, with these values. */
-  cause: string | null
-  /** The way out that needs no other kernel. */
-  instead: string
-}
-
-export function kernelHasBtf(facts: Facts, { version, cause, instead }: BtfNeed): Finding[] {
-  return onEachNode(facts, 'kernel', about('kernel-btf', 'the kernel has BTF'), ({ btf }, here, { name }) => {
-    if (btf === undefined)
-      return cause ? here.unknown(`the saved facts of ${name} do not say whether its kernel has BTF`, readAgain) : []
-    if (btf) return here.fine('in /sys/kernel/btf/vmlinux')
-    const lacks = 'the kernel was built without CONFIG_DEBUG_INFO_BTF, like that of Raspberry Pi OS'
-    const other = `boot ${name} with a kernel that has /sys/kernel/btf/vmlinux, such as Ubuntu's`
-    return cause
-      ? here.blocks(`${lacks}. Cilium ${version} needs BTF to load ${cause}`, `${instead}, or ${other}`)
-      : here.warns(
-          `${lacks}. Cilium needs BTF from 1.20 on, and without kube-proxy from 1.19.8 on`,
-          `before you upgrade Cilium, ${other}`,
-        )
-  })
 }
 
 /** The kernel was built with the options that Cilium uses, and their modules are installed. */

@@ -1,8 +1,9 @@
 /** What pods have on flannel and lose on Cilium, where no probe would notice. */
-import semver from 'semver'
+
 import { bandwidthLimit } from '../../access/kube/facts.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
+import { limitsIngressBandwidth } from '../cilium/release-table.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backendOf } from '../flannel/network.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
@@ -40,7 +41,9 @@ function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] 
   const here = about('bandwidth-limits', 'the bandwidth limits of pods stay enforced')
   const { values, wanted, version, move } = inventory.cilium
   const limits = `the bandwidth limits of ${named(pods)}`
-  const which = semver.lt(version, '1.18.0') ? 'traffic that leaves the node' : 'traffic that leaves or enters the node'
+  const which = limitsIngressBandwidth(version)
+    ? 'traffic that leaves or enters the node'
+    : 'traffic that leaves the node'
   const isManaged = (those: unknown) => String(valueAt(those, 'bandwidthManager.enabled')) === 'true'
   const between = `Cilium ${version} limits only ${which}, and nothing between pods of one node`
   if (isManaged(values))

@@ -15,7 +15,6 @@ export const kinds = {
   /** A speaker keeps one for each Service that it announces. */
   announced: ofMetalLb('ServiceL2Status'),
   peer: { apiVersion: 'metallb.io/v1beta2', kind: 'BGPPeer' },
-  /** Since Cilium 1.18. */
   pool: { apiVersion: 'cilium.io/v2', kind: 'CiliumLoadBalancerIPPool' },
   alphaPool: { apiVersion: 'cilium.io/v2alpha1', kind: 'CiliumLoadBalancerIPPool' },
   policy: { apiVersion: 'cilium.io/v2alpha1', kind: 'CiliumL2AnnouncementPolicy' },

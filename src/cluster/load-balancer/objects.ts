@@ -1,11 +1,12 @@
 /** Cilium's pools and policies as objects of the API. */
-import semver from 'semver'
+
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { tolerating } from '../../access/kube/errors.ts'
 import type { LabelSelector } from '../../access/kube/policy-spec.ts'
 import { addressOf } from '../../base/address-range.ts'
 import { yamlText } from '../../base/yaml-text.ts'
 import type { FileDiff } from '../../engine/model.ts'
+import { hasOnlyAlphaPools } from '../cilium/release-table.ts'
 import type { Layout } from './layout.ts'
 import { kinds, writtenAnnotation } from './names.ts'
 
@@ -19,7 +20,7 @@ const metadataOf = (name: string, { from }: Layout) => ({ name, annotations: { [
 
 export const poolObjects = (layout: Layout, ciliumVersion: string): KubeObject[] =>
   layout.pools.map(({ name, ranges, selector }) => ({
-    ...(semver.satisfies(semver.coerce(ciliumVersion) ?? '', '<1.18') ? kinds.alphaPool : kinds.pool),
+    ...(hasOnlyAlphaPools(ciliumVersion) ? kinds.alphaPool : kinds.pool),
     metadata: metadataOf(name, layout),
     spec: {
       blocks: ranges.map(({ first, last }) => ({ start: addressOf(first), stop: addressOf(last) })),

@@ -2,6 +2,7 @@ import semver from 'semver'
 import { type Move, parseMove } from '../../inventory/move.ts'
 import { defaultPodCidr } from '../../inventory/schema.ts'
 import { isOnK3sRange } from '../cilium/kept-range.ts'
+import { assumedForPolicies, matchesPodsByCidr, takesEverythingForWorld } from '../cilium/release-table.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 
@@ -48,10 +49,9 @@ interface CiliumSettings {
 /** Cilium with these settings of the inventory. */
 export function ciliumWith({ version, move, values }: CiliumSettings): Enforcer {
   const modes = [values.policyCIDRMatchMode].flat()
-  // cilium#47827: since then, a range of everything means what is outside the cluster, in any mode.
-  const worldOnly = semver.satisfies(version, '>=1.19.6')
+  const worldOnly = takesEverythingForWorld(version)
   const inCluster: Record<'pod' | 'node', boolean> = {
-    pod: modes.includes('pods') && semver.gte(version, '1.20.0'),
+    pod: modes.includes('pods') && matchesPodsByCidr(version),
     node: modes.includes('nodes'),
   }
   return {
@@ -74,7 +74,7 @@ export function ciliumOf(facts: Facts): Enforcer {
   const { config, chart } = facts.kube.cilium
   if (config === null) return cilium
   return ciliumWith({
-    version: semver.valid(chart?.version ?? null) ?? '1.18.0',
+    version: semver.valid(chart?.version ?? null) ?? assumedForPolicies,
     move: isOnK3sRange(facts) ? { kind: 'in-place' } : parseMove(config['cluster-pool-ipv4-cidr'] ?? defaultPodCidr),
     values: {
       policyCIDRMatchMode: (config['policy-cidr-match-mode'] ?? '').split(/[ ,]+/),
@@ -134,4 +134,4 @@ function labelFilter(added: string): (key: string) => boolean {
 }
 
 /** Cilium with its default settings. */
-export const cilium: Enforcer = ciliumWith({ version: '1.18.0', move: parseMove(defaultPodCidr), values: {} })
+export const cilium: Enforcer = ciliumWith({ version: assumedForPolicies, move: parseMove(defaultPodCidr), values: {} })

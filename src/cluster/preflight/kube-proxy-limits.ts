@@ -2,8 +2,10 @@
  * The limitations of Cilium without kube-proxy, held against this cluster. Pure. docs/values.md#without-kube-proxy
  * lists them, with those that other checks cover.
  */
+
 import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
+import { balancesNodePortsAtClient } from '../cilium/release-table.ts'
 import type { Facts } from '../facts/facts.ts'
 import { isDualStack } from '../facts/ipv6.ts'
 import { needsPacketServices, packetServiceUsers } from '../pods/packet-services.ts'
@@ -155,11 +157,11 @@ const nodePortsOfOthers: Limit = (facts) => {
   )
 }
 
-/** With DSR, and always since 1.20 (its upgrade notes), Cilium chooses the pod on the client's node. */
+/** With DSR, and always in newer releases, Cilium chooses the pod on the client's node. */
 const podsAtNodePorts: Limit = (facts, values, version) => {
   const { kube } = facts
   const doors = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort !== null))
-  const isOnClientsNode = returnsDirectly(values) || semver.gte(semver.coerce(version) ?? '0.0.0', '1.20.0')
+  const isOnClientsNode = returnsDirectly(values) || balancesNodePortsAtClient(version)
   if (!isOnClientsNode || doors.length === 0) return null
   const mayRefuse =
     doors.some(({ localOnly }) => localOnly) ||

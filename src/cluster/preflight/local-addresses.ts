@@ -1,12 +1,17 @@
 /** What Cilium changes at the external addresses of Services, mostly with externalTrafficPolicy: Local: docs/traffic.md. Pure. */
-import semver from 'semver'
+
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
+import {
+  patchesLeavingBalancers,
+  servesBalancersBesideKubeProxy,
+  tellsHostPortFromBalancer,
+} from '../cilium/release-table.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns, serviceLbRuns } from '../k3s/service-flags.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
 import { about, firstFew, orFine, readAgain, unlessUnused } from '../steps/finding.ts'
-import { servesBalancersBesideKubeProxy, servicesAtNodes } from '../values/node-addresses.ts'
+import { servicesAtNodes } from '../values/node-addresses.ts'
 
 type Service = Facts['kube']['services'][number]
 
@@ -30,7 +35,7 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
       hasFault ? balanced : [],
       (names) =>
         `with Cilium ${cilium.version} beside kube-proxy, pods will reach the load balancer addresses of Services with externalTrafficPolicy: Local only from nodes that run one of their pods (cilium#47204): ${names}. Single sign-on and cert-manager's self-check call such addresses`,
-      'set cilium.version in the inventory to 1.19.7, 1.20.1 or a later patch release, or run a pod of each of these Services on every node',
+      `set cilium.version in the inventory to ${patchesLeavingBalancers} or a later patch release, or run a pod of each of these Services on every node`,
     ),
     ...warn(
       local.filter(({ externalIps }) => externalIps !== undefined),
@@ -57,14 +62,11 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
   )
 }
 
-/**
- * Without kube-proxy, ServiceLB's host port and the Service's address are one entry for Cilium, and the last one written wins. No
- * release of 1.19 is known to have the fix.
- */
+/** Without kube-proxy, ServiceLB's host port and the Service's address are one entry for Cilium, and the last one written wins. */
 export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings): Finding[] {
   const { services, policies, cilium: installed } = facts.kube
   const version = installed.chart?.version ?? cilium.version
-  if (!serviceLbRuns(facts) || semver.gte(semver.coerce(version) ?? '0.0.0', '1.20.0')) return []
+  if (!serviceLbRuns(facts) || tellsHostPortFromBalancer(version)) return []
   const [atNodes, guarded] = [servicesAtNodes(facts), guardedDoors(facts)]
   const limitsEgress = policies.some(({ spec }) => spec.egress.length > 0)
   const harmed = services.filter(
@@ -79,7 +81,7 @@ export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings): Finding
   return [
     about('servicelb-bypassed', 'clients of ServiceLB reach their Service directly').warns(
       `without kube-proxy, Cilium ${version} may send clients through ServiceLB's pod, after any restart of an agent (cilium#44730). Then policies, and Services with externalTrafficPolicy: Local, see that pod as the client, and large UDP packets are lost: ${named(harmed)}`,
-      'keep kube-proxy until you have Cilium 1.20, or let Cilium take the addresses over: docs/load-balancer.md',
+      `keep kube-proxy until you have Cilium ${tellsHostPortFromBalancer.first}, or let Cilium take the addresses over: docs/load-balancer.md`,
     ),
   ]
 }

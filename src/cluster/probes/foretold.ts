@@ -2,12 +2,12 @@
 
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
+import { servesBalancersBesideKubeProxy } from '../cilium/release-table.ts'
 import type { Facts } from '../facts/facts.ts'
 import { ciliumOf } from '../policies/enforcers.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
 import { policyVerdict } from '../policies/verdict.ts'
 import { about, firstFew } from '../steps/finding.ts'
-import { servesBalancersBesideKubeProxy } from '../values/node-addresses.ts'
 import type { TrafficPath } from './facts.ts'
 import { nodeAddress, nodeAt, podOf } from './pairs.ts'
 

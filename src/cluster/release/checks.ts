@@ -2,6 +2,7 @@ import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isInstalledByRun } from '../cilium/health.ts'
+import { reportsInKnownFormat } from '../cilium/release-table.ts'
 import { bestRelease, testedKubernetes, testsKubernetes, versionsOf } from '../cilium/releases.ts'
 import { chartVersionOf } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -90,23 +91,19 @@ export function agentsAdmitted({ kube }: Facts): Finding {
   )
 }
 
-/**
- * Each step that restarts agents asks them what the kernel enforces. Older agents have no `cilium-dbg` (before 1.15) or other answers,
- * and the step would wait for them until its time is up.
- */
+/** Each step that restarts agents asks them what the kernel enforces, and would wait for older agents until its time is up. */
 function agentsUnderstood(version: string): Finding {
   const here = about('cilium-understood', "migrate can parse what Cilium's agents report")
   // It may come from the cluster, where it can be any text.
-  const known = semver.coerce(version)
-  if (known === null)
+  if (semver.coerce(version) === null)
     return here.unknown(
       `"${version}" is not a version of Cilium`,
       'set cilium.version to the version of the installed release',
     )
-  return semver.lt(known, '1.16.0')
+  return !reportsInKnownFormat(version)
     ? here.blocks(
-        `the agents of Cilium ${version} report in a format that migrate can't read. migrate needs 1.16 or later`,
-        'update Cilium to 1.16 or later',
+        `the agents of Cilium ${version} report in a format that migrate can't read. migrate needs ${reportsInKnownFormat.first} or later`,
+        `update Cilium to ${reportsInKnownFormat.first} or later`,
       )
     : here.fine(`Cilium ${version}`)
 }

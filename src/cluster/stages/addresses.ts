@@ -1,8 +1,10 @@
 /** The values that decide who has the LoadBalancer addresses. ../load-balancer/ moves the addresses themselves. */
+
 import { isDeepStrictEqual } from 'node:util'
+import { dropsOtherPorts } from '../cilium/release-table.ts'
 import { addressesToMove } from '../load-balancer/origin.ts'
 import { releaseOf } from '../release/release-change.ts'
-import { claimsAddresses, dropsOtherPorts, protectingValues } from '../values/node-addresses.ts'
+import { claimsAddresses, protectingValues } from '../values/node-addresses.ts'
 import { isOn, taken, type Values, withValue } from '../values/paths.ts'
 import { type StageDefinition, servesServices } from './stage.ts'
 

@@ -1,6 +1,5 @@
 /** What the chart, Cilium and the nodes say to the person's values. Pure. */
 import { isDeepStrictEqual } from 'node:util'
-import semver from 'semver'
 import type { Json } from '../../engine/json.ts'
 import type { Finding } from '../../engine/model.ts'
 import { isValues } from '../../inventory/values-file/wanted.ts'
@@ -12,7 +11,7 @@ import { agentRules, type Problem } from '../values/chart/agent-rules.ts'
 import { nodeProblems } from '../values/chart/node-rules.ts'
 import { ownValues } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'
-import { retiredKeys } from '../values/retired-keys.ts'
+import { retiredBy } from '../values/retired-keys.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { isEmpty } from '../values/written.ts'
 import { whereIs } from './checks.ts'
@@ -20,14 +19,12 @@ import { startsCold } from './cold-start.ts'
 import { fileFits } from './file-checks.ts'
 import { type ValueSet, valueSets } from './value-sets.ts'
 
-const isOf = (version: string, releases = '*'): boolean => semver.satisfies(semver.coerce(version) ?? '', releases)
-
 /** Keys of the person's values that this chart has lost. One that the chart refuses is reported also without helm. */
 function retiredIn(context: PlanningContext, version: string): Problem[] {
   const own = ownValues(context)
-  const found = retiredKeys.flatMap(({ path, since, isRefused, words, instead }): Problem[] => {
+  const found = retiredBy(version).flatMap(({ path, since, isRefused, words, instead }): Problem[] => {
     const value = valueAt(own, path) ?? null
-    if (value === null || !isOf(version, `>=${since}`) || words?.includes(String(value)) === false) return []
+    if (value === null || words?.includes(String(value)) === false) return []
     const blocks = isRefused && Boolean(value)
     const what = `${words ? `is ${value}, which` : 'is a key that'} the chart ${blocks ? 'refuses' : 'ignores'} since ${since}`
     return [{ path, level: blocks ? 'blocks' : 'warns', what, instead: instead(value as Json) }]
@@ -255,7 +252,7 @@ export function valuesFit(context: PlanningContext): Finding[] {
   )
   const ofAgent = (set: ValueSet) => [
     ...agentRules
-      .filter(({ releases, isBroken }) => isOf(set.version, releases) && isBroken(set.asRun))
+      .filter(({ holdsIn, isBroken }) => holdsIn?.(set.version) !== false && isBroken(set.asRun))
       .map((rule) => ({ ...rule, what: `${rule.what} (${rule.source})` })),
     ...overridden(context, set),
     ...notJudged(set),

@@ -3,6 +3,7 @@
 import { sameValues } from '../../base/yaml-text.ts'
 import { bind, type Operation, type TaskContext } from '../../engine/model.ts'
 import { withCilium } from '../cilium/predicted.ts'
+import { dropsOtherPorts } from '../cilium/release-table.ts'
 import type { Facts } from '../facts/facts.ts'
 import { guardedAgents } from '../release/guarded-steps.ts'
 import { releaseOf } from '../release/release-change.ts'
@@ -64,7 +65,7 @@ export const nodesReachableSteps = {
     guardedAgents({
       ...onCluster,
       title: 'Let pods reach the nodes whose addresses ServiceLB publishes',
-      why: "From 1.19 on, Cilium drops packets to a load balancer's address on every port that no Service uses.",
+      why: `From ${dropsOtherPorts.first} on, Cilium drops packets to a load balancer's address on every port that no Service uses.`,
       operation: bind(nodesReachable, () => releaseOf(context)),
       risk: "Cilium's agents restart. Pods stay connected, and policies stay enforced",
       afterwards: () => "Cilium's own pools give addresses only to Services with one of its loadBalancerClasses",

@@ -1,23 +1,23 @@
 /** Which releases need the kernel's BTF, and with which values. Raspberry Pi OS has none, and no file can add it. */
-import semver from 'semver'
+
 import type { CiliumSettings } from '../../inventory/schema.ts'
-import { bestRelease, needBtf, versionsOf } from '../cilium/releases.ts'
+import type { BtfNeed } from '../cilium/kernel-checks.ts'
+import { needsBtf, needsBtfForIpv6Nat, needsBtfForSockets } from '../cilium/release-table.ts'
+import { bestRelease, versionsOf } from '../cilium/releases.ts'
 import type { Facts } from '../facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
-import type { BtfNeed } from '../host/kernel-checks.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { isOn, type Values, withValue } from './paths.ts'
 import { valuesAsked } from './ports.ts'
 
 /** What the release can't load without BTF. null: nothing. */
 export function btfNeededFor(version: string, values: Values): string | null {
-  const isOf = (releases: string) => semver.satisfies(semver.coerce(version) ?? '', releases)
   const firstOn = (...paths: string[]) => paths.find((path) => isOn(values, path))
   const forSockets = firstOn('kubeProxyReplacement', 'socketLB.enabled')
   const forNat = isOn(values, 'ipv6.enabled') && firstOn('kubeProxyReplacement', 'bpf.masquerade')
-  if (isOf(needBtf.always)) return 'all of its programs (cilium#48778)'
-  if (forNat && isOf(needBtf.forIpv6Nat)) return `its programs for IPv6 with ${forNat} (cilium#46511)`
-  return forSockets && isOf(needBtf.forSockets) ? `its programs for ${forSockets} (cilium#48778)` : null
+  if (needsBtf(version)) return 'all of its programs (cilium#48778)'
+  if (forNat && needsBtfForIpv6Nat(version)) return `its programs for IPv6 with ${forNat} (cilium#46511)`
+  return forSockets && needsBtfForSockets(version) ? `its programs for ${forSockets} (cilium#48778)` : null
 }
 
 /** Of the release that a move installs, with the values at the end. */

@@ -1,8 +1,7 @@
 /** A key that the chart ignores is no change, and neither is one that only repeats the chart's default. */
-import semver from 'semver'
 import type { PlanningContext } from '../steps/declare.ts'
 import { differences, isSameValue, type Values } from './paths.ts'
-import { retiredKeys } from './retired-keys.ts'
+import { retiredBy } from './retired-keys.ts'
 import { valueAt } from './value-checks.ts'
 import { keysKnown, versionOf } from './written.ts'
 
@@ -12,8 +11,7 @@ const withParents = (path: string): string[] => path.split('.').map((_, at, keys
 /** The paths at which the two differ for the chart. Without its answer, only keys that it is known to have lost are left out. */
 export function changesRead(context: PlanningContext, now: Values, end: Values): string[] {
   const { unread = [], defaults = {} } = keysKnown(context) ?? {}
-  const version = semver.coerce(versionOf(context)) ?? ''
-  const lost = retiredKeys.filter(({ since, isRefused }) => !isRefused && semver.satisfies(version, `>=${since}`))
+  const lost = retiredBy(versionOf(context)).filter(({ isRefused }) => !isRefused)
   const ignored = new Set([...unread, ...lost.map(({ path }) => path)])
   // A null is no default: it deletes the chart's.
   const inForce = (values: Values, path: string) =>

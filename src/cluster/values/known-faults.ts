@@ -1,7 +1,16 @@
 /** Releases of Cilium with faults that matter to a move: docs/versions.md#known-faults */
+
 import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
+import {
+  beforeSkippedPolicy,
+  crashesOnLinux72,
+  selectsLocalClusterByDefault,
+  skipsPolicyAfterItself,
+  type Trait,
+  widensIpBlocks,
+} from '../cilium/release-table.ts'
 import { bestRelease, type ClusterVersions, testsKubernetes, versionsOf } from '../cilium/releases.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
@@ -10,11 +19,6 @@ import { ownValuesOfMove } from './from-the-start.ts'
 import { nodesSpared, noKnownBug, protectingValues, type Release } from './node-addresses.ts'
 import { valueAt } from './value-checks.ts'
 
-/*
- * Commit 6b93e7a187 repairs the ipBlock (cilium#46456), and 67c619cb0a the crash. The last faulty releases are inferred
- * from reports.
- */
-
 /** What a fault means for one cluster. */
 interface Verdict {
   level: 'blocks' | 'warns' | 'fine'
@@ -22,8 +26,7 @@ interface Verdict {
 }
 
 interface Fault {
-  /** A range, as semver reads it. */
-  releases: string
+  isIn: Trait
   what: string
   source: string
   /** Where no release is known to lack it. */
@@ -34,12 +37,12 @@ interface Fault {
 const named = ({ namespace, name }: { namespace: string; name: string }): string => `${namespace}/${name}`
 
 const namespaceAdmitted: Fault = {
-  releases: '>=1.18.0 <=1.19.4',
+  isIn: widensIpBlocks,
   what: "lets an ipBlock match all pods of the policy's namespace too",
   source: 'CVE-2026-56743',
   judge({ kube }, { version, values }) {
     // Only the name of the local cluster, which Cilium then adds to every peer, turns an ipBlock into a selector.
-    const isDefault = semver.gte(version, '1.19.0')
+    const isDefault = selectsLocalClusterByDefault(version)
     if ((valueAt(values, 'clustermesh.policyDefaultLocalCluster') ?? isDefault) === false)
       return { level: 'fine', here: 'clustermesh.policyDefaultLocalCluster: false avoids it' }
     const policies = kube.policies.filter(({ spec }) =>
@@ -49,7 +52,6 @@ const namespaceAdmitted: Fault = {
     )
     if (policies.length === 0) return { level: 'fine', here: 'No policy has an ipBlock' }
     const which = firstFew(policies.map(named))
-    // 1.18.10 has the same parser. Whether a later 1.18 got the fix is not known.
     return isDefault
       ? { level: 'blocks', here: `These policies would allow more than they say: ${which}` }
       : {
@@ -59,9 +61,9 @@ const namespaceAdmitted: Fault = {
   },
 }
 
-/** 1.16 and 1.17 have the same fatal probe, and no fix is known for them. It only warns: agents of 1.19.4 did start on one kernel 7.3. */
+/** It only warns: agents of 1.19.4 did start on one kernel 7.3. */
 const crashOnNewKernels: Fault = {
-  releases: '<=1.18.13 || >=1.19.0 <=1.19.7 || >=1.20.0 <=1.20.1',
+  isIn: crashesOnLinux72,
   what: 'is reported to crash at its start on Linux 7.2',
   source: 'cilium#48016',
   judge({ nodes }) {
@@ -75,11 +77,11 @@ const crashOnNewKernels: Fault = {
 }
 
 const skipsPolicyOnce: Fault = {
-  releases: '1.20.x',
+  isIn: skipsPolicyAfterItself,
   what: "may skip a pod's ingress policies for one packet, after that pod has connected to itself through a Service",
   source: 'cilium#48521',
   fix: ({ kube }) =>
-    `${testsKubernetes('1.19.0', kube.version) ? 'use Cilium 1.19, or continue' : 'continue if you can accept that'}: before the switch, a move without pod restarts tests for this fault, and warns if it finds the fault`,
+    `${testsKubernetes(beforeSkippedPolicy, kube.version) ? `use Cilium ${beforeSkippedPolicy}, or continue` : 'continue if you can accept that'}: before the switch, a move without pod restarts tests for this fault, and warns if it finds the fault`,
   judge: ({ kube }) =>
     kube.policies.length === 0
       ? { level: 'fine', here: 'The cluster has no NetworkPolicy' }
@@ -88,13 +90,10 @@ const skipsPolicyOnce: Fault = {
 
 const faults: readonly Fault[] = [namespaceAdmitted, crashOnNewKernels, skipsPolicyOnce]
 
-/** A version that comes from the cluster can be any text. */
-const has = (version: string, { releases }: Fault): boolean => semver.satisfies(semver.coerce(version) ?? '', releases)
-
 function releaseToTake(cluster: ClusterVersions): string {
   const best = bestRelease(cluster)
   // The newest release for an old Kubernetes can have the fault too.
-  return has(best, crashOnNewKernels) ? `a later release than ${best}` : best
+  return crashesOnLinux72(best) ? `a later release than ${best}` : best
 }
 
 /** Each known fault of the release that the move installs, and what it means here. */
@@ -105,7 +104,7 @@ export function knownFaults(facts: Facts, cilium: CiliumSettings): Finding[] {
   const otherRelease = () =>
     `set cilium.version in the inventory to ${releaseToTake(versionsOf(facts))}${'path' in cilium.chart ? ', and cilium.chart to its file' : ''}`
   const found = faults
-    .filter((fault) => has(version, fault))
+    .filter(({ isIn }) => isIn(version))
     .map(({ what, source, judge, fix = otherRelease }) => {
       const { level, here } = judge(facts, release)
       const detail = `Cilium ${version} ${what} (${source}). ${here}`

@@ -1,6 +1,6 @@
-import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
+import { changesMtuOfRunningPods } from '../cilium/release-table.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
@@ -77,10 +77,9 @@ function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
     : here.fine(ofPods === mtu ? `${mtu}` : `${mtu}, and ${ofPods} for pods inside the tunnel`)
 }
 
-/** Agents before 1.17 do not change the MTU of running pods (Cilium's pkg/mtu/endpoint_updater.go). */
 export function runningPodsFitTunnel(version: string | null): Finding {
   const here = about('pod-mtu', 'the MTU of running pods fits the tunnel')
-  return version !== null && semver.gte(version, '1.17.0')
+  return version !== null && changesMtuOfRunningPods(version)
     ? here.fine(`Cilium ${version} changes the MTU of running pods`)
     : here.warns(
         `Cilium ${version ?? 'of unknown version'} may not change the MTU of running pods. Their largest packets would then not fit into the tunnel`,

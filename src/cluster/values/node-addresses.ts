@@ -1,11 +1,12 @@
 /**
- * From 1.19 on, Cilium drops packets to all other ports of a load balancer's address, and ServiceLB publishes those of the nodes.
- * No release is known to repair that wholly: docs/versions.md#known-faults
+ * Cilium can drop packets to all other ports of a load balancer's address, and ServiceLB publishes those of the nodes:
+ * docs/versions.md#known-faults
  */
-import semver from 'semver'
+
 import { parseYaml } from '../../base/yaml-text.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
+import { dropsAtOwnNode, dropsOtherPorts, servesBalancersBesideKubeProxy } from '../cilium/release-table.ts'
 import { chartVersionOf } from '../cilium/standing.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flannelRuns } from '../flannel/flags.ts'
@@ -13,10 +14,7 @@ import { serviceLbRuns } from '../k3s/service-flags.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { valueAt } from './value-checks.ts'
 
-/*
- * Measured with 1.19.4, and with a build from before 1.20.0. Commit e761f7b7de spares only the agent's own node, and
- * cilium#47204 leaves these addresses to kube-proxy, which was not run.
- */
+// Measured with 1.19.4, and with a build from before 1.20.0.
 
 /** A release of Cilium, as it runs or will run. */
 export interface Release {
@@ -26,18 +24,6 @@ export interface Release {
 }
 
 export const noKnownBug = about('cilium-known-faults', 'no known bug of this Cilium release affects the cluster')
-
-/** A version that comes from the cluster can be any text. */
-const isIn = (version: string, range: string): boolean => semver.satisfies(semver.coerce(version) ?? '', range)
-
-export const dropsOtherPorts = (version: string): boolean => isIn(version, '>=1.19.0')
-/** Later releases spare the address of the agent's own node, and no other. */
-const dropsAtOwnNode = (version: string): boolean => isIn(version, '>=1.19.0 <=1.19.4')
-/**
- * Later releases leave a load balancer's address to kube-proxy, as long as that runs (cilium#47204).
- * Whether 1.20.0 does is not known: a build from two weeks before it does not.
- */
-export const servesBalancersBesideKubeProxy = (version: string): boolean => isIn(version, '>=1.19.0 <=1.19.6 || 1.20.0')
 
 /** With the chart's default, Cilium takes every load balancer's address for one that it gave out itself. */
 export const claimsAddresses = (values: unknown): boolean =>

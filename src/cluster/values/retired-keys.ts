@@ -2,7 +2,9 @@
  * What to write in place of keys that Cilium's chart has lost. From the differences between the values.yaml of its releases, its
  * templates/validate.yaml, and Documentation/operations/upgrade.rst. Each `since` is the first chart that does not read the key.
  */
+
 import type { Json } from '../../engine/json.ts'
+import { releases } from '../cilium/release-table.ts'
 
 export interface Retired {
   path: string
@@ -28,7 +30,7 @@ const refused = (retired: Retired): Retired => ({ ...retired, isRefused: true })
 const partOfReplacement = "the feature is part of kube-proxy's replacement"
 const containerRuntime = remove('containerRuntime', '1.16', 'Cilium needs to know nothing of containerd')
 
-export const retiredKeys: readonly Retired[] = [
+const retiredKeys: readonly Retired[] = [
   {
     path: 'ipam.operator.clusterPoolIPv4PodCIDR',
     // Up to then the chart refuses it, and names the new key.
@@ -68,3 +70,7 @@ export const retiredKeys: readonly Retired[] = [
     renamed(`encryption.strictMode.${key}`, '1.20', `encryption.strictMode.egress.${key}`),
   ),
 ]
+
+/** The keys that this release's chart does not read. */
+export const retiredBy = (version: string): Retired[] =>
+  retiredKeys.filter(({ since }) => releases(`>=${since}`)(version))

@@ -2,7 +2,7 @@
  * What an agent gets: the chart's ConfigMap, over it its environment, and over that its arguments. Checks speak of the chart's
  * keys, so each flag that they judge is read back as its key.
  */
-import semver from 'semver'
+import { ignoresApiServerUrls, runsEnvoyInAgentByDefault } from '../../cilium/release-table.ts'
 import { isMark } from '../../facts/secrets.ts'
 import { wordsAt } from '../devices.ts'
 import { isOn, isSameValue, type Values, withValue } from '../paths.ts'
@@ -89,14 +89,12 @@ export function flagsIn({ config, env, args }: { config: unknown; env: unknown; 
 /** Where nothing was rendered: the flags that do not simply repeat their key. */
 export function flagsExpected(values: Values, version: string): Flags {
   const isChained = !['', 'none'].includes(String(valueAt(values, 'cni.chainingMode') ?? ''))
-  const isBefore = (release: string, given: unknown) =>
-    semver.satisfies(semver.coerce(String(given)) ?? '', `<${release}`)
   const hasEnvoyPods =
     String(values.l7Proxy) !== 'false' &&
-    (valueAt(values, 'envoy.enabled') ?? !isBefore('1.16', values.upgradeCompatibility))
+    (valueAt(values, 'envoy.enabled') ?? !runsEnvoyInAgentByDefault(String(values.upgradeCompatibility)))
   const ofChart = {
     'external-envoy-proxy': hasEnvoyPods,
-    ...(isBefore('1.18', version) && { 'k8s-api-server-urls': '' }),
+    ...(ignoresApiServerUrls(version) && { 'k8s-api-server-urls': '' }),
     ...(isChained && {
       'install-no-conntrack-iptables-rules': false,
       'enable-host-legacy-routing': valueAt(values, 'bpf.hostLegacyRouting') ?? true,

@@ -4,6 +4,13 @@
  * two months after 1.19 did.
  */
 
+import {
+  masqueradesOnlyWithNodePorts,
+  refusesBbrAfterFallback,
+  refusesBigTcpInTunnel,
+  refusesModeAnnotationWithHybrid,
+  servesNodePortsAlone,
+} from '../../cilium/release-table.ts'
 import { isOn, type Values } from '../paths.ts'
 import { valueAt } from '../value-checks.ts'
 
@@ -17,8 +24,8 @@ export interface Problem {
 }
 
 interface Rule extends Problem {
-  /** A range, as semver reads it. Absent: all. */
-  releases?: string
+  /** Absent: in every release. */
+  holdsIn?(version: string): boolean
   isBroken(values: Values): boolean
   source: string
 }
@@ -52,7 +59,7 @@ const is =
 const isOther = (path: string, ...words: string[]): Test => not(is(path, 'undefined', 'null', '', ...words))
 
 const replacesKubeProxy = on('kubeProxyReplacement')
-/** Up to 1.18, this part of the replacement can be had alone. */
+/** In older releases, this part of the replacement can be had alone. */
 const servesNodePorts = any(replacesKubeProxy, on('nodePort.enabled'))
 const tunnels = not(is('routingMode', 'native'))
 const masqueradesNothing = all(off('enableIPv4Masquerade'), any(off('enableIPv6Masquerade'), not(on('ipv6.enabled'))))
@@ -112,8 +119,8 @@ const idleBesideKubeProxy = (path: string, source: string, isUsed = on(path)): R
       source,
     )
   return [
-    { ...rule(servesNodePorts), releases: '<1.19' },
-    { ...rule(replacesKubeProxy), releases: '>=1.19' },
+    { ...rule(servesNodePorts), holdsIn: servesNodePortsAlone },
+    { ...rule(replacesKubeProxy), holdsIn: (version) => !servesNodePortsAlone(version) },
   ]
 }
 
@@ -142,7 +149,7 @@ export const agentRules: readonly Rule[] = [
   oneOf('tunnelProtocol', ['vxlan', 'geneve'], 'pkg/datapath/tunnel/tunnel.go'),
 
   // Masquerading
-  { ...needs('bpf.masquerade', servesNodePorts, withReplacement, daemon), releases: '<1.19' },
+  { ...needs('bpf.masquerade', servesNodePorts, withReplacement, daemon), holdsIn: masqueradesOnlyWithNodePorts },
   needs('bpf.masquerade', not(masqueradesNothing), 'enableIPv4Masquerade: true', daemon),
   exits(
     'egressMasqueradeInterfaces',
@@ -189,7 +196,7 @@ export const agentRules: readonly Rule[] = [
       'write loadBalancer.mode: dsr, or remove bpf.lbModeAnnotation',
       balancer,
     ),
-    releases: '>=1.18',
+    holdsIn: refusesModeAnnotationWithHybrid,
   },
   ...idleBesideKubeProxy('loadBalancer.mode', replacement, is('loadBalancer.mode', 'dsr', 'hybrid')),
   ...idleBesideKubeProxy('l2announcements.enabled', 'Documentation/network/l2-announcements.rst'),
@@ -197,9 +204,8 @@ export const agentRules: readonly Rule[] = [
   ...idleBesideKubeProxy('ingressController.enabled', 'operator/pkg/ingress/cell.go'),
 
   // Speed
-  // From 1.19 on, an agent checks this before it falls back to legacy routing by itself.
   needsBpfRouting('bandwidthManager.bbr', all(usesBbrInPods, asksForLegacyRouting), bandwidth),
-  { ...needsBpfRouting('bandwidthManager.bbr', usesBbrInPods, bandwidth), releases: '<1.19' },
+  { ...needsBpfRouting('bandwidthManager.bbr', usesBbrInPods, bandwidth), holdsIn: refusesBbrAfterFallback },
   {
     ...needsBpfRouting('bandwidthManager.bbr', usesBbrInPods, bandwidth),
     level: 'warns',
@@ -215,7 +221,10 @@ export const agentRules: readonly Rule[] = [
   ...['enableIPv4BIGTCP', 'enableIPv6BIGTCP'].flatMap((path) => [
     needsBpfRouting(path, on(path), bigTcp),
     exits(path, all(on(path), usesIpsec), 'must be off with IPsec', `remove ${path}`, bigTcp),
-    { ...exits(path, all(on(path), tunnels), 'needs native routing', `remove ${path}`, bigTcp), releases: '<1.19' },
+    {
+      ...exits(path, all(on(path), tunnels), 'needs native routing', `remove ${path}`, bigTcp),
+      holdsIn: refusesBigTcpInTunnel,
+    },
   ]),
 
   // Encryption
