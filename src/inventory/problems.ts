@@ -165,14 +165,29 @@ export function editDistance(from: string, to: string): number {
   return last[to.length] ?? 0
 }
 
-/** The known word that was probably meant. null: none is similar enough. */
-export function suggest(word: string, known: readonly string[]): string | null {
+/** `enableIPv4Masquerade` has `enable`, `ipv4` and `masquerade`. */
+export const wordsOfKey = (key: string): string[] =>
+  (key.match(/IPv\d|[A-Z]{2,}s?(?![a-z])\d*|[A-Z]?[a-z\d]+|[A-Z]\d*/g) ?? []).map((word) => word.toLowerCase())
+
+/**
+ * The known key that this one is a misspelling of: it differs only in case and dashes, or by one slip in one word. A key with
+ * another word means something else, however alike it looks. null: there is none, or there are several.
+ */
+export function suggest(key: string, known: readonly string[]): string | null {
   const plain = (text: string) => text.toLowerCase().replaceAll(/[-_]/g, '')
-  const ranked = known
-    .map((candidate) => ({ candidate, distance: editDistance(plain(word), plain(candidate)) }))
-    .sort((a, b) => a.distance - b.distance)
-  const best = ranked[0]
-  return best !== undefined && best.distance <= Math.max(1, Math.floor(best.candidate.length / 3))
-    ? best.candidate
-    : null
+  const digitsOf = (text: string) => text.replaceAll(/\D/g, '')
+  const vocabulary = new Set(known.flatMap(wordsOfKey))
+  const isSlipOf = (other: string): boolean => {
+    const strange = wordsOfKey(key).filter((word) => !wordsOfKey(other).includes(word))
+    return (
+      editDistance(plain(key), plain(other)) === 1 &&
+      digitsOf(key) === digitsOf(other) &&
+      // `ip` is no slip for `id`, and neither is `node` for `mode` if a key has each.
+      strange.every((word) => word.length > 2 && (!vocabulary.has(word) || plain(other).includes(`${word}s`)))
+    )
+  }
+  const [found = []] = [known.filter((other) => plain(other) === plain(key)), known.filter(isSlipOf)].filter(
+    ({ length }) => length > 0,
+  )
+  return found.length === 1 ? (found[0] ?? null) : null
 }

@@ -10,6 +10,16 @@ test('similar words are suggested, others are not', () => {
   expect(suggest('colour', keys)).toBeNull()
 })
 
+test.each([
+  ['tunnelMode', ['tunnelPort']],
+  ['ipv6Range', ['ipv4Range']],
+  ['hostIp', ['hostId']],
+  ['bpfNode', ['bpfMode', 'nodePort']],
+  ['pool', ['poll', 'tool']],
+])('%s is no misspelling of one of %j', (key, known) => {
+  expect(suggest(key, known)).toBeNull()
+})
+
 test('the edit distance is symmetric, and zero only for equal words', () => {
   const word = fc.string({ maxLength: 12 })
   fc.assert(

@@ -1,7 +1,7 @@
 /** Which keys a chart reads. Its schema allows any other, and helm says nothing about them. */
 import { parse } from 'yaml'
 import { inPackedChart } from '../../../inventory/chart-images.ts'
-import { suggest } from '../../../inventory/problems.ts'
+import { suggest, wordsOfKey } from '../../../inventory/problems.ts'
 import { isValues } from '../../../inventory/values-file/wanted.ts'
 import { settingsWithoutSecrets } from '../../facts/secrets.ts'
 import type { PlanningContext } from '../../steps/declare.ts'
@@ -42,6 +42,25 @@ export function keysOfChart(packed: Uint8Array): ChartKeys | undefined {
   }
 }
 
+/** A misspelling of a key beside it, or a key with the same words at another place: `enableBPFMasquerade` for `bpf.masquerade`. */
+function keyMeant({ named }: ChartKeys, above: string, key: string, value: unknown): string | null {
+  const all = [...named]
+  const beside = all.filter((other) => other.startsWith(above)).map((other) => other.slice(above.length))
+  const misspelt = suggest(
+    key,
+    beside.filter((other) => !other.includes('.')),
+  )
+  if (misspelt !== null) return above + misspelt
+  const isIdle = (word: string) => typeof value === 'boolean' && /^enabled?$/.test(word)
+  const meaningOf = (path: string) => String(wordsOfKey(path).filter((word) => !isIdle(word)))
+  const same = all.filter(
+    (path) =>
+      meaningOf(path) === meaningOf(above + key) &&
+      all.some((other) => other.startsWith(`${path}.`)) === isValues(value),
+  )
+  return same.length === 1 ? (same[0] ?? null) : null
+}
+
 /** The topmost keys of the values that the chart neither has a default for, nor names. */
 export function unreadKeys(
   keys: ChartKeys,
@@ -59,9 +78,7 @@ export function unreadKeys(
       return hasNamedKeys ? unreadKeys(keys, value, `${path}.`, known[key] ?? null) : []
     }
     if (Object.hasOwn(known, key) || value === null) return []
-    const beside = [...keys.named].filter((other) => other.startsWith(above)).map((other) => other.slice(above.length))
-    const meant = suggest(key.slice(0, 80), beside)
-    return [{ path, meant: meant === null ? null : above + meant }]
+    return [{ path, meant: keyMeant(keys, above, key.slice(0, 80), value) }]
   })
 }
 
@@ -77,4 +94,19 @@ export function keysOnTheWay(context: PlanningContext, keys: ChartKeys): NonNull
     unread: [start, end].flatMap((values) => unreadKeys(keys, values)).map(({ path }) => path),
     defaults: Object.fromEntries(defaults.filter(([, value]) => value !== undefined)),
   }
+}
+
+const holds = (value: unknown, wanted: string): boolean =>
+  typeof value === 'object' && value !== null
+    ? Object.values(value).some((one) => holds(one, wanted))
+    : String(value) === wanted || String(value).endsWith(`:${wanted}`)
+
+/** The one key with this name or port: among the values, or else among the chart's defaults. */
+export function keyWith(wanted: string | number, values: unknown, keys: ChartKeys | undefined): { path?: string } {
+  const [paths = []] = [values, keys?.defaults]
+    .filter(isValues)
+    .map((tree) => differences({}, tree).filter((path) => holds(valueAt(tree, path), String(wanted))))
+    .filter((found) => found.length > 0)
+  const [path] = paths
+  return path !== undefined && paths.length === 1 ? { path } : {}
 }
