@@ -28,17 +28,49 @@ function ofAnyNode(finding: Finding): Finding {
   return { ...finding, title: general(title), detail: general(detail), ...(fix && { fix: general(fix) }) }
 }
 
-/** The same finding on several nodes, once with all its nodes. Their texts may differ in the node's name. */
-export function alike(findings: readonly Finding[]): Group[] {
+/** A figure, a version or an address. */
+const figure = /(?<![\w./:-])\d(?:[\w.:-]*\w)?/g
+
+const generalOf = ({ finding, targets }: Group): Finding => (targets.length === 1 ? ofAnyNode(finding) : finding)
+
+function shapeOf(group: Group): string {
+  const finding = generalOf(group)
+  return JSON.stringify([finding.level, textOf({ ...finding, detail: finding.detail.replace(figure, '#') })])
+}
+
+/** Findings of several nodes that differ only in figures. The figures stand in the order of the nodes: `12 / 15 / 31 ms`. */
+function withAllFigures(groups: readonly Group[], most: number): readonly Group[] {
+  const [first] = groups
+  const targets = groups.flatMap((one) => one.targets)
+  const isOnePerNode = groups.every((one) => one.targets.length > 0) && new Set(targets).size === targets.length
+  if (first === undefined || groups.length === 1 || !isOnePerNode) return groups
+  const ofNodes = groups.flatMap((one) => one.targets.map(() => generalOf(one).detail.match(figure) ?? []))
+  let at = 0
+  const detail = generalOf(first).detail.replace(figure, (own) => {
+    const all = ofNodes.map((figures) => figures[at])
+    at += 1
+    return all.every((one) => one === own)
+      ? own
+      : [...all.slice(0, most), ...(all.length > most ? ['…'] : [])].join(' / ')
+  })
+  return [{ finding: { ...generalOf(first), detail }, targets }]
+}
+
+/**
+ * The same finding on several nodes, once with all its nodes. Their texts may differ in the node's name, and in figures.
+ * @param most of how many nodes the figures are shown
+ */
+export function alike(findings: readonly Finding[], most = mostNamed): Group[] {
   const equal = Map.groupBy(findings, textOf)
   const isShared = (one: Finding) => equal.get(textOf(one))?.length !== 1
   const groups = Map.groupBy(findings, (one) => textOf(isShared(one) ? one : ofAnyNode(one)))
-  return [...groups.values()].flatMap((group) => {
+  const same = [...groups.values()].flatMap((group) => {
     const [first] = group
     if (first === undefined) return []
     const isEqual = group.every((one) => textOf(one) === textOf(first))
     return [{ finding: isEqual ? first : ofAnyNode(first), targets: group.flatMap(({ target }) => target ?? []) }]
   })
+  return [...Map.groupBy(same, shapeOf).values()].flatMap((those) => withAllFigures(those, most))
 }
 
 /** Everything that we never tried, as one finding. */
@@ -56,11 +88,12 @@ export const changesTraffic = ({ id, level, kind }: Finding): boolean =>
   kind === undefined &&
   ['policies-same', 'policies-node-ports', 'foretold-paths'].includes(id ?? '')
 
-const plainWarnings = (findings: readonly Finding[]): Group[] =>
+const plainWarnings = (findings: readonly Finding[], most?: number): Group[] =>
   alike(
     findings
       .filter(({ level, kind }) => level === 'warns' && kind === undefined)
       .toSorted((a, b) => Number(changesTraffic(b)) - Number(changesTraffic(a))),
+    most,
   )
 
 /** What this person must decide or do. */
@@ -87,10 +120,11 @@ function findingLines({ finding, targets }: Group, style: (text: string) => stri
 export function findingsText(findings: readonly Finding[], options: FindingsOptions): string[] {
   const { colour, width, verbose, afterRun } = options
   const { bold, dim, green, magenta, red, reset, yellow } = createColors(colour)
-  const those = (isWanted: (finding: Finding) => boolean) => alike(findings.filter(isWanted))
+  const most = verbose ? findings.length : mostNamed
+  const those = (isWanted: (finding: Finding) => boolean) => alike(findings.filter(isWanted), most)
   const notes = those(({ kind }) => kind === 'note')
   const warnings = verbose
-    ? [...plainWarnings(findings), ...those(({ kind }) => kind === 'untried')]
+    ? [...plainWarnings(findings, most), ...those(({ kind }) => kind === 'untried')]
     : warningsOf(findings)
   const sections = [
     [afterRun ? 'FAILED' : 'FAILED, and blocks a run', those(({ level }) => level === 'blocks'), red],

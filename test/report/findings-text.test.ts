@@ -109,3 +109,25 @@ test('the JSON is of its schema, and says whether a run would be refused', () =>
   })
   expect(preflightJson('home', findings.slice(0, 5)).blocked).toBe(false)
 })
+
+test('a finding that differs between nodes only in figures is one warning, with each figure', () => {
+  const disk = about('etcd-disk', 'fast')
+  const slow = [12, 31, 12, 40].map((ms, at) =>
+    disk.on(`s${at + 1}`).warns(`99 % take ${ms} ms on s${at + 1}`, 'move it'),
+  )
+  const lines = (found: readonly Finding[], verbose = false) =>
+    findingsText(found, { colour: false, width: 200, verbose }).filter((line) => /^(Warn| {2}-)/.test(line))
+  expect(lines(slow.slice(0, 2))).toEqual(['Warnings (1)', '  - s1, s2: 99 % take 12 / 31 ms on NODE'])
+  expect(lines(slow)[1]).toBe('  - s1, s3, s2 and 1 more: 99 % take 12 / 12 / 31 / … ms on NODE')
+  expect(lines(slow, true)[1]).toBe('  - s1, s3, s2, s4: 99 % take 12 / 12 / 31 / 40 ms on NODE')
+})
+
+test('findings of one node, or with other advice, stay apart', () => {
+  const port = about('port', 'open')
+  const count = (...found: Finding[]) => findingsText(found, { colour: false, width: 200, verbose: false })[0]
+  expect(count(port.on('s1').warns('port 80'), port.on('s1').warns('port 81'))).toBe('Warnings (2)')
+  expect(count(port.on('s1').warns('port 80', 'open 80'), port.on('s2').warns('port 81', 'open 81'))).toBe(
+    'Warnings (2)',
+  )
+  expect(count(port.warns('port 80'), port.warns('port 81'))).toBe('Warnings (2)')
+})

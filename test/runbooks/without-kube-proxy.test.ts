@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
+import { services } from '../../src/cluster/stages/services.ts'
 import { stagesOf } from '../../src/cluster/stages/stages.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import { type Change, noKubeProxy, onCilium, onFlannel, only, tailscale, told, wanting } from '../support/hosts.ts'
@@ -136,11 +137,43 @@ test('a pod that may route keeps Services in packets too, but a file against tha
 
 test('the warning of a stage names the key that is not tested, and hides none', () => {
   expect(saidOf(/every stage is tested/, {}, onFlannel())[0]).toContain(
-    'which changes hubble.enabled, socketLB.hostNamespaceOnly, is not tested. ',
+    'which changes socketLB.hostNamespaceOnly, is not tested. ',
   )
   const many = Object.fromEntries([...'abcdefghijklmn'].map((key) => [key, 1]))
   const all = saidOf(/every stage is tested/, { alpha: many, sctp: { a: 1 }, zeta: { b: 1 } }, onFlannel())
   expect(all.join()).toContain('which changes alpha.*, sctp.a, zeta.b, is not tested. ')
+})
+
+test('a stage that shares a restart keeps its keys to itself', () => {
+  const all = saidOf(
+    /every stage is tested/,
+    { hubble: { relay: { enabled: true }, ui: { enabled: true } } },
+    onFlannel(),
+  )
+  expect(all.flatMap((line) => /the stage \S+, which changes .*?, is not/.exec(line) ?? []).slice(0, 2)).toEqual([
+    'the stage settings, which changes socketLB.hostNamespaceOnly, is not',
+    'the stage hubble, which changes hubble.enabled, hubble.relay.enabled, hubble.ui.enabled, is not',
+  ])
+})
+
+test('a plan that replaces ServiceLB does not advise to replace it', () => {
+  const facts = onFlannel()
+  const ports = [{ protocol: 'TCP', port: 80, nodePort: 30_080 }]
+  const addresses = [facts.nodes.s1?.address ?? '']
+  const published = { type: 'LoadBalancer', clusterIp: null, selector: {}, ports, addresses, localOnly: true }
+  facts.kube.services.push({ namespace: 'shop', name: 'it', ...published })
+  const found = (cilium: object) => {
+    const context = wanting({ ...noKubeProxy, l2announcements: { enabled: true } }, facts, {
+      version: '1.19.11',
+      ...cilium,
+    })
+    return services
+      .check?.(context, facts)
+      .filter(({ id }) => id === 'servicelb-bypassed')
+      .map(({ kind, fix }) => kind ?? fix)
+  }
+  expect(found({})).toEqual([expect.stringContaining('let Cilium take the addresses over')])
+  expect(found({ loadBalancerPool: '192.168.77.240/29' })).toEqual(['note'])
 })
 
 test('what the file has for clients of kube-proxy comes before kube-proxy goes', () => {

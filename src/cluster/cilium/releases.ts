@@ -71,6 +71,12 @@ function releaseFor(one: Series, { kernels, lacksBtf, hasIpv6 }: ClusterVersions
   return !fails && kernels.every((kernel) => isKernelEnough(kernel, release)) ? release : undefined
 }
 
+/** The newest patch release of this version's series that runs on every kernel. */
+export function newestPatch(version: string, cluster: ClusterVersions): string | undefined {
+  const own = seriesOf(version)
+  return own && releaseFor(own, cluster)
+}
+
 /** Of the releases that run on every kernel, the newest that Cilium tests with this Kubernetes, or with the nearest. */
 export function bestRelease(cluster: ClusterVersions): string {
   const distance = (one: Series) => distanceOf(one, cluster.kubernetes)

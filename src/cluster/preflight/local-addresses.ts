@@ -62,8 +62,11 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
   )
 }
 
-/** Without kube-proxy, ServiceLB's host port and the Service's address are one entry for Cilium, and the last one written wins. */
-export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings): Finding[] {
+/**
+ * Without kube-proxy, ServiceLB's host port and the Service's address are one entry for Cilium, and the last one written wins.
+ * @param isReplaced a later stage of this plan replaces ServiceLB
+ */
+export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings, isReplaced = false): Finding[] {
   const { services, policies, cilium: installed } = facts.kube
   const version = installed.chart?.version ?? cilium.version
   if (!serviceLbRuns(facts) || tellsHostPortFromBalancer(version)) return []
@@ -78,10 +81,14 @@ export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings): Finding
         one.ports.some(({ protocol }) => protocol === 'UDP')),
   )
   if (harmed.length === 0) return []
+  const here = about('servicelb-bypassed', 'clients of ServiceLB reach their Service directly')
+  const detail = `without kube-proxy, Cilium ${version} may send clients through ServiceLB's pod, after any restart of an agent (cilium#44730). Then policies, and Services with externalTrafficPolicy: Local, see that pod as the client, and large UDP packets are lost: ${named(harmed)}`
   return [
-    about('servicelb-bypassed', 'clients of ServiceLB reach their Service directly').warns(
-      `without kube-proxy, Cilium ${version} may send clients through ServiceLB's pod, after any restart of an agent (cilium#44730). Then policies, and Services with externalTrafficPolicy: Local, see that pod as the client, and large UDP packets are lost: ${named(harmed)}`,
-      `keep kube-proxy until you have Cilium ${tellsHostPortFromBalancer.first}, or let Cilium take the addresses over: docs/load-balancer.md`,
-    ),
+    isReplaced
+      ? here.notes(`${detail}. That ends with the stage addresses, which replaces ServiceLB`)
+      : here.warns(
+          detail,
+          `keep kube-proxy until you have Cilium ${tellsHostPortFromBalancer.first}, or let Cilium take the addresses over: docs/load-balancer.md`,
+        ),
   ]
 }

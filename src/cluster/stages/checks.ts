@@ -174,7 +174,9 @@ function apiAtEnd(context: PlanningContext, now: Facts): Finding[] {
 }
 
 /** Every key that is more than a setting. None is left out: of a long list, those with a common top stand as one. */
-function keysChanged(context: PlanningContext, { before, values }: Stage): string {
+function keysChanged(context: PlanningContext, stage: Stage, next: Stage | undefined): string {
+  // The values of a stage also have the changes of those that share its restart.
+  const [before, values] = [stage.before, next?.sharesWith ? next.before : stage.values]
   const weighty = beyondSettings(context, before, values)
   const paths = weighty.length > 0 ? weighty : changesRead(context, before, values)
   const groups = Map.groupBy(paths, (path) => path.split('.', 1)[0])
@@ -188,15 +190,18 @@ function stagesTested(context: PlanningContext, stages: readonly Stage[]): Findi
   const check = about('stages-proved', 'every stage is tested on a real cluster')
   // The plan of a run that has begun does not say why a stage is not tested.
   const { begun: _, ...asPlanned } = context
-  const lackingGate = stagesOf(asPlanned).flatMap(({ id, lacksGate }) => (lacksGate ? [id] : []))
+  const planned = stagesOf(asPlanned)
+  const lackingGate = planned.flatMap(({ id, lacksGate }) => (lacksGate ? [id] : []))
   const isUsual = ({ id, isTested }: Stage) => isTested || lackingGate.includes(id)
   const found = stages.flatMap((stage) => {
     const { id, sharesWith } = stage
     if (isUsual(stage)) return []
     const earlier = stages[stages.findIndex((one) => one.id === (sharesWith ?? id)) - 1]?.id
+    const at = planned.findIndex((one) => one.id === id)
+    const keys = keysChanged(context, planned[at] ?? stage, at < 0 ? undefined : planned[at + 1])
     const { notTried } = stageOrder.find((one) => one.id === id) ?? {}
     return check.untried(
-      `the stage ${id}, which changes ${keysChanged(context, stage)}, is not tested${notTried ? `: ${notTried}` : ''}. During that change of values, a timer on each node restores its network if the node is cut off, and the run checks the traffic afterwards`,
+      `the stage ${id}, which changes ${keys}, is not tested${notTried ? `: ${notTried}` : ''}. During that change of values, a timer on each node restores its network if the node is cut off, and the run checks the traffic afterwards`,
       `afterwards, test what the changed values switch on. To undo the stage: migrate rollback${earlier === undefined ? '' : ` --to ${earlier}`}`,
     )
   })

@@ -1,16 +1,18 @@
 /** Cilium takes over Services wave by wave, beside kube-proxy. kube-proxy-steps.ts then removes what that leaves. */
+
 import type { Finding, Outage } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { askHost } from '../host/requests.ts'
 import { flagsEditable } from '../k3s/flag-checks.ts'
 import { kubeProxyRuns, withoutKubeProxy } from '../k3s/service-flags.ts'
+import { addressesToMove } from '../load-balancer/origin.ts'
 import { hostPorts } from '../preflight/host-ports.ts'
 import { firewalldLetsCiliumServe, stickyServices } from '../preflight/kube-proxy-checks.ts'
 import { limitsWithoutKubeProxy } from '../preflight/kube-proxy-limits.ts'
 import { serviceLbBypassed } from '../preflight/local-addresses.ts'
 import { nfsThroughServices } from '../preflight/pod-checks.ts'
-import { rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
+import { type PlanningContext, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { all, minutes } from '../steps/step.ts'
 import { needsDevices } from '../values/devices.ts'
@@ -37,15 +39,26 @@ export const outsideConnectionsEnd: Outage = {
   expectedMs: 1_000,
 }
 
-/** Whether Cilium, with these values, serves all that kube-proxy serves. */
-export function servedWithoutKubeProxy(facts: Facts, inventory: Inventory, values: Values): Finding[] {
+/**
+ * Whether Cilium, with these values, serves all that kube-proxy serves.
+ * @param isReplaced a later stage of this plan replaces ServiceLB
+ */
+export function servedWithoutKubeProxy(
+  facts: Facts,
+  inventory: Inventory,
+  values: Values,
+  isReplaced = false,
+): Finding[] {
   const withoutProxy = { ...inventory, cilium: { ...inventory.cilium, kubeProxyReplacement: true } }
   return [
     ...limitsWithoutKubeProxy(facts, values, inventory.cilium.version),
-    ...serviceLbBypassed(facts, inventory.cilium),
+    ...serviceLbBypassed(facts, inventory.cilium, isReplaced),
     ...hostPorts(facts, withoutProxy, ciliumNodePorts(values) ?? undefined),
   ]
 }
+
+const replacesServiceLb = (context: PlanningContext): boolean =>
+  isOn(runAtEnd(context), 'l2announcements.enabled') && addressesToMove(context) === 'ServiceLB'
 
 export const services: StageDefinition = {
   id: 'services',
@@ -69,7 +82,7 @@ export const services: StageDefinition = {
   check: (context, facts) => [
     ...flagsEditable(facts, () => withoutKubeProxy),
     ...firewalldLetsCiliumServe(facts),
-    ...servedWithoutKubeProxy(facts, context.inventory, runAtEnd(context)),
+    ...servedWithoutKubeProxy(facts, context.inventory, runAtEnd(context), replacesServiceLb(context)),
     ...nfsThroughServices(facts),
     stickyServices(facts),
   ],

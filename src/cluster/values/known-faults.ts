@@ -11,7 +11,7 @@ import {
   type Trait,
   widensIpBlocks,
 } from '../cilium/release-table.ts'
-import { bestRelease, type ClusterVersions, testsKubernetes, versionsOf } from '../cilium/releases.ts'
+import { bestRelease, type ClusterVersions, newestPatch, testsKubernetes, versionsOf } from '../cilium/releases.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { firstFew, orFine } from '../steps/finding.ts'
@@ -31,20 +31,25 @@ interface Fault {
   source: string
   /** Where no release is known to lack it. */
   fix?(facts: Facts): string
+  /** A value with which the release lacks it. */
+  avoidedBy?: string
   judge(facts: Facts, release: Release): Verdict
 }
 
 const named = ({ namespace, name }: { namespace: string; name: string }): string => `${namespace}/${name}`
 
+const everyCluster = 'clustermesh.policyDefaultLocalCluster: false'
+
 const namespaceAdmitted: Fault = {
   isIn: widensIpBlocks,
   what: "lets an ipBlock match all pods of the policy's namespace too",
   source: 'CVE-2026-56743',
+  avoidedBy: everyCluster,
   judge({ kube }, { version, values }) {
     // Only the name of the local cluster, which Cilium then adds to every peer, turns an ipBlock into a selector.
     const isDefault = selectsLocalClusterByDefault(version)
     if ((valueAt(values, 'clustermesh.policyDefaultLocalCluster') ?? isDefault) === false)
-      return { level: 'fine', here: 'clustermesh.policyDefaultLocalCluster: false avoids it' }
+      return { level: 'fine', here: `${everyCluster} avoids it` }
     const policies = kube.policies.filter(({ spec }) =>
       [...spec.ingress.flatMap(({ from }) => from), ...spec.egress.flatMap(({ to }) => to)].some(
         ({ ipBlock }) => ipBlock !== null,
@@ -90,10 +95,13 @@ const skipsPolicyOnce: Fault = {
 
 const faults: readonly Fault[] = [namespaceAdmitted, crashOnNewKernels, skipsPolicyOnce]
 
-function releaseToTake(cluster: ClusterVersions): string {
+/** A patch release is the smaller step. */
+function releaseToTake(version: string, cluster: ClusterVersions, isFaulty: Trait): string {
+  const patch = newestPatch(version, cluster)
+  if (patch !== undefined && !isFaulty(patch)) return patch
   const best = bestRelease(cluster)
   // The newest release for an old Kubernetes can have the fault too.
-  return crashesOnLinux72(best) ? `a later release than ${best}` : best
+  return isFaulty(best) ? `a later release than ${best}` : best
 }
 
 /** Each known fault of the release that the move installs, and what it means here. */
@@ -101,14 +109,16 @@ export function knownFaults(facts: Facts, cilium: CiliumSettings): Finding[] {
   const { version } = cilium
   const values = { ...protectingValues(facts, cilium), ...ownValuesOfMove(cilium) }
   const release = { version, values, replacesKubeProxy: cilium.kubeProxyReplacement || !kubeProxyRuns(facts) }
-  const otherRelease = () =>
-    `set cilium.version in the inventory to ${releaseToTake(versionsOf(facts))}${'path' in cilium.chart ? ', and cilium.chart to its file' : ''}`
+  const otherRelease = (isFaulty: Trait) =>
+    `set cilium.version in the inventory to ${releaseToTake(version, versionsOf(facts), isFaulty)}${'path' in cilium.chart ? ', and cilium.chart to its file' : ''}`
   const found = faults
     .filter(({ isIn }) => isIn(version))
-    .map(({ what, source, judge, fix = otherRelease }) => {
+    .map(({ isIn, what, source, judge, fix, avoidedBy }) => {
       const { level, here } = judge(facts, release)
       const detail = `Cilium ${version} ${what} (${source}). ${here}`
-      return level === 'fine' ? noKnownBug.fine(detail) : noKnownBug[level](detail, fix(facts))
+      if (level === 'fine') return noKnownBug.fine(detail)
+      const orValue = avoidedBy === undefined ? '' : `. Or write ${avoidedBy} in your values`
+      return noKnownBug[level](detail, (fix?.(facts) ?? otherRelease(isIn)) + orValue)
     })
   return orFine([...nodesSpared(facts, release), ...found], noKnownBug, `no fault of ${version} is known`)
 }

@@ -95,7 +95,8 @@ function judged(facts: Facts, release: Release, fix: string): Finding[] {
     ]
   const services = firstFew(servicesAtNodes(facts))
   if (services === '')
-    return isOneServiceAway(facts, version)
+    // Where Cilium gives out the addresses and ServiceLB is off, the value would take them away.
+    return serviceLbRuns(facts) || 'defaultLBServiceIPAM' in protectingValues(facts, release)
       ? [
           noKnownBug.warns(
             say(
@@ -134,7 +135,7 @@ function installedRelease({ kube }: Pick<Facts, 'kube'>, version: string): Relea
 /** A run of an earlier release has installed Cilium without the value, or somebody has taken it out. */
 function repairing(facts: Facts): string {
   if (!flannelRuns(facts))
-    return "add that value where your own tool keeps Cilium's values. If you have no such tool: migrate plan --runbook after-update"
+    return "add defaultLBServiceIPAM: none where your own tool keeps Cilium's values. If you have no such tool: migrate plan --runbook after-update"
   return Object.values(facts.nodes).some(({ handover }) => handover)
     ? 'install Cilium again, now with that value: migrate rollback --to keeper, then migrate resume'
     : 'run migrate rollback, and plan again: the move now sets that value'

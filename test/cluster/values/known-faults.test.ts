@@ -155,3 +155,24 @@ test.each([
   Object.assign(facts.kube, { version, policies: [{ namespace: 'web', name: 'db', spec }] })
   expect(notFine(facts, { version: '1.20.5' }).map(({ fix }) => fix.includes('Cilium 1.19'))).toEqual([isNamed])
 })
+
+test('a fault names each way around it, and each of them helps', () => {
+  const facts = someFacts()
+  const spec = policySpecSchema.parse({ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '10.0.0.0/8' } }] }] })
+  facts.kube.policies.push({ namespace: 'shop', name: 'lan', spec })
+  const [{ level, fix = '' }] = notFine(facts)
+  const [, version] = /to (1\.19\.\d+)\. Or write clustermesh.policyDefaultLocalCluster: false/.exec(fix) ?? []
+  expect([level, version]).toEqual(['blocks', expect.any(String)])
+  expect(notFine(facts, { version })).toEqual([])
+  expect(notFine(facts, { values: { clustermesh: { policyDefaultLocalCluster: false } } })).toEqual([])
+})
+
+test("once Cilium's pools have replaced ServiceLB, nothing advises the value that would switch them off", () => {
+  const levelsOf = (values: string) => {
+    const facts = installed('1.19.4', values, withLoadBalancer('192.168.77.240'))
+    for (const { k3s } of Object.values(facts.nodes))
+      k3s.flags['disable+'] = { value: 'servicelb', from: '/config.yaml' }
+    return nodesSparedNow(facts, '1.19.4').map(({ level }) => level)
+  }
+  expect(['l2announcements: {enabled: true}', '{}'].flatMap(levelsOf)).toEqual(['fine', 'warns'])
+})

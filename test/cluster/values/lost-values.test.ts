@@ -54,7 +54,7 @@ test('verify names each lost value and its repair, and blames nothing else', () 
     ),
     expect.stringMatching(/^warns values-kept: .*moved to UDP 8472 \| .*set cilium.tunnelPort: 8472/),
     expect.stringMatching(/^warns values-kept: .*no pod starts on a new node/),
-    expect.stringMatching(/^\w+ cilium-known-faults: .*defaultLBServiceIPAM.* \| add that value/),
+    expect.stringMatching(/^\w+ cilium-known-faults: .*defaultLBServiceIPAM.* \| add defaultLBServiceIPAM: none /),
   ])
 })
 
