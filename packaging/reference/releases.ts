@@ -7,12 +7,13 @@ const linuxText = ({ kernel, rhel }: Linux): string =>
 
 export const releaseTable = (): string =>
   table(
-    ['Cilium', 'Cilium tests it with Kubernetes', 'needs Linux'],
+    ['Cilium', 'Cilium tests it with Kubernetes', 'needs Linux', 'with `gatewayAPI`, needs the Gateway API'],
     series
       .toReversed()
-      .map(({ newest, kubernetes: [first, last], linux }) => [
+      .map(({ newest, kubernetes: [first, last], linux, gatewayApi }) => [
         minorOf(newest),
         `1.${first} to 1.${last}`,
         linuxText(linux),
+        gatewayApi.release,
       ]),
   )

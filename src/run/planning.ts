@@ -5,6 +5,7 @@ import { InputError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { standingOf } from '../cluster/cilium/standing.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import { askJobImages } from '../cluster/release/job-image.ts'
 import { askRepository } from '../cluster/release/repository.ts'
 import { digestOf } from '../engine/json.ts'
 import type { Plan } from '../engine/model.ts'
@@ -92,8 +93,9 @@ export async function withChart(
 ): Promise<Facts> {
   if (!stepsOf(fitting(choice, facts, inventory), facts).some(({ id, when }) => id === 'values-fit' && when?.(facts)))
     return facts
-  const { withRenderings } = await import('../cluster/stages/render.ts')
-  return await withRenderings(facts, inventory, cluster)
+  const { withNeeded, withRenderings } = await import('../cluster/stages/render.ts')
+  const rendered = await withRenderings(facts, inventory, cluster)
+  return cluster ? await withNeeded(rendered, inventory, cluster.kube) : rendered
 }
 
 /** Reads the facts that this runbook is planned from. Some runbooks are made for nodes that do not answer. */
@@ -111,7 +113,15 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
   const writes = isTried ? (await cluster.reader.read(['writes'], [], read)).writes : undefined
   const changesRelease = isTried || stepIds.includes('release-fits')
   const repository = changesRelease ? await askRepository(cluster.nodes, read, inventory.cilium) : undefined
-  const facts = { ...read, ...(flows && { flows }), ...(writes && { writes }), ...(repository && { repository }) }
+  const pullsImages = stepIds.some((id) => ['images', 'stage-images'].includes(id))
+  const jobImages = pullsImages ? await askJobImages(cluster.nodes, read, inventory.cilium) : undefined
+  const facts = {
+    ...read,
+    ...(flows && { flows }),
+    ...(writes && { writes }),
+    ...(repository && { repository }),
+    ...(jobImages && { jobImages }),
+  }
   const steps = askedWhenPlanning(choice, facts)
   if (steps.length === 0) return facts
   const reader = withAnswers(cluster.reader, { ...cluster, inventory, clock: systemClock }, steps)

@@ -8,7 +8,7 @@ const charts = 'helm.cattle.io/helmcharts'
 const finalizer = 'wrangler.cattle.io/on-helm-chart-remove'
 const hashAnnotation = 'helmcharts.helm.cattle.io/configHash'
 const chartLabel = 'helmcharts.helm.cattle.io/chart'
-const image = 'rancher/klipper-helm:v0.9.14-build20260210'
+export const jobImage = 'rancher/klipper-helm:v0.9.14-build20260210'
 
 export function helm(view: View): Action[] {
   return view
@@ -163,7 +163,7 @@ function jobOf(
           containers: [
             {
               name: 'helm',
-              image: spec.jobImage ?? image,
+              image: spec.jobImage ?? jobImage,
               imagePullPolicy: 'IfNotPresent',
               args: command === 'delete' ? ['delete'] : ['install', ...set],
               env,

@@ -10,6 +10,16 @@ export interface Linux {
   rhel?: { release: string; build: number }
 }
 
+/** What the operator asks of the Gateway API's CRDs: for each plural, the version. */
+interface GatewayApi {
+  /** The release to install: Documentation/network/servicemesh/gateway-api/ */
+  release: string
+  /** Without one of them, no gateway starts. `RequiredGVKs` in operator/pkg/gateway-api/helpers/schemes.go, and up to 1.19 in cell.go. */
+  required: Readonly<Record<string, string>>
+  /** It watches them if their CRD lists the version. They stand beside the required ones. */
+  optional: Readonly<Record<string, string>>
+}
+
 /** A minor release. Each source is a file of that release of github.com/cilium/cilium. */
 export interface Series {
   /** The newest patch release that is known here. */
@@ -20,18 +30,46 @@ export interface Series {
   kubernetes: readonly [first: number, last: number]
   /** Documentation/operations/system_requirements.rst */
   linux: Linux
+  gatewayApi: GatewayApi
 }
 
 const linux510: Linux = { kernel: '5.10.0', rhel: { release: '8.10', build: 553 } }
 const linux54: Linux = { kernel: '5.4.0', rhel: { release: '8.6', build: 372 } }
 
+const routes = { gatewayclasses: 'v1', gateways: 'v1', httproutes: 'v1', grpcroutes: 'v1' }
+const withAlphaTls = { required: { ...routes, referencegrants: 'v1beta1' }, optional: { tlsroutes: 'v1alpha2' } }
+
 /** The newest first. `migrate init` chooses among these. */
 export const series: readonly [Series, ...Series[]] = [
-  { newest: '1.20.5', kubernetes: [33, 36], linux: linux510 },
-  { newest: '1.19.11', withoutBtf: '1.19.7', kubernetes: [32, 35], linux: linux510 },
-  { newest: '1.18.12', kubernetes: [30, 33], linux: linux510 },
-  { newest: '1.17.18', kubernetes: [29, 32], linux: linux54 },
-  { newest: '1.16.19', kubernetes: [27, 30], linux: linux54 },
+  {
+    newest: '1.20.5',
+    kubernetes: [33, 36],
+    linux: linux510,
+    gatewayApi: {
+      release: 'v1.6.1',
+      required: { ...routes, referencegrants: 'v1', tlsroutes: 'v1', backendtlspolicies: 'v1' },
+      optional: { listenersets: 'v1', tcproutes: 'v1', udproutes: 'v1' },
+    },
+  },
+  {
+    newest: '1.19.11',
+    withoutBtf: '1.19.7',
+    kubernetes: [32, 35],
+    linux: linux510,
+    gatewayApi: { release: 'v1.4.1', ...withAlphaTls },
+  },
+  { newest: '1.18.12', kubernetes: [30, 33], linux: linux510, gatewayApi: { release: 'v1.2.0', ...withAlphaTls } },
+  { newest: '1.17.18', kubernetes: [29, 32], linux: linux54, gatewayApi: { release: 'v1.2.0', ...withAlphaTls } },
+  {
+    newest: '1.16.19',
+    kubernetes: [27, 30],
+    linux: linux54,
+    gatewayApi: {
+      release: 'v1.1.0 (experimental channel)',
+      required: { ...withAlphaTls.required, ...withAlphaTls.optional },
+      optional: {},
+    },
+  },
 ]
 
 export const linuxBeforeSeries: Linux = { kernel: '4.19.57' }

@@ -12,6 +12,7 @@ import { readTraffic } from '../flows/watcher.ts'
 import { readBalancers } from '../load-balancer/read.ts'
 import { readObstacles } from '../pods/obstacles.ts'
 import { readStuck } from '../recovery/stuck/read.ts'
+import { lookUp } from '../values/chart/objects.ts'
 import { collect, isNodePart } from './collect.ts'
 import type { OperatorFacts } from './operator.ts'
 import { nodeFamilies } from './schema.ts'
@@ -67,7 +68,7 @@ const isNoAnswer = (error: unknown): error is Error =>
 /**
  * Reads facts from nodes and the API, all at the same time. A node without facts is read completely, whatever was asked for. A
  * node that did not answer before is read only when it is asked for. Slow families, or those that only pre-flight needs, are read
- * only when they are asked for: reachability, paths, entrances, doors, ways, datagrams, probed, writes, obstacles, stuck, balancers, installation, traffic.
+ * only when they are asked for: reachability, paths, entrances, doors, ways, datagrams, probed, writes, obstacles, stuck, balancers, installation, needed, traffic.
  */
 export function factsReader(sources: FactsSources): FactsReader<Facts> {
   const nodeNames = sources.inventory.nodes.map((node) => node.name)
@@ -120,7 +121,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
       const operatorWanted = families.includes('operator') || previous === null
       const askedMs = sources.clock.nowMs()
       const dated = <T>(answer: T) => ({ ...factsWithoutSecrets(answer), askedMs })
-      const [read, kube, operator, obstacles, stuck, balancers, installation] = await Promise.all([
+      const [read, kube, operator, obstacles, stuck, balancers, installation, needed] = await Promise.all([
         waitForAll(names.map(readOne)),
         previous && !kubeWanted ? previous.kube : readKube(sources.kube).then(dated),
         operatorWanted ? sources.operator?.() : previous.operator,
@@ -130,6 +131,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         families.includes('installation')
           ? readInstallation(sources.kube).then(factsWithoutSecrets)
           : previous?.installation,
+        families.includes('needed') && previous?.needed ? lookUp(sources.kube, previous.needed) : previous?.needed,
       ])
       const nodes = { ...previous?.nodes }
       const silent = { ...previous?.silent }
@@ -159,6 +161,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         ...(stuck === undefined ? {} : { stuck }),
         ...(balancers === undefined ? {} : { balancers }),
         ...(installation === undefined ? {} : { installation }),
+        ...(needed === undefined ? {} : { needed }),
         ...(previous?.flows === undefined ? {} : { flows: previous.flows }),
         ...(previous?.paths === undefined ? {} : { paths: previous.paths }),
         ...(previous?.entrances === undefined ? {} : { entrances: previous.entrances }),

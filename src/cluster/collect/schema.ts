@@ -39,8 +39,10 @@ import {
   trafficPathSchema,
 } from '../probes/facts.ts'
 import { stuckSchema } from '../recovery/stuck/facts.ts'
+import { jobImagesSchema } from '../release/job-image.ts'
 import { repositorySchema } from '../release/repository.ts'
 import { chartSchema } from '../values/chart/facts.ts'
+import { neededSchema } from '../values/chart/objects.ts'
 import { writesSchema } from '../writes/facts.ts'
 import { operatorSchema } from './operator.ts'
 
@@ -102,9 +104,11 @@ export const factsSchema = z.object({
   probed: probedSchema.nullable().exactOptional(),
   stuck: stuckSchema.exactOptional(),
   chart: chartSchema.exactOptional(),
+  needed: neededSchema.exactOptional(),
   installation: installationSchema.exactOptional(),
   balancers: balancersSchema.exactOptional(),
   repository: repositorySchema.exactOptional(),
+  jobImages: jobImagesSchema.exactOptional(),
   writes: writesSchema.exactOptional(),
   flows: flowsSchema.exactOptional(),
   moveStart: z.record(z.string(), moveStartSchema).exactOptional(),
@@ -125,6 +129,7 @@ export const clusterFamilies: readonly ClusterFamily[] = factsSchema
     'answersFor',
     'chart',
     'repository',
+    'jobImages',
     'flows',
     'moveStart',
   ]).options

@@ -47,6 +47,7 @@ export type ClusterFamily = Exclude<
   | 'answersFor'
   | 'chart'
   | 'repository'
+  | 'jobImages'
   | 'flows'
   | 'traffic'
   | 'moveStart'

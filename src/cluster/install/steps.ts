@@ -17,6 +17,7 @@ import { rangeChange } from '../preflight/old-range.ts'
 import { guardedAgents, guardedInstall } from '../release/guarded-steps.ts'
 import { ciliumInstalled } from '../release/installed.ts'
 import { plannedChart } from '../release/installers.ts'
+import { jobImagesOn } from '../release/job-image.ts'
 import { imagesToPull } from '../stages/value-sets.ts'
 import {
   nodeByNode,
@@ -77,7 +78,10 @@ export const installSteps = {
     ...onEveryNode,
     title: "Pull Cilium's images on every node",
     why: 'No image can be pulled while the pod network is down.',
-    operation: bind(imagesPresent, () => imagesToPull(context, 'move')),
+    operation: bind(imagesPresent, (_facts, node) => [
+      ...imagesToPull(context, 'move'),
+      ...jobImagesOn(context.facts, context.inventory.cilium, node),
+    ]),
     // Cilium's operator may run on any node until the release is removed.
     undoWhileDown: 'waits',
     risk: 'the images use disk space and bandwidth',

@@ -84,6 +84,13 @@ export function effectiveFlags(sources: FlagSources): Flags {
     const [, range] = /^(?:--)?service-node-port-range\+?=(.+)$/.exec(value) ?? []
     if (range !== undefined) flags['service-node-port-range'] = { value: range, from }
   }
+  // The image of the helm Job has a flag of its own, and an argument of the helm controller that wins over it.
+  const jobImages = (given.get('helm-controller-arg') ?? []).flatMap(({ value, from }) => {
+    const [, image] = /^(?:--)?default-job-image=(.+)$/.exec(value) ?? []
+    return image === undefined ? [] : { value: image, from }
+  })
+  const jobImage = jobImages.at(-1) ?? given.get('helm-job-image')?.at(-1)
+  if (jobImage?.value && sources.role === 'server') flags['helm-job-image'] = jobImage
   // Of these lists, only what takes the program's lease away. Other entries may be secret.
   for (const [program, names] of sources.role === 'server' ? Object.entries(argumentsOf) : []) {
     const found = withoutLease(

@@ -9,6 +9,7 @@ import type { Facts } from '../facts/facts.ts'
 import { about, readAgain } from '../steps/finding.ts'
 import { failureKeepsCilium } from './failure-policy.ts'
 import type { InstalledBy } from './installers.ts'
+import { jobImageKnown } from './job-image.ts'
 import { managerPaused, noChartConfig, valuesAsDeclared, versionAsDeclared } from './ownership.ts'
 import { repositoryReached } from './repository.ts'
 
@@ -33,7 +34,7 @@ export function helmJobFitsMove(facts: Facts, cilium: CiliumSettings): Finding[]
   if (cilium.install === 'helm') return []
   // To delete the object mends its policy too.
   const ofConfig = [...noChartConfig(facts), ...failureKeepsCilium(facts, 'blocks')].slice(0, 1)
-  return [...ofConfig, ...repositoryReached(facts, cilium)]
+  return [...ofConfig, ...repositoryReached(facts, cilium), ...jobImageKnown(facts, cilium)]
 }
 
 /** For the move: it sets all values of the release. */
@@ -137,6 +138,7 @@ export function releaseChangeable(facts: Facts, cilium: CiliumSettings): Finding
     ...valuesAsDeclared(facts),
     ...failureKeepsCilium(facts, 'blocks'),
     ...repositoryReached(facts, cilium),
+    ...jobImageKnown(facts, cilium),
     ...installerReady(facts, install),
   ]
 }

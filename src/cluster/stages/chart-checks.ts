@@ -1,8 +1,10 @@
 /** What the chart, Cilium and the nodes say to the person's values. Pure. */
+
 import { isDeepStrictEqual } from 'node:util'
 import type { Json } from '../../engine/json.ts'
 import type { Finding } from '../../engine/model.ts'
 import { isValues } from '../../inventory/values-file/wanted.ts'
+import type { Facts } from '../facts/facts.ts'
 import { isMark } from '../facts/secrets.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { about, type Check, firstFew, orFine, readAgain } from '../steps/finding.ts'
@@ -14,9 +16,12 @@ import { isOn, type Values } from '../values/paths.ts'
 import { retiredBy } from '../values/retired-keys.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { isEmpty } from '../values/written.ts'
+import { objectsThere, portsFree } from './chart-needs.ts'
 import { whereIs } from './checks.ts'
 import { startsCold } from './cold-start.ts'
 import { fileFits } from './file-checks.ts'
+import { gatewayCrdsFit } from './gateway-crds.ts'
+import { masqueradingKept } from './unmasqueraded.ts'
 import { type ValueSet, valueSets } from './value-sets.ts'
 
 /** Keys of the person's values that this chart has lost. One that the chart refuses is reported also without helm. */
@@ -219,27 +224,21 @@ function kindsServed(context: PlanningContext, sets: readonly ValueSet[]): Findi
     .flatMap(({ rendering }) => rendering?.customKinds ?? [])
     .filter(({ apiVersion }) => isMissing(apiVersion))
   const kinds = [...new Set(missing.map(({ kind }) => kind))]
-  const lacksGateway = isOn(own, 'gatewayAPI.enabled') && isMissing('gateway.networking.k8s.io/v1')
-  if (served === undefined) {
-    const needed = firstFew([...kinds, ...(lacksGateway ? ['Gateway'] : [])])
-    return needed === '' ? [] : [here.unsure(`the cluster's APIs were not read. Your values need ${needed}`, readAgain)]
-  }
-  const found = kinds.map((kind) => {
+  if (served === undefined)
+    return kinds.length === 0
+      ? []
+      : [here.unsure(`the cluster's APIs were not read. Your values need ${firstFew(kinds)}`, readAgain)]
+  return kinds.map((kind) => {
     const [path = '', fix] = askedFor(kind, own)
     return here.blocks(
       `${whereIs(context, path)}: the chart would create a ${kind}, and the cluster has no such kind`,
       fix,
     )
   })
-  if (!lacksGateway) return found
-  const detail = `${whereIs(context, 'gatewayAPI.enabled')}: gatewayAPI.enabled does nothing without the CRDs of the Gateway API`
-  return [
-    ...found,
-    here.warns(detail, "install these CRDs before the run: Cilium's operator looks for them when it starts"),
-  ]
 }
 
-export function valuesFit(context: PlanningContext): Finding[] {
+/** @param now the latest facts. Objects and ports may have come or gone since the plan. */
+export function valuesFit(context: PlanningContext, now: Facts = context.facts): Finding[] {
   const sets = valueSets(context)
   const last = sets.at(-1)
   if (last === undefined) return []
@@ -271,6 +270,10 @@ export function valuesFit(context: PlanningContext): Finding[] {
       ({ asRun }) => nodeProblems(context, asRun),
     ),
     ...kindsServed(context, sets),
+    ...gatewayCrdsFit(context, sets, now),
+    ...objectsThere(context, sets, now),
+    ...portsFree(context, sets, now),
+    ...masqueradingKept(context, last.asRun),
     ...startsCold(context, sets),
   ]
 }

@@ -1,5 +1,7 @@
 import { bind } from '../../engine/model.ts'
+import { flannelRuns } from '../flannel/flags.ts'
 import { imagesPresent } from '../pods/images-present.ts'
+import { jobImagesOn } from '../release/job-image.ts'
 import type { StepTable } from '../steps/declare.ts'
 import { minutes, onEveryNode, preflightGate } from '../steps/step.ts'
 import { valuesFit } from './chart-checks.ts'
@@ -11,8 +13,8 @@ export const chartSteps = {
     ...preflightGate({
       title: "Cilium's chart, its agents and the nodes accept your values",
       why: 'A value that the chart refuses would stop the run half-way. A value that an agent refuses makes the agent crash.',
-      reads: [],
-      check: () => valuesFit(context),
+      reads: ['kube', 'network', 'needed'],
+      check: (now) => valuesFit(context, now),
     }),
     when: () => hasOwnValues(context.inventory.cilium),
   }),
@@ -21,7 +23,11 @@ export const chartSteps = {
     ...onEveryNode,
     title: 'Pull the images that your values add, on every node',
     why: 'A registry that is down must not stop the run half-way.',
-    operation: bind(imagesPresent, () => imagesToPull(context, 'stages')),
+    operation: bind(imagesPresent, (_facts, node) => [
+      ...imagesToPull(context, 'stages'),
+      // Where the plan has a move, the step images pulls it.
+      ...(flannelRuns(context.facts) ? [] : jobImagesOn(context.facts, context.inventory.cilium, node)),
+    ]),
     risk: 'the images use disk space and bandwidth',
     timeoutMs: minutes(15),
     takesMs: 60_000,

@@ -36,23 +36,14 @@ const isEnvoy = ({ namespace, labels }: Facts['kube']['pods'][number]) =>
 /** Cilium sends packets to Envoy with these, unless it has `bpf.tproxy`. */
 const redirecting = ['NETFILTER_XT_TARGET_TPROXY', 'NETFILTER_XT_MATCH_SOCKET']
 
-/** `values-nodes` has the kernels on which Envoy crashes. */
-function nodesFitEnvoy(context: PlanningContext, { nodes, kube }: Facts): Finding[] {
+/** `values-nodes` has the kernels on which Envoy crashes, and `values-ports` its port. */
+function nodesFitEnvoy(context: PlanningContext, { nodes }: Facts): Finding[] {
   const check = about('envoy-nodes', 'every node can run Envoy')
   const values = valuesAtEnd(context)
-  const port = Number(valueAt(values, 'envoy.prometheus.port') ?? 9964)
-  const hasPort = hasEnvoyPods(values) && String(valueAt(values, 'envoy.prometheus.enabled')) !== 'false'
-  const holders = kube.pods.filter((pod) => hasPort && !isEnvoy(pod) && pod.hostPorts.includes(port))
   const found = Object.values(nodes).flatMap(({ name, kernel }) => {
     const here = check.on(name)
-    const holder = holders.find(({ node }) => node === name)
     const options = kernel?.config?.options
     const lacking = isOn(values, 'bpf.tproxy') ? [] : redirecting.filter((one) => options && !options[one])
-    if (holder)
-      return here.blocks(
-        `${holder.namespace}/${holder.name} has the host port ${port}, so Envoy's pod would not start`,
-        'write another envoy.prometheus.port in your values',
-      )
     if (lacking.length === 0) return []
     return here.warns(
       `the kernel lacks ${lacking.map((one) => `CONFIG_${one}`).join(' and ')}, so no packet would reach Envoy`,

@@ -1,4 +1,5 @@
-/** Asks helm about every set of values, before a plan is made. */
+/** Asks helm about every set of values, and the API about what they need, before a plan is made. */
+
 import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import { readChart } from '../../access/kube/read.ts'
@@ -14,15 +15,18 @@ import type { Facts } from '../facts/facts.ts'
 import {
   inventoryWithoutSecrets,
   messageWithoutSecrets,
+  parsedYaml,
   secretSources,
   settingsWithoutSecrets,
   withSecrets,
 } from '../facts/secrets.ts'
 import { nodesOfRole } from '../steps/step.ts'
-import { type ChartKeys, keysOfChart, keysOnTheWay, unreadKeys } from '../values/chart/chart-keys.ts'
+import { type ChartKeys, keysOfChart, keysOnTheWay, keyWith, unreadKeys } from '../values/chart/chart-keys.ts'
 import { type ChartFacts, chartSchema, type Rendering } from '../values/chart/facts.ts'
 import { type Helm, helmHere, helmOn } from '../values/chart/helm.ts'
 import { readManifests } from '../values/chart/manifests.ts'
+import { lookUp } from '../values/chart/objects.ts'
+import { toLookUp } from './chart-needs.ts'
 import { type ValueSet, valueSets } from './value-sets.ts'
 
 interface Cluster {
@@ -80,6 +84,12 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
   return { ...facts, chart: { ...read, problems } }
 }
 
+/** The facts, with what the cluster has of the objects that the values need. */
+export async function withNeeded(facts: Facts, inventory: Inventory, kube: KubeApi): Promise<Facts> {
+  const sets = valueSets({ inventory: inventoryWithoutSecrets(inventory), facts })
+  return { ...facts, needed: await lookUp(kube, toLookUp(sets)) }
+}
+
 /** The facts may be a plan's, and have a server that has left the inventory since. */
 export const helmOnServer = (facts: Facts, nodes: Nodes): Helm | null =>
   nodesOfRole(facts, 'server')
@@ -128,11 +138,14 @@ async function rendered(
 
 function renderingOf(answer: Ended, masked: unknown, real: string, keys: ChartKeys | undefined): Rendering {
   if (answer.code > 1) throw new FailedError(`helm exited with ${answer.code}`)
-  const { agent, ...manifests } = readManifests(answer.stdout)
+  const { agent, references, ports, ...manifests } = readManifests(answer.stdout)
+  const values = parsedYaml(real)
   const flags = settingsWithoutSecrets(agent?.flags ?? {})
   return {
     refusal: answer.code === 0 ? null : messageWithoutSecrets(wordsOf(answer), real).slice(0, 2000),
     ...manifests,
+    references: references.map((one) => ({ ...one, ...keyWith(one.object.name, values, keys) })),
+    ports: ports.map((one) => ({ ...one, ...keyWith(one.port, values, keys) })),
     ...(agent && { agent: { ...agent, flags } }),
     unread: keys === undefined ? [] : unreadKeys(keys, masked).slice(0, 100),
   }

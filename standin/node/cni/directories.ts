@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto'
 import { chmod, mkdir, readdir, readFile, readlink, realpath, rm, symlink } from 'node:fs/promises'
 import { dirname, extname, join } from 'node:path'
 import { paths } from '../../context.ts'
+import { jobImage } from '../../controllers/helm.ts'
 import { isMissing, readIfThere, writeWhole } from '../files.ts'
 
 export interface CniDirectories {
@@ -110,6 +111,8 @@ export async function installPlugins(): Promise<void> {
     for (const folder of [k3sDirectories.binDir, dirname(program)]) await link('cni', join(folder, name))
   await link('/usr/sbin/conntrack', join(dirname(program), 'conntrack'))
   await link(`${paths.bin}/ping`, join(dirname(program), 'ping'))
+  // Of the real program, only the name of the helm Job's image that it was built with.
+  await writeWhole(join(dirname(program), 'k3s'), `${jobImage}\n`)
   await link(join(paths.data, 'data', hash), join(paths.data, 'data/current'))
 }
 

@@ -143,3 +143,10 @@ test('300 configurations are read as K3s reads them, or refused with the place',
     expect(others.map(({ name }) => name).sort(), line).toEqual(doubtful.sort())
   }
 })
+
+test("the helm Job's image comes from the helm controller's argument, or else from its own flag", () => {
+  const imageOf = (...words: string[]) => flags({ words })['helm-job-image']?.value
+  expect(imageOf('--helm-controller-arg=threads=2')).toBeUndefined()
+  expect(imageOf('--helm-job-image', 'a:1')).toBe('a:1')
+  expect(imageOf('--helm-controller-arg=default-job-image=b:2', '--helm-job-image', 'a:1')).toBe('b:2')
+})

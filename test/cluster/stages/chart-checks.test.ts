@@ -11,7 +11,7 @@ import { contextWith } from '../values/chart/context.ts'
 
 /** As if helm had said this to every set of values. */
 function answered(context: PlanningContext, said: Partial<Rendering> = {}, apiVersions: string[] = []) {
-  const rendering = { refusal: null, images: [], customKinds: [], unread: [], ...said }
+  const rendering = { refusal: null, images: [], customKinds: [], references: [], ports: [], unread: [], ...said }
   const renderings = Object.fromEntries(valueSets(context).map(({ digest }) => [digest, rendering]))
   return { ...context, facts: { ...context.facts, chart: { renderings, problems: [], apiVersions } } }
 }

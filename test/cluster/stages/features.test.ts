@@ -37,12 +37,10 @@ test('a bandwidth manager that an agent has switched off does not pass for runni
   expect(levels.map((line) => line.split(' ')[0])).toEqual(['fine', 'blocks', 'warns'])
 })
 
-test("Envoy needs its host port, and the kernel's redirection", () => {
+test("Envoy needs the kernel's redirection", () => {
   const facts = withKernel({})
   expect(said(envoy.check?.(wanting({}, facts), facts))).toEqual(one(/^warns .*TPROXY/))
-  facts.kube.pods.push({ ...facts.kube.pods[0], name: 'exporter', node: 's1', hostPorts: [9964] })
-  expect(said(envoy.check?.(wanting({}, facts), facts))).toEqual(one(/^blocks .*exporter has the host port 9964/))
-  const elsewhere = wanting({ envoy: { prometheus: { port: '9970' } }, bpf: { tproxy: true } }, facts)
+  const elsewhere = wanting({ bpf: { tproxy: true } }, facts)
   expect(said(envoy.check?.(elsewhere, facts))).toEqual(one(/^fine/))
 })
 

@@ -58,6 +58,10 @@ describe('with helm', () => {
     ['direct: true', /autoDirectNodeRoutes needs native routing/],
     ['kubeProxyReplacement: true\ninCluster: true', /Cilium's agents get no address of the API/],
     ['development: true', /each start pulls quay.io\/cilium\/cilium:v1.19.6/],
+    [
+      'monitor: false\nencryption: {enabled: true}',
+      /^v.yaml:2: .* needs the Secret kube-system\/cilium-ipsec-keys, which was not read/,
+    ],
     ['monitor: true', /^the cluster's APIs were not read. Your values need ServiceMonitor/],
   ])('%j', async (text, finding) => {
     vi.stubEnv('PATH', withHelm)

@@ -181,6 +181,7 @@ export const changeScripts: Readonly<Record<string, Handler>> = {
   // The simulated agents write no log.
   'agent-logs': () => said(''),
   'ask-repository': () => said('0\n'),
+  'ask-job-image': () => said('rancher/klipper-helm:v0.9.14-build20260210\n'),
   'ipset-restore': ipsetRestore,
   'iptables-add': iptablesRestore,
   'iptables-remove': iptablesRestore,

@@ -1,5 +1,7 @@
 /** What helm said about each set of values. It is a fact, so that a plan can be made again without helm. */
+
 import { z } from 'zod'
+import { portSchema, referenceSchema } from './objects.ts'
 
 /** It becomes an argument of crictl. */
 export const imageName = z.string().regex(/^[A-Za-z0-9][\w./:@-]{0,511}$/, 'expected the name of an image')
@@ -10,6 +12,9 @@ const renderingSchema = z.object({
   images: z.array(imageName),
   /** Kinds of the manifests that Kubernetes does not bring itself, such as `cert-manager.io/v1 Certificate`. */
   customKinds: z.array(z.object({ apiVersion: z.string(), kind: z.string() })),
+  /** What the manifests refer to and do not create. This and `ports` are absent if an earlier release read them. */
+  references: z.array(referenceSchema).exactOptional(),
+  ports: z.array(portSchema).exactOptional(),
   /** Absent: the manifests have no agent, or an earlier release read them. */
   agent: z
     .object({

@@ -1,11 +1,13 @@
 /** What rendered manifests ask of a cluster. */
+
 import { parsedYaml } from '../../facts/secrets.ts'
 import { valueAt } from '../value-checks.ts'
 import { flagsIn } from './agent-flags.ts'
 import { imageName, type Rendering } from './facts.ts'
+import { type Manifest, portsIn, referencesIn } from './references.ts'
 
 /** As containerd lists it: `busybox` is `docker.io/library/busybox:latest`. */
-function inFull(image: string): string {
+export function inFull(image: string): string {
   const hasRegistry = /^([^/]*[.:][^/]*|localhost)\//.test(image)
   const name = (hasRegistry ? image : `docker.io/${image}`).replace(/^docker\.io\/(?=[^/]*$)/, 'docker.io/library/')
   return /[:@][^/]*$/.test(name) ? name : `${name}:latest`
@@ -52,22 +54,37 @@ function agentIn(workloads: readonly unknown[], config: unknown): Pick<Rendering
 const isBuiltIn = (apiVersion: string): boolean =>
   !apiVersion.includes('.') || (apiVersion.includes('.k8s.io/') && !apiVersion.startsWith('gateway.'))
 
-export function readManifests(text: string): Pick<Rendering, 'images' | 'customKinds' | 'agent'> {
-  // Only workloads and the agents' ConfigMap are parsed: dashboards have a megabyte.
+const isWorkload = ({ kind }: { kind: string }): boolean =>
+  /^(DaemonSet|Deployment|StatefulSet|Job|CronJob)$/.test(kind)
+
+/** Of the kinds without a spec, only the metadata are parsed: dashboards have a megabyte, and Secrets are not ours to read. */
+function manifestOf(kind: string, document: string): Manifest {
+  const head = /^metadata:.*(\n([ #].*)?)*$/m.exec(document.slice(0, 20_000))?.[0] ?? ''
+  const parsed = parsedYaml(/^(ConfigMap|Secret)$/.test(kind) || !/^spec:/m.test(document) ? head : document)
+  const { name, namespace } = Object(valueAt(parsed, 'metadata'))
+  return {
+    kind,
+    name: String(name).slice(0, 253),
+    namespace: String(namespace ?? 'kube-system'),
+    spec: valueAt(parsed, 'spec'),
+  }
+}
+
+export function readManifests(
+  text: string,
+): Required<Pick<Rendering, 'images' | 'customKinds' | 'references' | 'ports'>> & Pick<Rendering, 'agent'> {
   const objects = text.split(/^---$/m).map((document) => {
     const field = (name: string) => new RegExp(`^${name}: ["']?([\\w./-]{1,200})`, 'm').exec(document)?.[1] ?? ''
-    return { apiVersion: field('apiVersion'), kind: field('kind'), document }
+    return { apiVersion: field('apiVersion'), document, ...manifestOf(field('kind'), document) }
   })
-  const workloads = objects
-    .filter(({ kind }) => /^(DaemonSet|Deployment|StatefulSet|Job|CronJob)$/.test(kind))
-    .map(({ document }) => parsedYaml(document))
-  const config = objects.find(
-    ({ kind, document }) => kind === 'ConfigMap' && /^ {2}name: cilium-config$/m.test(document),
-  )
+  const workloads = objects.filter(isWorkload).map(({ spec }) => ({ spec }))
+  const config = objects.find(({ kind, name }) => kind === 'ConfigMap' && name === 'cilium-config')
   const custom = objects.filter(({ apiVersion }) => !isBuiltIn(apiVersion))
   return {
     images: imagesOf(containersIn(workloads).filter(({ imagePullPolicy }) => imagePullPolicy !== 'Never')),
     ...agentIn(workloads, config && valueAt(parsedYaml(config.document), 'data')),
     customKinds: [...new Map(custom.map(({ apiVersion, kind }) => [kind, { apiVersion, kind }])).values()],
+    references: referencesIn(objects),
+    ports: portsIn(objects),
   }
 }

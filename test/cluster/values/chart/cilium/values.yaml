@@ -7,3 +7,4 @@ cgroup:
 nodeSelector: { kubernetes.io/os: linux }
 monitor: false
 password: ''
+encryption: { enabled: false, secret: cilium-ipsec-keys }

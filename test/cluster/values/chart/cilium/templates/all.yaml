@@ -11,6 +11,9 @@ spec:
   template:
     spec:
       nodeSelector: {{ toJson .Values.nodeSelector }}
+      {{- if .Values.encryption.enabled }}
+      volumes: [{ name: keys, secret: { secretName: {{ .Values.encryption.secret }} } }]
+      {{- end }}
       containers:
         - name: cilium-agent
           image: {{ .Values.image.repository }}:v{{ .Chart.Version }}
