@@ -174,6 +174,14 @@ function servingOf(config: Config, password: string, etcd: EtcdClient, nodeName:
     password,
     api: undefined,
     healthy: () => isHealthy(etcd),
+    members: async () => ({
+      members: (await etcd.members()).map(({ name, peerUrls, clientUrls, learner }) => ({
+        name,
+        peerURLs: peerUrls,
+        clientURLs: clientUrls,
+        isLearner: learner,
+      })),
+    }),
     config: () => wire,
     bootstrap: readBootstrap,
     nodeCertificates: async (name, ip) => {

@@ -14,6 +14,8 @@ export interface Serving {
   api: ((request: IncomingMessage, response: ServerResponse) => Promise<void>) | undefined
   /** Whether etcd answers a read that needs a leader. */
   healthy: () => Promise<boolean>
+  /** etcd's list of members. */
+  members: () => Promise<object>
   config: () => object
   bootstrap: () => object
   nodeCertificates: (nodeName: string, nodeIp: string) => Promise<object>
@@ -56,6 +58,8 @@ async function route(serving: Serving, request: IncomingMessage, response: Serve
   }
   if (pathname === '/ping') return text(200, 'pong')
   if (pathname === '/cacerts') return text(200, read('server-ca.crt'))
+  const isLocal = /^(::1|(::ffff:)?127\.0\.0\.1)$/.test(request.socket.remoteAddress ?? '')
+  if (pathname === '/db/info' && isLocal) return sendJson(response, 200, await serving.members())
   const certified = (request.socket as TLSSocket).authorized
   if (!certified && !hasPassword(request, serving.password)) throw new ApiError(401, 'Unauthorized')
   if (pathname.startsWith('/v1-k3s/') || pathname.startsWith('/db/'))

@@ -6,7 +6,7 @@ import { isActive, isComing, isStopped } from '../cluster/k3s/unit.ts'
 import { cordonKey } from '../cluster/rollback/cordon.ts'
 import { targetOf } from '../cluster/rollback/decide.ts'
 import type { Goal } from '../cluster/rollback/round.ts'
-import { isHealthy, isServer, networkOf, type Sight, spareMembers, strangers } from '../cluster/rollback/sight.ts'
+import { isHealthy, isServer, lacksQuorum, networkOf, type Sight, strangers } from '../cluster/rollback/sight.ts'
 import { firstFew } from '../cluster/steps/finding.ts'
 import { ifGoneForGood } from '../engine/lock.ts'
 import { CLUSTER } from '../engine/model.ts'
@@ -57,7 +57,7 @@ export function whatIsBroken(sight: Sight): string[] {
     silent.filter((name) => isListed(sight, name)),
     silent.filter((name) => !isListed(sight, name)),
   ]
-  const noApi = (spareMembers(sight) ?? 0) < 0 ? 'etcd has no quorum, so the API is down' : 'The API does not answer'
+  const noApi = lacksQuorum(sight) ? 'etcd has no quorum, so the API is down' : 'The API does not answer'
   return [
     ...nodes.slice(0, mostLines),
     ...(nodes.length > mostLines ? [`${nodes.length - mostLines} more nodes start no pods`] : []),

@@ -1,8 +1,9 @@
 /** Why a node can't start a pod now, and what repairs that. Pure. */
+import { lostContact } from '../cluster/datastore/quorum.ts'
 import type { NodeFacts } from '../cluster/facts/facts.ts'
 import { runsFlannel } from '../cluster/k3s/facts.ts'
 import { isActive } from '../cluster/k3s/unit.ts'
-import { fullDisks, isCutOff, isHealthy, networkOf, type Sight, spareMembers } from '../cluster/rollback/sight.ts'
+import { fullDisks, isCutOff, isHealthy, lacksQuorum, networkOf, type Sight } from '../cluster/rollback/sight.ts'
 
 export interface Problem {
   says: string
@@ -22,10 +23,10 @@ export function problemOf(sight: Sight, node: NodeFacts): Problem | null {
   const log = `read journalctl -u ${unit.name}`
   if (isCutOff(sight, node))
     return {
-      says: `etcd on ${name} has lost contact with the other servers`,
+      says: lostContact(name),
       repair: 'let the servers reach each other on TCP 2379 and 2380',
     }
-  if (!isHealthy(node) && unit.mainPid !== 0 && (spareMembers(sight) ?? 0) < 0)
+  if (!isHealthy(node) && unit.mainPid !== 0 && lacksQuorum(sight))
     return { says: `K3s on ${name} waits for etcd, which has no quorum`, mayPass: true }
   if (!isActive(unit))
     return {

@@ -1,17 +1,22 @@
 /** The harm that a rollback can't avoid on a broken cluster. It asks before each, and its preview warns of them. Pure. */
+import { belowQuorum } from '../cluster/datastore/quorum.ts'
 import type { Work } from '../cluster/rollback/decide.ts'
 import { isRestart, isValues, type Task } from '../cluster/rollback/order.ts'
 import type { Round } from '../cluster/rollback/round.ts'
-import { hasSwitched, isHealthy, isServer, spareMembers } from '../cluster/rollback/sight.ts'
+import { etcdIn, hasSwitched, isHealthy, isServer } from '../cluster/rollback/sight.ts'
 import { firstFew } from '../cluster/steps/finding.ts'
 
 /** P4. With one server, the preview says that the API will be down. */
 function lostQuorum(round: Round, { step, node }: Task): string | null {
   const isVoter = node !== undefined && isServer(node) && isHealthy(node)
-  if (!isRestart(step) || !isVoter || round.servers.length === 1 || spareMembers(round) !== 0) return null
-  const missing = round.servers.filter((name) => !round.nodes.some((one) => one.name === name && isHealthy(one)))
+  const etcd = isRestart(step) && isVoter ? etcdIn(round) : null
+  if (etcd === null || etcd.size === 1 || etcd.spare !== 0) return null
+  const missing = [
+    ...round.servers.filter((name) => !round.nodes.some((one) => one.name === name && isHealthy(one))),
+    ...(etcd.unreached > 0 ? etcd.strays.map(({ name, address }) => `etcd's member ${name || address}`) : []),
+  ]
   const each = missing.length > 0 ? `Without ${firstFew(missing)}, each` : 'Each'
-  return `${each} restart of a server takes etcd below its quorum. The API will be down for about a minute each time. Pods keep running.`
+  return `${each} ${belowQuorum.says}. The API will be down for about a minute each time. Pods keep running.`
 }
 
 /** In the trial, a node that is left behind switches back by itself. */

@@ -63,6 +63,11 @@ export function someNode(name: string, index: number, role: 'server' | 'agent'):
             hasLeader: true,
             isLearner: false,
             activePeers: 2,
+            members: ['s1', 's2', 's3'].map((server, at) => ({
+              name: `${server}-0a1b2c3d`,
+              address: `192.168.77.${11 + at}`,
+              isLearner: false,
+            })),
             walFsyncP99Ms: 4,
             dbSizeBytes: 20 * 1024 ** 2,
             snapshots: [],

@@ -1,17 +1,62 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
-import { about, firstFew } from '../steps/finding.ts'
+import { about, firstFew, readAgain } from '../steps/finding.ts'
 import { nodesOfRole } from '../steps/step.ts'
-import { type Datastore, datastoreOf, hasEtcd } from './kind.ts'
+import { etcdOf } from './health.ts'
+import { type Datastore, datastoreOf } from './kind.ts'
+import type { Member } from './members.ts'
+import { belowQuorum } from './quorum.ts'
 
 /** etcd's documentation advises less than 10 ms (99th percentile). Near 500 ms, members begin to lose their leader. */
 const slowMs = 10
 const tooSlowMs = 500
 
+function howToRemove({ kube }: Facts, { name, address }: Member): string {
+  const ofMember = kube.nodes.find(({ internalIp, ready }) => internalIp === address && !ready)
+  const page = 'docs/recovery.md#etcd-has-a-dead-member'
+  return ofMember !== undefined && name.startsWith(`${ofMember.name}-`)
+    ? `start that server, and add it to the inventory. If it is gone for good: kubectl delete node ${ofMember.name}`
+    : name === ''
+      ? `remove it with etcdctl, as ${page} says`
+      : `if that server is gone for good, remove its member with the commands in ${page}, and with MEMBER=${name} ADDRESS=${address}`
+}
+
+/** A dead member counts for the quorum, and no Node need show it (k3s#11231). */
+export function noStrayMembers(facts: Facts): Finding[] {
+  const etcd = etcdOf(facts)
+  // A sick server has a finding of its own. While it is sick, nothing shows which members are dead.
+  if (etcd === null || etcd.sick !== null) return []
+  const here = about('etcd-members', 'every member of etcd is a server in the inventory')
+  if (!etcd.isListed)
+    return [
+      Object.values(facts.nodes).some((node) => node.etcd?.members === null)
+        ? here.unknown(
+            "no server lists etcd's members, so it is not known whether etcd keeps its quorum while a server restarts",
+            'on a server, see why this fails: curl -k https://127.0.0.1:6443/db/info',
+          )
+        : here.unsure("the saved facts lack etcd's list of members", readAgain),
+    ]
+  const { strays, size, spare, unreached } = etcd
+  if (strays.length === 0) return [here.fine(`${size} of ${size}`)]
+  const named = ({ name, address }: Member) => `${name || 'without a name'} at ${address}`
+  if (unreached < strays.length)
+    return [
+      here.blocks(
+        `etcd has members that are not in the inventory, and at least one of them runs: ${firstFew(strays.map(named))}`,
+        'add each server that runs under "nodes" in the inventory',
+      ),
+    ]
+  const harm = spare > 0 ? 'It counts for the quorum' : `Because of it, each ${belowQuorum.says}`
+  return strays.map((member) =>
+    here.blocks(`etcd has a dead member, ${named(member)}. ${harm}`, howToRemove(facts, member)),
+  )
+}
+
 /** With etcd: the members' disks are fast enough for a restart, and the cluster survives the loss of one member. */
 export function datastoreReady(facts: Facts): Finding[] {
-  if (!hasEtcd(facts)) return []
+  const etcd = etcdOf(facts)
+  if (etcd === null) return []
   const servers = nodesOfRole(facts, 'server')
   // A member that does not answer has a finding of its own.
   const answering = servers.filter((name) => typeof facts.nodes[name]?.etcd?.hasLeader === 'boolean')
@@ -29,17 +74,18 @@ export function datastoreReady(facts: Facts): Finding[] {
       return here.blocks(`${found}. etcd's members lose their leader when writes are that slow`, fix)
     return p99Ms > slowMs ? here.warns(`${found}. etcd needs less than ${slowMs} ms`, fix) : here.fine(found)
   })
-  if (servers.length === 1) return disks
+  const members = noStrayMembers(facts)
+  // Until the other findings are repaired, a count of the members would mislead.
+  if (etcd.size === 1 || etcd.sick !== null || etcd.strays.length > 0) return [...disks, ...members]
   const here = about('server-loss', 'etcd survives the loss of one server')
-  const mayFail = Math.ceil(servers.length / 2) - 1
-  const members =
-    mayFail > 0
-      ? here.fine(`of ${servers.length} etcd members, ${mayFail} may fail`)
+  const loss =
+    etcd.spare > 0
+      ? here.fine(`of ${etcd.size} ${etcd.isListed ? 'etcd members' : 'servers'}, ${etcd.spare} may fail`)
       : here.warns(
-          'there are only two servers, and etcd needs both. If one does not come back, only the etcd snapshot can restore the cluster',
+          `there are only two servers, so each ${belowQuorum.says}. If one does not come back, only the etcd snapshot can restore the cluster`,
           'keep copies of the snapshot and the server token, which the run saves in its folder',
         )
-  return [...disks, members]
+  return [...disks, ...members, loss]
 }
 
 const names: Readonly<Record<Datastore, string>> = {

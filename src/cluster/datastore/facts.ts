@@ -4,6 +4,7 @@ import { shellFile } from '../../base/shell-file.ts'
 import type { Family, Part } from '../facts/family.ts'
 import { pathSchema } from '../facts/names.ts'
 import type { Sections } from '../facts/sections.ts'
+import { membersSchema, parseMembers } from './members.ts'
 
 /** A server's datastore: its etcd member, from its metrics and files, or SQLite. null on agents. */
 export const etcdSchema = z
@@ -19,6 +20,8 @@ export const etcdSchema = z
     walFsyncP99Ms: z.number().nullable(),
     /** The size of the database. A snapshot is not larger. Absent in facts of an older version. */
     dbSizeBytes: z.number().nullable().exactOptional(),
+    /** null: K3s did not list them, as without a leader. Absent in facts of an older version. */
+    members: membersSchema.nullable().exactOptional(),
     /** Of SQLite's database and its log. Absent where there is none, and in facts of an older version. */
     sqliteSizeBytes: z.number().exactOptional(),
     /** The folder that `etcd-snapshot-dir` names, if it exists. Otherwise `snapshots` are those in K3s' default folder. */
@@ -78,6 +81,7 @@ function health(sections: Sections) {
     activePeers: hasLeader === null ? null : remotes.size,
     walFsyncP99Ms: quantileMs(all, 'etcd_disk_wal_fsync_duration_seconds', 0.99),
     dbSizeBytes: all.find((one) => one.name === 'etcd_mvcc_db_total_size_in_bytes')?.value ?? null,
+    members: parseMembers(sections.optional('etcd.members') ?? ''),
   }
 }
 

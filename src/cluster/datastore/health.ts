@@ -4,33 +4,21 @@ import type { Facts } from '../facts/facts.ts'
 import { about } from '../steps/finding.ts'
 import { nodesOfRole } from '../steps/step.ts'
 import { hasEtcd } from './kind.ts'
+import { type EtcdState, etcdState } from './quorum.ts'
 
-/**
- * Why etcd is not healthy, or null. Healthy: every member has a leader, votes, and is connected to all others. Read
- * from each member, because the API reports late. Other datastores
- * have no members: only the API shows that they work.
- */
-export function datastoreProblem(facts: Facts): string | null {
-  if (!hasEtcd(facts)) return null
-  const servers = nodesOfRole(facts, 'server')
-  for (const name of servers) {
-    const etcd = facts.nodes[name]?.etcd
-    if (!etcd || etcd.hasLeader === null) return `etcd on ${name} does not answer`
-    if (!etcd.hasLeader) return `etcd on ${name} has no leader`
-    if (etcd.isLearner) return `etcd on ${name} is a learner and does not vote`
-    if (etcd.activePeers !== null && etcd.activePeers < servers.length - 1)
-      return `etcd on ${name} is connected to ${etcd.activePeers} of ${servers.length - 1} peers`
-  }
-  return null
-}
+/** null: the datastore is not etcd. Other datastores have no members: only the API shows that they work. */
+export const etcdOf = (facts: Facts): EtcdState | null =>
+  etcdState(Object.values(facts.nodes), nodesOfRole(facts, 'server'))
+
+/** Why the member of some server is not healthy, or null. */
+export const datastoreProblem = (facts: Facts): string | null => etcdOf(facts)?.sick?.says ?? null
 
 export function datastoreHealthy(facts: Facts): Finding[] {
-  if (!hasEtcd(facts)) return []
+  const etcd = etcdOf(facts)
+  if (etcd === null) return []
   const here = about('datastore-healthy', 'etcd is healthy')
-  const problem = datastoreProblem(facts)
-  return [
-    problem === null ? here.fine('yes') : here.blocks(problem, "read K3s' log on that server: journalctl -u 'k3s*'"),
-  ]
+  if (etcd.sick === null) return [here.fine('yes')]
+  return [here.blocks(etcd.sick.says, `read K3s' log on ${etcd.sick.server}: journalctl -u 'k3s*'`)]
 }
 
 /**
@@ -45,6 +33,9 @@ export function hasLease(facts: Facts, program: 'kube-controller-manager' | 'kub
 
 /** Whether servers depend on each other: on a quorum of etcd's members. */
 export const hasQuorum = (facts: Facts): boolean => hasEtcd(facts) && nodesOfRole(facts, 'server').length > 1
+
+/** Whether etcd has several members, and needs them all even when all are healthy. */
+export const needsEveryMember = (facts: Facts): boolean => etcdOf(facts)?.size === 2
 
 /** With how many of its servers stopped the API is down. etcd loses its quorum with the second of three. */
 export const stopsTheApi = (facts: Facts, servers: number): number =>

@@ -1,7 +1,8 @@
 import { z } from 'zod'
-import { bind, CLUSTER } from '../../engine/model.ts'
+import { bind, CLUSTER, type Outage } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import { membersUp } from '../datastore/health.ts'
+import { membersUp, needsEveryMember } from '../datastore/health.ts'
+import { belowQuorum } from '../datastore/quorum.ts'
 import { isPlannedWithoutWaves } from '../earlier-releases/waves.ts'
 import type { Facts } from '../facts/facts.ts'
 import { withoutFlannel } from '../flannel/flags.ts'
@@ -124,11 +125,17 @@ const restart = (rolling: Rolling, role: Role, context: PlanningContext) =>
     takesMs: 35_000,
   }) as const
 
-function interruptedBy({ dropsNewPods }: Rolling, { inventory }: PlanningContext): string {
-  const api = isAlone(inventory)
-    ? 'the Kubernetes API, while the server restarts'
-    : 'some new connections to the API, while the server behind them restarts'
-  return dropsNewPods ? `${api}. For a minute after each restart of K3s, Cilium may drop the packets of new pods` : api
+function apiOutage({ inventory, facts }: PlanningContext): Outage {
+  if (isAlone(inventory)) return { what: 'the Kubernetes API, while the server restarts', expectedMs: 20_000 }
+  if (needsEveryMember(facts))
+    return { what: `the Kubernetes API, because each ${belowQuorum.says}`, expectedMs: 2 * belowQuorum.apiDownMs }
+  return { what: 'some new connections to the API, while the server behind them restarts', expectedMs: 20_000 }
+}
+
+function outageOf({ dropsNewPods }: Rolling, context: PlanningContext): Outage {
+  const api = apiOutage(context)
+  const newPods = 'For a minute after each restart of K3s, Cilium may drop the packets of new pods'
+  return dropsNewPods ? { ...api, what: `${api.what}. ${newPods}` } : api
 }
 
 const restartServers =
@@ -140,7 +147,7 @@ const restartServers =
       : 'Restart K3s on the servers, one after the other, the lifeboat last',
     risk: 'a server may not come up again. The run then stops',
     availability: membersUp((count) => `${count - 1} of ${count} while one restarts`),
-    outage: { what: interruptedBy(rolling, context), expectedMs: 20_000 },
+    outage: outageOf(rolling, context),
   })
 
 const restartAgents =

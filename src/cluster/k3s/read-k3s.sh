@@ -13,7 +13,7 @@ masked_files() {
 }
 # Any answer of the API will do. curl fails if nothing accepts, or if what accepts does not speak TLS.
 local_api() {
-  if has curl; then curl -sk --max-time $((3 * pace)) -o /dev/null https://127.0.0.1:6444/ping
+  if has curl; then curl_in 3 -k -o /dev/null https://127.0.0.1:6444/ping
   else timeout $((3 * pace)) openssl s_client -connect 127.0.0.1:6444 </dev/null >/dev/null; fi
 }
 # Of these files, those that cannot be written. Of one that does not exist, its folder must be writable.

@@ -1,6 +1,7 @@
 /** The last check before flannel goes. */
 import { agentsHealthy } from '../cilium/agent-checks.ts'
 import { firewallsNotBypassed } from '../cilium/old-iptables.ts'
+import { noStrayMembers } from '../datastore/checks.ts'
 import { commitChanges, stillUsesFlannelInTrial } from '../in-place/commit-changes.ts'
 import { allOnCilium, keepersWork } from '../in-place/proof.ts'
 import { inventoryComplete } from '../k3s/checks.ts'
@@ -23,6 +24,7 @@ export const commitChecks = {
       return [
         ...inventoryComplete(facts, inventory),
         ...clusterHealthy(facts),
+        ...noStrayMembers(facts),
         ...agentsHealthy(facts, inventory.cilium.tunnelPort),
         ...keepersWork(facts),
         allOnCilium(facts),

@@ -1,6 +1,7 @@
 /** What one round of a rollback has read, and what follows from it for each node. Pure. */
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import type { NodeRow } from '../../engine/operator.ts'
+import { type EtcdState, etcdState, isMember, votes } from '../datastore/quorum.ts'
 import type { NodeFacts } from '../facts/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { isActive } from '../k3s/unit.ts'
@@ -23,8 +24,6 @@ export interface Sight {
 }
 
 export const isServer = ({ unit }: NodeFacts): boolean => unit.role === 'server'
-const isMember = ({ etcd }: NodeFacts): boolean => etcd?.initialized === true
-const votes = ({ etcd }: NodeFacts): boolean => etcd?.hasLeader === true && !etcd.isLearner
 
 export const isHealthy = (node: NodeFacts): boolean => isActive(node.unit) && (!isMember(node) || votes(node))
 
@@ -32,17 +31,9 @@ export const isHealthy = (node: NodeFacts): boolean => isActive(node.unit) && (!
 export const isCutOff = ({ nodes }: Sight, node: NodeFacts): boolean =>
   isMember(node) && node.unit.mainPid !== 0 && !votes(node) && nodes.some(votes)
 
-/** How many members etcd has beyond its quorum. A server without SSH counts if every voter is connected to it. null: there is no etcd. */
-export function spareMembers({ nodes, servers }: Sight): number | null {
-  if (!nodes.some(isMember)) return null
-  const voters = nodes.filter(votes)
-  const connected = nodes.filter(({ etcd }) => etcd?.activePeers).length
-  const unseen = voters.length > 0 ? Math.min(...voters.map(({ etcd }) => (etcd?.activePeers ?? 0) + 1 - connected)) : 0
-  const silent = servers.length - nodes.filter(isServer).length
-  return (
-    voters.length + (connected > 0 ? Math.max(0, Math.min(silent, unseen)) : 0) - (Math.floor(servers.length / 2) + 1)
-  )
-}
+export const etcdIn = ({ nodes, servers }: Sight): EtcdState | null => etcdState(nodes, servers)
+
+export const lacksQuorum = (sight: Sight): boolean => (etcdIn(sight)?.spare ?? 0) < 0
 
 export const hasCiliumPods = ({ network }: NodeFacts): boolean =>
   network.links.some(({ name }) => /^lxc[0-9a-f]{12}$/.test(name))

@@ -223,6 +223,7 @@ describe('a server', () => {
       activePeers: 1,
       walFsyncP99Ms: expect.closeTo(1.9),
       dbSizeBytes: 20_480_000,
+      members: null,
       snapshots: [
         {
           name: 'before-k1-1763708912',

@@ -13,7 +13,7 @@ it('finds no problem in a healthy cluster', () => {
 })
 
 it.each([
-  [{ hasLeader: false }, 's2 has no leader'],
+  [{ hasLeader: false }, 's2 has lost contact'],
   [{ hasLeader: null }, 's2 does not answer'],
   [{ isLearner: true }, 'learner'],
   [{ activePeers: 1 }, '1 of 2 peers'],

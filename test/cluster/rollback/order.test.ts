@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { goalOf } from '../../../src/cluster/rollback/round.ts'
-import { type Sight, spareMembers } from '../../../src/cluster/rollback/sight.ts'
 import { partsOf } from '../../../src/run/rollback-rounds.ts'
 import { planOf } from '../../report/course.ts'
 import { keepInventory } from '../../support/kept-facts.ts'
@@ -40,22 +39,4 @@ test("every step that has an undo is in the order, but for the values that Ciliu
 test('a rollback into the commit, and one of a move that restarts pods, go in reverse order', () => {
   expect(goalOf(plan, 'trial')).toBeNull()
   expect(goalOf(planOf('k3s-flannel-to-cilium'), null)).toBeNull()
-})
-
-const member = (hasLeader: boolean | null, activePeers: number | null) => ({
-  unit: { role: 'server' },
-  etcd: { initialized: true, hasLeader, isLearner: hasLeader === null ? null : false, activePeers },
-})
-
-test.each([
-  ['all vote', [member(true, 2), member(true, 2), member(true, 2)], 1],
-  ['one is stopped', [member(true, 1), member(true, 1), member(null, null)], 0],
-  ['one is cut off', [member(true, 1), member(true, 1), member(false, 0)], 0],
-  ['one has no SSH, and the others are connected to it', [member(true, 2), member(true, 2)], 1],
-  ['one has no SSH, and only one other is connected to it', [member(true, 2), member(true, 1)], 0],
-  ['one is down', [member(true, 1), member(true, 1)], 0],
-  ['one is down, and one is connected but does not vote yet', [member(true, 1), member(false, 1)], -1],
-  ['two are down', [member(false, 0)], -2],
-])('what three members of etcd can spare if %s', (_what, nodes, spare) => {
-  expect(spareMembers({ nodes, servers: ['s1', 's2', 's3'] } as Sight)).toBe(spare)
 })

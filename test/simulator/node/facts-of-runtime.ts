@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { PolicySpec } from '../../../src/access/kube/policy-spec.ts'
 import { policiesOf, selects } from '../cluster/kube-router.ts'
-import { hasQuorum, memberVotes, votingMembers } from '../cluster/schedule.ts'
+import { hasQuorum, memberVotes, servers, votingMembers } from '../cluster/schedule.ts'
 import { type ClusterState, hasEndpoint, kubeletLives, type PodState, podKey } from '../cluster/state.ts'
 import type { SectionsOf } from './facts.ts'
 
@@ -19,12 +19,17 @@ export const etcdSections: SectionsOf = (state, node) => {
     'etcd_disk_wal_fsync_duration_seconds_bucket{le="0.002"} 100',
     'etcd_disk_wal_fsync_duration_seconds_bucket{le="+Inf"} 100',
   ]
+  const members = servers(state).map(({ name, address }) => ({
+    name: `${name}-0a1b2c3d`,
+    peerURLs: [`https://${address}:2380`],
+  }))
   const snapshots = Object.entries(node.files).filter(([path]) => path.startsWith(snapshotFolder))
   return [
     ['etcd.role', 'server'],
     ['etcd.wal', ''],
     ['etcd.name', `${node.name}-0a1b2c3d`],
     ['etcd.metrics', node.etcdSinceMs === null ? { code: 7 } : `${metrics.join('\n')}\n`],
+    ['etcd.members', isVoting && hasQuorum(state) ? JSON.stringify({ members }) : { code: 1 }],
     [
       'etcd.snapshots',
       snapshots.map(([path, { text, modifiedS }]) => `${Buffer.byteLength(text)} ${modifiedS ?? 0} ${path}\n`).join(''),
