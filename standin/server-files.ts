@@ -110,6 +110,8 @@ export function writeServerFiles(password: string, kubeconfigMode: string): void
   const token = `${formatToken(read('server-ca.crt'), password)}\n`
   for (const name of ['token', 'node-token', 'agent-token'])
     writeFileSync(`${paths.data}/server/${name}`, token, { mode: 0o600 })
-  for (const folder of ['server/db/snapshots', 'server/manifests'])
+  for (const folder of ['server/db/snapshots', 'server/manifests', 'server/cred'])
     mkdirSync(`${paths.data}/${folder}`, { recursive: true, mode: 0o700 })
+  const users = `${password},node,node,k3s:agent\n${password},server,server,k3s:server\n`
+  writeFileSync(`${paths.data}/server/cred/passwd`, users, { mode: 0o600 })
 }

@@ -196,6 +196,7 @@ const ofTheHosts: Case[] = [
     'k3s-flags-known',
     on('a1', ({ k3s }) => Object.assign(k3s, { otherFlags: [{ name: 'new', from: '/c' }] })),
   ],
+  ['a renamed host', 'k3s-node-name', on('a1', ({ host }) => Object.assign(host, { hostname: 'web' }))],
   ['KillMode', 'k3s-stop-keeps-containers', on('a1', ({ unit }) => Object.assign(unit, { killMode: 'mixed' }))],
 
   [

@@ -47,6 +47,7 @@ export function someNode(name: string, index: number, role: 'server' | 'agent'):
       flags: {
         'flannel-backend': flag('vxlan'),
         'disable-network-policy': flag('false'),
+        'with-node-id': flag('false'),
         'cluster-cidr': flag('10.42.0.0/16'),
         'service-cidr': flag('10.43.0.0/16'),
         ...(role === 'server' ? { 'egress-selector-mode': flag('agent') } : {}),
@@ -150,6 +151,7 @@ export function someNode(name: string, index: number, role: 'server' | 'agent'):
       drivers: { eth0: 'e1000e' },
     },
     manifests: [],
+    logins: role === 'server' ? { server: 'same', agent: 'same' } : null,
     firewall: { ufw: null, firewalld: null, silent: [] },
     containerd: { given: Object.values(bundledCni), named: [], used: Object.values(bundledCni) },
     upkeep: { units: { ...noManagers }, aptInstalls: false, networkd: {}, flannelTuning: [], killing: [] },

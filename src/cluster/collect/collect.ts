@@ -23,6 +23,7 @@ import { interfacesFamily } from '../in-place/interfaces.ts'
 import { movedFamily } from '../in-place/moved-pods.ts'
 import { containerdFamily } from '../k3s/containerd.ts'
 import { cniDirsPart, k3sFamily } from '../k3s/facts.ts'
+import { loginsFamily } from '../k3s/logins.ts'
 import { manifestsFamily } from '../k3s/manifests.ts'
 import { unitFamily } from '../k3s/unit.ts'
 import { iptablesPart, netfilterFamily } from '../netfilter/facts.ts'
@@ -52,6 +53,7 @@ const families: { readonly [F in NodeFamily]: Family<Required<NodeFacts>[F]> } =
   containerd: containerdFamily,
   agent: agentFamily,
   manifests: manifestsFamily,
+  logins: loginsFamily,
 }
 
 const parts: Readonly<Record<NodePart, Part<NodeFamily>>> = {

@@ -22,6 +22,7 @@ import { interfacesSchema } from '../in-place/interfaces.ts'
 import { movedSchema } from '../in-place/moved-pods.ts'
 import { containerdSchema } from '../k3s/containerd.ts'
 import { k3sSchema } from '../k3s/facts.ts'
+import { loginsSchema } from '../k3s/logins.ts'
 import { manifestsSchema } from '../k3s/manifests.ts'
 import { unitSchema } from '../k3s/unit.ts'
 import { balancersSchema } from '../load-balancer/facts.ts'
@@ -72,6 +73,7 @@ export const nodeFactsSchema = z.object({
   containerd: containerdSchema.exactOptional(),
   agent: agentSchema.exactOptional(),
   manifests: manifestsSchema.exactOptional(),
+  logins: loginsSchema.exactOptional(),
 }) satisfies z.ZodType<NodeFacts>
 
 /** The families that are read on each node. */

@@ -11,7 +11,7 @@ import { defaultConfig } from './flag-edits.ts'
 import { knownK3sFaults } from './known-faults.ts'
 import { runningVersion } from './restart-checks.ts'
 import { isStopped } from './unit.ts'
-import { virtualApiAddresses } from './virtual-address.ts'
+import { virtualAddressShared, virtualHolders } from './virtual-address.ts'
 
 /*
  * kube-proxy with nftables: one move in place and its rollback ran with it, and lost no open connection. Its NAT chains
@@ -353,9 +353,9 @@ export function virtualAddresses(facts: Facts): Finding[] {
       'if that address is a load balancer or a virtual address, it sees the API as down during the announced outage. Afterwards, check that it forwards requests again',
     ),
   )
-  const further = virtualApiAddresses(facts)
-    .filter(({ address }) => !hosts.has(address))
-    .map(({ address, holder }) =>
+  const further = [...virtualHolders(facts)]
+    .filter(([address, holders]) => !hosts.has(address) && holders.length === 1)
+    .map(([address, [holder]]) =>
       check
         .on(holder)
         .warns(
@@ -382,5 +382,9 @@ export function virtualAddresses(facts: Facts): Finding[] {
             'after the move, test every LoadBalancer address from outside',
           ),
         ]
-  return orFine([...fronts, ...further, ...balancers, ...inCluster], check, 'none found')
+  return orFine(
+    [...virtualAddressShared(facts), ...fronts, ...further, ...balancers, ...inCluster],
+    check,
+    'none found',
+  )
 }

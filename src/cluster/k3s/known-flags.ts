@@ -31,6 +31,8 @@ export const judged: Readonly<Record<string, Flag>> = {
   'egress-selector-mode': { kind: 'text', default: 'agent' },
   'datastore-endpoint': { kind: 'text', default: null, env: 'K3S_DATASTORE_ENDPOINT' },
   'data-dir': { kind: 'text', default: '/var/lib/rancher/k3s', agent: true, short: 'd', env: 'K3S_DATA_DIR' },
+  'node-name': { kind: 'text', default: null, agent: true, env: 'K3S_NODE_NAME' },
+  'with-node-id': { kind: 'boolean', default: 'false', agent: true },
   'node-ip': { kind: 'list', default: null, agent: true, short: 'i' },
   server: { kind: 'text', default: null, agent: true, short: 's', env: 'K3S_URL' },
   'flannel-iface': { kind: 'text', default: null, agent: true },
@@ -107,7 +109,6 @@ const harmlessBooleans = [
   'selinux',
   'supervisor-metrics',
   'tls-san-security',
-  'with-node-id',
 ]
 
 /** The others: certificates, names, logs, storage, snapshots, and arguments of programs that know nothing of the CNI. */
@@ -161,7 +162,6 @@ const harmlessValues = [
   'node-external-ip',
   'node-internal-dns',
   'node-label',
-  'node-name',
   'node-taint',
   'pause-image',
   'private-registry',

@@ -4,7 +4,10 @@ import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Family } from '../facts/family.ts'
 
-/** Only files that K3s applies. `path` is relative to the folder. null: they could not be listed, or are too many. */
+/**
+ * The files that K3s applies, and the files `.skip` of its own manifests, which facts of an older version lack.
+ * `path` is relative to the folder. null: they could not be listed, or are too many.
+ */
 export const manifestsSchema = z
   .array(z.object({ path: z.string(), sha256: z.string(), modifiedMs: z.number() }))
   .nullable()
@@ -33,13 +36,28 @@ export const manifestsFamily: Family<Manifest[] | null> = {
     // A file NAME.skip makes K3s ignore NAME in every subfolder.
     const names = new Set(files.map(({ path }) => basename(path)))
     const isApplied = (name: string) => !name.startsWith('.') && !name.endsWith('.skip') && !names.has(`${name}.skip`)
-    return files.filter(({ path }) => isApplied(basename(path))).sort((a, b) => (a.path < b.path ? -1 : 1))
+    const isOwnSkip = (name: string) => packaged.some((path) => skipOf(path) === name)
+    return files
+      .filter(({ path }) => isApplied(basename(path)) || isOwnSkip(basename(path)))
+      .sort((a, b) => (a.path < b.path ? -1 : 1))
   },
 }
 
 /** K3s tracks a manifest in an Addon object, and names that after the file, up to its first dot. */
 export const addonOf = (path: string): string => basename(path).split('.')[0] ?? ''
 
-/** The manifests that come with K3s. K3s overwrites them at each start: pkg/deploy/stage.go. */
-export const isPackaged = (path: string): boolean =>
-  /^((ccm|coredns|local-storage|rolebindings|runtimes|traefik)\.yaml|metrics-server\/[^/]+)$/.test(path)
+/** The manifests that come with K3s. K3s writes them at each start, also if they were deleted: pkg/deploy/stage.go. */
+export const packaged: readonly string[] = [
+  ...['ccm', 'coredns', 'local-storage', 'rolebindings', 'runtimes', 'traefik'],
+  ...[
+    'aggregated-metrics-reader',
+    'auth-delegator',
+    'auth-reader',
+    'metrics-apiservice',
+    'metrics-server-deployment',
+    'metrics-server-service',
+    'resource-reader',
+  ].map((name) => `metrics-server/${name}`),
+].map((name) => `${name}.yaml`)
+
+export const skipOf = (path: string): string => `${basename(path)}.skip`

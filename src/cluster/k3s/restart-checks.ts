@@ -1,9 +1,10 @@
 /** A restart of K3s applies all that has piled up since its last start. A trial can't show that, and no rollback undoes it. */
 import { basename } from 'node:path'
 import type { Finding } from '../../engine/model.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import type { Facts, FamilyName, NodeFacts } from '../facts/facts.ts'
 import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
-import { addonOf, isPackaged, type Manifest, mostManifests } from './manifests.ts'
+import { sameNodeNames, sameTokens } from './identity-checks.ts'
+import { addonOf, type Manifest, mostManifests, packaged, skipOf } from './manifests.ts'
 
 const folder = '/var/lib/rancher/k3s/server/manifests'
 
@@ -50,15 +51,16 @@ function copiesDiffer(files: readonly OnServer[]): Finding[] {
 /** K3s writes all its own files within moments, and `rolebindings.yaml` is one that no flag disables. */
 const stagingMs = 10_000
 const isEditedSinceStart = (file: OnServer, files: readonly OnServer[]): boolean =>
-  isPackaged(file.path) &&
+  packaged.includes(file.path) &&
   files.some(
     ({ server, path, modifiedMs }) =>
       server === file.server && path === 'rolebindings.yaml' && file.modifiedMs > modifiedMs + stagingMs,
   )
 
 function howToKeep(path: string): string {
-  if (!isPackaged(path)) return `to keep the edit, make it in ${folder}/${path} too, on each server that has that file`
-  const skip = `on every server, run: touch ${folder}/${basename(path)}.skip`
+  if (!packaged.includes(path))
+    return `to keep the edit, make it in ${folder}/${path} too, on each server that has that file`
+  const skip = `on every server, run: touch ${folder}/${skipOf(path)}`
   const place = { 'coredns.yaml': 'the ConfigMap kube-system/coredns-custom', 'traefik.yaml': 'a HelmChartConfig' }[
     path
   ]
@@ -77,15 +79,21 @@ function filesRewritten(edited: readonly OnServer[]): Finding[] {
   })
 }
 
-function objectsOverwritten({ obstacles }: Facts, files: readonly OnServer[]): Finding[] {
+/** Those of K3s' own manifests that some server writes and applies at its start, whether or not the file is there now. */
+const writtenAgain = (servers: readonly NodeFacts[]): string[] =>
+  packaged.filter((own) =>
+    servers.some(({ manifests }) => manifests?.every(({ path }) => basename(path) !== skipOf(own))),
+  )
+
+function objectsOverwritten({ obstacles }: Facts, applied: readonly string[]): Finding[] {
   const { found = [], incomplete = [] } = obstacles?.editedObjects ?? {}
   const overwritten = [...new Set(found.map(({ addon }) => addon))].flatMap((addon) => {
-    const file = files.find(({ path }) => addonOf(path) === addon)
-    if (file === undefined) return []
+    const path = applied.find((one) => addonOf(one) === addon)
+    if (path === undefined) return []
     const edits = found.flatMap((one) => (one.addon === addon ? `${one.what} (${firstFew(one.fields)})` : []))
     return manifestsKept.warns(
-      `somebody has edited ${firstFew(edits)}. A restart of K3s applies the manifest ${file.path} again, which undoes that edit`,
-      howToKeep(file.path),
+      `somebody has edited ${firstFew(edits)}. A restart of K3s applies the manifest ${path} again, which undoes that edit`,
+      howToKeep(path),
     )
   })
   if (incomplete.length === 0) return overwritten
@@ -98,12 +106,14 @@ function nothingOverwritten(facts: Facts): Finding[] {
   if (facts.obstacles?.editedObjects === undefined || servers.some(({ manifests }) => manifests === undefined))
     return [manifestsKept.unsure("the saved facts lack K3s' manifests", readAgain)]
   const unlisted = servers.filter(({ manifests }) => manifests === null).map(({ name }) => name)
-  const files = servers.flatMap(({ name, manifests }) => (manifests ?? []).map((file) => ({ ...file, server: name })))
+  const files = servers
+    .flatMap(({ name, manifests }) => (manifests ?? []).map((file) => ({ ...file, server: name })))
+    .filter(({ path }) => !path.endsWith('.skip'))
   const edited = files.filter((file) => isEditedSinceStart(file, files))
   const found = [
     ...filesRewritten(edited),
     ...copiesDiffer(files.filter((file) => !edited.includes(file))),
-    ...objectsOverwritten(facts, files),
+    ...objectsOverwritten(facts, [...files.map(({ path }) => path), ...writtenAgain(servers)]),
     ...unlisted.map((name) =>
       manifestsKept.unsure(
         `${folder} on ${name} is unreadable, or has more than ${mostManifests} files`,
@@ -114,11 +124,13 @@ function nothingOverwritten(facts: Facts): Finding[] {
   return orFine(found, manifestsKept, 'yes')
 }
 
-/**
- * Reads `unit`, `k3s`, `manifests`, `kube` and `obstacles`.
- * @param upgrade what another release on disk does to the run
- */
-export const restartChangesNothingElse = (facts: Facts, upgrade: 'blocks' | 'warns' = 'blocks'): Finding[] => [
-  ...sameProgram(facts, upgrade),
+/** What `restartChangesNothingElse` reads. */
+export const restartReads: readonly FamilyName[] = ['unit', 'k3s', 'host', 'manifests', 'logins', 'kube', 'obstacles']
+
+/** @param level what another release on disk, another name or another token does to the run */
+export const restartChangesNothingElse = (facts: Facts, level: 'blocks' | 'warns' = 'blocks'): Finding[] => [
+  ...sameProgram(facts, level),
+  ...sameNodeNames(facts, level),
+  ...sameTokens(facts, level),
   ...nothingOverwritten(facts),
 ]

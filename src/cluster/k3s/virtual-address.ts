@@ -32,31 +32,54 @@ export function virtualApiAddresses(facts: Facts): { address: string; holder: st
     )
 }
 
+/** The servers that have each virtual address. */
+export const virtualHolders = (facts: Facts): Map<string, string[]> =>
+  new Map(
+    [...Map.groupBy(virtualApiAddresses(facts), ({ address }) => address)].map(([address, alike]) => [
+      address,
+      alike.map(({ holder }) => holder),
+    ]),
+  )
+
 const check = about('api-virtual-address', "the API's virtual address keeps working")
+
+/** kube-vip can leave the address on its former leader (kube-vip#1385). With BGP, every server has it on purpose. */
+export const virtualAddressShared = (facts: Facts): Finding[] =>
+  [...virtualHolders(facts)]
+    .filter(([, holders]) => holders.length > 1)
+    .map(([address, holders]) =>
+      check.warns(
+        `${holders.join(' and ')} have the address ${address} at the same time. Clients may stay with a server whose K3s restarts`,
+        `unless you announce that address with BGP, find the leader in the log of kube-vip or keepalived, and delete the address on the other servers with ip address del`,
+      ),
+    )
 
 /** @param restarts ids of the steps that restart K3s on the servers */
 export function virtualAddressMoves(facts: Facts, restarts: readonly string[]): Finding[] {
   const isAlone = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server').length === 1
-  return virtualApiAddresses(facts).map(({ address, holder }) =>
+  return [...virtualHolders(facts)].map(([address, holders]) =>
     restarts.length === 0
-      ? check.fine(`${address} stays on ${holder}: K3s does not restart. The run tests that address after every stage`)
+      ? check.fine(
+          `${address} stays on ${holders.join(' and ')}: K3s does not restart. The run tests that address after every stage`,
+        )
       : check.warns(
-          `${address} is on ${holder}. It ${isAlone ? 'does not answer' : 'may move to another server'} while K3s restarts there, in ${restarts.join(' and ')}. The run tests that address after every stage`,
+          `${address} is on ${holders.join(' and ')}. It ${isAlone ? 'does not answer' : 'may move to another server'} while K3s restarts there, in ${restarts.join(' and ')}. The run tests that address after every stage`,
           'expect open connections to that address, such as those of kubectl, to break when K3s restarts',
         ),
   )
 }
 
-/** Whether each one is still on exactly one server. Whether it answers is tried with the other traffic paths. */
+/** Whether each one is still on a server, and on no more servers than before. Whether it answers is tried with the other traffic paths. */
 export function virtualAddressKept(before: Facts, now: Facts): Finding[] {
-  return [...new Set(virtualApiAddresses(before).map(({ address }) => address))].map((address) => {
+  return [...virtualHolders(before)].map(([address, former]) => {
     const holders = Object.values(now.nodes)
       .filter(({ network }) =>
         network.links.some(({ addresses }) => addresses.some((one) => one.startsWith(`${address}/`))),
       )
       .map(({ name }) => name)
-    return holders.length === 1
-      ? check.fine(`${address} is on ${holders[0]}`)
-      : check.blocks(`${address} is on ${holders.join(' and ') || 'no node'}`, 'read the log of kube-vip or keepalived')
+    const where = `${address} is on ${holders.join(' and ') || 'no node'}`
+    if (holders.length === 1) return check.fine(where)
+    const level = holders.length > 0 && holders.length <= former.length ? 'warns' : 'blocks'
+    return check[level](where, 'read the log of kube-vip or keepalived')
   })
 }

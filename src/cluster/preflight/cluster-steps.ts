@@ -22,7 +22,7 @@ import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { containerdCanReturn, containerdUsesK3sFolders } from '../k3s/containerd.ts'
 import { agentFlags, flagsEditable, flagsInForce, flagsSupported, serverFlagsAgree } from '../k3s/flag-checks.ts'
 import { controllerOff } from '../k3s/kube-router-checks.ts'
-import { restartChangesNothingElse } from '../k3s/restart-checks.ts'
+import { restartChangesNothingElse, restartReads } from '../k3s/restart-checks.ts'
 import { withoutKubeProxy } from '../k3s/service-flags.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
 import { type Gate, preflightGate } from '../steps/step.ts'
@@ -49,7 +49,7 @@ const flagsSettled = (facts: Facts) => [...serverFlagsAgree(facts), ...flagsInFo
 const k3sFor = (inventory: Inventory) =>
   ({
     cilium: {
-      reads: ['unit', 'k3s', 'containerd', 'etcd', 'kube', 'network', 'manifests', 'obstacles'],
+      reads: [...restartReads, 'containerd', 'etcd', 'network'],
       check: (facts) => [
         ...k3sCanStop(facts),
         ...flagsSupported(facts, [...inventory.k3s.harmlessFlags, ...idleFlags(facts)]),
@@ -67,7 +67,7 @@ const k3sFor = (inventory: Inventory) =>
       ],
     },
     flannel: {
-      reads: ['unit', 'k3s', 'containerd', 'etcd', 'kube', 'manifests', 'obstacles'],
+      reads: [...restartReads, 'containerd', 'etcd'],
       check: (facts) => [
         ...k3sCanStop(facts),
         ...flagsEditable(facts, (server) => flannelOn.wanted(facts, server)),
@@ -78,7 +78,7 @@ const k3sFor = (inventory: Inventory) =>
       ],
     },
     services: {
-      reads: ['unit', 'k3s', 'etcd', 'kube', 'network', 'manifests', 'obstacles'],
+      reads: [...restartReads, 'etcd', 'network'],
       check: (facts) => [
         ...k3sCanStop(facts),
         ...flagsSupported(facts, [...inventory.k3s.harmlessFlags, ...idleFlags(facts)]),
@@ -89,7 +89,7 @@ const k3sFor = (inventory: Inventory) =>
       ],
     },
     recovery: {
-      reads: ['unit', 'k3s', 'etcd', 'kube', 'manifests', 'obstacles'],
+      reads: [...restartReads, 'etcd'],
       check: (facts) => [
         oneDatastore(facts),
         ...dataDirDefault(facts),

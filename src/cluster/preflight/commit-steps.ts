@@ -6,7 +6,7 @@ import { commitChanges, stillUsesFlannelInTrial } from '../in-place/commit-chang
 import { allOnCilium, keepersWork } from '../in-place/proof.ts'
 import { inventoryComplete } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
-import { restartChangesNothingElse } from '../k3s/restart-checks.ts'
+import { restartChangesNothingElse, restartReads } from '../k3s/restart-checks.ts'
 import type { StepTable } from '../steps/declare.ts'
 import { minutes } from '../steps/step.ts'
 import { nodesAcceptPods } from './pods-accepted.ts'
@@ -16,7 +16,7 @@ export const commitChecks = {
     kind: 'gate',
     title: 'The cluster is still on Cilium, and healthy',
     why: 'The trial of Cilium may have lasted for days.',
-    reads: ['kube', 'k3s', 'etcd', 'host', 'network', 'netfilter', 'firewall', 'handover', 'manifests', 'obstacles'],
+    reads: [...restartReads, 'etcd', 'network', 'netfilter', 'firewall', 'handover'],
     check(now) {
       const facts = { ...now, ...(flows && { flows }) }
       // On the other nodes, the owner's rules judge the pods already.

@@ -23,3 +23,8 @@ test('only the files that K3s applies are listed, with their digests', async () 
 test('a node without the folder has no manifests', async () => {
   expect(await manifestsOf([])).toEqual([])
 })
+
+test("a file that makes K3s skip its own manifest is listed in that manifest's place", async () => {
+  const listed = await manifestsOf(['coredns.yaml', 'coredns.yaml.skip', 'auth-reader.yaml.skip'])
+  expect(listed?.map(({ path }) => path)).toEqual(['auth-reader.yaml.skip', 'coredns.yaml.skip'])
+})

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { k3sVersion } from '../../../src/cluster/k3s/checks.ts'
+import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { restartChangesNothingElse } from '../../../src/cluster/k3s/restart-checks.ts'
 import { commitChecks } from '../../../src/cluster/preflight/commit-steps.ts'
 import { foundInPlace } from '../../runbooks/spoiled.ts'
@@ -19,7 +20,10 @@ function cluster(own = {}, edited = []) {
 }
 const lines = (findings) =>
   findings
-    .filter(({ id, level }) => ['k3s-manifests', 'k3s-program-on-disk'].includes(id) && level !== 'fine')
+    .filter(
+      ({ id, level }) =>
+        ['k3s-manifests', 'k3s-program-on-disk', 'k3s-node-name', 'k3s-tokens'].includes(id) && level !== 'fine',
+    )
     .map(({ level, detail, fix }) => `${level}: ${detail} => ${fix}`)
 const said = (facts) => lines(restartChangesNothingElse(facts))
 const corefile = { what: 'ConfigMap kube-system/coredns', addon: 'coredns', fields: ['data.Corefile'] }
@@ -66,17 +70,60 @@ test.each([
   expect(said(cluster({ s3: [file('apps.yaml')] }, [edited]))).toEqual([expect.stringMatching(warning)])
 })
 
-test('an edit is safe only when no server applies the manifest', () => {
+test("an edit is safe only when every server skips K3s' own manifest", () => {
   const facts = cluster({}, [corefile])
-  for (const name of ['s1', 's2']) facts.nodes[name].manifests.shift()
+  for (const name of ['s1', 's2']) facts.nodes[name].manifests[0] = file('coredns.yaml.skip', name)
   expect(said(facts)).toHaveLength(1)
-  facts.nodes.s3.manifests.shift()
+  facts.nodes.s3.manifests[0] = file('coredns.yaml.skip')
   expect(said(facts)).toEqual([])
+})
+
+test.each([
+  ['coredns', [expect.stringMatching(/applies the manifest coredns.yaml again/)]],
+  ['metrics-server-deployment', [expect.stringMatching(/touch .*manifests\/metrics-server-deployment.yaml.skip$/)]],
+  ['apps', []],
+])('if the folder was emptied, K3s still applies its own manifests, and no others: %s', (addon, warnings) => {
+  const facts = cluster({}, [{ ...corefile, addon }])
+  for (const name of ['s1', 's2', 's3']) facts.nodes[name].manifests = []
+  expect(said(facts)).toEqual(warnings)
+})
+
+test.each([
+  ['a1', 'A1', '', null],
+  ['a1', 'web', '', /^blocks: the host is now called web.* => .*set "node-name: a1"/],
+  ['a1', 'a1.example.org', '', /^blocks: the host is now called a1.example.org/],
+  ['a1', 'web', 'node-name: a1', null],
+  ['a1', 'web', 'K3S_NODE_NAME', null],
+  ['a1', 'a1', 'node-name: web', /^blocks: node-name is web in config.yaml.* => change that value to a1/],
+  ['a1', 'a1', 'with-node-id: true', /^blocks: with-node-id is set/],
+  ['a1-0a1b2c3d', 'a1', 'with-node-id: true', null],
+  ['a1-0a1b2c3d', 'web', 'with-node-id: true', /set "node-name: a1"/],
+])('the Node %s, on the host %s, with %j', (name, hostname, setting, blocker) => {
+  const facts = cluster()
+  const [env, files] = setting.includes(':')
+    ? [[], [{ path: 'config.yaml', text: setting }]]
+    : [[{ name: setting, value: 'a1', from: 'k3s.env' }], []]
+  facts.nodes.a1.k3s.flags = effectiveFlags({ role: 'agent', args: [], env, files }).flags
+  facts.nodes.a1.host.hostname = hostname
+  for (const node of [facts.nodes.a1, facts.kube.nodes[3]]) node.name = name
+  expect(said(facts)).toEqual(blocker ? [expect.stringMatching(blocker)] : [])
+})
+
+test.each([
+  ['server', /^blocks: the token .* on s1, s3 .*k3s token rotate/],
+  ['agent', /^blocks: the agent-token .* on s1, s3 /],
+])('a changed token of the %s blocks the move, in one finding', (role, blocker) => {
+  const facts = cluster()
+  for (const name of ['s1', 's3']) facts.nodes[name].logins[role] = 'changed'
+  expect(lines(foundInPlace(facts, keepInventory))).toEqual([expect.stringMatching(blocker)])
 })
 
 test.each([
   ['saved facts without manifests', (facts) => delete facts.nodes.s1.manifests],
   ['a folder that was not listed', (facts) => Object.assign(facts.nodes.s1, { manifests: null })],
+  ['saved facts without tokens', (facts) => delete facts.nodes.s1.logins],
+  ['a token that could not be compared', (facts) => Object.assign(facts.nodes.s1.logins, { server: 'unknown' })],
+  ['saved facts without the flags that name a node', (facts) => delete facts.nodes.a1.k3s.flags['with-node-id']],
   ['a kind that was not read', (facts) => facts.obstacles.editedObjects.incomplete.push('Addon')],
 ])('what is not known is not fine: %s', (_, spoil) => {
   const facts = cluster()

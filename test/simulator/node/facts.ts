@@ -44,6 +44,7 @@ const sectionsOf: Readonly<Record<NodeFamily, SectionsOf>> = {
   agent: agentSections,
   interfaces: () => [['interfaces.changed', '']],
   manifests: () => [['manifests.files', '']],
+  logins: (_state, { role }) => (role === 'server' ? [['logins.compared', 'same\nsame\n']] : []),
 }
 
 const known = new Map<string, readonly NodeFamily[]>()
