@@ -187,7 +187,7 @@ function resumeCommand(): Command {
 function rollbackCommand(): Command {
   const command = withRunbookFile(withCommonOptions(new Command('rollback')), correctedFile)
     .description('undo what the last run changed: everything, or back to a checkpoint')
-    .option('--to <step>', 'undo only the steps after this checkpoint. migrate status lists the checkpoints')
+    .option('--to <step>', 'undo only the steps after this checkpoint. migrate status --verbose lists the checkpoints')
     .option('--verbose', 'also name each step that is undone')
     .action(async (flags, self) => (await import('./rollback.ts')).rollBack(flags, self))
   return withExamples(
@@ -218,8 +218,10 @@ function verifyCommand(): Command {
 function statusCommand(): Command {
   return withCommonOptions(new Command('status'))
     .description(
-      'list the runs of this cluster, and what you can do next. Contacts the nodes only if a step was interrupted, or a rollback is unfinished',
+      'list the runs of this cluster, and what you can do next. Without --nodes, it contacts the nodes only if a step was interrupted, or a rollback is unfinished',
     )
+    .option('--nodes', 'read every node, and show its network, its K3s, and whether it starts pods. Changes nothing')
+    .option('--verbose', 'list every checkpoint, and not only before-switch and the ends of stages')
     .option('--follow', 'show the progress of the newest run until it ends, for example in a second terminal')
     .action(async (flags, self) => (await import('./status.ts')).status(flags, self))
 }

@@ -5,23 +5,34 @@ import { printedJson, visible } from '../base/visible.ts'
 import { firstFew } from '../cluster/steps/finding.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import type { OpenedInventory } from '../inventory/load.ts'
+import type { Inventory } from '../inventory/schema.ts'
 import { lastFlowsText } from '../report/flows-text.ts'
 import { journalLine } from '../report/journal-text.ts'
 import { leftOpenText } from '../report/left-open.ts'
 import { leftText } from '../report/left-text.ts'
-import { type UnfinishedRollback, unfinishedRollbackText } from '../report/node-table.ts'
+import { type NodesShown, nodesText } from '../report/node-table.ts'
 import { isShown } from '../report/run-history.ts'
 import { statusText } from '../report/status-text.ts'
 import { systemClock } from '../run/connections.ts'
 import { isWatched, lastFlows } from '../run/flows.ts'
 import { glance, leftNow, wasInterrupted } from '../run/left-now.ts'
 import { heldLock } from '../run/locks.ts'
-import { openRollback, readRollback } from '../run/unfinished-rollback.ts'
-import { commonOptions, inventoryOfRuns } from './call.ts'
+import { readNodes } from '../run/nodes-now.ts'
+import { type OpenRollback, openRollback, readRollback } from '../run/unfinished-rollback.ts'
+import { type CommonOptions, commonOptions, inventoryOfRuns } from './call.ts'
+import { printLast } from './failure.ts'
 import { growing } from './following.ts'
+import { openForReading } from './session.ts'
 import { printNote } from './terminal.ts'
 
-export async function status({ follow }: { follow?: true }, command: Command): Promise<void> {
+interface StatusFlags {
+  follow?: true
+  nodes?: true
+  verbose?: true
+}
+
+export async function status(flags: StatusFlags, command: Command): Promise<void> {
+  const { follow, verbose = false } = flags
   const options = commonOptions(command)
   const { json, terminal } = options
   if (follow && json)
@@ -29,7 +40,11 @@ export async function status({ follow }: { follow?: true }, command: Command): P
   const inventory = inventoryOfRuns(options, false)
   const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
   if (follow) await followNewest(store)
-  const runs = await store.runs()
+  const runs = await store.runs().catch(async (error: unknown) => {
+    // A damaged journal is no reason to hide the nodes.
+    if (!flags.nodes || json) throw error
+    throw printLast(error, nodesText(await allNodes(inventory, null, options), terminal))
+  })
   const lock = await heldLock(store)
   const { name } = inventory.cluster
   const watched = runs.find(({ state }) => isWatched(state))
@@ -42,8 +57,9 @@ export async function status({ follow }: { follow?: true }, command: Command): P
     printNote(
       `could not read ${firstFew(now.unread)}, so the list of what the interrupted run has left behind may be incomplete`,
     )
-  const rollback = await rollbackNow(inventory, store)
-  const nodes = rollback?.now && { nodes: rollback.nodes }
+  const open = await openRollback(store).catch(noting("the run's plan"))
+  const shown = flags.nodes ? await allNodes(inventory, open, options) : open && (await rollbackNow(inventory, open))
+  const nodes = shown?.now && { nodes: shown.nodes }
   if (json)
     process.stdout.write(
       printedJson({ ...statusOf(name, runs, lock?.owner ?? null), ...(flows && { flows }), ...now, ...nodes }),
@@ -53,25 +69,42 @@ export async function status({ follow }: { follow?: true }, command: Command): P
       leftText(now?.left ?? [], terminal)
         .map((line) => `${line}\n`)
         .join('') +
-        statusText(name, runs, lock, terminal.width, Boolean(nodes)) +
+        statusText(name, runs, lock, terminal.width, { isRollbackShown: open !== null && Boolean(nodes), verbose }) +
         (watched ? lastFlowsText(flows, terminal.width) : '') +
         (await leftOpen(store, terminal.width)) +
-        (rollback ? unfinishedRollbackText(rollback, terminal) : ''),
+        (shown ? nodesText(shown, terminal) : ''),
     )
 }
 
 /** `status` must answer also if the run's plan is damaged, or a node wants a password. */
-async function rollbackNow(opened: OpenedInventory, store: RunStore): Promise<UnfinishedRollback | null> {
-  const unread = (error: unknown): null => {
+const noting =
+  (what: string) =>
+  (error: unknown): null => {
     if (!(error instanceof MigrateError)) throw error
-    printNote(`could not read the state of the nodes: ${error.message}`)
+    printNote(`could not read ${what}: ${error.message}`)
     return null
   }
-  const open = await openRollback(store).catch(unread)
-  if (open === null) return null
-  const inventory = opened.with({ chart: { repo: '' } })
+
+const withoutChart = (opened: OpenedInventory): Inventory => opened.with({ chart: { repo: '' } })
+
+async function rollbackNow(opened: OpenedInventory, open: OpenRollback): Promise<NodesShown> {
+  const inventory = withoutChart(opened)
   const read = glance(inventory, (cluster) => readRollback({ ...cluster, inventory, clock: systemClock }, open))
-  return (await read.catch(unread)) ?? { command: open.command, now: null, nodes: [] }
+  return (await read.catch(noting('the state of the nodes'))) ?? { command: open.command, now: null, nodes: [] }
+}
+
+/** The person has asked for the nodes. So this may ask for a password, and says why a node does not answer. */
+async function allNodes(
+  opened: OpenedInventory,
+  open: OpenRollback | null,
+  { terminal }: CommonOptions,
+): Promise<NodesShown> {
+  const inventory = withoutChart(opened)
+  await using cluster = openForReading(inventory, terminal)
+  const access = { inventory, nodes: cluster.nodes, kube: cluster.kube, clock: systemClock }
+  const read = await (open ? readRollback(access, open) : readNodes(access))
+  for (const [name, why] of [...read.silent].slice(0, 3)) printNote(why.startsWith(name) ? why : `${name}: ${why}`)
+  return read
 }
 
 async function leftOpen(store: RunStore, width: number): Promise<string> {

@@ -17,21 +17,17 @@ export function nodeTable(nodes: readonly NodeRow[], { colour, width }: TextOpti
   return `\n${table([head, ...rows], width).join('\n')}\n`
 }
 
-/** What `status` has just read, while a rollback is unfinished. */
-export interface UnfinishedRollback {
-  /** The command that continues it. */
-  command: string
+/** What `status` says of the nodes. */
+export interface NodesShown {
+  /** The command that continues an unfinished rollback. Absent: there is none. */
+  command?: string
   /** Whole sentences, without their full stops. null: the nodes were not read. */
   now: readonly string[] | null
   nodes: readonly NodeRow[]
 }
 
-export function unfinishedRollbackText(rollback: UnfinishedRollback, options: TextOptions): string {
-  const sentences = [
-    ...(rollback.now ?? []),
-    'The rollback is not finished',
-    `To continue it, run: ${rollback.command}`,
-  ]
-  const lines = paragraph(visible(sentences.join('. ')), options.width)
-  return `\n${lines.join('\n')}\n${rollback.now === null ? '' : nodeTable(rollback.nodes, options)}`
+export function nodesText({ command, now, nodes }: NodesShown, options: TextOptions): string {
+  const next = command === undefined ? [] : [`The rollback is not finished. To continue it, run: ${command}`]
+  const text = [...(now ?? []).map((sentence) => `${sentence}.`), ...next].join(' ')
+  return `\n${paragraph(visible(text), options.width).join('\n')}\n${now === null ? '' : nodeTable(nodes, options)}`
 }

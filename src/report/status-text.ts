@@ -1,6 +1,7 @@
 import { visible } from '../base/visible.ts'
 import { beforeSwitch, restsInTrial, restsSwitchedBack } from '../cluster/in-place/checkpoints.ts'
 import { afterSwitchBack, afterTrial, switchedBack, trialFinding } from '../cluster/in-place/trial.ts'
+import { stageOrder } from '../cluster/stages/stages.ts'
 import { isRollbackNote } from '../cluster/steps/on-rollback.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
 import type { LockOwner } from '../engine/lock.ts'
@@ -34,11 +35,15 @@ export interface HeldLock {
   mayBeAlive: boolean
 }
 
+/** Where people go back to. The last step of a stage has the stage's id. */
+const isMain = (stepId: string): boolean =>
+  stepId === beforeSwitch.stepId || stepId === 'move' || stageOrder.some(({ id }) => id === stepId)
+
 /** A step that changed nothing leads back to the same place as the one before it. A run has dozens of them. */
 const rollbackCheckpoints = (state: RunState): string[] =>
   reachableCheckpoints(state).filter(
     (stepId) =>
-      stepId === beforeSwitch.stepId ||
+      isMain(stepId) ||
       [...(state.steps.get(stepId)?.tasks.values() ?? [])]
         .flatMap(notUndone)
         .some(({ change }) => !isRollbackNote(change)),
@@ -53,24 +58,24 @@ const lastCheckpoint = ({ checkpoints, steps }: RunState): string | undefined =>
 
 /**
  * All runs of a cluster, newest first, the checkpoints for a rollback, and who holds the lock.
- * @param areNodesShown a table of the nodes follows. What the last rollback has seen is out of date beside it
+ * @param options.isRollbackShown the table of an unfinished rollback follows. What the last rollback has seen is out of date beside it
  */
 export function statusText(
   cluster: string,
   runs: readonly RunSummary[],
   lock: HeldLock | null,
   width: number,
-  areNodesShown = false,
+  { isRollbackShown = false, verbose = false }: { isRollbackShown?: boolean; verbose?: boolean } = {},
 ): string {
   const none = paragraph(
     `${visible(cluster)} has no run on this machine. If a move was started from another machine, migrate resume or migrate rollback finds it, and asks before it changes anything. To see what a run would do: migrate plan`,
     width,
   )
-  const newest = areNodesShown ? undefined : toRollBack(runs)
-  const shown = areNodesShown ? runs.map((run) => ({ ...run, state: { ...run.state, stopped: null } })) : runs
+  const newest = isRollbackShown ? undefined : toRollBack(runs)
+  const shown = isRollbackShown ? runs.map((run) => ({ ...run, state: { ...run.state, stopped: null } })) : runs
   const parts = [
     ...(runs.length === 0 ? [none] : shown.map((run) => runLines(run, width))),
-    ...(newest === undefined ? [] : [checkpointLines(newest, width), noteLines(newest, width)]),
+    ...(newest === undefined ? [] : [checkpointLines(newest, width, verbose), noteLines(newest, width)]),
     lock === null ? [] : lockLines(lock, runs, width),
   ]
   return `${parts
@@ -99,15 +104,18 @@ function runLines({ runId, state }: RunSummary, width: number): string[] {
   return [visible(`Run ${runId}${started}`), ...indentedTable(rows, width)]
 }
 
-function checkpointLines({ runId, state }: RunSummary, width: number): string[] {
-  const checkpoints = rollbackCheckpoints(state)
-  if (checkpoints.length === 0) return []
+function checkpointLines({ runId, state }: RunSummary, width: number, verbose: boolean): string[] {
+  const all = rollbackCheckpoints(state)
+  const listed = verbose ? all : all.filter(isMain)
+  const more = listed.length < all.length ? paragraph('To list all checkpoints: migrate status --verbose', width) : []
+  if (listed.length === 0) return more
   return [
     ...paragraph(
       `Checkpoints of run ${visible(runId)}. To roll back to one of them: migrate rollback --to STEP`,
       width,
     ),
-    ...paragraph(checkpoints.map(checkpointName).map(visible).join(', '), width, '  '),
+    ...paragraph(listed.map(checkpointName).map(visible).join(', '), width, '  '),
+    ...more,
   ]
 }
 

@@ -28,7 +28,11 @@ function k3sOf({ unit }: NodeFacts): NodeRow['k3s'] {
   return isStopped(unit) ? 'stopped' : 'failing'
 }
 
-export function nodeRows(names: readonly string[], { sight, work }: Outlook): NodeRow[] {
+export function nodeRows(
+  names: readonly string[],
+  { sight, work }: Outlook,
+  ofRollback = 'repeat the rollback',
+): NodeRow[] {
   return names.map((name): NodeRow => {
     const node = sight.nodes.find((one) => one.name === name)
     const toDo = isListed(sight, name) ? 'bring it back, or delete it' : 'take it out of the inventory'
@@ -41,7 +45,7 @@ export function nodeRows(names: readonly string[], { sight, work }: Outlook): No
       network: networkOf(sight, node),
       k3s: k3sOf(node),
       startsPods: problem || isCordoned || sight.kube === null ? 'no' : 'yes',
-      toDo: problem?.repair ?? (problem || isCordoned || isLeft ? 'repeat the rollback' : null),
+      toDo: problem?.repair ?? (problem || isCordoned || isLeft ? ofRollback : null),
     }
   })
 }

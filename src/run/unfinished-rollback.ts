@@ -6,8 +6,8 @@ import type { Plan } from '../engine/model.ts'
 import { rollbackTowards } from '../engine/next-commands.ts'
 import type { RunStore } from '../engine/run-store.ts'
 import type { RunState } from '../engine/state.ts'
-import { type ClusterAccess, clusterReader, looking } from './open-run.ts'
-import { nodeRows, whatIsBroken, whereThePodsAre } from './rollback-ending.ts'
+import { type NodesNow, nodesNow, onlyLooking } from './nodes-now.ts'
+import type { ClusterAccess } from './open-run.ts'
 import { goalOfRun, outlookOf } from './rollback-rounds.ts'
 
 export interface OpenRollback {
@@ -30,16 +30,11 @@ export async function openRollback(store: RunStore): Promise<OpenRollback | null
   return goal && { plan: file.plan, facts, state, goal, command: rollbackTowards(state.rollbackTo) }
 }
 
-const probesNothing = () => Promise.reject(new Error('a look at the nodes tries no connection'))
-
-export async function readRollback(access: ClusterAccess, { plan, facts, state, goal, command }: OpenRollback) {
+export async function readRollback(
+  access: ClusterAccess,
+  { plan, facts, state, goal, command }: OpenRollback,
+): Promise<NodesNow & { command: string }> {
   const inventory = { ...access.inventory, nodes: access.inventory.nodes.filter(({ name }) => name in facts.nodes) }
-  const { look } = looking(clusterReader({ ...access, inventory }, probesNothing), facts, inventory)
-  const outlook = await outlookOf({ world: { inventory, look, clock: access.clock }, plan, facts }, goal, state)
-  const names = inventory.nodes.map(({ name }) => name)
-  return {
-    command,
-    now: [...whatIsBroken(outlook.sight), whereThePodsAre(outlook.sight)],
-    nodes: nodeRows(names, outlook),
-  }
+  const world = onlyLooking({ ...access, inventory }, facts)
+  return { command, ...nodesNow(world, await outlookOf({ world, plan, facts }, goal, state)) }
 }

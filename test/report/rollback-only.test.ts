@@ -63,7 +63,7 @@ test.each(releases)('status offers none as a checkpoint of a run of %s', async (
   using sample = unpack(release)
   const status = ['status', '--state-dir', sample.path(sample.unfinished)]
   expect((await sample.migrate(...status, '--json')).stdout).toContain('way-back')
-  const { stdout } = await sample.migrate(...status)
+  const { stdout } = await sample.migrate(...status, '--verbose')
   expect(stdout).toMatch(/backup, (etcd-snapshot|sqlite-backup), measure/)
   expect(stdout).not.toContain('way-back')
 })

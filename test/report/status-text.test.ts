@@ -56,7 +56,7 @@ test('status: each run with its state, what you can do, the checkpoints, and who
     { runId: 'r2', dir: '/r2', state: half },
     { runId: 'r1', dir: '/r1', state: finished },
   ]
-  const text = statusText('home', runs, { owner: lock, mayBeAlive: true }, 80)
+  const text = statusText('home', runs, { owner: lock, mayBeAlive: true }, 80, { verbose: true })
   expect(text.split('\n').slice(0, 6)).toEqual([
     'Run r2, started 2026-11-21 22:00:00 UTC',
     '  state            unfinished, 1 task with unknown result (migrate resume first',
@@ -70,6 +70,12 @@ test('status: each run with its state, what you can do, the checkpoints, and who
   expect(text, 'only those that lead to different places').toMatch(/--to STEP\n {2}backup\n/)
   expect(text).toContain('Locked by alice@laptop (process 7)')
   expect(text).toMatch(/nonce\s+n-1/)
+})
+
+test('status: a run without stages says only where to find its checkpoints', () => {
+  const text = statusText('home', [{ runId: 'r2', dir: '/r2', state: half }], null, 80)
+  expect(text).toMatch(/\n\nTo list all checkpoints: migrate status --verbose\n$/)
+  expect(text).not.toContain('--to STEP')
 })
 
 test('status: the lock that a killed controlled test left, and how to release it', () => {

@@ -53,3 +53,26 @@ test('a node that is not Ready comes first, and the table last, in the rollback 
   expect(rollback).toMatch(/now +a1 is not Ready/)
   expect(rollback).toMatch(/\nnode .*\n(\w\d +flannel +running +yes +nothing\n){4}$/)
 })
+
+test.each([
+  ['trial', [], /All nodes are on Cilium\.\n\nnode .*\n(\w\d +Cilium +running +yes +nothing\n){4}$/],
+  ['trial', ['rollback'], /All nodes are on flannel\.\n\nnode .*\n(\w\d +flannel +running +yes +nothing\n){4}$/],
+  [
+    'finished',
+    ['down:s1', 'k3s-fails:a1', 'wait 60s'],
+    /\ns1 +unknown .*\ns2 +Cilium +running +yes .*\ns3 .*\na1 +Cilium +failing +no +start k3s-agent/,
+  ],
+  ['finished', ['down:s1', 'down:s2', 'wait 60s'], /etcd\s+has\s+no\s+quorum,\s+so\s+the\s+API\s+is\s+down/],
+])('from %s with %j, status --nodes prints the table without a rollback', async (from, events, table) => {
+  const status = await (await after(from, ...events))('status --nodes')
+  expect(status).toMatch(table)
+  expect(status).not.toContain('The rollback is not finished')
+})
+
+test('status lists before-switch and the ends of the stages', async () => {
+  const story = new Story(await siteOf({ cluster: 'stages', from: 'finished', events: [] }))
+  const stages = [...new Set(story.site.runs[0].of.plan.steps.flatMap(({ phaseId, stage }) => (stage ? phaseId : [])))]
+  expect(stages.length).toBeGreaterThan(2)
+  const { text } = await screenOf(story, 'status', 200)
+  expect(text).toContain(`--to STEP\n  ${['before-switch', ...stages].join(', ')}\nTo list all checkpoints`)
+})

@@ -202,7 +202,7 @@ async function readAll(api: KubeApi): Promise<KubeFacts> {
   }
 }
 
-const unreachable = (error: string): KubeFacts => ({
+export const unreachable = (error: string): KubeFacts => ({
   reachable: false,
   error,
   version: null,

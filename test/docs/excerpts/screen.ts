@@ -11,13 +11,14 @@ import { verification, verifiedFamilies } from '../../../src/evidence/diagnosis/
 import { compareEvidence } from '../../../src/report/evidence-counts.ts'
 import { preflightText } from '../../../src/report/findings-text.ts'
 import { leftOpenText } from '../../../src/report/left-open.ts'
-import { nodeTable, unfinishedRollbackText } from '../../../src/report/node-table.ts'
+import { nodesText, nodeTable } from '../../../src/report/node-table.ts'
 import { planText } from '../../../src/report/plan-text.ts'
 import { type Ask, guidedOperator } from '../../../src/report/prompts.ts'
 import { plainRenderer } from '../../../src/report/renderer.ts'
 import { runEndText } from '../../../src/report/run-end.ts'
 import { statusText } from '../../../src/report/status-text.ts'
 import { verifyText } from '../../../src/report/verify-text.ts'
+import { readNodes } from '../../../src/run/nodes-now.ts'
 import { goalOfRun } from '../../../src/run/rollback-rounds.ts'
 import { testedLine } from '../../../src/run/tested-line.ts'
 import { readRollback } from '../../../src/run/unfinished-rollback.ts'
@@ -96,12 +97,16 @@ async function driven(story: Story, line: string, width: number): Promise<Screen
   return { text: text + table, exitCode: code }
 }
 
-async function status(site: Site, width: number): Promise<string> {
+async function status(site: Site, width: number, withNodes: boolean): Promise<string> {
   const { simulation, inventory } = site
   const runs = await runsOf(site)
   const isRollback = runs[0]?.state.direction === 'rollback'
-  const text = statusText(inventory.cluster.name, runs, null, width, isRollback)
-  if (!isRollback) return text
+  const text = statusText(inventory.cluster.name, runs, null, width, { isRollbackShown: isRollback })
+  if (!isRollback && !withNodes) return text
+  if (!isRollback) {
+    const now = await simulation.drive(() => simulation.process('alice', (one) => readNodes(accessOf(one, inventory))))
+    return text + nodesText(now, terminalOf(width))
+  }
   const [{ state }, { plan, facts }] = [runs[0], site.runs[0].of]
   const open = {
     plan,
@@ -113,7 +118,7 @@ async function status(site: Site, width: number): Promise<string> {
   const read = await simulation.drive(() =>
     simulation.process('alice', (one) => readRollback(accessOf(one, inventory), open)),
   )
-  return text + unfinishedRollbackText(read, terminalOf(width))
+  return text + nodesText(read, terminalOf(width))
 }
 
 /** Without a baseline, so it compares with what the run recorded. */
@@ -142,7 +147,8 @@ export async function screenOf(story: Story, line: string, width = pageWidth): P
       site.saved = await site.plan()
       return { text: planText(site.saved.plan, { ...terminal, tested: testedLine(site.saved, site.inventory) }) }
     case 'status':
-      return { text: await status(site, width) }
+    case 'status --nodes':
+      return { text: await status(site, width, line !== 'status') }
     case 'verify':
       return { text: await verified(site) }
     default:

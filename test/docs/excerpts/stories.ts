@@ -57,6 +57,7 @@ export const stories: Record<string, ManualStory> = {
       'run',
       'etcd-cut-off:s2',
       'wait 60s',
+      { run: 'migrate status --nodes', excerpts: { 'status-nodes': from(/^etcd on s2/) } },
       { run: 'migrate rollback', exits: 4, excerpts: { 'member-cut-off': ending } },
       'heal',
       { run: 'migrate rollback' },

@@ -1,0 +1,51 @@
+/** The rollback's table for `status`, where no rollback is unfinished. It needs no run on this machine, and changes nothing. */
+import { unreachable } from '../access/kube/read.ts'
+import type { Facts, NodeFacts } from '../cluster/facts/facts.ts'
+import type { NodeRow } from '../engine/operator.ts'
+import { type ClusterAccess, clusterReader, looking } from './open-run.ts'
+import { nodeRows, whatIsBroken, whereThePodsAre } from './rollback-ending.ts'
+import { lookout, type Outlook } from './rollback-look.ts'
+import { oneTryMs } from './rollback-rounds.ts'
+
+export interface NodesNow {
+  /** Whole sentences, without their full stops. */
+  now: string[]
+  nodes: NodeRow[]
+  /** The nodes that did not answer, with why. */
+  silent: ReadonlyMap<string, string>
+}
+
+const probesNothing = () => Promise.reject(new Error('a look at the nodes tries no connection'))
+
+/** @param known what a look returns of the families that it does not read */
+export const onlyLooking = (access: ClusterAccess, known: Facts) => ({
+  ...access,
+  look: looking(clusterReader(access, probesNothing), known, access.inventory).look,
+})
+
+/** @param ofRollback what is left to do on a node that only a rollback repairs */
+export const nodesNow = ({ inventory }: ClusterAccess, outlook: Outlook, ofRollback?: string): NodesNow => ({
+  now: [...whatIsBroken(outlook.sight), whereThePodsAre(outlook.sight)],
+  nodes: nodeRows(
+    inventory.nodes.map(({ name }) => name),
+    outlook,
+    ofRollback,
+  ),
+  silent: outlook.sight.silent,
+})
+
+export async function readNodes(access: ClusterAccess): Promise<NodesNow> {
+  const { inventory, clock } = access
+  const nothing: Facts = {
+    format: 1,
+    cluster: inventory.cluster.name,
+    readAt: new Date(clock.nowMs()).toISOString(),
+    // Of a node that has no entry, every family would be read. Some take minutes while K3s is down.
+    nodes: Object.fromEntries(inventory.nodes.map(({ name, address }) => [name, { name, address } as NodeFacts])),
+    kube: unreachable('it was not asked'),
+    reachability: null,
+  }
+  // A rollback reads only parts of these two, and has the rest from its plan.
+  const sight = await lookout(onlyLooking(access, nothing), 1, ['k3s', 'etcd'])({ onceMs: oneTryMs })
+  return nodesNow(access, { sight, work: [] }, 'run migrate rollback')
+}
