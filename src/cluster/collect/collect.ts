@@ -80,7 +80,7 @@ const progress: Progress = {
 const findK3s = shellFile(import.meta.url, '../facts/find-k3s.sh')
 
 const scriptOf = cached((names) => {
-  const wanted = JSON.parse(names) as (NodeFamily | NodePart)[]
+  const wanted = [...new Set(JSON.parse(names) as (NodeFamily | NodePart)[])]
   const scripts = wanted.map((name) => (isNodePart(name) ? parts[name] : families[name]).script)
   // Finding K3s takes longer than reading a small family, and a run reads those again and again.
   return sectionsScript(scripts.some((text) => /\$\{?k3s_/.test(text)) ? [findK3s, ...scripts] : scripts)

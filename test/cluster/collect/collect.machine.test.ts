@@ -344,6 +344,10 @@ describe('other nodes', () => {
     expect(facts).toMatchObject({ etcd: null, sandboxes: null, images: null, cni: { files: {} } })
   })
 
+  test('a family that is asked for twice is read once', async () => {
+    expect(await collect(machine('k1', server), ['unit', 'unit'], options)).toMatchObject({ unit: { role: 'server' } })
+  })
+
   test('a server whose etcd does not answer', async () => {
     const facts = await collect(
       machine('k1', { ...server, programs: { ...server.programs, curl: 'exit 7' } }),
