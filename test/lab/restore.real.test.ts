@@ -1,6 +1,6 @@
 /** Follows "Restore the etcd snapshot" in docs/recovery.md, with the commands that stand there. */
 import { globSync, readFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { exitCodes } from '../../src/base/errors.ts'
 import { onNode } from './support/lab-access.ts'
@@ -28,7 +28,7 @@ const dropIn = '/etc/rancher/k3s/config.yaml.d/snapshots.yaml'
 const unit = '/etc/systemd/system/k3s.service'
 const servers = ['s1', 's2', 's3']
 
-test('the snapshot of a run is restored on three servers that compress, and whose bucket does not answer', async () => {
+test('the snapshot of a run is restored on three servers that compress, and whose bucket does not answer, without the first one', async () => {
   const { lab, operator } = await threeServers()
   const kubectl = (words: string, server = 's1') => onNode(lab, server, `k3s kubectl -n empty ${words}`)
   // The last server takes the snapshot. Only its unit names the folder.
@@ -50,18 +50,30 @@ test('the snapshot of a run is restored on three servers that compress, and whos
   await kubectl('delete configmap before')
   await kubectl('create configmap after')
 
-  // Steps 1 and 2 hold: s2 and s3 have joined s1.
-  await lab.exec('s1', ['sh', '-c', 'base64 -d >/root/snapshot'], { stdin: readFileSync(copy, 'base64') })
-  await Promise.all(servers.map((server) => onNode(lab, server, commandOf(4))))
-  expect(await onNode(lab, 's1', `${commandOf(5)} 2>&1`)).toContain('restart without --cluster-reset flag now')
-  await onNode(lab, 's1', commandOf(6))
-  for (const number of [7, 8]) for (const server of ['s2', 's3']) await onNode(lab, server, commandOf(number))
+  // s1 is lost until the end. The units of s2 and s3 have --server with its address, and a1 has it in K3S_URL.
+  const [lost, chosen] = ['s1', 's2'].map((server) => lab.nodes.find(({ name }) => name === server).address)
+  for (const [name, path] of Object.entries({ snapshot: copy, token: join(dirname(copy), 'token') }))
+    await lab.exec('s2', ['sh', '-c', `base64 -d >/root/${name}`], { stdin: readFileSync(path, 'base64') })
+  await Promise.all(servers.map((server) => onNode(lab, server, commandOf(2))))
+  expect(await onNode(lab, 's2', `${commandOf(3)} 2>&1`)).toContain('restart without --cluster-reset flag now')
+  await onNode(lab, 's2', commandOf(4))
+  const rejoin = async (server: string) => {
+    await onNode(lab, server, commandOf(5))
+    await onNode(lab, server, commandOf(6).replace('ADDRESS', chosen))
+    await onNode(lab, server, `sed -i 's|//${lost}:|//${chosen}:|' ${unit} && ${commandOf(7)}`)
+    await onNode(lab, server, commandOf(8))
+  }
+  await rejoin('s3')
+  await onNode(lab, 'a1', `sed -i 's|//${lost}:|//${chosen}:|' /etc/systemd/system/k3s-agent.service.env`)
   await onNode(lab, 'a1', commandOf(9))
+  // It has --cluster-init, and no server to join.
+  await rejoin('s1')
 
   await everyNodeReady(lab, 's1')
+  for (const server of ['s1', 's3']) await onNode(lab, server, commandOf(10))
   for (const server of servers)
     expect(await kubectl('get configmaps -o name', server)).toBe('configmap/before\nconfigmap/kube-root-ca.crt\n')
   await operator.must('rollback', '--yes')
   await kubectl('delete configmap before')
-  for (const server of servers) await onNode(lab, server, `rm -rf ${dropIn} /root/old-db /root/snapshot`)
+  for (const server of servers) await onNode(lab, server, `rm -rf ${dropIn} /root/old-db /root/snapshot /root/token`)
 })
