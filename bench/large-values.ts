@@ -2,7 +2,8 @@
  * Plans examples/home with the whole values.yaml of a chart, as `helm show values` prints it, and a few edits.
  *   node bench/large-values.ts cilium-1.20.0.tgz    # 1.19 or later
  * Then it adds keys, to show how the time grows. Times are CPU time of this process, so helm's own is not in them.
- * It exits with 1 if the whole file gets other stages than its edits alone, or if time grows with the square of the keys.
+ * It exits with 1 if helm does not run, if a plan is blocked, if the whole file gets other stages than its edits alone,
+ * or if time grows with the square of the keys.
  */
 import { readFileSync } from 'node:fs'
 import { parseYaml, yamlText } from '../src/base/yaml-text.ts'
@@ -28,6 +29,8 @@ const whole = mergeValues(inChart('values.yaml'), edits)
 const withLabels = (count: number): Values =>
   mergeValues(whole, { podLabels: Object.fromEntries(Array.from({ length: count }, (_, at) => [`label${at}`, 'a'])) })
 
+const failures = new Set<string>()
+
 async function planned(values: Values, hasChart: boolean): Promise<{ cpuMs: number; outcome: string }> {
   const text = Buffer.from(yamlText(values))
   const before = process.cpuUsage()
@@ -38,10 +41,15 @@ async function planned(values: Values, hasChart: boolean): Promise<{ cpuMs: numb
   }
   const inventory = { ...home, cilium: { ...home.cilium, ...own } }
   const choice = await choose(inventory, undefined, {})
-  const { steps, findings } = planFrom(await withChart(saved, inventory, choice), inventory, choice)
+  const facts = await withChart(saved, inventory, choice)
+  // Without helm, a plan is still made, but nothing has tried the chart's templates.
+  if (hasChart && facts.chart?.renderedOn === undefined)
+    throw new Error(`helm did not render the chart: ${facts.chart?.problems.join('; ')}`)
+  const { steps, findings } = planFrom(facts, inventory, choice)
   const { user, system } = process.cpuUsage(before)
   const stages = steps.flatMap(({ stepId, phaseId }) => (stepId === phaseId ? stepId : []))
   const blockers = findings.filter(isBlocking).map(({ id }) => `blocked: ${id}`)
+  for (const blocker of blockers) failures.add(`A plan is ${blocker}`)
   return { cpuMs: Math.round((user + system) / 1000), outcome: [...stages, ...blockers].join(' ') }
 }
 
@@ -60,12 +68,14 @@ async function row(name: string, values: Values, hasChart: boolean): ReturnType<
 
 for (const hasChart of [true, false]) {
   const [few, all] = [await row('the edits', edits, hasChart), await row('the whole file', whole, hasChart)]
-  if (few.outcome !== all.outcome) process.exitCode = 1
+  if (few.outcome !== all.outcome) failures.add('The whole file gets another plan than its edits alone.')
 }
 const [small, large] = [
   await row('with labels', withLabels(1000), false),
   await row('with labels', withLabels(7000), false),
 ]
 // At 4 times the keys, linear work takes 4 times as long, and quadratic work 16 times.
-if (large.cpuMs > 8 * small.cpuMs) process.exitCode = 1
+if (large.cpuMs > 8 * small.cpuMs) failures.add('The time grows faster than the number of keys.')
 console.log(table(rows, 160).join('\n'))
+for (const failure of failures) console.error(failure)
+if (failures.size > 0) process.exitCode = 1

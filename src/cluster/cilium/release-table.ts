@@ -12,11 +12,11 @@ export interface Linux {
 
 /** What the operator asks of the Gateway API's CRDs: for each plural, the version. */
 interface GatewayApi {
-  /** The release to install: Documentation/network/servicemesh/gateway-api/ */
+  /** The release to install: `gateway_api_version` in Documentation/conf.py, or else Documentation/network/servicemesh/gateway-api/ */
   release: string
   /** Without one of them, no gateway starts. `RequiredGVKs` in operator/pkg/gateway-api/helpers/schemes.go, and up to 1.19 in cell.go. */
   required: Readonly<Record<string, string>>
-  /** It watches them if their CRD lists the version. They stand beside the required ones. */
+  /** It watches them if their CRD lists the version. `AllOptionalKinds`, beside the required ones, without ServiceImport. */
   optional: Readonly<Record<string, string>>
 }
 
