@@ -1,7 +1,8 @@
 import { constants } from 'node:fs'
 import { open, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { FailedError, hasErrno, InputError, messageOf } from '../base/errors.ts'
+import type { ZodError } from 'zod'
+import { FailedError, hasErrno, InputError, messageOf, unlessThrown } from '../base/errors.ts'
 import { readSaved } from '../base/files/read.ts'
 import { parseJson, untilFirstIssue } from '../base/nesting.ts'
 import { syncFolder, writeDurably, writeOnce } from './durable-file.ts'
@@ -38,12 +39,12 @@ export interface Journal {
  * clean), so the write is not repeated and no node is changed any further.
  */
 export class JournalFailure extends FailedError {
-  constructor(journal: string, cause: unknown) {
-    super(
-      `${journal} could not be written: ${messageOf(cause)}`,
-      { next: 'Make sure that the disk is healthy and has free space, then: migrate resume' },
-      cause,
-    )
+  constructor(
+    journal: string,
+    cause: unknown,
+    next = 'Make sure that the disk is healthy and has free space, then: migrate resume',
+  ) {
+    super(`${journal} could not be written: ${messageOf(cause)}`, { next }, cause)
   }
 }
 
@@ -141,8 +142,7 @@ function checkLine(name: string, chain: Chain, value: unknown): JournalEntry {
   if (!entry.success) {
     const release = lastWriter([...chain.entries, Object(value)])
     if (isLaterRelease(release)) throw ofLaterRelease(name, release)
-    const [issue] = entry.error.issues
-    return refuse(`${issue?.path.join('.') || 'the line'}: ${issue?.message}`)
+    return refuse(issueText(entry.error))
   }
   const { seq, prev } = entry.data
   if (seq !== chain.entries.length)
@@ -195,20 +195,38 @@ class ChainedJournal implements Journal {
     const time = new Date(this.#clock.nowMs()).toISOString()
     const entry: JournalEntry = { seq: this.#entries.length, time, prev: this.#head, ...record }
     const line = JSON.stringify(entry)
+    const problem = whyUnreadable(line, this.#entries)
+    if (problem !== null) {
+      const next = 'This is a bug in migrate, and the journal is intact. To see how the run can continue: migrate status'
+      this.#fail(new JournalFailure(this.name, `a record "${record.kind}" would be unreadable: ${problem}`, next))
+    }
     faultPoint('journal.beforeAppend', record.kind)
     try {
       await this.#store.append(new TextEncoder().encode(`${line}\n`))
     } catch (cause) {
-      const failure = new JournalFailure(this.#store.name, cause)
-      this.#failure.abort(failure)
-      throw failure
+      this.#fail(new JournalFailure(this.name, cause))
     }
     this.#entries.push(entry)
     this.#head = sha256(line)
     faultPoint('journal.afterAppend', record.kind)
     return entry
   }
+
+  #fail(failure: JournalFailure): never {
+    this.#failure.abort(failure)
+    throw failure
+  }
 }
+
+/** One such line would make every later command refuse the run. null: the line can be read, and its state folded. */
+function whyUnreadable(line: string, earlier: readonly JournalEntry[]): string | null {
+  const { data: entry, error } = entrySchema.safeParse(unlessThrown(() => parseJson(line)), untilFirstIssue)
+  if (entry === undefined) return issueText(error)
+  const intent = 'intent' in entry ? entry.intent : undefined
+  return intent === undefined || earlier[intent]?.kind === 'intent' ? null : `line ${intent + 1} is not an intent`
+}
+
+const issueText = ({ issues: [issue] }: ZodError): string => `${issue?.path.join('.') || 'the line'}: ${issue?.message}`
 
 /** None when the journal has not been begun. */
 function bytesOf(path: string): Uint8Array {

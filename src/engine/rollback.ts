@@ -114,7 +114,7 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
     await begin()
     await inRounds(session, rounds, command, async () => down ?? (await lookAround()))
     const needless = rollbackSteps(context.plan, session.state(), to).flatMap(({ intents }) => intents)
-    for (const intent of needless) await countAsUndone(session, intent)
+    for (const intent of needless.filter(({ seq }) => seq !== notInJournal)) await countAsUndone(session, intent)
   } else await inReverseOrder(session, wanted, await lookAround(), command, begin)
   const refusals = to === null ? await locks.releaseOptional() : []
   if (refusals.length > 0) {
