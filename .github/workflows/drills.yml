@@ -26,6 +26,7 @@ jobs:
           - drill/home
           - drill/installed
           - drill/installed-library
+          - drill/lossy-line
           - drill/migration-legacy
           - drill/orders
           - drill/second-move

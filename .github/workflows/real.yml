@@ -65,6 +65,7 @@ jobs:
           - real/sick
           - real/sick-servers
           - real/slow-boot
+          - real/verdict
           - real/vm
           - real/wary-servers
           - real/watch

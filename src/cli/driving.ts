@@ -4,23 +4,22 @@ import { BlockedError } from '../base/errors.ts'
 import { printedJson, visibleLines } from '../base/visible.ts'
 import type { RunEnd } from '../engine/execute.ts'
 import { readJournal } from '../engine/journal.ts'
-import type { Finding, Plan } from '../engine/model.ts'
-import { type NodeRow, processInterrupts } from '../engine/operator.ts'
+import type { Finding } from '../engine/model.ts'
+import { type NodeRow, processInterrupts, WorseError } from '../engine/operator.ts'
 import type { RunFiles } from '../engine/run-store.ts'
 import { foldState } from '../engine/state.ts'
 import { readRecordedAttempts } from '../evidence/outages/outage-probe.ts'
-import { outagesOf, podOutages } from '../evidence/outages/outages.ts'
-import type { Inventory } from '../inventory/schema.ts'
+import { podOutages } from '../evidence/outages/outages.ts'
 import { waitingFile, waitsFor } from '../report/event-text.ts'
 import { jsonRenderer } from '../report/json-renderer.ts'
 import { leftOpenText } from '../report/left-open.ts'
 import { type Live, liveRenderer } from '../report/live-renderer.ts'
 import { nodeTable } from '../report/node-table.ts'
-import { failedBefore, interruptedBeforehand, stepOutages } from '../report/outages.ts'
+import { interruptedBeforehand, meantSilences } from '../report/outages.ts'
 import { guidedOperator, unattendedOperator } from '../report/prompts.ts'
 import type { Renderer } from '../report/renderer.ts'
 import { plainRenderer } from '../report/renderer.ts'
-import { runEndText } from '../report/run-end.ts'
+import { type RunEnd as Ended, interruptedText, ownOutages, runEndText } from '../report/run-end.ts'
 import { carryOut, type Job } from '../run/jobs.ts'
 import { probeFolder } from '../run/probe-folder.ts'
 import { type ProbeGlance, probeGlance } from '../run/probe-glance.ts'
@@ -37,7 +36,7 @@ export async function drive(
   { json, terminal }: CommonOptions,
   { yes, breakLock, verbose }: DriveFlags & { verbose?: true },
 ): Promise<RunEnd> {
-  const { inventory, run, file } = job
+  const { run } = job
   using interrupts = processInterrupts(process)
   let glance: ProbeGlance | undefined
   let nodes: readonly NodeRow[] = []
@@ -68,11 +67,14 @@ export async function drive(
       ...(breakLock === undefined ? {} : { breakNonce: breakLock }),
     })
     await renderer.close()
-    await showEnd(inventory, file.plan, run, json, terminal)
+    const end = await endOf(job)
+    write(json ? outagesJson(end) : runEndText(end, terminal.width))
     if (nodes.length > 0) write(nodeTable(nodes, terminal))
     return result
   } catch (error) {
-    throw nodes.length > 0 ? printLast(error, nodeTable(nodes, terminal)) : error
+    // Such a rollback has finished. Its error is the verdict, so the rest of its last lines follows.
+    const interrupted = error instanceof WorseError && !json ? interruptedText(await endOf(job), terminal.width) : ''
+    throw printLast(error, `${interrupted}${nodes.length > 0 ? nodeTable(nodes, terminal) : ''}`)
   } finally {
     await renderer.close()
     // A journal that can't be read must not hide the error that ended the run.
@@ -104,19 +106,19 @@ function rendererFor(json: boolean, terminal: Terminal, live: Live): Renderer {
     : plainRenderer(write, Date.now, live.until, live.verbose)
 }
 
-/** Prints what was interrupted: a few lines for people, every outage for programs. */
-async function showEnd(inventory: Inventory, plan: Plan, run: RunFiles, json: boolean, { width }: Terminal) {
+async function endOf({ inventory, file: { plan }, run }: Job): Promise<Ended> {
   const journal = await readJournal(run.journal)
   const baseline = baselineBefore(await savedEvidence(inventory), Date.parse(journal[0]?.time ?? ''))
-  const before = await recordedFacts(run, foldState(journal), 'before')
+  const state = foldState(journal)
+  const [before, after] = await Promise.all([recordedFacts(run, state, 'before'), recordedFacts(run, state, 'after')])
   const beforehand = interruptedBeforehand(before, baseline?.evidence ?? null)
   const { attempts } = await readRecordedAttempts(probeFolder(run))
-  const pairs = outagesOf(attempts, failedBefore(before))
-  if (!json) {
-    process.stdout.write(runEndText({ plan, journal, attempts, pairs, beforehand }, width))
-    return
-  }
-  const outages = stepOutages(plan, journal, pairs, beforehand)
-  if (outages.every(({ lasted, pairs }) => pairs === null && (lasted === null || lasted.length === 0))) return
-  process.stdout.write(printedJson({ kind: 'outages', outages, pods: podOutages(pairs) }))
+  return { plan, journal, attempts, silentFromMs: meantSilences(before, after), beforehand }
+}
+
+/** Every outage, for programs. Empty: nothing was measured. */
+function outagesJson(end: Ended): string {
+  const { pairs, steps: outages } = ownOutages(end)
+  if (outages.every(({ lasted, pairs }) => pairs === null && (lasted === null || lasted.length === 0))) return ''
+  return printedJson({ kind: 'outages', outages, pods: podOutages(pairs) })
 }

@@ -15,7 +15,7 @@ import { readRecordedAttempts } from '../evidence/outages/outage-probe.ts'
 import { outagesOf } from '../evidence/outages/outages.ts'
 import type { OpenedInventory } from '../inventory/load.ts'
 import type { ReportData } from '../report/html/report-data.ts'
-import { failedBefore, interruptedBeforehand } from '../report/outages.ts'
+import { interruptedBeforehand, meantSilences } from '../report/outages.ts'
 import { lastFlows } from '../run/flows.ts'
 import { inventoryOfRun } from '../run/kept-files.ts'
 import { probeFolder } from '../run/probe-folder.ts'
@@ -71,6 +71,7 @@ async function readRun(opened: OpenedInventory, store: RunStore, run: RunFiles):
   const nextMs = Math.min(...(await store.runs()).map(startedMs).filter((ms) => ms > untilMs))
   const baseline = baselineBefore(measured, fromMs)
   const before = await recordedFacts(run, state, 'before')
+  const after = await recordedFacts(run, state, 'after')
   // Measurements after the next run began say nothing about this one.
   const verification =
     measured.findLast(({ evidence }) => evidence.fromMs >= untilMs && evidence.untilMs <= nextMs) ?? null
@@ -82,10 +83,10 @@ async function readRun(opened: OpenedInventory, store: RunStore, run: RunFiles):
     plan,
     journal,
     before,
-    after: await recordedFacts(run, state, 'after'),
+    after,
     policies: known.success ? policiesAfter(plan, known.data, inventory) : null,
     flows: lastFlows(run),
-    pairs: outagesOf(attempts, failedBefore(before)),
+    pairs: outagesOf(attempts, meantSilences(before, after)),
     beforehand: interruptedBeforehand(before, baseline?.evidence ?? null),
     baseline,
     verification,

@@ -5,6 +5,7 @@ import { withPolicyMapsConfirmed } from '../cluster/release/policy-maps.ts'
 import { about } from '../cluster/steps/finding.ts'
 import type { FactsReader, Finding } from '../engine/model.ts'
 import { openBaselines, readBaseline } from '../evidence/baseline/baselines.ts'
+import { asRecords } from '../evidence/baseline/compare-pairs.ts'
 import { comparePeriods } from '../evidence/baseline/compare-periods.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
 import { leftByRun } from '../evidence/diagnosis/left-by-run.ts'
@@ -83,18 +84,21 @@ async function againstBaseline(
   await using cluster = openForReading(inventory, options.terminal)
   const store = await storeOf(inventory)
   await endVisit(cluster, store)
-  const { flows, findings } = await verifyFlows(inventory, store, cluster.reader, now.facts)
+  const compared = comparePeriods(before, now)
+  const pairs = asRecords(compared.pairs)
+  const records = [
+    { ...before.facts, reachability: pairs.before },
+    { ...now.facts, reachability: pairs.now },
+  ] as const
+  const { now: last, findings: found } = await verifyAfterWatching(inventory, cluster.reader, ...records)
+  const { flows, findings } = await verifyFlows(inventory, store, cluster.reader, last)
   return {
     kind: 'verify',
     against: { baseline: file, fromMs: before.fromMs, untilMs: before.untilMs },
     watched: { fromMs: now.fromMs, untilMs: now.untilMs, file: saved },
-    findings: [
-      ...(await verifyAfterWatching(inventory, cluster.reader, before, now.facts)),
-      ...flowsLacking(before),
-      ...findings,
-    ],
+    findings: [...found, ...flowsLacking(before), ...findings],
     evidence: compareEvidence(before.facts, now.facts),
-    compared: comparePeriods(before, now),
+    compared,
     left: leftByRun(now.facts),
     flows,
   }
@@ -118,20 +122,20 @@ async function againstRun(inventory: Inventory, { terminal }: CommonOptions): Pr
 export async function verifyAfterWatching(
   inventory: Inventory,
   reader: FactsReader<Facts>,
-  before: Pick<Evidence, 'facts' | 'series'>,
+  before: Facts,
   known: Facts,
-): Promise<Finding[]> {
-  const options = { ifOpened: 'blocks', watched: before.series } as const
+): Promise<{ now: Facts; findings: Finding[] }> {
+  const options = { ifOpened: 'blocks' } as const
   const families = verifiedFamilies.filter((family) => family !== 'reachability')
   try {
-    const now = await reader.read(families, 'all', known, { before: before.facts })
-    return await withPolicyMapsConfirmed(verification(inventory, before.facts, now, options), reader, now)
+    const now = await reader.read(families, 'all', known, { before })
+    return { now, findings: await withPolicyMapsConfirmed(verification(inventory, before, now, options), reader, now) }
   } catch (error) {
     if (!(error instanceof FailedError)) throw error
     const notTested = about('state-tested', 'the cluster works at the end of the measurement').unknown(
       `not tested: ${error.message}`,
       'when the nodes and the API answer again, run migrate verify again',
     )
-    return [...verification(inventory, before.facts, known, options), notTested]
+    return { now: known, findings: [...verification(inventory, before, known, options), notTested] }
   }
 }

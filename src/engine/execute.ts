@@ -3,7 +3,7 @@ import { toolVersion } from '../base/version.ts'
 import { runChangeStep } from './change-step.ts'
 import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
 import { faultPoint } from './fault-point.ts'
-import { runGate } from './gate-step.ts'
+import { loadRecords, runGate } from './gate-step.ts'
 import type { PlannedStep, RecordStep, Step } from './model.ts'
 import { rollbackTowards } from './next-commands.ts'
 import { undoSteps } from './rollback.ts'
@@ -122,7 +122,9 @@ async function passOver<Facts, World>(session: Session<Facts, World>, { stepId }
 /** Reads facts and saves them: first the file, then the journal record with its digest. */
 async function runRecord<Facts, World>(session: Session<Facts, World>, step: RecordStep<Facts>): Promise<void> {
   const { context, journal } = session
-  session.facts = await context.reader.read(step.reads, 'all', session.facts)
+  // It tries the same paths as the records before it, but not as one that it replaces.
+  const { [step.saveAs]: _replaced, ...earlier } = await loadRecords(session)
+  session.facts = await context.reader.read(step.reads, 'all', session.facts, earlier)
   faultPoint('record.beforeSave', step.id)
   const { file, sha256 } = await context.records.save(step.saveAs, session.facts)
   faultPoint('record.afterSave', step.id)

@@ -3,6 +3,7 @@ import { visible } from '../base/visible.ts'
 import { JournalFailure } from './journal.ts'
 import { type ChangeStep, type Finding, type GateStep, isBlocking, type PlannedStep, type Target } from './model.ts'
 import { nextCommandText } from './next-commands.ts'
+import { untilStopped, WaitStopped } from './operator.ts'
 import { limitAfterProgress, newFindings } from './patience.ts'
 import { pauses } from './pause.ts'
 import { deletion, refuseObstacle, type Session, stopRun } from './session.ts'
@@ -26,8 +27,14 @@ export async function runGate<Facts, World>(
   const isRead = session.readFor.includes(step.id)
   const following = gatesAfter(session, step)
   const together = [...new Set([step, ...following].flatMap(({ reads }) => reads))]
+  // No task is running, so the first Ctrl-C ends the check at once.
+  const ifStopped = (error: unknown): Promise<never> =>
+    error instanceof WaitStopped
+      ? stopRun(session, `stopped while waiting: ${planned.title}`, planned.stepId)
+      : Promise.reject(error)
   for (let isFirst = true; ; isFirst = false) {
-    const unread = isFirst && isRead ? null : await read(session, step, isFirst ? together : step.reads, records)
+    const reading = () => read(session, step, isFirst ? together : step.reads, records)
+    const unread = isFirst && isRead ? null : await untilStopped(interrupts.stop, reading).catch(ifStopped)
     if (unread === null && step.preflight !== true) await refuseObstacle(session)
     const findings = unread === null ? step.check(session.facts, records, notesOf(session)) : [unread]
     const blockers = findings.filter(isBlocking)
@@ -47,17 +54,17 @@ export async function runGate<Facts, World>(
     const remainingMs = limitMs - waitedMs
     if (remainingMs <= 0) {
       const reopened = await reopenSteps(session, step.id)
-      await journal.append({ kind: 'stopped', reason: `blocked: the check "${planned.title}" failed` })
+      await journal.append({
+        kind: 'stopped',
+        reason: `blocked: the check "${planned.title}" failed`,
+        findings: blockers,
+      })
       throw blocked(session, planned, blockers, reopened)
     }
     context.emit({ kind: 'gate-waiting', stepId: step.id, remainingMs, findings })
-    if (!interrupts.stop.aborted) {
-      // No task is running, so the first Ctrl-C ends the wait at once.
-      await clock.sleep(Math.min(pauseMs(), remainingMs), interrupts.stop).catch((error: unknown) => {
-        if (!interrupts.stop.aborted) throw error
-      })
-    }
-    if (interrupts.stop.aborted) await stopRun(session, `stopped while waiting: ${planned.title}`, planned.stepId)
+    await untilStopped(interrupts.stop, () => clock.sleep(Math.min(pauseMs(), remainingMs), interrupts.stop)).catch(
+      ifStopped,
+    )
   }
 }
 
@@ -97,7 +104,7 @@ async function read<Facts, World>(
   }
 }
 
-async function loadRecords<Facts, World>(session: Session<Facts, World>): Promise<Record<string, Facts>> {
+export async function loadRecords<Facts, World>(session: Session<Facts, World>): Promise<Record<string, Facts>> {
   const saved = [...session.state().records.values()]
   const loaded = await Promise.all(
     saved.map(async ({ name, file, sha256 }) => [name, await session.context.records.load(file, sha256)] as const),

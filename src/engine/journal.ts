@@ -197,7 +197,8 @@ class ChainedJournal implements Journal {
     const line = JSON.stringify(entry)
     const problem = whyUnreadable(line, this.#entries)
     if (problem !== null) {
-      const next = 'This is a bug in migrate, and the journal is intact. To see how the run can continue: migrate status'
+      const next =
+        'This is a bug in migrate, and the journal is intact. To see how the run can continue: migrate status'
       this.#fail(new JournalFailure(this.name, `a record "${record.kind}" would be unreadable: ${problem}`, next))
     }
     faultPoint('journal.beforeAppend', record.kind)
@@ -220,7 +221,10 @@ class ChainedJournal implements Journal {
 
 /** One such line would make every later command refuse the run. null: the line can be read, and its state folded. */
 function whyUnreadable(line: string, earlier: readonly JournalEntry[]): string | null {
-  const { data: entry, error } = entrySchema.safeParse(unlessThrown(() => parseJson(line)), untilFirstIssue)
+  const { data: entry, error } = entrySchema.safeParse(
+    unlessThrown(() => parseJson(line)),
+    untilFirstIssue,
+  )
   if (entry === undefined) return issueText(error)
   const intent = 'intent' in entry ? entry.intent : undefined
   return intent === undefined || earlier[intent]?.kind === 'intent' ? null : `line ${intent + 1} is not an intent`

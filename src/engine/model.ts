@@ -39,6 +39,8 @@ export interface TaskContext {
   runId: string
   /** Aborted at the second Ctrl-C and at the task's deadline. */
   signal: AbortSignal
+  /** Aborted at the first Ctrl-C. Only a wait that changes nothing ends then. Absent: a change must follow every wait. */
+  readonly stop?: AbortSignal | undefined
   /** Milliseconds until the deadline. */
   remainingMs(): number
   /** Shows one line under the running task ("2 of 3 are ready"). It replaces the line before. Progress moves the deadline: see patience.ts. */

@@ -42,6 +42,35 @@ export class StoppedError extends MigrateError {
   }
 }
 
+/** An undo has done its work, and finds that the cluster is worse off than before. The rollback still finishes (exit 5). */
+export class WorseError extends MigrateError {
+  readonly findings: readonly Finding[]
+  constructor(message: string, findings: readonly Finding[], next: string) {
+    super(message, exitCodes.worse, { next })
+    this.findings = findings
+  }
+}
+
+/** The first Ctrl-C has ended a wait that changes nothing. It is no MigrateError, so that no operation handles it as a failure. */
+export class WaitStopped extends Error {}
+
+/** Does not wait for `work` after the signal. @throws WaitStopped */
+export async function untilStopped<Result>(
+  stop: AbortSignal | undefined,
+  work: () => Promise<Result>,
+): Promise<Result> {
+  if (stop?.aborted) throw new WaitStopped()
+  const over = new AbortController()
+  const stopped = new Promise<never>((_resolve, reject) =>
+    stop?.addEventListener('abort', () => reject(new WaitStopped()), { once: true, signal: over.signal }),
+  )
+  try {
+    return await Promise.race([stopped, work()])
+  } finally {
+    over.abort()
+  }
+}
+
 /** Where signals come from, such as `process`. */
 interface SignalSource {
   on(event: 'SIGINT' | 'SIGTERM', listener: () => void): unknown

@@ -31,6 +31,9 @@ export const findingSchema = z.strictObject({
   kind: z.enum(['note', 'untried']).exactOptional(),
 })
 
+/** What a check found to be wrong. Absent: no check has failed, or an earlier release wrote the record. */
+const failed = z.array(findingSchema).exactOptional()
+
 /** A Finding as `--json` prints it. */
 export const printedFindingSchema = findingSchema.omit({ id: true }).extend({
   id: z.string().describe('Names the check. The id stays the same in later releases; the title may change.'),
@@ -104,7 +107,7 @@ const recordSchema = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('gate-passed'), stepId, findings: z.array(findingSchema) }),
   z.strictObject({ kind: z.literal('checkpoint'), stepId }),
   z.strictObject({ kind: z.literal('stop-requested') }),
-  z.strictObject({ kind: z.literal('stopped'), reason: z.string() }),
+  z.strictObject({ kind: z.literal('stopped'), reason: z.string(), findings: failed }),
   z.strictObject({ kind: z.literal('run-finished') }),
   /** `to`: the checkpoint to keep. null: everything is undone. */
   z.strictObject({ kind: z.literal('rollback-started'), to: z.string().nullable(), operator: z.string() }),
@@ -119,7 +122,7 @@ const recordSchema = z.discriminatedUnion('kind', [
     error: z.string(),
     inDoubt: z.boolean(),
   }),
-  z.strictObject({ kind: z.literal('rollback-finished'), to: z.string().nullable() }),
+  z.strictObject({ kind: z.literal('rollback-finished'), to: z.string().nullable(), findings: failed }),
 ])
 export type JournalRecord = z.infer<typeof recordSchema>
 

@@ -74,6 +74,7 @@ async function recordMissed<Facts, World>(
  * While nodes are down, it undoes what is safe without them, and stops.
  * @param to id of the step whose checkpoint is kept; null undoes everything
  * @throws BlockedError: one of the changes can't be undone, or the context's check refuses. Nothing was undone
+ * @throws WorseError: the rollback has finished, and the cluster is worse off than before the run
  * @throws StoppedError, FailedError, InputError as execute
  */
 export async function rollback<Facts, World>(context: RunContext<Facts, World>, to: string | null): Promise<void> {
@@ -121,8 +122,10 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
     const reason = ['every change is undone, but a lock of this run is left', ...refusals].join('\n')
     await stopRun(session, reason, undefined, `When that is repaired: ${command}`)
   }
-  await journal.append({ kind: 'rollback-finished', to })
+  const [worse] = session.worse.values()
+  await journal.append({ kind: 'rollback-finished', to, ...(worse && { findings: [...worse.findings] }) })
   context.emit({ kind: 'rollback-finished', to })
+  if (worse) throw worse
 }
 
 /** Throws before anything is undone, and says what is possible instead. */

@@ -17,7 +17,7 @@ import {
   type Target,
 } from './model.ts'
 import { nextCommandText, rollbackTowards } from './next-commands.ts'
-import { type Emit, type Interrupts, type Operator, StoppedError } from './operator.ts'
+import { type Emit, type Interrupts, type Operator, StoppedError, type WorseError } from './operator.ts'
 import { stepsById } from './planner.ts'
 import type { Rounds } from './rounds-model.ts'
 import { followState, hasNoChanges, type IntentState, notUndone, type RunState, takenOverKey } from './state.ts'
@@ -89,6 +89,8 @@ export interface Session<Facts, World> {
   readFor: readonly string[]
   /** The places whose locks are in the journal. */
   recordedLocks: readonly string[]
+  /** By step, what its last undo has found. A rollback reports it when it has finished. */
+  readonly worse: Map<string, WorseError>
   state(): RunState
 }
 
@@ -228,7 +230,17 @@ async function openSession<Facts, World>(
   }
   const recordedLocks = await recordLocks(context, journal, locks)
   const facts = factsSoFar(context, steps, before)
-  return { context: { ...context, plan: carriedOn }, journal, locks, steps, facts, readFor: [], recordedLocks, state }
+  return {
+    context: { ...context, plan: carriedOn },
+    journal,
+    locks,
+    steps,
+    facts,
+    readFor: [],
+    recordedLocks,
+    worse: new Map(),
+    state,
+  }
 }
 
 function checkIdentity<Facts, World>(

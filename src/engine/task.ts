@@ -2,6 +2,7 @@ import { FailedError, MigrateError, messageOf } from '../base/errors.ts'
 import { JournalFailure } from './journal.ts'
 import type { RunningWave, Target, TaskContext } from './model.ts'
 import { nextCommandText } from './next-commands.ts'
+import { WaitStopped } from './operator.ts'
 import { limitAfterProgress } from './patience.ts'
 import { deletion, type Session, stopRun } from './session.ts'
 
@@ -19,8 +20,8 @@ export interface Task {
 /** How a task ended when it did not succeed. */
 export type Trouble =
   | { kind: 'failed' | 'in-doubt'; error: unknown }
-  /** The operator pressed Ctrl-C twice. The task is in doubt. */
-  | { kind: 'abandoned' }
+  /** The operator pressed Ctrl-C twice, or once while it only waited. The task is in doubt. */
+  | { kind: 'abandoned'; isWaiting?: true }
 
 /**
  * Calls `work` with a deadline. Does not wait any longer for work that ignores its signal.
@@ -64,6 +65,7 @@ export async function runTask<Facts, World>(
   const context: TaskContext = {
     runId: idOnNodes,
     signal,
+    stop: interrupts.stop,
     remainingMs,
     say: (message, isProgress) => {
       if (over.signal.aborted) return
@@ -84,6 +86,7 @@ export async function runTask<Facts, World>(
     if (error instanceof JournalFailure) throw error
     if (journalFailure.aborted) throw journalFailure.reason
     if (abort.aborted) return { kind: 'abandoned' }
+    if (error instanceof WaitStopped) return { kind: 'abandoned', isWaiting: true }
     if (deadline.signal.aborted) return { kind: 'in-doubt', error: deadline.signal.reason }
     return { kind: isInDoubt(error) ? 'in-doubt' : 'failed', error }
   } finally {
@@ -159,12 +162,9 @@ export async function endOnTrouble<Facts, World>(
 ): Promise<void> {
   const abandoned = tasks.filter(({ trouble }) => trouble.kind === 'abandoned').map(({ target }) => target)
   if (abandoned.length > 0) {
-    await stopRun(
-      session,
-      `stopped at once; the result is unknown: ${what} on ${abandoned.join(', ')}`,
-      stepId,
-      nextCommand,
-    )
+    const isWaiting = tasks.every(({ trouble }) => trouble.kind !== 'abandoned' || trouble.isWaiting)
+    const how = isWaiting ? 'stopped while waiting' : 'stopped at once; the result is unknown'
+    await stopRun(session, `${how}: ${what} on ${abandoned.join(', ')}`, stepId, nextCommand)
   }
   const failed = tasks.flatMap(({ target, trouble }) => (trouble.kind === 'abandoned' ? [] : [{ target, ...trouble }]))
   const [first] = failed

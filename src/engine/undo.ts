@@ -2,6 +2,7 @@
 import { messageOf } from '../base/errors.ts'
 import { faultPoint } from './fault-point.ts'
 import type { RunningWave, Target, TaskContext } from './model.ts'
+import { WorseError } from './operator.ts'
 import { changeStep, type Session } from './session.ts'
 import { type IntentState, nextUndoTaskId, notUndone } from './state.ts'
 import { allEnded, runTask, type Task, type TaskTrouble, type Trouble } from './task.ts'
@@ -97,10 +98,15 @@ async function undoIntent<Facts, World>(
     if ('run' in undo && isLast) await undo.verify?.(context.world, target, change, task)
     faultPoint('task.afterUndo', stepId)
   })
-  if (trouble === null) {
+  const worse = trouble?.kind === 'failed' && trouble.error instanceof WorseError && trouble.error
+  if (worse) session.worse.set(stepId, worse)
+  if (trouble === null) session.worse.delete(stepId)
+  if (trouble === null || worse) {
     await journal.append({ kind: 'undone', ...about })
     context.emit({ kind: 'undo-done', stepId, target, durationMs: context.clock.nowMs() - startedMs })
-  } else if (trouble.kind !== 'abandoned') {
+    return null
+  }
+  if (trouble.kind !== 'abandoned') {
     const failure = { error: messageOf(trouble.error), inDoubt: trouble.kind === 'in-doubt' }
     await journal.append({ kind: 'undo-failed', ...about, ...failure })
     context.emit({ kind: 'undo-failed', stepId, target, ...failure })

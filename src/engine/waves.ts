@@ -1,6 +1,7 @@
 import { BlockedError } from '../base/errors.ts'
 import type { ChangeStep, RunningWave, Target, WaveProgress, Waves } from './model.ts'
 import { nextCommandText } from './next-commands.ts'
+import { untilStopped } from './operator.ts'
 import { type Session, stopRun } from './session.ts'
 import { endOnTrouble, runTask } from './task.ts'
 
@@ -60,8 +61,7 @@ async function choose<Facts, World>(
   const trouble = await runTask(session, { stepId, target, timeoutMs, down }, async (task) => {
     // No task is running, so the first Ctrl-C ends the wait at once.
     const signal = AbortSignal.any([task.signal, interrupts.stop])
-    signal.throwIfAborted()
-    chosen = await waves.next(world, progress, { ...task, signal })
+    chosen = await untilStopped(interrupts.stop, () => waves.next(world, progress, { ...task, signal }))
   })
   if (interrupts.stop.aborted) {
     const reason = `${progress.isRollback ? 'rollback ' : ''}stopped during: ${title}`

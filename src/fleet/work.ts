@@ -201,9 +201,10 @@ async function afterError(error: unknown, ticket: Ticket, { cluster }: Site, tri
   const isLocked = code === 'locked' || code === 'lock-left'
   const isCutOff = silent.length > 0 || (isConnectionError(error) && !cutsNodeOff(run, context.step))
   const mayWait = hasChanges ? isCutOff || isLocked : (isCutOff || isLocked) && tries.made < triesWithoutChanges
-  const mayRecover = exitCode === exitCodes.worse && tries.made < triesWithoutChanges
+  const mayRecover = exitCode === exitCodes.worse && action !== 'rollback' && tries.made < triesWithoutChanges
   if (tries.made < tries.most && (mayWait || mayRecover)) throw new NotYet(storable(text))
   if (isLocked) return held('locked', text)
+  if (exitCode === exitCodes.worse && action === 'rollback') return held('worse', text)
   if (!hasChanges) return held(isCutOff ? 'unreachable' : exitCode === exitCodes.blocked ? 'blocked' : 'failed', text)
   if (silent.length > 0) return held('lost-node', `no answer from ${silent.join(', ')}. ${text}`)
   return held(exitCode === exitCodes.worse ? 'worse' : 'failed', text)

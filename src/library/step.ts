@@ -7,6 +7,7 @@ import { rulesetNames } from '../cluster/netfilter/facts.ts'
 import type { World } from '../cluster/steps/world.ts'
 import type { Json } from '../engine/json.ts'
 import { bind, type ChangeStep, type Operation, type Target, type TaskContext } from '../engine/model.ts'
+import { untilStopped } from '../engine/operator.ts'
 import { type Asking, answerOf, familyOf } from './answers.ts'
 import { id, isFunction, parseDefinition, seeManual, text } from './definition.ts'
 import { at, calling, mistake, placeOf } from './place.ts'
@@ -135,7 +136,9 @@ function operationOf(own: Own): Operation<Facts, World, undefined, Change> {
         if (!(error instanceof FailedError)) throw error
         task.say(error.message)
       }
-      await world.clock.sleep(pollMs, task.signal)
+      await untilStopped(task.stop, () =>
+        world.clock.sleep(pollMs, AbortSignal.any([task.signal, task.stop ?? task.signal])),
+      )
     }
   }
   const { undo } = own

@@ -4,7 +4,7 @@ import { purgeOf } from '../cluster/cleanup/purge.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { sum } from '../evidence/statistics/blocks.ts'
 import { countSchema } from '../evidence/statistics/intervals.ts'
-import { type Cell, recordedCells } from './matrix-cells.ts'
+import { recordedCells } from './matrix-cells.ts'
 
 /** Connectivity and rules of the whole cluster, in numbers. */
 const countsSchema = z.object({
@@ -54,13 +54,16 @@ export type EvidenceComparison = z.infer<typeof evidenceComparisonSchema>
 
 export function compareEvidence(before: Facts, now: Facts): EvidenceComparison {
   const cells = recordedCells(before, now)
-  const of = (wanted: Cell['change']) => cells.filter(({ change }) => change === wanted).length
+  const changed = cells.filter(({ change }) => change !== 'none')
+  const { lost = [], opened = [] } = Object.groupBy(changed, ({ after }) =>
+    after?.look === 'works' ? 'opened' : 'lost',
+  )
   const unknown = cells.filter(
     (cell) => cell.note !== '' || [cell.before, cell.after].some((seen) => !seen || seen.look === 'unknown'),
   )
   return {
     before: countEvidence(before),
     now: countEvidence(now),
-    pairs: { lost: of('worse'), opened: of('better'), notComparable: unknown.length },
+    pairs: { lost: lost.length, opened: opened.length, notComparable: unknown.length },
   }
 }

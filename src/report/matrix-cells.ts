@@ -1,9 +1,10 @@
 import type { Facts } from '../cluster/facts/facts.ts'
+import { judge, ofSort } from '../cluster/judge/judge.ts'
+import { followed } from '../cluster/judge/successors.ts'
+import { whyOf } from '../cluster/judge/verdict.ts'
 import { type AttemptClass, isConclusive } from '../cluster/probes/attempts.ts'
 import type { ReachabilityFacts } from '../cluster/probes/facts.ts'
-import { intentionsOf } from '../cluster/probes/intended.ts'
 import { destinationText, type Path, pairText } from '../cluster/probes/pairs.ts'
-import { followed } from '../cluster/probes/successors.ts'
 import type { PairCompared } from '../evidence/baseline/compare-pairs.ts'
 import type { Series } from '../evidence/baseline/evidence.ts'
 
@@ -68,33 +69,20 @@ function lookOf(outcome: AttemptClass): Look {
   }
 }
 
-const rank: Readonly<Record<Look, number | null>> = {
-  works: 2,
-  mixed: 1,
-  refused: 0,
-  timeout: 0,
-  'dns-failed': 0,
-  unknown: null,
-}
+const cellOf = ({ from, to }: { from: string; to: string }, before: Seen | null, after: Seen | null): Cell => ({
+  from,
+  to,
+  before,
+  after,
+  change: 'none',
+  note: '',
+})
 
-/** All pairs that were tried before or after, in the order of `before`. Another way to fail is not a change. */
-export function cellsOf(before: Tried, after: Tried): Cell[] {
-  return [...new Set([...before.keys(), ...after.keys()])].flatMap((key): Cell[] => {
-    const [then, now] = [before.get(key), after.get(key)]
-    const pair = then ?? now
-    if (pair === undefined) return []
-    const [was, is] = [then && rank[then.seen.look], now && rank[now.seen.look]]
-    const comparable = was !== undefined && was !== null && is !== undefined && is !== null
-    const change = !comparable || was === is ? 'none' : is > was ? 'better' : 'worse'
-    return [{ from: pair.from, to: pair.to, before: then?.seen ?? null, after: now?.seen ?? null, change, note: '' }]
-  })
-}
-
-/** The same, with the verdicts of the statistics: a difference that may be chance is not a change. */
+/** The pairs of two periods, with the verdicts of the statistics: a difference that may be chance is not a change. */
 export function judgedCells(before: Tried, after: Tried, pairs: readonly PairCompared[]): Cell[] {
-  const verdicts = new Map(pairs.map((pair) => [`${pair.from} ${destinationText(pair)}`, pair]))
-  return cellsOf(before, after).map((cell) => {
-    const pair = verdicts.get(`${cell.from} ${cell.to}`)
+  const verdicts = new Map(pairs.map((pair) => [pairText(pair), pair]))
+  return [...new Map([...before, ...after])].map(([key, ends]) => {
+    const [cell, pair] = [cellOf(ends, before.get(key)?.seen ?? null, after.get(key)?.seen ?? null), verdicts.get(key)]
     if (pair === undefined) return cell
     const change = pair.verdict === 'worse' ? 'worse' : pair.verdict === 'fixed' ? 'better' : 'none'
     const p = pair.correctedP === null ? '' : ` (p ${pair.correctedP < 0.001 ? '< 0.001' : pair.correctedP.toFixed(3)})`
@@ -102,14 +90,17 @@ export function judgedCells(before: Tried, after: Tried, pairs: readonly PairCom
   })
 }
 
-/** The cells of a run's two records. A loss that the owner meant is no change, and its note says why. */
+/** The pairs of a run's two records, with the judge's verdicts. A loss that was planned is no change, and its note says why. */
 export function recordedCells(before: Facts, after: Facts | null): Cell[] {
-  const pairs = (after ? followed(before, after) : before).reachability ?? []
-  const byText = new Map(pairs.map((pair) => [pairText(pair), pair]))
-  const intentions = after && intentionsOf(before, after)
-  return cellsOf(fromRecord(pairs), fromRecord(after?.reachability ?? [])).map((cell) => {
-    const lost = cell.change === 'worse' && byText.get(`${cell.from} -> ${cell.to}`)
-    const note = lost && intentions?.whyClosed(lost)
-    return note ? { ...cell, change: 'none', note } : cell
+  const recorded = fromRecord((after ? followed(before, after) : before).reachability ?? [])
+  if (!after?.reachability) return [...recorded.values()].map((one) => cellOf(one, one.seen, null))
+  const tried = fromRecord(after.reachability)
+  return ofSort(judge(before, after, ['reachability']), 'pair').map((pair): Cell => {
+    const { should, result, verdict, edit } = pair
+    const [then, now] = [recorded, tried].map((side) => side.get(pairText(pair))?.seen ?? null)
+    const cell = cellOf({ from: pair.from, to: destinationText(pair) }, then ?? null, now ?? null)
+    if (verdict === 'broken') return { ...cell, change: 'worse' }
+    if (should === 'stay closed' && result === 'answers') return { ...cell, change: 'better' }
+    return should === 'answer' && edit ? { ...cell, note: whyOf(edit) } : cell
   })
 }

@@ -1,5 +1,8 @@
 import type { Facts } from '../cluster/facts/facts.ts'
-import { pairId } from '../cluster/probes/pairs.ts'
+import { editorOf } from '../cluster/judge/edits.ts'
+import { pairPath } from '../cluster/judge/paths.ts'
+import { isPlanned } from '../cluster/judge/verdict.ts'
+import { pairId, pathOfId } from '../cluster/probes/pairs.ts'
 import type { OutageSpan, Plan } from '../engine/model.ts'
 import type { JournalEntry } from '../engine/records.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
@@ -28,6 +31,8 @@ export interface PairOutage {
   failedAttempts: number
   /** The pair also failed before the run. */
   beforehand: boolean
+  /** The pair loses single attempts so often that this many in a row are to be expected. */
+  byChance?: true
 }
 
 /** A pair whose destination is the Service of the Kubernetes API. */
@@ -37,9 +42,17 @@ export const toTheApi = />service:default\/kubernetes:\d+$/
 export const expectedOf = ({ lasted, expectedMs }: StepOutage, pair: string): number | null =>
   lasted === null || toTheApi.test(pair) ? expectedMs : 0
 
-/** Whether a pair was interrupted for longer than announced. A single lost attempt says nothing about a length. */
-export const isOverdue = ({ ms, failedAttempts }: PairOutage, expectedMs: number | null): boolean =>
-  expectedMs !== null && ms > expectedMs && failedAttempts > 1
+/** Whether a pair was interrupted for longer than announced. Lost packets say nothing about a length. */
+export const isOverdue = ({ ms, failedAttempts, byChance }: PairOutage, expectedMs: number | null): boolean =>
+  expectedMs !== null && ms > expectedMs && failedAttempts > 1 && !byChance
+
+/** A run probes about 40 pairs. */
+const rare = 1e-4
+
+function mayBeChance({ attempts, outages }: PairOutages, inARow: number): boolean {
+  const singles = outages.filter(({ failedAttempts }) => failedAttempts === 1).length
+  return inARow > 1 && attempts * (singles / attempts) ** inARow > rare
+}
 
 /** The row of interruptions that began while this step was rolled back. */
 const undoing = (stepId: string) => `undoing ${stepId}`
@@ -68,10 +81,12 @@ export function stepOutages(
   )
   const apiDownAt = (atMs: number) =>
     apiDown.find(({ startMs, endMs }) => startMs <= atMs && (endMs === null || atMs <= endMs))?.stepId ?? null
-  const measured = pairs.flatMap(({ id, outages }) =>
-    outages.map(({ startMs, lengthMs, failedAttempts }) => {
+  const measured = pairs.flatMap((pair) =>
+    pair.outages.map(({ startMs, lengthMs, failedAttempts }) => {
+      const { id } = pair
+      const chance = mayBeChance(pair, failedAttempts) && { byChance: true as const }
       const name = (toTheApi.test(id) ? apiDownAt(startMs) : null) ?? nameAt(startMs)
-      return { name, pair: id, ms: lengthMs, failedAttempts, beforehand: beforehand.includes(id) }
+      return { name, pair: id, ms: lengthMs, failedAttempts, beforehand: beforehand.includes(id), ...chance }
     }),
   )
   const pairsOf = (name: string) =>
@@ -150,8 +165,20 @@ export function interruptions(stepId: string, span: OutageSpan, journal: readonl
   return found
 }
 
+/** For `outagesOf`: the pairs that need not answer when the run has ended, by the judge's list. */
+export function meantSilences(before: Facts | null, after: Facts | null): (id: string) => number | null {
+  const [failed, editor] = [failedBefore(before), before && after && editorOf(before, after)]
+  return (id) => {
+    // If the record begins while policies are off, such a pair connects at first.
+    if (failed.has(id)) return Number.POSITIVE_INFINITY
+    const path = pathOfId(id)
+    const edit = path && editor?.editOf(pairPath({ ...path, address: '', outcome: 'timeout' }), 'answer')
+    return after && edit && isPlanned(edit) ? Date.parse(after.readAt) : null
+  }
+}
+
 /** Ids of the pairs that did not connect when the run recorded them, before its first change. */
-export const failedBefore = (before: Pick<Facts, 'reachability'> | null): ReadonlySet<string> =>
+const failedBefore = (before: Pick<Facts, 'reachability'> | null): ReadonlySet<string> =>
   new Set((before?.reachability ?? []).filter(({ outcome }) => outcome !== 'ok').map(pairId))
 
 /**

@@ -8,7 +8,8 @@ import type { Plan } from '../engine/model.ts'
 import { nextCommandText } from '../engine/next-commands.ts'
 import type { JournalEntry } from '../engine/records.ts'
 import { foldState, type RunState } from '../engine/state.ts'
-import type { PairOutages } from '../evidence/outages/outages.ts'
+import { outagesOf, type PairOutages } from '../evidence/outages/outages.ts'
+import { lastVerdict } from './last-verdict.ts'
 import { expectedOf, isOverdue, type StepOutage, stepOutages, toTheApi } from './outages.ts'
 import { toDoText } from './status-text.ts'
 import { indentedTable, paragraph } from './table.ts'
@@ -18,18 +19,35 @@ export interface RunEnd {
   /** Up to the end of the run or the rollback. */
   journal: readonly JournalEntry[]
   attempts: readonly Attempt[]
-  pairs: readonly PairOutages[]
+  /** As `outagesOf` takes it. */
+  silentFromMs(id: string): number | null
   /** Pairs that also failed before the run. */
   beforehand: readonly string[]
 }
 
-/** The last lines of a run or a rollback: what was interrupted, for how long, and what to do next. The report has the rest. */
+/** The last lines of a run or a rollback: the verdict, what was interrupted, and what to do next. The report has the rest. */
 export function runEndText(end: RunEnd, width: number): string {
   const state = foldState(end.journal)
   const next = nextLines(state, width).join('\n')
   const toDos = toDoText(state, width, endsWithRollback(end.journal) ? beginningOf(end.journal) : undefined)
-  return `\n${interruptedLines(end, width).join('\n')}\n${podWaitText(end.journal)}${toDos}${handOverText(end.plan, state, width)}${next}\n`
+  return `\n${verdictText(end.journal, width)}${interruptedText(end, width)}${toDos}${handOverText(end.plan, state, width)}${next}\n`
 }
+
+/** Under each heading. */
+const mostDetails = 3
+
+const verdictText = (journal: readonly JournalEntry[], width: number): string =>
+  lastVerdict(journal)
+    .flatMap(({ heading, details }) => [
+      `${heading}:`,
+      ...details.slice(0, mostDetails).flatMap((detail) => paragraph(visible(detail), width, '  - ')),
+      ...(details.length > mostDetails ? [`  and ${details.length - mostDetails} more: migrate verify`] : []),
+    ])
+    .map((line) => `${line}\n`)
+    .join('')
+
+export const interruptedText = (end: RunEnd, width: number): string =>
+  `${interruptedLines(end, width).join('\n')}\n${podWaitText(end.journal)}`
 
 function podWaitText(journal: readonly JournalEntry[]): string {
   const sinceMs = beginningOf(journal)
@@ -71,17 +89,24 @@ function beginningOf(journal: readonly JournalEntry[]): number {
   return first === undefined ? 0 : Date.parse(first.time)
 }
 
-function interruptedLines({ plan, journal, attempts, pairs, beforehand }: RunEnd, width: number): string[] {
+/** Those of what has just ended. A rollback counts only its own attempts, so that no outage of the run goes on in it. */
+export function ownOutages({ plan, journal, attempts, silentFromMs, beforehand }: RunEnd) {
   const sinceMs = beginningOf(journal)
+  const pairs = outagesOf(
+    attempts.filter(({ atMs }) => atMs >= sinceMs),
+    silentFromMs,
+  )
   const isOwn = ({ endMs }: { endMs: number | null }) => endMs === null || endMs >= sinceMs
-  const tried = new Set(attempts.filter(({ atMs }) => atMs >= sinceMs).map(({ id }) => id))
-  const probed = pairs
-    .filter(({ id, workedAtFirst }) => workedAtFirst && tried.has(id))
-    .map((pair) => ({ ...pair, outages: pair.outages.filter(isOwn) }))
-  const steps = stepOutages(plan, journal, probed, beforehand).map((step) => ({
+  const steps = stepOutages(plan, journal, pairs, beforehand).map((step) => ({
     ...step,
     lasted: step.lasted?.filter(isOwn) ?? null,
   }))
+  return { pairs, steps }
+}
+
+function interruptedLines(end: RunEnd, width: number): string[] {
+  const { pairs, steps } = ownOutages(end)
+  const probed = pairs.filter(({ workedAtFirst }) => workedAtFirst)
   const api = apiRows(steps)
   // The journal knows better how long the API was down than a few connections to it.
   const connections = probed.filter(({ id }) => api.length === 0 || !toTheApi.test(id))
@@ -96,7 +121,6 @@ function interruptedLines({ plan, journal, attempts, pairs, beforehand }: RunEnd
     ...indentedTable([...rows, ...(probed.length === 0 ? [['connections', 'not measured']] : [])], width),
     ...longestLines(connections, width),
     ...overdueLines(steps, width),
-    ...failingLines(probed, beforehand, width),
   ]
 }
 
@@ -174,16 +198,4 @@ function overdueLines(steps: readonly StepOutage[], width: number): string[] {
     '',
     '  ',
   )
-}
-
-function failingLines(pairs: readonly PairOutages[], beforehand: readonly string[], width: number): string[] {
-  const failing = pairs.filter(({ outages }) => outages.at(-1)?.endMs === null)
-  if (failing.length === 0) return []
-  return [
-    `STILL FAILING at the end: ${failing.length} ${failing.length === 1 ? 'connection' : 'connections'}`,
-    ...failing.slice(0, listed).flatMap(({ id }) => {
-      const remark = beforehand.includes(id) ? ' (also failed before the run)' : ''
-      return paragraph(`${visible(id).replace('>', ' -> ')}${remark}`, width, '  ', '    ')
-    }),
-  ]
 }

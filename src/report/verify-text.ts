@@ -3,11 +3,10 @@ import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { keeperRecovered } from '../cluster/in-place/proof.ts'
 import { afterTrial, trialFinding } from '../cluster/in-place/trial.ts'
-import { orAccept } from '../cluster/probes/intended.ts'
 import { pairText } from '../cluster/probes/pairs.ts'
 import { isBlocking } from '../engine/model.ts'
 import { level, type PairCompared, type PairSide } from '../evidence/baseline/compare-pairs.ts'
-import { type Change, type Compared, isWorse, type PeriodsCompared } from '../evidence/baseline/compare-periods.ts'
+import type { Change, Compared, PeriodsCompared } from '../evidence/baseline/compare-periods.ts'
 import type { Proportion, Rate } from '../evidence/statistics/intervals.ts'
 import type { EvidenceComparison, EvidenceCounts } from './evidence-counts.ts'
 import { alike, changesTraffic, findingsText, warningsOf } from './findings-text.ts'
@@ -18,8 +17,8 @@ import { timeText } from './status-text.ts'
 import { type Cell, counted, indentedTable, paragraph, type TextOptions, table } from './table.ts'
 
 /** `unknown`: a check that could block had no answer. */
-export function verdictOf({ findings, compared }: Verified): 'worse' | 'unknown' | 'same' {
-  if (findings.some(({ level }) => level === 'blocks') || (compared !== null && isWorse(compared))) return 'worse'
+export function verdictOf({ findings }: Pick<Verified, 'findings'>): 'worse' | 'unknown' | 'same' {
+  if (findings.some(({ level }) => level === 'blocks')) return 'worse'
   return findings.some(isBlocking) ? 'unknown' : 'same'
 }
 
@@ -30,7 +29,9 @@ function verdictText(verified: Verified, { colour, width }: TextOptions): string
   const read = open === 0 ? '' : ` Read the ${open === 1 ? 'finding' : `${open} findings`} below.`
   const same = verified.findings.some(changesTraffic)
     ? 'Some connections no longer work, as the plan announced. Nothing else that was checked is worse than before.'
-    : 'Nothing that was checked is worse than before.'
+    : [verified.compared?.failures, verified.compared?.rejects].some((figure) => figure?.change === 'worse')
+      ? 'Nothing that was checked is broken, but more attempts fail than before, as on a line that loses packets.'
+      : 'Nothing that was checked is worse than before.'
   const [text, style] = (
     {
       worse: ['WORSE than before.', red],
@@ -142,25 +143,17 @@ function periodsText(compared: PeriodsCompared, options: TextOptions & { verbose
     notMeasured.length > 0 && !options.verbose
       ? `. Not measured: ${counted(notMeasured.length, 'item')} (--verbose lists them)`
       : ''
-  const lost = of('worse').flatMap(({ loss }) => loss ?? [])
-  const meant = pairs.filter(({ loss }) => loss?.intended)
   const short = [
     ...figures(compared, options),
     ...paragraph(`${pairs.length} probed connections: ${counts.join(', ') || 'none'}${lacking}`, options.width),
     ...section('Worse', of('worse'), options),
-    ...(lost.length === 0 ? [] : paragraph(visible(orAccept(lost)), options.width, '  ')),
-    ...section('Lost on purpose: you accepted the loss, or your own change caused it', meant, options),
   ]
   if (!options.verbose) return short
   return [
     ...short,
     ...section('Fixed', of('fixed'), options),
     ...section('Still blocked, in another way', of('changed-kind'), options),
-    ...section(
-      'Not comparable',
-      of('not-comparable').filter((one) => !meant.includes(one)),
-      options,
-    ),
+    ...section('Not comparable', of('not-comparable'), options),
     ...(notMeasured.length === 0
       ? []
       : ['', 'Not measured', ...notMeasured.flatMap((one) => paragraph(visible(one), options.width, '  ', '    '))]),

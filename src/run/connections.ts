@@ -18,6 +18,7 @@ import type { Emit, Interrupts, Operator } from '../engine/operator.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import { openRunStore, type RunFiles } from '../engine/run-store.ts'
 import type { RunContext } from '../engine/session.ts'
+import { storedFlows } from '../evidence/baseline/flows.ts'
 import { outageProbe } from '../evidence/outages/outage-probe.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { keepingFlows } from './flows.ts'
@@ -75,8 +76,9 @@ export function connect(
   const servers = [lifeboat, ...names.filter((name) => name !== lifeboat)].map((name) => nodes.get(name))
   const api = openKube(servers)
   const kube = purpose === 'change' ? api : readOnlyKube(api)
+  let stored: ReturnType<typeof storedFlows> | undefined
   const reader = clusterReader(
-    { inventory, nodes, kube, clock: systemClock },
+    { inventory, nodes, kube, clock: systemClock, storedFlows: () => (stored ??= storedFlows(inventory)) },
     tryTcp,
     inventory.cilium.install === 'helm' ? readOperator : undefined,
   )

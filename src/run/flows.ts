@@ -82,7 +82,7 @@ export async function readFlows(
   const run = await store.openRun(watched.runId)
   const next = 'Use the version of migrate that made the run.'
   const facts = parseFacts((await run.plan()).facts, `the facts of run ${run.runId}`, next)
-  const now = await reader.read(['kube', 'traffic'], 'all', known)
+  const now = await reader.read(['kube', 'traffic'], 'all', { ...known, ...(facts.flows && { flows: facts.flows }) })
   mustAnswer(now.kube)
   return await keep(run, { inventory, facts }, await withLastChange(run, now))
 }
@@ -106,7 +106,7 @@ export async function verifyFlows(
 ): Promise<{ flows: JudgedFlows | null; findings: Finding[] }> {
   try {
     const flows = await readFlows(inventory, store, reader, now)
-    if (flows !== null) return { flows, findings: flowFindings(flows, { waits: false }) }
+    if (flows !== null) return { flows, findings: flowFindings(flows, { ...now, waits: false }) }
     const why = 'an earlier release of migrate planned this run, and recorded no flows'
     return { flows, findings: isInTrial(now) ? [compared.unsure(why, 'test your applications yourself')] : [] }
   } catch (error) {

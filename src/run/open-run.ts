@@ -8,17 +8,20 @@ import { isInTrial, isMigrated } from '../cluster/cilium/standing.ts'
 import { type FactsSources, factsReader } from '../cluster/collect/reader.ts'
 import { clusterFamilies, nodeFamilies } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
-import { talkingPairs } from '../cluster/flows/talking.ts'
+import { exitsOfFlows } from '../cluster/flows/exits.ts'
+import type { Flows } from '../cluster/flows/facts.ts'
 import { guardMsOf, networkGuards } from '../cluster/guard/network-guards.ts'
+import { waysToTry } from '../cluster/judge/list.ts'
+import { recordedFamilies } from '../cluster/judge/paths.ts'
+import { followed } from '../cluster/judge/successors.ts'
 import { choosePairs } from '../cluster/probes/choose-pairs.ts'
 import { readDatagrams } from '../cluster/probes/datagrams.ts'
 import { readDoors } from '../cluster/probes/doors.ts'
 import { readEntrances } from '../cluster/probes/entrances.ts'
+import { exitsOfNodes, readExits } from '../cluster/probes/exits.ts'
 import { readPaths } from '../cluster/probes/node-paths.ts'
-import { judgedByCilium } from '../cluster/probes/pair-policies.ts'
 import { probeState } from '../cluster/probes/probe-state.ts'
-import { measure } from '../cluster/probes/reachability.ts'
-import { followed } from '../cluster/probes/successors.ts'
+import { readPairs } from '../cluster/probes/read-pairs.ts'
 import { readTrafficPaths } from '../cluster/probes/traffic-paths.ts'
 import type { OutageProbe, World } from '../cluster/steps/world.ts'
 import { tryWrites } from '../cluster/writes/facts.ts'
@@ -27,6 +30,7 @@ import type { LockOptions, LockPlace } from '../engine/lock.ts'
 import type { Clock, FactsReader, Plan, ReadTargets } from '../engine/model.ts'
 import type { RecordFiles, RunContext } from '../engine/session.ts'
 import { foldState, isInForce, type RunState } from '../engine/state.ts'
+import { pairsToFollow } from '../evidence/outages/outage-probe.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { withAnswers } from '../library/answers.ts'
 import { askingSteps } from '../library/for-engine.ts'
@@ -42,6 +46,8 @@ export interface ClusterAccess {
   nodes: Nodes
   kube: KubeApi
   clock: Clock
+  /** The flows that an earlier command has recorded, for one that has none of its own. */
+  storedFlows?(): Promise<Flows | undefined>
 }
 
 /** @param connect how the operator's machine connects to Services */
@@ -54,27 +60,25 @@ export function clusterReader(
   return factsReader({
     ...access,
     ...(operator === undefined ? {} : { operator }),
-    reachability: (facts, before) =>
-      measure(
-        nodes,
-        judgedByCilium(
-          facts,
-          choosePairs(
-            facts,
-            inventory.probes.externalTargets,
-            1,
-            (before && followed(before, facts).reachability) ?? talkingPairs(facts),
-          ),
-        ),
-        facts,
-      ),
+    reachability(facts, before) {
+      const { externalTargets } = inventory.probes
+      const again = before && followed(before, facts).reachability
+      // With those that a run probes all the time, so that each of them gets a verdict.
+      const first = again ?? pairsToFollow(facts, externalTargets)
+      return readPairs(nodes, facts, choosePairs(facts, externalTargets, 1, first))
+    },
     paths: (facts) => readPaths(nodes, facts, inventory.cilium),
     entrances: (facts) => readEntrances(facts, connect),
     doors: (facts, before) => readDoors(facts, connect, before),
-    ways: (facts, before) => readTrafficPaths(nodes, kube, facts, before),
+    ways: (facts, before) => readTrafficPaths(nodes, kube, facts, before && waysToTry(before, facts)),
+    async exits(facts, before) {
+      const flows = facts.flows ?? before?.flows ?? (await access.storedFlows?.())
+      const worked = flows?.flows.filter(({ answered }) => answered) ?? []
+      return await readExits(nodes, facts, [...exitsOfFlows(facts, worked, flows), ...exitsOfNodes(facts)])
+    },
     writes: (facts) => tryWrites(access, facts),
     datagrams: (facts) => readDatagrams(nodes, facts),
-    probed: async (facts) => (isMigrated(facts) || isInTrial(facts) ? await probeState(nodes, kube, facts) : null),
+    probed: async (facts) => (isMigrated(facts) || isInTrial(facts) ? await probeState(nodes, facts) : null),
   })
 }
 
@@ -83,7 +87,7 @@ export function clusterReader(
  * @param required `answering`: nodes and the API may be silent. Then nothing is read that needs them all.
  */
 export function readForPlan(reader: FactsReader<Facts>, required: 'all' | 'answering'): Promise<Facts> {
-  const tried = ['reachability', 'entrances', 'doors', 'ways', 'datagrams', 'probed', 'writes']
+  const tried = [...recordedFamilies, 'probed', 'writes']
   const leftOut = required === 'all' ? tried : [...tried, 'paths', 'obstacles', 'stuck', 'balancers']
   const families = [...nodeFamilies, ...clusterFamilies].filter((family) => !leftOut.includes(family))
   return reader.read(families, required, null)
@@ -220,7 +224,8 @@ export function openRun(parts: RunParts): Context {
       nodes,
       kube,
       look,
-      async compare(families) {
+      async compare(families, given) {
+        if (given) return { before: given, now: await compare(families, given) }
         const record = foldState(await readJournal(parts.journal)).records.get('before')
         // `load` has checked the digest, so these are the facts that the run saved.
         const before = record && ((await records.load(record.file, record.sha256)) as Facts)

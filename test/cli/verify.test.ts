@@ -10,12 +10,15 @@ const migrated = (): Facts => {
   for (const node of Object.values(facts.nodes)) node.k3s.flags['flannel-backend'] = { value: 'none', from: 'file' }
   return facts
 }
-const before = { facts: { ...someFacts(), ways: [] }, series: [] }
-const verifyWith = (read: () => Promise<Facts>, known: Facts) =>
-  verifyAfterWatching(someInventory, { read, problem: () => null }, before, known)
+const before = { ...someFacts(), ways: [], reachability: [] }
+async function verifyWith(readFacts: () => Promise<Facts>, known: Facts) {
+  const read = async () => ({ ...(await readFacts()), reachability: [] })
+  const reader = { read, problem: () => null }
+  return (await verifyAfterWatching(someInventory, reader, before, { ...known, reachability: [] })).findings
+}
 
 test('a cluster that is not migrated has no checks of Cilium', async () => {
-  expect(await verifyWith(async () => someFacts(), someFacts())).toEqual([])
+  expect(await verifyWith(async () => someFacts(), someFacts())).toMatchObject([{ id: 'pairs-kept', level: 'fine' }])
 })
 
 test('a node that does not answer is one more finding', async () => {

@@ -1,8 +1,11 @@
 import { describe, expect, test } from 'vitest'
 import { resume } from '../../src/engine/execute.ts'
+import { readJournal } from '../../src/engine/journal.ts'
 import { bind } from '../../src/engine/model.ts'
 import { rollback } from '../../src/engine/rollback.ts'
+import { foldState, hasNoChanges } from '../../src/engine/state.ts'
 import { dieAt, ToyMachine } from './toy/machine.ts'
+import { chained, MemoryJournal } from './toy/memory-store.ts'
 import { setKey, setStep, type ToyStep, toyRunbook, toySteps } from './toy/runbook.ts'
 
 /** A run of an earlier release that stopped before the step `count`, and what today's release has for it. */
@@ -80,6 +83,17 @@ describe('the runbook has gained', () => {
     expect(ids('undo-done')).toEqual(undone)
   })
 
+  test('a step for the rollback, which a round undoes while an earlier step needs no undo: the journal stays readable', async () => {
+    const { machine, today } = await afterUpdate(behind('stop', onRollback([])))
+    const decisions = [
+      { kind: 'act', title: 'tidy', actions: [{ stepId: 'new', targets: ['a', 'b', 'c'], down: [] }] },
+      { kind: 'end', nodes: [], left: null },
+    ]
+    const rounds = { order: ['new'], urgent: () => null, next: async () => decisions.shift(), tried() {}, agreed() {} }
+    await machine.rollback(null, { ...today, rounds: () => rounds })
+    expect((await machine.state()).finished).toBe('rolled-back')
+  })
+
   test('a step for the rollback: it acts on every node, wherever the rollback is killed', async () => {
     for (let point = 1, wasKilled = true; wasKilled; point += 1) {
       const undone: string[] = []
@@ -147,4 +161,23 @@ test('a run of a later release is left alone', async () => {
   machine.plan.toolVersion = '99.0.0'
   await expect(resume(machine.context())).rejects.toThrow('run r was written by migrate 99.0.0')
   expect(await machine.entries()).toEqual([])
+})
+
+test('a journal opens in which 0.25.1 has undone the intent -1', async () => {
+  const machine = new ToyMachine()
+  await machine.run()
+  await machine.rollback()
+  const records = (await machine.entries()).map(({ seq: _, prev: __, ...record }) => record)
+  const about = {
+    time: records.at(-1).time,
+    taskId: 'cordon-left-behind_cluster_3_undo-1',
+    stepId: 'cordon-left-behind',
+    target: 'cluster',
+    intent: -1,
+  }
+  records.splice(-1, 0, { kind: 'undo-intent', ...about }, { kind: 'undone', ...about })
+  const journal = new MemoryJournal()
+  journal.bytes = Buffer.from(`${chained(records).join('\n')}\n`)
+  const state = foldState(await readJournal(journal))
+  expect([state.finished, hasNoChanges(state)]).toEqual(['rolled-back', true])
 })

@@ -96,3 +96,13 @@ test('a journal that other users can write is refused, with the command that fix
     context: { next: expect.stringContaining(`chmod go-w ${path}`) },
   })
 })
+
+test.each([
+  [-1, /intent: Too small/],
+  [0, /line 1 is not an intent/],
+])('a record that could not be read is refused, and the journal still opens: intent %i', async (intent, why) => {
+  const journal = await openFile()
+  await journal.append({ kind: 'stop-requested' })
+  await expect(journal.append({ kind: 'undone', taskId: 't', stepId: 'a', target: 's1', intent })).rejects.toThrow(why)
+  expect((await openFile()).entries).toHaveLength(1)
+})

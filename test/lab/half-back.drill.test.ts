@@ -1,4 +1,4 @@
-/** 0.23.3 counted nodes as done or down by its journal. This release finishes a rollback that it has left. */
+/** 0.23.3 counted nodes as done or down by its journal. This release rolls back its moves, and finishes its rollbacks. */
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { exitCodes } from '../../src/base/errors.ts'
@@ -7,14 +7,17 @@ import { clusterDns, namespace, serving } from '../../src/lab/scenarios/manifest
 import { buildProgramOf, checkOut } from '../support/earlier-release.ts'
 import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
-import { mustMigrate } from './support/migrate.ts'
+import { migrate, mustMigrate, planOf } from './support/migrate.ts'
 import { everyNodeReady } from './support/nodes-ready.ts'
 import { traces } from './support/traces.ts'
 
 const name = 'half-back'
 afterAll(() => takeDown(name))
 
-test('a rollback that 0.23.3 has left with exit code 4, because a server was down, is finished', async () => {
+test.each([
+  { by: '0.23.3', isEarlier: true },
+  { by: 'this release', isEarlier: false },
+])('0.23.3 has moved, and a rollback by $by has left a server that was down: it is finished', async ({ isEarlier }) => {
   await takeDown(name)
   const workload = (_nodes, images) => ({
     pods: 3,
@@ -34,7 +37,11 @@ test('a rollback that 0.23.3 has left with exit code 4, because a server was dow
   }
   await earlier('run', exitCodes.done)
   await power(name, 's1', 'off')
-  await earlier('rollback', exitCodes.stopped)
+  if (isEarlier) await earlier('rollback', exitCodes.stopped)
+  else {
+    const left = await migrate(lab, ['rollback', '--yes'])
+    expect(left.code, `${left.stdout}\n${left.stderr}`).toBe(exitCodes.stopped)
+  }
   await power(name, 's1', 'on')
 
   expect(await mustMigrate(lab, 'rollback', '--yes')).toMatch(/\ns1 +flannel +running +yes +nothing\n/)
@@ -43,4 +50,7 @@ test('a rollback that 0.23.3 has left with exit code 4, because a server was dow
     expect(await traces(lab, node.name)).toBe('')
     expect(await onNode(lab, node.name, 'ip -o link')).toContain('flannel.1')
   }
+  expect(await mustMigrate(lab, 'status')).toMatch(/rolled back/)
+  expect(await mustMigrate(lab, 'report')).toMatch(/rolled back/)
+  expect((await planOf(lab)).steps.map(({ stepId }) => stepId)).toContain('switch')
 })

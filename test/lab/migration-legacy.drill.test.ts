@@ -45,10 +45,11 @@ test('the order flannel-first on iptables-legacy, with the flags in ExecStart, c
   await mustMigrate(lab, 'resume', '--yes')
   expect(await mustMigrate(lab, 'status')).not.toContain('Do not leave the cluster')
   await expectPlanted(lab, planted)
-  const measured = summarize(outagesOf(attemptsOfNewestRun(lab)))
+  const pairs = outagesOf(attemptsOfNewestRun(lab))
+  const measured = summarize(pairs)
   expect(measured.working).toBeGreaterThanOrEqual(15)
   expect(measured.interrupted).toBeGreaterThan(5)
-  expect(measured.notBack).toEqual([])
+  expect(pairs.filter(({ outages }) => outages.at(-1)?.endMs === null)).toEqual([])
   expect(await mustMigrate(lab, 'plan', ...order)).toMatch(/Nothing to do/)
 })
 

@@ -1,7 +1,6 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import type { Attempt } from '../../src/cluster/probes/attempts.ts'
 import type { JournalEntry, JournalRecord } from '../../src/engine/records.ts'
-import { outagesOf } from '../../src/evidence/outages/outages.ts'
 import { runEndText } from '../../src/report/run-end.ts'
 import { planFixture } from './plan-fixture.ts'
 
@@ -53,7 +52,7 @@ function end(history: History, attempts: Attempt[], beforehand: string[] = [], r
       ...record,
     }),
   )
-  return runEndText({ plan: run, journal, attempts, pairs: outagesOf(attempts), beforehand }, 80)
+  return runEndText({ plan: run, journal, attempts, silentFromMs: () => null, beforehand }, 80)
     .trim()
     .split('\n')
 }
@@ -115,14 +114,67 @@ test('a rollback to a checkpoint says that the API is still down, and how to go 
   ])
 })
 
-test('what still fails is named, and long names stay in one piece within 80 columns', () => {
-  const [from, to] = [
-    'kube-system/svclb-shop-f8b4a961-5vdjk',
-    'kube-system/svclb-traefik-e21916a7-557qz-of-a-long-name:80',
-  ]
-  const lines = end([...begun, ...rest], probed(`${from}>${to}`, 21, 99))
-  expect(lines.slice(-4, -1)).toEqual(['STILL FAILING at the end: 1 connection', `  ${from} ->`, `    ${to}`])
+describe('the verdict', () => {
+  const found = (id: string, level: string, detail: string, more = {}) => ({ id, level, title: 't', detail, ...more })
+  const checked = (second: number, ...findings): History => [[second, { kind: 'gate-passed', stepId: 'a', findings }]]
+  const [steps, finished] = [rest.slice(0, -1), rest.slice(-1)]
+  const accepted = found('ways-out', 'warns', 'no answer on shop/web -> 10.77.0.0/24:80/tcp. You accepted this loss')
+
+  test('is that of the last check of the traffic, and stands first', () => {
+    const checks = [
+      ...checked(21, found('pairs-tried', 'warns', 'outdated')),
+      ...checked(22, found('ways-tried', 'unknown', 'too many', { atWorst: 'warns' }), accepted),
+      ...checked(23, found('room-left', 'warns', 'of no traffic')),
+    ]
+    expect(end([...begun, ...steps, ...checks, ...finished], probed('a/x>b/y:80')).slice(0, 5)).toEqual([
+      'Warnings:',
+      `  - ${accepted.detail}`,
+      'Not known:',
+      '  - too many',
+      expect.stringMatching(/^No interruption/),
+    ])
+  })
+
+  test("of a rollback is its own, and not the run's", () => {
+    const run = [...begun, ...steps, ...checked(22, accepted), ...finished]
+    expect(end([...run, ...rollback(null)], [])[0]).toBe('Interruptions were not measured.')
+    const [started, [second, last]] = rollback(null)
+    const worse = [second, { ...last, findings: [found('dns', 'blocks', 'no DNS')] }]
+    expect(end([...run, started, worse], []).slice(0, 2)).toEqual(['Broken:', '  - no DNS'])
+  })
+
+  test('does not come from the last attempt of a probe', () => {
+    expect(end([...begun, ...rest], probed('a/x>b/y:80', 29.5, 99)).join()).not.toMatch(/FAILING|Broken|longer than/)
+  })
+})
+
+test('long names stay in one piece within 80 columns', () => {
+  const to = 'kube-system/svclb-traefik-e21916a7-557qz-of-a-long-name:80'
+  const lines = end([...begun, ...rest], probed(`kube-system/svclb-shop-f8b4a961-5vdjk>${to}`, 21, 25))
+  expect(lines).toContain(`  ${to}`)
   expect(lines.filter((line) => line.length > 80)).toEqual([])
+})
+
+test('an outage that began in the run does not go on in its rollback', () => {
+  const attempts = [...probed('a/x>b/y:80', 21, 55, 60), ...probed('a/x>b/z:80', 50, 52, 60)]
+  expect(end([...begun, ...rest, ...rollback(null)], attempts).slice(0, 3)).toEqual([
+    'Interrupted:',
+    '  pods  up to 2 s at a time, on 1 of 1 probed connections',
+    'Longest: 2 s, on a connection to b/z:80',
+  ])
+})
+
+test('two attempts in a row are longer than announced, unless the line often loses one', () => {
+  const twice = probed('a/x>b/y:80', 21, 22)
+  const lossy = twice.map((one, at) => (at % 12 === 1 ? { ...one, outcome: 'timeout' } : one))
+  const steps = plan.steps.map((step) =>
+    step.stepId === 'recreate-pods' ? { ...step, outage: { what: 'pod to pod', expectedMs: 500 } } : step,
+  )
+  const isOverdue = (attempts) =>
+    end([...begun, ...rest], attempts, [], { ...plan, steps })
+      .join()
+      .includes('longer than the plan announced')
+  expect([isOverdue(twice), isOverdue(lossy)]).toEqual([true, false])
 })
 
 test('a run that has given Cilium its last values says how to hand it over, and its rollback does not', () => {

@@ -1,10 +1,13 @@
 import { expect, test } from 'vitest'
 import { trialFinding } from '../../src/cluster/in-place/trial.ts'
 import { about } from '../../src/cluster/steps/finding.ts'
+import { asRecords } from '../../src/evidence/baseline/compare-pairs.ts'
 import { comparePeriods } from '../../src/evidence/baseline/compare-periods.ts'
 import { type Verified, verifiedSchema } from '../../src/report/json-reports.ts'
-import { verifyTable, verifyText } from '../../src/report/verify-text.ts'
+import { verdictOf, verifyTable, verifyText } from '../../src/report/verify-text.ts'
+import { pairsKept } from '../cluster/judge/kept.ts'
 import { someEvidence, someSeries } from '../evidence/baseline/some-evidence.ts'
+import { someFacts } from '../support/some-facts.ts'
 
 const ok = '.'.repeat(240)
 const inBursts = '......xxxx...............xx.......xxx...'.repeat(6)
@@ -32,6 +35,21 @@ const verified = (now: [id: string, text: string, allowed?: boolean][]): Verifie
   }
 }
 
+/** With the judge's findings about the pairs of both periods. */
+function judged(result: Verified): Verified {
+  const { before, now } = asRecords(result.compared.pairs)
+  const found = pairsKept({ ...someFacts(), reachability: before }, { ...someFacts(), reachability: now })
+  return { ...result, findings: [...result.findings, ...found] }
+}
+
+test('a line that loses packets is no reason for WORSE, and the first line says that more attempts fail', () => {
+  const lossy = judged(verified([['shop/cli>shop/web', '.....t'.repeat(40)]]))
+  expect(lossy.compared).toMatchObject({ failures: { change: 'worse' }, verdicts: { worse: 0 } })
+  expect(verdictOf(lossy)).toBe('same')
+  expect(verifyText(lossy, { colour: false, width: 200, verbose: false })[0]).toMatch(/more attempts fail than before/)
+  expect(verdictOf(judged(verified([['shop/cli>shop/web', '.t'.repeat(120)]])))).toBe('worse')
+})
+
 test('counts the new pods whose first connection failed, if pods started in both periods', () => {
   const withPods = (...firsts: string[]) => ({
     ...someEvidence([someSeries('shop/cli>shop/web', ok)]),
@@ -48,11 +66,13 @@ test('counts the new pods whose first connection failed, if pods started in both
 
 test('lists what changed, with numbers, and counts the rest', () => {
   const text = verifyText(
-    verified([
-      ['edge/cli>shop/web', ok],
-      ['pay/cli>shop/web', 't'.repeat(20), false],
-      ['shop/cli>shop/web', 't'.repeat(240)],
-    ]),
+    judged(
+      verified([
+        ['edge/cli>shop/web', ok],
+        ['pay/cli>shop/web', 't'.repeat(20), false],
+        ['shop/cli>shop/web', 't'.repeat(240)],
+      ]),
+    ),
     { colour: false, width: 200, verbose: true },
   )
   expect(text[0]).toBe('WORSE than before.')

@@ -130,11 +130,11 @@ describe('in the switch', () => {
       send(node, command, reply)
     }
     const deleting: Alter = (context) => {
-      const look = (families, nodes) => {
+      const compare = (families, record) => {
         isDue = families.includes('reachability') && networksOf(simulation).s1 === 'cilium'
-        return context.world.look(families, nodes)
+        return context.world.compare(families, record)
       }
-      return { ...context, world: { ...context.world, look } }
+      return { ...context, world: { ...context.world, compare } }
     }
     expect(await go(simulation, 'forward', 'switch', deleting)).toBe('arrived')
     expect([doomed, networksOf(simulation)]).toEqual([['s3'], allOn('cilium')])

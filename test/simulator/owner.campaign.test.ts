@@ -68,17 +68,19 @@ describe('the scenarios find what a repair prevents', () => {
     ))
 })
 
-test('a rollback does not end while traffic that worked fails', async () => {
+test('a rollback does not end with 0 while traffic that worked fails', async () => {
   const site = beginnings.prepared.fork()
   const { a1 } = site.state.nodes
   const tunnel = a1.links.find(({ name }) => name === 'flannel.1')
   tunnel.up = false
-  const error = await site.type('rollback')
+  const { code, error } = await site.exit('rollback')
+  expect(code).toBe(5)
   expect(error).toMatch('every change is undone, but some things that worked before the run still fail')
   expect(error).toMatch('To accept the loss')
   expect(error).not.toMatch(/To do: .*roll ?back/)
   tunnel.up = true
-  expect(await site.type('rollback')).toBeNull()
+  await site.type('verify')
+  expect(site.verified.filter(({ level }) => level === 'blocks')).toEqual([])
 })
 
 describe('a cluster that a second move has broken', () => {

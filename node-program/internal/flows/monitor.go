@@ -106,7 +106,7 @@ func (l *listener) hearTrace(line string) {
 	// The client's node sees the answer too, and knows the client.
 	if f, client, serverKind := l.flowOf(p.to.Addr(), server, p.protocol); client == here || client != there && serverKind.isPod() {
 		f.front, f.isAnswered = "-", true
-		l.add(f, span{l.nowS, l.nowS})
+		l.add(f, span{firstS: l.nowS, lastS: l.nowS})
 	}
 }
 
@@ -164,7 +164,7 @@ func (l *listener) hearDrop(line string) {
 		reason += "@" + l.rangeOf(server.Addr()).String()
 	}
 	f.front = reason
-	l.add(f, span{l.nowS, l.nowS})
+	l.add(f, span{firstS: l.nowS, lastS: l.nowS})
 }
 
 // watcherLimits give what worked on flannel room that nothing else can take.

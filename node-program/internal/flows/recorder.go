@@ -119,7 +119,7 @@ func (r reading) note(one kernel.Connection) {
 		front = fmt.Sprintf("%s:%d", tried.Address, tried.Port)
 	}
 	isMasqueraded := one.Peer.Addr() != from && serverKind.isPod()
-	r.add(flow{client, server, protocolText(one.Protocol, from), int(one.Backend.Port()), front, isAnswered, isMasqueraded}, span{r.nowS, r.nowS})
+	r.add(flow{client, server, protocolText(one.Protocol, from), int(one.Backend.Port()), front, isAnswered, isMasqueraded}, seenAt(r.nowS, to, serverKind))
 }
 
 func readConntrack(t *table, naming requests.Naming, running []pods.Pod, probed []requests.Target) error {

@@ -23,6 +23,7 @@ import (
 //	own ADDRESS                            an address of the node in its pods' range
 //	probed WORKLOAD PORT                   our probes have tried that port from there, or with `-` from the node
 //	flow CLIENT SERVER PROTOCOL PORT FRONT ANSWERED MASQUERADED FIRST LAST
+//	host ADDRESS                           the machine outside that the flow of the line before has called last
 type table struct {
 	limits
 	firstS, lastS, blindS, leftOut int
@@ -50,7 +51,19 @@ type flow struct {
 }
 
 // span is when a flow was seen. For a drop, firstS is where its latest series began.
-type span struct{ firstS, lastS int }
+type span struct {
+	firstS, lastS int
+	// host is not valid unless the server is a network.
+	host netip.Addr
+}
+
+// seenAt is the span of one sighting of a flow to this server.
+func seenAt(atS int, server netip.Addr, serverKind kind) span {
+	if serverKind != outside {
+		server = netip.Addr{}
+	}
+	return span{atS, atS, server}
+}
 
 type pod struct {
 	name, sandbox, netns string
@@ -87,6 +100,7 @@ func newTable(limits limits, text string) *table {
 		limits: limits, pods: map[netip.Addr]*pod{}, own: map[netip.Addr]bool{}, probed: map[string]bool{},
 		flows: map[flow]*span{}, networks: map[string]map[string]bool{},
 	}
+	var last *span
 	for line := range strings.Lines(text) {
 		words := append(strings.Fields(line), make([]string, 10)...)
 		address := addressIn(words[1])
@@ -102,7 +116,11 @@ func newTable(limits limits, text string) *table {
 		case "probed":
 			t.noteProbed(words[1], number(words[2]))
 		case "flow":
-			t.add(flow{words[1], words[2], words[3], number(words[4]), words[5], words[6] == "1", words[7] == "1"}, span{number(words[8]), number(words[9])})
+			last = t.add(flow{words[1], words[2], words[3], number(words[4]), words[5], words[6] == "1", words[7] == "1"}, span{firstS: number(words[8]), lastS: number(words[9])})
+		case "host":
+			if last != nil {
+				last.host = address
+			}
 		}
 	}
 	t.forgetPods()
@@ -131,6 +149,9 @@ func (t *table) String() string {
 	}
 	for f, seen := range t.flows {
 		line("flow", f.client, f.server, f.protocol, f.port, f.front, digit[f.isAnswered], digit[f.isMasqueraded], seen.firstS, seen.lastS)
+		if seen.host.IsValid() {
+			line("host", seen.host)
+		}
 	}
 	return text.String()
 }
@@ -143,7 +164,8 @@ func (t *table) noteReading(nowS, coveredS int) {
 	t.firstS, t.lastS = cmp.Or(t.firstS, nowS), nowS
 }
 
-func (t *table) add(f flow, when span) {
+// add returns the flow's span, or nil if the table has no room for it.
+func (t *table) add(f flow, when span) *span {
 	f = t.rename(t, f)
 	seen := t.flows[f]
 	switch {
@@ -154,8 +176,9 @@ func (t *table) add(f flow, when span) {
 	case strings.HasPrefix(f.front, "!") && when.lastS-seen.lastS > 90:
 		*seen = when
 	default:
-		seen.lastS = when.lastS
+		seen.lastS, seen.host = when.lastS, when.host
 	}
+	return t.flows[f]
 }
 
 // limitNetworks counts the networks beyond an end's limit as one. A busy server has clients everywhere.

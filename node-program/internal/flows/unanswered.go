@@ -86,7 +86,7 @@ func (l *listener) noteUnanswered(isWhole bool) {
 		if f.front = noAnswer; one.isReset {
 			f.front = reset
 		}
-		l.add(f, span{one.atS, one.atS})
+		l.add(f, seenAt(one.atS, one.server.Addr(), serverKind))
 	}
 }
 

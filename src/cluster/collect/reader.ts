@@ -9,8 +9,10 @@ import { readInstallation } from '../cilium/installation.ts'
 import type { Facts, NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
 import { factsWithoutSecrets } from '../facts/secrets.ts'
 import { readTraffic } from '../flows/watcher.ts'
+import { recordedFamilies } from '../judge/paths.ts'
 import { readBalancers } from '../load-balancer/read.ts'
 import { readObstacles } from '../pods/obstacles.ts'
+import { readEnded } from '../probes/ended-pods.ts'
 import { readStuck } from '../recovery/stuck/read.ts'
 import { lookUp } from '../values/chart/objects.ts'
 import { collect, isNodePart } from './collect.ts'
@@ -33,6 +35,8 @@ export interface FactsSources {
   ways(facts: Facts, before?: Facts): Promise<NonNullable<Facts['ways']>>
   /** Tries small and large UDP. Gets all other facts. */
   datagrams(facts: Facts): Promise<NonNullable<Facts['datagrams']>>
+  /** Tries the ways out of the cluster. Gets the same as `reachability`. */
+  exits(facts: Facts, before?: Facts): Promise<NonNullable<Facts['exits']>>
   /** Tries what must hold on a migrated cluster. Gets all other facts. */
   probed(facts: Facts): Promise<NonNullable<Facts['probed']> | null>
   /** Tries the writes of a run as dry runs. Gets all other facts. */
@@ -42,7 +46,8 @@ export interface FactsSources {
   clock: Clock
 }
 
-const probes = ['reachability', 'paths', 'entrances', 'doors', 'ways', 'datagrams', 'probed', 'writes'] as const
+const ofTraffic = [...recordedFamilies, 'probed'] as const
+const probes = [...ofTraffic, 'paths', 'writes'] as const
 
 const isNodeFamily = (name: string): name is NodeFamily => nodeFamilies.some((family) => family === name)
 
@@ -68,7 +73,7 @@ const isNoAnswer = (error: unknown): error is Error =>
 /**
  * Reads facts from nodes and the API, all at the same time. A node without facts is read completely, whatever was asked for. A
  * node that did not answer before is read only when it is asked for. Slow families, or those that only pre-flight needs, are read
- * only when they are asked for: reachability, paths, entrances, doors, ways, datagrams, probed, writes, obstacles, stuck, balancers, installation, needed, traffic.
+ * only when they are asked for: reachability, paths, entrances, doors, ways, datagrams, exits, probed, writes, obstacles, stuck, balancers, installation, needed, traffic.
  */
 export function factsReader(sources: FactsSources): FactsReader<Facts> {
   const nodeNames = sources.inventory.nodes.map((node) => node.name)
@@ -172,10 +177,12 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
           .filter((name) => families.includes(name))
           .map(async (name) => [name, await sources[name](facts, records?.before)]),
       )
-      const readServer = (name: string) => readNode(name, ['netfilter', 'network'], nodes[name], false)
+      const ended =
+        kube.reachable && ofTraffic.some((name) => families.includes(name)) && (await readEnded(sources.kube, facts))
+      const readEnd = (name: string) => readNode(name, ['netfilter', 'network', 'sandboxes'], nodes[name], false)
       const traffic = families.includes('traffic') &&
-        kube.reachable && { traffic: await readTraffic(sources, kube, readServer) }
-      return { ...facts, ...Object.fromEntries(tried), ...traffic }
+        kube.reachable && { traffic: await readTraffic(sources, kube, { facts, readNode: readEnd }) }
+      return { ...facts, ...Object.fromEntries(tried), ...ended, ...traffic }
     },
   }
 }

@@ -45,6 +45,7 @@ export type ClusterFamily = Exclude<
   | 'accepted'
   | 'answers'
   | 'answersFor'
+  | 'ended'
   | 'chart'
   | 'repository'
   | 'jobImages'

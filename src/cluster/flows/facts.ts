@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import type { NodeFacts } from '../facts/facts.ts'
+import type { Exit } from '../probes/facts.ts'
 
 const endSchema = z.discriminatedUnion('kind', [
   /** `namespace/name`, as `flowNameOf` gives it. */
@@ -17,6 +18,8 @@ const flowSchema = z.object({
   client: endSchema,
   /** Behind a Service, what got the packets. */
   server: endSchema,
+  /** One machine that was called in the server's network. Absent: the server is none, or an earlier release recorded it. */
+  host: z.string().exactOptional(),
   /** `tcp`, `udp`, `icmp`, `gre`, …, or the number. */
   protocol: z.string(),
   ipv6: z.literal(true).exactOptional(),
@@ -71,6 +74,8 @@ export interface Traffic {
   flows: SeenFlow[]
   /** The nodes at whose own ports a pod was not accepted, as they are now. One that can't be read is missing. */
   servers?: NodeFacts[]
+  /** The probes of the flows that a machine outside has not answered, with their controls. */
+  exits?: Exit[]
   /** Nodes that have left out flows which the baseline lacks. */
   crowded: string[]
   /** The ports that our probes have tried from each workload. `-`: from a node. */

@@ -4,6 +4,8 @@ import { duration } from '../../base/duration.ts'
 import type { Finding } from '../../engine/model.ts'
 import { howToAccept } from '../facts/accepted.ts'
 import type { Facts } from '../facts/facts.ts'
+import { exitPath } from '../judge/paths.ts'
+import { type Edit, type Result, type Should, type Verdict, verdictOf } from '../judge/verdict.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { type JudgedFlow, type JudgedFlows, judgeFlows } from './judge.ts'
@@ -13,9 +15,25 @@ const mostFindings = 20
 
 const check = about('flows-hold', 'flows that worked on flannel work on Cilium')
 
-const isMeant = ({ accepted, intended }: JudgedFlow): boolean => accepted || intended !== undefined
+/** The states as the judge's paths: what each should do, what it does, and why that may prove nothing. */
+const asPath: Record<JudgedFlow['state'], [Should, Result, Edit | null]> = {
+  works: ['answer', 'answers', null],
+  'not-seen': ['answer', 'untried', null],
+  dropped: ['answer', 'silent', null],
+  'just-dropped': ['answer', 'silent', { reason: 'unsettled' }],
+  'partly-dropped': ['answer', 'silent', { reason: 'unsettled' }],
+  unanswered: ['answer', 'silent', { reason: 'server-down' }],
+  'new-drop': ['unknown', 'silent', null],
+}
 
-export const isBroken = (flow: JudgedFlow): boolean => flow.state === 'dropped' && !isMeant(flow)
+function verdictOfFlow({ state, accepted, intended }: JudgedFlow): Verdict {
+  const [should, result, doubt] = asPath[state]
+  return verdictOf(should, result, accepted || intended !== undefined ? { reason: 'owner' } : doubt)
+}
+
+const isMeant = (flow: JudgedFlow): boolean => verdictOfFlow(flow) === 'as-planned'
+
+export const isBroken = (flow: JudgedFlow): boolean => verdictOfFlow(flow) === 'broken'
 
 /** `41 of 57 recorded flows were seen working on Cilium in 2 h; 14 not seen yet, 2 dropped` */
 export function flowCounts({ flows, fromMs, untilMs, changedMs = fromMs }: JudgedFlows): string {
@@ -40,14 +58,22 @@ export function dropText({ name, state, reason, droppedMs, unwell }: JudgedFlow,
   return `${name} ${how}: ${reason}${when}${unwell.length === 0 ? '' : `. ${firstFew(unwell)}`}`
 }
 
-/** @param waits whether the caller asks again, so that a drop of the last seconds can hold it up */
-export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean }): Finding[] {
-  const { flows, untilMs, leftOut, crowded = [] } = judged
+/**
+ * @param waits whether the caller asks again, so that a drop of the last seconds can hold it up
+ * @param exits that the caller reports too. A flow whose probe has failed is named there
+ */
+export function flowFindings(
+  judged: JudgedFlows,
+  { waits, exits = [] }: { waits: boolean } & Pick<Facts, 'exits'>,
+): Finding[] {
+  const { untilMs, leftOut, crowded = [] } = judged
+  const named = new Set(exits.flatMap((one) => (exitPath(one).result === 'silent' ? one.flow : [])))
+  const flows = judged.flows.filter(({ name }) => !named.has(name))
   const open = (state: JudgedFlow['state']) => flows.filter((flow) => flow.state === state && !isMeant(flow))
   const repair = ({ name, remedy }: JudgedFlow) =>
     `${remedy ?? 'see docs/flows.md#in-the-trial'}. This finding clears when the flow gets an answer again. To accept the loss of the flow, ${howToAccept([name])}`
   const dropped = [
-    ...open('dropped').map((flow) => check.blocks(dropText(flow, untilMs), repair(flow))),
+    ...flows.filter(isBroken).map((flow) => check.blocks(dropText(flow, untilMs), repair(flow))),
     ...open('just-dropped').map(({ name, reason }) =>
       (waits ? check.unknown : check.unsure)(`${name} was dropped just now: ${reason}`, 'wait half a minute'),
     ),
@@ -83,7 +109,9 @@ export function flowFindings(judged: JudgedFlows, { waits }: { waits: boolean })
     ...(leftOut.length > 0
       ? [check.unsure(`some dropped flows may be missing here: ${firstFew(leftOut)}`, 'see docs/flows.md#limits')]
       : []),
-    ...(dropped.length + leftOut.length === 0 ? [check.fine(flowCounts(judged))] : []),
+    ...(dropped.length + leftOut.length === 0 && flows.length === judged.flows.length
+      ? [check.fine(flowCounts(judged))]
+      : []),
   ]
 }
 
@@ -100,5 +128,5 @@ export function judgedNow(context: PlanningContext, { kube, traffic }: Facts): J
 /** For a gate that reads `kube` and `traffic`. */
 export function flowsStillWork(context: PlanningContext, now: Facts): Finding[] {
   const judged = judgedNow(context, now)
-  return judged === null ? [] : flowFindings(judged, { waits: true })
+  return judged === null ? [] : flowFindings(judged, { ...now, waits: true })
 }

@@ -1,4 +1,4 @@
-/** Compares the flows on Cilium with those before. Pure. */
+/** What the nodes' tables show of each recorded flow on Cilium. held.ts asks the judge for its verdict. Pure. */
 
 import { z } from 'zod'
 import { isAccepted } from '../facts/accepted.ts'
@@ -214,9 +214,12 @@ export function judgeFlows(
   function blameOfOwn(flow: SeenFlow): Blame | null {
     const blame = blameOf(flow)
     // Our probes also try nodes and hosts that the client never calls. They are judged by themselves.
-    const mayBeOurs = blame?.on !== 'rule' && flow.server.kind !== 'workload' && isOurs(flow)
+    const isProven = blame?.on === 'rule' || blame?.on === 'control'
+    const mayBeOurs = !isProven && flow.server.kind !== 'workload' && isOurs(flow)
     // The server's node may have missed the drop by a policy that the owner has changed.
-    return mayBeOurs || (blame?.on === 'way' && closedBy(connectionsOf(flow))) ? null : blame
+    return mayBeOurs || ((blame?.on === 'way' || blame?.on === 'control') && closedBy(connectionsOf(flow)))
+      ? null
+      : blame
   }
   const known = [...Map.groupBy(worked, flowName).values()].flatMap((ways) => {
     const flow = latest(ways)

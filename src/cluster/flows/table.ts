@@ -1,4 +1,5 @@
 /** Reads what a node prints of its flows: node-program/internal/flows/table.go has the form. Pure. */
+import { isIP } from 'node:net'
 import { FailedError } from '../../base/errors.ts'
 
 export interface Row {
@@ -13,6 +14,8 @@ export interface Row {
   reason: string | null
   /** Of a drop: the narrowest range of all policies in which the host outside lies. Absent in rows of 0.11.3. */
   range?: string
+  /** The address last called, if the server is a network. Absent in rows of earlier releases. */
+  host?: string
   answered: boolean
   masqueraded: boolean
   firstMs: number
@@ -53,7 +56,7 @@ const lines = {
   own: new RegExp(`^own (${address})$`, 'gm'),
   probed: new RegExp(String.raw`^probed (${workload}|-) (\d{1,5})$`, 'gm'),
   flow: new RegExp(
-    String.raw`^flow ${end} ${end} (\d{1,3}(?:v6)?) (\d{1,5}) (?:-|(${address}):(\d{1,5})|!(\w{0,60})(?:@(${address}/\d{1,3}))?) ([01]) ([01]) ${count} ${count}$`,
+    String.raw`^flow ${end} ${end} (\d{1,3}(?:v6)?) (\d{1,5}) (?:-|(${address}):(\d{1,5})|!(\w{0,60})(?:@(${address}/\d{1,3}))?) ([01]) ([01]) ${count} ${count}$(?:\nhost (${address})$)?`,
     'gm',
   ),
 }
@@ -87,6 +90,7 @@ export function parseTable(node: string, text: string, nowMs: number): Table | n
       masqueraded,
       first,
       last,
+      host,
     ]): Row => ({
       client,
       server,
@@ -96,6 +100,7 @@ export function parseTable(node: string, text: string, nowMs: number): Table | n
       front: front === undefined ? null : { address: front, port: Number(frontPort) },
       reason: why?.replaceAll('_', ' ').trim() ?? null,
       ...(range !== undefined && { range }),
+      ...(host !== undefined && isIP(host) !== 0 && { host }),
       answered: answered === '1',
       masqueraded: masqueraded === '1',
       firstMs: ms(first),

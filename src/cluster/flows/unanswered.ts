@@ -8,9 +8,14 @@ import { toListener } from '../firewall/passages.ts'
 import { dropperOf } from '../firewall/rules.ts'
 import { sidesOf } from '../firewall/sides.ts'
 import { mostListeners } from '../host/network.ts'
+import { whyPodsOnly } from '../judge/exit-findings.ts'
+import { exitPath } from '../judge/paths.ts'
 import { howToOpen } from '../preflight/pods-accepted.ts'
+import { isReached } from '../probes/exits.ts'
+import type { Exit } from '../probes/facts.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import type { SeenFlow, Traffic } from './facts.ts'
+import { flowName } from './names.ts'
 
 /** From node-program/internal/flows/unanswered.go. */
 const [noAnswer, reset] = ['No answer', 'Reset']
@@ -18,8 +23,8 @@ const [noAnswer, reset] = ['No answer', 'Reset']
 export const isUnaccepted = ({ reason }: SeenFlow): boolean => reason === noAnswer || reason === reset
 
 export interface Blame {
-  /** `rule`: one of the server's node refuses it now. `way`: its server runs. `unknown` only warns. */
-  on: 'rule' | 'way' | 'unknown'
+  /** `rule`: one of the server's node refuses it now. `way`: its server runs. `control`: a node reaches it. `unknown` only warns. */
+  on: 'rule' | 'way' | 'control' | 'unknown'
   reason: string
   remedy: string
 }
@@ -53,11 +58,16 @@ function otherNodeJudge(facts: Facts, { node, firewall }: Server, source: string
   return { refusals, isOpenToday: (port) => refusals(port).length === 0 }
 }
 
+const ofControl = ({ address, control }: Exit): Blame =>
+  isReached(control)
+    ? { on: 'control', reason: `${address} answers the nodes, and not the pod`, remedy: whyPodsOnly }
+    : { on: 'unknown', reason: `${address} does not answer the nodes either`, remedy: 'check whether it is down' }
+
 /** @returns for a flow that `isUnaccepted`. null: its server was stopped */
 export function causeFinder(
   { facts, inventory }: PlanningContext,
   kube: Facts['kube'],
-  { servers = [] }: Traffic,
+  { servers = [], exits = [] }: Traffic,
 ): (flow: SeenFlow) => Blame | null {
   const [current, planned] = [byName(servers), byName(servers.flatMap(({ name }) => facts.nodes[name] ?? []))]
   const ready = new Set(kube.nodes.filter((node) => node.ready).map(({ name }) => name))
@@ -109,6 +119,10 @@ export function causeFinder(
     const read = current.get(serverNode ?? '')
     if (read === undefined) {
       if (reason === reset) return null
+      const probe = exits.find((one) => one.flow === flowName(flow))
+      const result = probe && exitPath(probe).result
+      if (result === 'answers' && protocol === 'tcp') return null
+      if (probe && result === 'silent') return ofControl(probe)
       const what =
         serverNode === undefined ? "the flow's server is outside the cluster" : `${serverNode} could not be read`
       return {

@@ -1,13 +1,17 @@
 /** Starts, reads and ends the watchers on the nodes. */
 import { z } from 'zod'
 import type { KubeFacts } from '../../access/kube/facts.ts'
+import { MigrateError } from '../../base/errors.ts'
 import type { Operation } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { flowNameOf } from '../pods/workload.ts'
+import { readExits } from '../probes/exits.ts'
 import { together } from '../steps/shared-reads.ts'
 import { readKube, type World } from '../steps/world.ts'
-import type { Traffic } from './facts.ts'
+import { exitsOfFlows } from './exits.ts'
+import type { SeenFlow, Traffic } from './facts.ts'
 import { gapsOf, seenFlows } from './flows.ts'
+import { flowName } from './names.ts'
 import { type Cluster, limits, namingOf, onEach, onService, readTables } from './nodes.ts'
 import { removeRecorder } from './recorder.ts'
 import { askFlows } from './requests.ts'
@@ -97,14 +101,36 @@ async function readUnwell({ kube }: Cluster, sinceMs: number): Promise<Traffic['
   })
 }
 
+type ReadNode = (name: string) => Promise<NodeFacts>
+
+/** Tries the flows to machines outside that have had no answer since they last failed. A node that fails leaves them untried. */
+async function tryUnanswered(cluster: Cluster, facts: Facts, flows: readonly SeenFlow[], readNode: ReadNode) {
+  const answers = Map.groupBy(
+    flows.filter(({ answered }) => answered),
+    flowName,
+  )
+  const isOpen = (flow: SeenFlow) => !answers.get(flowName(flow))?.some(({ lastMs }) => lastMs > flow.lastMs)
+  const unanswered = flows.filter((flow) => flow.host !== undefined && isUnaccepted(flow) && isOpen(flow))
+  if (unanswered.length === 0) return []
+  const { done } = await onEach([...new Set(unanswered.map(({ node }) => node))], readNode)
+  const fresh = { ...facts, nodes: { ...facts.nodes, ...Object.fromEntries(done.map((node) => [node.name, node])) } }
+  try {
+    return await readExits(cluster.nodes, fresh, exitsOfFlows(fresh, unanswered, facts.flows))
+  } catch (error) {
+    if (error instanceof MigrateError) return []
+    throw error
+  }
+}
+
 /**
  * A node that fails is named among what is left out.
- * @param readNode reads a node's rules and ports. That costs more than its table, so only one that did not accept a pod is asked
+ * @param more to find out why a flow has no answer. A node's rules, ports and sandboxes cost more than its table, so only the
+ *   nodes at the ends of such a flow are read
  */
 export async function readTraffic(
   cluster: Cluster,
   kube: KubeFacts,
-  readNode?: (name: string) => Promise<NodeFacts>,
+  more?: { facts: Facts; readNode: ReadNode },
 ): Promise<Traffic> {
   const { done, problems } = await readTables(cluster, cluster.nodes.names, (node) =>
     onService(cluster, node, 'read', 'drops'),
@@ -119,7 +145,8 @@ export async function readTraffic(
     fromMs,
     untilMs,
     flows,
-    servers: readNode ? (await onEach(asked, readNode)).done : [],
+    servers: more ? (await onEach(asked, more.readNode)).done : [],
+    exits: more ? await tryUnanswered(cluster, more.facts, flows, more.readNode) : [],
     crowded: done.filter(({ isCrowded }) => isCrowded).map(({ node }) => node),
     probed: done.flatMap(({ probed }) => probed),
     unwell: await readUnwell(cluster, fromMs),

@@ -165,7 +165,11 @@ export async function whileRenewing(
   })
   givenUp.catch(() => {})
   try {
-    await Promise.race([work({ ...task, signal: AbortSignal.any([task.signal, lost.signal]) }), givenUp])
+    // A guard must be disarmed afterwards, so the first Ctrl-C ends no wait.
+    await Promise.race([
+      work({ ...task, signal: AbortSignal.any([task.signal, lost.signal]), stop: undefined }),
+      givenUp,
+    ])
   } catch (error) {
     if (!lost.signal.aborted) throw withGuards(error, world.guards, nodes)
     throw await outcomeOfGuards(world, nodes, task, messageOf(lost.signal.reason))

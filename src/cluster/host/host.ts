@@ -33,6 +33,8 @@ export const hostSchema = z.object({
   eviction: evictionSchema.exactOptional(),
   /** The network interface with the inventory's address, or else that of the default route. Never flannel's or Cilium's. */
   uplink: z.object({ name: z.string(), mtu: z.number(), address: z.string() }).nullable(),
+  /** The node's DNS servers. Absent: none, or facts of an older version. */
+  nameServers: z.array(z.string()).exactOptional(),
   /** Whether these programs are on PATH, or come with K3s. */
   commands: z.record(z.string(), z.boolean()),
   /** The paths of programs that only K3s has, which a person's shell does not find. Absent if there are none. */
@@ -49,6 +51,8 @@ declare module '../facts/facts.ts' {
     host: HostFacts
   }
 }
+
+const mostNameServers = 8
 
 const lines = (text: string) => text.split('\n').filter((line) => line !== '')
 
@@ -120,6 +124,7 @@ export const hostFamily: Family<HostFacts> = {
         return [key, value] as const
       })
     const [run] = disks(sections.optional('host.run') ?? '')
+    const nameServers = lines(sections.optional('host.dns') ?? '').flatMap((line) => reportedIp(line) ?? [])
     return {
       hostname: sections.text('host.hostname').trim(),
       kernel: sections.text('host.kernel').trim(),
@@ -132,6 +137,7 @@ export const hostFamily: Family<HostFacts> = {
       ...(run && { run }),
       ...eviction(sections.optional('host.eviction') ?? ''),
       uplink: uplink(sections, about),
+      ...(nameServers.length > 0 && { nameServers: [...new Set(nameServers)].slice(0, mostNameServers) }),
       commands: Object.fromEntries(pairs('host.commands').map(([key, value]) => [key, value === 'yes'])),
       ...(sections.optional('host.bundled') ? { bundled: Object.fromEntries(pairs('host.bundled')) } : {}),
       services: Object.fromEntries(pairs('host.services').map(([key, value]) => [key, value || 'unknown'])),

@@ -30,6 +30,8 @@ eviction() {
 resolve_one() { found=$(timeout $((5 * pace)) getent ahosts "$1"); echo "$1 ${found%% *}"; }
 # All at the same time, because each may wait for a name server that does not answer.
 resolve() { { for name in "$@"; do resolve_one "$name" & done; wait; } | sort; }
+# systemd-resolved names its own address in the second file, and its servers in the first.
+name_servers() { cat /run/systemd/resolve/resolv.conf /etc/resolv.conf 2>/dev/null | awk '$1 == "nameserver" { print $2 }'; }
 # The gaps between these times are what it costs to start a program.
 starts() { for _ in 1 2 3 4; do date +%s%N; done; }
 emit host.starts starts
@@ -42,6 +44,7 @@ emit host.run df -Pk /run
 emit host.eviction eviction
 emit host.addresses ip -j addr show
 emit host.default ip route show default
+emit host.dns name_servers
 emit host.commands programs
 emit host.bundled only_of_k3s
 emit host.services unit_states ufw firewalld nftables docker systemd-networkd NetworkManager

@@ -1,11 +1,12 @@
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import { isBlocking, type Operation, type TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import { pairsCompared } from '../probes/connectivity.ts'
-import { doorsKept } from '../probes/doors-kept.ts'
+import { trafficKept } from '../judge/checks.ts'
+import { isBroken, judge } from '../judge/judge.ts'
+import { type LostPath, lostPaths, lostPathsText } from '../judge/lost-paths.ts'
+import { recordedFamilies } from '../judge/paths.ts'
+import { orAccept } from '../judge/wording.ts'
 import { watchingDrops } from '../probes/drops.ts'
-import { orAccept } from '../probes/intended.ts'
-import { type LostPath, lostPaths, lostPathsText, toLivingPods } from '../probes/lost-paths.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { nodesSparedNow, whyNodesCutOff } from '../values/node-addresses.ts'
@@ -21,25 +22,24 @@ export const notSwitched = (facts: Facts): string[] =>
     return handover?.network !== 'cilium' || handover.decision !== 'cilium'
   })
 
-const probed = ['kube', 'sandboxes', 'reachability', 'entrances', 'doors', 'ways', 'datagrams'] as const
+const probed = ['kube', 'sandboxes', ...recordedFamilies] as const
 
-/** Two attempts must fail: one can meet a Service whose pod is ending. The second time, the agents tell what they drop. */
+/** If a path is broken, all are tried again while the agents tell what they drop. */
 async function pathsKept(world: World, before: Facts, task: TaskContext): Promise<void> {
   task.say('all nodes are on Cilium; testing the traffic before the switch is confirmed')
   const attempt = async () => {
-    const now = await world.look(probed)
-    const failed = lostPaths(before, now)
-    const lost = failed.length === 0 ? [] : toLivingPods(failed, now.kube, (await world.look(['kube'])).kube)
-    const opened = [...pairsCompared(before, now, 'blocks').others, ...doorsKept(before, now, world.inventory)].filter(
-      ({ level }) => level === 'blocks',
-    )
-    return { now, lost, opened, isKept: lost.length === 0 && opened.length === 0 }
+    const { now } = await world.compare(probed, before)
+    return { now, broken: judge(before, now, recordedFamilies).filter(isBroken) }
   }
-  if ((await attempt()).isKept) return
+  if ((await attempt()).broken.length === 0) return
   // The nodes may be switching back, and need their CPU.
   task.signal.throwIfAborted()
-  const [{ now, lost, opened, isKept }, drops] = await watchingDrops(world.nodes, attempt)
-  if (isKept) return
+  const [{ now, broken }, drops] = await watchingDrops(world.nodes, attempt)
+  if (broken.length === 0) return
+  const lost = lostPaths(broken)
+  const opened = trafficKept(before, now, recordedFamilies).filter(
+    ({ id = '', level }) => level === 'blocks' && ['doors-closed', 'pairs-still-closed'].includes(id),
+  )
   const isOfNode = ({ address }: LostPath) => now.kube.nodes.some(({ internalIp }) => internalIp === address)
   const fault = lost.some(isOfNode) ? whyNodesCutOff(now, world.inventory.cilium.version) : null
   const lines = [

@@ -8,7 +8,7 @@ import { type Operation, type TaskContext, toDo } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { returnToHelm } from '../release/helm-conflicts.ts'
 import { firstFew } from '../steps/finding.ts'
-import { waitFor } from '../steps/wait-for.ts'
+import { watchFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import type { Layout } from './layout.ts'
 import { workloadsOf } from './metallb-off.ts'
@@ -108,7 +108,7 @@ export const poolsCreated: Operation<Facts, World, { layout: Layout | null; vers
   apply: (world, _target, { pools }, task) => whileOperatorIsOff(world, task, () => createAll(world.kube, pools)),
   async verify(world, _target, change, task) {
     await waitUntilReady(world, operator, task)
-    await waitFor(world, task, 'Cilium to serve the addresses', async () => {
+    await watchFor(world, task, 'Cilium to serve the addresses', async () => {
       const problems = await Promise.all(change.pools.map((pool) => poolProblem(world.kube, pool)))
       return problems.find((problem) => problem !== null) ?? (await addressProblem(world.kube, change))
     })

@@ -4,9 +4,9 @@ import { podsOnCilium } from '../cilium/carried-pods.ts'
 import { guardedRules } from '../cleanup/guarded-steps.ts'
 import { purgedForGood } from '../cleanup/purge.ts'
 import { flannelRuns } from '../flannel/flags.ts'
+import { pairsKeptWithin, trafficKept } from '../judge/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { nodeCordoned } from '../pods/node-cordoned.ts'
-import { connectivityKept, connectivityWithin } from '../probes/connectivity.ts'
 import { guardedAgents } from '../release/guarded-steps.ts'
 import {
   nodesFor,
@@ -104,8 +104,8 @@ export const waveSteps = {
       ...podsOnCilium(facts, cilium.move, cilium.tunnelPort, wave.nodes),
       ...clusterHealthy(facts),
       ...(policies === 'closed'
-        ? connectivityWithin(records.before ?? null, facts, cilium.podCidr)
-        : connectivityKept(records.before ?? null, facts, 'warns')),
+        ? pairsKeptWithin(records.before, facts, cilium.podCidr)
+        : trafficKept(records.before, facts, ['reachability'], { ifOpened: 'warns' })),
     ],
     timeoutMs: minutes(5),
   })),

@@ -6,6 +6,7 @@ import { kinds } from '../load-balancer/names.ts'
 import { isOff } from '../load-balancer/switched.ts'
 import type { TrafficPath } from './facts.ts'
 import { compareText } from './pick.ts'
+import { untilSettled } from './repeats.ts'
 
 export interface Extension extends Pick<TrafficPath, 'what' | 'to' | 'port'> {
   kind: 'aggregated-api' | 'webhook'
@@ -74,7 +75,14 @@ export async function readExtensions(kube: KubeApi): Promise<Extension[]> {
 /** The API server's own error, as opposed to whatever a webhook says to a GET. */
 const isStatus = (body: string): boolean => /"kind":\s*"Status"/.test(body) && /"status":\s*"Failure"/.test(body)
 
-export async function askExtension(kube: KubeApi, { path, ...extension }: Extension): Promise<TrafficPath> {
+/** An attempt that times out has taken 10 s, in which TCP has repeated it. */
+export const askExtension = (kube: KubeApi, extension: Extension): Promise<TrafficPath> =>
+  untilSettled(
+    () => askOnce(kube, extension),
+    ({ outcome }) => outcome === 'ok' || outcome === 'timeout',
+  )
+
+async function askOnce(kube: KubeApi, { path, ...extension }: Extension): Promise<TrafficPath> {
   const tried = { ...extension, from: 'api-server', fromNode: null, address: null }
   try {
     const { status, body } = await kube.raw(path)

@@ -6,6 +6,7 @@ import { probePaceOf } from '../host/pace.ts'
 import { chooseDatagrams, type DatagramPath } from './choose-datagrams.ts'
 import type { Datagrams } from './facts.ts'
 import { locate, overIpv6, pair, pairId } from './pairs.ts'
+import { attemptsOfRounds, copies } from './repeats.ts'
 import { askProbe } from './requests.ts'
 
 const usualTimeoutMs = 20_000
@@ -68,7 +69,8 @@ function sinksOf(all: readonly Located[]): (Place & { marks: string[] })[] {
   })
 }
 
-async function tryFamily(nodes: Nodes, facts: Facts, isIpv6: boolean, paths: readonly DatagramPath[]) {
+/** @param count of each size */
+async function tryFamily(nodes: Nodes, facts: Facts, isIpv6: boolean, paths: readonly DatagramPath[], count: number) {
   const token = randomBytes(6).toString('hex')
   const all = located(paths, facts, token)
   const counting = sinksOf(all)
@@ -83,7 +85,7 @@ async function tryFamily(nodes: Nodes, facts: Facts, isIpv6: boolean, paths: rea
   const sent = await onNodes(nodes, facts, sending, async (node, own, how) => {
     const sources = own.map(({ source: { netns, address }, path: { id, port }, marks }) => ({
       target: { id, netns, address, port, kind: 'udp' },
-      datagrams: marks,
+      datagrams: copies(marks, count).flat(),
     }))
     return (await askProbe(node, 'send-datagrams', { sources }, how)).sent
   })
@@ -102,21 +104,36 @@ async function tryFamily(nodes: Nodes, facts: Facts, isIpv6: boolean, paths: rea
   })
 }
 
-async function tryOnce(nodes: Nodes, facts: Facts, paths: readonly DatagramPath[]): Promise<Datagrams[]> {
+async function tryRound(
+  nodes: Nodes,
+  facts: Facts,
+  paths: readonly DatagramPath[],
+  count: number,
+): Promise<Datagrams[]> {
   const families = Map.groupBy(paths, ({ ipv6 }) => ipv6 === true)
-  return (await Promise.all([...families].map(([isIpv6, own]) => tryFamily(nodes, facts, isIpv6, own)))).flat()
+  return (await Promise.all([...families].map(([isIpv6, own]) => tryFamily(nodes, facts, isIpv6, own, count)))).flat()
 }
 
 /**
- * A path that loses a datagram is tried once more: a single lost packet must not decide.
+ * A size counts as lost only if that repeats.
  * @throws FailedError if a node does not answer
  */
 export async function readDatagrams(nodes: Nodes, facts: Facts): Promise<Datagrams[]> {
-  const first = await tryOnce(nodes, facts, chooseDatagrams(facts))
-  const lossy = first.filter(({ sentBytes, arrivedBytes }) => arrivedBytes && arrivedBytes.length < sentBytes.length)
-  const second = new Map((await tryOnce(nodes, facts, lossy)).map(({ id, arrivedBytes }) => [id, arrivedBytes ?? []]))
-  return first.map((one) => {
-    const both = [...(one.arrivedBytes ?? []), ...(second.get(one.id) ?? [])]
-    return { ...one, arrivedBytes: one.arrivedBytes && one.sentBytes.filter((bytes) => both.includes(bytes)) }
-  })
+  const [first, ...later] = attemptsOfRounds
+  let all = await tryRound(nodes, facts, chooseDatagrams(facts), first)
+  for (const count of later) {
+    const lossy = all.flatMap((one) => {
+      const sentBytes = one.sentBytes.filter((bytes) => one.arrivedBytes?.includes(bytes) === false)
+      return sentBytes.length === 0 ? [] : { ...one, sentBytes }
+    })
+    const again = new Map(
+      (await tryRound(nodes, facts, lossy, count)).map(({ id, arrivedBytes }) => [id, arrivedBytes]),
+    )
+    all = all.map((one) => {
+      const both = [...(one.arrivedBytes ?? []), ...(again.get(one.id) ?? [])]
+      const isKnown = one.arrivedBytes !== null && again.get(one.id) !== null
+      return { ...one, arrivedBytes: isKnown ? one.sentBytes.filter((bytes) => both.includes(bytes)) : null }
+    })
+  }
+  return all
 }

@@ -8,14 +8,14 @@ import { closesAnything, closuresOf, firewallOf } from '../firewall/firewall.ts'
 import { type Passage, toListener, toServedPort } from '../firewall/passages.ts'
 import { type ServedPort, servedAt, servedPorts } from '../firewall/served-ports.ts'
 import { sidesOf } from '../firewall/sides.ts'
-import { chooseEntrances } from './entrances.ts'
+import { chooseEntrances, isShut, tryAddress } from './entrances.ts'
 import { triedAddressSchema } from './facts.ts'
 import { nodeAddress } from './pairs.ts'
 import { isExcluded, isWary } from './spared.ts'
 
 /** `to` as in a pair. */
 export const doorsSchema = z.array(triedAddressSchema.extend({ to: z.string() }))
-type TriedDoor = z.infer<typeof doorsSchema>[number]
+export type TriedDoor = z.infer<typeof doorsSchema>[number]
 type Door = Omit<TriedDoor, 'outcome'>
 
 declare module '../facts/facts.ts' {
@@ -88,11 +88,17 @@ function chooseDoors(facts: Facts): Door[] {
   return Object.values(facts.nodes).flatMap((node) => doorsOf(facts, node, served, isTried))
 }
 
-export const isShut = ({ outcome }: Pick<TriedDoor, 'outcome'>): boolean => outcome !== 'open' && outcome !== 'other'
-
 /** @param before its closed doors are tried again, whatever has become of their rules, unless their node has left */
 export function readDoors(facts: Facts, tryTo: Connect, before?: Facts): Promise<TriedDoor[]> {
   const isStillMeant = (door: Door) => door.to.replace(/^[^:]*:/, '') in facts.nodes && !isExcluded(facts, door)
   const doors = before === undefined ? chooseDoors(facts) : (before.doors ?? []).filter(isShut).filter(isStillMeant)
-  return Promise.all(doors.map(async (door) => ({ ...door, outcome: await tryTo(door.address, door.port, false) })))
+  return Promise.all(
+    doors.map(async ({ what, to, address, port }) => ({
+      what,
+      to,
+      address,
+      port,
+      ...(await tryAddress(tryTo, address, port, false)),
+    })),
+  )
 }

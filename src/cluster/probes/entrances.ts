@@ -8,6 +8,7 @@ import { namespacedName } from '../pods/namespaced-name.ts'
 import type { EntrancesFacts, TrafficPath } from './facts.ts'
 import { nodeAddress, nodeAt } from './pairs.ts'
 import { pickVaried } from './pick.ts'
+import { untilSettled } from './repeats.ts'
 import { isExcluded, isWary } from './spared.ts'
 
 /** For people to read. */
@@ -85,18 +86,31 @@ export function chooseEntrances(facts: Facts): Entrance[] {
   return pickVaried(candidates, mostEntrances).map(({ one }) => one)
 }
 
+type TriedAddress = Pick<EntrancesFacts[number], 'outcome' | 'hasRepeated'>
+
+export const isShut = ({ outcome }: TriedAddress): boolean => outcome !== 'open' && outcome !== 'other'
+
+/** From the operator's machine, until it answers or its silence has repeated. */
+export async function tryAddress(tryTo: Connect, ...given: Parameters<Connect>): Promise<TriedAddress> {
+  const tried = await untilSettled(
+    async () => ({ outcome: await tryTo(...given) }),
+    (one) => !isShut(one),
+  )
+  return isShut(tried) ? { ...tried, hasRepeated: true } : tried
+}
+
 export const readEntrances = (facts: Facts, tryTo: Connect): Promise<EntrancesFacts> =>
   Promise.all(
     chooseEntrances(facts)
       .filter((one) => !isClosedToOthers(one))
       .map(async ({ to, node: _, localPods: __, ...stored }) => ({
         ...stored,
-        outcome: await tryTo(stored.address, stored.port, isWary(facts, { to, port: stored.port })),
+        ...(await tryAddress(tryTo, stored.address, stored.port, isWary(facts, { to, port: stored.port }))),
       })),
   )
 
 /** What the operator's machine tried, in the form of the other paths. */
-export const pathsFromOutside = (facts: Facts): TrafficPath[] =>
+export const pathsFromOutside = (facts: Facts): (TrafficPath & Pick<TriedAddress, 'hasRepeated'>)[] =>
   (facts.entrances ?? []).map(withPathFields).map(({ outcome, ...stored }) => ({
     ...stored,
     to: entranceAt(facts, stored.kind, stored.what, stored.address, stored.port).to,

@@ -65,6 +65,8 @@ export const triedAddressSchema = z.object({
   address: z.string(),
   port: z.number(),
   outcome: z.enum(['open', 'refused', 'unreachable', 'timeout', 'other']),
+  /** Absent: it answered, or an earlier release tried it only once. */
+  hasRepeated: z.literal(true).exactOptional(),
 })
 
 /** Addresses at which clients outside the cluster reach Services and host ports. */
@@ -130,6 +132,18 @@ export const datagramsSchema = pathSchema.extend({
 })
 export type Datagrams = z.infer<typeof datagramsSchema>
 
+/** From a pod to a machine outside the cluster. */
+export const exitSchema = pathSchema.extend({
+  fromNode: z.string(),
+  address: z.string(),
+  /** The name of the recorded flow that it stands for. Absent: the machine is the node's gateway or DNS server. */
+  flow: z.string().exactOptional(),
+  outcome: z.enum(attemptClasses),
+  /** The best answer that a node itself got. Absent: the pod's connection was accepted. */
+  control: z.enum(attemptClasses).exactOptional(),
+})
+export type Exit = z.infer<typeof exitSchema>
+
 /** A pair of which the cluster's objects say whether it must connect. */
 const triedSchema = pairSchema.extend({
   fromNode: z.string(),
@@ -138,7 +152,7 @@ const triedSchema = pairSchema.extend({
   allowed: z.boolean(),
   /** The same as kube-router reads them. It differs for an ipBlock that contains pods: docs/policies.md#ipblock */
   allowedBefore: z.boolean(),
-  /** One if the first was as expected, otherwise up to three. */
+  /** Of all attempts. One that answered stands last. */
   outcomes: z.array(z.enum(attemptClasses)),
 })
 
@@ -181,7 +195,11 @@ declare module '../facts/facts.ts' {
     ways?: TrafficPath[]
     /** The same. */
     datagrams?: Datagrams[]
-    /** The same. null: the cluster is not migrated. */
+    /** The same. */
+    exits?: Exit[]
+    /** The pods that were deleted before the probes of this reading had ended, as `namespace/pod`. Absent: none. */
+    ended?: string[]
+    /** As `ways`. null: the cluster is not migrated. */
     probed?: ProbedState | null
   }
 }

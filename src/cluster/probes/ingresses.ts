@@ -9,6 +9,7 @@ import { MigrateError } from '../../base/errors.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { TrafficPath } from './facts.ts'
 import { pickVaried } from './pick.ts'
+import { untilSettled } from './repeats.ts'
 import { isExcluded, isExcludedStop } from './spared.ts'
 
 export const mostIngressRequests = 64
@@ -123,7 +124,10 @@ async function ask(node: Node, question: Question): Promise<Answer> {
   }
 }
 
-/** Sends a HEAD request from this node for each rule of each Ingress, all at the same time. */
+/**
+ * Sends a HEAD request from this node for each rule of each Ingress, all at the same time. One that times out is not sent again:
+ * TCP has repeated it, and each takes one of the few channels of the SSH connection.
+ */
 export async function tryIngresses(node: Node, kube: KubeApi, facts: Facts): Promise<TrafficPath[]> {
   const { nodes, services } = facts.kube
   const addresses = new Set([...nodes.map((one) => one.internalIp), ...services.flatMap((one) => one.addresses ?? [])])
@@ -148,7 +152,10 @@ export async function tryIngresses(node: Node, kube: KubeApi, facts: Facts): Pro
         address,
         port,
         ...(service && { service }),
-        ...(await ask(node, question)),
+        ...(await untilSettled(
+          () => ask(node, question),
+          ({ outcome }) => outcome === 'ok' || outcome === 'timeout',
+        )),
       }
     }),
   )

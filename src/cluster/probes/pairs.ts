@@ -53,6 +53,12 @@ export interface Target {
 
 export const pairId = ({ from, to, port, ipv6 }: Path): string => `${from}>${to}:${port}${ipv6 ? '/ipv6' : ''}`
 
+/** null: it is no `pairId`. */
+export function pathOfId(id: string): Path | null {
+  const [, from, to, port, ipv6] = /^([^>]+)>(.+):(\d+)(\/ipv6)?$/.exec(id) ?? []
+  return from && to ? { from, to, port: Number(port), ...(ipv6 !== undefined && { ipv6: true }) } : null
+}
+
 export const uniquePairs = <P extends Pair>(all: readonly P[]): P[] => [
   ...new Map(all.map((one) => [one.id, one])).values(),
 ]

@@ -14,8 +14,9 @@ import { nodeAt, type Path, podOf } from './pairs.ts'
 
 type Service = Facts['kube']['services'][number]
 
-/** A pair, a traffic path, or datagrams, which have `sentBytes`. */
-export type AnyPath = Path & Partial<Pick<TrafficPath, 'address' | 'service'>> & { sentBytes?: readonly number[] }
+/** A pair, a traffic path, datagrams, which have `sentBytes`, or a way out, which may have a `flow`. */
+export type AnyPath = Path &
+  Partial<Pick<TrafficPath, 'address' | 'service'>> & { sentBytes?: readonly number[]; flow?: string }
 
 export const protocolOf = ({ to, sentBytes }: AnyPath): 'TCP' | 'UDP' =>
   sentBytes !== undefined || to.startsWith('dns:') ? 'UDP' : 'TCP'

@@ -1,14 +1,13 @@
-import type { KubeApi } from '../../access/kube/api.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../facts/facts.ts'
 import { probePaceOf } from '../host/pace.ts'
-import { namespacedName } from '../pods/namespaced-name.ts'
 import { ruleName } from '../policies/cilium-rules.ts'
 import type { AttemptClass } from './attempts.ts'
 import { chooseForEachPod, type StatePair, serversToTry } from './choose-for-each-pod.ts'
 import type { largeResults, ProbedState } from './facts.ts'
 import { destinationText, locate, type Pair, type Target, uniquePairs } from './pairs.ts'
 import { measure, measureRepeatedly } from './reachability.ts'
+import { attemptsOfRounds } from './repeats.ts'
 import { askProbe } from './requests.ts'
 import { isWary, looksLikeHttp } from './spared.ts'
 
@@ -19,25 +18,21 @@ export type LargePath = ProbedState['large'][number]
 
 export const connects = ({ outcomes }: Pick<Tried, 'outcomes'>): boolean => outcomes.at(-1) === 'ok'
 
-const mostTries = 3
 const pairsPerPath = 2
 const largeTimeoutMs = 30_000
 
 /** Tries connections that represent the cluster. Changes nothing. */
-export async function probeState(nodes: Nodes, kube: KubeApi, facts: Facts): Promise<ProbedState> {
+export async function probeState(nodes: Nodes, facts: Facts): Promise<ProbedState> {
   const asked = await measure(nodes, serversToTry(facts), facts)
   const answering = new Set(asked.filter(({ outcome }) => outcome === 'ok').map(destinationText))
   const { policies, dns, hostPorts } = chooseForEachPod(facts, answering)
   const direct = hostPorts.map((one) => one.direct)
   const all = uniquePairs([...direct, ...policies, ...dns, ...hostPorts.map((one) => ({ ...one, allowed: true }))])
-  const tries = await measureRepeatedly(nodes, all, facts, { mostTries })
-  const ended = await endedPods(kube, facts)
+  const tries = await measureRepeatedly(nodes, all, facts)
   const tried = <P extends Pair>(list: readonly P[]) =>
     list.flatMap((one): Tried<P>[] => {
       const outcomes = tries.get(one.id)?.map(({ outcome }) => outcome)
-      // Silence says nothing of the network, if a pod has ended meanwhile.
-      const counts = outcomes && (connects({ outcomes }) || !(ended.has(one.from) || ended.has(one.to)))
-      return counts ? [{ ...one, outcomes }] : []
+      return outcomes ? [{ ...one, outcomes }] : []
     })
   return {
     policies: tried(policies),
@@ -51,13 +46,6 @@ export async function probeState(nodes: Nodes, kube: KubeApi, facts: Facts): Pro
       tried(policies).filter((one) => connects(one) && !isWary(facts, one)),
     ),
   }
-}
-
-/** `namespace/pod` of those that were deleted since the facts were read. */
-async function endedPods(kube: KubeApi, facts: Facts): Promise<Set<string>> {
-  const now = await kube.list({ apiVersion: 'v1', kind: 'Pod' })
-  const living = new Set(now.flatMap(({ metadata }) => (metadata.deletionTimestamp ? [] : metadata.uid)))
-  return new Set(facts.kube.pods.filter(({ uid }) => !living.has(uid)).map(namespacedName))
 }
 
 /** Sends large data from each node to each other one, through pairs that connect. Their servers see these connections. */
@@ -97,8 +85,14 @@ async function sendLarge(
   node: string,
   targets: readonly Target[],
 ): Promise<Map<string, LargeResult>> {
-  if (targets.length === 0) return new Map()
   const how = { mode: 'read', timeoutMs: largeTimeoutMs * probePaceOf(facts, node) } as const
-  const { results } = await askProbe(nodes.get(node), 'large-packets', { targets }, how)
-  return new Map(results.map(({ id, result }) => [id, result]))
+  const found = new Map<string, LargeResult>()
+  // Its server sees each attempt, so a round has only one.
+  for (const _round of attemptsOfRounds) {
+    const left = targets.filter(({ id }) => (found.get(id) ?? 'stuck') === 'stuck')
+    if (left.length === 0) break
+    const { results } = await askProbe(nodes.get(node), 'large-packets', { targets: left }, how)
+    for (const { id, result } of results) found.set(id, result)
+  }
+  return found
 }

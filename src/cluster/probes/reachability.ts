@@ -3,6 +3,7 @@ import type { Facts } from '../facts/facts.ts'
 import { probePaceOf } from '../host/pace.ts'
 import type { ReachabilityFacts } from './facts.ts'
 import { type Judged, locate, pairId } from './pairs.ts'
+import { attemptsOfRounds, copies } from './repeats.ts'
 import { askProbe } from './requests.ts'
 
 /** An attempt that takes longer has failed, unless the caller waits longer. */
@@ -49,20 +50,44 @@ export async function measure(
   return results.flat().toSorted((a, b) => place(a) - place(b))
 }
 
-/** Tries a pair again while it does not do as it should: a single lost packet must not decide. Returns all tries, by Pair.id. */
+/** `isForbidden`: policies predict its silence, so one attempt confirms that. */
+export type Asked = Judged & { isForbidden?: boolean }
+
+interface Repeating {
+  attemptMs?: number
+  isAnswer?(outcome: Measured['outcome']): boolean
+}
+
+/** Tries each pair until it answers, or its silence has repeated. @returns all attempts by Pair.id, and an answer last */
 export async function measureRepeatedly(
   nodes: Nodes,
-  pairs: readonly Judged[],
+  pairs: readonly Asked[],
   facts: Facts,
-  { mostTries, attemptMs }: { mostTries: number; attemptMs?: number },
+  { attemptMs, isAnswer = (outcome) => outcome === 'ok' }: Repeating = {},
 ): Promise<Map<string, Measured[]>> {
   const tries: Measured[] = []
   let left = pairs
-  for (let round = 0; round < mostTries && left.length > 0; round++) {
-    const measured = await measure(nodes, left, facts, attemptMs)
-    const connects = new Map(measured.map((one) => [pairId(one), one.outcome === 'ok']))
+  for (const count of attemptsOfRounds) {
+    const attempts = left.flatMap((one) => copies(one, count))
+    const measured = await measure(nodes, attempts, facts, attemptMs)
     tries.push(...measured)
-    left = left.filter(({ id, allowed = true }) => connects.get(id) !== allowed)
+    const byId = Map.groupBy(measured, pairId)
+    const isSilent = (id: string) => byId.get(id)?.every(({ outcome }) => !isAnswer(outcome) && outcome !== 'no-netns')
+    left = left.filter(({ id, allowed, isForbidden = allowed === false }) => !isForbidden && isSilent(id))
+    if (left.length === 0) break
   }
-  return Map.groupBy(tries, pairId)
+  const rank = ({ outcome }: Measured) =>
+    outcome === 'ok' ? 3 : isAnswer(outcome) ? 2 : Number(outcome === 'no-netns')
+  return Map.groupBy(
+    tries.toSorted((a, b) => rank(a) - rank(b)),
+    pairId,
+  )
+}
+
+/** One result for each pair whose pods exist, in the order of `pairs`. */
+export async function measureConfirmed(
+  ...[nodes, pairs, ...rest]: Parameters<typeof measureRepeatedly>
+): Promise<Measured[]> {
+  const tries = await measureRepeatedly(nodes, pairs, ...rest)
+  return pairs.flatMap(({ id }) => tries.get(id)?.at(-1) ?? [])
 }

@@ -16,7 +16,6 @@ import { pickVaried } from './pick.ts'
 import { measureRepeatedly } from './reachability.ts'
 import { listenersOf, podOfEachNode, sourcesOf } from './representatives.ts'
 import { isExcluded } from './spared.ts'
-import { keyOf } from './traffic-paths-kept.ts'
 
 type PathPair = Pair & Pick<TrafficPath, 'fromNode' | 'what' | 'service' | 'pod'> & { pathKind: TrafficPath['kind'] }
 
@@ -26,6 +25,13 @@ const behindOf = ({ service, pod }: Behind): Behind => ({ ...(service && { servi
 const [kubeletPort, apiPort] = [10250, 6443]
 /** Longer than for pairs of pods, because a node may make a few hundred attempts at once. */
 const attemptMs = 2_000
+
+/** Another pod may stand for its node by now, and another pod may have the host port. */
+export function keyOf({ kind, from, fromNode, to, port, what }: Omit<TrafficPath, 'address' | 'outcome'>): string {
+  const source = from.includes('/') ? `pod on ${fromNode}` : from
+  // One Service may serve several APIs.
+  return [kind, source, to, port, from === 'api-server' ? what : ''].join(' ')
+}
 
 /** An entrance's own node and the next one, because the rules differ. With `Local`, also one node with a pod of it and one without. */
 function nodesThatTry(entrance: Entrance, names: readonly string[]): string[] {
@@ -45,10 +51,9 @@ function pathsFrom(fromNode: string, source: KubePod | 'host' | undefined) {
     from === undefined ? [] : [{ ...pair(from, to, port), fromNode, pathKind, what, ...behindOf(behind) }]
 }
 
-/** The recorded paths whose destinations are still there, each from its own pod while that runs. */
+/** The recorded paths whose destinations are still there, each from its own client while that runs. */
 function stillThere(facts: Facts, recorded: readonly TrafficPath[]): PathPair[] {
-  const pods = sourcesOf(facts)
-  const [own, standIns] = [new Map(pods.map((pod) => [namespacedName(pod), pod])), podOfEachNode(facts, pods, 'Egress')]
+  const own = new Map(sourcesOf(facts).map((pod) => [namespacedName(pod), pod]))
   const listening = new Set(
     listenersOf(facts).flatMap((pod) => pod.ports.map((port) => `${namespacedName(pod)} ${port}`)),
   )
@@ -58,7 +63,7 @@ function stillThere(facts: Facts, recorded: readonly TrafficPath[]): PathPair[] 
     const isOffered = entrance && (entrance.node === fromNode || !isClosedToOthers(entrance))
     const isThere = isOffered || listening.has(`${to} ${port}`) || kind === 'pod-to-node'
     if (!isThere || fromNode === null || facts.nodes[fromNode] === undefined) return []
-    const pod = own.get(from)?.node === fromNode ? own.get(from) : standIns.get(fromNode)
+    const pod = own.get(from)?.node === fromNode ? own.get(from) : undefined
     return pathsFrom(fromNode, from.startsWith('node:') ? 'host' : pod)(
       kind,
       entrance?.what ?? what,
@@ -127,7 +132,7 @@ export function pathsToProbeDuringRun(facts: Facts): Pair[] {
 }
 
 async function tryPairs(nodes: Nodes, facts: Facts, pairs: readonly PathPair[]): Promise<TrafficPath[]> {
-  const tries = await measureRepeatedly(nodes, pairs, facts, { mostTries: 2, attemptMs })
+  const tries = await measureRepeatedly(nodes, pairs, facts, { attemptMs })
   return pairs.flatMap(({ id, pathKind: kind, from, fromNode, to, what, port, ...rest }) => {
     const result = tries.get(id)?.at(-1)
     return result
@@ -144,7 +149,7 @@ export async function readTrafficPaths(
   nodes: Nodes,
   kube: KubeApi,
   facts: Facts,
-  before?: Facts,
+  recorded: readonly TrafficPath[] = [],
 ): Promise<TrafficPath[]> {
   const servers = serversOf(facts).map(({ name }) => name)
   const extensions = (await readExtensions(kube)).filter((one) => !isExcluded(facts, one))
@@ -153,7 +158,7 @@ export async function readTrafficPaths(
     extensions.flatMap(({ kind, what, to, port }) => pathsFrom(fromNode, 'host')(kind, what, to, port)),
   )
   const found = await Promise.all([
-    tryPairs(nodes, facts, uniquePairs([...chooseTrafficPaths(facts, before?.ways), ...fromServers])),
+    tryPairs(nodes, facts, uniquePairs([...chooseTrafficPaths(facts, recorded), ...fromServers])),
     tryIngresses(nodes.get(servers[0] ?? ''), kube, facts),
     Promise.all(extensions.map((one) => askExtension(kube, one))),
   ])

@@ -4,7 +4,7 @@ import type { Operation, TaskContext } from '../../engine/model.ts'
 import { withCilium } from '../cilium/predicted.ts'
 import type { Facts } from '../facts/facts.ts'
 import { firstFew } from '../steps/finding.ts'
-import { waitFor } from '../steps/wait-for.ts'
+import { waitFor, watchFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { type InstalledBy, installerOf } from './installers.ts'
 
@@ -56,7 +56,7 @@ export const ciliumUninstalled: Operation<Facts, World, undefined, UninstallChan
     await deleteOwnKinds(world.kube)
   },
   async verify(world, _target, _change, task) {
-    await waitFor(world, task, "Cilium's release to disappear", async () => {
+    await watchFor(world, task, "Cilium's release to disappear", async () => {
       const { cilium } = await readKube(world)
       return cilium.chart || cilium.daemonSet ? 'the release still exists' : null
     })
@@ -79,7 +79,7 @@ export const isOwnKind = (kind: string): boolean => ownKinds.includes(kind)
 
 /** Waits until the API no longer serves these kinds. It goes on deleting them after it has answered. */
 export const kindsGone = (world: World, isGoing: (kind: string) => boolean, task: TaskContext): Promise<void> =>
-  waitFor(world, task, "Cilium's CRDs to disappear", async () => {
+  watchFor(world, task, "Cilium's CRDs to disappear", async () => {
     const left = (await readKube(world)).cilium.kinds.filter(isGoing)
     return left.length > 0 ? `${firstFew(left)} still exist` : null
   })
@@ -142,7 +142,7 @@ const isSilent = ({ status }: z.infer<typeof nodeSchema>): boolean =>
 /** Waits until Cilium's DaemonSet and pods are gone. */
 export async function releaseGone(world: Pick<World, 'kube' | 'clock'>, task: TaskContext): Promise<void> {
   const { kube } = world
-  await waitFor(world, task, 'Cilium to be uninstalled', async () =>
+  await watchFor(world, task, 'Cilium to be uninstalled', async () =>
     (await kube.get(daemonSet, 'cilium', namespace)) ? 'the DaemonSet still exists' : null,
   )
   await podsGone(world, 'Cilium to be uninstalled', 'app.kubernetes.io/part-of=cilium', task)

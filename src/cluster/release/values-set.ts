@@ -4,7 +4,7 @@ import type { Json } from '../../engine/json.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import { withCilium } from '../cilium/predicted.ts'
 import type { Facts } from '../facts/facts.ts'
-import { waitFor } from '../steps/wait-for.ts'
+import { watchFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { configProblem, routingConfig, routingOf, sameRouting } from '../values/routing-values.ts'
 import { isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
@@ -59,14 +59,14 @@ export async function setValues(
   const installer = installerOf(world, install)
   if (!chart || !sameValues(chart.values, values)) await installer.setValues(release, task)
   else await installer.retry()
-  await waitFor(world, task, "Cilium's release", async () => releaseProblem(world, values))
+  await watchFor(world, task, "Cilium's release", async () => releaseProblem(world, values))
   if (configProblem((await readKube(world)).cilium.config, values) !== null)
     await world.kube.patch(configMap, 'cilium-config', 'kube-system', { data: routingConfig(values) })
 }
 
 /** Waits until release, DaemonSet and ConfigMap have these values. */
 export const valuesInForce = (world: World, values: string, task: TaskContext): Promise<void> =>
-  waitFor(
+  watchFor(
     world,
     task,
     "Cilium's release",

@@ -7,7 +7,7 @@ import { failingAgents, keepAgentLog, whereAgentLog } from '../cilium/agent-logs
 import { withCilium } from '../cilium/predicted.ts'
 import type { Facts, FamilyName } from '../facts/facts.ts'
 import { hasCompany, together } from '../steps/shared-reads.ts'
-import { HopelessError, waitFor } from '../steps/wait-for.ts'
+import { HopelessError, watchFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
 import { settlePolicyMaps } from './policy-maps.ts'
@@ -37,7 +37,7 @@ export async function waitForAgents(
     if (!hasCompany(task)) starting = facts.kube.pods.findLast(isStarting)
     return found
   }
-  await waitFor(
+  await watchFor(
     world,
     task,
     what,

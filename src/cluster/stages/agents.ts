@@ -9,7 +9,7 @@ import { releaseOf } from '../release/release-change.ts'
 import { setValues, valuesInForce } from '../release/values-set.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
-import { waitFor } from '../steps/wait-for.ts'
+import { watchFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { routingOf } from '../values/routing-values.ts'
 import { restartAgents } from '../waves/agents.ts'
@@ -39,7 +39,7 @@ async function restartOperator(world: World, task: TaskContext): Promise<void> {
   const old = (await list()).map(({ metadata }) => metadata.name)
   if (old.length === 0) return
   await Promise.all(old.map((name) => world.kube.delete(pod, name, namespace)))
-  await waitFor(world, task, "Cilium's operator", async () => {
+  await watchFor(world, task, "Cilium's operator", async () => {
     const isReady = (await list())
       .filter(({ metadata }) => !old.includes(metadata.name))
       .flatMap(({ status }) => conditions.safeParse(status).data?.conditions ?? [])

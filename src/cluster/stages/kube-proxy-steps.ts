@@ -5,12 +5,10 @@ import { guardedRules } from '../cleanup/guarded-steps.ts'
 import { purgedForGood } from '../cleanup/purge.ts'
 import { refusalsGone, refusalsGoneOnRollback } from '../cleanup/stale-refusals.ts'
 import { flannelRuns } from '../flannel/flags.ts'
+import { trafficKept } from '../judge/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { flagsInForce } from '../k3s/flag-checks.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
-import { connectivityKept } from '../probes/connectivity.ts'
-import { doorsKept } from '../probes/doors-kept.ts'
-import { entrancesKept } from '../probes/traffic-paths-kept.ts'
 import { hasValues } from '../release/release-change.ts'
 import {
   includeUnreachable,
@@ -49,15 +47,15 @@ const tried = {
   timeoutMs: minutes(2),
 } as const
 
-export const servedAsBefore = ({ inventory }: PlanningContext): GateBody => ({
+const served = ['reachability', 'entrances', 'doors', 'exits'] as const
+
+export const servedAsBefore = (): GateBody => ({
   ...tried,
   title: 'Services answer as before, from pods and from outside',
-  reads: ['kube', 'sandboxes', 'reachability', 'entrances', 'doors', 'etcd'],
-  check: (facts, records) => [
+  reads: ['kube', 'sandboxes', 'etcd', ...served],
+  check: (facts, { before }) => [
     ...clusterHealthy(facts),
-    ...connectivityKept(records.before ?? null, facts, 'warns'),
-    ...entrancesKept(records.before ?? null, facts),
-    ...(records.before ? doorsKept(records.before, facts, inventory) : []),
+    ...trafficKept(before, facts, served, { ifOpened: 'warns' }),
   ],
 })
 
@@ -83,7 +81,7 @@ export const kubeProxySteps = {
     ...tried,
     title: 'Clients outside the cluster reach the same Services as before',
     reads: ['kube', 'entrances'],
-    check: (facts, records) => entrancesKept(records.before ?? null, facts),
+    check: (facts, { before }) => trafficKept(before, facts, ['entrances']),
   },
 
   /** For a run that ends with kube-router. */

@@ -2,6 +2,7 @@ import { duration } from '../../base/duration.ts'
 import { BlockedError, FailedError, MigrateError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import type { TaskContext } from '../../engine/model.ts'
+import { untilStopped } from '../../engine/operator.ts'
 import { limitAfterProgress, newFindings } from '../../engine/patience.ts'
 import { pauses } from '../../engine/pause.ts'
 import type { World } from './world.ts'
@@ -50,4 +51,10 @@ export async function waitFor(
     else await world.clock.sleep(typeof between === 'number' ? between : pauseMs(), task.signal)
   }
   throw new FailedError(`gave up waiting for ${what}: ${last}`)
+}
+
+/** For a wait that changes nothing, and after which no change is due. The first Ctrl-C ends it at once. */
+export function watchFor(...[world, task, ...rest]: Parameters<typeof waitFor>): Promise<void> {
+  const signal = task.stop ? AbortSignal.any([task.signal, task.stop]) : task.signal
+  return untilStopped(task.stop, () => waitFor(world, { ...task, signal }, ...rest))
 }

@@ -89,8 +89,8 @@ export interface World {
   readonly kube: KubeApi
   /** Reads these families again, on the given nodes or on all. Other facts stay as last read. */
   look(families: readonly FamilyName[], nodes?: readonly string[]): Promise<Facts>
-  /** As `look`, and tries the same paths that the run recorded before its first change. A take-over may have no record. */
-  compare(families: readonly FamilyName[]): Promise<{ before: Facts | undefined; now: Facts }>
+  /** As `look`, and tries the paths of a record. Default: the run's own, from before its first change. A take-over may have none. */
+  compare(families: readonly FamilyName[], record?: Facts): Promise<{ before: Facts | undefined; now: Facts }>
   readonly backups: Backups
   readonly clock: Clock
   readonly probe: OutageProbe

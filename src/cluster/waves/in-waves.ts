@@ -5,8 +5,8 @@ import { type Finding, isBlocking, type TaskContext, type WaveProgress, type Wav
 import { afterWave } from '../../engine/waves.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
+import { trafficKept } from '../judge/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
-import { connectivityKept } from '../probes/connectivity.ts'
 import { minutes } from '../steps/step.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import { allWaves, nextWave, serviceHosts, waveRule } from '../steps/waves.ts'
@@ -67,7 +67,9 @@ async function obstacles(world: World, check: 'probes' | 'health'): Promise<Find
   if (unhealthy.length > 0 || check === 'health') return unhealthy
   const { before, now } = await world.compare(['kube', 'sandboxes', 'reachability'])
   // A run that has taken a move over may have no record, and says so at its end.
-  return before?.reachability ? connectivityKept(before, now, 'warns').filter(isBlocking) : []
+  return before?.reachability
+    ? trafficKept(before, now, ['reachability'], { ifOpened: 'warns' }).filter(isBlocking)
+    : []
 }
 
 /** @throws BlockedError */

@@ -1,8 +1,11 @@
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
+import { editorOf } from '../../cluster/judge/edits.ts'
+import { pairPath } from '../../cluster/judge/paths.ts'
+import { isPlanned, whyOf } from '../../cluster/judge/verdict.ts'
 import { type AttemptClass, isConclusive } from '../../cluster/probes/attempts.ts'
+import type { ReachabilityFacts } from '../../cluster/probes/facts.ts'
 import { attemptClasses } from '../../cluster/probes/facts.ts'
-import { intentionsOf } from '../../cluster/probes/intended.ts'
 import { pairSchema, pairSorts } from '../../cluster/probes/pairs.ts'
 import { compareShares, holm } from '../statistics/comparisons.ts'
 import { countSchema, type Proportion, probabilitySchema, proportionSchema } from '../statistics/intervals.ts'
@@ -73,21 +76,51 @@ const notComparable = { verdict: 'not-comparable', p: null, correctedP: null } a
 export function comparePairs(before: Evidence, after: Evidence): PairCompared[] {
   const was = new Map(before.series.map((one) => [one.id, one]))
   const is = new Map(after.series.map((one) => [one.id, one]))
-  const intentions = intentionsOf(before.facts, after.facts)
+  const { editOf, nameOf } = editorOf(before.facts, after.facts)
   return [...new Set([...was.keys(), ...is.keys()])].flatMap((id): PairCompared[] => {
     const [one, other] = [was.get(id), is.get(id)]
     const named = one ?? other
     if (!named) return []
     const pair = comparePair(named, one, other, one && other ? obstacle(one, other, before, after) : null)
     if (!pair.before || !pair.after || pair.after.bad.share <= pair.before.bad.share) return [pair]
-    if (pair.allowed === false) {
-      const note = 'CiliumNetworkPolicies or CiliumClusterwideNetworkPolicies changed between the two measurements'
-      return [intentions.mayBeOpened(pair) ? { ...pair, ...notComparable, note } : pair]
+    const [should, outcome] =
+      pair.allowed === false ? (['stay closed', 'ok'] as const) : (['answer', 'timeout'] as const)
+    const path = pairPath({ ...endsOf(pair), outcome })
+    const edit = editOf(path, should)
+    const loss = should === 'answer' && {
+      loss: { name: nameOf(path, should), intended: edit && isPlanned(edit) ? whyOf(edit) : null },
     }
-    const intended = intentions.whyClosed(pair)
-    const loss = { name: intentions.nameOf(pair), intended }
-    return [{ ...pair, loss, ...(intended !== null && { ...notComparable, note: intended }) }]
+    return [{ ...pair, ...loss, ...(edit && { ...notComparable, note: whyOf(edit) }) }]
   })
+}
+
+/** A pair's addresses may change within a period. */
+const endsOf = ({ from, to, port, ipv6 }: PairCompared) => ({ from, to, port, ...(ipv6 && { ipv6 }), address: '' })
+
+/** A line that loses 2 % of its packets makes up to a sixth of all attempts fail or come late. */
+const lossyShare = 0.25
+
+/** Whether so many more attempts are bad that lost packets do not explain it. No lost packet opens a forbidden pair. */
+const isBeyondLosses = ({ before, after, allowed }: PairCompared): boolean =>
+  before !== null && after !== null && (allowed === false || after.bad.interval[0] > before.bad.share + lossyShare)
+
+/** Each period as one record for the judge. A pair has another outcome in the second only if the statistics confirm that. */
+export function asRecords(pairs: readonly PairCompared[]): Record<'before' | 'now', ReachabilityFacts> {
+  const both = pairs.flatMap((pair) => {
+    const { before, after, allowed, verdict, loss } = pair
+    if (!before?.attempts) return []
+    const failing = (side: PairSide): AttemptClass => side.usualFailure ?? 'timeout'
+    const worked = allowed === false ? before.bad.share === 1 : before.bad.share < 1
+    const was = worked ? 'ok' : failing(before)
+    const hasChanged =
+      verdict === 'worse' || (loss !== undefined && verdict === 'not-comparable' && isBeyondLosses(pair))
+    const is = !after?.attempts ? null : !hasChanged ? was : allowed === false ? 'ok' : failing(after)
+    return { ends: { ...endsOf(pair), durationMs: 0 }, was, is }
+  })
+  return {
+    before: both.map(({ ends, was }) => ({ ...ends, outcome: was })),
+    now: both.flatMap(({ ends, is }) => (is === null ? [] : { ...ends, outcome: is })),
+  }
 }
 
 /** Why a pair's two series cannot be compared. null: they can. */
@@ -186,6 +219,8 @@ function judge(one: PairCompared, correctedP: number | null): Judged {
   if (!before || !after || p === null) return { verdict: one.verdict, correctedP: null, note: one.note }
   const [was, is] = [before.bad.share, after.bad.share]
   if (correctedP !== null && correctedP < level) {
+    if (is > was && !isBeyondLosses(one))
+      return { verdict: 'same', correctedP, note: 'more attempts fail, but no more than a lossy line explains' }
     return { verdict: is > was ? 'worse' : 'fixed', correctedP, note: changeText(allowed, is > was, after) }
   }
   const kind = changedKind(before, after, allowed)

@@ -92,10 +92,6 @@ const newPodsOf = ({ freshPods = [] }: Evidence): z.infer<typeof newPodsSchema> 
   failed: freshPods.filter(({ attempts }) => attempts[0]?.[2] !== 'ok').length,
 })
 
-/** Whether anything is worse in the second period. */
-export const isWorse = ({ verdicts, failures, rejects }: PeriodsCompared): boolean =>
-  verdicts.worse > 0 || failures?.change === 'worse' || rejects?.change === 'worse'
-
 /** What breaks one pair also breaks others at the same moment. So all pairs are counted together, second by second. */
 function compareFailures(before: Evidence, after: Evidence, pairs: readonly PairCompared[]): Found<Proportion> | null {
   const open = new Set(pairs.filter(({ allowed, p }) => allowed !== false && p !== null).map(({ id }) => id))

@@ -78,17 +78,26 @@ async function plannedFlows({ stateDir, cluster }: Inventory): Promise<Flows | u
   return withFlowsSchema.safeParse(facts).data?.flows
 }
 
+const plannedIfReadable = (inventory: Inventory): Promise<Flows | undefined> =>
+  plannedFlows(inventory).catch((error: unknown) => {
+    if (!(error instanceof InputError)) throw error
+    return undefined
+  })
+
+/** Those of the newest baseline or of the last move, whichever are newer. Contacts no node. */
+export async function storedFlows(inventory: Inventory): Promise<Flows | undefined> {
+  const [saved, planned] = await Promise.all([savedFlows(inventory), plannedIfReadable(inventory)])
+  return (saved?.untilMs ?? 0) > (planned?.untilMs ?? 0) ? saved : planned
+}
+
 /** The flows of the newest baseline, and what the nodes have added since. Without them, what the nodes have now. */
 export async function newestFlows(inventory: Inventory, cluster: Cluster, kube: KubeFacts): Promise<Flows | undefined> {
   const saved = await savedFlows(inventory)
   if (saved === undefined) return kube.reachable ? await glanceAtFlows(cluster, kube) : undefined
   if (saved.goesOnUntilMs === null) return saved
   const now = await readRecording(cluster, kube, 'read', { recording: cluster.nodes.names, problems: [] })
-  const planned = await plannedFlows(inventory).catch((error: unknown) => {
-    // Then `now` names the nodes that record nothing.
-    if (!(error instanceof InputError)) throw error
-    return undefined
-  })
+  const planned = await plannedIfReadable(inventory)
+  // Without it, `now` names the nodes that record nothing.
   if (planned === undefined || planned.untilMs < saved.untilMs) return continued(saved, now)
   return now.goesOnUntilMs === null ? { ...planned, goesOnUntilMs: null } : continued(planned, now)
 }

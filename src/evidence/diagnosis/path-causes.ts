@@ -3,17 +3,13 @@
 import { podsBehind } from '../../access/kube/services.ts'
 import { isInCidr } from '../../cluster/facts/cidr.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { whyForbidden } from '../../cluster/judge/edits.ts'
+import type { Cause, Explain } from '../../cluster/judge/way-findings.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
-import { sidesOf } from '../../cluster/policies/cilium-rules.ts'
-import { ciliumOf, kubeRouter } from '../../cluster/policies/enforcers.ts'
-import { judgeOf } from '../../cluster/policies/verdict.ts'
 import { forFirewalld } from '../../cluster/preflight/firewalls.ts'
-import { outside } from '../../cluster/probes/entrances.ts'
 import type { TrafficPath } from '../../cluster/probes/facts.ts'
 import { nodeAt, podOf } from '../../cluster/probes/pairs.ts'
-import { hopsOf, legsOf } from '../../cluster/probes/path-ends.ts'
-import type { Cause, Explain } from '../../cluster/probes/traffic-paths-kept.ts'
-import { firstFew } from '../../cluster/steps/finding.ts'
+import { hopsOf } from '../../cluster/probes/path-ends.ts'
 import { lostValues } from '../../cluster/values/lost-values.ts'
 import { whyNodesCutOff } from '../../cluster/values/node-addresses.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
@@ -91,25 +87,12 @@ const noReadyPod: Finder = (path, now) => {
 }
 
 const policies: Finder = (path, now) => {
-  const judge = judgeOf(now.kube, now.kube.cilium.config === null ? kubeRouter : ciliumOf(now))
-  const denied = legsOf(path, now).find(
-    (flows) => flows.length > 0 && flows.every((flow) => judge.verdict(flow).allowed === false),
-  )
-  if (denied === undefined) return null
-  const selecting = denied
-    .flatMap(sidesOf)
-    .flatMap(([end, direction]) => (end.kind === 'pod' ? judge.selecting(end.pod, direction) : []))
-  const names = [...new Set(selecting.map(namespacedName))].sort()
-  // Policies may forbid what only we try. Clients and the API server need the rest.
-  const isHarmless = !['aggregated-api', 'webhook', 'ingress'].includes(path.kind) && path.from !== outside
-  return {
-    says: `NetworkPolicies forbid it: ${firstFew(names)}`,
-    fix: 'if an application needs these connections, allow them. To see what changed under Cilium: migrate policies',
-    isHarmless,
-  }
+  const says = whyForbidden(path, now)
+  const fix =
+    'if an application needs these connections, allow them. To see what changed under Cilium: migrate policies'
+  return says === null ? null : { says, fix }
 }
 
-/** A cause that blocks comes before a policy, which may only warn. */
 export function causesIn(cilium: CiliumSettings, before: Facts, now: Facts): Explain {
   const fault = whyNodesCutOff(now, cilium.version)
   const knownFault: Finder = (path) =>

@@ -2,16 +2,16 @@
 import { FailedError } from '../../base/errors.ts'
 import { isInTrial, isMigrated } from '../../cluster/cilium/standing.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
+import { dnsReached } from '../../cluster/judge/policy-findings.ts'
 import { isComing } from '../../cluster/k3s/unit.ts'
-import { dnsReached } from '../../cluster/probes/state-checks.ts'
 import { rollbackOnly, type StepTable } from '../../cluster/steps/declare.ts'
 import { onRollback } from '../../cluster/steps/on-rollback.ts'
 import { minutes, onCluster } from '../../cluster/steps/step.ts'
-import { HopelessError, waitFor } from '../../cluster/steps/wait-for.ts'
+import { watchFor } from '../../cluster/steps/wait-for.ts'
 import { mustAnswer, type World } from '../../cluster/steps/world.ts'
 import { linesOf } from '../../engine/gate-step.ts'
 import { type Finding, isBlocking, type TaskContext } from '../../engine/model.ts'
-import { StoppedError } from '../../engine/operator.ts'
+import { StoppedError, WorseError } from '../../engine/operator.ts'
 import { verified, verifiedFamilies } from './verification.ts'
 
 const isOnCilium = (facts: Facts): boolean => isInTrial(facts) || isMigrated(facts)
@@ -37,54 +37,66 @@ async function sickNodes(world: World, countsUnready: boolean): Promise<string[]
   })
 }
 
-/** As long as a run's own verify. It ends before the task's limit, so that the error can list all that fails. */
-const patienceMs = minutes(5)
+/** So long after the last thing has recovered, the verdict stands. That includes the last reading. */
+const patienceMs = 55_000
+/** For a cluster that goes on recovering. It ends before the task's limit, so that the verdict can list all that fails. */
+const longestMs = minutes(5)
+const betweenMs = 3_000
 /** A node that can't try its paths for so long, as with a full disk, leaves the check for later. */
 const unreadMs = minutes(2)
 
+/** @throws WorseError, StoppedError */
 async function trafficWorks(world: World, { patienceMs: ofRound, ...task }: TaskContext): Promise<void> {
-  const beganMs = world.clock.nowMs()
-  let readMs = beganMs
-  const unread: string[] = []
+  const { clock } = world
+  const beganMs = clock.nowMs()
+  let [readMs, recoveredMs, fewest] = [beganMs, beganMs, Number.POSITIVE_INFINITY]
+  let ending: Error | undefined
+  const unchecked = (why: string) =>
+    new StoppedError(`every change is undone, but the traffic can't be checked: ${why}`, { next: 'Repair that' })
   const problem = async (): Promise<string | null> => {
+    const askedMs = clock.nowMs()
     const failed = await failures(world).catch((error: unknown) => {
       // A round looks again by itself.
-      if (!(error instanceof FailedError) || (!ofRound && world.clock.nowMs() - readMs < unreadMs)) throw error
-      unread.push(error.message)
+      if (!(error instanceof FailedError) || (!ofRound && clock.nowMs() - readMs < unreadMs)) throw error
+      ending = unchecked(error.message)
       return []
     })
-    readMs = world.clock.nowMs()
-    const isLate = world.clock.nowMs() - beganMs >= patienceMs
-    const stopped = failed.length > 0 ? await sickNodes(world, isLate || ofRound !== undefined) : []
-    if (stopped.length > 0) {
-      unread.push(
+    readMs = clock.nowMs()
+    if (failed.length === 0) return null
+    if (Number.isFinite(fewest) && failed.length < fewest) recoveredMs = readMs
+    fewest = Math.min(fewest, failed.length)
+    const nextEndMs = readMs + betweenMs + (readMs - askedMs)
+    const isLate = nextEndMs > Math.min(recoveredMs + patienceMs, beganMs + longestMs)
+    const stopped = await sickNodes(world, isLate || ofRound !== undefined)
+    if (stopped.length > 0)
+      ending = unchecked(
         [...stopped, 'Until then, these checks fail:', ...failed.map(({ detail }) => `  ${detail}`)].join('\n'),
       )
-      return null
-    }
-    if (failed.length === 0 || !isLate) return failed[0]?.detail ?? null
-    throw new HopelessError(
-      ['every change is undone, but some things that worked before the run still fail:', ...linesOf(failed)].join('\n'),
-    )
+    else if (isLate) ending = stillFailing(failed)
+    return ending ? null : (failed[0]?.detail ?? null)
   }
-  await waitFor(world, task, 'the traffic that worked before', problem, 3_000)
-  if (unread.length > 0)
-    throw new StoppedError(`every change is undone, but the traffic can't be checked: ${unread.join('; ')}`, {
-      next: 'Repair that',
-    })
+  await watchFor(world, task, 'the traffic that worked before', problem, betweenMs)
+  if (ending) throw ending
 }
+
+const stillFailing = (failed: readonly Finding[]): WorseError =>
+  new WorseError(
+    ['every change is undone, but some things that worked before the run still fail:', ...linesOf(failed)].join('\n'),
+    failed,
+    'The rollback is finished. To test again, run migrate verify. If there was an earlier run, another migrate rollback undoes that one',
+  )
 
 export const trafficAfterRollbackSteps = {
   'traffic-way-back': rollbackOnly({
     ...onCluster,
     title: 'test the traffic that worked before the run',
-    why: 'The run counts as rolled back only when that traffic works again.',
+    why: 'Undone steps do not show that the cluster works.',
     operation: onRollback({
       name: 'traffic.way-back',
       how: 'test the traffic paths that worked before the run, as migrate verify does',
       run: (world, _target, _note, task) => trafficWorks(world, task),
     }),
     undoWhileDown: 'waits',
-    timeoutMs: 2 * patienceMs,
+    timeoutMs: 2 * longestMs,
   }),
 } satisfies StepTable

@@ -14,19 +14,14 @@ import { movedPodsAlike } from '../../cluster/in-place/moved-pods.ts'
 import { newcomers } from '../../cluster/in-place/newcomers.ts'
 import { keepersWork } from '../../cluster/in-place/proof.ts'
 import { everyPodHasEndpoint, trialFinding } from '../../cluster/in-place/trial.ts'
+import { podsAwaited } from '../../cluster/judge/awaited-pods.ts'
+import { trafficKept } from '../../cluster/judge/checks.ts'
+import { judge, ofSort } from '../../cluster/judge/judge.ts'
+import { largePacketsCross } from '../../cluster/judge/large-packets.ts'
+import { recordedFamilies } from '../../cluster/judge/paths.ts'
+import { dnsAnswered, hostPortsLead, policiesEnforced } from '../../cluster/judge/policy-findings.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
-import { isUnderRules } from '../../cluster/policies/cilium-rules.ts'
-import { kubeRouter } from '../../cluster/policies/enforcers.ts'
-import { podsAwaited } from '../../cluster/probes/awaited-pods.ts'
-import { connectivityKept } from '../../cluster/probes/connectivity.ts'
-import { datagramsKept } from '../../cluster/probes/datagrams-kept.ts'
-import { doorsKept } from '../../cluster/probes/doors-kept.ts'
-import { intendedFindings, intentionsOf, weighed } from '../../cluster/probes/intended.ts'
-import { flowsOf, pairAllowed } from '../../cluster/probes/pair-policies.ts'
 import { nodeAddress } from '../../cluster/probes/pairs.ts'
-import { connects, type Tried } from '../../cluster/probes/probe-state.ts'
-import { dnsAnswered, hostPortsLead, largePacketsCross, policiesEnforced } from '../../cluster/probes/state-checks.ts'
-import { trafficPathsKept } from '../../cluster/probes/traffic-paths-kept.ts'
 import { failureKeepsCilium } from '../../cluster/release/failure-policy.ts'
 import { policyMapsFinding } from '../../cluster/release/policy-maps.ts'
 import { chartPodsReady } from '../../cluster/stages/checks.ts'
@@ -39,7 +34,6 @@ import { tunnelPortOf, valuesKept } from '../../cluster/values/lost-values.ts'
 import { nodesSparedNow } from '../../cluster/values/node-addresses.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import type { Series } from '../baseline/evidence.ts'
 import { causesIn } from './path-causes.ts'
 
 /** What `verification` needs of the cluster as it is now. */
@@ -57,23 +51,17 @@ export const verifiedFamilies = [
   'firewall',
   'handover',
   'moved',
-  'reachability',
-  'entrances',
-  'doors',
-  'ways',
-  'datagrams',
+  ...recordedFamilies,
   'probed',
 ] as const
 
 interface Options {
   /** The level of pairs that connect although policies forbid them. `warns` if nothing has to enforce policies. */
   ifOpened: 'blocks' | 'warns'
-  /** The pairs of a baseline. The caller compares them, with their rates. */
-  watched?: readonly Series[]
 }
 
 /** What must hold on every cluster whose pods are on Cilium, whatever was before. */
-function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, watched }: Options): Finding[] {
+function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened }: Options): Finding[] {
   const isTrial = isInTrial(now)
   if (!isTrial && !isMigrated(now)) return []
   const listed = [
@@ -89,58 +77,25 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened, w
   ]
   const { probed } = now
   if (!probed) return listed
-  const asked = watched
-    ? watched.filter(({ sort, attempts }) => sort === 'dns' && attempts.some(([, , outcome]) => outcome === 'ok'))
-    : (before.reachability ?? []).filter(({ to, outcome }) => to.startsWith('dns:') && outcome === 'ok')
-  const namespaceOf = ({ from }: { from: string }) => from.split('/')[0]
-  const answered = new Set(asked.map(namespaceOf))
-  // A policy may always have denied DNS to one pod of a namespace.
-  const asBefore = { ...now, kube: { ...now.kube, policies: before.kube.policies } }
-  const intentions = intentionsOf(before, now)
-  const served = probed.dns.filter(
-    (one) =>
-      !intentions.hasNewClient(one) &&
-      answered.has(namespaceOf(one)) &&
-      pairAllowed(asBefore, one, kubeRouter) !== false,
-  )
-  // An older record has only the number of Cilium's own policies.
-  const isJudged = (one: Tried) =>
-    now.kube.cilium.rules ? !flowsOf(now, one).some((flow) => isUnderRules(now.kube, flow)) : probed.otherPolicies === 0
-  const judged = probed.policies.filter(isJudged)
-  const expected = [...judged, ...probed.dns, ...(before.ways ? [] : probed.hostPorts)].filter(
-    (one) => one.allowed || served.includes(one),
-  )
-  const failing = weighed(
-    expected.filter((one) => !connects(one)),
-    intentions,
-  )
-  const byId = new Map(failing.map((one) => [one.id, one]))
-  const unintended = <Pair extends Tried>(pairs: readonly Pair[]) =>
-    pairs.flatMap((one) => (byId.get(one.id)?.intended ? [] : [{ ...one, ...byId.get(one.id) }]))
-  const dns = unintended(probed.dns)
-  const causeOf = causesIn(cilium, before, now)
+  const [judged, causeOf] = [judge(before, now, ['probed']), causesIn(cilium, before, now)]
   return [
     ...listed,
-    ...intendedFindings(about('pairs-allowed', 'connections that policies allow work'), failing),
-    ...policiesEnforced(unintended(judged), probed.policies.length - judged.length, ifOpened),
-    ...(dns.length === 0 && probed.dns.length > 0 ? [] : dnsAnswered(dns, new Set(served.map(({ from }) => from)))),
-    // Without a record of host ports, their pods show which ones should answer.
+    ...policiesEnforced(judged, ifOpened),
+    ...dnsAnswered(ofSort(judged, 'dns')),
     ...(before.ways
       ? []
-      : hostPortsLead(
-          { ...probed, hostPorts: unintended(probed.hostPorts) },
-          ({ from, fromNode, to, toNode, port, pod }) =>
-            causeOf({
-              kind: 'host-port',
-              from,
-              fromNode,
-              to,
-              port,
-              outcome: 'other',
-              what: `host port of ${pod}`,
-              pod,
-              address: nodeAddress(toNode ?? '', now),
-            }),
+      : hostPortsLead(ofSort(judged, 'host-port'), ({ from, fromNode, to, toNode, port, pod }) =>
+          causeOf({
+            kind: 'host-port',
+            from,
+            fromNode,
+            to,
+            port,
+            outcome: 'other',
+            what: `host port of ${pod}`,
+            pod,
+            address: nodeAddress(toNode ?? '', now),
+          }),
         )),
     ...largePacketsCross(probed.large),
   ]
@@ -156,10 +111,7 @@ export function verification(inventory: Inventory, before: Facts, now: Facts, op
       ),
     ]
   return [
-    ...trafficPathsKept(before, now, causesIn(inventory.cilium, before, now)),
-    ...(options.watched ? [] : connectivityKept(before, now, options.ifOpened)),
-    ...datagramsKept(before, now),
-    ...doorsKept(before, now, inventory),
+    ...trafficKept(before, now, recordedFamilies, { ...options, explain: causesIn(inventory.cilium, before, now) }),
     ...virtualAddressKept(before, now),
     ...keepersWork(now),
     ...firewallsNotBypassed(now, 'blocks'),

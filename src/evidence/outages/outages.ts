@@ -40,17 +40,19 @@ export interface PairOutages {
 
 /**
  * The outages of each pair, from attempts in any order.
- * @param failedBefore ids of pairs that did not connect before the run, such as those that a policy denies. If the record
- *   begins while policies are off, they connect at first. That they fail at the end is no outage.
+ * @param silentFromMs when a pair stopped having to answer. The outage in which it is then is none. null: it must answer
  */
-export function outagesOf(attempts: readonly Attempt[], failedBefore: ReadonlySet<string> = new Set()): PairOutages[] {
+export function outagesOf(
+  attempts: readonly Attempt[],
+  silentFromMs: (id: string) => number | null = () => null,
+): PairOutages[] {
   const byPair = Map.groupBy(attempts.map(nodeReached), (attempt) => attempt.id)
   return [...byPair]
     .map(([id, list]) =>
       ofPair(
         id,
         list.toSorted((a, b) => a.atMs - b.atMs),
-        failedBefore.has(id),
+        silentFromMs(id),
       ),
     )
     .toSorted((a, b) => (a.id < b.id ? -1 : 1))
@@ -60,10 +62,12 @@ export function outagesOf(attempts: readonly Attempt[], failedBefore: ReadonlySe
 const nodeReached = (attempt: Attempt): Attempt =>
   attempt.outcome === 'refused' && attempt.id.includes('>node:') ? { ...attempt, outcome: 'ok' } : attempt
 
-function ofPair(id: string, all: readonly Attempt[], failedBefore: boolean): PairOutages {
+function ofPair(id: string, all: readonly Attempt[], silentFromMs: number | null): PairOutages {
   const list = all.filter(isMeasured)
   const workedAtFirst = list.slice(0, firstAttempts).some((attempt) => attempt.outcome === 'ok')
-  const outages = (workedAtFirst ? outagesIn(all) : []).filter(({ endMs }) => endMs !== null || !failedBefore)
+  const isMeant = ({ startMs, endMs }: Outage) =>
+    silentFromMs !== null && startMs <= silentFromMs && (endMs === null || endMs > silentFromMs)
+  const outages = (workedAtFirst ? outagesIn(all) : []).filter((one) => !isMeant(one))
   return {
     id,
     attempts: list.length,
@@ -135,8 +139,6 @@ interface OutageSummary {
   interrupted: number
   /** The longest single outage of any pair. */
   longestMs: number
-  /** Pairs that worked at first and did not at the end. */
-  notBack: string[]
 }
 
 export function summarize(pairs: readonly PairOutages[]): OutageSummary {
@@ -146,7 +148,6 @@ export function summarize(pairs: readonly PairOutages[]): OutageSummary {
     working: working.length,
     interrupted: working.filter((pair) => pair.outages.length > 0).length,
     longestMs: Math.max(0, ...working.map((pair) => pair.longestMs)),
-    notBack: working.filter((pair) => pair.outages.at(-1)?.endMs === null).map((pair) => pair.id),
   }
 }
 

@@ -1,3 +1,4 @@
+import { recordedFamilies } from '../../cluster/judge/paths.ts'
 import type { StepTable } from '../../cluster/steps/declare.ts'
 import { type ChangeBody, minutes } from '../../cluster/steps/step.ts'
 import { bind, CLUSTER } from '../../engine/model.ts'
@@ -24,14 +25,14 @@ const measured: ChangeBody = {
   risk: 'none',
 }
 
-const recorded = ['kube', 'sandboxes', 'reachability', 'entrances', 'netfilter', 'network', 'cni']
+const recorded = ['kube', 'sandboxes', 'netfilter', 'network', 'cni']
 
 export const outageSteps = {
   'evidence-before': {
     kind: 'record',
     title: 'Record connectivity, REJECT counters and all firewall rules',
     why: 'At its end, the run compares the cluster with this record.',
-    reads: [...recorded, 'endpoints', 'doors', 'ways', 'datagrams', 'probed'],
+    reads: [...recorded, ...recordedFamilies, 'endpoints', 'probed'],
     saveAs: 'before',
   },
 
@@ -50,7 +51,7 @@ export const outageSteps = {
     kind: 'record',
     title: 'Record the connectivity between pods',
     why: 'At its end, the run compares the cluster with this record.',
-    reads: recorded,
+    reads: [...recorded, 'reachability', 'entrances'],
     saveAs: 'after',
   },
 } satisfies StepTable

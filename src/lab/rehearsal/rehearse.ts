@@ -21,7 +21,7 @@ import { readRecordedAttempts } from '../../evidence/outages/outage-probe.ts'
 import { outagesOf } from '../../evidence/outages/outages.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { type Verified, verifiedSchema } from '../../report/json-reports.ts'
-import { failedBefore, stepOutages } from '../../report/outages.ts'
+import { meantSilences, stepOutages } from '../../report/outages.ts'
 import { mayChange } from '../../report/plan-summary.ts'
 import { contentsOf } from '../archives.ts'
 import { abilitiesOf, archivesOf, isKit, type LabK3s } from '../kit.ts'
@@ -222,9 +222,11 @@ async function reportOf(lab: Lab, interruptions: Rehearsal['interruptions']): Pr
   const { attempts } = await readRecordedAttempts(join(run.dir, 'probe'))
   const { plan } = await run.plan()
   const journal = await readJournal(run.journal)
-  const record = foldState(journal).records.get('before')
-  const before = record && parseFacts(await run.records.load(record.file, record.sha256), record.file, '')
-  const measured = outagesOf(attempts, failedBefore(before ?? null))
+  const recorded = async (name: string) => {
+    const record = foldState(journal).records.get(name)
+    return record ? parseFacts(await run.records.load(record.file, record.sha256), record.file, '') : null
+  }
+  const measured = outagesOf(attempts, meantSilences(await recorded('before'), await recorded('after')))
   for (const { stepId, what, expectedMs, lasted, pairs } of stepOutages(plan, journal, measured, [])) {
     const lengths = [
       ...(pairs ?? []).map(({ ms }) => ms),

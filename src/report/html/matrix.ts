@@ -51,11 +51,11 @@ function sourceOf({ baseline, verification, comparison, before, after }: ReportD
   }
   if (!before?.reachability) return null
   const atEnd = after?.reachability
-    ? `, and once at the end, ${shownDate(after.readAt)} UTC.`
+    ? `, and at the end, ${shownDate(after.readAt)} UTC.`
     : '. The run recorded nothing at its end.'
   return {
     cells: recordedCells(before, after),
-    from: `Each connection was tried once before the first change, ${shownDate(before.readAt)} UTC${atEnd}`,
+    from: `Each connection was tried before the first change, ${shownDate(before.readAt)} UTC${atEnd}`,
   }
 }
 

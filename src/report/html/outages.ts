@@ -87,10 +87,10 @@ function pairFigure(data: ReportData): Markup {
     .toSorted((a, b) => b.longestMs - a.longestMs)
     .slice(0, mostShown)
     .toSorted((a, b) => (a.outages[0]?.startMs ?? 0) - (b.outages[0]?.startMs ?? 0))
-  const { pairs, working, interrupted, longestMs, notBack } = summarize(data.pairs)
+  const { pairs, working, interrupted, longestMs } = summarize(data.pairs)
+  const isAnyOpen = cut.some(({ outages }) => outages.at(-1)?.endMs === null)
   const says = [
     `${pairs} connections were tried up to twice a second. ${working} worked at first, and ${interrupted} of these were interrupted, for ${duration(longestMs)} at most.`,
-    notBack.length === 0 ? 'All of them work again.' : `${notBack.length} did not work again: ${notBack.join(', ')}.`,
     interrupted > cut.length ? `The picture shows the ${cut.length} longest.` : '',
     'Times are from the clocks of the nodes.',
   ]
@@ -98,7 +98,7 @@ function pairFigure(data: ReportData): Markup {
     title: 'Interruptions of each connection',
     says: says.filter((sentence) => sentence !== '').join(' '),
     legend: html`<ul class="legend"><li><span class="swatch away"></span>no connection</li>
-${notBack.length > 0 ? html`<li><span class="swatch failed"></span>still failing at the end</li>` : null}
+${isAnyOpen ? html`<li><span class="swatch failed"></span>not over when the probes stopped</li>` : null}
 ${cut.some(({ unmeasured }) => unmeasured.length > 0) ? html`<li><span class="swatch gap"></span>not measured: the source pod was not running</li>` : null}
 ${history.pauses.length > 0 ? html`<li><span class="swatch pause"></span>run paused</li>` : null}</ul>`,
     picture: (width) => pairPicture(cut, history, width),

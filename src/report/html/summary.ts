@@ -3,6 +3,7 @@ import { longestPodWaitMs } from '../../cluster/gentle-restart/new-pods.ts'
 import { foldState, type RunState } from '../../engine/state.ts'
 import type { Compared } from '../../evidence/baseline/compare-periods.ts'
 import { summarize } from '../../evidence/outages/outages.ts'
+import { lastVerdict, type VerdictGroup } from '../last-verdict.ts'
 import { recordedCells } from '../matrix-cells.ts'
 import { stepOutages } from '../outages.ts'
 import { listedSteps } from '../plan-summary.ts'
@@ -23,10 +24,14 @@ export function summary(data: ReportData): Markup {
 <p class="kind">Report of a run</p>
 <h1>${plan.cluster}</h1>
 ${outcomeOf(state)}
+${verdictMarkup(lastVerdict(journal))}
 <p class="quiet">${plan.runbook} · run ${data.runId} · ${fromTo(fromMs, untilMs)} UTC${began?.kind === 'run-started' ? ` · by ${began.operator}` : ''}</p>
 ${figuresMarkup([took(data), controlPlane(data), longestOutage(data), ...podWait(data), kept(data), ...compared(data)])}
 </header>`
 }
+
+const verdictMarkup = (groups: readonly VerdictGroup[]): Markup =>
+  html`${groups.map(({ heading, details, isBroken }) => html`<p>${isBroken ? html`<strong class="bad">${heading}</strong>` : html`<b>${heading}</b>`}</p><ul>${details.map((detail) => html`<li>${detail}</li>`)}</ul>`)}`
 
 /** How the run ended. */
 export function outcomeOf(state: RunState): Markup {
@@ -103,14 +108,13 @@ function restarts(name: string, { plan, journal }: Pick<ReportData, 'plan' | 'jo
 function longestOutage({ pairs, beforehand }: ReportData): KeyFigure {
   const name = 'Longest interruption of a connection'
   if (pairs.length === 0) return missing(name, 'not measured')
-  const { interrupted, working, longestMs, notBack } = summarize(pairs)
-  const back = notBack.length === 0 ? 'All work again' : `${notBack.length} still fail`
+  const { interrupted, working, longestMs } = summarize(pairs)
   const too = pairs.filter(({ id, outages }) => outages.length > 0 && beforehand.includes(id)).length
   const notOnly = too === 0 ? '' : `, and ${too} of them also failed before the run`
   return {
     name,
     value: duration(longestMs),
-    note: `${interrupted} of ${working} connections were interrupted${notOnly}. ${back}`,
+    note: `${interrupted} of ${working} connections were interrupted${notOnly}`,
   }
 }
 
@@ -133,7 +137,7 @@ function kept({ before, after }: ReportData): KeyFigure {
   return {
     name,
     value: `${worked.filter((pair) => pair.after?.look === 'works').length} of ${worked.length}`,
-    note: `${lost} lost, ${meant === 0 ? '' : `${meant} accepted or closed by you, `}${opened} new, of ${compared.length} tried${untried === 0 ? '' : `. ${untried} that worked before could not be tried again`}`,
+    note: `${lost} lost, ${meant === 0 ? '' : `${meant} changed as planned or not known, `}${opened} new, of ${compared.length} tried${untried === 0 ? '' : `. ${untried} that worked before could not be tried again`}`,
   }
 }
 

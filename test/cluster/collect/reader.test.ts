@@ -114,6 +114,7 @@ function setUp(over: { fail?: readonly string[]; refuse?: Error; nowMs?: () => n
     doors: async () => [],
     ways: async () => [],
     datagrams: async () => [],
+    exits: async () => [],
     probed: async () => null,
     writes: async () => [],
     clock: { nowMs: over.nowMs ?? (() => 1_763_708_911_000), sleep: () => Promise.resolve() },

@@ -199,7 +199,10 @@ test('only a node that did not accept a pod is asked for its rules', async () =>
     }),
   })
   const access = { nodes: { names: ['s1', 's2'], get }, kube: { list: async () => [] }, clock: { nowMs: () => nowMs } }
-  const { servers } = await readTraffic(access, cluster().kube, async (name) => server(name))
+  const { servers } = await readTraffic(access, cluster().kube, {
+    facts: cluster(),
+    readNode: async (name) => server(name),
+  })
   expect(servers).toMatchObject([{ name: 's2' }])
 })
 
@@ -226,5 +229,39 @@ describe("a stranger with a node's address, whom a policy denies", () => {
       states('net:192.168.1.0/24 at:10.42.1.5 6 5432 192.168.77.11:30432 1 1', [denied(ofNode)], { facts, probed })
     expect(seen([])).toEqual(['partly-dropped'])
     expect(seen([{ client: '-', port: 5432 }])).toEqual(['not-seen'])
+  })
+})
+
+describe('a machine outside that stops answering', () => {
+  const toLan = 'pod:shop/web net:10.77.0.0/24 6 8080'
+  const lost = [answer(toLan, 895), `${failed(toLan)}host 10.77.0.1\n`]
+  const name = 'shop/web -> 10.77.0.0/24:8080/tcp'
+  const probe = (outcome: string, control?: string) => ({
+    flow: name,
+    address: '10.77.0.1',
+    port: 8080,
+    outcome,
+    control,
+  })
+  // Our own probes of that flow hide nothing.
+  const probed = [{ client: 'shop/web', port: 8080 }]
+
+  test.each([
+    ['a node reaches it', [probe('timeout', 'ok')], 'dropped', 'blocks'],
+    ['it is down for the nodes too', [probe('timeout', 'timeout')], 'unanswered', 'warns'],
+    ['it could not be tried', [], 'unanswered', 'warns'],
+    ['it answers the pod again', [probe('ok')], 'works', 'fine'],
+  ])('if %s', (_, exits, state, level) => {
+    expect(states(toLan, lost, { exits })).toEqual([state])
+    expect(findings(toLan, lost, { exits })).toMatchObject([{ level }])
+  })
+
+  test('blocks although our probes try it too, and is named only once', () => {
+    const exits = [probe('timeout', 'ok')]
+    const flows = judged(toLan, lost, { exits, probed })
+    expect(flows.flows).toMatchObject([
+      { name, state: 'dropped', reason: '10.77.0.1 answers the nodes, and not the pod' },
+    ])
+    expect(flowFindings(flows, { waits: true, exits })).toEqual([])
   })
 })

@@ -11,7 +11,13 @@ import { verifyText } from '../../../src/report/verify-text.ts'
 import { addFile, keepInventory, keptFacts, trialFacts } from '../../support/kept-facts.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
-const verify = (now) => verification(keepInventory, someFacts(), now, { ifOpened: 'blocks', watched: [] })
+const verify = (now) =>
+  verification(
+    keepInventory,
+    { ...someFacts(), reachability: [] },
+    { ...now, reachability: [] },
+    { ifOpened: 'blocks' },
+  )
 const blocking = (findings) => findings.filter(({ level }) => level === 'blocks')
 
 describe('verify in the trial', () => {

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { readDatagrams } from '../../../src/cluster/probes/datagrams.ts'
-import { datagramsKept } from '../../../src/cluster/probes/datagrams-kept.ts'
 import { askProbe } from '../../../src/cluster/probes/requests.ts'
 import { onNetwork } from '../../support/on-network.ts'
+import { datagramsKept } from '../judge/kept.ts'
 import { someNamespaces } from './some-namespaces.ts'
 import { twoNodesWithUdp } from './some-paths.ts'
 

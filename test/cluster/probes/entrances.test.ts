@@ -5,8 +5,9 @@ import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { entrancesOf, pathsFromOutside, readEntrances } from '../../../src/cluster/probes/entrances.ts'
 import { entrancesSchema } from '../../../src/cluster/probes/facts.ts'
 import { chooseTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
-import { entrancesKept } from '../../../src/cluster/probes/traffic-paths-kept.ts'
+import { isBlocking } from '../../../src/engine/model.ts'
 import { someFacts } from '../../support/some-facts.ts'
+import { entrancesKept } from '../judge/kept.ts'
 
 function exposed() {
   const facts = structuredClone(someFacts())
@@ -65,7 +66,7 @@ test('an address that answered before and does not now blocks; one that never an
     neverReached,
   ])
   expect(entrancesKept(tried(), tried())).toMatchObject([{ level: 'unknown', atWorst: 'warns' }])
-  expect(entrancesKept(null, tried())).toMatchObject([{ level: 'unknown' }])
+  expect(entrancesKept(null, tried()).filter(isBlocking)).toMatchObject([{ level: 'unknown' }])
   expect(entrancesKept({ ...facts, entrances: [] }, { ...facts, entrances: [] })).toMatchObject([{ level: 'fine' }])
 })
 

@@ -43,6 +43,6 @@ test("each rule is asked with its host and path, and only at the cluster's own a
     'http://elsewhere.test/ of shop/c: unreachable undefined',
     'https://down.test/ of shop/b: reset undefined',
   ])
-  expect(asked.sort()).toEqual(['HEAD cni-migrate.shop.test/api', 'HEAD down.test/'])
+  expect(asked.sort()).toEqual(['HEAD cni-migrate.shop.test/api', ...Array(7).fill('HEAD down.test/')])
   expect([...dialled]).toEqual([own])
 })

@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest'
+import { isBroken, judge } from '../../../src/cluster/judge/judge.ts'
+import { readEnded } from '../../../src/cluster/probes/ended-pods.ts'
 import { connects, probeState } from '../../../src/cluster/probes/probe-state.ts'
 import { clusterFacts } from './cluster-facts.ts'
 
@@ -17,7 +19,9 @@ test('a pod that ends while it is probed is no failure, and one that goes silent
   })
   const pods = [{ uid: 'u0' }, { uid: 'u1' }, { uid: 'u3', deletionTimestamp: '2026-01-01T00:00:00Z' }]
   const list = async ({ kind }) => (kind === 'Pod' ? pods.map((metadata) => ({ metadata })) : [])
-  const { policies } = await probeState({ get: () => ({ run }) }, { list }, facts)
-  expect(policies.filter((one) => !connects(one)).map(({ id }) => id)).toEqual(['shop/client>shop/silent:8080'])
-  expect(policies.filter(connects)).not.toEqual([])
+  const probed = await probeState({ get: () => ({ run }) }, facts)
+  const now = { ...facts, probed, ...(await readEnded({ list }, facts)) }
+  const broken = judge(facts, now, ['probed']).filter(isBroken)
+  expect(broken.map(({ id, outcomes }) => [id, outcomes.length])).toEqual([['shop/client>shop/silent:8080', 7]])
+  expect(probed.policies.filter(connects)).not.toEqual([])
 })

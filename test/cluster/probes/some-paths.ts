@@ -1,5 +1,6 @@
 import type { KubePod } from '../../../src/access/kube/facts.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { waysToTry } from '../../../src/cluster/judge/list.ts'
 import type { TrafficPath } from '../../../src/cluster/probes/facts.ts'
 import { nodeAddress } from '../../../src/cluster/probes/pairs.ts'
 import { chooseTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
@@ -55,13 +56,25 @@ export function defaultK3s(): Facts {
 }
 
 /** The facts after each of their paths was tried. */
-export function withPaths(facts: Facts, fails: (path: TrafficPath) => boolean = () => false): Facts {
-  const ways = chooseTrafficPaths(facts).map(({ pathKind: kind, from, fromNode, to, what, port }): TrafficPath => {
-    const name = to.split(':')[1] ?? ''
-    const address = kind === 'load-balancer' ? name : (nodeAddress(name, facts) ?? '10.42.9.2')
-    const path = { kind, from, fromNode, to, what, port, address, outcome: 'ok' } as const
-    return fails(path) ? { ...path, outcome: 'timeout' } : path
-  })
+export function withPaths(facts: Facts, fails: (path: TrafficPath) => boolean = () => false, before?: Facts): Facts {
+  const ways = chooseTrafficPaths(facts, before && waysToTry(before, facts)).map(
+    ({ pathKind: kind, from, fromNode, to, what, port, service }): TrafficPath => {
+      const name = to.split(':')[1] ?? ''
+      const address = kind === 'load-balancer' ? name : (nodeAddress(name, facts) ?? '10.42.9.2')
+      const path = {
+        kind,
+        from,
+        fromNode,
+        to,
+        what,
+        port,
+        address,
+        ...(service && { service }),
+        outcome: 'ok',
+      } as const
+      return fails(path) ? { ...path, outcome: 'timeout' } : path
+    },
+  )
   return { ...facts, ways }
 }
 

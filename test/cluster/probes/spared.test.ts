@@ -3,7 +3,7 @@ import { choosePairs } from '../../../src/cluster/probes/choose-pairs.ts'
 import { entrancesOf, readEntrances } from '../../../src/cluster/probes/entrances.ts'
 import { locate, pair } from '../../../src/cluster/probes/pairs.ts'
 import { looksLikeHttp } from '../../../src/cluster/probes/spared.ts'
-import { entrancesKept } from '../../../src/cluster/probes/traffic-paths-kept.ts'
+import { entrancesKept } from '../judge/kept.ts'
 import { clusterFacts } from './cluster-facts.ts'
 
 const declared = (port: number, hostPort: number | null, name: string | null = null) => [

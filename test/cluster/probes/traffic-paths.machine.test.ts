@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import type { KubeApi } from '../../../src/access/kube/api.ts'
 import { readTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
-import { trafficPathsKept } from '../../../src/cluster/probes/traffic-paths-kept.ts'
 import { someFacts } from '../../support/some-facts.ts'
 import { machine } from '../collect/machine.ts'
+import { waysKept } from '../judge/kept.ts'
 import { addPod } from './some-paths.ts'
 
 const facts = structuredClone(someFacts())
@@ -57,6 +57,6 @@ test("a node that drops its pods' packets, and a host port that leads nowhere, a
     'shop/web>host-port:s1:80 ok',
   ])
   const blocked = (now: typeof before) =>
-    trafficPathsKept(before, now, () => null).flatMap(({ level, title }) => (level === 'blocks' ? [title] : []))
+    waysKept(before, now).flatMap(({ level, title }) => (level === 'blocks' ? [title] : []))
   expect([before, cutOff, stale].map(blocked)).toEqual([[], ['pods reach the nodes'], ['host ports answer']])
 })

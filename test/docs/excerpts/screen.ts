@@ -91,7 +91,10 @@ async function driven(story: Story, line: string, width: number): Promise<Screen
   const [run] = await runsOf(site)
   // The simulator's probes measure nothing, so the first line would only say that.
   if (site.thrown === undefined)
-    text += runEndText({ ...run, attempts: [], pairs: [], beforehand: [] }, width).replace(/^\n.*/, `\n${unmeasured}`)
+    text += runEndText({ ...run, attempts: [], silentFromMs: () => null, beforehand: [] }, width).replace(
+      /^Interrupt.*/m,
+      unmeasured,
+    )
   if (run !== undefined) text += leftOpenText(run.plan, run.state, width)
   if (site.thrown !== undefined) text += failureText(failureOf(site.thrown))
   return { text: text + table, exitCode: code }

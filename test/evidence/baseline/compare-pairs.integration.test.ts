@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { comparePairs, judgePairs } from '../../../src/evidence/baseline/compare-pairs.ts'
 import type { Evidence } from '../../../src/evidence/baseline/evidence.ts'
+import { someFacts } from '../../support/some-facts.ts'
 import { bursty, seeded } from '../statistics/simulated.ts'
 import { someEvidence, someSeries } from './some-evidence.ts'
 
@@ -13,10 +14,23 @@ const refused = 'x'.repeat(120)
 const silent = 't'.repeat(60)
 const inBursts = '......xxxx...............xx.......xxx.....'.repeat(3)
 
+/** Both ends of the pair run, and a policy forbids it. */
+function closedShop() {
+  const facts = someFacts()
+  const [cli, web] = facts.kube.pods
+  const pods = [
+    { ...cli, name: 'cli' },
+    { ...web, name: 'web' },
+  ]
+  const policies = [{ namespace: 'shop', name: 'closed', spec: policySpecSchema.parse({ podSelector: {} }) }]
+  return { ...facts, kube: { ...facts.kube, pods, policies } }
+}
+
 const compare = (before: string, after: string, allowed: boolean | null = true) => {
+  const facts = allowed === false ? closedShop() : someFacts()
   const [one] = compareAll(
-    someEvidence([someSeries(id, before, allowed)]),
-    someEvidence([someSeries(id, after, allowed)]),
+    someEvidence([someSeries(id, before, allowed)], { facts }),
+    someEvidence([someSeries(id, after, allowed)], { facts }),
   )
   if (!one) throw new Error('nothing compared')
   return one

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { comparePeriods, isWorse } from '../../../src/evidence/baseline/compare-periods.ts'
+import { comparePeriods } from '../../../src/evidence/baseline/compare-periods.ts'
 import type { RejectSamples } from '../../../src/evidence/baseline/evidence.ts'
 import { bursty, poisson, seeded } from '../statistics/simulated.ts'
 import { someEvidence, someSeries } from './some-evidence.ts'
@@ -91,7 +91,6 @@ test('more rejects than before are worse; without samples in one period they are
     someEvidence(series, { rejects: [rejects(bursts)] }),
   )
   expect(worse.rejects?.change).toBe('worse')
-  expect(isWorse(worse)).toBe(true)
   const unknown = comparePeriods(
     someEvidence(series, { rejects: [rejects([], 'iptables-save is missing')] }),
     someEvidence(series, { rejects: [rejects(none)], notMeasured: ['churn: the API was away'] }),

@@ -9,7 +9,7 @@ import { defaultK3s, withPaths } from '../../cluster/probes/some-paths.ts'
 import { someInventory } from '../../support/some-facts.ts'
 
 const verify = (before: Facts, now: Facts) =>
-  verification(someInventory, before, now, { ifOpened: 'blocks', watched: [] })
+  verification(someInventory, { ...before, reachability: [] }, { ...now, reachability: [] }, { ifOpened: 'blocks' })
 const notFine = (before: Facts, now: Facts) => verify(before, now).filter(({ level }) => level !== 'fine')
 const is = (kind: TrafficPath['kind']) => (path: TrafficPath) => path.kind === kind
 const before = withPaths(defaultK3s())
@@ -17,7 +17,7 @@ const before = withPaths(defaultK3s())
 function changed(change: (facts: Facts) => void, fails?: (path: TrafficPath) => boolean): Facts {
   const facts = defaultK3s()
   change(facts)
-  return withPaths(facts, fails)
+  return withPaths(facts, fails, before)
 }
 const withCilium =
   (version: string, values = '') =>

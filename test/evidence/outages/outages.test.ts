@@ -52,7 +52,7 @@ describe('outages of one pair', () => {
   })
 
   test('a denied pair that connects at first, because policies are off, has no outage at the end', () => {
-    const [denied] = outagesOf(series('..t..tttt'), new Set(['a/x>b/y:80']))
+    const [denied] = outagesOf(series('..t..tttt'), () => Number.POSITIVE_INFINITY)
     expect(denied?.outages).toMatchObject([{ lengthMs: 500 }])
   })
 
@@ -75,8 +75,8 @@ describe('outages of one pair', () => {
   })
 
   test('a source that fails only as it ends is not still failing', () => {
-    expect(summarize(outagesOf(series('..tnnnn'))).notBack).toEqual([])
-    expect(summarize(outagesOf(series('..ttttttnnnn'))).notBack).toEqual(['a/x>b/y:80'])
+    expect(only('..tnnnn').outages[0].endMs).not.toBeNull()
+    expect(only('..ttttttnnnn').outages[0].endMs).toBeNull()
   })
 
   test('outages of any series are in order, do not overlap, and add up', () => {
@@ -112,7 +112,6 @@ test('the summary has figures of all pairs and by source', () => {
     working: 3,
     interrupted: 3,
     longestMs: 1003,
-    notBack: ['e/v>b/y:80'],
   })
 })
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { parseAttempts } from '../../../src/cluster/probes/attempts.ts'
-import { outagesOf, summarize } from '../../../src/evidence/outages/outages.ts'
+import { outagesOf } from '../../../src/evidence/outages/outages.ts'
 import { withoutReplaced } from '../../../src/evidence/outages/replaced.ts'
 
 const beganMs = 1_795_245_158_000
@@ -20,6 +20,9 @@ test.each([
 ])('silence of %s', (_, to, pods, failing) => {
   const { attempts, broken } = parseAttempts(withoutReplaced(results(to), { pods }))
   const pairs = outagesOf(attempts)
-  expect({ broken, failing: summarize(pairs).notBack.length }).toEqual({ broken: 0, failing })
+  expect({ broken, failing: pairs.filter(({ outages }) => outages.at(-1).endMs === null).length }).toEqual({
+    broken: 0,
+    failing,
+  })
   expect(pairs[0].outages[0].lengthMs).toBe(1_000)
 })

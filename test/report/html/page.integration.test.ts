@@ -44,7 +44,7 @@ test('the key figures of a recorded run', () => {
   expect(textOf(recordedRun, '.key')).toMatch(/Took 1 min 35 s 37 steps, 58 changes done\. Paused for 3\.8 s more/)
   expect(textOf(recordedRun, '.key')).toMatch(/Kubernetes API down 4\.4 s Announced: about 1 min/)
   expect(textOf(recordedRun, '.key')).toMatch(
-    /Longest interruption of a connection 5\.5 s 16 of 18 connections were interrupted\. All work again/,
+    /Longest interruption of a connection 5\.5 s 16 of 18 connections were interrupted/,
   )
   expect(textOf(recordedRun, '.key')).toMatch(/Connections that still work 33 of 33 0 lost, 0 new, of 60 tried/)
   expect(textOf(recordedRun, '#story figcaption')).toMatch(
@@ -177,7 +177,7 @@ test('marks pairs that also failed before the run', () => {
   const beforehand = interrupted ? [interrupted.id] : []
   const page = reportPage({ ...recordedRun, beforehand })
   expect(page).toContain('also failed before the run')
-  expect(page).toContain('connections were interrupted, and 1 of them also failed before the run.')
+  expect(page).toContain('connections were interrupted, and 1 of them also failed before the run')
   expect(reportPage(recordedRun)).not.toContain('also failed before the run')
 })
 

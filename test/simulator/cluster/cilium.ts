@@ -162,8 +162,11 @@ export function routingNow(state: ClusterState): RoutingNow | null {
   const native = data['routing-mode'] === 'native'
   const tunnelPort = Number(data['tunnel-port'] ?? 8472)
   const serves = data['kube-proxy-replacement'] === 'true'
+  const unmasqueraded = data['ipv4-native-routing-cidr']
   const hasTunnel = !native || data['enable-egress-gateway'] === 'true'
-  return !native && data['auto-direct-node-routes'] === 'true' ? null : { native, hasTunnel, tunnelPort, serves }
+  return !native && data['auto-direct-node-routes'] === 'true'
+    ? null
+    : { native, hasTunnel, tunnelPort, serves, unmasqueraded }
 }
 
 interface RoutingNow {
@@ -171,6 +174,7 @@ interface RoutingNow {
   hasTunnel: boolean
   tunnelPort: number
   serves: boolean
+  unmasqueraded: string | undefined
 }
 
 export const recordKey = 'Secret kube-system/sh.helm.release.v1.cilium.v1'

@@ -24,6 +24,7 @@ import { keep, startKeeper } from './keeper.ts'
 import { balancerActs, reconcileBalancers } from './load-balancer.ts'
 import { collectDead, makeSandbox, sandboxOf, stopSandbox } from './pods.ts'
 import { apiServers, due, electionMs, hasQuorum, memberVotes } from './schedule.ts'
+import { reconcileServiceLb } from './service-lb.ts'
 import {
   type ClusterState,
   hasEndpoint,
@@ -70,6 +71,7 @@ export function reconcile(state: ClusterState): void {
   reconcileReplacements(state)
   if (isApiUp) for (const node of Object.values(state.nodes)) taintUnready(state, node)
   reconcileBalancers(state)
+  reconcileServiceLb(state)
   const podsOf = Map.groupBy(state.pods, ({ node }) => node)
   for (const node of Object.values(state.nodes))
     if (kubeletLives(node)) reconcileNode(state, node, podsOf.get(node.name) ?? [], isApiUp && reachesApi(node))
@@ -246,6 +248,7 @@ function runAgent(state: ClusterState, node: NodeState): void {
   if (isNew) state.lastId += 1
   agents[node.name] = {
     native: routing.native,
+    unmasqueraded: routing.unmasqueraded,
     stage,
     template,
     ready: true,

@@ -1,4 +1,4 @@
-/** MetalLB, and Cilium's LB-IPAM and L2 announcements, each with its delay. Only after `installMetalLb`. */
+/** MetalLB, and Cilium's LB-IPAM and L2 announcements, each with its delay. Only after `installMetalLb` or `installOperator`. */
 import { isDeepStrictEqual } from 'node:util'
 import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { valueAt } from '../../../src/cluster/values/value-checks.ts'
@@ -33,14 +33,19 @@ const podKeyOf = (workload: string) => workload.replace(/^\w+/, 'Pod')
 
 export const controllerRuns = ({ objects }: ClusterState): boolean => podKeyOf(workloads.controller) in objects
 
-export function installMetalLb(state: ClusterState, more: readonly KubeObject[]): void {
-  const operator = {
+/** As an object that can be scaled, with a pod. */
+export function installOperator({ objects }: ClusterState): void {
+  objects[workloads.operator] = {
     apiVersion: 'apps/v1',
     kind: 'Deployment',
     metadata: { namespace: 'kube-system', name: 'cilium-operator' },
     spec: { replicas: 2, selector: { matchLabels: { name: 'cilium-operator' } } },
   }
-  for (const object of [metalLbProgram('speaker'), metalLbProgram('controller'), speakerRights, operator, ...more])
+}
+
+export function installMetalLb(state: ClusterState, more: readonly KubeObject[]): void {
+  installOperator(state)
+  for (const object of [metalLbProgram('speaker'), metalLbProgram('controller'), speakerRights, ...more])
     state.objects[keyOf(object)] = object
 }
 
@@ -99,6 +104,11 @@ function allocate(objects: Objects): void {
     if (!blocks.some(({ start, stop }) => start <= address && address <= stop))
       objects[keyOf(service)] = { ...service, status: {} }
   }
+  for (const service of ofKind(objects, 'Service').filter((one) => !addressOf(one))) {
+    const ip = service.metadata.annotations?.['lbipam.cilium.io/ips']
+    if (ip && blocks.some(({ start, stop }) => start <= ip && ip <= stop))
+      objects[keyOf(service)] = { ...service, status: { loadBalancer: { ingress: [{ ip }] } } }
+  }
   for (const pool of pools)
     objects[keyOf(pool)] = { ...pool, status: { conditions: [{ type: 'cilium.io/IPsUsed', status: 'Unknown' }] } }
 }
@@ -114,7 +124,7 @@ const actors: Record<string, { act(objects: Objects): void; takesMs: [number, nu
 
 export function reconcileBalancers(state: ClusterState): void {
   const { objects } = state
-  if (!(workloads.speaker in objects)) return
+  if (!(workloads.operator in objects)) return
   const announcers = [
     ...(ofKind(objects, 'ServiceL2Status').length > 0 ? ['MetalLB'] : []),
     ...(ofKind(objects, 'Lease').some((one) => isLease(one) && valueAt(one, 'spec.holderIdentity')) ? ['Cilium'] : []),
@@ -126,6 +136,13 @@ export function reconcileBalancers(state: ClusterState): void {
     act(after)
     if (!isDeepStrictEqual(after, objects)) due(state, `balancer:${name}`, ...takesMs)
   }
+}
+
+/** The Service that has the address, if a node answers ARP for it. */
+export function announcedAt({ objects }: ClusterState, address: string): KubeObject | undefined {
+  const service = withAddress(objects).find((one) => addressOf(one) === address)
+  const lease = objects[`Lease kube-system/cilium-l2announce-${service?.metadata.namespace}-${service?.metadata.name}`]
+  return lease && valueAt(lease, 'spec.holderIdentity') ? service : undefined
 }
 
 export const balancerActs = (state: ClusterState, name: string): void => actors[name]?.act(state.objects)

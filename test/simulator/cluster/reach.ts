@@ -1,6 +1,9 @@
 import type { PolicySpec } from '../../../src/access/kube/policy-spec.ts'
+import { isInCidr } from '../../../src/cluster/facts/cidr.ts'
+import { nextRandom } from '../random.ts'
 import { wayTo } from './cilium.ts'
 import { enforcesFor, policiesOf, selects } from './kube-router.ts'
+import { announcedAt } from './load-balancer.ts'
 import { chainOf, tableOf } from './netfilter.ts'
 import { sandboxOf } from './pods.ts'
 import { routedBy } from './routes.ts'
@@ -93,14 +96,14 @@ export const isEnforced = (state: ClusterState, to: End): boolean =>
       !state.cilium.opened[to.node.name]?.includes(to.sandbox?.pod ?? '')
 
 /** Of egress, only a policy without rules is simulated. */
-const isShutIn = (state: ClusterState, from: End): boolean =>
-  from.pod !== null &&
+export const mayNotSend = (state: ClusterState, pod: PodState): boolean =>
   policiesOf(state).some((policy) => {
     const { policyTypes, egress = [] } = policy.spec as PolicySpec
-    return (
-      policyTypes?.includes('Egress') && egress.length === 0 && selects(policy, from.pod) && isEnforced(state, from)
-    )
+    return policyTypes?.includes('Egress') && egress.length === 0 && selects(policy, pod)
   })
+
+const isShutIn = (state: ClusterState, from: End): boolean =>
+  from.pod !== null && mayNotSend(state, from.pod) && isEnforced(state, from)
 
 /** Of CiliumNetworkPolicies, only one that denies all ingress. */
 const isShutOff = (state: ClusterState, to: End): boolean =>
@@ -122,7 +125,7 @@ function endOf(state: ClusterState, address: string): End | null {
 
 interface ServiceSpec {
   clusterIP: string
-  ports: { nodePort?: number }[]
+  ports: { port: number; nodePort?: number }[]
 }
 
 /** Cilium serves Services to its own pods; the node and all others need kube-proxy's rules, or Cilium in its place. */
@@ -156,8 +159,13 @@ export function attempt(
   if (netns !== '-' && sandbox === null) return 'no-netns'
   const pod = sandbox === null ? null : (state.pods.find((one) => podKey(one) === sandbox.pod) ?? null)
   const from: End = { node, pod, sandbox }
-  if (isShutIn(state, from)) return 'timeout'
+  const client = pod === null ? node.name : `pods of ${node.name}`
+  if (isShutIn(state, from) || isCut(state, client, address, port)) return 'timeout'
+  if (address === gateway || address === lanMachine.address)
+    return isConnected(from, { node, pod: null, sandbox: null }) ? leave(state, from, address, port) : 'timeout'
+  if (isOfPool(address)) return answerOfPool(state, address, port) === 'open' ? 'ok' : 'timeout'
   const reaches = (to: End) =>
+    !isCut(state, client, `pods of ${to.node.name}`) &&
     !isShutOff(state, to) &&
     isConnected(from, to) &&
     (to.pod === null || !isEnforced(state, to) || admits(state, from, to, to.pod))
@@ -171,7 +179,7 @@ export function attempt(
     if (!isReached(host) || !isConnected(from, { ...itself, node })) return 'timeout'
     if (state.cilium.dropsToNodes && networkOf(from) === 'cilium') return 'timeout'
     if (port === 10250 || port === 6443) return kubeletLives(host) ? 'ok' : 'refused'
-    return attemptFromOutside(state, address, port) === 'open' ? 'ok' : 'timeout'
+    return answerOfNode(state, address, port) === 'open' ? 'ok' : 'timeout'
   }
   const to = endOf(state, address)
   return to !== null && reaches(to) ? 'ok' : 'timeout'
@@ -184,8 +192,38 @@ function hostPortTarget(node: NodeState, port: number): string | undefined {
   return /--to-destination ([\d.]+)/.exec(chainOf(nat, rule?.split(' ').at(-1) ?? '')?.rules.join() ?? '')?.[1]
 }
 
-/** A client outside the cluster tries a NodePort or a host port. */
+export const gateway = '192.168.77.1'
+export const lanMachine = { address: '10.77.0.1', port: 8080 }
+
+const isCut = ({ lan }: ClusterState, from: string, to: string, port?: number): boolean =>
+  lan?.cuts.some((cut) => cut.from === from && [to, `${to}:${port}`].includes(cut.to)) ?? false
+
+/** The LAN has no route to the pods. Its gateway has no open port. */
+function leave(state: ClusterState, from: End, address: string, port: number): 'ok' | 'refused' | 'timeout' {
+  const range = networkOf(from) === 'cilium' ? state.cilium.agents[from.node.name]?.unmasqueraded : undefined
+  if ((range && isInCidr(address, range)) || (address !== gateway && !state.lan?.isMachineOn)) return 'timeout'
+  return address !== gateway && port === lanMachine.port ? 'ok' : 'refused'
+}
+
+/** The result of an attempt on a line that loses packets. */
+export const overLine = <Outcome>(state: ClusterState, outcome: Outcome): Outcome | 'timeout' =>
+  state.lan?.lostShare && nextRandom(state) < state.lan.lostShare ? 'timeout' : outcome
+
+const isOfPool = (address: string): boolean => isInCidr(address, '192.168.77.240/28')
+
+function answerOfPool(state: ClusterState, address: string, port: number): 'open' | 'timeout' {
+  const service = announcedAt(state, address)
+  const backends = service ? backendsOf(state, (spec) => spec === service.spec && spec.ports[0].port === port) : []
+  return backends.length > 0 ? 'open' : 'timeout'
+}
+
+/** A client outside the cluster tries a NodePort, a host port or an address of Cilium's pool. */
 export function attemptFromOutside(state: ClusterState, address: string, port: number): 'open' | 'timeout' {
+  if (isCut(state, 'outside', address, port)) return 'timeout'
+  return (isOfPool(address) ? answerOfPool : answerOfNode)(state, address, port)
+}
+
+function answerOfNode(state: ClusterState, address: string, port: number): 'open' | 'timeout' {
   const node = Object.values(state.nodes).find((one) => one.address === address)
   if (node === undefined || !isReached(node)) return 'timeout'
   const hasPort = (pod: PodState) => pod.node === node.name && pod.ports.some(({ hostPort }) => hostPort === port)

@@ -10,6 +10,10 @@ import type { RandomState } from '../random.ts'
 export interface ClusterState extends RandomState {
   /** Who has answered ARP for the LoadBalancer addresses, in turn. Absent without MetalLB. */
   announced?: { by: string; sinceMs: number }[]
+  /** Absent: the LAN has only its gateway, and loses no packet. */
+  lan?: Lan
+  /** ServiceLB gives out addresses until K3s runs without it. */
+  hasServiceLb?: true
   nowMs: number
   /** How long the world takes for what it does, 1 as measured: what is waited for is looked at, which costs. */
   pace: number
@@ -53,6 +57,15 @@ export interface ClusterState extends RandomState {
   unscheduled?: PodState[]
   /** Our stops and restarts of K3s that ended etcd's quorum. */
   quorumLosses?: { node: string; atMs: number }[]
+}
+
+export interface Lan {
+  /** The one machine behind the gateway. */
+  isMachineOn: boolean
+  /** The share of attempts that fail because a packet is lost, if they leave their node. */
+  lostShare: number
+  /** What is dropped. `from` is a node, `pods of NODE` or `outside`. `to` is an address, with or without a port, or `pods of NODE`. */
+  cuts: { from: string; to: string }[]
 }
 
 export type WorldEvent = { atMs: number } & (
@@ -316,6 +329,7 @@ export interface AgentState extends Pick<AgentSettings, 'stage' | 'template'> {
   /** Of its pod: another one after it was deleted. */
   serial: number
   /** As cilium-config said when it started. */
+  unmasqueraded?: string | undefined
   native: boolean
   carries: boolean
   /** The directory in which it puts CNI configurations of others out of the way. */

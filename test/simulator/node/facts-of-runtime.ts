@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { PolicySpec } from '../../../src/access/kube/policy-spec.ts'
 import { policiesOf, selects } from '../cluster/kube-router.ts'
+import { mayNotSend } from '../cluster/reach.ts'
 import { hasQuorum, memberVotes, servers, votingMembers } from '../cluster/schedule.ts'
 import { type ClusterState, hasEndpoint, kubeletLives, type PodState, podKey } from '../cluster/state.ts'
 import type { SectionsOf } from './facts.ts'
@@ -119,13 +120,17 @@ export const endpointSections: SectionsOf = (state, node) => {
     .map((pod, at) => {
       const ingress = state.cilium.enforcing[node.name] ? admitted(state, pod) : [0]
       const inKernel = new Set(opened.includes(podKey(pod)) ? [0, ...ingress] : ingress)
+      const egress = state.cilium.enforcing[node.name] && mayNotSend(state, pod) ? [] : [0]
       const status = {
         state: 'ready',
         identity: { id: identityOf(state, pod) },
         'external-identifiers': { 'cni-attachment-id': `${at}:eth0` },
-        policy: { realized: { 'allowed-ingress-identities': ingress, 'allowed-egress-identities': [0] } },
+        policy: { realized: { 'allowed-ingress-identities': ingress, 'allowed-egress-identities': egress } },
       }
-      const entries = [...[...inKernel].map((identity) => allow('Ingress', identity)), allow('Egress', 0)]
+      const entries = [
+        ...[...inKernel].map((identity) => allow('Ingress', identity)),
+        ...egress.map((identity) => allow('Egress', identity)),
+      ]
       const cached = `${at} /var/run/netns/cni-${at} ${pod.ip} ${pod.namespace} ${pod.name} uid\n`
       return { id: at + 1, status, cached, map: `Endpoint ID: ${at + 1}\n\n${entries.join('')}\n` }
     })

@@ -1,5 +1,5 @@
 import { probeRequests } from '../../../src/cluster/probes/requests.ts'
-import { attempt } from '../cluster/reach.ts'
+import { attempt, overLine } from '../cluster/reach.ts'
 import { type ClusterState, isReached, type NodeState } from '../cluster/state.ts'
 import { answered, carryingOut, type Handler, noSpace, noUnit, said } from './answer.ts'
 import { mkdirs, removeEmpty, removeTree } from './files.ts'
@@ -36,7 +36,7 @@ const requested = carryingOut(probeRequests, {
     const rest = { atMs: Math.round(state.nowMs + node.clockSkewMs), durationMs: 3, said: null, firstByteMs: null }
     const attempts = targets.map(({ id, netns, address, port }) => ({
       id,
-      outcome: attempt(state, node, netns, address, port),
+      outcome: overLine(state, attempt(state, node, netns, address, port)),
       ...rest,
     }))
     return answered({ attempts }, 300)

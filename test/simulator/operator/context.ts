@@ -5,7 +5,7 @@ import type { EngineEvent, Operator } from '../../../src/engine/operator.ts'
 import type { RunContext } from '../../../src/engine/session.ts'
 import type { Inventory } from '../../../src/inventory/schema.ts'
 import { type ClusterAccess, clusterReader, openRun } from '../../../src/run/open-run.ts'
-import { attemptFromOutside } from '../cluster/reach.ts'
+import { attemptFromOutside, lanMachine, overLine } from '../cluster/reach.ts'
 import type { Disk } from './disk.ts'
 import { simulatedProbe } from './probe.ts'
 import type { OperatorProcess } from './process.ts'
@@ -25,16 +25,32 @@ export const unattended = (drift: 'accept' | 'stop'): Operator => ({
   drift: async () => drift,
 })
 
+/** What a baseline has recorded, on a cluster whose LAN has a machine. */
+const flowsToLan = {
+  cronJobs: {},
+  flows: [
+    {
+      client: { kind: 'workload', name: 'other/client' },
+      server: { kind: 'network', name: '10.77.0.0/24' },
+      host: lanMachine.address,
+      port: lanMachine.port,
+      protocol: 'tcp',
+      answered: true,
+    },
+  ],
+}
+
 export const accessOf = (process: OperatorProcess, inventory: Inventory): ClusterAccess => ({
   inventory,
   nodes: { ...process.nodes, names: inventory.nodes.map(({ name }) => name) },
   kube: process.kube,
   clock: process.clock,
+  storedFlows: async () => process.simulation.state.lan && flowsToLan,
 })
 
 export const readerOf = (process: OperatorProcess, inventory: Inventory) =>
   clusterReader(accessOf(process, inventory), async (address, port) =>
-    attemptFromOutside(process.simulation.state, address, port),
+    overLine(process.simulation.state, attemptFromOutside(process.simulation.state, address, port)),
   )
 
 /** A run of the product. Everything it acts on belongs to the simulated process. */

@@ -3,6 +3,7 @@
 import { exitCodes, FailedError, InputError, MigrateError } from '../../../src/base/errors.ts'
 import { stepNamed } from '../../../src/cluster/stages/step-named.ts'
 import { resume } from '../../../src/engine/execute.ts'
+import type { Finding } from '../../../src/engine/model.ts'
 import { toRollBack } from '../../../src/engine/next-commands.ts'
 import { StoppedError } from '../../../src/engine/operator.ts'
 import { rollback } from '../../../src/engine/rollback.ts'
@@ -44,6 +45,8 @@ export class Site {
   mistake: Mistake = {}
   /** What the last command threw, also if it only stopped as asked. */
   thrown: unknown
+  /** What the last `verify` found. */
+  verified: Finding[] = []
   /** Called where the command line shows the preview of a rollback. */
   preview: ((context, rollback) => Promise<void>) | undefined
 
@@ -112,7 +115,7 @@ export class Site {
     const now = await this.#process((one) =>
       readerOf(one, this.inventory).read(verifiedFamilies, 'all', null, { before }),
     )
-    verification(this.inventory, before, now, { ifOpened: 'blocks' })
+    this.verified = verification(this.inventory, before, now, { ifOpened: 'blocks' })
   }
 
   /** The choice of the run is that of src/run/run-to-go-on.ts, which needs real files. */

@@ -1,8 +1,30 @@
-/** A comparison follows workloads: a pod that was replaced is compared with the one that took its place. Pure. */
+/** A pod that is gone is compared with one that can take its place: the same policies must select both. Pure. */
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
-import { workloadOf } from '../pods/workload.ts'
+import { flowNameOf, workloadOf } from '../pods/workload.ts'
+import { ruleName, selects } from '../policies/cilium-rules.ts'
+import { type Direction, policiesOf } from '../policies/verdict.ts'
+import { compareText } from '../probes/pick.ts'
+
+/** Those of Cilium's own kinds too. */
+const selectorsOf = (kube: Facts['kube'], pod: KubePod, direction: Direction): string =>
+  [
+    ...policiesOf(kube.policies, pod, direction).map(namespacedName),
+    ...(kube.cilium.rules ?? []).filter((rule) => selects(kube, rule, { kind: 'pod', pod }, direction)).map(ruleName),
+  ].join()
+
+export const isAlike = (kube: Facts['kube'], one: KubePod, other: KubePod, direction: Direction): boolean =>
+  selectorsOf(kube, one, direction) === selectorsOf(kube, other, direction)
+
+/** The best client in place of this one: of its workload, or else of its namespace. undefined: none is alike. */
+export function standInFor(kube: Facts['kube'], gone: KubePod, among: readonly KubePod[]): KubePod | undefined {
+  const distance = (pod: KubePod) =>
+    Number(flowNameOf(pod) !== flowNameOf(gone)) + Number(pod.namespace !== gone.namespace)
+  return among
+    .toSorted((a, b) => distance(a) - distance(b) || compareText(namespacedName(a), namespacedName(b)))
+    .find((pod) => isAlike(kube, gone, pod, 'Egress'))
+}
 
 /** A younger pod may be of a rollout that goes on, and end while it is tried. */
 const settledMs = 60_000
@@ -27,7 +49,12 @@ function successors(before: Facts['kube'], now: Facts['kube']): Map<string, Kube
   for (const needsOwnNode of [true, false]) {
     for (const pod of before.pods.filter((one) => !are.has(namespacedName(one)) && !found.has(namespacedName(one)))) {
       const candidates = free.get(placeOf(pod)) ?? []
-      const at = candidates.findIndex(({ node }) => !needsOwnNode || node === pod.node)
+      const at = candidates.findIndex(
+        (one) =>
+          (!needsOwnNode || one.node === pod.node) &&
+          isAlike(now, pod, one, 'Egress') &&
+          isAlike(now, pod, one, 'Ingress'),
+      )
       const [next] = at === -1 ? [] : candidates.splice(at, 1)
       if (next) found.set(namespacedName(pod), next)
     }

@@ -1,14 +1,29 @@
 import { describe, expect, test } from 'vitest'
+import { judge, ofSort } from '../../../src/cluster/judge/judge.ts'
+import { largePacketsCross } from '../../../src/cluster/judge/large-packets.ts'
+import * as findings from '../../../src/cluster/judge/policy-findings.ts'
 import type { AttemptClass } from '../../../src/cluster/probes/attempts.ts'
 import { pair } from '../../../src/cluster/probes/pairs.ts'
 import type { LargeResult } from '../../../src/cluster/probes/probe-state.ts'
-import {
-  dnsAnswered,
-  hostPortsLead,
-  largePacketsCross,
-  policiesEnforced,
-} from '../../../src/cluster/probes/state-checks.ts'
 import { tried } from '../../support/probe-state.ts'
+import { someFacts } from '../../support/some-facts.ts'
+import { addPod } from '../probes/some-paths.ts'
+
+/** @param asked the pods whose DNS queries were answered before the move */
+function judged(probed: object, asked: readonly string[] = []) {
+  const before = structuredClone(someFacts())
+  delete before.ways
+  delete before.kube.cilium.rules
+  before.reachability = asked.map((from) => ({ from, to: 'dns:kube-system/kube-dns', port: 53, outcome: 'ok' }))
+  for (const from of asked) addPod(before, ...from.split('/'), 's1')
+  const none = { policies: [], otherPolicies: 0, dns: [], hostPorts: [], direct: {}, large: [] }
+  return judge(before, { ...before, probed: { ...none, ...probed } }, ['probed'])
+}
+const policiesEnforced = (policies, otherPolicies: number) =>
+  findings.policiesEnforced(judged({ policies, otherPolicies }))
+const dnsAnswered = (dns, asked: Set<string> | null) =>
+  findings.dnsAnswered(ofSort(judged({ dns }, [...(asked ?? [])]), 'dns'))
+const hostPortsLead = (probed, explain) => findings.hostPortsLead(ofSort(judged(probed), 'host-port'), explain)
 
 describe('NetworkPolicies', () => {
   const allowed = tried('shop/cli', 'shop/web', true, ['ok'])
@@ -28,7 +43,7 @@ describe('NetworkPolicies', () => {
       [
         tried('pay/cli', 'shop/web', false, ['ok', 'ok', 'ok']),
         tried('shop/cli', 'shop/web', true, ['timeout', 'timeout', 'timeout']),
-        allowed,
+        tried('shop/job', 'shop/web', true, ['ok']),
       ],
       0,
     )

@@ -1,15 +1,13 @@
 /** Paths that Cilium closes by its nature, and that the plan has named. They warn, and hold up no switch. Pure. */
 
 import { podsBehind } from '../../access/kube/services.ts'
-import type { Finding } from '../../engine/model.ts'
 import { servesBalancersBesideKubeProxy } from '../cilium/release-table.ts'
 import type { Facts } from '../facts/facts.ts'
 import { ciliumOf } from '../policies/enforcers.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
 import { policyVerdict } from '../policies/verdict.ts'
-import { about, firstFew } from '../steps/finding.ts'
-import type { TrafficPath } from './facts.ts'
-import { nodeAddress, nodeAt, podOf } from './pairs.ts'
+import type { TrafficPath } from '../probes/facts.ts'
+import { nodeAddress, nodeAt, podOf } from '../probes/pairs.ts'
 
 /** Cilium refuses what has no backend, and for such an address it counts only those of the pod's node. */
 function isLocalElsewhere({ address, port, fromNode, outcome }: TrafficPath, { kube }: Facts): boolean {
@@ -73,13 +71,3 @@ export function foretold(path: TrafficPath, now: Facts): string | null {
     ? 'in the trial (until flannel is removed), policies do not recognise a pod that connects to a NodePort or host port of its own node'
     : null
 }
-
-export const foretoldLosses = (paths: readonly TrafficPath[], now: Facts): Finding[] =>
-  [...Map.groupBy(paths, (path) => foretold(path, now))].flatMap(([why, some]) =>
-    why === null
-      ? []
-      : about('foretold-paths', 'pods reach NodePorts, host ports and external addresses').warns(
-          `as the plan announced, ${why}: ${firstFew(some.map(({ from, what, address, port }) => `${from} -> ${what} at ${address}:${port}`))}`,
-          "let pods use the Service's own name: docs/traffic.md",
-        ),
-  )

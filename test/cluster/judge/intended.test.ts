@@ -1,15 +1,15 @@
 import { describe, expect, test } from 'vitest'
 import { ciliumPolicy, ciliumRulesOf } from '../../../src/access/kube/cilium-policy.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import { lostPaths } from '../../../src/cluster/probes/lost-paths.ts'
 import { chooseTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
-import { comparePeriods, isWorse } from '../../../src/evidence/baseline/compare-periods.ts'
+import { comparePeriods } from '../../../src/evidence/baseline/compare-periods.ts'
 import { verification } from '../../../src/evidence/diagnosis/verification.ts'
 import { inventorySchema } from '../../../src/inventory/schema.ts'
 import { recordedCells } from '../../../src/report/matrix-cells.ts'
 import { someInventory } from '../../support/some-facts.ts'
-import { addPod, defaultK3s, withPaths } from './some-paths.ts'
+import { addPod, defaultK3s, withPaths } from '../probes/some-paths.ts'
+import { lostIn } from './kept.ts'
 
 const address = '192.168.77.11'
 const pair = { from: 'shop/web-s1', to: 'service:blog/blog', port: 80, address: '10.43.0.5' }
@@ -87,7 +87,7 @@ describe.each(Object.entries(paths))('the loss of %s', (name, tried) => {
     expect(verify(before, now).filter(({ level }) => level !== 'fine')).toMatchObject([
       { level: 'warns', detail: expect.stringMatching(`${name}.*${why}`) },
     ])
-    expect(lostPaths(before, now)).toEqual([])
+    expect(lostIn(before, now)).toEqual([])
   })
 
   test.each([
@@ -101,7 +101,7 @@ describe.each(Object.entries(paths))('the loss of %s', (name, tried) => {
   ])('blocks, and gives its name, after: %s', (_what, was, is) => {
     const [before, now] = [cluster(tried(true), ...was), cluster(tried(false), ...is)]
     expect(verify(before, now).filter(isBlocking)).toMatchObject([{ fix: expect.stringContaining(`"${name}"`) }])
-    expect(lostPaths(before, now)).toMatchObject([{ name }])
+    expect(lostIn(before, now)).toMatchObject([{ name }])
     expect(inventorySchema.shape.flows.safeParse({ accept: [name] }).success).toBe(true)
   })
 })
@@ -109,13 +109,13 @@ describe.each(Object.entries(paths))('the loss of %s', (name, tried) => {
 test('a pod that is not ready was not scaled to 0', () => {
   const tried = way(toNodePort)
   const now = cluster(tried(false), ({ kube }) => Object.assign(kube.pods.at(-1), { ready: false }))
-  expect(lostPaths(cluster(tried(true)), now)).toHaveLength(1)
+  expect(lostIn(cluster(tried(true)), now)).toHaveLength(1)
 })
 
 test('no policy explains that only large datagrams are lost', () => {
   const tried = paths['nodes -> blog/blog:30001/udp']
   const now = cluster(tried(true), rule(closing), ({ datagrams }) => datagrams[0].arrivedBytes.pop())
-  expect(lostPaths(cluster(tried(true)), now)).toHaveLength(1)
+  expect(lostIn(cluster(tried(true)), now)).toHaveLength(1)
 })
 
 test.each([
@@ -128,7 +128,7 @@ test.each([
     const series = [{ ...pair, id: 'pair', sort: 'service', allowed: true, attempts }]
     return { facts, series, fromMs: 0, untilMs: 30_000, rejects: [], notMeasured: [] }
   })
-  expect(isWorse(comparePeriods(before, now))).toBe(change === 'worse')
+  expect(comparePeriods(before, now).verdicts.worse > 0).toBe(change === 'worse')
   expect(recordedCells(before.facts, now.facts)).toMatchObject([{ change, note }])
 })
 

@@ -2,13 +2,14 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
+import { podsOf } from '../probes/pair-policies.ts'
+import { type Path, podOf, sandboxOf } from '../probes/pairs.ts'
+import { isShortLived } from '../probes/representatives.ts'
 import { firstFew } from '../steps/finding.ts'
-import { allPairsTried, pairsCompared } from './connectivity.ts'
-import { intentionsOf, isUnintended, orAccept, weighed } from './intended.ts'
-import { podsOf } from './pair-policies.ts'
-import { type Path, podOf, sandboxOf } from './pairs.ts'
-import { isShortLived } from './representatives.ts'
-import { trafficPathsLost } from './traffic-paths-kept.ts'
+import { intentionsOf } from './intended.ts'
+import { judge } from './judge.ts'
+import { allPairsTried, isMissing } from './pair-findings.ts'
+import { orAccept } from './wording.ts'
 
 const isLeaving = (pod: KubePod): boolean =>
   pod.terminating === true || isShortLived(pod) || pod.phase === 'Succeeded' || pod.phase === 'Failed'
@@ -18,8 +19,9 @@ const isLeaving = (pod: KubePod): boolean =>
  * Pods are known by their uid, because a new one that is starting may have the old one's name.
  */
 export function podsAwaited(before: Facts, now: Facts): Finding[] {
-  const untried = [...pairsCompared(before, now, 'warns').untried, ...trafficPathsLost(before, now).gone]
-  const paths = weighed(untried, intentionsOf(before, now)).filter(isUnintended)
+  const { whyClosed } = intentionsOf(before, now)
+  const missing = judge(before, now, ['reachability', 'ways', 'entrances']).filter(isMissing)
+  const paths = missing.filter((one) => whyClosed(one) === null)
   const endsOf = (one: Path) => [podOf(before, one.from), ...podsOf(before, one)]
   const ends = paths.flatMap(endsOf)
   const wereReady = new Set(ends.flatMap((pod) => (pod?.ready ? [pod.uid] : [])))

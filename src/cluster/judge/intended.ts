@@ -1,10 +1,8 @@
 /**
- * Whether the owner meant a path to fail: they accepted that by name, closed it with a policy, or stopped its application. Every
- * comparison asks here before it calls a path lost. Pure.
+ * Whether the owner meant a path to fail: they accepted that by name, closed it with a policy, or stopped its application. Pure.
  */
 import { podsBehind } from '../../access/kube/services.ts'
-import type { Finding } from '../../engine/model.ts'
-import { howToAccept, isAccepted } from '../facts/accepted.ts'
+import { isAccepted } from '../facts/accepted.ts'
 import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf } from '../facts/ipv6.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
@@ -12,9 +10,8 @@ import { hasEnded } from '../pods/readiness.ts'
 import { flowNameOf } from '../pods/workload.ts'
 import { changedRules, closedSince } from '../policies/changed-since.ts'
 import { isUnderRules } from '../policies/cilium-rules.ts'
-import { type About, firstFew } from '../steps/finding.ts'
-import { type AnyPath, destinationOf, hopsOf, legsOf, protocolOf } from './path-ends.ts'
-import { isDns } from './representatives.ts'
+import { type AnyPath, destinationOf, hopsOf, legsOf, protocolOf } from '../probes/path-ends.ts'
+import { isDns } from '../probes/representatives.ts'
 
 export interface Intentions {
   /** As `flows.accept` takes it: `outside -> shop/web:30080/tcp` */
@@ -25,7 +22,6 @@ export interface Intentions {
   whyClosed(path: AnyPath): string | null
   /** Whether a changed policy of Cilium's own kinds may let it through. */
   mayBeOpened(path: AnyPath): boolean
-  /** Whether its client's workload was not there before. */
   hasNewClient(path: AnyPath): boolean
 }
 
@@ -44,13 +40,21 @@ const hasPods = ({ kube }: Facts, name: string): boolean =>
       namespacedName(one) === name && podsBehind(kube.pods, one).some((pod) => !pod.terminating && !hasEnded(pod)),
   )
 
+export const acceptedLoss = 'You accepted this loss'
+
+/** Whether a path's client is of a workload that was not there before. */
+export function newClientFinder(before: Facts): (path: AnyPath) => boolean {
+  const workloads = new Set(before.kube.pods.map(flowNameOf))
+  return ({ from }) => from.includes('/') && !workloads.has(endName(from))
+}
+
 export function intentionsOf(before: Facts, now: Facts): Intentions {
   const closedBy = closedSince(before, now)
   const rules = Object.values(changedRules(before, now)).flat()
-  const workloads = new Set(before.kube.pods.map(flowNameOf))
   const flowsOf = (path: AnyPath) => legsOf(path, inFamilyOf(now, path)).flat()
 
   function nameOf(path: AnyPath): string {
+    if (path.flow !== undefined) return path.flow
     const { scheme, name } = destinationOf(path)
     if (scheme === 'pod' || scheme === 'node') return nameWith(path, endName(path.to), path.port)
     if (!['host-port', 'node-port', 'load-balancer'].includes(scheme)) return nameWith(path, name, path.port)
@@ -74,7 +78,7 @@ export function intentionsOf(before: Facts, now: Facts): Intentions {
   }
 
   function whyClosed(path: AnyPath): string | null {
-    if (isLossAccepted(path)) return 'You accepted this loss'
+    if (isLossAccepted(path)) return acceptedLoss
     const stopped = hopsOf(path, before)
       .flatMap(({ service }) => (service && !isDns(service) ? namespacedName(service) : []))
       .find((name) => hasPods(before, name) && !hasPods(now, name))
@@ -86,41 +90,6 @@ export function intentionsOf(before: Facts, now: Facts): Intentions {
     isLossAccepted,
     whyClosed,
     mayBeOpened: (path) => rules.length > 0 && flowsOf(path).some((flow) => isUnderRules(now.kube, flow, rules)),
-    hasNewClient: ({ from }) => from.includes('/') && !workloads.has(endName(from)),
+    hasNewClient: newClientFinder(before),
   }
-}
-
-/** A path that fails. `intended`: why it is meant to. */
-export type Weighed<Tried> = Tried & { name: string; intended: string | null }
-
-export const weighed = <Tried extends AnyPath>(
-  paths: readonly Tried[],
-  { nameOf, whyClosed }: Intentions,
-): Weighed<Tried>[] => paths.map((path) => ({ ...path, name: nameOf(path), intended: whyClosed(path) }))
-
-export const isUnintended = ({ intended }: Weighed<unknown>): boolean => intended === null
-
-/** A finding shows only three names, and a loss for clients outside the cluster matters most. */
-function outsideFirst(paths: readonly { name: string }[]): string[] {
-  const isOutside = (name: string) => Number(name.startsWith('outside '))
-  return [...new Set(paths.map(({ name }) => name))].toSorted((a, b) => isOutside(b) - isOutside(a))
-}
-
-/** One warning for each reason. */
-export const intendedFindings = (check: About, paths: readonly Weighed<unknown>[]): Finding[] =>
-  [...Map.groupBy(paths, ({ intended }) => intended)].flatMap(([why, some]) =>
-    why === null ? [] : check.warns(`no answer on these connections: ${firstFew(outsideFirst(some))}. ${why}`),
-  )
-
-/** Of more clients, all are suggested. */
-const namedClients = 3
-/** When more are lost, the network is at fault. */
-const mostNames = 10
-
-/** The end of a finding's advice. */
-export function orAccept(paths: readonly { name: string }[]): string {
-  const byServer = Map.groupBy(new Set(paths.map(({ name }) => name)), (name) => name.replace(/^\S+/, '*'))
-  const names = [...byServer].flatMap(([all, some]) => (some.length > namedClients ? all : some))
-  const which = names.length > mostNames ? `the first ${mostNames}` : names.length === 1 ? 'it' : 'them'
-  return `To accept the loss of ${which}, ${howToAccept(names.slice(0, mostNames))}`
 }

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { readDoors } from '../../../src/cluster/probes/doors.ts'
 import { readEntrances } from '../../../src/cluster/probes/entrances.ts'
 import { chooseTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
@@ -28,7 +28,7 @@ async function tried(facts, shut: number[], before?) {
 
 const ofDoors = (findings) => findings.filter(({ id }) => id === 'doors-closed')
 const compared = (before, now, accept: string[] = []) =>
-  ofDoors(verification({ ...keepInventory, flows: { accept } }, before, now, { ifOpened: 'blocks' }))
+  ofDoors(verification(keepInventory, before, { ...now, accepted: accept }, { ifOpened: 'blocks' }))
 
 test('a node gets two knocks, none at SSH or an excluded port, and none without rules', async () => {
   const knocked = async (facts) => (await tried(facts, [])).doors.map(({ port }) => port)
@@ -83,4 +83,24 @@ test.each([
 test('a record from a machine that reached nothing only warns', async () => {
   const before = { ...cluster(), ways: [], entrances: await readEntrances(cluster(), async () => 'unreachable') }
   expect(compared(before, await tried(cluster(), []))).toMatchObject([{ level: 'warns' }])
+})
+
+describe('a NodePort that no rule closes', () => {
+  async function recorded(losesAttempts: number) {
+    let attempts = 0
+    const knock = async (address, port) =>
+      address === '192.168.77.11' && port === 30080 && attempts++ < losesAttempts ? 'timeout' : 'open'
+    return { ...cluster(), ways: [], entrances: await readEntrances(cluster(), knock) }
+  }
+
+  test('is not closed after six lost attempts, and is after seven', async () => {
+    expect(compared(await recorded(6), await recorded(0))).toEqual([])
+    expect(compared(await recorded(7), await recorded(0))).toMatchObject([{ level: 'blocks' }])
+  })
+
+  test('is not known to have been closed, if an earlier release tried it once', async () => {
+    const before = await recorded(7)
+    for (const entrance of before.entrances) delete entrance.hasRepeated
+    expect(compared(before, await recorded(0))).toMatchObject([{ level: 'unknown', atWorst: 'warns' }])
+  })
 })

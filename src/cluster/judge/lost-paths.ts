@@ -1,16 +1,17 @@
-/** Every path that worked before and does not now, unless its owner meant that, with what Cilium dropped on it. Pure. */
+/** The broken paths for the message of a failed switch, with what Cilium dropped on them. Pure. */
 
 import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf } from '../facts/ipv6.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
+import type { Drop, Drops, PacketEnd } from '../probes/drops.ts'
+import { backendsOf } from '../probes/pair-policies.ts'
+import { nodeAddress, type Path, socketText } from '../probes/pairs.ts'
+import { protocolOf } from '../probes/path-ends.ts'
 import { firstFew } from '../steps/finding.ts'
-import { pairsCompared } from './connectivity.ts'
-import { lossesOf, lostSizes } from './datagrams-kept.ts'
-import type { Drop, Drops, PacketEnd } from './drops.ts'
-import { backendsOf } from './pair-policies.ts'
-import { nodeAddress, type Path, socketText } from './pairs.ts'
-import { outcomeText, sourceText, trafficPathsLost } from './traffic-paths-kept.ts'
+import { lostSizes, onePerId } from './datagram-findings.ts'
+import { isBroken, type Judged, ofSort } from './judge.ts'
+import { outcomeText, sourceText } from './way-findings.ts'
 
 export interface LostPath extends Path {
   /** For `flows.accept`. */
@@ -23,33 +24,18 @@ export interface LostPath extends Path {
   how: string
 }
 
-export function lostPaths(before: Facts, now: Facts): LostPath[] {
-  const { lost, withdrawn } = trafficPathsLost(before, now)
+export function lostPaths(judged: readonly Judged[]): LostPath[] {
+  const lost = judged.filter((one) => isBroken(one) && one.should === 'answer')
   return [
-    ...pairsCompared(before, now, 'blocks').lost.map(
-      (one): LostPath => ({
-        ...one,
-        protocol: one.to.startsWith('dns:') ? 'UDP' : 'TCP',
-        what: one.to,
-        how: one.outcome,
-      }),
-    ),
-    ...lost.map((one): LostPath => ({ ...one, protocol: 'TCP', how: outcomeText(one) })),
-    ...withdrawn.map((one): LostPath => ({ ...one, protocol: 'TCP', how: 'address withdrawn' })),
-    ...lossesOf(before, now)
-      .filter(({ verdict, intended }) => verdict === 'lost' && intended === null)
-      .map((one): LostPath => ({ ...one, protocol: 'UDP', how: lostSizes(one) })),
-  ]
-}
-
-/**
- * Leaves out the paths to pods that were deleted between the read of the pods and the probe, which can be seconds apart.
- * @param later read after the probe
- */
-export function toLivingPods(lost: readonly LostPath[], probed: Facts['kube'], later: Facts['kube']): LostPath[] {
-  const living = new Set(later.pods.filter(({ terminating }) => !terminating).map(({ uid }) => uid))
-  const deleted = later.reachable ? probed.pods.filter(({ uid }) => !living.has(uid)).map(namespacedName) : []
-  return lost.filter(({ what }) => !deleted.includes(what))
+    ...ofSort(lost, 'pair').map((one) => ({ ...one, what: one.to, how: one.outcome })),
+    ...ofSort(lost, 'way').map((one) => ({ ...one, how: one.isWithdrawn ? 'address withdrawn' : outcomeText(one) })),
+    ...onePerId(ofSort(lost, 'datagram')).map((one) => ({ ...one, how: lostSizes(one) })),
+    ...ofSort(lost, 'exit').map((one) => ({
+      ...one,
+      what: 'a machine outside that the nodes reach',
+      how: one.outcome,
+    })),
+  ].map((one) => ({ ...one, protocol: protocolOf(one) }))
 }
 
 /** The Services that a path leads to, each with its port. */

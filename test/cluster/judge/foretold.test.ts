@@ -2,9 +2,8 @@ import { expect, test } from 'vitest'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { limitsWithoutKubeProxy } from '../../../src/cluster/preflight/kube-proxy-limits.ts'
 import { localAddressesReached, serviceLbBypassed } from '../../../src/cluster/preflight/local-addresses.ts'
-import { datagramsKept } from '../../../src/cluster/probes/datagrams-kept.ts'
-import { trafficPathsKept } from '../../../src/cluster/probes/traffic-paths-kept.ts'
-import { defaultK3s, withPaths } from './some-paths.ts'
+import { defaultK3s, withPaths } from '../probes/some-paths.ts'
+import { datagramsKept, waysKept } from './kept.ts'
 
 /** Traefik runs on s2 alone. */
 function withLocal(more = {}) {
@@ -21,7 +20,7 @@ function onCilium(before, version, fails, outcome, config = {}) {
   const now = withPaths(structuredClone(before))
   now.ways = now.ways.map((path) => (fails(path) ? { ...path, outcome } : path))
   Object.assign(now.kube.cilium, { config, chart: { by: 'helm', version, values: '' } })
-  const findings = trafficPathsKept(withPaths(before), now, () => null)
+  const findings = waysKept(withPaths(before), now)
   return { blocks: findings.some(({ level }) => level === 'blocks'), warnings: warnings(findings) }
 }
 const fromPodOn = (node, kind) => (path) => path.kind === kind && path.fromNode === node && path.from.includes('/')
@@ -56,7 +55,7 @@ test('a path that never worked is not called an announced loss', () => {
   before.ways = before.ways.map((path) => (isRefused(path) ? { ...path, outcome: 'refused' } : path))
   const now = structuredClone(before)
   Object.assign(now.kube.cilium, { config: {}, chart: { by: 'helm', version: '1.19.4', values: '' } })
-  expect(warnings(trafficPathsKept(before, now, () => null))).toEqual([])
+  expect(warnings(waysKept(before, now))).toEqual([])
 })
 
 test("a refusal at ServiceLB's host port only warns too, where that is the Service's address", () => {
@@ -141,8 +140,10 @@ test('a pod whose egress policy allows only pods loses their ports on nodes, as 
     blocks: false,
     warnings: [expect.stringMatching(/^as the plan announced, an egress/)],
   })
-  expect(lose(atNodePort, noProxy).blocks).toBe(true)
-  expect(lose(fromPodOn('a1', 'pod-to-node')).blocks).toBe(true)
+  // The plan has announced neither. Only our probes are known to need them.
+  const forbidden = { blocks: false, warnings: [expect.stringMatching(/^NetworkPolicies forbid it: shop\/all/)] }
+  expect(lose(atNodePort, noProxy)).toEqual(forbidden)
+  expect(lose(fromPodOn('a1', 'pod-to-node'))).toEqual(forbidden)
   facts.kube.policies[0].spec.egress.push({ to: [], ports: [] })
   expect(lose(atNodePort).blocks).toBe(true)
 })

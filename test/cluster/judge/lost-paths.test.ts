@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
+import { lostPathsText } from '../../../src/cluster/judge/lost-paths.ts'
 import { chooseDatagrams } from '../../../src/cluster/probes/choose-datagrams.ts'
-import { datagramsKept } from '../../../src/cluster/probes/datagrams-kept.ts'
 import { parseDrops } from '../../../src/cluster/probes/drops.ts'
 import { readEntrances } from '../../../src/cluster/probes/entrances.ts'
-import { lostPaths, lostPathsText, toLivingPods } from '../../../src/cluster/probes/lost-paths.ts'
 import { chooseTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
-import { defaultK3s, twoNodesWithUdp, withPaths } from './some-paths.ts'
+import { defaultK3s, twoNodesWithUdp, withPaths } from '../probes/some-paths.ts'
+import { datagramsKept, lostIn } from './kept.ts'
 
 /** Traefik runs on s2. */
 function withLocal(): Facts {
@@ -48,7 +48,7 @@ test('every lost path is listed by its destination, with the drops of its own pa
     drop('Policy denied', `${answer} tcp SYN, ACK`).repeat(2) +
     drop('Policy denied', `${ipOf('web-a1')}:1 -> ${ipOf('traefik')}:8080 tcp SYN`)
   const textWith = (unwatched: string[]) =>
-    lostPathsText(lostPaths(before, now), { drops: parseDrops('s2', said), unwatched }, now)
+    lostPathsText(lostIn(before, now), { drops: parseDrops('s2', said), unwatched }, now)
   expect(textWith([])).toEqual([
     '  TCP to kubelet of a1 at 192.168.77.14:10250: timeout from shop/web-s1, kube-system/traefik, shop/web-s3 and 1 more',
     '  TCP to NodePort of kube-system/traefik at 192.168.77.12:30080 (externalTrafficPolicy: Local): timeout from shop/web-s2, shop/web-s3, shop/web-s1',
@@ -96,7 +96,7 @@ function withDatagrams(arriving: (id: string, bytes: number) => boolean, facts =
 test('datagrams that are lost between nodes fail a switch only if they arrived before, and policies allow them', () => {
   const levels = (before: Facts, now: Facts) => [
     datagramsKept(before, now).map(({ level }) => level),
-    lostPaths(before, now).length,
+    lostIn(before, now).length,
   ]
   const whole = withDatagrams(() => true)
   const lossy = withDatagrams((id, bytes) => id !== 'node:s1 > pod on a1' || bytes < 4000)
@@ -120,15 +120,4 @@ test('a Service gets no datagram if one of its pods could not count it', () => {
   expect(kinds()).toContain('node-port')
   facts.kube.pods.push({ ...facts.kube.pods[2], name: 'dns-on-host', hostNetwork: true })
   expect(kinds()).not.toContain('node-port')
-})
-
-test.each([
-  ['still runs', { reachable: true, pods: [{ uid: 'first' }] }, true],
-  ['is being deleted', { reachable: true, pods: [{ uid: 'first', terminating: true }] }, false],
-  ['was replaced', { reachable: true, pods: [{ namespace: 'shop', name: 'web', uid: 'second' }] }, false],
-  ["can't be read again", { reachable: false, pods: [] }, true],
-])('a path to a pod that %s after its probe: is it lost?', (_, later, isLost) => {
-  const [toPod, toService] = [{ what: 'shop/web' }, { what: 'service:shop/web' }]
-  const probed = { pods: [{ namespace: 'shop', name: 'web', uid: 'first' }] }
-  expect(toLivingPods([toPod, toService], probed, later)).toEqual(isLost ? [toPod, toService] : [toService])
 })

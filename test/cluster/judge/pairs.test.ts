@@ -1,9 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import { ciliumPolicy, ciliumRulesOf } from '../../../src/access/kube/cilium-policy.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import { connectivityKept, connectivityWithin } from '../../../src/cluster/probes/connectivity.ts'
+import { pairsKeptWithin } from '../../../src/cluster/judge/checks.ts'
 import type { ReachabilityFacts } from '../../../src/cluster/probes/facts.ts'
 import { someFacts } from '../../support/some-facts.ts'
+import { pairsKept } from './kept.ts'
 
 describe('connectivity before and now', () => {
   const facts = (...outcomes: ReachabilityFacts[number]['outcome'][]) => ({
@@ -18,7 +19,7 @@ describe('connectivity before and now', () => {
     })),
   })
   const levels = (before: ReturnType<typeof facts> | null, after: ReturnType<typeof facts>) =>
-    connectivityKept(before, after).map((finding) => finding.level)
+    pairsKept(before, after).map((finding) => finding.level)
 
   test('is the same if a refusal became a time-out', () => {
     expect(levels(facts('ok', 'refused'), facts('ok', 'timeout'))).toEqual(['fine'])
@@ -75,10 +76,10 @@ describe('connectivity before and now', () => {
 
   test('a pair that the plan said would close does not stop the run, and its policy is named', () => {
     const byRange = [{ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '10.42.0.0/16' } }] }] }]
-    const found = connectivityKept(underPolicies('ok', byRange), underPolicies('timeout', byRange))
+    const found = pairsKept(underPolicies('ok', byRange), underPolicies('timeout', byRange))
     expect(found.map(({ level }) => level)).toEqual(['fine', 'warns'])
     expect(found[1]?.detail).toBe(
-      '1 connections no longer work, as the plan announced, because of shop/p0: shop/web-0 -> shop/web-1:8080',
+      '1 connections no longer work, as the plan announced, because Cilium reads shop/p0 differently: shop/web-0 -> shop/web-1:8080',
     )
   })
 
@@ -163,7 +164,7 @@ describe('connectivity while pods move', () => {
   }
 
   const blocked = (before: readonly ('ok' | 'timeout')[], now: readonly ('ok' | 'timeout')[]) =>
-    connectivityWithin(factsWith(before), factsWith(now), podCidr).flatMap(({ level, detail }) =>
+    pairsKeptWithin(factsWith(before), factsWith(now), podCidr).flatMap(({ level, detail }) =>
       level === 'blocks' ? [detail] : [],
     )
 
@@ -196,7 +197,7 @@ describe('a pod that was replaced', () => {
     return { ...facts, kube: { ...facts.kube, pods: [own], askedMs: 100_000 }, reachability: [{ ...pair, outcome }] }
   }
   const levels = (now: ReturnType<typeof pod>, outcome: string) =>
-    connectivityKept(recorded(pod('web-a-1', 'a'), 'ok'), recorded(now, outcome)).map(({ level }) => level)
+    pairsKept(recorded(pod('web-a-1', 'a'), 'ok'), recorded(now, outcome)).map(({ level }) => level)
 
   test('is compared with its successor', () => {
     expect(levels(pod('web-b-1', 'b'), 'ok')).toEqual(['fine'])

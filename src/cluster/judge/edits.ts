@@ -1,0 +1,127 @@
+/** What has changed, since the record, about what a path should do. The first edit that fits a path counts. Pure. */
+import { isAccepted } from '../facts/accepted.ts'
+import type { Facts } from '../facts/facts.ts'
+import { inFamilyOf } from '../facts/ipv6.ts'
+import { openingName } from '../firewall/served-ports.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
+import { sidesOf } from '../policies/cilium-rules.ts'
+import { ciliumOf, kubeRouter } from '../policies/enforcers.ts'
+import { judgeOf, policyVerdict } from '../policies/verdict.ts'
+import { outside } from '../probes/entrances.ts'
+import { isReached } from '../probes/exits.ts'
+import { isWitness, pairAllowed, podsOf, policiesThatDiffer, sourceOf } from '../probes/pair-policies.ts'
+import { type AnyPath, hopsOf, legsOf } from '../probes/path-ends.ts'
+import { firstFew } from '../steps/finding.ts'
+import { clientMovedAway, movedAway, movesOf } from './addresses.ts'
+import { externalIpsLeave, foretold, leavesForNetwork } from './foretold.ts'
+import { acceptedLoss, intentionsOf } from './intended.ts'
+import type { Tried } from './paths.ts'
+import type { Edit, Should } from './verdict.ts'
+
+const enforcerOf = (now: Facts) => (now.kube.cilium.config === null ? kubeRouter : ciliumOf(now))
+
+/** `NetworkPolicies forbid it: shop/closed`. null: they allow each leg of the path. */
+export function whyForbidden(path: AnyPath, now: Facts): string | null {
+  const judge = judgeOf(now.kube, enforcerOf(now))
+  const denied = legsOf(path, now).find(
+    (flows) => flows.length > 0 && flows.every((flow) => judge.verdict(flow).allowed === false),
+  )
+  if (denied === undefined) return null
+  const selecting = denied
+    .flatMap(sidesOf)
+    .flatMap(([end, direction]) => (end.kind === 'pod' ? judge.selecting(end.pod, direction) : []))
+  return `NetworkPolicies forbid it: ${firstFew([...new Set(selecting.map(namespacedName))].sort())}`
+}
+
+function ofPair(pair: Tried<'pair'>, before: Facts, now: Facts): Edit | null {
+  const cilium = ciliumOf(now)
+  // By policies that did not hold for it before, or that did not keep it from connecting.
+  if (pairAllowed(now, pair, cilium) === false)
+    if (pairAllowed(before, pair, cilium) !== false || pairAllowed(now, pair, kubeRouter) === false)
+      return { reason: 'forbidden' }
+  const differing = policiesThatDiffer(before, pair, cilium)
+  if (differing.length > 0)
+    return { reason: 'read-differently', why: `Cilium reads ${firstFew(differing)} differently` }
+  const serversIn = (facts: Facts) => (pair.to.startsWith('service:') ? podsOf(facts, pair) : hopsOf(pair, facts))
+  return serversIn(before).length > 0 && serversIn(now).length === 0 ? { reason: 'gone' } : null
+}
+
+function ofWay(path: Tried<'way'>, now: Facts): Edit | null {
+  const announced = foretold(path, now)
+  if (announced !== null) return { reason: 'foretold', why: announced }
+  // Policies may forbid what only we try. Clients and the API server need the rest.
+  const isOnlyOurs = !['aggregated-api', 'webhook', 'ingress'].includes(path.kind) && path.from !== outside
+  const why = isOnlyOurs ? whyForbidden(path, now) : null
+  return why === null ? null : { reason: 'forbidden', why }
+}
+
+function ofDatagram(path: Tried<'datagram'>, both: Facts): Edit | null {
+  const now = inFamilyOf(both, path)
+  const isForbidden = path.receivers.some(({ pod, port }) => {
+    const [from, to] = [sourceOf(now, path.from), sourceOf(now, pod)]
+    return from && to && policyVerdict(now.kube, { from, to, port, protocol: 'UDP' }, enforcerOf(now)).allowed === false
+  })
+  if (isForbidden) return { reason: 'forbidden' }
+  return leavesForNetwork(path, both) ? { reason: 'foretold', why: externalIpsLeave } : null
+}
+
+export interface Editor {
+  /** Its name in `flows.accept`. */
+  nameOf(path: Tried, should: Should): string
+  /** For a path that is not as its record. null: nothing has changed about it. */
+  editOf(path: Tried, should: Should): Edit | null
+}
+
+export function editorOf(before: Facts, now: Facts): Editor {
+  const [intentions, moves] = [intentionsOf(before, now), movesOf(before, now)]
+  const byOwner = (why: string | null): Edit | null => (why === null ? null : { reason: 'owner', why })
+  const ifNoWitness = (path: Tried): Edit | null =>
+    path.sort === 'pair' && !(isWitness(before, path) && isWitness(now, path)) ? { reason: 'no-witness' } : null
+
+  const nameOf: Editor['nameOf'] = (path, should) =>
+    should === 'stay closed' && (path.sort === 'door' || path.sort === 'way')
+      ? openingName(now, { address: path.address ?? '', port: path.port, protocol: 'tcp' })
+      : intentions.nameOf(path)
+
+  function ofOpened(path: Tried): Edit | null {
+    if (path.sort === 'policy') return null
+    if (path.sort !== 'pair')
+      return isAccepted(nameOf(path, 'stay closed'), now.accepted ?? []) ? { reason: 'owner' } : null
+    const allowed = intentions.mayBeOpened(path) ? null : pairAllowed(now, path, ciliumOf(now))
+    return allowed === false ? null : { reason: allowed ? 'allowed' : 'policy-unknown' }
+  }
+
+  function ofSilent(path: Tried): Edit | null {
+    // No policy lets some sizes through and stops others, so only its name excuses that.
+    if (path.sort === 'datagram' && path.arrivedBytes?.length)
+      return byOwner(intentions.isLossAccepted(path) ? acceptedLoss : null)
+    const intended = byOwner(intentions.whyClosed(path))
+    if (intended) return intended
+    switch (path.sort) {
+      case 'pair':
+        return ofPair(path, before, now)
+      case 'way':
+        // An application that is new may have routes of its own.
+        return ofWay(path, now) ?? (intentions.hasNewClient(path) ? { reason: 'other-client' } : null)
+      case 'datagram':
+        return ofDatagram(path, now)
+      case 'exit':
+        return isReached(path.control) ? null : { reason: 'server-down' }
+      default:
+        return null
+    }
+  }
+
+  return {
+    nameOf,
+    editOf(path, should) {
+      if (path.result === 'answers') return ifNoWitness(path) ?? ofOpened(path)
+      const moved =
+        movedAway(path, moves, before) ?? (path.sort === 'pair' ? clientMovedAway(path, moves, before) : null)
+      if (moved || path.result === 'untried' || should === 'stay closed') return moved
+      // A pod that never had DNS has lost nothing, but its owner should hear of it.
+      if (path.sort === 'dns' && should === 'unknown') return null
+      return ifNoWitness(path) ?? ofSilent(path)
+    },
+  }
+}

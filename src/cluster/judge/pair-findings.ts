@@ -1,0 +1,93 @@
+/** The findings about the pairs of pods, Services and DNS that a run records. Pure. */
+import type { Finding } from '../../engine/model.ts'
+import { faultAfterItself } from '../policies/release-faults.ts'
+import { type Path, pairText } from '../probes/pairs.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import { isBroken, type Judged } from './judge.ts'
+import { edited, forEachWhy, ifAny, intendedFindings, orAccept } from './wording.ts'
+
+type Pair = Judged<'pair'>
+
+export const pairsKept = about('pairs-kept', 'the tested connections that worked before still work')
+export const allPairsTried = about('pairs-tried', 'all recorded connections were tested again')
+
+const listed = (pairs: readonly Path[]): string => firstFew(pairs.map(pairText))
+
+/** They are in the record, and nothing is known of them now. */
+export const isMissing = ({ should, verdict, result, edit }: Judged): boolean =>
+  should !== 'unknown' && verdict === 'unknown' && (result === 'untried' || edit?.reason === 'gone')
+
+/** @param ifOpened level of pairs that connect now although policies forbid them. `warns` if nothing has to enforce policies. */
+export function pairFindings(pairs: readonly Pair[], ifOpened: 'blocks' | 'warns'): Finding[] {
+  const recorded = pairs.filter(({ should }) => should !== 'unknown').length
+  const worked = pairs.filter(({ should }) => should === 'answer')
+  const [lost, kept] = [worked.filter(isBroken), worked.filter(({ verdict }) => verdict === 'as-expected')]
+  return [
+    lost.length === 0
+      ? pairsKept.fine(`${kept.length} of ${recorded} tested connections worked before, and still work`)
+      : pairsKept.blocks(
+          `${lost.length} of ${recorded} tested connections no longer work: ${firstFew(
+            lost.map((one) => `${pairText(one)} (${one.outcome})`),
+          )}`,
+          `look for policies whose ipBlock is meant for pods, nodes or the API (docs/policies.md#ipblock). ${orAccept(lost)}`,
+        ),
+    ...forEachWhy(edited(pairs, 'read-differently'), (why, some) =>
+      about('policies-same', 'policies allow the same connections under Cilium').warns(
+        `${some.length} connections no longer work, as the plan announced, because ${why}: ${listed(some)}`,
+        'if an application needs these connections, apply the corrected policies that this command writes: migrate policies -o FOLDER',
+      ),
+    ),
+    ...intendedFindings(pairsKept, pairs),
+    ...ifAny(edited(pairs, 'forbidden'), (some) =>
+      about('pairs-newly-denied', 'connections that policies forbid no longer work').warns(
+        `${some.length} connections worked before, because policies were not enforced for them. NetworkPolicies forbid them: ${listed(some)}`,
+        'make sure that no application needs these connections',
+      ),
+    ),
+    ...openedPairs(
+      pairs.filter(({ should, result }) => should === 'stay closed' && result === 'answers'),
+      ifOpened,
+    ),
+    ...halfOpenPairs(pairs.filter(({ outcome, result }) => outcome === 'half-open' && result === 'silent')),
+    ...ifAny(pairs.filter(isMissing), (some) =>
+      allPairsTried.warns(
+        `${some.length} connections were not tested, because one of their pods no longer exists or is not ready: ${listed(some)}`,
+      ),
+    ),
+  ]
+}
+
+function openedPairs(opened: readonly Pair[], ifOpened: 'blocks' | 'warns'): Finding[] {
+  const here = about('pairs-still-closed', 'connections that failed before still fail')
+  return [
+    ...ifAny(opened.filter(isBroken), (some) =>
+      here[ifOpened](
+        `${some.length} connections work now and failed before, although NetworkPolicies forbid them: ${listed(some)}`,
+        'policies may not be enforced yet (docs/policies.md#old-entries). Do not continue the move while this persists',
+      ),
+    ),
+    ...ifAny(
+      opened.filter(({ edit }) => edit?.reason === 'policy-unknown'),
+      (some) =>
+        here.warns(
+          `${some.length} connections work now and failed before, and it is not known whether NetworkPolicies allow them: ${listed(some)}`,
+          'check whether a policy should forbid them',
+        ),
+    ),
+    ...ifAny(
+      opened.filter(({ edit }) => edit?.reason === 'allowed'),
+      (some) =>
+        about('pairs-allowed', 'connections that policies allow work').fine(
+          `${some.length} connections failed before although NetworkPolicies allow them, and work now: ${listed(some)}`,
+        ),
+    ),
+  ]
+}
+
+export const halfOpenPairs = (pairs: readonly Path[]): Finding[] =>
+  ifAny(pairs, (some) =>
+    about('pairs-half-open', 'forbidden connections get no answer').warns(
+      `${some.length} forbidden connections got a TCP handshake, and nothing more: ${listed(some)}. ${faultAfterItself.what}`,
+      faultAfterItself.fix,
+    ),
+  )

@@ -1,0 +1,39 @@
+/** What the last check of the traffic found, by the journal. The last lines of a run and its report begin with it. Pure. */
+import { isOfTraffic } from '../cluster/judge/checks.ts'
+import { type Finding, isBlocking } from '../engine/model.ts'
+import type { JournalEntry } from '../engine/records.ts'
+import { changesTraffic } from './findings-text.ts'
+
+export interface VerdictGroup {
+  heading: string
+  details: string[]
+  isBroken: boolean
+}
+
+/** A rollback outdates what the run had found. */
+function lastFindings(journal: readonly JournalEntry[]): readonly Finding[] {
+  const ofEntry = (entry: JournalEntry): readonly Finding[] | null => {
+    if (entry.kind === 'rollback-finished') return entry.findings ?? []
+    if (entry.kind === 'rollback-started') return []
+    const findings = entry.kind === 'gate-passed' || entry.kind === 'stopped' ? (entry.findings ?? []) : []
+    if (entry.kind === 'stopped' && findings.length > 0) return findings
+    return findings.some(isOfTraffic) ? findings.filter((one) => isOfTraffic(one) || changesTraffic(one)) : null
+  }
+  return journal.map(ofEntry).findLast((findings) => findings !== null) ?? []
+}
+
+/** The worst first. Empty: every path that was tested is as expected. */
+export function lastVerdict(journal: readonly JournalEntry[]): VerdictGroup[] {
+  const findings = lastFindings(journal).filter(({ level, kind }) => level !== 'fine' && kind !== 'note')
+  const {
+    broken = [],
+    warned = [],
+    unknown = [],
+  } = Object.groupBy(findings, (one) => (isBlocking(one) ? 'broken' : one.level === 'warns' ? 'warned' : 'unknown'))
+  const groups = { Broken: broken, Warnings: warned, 'Not known': unknown }
+  return Object.entries(groups).flatMap(([heading, found]) =>
+    found.length === 0
+      ? []
+      : { heading, details: [...new Set(found.map(({ detail }) => detail))], isBroken: found === broken },
+  )
+}
