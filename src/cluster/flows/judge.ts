@@ -63,6 +63,9 @@ const lastingMs = 60_000
 /** A node notes an answer up to a second late, and its clock is read to the second. */
 const lateMs = 2_000
 
+/** The rest of a datagram whose first fragment the line has lost. It has no port, so it is of no flow. */
+const isLeftOver = ({ reason }: SeenFlow): boolean => reason === 'First logical datagram fragment not found'
+
 /** Cilium's monitor names only these protocols. */
 const keyOf = (flow: RecordedFlow): string =>
   flowName(['tcp', 'udp', 'icmp', 'sctp'].includes(flow.protocol) ? flow : { ...flow, protocol: 'other', port: null })
@@ -173,7 +176,7 @@ export function judgeFlows(
 ): JudgedFlows {
   const { fromMs, untilMs, changedMs } = traffic
   const pods = podsByWorkload(kube, before)
-  const seen = Map.groupBy(withoutStrangers(traffic.flows.filter((flow) => !isUnaccepted(flow))), keyOf)
+  const seen = Map.groupBy(withoutStrangers(traffic.flows.filter((flow) => !isUnaccepted(flow) && !isLeftOver(flow))), keyOf)
   const unaccepted = Map.groupBy(traffic.flows.filter(isUnaccepted), keyOf)
   const isOurs = probeFinder(kube, traffic)
   let remedies: Map<string, string> | undefined

@@ -61,6 +61,12 @@ test('what was refused before, or would be, is no finding. What the baseline mis
   ])
 })
 
+test('the rest of a datagram whose first fragment was lost is no new drop', () => {
+  const fragment = drop(500, 990, 'pod:shop/web at:10.42.1.5 0 0')
+  expect(states([], [fragment])).toEqual(['new-drop'])
+  expect(states([], [fragment.replace('Policy_denied', 'First_logical_datagram_fragment_not_found')])).toEqual([])
+})
+
 test('what slipped through while kube-router had no rules for a new pod has not worked', () => {
   expect(states([worked], [drop(500, 990)], { facts: cluster([{ policyTypes: ['Ingress'] }]) })).toEqual([])
 })
