@@ -4,9 +4,11 @@ import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf } from '../facts/ipv6.ts'
 import { openingName } from '../firewall/served-ports.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
+import { kubeRouterEnforces } from '../policies/checks.ts'
 import { sidesOf } from '../policies/cilium-rules.ts'
 import { ciliumOf, kubeRouter } from '../policies/enforcers.ts'
 import { judgeOf, policyVerdict } from '../policies/verdict.ts'
+import { enforcerOf as enforcerInCharge } from '../probes/candidates.ts'
 import { outside } from '../probes/entrances.ts'
 import { isReached } from '../probes/exits.ts'
 import { isWitness, pairAllowed, podsOf, policiesThatDiffer, sourceOf } from '../probes/pair-policies.ts'
@@ -65,6 +67,16 @@ function ofDatagram(path: Tried<'datagram'>, both: Facts): Edit | null {
   return leavesForNetwork(path, both) ? { reason: 'foretold', why: externalIpsLeave } : null
 }
 
+function ofExit(path: Tried<'exit'>, before: Facts, now: Facts): Edit | null {
+  if (!isReached(path.control)) return { reason: 'server-down' }
+  // A flow may be older than the record, and than a policy in it.
+  const inCharge = enforcerInCharge(before)
+  const wasEnforced = inCharge !== kubeRouter || Object.values(before.nodes).some(kubeRouterEnforces)
+  const { verdict } = judgeOf(before.kube, inCharge)
+  const wasForbidden = legsOf(path, now).some((flows) => flows.some((flow) => verdict(flow).allowed === false))
+  return wasEnforced && wasForbidden && whyForbidden(path, now) !== null ? { reason: 'forbidden' } : null
+}
+
 export interface Editor {
   /** Its name in `flows.accept`. */
   nameOf(path: Tried, should: Should): string
@@ -106,7 +118,7 @@ export function editorOf(before: Facts, now: Facts): Editor {
       case 'datagram':
         return ofDatagram(path, now)
       case 'exit':
-        return isReached(path.control) ? null : { reason: 'server-down' }
+        return ofExit(path, before, now)
       default:
         return null
     }

@@ -79,7 +79,9 @@ export function intentionsOf(before: Facts, now: Facts): Intentions {
 
   function whyClosed(path: AnyPath): string | null {
     if (isLossAccepted(path)) return acceptedLoss
-    const stopped = hopsOf(path, before)
+    // The Service may be gone, or have a new address.
+    const stopped = [before, now]
+      .flatMap((facts) => hopsOf(path, facts))
       .flatMap(({ service }) => (service && !isDns(service) ? namespacedName(service) : []))
       .find((name) => hasPods(before, name) && !hasPods(now, name))
     return stopped ? `The application behind ${stopped} was scaled to 0 or removed` : closedBy(flowsOf(path))

@@ -60,6 +60,14 @@ function withinQuotas(found: readonly Candidate[], share: number, first: readonl
     pickEvenly(mayConnect, quota.allowed)
     pickEvenly(denied, quota.denied)
   }
+  // One route or tunnel can fail by itself. A small cluster can afford a pair for each direction between its nodes.
+  const directions = Map.groupBy(
+    found.filter(({ sort, allowed }) => sort === 'cross-node' && allowed),
+    ({ fromNode, toNode }) => `${fromNode} ${toNode}`,
+  )
+  const untried = [...directions.values()].filter((list) => !list.some((one) => chosen.includes(one)))
+  if (untried.length <= quotas['cross-node'].allowed * share)
+    for (const list of untried) chosen.push(...pickVaried(list, 1, first, chosen))
   return chosen
 }
 

@@ -4,8 +4,8 @@ import { isDeepStrictEqual } from 'node:util'
 import { dropsOtherPorts } from '../cilium/release-table.ts'
 import { addressesToMove } from '../load-balancer/origin.ts'
 import { releaseOf } from '../release/release-change.ts'
-import { claimsAddresses, protectingValues } from '../values/node-addresses.ts'
-import { isOn, taken, type Values, withValue } from '../values/paths.ts'
+import { argsOf, claimsAddresses, protectingValues, sparesNodes } from '../values/node-addresses.ts'
+import { isOn, taken, withValue } from '../values/paths.ts'
 import { type StageDefinition, servesServices } from './stage.ts'
 
 /** First, because without kube-proxy every release from 1.19 on needs it. */
@@ -19,10 +19,6 @@ export const nodeAddresses: StageDefinition = {
     return { title, values: { ...context.now, ...lacking }, isTested: false }
   },
 }
-
-/** With it, the operator gives out addresses, and the agents still leave those alone that ServiceLB publishes. */
-const sparesNodes = '--default-lb-service-ipam=none'
-const argsOf = ({ extraArgs }: Values): unknown[] => (Array.isArray(extraArgs) ? extraArgs : [])
 
 /** After the others, because an agent that restarts stops announcing. */
 export const addresses: StageDefinition = {

@@ -29,6 +29,14 @@ export const noKnownBug = about('cilium-known-faults', 'no known bug of this Cil
 export const claimsAddresses = (values: unknown): boolean =>
   (valueAt(values, 'defaultLBServiceIPAM') ?? 'lbipam') === 'lbipam'
 
+/** With it, the operator gives out addresses, and the agents still leave those alone that ServiceLB publishes. */
+export const sparesNodes = '--default-lb-service-ipam=none'
+
+export function argsOf(values: unknown): unknown[] {
+  const args = valueAt(values, 'extraArgs')
+  return Array.isArray(args) ? args : []
+}
+
 /** LoadBalancer Services at the address of a node, as ServiceLB publishes them. */
 export function servicesAtNodes({ kube, nodes }: Pick<Facts, 'kube' | 'nodes'>): string[] {
   const ofNodes = new Set([
@@ -93,6 +101,7 @@ function judged(facts: Facts, release: Release, fix: string): Finding[] {
         ),
       ),
     ]
+  if (argsOf(values).includes(sparesNodes)) return [noKnownBug.fine(say(`The agents' ${sparesNodes} avoids that`))]
   const services = firstFew(servicesAtNodes(facts))
   if (services === '')
     // Where Cilium gives out the addresses and ServiceLB is off, the value would take them away.

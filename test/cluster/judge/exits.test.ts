@@ -65,6 +65,19 @@ describe('a recorded flow', () => {
     expect(clientsOf(facts, ofJob)).toEqual([])
   })
 
+  test.each([
+    ['enforced', '-A FORWARD -m comment --comment "kube-router netpol - X" -j KUBE-ROUTER-FORWARD', 'as-planned'],
+    ['not enforced', '', 'broken'],
+  ])('that a policy forbade before the run, where policies were %s', (_, rules, verdict) => {
+    const facts = defaultK3s()
+    cage(facts, 'web')
+    for (const pod of facts.kube.pods) pod.labels = { app: 'web' }
+    for (const { netfilter } of Object.values(facts.nodes)) netfilter.rulesets = { 'ip-nft': rules }
+    const exits = exitsOfFlows(facts, [flow('10.77.0.1')], undefined)
+    const silent = exits.map((one) => ({ ...one, outcome: 'timeout', control: 'ok' }))
+    expect(judge(facts, { ...facts, exits: silent }, ['exits'])).toMatchObject([{ verdict }])
+  })
+
   /** @param ofPod the outcome of each of its attempts, and the last for all further ones */
   async function verdictWith(ofPod: string[], ofNodes: string) {
     const facts = defaultK3s()

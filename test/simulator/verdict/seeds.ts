@@ -15,11 +15,14 @@ import { brokenIn, dnsAddress, type Meant, nodePort } from './truth.ts'
 export async function prepareParts(): Promise<{ site: Site; until: string }[]> {
   const site = shopOnFlannel()
   const { steps } = (await site.plan()).plan
-  const stages = steps.flatMap(({ stepId, phaseId }) => (stepId === phaseId && stepId !== 'trial' ? stepId : []))
+  // A part must end with a verdict. A stage that was applied with an earlier one changes nothing, and has none.
+  const stages = steps.flatMap(({ stepId, phaseId, title }) =>
+    stepId === phaseId && title.startsWith('Verify: ') ? stepId : [],
+  )
   const [beforeSwitch] = steps.slice(steps.findIndex(({ stepId }) => stepId === 'switch') - 1)
   await site.type(`run --until ${beforeSwitch.stepId}`)
   const parts = []
-  for (const until of ['trial', ...stages.slice(stages.indexOf('move'))]) {
+  for (const until of ['trial', ...stages]) {
     parts.push({ site: site.fork(), until })
     const error = until === 'move' ? await moved(site).then(() => null) : await site.type(`resume --until ${until}`)
     if (error !== null) throw new Error(error)
