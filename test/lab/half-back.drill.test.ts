@@ -1,4 +1,5 @@
 /** 0.23.3 counted nodes as done or down by its journal. This release rolls back its moves, and finishes its rollbacks. */
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { exitCodes } from '../../src/base/errors.ts'
@@ -51,6 +52,8 @@ test.each([
     expect(await onNode(lab, node.name, 'ip -o link')).toContain('flannel.1')
   }
   expect(await mustMigrate(lab, 'status')).toMatch(/rolled back/)
-  expect(await mustMigrate(lab, 'report')).toMatch(/rolled back/)
+  const page = join(lab.stateDir, 'report.html')
+  await mustMigrate(lab, 'report', '-o', page)
+  expect(readFileSync(page, 'utf8')).toContain('Rolled back everything')
   expect((await planOf(lab)).steps.map(({ stepId }) => stepId)).toContain('switch')
 })
