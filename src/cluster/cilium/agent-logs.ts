@@ -58,7 +58,7 @@ interface Failing {
 }
 
 /**
- * Finds an agent that can't start: one of its containers has ended three times for the same reason since the first call.
+ * For a rollback. Finds an agent that can't start: one of its containers has ended three times for the same reason since the first call.
  * Call it with facts as they change. What happens while the API is down does not count, because agents need it to start.
  */
 export function failingAgents(): (facts: Facts) => Agent | null {

@@ -44,6 +44,8 @@ export interface CiliumChange {
 /** Whether undoing an installation leaves no Cilium at all. */
 export const isUninstalledByUndo = (change: unknown): boolean => (change as CiliumChange).before === null
 
+const whole = { needsOperator: true }
+
 /** Installs Cilium with exactly these values, or changes them. Waits until it is ready on every node and its tunnel is up. */
 export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange> = {
   name: 'cilium.installed',
@@ -90,7 +92,7 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
     if (after.meanwhile) {
       const { values } = after.meanwhile
       await installer.apply({ ...after, values }, task)
-      await waitForAgents(world, task, 'Cilium', ['kube'], (facts) => ciliumProblem(facts, values), [])
+      await waitForAgents(world, task, 'Cilium', ['kube'], (facts) => ciliumProblem(facts, values), [], whole)
     }
     // After that, only the DaemonSet's strategy changes, which restarts nothing.
     await installer.apply(after, task)
@@ -100,7 +102,7 @@ export const ciliumInstalled: Operation<Facts, World, CiliumWanted, CiliumChange
     if (change.after.install === 'helm-chart-object') await retryAfterFailure(world.kube)
     if (change.after.meanwhile) await valuesInForce(world, change.after.values, task)
     const problem = (facts: Facts) => ciliumProblem(facts, installedAlike(facts, change.after) ?? change.after.values)
-    await waitForAgents(world, task, 'Cilium', ['kube'], problem, mapsToSettle(world))
+    await waitForAgents(world, task, 'Cilium', ['kube'], problem, mapsToSettle(world), whole)
     await waitFor(world, task, "Cilium's tunnel", async () => {
       const facts = await world.look(['network'])
       return linksProblem(facts, change.after.tunnelPort, nodesOfAgents(facts, change.after.values))

@@ -1,20 +1,23 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { readSystemPod } from '../../access/kube/read.ts'
 import { MigrateError } from '../../base/errors.ts'
-import { visible } from '../../base/visible.ts'
 import type { TaskContext } from '../../engine/model.ts'
-import { failingAgents, keepAgentLog, whereAgentLog } from '../cilium/agent-logs.ts'
+import { failingAgents } from '../cilium/agent-logs.ts'
+import { stageOf } from '../cilium/health.ts'
+import { stageAnnotation } from '../cilium/labels.ts'
 import { withCilium } from '../cilium/predicted.ts'
 import type { Facts, FamilyName } from '../facts/facts.ts'
 import { hasCompany, together } from '../steps/shared-reads.ts'
-import { HopelessError, watchFor } from '../steps/wait-for.ts'
+import { watchFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
 import { isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
 import { settlePolicyMaps } from './policy-maps.ts'
+import { cannotStart, isOperator, startWatch } from './start-watch.ts'
 
 /**
- * As waitFor, reading these families each time. Ends early when an agent can't start, with the reason and the last lines
- * of its log. Then waits until the kernel has the policies of the agents on `nodes`, or of all: see policy-maps.ts.
+ * As waitFor, reading these families each time. Ends early when an agent can't start, with the reason: see start-watch.ts.
+ * Then waits until the kernel has the policies of the agents on `nodes`, or of all: see policy-maps.ts.
+ * @param needsOperator `problem` also waits for Cilium's operator
  */
 export async function waitForAgents(
   world: World,
@@ -23,16 +26,23 @@ export async function waitForAgents(
   families: readonly FamilyName[],
   problem: (facts: Facts) => string | null,
   nodes?: readonly string[],
+  { needsOperator = false } = {},
 ): Promise<void> {
-  const failing = failingAgents()
+  const [watch, failing] = [startWatch(world, task), failingAgents()]
   let starting: KubePod | undefined
   const look = async () => {
     starting = undefined
     const facts = await together(world, task).look(families)
     if (isHelmJobWaiting(facts.kube)) await letHelmJobStart(world.kube)
     const found = problem(facts)
-    const agent = found === null ? null : failing(withAgentsOn(facts, nodes))
-    if (agent) throw await cannotStart(world, agent)
+    if (found === null) return null
+    const own = withAgentsOn(facts, nodes)
+    await watch(podsNeeded(own.kube, needsOperator))
+    const agent = task.isRollback && failing(own)
+    if (agent) {
+      const because = `The agent exited three times for the same reason: ${agent.ended}`
+      throw await cannotStart(world, agent, { because, log: [] })
+    }
     // A wave has one look for all its tasks, which is cheaper than a question from each.
     if (!hasCompany(task)) starting = facts.kube.pods.findLast(isStarting)
     return found
@@ -52,6 +62,16 @@ const withAgentsOn = (facts: Facts, nodes: readonly string[] = []): Facts =>
   nodes.length === 0
     ? facts
     : withCilium(facts, { agents: facts.kube.cilium.agents.filter(({ node }) => nodes.includes(node)) })
+
+/** A pod with former values is about to be replaced. The first agent with the present ones shows that helm has applied them. */
+function podsNeeded({ pods, cilium }: Facts['kube'], needsOperator: boolean): KubePod[] {
+  const stage = stageOf(cilium.chart?.values ?? '')
+  const present = cilium.agents.filter(({ annotations }) => annotations[stageAnnotation] === stage)
+  const names = new Set(present.map(({ name }) => name))
+  return pods.filter((pod) =>
+    isOperator(pod) ? needsOperator && names.size > 0 : pod.namespace === 'kube-system' && names.has(pod.name),
+  )
+}
 
 const isStarting = ({ namespace, labels, owner, ready, phase, restarts, node }: KubePod): boolean =>
   namespace === 'kube-system' &&
@@ -85,21 +105,3 @@ async function whileStarting({ kube, clock }: World, { name }: KubePod, { signal
  */
 export const mapsToSettle = ({ inventory }: World, nodes?: readonly string[]): readonly string[] | undefined =>
   inventory.cilium.move.kind === 'in-place' ? [] : nodes
-
-async function cannotStart(
-  world: World,
-  { name, node, ended }: Facts['kube']['cilium']['agents'][number],
-): Promise<HopelessError> {
-  const lines = await keepAgentLog(world, node).catch((error: unknown) => {
-    if (error instanceof MigrateError) return []
-    throw error
-  })
-  const log = lines.length === 0 ? '' : `. Its log says: ${lines.join(' | ')}`
-  const why = visible(
-    `${name} on ${node} can't start. The agent exited three times for the same reason: ${ended}${log}`,
-  )
-  return new HopelessError(why, {
-    host: node,
-    next: `repair the cause${lines.length === 0 ? '' : `. The full log is in ${whereAgentLog(node)}`}`,
-  })
-}

@@ -1,11 +1,12 @@
 /** Cilium's programs read their settings only when they start. */
-import { z } from 'zod'
+import { readPods } from '../../access/kube/read.ts'
 import { sameValues } from '../../base/yaml-text.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { undoUnderGuard } from '../guard/under-guard.ts'
 import { agentsReplaced, deleteAgents, recreateAgent, recreateAgents } from '../release/agents-restarted.ts'
 import { releaseOf } from '../release/release-change.ts'
+import { isOperator, startWatch } from '../release/start-watch.ts'
 import { setValues, valuesInForce } from '../release/values-set.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
@@ -32,19 +33,22 @@ export const agentRestarted: Operation<Facts, World, undefined, object> = {
 
 const pod = { apiVersion: 'v1', kind: 'Pod' }
 const namespace = 'kube-system'
-const conditions = z.object({ conditions: z.array(z.object({ type: z.string(), status: z.string() })) })
 
 async function restartOperator(world: World, task: TaskContext): Promise<void> {
-  const list = () => world.kube.list(pod, { namespace, labelSelector: 'io.cilium/app=operator' })
-  const old = (await list()).map(({ metadata }) => metadata.name)
+  const list = async () => (await readPods(world.kube, namespace)).filter(isOperator)
+  const old = (await list()).map(({ name }) => name)
   if (old.length === 0) return
   await Promise.all(old.map((name) => world.kube.delete(pod, name, namespace)))
+  const watch = startWatch(world, task)
   await watchFor(world, task, "Cilium's operator", async () => {
-    const isReady = (await list())
-      .filter(({ metadata }) => !old.includes(metadata.name))
-      .flatMap(({ status }) => conditions.safeParse(status).data?.conditions ?? [])
-      .some(({ type, status }) => type === 'Ready' && status === 'True')
-    return isReady ? null : 'no new pod is ready yet'
+    const all = await list().catch(async (error: unknown) => {
+      await watch([])
+      throw error
+    })
+    const fresh = all.filter(({ name }) => !old.includes(name))
+    if (fresh.some(({ ready }) => ready)) return null
+    await watch(fresh)
+    return 'no new pod is ready yet'
   })
 }
 

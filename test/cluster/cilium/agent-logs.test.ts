@@ -108,12 +108,18 @@ function clusterWithLog(look: () => Promise<Facts>) {
   return { world, did, kept }
 }
 
-test('waiting ends with the reason and the last lines of the log, which is kept', async () => {
+test('in a rollback, waiting ends with the reason and the last lines of the log, which is kept', async () => {
   let restarts = -2
   const { world, kept } = clusterWithLog(async () =>
     ++restarts < 0 ? none() : withAgent(restarts, 'Error, exit code 1'),
   )
-  const waiting = waitForAgents(world, noting(new Map()), 'Cilium', ['kube'], () => 'not ready')
+  const waiting = waitForAgents(
+    world,
+    { ...noting(new Map()), isRollback: true },
+    'Cilium',
+    ['kube'],
+    () => 'not ready',
+  )
   await expect(waiting).rejects.toMatchObject({
     message: expect.stringMatching(/^cilium-abcde on s1 can't start.*Error, exit code 1.*invalid tunnel protocol/),
     context: { host: 's1', next: expect.stringContaining('backups/s1/cilium-agent.log') },
