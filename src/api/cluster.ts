@@ -7,7 +7,7 @@ import { loadInventory, openInventory } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { eventLine, type RunEvent } from '../report/json-renderer.ts'
 import { connect, type Person } from '../run/connections.ts'
-import { admit, carryOut, type Job, resumeJob, rollbackJob, runJob, storeOf } from '../run/jobs.ts'
+import { admit, carryOut, type Job, makeWayJob, resumeJob, rollbackJob, runJob, storeOf } from '../run/jobs.ts'
 import { heldLock } from '../run/locks.ts'
 import { choose, planNow, readPlan } from '../run/planning.ts'
 import { openForRollback } from '../run/rollback-inventory.ts'
@@ -115,6 +115,9 @@ export function openCluster(inventoryFile: string, settings: ClusterOptions = {}
       const inventory = read()
       const planned = await readPlan(planFile, inventory, options.runbook)
       await admit(inventory, planned.plan, planFile, options.until)
+      const earlier = options.breakLock === undefined ? await makeWayJob(open(), person, planned.plan) : null
+      const before = earlier && (await drive(earlier, person, options))
+      if (before && before.end !== 'finished') return before
       if (planned.plan.steps.length === 0) return { end: 'nothing-to-do', runId: null }
       return await drive(await runJob(inventory, planned, options.until), person, options)
     },

@@ -4,12 +4,12 @@ import { exitCodes, InputError } from '../base/errors.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { planText } from '../report/plan-text.ts'
 import { runbookOfPlan } from '../run/chosen-runbook.ts'
-import { admit, refuseUnsaved, runJob, storeOf } from '../run/jobs.ts'
+import { admit, makeWayJob, refuseUnsaved, runJob, storeOf } from '../run/jobs.ts'
 import { choose, type Planned, planNow, readPlan } from '../run/planning.ts'
 import { testedLine } from '../run/tested-line.ts'
 import { refuseUnjudged } from '../run/timed-trial.ts'
 import { adviseRollback } from './advise-rollback.ts'
-import { commonOptions, inventoryOf, printResult, requireAnswers } from './call.ts'
+import { commonOptions, inventoryOf, inventoryOfRuns, printResult, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
 import { optionsOf } from './runbook-options.ts'
 import { personAt } from './terminal.ts'
@@ -42,6 +42,12 @@ export async function run(planPath: string | undefined, flags: RunFlags, self: C
   printResult(json, { kind: 'planned', planId: plan.id, file: saved }, () => [
     `${planText(plan, { ...terminal, verbose, tested: testedLine(planned, inventory) })}\nSaved the plan, with every change, in ${saved}`,
   ])
+  const earlier =
+    flags.breakLock === undefined ? await makeWayJob(inventoryOfRuns(options, true), personAt(terminal), plan) : null
+  if (earlier !== null && (await drive(earlier, options, flags)) === 'rolled-back') {
+    process.exitCode = exitCodes.failed
+    return
+  }
   if (plan.steps.length === 0) return
   if (flags.trialFor !== undefined)
     return await driveThroughTrial(await runJob(inventory, planned, 'trial'), options, flags, flags.trialFor)

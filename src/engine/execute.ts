@@ -4,11 +4,12 @@ import { runChangeStep } from './change-step.ts'
 import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
 import { faultPoint } from './fault-point.ts'
 import { loadRecords, runGate } from './gate-step.ts'
-import type { PlannedStep, RecordStep, Step } from './model.ts'
+import { CLUSTER, type PlannedStep, type RecordStep, type Step } from './model.ts'
 import { rollbackTowards } from './next-commands.ts'
 import { undoSteps } from './rollback.ts'
 import { awaitLocks, lostStep, type RunContext, type Session, stopRun, withSession } from './session.ts'
 import { notUndone } from './state.ts'
+import { note } from './task.ts'
 
 /** `rolled-back`: the operator chose it at a question, or the run was rolled back before. Any other end is an error. */
 export type RunEnd = 'finished' | 'rolled-back'
@@ -36,6 +37,21 @@ export async function resume<Facts, World>(context: RunContext<Facts, World>, un
   return await withSession(context, work, { inHurry: true })
 }
 
+/** Of the note at the step after which a run leaves out its stages. One record says so, which holds for every resume too. */
+const lastStageKey = 'last stage'
+
+/** Finishes the run without the stages after this step. Throws as execute. */
+export async function finishAfter<Facts, World>(
+  context: RunContext<Facts, World>,
+  stepId: string,
+  why: string,
+): Promise<RunEnd> {
+  return await withSession(context, async (session) => {
+    await note(session, { stepId, target: CLUSTER }, lastStageKey, why)
+    return await runSteps(session, undefined)
+  })
+}
+
 /** The way forward needs every node. Those that answer get their renewals even so. */
 async function requireNodes<Facts, World>(session: Session<Facts, World>): Promise<void> {
   const down = await awaitLocks(session)
@@ -59,12 +75,15 @@ async function runSteps<Facts, World>(session: Session<Facts, World>, until: str
   const { steps } = context.plan
   const reached = steps.findLastIndex(({ stepId }) => (state.steps.get(stepId)?.status ?? 'undone') !== 'undone')
   const wanted = until === undefined ? steps : steps.slice(0, steps.findIndex(({ stepId }) => stepId === until) + 1)
+  const lastStage = state.notes.find(({ key }) => key === lastStageKey)?.stepId
+  const lastStageAt = steps.findIndex(({ stepId }) => stepId === lastStage)
   let phaseId: string | null = null
   for (const [index, planned] of wanted.entries()) {
     // A step that was reopened has a checkpoint, and has still to end.
     if (state.checkpoints.includes(planned.stepId) && state.steps.get(planned.stepId)?.status !== 'started') continue
     // The run was past this place before the runbook gained the step.
     if (planned.gained && index < reached) continue
+    if (planned.stage && lastStageAt !== -1 && index > lastStageAt) continue
     if (context.interrupts.stop.aborted) {
       const next = steps.slice(index).find(({ stepId }) => !actsOnlyOnRollback(session.steps.get(stepId))) ?? planned
       await stopRun(session, `stopped before: ${next.title}`, next.stepId)

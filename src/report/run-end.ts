@@ -4,6 +4,7 @@ import { longestPodWaitMs } from '../cluster/gentle-restart/new-pods.ts'
 import { restsSwitchedBack } from '../cluster/in-place/checkpoints.ts'
 import { afterSwitchBack, switchedBack } from '../cluster/in-place/trial.ts'
 import type { Attempt } from '../cluster/probes/attempts.ts'
+import { stageAtRest } from '../cluster/stages/failed.ts'
 import type { Plan } from '../engine/model.ts'
 import { nextCommandText } from '../engine/next-commands.ts'
 import type { JournalEntry } from '../engine/records.ts'
@@ -28,7 +29,7 @@ export interface RunEnd {
 /** The last lines of a run or a rollback: the verdict, what was interrupted, and what to do next. The report has the rest. */
 export function runEndText(end: RunEnd, width: number): string {
   const state = foldState(end.journal)
-  const next = nextLines(state, width).join('\n')
+  const next = nextLines(end.plan, state, width).join('\n')
   const toDos = toDoText(state, width, endsWithRollback(end.journal) ? beginningOf(end.journal) : undefined)
   return `\n${verdictText(end.journal, width)}${interruptedText(end, width)}${toDos}${handOverText(end.plan, state, width)}${next}\n`
 }
@@ -64,12 +65,14 @@ function handOverText({ steps }: Plan, { finished }: RunState, width: number): s
   return `${paragraph(text, width).join('\n')}\n`
 }
 
-const nextLines = (state: RunState, width: number): string[] =>
+const nextLines = (plan: Plan, state: RunState, width: number): string[] =>
   restsSwitchedBack(state)
     ? [...paragraph(`Switched back: ${switchedBack}.`, width), ...afterSwitchBack]
-    : paragraph(nextCommands(state), width, 'Next: ')
+    : paragraph(nextCommands(plan, state), width, 'Next: ')
 
-function nextCommands(state: RunState): string {
+function nextCommands(plan: Plan, state: RunState): string {
+  if (stageAtRest(plan, state) !== undefined)
+    return `the run is unfinished. If you have changed your values: migrate run. To continue with the values that it began with: ${nextCommandText(state)}`
   if (state.finished === null) return `the run is unfinished: ${nextCommandText(state)}`
   return state.records.has('before')
     ? 'migrate verify (compares with before), migrate report (all details)'

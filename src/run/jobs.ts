@@ -6,9 +6,10 @@
 import { setMaxListeners } from 'node:events'
 import { BlockedError, InputError } from '../base/errors.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import { appliesValues, stageAtRest } from '../cluster/stages/failed.ts'
 import { stepNamed } from '../cluster/stages/step-named.ts'
 import type { World } from '../cluster/steps/world.ts'
-import { execute, type RunEnd } from '../engine/execute.ts'
+import { execute, finishAfter, type RunEnd } from '../engine/execute.ts'
 import { linesOf } from '../engine/gate-step.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
 import { rollbackTowards, toRollBack } from '../engine/next-commands.ts'
@@ -79,6 +80,29 @@ export function lastStep({ steps }: Plan, until: string | undefined): string | u
   throw new InputError(`--until ${until}: the plan has no step with this id. Nothing was changed`, {
     next: `Name one of its steps: ${ids.join(', ')}`,
   })
+}
+
+/**
+ * An unfinished run keeps its locks, and its own values. If it stands between two stages and the user has changed the values, this
+ * job finishes it there. null: there is no such run.
+ * @param next the plan for the new values
+ */
+export async function makeWayJob(inventory: OpenedInventory, person: Person, next: Plan): Promise<Job | null> {
+  const store = await storeOf(inventory)
+  // An older one has lost its locks.
+  const [found] = appliesValues(next) ? await store.runs() : []
+  if (!found?.state.next.includes('resume')) return null
+  const { plan } = await (await store.openRun(found.runId)).plan()
+  const stage = stageAtRest(plan, found.state)
+  if (stage === undefined || plan.inventoryDigest === next.inventoryDigest) return null
+  // As a rollback, it needs the settings that the run began with. That they have changed is no news.
+  const {
+    begin: _,
+    state: __,
+    ...job
+  } = await runToGoOn(inventory, { ...person, note() {} }, found, 'rollback', undefined)
+  const why = `the values have changed, so run ${found.runId} ends after the stage ${stage}, and a new run applies them`
+  return { ...job, work: (context) => finishAfter(context, stage, why) }
 }
 
 /** Creates the run's folder. @param planned has been admitted */

@@ -8,6 +8,7 @@ import { isInTrial, isMigrated } from '../cluster/cilium/standing.ts'
 import { type FactsSources, factsReader } from '../cluster/collect/reader.ts'
 import { clusterFamilies, nodeFamilies } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import { inventoryWithoutSecrets } from '../cluster/facts/secrets.ts'
 import { exitsOfFlows } from '../cluster/flows/exits.ts'
 import type { Flows } from '../cluster/flows/facts.ts'
 import { guardMsOf, networkGuards } from '../cluster/guard/network-guards.ts'
@@ -23,6 +24,7 @@ import { readPaths } from '../cluster/probes/node-paths.ts'
 import { probeState } from '../cluster/probes/probe-state.ts'
 import { readPairs } from '../cluster/probes/read-pairs.ts'
 import { readTrafficPaths } from '../cluster/probes/traffic-paths.ts'
+import { aboutFailedStage } from '../cluster/stages/failed.ts'
 import type { OutageProbe, World } from '../cluster/steps/world.ts'
 import { tryWrites } from '../cluster/writes/facts.ts'
 import { readJournal } from '../engine/journal.ts'
@@ -204,6 +206,11 @@ export function openRun(parts: RunParts): Context {
     ...rest,
     records,
     checkWayForward: (state) => checkWayForward(run, state, runbook.startsFrom),
+    aboutFailure: (...given) =>
+      aboutFailedStage(
+        { inventory: inventoryWithoutSecrets(inventory), facts: parts.initialFacts, begun: parts.plan },
+        ...given,
+      ),
     // On a thin line that takes minutes, in whichever task needs the program first.
     excusedMs: () => nodes.programSendingMs?.() ?? 0,
     checkRollback: (...given) => checkRollback(run, ...given),

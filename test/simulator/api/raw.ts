@@ -1,5 +1,5 @@
 import type { Answer, ClusterState } from '../cluster/state.ts'
-import { objectsOf } from './views.ts'
+import { objectsOf, warningEvents } from './views.ts'
 
 /** What may lie in namespaces here, by plurals. */
 const inNamespaces: Readonly<Record<string, string>> = {
@@ -14,6 +14,7 @@ export function rawAnswer(state: ClusterState, path: string): Answer {
   const said = (body: unknown): Answer => ({ kind: 'raw', status: 200, body: JSON.stringify(body) })
   const nothing: Answer = { kind: 'raw', status: 404, body: '' }
   if (path === '/version') return said({ gitVersion: 'v1.31.4+k3s1' })
+  if (path.startsWith('/api/v1/namespaces/kube-system/events?')) return said({ items: warningEvents(state) })
   if (path === '/apis') return said({ groups: [] })
   if (path === '/api/v1') {
     const verbs = ['delete', 'get', 'list']

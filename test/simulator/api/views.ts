@@ -119,8 +119,36 @@ function helmPods(state: ClusterState): KubeObject[] {
   return [{ apiVersion: 'v1', kind: 'Pod', metadata, spec, status }]
 }
 
+/** The kubelet's attempts so far: it restarts a container at once, and then doubles its pause. So it does for a mount. */
+function attemptsMs({ nowMs }: ClusterState, { how, sinceMs }): number[] {
+  const afterMs = how === 'crash' ? [1, 3, 15, 37, 79, 161, 323] : [0, 0.5, 1.5, 3.5, 7.5, 15.5, 31.5, 63.5, 127.5]
+  return afterMs.map((seconds) => sinceMs + seconds * 1000).filter((atMs) => atMs <= nowMs)
+}
+
+function stuckStatus(state: ClusterState, stuck) {
+  const restartCount = attemptsMs(state, stuck).length - 1
+  if (stuck.how === 'secret' || restartCount < 0)
+    return { phase: 'Pending', containerStatuses: [{ name: 'cilium-agent', state: { waiting: {} } }] }
+  const terminated = { reason: 'Error', exitCode: 1, message: 'level=fatal msg="invalid option" token=hunter2\n' }
+  return { containerStatuses: [{ ...crashing('cilium-agent'), restartCount, lastState: { terminated } }] }
+}
+
+export const warningEvents = (state: ClusterState) =>
+  Object.entries(state.cilium.agents).flatMap(([node, { serial, stuck }]) => {
+    if (stuck?.how !== 'secret') return []
+    const times = attemptsMs(state, stuck).map(iso)
+    return {
+      involvedObject: { uid: `uid-of-cilium-${serial}-${node}` },
+      reason: 'FailedMount',
+      message: 'MountVolume.SetUp failed for volume "keys" : secret "keys" not found',
+      count: times.length,
+      firstTimestamp: times[0],
+      lastTimestamp: times.at(-1),
+    }
+  })
+
 function agentPods(state: ClusterState): KubeObject[] {
-  return Object.entries(state.cilium.agents).map(([node, { serial, stage, ready, terminating }]) => ({
+  return Object.entries(state.cilium.agents).map(([node, { serial, stage, ready, terminating, stuck }]) => ({
     apiVersion: 'v1',
     kind: 'Pod',
     metadata: {
@@ -137,6 +165,7 @@ function agentPods(state: ClusterState): KubeObject[] {
       podIP: state.nodes[node]?.address,
       conditions: [condition('Ready', ready && !isUnheard(state, node))],
       ...(state.nodes[node]?.agentCrashes && { containerStatuses: [crashing('cilium-agent')] }),
+      ...(stuck && stuckStatus(state, stuck)),
     },
   }))
 }

@@ -116,7 +116,8 @@ function reconcileNode(state: ClusterState, node: NodeState, pods: readonly PodS
       const isOutdated = node.agentCrashes && strategy === 'RollingUpdate' && agent?.template !== template
       if (!agent || isOutdated) due(state, `agent:${node.name}`, 4_000, 8_000)
     }
-    if (isWanted && agent && !agent.ready && !node.agentCrashes) due(state, `agent:${node.name}`, 4_000, 8_000)
+    if (isWanted && agent && !agent.ready && !node.agentCrashes && !agent.stuck)
+      due(state, `agent:${node.name}`, 4_000, 8_000)
   }
   node.nodeReady = networkInForce(node) !== null
   collectDead(state, node)
@@ -223,11 +224,14 @@ function runAgent(state: ClusterState, node: NodeState): void {
   const { release, agents } = state.cilium
   if (release === null || !hasAgent(state, node)) return
   if (node.agentHeld || !reachesApi(node) || apiServers(state).length === 0) return
-  if (node.agentCrashes) {
+  const { badValues } = state.cilium
+  const stuck = badValues && release.values.includes(badValues.word) && { how: badValues.how, sinceMs: state.nowMs }
+  if (node.agentCrashes || stuck) {
     // Its pod is there. It makes nothing on the node, and what an earlier agent made stays.
     const { stage, template } = release.settings
     const serial = ++state.lastId
     agents[node.name] = { stage, template, serial, ready: false, native: false, carries: false, exclusiveIn: null }
+    if (stuck) agents[node.name].stuck = stuck
     return
   }
   const routing = routingNow(state)

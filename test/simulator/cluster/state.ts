@@ -337,9 +337,18 @@ export interface AgentState extends Pick<AgentSettings, 'stage' | 'template'> {
   ready: boolean
   /** Its pod was deleted, and no kubelet has heard of that. It runs on. */
   terminating?: true
+  /** It was made with bad values, and never starts. */
+  stuck?: { how: BadValues['how']; sinceMs: number }
+}
+
+/** An agent whose values contain `word` crashes, or waits for a Secret that does not exist. */
+export interface BadValues {
+  word: string
+  how: 'crash' | 'secret'
 }
 
 export interface CiliumState {
+  badValues?: BadValues
   /** What helm applied last. Its ConfigMap is among the objects. */
   release: { version: string; values: string; settings: AgentSettings } | null
   /** Nodes to which Cilium came, one after the other, and where Cilium ran by then. */

@@ -1,8 +1,9 @@
 /** A cluster, and its owner's machine with the inventory and all runs. */
 
 import { exitCodes, FailedError, InputError, MigrateError } from '../../../src/base/errors.ts'
+import { stageAtRest } from '../../../src/cluster/stages/failed.ts'
 import { stepNamed } from '../../../src/cluster/stages/step-named.ts'
-import { resume } from '../../../src/engine/execute.ts'
+import { finishAfter, resume } from '../../../src/engine/execute.ts'
 import type { Finding } from '../../../src/engine/model.ts'
 import { toRollBack } from '../../../src/engine/next-commands.ts'
 import { StoppedError } from '../../../src/engine/operator.ts'
@@ -101,11 +102,20 @@ export class Site {
   async #run(planned, until) {
     if (planned === undefined) return
     await admit(planned.inventory, planned.plan, undefined, until)
+    await this.#makeWay(planned.plan)
     if (planned.plan.steps.length === 0) return
     this.saved = planned
     const runId = `20260101-200000-${(this.state.lastId % 0x10000).toString(16).padStart(4, '0')}`
     this.runs.unshift({ of: { ...planned, runId }, disk: emptyDisk(), alter: unaltered })
     await this.#work(this.runs[0], (context) => resume(context, until))
+  }
+
+  /** As makeWayJob, which needs real files. */
+  async #makeWay(next) {
+    const [run] = this.runs
+    const stage = run && next.runbook === 'your-cilium' && stageAtRest(run.of.plan, await runState(run))
+    if (stage && run.of.plan.inventoryDigest !== next.inventoryDigest)
+      await this.#work(run, (context) => finishAfter(context, stage, 'the values have changed'))
   }
 
   async #verify() {
