@@ -410,6 +410,8 @@ export interface Inventory {
   lifeboat: string
   /** Name of the node that gets Cilium first. In a cluster of one node, the same as the lifeboat. */
   canary: string
+  /** The file names no canary, so a stage may begin on another node. */
+  isCanaryDefault?: true
   maxWaveSize?: number
   cilium: CiliumSettings
   k3s: { harmlessFlags: readonly string[]; databaseBackup?: string }

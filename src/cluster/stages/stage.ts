@@ -1,6 +1,7 @@
 /** What a stage is. hubble.ts is the smallest one, and stages.ts has their order. */
 
 import { z } from 'zod'
+import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding, Outage } from '../../engine/model.ts'
 import { isPlannedWithoutWaves } from '../earlier-releases/waves.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -72,10 +73,33 @@ export const stage = z
 /** Those that change the release's values, and restart the agents. */
 export const withOwnRestart = (stages: readonly Stage[]): Stage[] => stages.filter((one) => !one.sharesWith)
 
+/**
+ * A node without pods would pass every check. So a canary that the user has not chosen gives way to a node that serves a Service.
+ * A run that has begun keeps the node of its plan.
+ */
+function firstNode({ inventory, facts, begun }: PlanningContext): string {
+  const { nodes, canary, lifeboat, isCanaryDefault } = inventory
+  if (begun !== undefined) {
+    const restarts = begun.steps.filter(({ operation }) => operation === 'stage.agent-restarted')
+    return restarts.find(({ targets }) => targets?.length === 1)?.targets?.[0] ?? canary
+  }
+  if (!isCanaryDefault) return canary
+  const pods = Map.groupBy(
+    facts.kube.pods.filter(({ ready, hostNetwork }) => ready && !hostNetwork),
+    ({ namespace }) => namespace,
+  )
+  const serving = new Set(
+    facts.kube.services.flatMap((one) => podsBehind(pods.get(one.namespace) ?? [], one)).map(({ node }) => node),
+  )
+  const fit = nodes.filter(({ name }) => name !== lifeboat && serving.has(name))
+  return (fit.find(({ role }) => role === 'agent') ?? fit[0])?.name ?? canary
+}
+
 /** The nodes in the order in which their agents restart. */
 export function wavesOf(context: PlanningContext, { isAtOnce }: Stage): Wave[] {
   if (isAtOnce) return [{ number: 1, nodes: context.inventory.nodes.map(({ name }) => name) }]
-  return isPlannedWithoutWaves(context) ? waves(context) : numberedWaves(waveRule(context.inventory))
+  if (isPlannedWithoutWaves(context)) return waves(context)
+  return numberedWaves({ ...waveRule(context.inventory), canary: firstNode(context) })
 }
 
 /** Of two changes that come with one restart. */
