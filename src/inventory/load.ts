@@ -92,7 +92,7 @@ function open(
     nodes: parsed.nodes.map((node) => resolveNode(parsed, node, dirname(path))),
     lifeboat,
     canary: canaryOf(parsed, lifeboat),
-    ...(parsed.canary === undefined && { isCanaryDefault: true }),
+    ...(parsed.canary === undefined && { isCanaryDefault: true as const }),
     k3s: parsed.k3s,
     probes: parsed.probes,
     ...(parsed.maxWaveSize === undefined ? {} : { maxWaveSize: parsed.maxWaveSize }),
