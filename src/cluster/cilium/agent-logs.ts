@@ -40,11 +40,12 @@ const mostChars = 300
 export function lastErrors(log: string): string[] {
   const lines = log
     .split('\n')
-    .filter((line) => line !== '' && !line.startsWith('== '))
+    .filter((line) => !line.startsWith('== '))
     .map((line) => line.replace(/^\S+ std(?:out|err) [FP] /, ''))
-  const fatal = lines.filter((line) => /\blevel=(?:fatal|panic)\b|^panic: /.test(line))
+    .filter((line) => line.trim() !== '')
+  const fatal = lines.filter((line) => /\blevel=(?:fatal|panic)\b|^(?:panic|Error): /.test(line))
   const errors = fatal.length > 0 ? fatal : lines.filter((line) => /\blevel=error\b/.test(line))
-  const told = errors.length > 0 ? errors.slice(-mostLines) : lines.slice(-1)
+  const told = errors.length > 0 ? [...new Set(errors)].slice(-mostLines) : lines.slice(-1)
   return told.map((line) => (line.length > mostChars ? `${line.slice(0, mostChars)}...` : line))
 }
 

@@ -7,5 +7,7 @@ cd /var/log/pods 2>/dev/null || exit 0
 # shellcheck disable=SC2045 # these names have no blanks, and the order is by time
 for log in $(ls -rt -- kube-system_cilium-?????_*/*/*.log 2>/dev/null); do
   echo "== $log"
+  # An agent that refuses a flag says so first, and then prints hundreds of lines of help.
+  grep -m 1 '^[^ ]* std[a-z]* F Error: ' -- "$log" || true
   tail -n 100 -- "$log"
 done

@@ -22,6 +22,9 @@ test('the last errors of a log, else its last line', () => {
     'time=2026-12-18T10:00:01Z level=error msg="Start failed" error="invalid tunnel protocol"',
   ])
   expect(lastErrors('2026 stdout F cp: no space\n')).toEqual(['cp: no space'])
+  expect(lastErrors('2026 stderr F last\n2026 stderr F \n')).toEqual(['last'])
+  const refusal = '2026 stderr F Error: unknown flag: --a\n'
+  expect(lastErrors(`${refusal}${refusal}2026 stderr F Usage:\n`)).toEqual(['Error: unknown flag: --a'])
   expect(lastErrors('== a.log\n')).toEqual([])
 })
 
