@@ -5,7 +5,7 @@ import type { AboutFailure } from '../../engine/session.ts'
 import { notUndone, type RunState } from '../../engine/state.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { firstFew } from '../steps/finding.ts'
-import { differences } from '../values/paths.ts'
+import { changesRead } from '../values/ignored-keys.ts'
 import { stagesOf } from './stages.ts'
 
 /** Whether its stages lead to the user's values, so that `migrate run` plans what is left of them. */
@@ -51,7 +51,7 @@ export function aboutFailedStage(
     restarted.length === 0
       ? 'It has restarted no Cilium agent'
       : `It has restarted Cilium's agent on ${others.length === 0 ? 'every node' : `${firstFew(restarted)}, and not on ${firstFew(others)}`}`
-  const keys = firstFew(differences(stage.before, stage.values), mostKeys)
+  const keys = firstFew(changesRead(context, stage.before, stage.values), mostKeys)
   return {
     lines: [`The stage ${id} changes these Helm values: ${keys}`, `${agents}. Nothing was rolled back.`],
     instead: `If your values are the cause, undo this stage: ${rollbackTowards(stages[at - 1]?.id ?? null)}. Then correct them, and run: migrate run`,
