@@ -176,7 +176,10 @@ export function judgeFlows(
 ): JudgedFlows {
   const { fromMs, untilMs, changedMs } = traffic
   const pods = podsByWorkload(kube, before)
-  const seen = Map.groupBy(withoutStrangers(traffic.flows.filter((flow) => !isUnaccepted(flow) && !isLeftOver(flow))), keyOf)
+  const seen = Map.groupBy(
+    withoutStrangers(traffic.flows.filter((flow) => !isUnaccepted(flow) && !isLeftOver(flow))),
+    keyOf,
+  )
   const unaccepted = Map.groupBy(traffic.flows.filter(isUnaccepted), keyOf)
   const isOurs = probeFinder(kube, traffic)
   let remedies: Map<string, string> | undefined

@@ -83,7 +83,8 @@ test("only a Service's ready pods count as its hosts", () => {
 
 test('a stage of a run of 0.18.0 keeps its numbered waves, whatever the limit is', () => {
   const inventory = { ...cluster(5, 15), maxWaveSize: 1 }
-  const ofRun = (toolVersion: string) => text(wavesOf({ inventory, begun: { toolVersion } } as never, {} as never))
+  const ofRun = (toolVersion: string) =>
+    text(wavesOf({ inventory, begun: { toolVersion, steps: [] } } as never, {} as never))
   const former = 'a1 | a2 a3 | a4 a5 a6 a7 | a8 a9 a10 a11 | a12 a13 a14 a15 | s1 s2 | s3 s4 | s5'
   expect([text(waves({ inventory })), ofRun('0.18.0')]).toEqual([former, former])
   expect(ofRun('0.19.0')).toBe('a1 | a2 a3 | a4 a5 a6 a7 a8 | a9 a10 a11 a12 a13 | a14 a15 | s1 | s2 | s3 | s4 | s5')
