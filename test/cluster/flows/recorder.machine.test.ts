@@ -52,7 +52,7 @@ const send = (pod: Pod, words: string) => pod.sh(`python3 ${traffic} ${words}`)
 const answered = ({ flows }) => flows.filter((flow) => flow.answered).map(flowName)
 
 describeOnNodes('the recorder of flows', () => {
-  test('names both ends of every kind of flow, keeps no outside host, and leaves nothing', async () => {
+  test('names both ends of every kind of flow, keeps no outside client, and leaves nothing', async () => {
     const { cluster, n0, web, near, db, read, traces } = await recordedCluster()
     await n0.sh(`for hook in '-d 10.43.0.9 --dport 80' '-d ${n0.address} --dport 30080'; do
         iptables -t nat -A PREROUTING -p tcp $hook -j DNAT --to ${db.address}:7000
