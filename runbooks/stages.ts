@@ -24,7 +24,7 @@ const rollOut = (stage: Stage, { checksLastWave = false } = {}): Step => [
   (context) =>
     wavesOf(context, stage).map((wave, _at, waves) => [
       builtin['stage-agents']({ stage, wave }), // restart Cilium's agents on the nodes of this wave
-      // Check that Services answer as before.
+      // Check that traffic works as before.
       checksLastWave || wave !== waves.at(-1) ? builtin['stage-served']({ stage, wave }) : [],
     ]),
 ]

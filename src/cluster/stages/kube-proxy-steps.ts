@@ -51,7 +51,7 @@ const served = ['reachability', 'entrances', 'doors', 'exits'] as const
 
 export const servedAsBefore = (): GateBody => ({
   ...tried,
-  title: 'Services answer as before, from pods and from outside',
+  title: 'Traffic works as before: between pods, and into and out of the cluster',
   reads: ['kube', 'sandboxes', 'etcd', ...served],
   check: (facts, { before }) => [
     ...clusterHealthy(facts),
