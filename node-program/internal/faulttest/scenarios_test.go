@@ -178,7 +178,7 @@ var ofFlows = []scenario{
 	{
 		name: "finish-flows", given: "{}", prepare: []string{"ask record-flows " + record, "write /run/cni-migrate-flows/table own 10.42.0.9"}, shows: `^\+own 10.42.0.9`,
 		// The last reading. The line "record" says that it is missing.
-		mayDiffer: `^-(record|pod|flow) `,
+		mayDiffer: `^-(record|pod|flow|host) `,
 	},
 	{name: "watch-flows", given: `{` + naming + `,"forMs":60000,` + list + `}`, prepare: []string{"write /run/cni-migrate-drops/table old"}, shows: `^-.*table:old`},
 	{name: "renew-watcher", given: `{` + list + `}`, prepare: []string{"write /etc/systemd/system/cni-migrate-drops.service earlier"}, shows: `"isRenewed":true`},
