@@ -31,7 +31,7 @@ export interface PairOutage {
   failedAttempts: number
   /** The pair also failed before the run. */
   beforehand: boolean
-  /** The pair loses single attempts so often that this many in a row are to be expected. */
+  /** The pair loses single attempts so often that chance explains this many in a row. */
   byChance?: true
 }
 

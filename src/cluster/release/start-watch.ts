@@ -22,7 +22,7 @@ const isPlaced = (pod: KubePod): pod is Placed => pod.node !== null && !pod.term
 
 /**
  * Call the result at each look, with the pods that the wait needs: every agent among them, and one of the operators. While the API
- * is down, give it none. That begins the count anew, because Cilium needs the API to start. It does nothing in a rollback.
+ * is down, give it none. That resets the count, because Cilium needs the API to start. It does nothing in a rollback.
  * @throws HopelessError
  */
 export function startWatch(world: World, task: TaskContext): (needed: readonly KubePod[]) => Promise<void> {
