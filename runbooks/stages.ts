@@ -15,8 +15,8 @@ const restore = (stage: Stage): Step => [
 ]
 
 /**
- * Applies the stage's values one wave at a time. A wave is a group of nodes that restart together. The last wave usually needs no
- * check of its own, because the whole stage is verified right after it.
+ * Applies the stage's values one wave at a time. A wave is a group of nodes that restart together. If the first wave fails, the run
+ * undoes the stage. A later wave that is the last usually needs no check of its own, because the whole stage is verified after it.
  */
 const rollOut = (stage: Stage, { checksLastWave = false } = {}): Step => [
   builtin['stage-values']({ stage }), // change the Helm values, and stop the DaemonSet from restarting the agents by itself
@@ -25,7 +25,7 @@ const rollOut = (stage: Stage, { checksLastWave = false } = {}): Step => [
     wavesOf(context, stage).map((wave, _at, waves) => [
       builtin['stage-agents']({ stage, wave }), // restart Cilium's agents on the nodes of this wave
       // Check that traffic works as before.
-      checksLastWave || wave !== waves.at(-1) ? builtin['stage-served']({ stage, wave }) : [],
+      checksLastWave || wave.number === 1 || wave !== waves.at(-1) ? builtin['stage-served']({ stage, wave }) : [],
     ]),
 ]
 
@@ -96,17 +96,15 @@ const stepsOf: Record<string, (stage: Stage) => Step> = {
     usualSteps(stage),
     builtin['stage-pods']({ stage }), // wait until Envoy is ready on every node
   ],
-  addresses: (stage) => [
-    isDeepStrictEqual(stage.before, stage.values) ? [] : usualSteps(stage), // restart the agents only if a value changes
-    stage.takesOver === 'MetalLB' ? fromMetalLb : [],
-    stage.takesOver === 'ServiceLB' ? fromServiceLb : [],
-  ],
+  addresses: (stage) => (isDeepStrictEqual(stage.before, stage.values) ? [] : usualSteps(stage)), // restart only if a value changes
 }
 
 export const stagePhase = (stage: Stage): Phase => ({
   ...phase(stage.id, `Stage ${stage.id}: ${stage.title}${stage.isTested ? '' : ' (not tested)'}`, [
-    // A stage that shares the restart of an earlier stage has nothing to apply.
-    stage.sharesWith ? [] : (stepsOf[stage.id] ?? usualSteps)(stage),
+    // A stage that shares the restart of an earlier stage has no values to apply.
+    stage.sharesWith ? [] : [builtin['stage-needs']({ stage }), (stepsOf[stage.id] ?? usualSteps)(stage)],
+    stage.takesOver === 'MetalLB' ? fromMetalLb : [],
+    stage.takesOver === 'ServiceLB' ? fromServiceLb : [],
     builtin.stage({ stage }), // check that every connection that worked before still works
   ]),
   stage: { title: stage.title, isTested: stage.isTested, isAtOnce: stage.isAtOnce === true },

@@ -178,6 +178,7 @@ async function drive(job: Job, person: Person, options: RunOptions): Promise<Run
       emit: (event) => void tell(event).catch((error) => person.note(`onEvent threw: ${messageOf(error)}`)),
       operator: {
         confirm: (step) => answerOf(() => confirm(structuredClone(step)), interrupts.stop),
+        mayStop: options.confirm !== undefined,
         drift: async () => 'stop',
       },
       interrupts,

@@ -2,13 +2,14 @@ import { BlockedError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { runChangeStep } from './change-step.ts'
 import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
+import { afterFailure } from './failure.ts'
 import { faultPoint } from './fault-point.ts'
 import { loadRecords, runGate } from './gate-step.ts'
-import { CLUSTER, type PlannedStep, type RecordStep, type Step } from './model.ts'
+import { type ChangeStep, CLUSTER, type PlannedStep, type RecordStep, type Step } from './model.ts'
 import { rollbackTowards } from './next-commands.ts'
 import { undoSteps } from './rollback.ts'
 import { awaitLocks, lostStep, type RunContext, type Session, stopRun, withSession } from './session.ts'
-import { notUndone } from './state.ts'
+import { isInForce } from './state.ts'
 import { note } from './task.ts'
 
 /** `rolled-back`: the operator chose it at a question, or the run was rolled back before. Any other end is an error. */
@@ -61,7 +62,10 @@ async function requireNodes<Facts, World>(session: Session<Facts, World>): Promi
   if (first !== undefined) throw first
 }
 
-async function runSteps<Facts, World>(session: Session<Facts, World>, until: string | undefined): Promise<RunEnd> {
+const runSteps = <Facts, World>(session: Session<Facts, World>, until: string | undefined): Promise<RunEnd> =>
+  goForward(session, until).catch((error: unknown) => afterFailure(session, error))
+
+async function goForward<Facts, World>(session: Session<Facts, World>, until: string | undefined): Promise<RunEnd> {
   const { context, journal } = session
   const state = session.state()
   if (state.direction === 'rollback') {
@@ -92,7 +96,7 @@ async function runSteps<Facts, World>(session: Session<Facts, World>, until: str
       await journal.append({ kind: 'phase-started', phaseId: planned.phaseId })
       phaseId = planned.phaseId
     }
-    if ((await runStep(session, planned)) === 'rollback') {
+    if ((await runStep(session, planned, wanted)) === 'rollback') {
       await undoSteps(session, null)
       return 'rolled-back'
     }
@@ -118,9 +122,12 @@ const actsOnlyOnRollback = <Facts, World>(step: Step<Facts, World> | undefined):
 async function runStep<Facts, World>(
   session: Session<Facts, World>,
   planned: PlannedStep,
+  wanted: readonly PlannedStep[],
 ): Promise<'done' | 'rollback'> {
   const step = session.steps.get(planned.stepId)
   if (step === undefined) return await passOver(session, planned)
+  if (step.kind === 'change' && isNeedless(session, step, wanted))
+    return await skip(session, step.id, step.supersededBy)
   if (step.kind === 'change') return await runChangeStep(session, planned, step)
   await session.journal.append({ kind: 'step-started', stepId: planned.stepId })
   session.context.emit({ kind: 'step-started', step: planned })
@@ -129,12 +136,27 @@ async function runStep<Facts, World>(
   return 'done'
 }
 
+/** @param wanted the steps up to the one at which the run shall stop */
+const isNeedless = <Facts, World>(
+  { context, state }: Session<Facts, World>,
+  { id, supersededBy }: ChangeStep<Facts, World>,
+  wanted: readonly PlannedStep[],
+): boolean =>
+  !context.operator.mayStop && wanted.some(({ stepId }) => stepId === supersededBy) && !isInForce(state(), id)
+
 /** A step of an earlier release that the runbook no longer needs. One that is half done can't be left so. */
 async function passOver<Facts, World>(session: Session<Facts, World>, { stepId }: PlannedStep): Promise<'done'> {
-  const tasks = [...(session.state().steps.get(stepId)?.tasks.values() ?? [])]
-  if (tasks.flatMap(notUndone).length > 0) throw lostStep(session, stepId)
+  if (isInForce(session.state(), stepId)) throw lostStep(session, stepId)
+  return await skip(session, stepId)
+}
+
+async function skip<Facts, World>(
+  session: Session<Facts, World>,
+  stepId: string,
+  supersededBy?: string,
+): Promise<'done'> {
   await session.journal.append({ kind: 'skipped', stepId, by: `migrate ${toolVersion()}` })
-  session.context.emit({ kind: 'step-skipped', stepId })
+  session.context.emit({ kind: 'step-skipped', stepId, ...(supersededBy && { supersededBy }) })
   return 'done'
 }
 

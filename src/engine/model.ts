@@ -262,6 +262,8 @@ export interface ChangeStep<Facts, World> extends StepBase {
   readonly unpredictable?: true
   /** Why it is safe to skip. Absent: it can't be skipped. */
   readonly skippable?: string
+  /** Id of a later step that overwrites what this one does. A run that goes on to that step without a stop or a question skips this one. */
+  readonly supersededBy?: string
   readonly outage?: Outage
   /** How much stays up while it runs, as the plan shows it: "2 of 3". undefined: nothing to say. */
   availability?(facts: Facts, targets: readonly Target[]): string | undefined

@@ -19,12 +19,16 @@ export type StepAnswer = 'go' | 'skip' | 'stop' | 'rollback'
 export interface Operator {
   /** Asked before each step that changes something. */
   confirm(step: PlannedStep, info: StepInfo): Promise<StepAnswer>
+  /** `confirm` may stop the run, or wait for days. */
+  readonly mayStop?: boolean
   /**
    * Asked when the change that `target` needs now differs from the plan. `accept`: make the change that it needs now.
    */
   drift(step: PlannedStep, target: Target, moved: readonly Difference[]): Promise<'accept' | 'stop'>
   /** Asked in a rollback before it does harm that it can't avoid. `cost` says which. Absent: it continues. */
   goOnWithout?(cost: string): Promise<boolean>
+  /** Asked before the run undoes a change that has failed on its first targets. Absent: it does. */
+  undoTrial?(failure: string, question: string): Promise<boolean>
 }
 
 /** How the operator ends a run early. */
@@ -129,7 +133,7 @@ export type EngineEvent =
   | { kind: 'step-asked'; step: PlannedStep }
   | { kind: 'step-answered'; stepId: string; answer: StepAnswer }
   | { kind: 'step-started'; step: PlannedStep }
-  | { kind: 'step-skipped'; stepId: string }
+  | { kind: 'step-skipped'; stepId: string; supersededBy?: string }
   /** Only in a step with waves, also in a rollback. `left`: how many targets wait for a later wave. */
   | { kind: 'wave-started'; stepId: string; targets: readonly Target[]; left: number }
   /** An earlier process of the run did not finish this task. Its target is read before anything is changed. */

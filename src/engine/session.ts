@@ -1,7 +1,7 @@
 import { BlockedError, FailedError, InputError, messageOf } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
-import { visible } from '../base/visible.ts'
 import { continued, undoerOf } from './earlier-releases/steps.ts'
+import type { AboutFailure } from './failure-model.ts'
 import { formats, isEarlierRelease, isLaterRelease, ofLaterRelease } from './formats.ts'
 import { type Journal, type JournalStore, lastWriter, openJournal } from './journal.ts'
 import { digestOf } from './json.ts'
@@ -29,13 +29,6 @@ export interface RecordFiles {
   save(name: string, content: unknown): Promise<{ file: string; sha256: string }>
   /** @throws InputError when the file is missing or was changed */
   load(file: string, sha256: string): Promise<unknown>
-}
-
-/** What an error adds when a step fails on the way forward. */
-export interface AboutFailure {
-  lines: readonly string[]
-  /** How to go on if a resume can't help. */
-  instead: string
 }
 
 /** Everything that a run needs. All its effects go through these. */
@@ -131,21 +124,12 @@ export async function withSession<Facts, World, Result>(
   } catch (error) {
     // The operator must see what ended the run, not a lock that could not be released.
     if (mayRelease(session?.state() ?? null, locks)) await locks.release().catch(() => undefined)
-    if (session && (error instanceof FailedError || error instanceof BlockedError)) explain(session, error)
     throw (error instanceof FailedError && session && (await deletion(session, error))) || error
   } finally {
     context.interrupts.stop.removeEventListener('abort', stopRequested)
   }
   if (mayRelease(session.state(), locks)) await releaseAtTheEnd(locks, session.state())
   return result
-}
-
-function explain<Facts, World>({ context, state }: Session<Facts, World>, error: FailedError | BlockedError): void {
-  const { step, next = nextCommandText(state()) } = error.context
-  const about = step !== undefined && state().direction === 'forward' && context.aboutFailure?.(state(), step)
-  if (!about) return
-  error.message = [error.message, ...about.lines.map(visible)].join('\n')
-  error.context.next = `${about.instead}. Otherwise: ${next}`
 }
 
 /** Who has broken the run's locks has changed the cluster, and the journal knows nothing of that. */

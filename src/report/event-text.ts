@@ -75,7 +75,7 @@ export function eventText(event: EngineEvent): string | null {
       )
     }
     case 'step-skipped':
-      return visible(`skipped ${event.stepId}`)
+      return visible(`skipped ${event.stepId}${event.supersededBy ? `, because ${event.supersededBy} follows` : ''}`)
     case 'wave-started':
       return event.targets.length === 1
         ? null

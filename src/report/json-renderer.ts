@@ -48,7 +48,7 @@ const bodies = {
   'step-asked': { stepId },
   'step-answered': { stepId, answer: z.enum(['go', 'skip', 'stop', 'rollback']) },
   'step-started': { stepId },
-  'step-skipped': { stepId },
+  'step-skipped': { stepId, supersededBy: z.string().exactOptional() },
   'wave-started': { stepId, targets: z.array(target), left: z.int().nonnegative() },
   'task-in-doubt': task,
   'task-started': { ...begun, summary: z.string() },

@@ -1,4 +1,5 @@
-import { visible } from '../base/visible.ts'
+import { maskKnownPatterns } from '../access/ssh/secrets.ts'
+import { visible, visibleLines } from '../base/visible.ts'
 import { isOfStage } from '../cluster/earlier-releases/stages.ts'
 import type { Difference } from '../engine/json.ts'
 import type { Plan, PlannedStep, Target } from '../engine/model.ts'
@@ -45,8 +46,10 @@ export function guidedOperator(options: {
   let agreed: readonly string[] = []
   return {
     confirm: async (step, info) => (agreed.includes(step.stepId) ? 'go' : await paused(() => askStep(step, info))),
+    mayStop: true,
     drift: (step, target, moved) => paused(() => askDrift(step, target, moved)),
     goOnWithout: (cost) => paused(() => askWithout(cost)),
+    undoTrial: (failure, question) => paused(() => askUndo(failure, question)),
   }
 
   async function askStep(step: PlannedStep, info: StepInfo): Promise<StepAnswer> {
@@ -76,6 +79,15 @@ export function guidedOperator(options: {
     const answer = await ask.select('Continue the rollback?', [
       { value: 'go', name: 'Yes, continue' },
       { value: 'stop', name: 'No, stop here. Repair the problem, then run the rollback again' },
+    ])
+    return answer === 'go'
+  }
+
+  async function askUndo(failure: string, question: string): Promise<boolean> {
+    write(`\n${visibleLines(maskKnownPatterns(failure))}\n`)
+    const answer = await ask.select(visible(question), [
+      { value: 'go', name: 'Yes, and then stop the run' },
+      { value: 'stop', name: 'No, leave everything as it is, so that I can look for the cause' },
     ])
     return answer === 'go'
   }

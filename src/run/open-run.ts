@@ -209,6 +209,7 @@ export function openRun(parts: RunParts): Context {
     aboutFailure: (...given) =>
       aboutFailedStage(
         { inventory: inventoryWithoutSecrets(inventory), facts: parts.initialFacts, begun: parts.plan },
+        look,
         ...given,
       ),
     // On a thin line that takes minutes, in whichever task needs the program first.

@@ -178,7 +178,11 @@ test.each([
   ['with every title reworded', (step) => ({ ...step, phaseTitle: 'Later', title: 'Do it' })],
   [
     'of a release that had only titles',
-    ({ stage: _, ...step }) => ({ ...step, phaseTitle: step.phaseTitle.replace('(not tested)', '(not proved)') }),
+    ({ stage: _, ...step }) => ({
+      ...step,
+      phaseTitle: step.phaseTitle.replace('(not tested)', '(not proved)'),
+      title: step.title.replace(/.*all other agents at once/, 'Restart all agents at once'),
+    }),
   ],
 ])('a run has the stages of its plan, %s', (_how, stored) => {
   const context = wanting({ ...usual, bpf: {}, ...inPackets, loadBalancer: { algorithm: 'maglev' }, envoy: {} })
@@ -279,9 +283,24 @@ test("beside ServiceLB no agent takes the nodes' addresses for its own, in any s
   expect(sparing(usual, someFacts()).filter((stage) => !stage.endsWith(' none'))).toEqual([])
   expect(sparing(usual, having({})).slice(0, 2)).toEqual(['node-addresses none', 'services none'])
   const pool = { loadBalancerPool: '192.168.77.240/29' }
-  expect(sparing({ ...usual, l2announcements: { enabled: true } }, someFacts(), pool).slice(-3)).toEqual([
-    'hubble none',
-    'addresses --default-lb-service-ipam=none',
-    'addresses-alone open',
-  ])
+  const withPool = sparing({ ...usual, l2announcements: { enabled: true } }, someFacts(), pool)
+  const moved = withPool.indexOf('addresses --default-lb-service-ipam=none')
+  expect(withPool.slice(0, moved).filter((stage) => !stage.endsWith('none'))).toEqual([])
+  expect([withPool[moved + 1], withPool.at(-1)]).toEqual(['tunnel-off open', 'addresses-alone open'])
+})
+
+test.each([
+  ['native routing', {}, 'services settings host-routing native-routing (addresses) tunnel-off'],
+  ['a tunnel', { routingMode: 'tunnel', autoDirectNodeRoutes: false }, 'services settings (addresses) host-routing'],
+])('a pool that replaces ServiceLB adds no restart to those for %s, and one follows it', (_name, more, expected) => {
+  const facts = someFacts()
+  const service = { namespace: 'kube-system', name: 'traefik', type: 'LoadBalancer', clusterIp: '10.43.0.9' }
+  facts.kube.services.push({ ...service, ports: [], selector: {}, addresses: ['192.168.77.11'] })
+  const values = { ...usual, ...inPackets, l2announcements: { enabled: true }, ...more }
+  const context = wanting(values, facts, { loadBalancerPool: '192.168.77.240/29' })
+  const stages = stagesOf(context).slice(1)
+  const shown = stages.flatMap(({ id, sharesWith, takesOver }) => (takesOver ? `(${id})` : sharesWith ? [] : id))
+  expect(shown.join(' ')).toBe(expected)
+  const before = stages.find(({ takesOver }) => takesOver).sharesWith
+  expect(stepNamed(planned(context).steps, 'addresses-strategy')).toBe(`${before}-strategy`)
 })

@@ -43,6 +43,21 @@ test('P32: values that cut pods off from the LAN stop their stage, unless the ma
   expect(await worse(control)).toEqual([expect.stringContaining(flow)])
 })
 
+test('P33: the first node gets its former values back if they break its path, and corrected values lead on', async () => {
+  const site = shopOnFlannel({ ipv4NativeRoutingCIDR: '10.0.0.0/8' })
+  site.inventory.canary = site.state.pods.find(({ name }) => name === 'client-1').node
+  await moved(site)
+  const { code, error } = await site.exit('resume')
+  expect([code, error]).toEqual([exitCodes.blocked, expect.stringContaining(flow)])
+  expect(error).toMatch(/The stage settings changes .*ipv4NativeRoutingCIDR.*\nOnly \w+ got .* works as before/)
+  expect(await verdictOf(site)).not.toContainEqual(expect.objectContaining({ heading: 'Broken' }))
+  expect(await worse(site)).toEqual([])
+
+  site.inventory = { ...shopOnFlannel().inventory, digests: ['corrected'] }
+  expect(await site.type('run')).toBeNull()
+  expect((await site.plan()).plan.steps).toEqual([])
+})
+
 /** A later run has changed Cilium's values, and since then the pods of a1 have lost the gateway. */
 async function cutAfterTwoRuns(): Promise<Site> {
   const site = flannelSite(1, false)

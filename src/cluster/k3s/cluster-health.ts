@@ -56,9 +56,12 @@ function unitsProblem(facts: Facts): string | null {
   return null
 }
 
-/** Why the cluster is not healthy, or null: datastore, control plane, K3s on each node, nodes. */
-export const clusterProblem = (facts: Facts): string | null =>
-  datastoreProblem(facts) ?? controlPlaneProblem(facts) ?? unitsProblem(facts) ?? nodesProblem(facts, true)
+/** Why K3s is not healthy, or null: the datastore, the control plane, and K3s on each node. */
+export const k3sProblem = (facts: Facts): string | null =>
+  datastoreProblem(facts) ?? controlPlaneProblem(facts) ?? unitsProblem(facts)
+
+/** The same, and the nodes must be Ready. */
+export const clusterProblem = (facts: Facts): string | null => k3sProblem(facts) ?? nodesProblem(facts, true)
 
 /** The datastore and the control plane, without the nodes: these come back first after a restart of all servers. */
 export function controlPlaneHealthy(facts: Facts): Finding[] {

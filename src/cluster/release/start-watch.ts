@@ -65,9 +65,10 @@ export async function cannotStart(
   const kept = isOfAgent ? await keepAgentLog(world, node).catch(noLog) : []
   const lines = kept.length > 0 ? kept : (log ?? [])
   const said = lines.length === 0 ? '' : `. Its log says: ${lines.join(' | ')}`
-  return new HopelessError(visible(`${name} on ${node} can't start. ${because}${said}`), {
+  const where = kept.length === 0 ? '' : `. The full log is in ${whereAgentLog(node)}`
+  return new HopelessError(visible(`${name} on ${node} can't start. ${because}${said}${where}`), {
     host: node,
-    next: `repair the cause${kept.length === 0 ? '' : `. The full log is in ${whereAgentLog(node)}`}`,
+    next: 'repair the cause',
   })
 }
 

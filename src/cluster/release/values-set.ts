@@ -6,7 +6,7 @@ import { withCilium } from '../cilium/predicted.ts'
 import type { Facts } from '../facts/facts.ts'
 import { watchFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
-import { configProblem, routingConfig, routingOf, sameRouting } from '../values/routing-values.ts'
+import { configProblem, heldBack, released, routingConfig, routingOf, sameRouting } from '../values/routing-values.ts'
 import { isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
 import { type ChartRelease, type InstalledBy, installerOf } from './installers.ts'
 
@@ -97,7 +97,8 @@ export const ciliumValuesSet: Operation<Facts, World, ValuesWanted, ValuesChange
     })
   },
   fingerprint: ({ before, after }) => ({
-    before: parseYaml(before) as Json,
+    // The stage before may still hold the agents back.
+    before: parseYaml(released(heldBack(before, 'any'), undefined)) as Json,
     after: parseYaml(after.values) as Json,
     // The helm program installs this version with the values.
     version: after.version,

@@ -36,7 +36,9 @@ export const addresses: StageDefinition = {
           ? { ...values, extraArgs: [...argsOf(values), sparesNodes] }
           : values,
       isTested: from !== null,
-      ...(from === null ? { canShare: !isUnread } : { takesOver: from }),
+      // Without a pool and a policy, these values change no packet's way.
+      canShare: from !== null || !isUnread,
+      ...(from !== null && { takesOver: from }),
     }
   },
 }
@@ -50,6 +52,7 @@ export const addressesAlone: StageDefinition = {
       title: 'Remove the setting that protected ServiceLB addresses',
       values: withValue(now, 'extraArgs', args.length === 0 ? undefined : args),
       isTested: true,
+      canShare: true,
       outage: { what: 'LoadBalancer addresses, while the agent that announces them restarts', expectedMs: 20_000 },
     }
   },

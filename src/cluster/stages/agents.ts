@@ -12,7 +12,7 @@ import type { PlanningContext } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { watchFor } from '../steps/wait-for.ts'
 import { readKube, type World } from '../steps/world.ts'
-import { routingOf } from '../values/routing-values.ts'
+import { released, routingOf } from '../values/routing-values.ts'
 import { restartAgents } from '../waves/agents.ts'
 import type { Stage } from './stage.ts'
 
@@ -89,12 +89,13 @@ export const restartInFormerMode: Restart = {
 }
 
 /** It stands before a stage, so a rollback does this when the former values are back, with the strategy `OnDelete`. */
-export const agentsRollback = (context: PlanningContext, restart: Restart) =>
+export const agentsRollback = (context: PlanningContext & { stage?: Stage }, restart: Restart) =>
   onRollback<{ values?: string; agents: string[] }>({
     name: 'stage.agents-way-back',
     reads: ['kube'],
     note: ({ kube: { cilium } }) => ({
-      values: cilium.chart?.values ?? '',
+      // The stage before may still hold the agents back.
+      values: released(cilium.chart?.values ?? '', context.stage?.before.updateStrategy),
       agents: cilium.agents.map(({ name }) => name),
     }),
     how: `${restart.how}; then restore their DaemonSet's update strategy`,

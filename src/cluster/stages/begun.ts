@@ -26,7 +26,7 @@ function stageIn(id: string, steps: readonly PlannedStep[], before: Values, rest
     ...(firstWave?.outage && { outage: firstWave.outage }),
     ...(step('metallb-off') && { takesOver: 'MetalLB' }),
     ...(step('servicelb-off-flags') && { takesOver: 'ServiceLB' }),
-    ...(steps.length === 1 && restarted !== undefined && { sharesWith: restarted }),
+    ...(!step(`${id}-values`) && restarted !== undefined && { sharesWith: restarted }),
   }
 }
 

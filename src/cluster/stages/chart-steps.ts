@@ -2,10 +2,12 @@ import { bind } from '../../engine/model.ts'
 import { flannelRuns } from '../flannel/flags.ts'
 import { imagesPresent } from '../pods/images-present.ts'
 import { jobImagesOn } from '../release/job-image.ts'
-import type { StepTable } from '../steps/declare.ts'
+import { type StepTable, withOptions } from '../steps/declare.ts'
 import { minutes, onEveryNode, preflightGate } from '../steps/step.ts'
 import { valuesFit } from './chart-checks.ts'
-import { hasOwnValues, imagesToPull } from './value-sets.ts'
+import { objectsThere } from './chart-needs.ts'
+import { stage } from './stage.ts'
+import { hasOwnValues, imagesToPull, valueSets } from './value-sets.ts'
 
 export const chartSteps = {
   /** Where a runbook has this step, helm is asked before the plan is made (src/run/planning.ts). */
@@ -17,6 +19,20 @@ export const chartSteps = {
       check: (now) => valuesFit(context, now),
     }),
     when: () => hasOwnValues(context.inventory.cilium),
+  }),
+
+  /** The run's first checks may be days old by now. */
+  'stage-needs': withOptions({ stage }, (given) => {
+    const sets = () => valueSets(given).filter((set) => set.stage === given.stage.id && set.stage !== 'move')
+    return {
+      kind: 'gate',
+      title: 'The cluster still has the objects that this stage needs',
+      why: 'A Cilium agent does not start without a Secret or a ConfigMap that its pod refers to.',
+      reads: ['needed'],
+      check: (now) => objectsThere(given, sets(), now).filter(({ level }) => level !== 'warns'),
+      timeoutMs: 10_000,
+      when: () => sets().some(({ rendering }) => rendering?.references?.some((one) => !one.isDispensable)),
+    }
   }),
 
   'stage-images': (context) => ({

@@ -10,7 +10,7 @@ import { isNative } from '../values/ends.ts'
 import { isOn, taken, withValue } from '../values/paths.ts'
 import { nativeRoutingWarnings } from '../values/routing-checks.ts'
 import { rangePaths } from './settings.ts'
-import { podsApart, routesDirectly, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
+import { atOnce, routesDirectly, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
 
 /*
  * A node with a tunnel accepts native packets, but one that routes natively deletes its tunnel. With
@@ -42,7 +42,7 @@ export const nativeRouting: StageDefinition = {
       (now.identityAllocationMode ?? 'crd') === 'crd'
     return canKeepTunnel
       ? { ...stage, values: withValue(stage.values, keepsTunnel, true), isTested: true, outage: forwardedEnd }
-      : { ...stage, isTested: false, isAtOnce: true, outage: podsApart }
+      : { ...stage, isTested: false, ...atOnce }
   },
   check: ({ inventory }, facts) => [...oneSegment(facts), ...nativeRoutingWarnings(facts, inventory)],
   changesSourceIps: true,

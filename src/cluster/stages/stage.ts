@@ -1,7 +1,6 @@
 /** What a stage is. hubble.ts is the smallest one, and stages.ts has their order. */
 
 import { z } from 'zod'
-import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding, Outage } from '../../engine/model.ts'
 import { isPlannedWithoutWaves } from '../earlier-releases/waves.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -9,6 +8,7 @@ import type { PlanningContext, Wave } from '../steps/declare.ts'
 import { numberedWaves, waveRule, waves } from '../steps/waves.ts'
 import { isNative } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'
+import { firstNode } from './first-node.ts'
 
 export interface Stage {
   /** Also the id of its last step, which `--until` and `rollback --to` take. */
@@ -24,13 +24,13 @@ export interface Stage {
   isTested: boolean
   /** It has a usual form, and is not tested only because no gate has passed with it here. */
   lacksGate?: true
-  /** Nodes with and without it do not reach each other's pods, so all agents restart at once. */
+  /** Nodes with and without it do not reach each other's pods, so all agents but the first restart at once. */
   isAtOnce?: true
   /** What it interrupts when the agents restart. */
   outage?: Outage
   /** Whose LoadBalancer addresses Cilium takes over, once it has the values. */
   takesOver?: 'MetalLB' | 'ServiceLB'
-  /** The earlier stage whose values and restart bring its change along. It then has only its last step. */
+  /** The earlier stage whose values and restart bring its change along. It then has no steps for its values. */
   sharesWith?: string
 }
 
@@ -73,28 +73,6 @@ export const stage = z
 /** Those that change the release's values, and restart the agents. */
 export const withOwnRestart = (stages: readonly Stage[]): Stage[] => stages.filter((one) => !one.sharesWith)
 
-/**
- * A node without pods would pass every check. So a canary that the user has not chosen gives way to a node that serves a Service.
- * A run that has begun keeps the node of its plan.
- */
-function firstNode({ inventory, facts, begun }: PlanningContext): string {
-  const { nodes, canary, lifeboat, isCanaryDefault } = inventory
-  if (begun !== undefined) {
-    const restarts = begun.steps.filter(({ operation }) => operation === 'stage.agent-restarted')
-    return restarts.find(({ targets }) => targets?.length === 1)?.targets?.[0] ?? canary
-  }
-  if (!isCanaryDefault) return canary
-  const pods = Map.groupBy(
-    facts.kube.pods.filter(({ ready, hostNetwork }) => ready && !hostNetwork),
-    ({ namespace }) => namespace,
-  )
-  const serving = new Set(
-    facts.kube.services.flatMap((one) => podsBehind(pods.get(one.namespace) ?? [], one)).map(({ node }) => node),
-  )
-  const fit = nodes.filter(({ name }) => name !== lifeboat && serving.has(name))
-  return (fit.find(({ role }) => role === 'agent') ?? fit[0])?.name ?? canary
-}
-
 /** The nodes in the order in which their agents restart. */
 export function wavesOf(context: PlanningContext, { isAtOnce }: Stage): Wave[] {
   if (isAtOnce) return [{ number: 1, nodes: context.inventory.nodes.map(({ name }) => name) }]
@@ -112,6 +90,9 @@ export function bothOutages(one?: Outage, other?: Outage): Pick<Stage, 'outage'>
 }
 
 export const podsApart: Outage = { what: 'pods on different nodes', expectedMs: 30_000 }
+
+/** The pods of the first node are apart from the others until the last agent has restarted. */
+export const atOnce = { isAtOnce: true, outage: { ...podsApart, expectedMs: 2 * podsApart.expectedMs } } as const
 
 export { masquerades, routesInBpf, servesServices } from '../values/datapath.ts'
 

@@ -21,8 +21,8 @@ import { nativeRouting, tunnelOff } from './native-routing.ts'
 import { services } from './services.ts'
 import { beyondSettings, settings } from './settings.ts'
 import {
+  atOnce,
   bothOutages,
-  podsApart,
   type Stage,
   type StageContext,
   type StageDefinition,
@@ -50,7 +50,7 @@ const unproved: StageDefinition = {
     const stage = { title: 'The rest of your values', values: end, isTested: false }
     const isApart =
       tunnelOf(now) !== tunnelOf(end) || isOn(now, 'encryption.enabled') !== isOn(end, 'encryption.enabled')
-    return isApart ? { ...stage, isAtOnce: true, outage: podsApart } : stage
+    return isApart ? { ...stage, ...atOnce } : stage
   },
 }
 
@@ -75,11 +75,11 @@ export const stageOrder: readonly StageDefinition[] = [
   unproved,
 ]
 
-function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
+function inOrder(order: readonly StageDefinition[], context: Omit<StageContext, 'now'>): Stage[] {
   const { version } = releaseOf(context)
   const stages: Stage[] = []
   const now = () => stages.at(-1)?.values ?? context.start
-  for (const { id, plan } of stageOrder) {
+  for (const { id, plan } of order) {
     const planned = plan({ ...context, now: now() })
     if (planned === null) continue
     // Only a values file describes all of Cilium. A line in the inventory asks for no change of K3s or MetalLB beside it.
@@ -88,8 +88,10 @@ function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
     const isTested = own.isTested && testedRelease(id, version, context.facts) !== undefined
     const lacksGate = own.isTested && !isTested
     const stage = { id, ...own, before: now(), isTested, ...(lacksGate && { lacksGate }) }
-    const last = withOwnRestart(stages).at(-1)
-    const host = last && (typeof canShare === 'function' ? canShare(last) : canShare) ? last : undefined
+    // What comes after the addresses have moved can't join a restart before that.
+    const last = stages.findLast(({ sharesWith, takesOver }) => !sharesWith || takesOver)
+    const isShared = last && !last.takesOver && (typeof canShare === 'function' ? canShare(last) : canShare)
+    const host = isShared ? last : undefined
     if (host) Object.assign(host, { values: stage.values }, bothOutages(host.outage, stage.outage))
     const restart = servesServices(stage.before) ? bothOutages(stage.outage, hostPortConnectionsEnd) : {}
     stages.push(host ? { ...stage, sharesWith: host.id } : { ...stage, ...restart })
@@ -97,6 +99,19 @@ function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
   // What is left does nothing, such as the port of a tunnel that is gone. It needs no restart of its own.
   for (const last of [stages.at(-1), withOwnRestart(stages).at(-1)]) if (last) last.values = context.end
   return stages
+}
+
+/**
+ * `addresses-alone` needs a restart after the addresses have moved. So they move before the last restart of the other stages, and
+ * it shares that one. Either way, one restart interrupts their announcement.
+ */
+function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
+  const stages = inOrder(stageOrder, context)
+  if (!stages.some(({ id }) => id === addressesAlone.id)) return stages
+  const host = stages.find(({ id }) => id === addresses.id)?.sharesWith
+  const at = stageOrder.findIndex(({ id }) => id === host)
+  if (at <= stageOrder.indexOf(services)) return stages
+  return inOrder(stageOrder.filter((one) => one !== addresses).toSpliced(at, 0, addresses), context)
 }
 
 /**

@@ -14,7 +14,8 @@ export function stepNamed(steps: readonly Pick<Plan['steps'][number], 'stepId'>[
   const stage = stages.findLast((one) => isPlanned(one) && id.startsWith(`${one}-`)) ?? 'unproved'
   const hasOwnSteps = isPlanned(`${stage}-values`)
   if (isPlanned(id) || hasOwnSteps || !id.startsWith(stage)) return id
-  const earlier = stages.slice(0, stages.indexOf(stage))
+  const inPlan = steps.map(({ stepId }) => stepId).filter((one) => stages.includes(one))
+  const earlier = isPlanned(stage) ? inPlan.slice(0, inPlan.indexOf(stage)) : inPlan
   const host = earlier.findLast((one) => isPlanned(id === stage ? one : `${one}-values`))
   const meant = `${host}${id.slice(stage.length)}`
   return isPlanned(meant) ? meant : id

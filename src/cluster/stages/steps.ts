@@ -18,7 +18,7 @@ import { differences } from '../values/paths.ts'
 import { heldBack } from '../values/routing-values.ts'
 import { valuesText } from '../values/values.ts'
 import { agentRestartMs } from '../waves/agents.ts'
-import { inWaves } from '../waves/in-waves.ts'
+import { inWaves, oneThenAll } from '../waves/in-waves.ts'
 import { agentRestarted, agentsRollback, operatorRestarted, restartAsIn } from './agents.ts'
 import { bandwidthSteps } from './bandwidth.ts'
 import { stagesFit } from './checks.ts'
@@ -153,16 +153,18 @@ export const stageSteps = {
       {
         ...onNodes(nodesFor(given)),
         title: given.stage.isAtOnce
-          ? 'Restart all agents at once'
+          ? `Restart Cilium's agent on ${given.inventory.canary}, and then all other agents at once`
           : `Restart Cilium's agent on ${firstFew(given.wave.nodes)}`,
         why: given.stage.isAtOnce
-          ? 'Nodes with the old and the new values exchange no pod packets, so all nodes change together.'
+          ? 'The first agent shows that it can start with the new values. Nodes with the old and the new values exchange no pod packets, so the others change together.'
           : 'The agent reads the new values when it starts. Pods stay connected, and policies stay enforced.',
         operation: bind(agentRestarted, () => undefined),
         risk: 'a Cilium agent that crashes could cut its node off the network. While an agent is down, policies on its node refuse pods that start on other nodes',
         timeoutMs: minutes(10),
         takesMs: agentRestartMs,
-        ...(!given.stage.isAtOnce && { waves: inWaves(given.inventory, { check: 'probes', isNumbered: true }) }),
+        waves: given.stage.isAtOnce
+          ? oneThenAll(given.inventory.canary)
+          : inWaves(given.inventory, { check: 'probes', isNumbered: true }),
         ...(given.stage.outage && given.wave.number === 1 && { outage: given.stage.outage }),
       },
       // With these values it could cut its node off again. The stage's rollback lets it start.
@@ -187,8 +189,16 @@ export const stageSteps = {
     }),
   ),
 
-  'stage-strategy': withOptions({ stage }, (given) => ({
-    ...strategyRestored(given),
-    ...(withOwnRestart(stagesOf(given)).at(-1)?.id === given.stage.id && { afterwards: () => addedValues(given) }),
-  })),
+  'stage-strategy': withOptions({ stage }, (given) => {
+    const restarts = withOwnRestart(stagesOf(given)).map(({ id }) => id)
+    const at = restarts.indexOf(given.stage.id)
+    const next = restarts[at + 1]
+    if (at === -1) return strategyRestored(given)
+    if (next === undefined) return { ...strategyRestored(given), afterwards: () => addedValues(given) }
+    return {
+      ...strategyRestored(given),
+      why: `The run can stop here for as long as you like. No Cilium agent restarts now. With --yes, the run skips this step unless it stops before the stage ${next}.`,
+      supersededBy: `${next}-values`,
+    }
+  }),
 } satisfies StepTable

@@ -51,6 +51,8 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
   const hasPortmap = !servesServices && valueAt(start, 'cni.chainingMode') === 'portmap'
   const hasOwnName = hasPortmap && valueAt(start, 'extraConfig.cni-config') !== undefined
   const packetUsers = packetServiceUsers(facts)
+  // The pods for which a run has kept it may go, as ServiceLB's do. Beside portmap, it is only the move's temporary setting.
+  const keepsPackets = isOn(start, 'socketLB.hostNamespaceOnly') && valueAt(start, 'cni.chainingMode') !== 'portmap'
   const version = chartVersionOf(facts) ?? cilium.version
   const [backend, ipv6] = [backendOf(facts), ipv6PodRange(facts)]
   const staysNative = backend === 'host-gw' && isNative(start) && own.routingMode !== 'tunnel'
@@ -78,10 +80,15 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
     ...need(inventory.nodes.length === 1, 'operator.replicas', 1),
     ...need(isEveryNodeTainted(facts), 'operator.tolerations'),
     ...need(servesServices, 'nodePort.range', servicesByCilium(facts).nodePort?.range),
-    ...need(servesServices && packetUsers.length > 0, 'socketLB.hostNamespaceOnly', true).map((one) => ({
-      ...one,
-      why: `${one.why}: ${packetUsers.join(', ')}`,
-    })),
+    ...need(servesServices && (packetUsers.length > 0 || keepsPackets), 'socketLB.hostNamespaceOnly', true).map(
+      (one) => ({
+        ...one,
+        why:
+          packetUsers.length > 0
+            ? `${one.why}: ${packetUsers.join(', ')}`
+            : 'to remove it would end open connections of pods to Services',
+      }),
+    ),
     ...need('defaultLBServiceIPAM' in protecting, 'defaultLBServiceIPAM', protecting.defaultLBServiceIPAM),
     ...partValues(facts, own, start),
     ...need(hasPortmap, 'cni.chainingMode'),

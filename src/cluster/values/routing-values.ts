@@ -103,6 +103,10 @@ export const markOf = (values: string): unknown => read(values).annotations?.[he
 
 export const heldBack = (values: string, what: string): string => markedFor(withoutRollout(values), what)
 
+/** Takes back what `heldBack` has added, if it has. @param updateStrategy the one from before */
+export const released = (values: string, updateStrategy: unknown): string =>
+  markOf(values) === undefined ? values : markedFor(edited(values, { updateStrategy }), undefined)
+
 export const restartingOneByOne = (values: string): string =>
   markedFor(edited(values, { updateStrategy: { rollingUpdate: { maxUnavailable: 1 } } }), 'restart')
 

@@ -58,6 +58,13 @@ export function inWaves(inventory: Inventory, pace: Pace): Waves<Facts, World> {
   }
 }
 
+/** For a change that splits the cluster: one node shows that it can take the change, and no check delays the others. */
+export const oneThenAll = (first: string): Waves<Facts, World> => ({
+  sizes: (_facts, { length }) => (length > 1 ? [1, length - 1] : [length]),
+  betweenMs: 0,
+  next: async (_world, { left }) => (left.includes(first) ? [first] : left),
+})
+
 const isDown = ({ nodes, cilium }: Kube, node: string): boolean =>
   nodes.some(({ name, ready }) => name === node && !ready) ||
   cilium.agents.some((one) => one.node === node && !one.ready)

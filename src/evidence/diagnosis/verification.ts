@@ -194,9 +194,9 @@ export const verificationSteps = {
 
   /** The last step of a stage. It has the stage's id. */
   stage: withOptions({ stage }, (given): GateBody => {
-    const { sharesWith } = given.stage
+    const { sharesWith, takesOver } = given.stage
     const gate = withFlows(given, verified(given.inventory, 'blocks'))
-    if (sharesWith !== undefined)
+    if (sharesWith !== undefined && takesOver === undefined)
       return {
         ...gate,
         title: `Check this stage, which was applied together with ${sharesWith}`,

@@ -13,9 +13,7 @@ function planned(facts, more = {}, l2announcements = { enabled: true }) {
   const wanted = { file: 'values.yaml', values, lines: {}, release: {} }
   const cilium = { ...someInventory.cilium, version: '1.19.10', ...withPodCidr('keep'), wanted, ...more }
   const { steps } = plan(runbookOf('your-cilium', { ...someInventory, cilium }), {}, facts, {})
-  return steps
-    .slice(steps.findIndex(({ stepId }) => stepId === 'addresses-strategy') + 1)
-    .filter(({ phaseId }) => phaseId === 'addresses')
+  return steps.filter(({ phaseId }) => phaseId === 'addresses')
 }
 const changing = (steps) => steps.filter(({ tasks }) => tasks.length > 0).map(({ stepId }) => stepId)
 const notesOf = (steps, id) => steps.find(({ stepId }) => stepId === id).tasks[0].rendering.notes
