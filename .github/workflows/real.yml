@@ -66,6 +66,7 @@ jobs:
           - real/sick-servers
           - real/slow-boot
           - real/verdict
+          - real/bad-values
           - real/vm
           - real/wary-servers
           - real/watch

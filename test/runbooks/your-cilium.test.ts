@@ -291,7 +291,11 @@ test("beside ServiceLB no agent takes the nodes' addresses for its own, in any s
 
 test.each([
   ['native routing', {}, 'services settings host-routing native-routing (addresses) tunnel-off'],
-  ['a tunnel', { routingMode: 'tunnel', autoDirectNodeRoutes: false }, 'services settings (addresses) host-routing'],
+  [
+    'a tunnel',
+    { routingMode: 'tunnel', autoDirectNodeRoutes: false, ipv4NativeRoutingCIDR: '' },
+    'services settings (addresses) host-routing',
+  ],
 ])('a pool that replaces ServiceLB adds no restart to those for %s, and one follows it', (_name, more, expected) => {
   const facts = someFacts()
   const service = { namespace: 'kube-system', name: 'traefik', type: 'LoadBalancer', clusterIp: '10.43.0.9' }
