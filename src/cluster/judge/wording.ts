@@ -40,6 +40,6 @@ const mostNames = 10
 export function orAccept(paths: readonly { name: string }[]): string {
   const byServer = Map.groupBy(new Set(paths.map(({ name }) => name)), (name) => name.replace(/^\S+/, '*'))
   const names = [...byServer].flatMap(([all, some]) => (some.length > namedClients ? all : some))
-  const which = names.length > mostNames ? `the first ${mostNames}` : names.length === 1 ? 'it' : 'them'
+  const which = names.length > mostNames ? `the first ${mostNames}` : names.length === 1 ? 'this path' : 'these paths'
   return `To accept the loss of ${which}, ${howToAccept(names.slice(0, mostNames))}`
 }

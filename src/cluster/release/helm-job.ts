@@ -4,7 +4,7 @@
  */
 import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
-import type { KubeFacts } from '../../access/kube/facts.ts'
+import type { KubeFacts, KubePod } from '../../access/kube/facts.ts'
 
 // Source: helm-controller 0.16.26, pkg/controllers/chart/chart.go.
 
@@ -45,6 +45,9 @@ export async function letHelmJobStart(kube: KubeApi): Promise<void> {
   }
 }
 
+export const isHelmJob = (one: KubePod): boolean =>
+  one.namespace === namespace && one.owner === 'Job/helm-install-cilium'
+
 /** Whether the Job that installs Cilium has a pod without a node. */
 export const isHelmJobWaiting = ({ pods }: KubeFacts): boolean =>
-  pods.some((one) => one.namespace === namespace && one.owner === 'Job/helm-install-cilium' && one.node === null)
+  pods.some((one) => isHelmJob(one) && one.node === null)

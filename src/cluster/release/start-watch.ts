@@ -9,6 +9,7 @@ import { type Hopeless, whyHopeless } from '../cilium/hopeless.ts'
 import { readTogether } from '../steps/shared-reads.ts'
 import { HopelessError } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
+import { isHelmJob } from './helm-job.ts'
 
 /** Most pods are ready by then, and cost the API no request. */
 const firstLookMs = 15_000
@@ -18,10 +19,10 @@ export const isOperator = ({ namespace, labels }: KubePod): boolean =>
   namespace === 'kube-system' && labels['io.cilium/app'] === 'operator'
 
 type Placed = KubePod & { node: string }
-const isPlaced = (pod: KubePod): pod is Placed => pod.node !== null && !pod.terminating
+const isPlaced = (pod: KubePod): pod is Placed => pod.node !== null && !pod.terminating && pod.phase !== 'Succeeded'
 
 /**
- * Call the result at each look, with the pods that the wait needs: every agent among them, and one of the operators. While the API
+ * Call the result at each look, with the pods that the wait needs: one of the operators, and all others. While the API
  * is down, give it none. That resets the count, because Cilium needs the API to start. It does nothing in a rollback.
  * @throws HopelessError
  */
@@ -50,9 +51,17 @@ export function startWatch(world: World, task: TaskContext): (needed: readonly K
     })
     const hasOperator = pods.some(({ pod }) => isOperator(pod) && !found.some((one) => one.pod === pod))
     const fatal = found.find(({ pod }) => !isOperator(pod) || !hasOperator)
-    if (fatal) throw await cannotStart(world, fatal.pod, fatal.why)
+    if (fatal)
+      throw isHelmJob(fatal.pod) ? helmFails(fatal.pod, fatal.why) : await cannotStart(world, fatal.pod, fatal.why)
   }
 }
+
+/** helm's log may quote the secrets in the values, so it stays in the cluster. */
+const helmFails = ({ name, node }: Placed, { because }: Hopeless): HopelessError =>
+  new HopelessError(visible(`K3s' helm Job fails: ${name} on ${node}. ${because}`), {
+    host: node,
+    next: 'repair the cause. If helm has run, its log says why it failed: kubectl -n kube-system logs job/helm-install-cilium',
+  })
 
 /** For an agent that has crashed, it also keeps the node's log, which goes with the pod. */
 export async function cannotStart(

@@ -5,10 +5,11 @@ import type { Operation, TaskContext } from '../../engine/model.ts'
 import { withCilium } from '../cilium/predicted.ts'
 import type { Facts } from '../facts/facts.ts'
 import { watchFor } from '../steps/wait-for.ts'
-import { readKube, type World } from '../steps/world.ts'
+import { mustAnswer, readKube, type World } from '../steps/world.ts'
 import { configProblem, heldBack, released, routingConfig, routingOf, sameRouting } from '../values/routing-values.ts'
-import { isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
+import { isHelmJob, isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
 import { type ChartRelease, type InstalledBy, installerOf } from './installers.ts'
+import { startWatch } from './start-watch.ts'
 
 /** The release to change, with its present chart and version, so that only the values change. */
 export interface ReleaseRef extends Omit<ChartRelease, 'values'> {
@@ -34,8 +35,14 @@ const configMap = { apiVersion: 'v1', kind: 'ConfigMap' }
  * Job, which is done when helm's own record has them. An agent that starts earlier reads the old ConfigMap. The record is
  * compared by routing only, because a HelmChartConfig can add other values.
  */
-async function releaseProblem(world: World, values: string): Promise<string | null> {
-  const kube = await readKube(world)
+async function releaseProblem(
+  world: World,
+  values: string,
+  watch: ReturnType<typeof startWatch>,
+): Promise<string | null> {
+  const { kube } = await world.look(['kube'])
+  await watch(kube.reachable ? kube.pods.filter(isHelmJob) : [])
+  mustAnswer(kube)
   if (isHelmJobWaiting(kube)) await letHelmJobStart(world.kube)
   const { chart, daemonSet } = kube.cilium
   if (!chart || !sameValues(chart.values, values)) return "Cilium's Helm release does not have the planned values"
@@ -59,19 +66,19 @@ export async function setValues(
   const installer = installerOf(world, install)
   if (!chart || !sameValues(chart.values, values)) await installer.setValues(release, task)
   else await installer.retry()
-  await watchFor(world, task, "Cilium's release", async () => releaseProblem(world, values))
+  const watch = startWatch(world, task)
+  await watchFor(world, task, "Cilium's release", async () => releaseProblem(world, values, watch))
   if (configProblem((await readKube(world)).cilium.config, values) !== null)
     await world.kube.patch(configMap, 'cilium-config', 'kube-system', { data: routingConfig(values) })
 }
 
 /** Waits until release, DaemonSet and ConfigMap have these values. */
-export const valuesInForce = (world: World, values: string, task: TaskContext): Promise<void> =>
-  watchFor(
-    world,
-    task,
-    "Cilium's release",
-    async () => (await releaseProblem(world, values)) ?? configProblem((await readKube(world)).cilium.config, values),
-  )
+export function valuesInForce(world: World, values: string, task: TaskContext): Promise<void> {
+  const watch = startWatch(world, task)
+  const problem = async () =>
+    (await releaseProblem(world, values, watch)) ?? configProblem((await readKube(world)).cilium.config, values)
+  return watchFor(world, task, "Cilium's release", problem)
+}
 
 /** Sets the values of Cilium's release. Running agents keep their old values until they restart. */
 export const ciliumValuesSet: Operation<Facts, World, ValuesWanted, ValuesChange> = {

@@ -10,7 +10,7 @@ import type { Facts, FamilyName } from '../facts/facts.ts'
 import { hasCompany, together } from '../steps/shared-reads.ts'
 import { watchFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
-import { isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
+import { isHelmJob, isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
 import { settlePolicyMaps } from './policy-maps.ts'
 import { cannotStart, isOperator, startWatch } from './start-watch.ts'
 
@@ -69,7 +69,9 @@ function podsNeeded({ pods, cilium }: Facts['kube'], needsOperator: boolean): Ku
   const present = cilium.agents.filter(({ annotations }) => annotations[stageAnnotation] === stage)
   const names = new Set(present.map(({ name }) => name))
   return pods.filter((pod) =>
-    isOperator(pod) ? needsOperator && names.size > 0 : pod.namespace === 'kube-system' && names.has(pod.name),
+    isOperator(pod)
+      ? needsOperator && names.size > 0
+      : isHelmJob(pod) || (pod.namespace === 'kube-system' && names.has(pod.name)),
   )
 }
 

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { pod, podFacts } from '../../../src/access/kube/objects.ts'
 import { FailedError } from '../../../src/base/errors.ts'
+import { valuesInForce } from '../../../src/cluster/release/values-set.ts'
 import { waitForAgents } from '../../../src/cluster/release/wait-for-agents.ts'
 import { operatorRestarted } from '../../../src/cluster/stages/agents.ts'
 import type { World } from '../../../src/cluster/steps/world.ts'
@@ -18,7 +19,9 @@ const podAt = (name: string, seconds: number, crashes: boolean) => ({
     name,
     namespace: 'kube-system',
     uid: name,
-    labels: name.includes('operator') ? { 'io.cilium/app': 'operator' } : { 'k8s-app': 'cilium' },
+    ...(name.startsWith('helm')
+      ? { ownerReferences: [{ kind: 'Job', name: 'helm-install-cilium' }] }
+      : { labels: name.includes('operator') ? { 'io.cilium/app': 'operator' } : { 'k8s-app': 'cilium' } }),
   },
   spec: { nodeName: 's1', containers: [] },
   status: {
@@ -57,6 +60,7 @@ function cluster(crashing: Record<string, boolean>, { isApiDown = (_seconds: num
   const problem = () => (seconds() >= readyAtS ? null : 'not yet')
   return {
     seconds,
+    valuesInForce: () => valuesInForce(world, 'debug: {}', task()),
     restartOperator: (more?: object) => operatorRestarted.apply(world, CLUSTER, {}, task(more)),
     waitForAgents: (needsOperator = false) => waitForAgents(world, task(), 'it', [], problem, [], { needsOperator }),
   }
@@ -91,4 +95,13 @@ test('pods that helm has yet to replace end no wait', async () => {
   const pods = { 'cilium-a': true, 'cilium-operator-a': true }
   await expect(cluster(pods).waitForAgents()).rejects.toThrow(/^cilium-a on s1.*no such CRD/)
   await cluster(pods, { values: 'podAnnotations: { cni-migrate.io/stage: next }' }).waitForAgents(true)
+})
+
+test.each([
+  'waitForAgents',
+  'valuesInForce',
+])('%s ends within a minute if helm keeps failing, and quotes no log', async (wait) => {
+  const { [wait]: waiting, seconds } = cluster({ 'helm-install-cilium-a': true })
+  await expect(waiting()).rejects.toThrow(/^K3s' helm Job fails: helm-install-cilium-a on s1.*exit code 1\)$/)
+  expect(seconds()).toBeLessThan(60)
 })
