@@ -124,8 +124,10 @@ test('in a rollback, waiting ends with the reason and the last lines of the log,
     () => 'not ready',
   )
   await expect(waiting).rejects.toMatchObject({
-    message: expect.stringMatching(/^cilium-abcde on s1 can't start.*Error, exit code 1.*invalid tunnel protocol/),
-    context: { host: 's1', next: expect.stringContaining('backups/s1/cilium-agent.log') },
+    message: expect.stringMatching(
+      /^cilium-abcde on s1 can't start.*Error, exit code 1.*invalid tunnel protocol.*backups\/s1\/cilium-agent.log/,
+    ),
+    context: { host: 's1', next: 'repair the cause' },
   })
   expect(restarts).toBe(2)
   expect(kept.get('s1/cilium-agent.log')).toBe(log)
