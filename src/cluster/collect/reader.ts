@@ -158,6 +158,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         nodes,
         ...(Object.keys(silent).length === 0 ? {} : { silent }),
         ...(unprobed === undefined ? {} : { unprobed }),
+        ...(sources.inventory.cilium.loadBalancerPool !== undefined && { hasPool: true as const }),
         ...(accepted.length > 0 && { accepted }),
         kube,
         reachability: previous?.reachability ?? null,

@@ -23,6 +23,8 @@ export interface Facts {
   silent?: Record<string, string>
   /** What the inventory kept the probes from. Absent: nothing. */
   unprobed?: { namespaces: string[]; ports: number[] }
+  /** The inventory names `cilium.loadBalancerPool`, so a run removes ServiceLB's pods. */
+  hasPool?: true
   /** `flows.accept` of the inventory when they were read. Absent: none. */
   accepted?: string[]
   /** What the steps and checks of a person's runbook have read, by step and target. */
@@ -42,6 +44,7 @@ export type ClusterFamily = Exclude<
   | 'nodes'
   | 'silent'
   | 'unprobed'
+  | 'hasPool'
   | 'accepted'
   | 'answers'
   | 'answersFor'

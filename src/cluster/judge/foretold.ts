@@ -47,16 +47,17 @@ function isClosedByEgress({ kind, from, address, port, outcome }: TrafficPath, n
 
 export const externalIpsLeave = 'without kube-proxy, packets to externalIPs are sent out to your network'
 
-/** Those of nodes (CVE-2020-8554), and with Local also those of pods. Clients outside must still arrive. */
+/** Those that Cilium would translate at a socket (CVE-2020-8554), and with Local all of pods. Clients outside must still arrive. */
 export function leavesForNetwork({ from, address }: Pick<TrafficPath, 'from' | 'address'>, { kube }: Facts): boolean {
   const { config } = kube.cilium
   if (config?.['kube-proxy-replacement'] !== 'true') return false
   if (kube.nodes.some(({ internalIp }) => internalIp === address)) return false
   const services = kube.services.filter(({ externalIps = [] }) => externalIps.includes(address ?? ''))
   if (services.length === 0) return false
-  return from.startsWith('node:')
-    ? config['disable-external-ip-mitigation'] !== 'true'
-    : from.includes('/') && services.every(({ localOnly }) => localOnly)
+  const isMitigated = config['disable-external-ip-mitigation'] !== 'true'
+  if (from.startsWith('node:')) return isMitigated
+  const isAtSocket = config['bpf-lb-sock-hostns-only'] !== 'true'
+  return from.includes('/') && ((isAtSocket && isMitigated) || services.every(({ localOnly }) => localOnly))
 }
 
 /** Why the path fails. null: it works, or the plan did not say that it would fail. */

@@ -10,6 +10,7 @@ import { holdingNewPods } from '../gentle-restart/new-pods.ts'
 import { servicesKept, servicesReleased } from '../gentle-restart/services-kept.ts'
 import { k3sFlags } from '../k3s/flags.ts'
 import { kubeProxyRuns, serviceLbRuns, withoutKubeProxy, withoutServiceLb } from '../k3s/service-flags.ts'
+import { addressesAway } from '../load-balancer/outage.ts'
 import { type PlanningContext, policies, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
 import { type ChangeBody, minutes, nodesOfRole, onNodes } from '../steps/step.ts'
 import { inWaves } from '../waves/in-waves.ts'
@@ -109,6 +110,8 @@ const setFlags =
     ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),
   })
 
+const restartMs = 35_000
+
 const goesLast = (facts: Facts, role: Role) => role === 'agent' || nodesOfRole(facts, 'agent').length === 0
 
 const restart = (rolling: Rolling, role: Role, context: PlanningContext) =>
@@ -122,7 +125,7 @@ const restart = (rolling: Rolling, role: Role, context: PlanningContext) =>
       // Only in the commit is it sure that kube-proxy goes on serving Services afterwards.
       ...(rolling === commit && goesLast(facts, role) && { isLast: true as const }),
     })),
-    takesMs: 35_000,
+    takesMs: restartMs,
   }) as const
 
 function apiOutage({ inventory, facts }: PlanningContext): Outage {
@@ -158,6 +161,19 @@ const restartAgents =
     risk: 'no new pod starts on the nodes of a wave meanwhile',
     availability: membersUp((count) => `${count} of ${count}`),
   })
+
+/**
+ * The first restarted server that leads K3s' cloud controller deletes ServiceLB's pods (pkg/cloudprovider/cloudprovider.go). Before
+ * 1.20, a pod's host port and the Service's address on that node are one entry for Cilium, so the address can go with the pod.
+ */
+function restartWithoutServiceLb(context: PlanningContext): ChangeBody {
+  const { what } = outageOf(serviceLbOff, context)
+  const restartsMs = nodesOfRole(context.facts, 'server').length * restartMs
+  return {
+    ...restartServers(serviceLbOff)(context),
+    outage: { what: `${addressesAway.what}, and ${what}`, expectedMs: restartsMs + addressesAway.expectedMs },
+  }
+}
 
 const holding =
   <Step extends ChangeBody>(step: (context: PlanningContext) => Step) =>
@@ -230,5 +246,5 @@ export const rollingSteps = {
   'servicelb-off-released': { ...releaseServices, when: serviceLbRuns },
   'servicelb-off-servers-back': restartOnRollback(serviceLbOff, 'server'),
   'servicelb-off-flags': setFlags(serviceLbOff),
-  'servicelb-off-servers': restartServers(serviceLbOff),
+  'servicelb-off-servers': restartWithoutServiceLb,
 } satisfies StepTable

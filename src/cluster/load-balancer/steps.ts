@@ -1,6 +1,7 @@
 /** LoadBalancer addresses move to Cilium: from MetalLB, or from ServiceLB to a pool. Cilium serves all Services by then. */
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { chartVersionOf } from '../cilium/standing.ts'
+import { serviceLbRuns } from '../k3s/service-flags.ts'
 import type { PlanningContext, StepTable } from '../steps/declare.ts'
 import { minutes, preflightGate } from '../steps/step.ts'
 import { addressesAnnounced } from './announced.ts'
@@ -8,6 +9,7 @@ import { addressesCanMove, readyForAddresses, servicesReady, wantsAnnouncements 
 import { servicesMarked } from './marked.ts'
 import { metalLbOff } from './metallb-off.ts'
 import { layoutOf } from './origin.ts'
+import { addressesAway } from './outage.ts'
 import { poolsCreated } from './pools.ts'
 
 const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial', timeoutMs: minutes(5) } as const
@@ -88,7 +90,8 @@ export const loadBalancerSteps = {
     risk: "if migrate is killed, Cilium's operator stays off until you resume. Pods run and start without it",
     takesMs: 30_000,
     ...(!hasMetalLb(context) && {
-      outage: { what: 'LoadBalancer Services, until clients use the new addresses', expectedMs: 30_000 },
+      // Without ServiceLB, no Service has an address to lose.
+      ...(serviceLbRuns(context.facts) && { outage: addressesAway }),
       afterwards: () =>
         `LoadBalancer Services have new addresses from ${context.inventory.cilium.loadBalancerPool}. ServiceLB is off`,
     }),

@@ -12,6 +12,7 @@ import { needsPacketServices, packetServiceUsers } from '../pods/packet-services
 import { blocksOf } from '../policies/ends.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
 import { about, firstFew, orFine, unlessUnused } from '../steps/finding.ts'
+import { balancesInPods } from '../values/datapath.ts'
 import { devicesOf } from '../values/devices.ts'
 import { isNative, returnsDirectly } from '../values/ends.ts'
 import { nodePortsFit } from '../values/node-ports.ts'
@@ -125,7 +126,7 @@ const routedClients: Limit = ({ kube }, values) => {
   )
 }
 
-/** Cilium leaves a node's packets to such an address alone (CVE-2020-8554), and with Local it has no entry for pods. */
+/** Cilium's programs on sockets leave such an address alone (CVE-2020-8554), and with Local it has no entry for pods. */
 const externalIps: Limit = (facts, values) => {
   const { kube } = facts
   const isOfNode = (address: string) => kube.nodes.some(({ internalIp }) => internalIp === address)
@@ -134,12 +135,14 @@ const externalIps: Limit = (facts, values) => {
     ({ externalIps = [], localOnly }) => !externalIps.every(isOfNode) && (localOnly || !forNodes),
   )
   if (lost.length === 0) return null
+  const forPods =
+    balancesInPods(values) && !forNodes ? 'Without socketLB.hostNamespaceOnly' : 'With externalTrafficPolicy: Local'
   return unlessUnused(
     facts,
     ({ client, via }) => client.kind !== 'network' && via === 'external-address',
     check.warns(
-      `nodes will reach these externalIPs only if your network routes the addresses back to a node. With externalTrafficPolicy: Local, the same applies to pods: ${named(lost)}`,
-      "let these clients use the Service's ClusterIP. For nodes, bpf.disableExternalIPMitigation: true restores kube-proxy's behaviour",
+      `nodes will reach these externalIPs only if your network routes the addresses back to a node. ${forPods}, the same applies to pods: ${named(lost)}`,
+      "let these clients use the Service's ClusterIP. For a Service without externalTrafficPolicy: Local, bpf.disableExternalIPMitigation: true restores kube-proxy's behaviour",
     ),
   )
 }
@@ -157,11 +160,11 @@ const nodePortsOfOthers: Limit = (facts) => {
   )
 }
 
-/** With DSR, and always in newer releases, Cilium chooses the pod on the client's node. */
+/** With DSR, at a pod's socket, and always in newer releases, Cilium chooses the pod on the client's node. */
 const podsAtNodePorts: Limit = (facts, values, version) => {
   const { kube } = facts
   const doors = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort !== null))
-  const isOnClientsNode = returnsDirectly(values) || balancesNodePortsAtClient(version)
+  const isOnClientsNode = returnsDirectly(values) || balancesInPods(values) || balancesNodePortsAtClient(version)
   if (!isOnClientsNode || doors.length === 0) return null
   const mayRefuse =
     doors.some(({ localOnly }) => localOnly) ||
@@ -170,6 +173,15 @@ const podsAtNodePorts: Limit = (facts, values, version) => {
   return check[mayRefuse ? 'warns' : 'notes'](
     `pods will reach the NodePorts of other nodes as they reach the Service itself, although externalTrafficPolicy: Local or a policy refuses that today: ${named(doors)}`,
     "check that you do not rely on that refusal. Policies must then allow the client pod and the Service's pod, not a node's address",
+  )
+}
+
+/** Cilium turns such a connection into one to the pod's own address, which never leaves the pod. */
+const podsAtThemselves: Limit = ({ kube }, values) => {
+  if (!balancesInPods(values) || kube.policies.length === 0) return null
+  return check.notes(
+    'a pod will reach itself through a Service or a host port, even if its policies refuse that today',
+    'nothing to do: a pod can always reach its own address',
   )
 }
 
@@ -230,6 +242,7 @@ const limits = [
   externalIps,
   nodePortsOfOthers,
   podsAtNodePorts,
+  podsAtThemselves,
   largeDatagrams,
 ]
 

@@ -3,6 +3,7 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
+import { isOfServiceLb } from '../pods/turns.ts'
 import { type Direction, type Policy, policiesOf } from '../policies/verdict.ts'
 import { firstFew } from '../steps/finding.ts'
 import { sandboxOf } from './pairs.ts'
@@ -36,6 +37,8 @@ function isSource(pod: KubePod, facts: Facts): boolean {
   // Those of `migrate watch` may only reach DNS: whatever else is tried from there sets off an alert.
   if (pod.hostNetwork || isShortLived(pod) || pod.namespace === watchNamespace) return false
   if (isExcludedStop(facts, { namespace: pod.namespace })) return false
+  // The run removes them, and could not try their paths again.
+  if (facts.hasPool && isOfServiceLb(pod)) return false
   return pod.phase === 'Running' && Boolean(sandboxOf(pod, facts)?.netns)
 }
 

@@ -52,6 +52,16 @@ test('after a pool has replaced ServiceLB, the new address must answer, and the 
   expect(verdictsAt(await tried(withPool([]), undefined, before), former)).toEqual(new Set(['broken']))
 })
 
+test("with a pool in the inventory, no path begins or ends at ServiceLB's pod, so every path can be tried again", async () => {
+  const untried = async (more) => {
+    const record = await tried({ ...withServiceLb(), ...more })
+    const now = await tried({ ...withPool(), ...more }, undefined, record)
+    return waysKept(record, now).filter(({ id }) => id === 'ways-tried-again')
+  }
+  expect(await untried({})).toHaveLength(1)
+  expect(await untried({ hasPool: true })).toEqual([])
+})
+
 test('the silence of the former address is no interruption', () => {
   const silentFromMs = meantSilences(before, withPool())
   const ids = [`node:s2>load-balancer:${former}:80`, 'node:s2>host-port:s1:80', 'node:s2>node-port:s1:30080']

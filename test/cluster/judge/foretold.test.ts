@@ -80,11 +80,14 @@ test.each([
   expect(onCilium(withLocal(service), version, fails, outcome).blocks).toBe(true)
 })
 
-const noProxy = { 'kube-proxy-replacement': 'true' }
+const atSockets = { 'kube-proxy-replacement': 'true' }
+const noProxy = { ...atSockets, 'bpf-lb-sock-hostns-only': 'true' }
 test.each([
   ['node:s1', false, noProxy, 'warns'],
   ['shop/web-s1', true, noProxy, 'warns'],
   ['shop/web-s1', false, noProxy, 'blocks'],
+  ['shop/web-s1', false, atSockets, 'warns'],
+  ['shop/web-s1', false, { ...atSockets, 'disable-external-ip-mitigation': 'true' }, 'blocks'],
   ['node:s1', false, {}, 'blocks'],
   ['node:s1', false, { ...noProxy, 'disable-external-ip-mitigation': 'true' }, 'blocks'],
 ])('%s loses an external IP (Local: %s, %j): that %s, for TCP and UDP', (from, localOnly, config, level) => {
@@ -172,10 +175,26 @@ test("the plan names the Services that suffer if clients pass ServiceLB's pod", 
   expect(named(withLocal({ addresses: ['198.51.100.1'] }))).toEqual([])
 })
 
+const inPackets = { socketLB: { hostNamespaceOnly: true } }
+
+test("the plan says what pods reach differently if Cilium translates Services at the pods' sockets", () => {
+  const facts = withPolicy('Ingress')
+  Object.assign(facts.kube.services[0], { localOnly: false, externalIps: ['198.51.100.1'] })
+  const said = (values) =>
+    limitsWithoutKubeProxy(facts, { kubeProxyReplacement: true, ...values }, '1.19.4')
+      .map(({ detail }) => detail)
+      .join('\n')
+  for (const words of ['Without socketLB.hostNamespaceOnly, the same applies to pods', 'a pod will reach itself']) {
+    expect(said({})).toContain(words)
+    expect(said(inPackets)).not.toContain(words)
+  }
+})
+
 test.each([
-  ['1.19.4', {}, false],
-  ['1.19.4', { loadBalancer: { mode: 'dsr' } }, true],
-  ['1.20.0', {}, true],
+  ['1.19.4', inPackets, false],
+  ['1.19.4', {}, true],
+  ['1.19.4', { ...inPackets, loadBalancer: { mode: 'dsr' } }, true],
+  ['1.20.0', inPackets, true],
 ])("with Cilium %s and %j, the plan says that pods reach others' NodePorts: %s", (version, values, isSaid) => {
   const ports = [{ protocol: 'TCP', port: 80, nodePort: 30080 }]
   const found = limitsWithoutKubeProxy(withLocal({ ports }), { kubeProxyReplacement: true, ...values }, version)

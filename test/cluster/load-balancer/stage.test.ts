@@ -43,6 +43,17 @@ test("with a pool, Cilium announces only when no Service has a node's address an
   expect(notesOf(steps, 'address-pools')).toEqual(['shop/web: 192.168.77.11 → 192.168.77.240'])
 })
 
+test('the plan announces that the addresses stop with the first restart of K3s, and only if ServiceLB runs', async () => {
+  const facts = await factsWith(balanced('shop/web', '192.168.77.11'))
+  const announcing = () =>
+    planned(facts, { loadBalancerPool: '192.168.77.240/29' })
+      .filter(({ outage }) => outage?.what.startsWith('LoadBalancer Services'))
+      .map(({ stepId }) => stepId)
+  expect(announcing()).toEqual(['servicelb-off-servers', 'address-pools'])
+  for (const { k3s } of Object.values(facts.nodes)) k3s.flags['disable+'] = { value: 'servicelb', from: '/0' }
+  expect(announcing()).toEqual([])
+})
+
 test('the drop-in adds ServiceLB to what is disabled, once', () => {
   const edits = [{ key: 'disable+', value: 'servicelb' }]
   const text = editDropIn('disable-kube-proxy: true\n', edits)
