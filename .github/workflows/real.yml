@@ -21,6 +21,8 @@ jobs:
           - { test: gate/vxlan, k3s: v1.35, cilium: 1.19.11 }
           - { test: gate/day-after, k3s: v1.35, cilium: 1.19.11 }
           - { test: gate/day-after-without-kube-proxy, k3s: v1.35, cilium: 1.19.11 }
+          - { test: gate/usual, k3s: v1.35, cilium: 1.19.11 }
+          - { test: gate/from-servicelb, k3s: v1.35, cilium: 1.19.11 }
           - { test: gate/vxlan, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/three-servers, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/three-servers-seed-1, k3s: v1.36, cilium: 1.20.5 }
@@ -47,6 +49,7 @@ jobs:
           - real/firewall
           - real/fleet
           - real/flows
+          - real/gateway-api
           - real/hosts
           - real/hosts-wireguard
           - real/in-place-faults

@@ -47,6 +47,12 @@ jobs:
             docker pull --quiet "quay.io/metallb/$part:$METALLB"
             docker save --output "metallb-$part.tar" "quay.io/metallb/$part:$METALLB"
           done
+      - if: inputs.test == 'real/gateway-api'
+        run: |
+          for release in v1.0.0 v1.4.1 v1.5.1; do
+            curl --fail --silent --show-error --location --create-dirs --output "$RUNNER_TEMP/gateway-api/$release-standard.yaml" \
+              "https://github.com/kubernetes-sigs/gateway-api/releases/download/$release/standard-install.yaml"
+          done
       # Ubuntu 24.04's OpenSSH is too old to penalise a client.
       - if: inputs.test == 'real/wary-servers'
         run: |
@@ -56,7 +62,7 @@ jobs:
       - id: test
         run: |
           sudo env "PATH=$PATH" CI=true ALL_RELEASES=1 "REAL_K3S=$K3S" "REAL_CILIUM=$CILIUM" \
-            "REAL_INSTALL_SH=$PWD/install-k3s.sh" REAL_SSHD=/opt/openssh/bin/sshd \
+            "REAL_INSTALL_SH=$PWD/install-k3s.sh" REAL_SSHD=/opt/openssh/bin/sshd "REAL_GATEWAY_API=$RUNNER_TEMP/gateway-api" \
             "REAL_METALLB=$PWD/metallb.yaml" "REAL_METALLB_IMAGES=$PWD/metallb-controller.tar:$PWD/metallb-speaker.tar" \
             npm run test:slow -- --yes "$TEST"
       - if: always()

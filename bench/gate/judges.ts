@@ -9,32 +9,40 @@ import { allRules } from '../../test/lab/support/traces.ts'
 import type { Figures, Newcomer } from '../in-place/figures.ts'
 import { controlGapMs, judgedPaths } from '../in-place/judge.ts'
 import { type Allowed, observe } from '../in-place/observe.ts'
+import { followedPath } from '../in-place/paths.ts'
 import { show } from '../in-place/show.ts'
 import { lastWorkMs, stepsOf, undoneAt } from '../in-place/steps.ts'
-import { cells, isFromPod } from '../matrix/cells.ts'
+import { isFromPod } from '../matrix/cells.ts'
 import { compare, show as showCells } from '../matrix/compare.ts'
 import type { Difference } from '../matrix/known.ts'
-import type { Recording } from '../matrix/outcome.ts'
+import { cellsOf, type Recording } from '../matrix/outcome.ts'
 import { record } from '../matrix/record.ts'
 import type { Judged } from './report.ts'
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0)
 
-/** The probe's figures are judged also if `work` fails. */
+/**
+ * The probe's figures are judged also if `work` fails.
+ * @param isAddressAway the plan has announced a gap at the LoadBalancer Service's address
+ */
 export async function probed(
   lab: Lab,
   work: () => Promise<unknown>,
   judge: (figures: Figures) => string[],
   allowed?: Allowed,
+  isAddressAway = false,
 ): Promise<Judged> {
   const failures: string[] = []
   const figures = await observe(lab, () => work().catch((error: unknown) => failures.push(messageOf(error))), allowed)
   console.log(show(figures))
-  const { held, forbidden, newcomers } = figures
+  const { held, forbidden, newcomers, restartsOfAllAgents } = figures
+  const away = figures.paths.find(({ name }) => isAddressAway && name === followedPath)
   return {
     problems: [...failures, ...judge(figures)],
     figures: {
-      longestGapMs: Math.max(...judgedPaths(figures).map(({ longestGap }) => longestGap.ms)),
+      longestGapMs: Math.max(...judgedPaths(figures).flatMap((path) => (path === away ? [] : path.longestGap.ms))),
+      ...(away && { addressGapMs: away.longestGap.ms }),
+      restartsOfAllAgents,
       controlGapMs: controlGapMs(figures),
       openConnections: sum(held.map(({ connections }) => connections)),
       ended: held.flatMap(({ name, lost }) => lost.map(() => name)),
@@ -60,7 +68,7 @@ export const startedInRestart =
 /** Whether the minute still lasts in which, by the plan's own words, Cilium may drop the packets of new pods. */
 export function followsK3sRestart(operator: Operator, plan: string, nowMs: number): boolean {
   const isAnnounced = plan.replaceAll(/\s+/g, ' ').includes('For a minute after each restart of K3s')
-  const restartedMs = lastWorkMs(operator, /^kube-proxy-off-(servers|agents)(-back)?$/)
+  const restartedMs = lastWorkMs(operator, /^(kube-proxy|servicelb)-off-(servers|agents)(-back)?$/)
   return isAnnounced && restartedMs !== null && nowMs - restartedMs <= 60_000
 }
 
@@ -103,7 +111,7 @@ export function asOnFlannel(flannel: readonly Recording[], now: readonly Recordi
   return {
     problems: compared.flatMap(({ judged }) => (judged.unnamed.length > 0 ? showCells(judged) : [])),
     figures: {
-      cells: cells.length * compared.length,
+      cells: sum(now.map(({ cluster }) => cellsOf(cluster).length)),
       cellsDiffering: sum(compared.map(({ differing }) => differing)),
       cellsUnnamed: sum(compared.map(({ judged }) => judged.unnamed.length)),
     },

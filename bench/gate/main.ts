@@ -10,8 +10,9 @@ import { Command, InvalidArgumentError, Option } from 'commander'
 import { duration } from '../../src/base/duration.ts'
 import { InputError, MigrateError } from '../../src/base/errors.ts'
 import { toolVersion } from '../../src/base/version.ts'
-import { download, localK3s } from '../../src/cli/lab-k3s.ts'
+import { archiveOf, download, localK3s } from '../../src/cli/lab-k3s.ts'
 import { type Backend, backendNames } from '../../src/cluster/flannel/network.ts'
+import { components } from '../../src/lab/components.ts'
 import type { Chart } from '../../src/lab/download/chart.ts'
 import { isKit } from '../../src/lab/kit.ts'
 import { up } from '../../src/lab/lab.ts'
@@ -26,10 +27,13 @@ import { ciliumToolsPart } from './cilium-tools.ts'
 import { startWithoutJoiner } from './day-after/new-node.ts'
 import { nextCilium } from './day-after/next-cilium.ts'
 import { dayParts, prepareDay } from './day-after/parts.ts'
+import { destinations, leftOut, partsTo } from './destinations.ts'
 import { livingPart } from './living.ts'
 import { partsFrom, prepare } from './parts.ts'
 import { type PlannedPart, runPart, verdictLine, verdictText } from './report.ts'
 import {
+  type DestinationName,
+  destinationNames,
   fileNameOf,
   type Part,
   type Preparation,
@@ -38,6 +42,7 @@ import {
   resultsFolder,
   type Services,
   serviceChoices,
+  stagesSummed,
 } from './result.ts'
 import { countWorkload } from './workload.ts'
 
@@ -52,6 +57,7 @@ interface Options {
   oldIptables?: Preparation[]
   seed?: number
   dayAfter?: Services
+  destination?: DestinationName
   nextImages?: string
   nextChart?: string
   ciliumCli?: string
@@ -82,13 +88,19 @@ const options = new Command('npm run gate --')
       .choices(serviceChoices)
       .conflicts(['seed', 'servers', 'oldIptables', 'dualStack', 'flannelBackend']),
   )
+  .addOption(
+    new Option('--destination <name>', 'a shorter gate with an agent, whose values end with a pool of addresses')
+      .choices(destinationNames)
+      .conflicts(['seed', 'dayAfter', 'oldIptables', 'dualStack', 'flannelBackend']),
+  )
   .option('--next-images <dir>', "without a network, for --day-after: image archives of Cilium's next series")
   .option('--next-chart <file>', 'without a network, for --day-after: its packed chart')
   .option('--cilium-cli <file>', "Cilium's command line, which judges the commit of a whole gate. Needs --images")
   .option('--flux <file>', "for --day-after: the manifests of Flux, which then takes helm's place. Needs --images")
   .parse()
   .opts<Options>()
-const name = options.dayAfter ? `day-after-${options.dayAfter}` : 'gate'
+const { destination } = options
+const name = options.dayAfter ? `day-after-${options.dayAfter}` : destination ? `gate-${destination}` : 'gate'
 
 async function chosenK3s(): Promise<RealK3s & { chart: Chart }> {
   if ((options.ciliumCli || options.flux) && !options.images)
@@ -97,7 +109,10 @@ async function chosenK3s(): Promise<RealK3s & { chart: Chart }> {
     (await localK3s(options)) ?? (await download(options.k3s, { ...defaultCilium, version: options.cilium }))
   if (isKit(given) || given.chart === undefined)
     throw new InputError('the gate needs a real K3s, and a chart', { next: 'Use --k3s FILE --images DIR --chart FILE' })
-  return { ...given, chart: given.chart }
+  const needsRelay = destination && destinations[destination].hasRelay && !options.images
+  const relay = { repository: 'quay.io/cilium/hubble-relay', tag: `v${given.chart.version}` }
+  const archives = [...given.archives, ...(needsRelay ? [await archiveOf(relay)] : [])]
+  return { ...given, archives, chart: given.chart }
 }
 
 async function gate(): Promise<Result> {
@@ -107,7 +122,7 @@ async function gate(): Promise<Result> {
   const day = options.dayAfter && { services: options.dayAfter, next: await nextCilium(options, chosen.chart.version) }
   // The nodes reach no registry, so they have the images of the upgrade from the start.
   const k3s = { ...chosen, archives: [...new Set([...chosen.archives, ...(day?.next.archives ?? [])])] }
-  const ciliumCli = day || options.seed !== undefined ? undefined : options.ciliumCli
+  const ciliumCli = day || destination || options.seed !== undefined ? undefined : options.ciliumCli
   const given = [options.chart, ciliumCli, ...(day ? [options.nextChart, options.flux] : [])]
   const files = [k3s.binary, ...k3s.archives, ...given.flatMap((file) => file ?? [])]
   const sums = files.map((file) => [basename(file), createHash('sha256').update(readFileSync(file)).digest('hex')])
@@ -115,7 +130,7 @@ async function gate(): Promise<Result> {
   const { flannelBackend, dualStack = false, seed } = options
   const oldIptables = options.oldIptables && [...new Set(options.oldIptables)]
   const servers = Number(options.servers)
-  const shape = { servers, agents: (servers === 1 ? 1 : 0) + (seed !== undefined || day ? 1 : 0) }
+  const shape = { servers, agents: (servers === 1 || destination ? 1 : 0) + (seed !== undefined || day ? 1 : 0) }
 
   const parts: Part[] = []
   async function judge(planned: PlannedPart): Promise<void> {
@@ -130,7 +145,8 @@ async function gate(): Promise<Result> {
   async function setUp() {
     await takeDown(name)
     const twin = { summary: 'the gate', minNodes: 2, workload: () => ({ pods: 0, objects: [namespace('empty')] }) }
-    const disabled = ['traefik', 'metrics-server', 'local-storage'] as const
+    const hasServiceLb = destination === undefined || destinations[destination].hasServiceLb
+    const disabled = components.filter((one) => one !== 'servicelb' || !hasServiceLb)
     const network = { flannelBackend, dualStack }
     const lab = await up({ name, ...shape, ...network, disabled, twin, k3s, cluster: !day, say: console.log })
     if (day) await startWithoutJoiner(lab, twin)
@@ -148,7 +164,10 @@ async function gate(): Promise<Result> {
       }
       later = dayParts(owners, await prepareDay(owners))
     } else if (seed !== undefined) later = [await livingPart(lab, operator, seed)]
-    else {
+    else if (destination) {
+      later = await partsTo(destination, lab, operator)
+      workload = await countWorkload(lab)
+    } else {
       const afterCommit = ciliumCli ? [await ciliumToolsPart(lab, operator, resolve(ciliumCli))] : []
       later = partsFrom(await prepare(lab, operator, { backend: flannelBackend, oldIptables, probes }), afterCommit)
       workload = await countWorkload(lab)
@@ -176,6 +195,8 @@ async function gate(): Promise<Result> {
     ...(day && {
       dayAfter: { services: day.services, nextCilium: day.next.chart.version, hasFlux: Boolean(options.flux) },
     }),
+    ...(destination && { destination: { name: destination, leftOut: [...leftOut] } }),
+    ...stagesSummed(parts),
     parts,
   }
 }

@@ -1,38 +1,31 @@
 /** What the gate does to one cluster, from flannel to native routing without kube-proxy, and back. */
-import { writeFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { stringify } from 'yaml'
 import { exitCodes } from '../../src/base/errors.ts'
 import type { Backend } from '../../src/cluster/flannel/network.ts'
-import type { PlannedStep } from '../../src/engine/model.ts'
-import { readPlanFile } from '../../src/engine/plan-file.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
-import { kubectl } from '../../test/lab/support/default-k3s/ways.ts'
 import { editInventory } from '../../test/lab/support/edit-inventory.ts'
 import { onNode } from '../../test/lab/support/lab-access.ts'
 import { addNamesakes, namesakesTouched } from '../../test/lab/support/namesakes.ts'
-import { traces } from '../../test/lab/support/traces.ts'
-import { noticed, unannounced } from '../in-place/judge.ts'
-import type { Recording } from '../matrix/outcome.ts'
+import { noticed } from '../in-place/judge.ts'
 import { addWorkload as addMatrix } from '../matrix/workload.ts'
 import { acceptedDoor, closeDoors, type Doors } from './doors.ts'
 import { addEntrances, type Entrances, holdEntrances } from './entrances.ts'
-import {
-  asOnFlannel,
-  followsK3sRestart,
-  leftovers,
-  nothingOnNodes,
-  ofFlannel,
-  probed,
-  recordings,
-  routesOf,
-  startedInRestart,
-} from './judges.ts'
+import { leftovers, nothingOnNodes, ofFlannel, probed } from './judges.ts'
 import { addOldHosts } from './old-hosts.ts'
 import type { Judged, PlannedPart } from './report.ts'
 import type { Preparation } from './result.ts'
 import { trialBesideEnd } from './trial-and-end.ts'
+import {
+  agentsSay,
+  initWith,
+  matrixAt,
+  planWay,
+  resumeUntil,
+  rollbackPart,
+  stageParts,
+  timeUntil,
+  type Way,
+} from './way.ts'
 import { type EndTap, tapWire } from './wiretap.ts'
 import { addProbedPods } from './workload.ts'
 
@@ -46,15 +39,8 @@ const valuesFor = (backend: Backend) => ({
   ...(backend === 'vxlan' && { routingMode: 'native', autoDirectNodeRoutes: true }),
 })
 
-/** The cluster on flannel, and what `migrate` has said of its move. */
-interface Start {
-  lab: Lab
+interface Start extends Way {
   backend: Backend
-  operator: Operator
-  plan: string
-  steps: readonly PlannedStep[]
-  flannel: readonly Recording[]
-  routes: string
   doors: Doors
   entrances: Entrances
   endTap: EndTap
@@ -76,52 +62,13 @@ interface Wanted {
 }
 
 export async function prepare(lab: Lab, operator: Operator, { backend, oldIptables, probes }: Wanted): Promise<Start> {
-  writeFileSync(join(operator.home, 'values.yaml'), stringify(valuesFor(backend)))
-  // Cilium up to 1.19.4 needs this beside a policy with an ipBlock (CVE-2026-56743).
-  const values = { clustermesh: { policyDefaultLocalCluster: false } }
-  await operator.init({ podCidr: 'keep', valuesFile: 'values.yaml', values })
+  await initWith(operator, valuesFor(backend))
   if (oldIptables) await addOldHosts(lab, operator, oldIptables)
   const doors = probes.use(await closeDoors(lab))
   await Promise.all([addProbedPods(lab), addMatrix(lab), addNamesakes(lab), addEntrances(lab)])
   await acceptDoor(operator)
-  const file = join(operator.home, 'plan.json')
-  const plan = await operator.must('plan', '--verbose', '-o', file)
-  const { steps } = (await readPlanFile(file)).plan
-  const flannel = await recordings(lab, operator, 'flannel')
-  // A workload that does not work would compare as equal, too.
-  const fates = flannel.flatMap(({ cells }) => Object.values(cells).map(({ fate }) => fate))
-  if (fates.filter((fate) => fate.startsWith('arrives')).length < fates.length / 3)
-    throw new Error("on flannel, less than a third of the matrix's cells arrive")
-  return {
-    lab,
-    backend,
-    operator,
-    plan,
-    steps,
-    flannel,
-    doors,
-    entrances: probes.use(await holdEntrances(lab)),
-    routes: await routesOf(lab),
-    endTap: await tapWire(lab),
-  }
-}
-
-/** The stages after the move. Those that share a restart are one part. */
-function restartsOf(steps: readonly PlannedStep[]): { stages: string[]; announced: string }[] {
-  const later = steps.filter(({ phaseId, stage }) => stage !== undefined && phaseId !== 'move')
-  const restarts: ReturnType<typeof restartsOf> = []
-  for (const [id, own] of Map.groupBy(later, ({ phaseId }) => phaseId)) {
-    if (own.length === 1) restarts.at(-1)?.stages.push(id)
-    else restarts.push({ stages: [id], announced: own.flatMap(({ outage }) => outage?.what ?? []).join('\n') })
-  }
-  return restarts
-}
-
-async function agentsAsWanted({ lab, backend }: Start): Promise<Judged> {
-  const status = await kubectl(lab, '-n kube-system exec daemonset/cilium -c cilium-agent -- cilium-dbg status')
-  const routing = backend === 'wireguard-native' ? /Network: Tunnel.*Host: BPF/ : /Network: Native.*Host: BPF/
-  const lacking = [/KubeProxyReplacement:\s+True/, /Masquerading:\s+BPF/, routing].filter((one) => !one.test(status))
-  return { problems: lacking.map(({ source }) => `the agent's status lacks ${source}`) }
+  const way = await planWay(lab, operator)
+  return { ...way, backend, doors, entrances: probes.use(await holdEntrances(lab)), endTap: await tapWire(lab) }
 }
 
 async function payloadOnWire({ backend, endTap }: Start): Promise<Judged> {
@@ -139,18 +86,17 @@ async function payloadOnWire({ backend, endTap }: Start): Promise<Judged> {
 }
 
 export function partsFrom(start: Start, afterCommit: readonly PlannedPart[]): PlannedPart[] {
-  const { lab, operator, plan, steps, flannel } = start
-  const until = (step: string) => operator.ends(exitCodes.stopped, ['resume', '--until', step, '--yes'])
+  const { lab, operator, plan, backend } = start
+  const until = (step: string) => resumeUntil(start, step)
   const unnoticed = (work: () => Promise<unknown>) => () => probed(lab, work, noticed)
-  const matrix = (stop: string, words: string) => async () =>
-    asOnFlannel(flannel, await recordings(lab, operator, stop), words)
-  const restarts = restartsOf(steps)
-  const allowed = { mayNewPodsWait: () => followsK3sRestart(operator, plan, Date.now()) }
+  const matrix = (stop: string) => matrixAt(start, stop, plan)
+  const routing = backend === 'wireguard-native' ? /Network: Tunnel.*Host: BPF/ : /Network: Native.*Host: BPF/
+  const restarts = stageParts(start, [() => agentsSay(start, [routing])])
   const trialAndEnd = trialBesideEnd(lab, operator)
   const allClosed = () => start.doors.judge(false)
   const stillHeld = start.entrances.judge
   const othersClosed = () => start.doors.judge(true)
-  const servicesAt = restarts.findIndex(({ stages }) => stages.includes('services'))
+  const servicesAt = restarts.findIndex(({ stages }) => stages?.includes('services'))
 
   const crashesOfK3s = (node: string) => onNode(lab, node, "journalctl -q -u 'k3s*' | grep 'Main process exited' || :")
 
@@ -162,42 +108,13 @@ export function partsFrom(start: Start, afterCommit: readonly PlannedPart[]): Pl
     await operator.must('rollback', '--to', 'before-switch', '--yes')
     await until('trial')
   }
-  const stagePart = ({ stages, announced }: (typeof restarts)[number], at: number): PlannedPart => {
-    const isLast = at === restarts.length - 1
-    const work = () => (isLast ? operator.must('resume', '--yes') : until(stages.at(-1) ?? ''))
-    const atEnd = [() => agentsAsWanted(start), leftovers(lab, 'KUBE-SERVICES|CNI-DN|cni-migrate'), matrix('end', plan)]
-    return {
-      id: `stage-${stages[0]}`,
-      title: stages.join(', '),
-      stages,
-      checks: [
-        () => probed(lab, work, (figures) => unannounced(figures, announced, startedInRestart(operator)), allowed),
-        ...(isLast ? atEnd : []),
-        at < servicesAt ? allClosed : othersClosed,
-      ],
-    }
-  }
-  async function rollBack(): Promise<Judged> {
-    // A pod with a host port that started without portmap.
-    await kubectl(lab, '-n in-place delete pod -l app=door')
-    await addProbedPods(lab)
-    let said = ''
-    const work = async () => {
-      said = await operator.must('rollback', '--yes')
-    }
-    return await probed(lab, work, (figures) => unannounced(figures, said, startedInRestart(operator)), allowed)
-  }
-  async function routesAsBefore(): Promise<Judged> {
-    const now = await routesOf(lab)
-    return { problems: now === start.routes ? [] : [`the routes were:\n${start.routes}\nand are:\n${now}`] }
-  }
 
   return [
     {
       id: 'trial',
       title: 'to the trial, killed and resumed',
       stages: ['move'],
-      checks: [unnoticed(toTrial), stillHeld, matrix('trial', plan), trialAndEnd.inTrial, allClosed],
+      checks: [unnoticed(toTrial), stillHeld, matrix('trial'), trialAndEnd.inTrial, allClosed],
     },
     {
       id: 'switch',
@@ -211,26 +128,17 @@ export function partsFrom(start: Start, afterCommit: readonly PlannedPart[]): Pl
       stages: ['move'],
       checks: [
         unnoticed(() => until('move')),
+        timeUntil(start, 'move'),
         stillHeld,
         leftovers(lab, ofFlannel),
-        matrix('move', plan),
+        matrix('move'),
         trialAndEnd.atEnd,
         allClosed,
       ],
     },
     ...afterCommit,
-    ...restarts.map(stagePart),
-    {
-      id: 'rollback',
-      title: 'the rollback to flannel',
-      checks: [
-        rollBack,
-        othersClosed,
-        () => nothingOnNodes(lab, (node) => traces(lab, node)),
-        routesAsBefore,
-        matrix('rollback', ''),
-      ],
-    },
+    ...restarts.map((part, at) => ({ ...part, checks: [...part.checks, at < servicesAt ? allClosed : othersClosed] })),
+    rollbackPart(start, () => addProbedPods(lab), [othersClosed]),
     {
       id: 'throughout',
       title: 'the wire, pods that imitate the agent, and closed ports at the end',

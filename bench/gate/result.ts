@@ -12,13 +12,24 @@ export type Preparation = (typeof preparations)[number]
 export const serviceChoices = ['kube-proxy', 'cilium'] as const
 export type Services = (typeof serviceChoices)[number]
 
+/** Both end with a pool of addresses. `usual` never has ServiceLB. */
+export const destinationNames = ['usual', 'from-servicelb'] as const
+export type DestinationName = (typeof destinationNames)[number]
+
 const figuresSchema = z
   .object({
     longestGapMs: z.int(),
     controlGapMs: z.int(),
+    /** At the address of a LoadBalancer Service, if the plan announced a gap there. `longestGapMs` then leaves that path out. */
+    addressGapMs: z.int(),
     openConnections: z.int(),
     /** The names of the paths whose open connections ended. */
     ended: z.array(z.string()),
+    restartsOfAllAgents: z.int(),
+    /** What `migrate` took for the part's steps, by its journal. */
+    stepsMs: z.int(),
+    /** Whether Cilium translated Services at the sockets of pods afterwards. */
+    balancesInPods: z.boolean(),
     /** Connections through each node that opened on flannel, and still answered. */
     heldSinceFlannel: z.int(),
     forbiddenAttempts: z.int(),
@@ -97,20 +108,44 @@ const resultSchema = z.object({
   dayAfter: z
     .object({ services: z.enum(serviceChoices), nextCilium: z.string(), hasFlux: z.boolean().exactOptional() })
     .exactOptional(),
+  /** Of a run that ends with a pool. `leftOut`: what other runs do and this one does not. */
+  destination: z.object({ name: z.enum(destinationNames), leftOut: z.array(z.string()) }).exactOptional(),
+  /** All stages after the move together, if each came to its end. `ended`: as in a part. */
+  stages: z
+    .object({ restartsOfAllAgents: z.int(), seconds: z.int(), commitSeconds: z.int(), ended: z.array(z.string()) })
+    .exactOptional(),
   parts: z.array(partSchema),
 })
 export type Result = z.infer<typeof resultSchema>
 
+export function stagesSummed(parts: readonly Part[]): Pick<Result, 'stages'> {
+  const commitMs = parts.find(({ id }) => id === 'commit')?.figures.stepsMs
+  const all = parts.filter(({ id }) => id.startsWith('stage-')).map(({ figures }) => figures)
+  if (commitMs === undefined || all.length === 0 || all.some(({ stepsMs }) => stepsMs === undefined)) return {}
+  const sum = (key: 'restartsOfAllAgents' | 'stepsMs') => all.reduce((total, one) => total + (one[key] ?? 0), 0)
+  return {
+    stages: {
+      restartsOfAllAgents: sum('restartsOfAllAgents'),
+      seconds: Math.round(sum('stepsMs') / 1000),
+      commitSeconds: Math.round(commitMs / 1000),
+      ended: all.flatMap(({ ended = [] }) => ended),
+    },
+  }
+}
+
 export const resultsFolder = join(import.meta.dirname, 'results')
 
 /** One file for each kind of cluster: a later run takes the place of an earlier one. */
-export function fileNameOf({ builds: { k3s, cilium }, cluster, oldIptables, seed, dayAfter }: Result): string {
+export function fileNameOf(result: Result): string {
+  const { builds, cluster, oldIptables, seed, dayAfter, destination } = result
+  const { k3s, cilium } = builds
   const series = /\d+\.\d+/.exec(k3s)?.[0] ?? 'unknown'
   const families = cluster.isDualStack ? 'dual-stack' : 'ipv4'
   const events = seed === undefined ? '' : `_seed-${seed}`
   const hosts = oldIptables ? `_old-iptables-${oldIptables.join('-')}` : ''
   const later = dayAfter ? `_day-after-${dayAfter.services}` : ''
-  return `k3s-${series}_cilium-${cilium}_${cluster.backend}_${families}_${cluster.servers}${hosts}${events}${later}.json`
+  const end = destination ? `_${destination.name}` : ''
+  return `k3s-${series}_cilium-${cilium}_${cluster.backend}_${families}_${cluster.servers}${hosts}${events}${later}${end}.json`
 }
 
 export const readResults = (): Result[] =>

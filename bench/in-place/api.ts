@@ -51,6 +51,9 @@ const podSchema = z
   }))
 export type Pod = z.infer<typeof podSchema>
 
+export const isOfServiceLb = ({ namespace, name }: Pod): boolean =>
+  namespace === 'kube-system' && name.startsWith('svclb-')
+
 export const podsSchema = z.object({ metadata: z.object({ resourceVersion: z.string() }), items: z.array(podSchema) })
 const eventSchema = z.object({ type: z.enum(['ADDED', 'MODIFIED', 'DELETED']), object: podSchema })
 

@@ -41,6 +41,12 @@ export function longestGap(attempts: readonly Attempt[], endMs: number): Gap {
   return { ms: worst.ms, at: Number.isNaN(worst.startMs) ? null : iso(worst.startMs) }
 }
 
+/** All of them, if none was answered. */
+export function sinceFirstAnswer(attempts: readonly Attempt[]): Attempt[] {
+  const inOrder = attempts.toSorted((a, b) => a.startMs - b.startMs)
+  return inOrder.slice(Math.max(0, inOrder.findIndex(isAnswered)))
+}
+
 /** One entry for each name of a path. */
 export function pathFigures(paths: Record<string, Path>, recorded: Recorded, sinceMs: number, endMs: number) {
   const rows = (...kinds: Path['kind'][]) => {
@@ -171,6 +177,19 @@ export function podLedger() {
   }
 }
 
+/** Counts the pods of Cilium's agents that each node has had. */
+export function agentLedger() {
+  const uids = new Map<string, Set<string>>()
+  return {
+    see(pods: readonly Pod[]): void {
+      for (const { namespace, name, node, uid } of pods)
+        if (node !== undefined && /^kube-system\/cilium-\w{5}$/.test(`${namespace}/${name}`))
+          uids.set(node, (uids.get(node) ?? new Set<string>()).add(uid))
+    },
+    restartsOfAll: (): number => (uids.size === 0 ? 0 : Math.min(...[...uids.values()].map(({ size }) => size - 1))),
+  }
+}
+
 export type Figures = ReturnType<typeof pathFigures> & {
   /** Of the work. */
   startedAt: string
@@ -179,4 +198,6 @@ export type Figures = ReturnType<typeof pathFigures> & {
   /** The pods that came and went, and those that were there to go. */
   newcomers: Newcomer[]
   pods: ReturnType<ReturnType<typeof podLedger>['figures']>
+  /** How often the agent's pod was replaced on every node. */
+  restartsOfAllAgents: number
 }

@@ -1,6 +1,6 @@
 /** What the probe saw, against what is promised and what `migrate` announced. Pure. Each function returns the problems. */
 import { type Figures, isProven, type Newcomer } from './figures.ts'
-import { controlPath } from './paths.ts'
+import { controlPath, followedPath } from './paths.ts'
 
 /** "A fraction of a second", as the plan says of a switch. Busy cores add what they add to the control path. */
 const switchGapMs = 500
@@ -69,6 +69,7 @@ const endings: readonly (readonly [words: string, paths: RegExp])[] = [
   ['from outside the cluster to Services and host ports', /LoadBalancer|NodePort|host port/],
   ["from outside the cluster to host ports and ServiceLB's addresses", /LoadBalancer|host port/],
   ['of pods to the outside over IPv6', /^IPv6: pod to outside/],
+  ['of pods to Services', /^(IPv6: )?Service/],
   ['of pods to nodes and to the outside', /pod to outside/],
   [
     'from outside the cluster or from a node to a pod on another node',
@@ -81,22 +82,30 @@ const endings: readonly (readonly [words: string, paths: RegExp])[] = [
  * For a stage or its rollback.
  * @param announced what `migrate` said that it interrupts
  * @param startedInRestart the plan says that policies drop a pod that starts while the agent of another node restarts
+ * @param addressGapMs for how long, by the plan, the address of a LoadBalancer Service stops answering
  */
 export function unannounced(
   figures: Figures,
   announced: string,
   startedInRestart: (pod: Newcomer) => boolean,
+  addressGapMs = 0,
 ): string[] {
   const says = (words: string) => announced.replaceAll(/\s+/g, ' ').includes(words)
+  const isAway = (name: string) => name === followedPath && addressGapMs > 0
   const mayEnd = (name: string) =>
-    endings.some(([words, paths]) => says(`open connections ${words}`) && paths.test(name))
+    isAway(name) || endings.some(([words, paths]) => says(`open connections ${words}`) && paths.test(name))
   const isSlow = (name: string) =>
     name === 'LoadBalancer, other node' && says('LoadBalancer addresses on each node in turn')
   const isOnlyUnknownElsewhere = (pod: Newcomer) =>
     startedInRestart(pod) && pod.reachedAfterMs !== null && pod.refusesAfterMs !== null
   return [
     ...breaches(figures),
-    ...gapsOver(figures, (name) => (isSlow(name) ? announcedGapMs : stageGapMs)),
+    ...gapsOver(figures, (name) =>
+      isAway(name) ? Math.max(addressGapMs, stageGapMs) : isSlow(name) ? announcedGapMs : stageGapMs,
+    ),
+    ...figures.paths.flatMap(({ name, worksAtEnd }) =>
+      name === followedPath && !worksAtEnd ? `still down at the end: ${name}` : [],
+    ),
     ...lostConnections(figures, mayEnd),
     ...newPodProblems(figures.newcomers, isOnlyUnknownElsewhere),
     ...podsDisturbed(figures),

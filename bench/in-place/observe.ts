@@ -9,8 +9,10 @@ import { z } from 'zod'
 import { waitUntil } from '../../src/lab/host.ts'
 import { find, type Lab, runFromOperator } from '../../src/lab/lab.ts'
 import { ask, followPods, type Pod } from './api.ts'
+import { addressToTry, publishedAddresses } from './balancer.ts'
 import {
   type Attempt,
+  agentLedger,
   type Figures,
   graceMs,
   isProven,
@@ -18,8 +20,9 @@ import {
   pathFigures,
   podLedger,
   type Recorded,
+  sinceFirstAnswer,
 } from './figures.ts'
-import { lastingPaths, newcomerPaths, type Path, type ServiceAddresses } from './paths.ts'
+import { followedPath, inCgroups, lastingPaths, newcomerPaths, type Path, type ServiceAddresses } from './paths.ts'
 import { addressesOfNode, namespaceOfNode, namespaceOfPod } from './places.ts'
 import { startProbe } from './probe.ts'
 import { show } from './show.ts'
@@ -55,11 +58,15 @@ export interface Allowed {
   isExcused?: (path: Path, attempt: Attempt) => boolean
   /** Whether a new pod that does not work yet still has time. It must work afterwards. */
   mayNewPodsWait?: () => boolean
+  /** By default, the LoadBalancer Service is tried at two nodes. `followed`: at the address that it publishes. */
+  balancer?: 'followed' | 'left out'
+  /** Whether Cilium may translate Services at the sockets of pods. The pods that call Services must then last. */
+  mayBalanceInPods?: boolean
 }
 
 /** Keeps the probe on the pods of the workload while they come, go and restart. */
 function stageOf(lab: Lab, services: ServiceAddresses, probe: ReturnType<typeof startProbe>, allowed: Allowed) {
-  const ledger = podLedger()
+  const [ledger, agents] = [podLedger(), agentLedger()]
   /** In the order in which they first ran. */
   const cast = new Map<string, { pod: Pod; file: string; sinceMs: number }>()
   const newcomers = new Map<string, Pod>()
@@ -70,6 +77,7 @@ function stageOf(lab: Lab, services: ServiceAddresses, probe: ReturnType<typeof 
 
   function see(pods: readonly Pod[]): void {
     all = pods
+    agents.see(pods)
     const own = lab.nodes.flatMap(({ name }) => addressesOfNode(lab.name, name).map((one) => [one, name] as const))
     // K3s installs charts with Jobs.
     ledger.see(
@@ -100,6 +108,7 @@ function stageOf(lab: Lab, services: ServiceAddresses, probe: ReturnType<typeof 
       ...[...cast.values()].map(({ pod, file }) => [pod.name, file]),
     ]
     paths = lastingPaths(lab, playing, services)
+    if (allowed.mayBalanceInPods) paths = inCgroups(paths, services)
     const hasEnds = ([, { from, address }]: [string, Path]) => from !== '' && address !== ''
     const tried = Object.entries({ ...paths, ...newcomerPaths(playing) }).filter(hasEnds)
     probe.want(Object.fromEntries(places), Object.fromEntries(tried))
@@ -119,11 +128,19 @@ function stageOf(lab: Lab, services: ServiceAddresses, probe: ReturnType<typeof 
     see(all)
   }
 
+  async function followBalancer(): Promise<void> {
+    const last = services.balancer ?? null
+    services.balancer = addressToTry(lab, (await publishedAddresses(lab)) ?? [], last)
+    if (services.balancer !== last && all.length > 0) see(all)
+  }
+
   const figuresOf = (pods: Iterable<Pod>) => [...pods].map((pod) => newcomerFigures(pod, probe.recorded))
   return {
     see,
     replaceOne,
+    followBalancer,
     ledger,
+    agents,
     paths: () => paths,
     newcomers: () => figuresOf(newcomers.values()),
     areNewcomersProven(): boolean {
@@ -148,14 +165,20 @@ function unsettled(paths: Record<string, Path>, { attempts }: Recorded): string[
  */
 export async function observe(lab: Lab, work: () => Promise<unknown>, allowed: Allowed = {}): Promise<Figures> {
   const { mayBeDown = ['multicast, same node'], isExcused = () => false } = allowed
-  const services = await serviceAddresses(lab)
+  const services: ServiceAddresses = { ...(await serviceAddresses(lab)), ...(allowed.balancer && { balancer: null }) }
   const probe = startProbe()
   const stage = stageOf(lab, services, probe, allowed)
   const [watching, replacing] = [new AbortController(), new AbortController()]
   const followed = followPods(lab, stage.see, watching.signal)
-  let replaced = Promise.resolve()
+  let [replaced, moved] = [Promise.resolve(), Promise.resolve()]
+  let hadAddress = true
   let [startedMs, tookMs, cpuBeforeMs, endMs] = [0, 0, 0, 0]
   try {
+    if (allowed.balancer === 'followed') {
+      await stage.followBalancer()
+      hadAddress = services.balancer !== null
+      moved = every(1_000, stage.followBalancer, watching.signal)
+    }
     let waiting = ['the list of pods']
     await waitUntil({ waitingFor: () => waiting.join('; '), timeoutMs: 60_000, everyMs: 500 }, () => {
       probe.check()
@@ -176,15 +199,18 @@ export async function observe(lab: Lab, work: () => Promise<unknown>, allowed: A
   } finally {
     replacing.abort()
     watching.abort()
-    await Promise.allSettled([replaced, followed])
+    await Promise.allSettled([replaced, followed, moved])
     endMs = Date.now()
     await probe.stop()
   }
-  await followed
+  await Promise.all([followed, moved])
   probe.check()
   const { attempts } = probe.recorded
-  for (const [id, path] of Object.entries(stage.paths()))
-    attempts.set(id, attempts.get(id)?.filter((attempt) => !isExcused(path, attempt)) ?? [])
+  for (const [id, path] of Object.entries(stage.paths())) {
+    const counted = attempts.get(id)?.filter((attempt) => !isExcused(path, attempt)) ?? []
+    // Nobody misses a Service's first address before it has answered.
+    attempts.set(id, path.name === followedPath && !hadAddress ? sinceFirstAnswer(counted) : counted)
+  }
   return {
     startedAt: new Date(startedMs).toISOString(),
     tookMs,
@@ -192,6 +218,7 @@ export async function observe(lab: Lab, work: () => Promise<unknown>, allowed: A
     ...pathFigures(stage.paths(), probe.recorded, startedMs, endMs),
     newcomers: stage.newcomers(),
     pods: stage.ledger.figures(),
+    restartsOfAllAgents: stage.agents.restartsOfAll(),
   }
 }
 

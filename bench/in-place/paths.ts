@@ -17,6 +17,8 @@ export interface Path {
   device?: string
   /** The place that joins the multicast group. */
   member?: string
+  /** The socket is made in the cgroup of the client's pod, which must last. Only then do Cilium's programs on sockets see it. */
+  isInCgroup?: true
 }
 
 export interface ServiceAddresses {
@@ -26,9 +28,12 @@ export interface ServiceAddresses {
   /** Only in a dual-stack lab. */
   far6: string | undefined
   several6: string | undefined
+  /** The one address at which to try the LoadBalancer Service. null: it has none. Absent: it is tried at two nodes. */
+  balancer?: string | null
 }
 
 export const controlPath = 'control: node to node'
+export const followedPath = 'LoadBalancer, published address'
 export const newcomerIds = (pod: string) => ({ reaches: `${pod} out`, reached: `${pod} in`, refuses: `${pod} shut` })
 
 /** A Service picks a backend by chance, so one connection that survives shows little. */
@@ -76,6 +81,14 @@ export function lastingPaths(lab: Lab, pods: readonly Pod[], services: ServiceAd
     one('forbidden', 'new node: ingress of another node', place(latecomer), at('far')),
     one('forbidden', 'new node: egress of another node', place('caged'), at(latecomer)),
   ]
+  function toBalancer({ balancer }: ServiceAddresses): Path[] {
+    if (balancer === null) return []
+    if (balancer !== undefined) return both(followedPath, 'outside', balancer, ports.loadBalancer)
+    return [
+      ...both("LoadBalancer, pod's node", 'outside', there.address, ports.loadBalancer),
+      ...both('LoadBalancer, other node', 'outside', here.address, ports.loadBalancer),
+    ]
+  }
   const newNode = lab.nodes.find(({ name }) => pods.some((pod) => pod.app === latecomer && pod.node === name))
   const paths = [
     ...(newNode === undefined ? [] : ofNewNode(newNode)),
@@ -89,8 +102,7 @@ export function lastingPaths(lab: Lab, pods: readonly Pod[], services: ServiceAd
     ...both('Service, three backends', client, services.several, ports.echo, heldThroughSeveral),
     one('dns', 'DNS', client, services.dns, 53),
     ...both('pod to outside', client, network.operator),
-    ...both("LoadBalancer, pod's node", 'outside', there.address, ports.loadBalancer),
-    ...both('LoadBalancer, other node', 'outside', here.address, ports.loadBalancer),
+    ...toBalancer(services),
     ...both("NodePort, pod's node", 'outside', there.address, ports.node),
     ...both('NodePort, other node', 'outside', here.address, ports.node),
     ...both('host port', 'outside', there.address, ports.host),
@@ -109,6 +121,13 @@ export function lastingPaths(lab: Lab, pods: readonly Pod[], services: ServiceAd
   ]
   const alike = Map.groupBy(paths, ({ kind, name }) => `${kind} ${name}`)
   return Object.fromEntries([...alike].flatMap(([id, some]) => some.map((path, count) => [`${id} ${count}`, path])))
+}
+
+/** The same paths, with the clients of Services in their cgroups. */
+export function inCgroups(paths: Record<string, Path>, { far, several, dns }: ServiceAddresses): Record<string, Path> {
+  const inCgroup = (path: Path): Path =>
+    [far, several, dns].includes(path.address) ? { ...path, isInCgroup: true } : path
+  return Object.fromEntries(Object.entries(paths).map(([id, path]) => [id, inCgroup(path)]))
 }
 
 /** Each pod that comes and goes must reach, be reached, and refuse the stranger. If dual-stack, the last two over IPv6. */

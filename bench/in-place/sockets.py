@@ -5,7 +5,11 @@ Each line of input says all that is wanted now: {"places": {NAME: NAMESPACE_FILE
 Each line of output is {"attempts": [[ID, START_MS, ANSWER_MS or null]], "lost": [[ID, AT_MS, WHY]], "cpuMs": N}.
 When the input ends, it waits for the answers that are due, and exits.
 """
-import ctypes, errno, itertools, json, os, random, resource, select, socket, struct, sys, time
+import ctypes, errno, itertools, json, os, random, resource, select, signal, socket, struct, sys, time
+
+sys.dont_write_bytecode = True
+sys.path.append(os.path.join(os.path.dirname(__file__), '../support'))
+from cgroups import cgroup_in, join_cgroup
 
 PORT, BOUND_PORT, GROUP_PORT = map(int, sys.argv[1:4])
 GROUP = sys.argv[4]
@@ -45,21 +49,50 @@ def close(sock):
     sock.close()
 
 
+def start_maker(cgroup, family, kind):
+    """
+    Returns a channel on which sockets wait that were made in this cgroup, and in the present network namespace. A child makes them,
+    because joining a cgroup takes too long for each attempt. It ends with the channel.
+    """
+    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    if os.fork() == 0:
+        try:
+            os.closerange(0, theirs.fileno())
+            os.closerange(theirs.fileno() + 1, resource.getrlimit(resource.RLIMIT_NOFILE)[0])
+            join_cgroup(cgroup)
+            while True:
+                with socket.socket(family, kind) as sock:
+                    socket.send_fds(theirs, [b'.'], [sock.fileno()])
+        finally:
+            os._exit(0)
+    theirs.close()
+    return ours
+
+
 class Place:
     """A network namespace, with servers that send back what they get."""
 
     def __init__(self, file):
-        self.file, self.sockets = file, set()
+        self.file, self.sockets, self.makers = file, set(), {}
         self.namespace = os.open(file, os.O_RDONLY)
         for port, device in (PORT, None), (BOUND_PORT, 'eth0'):
             self.serve(socket.SOCK_STREAM, port, device, self.accept, ANY).listen(128)
         self.serve(socket.SOCK_DGRAM, PORT, None, self.echo_datagram, ANY)
         self.is_member = False
 
-    def socket(self, kind, device, address):
+    def socket_in_cgroup(self, family, kind):
+        if (family, kind) not in self.makers:
+            self.makers[family, kind] = start_maker(cgroup_in(self.file.replace('ns/net', 'cgroup')), family, kind)
+        _, [descriptor], _, _ = socket.recv_fds(self.makers[family, kind], 1, 1)
+        sock = socket.socket(fileno=descriptor)
+        sock.setblocking(False)
+        return sock
+
+    def socket(self, kind, device, address, is_in_cgroup=False):
         if libc.setns(self.namespace, CLONE_NEWNET) != 0:
             raise OSError(ctypes.get_errno(), f'cannot enter {self.file}')
-        sock = socket.socket(socket.AF_INET6 if ':' in address else socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+        family = socket.AF_INET6 if ':' in address else socket.AF_INET
+        sock = self.socket_in_cgroup(family, kind) if is_in_cgroup else socket.socket(family, kind | socket.SOCK_NONBLOCK)
         # A pod whose node has lost its power has no interface, and its attempts fail anyway.
         if device and device in (name for _, name in socket.if_nameindex()):
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device.encode())
@@ -109,7 +142,7 @@ class Place:
             pass  # The sender counts it.
 
     def leave(self):
-        for sock in self.sockets:
+        for sock in [*self.sockets, *self.makers.values()]:
             close(sock)
         os.close(self.namespace)
 
@@ -122,7 +155,7 @@ class Path:
         self.place, self.target = places[spec['from']], (spec['address'], spec['port'])
 
     def socket(self, kind):
-        return self.place.socket(kind, self.spec.get('device'), self.spec['address'])
+        return self.place.socket(kind, self.spec.get('device'), self.spec['address'], self.spec.get('isInCgroup'))
 
     def end(self, key, is_answered):
         if key in self.due:
@@ -327,5 +360,6 @@ def main():
 
 # A probe that waits for a core measures the machine, not the network.
 os.nice(-15)
+signal.signal(signal.SIGCHLD, signal.SIG_IGN)
 resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
 main()

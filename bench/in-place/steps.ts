@@ -45,6 +45,14 @@ export function undoneAt(operator: Operator, atMs: number): string | undefined {
   return last?.kind === 'undo-intent' ? last.stepId : undefined
 }
 
+/** From the run's last resume before this checkpoint until that checkpoint. null: it has not passed it. */
+export function workedMs(operator: Operator, stepId: string): number | null {
+  const entries = entriesOf(operator)
+  const at = entries.findLastIndex((entry) => entry.kind === 'checkpoint' && entry.stepId === stepId)
+  const [start, end] = [entries.slice(0, at).findLast(({ kind }) => kind === 'resumed'), entries[at]]
+  return start && end ? Date.parse(end.time) - Date.parse(start.time) : null
+}
+
 /** Each lasts from the checkpoint before it to its own. The first one begins at `beganMs`. */
 export function stepsOf(operator: Operator, beganMs: number): StepSpan[] {
   const steps: StepSpan[] = []

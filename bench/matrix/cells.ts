@@ -84,4 +84,9 @@ export const cells: readonly Cell[] = dimensionNames.reduce(
   [{} as Cell],
 )
 
+/** The plan refuses a pool for a Service with `Local` whose pods are on only some nodes. */
+export const cellsWithPool: readonly Cell[] = cells.filter(
+  ({ to, traffic }) => to !== 'LoadBalancer' || traffic !== 'Local',
+)
+
 export const idOf = (cell: Cell): string => dimensionNames.map((name) => cell[name]).join(' | ')

@@ -4,7 +4,7 @@ import { z } from 'zod'
 import { balancesNodePortsAtClient } from '../../src/cluster/cilium/release-table.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { ipv6Of, namespaceOf, network } from '../../src/lab/layout.ts'
-import { ask, listPods, type Pod } from '../in-place/api.ts'
+import { ask, isOfServiceLb, listPods, type Pod } from '../in-place/api.ts'
 import { addressesOfNode, ipv6AddressesOfNode, namespaceOfNode, namespaceOfPod } from '../in-place/places.ts'
 import { sidesOf } from '../in-place/workload.ts'
 import type { Addresses } from './aim.ts'
@@ -67,7 +67,7 @@ async function rolesOf(lab: Lab, pods: readonly Pod[]): Promise<Record<string, s
   const ranges = await items(lab, 'nodes', z.object({ metadata, spec: z.object({ podCIDRs: z.array(z.string()) }) }))
   const roles = nodesOf(lab).flatMap(([role, { name, address }]) => {
     const own = ranges.find((node) => node.metadata.name === name)?.spec.podCIDRs ?? []
-    const balancers = pods.filter((pod) => pod.node === name && pod.name.startsWith('svclb-'))
+    const balancers = pods.filter((pod) => pod.node === name && isOfServiceLb(pod))
     // The last for an address counts.
     return [
       ...[...addressesOfNode(lab.name, name), ...ipv6AddressesOfNode(lab.name, name)].map((one) => [
@@ -83,34 +83,49 @@ async function rolesOf(lab: Lab, pods: readonly Pod[]): Promise<Record<string, s
   return { ...Object.fromEntries(roles), '127.0.0.1': 'localhost', '::1': 'localhost' }
 }
 
-async function networkOf(lab: Lab, isIpv6: boolean): Promise<{ cluster: Recording['cluster']; tunnelPort: number }> {
+type Network = Omit<Recording['cluster'], 'isForPool' | 'lacksServiceLb'>
+
+async function networkOf(lab: Lab, isIpv6: boolean): Promise<{ network: Network; tunnelPort: number }> {
   const path = 'namespaces/kube-system/configmaps?fieldSelector=metadata.name%3Dcilium-config'
   const [config] = await items(lab, path, z.object({ data: z.record(z.string(), z.string()) }))
   const agent = z.object({ spec: z.object({ containers: z.array(z.object({ image: z.string() })) }) })
   const [first] = await items(lab, 'namespaces/kube-system/pods?labelSelector=k8s-app%3Dcilium', agent)
   const version = /:v(\d+\.\d+\.\d+)/.exec(first?.spec.containers[0]?.image ?? '')?.[1]
+  const ciliumServesServices = config?.data['kube-proxy-replacement'] === 'true'
   const cluster = {
     hasCilium: config !== undefined,
-    ciliumServesServices: config?.data['kube-proxy-replacement'] === 'true',
+    ciliumServesServices,
+    balancesInPods: ciliumServesServices && config.data['bpf-lb-sock-hostns-only'] !== 'true',
     routesNatively: config?.data['routing-mode'] === 'native',
     encrypts: config?.data['enable-wireguard'] === 'true',
     isIpv6,
     balancesAtClient: version !== undefined && balancesNodePortsAtClient(version),
     usesDsr: ['dsr', 'hybrid'].includes(config?.data['bpf-lb-mode'] ?? ''),
   }
-  return { cluster, tunnelPort: Number(config?.data['tunnel-port']) }
+  return { network: cluster, tunnelPort: Number(config?.data['tunnel-port']) }
 }
 
 export async function readCluster(lab: Lab, ipv6 = false) {
   const pods = ((await listPods(lab))?.items ?? []).map((pod) => (ipv6 ? { ...pod, address: pod.address6 } : pod))
   const inFamily = ipv6 ? ipv6Of : String
-  const spec = z.object({ clusterIPs: z.tuple([z.string(), z.string().optional()]) })
+  const spec = z.object({ type: z.string(), clusterIPs: z.tuple([z.string(), z.string().optional()]) })
   const all = await items(lab, 'services', z.object({ metadata, spec, status }))
   const pooled = all.flatMap(({ metadata, status }) =>
     status.loadBalancer.ingress
       .filter(({ ip }) => ip.includes(':') === ipv6 && !lab.nodes.some(({ address }) => inFamily(address) === ip))
       .map(({ ip }) => [metadata.name, ip]),
   )
+  const { network: ofCilium, tunnelPort } = await networkOf(lab, ipv6)
+  const cluster: Recording['cluster'] = {
+    ...ofCilium,
+    isForPool: all.some(({ metadata, spec }) => metadata.name === 'open-local' && spec.type === 'NodePort'),
+    lacksServiceLb: !pods.some(isOfServiceLb),
+  }
+  // On flannel, nothing gives these Services an address. kube-proxy would serve one as it serves their external IP.
+  const standIns =
+    cluster.lacksServiceLb && !cluster.hasCilium
+      ? services.map(({ name, externalIp, externalIp6 }) => [name, ipv6 ? externalIp6 : externalIp])
+      : []
   const places = placesOf(lab, pods, inFamily)
   const addresses: Addresses = {
     ipv6,
@@ -125,8 +140,8 @@ export async function readCluster(lab: Lab, ipv6 = false) {
         }) => [metadata.name, (ipv6 && second) || first],
       ),
     ),
-    pooled: Object.fromEntries(pooled),
+    pooled: Object.fromEntries([...standIns, ...pooled]),
     roles: await rolesOf(lab, pods),
   }
-  return { places, addresses, ...(await networkOf(lab, ipv6)) }
+  return { places, addresses, cluster, tunnelPort }
 }

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { changesAtCommit, withoutChance } from './at-commit.ts'
 import { type Cell, cells, type Dimension, dimensionNames, dimensions, idOf } from './cells.ts'
 import { type Difference, type Known, knownDifferences } from './known.ts'
-import { outcomeText, type Recording } from './outcome.ts'
+import { cellsOf, outcomeText, type Recording } from './outcome.ts'
 
 export interface Comparison {
   /** By the words with which the plan named them. */
@@ -21,7 +21,7 @@ const changesOf = ({ before, after }: Difference) =>
 const inOneLine = (text: string) => text.replaceAll(/\s+/g, ' ')
 
 const differencesOf = (first: Recording, second: Recording): Difference[] =>
-  cells.flatMap((cell) => {
+  cellsOf(first.cluster).flatMap((cell) => {
     const [before, after] = [first.cells[idOf(cell)], second.cells[idOf(cell)]]
     if (before === undefined || after === undefined)
       throw new Error(`a recording lacks the cell ${idOf(cell)}. Record it again`)

@@ -6,6 +6,10 @@ Nothing is sent twice, but a datagram for which ICMP said "fragmentation needed"
 """
 import ctypes, errno, ipaddress, json, os, resource, select, socket, struct, sys, time
 
+sys.dont_write_bytecode = True
+sys.path.append(os.path.join(os.path.dirname(__file__), '../support'))
+from cgroups import cgroup_in, join_cgroup
+
 CLONE_NEWNET, IP_RECVERR, IPV6_RECVERR = 0x40000000, 11, 25
 SOL_NETLINK, NETLINK_GET_STRICT_CHK, NLMSG_DONE, DUMP = 270, 12, 3, 0x301
 RTM_NEWROUTE, RTM_DELROUTE, RTM_GETROUTE, RTM_F_CLONED = 24, 25, 26, 0x200
@@ -50,19 +54,7 @@ def handle_events(wait_s=0):
         wait_s = 0
 
 
-def join_cgroup(folder):
-    with open(f'{folder}/cgroup.procs', 'w') as members:
-        members.write('0')
-
-
-def cgroup_in(file):
-    with open('/proc/self/mounts') as mounts, open(file) as groups:
-        root = next(line.split()[1] for line in mounts if line.split()[2] == 'cgroup2')
-        return root + next(line[3:].strip() for line in groups if line.startswith('0::'))
-
-
 def enter(place):
-    """Without kube-proxy, programs on the node's cgroup translate the addresses of Services."""
     with open(place['namespace']) as namespace:
         if libc.setns(namespace.fileno(), CLONE_NEWNET) != 0:
             raise OSError(ctypes.get_errno(), f"cannot enter {place['namespace']}")

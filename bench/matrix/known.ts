@@ -161,7 +161,7 @@ const largeThroughServiceLb = (isLarge: (cell: Cell) => boolean): Known => ({
   covers: (cell, before) => cell.to === 'LoadBalancer' && isLarge(cell) && arrives(before),
 })
 
-const withoutKubeProxy: Known[] = [
+const withServiceLb: Known[] = [
   {
     words: throughServiceLb,
     of: 'source',
@@ -169,6 +169,9 @@ const withoutKubeProxy: Known[] = [
   },
   closes(throughServiceLb, ({ to, policy }) => to === 'LoadBalancer' && policy !== 'none'),
   largeThroughServiceLb(isLargeRequest),
+]
+
+const withoutKubeProxy: Known[] = [
   // Cilium picks the pod on the client's node, where kube-proxy left that to the node that was called.
   otherSource(
     'the source of a node or pod at a NodePort',
@@ -265,6 +268,22 @@ const podsAtNodePorts = opens(
     isFromPod(cell) && cell.to === 'NodePort' && (!cell.policy.endsWith('forbids') || cell.from === 'the pod itself'),
 )
 
+const isToItself = ({ from, to }: Cell) =>
+  from === 'the pod itself' && among(to, 'ClusterIP', 'NodePort', 'LoadBalancer', 'host port')
+
+/** A pod's programs then reach Services as those of a node do. */
+const atSocketsOfPods: Known[] = [
+  closes('Without socketLB.hostNamespaceOnly', (cell) => cell.to === 'external IP' && isFromPod(cell)),
+  opens(
+    'a pod will reach itself through a Service or a host port',
+    (cell) => isToItself(cell) && cell.policy !== 'none',
+  ),
+  otherSource(
+    'the source of a pod that calls itself without',
+    (cell, _, after) => isToItself(cell) && after === 'the client',
+  ),
+]
+
 const withDsr: Known[] = [
   closes(
     'UDP packets from outside that fill the MTU or are fragmented get lost on their way to another node',
@@ -279,9 +298,12 @@ const withDsr: Known[] = [
 /** Those whose cause the cluster has. On flannel, none. */
 export function knownDifferences(cluster: Recording['cluster']): Known[] {
   const { hasCilium, ciliumServesServices, routesNatively, usesDsr, balancesAtClient, encrypts, isIpv6 } = cluster
+  const { balancesInPods, lacksServiceLb } = cluster
   if (!hasCilium) return []
   return [
     ...always,
+    ...(ciliumServesServices && !lacksServiceLb ? withServiceLb : []),
+    ...(balancesInPods ? atSocketsOfPods : []),
     ...(ciliumServesServices ? withoutKubeProxy : besideKubeProxy),
     ...(routesNatively ? withNativeRouting : []),
     ...(routesNatively || ciliumServesServices ? [clientOutsideSeen] : []),
@@ -291,7 +313,7 @@ export function knownDifferences(cluster: Recording['cluster']): Known[] {
     ...(encrypts && ciliumServesServices ? [largeThroughServiceLb(isLargeInWireguard)] : []),
     ...(isIpv6 ? overIpv6 : []),
     ...(isIpv6 && ciliumServesServices ? [atIpv6Loopback] : []),
-    ...(usesDsr || (ciliumServesServices && balancesAtClient) ? [podsAtNodePorts] : []),
+    ...(usesDsr || balancesInPods || (ciliumServesServices && balancesAtClient) ? [podsAtNodePorts] : []),
     ...(usesDsr ? withDsr : []),
   ]
 }

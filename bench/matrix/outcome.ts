@@ -1,5 +1,6 @@
 /** What a cell records. Pure. */
 import { z } from 'zod'
+import { type Cell, cells, cellsWithPool } from './cells.ts'
 import type { Result } from './exchange.ts'
 
 const fates = [
@@ -32,12 +33,19 @@ export const recordingSchema = z.object({
     usesDsr: z.boolean(),
     /** Cilium 1.20 or later. */
     balancesAtClient: z.boolean(),
+    /** Cilium translates Services at the sockets of pods. */
+    balancesInPods: z.boolean(),
+    /** The workload is the one for a pool. */
+    isForPool: z.boolean(),
+    lacksServiceLb: z.boolean(),
     encrypts: z.boolean(),
     isIpv6: z.boolean(),
   }),
   cells: z.record(z.string(), outcomeSchema),
 })
 export type Recording = z.infer<typeof recordingSchema>
+
+export const cellsOf = ({ isForPool }: Recording['cluster']): readonly Cell[] => (isForPool ? cellsWithPool : cells)
 
 function fateOf({ server, isAnswered, handshake, wasTooBig }: Result): Outcome['fate'] {
   if (server === undefined) return handshake === undefined ? 'lost' : 'handshake only'

@@ -4,10 +4,10 @@ import { mustRun } from '../../src/base/program.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { ipv6Of } from '../../src/lab/layout.ts'
 import { type Aim, aimOf, lookupOf, roleOf, routeMarks } from './aim.ts'
-import { cells, idOf } from './cells.ts'
+import { idOf } from './cells.ts'
 import { nodesOf, readCluster } from './cluster.ts'
 import { type Exchange, exchange } from './exchange.ts'
-import { outcomeOf, type Recording } from './outcome.ts'
+import { cellsOf, outcomeOf, type Recording } from './outcome.ts'
 
 /** Among two pods, a Service without affinity would seem to stick once in 2,048 cells. */
 const stickyConnections = 12
@@ -56,6 +56,7 @@ async function withRoutes<Value>(lab: Lab, work: () => Promise<Value>): Promise<
 /** Tries every cell once, on a lab that has the workload of workload.ts. */
 export async function record(lab: Lab, { ipv6 = false } = {}): Promise<Recording> {
   const { places, addresses, cluster, tunnelPort } = await readCluster(lab, ipv6)
+  const cells = cellsOf(cluster)
   const send = (aims: readonly Aim[], ms: number) =>
     withRoutes(lab, () => exchange(places, withFreshPorts(lab, aims), ms))
 

@@ -58,9 +58,19 @@ function pods(lab: Lab): Manifest[] {
   })
 }
 
+/** `isForPool`: the Services with `Local` are of the type NodePort. cells.ts says why. */
+interface Balancers {
+  isForPool: boolean
+  hasServiceLb: boolean
+}
+
+const isBalancer = ({ kind }: (typeof services)[number], { isForPool }: Balancers): boolean =>
+  kind === 'cluster' || (kind === 'local' && !isForPool)
+
 function serviceOf(
   { name, backend, kind, port, targetPort, nodePort, externalIp, externalIp6 }: (typeof services)[number],
   { isDualStack }: Lab,
+  type: 'LoadBalancer' | 'NodePort',
 ): Manifest {
   const isExternal = kind !== 'internal'
   const made = service(
@@ -79,7 +89,7 @@ function serviceOf(
     sessionAffinity: backend === 'sticky' ? 'ClientIP' : 'None',
     ...(isExternal
       ? {
-          type: 'LoadBalancer',
+          type,
           externalIPs: [externalIp, ...(isDualStack ? [externalIp6] : [])],
           externalTrafficPolicy: kind === 'local' ? 'Local' : 'Cluster',
         }
@@ -119,7 +129,11 @@ export async function recreatePods(lab: Lab, apps: readonly string[]): Promise<v
 }
 
 /** Resolves when the pods are ready, and ServiceLB serves. Safe to repeat. */
-export async function addWorkload(lab: Lab): Promise<void> {
+export async function addWorkload(
+  lab: Lab,
+  wanted: Balancers = { isForPool: false, hasServiceLb: true },
+): Promise<void> {
+  const typeOf = (one: (typeof services)[number]) => (isBalancer(one, wanted) ? 'LoadBalancer' : 'NodePort')
   const headless = servers.map((server) =>
     service({ ...named(headlessOf(server)), app: server, headless: true }, [
       { port: ports.direct, targetPort: ports.direct },
@@ -128,10 +142,11 @@ export async function addWorkload(lab: Lab): Promise<void> {
   await applyAndWait(lab, [
     namespace(space),
     ...policies(lab),
-    ...[...services.map((one) => serviceOf(one, lab)), ...headless].map(inBothFamilies),
+    ...[...services.map((one) => serviceOf(one, lab, typeOf(one))), ...headless].map(inBothFamilies),
     ...pods(lab),
   ])
-  const balancers = services.filter(({ kind }) => kind !== 'internal').map(({ name }) => `service/${name}`)
+  if (!wanted.hasServiceLb) return
+  const balancers = services.filter((one) => isBalancer(one, wanted)).map(({ name }) => `service/${name}`)
   const wait = 'k3s kubectl wait --timeout=300s'
   await onNode(
     lab,

@@ -1,7 +1,7 @@
 /** What follows from the gate's results: the manual's tables, and the product's word "tested". */
 import semver from 'semver'
 import type { Part, PartFigures, Result } from '../../bench/gate/result.ts'
-import type { Proof } from '../../src/cluster/cilium/tested.ts'
+import type { Form, Proof } from '../../src/cluster/cilium/tested.ts'
 import { counted } from '../../src/report/table.ts'
 import { combinedParts } from './combined-parts.ts'
 import { code, table } from './markdown.ts'
@@ -28,6 +28,11 @@ function testedStages({ parts }: Result): string[] {
 /** `1.34.4` */
 const k3sOf = ({ builds }: Result): string => builds.k3s.replace(/^v|[+ ].*/g, '')
 
+const formsOf = ({ destination, parts }: Result): Form[] => [
+  ...(parts.some(({ figures }) => figures.balancesInPods) ? (['balances-in-pods'] as const) : []),
+  ...(destination?.name === 'from-servicelb' ? (['from-servicelb'] as const) : []),
+]
+
 export const proofsOf = (results: readonly Result[]): Proof[] =>
   results.filter(isWhole).map((one) => ({
     k3s: k3sOf(one),
@@ -36,6 +41,7 @@ export const proofsOf = (results: readonly Result[]): Proof[] =>
     servers: one.cluster.servers,
     network: networkOf(one),
     stages: testedStages(one),
+    forms: formsOf(one),
   }))
 
 export const seconds = (ms: number | undefined, digits: number): string =>
@@ -65,9 +71,12 @@ export const machinesOf = (results: readonly Result[]): string =>
     ', or ',
   )
 
-export function clusterOf({ cluster: { backend, isDualStack, servers }, oldIptables }: Result): string {
+const destinationWords = { usual: 'without ServiceLB, to a pool', 'from-servicelb': 'from ServiceLB to a pool' }
+
+export function clusterOf({ cluster: { backend, isDualStack, servers }, oldIptables, destination }: Result): string {
+  const end = destination ? [destinationWords[destination.name]] : []
   const iptables = oldIptables ? [`iptables 1.8.7 (${oldIptables.join(', ')})`] : []
-  return [counted(servers, 'server'), backend, ...(isDualStack ? ['dual-stack'] : []), ...iptables].join(', ')
+  return [counted(servers, 'server'), backend, ...(isDualStack ? ['dual-stack'] : []), ...iptables, ...end].join(', ')
 }
 
 /** A table for each pair of releases, which follow the `lead`. */
@@ -200,11 +209,43 @@ function dayAfterTable(results: readonly Result[]): string {
   )
 }
 
-/** One text for each kind of run: the whole ones, those with events, and the day after. */
+/** A row for each run, and what the runs left out. */
+function destinationTable(results: readonly Result[]): string {
+  const head = [
+    'cluster',
+    ourRelease,
+    "restarts of all of Cilium's agents",
+    'the stages, s',
+    'the commit, s',
+    'open connections ended in the stages',
+    'longest announced gap at a LoadBalancer address, s',
+  ]
+  const rows = results.map((result) => {
+    const { stages, parts, passed } = result
+    const gaps = parts.flatMap(({ figures }) => figures.addressGapMs ?? [])
+    return [
+      `${clusterOf(result)}${passed ? '' : ': **failed**'}`,
+      ourReleaseOf(result),
+      ...[stages?.restartsOfAllAgents, stages?.seconds, stages?.commitSeconds, stages?.ended.length].map(
+        (one) => `${one ?? ''}`,
+      ),
+      gaps.length === 0 ? '' : seconds(Math.max(...gaps), 1),
+    ]
+  })
+  const leftOut = distinct(results.flatMap(({ destination }) => destination?.leftOut ?? []))
+  return `${table(head, rows)}\nThese runs left out ${new Intl.ListFormat('en').format(leftOut)}.\n`
+}
+
+/** One text for each kind of run: the whole ones, those of them that end with a pool, those with events, and the day after. */
 export function figureTables(results: readonly Result[]): string[] {
   const daysAfter = results.filter(({ dayAfter }) => dayAfter !== undefined)
   return [
     results.some(isWhole) ? figuresOf(results.filter(isWhole)) : '',
+    byReleases(
+      'On',
+      results.filter(({ destination }) => destination !== undefined),
+      destinationTable,
+    ).join('\n'),
     byReleases('On', results.filter(hasEvents), eventsTable).join('\n'),
     byReleases('On', daysAfter, dayAfterTable).join('\n'),
   ]

@@ -6,7 +6,14 @@ import { objectsChanged, objectsSchema, podsChanged } from '../../bench/gate/day
 import { doorPaths, judgeKnocks } from '../../bench/gate/doors.ts'
 import { followsK3sRestart } from '../../bench/gate/judges.ts'
 import { runPart } from '../../bench/gate/report.ts'
+import { addressGapMs, restartsOf } from '../../bench/gate/restarts.ts'
+import { stagesSummed } from '../../bench/gate/result.ts'
+import { addressToTry } from '../../bench/in-place/balancer.ts'
+import { agentLedger, sinceFirstAnswer } from '../../bench/in-place/figures.ts'
 import { noticed, unannounced } from '../../bench/in-place/judge.ts'
+import { followedPath } from '../../bench/in-place/paths.ts'
+import { workedMs } from '../../bench/in-place/steps.ts'
+import { addressesAway } from '../../src/cluster/load-balancer/outage.ts'
 
 const gap = (ms: number) => ({ ms, at: '2026-12-29T10:00:00.000Z' })
 const path = (name: string, ms: number) => ({ name, longestGap: gap(ms) })
@@ -65,6 +72,85 @@ test('a stage may end only the connections that its plan names', () => {
     'host port',
     'pod to outside',
   ])
+})
+
+describe('a LoadBalancer Service that gets another address', () => {
+  const lab = { nodes: [{ address: '192.168.77.11' }, { address: '192.168.77.21' }] }
+  const pool = '192.168.77.240'
+
+  test.each([
+    [[], null, null],
+    [['192.168.77.11'], null, '192.168.77.21'],
+    [[pool], '192.168.77.21', pool],
+    [[], pool, pool],
+    [['192.168.77.11', '192.168.77.21'], pool, '192.168.77.21'],
+  ])('publishes %j, and was tried at %s: it is tried at %s', (published, last, next) =>
+    expect(addressToTry(lab, published, last)).toBe(next))
+
+  test('may be away only for as long as the plan says, and must come back', () => {
+    const problems = (ms: number, announcedMs: number, worksAtEnd = true, name = followedPath) =>
+      unannounced(figures({ paths: [{ ...path(name, ms), worksAtEnd }], held: [] }), '', () => false, announcedMs)
+    expect(problems(30_000, 30_000)).toEqual([])
+    expect(problems(30_001, 30_000)).toHaveLength(1)
+    expect(problems(2_001, 0)).toHaveLength(1)
+    expect(problems(1_000, 30_000, false)).toHaveLength(1)
+    expect(problems(2_001, 30_000, true, 'host port')).toHaveLength(1)
+    const api = { what: 'the Kubernetes API', expectedMs: 90_000 }
+    expect(addressGapMs([{}, { outage: api }])).toBe(0)
+    expect(addressGapMs([{ outage: api }, { outage: addressesAway }])).toBe(addressesAway.expectedMs)
+  })
+
+  test('is missed at its first address only once that has answered, or if it never does', () => {
+    const attempts = [null, 2, null].map((answerMs, startMs) => ({ startMs, answerMs }))
+    expect(sinceFirstAnswer(attempts.toReversed())).toEqual(attempts.slice(1))
+    expect(sinceFirstAnswer([attempts[0], attempts[2]])).toHaveLength(2)
+  })
+})
+
+describe('the figures of the stages', () => {
+  test('a part has one restart, whichever stages share it', () => {
+    const step = (phaseId: string, operation?: string) => ({ phaseId, stage: {}, operation })
+    const restart = (id: string) => [step(id, 'stage.agent-restarted'), step(id)]
+    const steps = [step('move'), ...restart('services'), step('addresses', 'balancer.pools'), step('addresses')]
+    expect(restartsOf([...steps, ...restart('hubble'), step('envoy')]).map(({ stages }) => stages)).toEqual([
+      ['services', 'addresses'],
+      ['hubble', 'envoy'],
+    ])
+  })
+
+  test('a restart counts when every node has a new agent', () => {
+    const ledger = agentLedger()
+    const pod = (name: string, node: string) => ({ namespace: 'kube-system', name, node, uid: name })
+    ledger.see([pod('cilium-aaaaa', 's1'), pod('cilium-bbbbb', 'a1')])
+    ledger.see([pod('cilium-ccccc', 's1'), pod('cilium-bbbbb', 'a1'), pod('cilium-envoy-xxxxx', 'a1')])
+    expect(ledger.restartsOfAll()).toBe(0)
+    ledger.see([pod('cilium-ccccc', 's1'), pod('cilium-ddddd', 'a1')])
+    expect(ledger.restartsOfAll()).toBe(1)
+  })
+
+  test('their time leaves out the pauses of the run', () => {
+    using run = mkdtempDisposableSync(join(tmpdir(), 'gate-'))
+    const line = (s: number, kind: string, stepId?: string) =>
+      `${JSON.stringify({ kind, stepId, time: new Date(s * 1000).toISOString() })}\n`
+    const lines = [
+      line(0, 'resumed'),
+      line(7, 'checkpoint', 'move'),
+      line(60, 'resumed'),
+      line(80, 'checkpoint', 'hubble'),
+    ]
+    writeFileSync(join(run.path, 'journal.jsonl'), lines.join(''))
+    const times = ['move', 'hubble', 'envoy'].map((id) => workedMs({ newestRun: () => run.path }, id))
+    expect(times).toEqual([7_000, 20_000, null])
+  })
+
+  test('they are summed only if every stage came to its end', () => {
+    const part = (id: string, stepsMs?: number) => ({ id, figures: { stepsMs, restartsOfAllAgents: 1, ended: [id] } })
+    const parts = [part('commit', 100_000), part('stage-a', 60_000), part('stage-b', 70_000), part('rollback')]
+    expect(stagesSummed(parts)).toEqual({
+      stages: { restartsOfAllAgents: 2, seconds: 130, commitSeconds: 100, ended: ['stage-a', 'stage-b'] },
+    })
+    expect(stagesSummed([...parts, part('stage-c')])).toEqual({})
+  })
 })
 
 test('a part goes on after a check has thrown, and keeps all problems and figures', async () => {
@@ -139,6 +225,7 @@ test('a new pod gets more time only in the announced minute after a restart of K
     return followsK3sRestart({ newestRun: () => run.path }, plan, laterMs)
   }
   expect(mayWait('kube-proxy-off-servers', 60_000)).toBe(true)
+  expect(mayWait('servicelb-off-servers', 60_000)).toBe(true)
   expect(mayWait('kube-proxy-off-agents-back', 1_000)).toBe(true)
   expect(mayWait('kube-proxy-off-servers', 60_001)).toBe(false)
   expect(mayWait('kube-proxy-off-servers', 1_000, 'the Kubernetes API')).toBe(false)

@@ -7,7 +7,8 @@ import { knownDifferences } from '../../bench/matrix/known.ts'
 const beside = { hasCilium: true, ciliumServesServices: false }
 const without = { hasCilium: true, ciliumServesServices: true, routesNatively: true }
 const overIpv6 = { ...beside, isIpv6: true }
-const allKnown = [overIpv6, { ...without, usesDsr: true }, { ...without, routesNatively: false }].flatMap(
+const atSockets = { ...without, balancesInPods: true, lacksServiceLb: true, isForPool: true }
+const allKnown = [atSockets, overIpv6, { ...without, usesDsr: true }, { ...without, routesNatively: false }].flatMap(
   knownDifferences,
 )
 const allWords = [...new Set(allKnown.map(({ words }) => words))]
@@ -73,6 +74,13 @@ test('with native routing beside kube-proxy, only a loss at a Local NodePort is 
   expect(excused(lost, seen('the client'))).toEqual([])
   for (const fate of ['name not found', 'handshake only', 'arrives after a lost SYN'])
     expect(excused({ fate: 'arrives' }, { fate })).toEqual([])
+})
+
+test('with a pool, no words excuse a loss at its address, and none lets another client past a policy', () => {
+  const closed = named(seen('the client'), lost, atSockets)
+  expect(closed.filter(({ to, protocol }) => protocol !== 'ICMP' && to === 'LoadBalancer')).toEqual([])
+  const opened = named(lost, seen('the client'), atSockets).filter(({ policy }) => policy.endsWith('forbids'))
+  expect(new Set(opened.map(({ from }) => from))).toEqual(new Set(['the pod itself', 'its node']))
 })
 
 test('the product has all these words', () => {

@@ -12,7 +12,7 @@ const work = {
   flows: ['stages', 'preflight', 'judge', 'probes'],
   stages: ['preflight', 'in-place', 'waves', 'judge', 'probes', 'load-balancer', 'release', 'cleanup', 'guard'],
   preflight: ['in-place', 'probes', 'release'],
-  'k3s-restart': ['gentle-restart', 'waves', 'cleanup'],
+  'k3s-restart': ['gentle-restart', 'waves', 'cleanup', 'load-balancer'],
   'gentle-restart': ['in-place'],
   'in-place': ['judge', 'probes', 'release', 'cleanup'],
   'pod-restart': ['judge', 'probes', 'release', 'cleanup'],

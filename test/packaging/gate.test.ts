@@ -35,7 +35,7 @@ test.each([
   ['rollback', []],
 ])('with a failure in %s, these are proved: %j', (failed, stages) => {
   expect(proofsOf([result(failed)])).toEqual([
-    { k3s: '1.34.4', cilium: '1.19.4', isBuiltFromSource: false, servers: 1, network: [], stages },
+    { k3s: '1.34.4', cilium: '1.19.4', isBuiltFromSource: false, servers: 1, network: [], stages, forms: [] },
   ])
 })
 
@@ -58,9 +58,32 @@ test('the day after proves no stage, and has a table of its own', () => {
 
 test('a proof holds for its network and its series of Cilium', () => {
   const tested = (version: string, backend = 'vxlan') =>
-    testedRelease('move', version, someFacts(), proofsOf([result(undefined, backend)]))
+    testedRelease('move', version, someFacts(), { proofs: proofsOf([result(undefined, backend)]) })
   expect([tested('1.19.4'), tested('1.19.10')]).toEqual(['1.19.4', '1.19.4'])
   expect([tested('1.19.4', 'host-gw'), tested('1.20.0'), tested('1.1.9')]).toEqual([undefined, undefined, undefined])
+})
+
+function toPool(name: string, figures: object) {
+  const { parts, ...rest } = result()
+  const stages = { restartsOfAllAgents: 5, seconds: 480, commitSeconds: 170, ended: ['host port'] }
+  const destination = { name, leftOut: ['the kill', 'the switch back'] }
+  return { ...rest, destination, stages, parts: parts.with(2, { ...parts[2], figures }) }
+}
+
+test('a form of a stage is tested only by a run that had it', () => {
+  const formsTestedBy = (one) =>
+    ['balances-in-pods', 'from-servicelb', 'from-metallb'].filter((form) =>
+      testedRelease('settings', '1.19.4', someFacts(), { forms: [form], proofs: proofsOf([one]) }),
+    )
+  expect(formsTestedBy(result())).toEqual([])
+  expect(formsTestedBy(toPool('usual', { balancesInPods: true }))).toEqual(['balances-in-pods'])
+  expect(formsTestedBy(toPool('from-servicelb', { balancesInPods: false }))).toEqual(['from-servicelb'])
+})
+
+test('the manual has the restarts and times of a run to a pool, and what it left out', () => {
+  const text = figureTables([toPool('from-servicelb', { addressGapMs: 41_000 })])
+  expect(text).toContain('from ServiceLB to a pool | 0.9.1 (0123abcd) | 5 | 480 | 170 | 1 | 41.0 |')
+  expect(text).toContain('left out the kill and the switch back.')
 })
 
 test("the closest test has the cluster's series of Cilium, then its network, then its number of servers", () => {

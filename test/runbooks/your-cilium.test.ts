@@ -161,6 +161,18 @@ test('from the end of each stage, a new plan has the stages that are left', () =
   expect(planned(wanting(wanted, having(stages.at(-1)?.values ?? {}))).steps).toEqual([])
 })
 
+test('the gates with ServiceLB do not test the stage that lets Cilium translate Services at the sockets of pods', () => {
+  const settings = (values: object, version: string) =>
+    stagesOf(wanting(values, someFacts(), { version })).find(({ id }) => id === 'settings')
+  expect(settings({ ...usual, ...inPackets }, '1.20.0')).toMatchObject({ isTested: true })
+  const forms = ['balances-in-pods'] as const
+  for (const version of ['1.19.4', '1.20.0']) {
+    const { isTested, lacksGate = false } = settings(usual, version) ?? {}
+    const hasPassed = testedRelease('settings', version, someFacts(), { forms }) !== undefined
+    expect([isTested, lacksGate], version).toEqual([hasPassed, !hasPassed])
+  }
+})
+
 test('a stage is tested only by the gate. One warning names all usual stages that it has not passed with', () => {
   const values = { ...usual, ...inPackets, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } }
   const later = (version: string) => stagesOf(wanting(values, someFacts(), { version })).slice(1)

@@ -31,6 +31,8 @@ export const slowTests: readonly SlowTest[] = [
   gate('three-servers', '--servers', '3', '--seed', '3'),
   gate('three-servers-seed-1', '--servers', '3', '--seed', '1'),
   gate('three-servers-stages', '--servers', '3'),
+  gate('usual', '--destination', 'usual'),
+  gate('from-servicelb', '--destination', 'from-servicelb', '--servers', '3'),
   gate('old-iptables', '--old-iptables', 'legacy', 'bundled'),
   gate('day-after', '--day-after', 'kube-proxy'),
   gate('day-after-without-kube-proxy', '--day-after', 'cilium'),

@@ -13,10 +13,15 @@ export interface ClusterKind {
   network: readonly string[]
 }
 
+/** What a stage brings only on some clusters. It is tested only by a gate that had it too. */
+export type Form = 'balances-in-pods' | 'from-servicelb' | 'from-metallb'
+
 export interface Proof extends ClusterKind {
   /** Of K3s and Cilium. false: they were the released ones. */
   isBuiltFromSource: boolean
   stages: readonly string[]
+  /** Each is a `Form`. */
+  forms: readonly string[]
 }
 
 const isOfSeries = (version: string, other: string): boolean =>
@@ -27,11 +32,14 @@ export const testedRelease = (
   stage: string,
   version: string,
   facts: Pick<Facts, 'nodes' | 'kube'>,
-  proofs: readonly Proof[] = gateProofs,
+  { forms = [], proofs = gateProofs }: { forms?: readonly Form[]; proofs?: readonly Proof[] } = {},
 ): string | undefined =>
   proofs.find(
-    ({ cilium, network, stages }) =>
-      isOfSeries(version, cilium) && stages.includes(stage) && String(network) === String(unusualNetwork(facts)),
+    (proof) =>
+      isOfSeries(version, proof.cilium) &&
+      proof.stages.includes(stage) &&
+      forms.every((form) => proof.forms.includes(form)) &&
+      String(proof.network) === String(unusualNetwork(facts)),
   )?.cilium
 
 const seriesApart = (one: string, other: string): number =>

@@ -20,7 +20,7 @@ import type { OperatorFacts } from './operator.ts'
 import { nodeFamilies } from './schema.ts'
 
 export interface FactsSources {
-  inventory: Pick<Inventory, 'cluster' | 'nodes' | 'probes' | 'flows'>
+  inventory: Pick<Inventory, 'cluster' | 'nodes' | 'probes' | 'flows' | 'cilium'>
   nodes: Nodes
   kube: KubeApi
   /** Tests which pods can connect to which. Gets all other facts, and the record that it will be compared with. */

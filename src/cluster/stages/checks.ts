@@ -9,7 +9,7 @@ import { ciliumPodRange, k3sPodRange } from '../cilium/kept-range.ts'
 import { kernelHasBtf } from '../cilium/kernel-checks.ts'
 import { rehearseFirst } from '../cilium/releases.ts'
 import { isMigrated } from '../cilium/standing.ts'
-import { setUpOf, testedRelease } from '../cilium/tested.ts'
+import { setUpOf } from '../cilium/tested.ts'
 import type { Facts } from '../facts/facts.ts'
 import { firewallKept } from '../firewall/checks.ts'
 import { ciliumDatapath } from '../firewall/datapath.ts'
@@ -206,8 +206,7 @@ function stagesTested(context: PlanningContext, stages: readonly Stage[]): Findi
     )
   })
   const seen = stages.filter(isUsual).map(({ id }) => id)
-  // `handover-release` names the move.
-  const notHere = seen.filter((id) => id !== 'move' && testedRelease(id, version, context.facts) === undefined)
+  const notHere = seen.filter((id) => lackingGate.includes(id))
   if (notHere.length > 0)
     found.push(
       check.untried(`${notHere.join(', ')}: not tested with ${setUpOf(version, context.facts)}`, rehearseFirst),

@@ -154,7 +154,7 @@ export const settings: StageDefinition = {
         ? 'Your settings replace the temporary settings of the move'
         : 'Your settings',
       values,
-      isTested: !isAtConnect,
+      isTested: true,
       ...(isAtConnect && {
         outage: { what: 'open connections of pods to Services. These connections break', expectedMs: 1_000 },
       }),

@@ -13,6 +13,7 @@ import { stagesBegun } from './begun.ts'
 import { dsr, dsrReady } from './dsr.ts'
 import { envoy } from './envoy.ts'
 import { extras } from './extras.ts'
+import { formsOf } from './forms.ts'
 import { hostPortConnectionsEnd } from './host-ports.ts'
 import { hubble } from './hubble.ts'
 import { maglev } from './maglev.ts'
@@ -85,7 +86,8 @@ function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
     // Only a values file describes all of Cilium. A line in the inventory asks for no change of K3s or MetalLB beside it.
     if (context.inventory.cilium.wanted === undefined && differences(now(), planned.values).length === 0) continue
     const { canShare, ...own } = planned
-    const isTested = own.isTested && testedRelease(id, version, context.facts) !== undefined
+    const forms = formsOf(now(), own, context.facts)
+    const isTested = own.isTested && testedRelease(id, version, context.facts, { forms }) !== undefined
     const lacksGate = own.isTested && !isTested
     const stage = { id, ...own, before: now(), isTested, ...(lacksGate && { lacksGate }) }
     const last = withOwnRestart(stages).at(-1)
