@@ -100,6 +100,7 @@ function setUp(over: { fail?: readonly string[]; refuse?: Error; nowMs?: () => n
       { name: 'n2', role: 'agent', address: '10.0.0.2', ssh: {} },
     ] as const,
     probes: { externalTargets: [] },
+    cilium: {},
   }
   const reader = factsReader({
     inventory,
