@@ -23,20 +23,20 @@ const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) =>
 
 /**
  * The probe's figures are judged also if `work` fails.
- * @param isAddressAway the plan has announced a gap at the LoadBalancer Service's address
+ * @param isAddressAway whether `migrate` has announced a gap at the LoadBalancer Service's address
  */
 export async function probed(
   lab: Lab,
   work: () => Promise<unknown>,
   judge: (figures: Figures) => string[],
   allowed?: Allowed,
-  isAddressAway = false,
+  isAddressAway = (): boolean => false,
 ): Promise<Judged> {
   const failures: string[] = []
   const figures = await observe(lab, () => work().catch((error: unknown) => failures.push(messageOf(error))), allowed)
   console.log(show(figures))
   const { held, forbidden, newcomers, restartsOfAllAgents } = figures
-  const away = figures.paths.find(({ name }) => isAddressAway && name === followedPath)
+  const away = figures.paths.find(({ name }) => isAddressAway() && name === followedPath)
   return {
     problems: [...failures, ...judge(figures)],
     figures: {

@@ -25,10 +25,15 @@ export function restartsOf(steps: readonly PlannedStep[]): Restart[] {
 export const announcedIn = (steps: readonly PlannedStep[]): string =>
   steps.flatMap(({ outage }) => outage?.what ?? []).join('\n')
 
-const addressAway = /LoadBalancer\s+(Services,\s+until|addresses,\s+while)/
-
-export const announcesAddressGap = (text: string): boolean => addressAway.test(text)
+const addressAway = /LoadBalancer (?:Services|addresses), (?:until|while|from)/
 
 /** For how long these steps say that the address of a LoadBalancer Service stops answering. 0: they don't. */
 export const addressGapMs = (steps: readonly PlannedStep[]): number =>
-  Math.max(0, ...steps.flatMap(({ outage }) => (outage && announcesAddressGap(outage.what) ? outage.expectedMs : [])))
+  Math.max(0, ...steps.flatMap(({ outage }) => (outage && addressAway.test(outage.what) ? outage.expectedMs : [])))
+
+/** The same by the preview of a rollback, which has the time after a colon. */
+export function addressGapInPreviewMs(said: string): number {
+  const withTime = new RegExp(`${addressAway.source}[^:]*: (?:(\\d+) min\\b ?)?(?:([\\d.]+) s\\b)?`, 'g')
+  const found = [...said.replaceAll(/\s+/g, ' ').matchAll(withTime)]
+  return Math.max(0, ...found.map(([, minutes = 0, seconds = 0]) => (60 * Number(minutes) + Number(seconds)) * 1000))
+}

@@ -27,7 +27,7 @@ import {
   startedInRestart,
 } from './judges.ts'
 import type { Judged, PlannedPart } from './report.ts'
-import { addressGapMs, announcedIn, announcesAddressGap, restartsOf } from './restarts.ts'
+import { addressGapInPreviewMs, addressGapMs, announcedIn, restartsOf } from './restarts.ts'
 
 export type Check = PlannedPart['checks'][number]
 
@@ -109,7 +109,7 @@ export function stageParts(way: Way, atEnd: readonly Check[], allowed: Allowed =
       title: stages.join(', '),
       stages,
       checks: [
-        () => probed(lab, work, judge, allowedIn(way, steps, allowed), gapMs > 0),
+        () => probed(lab, work, judge, allowedIn(way, steps, allowed), () => gapMs > 0),
         timeUntil(way, last),
         ...(isLast ? lastChecks : []),
       ],
@@ -136,10 +136,9 @@ export function rollbackPart(
     const work = async () => {
       said = await operator.must('rollback', '--yes')
     }
-    // If it announces a gap at the addresses, it gets as long as the way there.
-    const gapMs = () => (announcesAddressGap(said) ? addressGapMs(steps) : 0)
-    const judge = (figures: Figures) => unannounced(figures, said, startedInRestart(operator), gapMs())
-    return await probed(lab, work, judge, allowedIn(way, steps, allowed), addressGapMs(steps) > 0)
+    const judge = (figures: Figures) =>
+      unannounced(figures, said, startedInRestart(operator), addressGapInPreviewMs(said))
+    return await probed(lab, work, judge, allowedIn(way, steps, allowed), () => addressGapInPreviewMs(said) > 0)
   }
   async function routesAsBefore(): Promise<Judged> {
     const now = await routesOf(lab)

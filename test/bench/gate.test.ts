@@ -6,7 +6,7 @@ import { objectsChanged, objectsSchema, podsChanged } from '../../bench/gate/day
 import { doorPaths, judgeKnocks } from '../../bench/gate/doors.ts'
 import { followsK3sRestart } from '../../bench/gate/judges.ts'
 import { runPart } from '../../bench/gate/report.ts'
-import { addressGapMs, restartsOf } from '../../bench/gate/restarts.ts'
+import { addressGapInPreviewMs, addressGapMs, restartsOf } from '../../bench/gate/restarts.ts'
 import { stagesSummed } from '../../bench/gate/result.ts'
 import { addressToTry } from '../../bench/in-place/balancer.ts'
 import { agentLedger, sinceFirstAnswer } from '../../bench/in-place/figures.ts'
@@ -99,6 +99,12 @@ describe('a LoadBalancer Service that gets another address', () => {
     expect(addressGapMs([{}, { outage: api }])).toBe(0)
     expect(addressGapMs([{ outage: api }, { outage: addressesAway }])).toBe(addressesAway.expectedMs)
   })
+
+  test.each([
+    ['LoadBalancer Services, until clients\n   use the new addresses: 2 min 15 s', 135_000],
+    ['LoadBalancer addresses, while an agent restarts: 20 s\n  the API: 3 min', 20_000],
+    ['LoadBalancer addresses answer: 20 s', 0],
+  ])('is away for as long as a rollback says: %s', (said, ms) => expect(addressGapInPreviewMs(said)).toBe(ms))
 
   test('is missed at its first address only once that has answered, or if it never does', () => {
     const attempts = [null, 2, null].map((answerMs, startMs) => ({ startMs, answerMs }))

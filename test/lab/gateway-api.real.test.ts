@@ -50,7 +50,7 @@ async function askPlans(): Promise<void> {
     if (findings === undefined) throw new Error(said)
     planned.set(release, {
       code,
-      findings: findings.filter(({ id, level }) => id === 'gateway-crds' || level === 'blocks' || level === 'unknown'),
+      findings: findings.filter(({ id, level }) => id === 'gateway-crds' || level === 'blocks'),
     })
   }
 }

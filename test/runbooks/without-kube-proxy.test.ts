@@ -136,8 +136,8 @@ test('a pod that may route keeps Services in packets too, but a file against tha
 })
 
 test('the warning of a stage names the key that is not tested, and hides none', () => {
-  expect(saidOf(/every stage is tested/, {}, onFlannel())[0]).toContain(
-    'which changes socketLB.hostNamespaceOnly, is not tested. ',
+  expect(saidOf(/every stage is tested/, { bandwidthManager: { enabled: true } }, onFlannel())[0]).toContain(
+    'which changes bandwidthManager.enabled, is not tested. ',
   )
   const many = Object.fromEntries([...'abcdefghijklmn'].map((key) => [key, 1]))
   const all = saidOf(/every stage is tested/, { alpha: many, sctp: { a: 1 }, zeta: { b: 1 } }, onFlannel())
@@ -147,12 +147,12 @@ test('the warning of a stage names the key that is not tested, and hides none', 
 test('a stage that shares a restart keeps its keys to itself', () => {
   const all = saidOf(
     /every stage is tested/,
-    { hubble: { relay: { enabled: true }, ui: { enabled: true } } },
+    { bandwidthManager: { enabled: true }, ciliumEndpointSlice: { enabled: true }, envoy: { enabled: false } },
     onFlannel(),
   )
   expect(all.flatMap((line) => /the stage \S+, which changes .*?, is not/.exec(line) ?? []).slice(0, 2)).toEqual([
-    'the stage settings, which changes socketLB.hostNamespaceOnly, is not',
-    'the stage hubble, which changes hubble.enabled, hubble.relay.enabled, hubble.ui.enabled, is not',
+    'the stage bandwidth, which changes bandwidthManager.enabled, is not',
+    'the stage extras, which changes ciliumEndpointSlice.enabled, is not',
   ])
 })
 
