@@ -20,7 +20,7 @@ import type { OperatorFacts } from './operator.ts'
 import { nodeFamilies } from './schema.ts'
 
 export interface FactsSources {
-  inventory: Pick<Inventory, 'cluster' | 'nodes' | 'probes' | 'flows'>
+  inventory: Pick<Inventory, 'cluster' | 'nodes' | 'probes' | 'flows' | 'cilium'>
   nodes: Nodes
   kube: KubeApi
   /** Tests which pods can connect to which. Gets all other facts, and the record that it will be compared with. */
@@ -158,6 +158,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         nodes,
         ...(Object.keys(silent).length === 0 ? {} : { silent }),
         ...(unprobed === undefined ? {} : { unprobed }),
+        ...(sources.inventory.cilium.loadBalancerPool !== undefined && { hasPool: true as const }),
         ...(accepted.length > 0 && { accepted }),
         kube,
         reachability: previous?.reachability ?? null,

@@ -2,9 +2,10 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { dropsOtherPorts } from '../cilium/release-table.ts'
+import { serviceLbRuns } from '../k3s/service-flags.ts'
 import { addressesToMove } from '../load-balancer/origin.ts'
 import { releaseOf } from '../release/release-change.ts'
-import { argsOf, claimsAddresses, protectingValues, sparesNodes } from '../values/node-addresses.ts'
+import { argsOf, claimsAddresses, protectingValues, servicesAtNodes, sparesNodes } from '../values/node-addresses.ts'
 import { isOn, taken, withValue } from '../values/paths.ts'
 import { type StageDefinition, servesServices } from './stage.ts'
 
@@ -29,10 +30,16 @@ export const addresses: StageDefinition = {
     const from = addressesToMove(context)
     const isUnread = Boolean(context.facts.balancers?.error)
     if (from === null && !isUnread && isDeepStrictEqual(values, context.now)) return null
+    // A pool is `from` ServiceLB also on a cluster that never had it.
+    const isAtNodes =
+      from === 'ServiceLB' && (serviceLbRuns(context.facts) || servicesAtNodes(context.facts).length > 0)
+    const moves = from === 'MetalLB' || isAtNodes
     return {
-      title: from === null ? 'L2 announcements' : `Move the LoadBalancer addresses from ${from} to Cilium`,
+      title: moves
+        ? `Move the LoadBalancer addresses from ${from} to Cilium`
+        : `L2 announcements${from ? ' with a pool' : ''}`,
       values:
-        from === 'ServiceLB' && dropsOtherPorts(releaseOf(context).version) && !argsOf(values).includes(sparesNodes)
+        isAtNodes && dropsOtherPorts(releaseOf(context).version) && !argsOf(values).includes(sparesNodes)
           ? { ...values, extraArgs: [...argsOf(values), sparesNodes] }
           : values,
       isTested: from !== null,
