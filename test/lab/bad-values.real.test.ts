@@ -6,7 +6,7 @@ import { applyAndWait } from '../../bench/in-place/workload.ts'
 import { exitCodes } from '../../src/base/errors.ts'
 import { yamlText } from '../../src/base/yaml-text.ts'
 import type { Lab } from '../../src/lab/lab.ts'
-import { deployment, namespace, server, service } from '../../src/lab/scenarios/manifests.ts'
+import { daemonSet, deployment, namespace, server, service } from '../../src/lab/scenarios/manifests.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { editInventory } from './support/edit-inventory.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
@@ -26,7 +26,7 @@ function objects() {
   const calls = `trap exit TERM; while :; do timeout 2 wget -q -O- ${lanMachine.address}:${lanMachine.port}; sleep 3; done`
   return [
     namespace('shop'),
-    deployment(named('web'), [server('web', { image, command: ['httpd', '-f', '-p', '8080'] })], { nodes: ['s1'] }),
+    daemonSet(named('web'), [server('web', { image, command: ['httpd', '-f', '-p', '8080'] })]),
     service(named('web'), [{ port: 80, targetPort: 8080 }]),
     deployment(named('backup'), [{ name: 'backup', image, command: ['sh', '-c', calls] }], { nodes: ['a1'] }),
   ]

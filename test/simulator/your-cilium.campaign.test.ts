@@ -69,9 +69,11 @@ test('killed in each stage and in its rollback it goes on, also with pods that s
     killAt(simulation, point)
     expect(await go(simulation, way), point).toBe('killed')
   }
-  const steps = ['values', 'operator', 'agents-1', 'agents-2', 'strategy']
+  const steps = ['values', 'operator', 'agents-1', 'agents-2']
   for (const [at, stage] of stages.entries())
     await killedAt('forward', `task.afterApply:${stage}-${steps[at % steps.length]}`)
+  // The stages before the last one skip this step.
+  await killedAt('forward', `task.afterApply:${stages.at(-1)}-strategy`)
   keepPodsStarting(simulation)
   expect(await go(simulation, 'forward')).toBe('finished')
   for (const [at, stage] of stages.toReversed().entries())
