@@ -16,7 +16,7 @@ type Change struct{ Old, New kernel.Tracked }
 // Plan is what a switch writes, and when. Making one is pure.
 type Plan struct {
 	ForCilium []cilium.Entry
-	// Only a node without a tunnel has changes for the LastMoment.
+	// Only a node whose pods' packets pass no tunnel of Cilium has changes for the LastMoment.
 	Before, LastMoment, After []Change
 }
 
@@ -129,7 +129,8 @@ func ToFlannel(settings requests.Settings, tracked []kernel.Tracked, entries []c
 		r.pinMasqueraded(&plan, entry)
 		front, isCarried := all.fronts[pair{entry.Client, entry.Server}]
 		switch {
-		case !isCarried || front == entry.Server || !r.leaves(entry):
+		// With native routing, conntrack may have seen a connection to another node's pod on any backend of flannel.
+		case !isCarried || front == entry.Server || !r.isPod(entry.Client) || r.isHere(entry.Backend):
 		case r.inCluster(entry.Server):
 			// From then until the switch, what Cilium has translated is dropped. Any later, the pod would reset the answers.
 			plan.LastMoment = append(plan.LastMoment, withServer(entry, front))

@@ -121,6 +121,8 @@ func TestConntrackLearnsOfAConnectionOnceWithItsService(t *testing.T) {
 
 func TestWhatPassedConntrackGetsItsServiceBack(t *testing.T) {
 	expect(t, ToFlannel(direct, []kernel.Tracked{tracked(pod, far)}, served), "last "+pod+" "+web+" is "+far+", was "+far)
+	// Cilium routes natively, and flannel has a tunnel.
+	expect(t, ToFlannel(tunnel, []kernel.Tracked{tracked(pod, far)}, served), "last "+pod+" "+web+" is "+far+", was "+far)
 	toAPI := []cilium.Entry{known(cilium.Out, pod, server, 1), known(cilium.ToService, pod, api, 1)}
 	expect(t, ToFlannel(tunnel, []kernel.Tracked{tracked(pod, server)}, toAPI), "before "+pod+" "+api+" is "+server+", was "+server)
 }

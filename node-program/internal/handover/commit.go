@@ -64,6 +64,7 @@ func (node *Node) Uncommit(nothing) (nothing, error) {
 	}
 	return node.withKeeper(
 		node.requireFlannel,
+		node.restoreHostPorts,
 		node.prepareFlannel,
 		pods.PutAllBehind,
 		node.shareFlannelAddress,
@@ -75,6 +76,12 @@ func (node *Node) Uncommit(nothing) (nothing, error) {
 		func() error { return store.Sync(node.state.Folder) },
 		func() error { _, err := node.keepWayBackRules(false); return err },
 	)
+}
+
+// restoreHostPorts lets no pod whose host ports can't be mapped keep the node from flannel.
+func (node *Node) restoreHostPorts() error {
+	errs.Warn(node.state.Switching.During(pods.RestoreHostPorts))
+	return nil
 }
 
 // prepareFlannel gives flannel's plugin what it needs after a commit.

@@ -161,9 +161,10 @@ func (node *Node) StandDown(request requests.StandDown) (nothing, error) {
 			node.unplugBehindCilium(),
 			unit.Uninstall(),
 			node.unpin(request),
+			node.openHooks(),
 			node.removeFence(),
 			node.restoreWeights(),
-			errs.Each(slices.Concat(node.rules(), node.strictRules(), node.withoutIdentityMark(), node.withoutMasquerading()), kernel.Rule.Remove),
+			errs.Each(slices.Concat(node.rules(), node.strictRules(), node.withoutIdentityMark(), node.withoutMasquerading(), node.withTracking()), kernel.Rule.Remove),
 			connections.LowerShield(node.state, node.settings),
 			kernel.RemoveRule(pingRule()),
 		)

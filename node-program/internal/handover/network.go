@@ -146,13 +146,22 @@ func (node *Node) addRules() error { return errs.Each(node.rules(), kernel.Rule.
 
 // fence returns the filter that keeps the tunnel's packets from leaving in clear text.
 // With WireGuard, Cilium's program on the uplink takes the tunnel's packets to be encrypted. An agent that starts may have its
-// tunnel before that program. This filter stands behind it, and drops whole UDP packets to the tunnel's port.
+// tunnel before that program. This filter stands behind it.
 func (node *Node) fence() kernel.Filter {
-	// SKF_NET_OFF: offsets are from the IP header.
-	const ip = 0xfff00000
+	// TC_ACT_UNSPEC: the next filter decides.
+	const next = 0xffffffff
+	return kernel.Filter{Parent: netlink.HANDLE_MIN_EGRESS, Handle: 0xc2, Priority: 3, Protocol: unix.ETH_P_IP, Program: node.withoutTunnel(next)}
+}
+
+// withoutTunnel returns a program that drops whole UDP packets to the tunnel's port, and has this verdict for all others.
+func (node *Node) withoutTunnel(verdict uint32) []unix.SockFilter {
+	// SKF_NET_OFF: offsets are from the IP header. SKF_AD_OFF: the frame's protocol.
+	const ip, protocol = 0xfff00000, 0xfffff000
 	const byteAt, wordAt = unix.BPF_LD | unix.BPF_ABS | unix.BPF_B, unix.BPF_LD | unix.BPF_ABS | unix.BPF_H
 	const ifEqual, ifAnyBit = unix.BPF_JMP | unix.BPF_JEQ, unix.BPF_JMP | unix.BPF_JSET
-	return kernel.Filter{Parent: netlink.HANDLE_MIN_EGRESS, Handle: 0xc2, Priority: 3, Protocol: unix.ETH_P_IP, Program: []unix.SockFilter{
+	return []unix.SockFilter{
+		{Code: wordAt, K: protocol},
+		{Code: ifEqual, K: unix.ETH_P_IP, Jf: 7},
 		{Code: byteAt, K: ip + 9},
 		{Code: ifEqual, K: unix.IPPROTO_UDP, Jf: 5},
 		// A later fragment has no port.
@@ -161,9 +170,8 @@ func (node *Node) fence() kernel.Filter {
 		{Code: wordAt, K: ip + 22},
 		{Code: ifEqual, K: uint32(node.settings.Fence.Port), Jf: 1},
 		{Code: unix.BPF_RET, K: uint32(netlink.TC_ACT_SHOT)},
-		// TC_ACT_UNSPEC: the next filter decides.
-		{Code: unix.BPF_RET, K: 0xffffffff},
-	}}
+		{Code: unix.BPF_RET, K: verdict},
+	}
 }
 
 func (node *Node) raiseFence() error {

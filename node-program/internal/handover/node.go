@@ -78,7 +78,7 @@ func (node *Node) Adopt(nothing) (nothing, error) {
 
 // GetReady does what must come just before a switch to Cilium.
 func (node *Node) GetReady(nothing) (nothing, error) {
-	return node.withKeeper(looseBridge.Set, node.addRules, node.adoptAll, node.makeRouterGlobal)
+	return node.withKeeper(node.state.UseTrialRoutes, looseBridge.Set, node.addRules, node.adoptAll, node.makeRouterGlobal)
 }
 
 // Release gives every pod back to flannel.

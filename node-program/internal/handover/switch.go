@@ -138,6 +138,7 @@ type switching struct {
 	lease.Switch
 	plan   connections.Plan
 	ends   []netlink.Link
+	hooks  []hook
 	routes []netlink.Route
 	// The keeper repairs routes in each round, but filters only in a switch. So their errors are kept apart.
 	filtersErr, routesErr error
@@ -182,11 +183,23 @@ func (node *Node) prepareSwitch(wanted lease.Switch) (*switching, error) {
 		one.plan, err = connections.Prepare(node.state, node.settings, wanted.To, node.handOverBy(wanted))
 		errs.Warn(err)
 	}
-	if wasCommitted, err := store.Exists(node.state.Uncommitted); wasCommitted && wanted.To == requests.Flannel || err != nil {
-		one.filtersErr = errors.Join(one.filtersErr, err, pods.PutAllBehind())
+	if wasCommitted, err := store.Exists(node.state.Uncommitted); wasCommitted || err != nil {
+		var hooksErr error
+		one.hooks, hooksErr = node.hooksToFlip(wanted.To)
+		one.filtersErr = errors.Join(one.filtersErr, err, hooksErr)
 	}
 	one.routes, one.routesErr = kernel.Resolve(listed)
 	return one, nil
+}
+
+// hooksToFlip is for a node whose agent may have any values.
+func (node *Node) hooksToFlip(to requests.Network) ([]hook, error) {
+	if to == requests.Cilium {
+		return node.bypassedHooks()
+	}
+	podsErr := pods.PutAllBehind()
+	open, err := node.prepareHooks()
+	return open, errors.Join(podsErr, err)
 }
 
 // switchAtMoment waits for the moment, flips the node, and hands over the connections that can't go earlier.
@@ -199,7 +212,7 @@ func (node *Node) switchAtMoment(one *switching) (lateMs int, err error) {
 	node.sleepUntil(one.AtMs)
 	// So that the keeper finishes a switch that was cut short.
 	err = node.state.Note(node.state.Carrier, "switching")
-	filtersErr, routesErr := flip(one.To, one.ends, one.routes)
+	filtersErr, routesErr := one.flip()
 	lateMs = node.clock.NowMs() - one.AtMs
 	one.filtersErr, one.routesErr = errors.Join(one.filtersErr, filtersErr), errors.Join(one.routesErr, routesErr)
 	// Their connections stall meanwhile.
@@ -221,16 +234,16 @@ func (node *Node) finishSwitch(one *switching, noteErr error) error {
 	return errors.Join(one.routesErr, noteErr)
 }
 
-// flip changes the pods' filters and the routes. It changes no interface: both networks work for a pod on the bridge,
+// flip changes the filters and the routes. It changes no interface: both networks work for a pod on the bridge,
 // which hands the node what Cilium passes up.
-func flip(to requests.Network, ends []netlink.Link, routes []netlink.Route) (filtersErr, routesErr error) {
-	if to == requests.Cilium {
-		filtersErr = errs.Each(ends, pods.Bypass.Remove)
-		return filtersErr, kernel.Replace(routes)
+func (one *switching) flip() (filtersErr, routesErr error) {
+	if one.To == requests.Cilium {
+		filtersErr = errors.Join(errs.Each(one.hooks, hook.remove), errs.Each(one.ends, pods.Bypass.Remove))
+		return filtersErr, kernel.Replace(one.routes)
 	}
-	routesErr = kernel.Replace(routes)
-	return errs.Each(ends, func(link netlink.Link) error {
+	routesErr = kernel.Replace(one.routes)
+	return errors.Join(errs.Each(one.hooks, hook.put), errs.Each(one.ends, func(link netlink.Link) error {
 		// The pod has ended, or has no queue yet and so no program of Cilium.
 		return kernel.UnlessGone(link.Attrs().Name, errs.Ignore(pods.Bypass.Put(link), unix.ENODEV, unix.EINVAL))
-	}), routesErr
+	})), routesErr
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -55,6 +56,19 @@ func (node *Node) withoutMasquerading() (rules []kernel.Rule) {
 	return rules
 }
 
+// withTracking returns the rules that cancel installNoConntrackIptablesRules. flannel and kube-proxy need conntrack for the pods' packets.
+func (node *Node) withTracking() (rules []kernel.Rule) {
+	for _, family := range node.settings.Families {
+		for _, chain := range []string{"CILIUM_PRE_raw", "CILIUM_OUTPUT_raw"} {
+			rules = append(rules, kernel.Rule{
+				IsIPv6: family.Router.Is6(), Table: "raw", Chain: chain,
+				Match: fmt.Sprintf("-s %s -m mark --mark 0/0xf00", family.Cluster), Target: "RETURN",
+			})
+		}
+	}
+	return rules
+}
+
 // keepWayBackRules adds the rules that the node needs while kube-router or flannel may meet an agent with its final values.
 // isPolled: no notification would tell that one is gone.
 func (node *Node) keepWayBackRules(hearsRules bool) (isPolled bool, err error) {
@@ -65,7 +79,7 @@ func (node *Node) keepWayBackRules(hearsRules bool) (isPolled bool, err error) {
 		rules = node.withoutIdentityMark()
 	}
 	if wasCommitted {
-		rules = append(rules, node.withoutMasquerading()...)
+		rules = slices.Concat(rules, node.withoutMasquerading(), node.withTracking())
 	}
 	err = errors.Join(commitErr, err, errs.Each(rules, func(rule kernel.Rule) error {
 		if isThere, err := rule.InNftables(); hearsRules && isThere && err == nil {
@@ -82,7 +96,7 @@ func (node *Node) keepBypassed(network requests.Network) error {
 	if wasCommitted, err := store.Exists(node.state.Uncommitted); !wasCommitted || network != requests.Flannel {
 		return err
 	}
-	return pods.KeepBypassed()
+	return errors.Join(pods.KeepBypassed(), node.bypassHooks())
 }
 
 // followRollback takes back the commit of a node that has missed a rollback, once K3s has brought flannel and kube-router.

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 
+	bpflink "github.com/cilium/ebpf/link"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -61,6 +62,15 @@ func pins() ([]string, error) {
 	return append(ofDevices, ofSockets...), errors.Join(devicesErr, socketsErr)
 }
 
+// detach ends the attachment that a pin holds. Removing the pin is enough for one that the kernel can't open or detach.
+func detach(pin string) error {
+	attachment, err := bpflink.LoadPinnedLink(pin, nil)
+	if err == nil {
+		err = errors.Join(attachment.Detach(), attachment.Close())
+	}
+	return errs.Tolerate(errs.Wrap(errs.Ignore(err, unix.ENOENT), "detaching %s", pin))
+}
+
 func ruleText(family int, rule netlink.Rule) string {
 	return fmt.Sprint(family, rule.Priority, rule.Table, rule.Mark, rule.Src, rule.Dst)
 }
@@ -94,14 +104,6 @@ func hasRuleForLocal(rules []netlink.Rule, priority int) bool {
 
 // putLocalFirst adds the rule for local addresses. Without it or Cilium's copy of it, the node is unreachable.
 func putLocalFirst(family int) error { return kernel.AddRule(ruleTo(family, 0, unix.RT_TABLE_LOCAL)) }
-
-// removeRoutes removes routes as they were listed. One that has gone, as with its interface, is no failure.
-func removeRoutes(routes []netlink.Route) error {
-	return errs.Each(routes, func(route netlink.Route) error {
-		route.Flags = 0
-		return errs.Wrap(errs.Ignore(netlink.RouteDel(&route), unix.ESRCH, unix.ENODEV), "removing the route to %s from table %d", route.Dst, route.Table)
-	})
-}
 
 // inEachFamily works on IPv4 and on IPv6, also after a failure.
 func inEachFamily(work func(family int) error) error {

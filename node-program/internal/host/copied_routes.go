@@ -57,6 +57,6 @@ func (Node) DropCopiedRoutes(nothing) (nothing, error) {
 		}
 		routes, err := kernel.Routes(family, copyTable)
 		copies := slices.DeleteFunc(routes, func(route netlink.Route) bool { return route.Protocol != unix.RTPROT_BOOT || route.Gw == nil })
-		return errors.Join(ruleErr, err, removeRoutes(copies))
+		return errors.Join(ruleErr, err, kernel.RemoveRoutes(copies))
 	})
 }

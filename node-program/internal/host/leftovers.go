@@ -19,13 +19,21 @@ import (
 
 // CiliumLeftovers removes what an uninstalled Cilium has left. It goes on after a part that fails.
 func (Node) CiliumLeftovers(request requests.CiliumLeftovers) (nothing, error) {
-	err := errors.Join(removeFromLinks(), inEachFamily(removeRules), removeFiles(request))
+	err := errors.Join(detachPinned(), removeFromLinks(), inEachFamily(removeRules), removeFiles(request))
 	// An agent that was still ending may have made its links again.
 	links, listErr := kernel.Links()
 	if left := slices.DeleteFunc(links, func(link netlink.Link) bool { return !isCiliums(link.Attrs().Name) }); len(left) > 0 {
 		err = errors.Join(err, fmt.Errorf("%d links of Cilium are still there", len(left)))
 	}
 	return nothing{}, errors.Join(err, listErr)
+}
+
+// detachPinned detaches Cilium's programs from devices and sockets. Removing a pin does that only when the kernel frees it, which can
+// be seconds later. A program whose tables are gone by then drops every packet.
+func detachPinned() error {
+	paths, err := store.Glob(pinned + "/devices/*/links/*")
+	ofSockets, socketsErr := store.Glob(pinned + "/socketlb/links/cgroup/*")
+	return errors.Join(err, socketsErr, errs.Each(append(paths, ofSockets...), detach))
 }
 
 func removeFromLinks() error {
@@ -53,7 +61,7 @@ func removeRules(family int) error {
 	// The routes of tables 200 and 202 go with Cilium's links. An operator may have other routes in these tables.
 	return errors.Join(err, errs.Each([]int{2004, 2005}, func(table int) error {
 		routes, err := kernel.Routes(family, table)
-		return errors.Join(err, removeRoutes(routes))
+		return errors.Join(err, kernel.RemoveRoutes(routes))
 	}))
 }
 

@@ -140,3 +140,11 @@ func Unroute(routes []requests.Route) error {
 		return errs.Wrap(errs.Ignore(err, unix.ESRCH), "removing the route to %s", route.Dst)
 	}))
 }
+
+// RemoveRoutes removes routes as they were listed. One that has gone, as with its interface, is no failure.
+func RemoveRoutes(routes []netlink.Route) error {
+	return errs.Each(routes, func(route netlink.Route) error {
+		route.Flags = 0
+		return errs.Wrap(errs.Ignore(netlink.RouteDel(&route), unix.ESRCH, unix.ENODEV), "removing the route to %s from table %d", route.Dst, route.Table)
+	})
+}

@@ -21,24 +21,32 @@ import (
 
 const ciliums = "cil_"
 
+// IsCiliums tells whether a tc filter has a program of Cilium.
+func IsCiliums(filter *netlink.BpfFilter) bool { return strings.HasPrefix(filter.Name, ciliums) }
+
 // PutBehind gives Cilium's program the place that it has in the trial, and tells whether it had another. No packet misses the program.
-func PutBehind(link netlink.Link) (hasMoved bool, err error) {
-	attached, err := bpflink.QueryPrograms(bpflink.QueryOptions{Target: link.Attrs().Index, Attach: ebpf.AttachTCXIngress})
+// parent is the direction.
+func PutBehind(link netlink.Link, parent uint32) (hasMoved bool, err error) {
+	direction := ebpf.AttachTCXIngress
+	if parent == netlink.HANDLE_MIN_EGRESS {
+		direction = ebpf.AttachTCXEgress
+	}
+	attached, err := bpflink.QueryPrograms(bpflink.QueryOptions{Target: link.Attrs().Index, Attach: direction})
 	// A kernel without tcx does not know the question.
 	if err := errs.Ignore(err, unix.EINVAL, unix.ENODEV, ebpf.ErrNotSupported); err != nil {
 		return false, fmt.Errorf("listing the tcx programs of %s: %w", link.Attrs().Name, err)
 	}
 	move := func(id ebpf.ProgramID, detach func() error) error {
-		isCiliums, err := attachBehind(link, id)
+		isCiliums, err := attachBehind(link, parent, id)
 		if !isCiliums || err != nil {
 			return err
 		}
 		hasMoved = true
 		return detach()
 	}
-	filters, err := kernel.Filters(link, Bypass.Parent)
+	filters, err := kernel.Filters(link, parent)
 	err = errors.Join(err, errs.Each(filters, func(filter *netlink.BpfFilter) error {
-		if filter.Priority > Bypass.Priority || !strings.HasPrefix(filter.Name, ciliums) {
+		if filter.Priority > Bypass.Priority || !IsCiliums(filter) {
 			return nil
 		}
 		former := kernel.Filter{Parent: filter.Parent, Handle: filter.Handle, Priority: filter.Priority, Protocol: filter.Protocol}
@@ -53,7 +61,7 @@ func PutBehind(link netlink.Link) (hasMoved bool, err error) {
 }
 
 // attachBehind attaches a program as the agent does in the trial, if it is Cilium's.
-func attachBehind(link netlink.Link, id ebpf.ProgramID) (isCiliums bool, err error) {
+func attachBehind(link netlink.Link, parent uint32, id ebpf.ProgramID) (isCiliums bool, err error) {
 	program, err := ebpf.NewProgramFromID(id)
 	if err != nil {
 		return false, fmt.Errorf("opening the program %d: %w", id, err)
@@ -64,7 +72,7 @@ func attachBehind(link netlink.Link, id ebpf.ProgramID) (isCiliums bool, err err
 		return false, errs.Wrap(err, "reading the name of the program %d", id)
 	}
 	place := netlink.FilterAttrs{
-		LinkIndex: link.Attrs().Index, Parent: Bypass.Parent, Handle: 1, Priority: Bypass.Priority + 1, Protocol: unix.ETH_P_ALL,
+		LinkIndex: link.Attrs().Index, Parent: parent, Handle: 1, Priority: Bypass.Priority + 1, Protocol: unix.ETH_P_ALL,
 	}
 	filter := &netlink.BpfFilter{FilterAttrs: place, Fd: program.FD(), Name: info.Name + "-" + link.Attrs().Name, DirectAction: true}
 	return true, errs.InOrder(
@@ -90,7 +98,7 @@ func detach(program bpflink.AttachedProgram) error {
 func KeepBypassed() error {
 	ends, err := Ends()
 	return errors.Join(err, errs.Each(ends, func(link netlink.Link) error {
-		if hasMoved, err := PutBehind(link); !hasMoved || err != nil {
+		if hasMoved, err := PutBehind(link, Bypass.Parent); !hasMoved || err != nil {
 			return err
 		}
 		return kernel.UnlessGone(link.Attrs().Name, Bypass.Put(link))
@@ -101,7 +109,7 @@ func KeepBypassed() error {
 func PutAllBehind() error {
 	ends, err := Ends()
 	return errors.Join(err, errs.Each(ends, func(link netlink.Link) error {
-		_, err := PutBehind(link)
+		_, err := PutBehind(link, Bypass.Parent)
 		return err
 	}))
 }

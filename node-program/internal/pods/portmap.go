@@ -13,13 +13,22 @@ import (
 	"github.com/containernetworking/cni/pkg/invoke"
 
 	"cni-migrate/node-program/internal/errs"
+	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/store"
 )
 
-// UnderFlannelsName does MapPortsAgain if a pod has started without portmap, since a rollback did that.
+// UnderFlannelsName does MapPortsAgain if a pod has started without portmap.
 func UnderFlannelsName() error {
 	if files, err := store.Glob(withoutPortmap); len(files) == 0 {
 		return err
+	}
+	return MapPortsAgain("cbr0")
+}
+
+// RestoreHostPorts does MapPortsAgain if portmap's rules are gone, as they are once Cilium has served the host ports.
+func RestoreHostPorts() error {
+	if hasRules, _ := (kernel.Rule{Table: "nat", Chain: "CNI-HOSTPORT-DNAT"}).Look(); hasRules {
+		return nil
 	}
 	return MapPortsAgain("cbr0")
 }

@@ -189,11 +189,17 @@ func former(link netlink.Link) (name string, mac net.HardwareAddr) {
 	return name, nil
 }
 
+// IsEnd tells whether an interface is the node's end of a pod that Cilium knows.
+func IsEnd(link netlink.Link) bool {
+	name := link.Attrs().Name
+	return len(name) == 15 && strings.HasPrefix(name, "lxc")
+}
+
 // Ends lists the node's ends of all pods that Cilium knows.
 func Ends() (ends []netlink.Link, err error) {
 	links, err := kernel.Links()
 	for _, link := range links {
-		if name := link.Attrs().Name; len(name) == 15 && strings.HasPrefix(name, "lxc") {
+		if IsEnd(link) {
 			ends = append(ends, link)
 		}
 	}

@@ -205,6 +205,7 @@ type StandBy struct {
 	Settings      Settings `json:"settings"`
 	FlannelRoutes []Route  `json:"flannelRoutes"`
 	CiliumRoutes  []Route  `json:"ciliumRoutes"`
+	TrialRoutes   []Route  `json:"trialRoutes"`
 	Peers         []Peer   `json:"peers"`
 	Tried         string   `json:"tried"`
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/netip"
 	"os"
 	"strconv"
@@ -21,6 +22,17 @@ func (state State) routesFile(network requests.Network) string {
 	return state.Folder + "/routes-" + string(network)
 }
 
+func (state State) trialRoutesFile() string { return state.Folder + "/routes-trial" }
+
+// UseTrialRoutes makes those of the trial Cilium's routes again, if StandBy was given others.
+func (state State) UseTrialRoutes() error {
+	err := os.Rename(state.trialRoutesFile(), state.routesFile(requests.Cilium))
+	if err != nil {
+		return errs.Ignore(err, fs.ErrNotExist)
+	}
+	return Sync(state.Folder)
+}
+
 // StandBy writes all that a keeper needs, and Settings last.
 func (state State) StandBy(request requests.StandBy) error {
 	if err := os.MkdirAll(state.Folder, 0o700); err != nil {
@@ -34,6 +46,11 @@ func (state State) StandBy(request requests.StandBy) error {
 		{state.routesFile(requests.Flannel), routesText(request.FlannelRoutes)},
 		{state.routesFile(requests.Cilium), routesText(request.CiliumRoutes)},
 		{state.peersFile(), strings.Join(peers, "\n")},
+	}
+	if len(request.TrialRoutes) > 0 {
+		files = append(files, [2]string{state.trialRoutesFile(), routesText(request.TrialRoutes)})
+	} else if err := Remove(state.trialRoutesFile()); err != nil {
+		return err
 	}
 	if request.Tried != "" {
 		files = append(files, [2]string{state.Tried, request.Tried})

@@ -108,8 +108,7 @@ export const pinnedRoutes = (layout: Layout, network: Network): Route[] =>
   )
 
 /**
- * Cilium's pinned routes, where it may route natively: a rollback that can't undo that stage must not lead packets into a tunnel
- * that is gone.
+ * Cilium's pinned routes, where it may route natively: a rollback must not lead packets into a tunnel that is gone.
  * @param present the node's routes, as `ip route` prints them
  */
 export function asRoutedNow(pinned: readonly Route[], layout: Layout, present: readonly string[]): Route[] {

@@ -63,6 +63,8 @@ export const requests = {
       settings,
       flannelRoutes: z.array(route),
       ciliumRoutes: z.array(route),
+      /** If `ciliumRoutes` are for later values than the trial's: those that take their place before the next switch to Cilium. */
+      trialRoutes: z.array(route).exactOptional(),
       peers: z.array(peer),
       tried: z.string(),
     }),

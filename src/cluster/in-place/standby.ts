@@ -1,4 +1,5 @@
 /** The keeper of a node: a systemd service that holds the routes, and switches back when nobody confirms a switch. */
+import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { programDigests } from '../../access/program/builds.ts'
 import { mustRun, script } from '../../access/ssh/run.ts'
@@ -180,7 +181,8 @@ export const stoodDown: Operation<Facts, World, Layout | null, Keeper> = {
       const isBack = node !== undefined && runsFlannel(node) && !node.network.links.some(({ name }) => isOfPod(name))
       const standing = standByRequest(layout, isBack ? 'flannel' : 'cilium', layout.tried)
       const ciliumRoutes = asRoutedNow(standing.ciliumRoutes, layout, node?.network.routes ?? [])
-      await tell(world, target, 'stand-by', { ...standing, ciliumRoutes }, task.remainingMs())
+      const trial = !isDeepStrictEqual(ciliumRoutes, standing.ciliumRoutes) && { trialRoutes: standing.ciliumRoutes }
+      await tell(world, target, 'stand-by', { ...standing, ciliumRoutes, ...trial }, task.remainingMs())
       const request = { pluginFolder: layout.pluginFolder, configuration: adoptingConflist }
       await tell(world, target, 'plug-in', request, timeoutMs)
     },

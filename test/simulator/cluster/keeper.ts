@@ -6,6 +6,7 @@ import { backToTrial, converge, makeBridge, markHost } from './handover.ts'
 import { putLink } from './k3s.ts'
 import { syncPolicies } from './kube-router.ts'
 import { chainOf, tableOf } from './netfilter.ts'
+import { mapHostPortsAgain } from './pods.ts'
 import { apiServers, schedule } from './schedule.ts'
 import { type ClusterState, type HandoverState, kubeletLives, type NodeState, reachesApi } from './state.ts'
 
@@ -26,6 +27,13 @@ export function askCluster(state: ClusterState, node: NodeState, handover: Hando
   return network
 }
 
+/** `Uncommit` in handover/commit.go */
+export function takeCommitBack(state: ClusterState, node: NodeState, handover: HandoverState): void {
+  const lacksPortmap = Object.keys(node.files).some((path) => path.startsWith('/var/lib/cni/results/cilium-'))
+  if (lacksPortmap || !chainOf(tableOf(node, 'nat'), 'CNI-HOSTPORT-DNAT')) mapHostPortsAgain(state, node, 'cbr0')
+  backToTrial(node, handover)
+}
+
 /** handover/way_back.go */
 function followRollback(state: ClusterState, node: NodeState, handover: HandoverState): void {
   const { network, uncommit } = readDecision(state, node) ?? {}
@@ -35,7 +43,7 @@ function followRollback(state: ClusterState, node: NodeState, handover: Handover
     rule.includes('KUBE-ROUTER-FORWARD'),
   )
   const hasFlannel = node.runs?.flannel && node.links.some((link) => link.name === 'flannel.1')
-  if (hasFlannel && hasKubeRouter) backToTrial(node, handover)
+  if (hasFlannel && hasKubeRouter) takeCommitBack(state, node, handover)
 }
 
 export const wakeForSwitch = (state: ClusterState, node: NodeState, atMs: number): void =>

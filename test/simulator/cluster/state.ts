@@ -203,7 +203,7 @@ export interface HandoverState {
   /** The routers of other nodes. */
   peers: string[]
   /** For `ip -batch`. */
-  routes: Record<Network, string>
+  routes: Record<Network, string> & { trial?: string }
   decision: Network
   committed: boolean
   uncommitted?: true

@@ -2,9 +2,9 @@
 import { programDigests } from '../../../src/access/program/builds.ts'
 import { routeText } from '../../../src/cluster/in-place/layout.ts'
 import { type Answer, type Given, type RequestName, requests } from '../../../src/cluster/in-place/requests.ts'
-import { adopt, backToTrial, hostMark, markHost, release, runningSandboxes } from '../cluster/handover.ts'
+import { adopt, hostMark, markHost, release, runningSandboxes } from '../cluster/handover.ts'
 import { adoptingConflist, putFile, removeLink, waitingPlugin } from '../cluster/k3s.ts'
-import { askCluster, startKeeper, wakeForSwitch } from '../cluster/keeper.ts'
+import { askCluster, startKeeper, takeCommitBack, wakeForSwitch } from '../cluster/keeper.ts'
 import { chainOf, tableOf } from '../cluster/netfilter.ts'
 import { replaceRoutes } from '../cluster/routes.ts'
 import { type ClusterState, type HandoverState, isReached, type NodeState } from '../cluster/state.ts'
@@ -41,7 +41,7 @@ const readKeeper: Handler = (_state, { handover, files }) =>
 const standBy: Command<'stand-by'> = (
   state,
   node,
-  { network, settings, flannelRoutes, ciliumRoutes, peers, tried },
+  { network, settings, flannelRoutes, ciliumRoutes, trialRoutes, peers, tried },
 ) => {
   if (node.diskFull) return noSpace
   if (tried) putFile(node, `${folder}/tried`, tried, 0o600)
@@ -52,7 +52,7 @@ const standBy: Command<'stand-by'> = (
     ...(node.handover ?? { isStrict: true }),
     router: settings.families[0]?.router ?? '',
     peers: peers.map(({ router }) => router),
-    routes: { flannel: batch(flannelRoutes), cilium: batch(ciliumRoutes) },
+    routes: { flannel: batch(flannelRoutes), cilium: batch(ciliumRoutes), ...(trialRoutes && { trial: batch(trialRoutes) }) },
     decision: network,
     committed: network === 'cilium' || node.handover?.committed === true,
   }
@@ -154,11 +154,11 @@ const commit: Request<'commit'> = (_state, node, handover) => {
   return answer({})
 }
 
-const uncommit: Command<'uncommit'> = (_state, node) => {
+const uncommit: Command<'uncommit'> = (state, node) => {
   if (node.handover?.committed && !has(node, 'flannel.1')) return failed('flannel.1 does not exist yet')
   delete node.files[waitingPlugin]
   if (!node.handover?.committed) return answer({})
-  backToTrial(node, node.handover)
+  takeCommitBack(state, node, node.handover)
   return answer({}, 200)
 }
 
@@ -197,6 +197,8 @@ const commands: { [Name in Exclude<RequestName, 'look'>]: Command<Name> } = {
   adopt: request(adoptAll),
   release: releaseAll,
   'get-ready': request((state, node, handover, args) => {
+    const { flannel, cilium, trial = cilium } = handover.routes
+    handover.routes = { flannel, cilium: trial }
     markHost(node)
     return adoptAll(state, node, handover, args)
   }),
