@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { BlockedError } from '../base/errors.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { storeOf } from '../run/jobs.ts'
-import { openRollback } from '../run/unfinished-rollback.ts'
+import { openRollback } from '../run/rollback-unfinished.ts'
 import { printNote } from './terminal.ts'
 
 /** Half-way through a rollback, the findings of a move would mislead. Who names a runbook may want one that repairs the cluster. */

@@ -5,7 +5,7 @@ import { printedJson, visibleLines } from '../base/visible.ts'
 import type { RunEnd } from '../engine/execute.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { Finding } from '../engine/model.ts'
-import { type NodeRow, processInterrupts, WorseError } from '../engine/operator.ts'
+import { processInterrupts, WorseError } from '../engine/operator.ts'
 import type { RunFiles } from '../engine/run-store.ts'
 import { foldState } from '../engine/state.ts'
 import { readRecordedAttempts } from '../evidence/outages/outage-probe.ts'
@@ -39,7 +39,7 @@ export async function drive(
   const { run } = job
   using interrupts = processInterrupts(process)
   let glance: ProbeGlance | undefined
-  let nodes: readonly NodeRow[] = []
+  let lastTable = ''
   let rollbackPreview = async () => ''
   const renderer = rendererFor(json, terminal, { until: job.until, verbose, probes: () => glance?.text() ?? null })
   const work: Job['work'] = async (context, person) => {
@@ -59,7 +59,7 @@ export async function drive(
     const result = await carryOut({ ...job, work }, personAt(terminal), {
       emit(event) {
         if (event.kind === 'gate-waiting') keepWaits(run, event.findings)
-        if (event.kind === 'nodes-seen' && !json) nodes = event.nodes
+        if (event.kind === 'nodes-seen' && !json) lastTable = nodeTable(event.nodes, terminal, event.changes)
         renderer.handle(event)
       },
       operator,
@@ -69,12 +69,12 @@ export async function drive(
     await renderer.close()
     const end = await endOf(job)
     write(json ? outagesJson(end) : runEndText(end, terminal.width))
-    if (nodes.length > 0) write(nodeTable(nodes, terminal))
+    if (lastTable !== '') write(lastTable)
     return result
   } catch (error) {
     // Such a rollback has finished. Its error is the verdict, so the rest of its last lines follows.
     const interrupted = error instanceof WorseError && !json ? interruptedText(await endOf(job), terminal.width) : ''
-    throw printLast(error, `${interrupted}${nodes.length > 0 ? nodeTable(nodes, terminal) : ''}`)
+    throw printLast(error, `${interrupted}${lastTable}`)
   } finally {
     await renderer.close()
     // A journal that can't be read must not hide the error that ended the run.

@@ -8,7 +8,17 @@ import { costsOf, previewText } from '../report/rollback-preview.ts'
 import { rollbackText } from '../report/rollback-text.ts'
 import type { TextOptions } from '../report/table.ts'
 import { beginsWithSwitch } from '../run/look-first.ts'
-import { goalOfRun, isUrgent, outlookOf, urgentLookMs } from '../run/rollback-rounds.ts'
+import { joinedPlan, joinedState } from '../engine/joined-runs.ts'
+import { goalOfRun } from '../run/rollback-runs.ts'
+import { isUrgent, outlookOf, urgentLookMs } from '../cluster/rollback/rounds.ts'
+
+interface ToPreview {
+  plan: Plan
+  state: RunState
+  to: string | null
+  later?: readonly { run: { runId: string }; plan: Plan; state: RunState }[]
+  offersFlannel?: boolean
+}
 
 /**
  * Reads the cluster, and says what a rollback would do. `costs`: the harm that the text warns of.
@@ -17,9 +27,12 @@ import { goalOfRun, isUrgent, outlookOf, urgentLookMs } from '../run/rollback-ro
  */
 export async function previewOf(
   { runId, world, initialFacts: facts, checkRollback }: RunContext<Facts, World>,
-  { plan, state, to }: { plan: Plan; state: RunState; to: string | null },
+  rollback: ToPreview,
   options: TextOptions & { verbose: boolean; isAsked: boolean },
 ): Promise<{ text: string; costs: string[] }> {
+  const { to, offersFlannel = false } = rollback
+  const later = (rollback.later ?? []).map(({ run, plan, state }) => ({ runId: run.runId, plan, state }))
+  const [plan, state] = [joinedPlan(rollback.plan, later), joinedState(rollback.state, later)]
   const steps = rollbackSteps(plan, state, to)
   const goal = goalOfRun({ plan, facts }, to)
   const isHurried = goal !== null && isUrgent(goal, state)
@@ -37,7 +50,7 @@ export async function previewOf(
   const findings = (isChecked && (await checkRollback?.(state, undone, down))) || []
   if (goal === null) return { text: rollbackText({ runId, plan, state, steps, to, findings }, options), costs: [] }
   return {
-    text: previewText({ runId, plan, state, goal, to, outlook, findings }, options),
+    text: previewText({ runId, plan, state, goal, to, outlook, findings, offersFlannel }, options),
     costs: costsOf({ outlook }),
   }
 }

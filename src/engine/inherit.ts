@@ -22,11 +22,13 @@ interface Inheritance {
   found: readonly FoundStep[]
   /** They come last. */
   records: readonly JournalRecord[]
+  /** The other run was being rolled back. */
+  isRollback?: boolean | undefined
 }
 
 /** The bytes of that journal. Store them at once: a part would hide changes from a rollback. */
 export async function inheritedJournal(
-  { runId, plan, operator, found, records }: Inheritance,
+  { runId, plan, operator, found, records, isRollback }: Inheritance,
   clock: Clock,
 ): Promise<Uint8Array> {
   const lines: Uint8Array[] = []
@@ -49,6 +51,7 @@ export async function inheritedJournal(
     if (place === 'again') await journal.append({ kind: 'step-started', stepId })
   }
   for (const record of records) await journal.append(record)
+  if (isRollback) await journal.append({ kind: 'rollback-started', to: null, operator })
   return Buffer.concat(lines)
 }
 

@@ -41,6 +41,12 @@ export const toRollBack = <Run extends { state: RunState }>(runs: readonly Run[]
       (state.finished === null || (!hasNoChanges(state) && rollbackCommand(state) !== null)),
   )
 
+/** A run that an earlier run's rollback has taken along continues only as a part of that rollback. */
+export function withoutThoseTakenAlong<Run extends { runId: string; state: RunState }>(runs: readonly Run[]): Run[] {
+  const taken = runs.flatMap(({ state }) => state.takesAlong)
+  return runs.map((run) => (taken.includes(run.runId) ? { ...run, state: { ...run.state, next: [] } } : run))
+}
+
 /** The command that undoes as much as can be undone. null: nothing can be. */
 export function rollbackCommand(state: RunState): string | null {
   if (lastIrreversibleStep(state) === undefined) return 'migrate rollback'

@@ -157,7 +157,7 @@ export type EngineEvent =
   | { kind: 'round-started'; title: string; steps: readonly { stepId: string; targets: readonly Target[] }[] }
   | { kind: 'round-waiting'; what: string }
   /** Its last look. */
-  | { kind: 'nodes-seen'; nodes: readonly NodeRow[] }
+  | { kind: 'nodes-seen'; nodes: readonly NodeRow[]; changes: readonly string[] }
   | { kind: 'undo-started'; stepId: string; target: Target; taskId: string; how: string; timeoutMs: number }
   | { kind: 'undo-done'; stepId: string; target: Target; durationMs: number }
   | { kind: 'undo-failed'; stepId: string; target: Target; error: string; inDoubt: boolean }

@@ -110,7 +110,13 @@ const recordSchema = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('stopped'), reason: z.string(), findings: failed }),
   z.strictObject({ kind: z.literal('run-finished') }),
   /** `to`: the checkpoint to keep. null: everything is undone. */
-  z.strictObject({ kind: z.literal('rollback-started'), to: z.string().nullable(), operator: z.string() }),
+  z.strictObject({
+    kind: z.literal('rollback-started'),
+    to: z.string().nullable(),
+    operator: z.string(),
+    /** The later runs that this rollback undoes too, the oldest first. */
+    later: z.array(z.string()).exactOptional(),
+  }),
   z.strictObject({ kind: z.literal('undo-intent'), taskId, stepId, target, intent }),
   z.strictObject({ kind: z.literal('undone'), taskId, stepId, target, intent }),
   z.strictObject({

@@ -1,12 +1,13 @@
 import { BlockedError, InputError, messageOf } from '../base/errors.ts'
 import { checkpointName } from './checkpoint-name.ts'
 import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
+import { idInRun, joinedPlan } from './joined-runs.ts'
 import { type Plan, type PlannedStep, undoNote } from './model.ts'
 import { nextCommandText, reachableCheckpoints, rollbackTowards } from './next-commands.ts'
 import { inReverseOrder } from './reverse-order.ts'
 import { inRounds } from './rounds.ts'
 import type { Down } from './rounds-model.ts'
-import { awaitLocks, changeStep, type RunContext, type Session, stopRun, withSession } from './session.ts'
+import { awaitLocks, changeStep, type RunContext, type Session, stateOfAll, stopRun, withSession } from './session.ts'
 import { type IntentState, nextTaskId, notUndone, type RunState } from './state.ts'
 import { countAsUndone, type RollbackStep, targetsOf } from './undo.ts'
 
@@ -86,42 +87,56 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
   const { context, journal, locks } = session
   const state = session.state()
   if (state.finished === 'rolled-back') return
-  const wanted = rollbackSteps(context.plan, state, to)
-  refuseImpossible(session, state, wanted)
+  const all = [session, ...session.later]
+  /** A later run keeps nothing. */
+  const stepsOf = (one: Session<Facts, World>) => rollbackSteps(one.context.plan, one.state(), one === session ? to : null)
+  for (const one of all) refuseImpossible(one, one.state(), stepsOf(one))
+  const plan = joinedPlan(
+    context.plan,
+    session.later.map((one) => one.context),
+  )
+  const wanted = rollbackSteps(plan, stateOfAll(session), to)
   const [command, slow] = [rollbackTowards(to), locks.unlocked]
-  const rounds = context.rounds?.(context.plan, state, to, context.emit)
+  const rounds = context.rounds?.(plan, stateOfAll(session), to, context.emit)
   await renew(session, (target) => !slow.includes(target), 'note')
   const undone = wanted.flatMap(({ intents }) => intents)
   const lookAround = async (): Promise<Down> => {
     const down = await awaitLocks(session)
     await renew(session, (target) => slow.includes(target) && !locks.unlocked.includes(target), 'note')
     await noteUnrenewed(session, [...down.keys()])
-    await context.checkRollback?.(session.state(), undone, [...down.keys()])
+    await context.checkRollback?.(stateOfAll(session), undone, [...down.keys()])
     return new Map([...down].map(([name, error]) => [name, messageOf(error.cause ?? error)]))
   }
   const begin = async (): Promise<void> => {
     const { user, host } = context.locks.owner
-    if (state.direction !== 'rollback' || state.rollbackTo !== to)
-      await journal.append({ kind: 'rollback-started', to, operator: `${user}@${host}` })
-    await recordMissed(session, wanted)
+    const started = { kind: 'rollback-started', operator: `${user}@${host}` } as const
+    const later = session.later.map((one) => one.context.runId)
+    if (state.direction !== 'rollback' || state.rollbackTo !== to || state.takesAlong.length !== later.length)
+      await journal.append({ ...started, to, ...(later.length > 0 && { later }) })
+    for (const one of session.later)
+      if (one.state().direction !== 'rollback' || one.state().rollbackTo !== null)
+        await one.journal.append({ ...started, to: null })
+    for (const one of all) await recordMissed(one, stepsOf(one))
     const shown = rounds?.order.flatMap((id) => wanted.find(({ stepId }) => stepId === id) ?? []) ?? wanted
-    const steps = shown.map(({ stepId, intents }) => ({ stepId, targets: targetsOf(intents) }))
+    const steps = shown.map(({ stepId, intents }) => ({ stepId: idInRun(stepId), targets: targetsOf(intents) }))
     context.emit({ kind: 'rollback-started', runId: context.runId, to, steps })
   }
   if (rounds) {
     const down = rounds.urgent(slow) === null ? await lookAround() : undefined
     // What is urgent has waited for a slow node once already.
-    if (down === undefined && slow.length === 0) await context.checkRollback?.(state, undone, null)
+    if (down === undefined && slow.length === 0) await context.checkRollback?.(stateOfAll(session), undone, null)
     await begin()
     await inRounds(session, rounds, command, async () => down ?? (await lookAround()))
-    const needless = rollbackSteps(context.plan, session.state(), to).flatMap(({ intents }) => intents)
-    for (const intent of needless.filter(({ seq }) => seq !== notInJournal)) await countAsUndone(session, intent)
+    for (const one of all)
+      for (const intent of stepsOf(one).flatMap(({ intents }) => intents))
+        if (intent.seq !== notInJournal) await countAsUndone(one, intent)
   } else await inReverseOrder(session, wanted, await lookAround(), command, begin)
   const refusals = to === null ? await locks.releaseOptional() : []
   if (refusals.length > 0) {
     const reason = ['every change is undone, but a lock of this run is left', ...refusals].join('\n')
     await stopRun(session, reason, undefined, `When that is repaired: ${command}`)
   }
+  for (const one of session.later) await one.journal.append({ kind: 'rollback-finished', to: null })
   const [worse] = session.worse.values()
   await journal.append({ kind: 'rollback-finished', to, ...(worse && { findings: [...worse.findings] }) })
   context.emit({ kind: 'rollback-finished', to })

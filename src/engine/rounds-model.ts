@@ -7,7 +7,7 @@ export interface Action {
   targets: readonly Target[]
   /** The nodes that it must do without. */
   down: readonly Target[]
-  /** How long each of its waits may last. Absent: the step's own limit, and a failure ends the rollback. */
+  /** How long each of its waits may last. Absent: the step's own limit. */
   patienceMs?: number
   /** Only the step's next wave acts in this round. */
   isInWaves?: boolean
@@ -16,8 +16,17 @@ export interface Action {
 export type Decision =
   | { kind: 'act'; title: string; actions: readonly Action[] }
   | { kind: 'ask' | 'wait'; text: string }
-  /** `left` null: the goal is reached. */
-  | { kind: 'end'; nodes: NodeRow[]; left: { reason: string; next: string; isFailure: boolean } | null }
+  /** `left` null: the goal is reached. `changes`: what the last screen must name beside the table. */
+  | { kind: 'end'; nodes: NodeRow[]; changes: string[]; left: Left | null }
+
+interface Left {
+  reason: string
+  /** The words before the command that repeats the rollback. */
+  next: string
+  /** Another way on, as a sentence. */
+  instead?: string
+  isFailure: boolean
+}
 
 export interface Rounds {
   /** The ids of the steps that may act, in their order. */

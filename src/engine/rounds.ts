@@ -1,9 +1,10 @@
 /** A rollback with a goal works in rounds. `Rounds` looks and decides, and this file writes the journal and acts. */
 import { BlockedError, FailedError, MigrateError } from '../base/errors.ts'
 import { renew } from './earlier-releases/renewal.ts'
+import { idInRun, laterRunOf } from './joined-runs.ts'
 import { CLUSTER, type Target } from './model.ts'
 import type { Action, Down, Rounds } from './rounds-model.ts'
-import { lockTargets, type Session, stopRun } from './session.ts'
+import { lockTargets, type Session, stateOfAll, stopRun } from './session.ts'
 import { endOnTrouble, note, type TaskTrouble } from './task.ts'
 import { titleOf, undoWave, undoWaves } from './undo.ts'
 
@@ -27,11 +28,14 @@ export async function inRounds<Facts, World>(
   }
   const next = async () => {
     down ??= await prepare()
-    return await rounds.next(session.state, reach, down)
+    return await rounds.next(() => stateOfAll(session), reach, down)
   }
+  const sessionOf = ({ stepId }: Action) =>
+    session.later.find(({ context }) => context.runId === laterRunOf(stepId)) ?? session
 
   async function nextWave(action: Action) {
-    const waves = action.isInWaves ? undoWaves(session, action.stepId, action.targets, { ...action, nextCommand }) : []
+    const { stepId, targets, isInWaves } = action
+    const waves = isInWaves ? undoWaves(sessionOf(action), idInRun(stepId), targets, { ...action, nextCommand }) : []
     for await (const wave of waves) return { ...action, ...wave }
     return { ...action, isLast: true }
   }
@@ -42,10 +46,10 @@ export async function inRounds<Facts, World>(
       if (now.kind === 'act' && now.actions.some((one) => one.stepId === stepId && one.targets.includes(target))) return
       throw new FailedError('the cluster has changed meanwhile, so the rollback decides again')
     }
-    const how = { stepId, wave: action, down: action.down, copesWithDown: true }
-    const troubles = await undoWave(session, { ...how, ...(patienceMs && { patienceMs, recheck }) })
-    if (!patienceMs || !troubles.every(isOfCluster))
-      await endOnTrouble(session, stepId, `undo of "${titleOf(session, stepId)}"`, troubles, nextCommand)
+    const [own, id] = [sessionOf(action), idInRun(stepId)]
+    const how = { stepId: id, wave: action, down: action.down, copesWithDown: true }
+    const troubles = await undoWave(own, { ...how, ...(patienceMs && { patienceMs, recheck }) })
+    if (!troubles.every(isOfCluster)) await endOnTrouble(own, id, `undo of "${titleOf(own, id)}"`, troubles, nextCommand)
     rounds.tried(action, beganMs, new Map(troubles.map((one) => [one.target, Object(one.trouble).error])))
     return troubles.length === 0 && !interrupts.stop.aborted
   }
@@ -60,20 +64,21 @@ export async function inRounds<Facts, World>(
       emit({
         kind: 'round-started',
         title: decision.title,
-        steps: actions.map(({ stepId, targets }) => ({ stepId, targets })),
+        steps: actions.map(({ stepId, targets }) => ({ stepId: idInRun(stepId), targets })),
       })
       for (const action of actions) if (!(await act(action))) break
     } else if (decision.kind === 'ask') {
       rounds.agreed(decision.text)
-      await note(session, { stepId: rounds.order[0] ?? '', target: CLUSTER }, `costs ${clock.nowMs()}`, decision.text)
+      await note(session, { stepId: idInRun(rounds.order[0] ?? ''), target: CLUSTER }, `costs ${clock.nowMs()}`, decision.text)
     } else {
       emit({ kind: 'round-waiting', what: decision.text })
       await clock.sleep(1_000)
     }
   }
-  emit({ kind: 'nodes-seen', nodes: decision.nodes })
+  emit({ kind: 'nodes-seen', nodes: decision.nodes, changes: decision.changes })
   if (decision.left === null) return
-  const [{ reason, isFailure }, advice] = [decision.left, `${decision.left.next}: ${nextCommand}`]
+  const { reason, isFailure, instead = [] } = decision.left
+  const advice = [`${decision.left.next}: ${nextCommand}`, instead].flat().join('. ')
   if (isFailure) throw new FailedError(reason, { next: advice })
   await stopRun(session, reason, undefined, advice)
 }

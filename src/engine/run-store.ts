@@ -5,6 +5,7 @@ import { InputError, messageOf } from '../base/errors.ts'
 import { ignoreInGit, makeFolder, writeDurably } from './durable-file.ts'
 import { type JournalStore, journalFile, readJournal } from './journal.ts'
 import { sha256 } from './json.ts'
+import { withoutThoseTakenAlong } from './next-commands.ts'
 import { refuseOthers } from './own-file.ts'
 import { type PlanFile, readPlanFile, writePlanFile } from './plan-file.ts'
 import type { RecordFiles } from './session.ts'
@@ -87,7 +88,7 @@ export async function openRunStore(stateDir: string, cluster: string): Promise<R
     for (const run of older) {
       if (isUntouched(run.state)) run.state = { ...run.state, next: [] }
     }
-    return [newest, ...older]
+    return withoutThoseTakenAlong([newest, ...older])
   }
 
   return {

@@ -3,6 +3,7 @@ import { toolVersion } from '../base/version.ts'
 import { visible } from '../base/visible.ts'
 import { continued, undoerOf } from './earlier-releases/steps.ts'
 import { formats, isEarlierRelease, isLaterRelease, ofLaterRelease } from './formats.ts'
+import { joinedState } from './joined-runs.ts'
 import { type Journal, type JournalStore, lastWriter, openJournal } from './journal.ts'
 import { digestOf } from './json.ts'
 import { type HeldLocks, type LockOptions, takeLocks } from './lock.ts'
@@ -57,6 +58,8 @@ export interface RunContext<Facts, World> {
   interrupts: Interrupts
   locks: LockOptions
   emit: Emit
+  /** The later runs that its rollback undoes too, the oldest first. The newest owns the locks, which it may hold already. */
+  later?: readonly RunContext<Facts, World>[]
   /** The targets that have left since the plan was made. The runbook may then lack steps of their waves, which others undo. */
   goneTargets?: readonly Target[]
   /** Whether another machine could take the run over where it stands. Then it goes on only if it finds its locks. */
@@ -91,6 +94,8 @@ export interface Session<Facts, World> {
   readonly context: RunContext<Facts, World>
   readonly journal: Journal
   readonly locks: HeldLocks
+  /** Of `context.later`. They share the locks. */
+  readonly later: readonly Session<Facts, World>[]
   /** The runbook's steps by id. It may have lost some since an earlier release made the plan. */
   readonly steps: ReadonlyMap<string, Step<Facts, World>>
   /** The latest facts: read, or predicted from changes that were made. */
@@ -115,7 +120,7 @@ export async function withSession<Facts, World, Result>(
   work: (session: Session<Facts, World>) => Promise<Result>,
   { inHurry = false } = {},
 ): Promise<Result> {
-  const locks = await takeLocks(context.locks, inHurry ? context.clock : undefined)
+  const locks = await takeLocks((context.later?.at(-1) ?? context).locks, inHurry ? context.clock : undefined)
   let session: Session<Facts, World> | null = null
   const stopRequested = (): void => {
     context.emit({ kind: 'stop-requested' })
@@ -130,13 +135,13 @@ export async function withSession<Facts, World, Result>(
     result = await work(session)
   } catch (error) {
     // The operator must see what ended the run, not a lock that could not be released.
-    if (mayRelease(session?.state() ?? null, locks)) await locks.release().catch(() => undefined)
+    if (mayRelease(session && stateOfAll(session), locks)) await locks.release().catch(() => undefined)
     if (session && (error instanceof FailedError || error instanceof BlockedError)) explain(session, error)
     throw (error instanceof FailedError && session && (await deletion(session, error))) || error
   } finally {
     context.interrupts.stop.removeEventListener('abort', stopRequested)
   }
-  if (mayRelease(session.state(), locks)) await releaseAtTheEnd(locks, session.state())
+  if (mayRelease(stateOfAll(session), locks)) await releaseAtTheEnd(locks, session.state())
   return result
 }
 
@@ -249,10 +254,17 @@ async function openSession<Facts, World>(
   }
   const recordedLocks = await recordLocks(context, journal, locks)
   const facts = factsSoFar(context, steps, before)
+  const sessions: Session<Facts, World>[] = []
+  for (const one of context.later ?? []) {
+    // On the screen, only one run begins.
+    const opened = await openSession({ ...one, emit() {} }, locks)
+    sessions.push({ ...opened, context: { ...opened.context, emit: one.emit } })
+  }
   return {
     context: { ...context, plan: carriedOn },
     journal,
     locks,
+    later: sessions,
     steps,
     facts,
     readFor: [],
@@ -261,6 +273,13 @@ async function openSession<Facts, World>(
     state,
   }
 }
+
+/** The state of the run, joined with those of the later runs. */
+export const stateOfAll = <Facts, World>({ state, later }: Session<Facts, World>): RunState =>
+  joinedState(
+    state(),
+    later.map((one) => ({ runId: one.context.runId, state: one.state() })),
+  )
 
 function checkIdentity<Facts, World>(
   { runId, plan, runbook }: RunContext<Facts, World>,

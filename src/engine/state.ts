@@ -78,6 +78,8 @@ export interface RunState {
   readonly direction: 'forward' | 'rollback'
   /** The checkpoint that the current rollback keeps. null: everything is undone. */
   readonly rollbackTo: string | null
+  /** The later runs that the current rollback undoes too, the oldest first. */
+  readonly takesAlong: readonly string[]
   readonly finished: 'done' | 'rolled-back' | null
   /** Why the run stopped. null: its last record is another one. */
   readonly stopped: string | null
@@ -175,6 +177,7 @@ class Fold {
   #changedAt: string | null = null
   #direction: RunState['direction'] = 'forward'
   #rollbackTo: string | null = null
+  #takesAlong: readonly string[] = []
   #finished: RunState['finished'] = null
   #stopped: string | null = null
   readonly #brokenRuns = new Set<string>()
@@ -255,6 +258,7 @@ class Fold {
       case 'rollback-started':
         this.#direction = 'rollback'
         this.#rollbackTo = entry.to
+        this.#takesAlong = entry.later ?? []
         this.#finished = null
         break
       case 'undo-intent': {
@@ -306,6 +310,7 @@ class Fold {
       notes: [...this.#notes],
       direction: this.#direction,
       rollbackTo: this.#rollbackTo,
+      takesAlong: this.#takesAlong,
       finished: this.#finished,
       stopped: this.#stopped,
       brokenRuns: new Set(this.#brokenRuns),
@@ -329,6 +334,7 @@ class Fold {
     }
     this.#direction = 'forward'
     this.#rollbackTo = null
+    this.#takesAlong = []
     this.#finished = to === null ? 'rolled-back' : null
   }
 

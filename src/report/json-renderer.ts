@@ -72,7 +72,7 @@ const bodies = {
   },
   'round-started': { title: z.string(), steps: z.array(z.strictObject({ stepId, targets: z.array(target) })) },
   'round-waiting': { what: z.string() },
-  'nodes-seen': { nodes: z.array(nodeRowSchema) },
+  'nodes-seen': { nodes: z.array(nodeRowSchema), changes: z.array(z.string()) },
   'undo-started': { ...begun, how: z.string() },
   'undo-done': ended,
   'undo-failed': failed,

@@ -3,8 +3,8 @@ import { visible } from '../base/visible.ts'
 import type { NodeRow } from '../engine/operator.ts'
 import { paragraph, type TextOptions, table } from './table.ts'
 
-/** Where each node stands in a rollback. It is the last thing on the screen. */
-export function nodeTable(nodes: readonly NodeRow[], { colour, width }: TextOptions): string {
+/** Where each node stands in a rollback. It is the last thing on the screen. @param changes sentences that go before it */
+export function nodeTable(nodes: readonly NodeRow[], { colour, width }: TextOptions, changes: readonly string[] = []): string {
   const { bold, yellow } = createColors(colour)
   const head = ['node', 'network', 'K3s', 'starts pods', 'left to do'].map((text) => ({ text, style: bold }))
   const rows = nodes.map(({ name, network, k3s, startsPods, toDo }) => [
@@ -14,7 +14,8 @@ export function nodeTable(nodes: readonly NodeRow[], { colour, width }: TextOpti
     startsPods,
     toDo === null ? 'nothing' : { text: visible(toDo), style: yellow },
   ])
-  return `\n${table([head, ...rows], width).join('\n')}\n`
+  const said = changes.length === 0 ? [] : [...changes.flatMap((one) => paragraph(visible(`${one}.`), width)), '']
+  return `\n${[...said, ...table([head, ...rows], width)].join('\n')}\n`
 }
 
 /** What `status` says of the nodes. */

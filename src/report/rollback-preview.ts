@@ -4,15 +4,18 @@ import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { restsInTrial } from '../cluster/in-place/checkpoints.ts'
 import { targetOf } from '../cluster/rollback/decide.ts'
-import type { Goal } from '../cluster/rollback/round.ts'
+import type { Goal } from '../cluster/rollback/goal.ts'
+import { isOfAddresses } from '../cluster/rollback/kinds.ts'
 import { firstFew } from '../cluster/steps/finding.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
 import type { Finding, Plan, PlannedStep, Target } from '../engine/model.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
-import { whatIsBroken, whereThePodsAre } from '../run/rollback-ending.ts'
-import type { Outlook } from '../run/rollback-look.ts'
-import { questionsAbout } from '../run/rollback-questions.ts'
-import { isUrgent, partsOf, urgentLookMs } from '../run/rollback-rounds.ts'
+import { whatIsBroken, whereThePodsAre } from '../cluster/rollback/ending.ts'
+import type { Outlook } from '../cluster/rollback/look.ts'
+import { questionsAbout } from '../cluster/rollback/questions.ts'
+import { isUrgent, partsOf, urgentLookMs } from '../cluster/rollback/rounds.ts'
+import { laterRunOf } from '../engine/joined-runs.ts'
+import { breaksAtSwitch } from './rollback-breaks.ts'
 import { findingsText } from './findings-text.ts'
 import { roughly, undoText } from './plan-summary.ts'
 import { rollbackEffects } from './rollback-effects.ts'
@@ -28,6 +31,8 @@ export interface Preview {
   /** null: the switch back is too urgent to read the nodes first. */
   outlook: Outlook | null
   findings: readonly Finding[]
+  /** `rollback --to flannel` is possible. */
+  offersFlannel: boolean
 }
 
 interface Expected {
@@ -73,6 +78,7 @@ function whatHappens(expected: readonly Expected[], { removesCilium, isFlannel }
     own.length > 0 && `Undo your own steps: ${firstFew(own, 3)}.`,
     restarted.length > 0 && `Restart K3s with its former flags on ${firstFew(restarted, 4)}.`,
     has('switch') && 'Switch the pods to flannel. No pod restarts.',
+    isFlannel && expected.some(({ step }) => isOfAddresses(step)) && 'Give the LoadBalancer addresses back.',
     has('cilium-alone') && 'Keep Cilium installed, with the values of the trial.',
     removes && 'Remove Cilium.',
     has('traffic-way-back') &&
@@ -88,7 +94,8 @@ function interruptions(preview: Preview, expected: readonly Expected[]): string[
     intents: targets.map((target) => ({ target })),
   }))
   const losesQuorum = costsOf(preview).some((cost) => cost.includes('quorum'))
-  const lines = rollbackEffects(preview.plan, preview.state, undone).outages.map(({ what, expectedMs }) => {
+  const { outages } = rollbackEffects(preview.plan, preview.state, undone)
+  const lines = [...outages, ...breaksAtSwitch(preview, expected.map(({ step }) => step))].map(({ what, expectedMs }) => {
     if (losesQuorum && what.includes('API')) return 'the API, as the warning says'
     // A connection that breaks does not come back after some time.
     const ends = /^open connections.*?( may)? break$/s.exec(what)
@@ -126,14 +133,19 @@ export function previewText(preview: Preview, { colour, width, verbose }: TextOp
   const listed = expected.flatMap(({ step: { stepId, undo }, targets }) =>
     paragraph(visible(`${stepId} on ${targets.join(' ')}: ${undo ? undoText(undo) : ''}`), width, '  ', '    '),
   )
+  const later = [...new Set(goal.steps.flatMap(({ stepId }) => laterRunOf(stepId) ?? []))]
+  const runs = later.length === 0 ? `run ${runId}` : `runs ${[...later, runId].join(', ')}`
+  const mayFallShort = !goal.isFlannel && preview.offersFlannel && broken.length > 0
   return `${[
-    bold(visible(`Rollback of run ${runId}${to === null ? '' : ` to ${checkpointName(to)}`}`)),
+    bold(visible(`Rollback of ${runs}${to === null ? '' : ` to ${checkpointName(to)}`}`)),
     ...indentedTable(rows, width),
     ...costsOf(preview).flatMap((cost) => paragraph(visible(cost), width, 'Warning: ', '  ').map(yellow)),
     ...(findings.length === 0 ? [] : findingsText(findings, { colour, width, verbose: false })),
     ...(to === null && restsInTrial(state) ? paragraph(keepCilium, width) : []),
+    ...(mayFallShort ? paragraph(orFlannel, width) : []),
     ...(verbose ? ['', bold('The steps, in this order:'), ...listed] : []),
   ].join('\n')}\n`
 }
 
 const keepCilium = 'To keep Cilium installed for another try: migrate rollback --to before-switch'
+const orFlannel = 'This rollback keeps the pods on Cilium. To go back to flannel instead: migrate rollback --to flannel'

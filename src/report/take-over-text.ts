@@ -22,15 +22,16 @@ interface Shown {
   found: readonly FoundStep[]
   /** This machine has the folder of the run so far. */
   isOwn: boolean
+  isRollback?: true
   /** What `resume` would do. Absent for a rollback, which has its own preview. */
   forward?: { catchesUp: boolean; until: string | undefined }
 }
 
-export function takeOverText({ move, plan, found, isOwn, forward }: Shown, options: TextOptions): string {
+export function takeOverText({ move, plan, found, isOwn, isRollback, forward }: Shown, options: TextOptions): string {
   const { holder, newNodes, withoutOrigin } = move
   const isCommitted = found.some(({ stepId }) => stepId === 'commit')
   const rows = [
-    ['the move is', moveStanding(move)],
+    ['the move is', isRollback ? 'partly rolled back' : moveStanding(move)],
     holder &&
       !isOwn && ['locked by', `${holder.user}@${holder.host} since ${timeText(holder.since)}, run ${holder.runId}`],
     newNodes.length > 0 && ['new nodes', newNodes.join(', ')],

@@ -139,32 +139,33 @@ interface ConnectedRun extends AsyncDisposable {
   readonly context: RunContext<Facts, World>
 }
 
+interface RunToConnect {
+  inventory: Inventory
+  run: RunFiles
+  file: PlanFile
+  own?: RunbookFile | undefined
+  succession?: { succeeds?: string; idOnNodes?: string } | undefined
+  later?: readonly RunToConnect[]
+  offersFlannel?: boolean
+}
+
 /**
  * Opens a run with real connections and files.
  * @throws InputError when the plan was made for another cluster or inventory
  */
 export async function connectRun(
-  {
-    inventory,
-    run,
-    file: { plan, facts },
-    own,
-    succession: { succeeds, idOnNodes } = {},
-  }: {
-    inventory: Inventory
-    run: RunFiles
-    file: PlanFile
-    own?: RunbookFile | undefined
-    succession?: { succeeds?: string; idOnNodes?: string } | undefined
-  },
+  { inventory, run, file: { plan, facts }, own, succession: { succeeds, idOnNodes } = {}, later = [], offersFlannel }: RunToConnect,
   person: Person,
-  { breakNonce, ...driving }: Driving,
+  outside: Driving,
 ): Promise<ConnectedRun> {
+  const { breakNonce, ...driving } = outside
   refuseOtherInventory(plan, inventory)
   const fix = 'Use the version of migrate that made the plan, or make a new plan: migrate plan'
   const initialFacts = parseFacts(facts, `the facts of plan ${plan.id}`, fix)
   const locks = await lockOptions(inventory, run.runId, succeeds)
   const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
+  const others: ConnectedRun[] = []
+  for (const one of later) others.push(await connectRun(one, person, outside))
   const cluster = connect(inventory, person, 'change', { logDir: run.logDir, emit: driving.emit })
   const { nodes, kube } = cluster
   const reader = keepingFlows(cluster.reader, run, { inventory, facts: initialFacts })
@@ -179,6 +180,8 @@ export async function connectRun(
     inventory,
     plan,
     own,
+    later: others.map((one) => one.context),
+    offersFlannel,
     initialFacts,
     nodes,
     kube,
@@ -203,7 +206,9 @@ export async function connectRun(
     context,
     async [Symbol.asyncDispose]() {
       await using _last = used
-      await cluster[Symbol.asyncDispose]()
+      // It closes last, because it may remove the nodes' program.
+      await using _cluster = cluster
+      for (const one of others) await one[Symbol.asyncDispose]()
     },
   }
 }

@@ -25,14 +25,20 @@ import { connectRun, type Driving, type Person } from './connections.ts'
 import { helmsOf, keepDownload } from './kept-download.ts'
 import { keepFiles } from './kept-files.ts'
 import { buildFor, buildForRollback } from './needed-builds.ts'
+import { isInPlace } from './open-run.ts'
 import { continuedPlan } from './plan-check.ts'
 import { type Planned, timeId } from './planning.ts'
+import { plannedRun, toFlannel, type WayToFlannel, wayToFlannel } from './rollback-runs.ts'
 import { type RunToGoOn, runToGoOn } from './run-to-go-on.ts'
 import { resumeMove } from './take-over-plan.ts'
 
 export interface Job extends Omit<RunToGoOn, 'state' | 'begin'> {
   /** The step after which it stops. */
   until?: string | undefined
+  /** The later runs that its rollback undoes too, the oldest first. */
+  later?: readonly RunToGoOn[]
+  /** Whether `rollback --to flannel` could be offered, should its rollback fall short. */
+  offersFlannel?: boolean
   work(context: RunContext<Facts, World>, person: Person): Promise<RunEnd>
 }
 
@@ -152,7 +158,8 @@ export async function resumeJob(
     await (isForward ? buildFor(context.initialFacts, note) : buildForRollback(job.plan, context.initialFacts, note))
     return await begin(() => resumeMove(context, state, last))
   }
-  return { ...job, work, until: last }
+  const runs = isForward ? {} : await otherRuns(inventory, person, job, state.takesAlong)
+  return { ...job, ...runs, work, until: last }
 }
 
 /** Nobody has approved the plan of a take-over, and only its new nodes were checked. */
@@ -179,24 +186,46 @@ function admitTakeOver({ inventory, plan }: Pick<Job, 'inventory' | 'plan'>, ear
     )
 }
 
-/** @param options.to the step whose checkpoint is kept */
+const wayIn = async (store: RunStore): Promise<WayToFlannel | null> => wayToFlannel(await store.runs(), (run) => plannedRun(store, run))
+
+/** What a rollback needs to know of other runs than its own. @param ids of the later runs that it undoes too */
+async function otherRuns(
+  inventory: OpenedInventory,
+  person: Person,
+  { plan, takesOver }: Pick<Job, 'plan' | 'takesOver'>,
+  ids: readonly string[],
+): Promise<Pick<Job, 'later' | 'offersFlannel'>> {
+  if (takesOver !== undefined) return {}
+  const store = await storeOf(inventory)
+  const runs = ids.length === 0 ? [] : (await store.runs()).filter(({ runId }) => ids.includes(runId)).toReversed()
+  const later: RunToGoOn[] = []
+  // That the inventory has changed since is no news.
+  for (const run of runs) later.push(await runToGoOn(inventory, { ...person, note() {} }, run, 'rollback', undefined))
+  const hasStages = plan.steps.some(({ stage }) => stage !== undefined)
+  return { later, offersFlannel: isInPlace(plan) || (hasStages && (await wayIn(store)) !== null) }
+}
+
+/** @param options.to the step whose checkpoint is kept, or `toFlannel` */
 export async function rollbackJob(
   inventory: OpenedInventory,
   person: Person,
-  { runbook, to }: { runbook?: string | undefined; to?: string | undefined },
+  { runbook, to: named }: { runbook?: string | undefined; to?: string | undefined },
 ): Promise<Job & { state: RunState; steps: readonly RollbackStep[]; to: string | null }> {
   const store = await storeOf(inventory)
   const none = new InputError(`${inventory.cluster.name} has no run in ${store.root} that can be rolled back`, {
     next: 'To see all runs: migrate status',
   })
-  const { begin, ...job } = await runToGoOn(
-    inventory,
-    person,
-    toRollBack(await store.runs()) ?? none,
-    'rollback',
-    runbook,
-    to,
-  )
+  const runs = await store.runs()
+  const newest = toRollBack(runs)
+  const isToFlannel = named === toFlannel && !newest?.state.checkpoints.includes(named)
+  const way = isToFlannel ? await wayIn(store) : null
+  if (isToFlannel && newest && way === null)
+    throw new InputError(`${store.root} has no move in place that can be rolled back. Nothing was changed`, {
+      next: 'To return to flannel with a new run, which restarts every pod: migrate plan --runbook cilium-to-flannel',
+    })
+  const found = way ? runs.find(({ runId }) => runId === way.move) : newest
+  const to = isToFlannel ? undefined : named
+  const { begin, ...job } = await runToGoOn(inventory, person, found ?? none, 'rollback', runbook, to)
   const kept = to === undefined ? null : stepNamed(job.plan.steps, to)
   const steps = rollbackSteps(job.plan, job.state, kept)
   const work: Job['work'] = async (context) => {
@@ -204,7 +233,8 @@ export async function rollbackJob(
     await begin(() => rollback(context, kept))
     return 'rolled-back'
   }
-  return { ...job, steps, to: kept, work }
+  const others = await otherRuns(inventory, person, job, way?.later ?? job.state.takesAlong)
+  return { ...job, ...others, steps, to: kept, work }
 }
 
 /** Connects, works, and closes everything, also after an error. Throws as the engine's `execute`. */

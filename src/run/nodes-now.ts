@@ -3,9 +3,9 @@ import { unreachable } from '../access/kube/read.ts'
 import type { Facts, NodeFacts } from '../cluster/facts/facts.ts'
 import type { NodeRow } from '../engine/operator.ts'
 import { type ClusterAccess, clusterReader, looking } from './open-run.ts'
-import { nodeRows, whatIsBroken, whereThePodsAre } from './rollback-ending.ts'
-import { lookout, type Outlook } from './rollback-look.ts'
-import { oneTryMs } from './rollback-rounds.ts'
+import { nodeRows, whatIsBroken, whereThePodsAre } from '../cluster/rollback/ending.ts'
+import { lookout, type Outlook } from '../cluster/rollback/look.ts'
+import { oneTryMs } from '../cluster/rollback/rounds.ts'
 
 export interface NodesNow {
   /** Whole sentences, without their full stops. */

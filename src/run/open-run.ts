@@ -39,7 +39,10 @@ import { askingSteps } from '../library/for-engine.ts'
 import { runbookOfRun } from './chosen-runbook.ts'
 import { checkRollback, checkWayForward } from './look-first.ts'
 import { deletionLookout, newcomerLookout } from './node-changes.ts'
-import { roundsOf } from './rollback-rounds.ts'
+import { roundsOf } from '../cluster/rollback/rounds.ts'
+import { joinedPlan } from '../engine/joined-runs.ts'
+import { rollbackTowards } from '../engine/next-commands.ts'
+import { goalOfRun, toFlannel } from './rollback-runs.ts'
 import type { RunbookFile } from './runbook-file.ts'
 
 /** A cluster's nodes and API: real ones, or those of a simulation. */
@@ -119,11 +122,13 @@ interface RunParts
   extends ClusterAccess,
     Pick<
       Context,
-      'runId' | 'idOnNodes' | 'initialFacts' | 'journal' | 'records' | 'reader' | 'operator' | 'interrupts' | 'emit'
+      'runId' | 'idOnNodes' | 'initialFacts' | 'journal' | 'records' | 'reader' | 'operator' | 'interrupts' | 'emit' | 'later'
     > {
   plan: Plan
   /** The plan's runbook file, if it has one. */
   own?: RunbookFile | undefined
+  /** This machine has a move in place that `rollback --to flannel` would undo. */
+  offersFlannel?: boolean | undefined
   backups: World['backups']
   probe: OutageProbe
   lostChart?: World['lostChart']
@@ -192,7 +197,7 @@ export function looking(reader: FactsReader<Facts>, planned: Facts, { nodes }: P
 
 /** Everything that the engine needs for one run. */
 export function openRun(parts: RunParts): Context {
-  const { inventory, nodes, kube, clock, backups, locks, probe, own, lostChart, ...rest } = parts
+  const { inventory, nodes, kube, clock, backups, locks, probe, own, lostChart, offersFlannel, ...rest } = parts
   const runbook = runbookOfRun(parts.plan, inventory, own)
   const asking = askingSteps(runbook, runbook.parseParams(parts.plan.params), parts.initialFacts)
   const reader = withAnswers(parts.reader, parts, asking)
@@ -213,10 +218,13 @@ export function openRun(parts: RunParts): Context {
       ),
     // On a thin line that takes minutes, in whichever task needs the program first.
     excusedMs: () => nodes.programSendingMs?.() ?? 0,
-    checkRollback: (...given) => checkRollback(run, ...given),
+    checkRollback: (...given) => checkRollback({ ...run, plan: joinedPlan(parts.plan, parts.later ?? []) }, ...given),
     goneTargets: Object.keys(parts.initialFacts.nodes).filter((name) => !nodes.names.includes(name)),
-    rounds: (plan, ...given) =>
-      roundsOf({ world: { inventory, look, clock }, plan, facts: parts.initialFacts }, ...given),
+    rounds(plan, state, to, emit) {
+      const onWorld = { world: { inventory, look, clock }, plan, facts: parts.initialFacts }
+      const goal = goalOfRun(onWorld, to)
+      return goal && roundsOf(onWorld, goal, state, emit, offersFlannel ? rollbackTowards(toFlannel) : undefined)
+    },
     ...(isInPlace(parts.plan) && {
       canBeTakenOver: isUnderWay,
       obstacle: newcomerLookout(cluster),

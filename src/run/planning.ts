@@ -1,3 +1,5 @@
+import type { FactsReader } from '../engine/model.ts'
+import type { Access } from '../library/target.ts'
 import { randomBytes } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import { createRedactor } from '../access/ssh/secrets.ts'
@@ -122,9 +124,19 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
     ...(repository && { repository }),
     ...(jobImages && { jobImages }),
   }
+  return await withOwnReads(facts, choice, { ...cluster, inventory, clock: systemClock }, required)
+}
+
+/** The facts, with what the user's own steps read when they are planned. */
+export async function withOwnReads(
+  facts: Facts,
+  choice: Choice,
+  cluster: Access & { reader: FactsReader<Facts> },
+  required: 'all' | 'answering',
+): Promise<Facts> {
   const steps = askedWhenPlanning(choice, facts)
   if (steps.length === 0) return facts
-  const reader = withAnswers(cluster.reader, { ...cluster, inventory, clock: systemClock }, steps)
+  const reader = withAnswers(cluster.reader, cluster, steps)
   const families = steps.map(({ id }) => familyOf(id))
   return { ...facts, ...(await reader.read(families, required, facts)), answersFor: askerOf(choice) }
 }

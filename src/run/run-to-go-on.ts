@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs'
 import { FailedError, InputError } from '../base/errors.ts'
 import { beforeSwitch } from '../cluster/in-place/checkpoints.ts'
 import { lacksKeeper } from '../cluster/in-place/newcomers.ts'
-import { goalOf } from '../cluster/rollback/round.ts'
+import { goalOf } from '../cluster/rollback/goal.ts'
 import { stepNamed } from '../cluster/stages/step-named.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
@@ -55,10 +55,11 @@ export async function runToGoOn(
   to?: string,
 ): Promise<RunToGoOn> {
   const store = await openRunStore(opened.stateDir, opened.cluster.name)
+  const undoesAll = direction === 'rollback' && to === undefined
   if (found instanceof InputError) {
     const written = inventoryToTakeOver(opened, direction, to)
     if (written === null) throw found
-    return await fromCluster(written, person, store, found)
+    return await fromCluster(written, person, store, found, undoesAll)
   }
   const { runId, state } = found
   const run = await store.openRun(runId)
@@ -88,7 +89,7 @@ export async function runToGoOn(
     person.note(`${opened.file} has changed. Run ${runId} keeps the settings that it began with`)
 
   if (mustPlanAgain || (followsNodes && direction === 'forward' && waitsForNewNode(file.plan, state))) {
-    const takeOver = await readTakeOver(written, person, store, found)
+    const takeOver = await readTakeOver(written, person, store, undoesAll, found)
     if (takeOver !== null && (mustPlanAgain || takeOver.move.newNodes.length > 0))
       return await takingOver(takeOver, written, person, store, found)
     if (mustPlanAgain) throw refusal(keys)
@@ -142,8 +143,8 @@ export function inventoryToTakeOver(
   return opened.with({ chart, wanted })
 }
 
-async function fromCluster(written: Inventory, person: Person, store: RunStore, none: InputError): Promise<RunToGoOn> {
-  const takeOver = await readTakeOver(written, person, store).catch((cause: unknown) => {
+async function fromCluster(written: Inventory, person: Person, store: RunStore, none: InputError, undoesAll: boolean): Promise<RunToGoOn> {
+  const takeOver = await readTakeOver(written, person, store, undoesAll).catch((cause: unknown) => {
     if (!(cause instanceof FailedError)) throw cause
     const {
       next = 'Taking over a move from another machine needs every node and the API: docs/recovery.md#from-another-machine',

@@ -4,6 +4,7 @@
  */
 
 import { runbooks } from '../../runbooks/runbooks.ts'
+import { BlockedError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { admittedLabel, hasLabels, labelsOf } from '../cluster/cilium/labels.ts'
 import { hasLastValues, keepsLastValues } from '../cluster/cilium/standing.ts'
@@ -11,12 +12,18 @@ import type { Facts } from '../cluster/facts/facts.ts'
 import type { Flows } from '../cluster/flows/facts.ts'
 import { podsAdoptable } from '../cluster/in-place/checks.ts'
 import { nodesOfRole } from '../cluster/steps/step.ts'
+import { withoutFlannel } from '../cluster/flannel/flags.ts'
+import { k3sFlags } from '../cluster/k3s/flags.ts'
+import { withoutKubeProxy } from '../cluster/k3s/service-flags.ts'
+import { canOnlyGoBack, hasRollbackBegun, progressOfRollback } from '../cluster/take-over/begun-rollback.ts'
+import { kubeProxyOffIn } from '../cluster/take-over/former-flags.ts'
 import { type FoundMove, findMove } from '../cluster/take-over/find-move.ts'
 import {
   type Installed,
   installedSettings,
   readInstalledChart,
   withInstalled,
+  withoutValues,
 } from '../cluster/take-over/installed-settings.ts'
 import { type EarlierRun, likelyMoveStart } from '../cluster/take-over/move-start.ts'
 import { type Origin, originOf } from '../cluster/take-over/origin.ts'
@@ -68,6 +75,8 @@ interface Given {
   id: string
   createdAt: string
   chartPath: string
+  /** A rollback follows that keeps nothing of the move. */
+  undoesAll?: boolean
   /** Of this machine's run of the move: its plan with its facts, and whether it has the record of before. */
   earlier?: (EarlierRun & { hasRecord: boolean }) | undefined
 }
@@ -85,7 +94,7 @@ const noFlows: Flows = {
 export async function planTakeOver(
   cluster: Pick<Connections, 'nodes' | 'kube' | 'reader'>,
   written: Inventory,
-  { id, createdAt, chartPath, earlier }: Given,
+  { id, createdAt, chartPath, earlier, undoesAll = false }: Given,
 ): Promise<TakeOver | null> {
   const known = Object.values(earlier?.facts.nodes ?? {}).map((node): [string, Origin] => [
     node.name,
@@ -93,6 +102,11 @@ export async function planTakeOver(
   ])
   const move = await findMove(cluster, Object.fromEntries(known))
   if (move === null) return null
+  if (!undoesAll && canOnlyGoBack(move))
+    throw new BlockedError('a rollback of the move has begun, and only a whole rollback can finish it. Nothing was changed', {
+      nextCommand: 'migrate rollback',
+    })
+  const isRollback = undoesAll && !move.isSecondMove && hasRollbackBegun(move)
   const flows = earlier ? earlier.facts.flows : noFlows
   const servers = nodesOfRole(move.facts, 'server')
   const starts = Object.entries(move.origins)
@@ -106,15 +120,16 @@ export async function planTakeOver(
   const roles = rolesOf(written, move.facts)
   const isLast = hasLastValues(move.facts) || keepsLastValues(move.facts)
   const release = move.isSecondMove ? null : chart && { chart, source, version, isLast }
-  const installed =
-    release && installedSettings(asFound(written, roles, source), facts, release, move.newNodes.length > 0)
+  const installed = isRollback
+    ? withoutValues(written, move.facts, version)
+    : release && installedSettings(asFound(written, roles, source), facts, release, move.newNodes.length > 0)
   const found = { ...roles, ...(installed && { installed }) }
   const inventory = asFound(written, found, source)
 
   const meta = { id, createdAt, toolVersion: toolVersion(), cluster: inventory.cluster.name }
   const runbook = { ...fromAnyState(runbooks[inPlaceRunbook], inventory), finished: () => false }
   const planned = makePlan(runbook, {}, facts, { ...meta, inventoryDigest: inventoryDigest(written) })
-  const progress = progressOf(planned, move, earlier?.hasRecord === true)
+  const progress = isRollback ? progressOfRollback(planned, move) : progressOf(planned, move, earlier?.hasRecord === true)
   const installs = progress.found.every(({ stepId, place }) => stepId !== 'cilium-beside' || place !== 'passed')
 
   const steps = planned.steps.map((step) => {
@@ -123,8 +138,16 @@ export async function planTakeOver(
       const change = (target: string) => ({ hadKubeRouter: move.origins[target]?.hadKubeRouter ?? true })
       return { ...step, tasks: step.tasks.map((task) => ({ ...task, change: change(task.target) })) }
     }
+    if (step.stepId === 'commit-flags') {
+      const tasks = step.tasks.map((task) => {
+        const node = move.facts.nodes[task.target]
+        const flags = { ...withoutFlannel, ...withoutKubeProxy }
+        return node && kubeProxyOffIn(node.k3s) ? { ...task, change: k3sFlags.diff(facts, node.name, { flags }) } : task
+      })
+      return { ...step, tasks }
+    }
     // The release may lack values that this release of migrate would install. That is no drift.
-    if (step.stepId !== 'cilium-alone' || installs || progress.found.some(({ stepId }) => stepId === step.stepId))
+    if (isRollback || step.stepId !== 'cilium-alone' || installs || progress.found.some(({ stepId }) => stepId === step.stepId))
       return step
     const phase = runbook.phases({}, facts).find(({ id }) => id === step.phaseId)
     const own = phase?.steps.find(({ id }) => id === step.stepId)

@@ -8,6 +8,7 @@ import { InputError } from '../base/errors.ts'
 import { readSaved } from '../base/files/read.ts'
 import { userName } from '../base/user.ts'
 import { parseFacts } from '../cluster/collect/schema.ts'
+import { isOwnDropIn } from '../cluster/k3s/flag-edits.ts'
 import { fileBackups } from '../cluster/steps/backups.ts'
 import { installedSchema } from '../cluster/take-over/installed-settings.ts'
 import { runIdSchema } from '../cluster/take-over/origin.ts'
@@ -47,6 +48,7 @@ export async function readTakeOver(
   inventory: Inventory,
   person: Person,
   store: RunStore,
+  undoesAll: boolean,
   earlier?: RunSummary,
 ): Promise<TakeOver | null> {
   const now = new Date()
@@ -56,6 +58,7 @@ export async function readTakeOver(
   return await planTakeOver(cluster, inventory, {
     id,
     createdAt: now.toISOString(),
+    undoesAll,
     chartPath: chartCopyIn(join(store.root, 'runs', id, 'backups')),
     earlier: planned && {
       facts: parseFacts(
@@ -81,7 +84,7 @@ export interface InheritedRun {
 export async function inheritedRun(
   store: RunStore,
   written: Inventory,
-  { move, plan, facts, found, inventory, packedChart: chart, asFound }: TakeOver,
+  { move, plan, facts, found, inventory, packedChart: chart, asFound, isRollback }: TakeOver,
   earlier?: RunSummary,
 ): Promise<InheritedRun> {
   const run = await store.createRun(plan.id, { plan, facts })
@@ -99,12 +102,13 @@ export async function inheritedRun(
   const records: JournalRecord[] = [
     ...(earlier ? await recordOfBefore(await store.openRun(earlier.runId), earlier.state, run) : []),
     ...(earlier ? [{ kind: 'lock-broken', nonce: '', runId: earlier.runId, user: username } as const] : []),
-    ...(written.cilium.wanted
+    ...(isRollback ? addressNotes(move) : []),
+    ...(written.cilium.wanted && !isRollback
       ? [{ kind: 'noted', stepId: 'trial', target: CLUSTER, key: `${toDo}stages`, message: stages } as const]
       : []),
   ]
   const operator = `${username}@${hostname()}`
-  const bytes = await inheritedJournal({ runId: run.runId, plan, operator, found, records }, systemClock)
+  const bytes = await inheritedJournal({ runId: run.runId, plan, operator, found, records, isRollback }, systemClock)
   return {
     run,
     state: foldState(await readJournal(journalInMemory([bytes]))),
@@ -118,6 +122,17 @@ export async function inheritedRun(
       }
     },
   }
+}
+
+/** Only the first machine's journal says how the LoadBalancer addresses moved. */
+function addressNotes({ facts }: TakeOver['move']): JournalRecord[] {
+  const messages = Object.values(facts.nodes).flatMap(({ name, k3s, unit }) => {
+    const { from = '' } = k3s.flags['disable+'] ?? {}
+    return isOwnDropIn(from)
+      ? `${name}: ServiceLB stays off. When the rollback has ended, delete ${from} there, and restart ${unit.name}`
+      : []
+  })
+  return messages.map((message) => ({ kind: 'noted', stepId: 'switch', target: CLUSTER, key: toDo + message, message }))
 }
 
 async function recordOfBefore(from: RunFiles, { records }: RunState, to: RunFiles): Promise<JournalRecord[]> {

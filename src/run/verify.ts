@@ -10,7 +10,7 @@ import { verification, verifiedFamilies } from '../evidence/diagnosis/verificati
 import type { Inventory } from '../inventory/schema.ts'
 import { type Connections, connect, type Person } from './connections.ts'
 import { verifyFlows } from './flows.ts'
-import { openRollback } from './unfinished-rollback.ts'
+import { openRollback } from './rollback-unfinished.ts'
 
 /** The name under which a run saves its facts before its first change. */
 const recordName = 'before'

@@ -19,11 +19,12 @@ export async function takeOver(
   first: Base,
   inventory: Inventory = first.run.inventory,
   isOwn = false,
+  undoesAll = false,
 ) {
   runs += 1
   const runId = `20260102-000000-${runs.toString(16).padStart(4, '0')}`
   const earlier = isOwn ? { ...first.run, hasRecord: false } : undefined
-  const given = { id: runId, createdAt: new Date(simulation.state.nowMs).toISOString(), chartPath: '', earlier }
+  const given = { id: runId, createdAt: new Date(simulation.state.nowMs).toISOString(), chartPath: '', earlier, undoesAll }
   const planned = await simulation.drive(() =>
     simulation.process('alice', (process) =>
       planTakeOver({ ...accessOf(process, inventory), reader: readerOf(process, inventory) }, inventory, given),
@@ -31,9 +32,9 @@ export async function takeOver(
   )
   if (planned === 'killed') throw new Error('planning was killed')
   if (planned === null) return null
-  const { plan, facts, found, move } = planned
+  const { plan, facts, found, move, isRollback } = planned
   const clock = { nowMs: () => simulation.state.nowMs, sleep: async () => {} }
-  const bytes = await inheritedJournal({ runId, plan, operator: 'bob', found, records: [] }, clock)
+  const bytes = await inheritedJournal({ runId, plan, operator: 'bob', found, records: [], isRollback }, clock)
   const lines = Buffer.from(bytes)
     .toString()
     .split(/(?<=\n)/)

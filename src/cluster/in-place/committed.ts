@@ -17,6 +17,10 @@ const hasKubeRouter = ({ nodes }: Facts, name: string): boolean => {
   return node !== undefined && ownedBy(node, forwardJump) !== null
 }
 
+/** In its mode nftables, kube-proxy has no such rule. */
+const hasKubeProxy = ({ nodes }: Facts, name: string): boolean =>
+  Object.values(nodes[name]?.netfilter.rulesets ?? {}).some((rules) => /^-A KUBE-SERVICES /m.test(rules ?? ''))
+
 /** @throws HopelessError if K3s is not even starting */
 function noK3s({ nodes }: Facts, name: string): string | null {
   const unit = nodes[name]?.unit
@@ -25,8 +29,11 @@ function noK3s({ nodes }: Facts, name: string): string | null {
   throw new HopelessError(`${unit.name} does not run on ${name}. On that node, read journalctl -u ${unit.name}`)
 }
 
-/** From here on the node goes back to flannel only after a rollback, because flannel may be gone. */
-export const committed: Operation<Facts, World, undefined, { hadKubeRouter: boolean }> = {
+/**
+ * From here on the node goes back to flannel only after a rollback, because flannel may be gone.
+ * @param planned the facts before the move
+ */
+export const committed = (planned: Facts): Operation<Facts, World, undefined, { hadKubeRouter: boolean }> => ({
   name: 'handover.committed',
   reads: ['handover', 'iptables'],
   diff: (facts, target) =>
@@ -49,14 +56,16 @@ export const committed: Operation<Facts, World, undefined, { hadKubeRouter: bool
   },
   undo: {
     how: "wait for flannel and kube-router, and tell flannel's IPAM the address of every pod",
-    // The next undo switches to flannel, and its policies must hold by then.
+    // The next undo switches to flannel, and its policies and Services must work by then.
     run: (world, target, { hadKubeRouter }, task) =>
       waitFor(world, task, `flannel and kube-router on ${target}`, async () => {
         const facts = await world.look(['unit', 'iptables'], [target])
         if (hadKubeRouter && !hasKubeRouter(facts, target))
           return noK3s(facts, target) ?? 'kube-router has not written its rules yet'
+        if (hasKubeProxy(planned, target) && !hasKubeProxy(facts, target))
+          return noK3s(facts, target) ?? 'kube-proxy has not written its rules yet'
         await tell(world, target, 'uncommit', {}, timeoutMs)
         return null
       }),
   },
-}
+})

@@ -45,6 +45,9 @@ export async function decide(kube: KubeApi, network: Network, { uncommits = fals
   )
 }
 
+export const readDecision = (kube: KubeApi): Promise<KubeObject | null> =>
+  kube.get(configMap, metadata.name, metadata.namespace)
+
 async function removeDecision(world: World, task: TaskContext): Promise<void> {
   const { kube } = world
   await untaintJoiners(world, task, true)

@@ -144,15 +144,15 @@ export const handoverSteps = {
     takesMs: 5_000,
   },
 
-  commit: {
+  commit: ({ facts }) => ({
     ...onEveryNode,
     title: 'End the trial: the nodes stay on Cilium',
     why: 'The next steps remove flannel. To test Cilium for longer, stop here.',
-    operation: bind(committed, () => undefined),
+    operation: bind(committed(facts), () => undefined),
     risk: 'you can no longer switch back to flannel within seconds',
     pointOfNoReturn: 'a rollback takes minutes and restarts K3s on every node, but no pod',
     timeoutMs: minutes(10),
-  },
+  }),
 
   'keeper-gone': (context) => ({
     ...onEveryNode,

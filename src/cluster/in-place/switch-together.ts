@@ -7,11 +7,11 @@ import { FailedError, MigrateError } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import { StoppedError } from '../../engine/operator.ts'
 import { decisionName } from '../cilium/labels.ts'
-import { tryToWrite } from '../steps/briefly.ts'
+import { tryToRead, tryToWrite } from '../steps/briefly.ts'
 import { firstFew } from '../steps/finding.ts'
 import { waitFor } from '../steps/wait-for.ts'
 import type { World } from '../steps/world.ts'
-import { decide } from './decision.ts'
+import { decide, readDecision } from './decision.ts'
 import type { Network } from './facts.ts'
 import { untaintJoiners } from './joiner-taint.ts'
 import { answerMs, type NodePace, type Timing, timingOf, whyTooSlow } from './pace.ts'
@@ -201,7 +201,10 @@ async function record(world: Switching, task: TaskContext): Promise<{ why: strin
       throw error
     })
   const [missed] = await tryToWrite(world, [decisionName], write, isServerDown ? quorumMs : undefined)
-  return missed ? { why: missed.why, isRefused } : null
+  if (missed === undefined) return null
+  const isRead = async () => 'answer' in (await tryToRead(world, { isRollback: true }, readDecision(world.kube)))
+  // An API that reads has its quorum. Then a write that hangs, as behind a webhook, is as good as refused.
+  return { why: missed.why, isRefused: isRefused || (await isRead()) }
 }
 
 /**

@@ -89,3 +89,18 @@ export function editDropIn(text: string, edits: readonly FlagEdit[]): string {
     return isSet ? editYaml(now, edit, dropInPath()) : `${now}${now.endsWith('\n') ? '' : '\n'}${line}\n`
   }, start)
 }
+
+/**
+ * Takes these edits out of our drop-in, and leaves every other line. So steps that share the file can be undone in any order.
+ * @param former the file before the edits
+ * @returns null: no setting is left
+ */
+export function uneditDropIn(text: string, edits: readonly FlagEdit[], former: string): string | null {
+  const lines = text.split(/(?<=\n)/).flatMap((line) => {
+    const edit = edits.find(({ key, value }) => line.replace(/[ \t]#.*/, '').trimEnd() === `${key}: ${value}`)
+    if (edit === undefined) return line
+    const start = edit.key.endsWith('+') ? `${edit.key}: ${edit.value}` : `${edit.key}:`
+    return former.split(/(?<=\n)/).findLast((one) => one.startsWith(start)) ?? []
+  })
+  return lines.some((line) => /^[^#\s]/.test(line)) ? lines.join('') : null
+}

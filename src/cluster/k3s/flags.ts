@@ -21,6 +21,7 @@ import {
   editYaml,
   type FlagEdit,
   isOwnDropIn,
+  uneditDropIn,
 } from './flag-edits.ts'
 
 interface FlagsWanted {
@@ -132,14 +133,11 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
       const node = world.nodes.get(target)
       for (const file of change.files) {
         const now = await readFile(node, file.path)
-        if (!file.before) {
-          const rest = now && (await keepingLaterChanges(world, target, file, '', now, task))
-          if (now && rest)
-            await writeFileAtomic(node, file.path, rest, { ...newFile, expectedSha256Before: now.sha256 })
-          // Also without the file: the step may have failed after it created the folder.
-          else await removeFile(node, file.path, now?.sha256 ?? '', true)
+        if (file.kind === 'drop-in' && file.masked.after !== null) {
+          await undoInDropIn(world, target, file, now, task)
           continue
         }
+        if (!file.before) continue
         if (now?.sha256 === file.before.sha256) continue
         const bytes =
           (await world.backups.get(target, backupOf(file.path, file.before.sha256))) ??
@@ -156,6 +154,45 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
       await reloadUnits(world, target, change)
     },
   },
+}
+
+/** What runs write into our drop-in. */
+const ownLine = /^(# Written by cni-migrate.*|(flannel-backend|disable-network-policy|disable-kube-proxy|disable\+): [\w-]+|)$/
+
+async function undoInDropIn(
+  world: World,
+  target: string,
+  { path, edits, before, masked }: FileEdit,
+  now: { bytes: Uint8Array; sha256: string } | null,
+  task: TaskContext,
+): Promise<void> {
+  const present = now ? textOf(now.bytes) : ''
+  const rest = uneditDropIn(present, edits, masked.before ?? '')
+  if (rest === present) return
+  const former = (masked.before ?? '').split('\n')
+  if (now && present.split('\n').some((line) => !ownLine.test(line) && !former.includes(line)))
+    await keepChanged(world, target, path, now, rest !== null, task)
+  const node = world.nodes.get(target)
+  // Also without the file: the step may have failed after it created the folder.
+  if (now === null || rest === null) return await removeFile(node, path, now?.sha256 ?? '', true)
+  const { mode, uid, gid } = before ?? newFile
+  await writeFileAtomic(node, path, bytesOf(rest), { mode, uid, gid, expectedSha256Before: now.sha256 })
+}
+
+/** Saves a file that somebody has changed since the run, and says so. @param isKept that change stays on the node */
+async function keepChanged(
+  world: World,
+  target: string,
+  path: string,
+  now: { bytes: Uint8Array; sha256: string },
+  isKept: boolean,
+  task: TaskContext,
+): Promise<void> {
+  await world.backups.put(target, backupOf(path, now.sha256), now.bytes)
+  await task.note(
+    `changed since ${target} ${path}`,
+    `${target}: ${path} was changed after the run. ${isKept ? 'Only what the run wrote was reverted' : 'The previous file is restored'}. The changed file is in the run's folder, under backups/${target}`,
+  )
 }
 
 /**
@@ -175,14 +212,10 @@ async function keepingLaterChanges(
   if (present === written) return null
   // Taken back before, by a rollback that was interrupted.
   if (!file.edits.some((edit) => isIn(present, file, edit))) return now.bytes
-  await world.backups.put(target, backupOf(file.path, now.sha256), now.bytes)
   const back = structuredPatch(file.path, file.path, written, former, undefined, undefined, { context: 0 })
   const merged = applyPatch(present, back)
   const kept = merged !== false && merged.trim() !== ''
-  await task.note(
-    `changed since ${target} ${file.path}`,
-    `${target}: ${file.path} was changed after the run. ${kept ? 'Only what the run wrote was reverted' : 'The previous file is restored'}. The changed file is in the run's folder, under backups/${target}`,
-  )
+  await keepChanged(world, target, file.path, now, kept, task)
   return kept ? bytesOf(merged) : null
 }
 

@@ -121,6 +121,9 @@ export const poolsCreated: Operation<Facts, World, { layout: Layout | null; vers
     how: "stop Cilium's operator, delete the pools, and start it again. Services keep their addresses",
     async run(world, _target, { pools, metalLb }, task) {
       for (const one of metalLb) await existing(world.kube, one)
+      // A rollback to flannel may have removed Cilium before it got here.
+      if ((await world.kube.get(kinds.deployment, operator.name, operator.namespace)) === null)
+        return await deleteAll(world.kube, pools)
       await whileOperatorIsOff(world, task, () => deleteAll(world.kube, pools))
       await waitUntilReady(world, operator, task)
     },

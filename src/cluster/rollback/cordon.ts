@@ -4,7 +4,10 @@ import { onRollback } from '../steps/on-rollback.ts'
 import { readKube } from '../steps/world.ts'
 
 /** Marks our cordons. One that the owner has set stays. */
-export const cordonKey = 'cni-migrate.io/left-on-cilium'
+const cordonKey = 'cni-migrate.io/left-on-cilium'
+
+export const hasOurCordon = ({ annotations, unschedulable }: KubeFacts['nodes'][number]): boolean =>
+  cordonKey in annotations && unschedulable
 
 /** The nodes whose cordon is wrong while these are left behind, and the pods to delete. A DaemonSet would only put its pod back. */
 export function cordonChanges({ nodes, pods }: KubeFacts, behind: readonly string[]) {
@@ -18,13 +21,18 @@ export function cordonChanges({ nodes, pods }: KubeFacts, behind: readonly strin
 export const cordonLeftBehind = onRollback({
   name: 'nodes.left-behind',
   how: 'cordon each node that stays on Cilium, and delete its CoreDNS pods; uncordon it when it is back on flannel',
-  async run(world, _target, _note, { down = [] }) {
+  async run(world, _target, _note, { down = [], note }) {
+    const tell = (message: string) => note(`${message} ${world.clock.nowMs()}`, message)
     const [nodes, pods] = cordonChanges(await readKube(world), down)
     for (const { name } of nodes) {
       const unschedulable = down.includes(name) || null
       const patch = { metadata: { annotations: { [cordonKey]: unschedulable && 'true' } }, spec: { unschedulable } }
       await world.kube.patch({ apiVersion: 'v1', kind: 'Node' }, name, undefined, patch)
+      await tell(unschedulable ? `Cordoned ${name}, which has no pod network` : `Uncordoned ${name}`)
     }
-    for (const { name, namespace } of pods) await world.kube.delete({ apiVersion: 'v1', kind: 'Pod' }, name, namespace)
+    for (const { name, namespace, node } of pods) {
+      await world.kube.delete({ apiVersion: 'v1', kind: 'Pod' }, name, namespace)
+      await tell(`Deleted the pod ${namespace}/${name} on ${node}, so that CoreDNS starts on another node`)
+    }
   },
 })

@@ -2,8 +2,10 @@
 import { CLUSTER, type PlannedStep } from '../../engine/model.ts'
 import type { Action, Decision } from '../../engine/rounds-model.ts'
 import { isInForce, notUndone, type RunState } from '../../engine/state.ts'
-import { isOwn, isRestart, order, type Part, type Task } from './order.ts'
-import { type Goal, leftBehind, type Round } from './round.ts'
+import type { Goal } from './goal.ts'
+import { isOwn, isRestart } from './kinds.ts'
+import { order, type Part } from './order.ts'
+import { leftBehind, type Round, type Task } from './round.ts'
 import { isHealthy, type Sight } from './sight.ts'
 
 /** How long the rollback waits for one thing before it continues without it. */
@@ -30,38 +32,57 @@ export interface Memory {
   mayTry(stepId: string, target: string): boolean
 }
 
+/**
+ * Nothing says what a user's own steps need of each other, so they keep their reverse order: on each node, and between the nodes and
+ * the cluster. No other step waits for them.
+ */
+function waitsForOwnStep({ goal, state, stuck, silent }: Round, { step, node }: Task): boolean {
+  if (!isOwn(step)) return false
+  const isOpenOn = (stepId: string, target: string): boolean =>
+    notUndone(state.steps.get(stepId)?.tasks.get(target) ?? { intents: [] }).length > 0
+  const later = goal.steps.slice(0, goal.steps.indexOf(step)).filter(isOwn)
+  return later.some(
+    ({ stepId }) => stuck.has(stepId) || (!node && [...silent.keys()].some((name) => isOpenOn(stepId, name))),
+  )
+}
+
 /** Walks the order from top to bottom. Once it has met work that is ready, the rest is only a forecast. */
 export function* survey(goal: Goal, sight: Sight, state: RunState, { lastUndone, mayTry }: Memory): Generator<Work> {
-  let round: Round = { ...sight, goal, behind: new Set(), stuck: new Set(), lastUndone }
+  let round: Round = { ...sight, goal, state, behind: new Set(), stuck: new Set(), lastUndone }
   for (const part of order) {
+    const { isNeeded = (_round, { isOpen }) => isOpen, isSafe = () => true } = part
+    const isLeftOut = (task: Task): boolean => part.needs === 'node' && round.behind.has(targetOf(task))
     let isHalted = false
     for (const step of goal.steps.filter((one) => part.has(one, goal))) {
-      const needed = tasksOf(sight, state, step).filter((task) =>
-        part.isNeeded ? part.isNeeded(round, task) : task.isOpen,
-      )
-      // Nothing says what depends on a person's own step, so it needs every node, and nothing passes it.
-      if (isOwn(step) && part.needs !== 'all' && sight.silent.size > 0 && isInForce(state, step.stepId))
-        return yield { part, step, needed, ready: [], round }
+      const needed = tasksOf(sight, state, step).filter((task) => isNeeded(round, task))
       const ready = needed
-        .filter((task) => !isHalted && !(part.needs === 'node' && round.behind.has(targetOf(task))))
-        .filter((task) => mayTry(step.stepId, targetOf(task)) && (!part.isSafe || part.isSafe(round, task)))
+        .filter((task) => !isHalted && !isLeftOut(task) && !waitsForOwnStep(round, task))
+        .filter((task) => mayTry(step.stepId, targetOf(task)) && isSafe(round, task))
       if (needed.length > 0) yield { part, step, needed, ready, round }
       if (ready.length === needed.length) continue
+
       isHalted = part.needs === 'all'
-      const behind = needed.flatMap((task) => (part.needs === 'node' && !ready.includes(task) && task.node?.name) || [])
+      const holdsNodes = part.needs === 'node' && !isOwn(step)
+      const behind = needed.flatMap((task) => (holdsNodes && !ready.includes(task) && task.node?.name) || [])
       round = { ...round, behind: new Set([...round.behind, ...behind]), stuck: new Set([...round.stuck, step.stepId]) }
     }
   }
 }
 
 function actionOf({ part, step, ready, round }: Work): Action {
-  const [isInTurns, hasApi] = [isRestart(step) && !!part.waits, round.kube !== null]
+  const isInTurns = isRestart(step) && part.waits === true
+  const hasApi = round.kube !== null
   // Only the API shows which nodes can restart together.
   const targets = ready.slice(0, isInTurns && !hasApi ? 1 : undefined).map(targetOf)
   const sick = [...round.nodes.flatMap((node) => (isHealthy(node) ? [] : node.name)), ...(hasApi ? [] : [CLUSTER])]
-  const down = [...leftBehind(round), ...(isRestart(step) ? sick : [])].filter((name) => !targets.includes(name))
-  const patience = !isOwn(step) && { patienceMs: round.pace * patienceMs }
-  return { stepId: step.stepId, targets, down, isInWaves: isInTurns && hasApi, ...patience }
+  const down = [...(part.down ?? leftBehind)(round), ...(isRestart(step) ? sick : [])]
+  return {
+    stepId: step.stepId,
+    targets,
+    down: down.filter((name) => !targets.includes(name)),
+    isInWaves: isInTurns && hasApi,
+    ...(!isOwn(step) && { patienceMs: round.pace * patienceMs }),
+  }
 }
 
 /**

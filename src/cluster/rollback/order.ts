@@ -1,27 +1,49 @@
 /**
  * The order of the rollback of a move in place, and of its stages. Each round does the first part from the top that is needed and safe
- * now. A step that is in no part needs no undo. Steps are named by their ids and operations, which no release changes. Pure.
+ * now. A step that is in no part needs no undo: so the way to flannel skips the stages' values, which go with Cilium. Pure.
  */
-import type { PlannedStep } from '../../engine/model.ts'
+import { isInForce } from '../../engine/state.ts'
 import { purgeOf } from '../cleanup/purge.ts'
-import type { NodeFacts } from '../facts/facts.ts'
 import { switchesFlannelOff } from '../flannel/flags.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { isActive, isComing } from '../k3s/unit.ts'
 import { cordonChanges } from './cordon.ts'
-import { type Goal, leftBehind, type Round } from './round.ts'
-import { fullDisks, hasCiliumPods, hasSwitched, isCutOff, isHealthy, isServer, strangers } from './sight.ts'
-
-/** One step on one node, or on the cluster. `isOpen`: the journal has a change there that is not undone. */
-export interface Task {
-  step: PlannedStep
-  node?: NodeFacts
-  isOpen: boolean
-}
+import {
+  between,
+  hasOwnPlace,
+  isGuard,
+  isLastRestart,
+  isMark,
+  isOfAddresses,
+  isOfStage,
+  isOfTraffic,
+  isOnHost,
+  isOwn,
+  isRestart,
+  type Kind,
+  named,
+  replacesServiceLb,
+  serviceLbOffBeside,
+  startsProbes,
+  suspends,
+} from './kinds.ts'
+import {
+  allAreHealthy,
+  hasApi,
+  healthyServers,
+  isPast,
+  isUnderWay,
+  leftBehind,
+  mayChangeCilium,
+  type Round,
+  type Task,
+} from './round.ts'
+import { fullDisks, hasCiliumPods, hasSwitched, isCutOff, isHealthy, isServer } from './sight.ts'
+import { withoutPodNetwork } from './stranded.ts'
 
 export interface Part {
   title: string
-  has(step: PlannedStep, goal: Goal): boolean
+  has: Kind
   /** Default: the task is open. */
   isNeeded?(round: Round, task: Task): boolean | undefined
   isSafe?(round: Round, task: Task): boolean | undefined
@@ -29,38 +51,9 @@ export interface Part {
   needs?: 'node' | 'all'
   /** It waits while a node may still recover by itself. */
   waits?: true
+  /** The nodes that its steps treat as down. Default: those that are left behind. */
+  down?(round: Round): string[]
 }
-
-function named(...names: string[]) {
-  return ({ stepId, operation = '' }: PlannedStep): boolean => names.includes(stepId) || names.includes(operation)
-}
-const between = (first: string, last: string, { stepId }: PlannedStep, { at }: Goal) =>
-  at(first) < at(stepId) && at(stepId) < at(last)
-
-export const isOwn = ({ operation = '' }: PlannedStep): boolean => operation.startsWith('own.')
-export const isRestart = named('k3s.restart-way-back')
-export const isValues = named(
-  'cilium.values-set',
-  'cilium.nodes-reachable',
-  'stage.agents-way-back',
-  'stage.routes-add',
-)
-const isOnHost = named('stage.devices-freed', 'stage.routes-delete', 'stage.masquerade', 'cilium.sysctls-way-back')
-const isGuard = named('netfilter.purged', 'flannel.absent', 'stage.agent-restarted')
-const isMark = named('origin-gone', 'flows-unwatched', 'admission-ends', 'decision-gone')
-const isLast = named('measure', 'measured', 'traffic-way-back')
-const hasOwnPlace = named('cilium-stop-way-back', 'cilium-beside', 'flows-watched', 'keeper-gone', 'cilium-alone')
-const isOfStage = (step: PlannedStep, { at }: Goal) =>
-  at(step.stepId) > at('commit-agents') && ![isGuard, isMark, isLast, hasOwnPlace].some((is) => is(step))
-const isLastRestart = (step: PlannedStep, { isFlannel }: Goal) =>
-  isRestart(step) && step.stepId.startsWith('commit-') === isFlannel
-
-const hasApi = ({ kube }: Round) => kube !== null
-const allAreHealthy = (round: Round) => hasApi(round) && leftBehind(round).length === 0 && round.nodes.every(isHealthy)
-const healthyServers = ({ nodes }: Round) => nodes.filter(isServer).filter(isHealthy)
-const isUnderWay = ({ goal, nodes }: Round) => goal.isFlannel && nodes.some((one) => one.handover || runsFlannel(one))
-const isPast = ({ stuck }: Round, ...ids: string[]) => !ids.some((id) => stuck.has(id))
-const mayChangeCilium = (round: Round) => hasApi(round) && isPast(round, 'switch') && strangers(round).length === 0
 
 /** A K3s that runs flannel has none of the run's flags. Of a stage's flags, only kube-proxy's rules show anything. */
 function needsRestart({ step: { stepId }, node, isOpen }: Task): boolean {
@@ -69,7 +62,7 @@ function needsRestart({ step: { stepId }, node, isOpen }: Task): boolean {
   return isOpen || (stepId.startsWith('kube-proxy-') && purgeOf(node, 'kube-proxy') === null)
 }
 
-export const order: readonly Part[] = [
+const beginning: readonly Part[] = [
   {
     title: 'get each node ready for the rollback',
     has: (step, { at }) => step.stepId === 'commit-way-back' || (isGuard(step) && at(step.stepId) > at('switch')),
@@ -83,30 +76,38 @@ export const order: readonly Part[] = [
     isSafe: allAreHealthy,
   },
   {
-    // This only spares connections, so a rollback to flannel can do without it.
     title: "undo the stages that changed Cilium's values",
-    has: isOfStage,
-    isNeeded: (round, task) => !isUnderWay(round) && (isRestart(task.step) ? needsRestart(task) : task.isOpen),
+    has: (step, goal) => !goal.isFlannel && isOfStage(step, goal),
+    isNeeded: (_round, task) => (isRestart(task.step) ? needsRestart(task) : task.isOpen),
     isSafe: allAreHealthy,
     needs: 'all',
     waits: true,
   },
   {
-    title: 'give back host ports and LoadBalancer addresses',
-    has: (step, goal) => isOfStage(step, goal) && /^(balancer\.|stage\.portmap|own\.)/.test(step.operation ?? ''),
-    // Until its node runs flannel, a pod can still start without rules for its host ports.
-    isSafe: ({ goal }, { step, node }) => !goal.isFlannel || isOwn(step) || !node || runsFlannel(node),
+    // They may have taken away what flannel needs.
+    title: 'undo your own steps after the commit',
+    has: (step, { isFlannel, at }) => isFlannel && isOwn(step) && at(step.stepId) > at('commit'),
   },
   {
-    // Another machine needs these marks to take the move over.
+    // On the way to flannel, each node's keeper gives the host ports back.
+    title: 'give back host ports and LoadBalancer addresses',
+    has: (step, goal) =>
+      isOfAddresses(step) ? !replacesServiceLb(step, goal) : !goal.isFlannel && named('stage.portmap-way-back')(step),
+    isSafe: (round, { node }) => node !== undefined || hasApi(round),
+  },
+  {
+    // Another machine needs these marks to take the rollback over.
     title: 'mark the move as unfinished again',
     has: isMark,
     isNeeded: (round, { isOpen }) => isOpen && !hasSwitched(round),
-    isSafe: hasApi,
+    isSafe: (round, { step }) => hasApi(round) || step.stepId === 'origin-gone',
   },
+]
+
+const formerK3s: readonly Part[] = [
   {
     title: "start the service that switches each node, and restore K3s' flags",
-    has: named('keeper-gone', 'k3s.flags'),
+    has: (step, goal) => named('keeper-gone', 'k3s.flags')(step) && !replacesServiceLb(step, goal),
     isNeeded: (_round, { step, node, isOpen }) =>
       isOpen || (step.stepId === 'commit-flags' && node && switchesFlannelOff(node)),
     needs: 'node',
@@ -140,12 +141,14 @@ export const order: readonly Part[] = [
     isNeeded: ({ kube }, { isOpen }) => kube?.services.some((one) => one.publishesUnready === 'ours') ?? isOpen,
     isSafe: hasApi,
   },
+]
+
+const toFlannel: readonly Part[] = [
   {
     title: 'get flannel ready for the running pods',
-    has: (step, goal) => step.stepId === 'commit' || (isOwn(step) && between('switch', 'commit-agents', step, goal)),
-    isNeeded: (_round, { step, node, isOpen }) => isOpen || (!isOwn(step) && node?.handover?.committed),
-    isSafe: (_round, { step, node }) =>
-      isOwn(step) || (node && runsFlannel(node) && (isHealthy(node) || !isComing(node.unit))),
+    has: (step, { isFlannel }) => isFlannel && named('commit', 'stage.routes-delete')(step),
+    isNeeded: (_round, { step, node, isOpen }) => isOpen || (step.stepId === 'commit' && node?.handover?.committed),
+    isSafe: (_round, { node }) => node && runsFlannel(node) && (isHealthy(node) || !isComing(node.unit)),
     needs: 'node',
   },
   {
@@ -163,18 +166,34 @@ export const order: readonly Part[] = [
     title: 'cordon the nodes that stay on Cilium, and uncordon those that are back',
     has: named('cordon-left-behind'),
     isNeeded: (round) =>
-      round.kube !== null && isPast(round, 'switch') && cordonChanges(round.kube, leftBehind(round)).flat().length > 0,
+      round.kube !== null &&
+      isPast(round, 'switch') &&
+      cordonChanges(round.kube, withoutPodNetwork(round)).flat().length > 0,
+    down: withoutPodNetwork,
   },
+  {
+    title: 'undo your own steps of the trial',
+    has: (step, goal) => goal.isFlannel && isOwn(step) && between('switch', 'commit')(step, goal),
+    isSafe: (round) => isPast(round, 'switch'),
+  },
+  {
+    title: "remove Cilium's LoadBalancer addresses",
+    has: (step, goal) => goal.isFlannel && isOfAddresses(step) && replacesServiceLb(step, goal),
+    isSafe: (round) => hasApi(round) && isPast(round, 'switch'),
+  },
+]
+
+const withoutCilium: readonly Part[] = [
   {
     title: "give Cilium the trial's values again",
     has: (step, { isFlannel, removesCilium }) =>
-      isFlannel && !removesCilium && (isValues(step) || named('cilium-alone', 'admission-ends', 'origin-gone')(step)),
+      isFlannel && !removesCilium && named('cilium-alone', 'admission-ends', 'origin-gone')(step),
     isSafe: (round) => mayChangeCilium(round) && allAreHealthy(round),
     needs: 'all',
   },
   {
     title: 'stop recording traffic, and remove rules and routes of the move',
-    has: (step, goal) => goal.isFlannel && (isOnHost(step) || named('quiet', 'measure-commit', 'flows-watched')(step)),
+    has: (step, goal) => goal.isFlannel && [isOnHost, suspends, named('measure-commit', 'flows-watched')].some((is) => is(step)),
     isSafe: (round, { step }) =>
       isPast(round, 'switch') && (round.silent.size === 0 || step.stepId !== 'measure-commit'),
   },
@@ -186,11 +205,24 @@ export const order: readonly Part[] = [
   },
   {
     title: 'remove Cilium from the nodes',
-    has: (step, goal) => between('decision', 'switch', step, goal) && !hasOwnPlace(step),
+    has: (step, goal) => between('decision', 'switch')(step, goal) && !hasOwnPlace(step),
     isNeeded: (_round, { step: { stepId }, node, isOpen }) =>
       isOpen || (stepId === 'keeper' ? !!node?.handover : stepId === 'cilium-way-back' && node && hasCiliumPods(node)),
     isSafe: (round) => isPast(round, 'switch', 'cilium-stop-way-back'),
     needs: 'node',
+  },
+  {
+    // Not sooner: ServiceLB publishes the nodes' own addresses, and a Cilium that serves Services drops all other traffic to those.
+    title: 'switch ServiceLB on again',
+    has: (step, goal) => goal.isFlannel && replacesServiceLb(step, goal) && (isRestart(step) || named('k3s.flags')(step)),
+    isNeeded({ goal, state }, { step, isOpen }) {
+      const flags = state.steps.get(serviceLbOffBeside(step, goal)?.stepId ?? '')
+      return isOpen && flags !== undefined && (flags.status !== 'undone' || isInForce(state, flags.stepId))
+    },
+    isSafe: (round, { node }) =>
+      isPast(round, 'switch', 'cilium-alone', 'cilium-stop-way-back') && node && isHealthy(node),
+    needs: 'node',
+    waits: true,
   },
   {
     title: "uninstall Cilium's Helm release",
@@ -199,10 +231,20 @@ export const order: readonly Part[] = [
   },
   {
     title: 'remove what else the move has left',
-    has: (step, { isFlannel, at }) => isFlannel && at(step.stepId) <= at('decision') && !isLast(step),
+    has: (step, { isFlannel, removesCilium, at }) =>
+      isFlannel &&
+      !isOfTraffic(step) &&
+      (at(step.stepId) <= at('decision') || (removesCilium && named('images.present')(step))),
     isSafe: (round) => leftBehind(round).length === 0 && isPast(round, 'switch', 'cilium-beside'),
   },
-  { title: 'stop measuring', has: named('measure'), isSafe: (one) => one.silent.size === 0 && isPast(one, 'measured') },
+]
+
+const end: readonly Part[] = [
+  {
+    title: 'stop measuring',
+    has: startsProbes,
+    isSafe: (round) => round.silent.size === 0 && isPast(round, 'measured'),
+  },
   {
     title: 'test the traffic that worked before',
     has: named('traffic-way-back'),
@@ -210,3 +252,5 @@ export const order: readonly Part[] = [
     isSafe: (round) => allAreHealthy(round) && round.stuck.size === 0 && round.allStartPods,
   },
 ]
+
+export const order: readonly Part[] = [...beginning, ...formerK3s, ...toFlannel, ...withoutCilium, ...end]

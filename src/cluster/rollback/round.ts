@@ -1,30 +1,15 @@
-import type { Plan, PlannedStep } from '../../engine/model.ts'
-import type { Sight } from './sight.ts'
+/** What the parts of the order look at, and the conditions that several of them share. Pure. */
+import type { PlannedStep } from '../../engine/model.ts'
+import type { RunState } from '../../engine/state.ts'
+import type { NodeFacts } from '../facts/facts.ts'
+import { runsFlannel } from '../k3s/facts.ts'
+import type { Goal } from './goal.ts'
+import { isHealthy, isServer, type Sight, strangers } from './sight.ts'
 
-export interface Goal {
-  /** false: only stages are undone, and the pods stay on Cilium. */
-  isFlannel: boolean
-  removesCilium: boolean
-  /** The place of a step in the plan. -1: the plan lacks it. */
-  at(stepId: string): number
-  /** Those after the checkpoint that have an undo, the last one first. */
-  steps: readonly PlannedStep[]
-}
-
-/** null: the run is undone in reverse order. */
-export function goalOf(plan: Plan, to: string | null): Goal | null {
-  const places = new Map(plan.steps.map(({ stepId }, index) => [stepId, index]))
-  const at = (stepId: string | null) => places.get(stepId ?? '') ?? -1
-  const hasStages = plan.steps.some(({ operation }) => operation === 'stage.agents-way-back')
-  const isFlannel = at(to) < at('switch')
-  if (!isFlannel && !(hasStages && at('cilium-beside') <= at(to) && at('cilium-alone') <= at(to))) return null
-  const steps = plan.steps.slice(at(to) + 1).filter(({ undo }) => undo !== undefined && 'how' in undo)
-  return { isFlannel, removesCilium: at(to) < at('cilium-stop-way-back'), at, steps: steps.toReversed() }
-}
-
-/** A round, as far as the parts of the order above have decided it. */
+/** A round, as far as the earlier parts of the order have decided it. */
 export interface Round extends Sight {
   goal: Goal
+  state: RunState
   /** The nodes that answer, and can't do a part that they need. */
   behind: ReadonlySet<string>
   /** The steps that are needed, and can't be undone now. */
@@ -32,4 +17,30 @@ export interface Round extends Sight {
   lastUndone: string | undefined
 }
 
+/** One step on one node, or on the cluster. */
+export interface Task {
+  step: PlannedStep
+  /** Absent: its target is the cluster. */
+  node?: NodeFacts
+  /** The journal has a change there that is not undone. */
+  isOpen: boolean
+}
+
 export const leftBehind = ({ silent, behind }: Round): string[] => [...silent.keys(), ...behind]
+
+export const hasApi = ({ kube }: Round): boolean => kube !== null
+
+export const allAreHealthy = (round: Round): boolean =>
+  hasApi(round) && leftBehind(round).length === 0 && round.nodes.every(isHealthy)
+
+export const healthyServers = ({ nodes }: Round): NodeFacts[] => nodes.filter(isServer).filter(isHealthy)
+
+/** Whether some node has begun its way back to flannel. */
+export const isUnderWay = ({ goal, nodes }: Round): boolean =>
+  goal.isFlannel && nodes.some((node) => node.handover || runsFlannel(node))
+
+/** Whether these steps are undone, or will be by the time that a later part acts. */
+export const isPast = ({ stuck }: Round, ...stepIds: string[]): boolean => !stepIds.some((id) => stuck.has(id))
+
+export const mayChangeCilium = (round: Round): boolean =>
+  hasApi(round) && isPast(round, 'switch') && strangers(round).length === 0

@@ -14,6 +14,8 @@ export interface Sight {
   nodes: readonly NodeFacts[]
   /** The others, with why. */
   silent: ReadonlyMap<string, string>
+  /** What each node said when it last answered this command. */
+  lastSeen: ReadonlyMap<string, NodeFacts>
   /** The names of all servers, also of silent ones. */
   servers: readonly string[]
   /** null: the API does not answer. */

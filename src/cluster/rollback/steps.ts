@@ -1,6 +1,9 @@
 /** Steps that only the rollbacks of a move in place have. order.ts gives them their places. */
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { underGuardsLeft, undoUnderGuard } from '../guard/under-guard.ts'
+import type { Facts } from '../facts/facts.ts'
+import { itemsLeft, setAllSuspended } from '../pods/suspended.ts'
+import { readKube } from '../steps/world.ts'
 import { stopCilium } from '../release/uninstalled.ts'
 import { rollbackOnly, type StepTable } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
@@ -49,6 +52,22 @@ export const rollbackOnlySteps = {
     order: 'serial',
     timeoutMs: minutes(10),
   }),
+
+  'quiet-way-back': {
+    ...rollbackOnly({
+      title: 'resume the CronJobs and Flux objects that another machine has suspended',
+      why: 'A take-over lacks the journal of the stages, which suspend them.',
+      operation: onRollback({
+        name: 'kube.quiet-way-back',
+        how: "resume the CronJobs and Flux objects that have migrate's annotation",
+        run: async (world) => setAllSuspended(world.kube, itemsLeft(await readKube(world), false), false),
+      }),
+      targets: () => [CLUSTER],
+      order: 'serial',
+      timeoutMs: minutes(2),
+    }),
+    when: (facts: Facts) => facts.moveStart !== undefined && itemsLeft(facts.kube, false).length > 0,
+  },
 
   'keeper-removed': {
     ...onEveryNode,

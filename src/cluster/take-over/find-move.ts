@@ -40,11 +40,11 @@ const byName = <T>(nodes: readonly NodeFacts[], of: (node: NodeFacts) => T): Rec
 
 /**
  * null: none is under way.
- * @param known what this machine knows of the nodes before the move
+ * @param ofThisMachine what this machine knows of the nodes before the move
  */
 export async function findMove(
   { nodes, reader }: Cluster,
-  known: Readonly<Record<string, Origin>> = {},
+  ofThisMachine: Readonly<Record<string, Origin>> = {},
 ): Promise<FoundMove | null> {
   const [all, onNodes, locks] = await Promise.all([
     reader.read(standingFamilies, 'all', null),
@@ -56,6 +56,7 @@ export async function findMove(
   const { state } = standingOf(all)
   if (!Object.values(all.nodes).some(hasPart) && !isMovingInPlace(state)) return null
   const notes = nodesOfRole(all, 'server').flatMap((name) => kept.get(name) ?? [])
+  const known: Readonly<Record<string, Origin>> = Object.assign({}, ...notes.map(({ others }) => others), ofThisMachine)
   const hadFlannel = ({ cni }: Origin) => cni.confDir !== defaultConfDir
   const isSecondMove = state === 'stray-keepers' || (isMigrated(all) && notes.length > 0 && !notes.some(hadFlannel))
   const registered = new Map(mustAnswer(all.kube).nodes.map((node) => [node.name, node]))
@@ -69,7 +70,7 @@ export async function findMove(
     (node) => hasPart(node) || runsFlannel(node) || hasRunFlannel(registered.get(node.name)),
   )
   const facts = { ...all, nodes: byName(moving, (node) => node) }
-  const originOf = (node: NodeFacts) =>
+  const originOf = (node: NodeFacts): Origin =>
     kept.get(node.name) ?? (isTouched(facts, node) ? known[node.name] : undefined) ?? likelyOrigin(facts, node)
   const former = await Promise.all(
     moving.map(async (node) => {

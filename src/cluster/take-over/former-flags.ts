@@ -20,12 +20,21 @@ interface Edited {
   from: string
 }
 
-export const editedFlags = (k3s: K3s, { flags }: Origin): Edited[] =>
-  Object.entries(withoutFlannel).flatMap(([key, off]) => {
+/** The drop-in in which a stage has switched kube-proxy off. Only a node that has missed a rollback shows that to a take-over. */
+export function kubeProxyOffIn({ flags }: K3s): string | undefined {
+  const { value, from = '' } = flags['disable-kube-proxy'] ?? {}
+  return value === 'true' && isOwnDropIn(from) ? from : undefined
+}
+
+export function editedFlags(k3s: K3s, { flags }: Origin): Edited[] {
+  const ofCommit = Object.entries(withoutFlannel).flatMap(([key, off]) => {
     const [now, former] = [k3s.flags[key], flags[key as keyof typeof withoutFlannel]]
     if (now?.value !== off || former === undefined || former.value === off || !(now.from in k3s.files)) return []
     return isOwnDropIn(now.from) || !isConfig(k3s, now.from) ? { key, path: now.from, ...former } : []
   })
+  const path = kubeProxyOffIn(k3s)
+  return path ? [...ofCommit, { key: 'disable-kube-proxy', path, value: 'false', from: 'default' }] : ofCommit
+}
 
 /** null: the commit has created the file. */
 function unedited(text: string, path: string, edits: readonly Edited[]): string | null {

@@ -57,6 +57,13 @@ export async function readInstalledChart(kube: KubeApi, { kube: { cilium } }: Fa
   return { version: version ?? undefined, repo, packed: chartContent ? Buffer.from(chartContent, 'base64') : undefined }
 }
 
+/** For a rollback that removes Cilium. That needs none of its values, and the release may be gone already. */
+export function withoutValues({ cilium }: Inventory, { kube }: Facts, version: string): Installed {
+  const { install, tunnelPort } = cilium
+  const bare = { version, install: kube.cilium.chart?.by ?? install, tunnelPort, values: {} }
+  return installedSchema.safeParse(bare).data ?? { ...bare, version: cilium.version }
+}
+
 interface Release {
   chart: NonNullable<Facts['kube']['cilium']['chart']>
   source: ChartSource

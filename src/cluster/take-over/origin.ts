@@ -1,6 +1,6 @@
 /**
  * What a node was before the move, as far as a rollback needs it and the node no longer shows it. Each node keeps its own, so that any
- * machine can take the move over. What one node says here is applied to that node alone.
+ * machine can take the move over. What an agent says here is applied to that agent alone.
  */
 import { z } from 'zod'
 import { readFile, removeFile, writeFileAtomic } from '../../access/ssh/files.ts'
@@ -43,6 +43,8 @@ const originSchema = z.object({
   hadKubeRouter: z.boolean(),
   /** Only servers have it, and none on which an earlier release began the move. */
   moveStart: moveStartSchema.exactOptional(),
+  /** A rollback has written the file again, after the move had deleted it. */
+  isRollingBack: z.literal(true).exactOptional(),
 })
 export type Origin = z.infer<typeof originSchema>
 
@@ -73,8 +75,13 @@ export function withMoveStart(origin: Origin, start: unknown): Origin {
   return fits ? { ...origin, moveStart } : origin
 }
 
-/** With the run by whose id nodes know its guards and probes. */
-export type KeptOrigin = Origin & { runId?: string | undefined }
+const keptSchema = originSchema.extend({
+  /** By which nodes know the run's guards and probes. */
+  runId: runIdSchema.optional().catch(undefined),
+  /** On a server, from a rollback: the origins of the other nodes, for one that misses that rollback and so gets none. */
+  others: z.record(z.string(), originSchema).optional().catch(undefined),
+})
+export type KeptOrigin = z.infer<typeof keptSchema>
 
 /** null: the node has none. @throws FailedError for one that migrate did not write */
 export async function readOrigin(node: Node): Promise<KeptOrigin | null> {
@@ -92,12 +99,12 @@ export async function readOrigin(node: Node): Promise<KeptOrigin | null> {
   } catch {
     throw refusal('it is not JSON')
   }
-  const { data, error } = originSchema.extend({ runId: runIdSchema.optional().catch(undefined) }).safeParse(value)
+  const { data, error } = keptSchema.safeParse(value)
   if (data !== undefined) return data
   throw refusal(`${error.issues[0]?.path.slice(0, 2).join('.').slice(0, 80)} has an invalid value`)
 }
 
-async function keep({ nodes }: World, target: string, origin: Origin, { runId }: TaskContext): Promise<void> {
+async function keep({ nodes }: World, target: string, origin: KeptOrigin, { runId }: TaskContext): Promise<void> {
   const expectedSha256Before = (await readFile(nodes.get(target), originFile))?.sha256 ?? null
   const bytes = Buffer.from(`${JSON.stringify({ ...origin, runId })}\n`)
   await writeFileAtomic(nodes.get(target), originFile, bytes, { mode: 0o600, uid: 0, gid: 0, expectedSha256Before })
@@ -125,10 +132,20 @@ export const originKept: Operation<Facts, World, Origin | null, Origin> = {
   undo: { how: `delete ${originFile}`, run: remove },
 }
 
-export const originGone: Operation<Facts, World, Origin | null, Origin> = {
+/** @param othersFor the origins that this node keeps for other nodes */
+export const originGone = (
+  othersFor: (target: string) => Record<string, Origin>,
+): Operation<Facts, World, Origin | null, Origin> => ({
   ...common,
   name: 'origin.gone',
   render: () => ({ summary: `delete ${originFile}` }),
   apply: remove,
-  undo: { how: `write ${originFile} again`, run: keep },
-}
+  undo: {
+    how: `write ${originFile} again`,
+    run(world, target, origin, task) {
+      const others = othersFor(target)
+      const fits = Buffer.byteLength(JSON.stringify(others)) < mostBytes / 4
+      return keep(world, target, { ...origin, isRollingBack: true, ...(fits && { others }) }, task)
+    },
+  },
+})

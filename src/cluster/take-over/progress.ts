@@ -87,6 +87,8 @@ export interface Progress {
   /** The last step that has left a trace. */
   reached: string
   found: FoundStep[]
+  /** The move can only go on backwards. */
+  isRollback?: true
 }
 
 /**

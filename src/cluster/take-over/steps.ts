@@ -4,7 +4,7 @@ import { imagesToPull } from '../stages/value-sets.ts'
 import type { PlanningContext, StepTable } from '../steps/declare.ts'
 import { minutes, onEveryNode } from '../steps/step.ts'
 import { moveStartToKeep } from './move-start.ts'
-import { originGone, originKept, originOf, withMoveStart } from './origin.ts'
+import { type Origin, originGone, originKept, originOf, withMoveStart } from './origin.ts'
 
 const planned = (context: PlanningContext) => (_facts: Facts, name: string) => {
   const node = context.facts.nodes[name]
@@ -12,6 +12,18 @@ const planned = (context: PlanningContext) => (_facts: Facts, name: string) => {
   const origin = originOf(node, imagesToPull(context, 'move'))
   // A server can read Cilium's values from the API anyway. An agent can't, and its word must not decide for the cluster.
   return node.unit.role === 'server' ? withMoveStart(origin, moveStartToKeep(context, node)) : origin
+}
+
+function othersFor(context: PlanningContext) {
+  const { facts } = context
+  return (target: string): Record<string, Origin> => {
+    const names = facts.nodes[target]?.unit.role === 'server' ? Object.keys(facts.nodes) : []
+    const origins = names.flatMap((name) => {
+      const origin = name === target ? null : planned(context)(facts, name)
+      return origin ? [[name, origin] as const] : []
+    })
+    return Object.fromEntries(origins)
+  }
 }
 
 export const originSteps = {
@@ -29,7 +41,7 @@ export const originSteps = {
     ...onEveryNode,
     title: 'Remove the saved former state from the nodes',
     why: "The move is over. From here on, a rollback needs the run's folder.",
-    operation: bind(originGone, planned(context)),
+    operation: bind(originGone(othersFor(context)), planned(context)),
     risk: 'none',
     timeoutMs: minutes(2),
   }),

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { goalOf } from '../../../src/cluster/rollback/round.ts'
-import { partsOf } from '../../../src/run/rollback-rounds.ts'
+import { goalOf } from '../../../src/cluster/rollback/goal.ts'
+import { partsOf } from '../../../src/cluster/rollback/rounds.ts'
 import { planOf } from '../../report/course.ts'
 import { keepInventory } from '../../support/kept-facts.ts'
 import { someFacts } from '../../support/some-facts.ts'

@@ -19,9 +19,9 @@ import { runEndText } from '../../../src/report/run-end.ts'
 import { statusText } from '../../../src/report/status-text.ts'
 import { verifyText } from '../../../src/report/verify-text.ts'
 import { readNodes } from '../../../src/run/nodes-now.ts'
-import { goalOfRun } from '../../../src/run/rollback-rounds.ts'
+import { goalOfRun } from '../../../src/run/rollback-runs.ts'
 import { testedLine } from '../../../src/run/tested-line.ts'
-import { readRollback } from '../../../src/run/unfinished-rollback.ts'
+import { readRollback } from '../../../src/run/rollback-unfinished.ts'
 import { accessOf, readerOf } from '../../simulator/operator/context.ts'
 import { journalBytes } from '../../simulator/operator/disk.ts'
 import type { Site } from '../../simulator/owner/site.ts'
@@ -79,7 +79,7 @@ async function driven(story: Story, line: string, width: number): Promise<Screen
     const guided = guidedOperator({ ...asking, plan: context.plan })
     const goOnWithout = async (cost: string) => warned.includes(cost) || (await guided.goOnWithout(cost))
     const emit = (event) => {
-      if (event.kind === 'nodes-seen') table = nodeTable(event.nodes, terminal)
+      if (event.kind === 'nodes-seen') table = nodeTable(event.nodes, terminal, event.changes)
       renderer.handle(event)
     }
     return { ...context, emit, ...(!line.includes('--yes') && { operator: { ...guided, goOnWithout } }) }

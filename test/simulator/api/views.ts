@@ -19,6 +19,8 @@ function nodeObject(state: ClusterState, node: NodeState): KubeObject {
       labels: node.labels,
       annotations: {
         ...node.annotations,
+        // flannel writes it, and nothing removes it.
+        ...(node.joinedMs === undefined && { 'flannel.alpha.coreos.com/backend-type': 'vxlan' }),
         ...(node.runs ? { 'k3s.io/node-args': JSON.stringify(node.runs.args) } : {}),
       },
     },

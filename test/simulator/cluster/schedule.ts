@@ -38,14 +38,16 @@ export const memberVotes = (state: ClusterState, node: NodeState): boolean =>
 export const votingMembers = (state: ClusterState): NodeState[] =>
   servers(state).filter((node) => memberVotes(state, node))
 
+export const memberCount = (state: ClusterState): number => servers(state).length + (state.hasDeadMember ? 1 : 0)
+
 export const hasQuorum = (state: ClusterState): boolean =>
-  votingMembers(state).length > Math.floor(servers(state).length / 2)
+  votingMembers(state).length > Math.floor(memberCount(state) / 2)
 
 /** Servers whose API answers: active, and etcd has a quorum that they are part of. */
 export function apiServers(state: ClusterState): NodeState[] {
   // In one pass: every event asks.
   const active: NodeState[] = []
-  let lead = 0
+  let lead = state.hasDeadMember ? -1 : 0
   for (const name in state.nodes) {
     const node = state.nodes[name]
     if (node.role !== 'server') continue

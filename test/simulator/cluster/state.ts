@@ -47,6 +47,10 @@ export interface ClusterState extends RandomState {
   denies?: 'Services' | 'all but Leases' | 'all'
   /** Our requests get no answer. Those of the nodes do. */
   apiHangs?: true
+  /** The API reads, and answers no write but those of Leases, as behind a webhook that hangs. */
+  writesHang?: true
+  /** etcd still lists the member of a server that no longer exists. */
+  hasDeadMember?: true
   /** The operator's machine reaches nothing. */
   operatorAway?: true
   /** The last server at which a request of this command hung, and when the client gives it up for the next. */

@@ -20,7 +20,8 @@ export const etcdSections: SectionsOf = (state, node) => {
     'etcd_disk_wal_fsync_duration_seconds_bucket{le="0.002"} 100',
     'etcd_disk_wal_fsync_duration_seconds_bucket{le="+Inf"} 100',
   ]
-  const members = servers(state).map(({ name, address }) => ({
+  const dead = state.hasDeadMember ? [{ name: 'old', address: '192.0.2.99' }] : []
+  const members = [...servers(state), ...dead].map(({ name, address }) => ({
     name: `${name}-0a1b2c3d`,
     peerURLs: [`https://${address}:2380`],
   }))

@@ -5,6 +5,7 @@ import type { EngineEvent, Operator } from '../../../src/engine/operator.ts'
 import type { RunContext } from '../../../src/engine/session.ts'
 import type { Inventory } from '../../../src/inventory/schema.ts'
 import { type ClusterAccess, clusterReader, openRun } from '../../../src/run/open-run.ts'
+import type { RunbookFile } from '../../../src/run/runbook-file.ts'
 import { attemptFromOutside, lanMachine, overLine } from '../cluster/reach.ts'
 import type { Disk } from './disk.ts'
 import { simulatedProbe } from './probe.ts'
@@ -17,6 +18,7 @@ export interface RunOf {
   plan: Plan
   facts: Facts
   runId: string
+  own?: RunbookFile
 }
 
 /** Confirms every step, and accepts drift or stops at it. */
@@ -56,17 +58,20 @@ export const readerOf = (process: OperatorProcess, inventory: Inventory) =>
 /** A run of the product. Everything it acts on belongs to the simulated process. */
 export function contextOf(
   process: OperatorProcess,
-  { inventory, plan, facts, runId }: RunOf,
+  { inventory, plan, facts, runId, own }: RunOf,
   disk: Disk,
   operator: Operator,
   emit: (event: EngineEvent) => void = () => undefined,
+  others: { later?: RunContext<Facts, World>[]; offersFlannel?: boolean } = {},
 ): RunContext<Facts, World> {
   const access = accessOf(process, inventory)
   const host = `laptop-of-${process.operator}`
   const context = openRun({
     ...access,
+    ...others,
     runId,
     plan,
+    own,
     initialFacts: facts,
     journal: simulatedJournal(process, disk),
     records: simulatedRecords(process, disk),

@@ -5,17 +5,20 @@ import { stageAtRest } from '../../../src/cluster/stages/failed.ts'
 import { stepNamed } from '../../../src/cluster/stages/step-named.ts'
 import { finishAfter, resume } from '../../../src/engine/execute.ts'
 import type { Finding } from '../../../src/engine/model.ts'
-import { toRollBack } from '../../../src/engine/next-commands.ts'
+import { toRollBack, withoutThoseTakenAlong } from '../../../src/engine/next-commands.ts'
 import { StoppedError } from '../../../src/engine/operator.ts'
 import { rollback } from '../../../src/engine/rollback.ts'
 import { verification, verifiedFamilies } from '../../../src/evidence/diagnosis/verification.ts'
 import type { Inventory } from '../../../src/inventory/schema.ts'
 import { admit } from '../../../src/run/jobs.ts'
 import { isInPlace, isUnderWay, readForPlan } from '../../../src/run/open-run.ts'
-import { type Choice, choose, planFrom } from '../../../src/run/planning.ts'
+import { type Choice, choose, planFrom, withOwnReads } from '../../../src/run/planning.ts'
+import { toFlannel, wayToFlannel } from '../../../src/run/rollback-runs.ts'
 import { resumeMove } from '../../../src/run/take-over-plan.ts'
 import { copyOf } from '../copy.ts'
-import { contextOf, type RunOf, readerOf, unattended } from '../operator/context.ts'
+import { forEngine } from '../../../src/library/for-engine.ts'
+import type { RunbookFile } from '../../../src/run/runbook-file.ts'
+import { accessOf, contextOf, type RunOf, readerOf, unattended } from '../operator/context.ts'
 import { type Disk, emptyDisk } from '../operator/disk.ts'
 import { Killed } from '../operator/process.ts'
 import { type Alter, runState, unaltered } from '../play.ts'
@@ -39,6 +42,8 @@ export class Site {
   inventory: Inventory
   /** The newest first. */
   runs: Run[] = []
+  /** The runbook that the inventory names. */
+  own: RunbookFile | undefined
   /** plan.json */
   saved: Omit<RunOf, 'runId'> | undefined
   /** Cilium's values before the owner first changed them. */
@@ -62,7 +67,7 @@ export class Site {
 
   fork(): Site {
     const runs = this.runs.map((run) => ({ ...run, disk: copyOf(run.disk) }))
-    return Object.assign(new Site(this.simulation.fork(), this.inventory), { runs, saved: this.saved })
+    return Object.assign(new Site(this.simulation.fork(), this.inventory), { runs, saved: this.saved, own: this.own })
   }
 
   /** @param line what follows `migrate`. @returns null, or the error with its advice */
@@ -93,10 +98,17 @@ export class Site {
   }
 
   async plan(runbook?: string, options = {}) {
-    const { inventory } = this
-    const choice = await choose(inventory, runbook, options)
-    const facts = await this.#process((process) => readForPlan(readerOf(process, inventory), 'all'))
-    return { inventory, facts, plan: planFrom(facts, inventory, this.mistake.choice?.(choice, inventory) ?? choice) }
+    const { inventory, own } = this
+    const choice = own
+      ? { runbook: forEngine(own.runbook, inventory), own, options }
+      : await choose(inventory, runbook, options)
+    const facts = await this.#process(async (process) => {
+      const cluster = { ...accessOf(process, inventory), reader: readerOf(process, inventory) }
+      const read = await readForPlan(cluster.reader, 'all')
+      return own ? await withOwnReads(read, choice, cluster, 'all') : read
+    })
+    const plan = planFrom(facts, inventory, this.mistake.choice?.(choice, inventory) ?? choice)
+    return { inventory, facts, plan, ...(own && { own }) }
   }
 
   async #run(planned, until) {
@@ -129,9 +141,16 @@ export class Site {
   }
 
   /** The choice of the run is that of src/run/run-to-go-on.ts, which needs real files. */
-  async #goOn(verb, until, to) {
-    const runs = await Promise.all(this.runs.map(async (run) => ({ ...run, state: await runState(run) })))
-    let run = verb === 'resume' ? runs.find(({ state }) => state.next.includes('resume')) : toRollBack(runs)
+  async #goOn(verb, until, named) {
+    const stored = await Promise.all(this.runs.map(async (run) => ({ ...run, ...run.of, state: await runState(run) })))
+    const runs = withoutThoseTakenAlong(stored)
+    const way = await wayToFlannel(runs, async ({ of }) => of)
+    const withId = (id: string) => runs.find(({ runId }) => runId === id)
+    const isToFlannel = named === toFlannel
+    const to = isToFlannel ? undefined : named
+    const toUndo = isToFlannel ? withId(way?.move) : toRollBack(runs)
+    let run = verb === 'resume' ? runs.find(({ state }) => state.next.includes('resume')) : toUndo
+    const later = ((isToFlannel ? way?.later : run?.state.takesAlong) ?? []).map(withId)
     const more = this.inventory.nodes.length - (run?.of.inventory.nodes.length ?? 0)
     const isRollback = verb === 'rollback' || run?.state.direction === 'rollback'
     if (isRollback && more < 0) {
@@ -140,7 +159,7 @@ export class Site {
     }
     const hasOtherNodes = !isRollback && more !== 0
     if (!run || (hasOtherNodes && isInPlace(run.of.plan) && isUnderWay(run.state))) {
-      const taken = await takeOver(this.simulation, {}, this.inventory).catch((error) => {
+      const taken = await takeOver(this.simulation, {}, this.inventory, false, verb === 'rollback' && !to).catch((error) => {
         if (run || !(error instanceof FailedError)) throw error
         throw new InputError(`there is no such run, and the cluster can't be read: ${error.message}`)
       })
@@ -148,18 +167,26 @@ export class Site {
       run = { of: taken.run, disk: this.simulation.disk, alter: taken.breaking, state: await runState(this.simulation) }
       this.runs = [run]
     }
-    await this.#work(run, async (context) => {
+    const offersFlannel = way !== null
+    const work = async (context) => {
       if (verb === 'resume') return await resumeMove(context, run.state, until)
       const kept = to === undefined ? null : stepNamed(run.of.plan.steps, to)
-      await this.preview?.(context, { plan: run.of.plan, state: run.state, to: kept })
+      const taken = later.map(({ runId, plan, state }) => ({ run: { runId }, plan, state }))
+      await this.preview?.(context, { plan: run.of.plan, state: run.state, to: kept, later: taken, offersFlannel })
       return await rollback(context, kept)
-    })
+    }
+    await this.#work(run, work, later, offersFlannel)
   }
 
-  #work({ of, disk, alter }: Run, work) {
+  #work(run: Run, work, later: Run[] = [], offersFlannel = false) {
     const { simulation, mistake } = this
-    const altered = (context) => (mistake.context ?? unaltered)(alter(context, simulation), simulation)
-    return this.#process((process) => work(altered(contextOf(process, of, disk, unattended('stop')))))
+    return this.#process((process) => {
+      const open = ({ of, disk, alter }: Run, others?) => {
+        const context = contextOf(process, of, disk, unattended('stop'), undefined, others)
+        return (mistake.context ?? unaltered)(alter(context, simulation), simulation)
+      }
+      return work(open(run, { later: later.map((one) => open(one)), offersFlannel }))
+    })
   }
 
   async #process(work) {

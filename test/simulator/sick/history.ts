@@ -50,7 +50,9 @@ export class History {
   /** So many servers had one of these at once that etcd had no quorum. */
   lackedQuorum(span: Span, kinds = silencing): boolean {
     const all = servers(this.#state)
-    return this.#ever(span, (moment) => all.filter((node) => !this.had(moment, kinds, node)).length <= all.length / 2)
+    const members = (moment: Span) => all.length + (this.had(moment, ['dead-member']) ? 1 : 0)
+    const voters = (moment: Span) => all.filter((node) => !this.had(moment, kinds, node)).length
+    return this.#ever(span, (moment) => voters(moment) <= members(moment) / 2)
   }
 
   /** No server that answers could run K3s. @param kinds with which a server does not run */
@@ -65,6 +67,6 @@ export class History {
   }
 
   lackedWrites(span: Span): boolean {
-    return this.lackedApi(span) || this.had(span, ['writes-denied', 'all-denied'])
+    return this.lackedApi(span) || this.had(span, ['writes-denied', 'writes-hang', 'all-denied'])
   }
 }

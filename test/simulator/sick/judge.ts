@@ -7,12 +7,12 @@ import { deeds, rest } from '../owner/deeds.ts'
 import { type Alter, runState, unaltered } from '../play.ts'
 import { podsUndisturbed } from '../promises/pods-undisturbed.ts'
 import { isLocking } from '../promises/promise.ts'
-import { type Case, hasStages, siteOf } from './cases.ts'
+import { type Case, siteOf, wholeRollback } from './cases.ts'
 import { disabling, full, History, lostAnswers, type Span, silencing } from './history.ts'
 import { leftovers } from './leftovers.ts'
 import { carriersOf, newPodFaults, runningPodFaults } from './new-pods.ts'
 import { kindOf } from './sicknesses.ts'
-import { type Exit, Story } from './story.ts'
+import { anotherMachine, type Exit, Story } from './story.ts'
 
 /** README.md says what each demands. */
 export type Property =
@@ -41,7 +41,7 @@ export interface Verdict {
 }
 
 /** By when a rollback has the pods on flannel. */
-const inTimeMs = { bySwitch: 60_000, byRestarts: 300_000, fromStages: 600_000 }
+const inTimeMs = { bySwitch: 60_000, byRestarts: 300_000 }
 /** Keepers follow the decision, and pods that were restarted get ready. */
 const settleMs = 20_000
 /** What began so shortly before a restart, or before the end of a command, came after the last chance to look. */
@@ -154,8 +154,11 @@ class Judge implements Verdict {
     const { simulation } = this.#story.site
     const [nodes, startMs, sentBefore] = [this.#nodes, this.#state.nowMs, simulation.trace.length]
     const onCiliumMs = new Map<NodeState, number>()
+    const [line] = event.split(', ')
+    const isWhole = line === wholeRollback(this.#case.cluster)
+    const isToFlannel = isWhole || line === 'rollback --to before-switch'
     const before = {
-      isWhole: /^rollback($|,)/.test(event),
+      isWhole,
       isBySwitch: nodes.every(canSwitch),
       startsBefore: new Map(nodes.map((node) => [node, node.unit.starts])),
       onCiliumMs,
@@ -170,7 +173,7 @@ class Judge implements Verdict {
       this.exits.push(exit)
       this.told.push(`    exit ${exit.code} after ${duration(exit.tookMs)} ${exit.error?.slice(0, 600) ?? ''}`)
       this.#judgeQuorum(command)
-      if (event.startsWith('rollback') && exit.code === exitCodes.done) this.#judgeSuccess(command)
+      if (isToFlannel && exit.code === exitCodes.done) this.#judgeSuccess(command)
     }
     this.told.push(event)
     this.#lastEvent = event
@@ -180,7 +183,7 @@ class Judge implements Verdict {
     if (exit === null) return null
     this.#isRolledBack = command.isWhole && exit.code !== 'killed'
     this.#mustBeOnFlannel = false
-    if (event.startsWith('rollback')) {
+    if (isToFlannel) {
       this.#rollback = command
       this.#rollbacks.push(exit)
     }
@@ -199,7 +202,7 @@ class Judge implements Verdict {
         ])
       return exit
     }
-    if (event.startsWith('rollback')) {
+    if (isToFlannel) {
       await simulation.idle(settleMs)
       this.#judgeRollback(command)
     } else if (
@@ -211,10 +214,11 @@ class Judge implements Verdict {
 
   /** Without the API, nobody can tell whether the owner has changed Cilium since the move. */
   async #refusesWithoutApi({ exit, span }: Command): Promise<boolean> {
-    const [run] = this.#story.site.runs
+    const states = await Promise.all(this.#story.site.runs.map(runState))
+    const hasEnded = states.every(({ finished }) => finished !== null) && states.at(-1)?.finished === 'done'
     // A server that was healed needs some seconds to serve.
     const lackedApi = this.#history.lackedApi([span[0] - settleMs, span[1]])
-    return exit.code === exitCodes.blocked && lackedApi && (await runState(run)).finished === 'done'
+    return exit.code === exitCodes.blocked && lackedApi && hasEnded
   }
 
   /** P4. Every plan says that the API goes away with the only server. */
@@ -315,7 +319,7 @@ class Judge implements Verdict {
   /** The time counts from when nothing stood in the node's way, and not while a question waits. */
   #judgeTime({ span, isBySwitch, onCiliumMs }: Command, nodes: readonly NodeState[]): void {
     const history = this.#history
-    const limitMs = inTimeMs[isBySwitch ? 'bySwitch' : hasStages(this.#case.cluster) ? 'fromStages' : 'byRestarts']
+    const limitMs = inTimeMs[isBySwitch ? 'bySwitch' : 'byRestarts']
     const ended = history.during(span).filter(({ toMs }) => toMs <= span[1])
     const late = nodes.map((node) => {
       const untilMs = onCiliumMs.get(node) ?? span[0]
@@ -408,14 +412,16 @@ class Judge implements Verdict {
   /** A whole rollback while all is still sick, and another after the healing if that one has not finished. */
   async end(): Promise<void> {
     const { simulation } = this.#story.site
-    if (!this.#isRolledBack) await this.play('rollback')
+    const whole = wholeRollback(this.#case.cluster)
+    if (!this.#isRolledBack) await this.play(whole)
     let { exit, ending } = this.#rollback
     if (this.#lastEvent !== tenMinutes) await this.play(tenMinutes)
     // Cilium's operator has tainted a node whose agent crashes, and only a write ends that.
     if (this.#mustBeOnFlannel && !this.#history.lackedWrites(ending)) this.#judgeNewPods('agent-crashes')
     if (this.#history.during(this.#since(ending[0])).length > 0) await this.#judgeReturn()
     for (const event of this.#case.afterHealing ?? []) await this.play(event)
-    if (exit.code !== exitCodes.done) exit = await this.play('rollback')
+    if (exit.code === exitCodes.stopped && this.#case.isTakenOver) await this.play(anotherMachine)
+    if (exit.code !== exitCodes.done) exit = await this.play(whole)
     await simulation.idle(60_000)
     // A run that has changed nothing is not rolled back, and the next one takes its locks.
     const isNoRun = this.#rollbacks.every(({ code }) => code !== exitCodes.stopped) && hasNoRun(exit)
@@ -442,7 +448,7 @@ export async function playCase(one: Case, alter: Alter = unaltered, hear?: Story
     await deeds[one.deed](site)
     await rest(site)
   }
-  const sickens = /-(crashes|stopped|fails|full|denied|ssh|off|lost|unanswered|hangs|away)\b|(down|gone):/
+  const sickens = /-(crashes|stopped|fails|full|denied|ssh|off|lost|unanswered|hangs?|member|away)\b|(down|gone):/
   const isWell = !one.deed && ![...one.events, ...(one.afterHealing ?? [])].some((event) => sickens.test(event))
   if (isWell) site.simulation.watch()
   for (const event of one.events) await judge.play(event)

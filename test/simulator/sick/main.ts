@@ -10,6 +10,7 @@
  *   gone:a2                                                             the owner deletes the Node, also in the inventory
  *   'agents dial any', 'agents dial s2'                                 at each start from now on. Else: the first server
  *   'questions wait 300s'                                               for their answer, from now on
+ *   'another machine'                                                   which has no run, types the next commands
  *   'wait 600s'
  */
 import { parseArgs } from 'node:util'

@@ -80,6 +80,14 @@ export const ofCluster = {
     heal: (state) => delete state.helmFails,
   },
   'api-hangs': { begin: (state) => Object.assign(state, { apiHangs: true }), heal: (state) => delete state.apiHangs },
+  'writes-hang': {
+    begin: (state) => Object.assign(state, { writesHang: true }),
+    heal: (state) => delete state.writesHang,
+  },
+  'dead-member': {
+    begin: (state) => Object.assign(state, { hasDeadMember: true }),
+    heal: (state) => delete state.hasDeadMember,
+  },
   'operator-away': {
     begin: (state) => Object.assign(state, { operatorAway: true }),
     heal: (state) => delete state.operatorAway,

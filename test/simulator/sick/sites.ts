@@ -20,10 +20,15 @@ const values = {
 export function flannelSite(servers: 1 | 3, hasStages: boolean): Site {
   const scenario = { ...inPlace, servers, agents: servers === 1 ? 2 : 1 }
   const inventory = inventoryOf(scenario)
+  const site = new Site(new Simulation(makeCluster(scenario, 1)), inventory)
+  return hasStages ? withValues(site) : site
+}
+
+/** The owner names a values file in the inventory. */
+export function withValues(site: Site): Site {
   const wanted = { file: 'values.yaml', values, lines: {}, release: {} }
-  const cilium = { ...inventory.cilium, ...(hasStages && { wanted }) }
-  const simulation = new Simulation(makeCluster(scenario, 1))
-  return new Site(simulation, { ...inventory, cilium })
+  site.inventory = { ...site.inventory, cilium: { ...site.inventory.cilium, wanted } }
+  return site
 }
 
 /**

@@ -20,6 +20,9 @@ export interface Episode {
   toMs: number
 }
 
+/** The commands after this event come from a machine that has only the inventory. */
+export const anotherMachine = 'another machine'
+
 const msOf = (seconds: string): number => Number.parseInt(seconds, 10) * 1000
 
 export class Story {
@@ -56,6 +59,7 @@ export class Story {
     if (verb === 'wait') await this.site.simulation.idle(msOf(word))
     else if (verb === 'agents') this.site.state.dials = last
     else if (verb === 'questions') this.#answerMs = msOf(last)
+    else if (event === anotherMachine) this.site.runs = []
     else if (verb.startsWith('gone:')) this.#takeOut(verb.slice('gone:'.length))
     else this.#befall(event)
     this.#noteEnds()

@@ -1,14 +1,15 @@
 /** For the commands that only read. While a rollback is unfinished, the cluster is between two states, and only that rollback helps. */
-import { parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
-import type { Goal } from '../cluster/rollback/round.ts'
+import type { Goal } from '../cluster/rollback/goal.ts'
 import type { Plan } from '../engine/model.ts'
 import { rollbackTowards } from '../engine/next-commands.ts'
 import type { RunStore } from '../engine/run-store.ts'
 import type { RunState } from '../engine/state.ts'
 import { type NodesNow, nodesNow, onlyLooking } from './nodes-now.ts'
 import type { ClusterAccess } from './open-run.ts'
-import { goalOfRun, outlookOf } from './rollback-rounds.ts'
+import { outlookOf } from '../cluster/rollback/rounds.ts'
+import { joinedPlan, joinedState } from '../engine/joined-runs.ts'
+import { goalOfRun, plannedRun } from './rollback-runs.ts'
 
 export interface OpenRollback {
   plan: Plan
@@ -23,11 +24,12 @@ export interface OpenRollback {
 export async function openRollback(store: RunStore): Promise<OpenRollback | null> {
   const run = await store.newestUnfinished()
   if (run?.state.direction !== 'rollback') return null
-  const { state, runId } = run
-  const file = await (await store.openRun(runId)).plan()
-  const facts = parseFacts(file.facts, `the facts of run ${runId}`, 'Use the version of migrate that made the run')
-  const goal = goalOfRun({ plan: file.plan, facts }, state.rollbackTo)
-  return goal && { plan: file.plan, facts, state, goal, command: rollbackTowards(state.rollbackTo) }
+  const taken = (await store.runs()).filter(({ runId }) => run.state.takesAlong.includes(runId))
+  const first = await plannedRun(store, run)
+  const later = await Promise.all(taken.toReversed().map((one) => plannedRun(store, one)))
+  const joined = { facts: first.facts, plan: joinedPlan(first.plan, later), state: joinedState(first.state, later) }
+  const goal = goalOfRun(joined, run.state.rollbackTo)
+  return goal && { ...joined, goal, command: rollbackTowards(run.state.rollbackTo) }
 }
 
 export async function readRollback(

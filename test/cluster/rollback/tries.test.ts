@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { mayRepeat } from '../../src/run/rollback-tries.ts'
+import { mayRepeat } from '../../../src/cluster/rollback/tries.ts'
 
 const tried = (count: number, more = {}) =>
   Array.from({ length: count }, () => ({ situation: 'same', beganMs: 0, endMs: 1_000, isLastChance: false, ...more }))

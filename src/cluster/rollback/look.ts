@@ -1,14 +1,14 @@
 /** Reads every node and the API for one round. One that is down does not hold up the others. */
-import { duration } from '../base/duration.ts'
-import { FailedError, MigrateError } from '../base/errors.ts'
-import { within } from '../base/within.ts'
-import type { Facts, FamilyName, NodeFacts } from '../cluster/facts/facts.ts'
-import { isComing } from '../cluster/k3s/unit.ts'
-import { patienceMs, type Work } from '../cluster/rollback/decide.ts'
-import { isCutOff, isHealthy, type Sight } from '../cluster/rollback/sight.ts'
-import { readKube, type World } from '../cluster/steps/world.ts'
-import type { Plan } from '../engine/model.ts'
-import { problemOf } from './rollback-problems.ts'
+import { duration } from '../../base/duration.ts'
+import { FailedError, MigrateError } from '../../base/errors.ts'
+import { within } from '../../base/within.ts'
+import type { Facts, FamilyName, NodeFacts } from '../facts/facts.ts'
+import { isComing } from '../k3s/unit.ts'
+import { patienceMs, type Work } from './decide.ts'
+import { isCutOff, isHealthy, type Sight } from './sight.ts'
+import { readKube, type World } from '../steps/world.ts'
+import type { Plan } from '../../engine/model.ts'
+import { problemOf } from './problems.ts'
 
 export interface RunOnWorld {
   world: Pick<World, 'inventory' | 'look' | 'clock'>
@@ -57,6 +57,7 @@ export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyNa
   /** A read that is too slow for one look goes on, and the next look takes it up. */
   const reads = new Map<string, Promise<unknown>>()
   const answered = new Map<string, boolean>()
+  const lastSeen = new Map<string, NodeFacts>()
 
   async function ask<Answer extends object>(
     key: string,
@@ -101,6 +102,7 @@ export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyNa
       ...names.map((name) => ask(name, () => readNode(name), how)),
     ])
     const [nowMs, nodes] = [clock.nowMs(), read.filter((one) => typeof one !== 'string')]
+    for (const node of nodes) lastSeen.set(node.name, node)
     for (const name of names) {
       if (!nodes.some((node) => node.name === name && !isHealthy(node))) unhealthySinceMs.delete(name)
       else if (!unhealthySinceMs.has(name)) unhealthySinceMs.set(name, nowMs)
@@ -109,7 +111,7 @@ export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyNa
       names.flatMap((name, at) => (typeof read[at] === 'string' ? [[name, read[at]] as const] : [])),
     )
     const api = typeof kube === 'string' ? null : kube
-    const sight = { nowMs, pace, nodes, silent, servers, kube: api, recovering: [], allStartPods: false }
+    const sight = { nowMs, pace, nodes, silent, lastSeen, servers, kube: api, recovering: [], allStartPods: false }
     const mayRecover = (node: NodeFacts) => {
       const sinceMs = Math.max(unhealthySinceMs.get(node.name) ?? 0, how.restartedMs?.(node.name) ?? 0)
       const limitMs = pace * (isCutOff(sight, node) ? etcdPatienceMs : patienceMs)

@@ -1,9 +1,9 @@
 /** Why a node can't start a pod now, and what repairs that. Pure. */
-import { lostContact } from '../cluster/datastore/quorum.ts'
-import type { NodeFacts } from '../cluster/facts/facts.ts'
-import { runsFlannel } from '../cluster/k3s/facts.ts'
-import { isActive } from '../cluster/k3s/unit.ts'
-import { fullDisks, isCutOff, isHealthy, lacksQuorum, networkOf, type Sight } from '../cluster/rollback/sight.ts'
+import { lostContact } from '../datastore/quorum.ts'
+import type { NodeFacts } from '../facts/facts.ts'
+import { runsFlannel } from '../k3s/facts.ts'
+import { isActive } from '../k3s/unit.ts'
+import { fullDisks, isCutOff, isHealthy, lacksQuorum, networkOf, type Sight } from './sight.ts'
 
 export interface Problem {
   says: string

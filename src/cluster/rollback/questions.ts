@@ -1,10 +1,10 @@
 /** The harm that a rollback can't avoid on a broken cluster. It asks before each, and its preview warns of them. Pure. */
-import { belowQuorum } from '../cluster/datastore/quorum.ts'
-import type { Work } from '../cluster/rollback/decide.ts'
-import { isRestart, isValues, type Task } from '../cluster/rollback/order.ts'
-import type { Round } from '../cluster/rollback/round.ts'
-import { etcdIn, hasSwitched, isHealthy, isServer } from '../cluster/rollback/sight.ts'
-import { firstFew } from '../cluster/steps/finding.ts'
+import { belowQuorum } from '../datastore/quorum.ts'
+import type { Work } from './decide.ts'
+import { isOwn, isRestart, named } from './kinds.ts'
+import type { Round, Task } from './round.ts'
+import { etcdIn, hasSwitched, isHealthy, isServer } from './sight.ts'
+import { firstFew } from '../steps/finding.ts'
 
 /** P4. With one server, the preview says that the API will be down. */
 function lostQuorum(round: Round, { step, node }: Task): string | null {
@@ -33,14 +33,22 @@ function nodesLeftBehind(round: Round, { step }: Task): string | null {
   return `Unless ${firstFew(sick)} ${verb} first, ${its} pods stay on Cilium, and reach no other node until you repeat the rollback.${agents}`
 }
 
+const isValues = named('cilium.values-set', 'cilium.nodes-reachable', 'stage.agents-way-back', 'stage.routes-add')
+const changesK3s = named('keeper-gone', 'k3s.flags')
+
 function skippedStages({ goal, stuck }: Round, { step }: Task): string | null {
-  const isSkipped = goal.steps.some((one) => isValues(one) && stuck.has(one.stepId))
-  if (!isSkipped || !(step.stepId === 'keeper-gone' || step.operation === 'k3s.flags')) return null
-  const cost = goal.isFlannel
-    ? 'open connections from outside the cluster end at the switch to flannel'
-    : "it restores only K3s' flags, and with them kube-proxy"
-  return `Cilium can't be given its former values now. If the rollback continues, ${cost}.`
+  if (goal.isFlannel || !changesK3s(step)) return null
+  return goal.steps.some((one) => isValues(one) && stuck.has(one.stepId))
+    ? "Cilium can't be given its former values now. If the rollback continues, it restores only K3s' flags, and with them kube-proxy."
+    : null
 }
 
+function skippedOwnStep({ goal, stuck }: Round, { step }: Task): string | null {
+  const own = changesK3s(step) ? goal.steps.find((one) => isOwn(one) && stuck.has(one.stepId)) : undefined
+  return own ? `Your step "${own.title}" can't be undone now. If the rollback continues, K3s restarts without that undo.` : null
+}
+
+const questions = [lostQuorum, nodesLeftBehind, skippedStages, skippedOwnStep]
+
 export const questionsAbout = ({ round }: Work, tasks: readonly Task[]): string[] =>
-  tasks.flatMap((task) => [lostQuorum, nodesLeftBehind, skippedStages].flatMap((ask) => ask(round, task) ?? []))
+  tasks.flatMap((task) => questions.flatMap((ask) => ask(round, task) ?? []))

@@ -1,18 +1,18 @@
 /** Gives the engine the rounds of a run's rollback, and the commands that only show them one look. */
-import { clusterPace } from '../cluster/host/pace.ts'
-import { decide, survey, type Work } from '../cluster/rollback/decide.ts'
-import { isRestart, order } from '../cluster/rollback/order.ts'
-import { type Goal, goalOf } from '../cluster/rollback/round.ts'
-import { isHealthy } from '../cluster/rollback/sight.ts'
-import { CLUSTER } from '../engine/model.ts'
-import type { Emit } from '../engine/operator.ts'
-import type { Decision, Down, Rounds } from '../engine/rounds-model.ts'
-import { isInForce, type RunState } from '../engine/state.ts'
-import { isSecondMove } from './earlier-releases/second-move.ts'
-import { ending } from './rollback-ending.ts'
-import { lookout, type Outlook, type RunOnWorld } from './rollback-look.ts'
-import { questionsAbout } from './rollback-questions.ts'
-import { mayRepeat, type Try } from './rollback-tries.ts'
+import { clusterPace } from '../host/pace.ts'
+import { decide, survey, type Work } from './decide.ts'
+import type { Goal } from './goal.ts'
+import { isOwn, isRestart } from './kinds.ts'
+import { order } from './order.ts'
+import { isHealthy } from './sight.ts'
+import { CLUSTER } from '../../engine/model.ts'
+import type { Emit } from '../../engine/operator.ts'
+import type { Decision, Down, Rounds } from '../../engine/rounds-model.ts'
+import { isInForce, type RunState } from '../../engine/state.ts'
+import { ending } from './ending.ts'
+import { lookout, type Outlook, type RunOnWorld } from './look.ts'
+import { questionsAbout } from './questions.ts'
+import { mayRepeat, type Try } from './tries.ts'
 
 /** A connection to a node that is off fails within this time. */
 export const oneTryMs = 15_000
@@ -21,13 +21,9 @@ export const urgentLookMs = 2_000
 /** So long may this machine reach no node at all, as on a laptop that has lost its network. */
 const awayMs = 600_000
 
-/** null: the run is undone in reverse order. */
-export const goalOfRun = (run: Pick<RunOnWorld, 'plan' | 'facts'>, to: string | null): Goal | null =>
-  isSecondMove(run) ? null : goalOf(run.plan, to)
-
 /** Whether the switch back is the first thing to do. It then waits for no look. */
 export const isUrgent = ({ steps }: Goal, state: RunState): boolean =>
-  steps.find(({ stepId }) => isInForce(state, stepId))?.stepId === 'switch' &&
+  steps.find((step) => !isOwn(step) && isInForce(state, step.stepId))?.stepId === 'switch' &&
   // After a commit, only a look shows whether the nodes have flannel again.
   (state.steps.get('commit')?.status ?? 'undone') === 'undone'
 
@@ -35,13 +31,12 @@ export const partsOf = (goal: Goal) =>
   order.map((part) => ({ part, steps: goal.steps.filter((step) => part.has(step, goal)) }))
 
 function lookoutOf({ world, facts }: RunOnWorld, goal: Goal) {
-  const readsRules = goal.steps.some(({ stepId }) => stepId === 'kube-proxy-off-flags')
+  const readsRules = !goal.isFlannel && goal.steps.some(({ stepId }) => stepId === 'kube-proxy-off-flags')
   return lookout(world, clusterPace(facts), readsRules ? ['iptables'] : [])
 }
 
-export function roundsOf(run: RunOnWorld, state: RunState, to: string | null, emit: Emit): Rounds | null {
-  const goal = goalOfRun(run, to)
-  if (goal === null) return null
+/** @param toFlannel the command that the rollback offers if it can't reach a goal on Cilium */
+export function roundsOf(run: RunOnWorld, goal: Goal, state: RunState, emit: Emit, toFlannel?: string): Rounds {
   const { clock, inventory } = run.world
   const [look, parts] = [lookoutOf(run, goal), partsOf(goal)]
   const [tries, agreed]: [Try[], string[]] = [[], []]
@@ -78,7 +73,9 @@ export function roundsOf(run: RunOnWorld, state: RunState, to: string | null, em
     const lastUndone = tries.at(-1)?.error ? undefined : tries.at(-1)?.stepId
     const work = [...survey(goal, sight, now(), { mayTry, lastUndone })]
     const questionOf = (one: Work) => questionsAbout(one, one.ready).find((text) => !agreed.includes(text))
-    const decision = decide(work, questionOf) ?? ending(run, goal, { sight, work }, tries)
+    const notes = now().notes.slice(state.notes.length)
+    const changes = notes.flatMap(({ stepId, message }) => (stepId === 'cordon-left-behind' ? message : []))
+    const decision = decide(work, questionOf) ?? ending(run, goal, { sight, work }, { tries, changes, toFlannel })
     return decision.kind === 'end' && decision.left !== null && !isLastChance
       ? await round(now, reach, down, true)
       : decision

@@ -1,26 +1,28 @@
 /** What a rollback says when it can do nothing more: whether its goal is reached, and else what is wrong and who must repair it. Pure. */
-import { FailedError, messageOf } from '../base/errors.ts'
-import type { NodeFacts } from '../cluster/facts/facts.ts'
-import { runsFlannel } from '../cluster/k3s/facts.ts'
-import { isActive, isComing, isStopped } from '../cluster/k3s/unit.ts'
-import { cordonKey } from '../cluster/rollback/cordon.ts'
-import { targetOf } from '../cluster/rollback/decide.ts'
-import type { Goal } from '../cluster/rollback/round.ts'
-import { isHealthy, isServer, lacksQuorum, networkOf, type Sight, strangers } from '../cluster/rollback/sight.ts'
-import { firstFew } from '../cluster/steps/finding.ts'
-import { ifGoneForGood } from '../engine/lock.ts'
-import { CLUSTER } from '../engine/model.ts'
-import type { NodeRow } from '../engine/operator.ts'
-import type { Decision } from '../engine/rounds-model.ts'
-import type { Outlook, RunOnWorld } from './rollback-look.ts'
-import { problemOf } from './rollback-problems.ts'
-import type { Try } from './rollback-tries.ts'
+import { FailedError, messageOf } from '../../base/errors.ts'
+import type { NodeFacts } from '../facts/facts.ts'
+import { runsFlannel } from '../k3s/facts.ts'
+import { isActive, isComing, isStopped } from '../k3s/unit.ts'
+import { hasOurCordon } from './cordon.ts'
+import { targetOf } from './decide.ts'
+import type { Goal } from './goal.ts'
+import { isHealthy, isServer, lacksQuorum, networkOf, type Sight, strangers } from './sight.ts'
+import { firstFew } from '../steps/finding.ts'
+import { ifGoneForGood } from '../../engine/lock.ts'
+import { CLUSTER } from '../../engine/model.ts'
+import type { NodeRow } from '../../engine/operator.ts'
+import type { Decision } from '../../engine/rounds-model.ts'
+import type { Outlook, RunOnWorld } from './look.ts'
+import { problemOf } from './problems.ts'
+import type { Try } from './tries.ts'
 
 /** After the last action, a node gets this long to become Ready. */
 const settleMs = 60_000
 const mostLines = 3
 
 const isListed = ({ kube }: Sight, name: string): boolean => kube?.nodes.some((node) => node.name === name) ?? true
+
+const cordoned = ({ kube }: Sight): string[] => (kube?.nodes ?? []).filter(hasOurCordon).map(({ name }) => name)
 
 function k3sOf({ unit }: NodeFacts): NodeRow['k3s'] {
   if (isActive(unit)) return 'running'
@@ -38,7 +40,7 @@ export function nodeRows(
     const toDo = isListed(sight, name) ? 'bring it back, or delete it' : 'take it out of the inventory'
     if (node === undefined) return { name, network: 'unknown', k3s: 'unknown', startsPods: 'unknown', toDo }
     const problem = problemOf(sight, node)
-    const isCordoned = sight.kube?.nodes.some((one) => one.name === name && cordonKey in one.annotations)
+    const isCordoned = cordoned(sight).includes(name)
     const isLeft = work.some(({ needed }) => needed.some((task) => targetOf(task) === name))
     return {
       name,
@@ -93,14 +95,24 @@ function staleServers(sight: Sight, tries: readonly Try[]): string[] {
   ]
 }
 
+/** What a command's rollback has done, and what else it could do. */
+export interface Course {
+  tries: readonly Try[]
+  /** One sentence for each cordon that it has set or lifted, and for each pod that it has deleted. */
+  changes: readonly string[]
+  /** The command that leads to flannel, if the goal keeps the pods on Cilium. */
+  toFlannel: string | undefined
+}
+
 export function ending(
   { world, facts }: RunOnWorld,
   goal: Goal,
   { sight, work }: Outlook,
-  tries: readonly Try[],
+  { tries, changes: made, toFlannel }: Course,
 ): Decision {
   const names = world.inventory.nodes.map(({ name }) => name)
   const nodes = nodeRows(names, { sight, work })
+  const changes = [...made, ...cordoned(sight).map((name) => `${name} stays cordoned until it is back on flannel`)]
   const passing = sight.nodes.filter((node) => problemOf(sight, node)?.mayPass).map(({ name }) => name)
   const lastMs = tries.at(-1)?.endMs ?? 0
   if (passing.length > 0 && sight.nowMs - lastMs < sight.pace * settleMs)
@@ -119,8 +131,9 @@ export function ending(
           `${name} has joined the cluster, and runs Cilium. Delete that node, and let it join again after the rollback`,
       ),
   ]
-  const isThere = nodes.every(({ network }) => network === (goal.isFlannel ? 'flannel' : 'cilium'))
-  if (broken.length === 0 && work.length === 0 && isThere) return { kind: 'end', nodes, left: null }
+  const wanted = goal.isFlannel ? 'flannel' : 'cilium'
+  const isThere = nodes.every(({ network, toDo }) => network === wanted && toDo === null)
+  if (broken.length === 0 && work.length === 0 && isThere) return { kind: 'end', nodes, changes, left: null }
 
   const failures = work.flatMap(({ part, step, needed }) =>
     needed.flatMap((task) => {
@@ -151,5 +164,6 @@ export function ending(
   const isFailure = failures.some(
     ({ stepId, error }) => ['switch', 'traffic-way-back'].includes(stepId) && error instanceof FailedError,
   )
-  return { kind: 'end', nodes, left: { reason, next, isFailure } }
+  const instead = !goal.isFlannel && toFlannel && { instead: `To go back to flannel instead, run: ${toFlannel}` }
+  return { kind: 'end', nodes, changes, left: { reason, next, isFailure, ...instead } }
 }

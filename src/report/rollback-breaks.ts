@@ -1,0 +1,34 @@
+/** What the way to flannel interrupts because it skips the stages. It goes by the values that Cilium runs with. Pure. */
+import type { Goal } from '../cluster/rollback/goal.ts'
+import { isOfAddresses, replacesServiceLb } from '../cluster/rollback/kinds.ts'
+import type { Outlook } from '../cluster/rollback/look.ts'
+import type { Outage, PlannedStep } from '../engine/model.ts'
+
+type Break = Pick<Outage, 'what' | 'expectedMs'>
+
+/** By the entry of Cilium's ConfigMap with which only Cilium knows these connections, so that the kernel can't continue them. */
+const knownOnlyToCilium = [
+  ['kube-proxy-replacement', 'true', 'open connections from outside the cluster to Services and host ports'],
+  ['enable-bpf-masquerade', 'true', 'open connections of pods to nodes and to the outside'],
+  ['routing-mode', 'native', 'open connections from outside the cluster or from a node to a pod on another node'],
+] as const
+
+/** Cilium's removal, and the restarts of K3s that follow it. */
+const untilServiceLbMs = 180_000
+
+/** @param steps those that the rollback would undo */
+export function breaksAtSwitch(
+  { goal, outlook }: { goal: Goal; outlook: Outlook | null },
+  steps: readonly PlannedStep[],
+): Break[] {
+  const hasStages = goal.steps.some(({ operation }) => operation === 'stage.agents-way-back')
+  if (outlook === null || !steps.some(({ stepId }) => stepId === 'switch')) return []
+  const config = outlook.sight.kube?.cilium.config
+  const ended = knownOnlyToCilium.filter(([key, value]) => (config ? config[key] === value : hasStages))
+  const addresses = steps.filter(isOfAddresses).map((step): Break => {
+    return replacesServiceLb(step, goal)
+      ? { what: 'LoadBalancer Services, until ServiceLB gives them their former addresses', expectedMs: untilServiceLbMs }
+      : { what: 'LoadBalancer addresses, for clients that must ask with ARP', expectedMs: 2_000 }
+  })
+  return [...ended.map(([, , what]) => ({ what: `${what} break`, expectedMs: 0 })), ...addresses]
+}

@@ -1,0 +1,146 @@
+/** One way to flannel: from the stages, from a later run, from another machine, and past what only looks like an obstacle. */
+import { describe, expect, test } from 'vitest'
+import { exitCodes } from '../../src/base/errors.ts'
+import { screenOf } from '../docs/excerpts/screen.ts'
+import { runState } from './play.ts'
+import { type Case, siteOf } from './sick/cases.ts'
+import { playCase } from './sick/judge.ts'
+import { leftovers } from './sick/leftovers.ts'
+import { carriersOf } from './sick/new-pods.ts'
+import { anotherMachine, Story } from './sick/story.ts'
+
+const { done, stopped, blocked } = exitCodes
+
+async function after(cluster: Case['cluster'], from: string, ...events: string[]): Promise<Story> {
+  const story = new Story(await siteOf({ cluster, from, events: [] }))
+  for (const event of events) await story.play(event)
+  return story
+}
+
+/** Every property of the judge must hold. */
+async function codesOf(one: Case) {
+  const { broken, told, exits } = await playCase(one)
+  expect(broken, told.join('\n')).toEqual({})
+  return exits.map(({ code }) => code)
+}
+
+const nodesOf = ({ site }: Story) => Object.values(site.state.nodes)
+const cordoned = (story: Story) => nodesOf(story).flatMap(({ name, unschedulable }) => (unschedulable ? name : []))
+const screen = async (story: Story, line: string) => (await screenOf(story, line, 80)).text.replaceAll(/[ \n]+/g, ' ')
+
+test('from the end of the stages, K3s restarts once on each node, and it takes at most 1.5 times as long as from the move', async () => {
+  const [ofStages, ofMove] = [await after('three servers and stages', 'finished'), await after('three servers', 'finished')]
+  const starts = nodesOf(ofStages).map(({ unit }) => unit.starts)
+  const [long, short] = [await ofStages.play('rollback'), await ofMove.play('rollback')]
+  expect([long.code, short.code]).toEqual([done, done])
+  expect(nodesOf(ofStages).map(({ unit }) => unit.starts - 1)).toEqual(starts)
+  expect(long.tookMs).toBeLessThanOrEqual(1.5 * short.tookMs)
+})
+
+describe('after a later run has applied the values', () => {
+  const states = ({ site }: Story) => Promise.all(site.runs.map(async (run) => (await runState(run)).finished))
+
+  test('a plain rollback undoes only that run', async () => {
+    const story = await after('later values', 'finished')
+    expect(await story.play('rollback')).toMatchObject({ code: done })
+    expect(nodesOf(story).flatMap(carriersOf)).toEqual(['cilium', 'cilium', 'cilium'])
+    expect(await states(story)).toEqual(['rolled-back', 'done'])
+  })
+
+  test('with all agents crashing, its last screen offers flannel, and that command undoes both runs', async () => {
+    const story = await after('later values', 'finished', 'agent-crashes:all', 'wait 60s')
+    const text = await screen(story, 'rollback --yes')
+    expect(text.slice(0, text.indexOf('resuming run'))).toContain('migrate rollback --to flannel')
+    expect(text).toContain('To go back to flannel instead, run: migrate rollback --to flannel')
+    expect(await story.play('rollback --to flannel')).toMatchObject({ code: done })
+    expect(await states(story)).toEqual(['rolled-back', 'rolled-back'])
+    await story.site.simulation.idle(60_000)
+    expect(leftovers(story.site.simulation)).toEqual([])
+  })
+
+  test.each(['rollback', 'resume'])('%s continues a rollback to flannel that was killed, with both runs', async (command) => {
+    const story = await after('later values', 'services', 'rollback --to flannel, kill at flannel:s1')
+    expect(await story.play(command)).toMatchObject({ code: done })
+    expect(await states(story)).toEqual(['rolled-back', 'rolled-back'])
+    await story.site.simulation.idle(60_000)
+    expect(leftovers(story.site.simulation)).toEqual([])
+  })
+})
+
+describe('another machine', () => {
+  const missed = ['agents dial s2', 'down:s1', 'wait 60s']
+
+  test.each([
+    ['three servers', 'rollback'],
+    ['three servers and stages', 'rollback'],
+    ['three servers and later values', 'rollback --to flannel'],
+  ] as const)('%s: finishes a rollback that a server has missed, when the release is gone', async (cluster, command) => {
+    const story = await after(cluster, 'finished', ...missed, command)
+    expect(story.site.state.cilium.release).toBeNull()
+    expect(await codesOf({ cluster, from: 'finished', events: [...missed, command], isTakenOver: true })).toEqual([stopped, done])
+  })
+
+  test('does not resume a move whose rollback has begun', async () => {
+    const story = await after('three servers', 'finished', ...missed, 'rollback', 'heal', 'wait 120s', anotherMachine)
+    expect(await story.play('resume')).toMatchObject({ code: blocked, error: expect.stringContaining('only a whole rollback') })
+  })
+
+  test('resumes the CronJobs that a stage has suspended', async () => {
+    const events = ['writes-denied', 'rollback']
+    expect(await codesOf({ cluster: 'stages', from: 'services', events, isTakenOver: true })).toEqual([stopped, done])
+  })
+})
+
+describe('cordons', () => {
+  test.each([
+    ['in the trial', 'trial', ['no-ssh:a1', 'rollback']],
+    ['after it has got flannel back', 'finished', ['rollback, no-ssh:a1 at task.afterUndo:switch']],
+    ['before its K3s has lost flannel', 'commit-servers', ['no-ssh:a1', 'rollback']],
+  ])('a node that loses only SSH %s gets none', async (_when, from, events) => {
+    const story = await after('three servers', from, ...events)
+    expect(story.site.thrown).toMatchObject({ exitCode: stopped })
+    expect(cordoned(story)).toEqual([])
+  })
+
+  test('the last screen names each cordon and each deleted pod', async () => {
+    const story = await after('three servers', 'finished')
+    const { name, node } = story.site.state.pods.find(({ labels }) => labels['k8s-app'] === 'kube-dns')
+    await story.play(`down:${node}`)
+    const last = (text: string) => text.slice(text.lastIndexOf('next:'))
+    expect(last(await screen(story, 'rollback --yes'))).toContain(
+      `Cordoned ${node}, which has no pod network. Deleted the pod kube-system/${name} on ${node}`,
+    )
+    expect(last(await screen(story, 'rollback --yes'))).toContain(`${node} stays cordoned until it is back on flannel.`)
+    for (const event of ['heal', 'wait 120s']) await story.play(event)
+    expect(await screen(story, 'rollback --yes')).toContain(`Uncordoned ${node}. node network`)
+  })
+})
+
+describe('in the trial, the healthy nodes switch back and stay', () => {
+  const networks = (story: Story) => nodesOf(story).filter(({ powered }) => powered).flatMap(carriersOf)
+
+  test('although a node is down and the API answers no write', async () => {
+    const story = await after('three servers', 'trial', 'down:a1', 'writes-hang', 'rollback', 'wait 600s')
+    expect(networks(story)).toEqual(['flannel', 'flannel', 'flannel'])
+  })
+
+  test.each(['down:a1', 'writes-denied'])("although %s keeps a user's own step from being undone", async (sick) => {
+    const story = await after('three servers and own steps', 'own-tried-on-nodes', sick)
+    expect(await story.play('rollback')).toMatchObject({ code: stopped })
+    await story.play('wait 600s')
+    expect(new Set(networks(story))).toEqual(new Set(['flannel']))
+  })
+})
+
+test("after the commit, the rollback asks before it passes a user's own step that it can't undo", async () => {
+  const one: Case = { cluster: 'three servers and own steps', from: 'finished', events: ['writes-denied', 'rollback'] }
+  const { broken, told, questions } = await playCase(one)
+  expect(broken, told.join('\n')).toEqual({})
+  expect(questions.join('\n')).toContain('"Mark own-committed" can\'t be undone now')
+})
+
+test('with a dead etcd member, the rollback asks before the first restart of a server', async () => {
+  const { broken, told, questions } = await playCase({ cluster: 'three servers', from: 'finished', events: ['dead-member', 'rollback'] })
+  expect(broken, told.join('\n')).toEqual({})
+  expect(questions.join('\n')).toContain("etcd's member old")
+})
