@@ -8,6 +8,7 @@ import { stopCilium } from '../release/uninstalled.ts'
 import { rollbackOnly, type StepTable } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { all, minutes, onEveryNode } from '../steps/step.ts'
+import { runIdSchema } from '../take-over/origin.ts'
 import { cordonLeftBehind } from './cordon.ts'
 import { keeperRemoved } from './keeper-removed.ts'
 import { makeRoom } from './make-room.ts'
@@ -17,7 +18,11 @@ const nodesReady = onRollback({
   how: "stop any timer that the run has left to restore the node's network, and make room if /run or the disk is full",
   async run(world, target, _note, task) {
     await makeRoom(world, target, task)
-    await underGuardsLeft(world, [target], { agent: false, tables: [] }, task, async () => {}, undoUnderGuard)
+    // A later run, or a run of another machine, may have left one too.
+    const { runs = [] } = (await world.look(['guards'], [target])).nodes[target]?.guards ?? {}
+    const scope = { agent: false, tables: [] }
+    for (const runId of runs.filter((id) => id === task.runId || runIdSchema.safeParse(id).success))
+      await underGuardsLeft(world, [target], scope, { ...task, runId }, async () => {}, undoUnderGuard)
   },
 })
 
