@@ -68,6 +68,7 @@ jobs:
           - real/verdict
           - real/vm
           - real/wary-servers
+          - real/way-back
           - real/watch
           - real/why-move
     uses: ./.github/workflows/slow-test.yml

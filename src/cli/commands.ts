@@ -187,7 +187,10 @@ function resumeCommand(): Command {
 function rollbackCommand(): Command {
   const command = withRunbookFile(withCommonOptions(new Command('rollback')), correctedFile)
     .description('undo what the last run changed: everything, or back to a checkpoint')
-    .option('--to <step>', 'undo only the steps after this checkpoint, which migrate status lists. --to flannel undoes the move and the values of later runs')
+    .option(
+      '--to <step>',
+      'undo only the steps after this checkpoint, which migrate status lists. --to flannel undoes the move and the values of later runs',
+    )
     .option('--verbose', 'also name each step that is undone')
     .action(async (flags, self) => (await import('./rollback.ts')).rollBack(flags, self))
   return withExamples(

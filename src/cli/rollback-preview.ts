@@ -1,5 +1,7 @@
 import type { Facts } from '../cluster/facts/facts.ts'
+import { isUrgent, outlookOf, urgentLookMs } from '../cluster/rollback/rounds.ts'
 import type { World } from '../cluster/steps/world.ts'
+import { joinedPlan, joinedState } from '../engine/joined-runs.ts'
 import type { Plan } from '../engine/model.ts'
 import { rollbackSteps } from '../engine/rollback.ts'
 import type { RunContext } from '../engine/session.ts'
@@ -8,9 +10,7 @@ import { costsOf, previewText } from '../report/rollback-preview.ts'
 import { rollbackText } from '../report/rollback-text.ts'
 import type { TextOptions } from '../report/table.ts'
 import { beginsWithSwitch } from '../run/look-first.ts'
-import { joinedPlan, joinedState } from '../engine/joined-runs.ts'
 import { goalOfRun } from '../run/rollback-runs.ts'
-import { isUrgent, outlookOf, urgentLookMs } from '../cluster/rollback/rounds.ts'
 
 interface ToPreview {
   plan: Plan

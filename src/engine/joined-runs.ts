@@ -20,7 +20,11 @@ export const laterRunOf = (stepId: string): string | undefined =>
 /** @param later the oldest first */
 export function joinedPlan(first: Plan, later: readonly { runId: string; plan: Plan }[]): Plan {
   const steps = later.flatMap(({ runId, plan }) =>
-    plan.steps.map((step) => ({ ...step, stepId: joinedId(runId, step.stepId), phaseId: joinedId(runId, step.phaseId) })),
+    plan.steps.map((step) => ({
+      ...step,
+      stepId: joinedId(runId, step.stepId),
+      phaseId: joinedId(runId, step.phaseId),
+    })),
   )
   return { ...first, steps: [...first.steps, ...steps] }
 }

@@ -89,7 +89,8 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
   if (state.finished === 'rolled-back') return
   const all = [session, ...session.later]
   /** A later run keeps nothing. */
-  const stepsOf = (one: Session<Facts, World>) => rollbackSteps(one.context.plan, one.state(), one === session ? to : null)
+  const stepsOf = (one: Session<Facts, World>) =>
+    rollbackSteps(one.context.plan, one.state(), one === session ? to : null)
   for (const one of all) refuseImpossible(one, one.state(), stepsOf(one))
   const plan = joinedPlan(
     context.plan,

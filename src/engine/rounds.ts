@@ -49,7 +49,8 @@ export async function inRounds<Facts, World>(
     const [own, id] = [sessionOf(action), idInRun(stepId)]
     const how = { stepId: id, wave: action, down: action.down, copesWithDown: true }
     const troubles = await undoWave(own, { ...how, ...(patienceMs && { patienceMs, recheck }) })
-    if (!troubles.every(isOfCluster)) await endOnTrouble(own, id, `undo of "${titleOf(own, id)}"`, troubles, nextCommand)
+    if (!troubles.every(isOfCluster))
+      await endOnTrouble(own, id, `undo of "${titleOf(own, id)}"`, troubles, nextCommand)
     rounds.tried(action, beganMs, new Map(troubles.map((one) => [one.target, Object(one.trouble).error])))
     return troubles.length === 0 && !interrupts.stop.aborted
   }
@@ -69,7 +70,12 @@ export async function inRounds<Facts, World>(
       for (const action of actions) if (!(await act(action))) break
     } else if (decision.kind === 'ask') {
       rounds.agreed(decision.text)
-      await note(session, { stepId: idInRun(rounds.order[0] ?? ''), target: CLUSTER }, `costs ${clock.nowMs()}`, decision.text)
+      await note(
+        session,
+        { stepId: idInRun(rounds.order[0] ?? ''), target: CLUSTER },
+        `costs ${clock.nowMs()}`,
+        decision.text,
+      )
     } else {
       emit({ kind: 'round-waiting', what: decision.text })
       await clock.sleep(1_000)

@@ -4,7 +4,11 @@ import type { NodeRow } from '../engine/operator.ts'
 import { paragraph, type TextOptions, table } from './table.ts'
 
 /** Where each node stands in a rollback. It is the last thing on the screen. @param changes sentences that go before it */
-export function nodeTable(nodes: readonly NodeRow[], { colour, width }: TextOptions, changes: readonly string[] = []): string {
+export function nodeTable(
+  nodes: readonly NodeRow[],
+  { colour, width }: TextOptions,
+  changes: readonly string[] = [],
+): string {
   const { bold, yellow } = createColors(colour)
   const head = ['node', 'network', 'K3s', 'starts pods', 'left to do'].map((text) => ({ text, style: bold }))
   const rows = nodes.map(({ name, network, k3s, startsPods, toDo }) => [

@@ -27,7 +27,10 @@ export function breaksAtSwitch(
   const ended = knownOnlyToCilium.filter(([key, value]) => (config ? config[key] === value : hasStages))
   const addresses = steps.filter(isOfAddresses).map((step): Break => {
     return replacesServiceLb(step, goal)
-      ? { what: 'LoadBalancer Services, until ServiceLB gives them their former addresses', expectedMs: untilServiceLbMs }
+      ? {
+          what: 'LoadBalancer Services, until ServiceLB gives them their former addresses',
+          expectedMs: untilServiceLbMs,
+        }
       : { what: 'LoadBalancer addresses, for clients that must ask with ARP', expectedMs: 2_000 }
   })
   return [...ended.map(([, , what]) => ({ what: `${what} break`, expectedMs: 0 })), ...addresses]

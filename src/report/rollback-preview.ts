@@ -4,20 +4,20 @@ import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { restsInTrial } from '../cluster/in-place/checkpoints.ts'
 import { targetOf } from '../cluster/rollback/decide.ts'
+import { whatIsBroken, whereThePodsAre } from '../cluster/rollback/ending.ts'
 import type { Goal } from '../cluster/rollback/goal.ts'
 import { isOfAddresses } from '../cluster/rollback/kinds.ts'
-import { firstFew } from '../cluster/steps/finding.ts'
-import { checkpointName } from '../engine/checkpoint-name.ts'
-import type { Finding, Plan, PlannedStep, Target } from '../engine/model.ts'
-import { notUndone, type RunState } from '../engine/state.ts'
-import { whatIsBroken, whereThePodsAre } from '../cluster/rollback/ending.ts'
 import type { Outlook } from '../cluster/rollback/look.ts'
 import { questionsAbout } from '../cluster/rollback/questions.ts'
 import { isUrgent, partsOf, urgentLookMs } from '../cluster/rollback/rounds.ts'
+import { firstFew } from '../cluster/steps/finding.ts'
+import { checkpointName } from '../engine/checkpoint-name.ts'
 import { laterRunOf } from '../engine/joined-runs.ts'
-import { breaksAtSwitch } from './rollback-breaks.ts'
+import type { Finding, Plan, PlannedStep, Target } from '../engine/model.ts'
+import { notUndone, type RunState } from '../engine/state.ts'
 import { findingsText } from './findings-text.ts'
 import { roughly, undoText } from './plan-summary.ts'
+import { breaksAtSwitch } from './rollback-breaks.ts'
 import { rollbackEffects } from './rollback-effects.ts'
 import { firstSentence, indentedTable, paragraph, type TextOptions } from './table.ts'
 
@@ -95,7 +95,13 @@ function interruptions(preview: Preview, expected: readonly Expected[]): string[
   }))
   const losesQuorum = costsOf(preview).some((cost) => cost.includes('quorum'))
   const { outages } = rollbackEffects(preview.plan, preview.state, undone)
-  const lines = [...outages, ...breaksAtSwitch(preview, expected.map(({ step }) => step))].map(({ what, expectedMs }) => {
+  const lines = [
+    ...outages,
+    ...breaksAtSwitch(
+      preview,
+      expected.map(({ step }) => step),
+    ),
+  ].map(({ what, expectedMs }) => {
     if (losesQuorum && what.includes('API')) return 'the API, as the warning says'
     // A connection that breaks does not come back after some time.
     const ends = /^open connections.*?( may)? break$/s.exec(what)

@@ -154,7 +154,15 @@ interface RunToConnect {
  * @throws InputError when the plan was made for another cluster or inventory
  */
 export async function connectRun(
-  { inventory, run, file: { plan, facts }, own, succession: { succeeds, idOnNodes } = {}, later = [], offersFlannel }: RunToConnect,
+  {
+    inventory,
+    run,
+    file: { plan, facts },
+    own,
+    succession: { succeeds, idOnNodes } = {},
+    later = [],
+    offersFlannel,
+  }: RunToConnect,
   person: Person,
   outside: Driving,
 ): Promise<ConnectedRun> {

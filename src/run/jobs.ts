@@ -186,7 +186,8 @@ function admitTakeOver({ inventory, plan }: Pick<Job, 'inventory' | 'plan'>, ear
     )
 }
 
-const wayIn = async (store: RunStore): Promise<WayToFlannel | null> => wayToFlannel(await store.runs(), (run) => plannedRun(store, run))
+const wayIn = async (store: RunStore): Promise<WayToFlannel | null> =>
+  wayToFlannel(await store.runs(), (run) => plannedRun(store, run))
 
 /** What a rollback needs to know of other runs than its own. @param ids of the later runs that it undoes too */
 async function otherRuns(

@@ -1,11 +1,11 @@
 /** The rollback's table for `status`, where no rollback is unfinished. It needs no run on this machine, and changes nothing. */
 import { unreachable } from '../access/kube/read.ts'
 import type { Facts, NodeFacts } from '../cluster/facts/facts.ts'
-import type { NodeRow } from '../engine/operator.ts'
-import { type ClusterAccess, clusterReader, looking } from './open-run.ts'
 import { nodeRows, whatIsBroken, whereThePodsAre } from '../cluster/rollback/ending.ts'
 import { lookout, type Outlook } from '../cluster/rollback/look.ts'
 import { oneTryMs } from '../cluster/rollback/rounds.ts'
+import type { NodeRow } from '../engine/operator.ts'
+import { type ClusterAccess, clusterReader, looking } from './open-run.ts'
 
 export interface NodesNow {
   /** Whole sentences, without their full stops. */

@@ -24,12 +24,15 @@ import { readPaths } from '../cluster/probes/node-paths.ts'
 import { probeState } from '../cluster/probes/probe-state.ts'
 import { readPairs } from '../cluster/probes/read-pairs.ts'
 import { readTrafficPaths } from '../cluster/probes/traffic-paths.ts'
+import { roundsOf } from '../cluster/rollback/rounds.ts'
 import { aboutFailedStage } from '../cluster/stages/failed.ts'
 import type { OutageProbe, World } from '../cluster/steps/world.ts'
 import { tryWrites } from '../cluster/writes/facts.ts'
+import { joinedPlan } from '../engine/joined-runs.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
 import type { Clock, FactsReader, Plan, ReadTargets } from '../engine/model.ts'
+import { rollbackTowards } from '../engine/next-commands.ts'
 import type { RecordFiles, RunContext } from '../engine/session.ts'
 import { foldState, isInForce, type RunState } from '../engine/state.ts'
 import { pairsToFollow } from '../evidence/outages/outage-probe.ts'
@@ -39,9 +42,6 @@ import { askingSteps } from '../library/for-engine.ts'
 import { runbookOfRun } from './chosen-runbook.ts'
 import { checkRollback, checkWayForward } from './look-first.ts'
 import { deletionLookout, newcomerLookout } from './node-changes.ts'
-import { roundsOf } from '../cluster/rollback/rounds.ts'
-import { joinedPlan } from '../engine/joined-runs.ts'
-import { rollbackTowards } from '../engine/next-commands.ts'
 import { goalOfRun, toFlannel } from './rollback-runs.ts'
 import type { RunbookFile } from './runbook-file.ts'
 
@@ -122,7 +122,16 @@ interface RunParts
   extends ClusterAccess,
     Pick<
       Context,
-      'runId' | 'idOnNodes' | 'initialFacts' | 'journal' | 'records' | 'reader' | 'operator' | 'interrupts' | 'emit' | 'later'
+      | 'runId'
+      | 'idOnNodes'
+      | 'initialFacts'
+      | 'journal'
+      | 'records'
+      | 'reader'
+      | 'operator'
+      | 'interrupts'
+      | 'emit'
+      | 'later'
     > {
   plan: Plan
   /** The plan's runbook file, if it has one. */

@@ -143,7 +143,13 @@ export function inventoryToTakeOver(
   return opened.with({ chart, wanted })
 }
 
-async function fromCluster(written: Inventory, person: Person, store: RunStore, none: InputError, undoesAll: boolean): Promise<RunToGoOn> {
+async function fromCluster(
+  written: Inventory,
+  person: Person,
+  store: RunStore,
+  none: InputError,
+  undoesAll: boolean,
+): Promise<RunToGoOn> {
   const takeOver = await readTakeOver(written, person, store, undoesAll).catch((cause: unknown) => {
     if (!(cause instanceof FailedError)) throw cause
     const {

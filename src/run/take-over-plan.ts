@@ -9,15 +9,15 @@ import { toolVersion } from '../base/version.ts'
 import { admittedLabel, hasLabels, labelsOf } from '../cluster/cilium/labels.ts'
 import { hasLastValues, keepsLastValues } from '../cluster/cilium/standing.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import { withoutFlannel } from '../cluster/flannel/flags.ts'
 import type { Flows } from '../cluster/flows/facts.ts'
 import { podsAdoptable } from '../cluster/in-place/checks.ts'
-import { nodesOfRole } from '../cluster/steps/step.ts'
-import { withoutFlannel } from '../cluster/flannel/flags.ts'
 import { k3sFlags } from '../cluster/k3s/flags.ts'
 import { withoutKubeProxy } from '../cluster/k3s/service-flags.ts'
+import { nodesOfRole } from '../cluster/steps/step.ts'
 import { canOnlyGoBack, hasRollbackBegun, progressOfRollback } from '../cluster/take-over/begun-rollback.ts'
-import { kubeProxyOffIn } from '../cluster/take-over/former-flags.ts'
 import { type FoundMove, findMove } from '../cluster/take-over/find-move.ts'
+import { kubeProxyOffIn } from '../cluster/take-over/former-flags.ts'
 import {
   type Installed,
   installedSettings,
@@ -103,9 +103,12 @@ export async function planTakeOver(
   const move = await findMove(cluster, Object.fromEntries(known))
   if (move === null) return null
   if (!undoesAll && canOnlyGoBack(move))
-    throw new BlockedError('a rollback of the move has begun, and only a whole rollback can finish it. Nothing was changed', {
-      nextCommand: 'migrate rollback',
-    })
+    throw new BlockedError(
+      'a rollback of the move has begun, and only a whole rollback can finish it. Nothing was changed',
+      {
+        nextCommand: 'migrate rollback',
+      },
+    )
   const isRollback = undoesAll && !move.isSecondMove && hasRollbackBegun(move)
   const flows = earlier ? earlier.facts.flows : noFlows
   const servers = nodesOfRole(move.facts, 'server')
@@ -129,7 +132,9 @@ export async function planTakeOver(
   const meta = { id, createdAt, toolVersion: toolVersion(), cluster: inventory.cluster.name }
   const runbook = { ...fromAnyState(runbooks[inPlaceRunbook], inventory), finished: () => false }
   const planned = makePlan(runbook, {}, facts, { ...meta, inventoryDigest: inventoryDigest(written) })
-  const progress = isRollback ? progressOfRollback(planned, move) : progressOf(planned, move, earlier?.hasRecord === true)
+  const progress = isRollback
+    ? progressOfRollback(planned, move)
+    : progressOf(planned, move, earlier?.hasRecord === true)
   const installs = progress.found.every(({ stepId, place }) => stepId !== 'cilium-beside' || place !== 'passed')
 
   const steps = planned.steps.map((step) => {
@@ -147,7 +152,12 @@ export async function planTakeOver(
       return { ...step, tasks }
     }
     // The release may lack values that this release of migrate would install. That is no drift.
-    if (isRollback || step.stepId !== 'cilium-alone' || installs || progress.found.some(({ stepId }) => stepId === step.stepId))
+    if (
+      isRollback ||
+      step.stepId !== 'cilium-alone' ||
+      installs ||
+      progress.found.some(({ stepId }) => stepId === step.stepId)
+    )
       return step
     const phase = runbook.phases({}, facts).find(({ id }) => id === step.phaseId)
     const own = phase?.steps.find(({ id }) => id === step.stepId)

@@ -66,7 +66,8 @@ test('the snapshot of a run is restored on three servers that compress, and whos
   await rejoin('s3')
   await onNode(lab, 'a1', `sed -i 's|//${lost}:|//${chosen}:|' /etc/systemd/system/k3s-agent.service.env`)
   await onNode(lab, 'a1', commandOf(9))
-  // It has --cluster-init, and no server to join.
+  await onNode(lab, 's2', commandOf(11).replace('NAME', 's1'))
+  // It returns all the same. It has --cluster-init, and no server to join.
   await rejoin('s1')
 
   await everyNodeReady(lab, 's1')

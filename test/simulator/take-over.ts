@@ -24,7 +24,13 @@ export async function takeOver(
   runs += 1
   const runId = `20260102-000000-${runs.toString(16).padStart(4, '0')}`
   const earlier = isOwn ? { ...first.run, hasRecord: false } : undefined
-  const given = { id: runId, createdAt: new Date(simulation.state.nowMs).toISOString(), chartPath: '', earlier, undoesAll }
+  const given = {
+    id: runId,
+    createdAt: new Date(simulation.state.nowMs).toISOString(),
+    chartPath: '',
+    earlier,
+    undoesAll,
+  }
   const planned = await simulation.drive(() =>
     simulation.process('alice', (process) =>
       planTakeOver({ ...accessOf(process, inventory), reader: readerOf(process, inventory) }, inventory, given),

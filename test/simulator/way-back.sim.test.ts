@@ -29,7 +29,10 @@ const cordoned = (story: Story) => nodesOf(story).flatMap(({ name, unschedulable
 const screen = async (story: Story, line: string) => (await screenOf(story, line, 80)).text.replaceAll(/[ \n]+/g, ' ')
 
 test('from the end of the stages, K3s restarts once on each node, and it takes at most 1.5 times as long as from the move', async () => {
-  const [ofStages, ofMove] = [await after('three servers and stages', 'finished'), await after('three servers', 'finished')]
+  const [ofStages, ofMove] = [
+    await after('three servers and stages', 'finished'),
+    await after('three servers', 'finished'),
+  ]
   const starts = nodesOf(ofStages).map(({ unit }) => unit.starts)
   const [long, short] = [await ofStages.play('rollback'), await ofMove.play('rollback')]
   expect([long.code, short.code]).toEqual([done, done])
@@ -58,7 +61,10 @@ describe('after a later run has applied the values', () => {
     expect(leftovers(story.site.simulation)).toEqual([])
   })
 
-  test.each(['rollback', 'resume'])('%s continues a rollback to flannel that was killed, with both runs', async (command) => {
+  test.each([
+    'rollback',
+    'resume',
+  ])('%s continues a rollback to flannel that was killed, with both runs', async (command) => {
     const story = await after('later values', 'services', 'rollback --to flannel, kill at flannel:s1')
     expect(await story.play(command)).toMatchObject({ code: done })
     expect(await states(story)).toEqual(['rolled-back', 'rolled-back'])
@@ -77,12 +83,18 @@ describe('another machine', () => {
   ] as const)('%s: finishes a rollback that a server has missed, when the release is gone', async (cluster, command) => {
     const story = await after(cluster, 'finished', ...missed, command)
     expect(story.site.state.cilium.release).toBeNull()
-    expect(await codesOf({ cluster, from: 'finished', events: [...missed, command], isTakenOver: true })).toEqual([stopped, done])
+    expect(await codesOf({ cluster, from: 'finished', events: [...missed, command], isTakenOver: true })).toEqual([
+      stopped,
+      done,
+    ])
   })
 
   test('does not resume a move whose rollback has begun', async () => {
     const story = await after('three servers', 'finished', ...missed, 'rollback', 'heal', 'wait 120s', anotherMachine)
-    expect(await story.play('resume')).toMatchObject({ code: blocked, error: expect.stringContaining('only a whole rollback') })
+    expect(await story.play('resume')).toMatchObject({
+      code: blocked,
+      error: expect.stringContaining('only a whole rollback'),
+    })
   })
 
   test('resumes the CronJobs that a stage has suspended', async () => {
@@ -117,7 +129,10 @@ describe('cordons', () => {
 })
 
 describe('in the trial, the healthy nodes switch back and stay', () => {
-  const networks = (story: Story) => nodesOf(story).filter(({ powered }) => powered).flatMap(carriersOf)
+  const networks = (story: Story) =>
+    nodesOf(story)
+      .filter(({ powered }) => powered)
+      .flatMap(carriersOf)
 
   test('although a node is down and the API answers no write', async () => {
     const story = await after('three servers', 'trial', 'down:a1', 'writes-hang', 'rollback', 'wait 600s')
@@ -140,7 +155,11 @@ test("after the commit, the rollback asks before it passes a user's own step tha
 })
 
 test('with a dead etcd member, the rollback asks before the first restart of a server', async () => {
-  const { broken, told, questions } = await playCase({ cluster: 'three servers', from: 'finished', events: ['dead-member', 'rollback'] })
+  const { broken, told, questions } = await playCase({
+    cluster: 'three servers',
+    from: 'finished',
+    events: ['dead-member', 'rollback'],
+  })
   expect(broken, told.join('\n')).toEqual({})
   expect(questions.join('\n')).toContain("etcd's member old")
 })

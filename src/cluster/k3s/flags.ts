@@ -157,7 +157,8 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
 }
 
 /** What runs write into our drop-in. */
-const ownLine = /^(# Written by cni-migrate.*|(flannel-backend|disable-network-policy|disable-kube-proxy|disable\+): [\w-]+|)$/
+const ownLine =
+  /^(# Written by cni-migrate.*|(flannel-backend|disable-network-policy|disable-kube-proxy|disable\+): [\w-]+|)$/
 
 async function undoInDropIn(
   world: World,

@@ -52,7 +52,11 @@ export function itemsLeft({ cronJobs, flux }: Facts['kube'], suspend: boolean): 
 }
 
 /** Objects that were deleted meanwhile are skipped. */
-export async function setAllSuspended(kube: KubeApi, items: readonly Suspendable[], isSuspended: boolean): Promise<void> {
+export async function setAllSuspended(
+  kube: KubeApi,
+  items: readonly Suspendable[],
+  isSuspended: boolean,
+): Promise<void> {
   for (const item of items) await tolerating(404, () => setSuspended(kube, item, isSuspended ? 'true' : null))
 }
 

@@ -34,7 +34,13 @@ export const suspends = ({ stepId }: PlannedStep): boolean => idInRun(stepId) ==
 export const isOfTraffic = (step: PlannedStep): boolean =>
   startsProbes(step) || named('measured', 'traffic-way-back')(step)
 
-export const hasOwnPlace = named('cilium-stop-way-back', 'cilium-beside', 'flows-watched', 'keeper-gone', 'cilium-alone')
+export const hasOwnPlace = named(
+  'cilium-stop-way-back',
+  'cilium-beside',
+  'flows-watched',
+  'keeper-gone',
+  'cilium-alone',
+)
 
 export const isOfStage: Kind = (step, { at }) =>
   at(step.stepId) > at('commit-agents') && ![isGuard, isMark, isOfTraffic, hasOwnPlace].some((is) => is(step))

@@ -2,13 +2,13 @@
 import { duration } from '../../base/duration.ts'
 import { FailedError, MigrateError } from '../../base/errors.ts'
 import { within } from '../../base/within.ts'
+import type { Plan } from '../../engine/model.ts'
 import type { Facts, FamilyName, NodeFacts } from '../facts/facts.ts'
 import { isComing } from '../k3s/unit.ts'
-import { patienceMs, type Work } from './decide.ts'
-import { isCutOff, isHealthy, type Sight } from './sight.ts'
 import { readKube, type World } from '../steps/world.ts'
-import type { Plan } from '../../engine/model.ts'
+import { patienceMs, type Work } from './decide.ts'
 import { problemOf } from './problems.ts'
+import { isCutOff, isHealthy, type Sight } from './sight.ts'
 
 export interface RunOnWorld {
   world: Pick<World, 'inventory' | 'look' | 'clock'>

@@ -193,7 +193,8 @@ const withoutCilium: readonly Part[] = [
   },
   {
     title: 'stop recording traffic, and remove rules and routes of the move',
-    has: (step, goal) => goal.isFlannel && [isOnHost, suspends, named('measure-commit', 'flows-watched')].some((is) => is(step)),
+    has: (step, goal) =>
+      goal.isFlannel && [isOnHost, suspends, named('measure-commit', 'flows-watched')].some((is) => is(step)),
     isSafe: (round, { step }) =>
       isPast(round, 'switch') && (round.silent.size === 0 || step.stepId !== 'measure-commit'),
   },
@@ -214,7 +215,8 @@ const withoutCilium: readonly Part[] = [
   {
     // Not sooner: ServiceLB publishes the nodes' own addresses, and a Cilium that serves Services drops all other traffic to those.
     title: 'switch ServiceLB on again',
-    has: (step, goal) => goal.isFlannel && replacesServiceLb(step, goal) && (isRestart(step) || named('k3s.flags')(step)),
+    has: (step, goal) =>
+      goal.isFlannel && replacesServiceLb(step, goal) && (isRestart(step) || named('k3s.flags')(step)),
     isNeeded({ goal, state }, { step, isOpen }) {
       const flags = state.steps.get(serviceLbOffBeside(step, goal)?.stepId ?? '')
       return isOpen && flags !== undefined && (flags.status !== 'undone' || isInForce(state, flags.stepId))
@@ -229,14 +231,6 @@ const withoutCilium: readonly Part[] = [
     has: named('cilium-beside'),
     isSafe: (round) => hasApi(round) && isPast(round, 'switch', 'cilium-stop-way-back'),
   },
-  {
-    title: 'remove what else the move has left',
-    has: (step, { isFlannel, removesCilium, at }) =>
-      isFlannel &&
-      !isOfTraffic(step) &&
-      (at(step.stepId) <= at('decision') || (removesCilium && named('images.present')(step))),
-    isSafe: (round) => leftBehind(round).length === 0 && isPast(round, 'switch', 'cilium-beside'),
-  },
 ]
 
 const end: readonly Part[] = [
@@ -244,6 +238,15 @@ const end: readonly Part[] = [
     title: 'stop measuring',
     has: startsProbes,
     isSafe: (round) => round.silent.size === 0 && isPast(round, 'measured'),
+  },
+  {
+    // Last, because it removes the marks by which another machine finds the move.
+    title: 'remove what else the move has left',
+    has: (step, { isFlannel, removesCilium, at }) =>
+      isFlannel &&
+      !isOfTraffic(step) &&
+      (at(step.stepId) <= at('decision') || (removesCilium && named('images.present')(step))),
+    isSafe: (round) => leftBehind(round).length === 0 && isPast(round, 'switch', 'cilium-beside'),
   },
   {
     title: 'test the traffic that worked before',

@@ -1,10 +1,10 @@
 /** The harm that a rollback can't avoid on a broken cluster. It asks before each, and its preview warns of them. Pure. */
 import { belowQuorum } from '../datastore/quorum.ts'
+import { firstFew } from '../steps/finding.ts'
 import type { Work } from './decide.ts'
 import { isOwn, isRestart, named } from './kinds.ts'
 import type { Round, Task } from './round.ts'
 import { etcdIn, hasSwitched, isHealthy, isServer } from './sight.ts'
-import { firstFew } from '../steps/finding.ts'
 
 /** P4. With one server, the preview says that the API will be down. */
 function lostQuorum(round: Round, { step, node }: Task): string | null {
@@ -45,7 +45,9 @@ function skippedStages({ goal, stuck }: Round, { step }: Task): string | null {
 
 function skippedOwnStep({ goal, stuck }: Round, { step }: Task): string | null {
   const own = changesK3s(step) ? goal.steps.find((one) => isOwn(one) && stuck.has(one.stepId)) : undefined
-  return own ? `Your step "${own.title}" can't be undone now. If the rollback continues, K3s restarts without that undo.` : null
+  return own
+    ? `Your step "${own.title}" can't be undone now. If the rollback continues, K3s restarts without that undo.`
+    : null
 }
 
 const questions = [lostQuorum, nodesLeftBehind, skippedStages, skippedOwnStep]

@@ -1,17 +1,18 @@
 /** Gives the engine the rounds of a run's rollback, and the commands that only show them one look. */
-import { clusterPace } from '../host/pace.ts'
-import { decide, survey, type Work } from './decide.ts'
-import type { Goal } from './goal.ts'
-import { isOwn, isRestart } from './kinds.ts'
-import { order } from './order.ts'
-import { isHealthy } from './sight.ts'
+
 import { CLUSTER } from '../../engine/model.ts'
 import type { Emit } from '../../engine/operator.ts'
 import type { Decision, Down, Rounds } from '../../engine/rounds-model.ts'
 import { isInForce, type RunState } from '../../engine/state.ts'
+import { clusterPace } from '../host/pace.ts'
+import { decide, survey, type Work } from './decide.ts'
 import { ending } from './ending.ts'
+import type { Goal } from './goal.ts'
+import { isOwn, isRestart } from './kinds.ts'
 import { lookout, type Outlook, type RunOnWorld } from './look.ts'
+import { order } from './order.ts'
 import { questionsAbout } from './questions.ts'
+import { isHealthy } from './sight.ts'
 import { mayRepeat, type Try } from './tries.ts'
 
 /** A connection to a node that is off fails within this time. */

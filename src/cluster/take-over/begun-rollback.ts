@@ -2,7 +2,7 @@
 import type { FoundStep } from '../../engine/inherit.ts'
 import type { Plan, Target } from '../../engine/model.ts'
 import { stageOf } from '../cilium/health.ts'
-import { hasLastValues, keepsLastValues } from '../cilium/standing.ts'
+import { hasLastValues, keepsLastValues, standingOf } from '../cilium/standing.ts'
 import type { NodeFacts } from '../facts/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { hasOurCordon } from '../rollback/cordon.ts'
@@ -27,7 +27,11 @@ export function canOnlyGoBack(sighting: Sighting): boolean {
 /** A rollback to the trial's values leaves its mark too, and the move may have continued since. */
 export function hasRollbackBegun(sighting: Sighting): boolean {
   const isMarked = Object.values(sighting.origins).some(({ isRollingBack }) => isRollingBack)
-  return canOnlyGoBack(sighting) || keepsLastValues(sighting.facts) || (isMarked && !hasTrialValues(sighting))
+  const { facts } = sighting
+  // A move arms no guard before its keepers run, and a rollback may have removed those.
+  const hasOnlyGuards =
+    standingOf(facts).state === 'flannel' && Object.values(facts.nodes).some(({ guards }) => guards?.runs.length)
+  return canOnlyGoBack(sighting) || keepsLastValues(facts) || hasOnlyGuards || (isMarked && !hasTrialValues(sighting))
 }
 
 /** Their undo leads back into the move, or compares with what only the first machine has. */

@@ -129,7 +129,11 @@ function patchNode(state: ClusterState, name: string, patch: unknown): Answer {
   const object = objectsOf(state, 'Node').find(({ metadata }) => metadata.name === name)
   const { metadata, spec } = merged(object, patch) as KubeObject & { spec?: Partial<NodeState> }
   node.labels = metadata.labels ?? {}
-  const { 'k3s.io/node-args': _, 'flannel.alpha.coreos.com/backend-type': __, ...annotations } = metadata.annotations ?? {}
+  const {
+    'k3s.io/node-args': _,
+    'flannel.alpha.coreos.com/backend-type': __,
+    ...annotations
+  } = metadata.annotations ?? {}
   node.annotations = annotations
   node.unschedulable = spec?.unschedulable ?? false
   node.taints = spec?.taints

@@ -77,7 +77,8 @@ function served(state: ClusterState, event: Extract<WorldEvent, { kind: 'request
   const lost = lostOnTheWay(state)
   if (lost) return lost
   if (apiServers(state).length === 0) return [{ kind: 'unreachable', reason: 'no server answers' }, 200]
-  if (state.writesHang && !changesNothing(event.request) && kindOfWrite(event.request) !== 'Lease') return [timedOut, headersMs]
+  if (state.writesHang && !changesNothing(event.request) && kindOfWrite(event.request) !== 'Lease')
+    return [timedOut, headersMs]
   if (event.fate === 'refused')
     return [{ kind: 'kube-error', status: 500, message: 'etcdserver: request timed out' }, 20]
   const answer = serve(state, event.request)

@@ -52,7 +52,11 @@ const standBy: Command<'stand-by'> = (
     ...(node.handover ?? { isStrict: true }),
     router: settings.families[0]?.router ?? '',
     peers: peers.map(({ router }) => router),
-    routes: { flannel: batch(flannelRoutes), cilium: batch(ciliumRoutes), ...(trialRoutes && { trial: batch(trialRoutes) }) },
+    routes: {
+      flannel: batch(flannelRoutes),
+      cilium: batch(ciliumRoutes),
+      ...(trialRoutes && { trial: batch(trialRoutes) }),
+    },
     decision: network,
     committed: network === 'cilium' || node.handover?.committed === true,
   }

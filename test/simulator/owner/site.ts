@@ -10,14 +10,14 @@ import { StoppedError } from '../../../src/engine/operator.ts'
 import { rollback } from '../../../src/engine/rollback.ts'
 import { verification, verifiedFamilies } from '../../../src/evidence/diagnosis/verification.ts'
 import type { Inventory } from '../../../src/inventory/schema.ts'
+import { forEngine } from '../../../src/library/for-engine.ts'
 import { admit } from '../../../src/run/jobs.ts'
 import { isInPlace, isUnderWay, readForPlan } from '../../../src/run/open-run.ts'
 import { type Choice, choose, planFrom, withOwnReads } from '../../../src/run/planning.ts'
 import { toFlannel, wayToFlannel } from '../../../src/run/rollback-runs.ts'
+import type { RunbookFile } from '../../../src/run/runbook-file.ts'
 import { resumeMove } from '../../../src/run/take-over-plan.ts'
 import { copyOf } from '../copy.ts'
-import { forEngine } from '../../../src/library/for-engine.ts'
-import type { RunbookFile } from '../../../src/run/runbook-file.ts'
 import { accessOf, contextOf, type RunOf, readerOf, unattended } from '../operator/context.ts'
 import { type Disk, emptyDisk } from '../operator/disk.ts'
 import { Killed } from '../operator/process.ts'
@@ -159,10 +159,12 @@ export class Site {
     }
     const hasOtherNodes = !isRollback && more !== 0
     if (!run || (hasOtherNodes && isInPlace(run.of.plan) && isUnderWay(run.state))) {
-      const taken = await takeOver(this.simulation, {}, this.inventory, false, verb === 'rollback' && !to).catch((error) => {
-        if (run || !(error instanceof FailedError)) throw error
-        throw new InputError(`there is no such run, and the cluster can't be read: ${error.message}`)
-      })
+      const taken = await takeOver(this.simulation, {}, this.inventory, false, verb === 'rollback' && !to).catch(
+        (error) => {
+          if (run || !(error instanceof FailedError)) throw error
+          throw new InputError(`there is no such run, and the cluster can't be read: ${error.message}`)
+        },
+      )
       if (taken === null) throw new InputError('there is no such run')
       run = { of: taken.run, disk: this.simulation.disk, alter: taken.breaking, state: await runState(this.simulation) }
       this.runs = [run]

@@ -29,7 +29,8 @@ const hasLaterValues = (cluster: Cluster): boolean => cluster.endsWith('later va
 const hasStages = (cluster: Cluster): boolean => cluster.endsWith('stages') || hasLaterValues(cluster)
 
 /** The command that leads to flannel and leaves nothing. After a later run, a plain `rollback` undoes only that run. */
-export const wholeRollback = (cluster: Cluster): string => (hasLaterValues(cluster) ? 'rollback --to flannel' : 'rollback')
+export const wholeRollback = (cluster: Cluster): string =>
+  hasLaterValues(cluster) ? 'rollback --to flannel' : 'rollback'
 
 export interface Case {
   cluster: Cluster
@@ -96,7 +97,8 @@ function sicknessesOf(random: RandomState, cluster: Cluster): Sick[] {
     return `${kind}:${name}` as Sick
   }
   const ofWhole = [...Object.keys(ofCluster), 'api-hangs', 'operator-away', 'agent-crashes:all', 'dead-member']
-  const ofAll = () => any(random, hasThreeServers(cluster) ? ofWhole : ofWhole.filter((one) => one !== 'dead-member')) as Sick
+  const ofAll = () =>
+    any(random, hasThreeServers(cluster) ? ofWhole : ofWhole.filter((one) => one !== 'dead-member')) as Sick
   const [one, two] = [[ofNode], [ofNode, ofNode]]
   const kinds = any(random, [[], one, one, one, two, two, two, [ofAll], [ofAll], [ofNode, ofAll], [ofNode, ofAll]])
   const chosen = kinds.map((kind) => kind())

@@ -420,7 +420,9 @@ class Judge implements Verdict {
     if (this.#mustBeOnFlannel && !this.#history.lackedWrites(ending)) this.#judgeNewPods('agent-crashes')
     if (this.#history.during(this.#since(ending[0])).length > 0) await this.#judgeReturn()
     for (const event of this.#case.afterHealing ?? []) await this.play(event)
-    if (exit.code === exitCodes.stopped && this.#case.isTakenOver) await this.play(anotherMachine)
+    // If nothing is left but the first machine's locks, there is no move to take over.
+    const isLeft = () => exit.code === exitCodes.stopped && !leftovers(simulation).every(isOfLock)
+    if (this.#case.isTakenOver && isLeft()) await this.play(anotherMachine)
     if (exit.code !== exitCodes.done) exit = await this.play(whole)
     await simulation.idle(60_000)
     // A run that has changed nothing is not rolled back, and the next one takes its locks.
