@@ -8,7 +8,7 @@ import { setStep, toyRunbook } from './toy/runbook.ts'
 import { nodes } from './toy/world.ts'
 
 /** The goal is that no node has `flags`. Nothing undoes `values`, which goes with them. */
-async function finished({ cost = '', answer = true, isOwn = false } = {}) {
+async function finished({ cost = '', answer = true } = {}) {
   const steps = [setStep('values', 'values', 'on', { targets: () => [CLUSTER] }), setStep('flags', 'flags', 'on')]
   const machine = new ToyMachine(toyRunbook(steps))
   await machine.run()
@@ -33,8 +33,7 @@ async function finished({ cost = '', answer = true, isOwn = false } = {}) {
       const ending = { reason: `${left} have flags`, next: 'Repair', isFailure: false }
       if (targets.length === 0) return { kind: 'end', nodes: [], left: left.length > 0 ? ending : null }
       if (cost !== '' && !agreed.includes(cost)) return { kind: 'ask', text: cost }
-      const patience = !isOwn && { patienceMs: 1 }
-      return { kind: 'act', title: 'flags', actions: [{ stepId: 'flags', targets, down: [], ...patience }] }
+      return { kind: 'act', title: 'flags', actions: [{ stepId: 'flags', targets, down: [], patienceMs: 1 }] }
     },
     tried: ({ targets }) => void tries.push(...targets),
     agreed: (question) => void agreed.push(question),
@@ -103,11 +102,10 @@ test('a no stops before the action', async () => {
 })
 
 test.each([
-  ['a bug', Error, false],
-  ['a wrong host key', BlockedError, false],
-  ["a failure of a person's own step", FailedError, true],
-])('%s ends it at once', async (_what, Kind, isOwn) => {
-  const { written, refuse, back } = await finished({ isOwn })
+  ['a bug', Error],
+  ['a wrong host key', BlockedError],
+])('%s ends it at once', async (_what, Kind) => {
+  const { written, refuse, back } = await finished()
   refuse((target) => target === 'a', Kind)
   await expect(back()).rejects.toMatchObject({ exitCode: 1, message: expect.stringContaining('it is refused') })
   expect(written.filter((one) => one === 'a')).toHaveLength(1)

@@ -11,7 +11,7 @@ import { anotherMachine, Story } from './sick/story.ts'
 
 const { done, stopped, blocked } = exitCodes
 
-async function after(cluster: Case['cluster'], from: string, ...events: string[]): Promise<Story> {
+async function storyOf(cluster: Case['cluster'], from: string, ...events: string[]): Promise<Story> {
   const story = new Story(await siteOf({ cluster, from, events: [] }))
   for (const event of events) await story.play(event)
   return story
@@ -30,8 +30,8 @@ const screen = async (story: Story, line: string) => (await screenOf(story, line
 
 test('from the end of the stages, K3s restarts once on each node, and it takes at most 1.5 times as long as from the move', async () => {
   const [ofStages, ofMove] = [
-    await after('three servers and stages', 'finished'),
-    await after('three servers', 'finished'),
+    await storyOf('three servers and stages', 'finished'),
+    await storyOf('three servers', 'finished'),
   ]
   const starts = nodesOf(ofStages).map(({ unit }) => unit.starts)
   const [long, short] = [await ofStages.play('rollback'), await ofMove.play('rollback')]
@@ -44,14 +44,14 @@ describe('after a later run has applied the values', () => {
   const states = ({ site }: Story) => Promise.all(site.runs.map(async (run) => (await runState(run)).finished))
 
   test('a plain rollback undoes only that run', async () => {
-    const story = await after('later values', 'finished')
+    const story = await storyOf('later values', 'finished')
     expect(await story.play('rollback')).toMatchObject({ code: done })
     expect(nodesOf(story).flatMap(carriersOf)).toEqual(['cilium', 'cilium', 'cilium'])
     expect(await states(story)).toEqual(['rolled-back', 'done'])
   })
 
   test('with all agents crashing, its last screen offers flannel, and that command undoes both runs', async () => {
-    const story = await after('later values', 'finished', 'agent-crashes:all', 'wait 60s')
+    const story = await storyOf('later values', 'finished', 'agent-crashes:all', 'wait 60s')
     const text = await screen(story, 'rollback --yes')
     expect(text.slice(0, text.indexOf('resuming run'))).toContain('migrate rollback --to flannel')
     expect(text).toContain('To go back to flannel instead, run: migrate rollback --to flannel')
@@ -65,7 +65,7 @@ describe('after a later run has applied the values', () => {
     'rollback',
     'resume',
   ])('%s continues a rollback to flannel that was killed, with both runs', async (command) => {
-    const story = await after('later values', 'services', 'rollback --to flannel, kill at flannel:s1')
+    const story = await storyOf('later values', 'services', 'rollback --to flannel, kill at flannel:s1')
     expect(await story.play(command)).toMatchObject({ code: done })
     expect(await states(story)).toEqual(['rolled-back', 'rolled-back'])
     await story.site.simulation.idle(60_000)
@@ -81,7 +81,7 @@ describe('another machine', () => {
     ['three servers and stages', 'rollback'],
     ['three servers and later values', 'rollback --to flannel'],
   ] as const)('%s: finishes a rollback that a server has missed, when the release is gone', async (cluster, command) => {
-    const story = await after(cluster, 'finished', ...missed, command)
+    const story = await storyOf(cluster, 'finished', ...missed, command)
     expect(story.site.state.cilium.release).toBeNull()
     expect(await codesOf({ cluster, from: 'finished', events: [...missed, command], isTakenOver: true })).toEqual([
       stopped,
@@ -90,7 +90,7 @@ describe('another machine', () => {
   })
 
   test('does not resume a move whose rollback has begun', async () => {
-    const story = await after('three servers', 'finished', ...missed, 'rollback', 'heal', 'wait 120s', anotherMachine)
+    const story = await storyOf('three servers', 'finished', ...missed, 'rollback', 'heal', 'wait 120s', anotherMachine)
     expect(await story.play('resume')).toMatchObject({
       code: blocked,
       error: expect.stringContaining('only a whole rollback'),
@@ -109,13 +109,13 @@ describe('cordons', () => {
     ['after it has got flannel back', 'finished', ['rollback, no-ssh:a1 at task.afterUndo:switch']],
     ['before its K3s has lost flannel', 'commit-servers', ['no-ssh:a1', 'rollback']],
   ])('a node that loses only SSH %s gets none', async (_when, from, events) => {
-    const story = await after('three servers', from, ...events)
+    const story = await storyOf('three servers', from, ...events)
     expect(story.site.thrown).toMatchObject({ exitCode: stopped })
     expect(cordoned(story)).toEqual([])
   })
 
   test('the last screen names each cordon and each deleted pod', async () => {
-    const story = await after('three servers', 'finished')
+    const story = await storyOf('three servers', 'finished')
     const { name, node } = story.site.state.pods.find(({ labels }) => labels['k8s-app'] === 'kube-dns')
     await story.play(`down:${node}`)
     const last = (text: string) => text.slice(text.lastIndexOf('next:'))
@@ -135,12 +135,12 @@ describe('in the trial, the healthy nodes switch back and stay', () => {
       .flatMap(carriersOf)
 
   test('although a node is down and the API answers no write', async () => {
-    const story = await after('three servers', 'trial', 'down:a1', 'writes-hang', 'rollback', 'wait 600s')
+    const story = await storyOf('three servers', 'trial', 'down:a1', 'writes-hang', 'rollback', 'wait 600s')
     expect(networks(story)).toEqual(['flannel', 'flannel', 'flannel'])
   })
 
   test.each(['down:a1', 'writes-denied'])("although %s keeps a user's own step from being undone", async (sick) => {
-    const story = await after('three servers and own steps', 'own-tried-on-nodes', sick)
+    const story = await storyOf('three servers and own steps', 'own-tried-on-nodes', sick)
     expect(await story.play('rollback')).toMatchObject({ code: stopped })
     await story.play('wait 600s')
     expect(new Set(networks(story))).toEqual(new Set(['flannel']))

@@ -14,3 +14,6 @@ export const pathSchema = z.string().refine(isPath, {
 
 /** K3s' systemd unit, without its suffix: the installer's names begin with `k3s`. */
 export const k3sUnitSchema = z.string().regex(/^k3s[\w:.@\\-]*$/, 'expected the name of a unit that begins with "k3s"')
+
+/** It names folders and units on every node, so it can't be any word. */
+export const runIdSchema = z.string().regex(/^\d{8}-\d{6}-[0-9a-f]{4}$/)

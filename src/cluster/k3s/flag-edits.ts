@@ -75,12 +75,19 @@ export function editUnit(text: string, { key, value }: FlagEdit, path: string): 
   })
 }
 
+const heading = '# Written by cni-migrate. Its rollback deletes this file.\n'
+
+/** Whether a run may have written this line of our drop-in. */
+export const isOwnLine = (line: string): boolean =>
+  line === heading.trim() ||
+  /^((flannel-backend|disable-network-policy|disable-kube-proxy|disable\+): [\w-]+)?$/.test(line)
+
 /**
  * Sets flags in our drop-in, and adds those that it does not have.
  * @param text the drop-in; empty when it does not exist yet
  */
 export function editDropIn(text: string, edits: readonly FlagEdit[]): string {
-  const start = text === '' ? '# Written by cni-migrate. Its rollback deletes this file.\n' : text
+  const start = text === '' ? heading : text
   return edits.reduce((now, edit) => {
     const line = `${edit.key}: ${edit.value}`
     const adds = edit.key.endsWith('+')
@@ -97,6 +104,7 @@ export function editDropIn(text: string, edits: readonly FlagEdit[]): string {
  */
 export function uneditDropIn(text: string, edits: readonly FlagEdit[], former: string): string | null {
   const lines = text.split(/(?<=\n)/).flatMap((line) => {
+    if (line === heading && former === '') return []
     const edit = edits.find(({ key, value }) => line.replace(/[ \t]#.*/, '').trimEnd() === `${key}: ${value}`)
     if (edit === undefined) return line
     const start = edit.key.endsWith('+') ? `${edit.key}: ${edit.value}` : `${edit.key}:`

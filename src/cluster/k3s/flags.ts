@@ -21,6 +21,7 @@ import {
   editYaml,
   type FlagEdit,
   isOwnDropIn,
+  isOwnLine,
   uneditDropIn,
 } from './flag-edits.ts'
 
@@ -156,10 +157,6 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
   },
 }
 
-/** What runs write into our drop-in. */
-const ownLine =
-  /^(# Written by cni-migrate.*|(flannel-backend|disable-network-policy|disable-kube-proxy|disable\+): [\w-]+|)$/
-
 async function undoInDropIn(
   world: World,
   target: string,
@@ -171,7 +168,7 @@ async function undoInDropIn(
   const rest = uneditDropIn(present, edits, masked.before ?? '')
   if (rest === present) return
   const former = (masked.before ?? '').split('\n')
-  if (now && present.split('\n').some((line) => !ownLine.test(line) && !former.includes(line)))
+  if (now && present.split('\n').some((line) => !isOwnLine(line) && !former.includes(line)))
     await keepChanged(world, target, path, now, rest !== null, task)
   const node = world.nodes.get(target)
   // Also without the file: the step may have failed after it created the folder.

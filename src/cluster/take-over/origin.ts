@@ -12,16 +12,13 @@ import type { Operation, TaskContext } from '../../engine/model.ts'
 import { purgeOf } from '../cleanup/purge.ts'
 import { moveStartSchema } from '../drift/move-start.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { pathSchema } from '../facts/names.ts'
+import { pathSchema, runIdSchema } from '../facts/names.ts'
 import { backendNames } from '../flannel/network.ts'
 import { hasImage } from '../pods/images-present.ts'
 import type { World } from '../steps/world.ts'
 
 export const originFile = `${stateFolder}/origin.json`
 const mostBytes = 1_000_000
-
-/** It names folders and units on every node, so it can't be any word. */
-export const runIdSchema = z.string().regex(/^\d{8}-\d{6}-[0-9a-f]{4}$/)
 
 const flag = (value: z.ZodType<string>) =>
   z.object({ value, from: z.union([z.literal('default'), pathSchema]) }).exactOptional()

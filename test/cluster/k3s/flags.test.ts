@@ -159,6 +159,19 @@ it('keeps what others wrote since, also when the undo is repeated', async () => 
   expect(text()).toBe('tls-san: new.example.org\n')
 })
 
+it('steps that share our drop-in can be undone in any order, also twice', async () => {
+  const { text, apply, undo } = withDropIn()
+  const first = k3sFlags.diff(someFacts(), 's1', { flags })
+  await apply(first)
+  const second = k3sFlags.diff(k3sFlags.predict(someFacts(), 's1', first), 's1', { flags: { 'disable+': 'servicelb' } })
+  await apply(second)
+  await undo(first)
+  expect(text()).toBe('disable+: servicelb\n')
+  await undo(second)
+  await undo(second)
+  expect(text()).toBeNull()
+})
+
 it('deletes our drop-in when K3s has the wanted values without it', async () => {
   const defaults = { 'flannel-backend': 'vxlan', 'disable-network-policy': 'false' }
   const { text, apply, undo } = withDropIn()
