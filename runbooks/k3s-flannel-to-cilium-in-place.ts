@@ -22,7 +22,7 @@ export const inPlace = [
   phase('prepare', 'Prepare', [
     builtin['needs-tried'](), // check that SELinux and AppArmor let migrate's systemd units do their work
     builtin['origin-kept'](), // save the original state on each node, so that any machine can roll back
-    onRollback['quiet-way-back'](), // after a take-over, resume the CronJobs that the other machine has suspended
+    onRollback['take-over-way-back'](), // after a take-over, remove what the other machine's stages have left
     builtin['flows-recorded'](), // stop recording which workloads talk to each other on flannel
     builtin['policies-corrected'](), // if the inventory asks for it, correct policies that Cilium reads differently
     builtin.images(), // pull Cilium's images on every node

@@ -2,9 +2,8 @@
 import type { Goal } from '../cluster/rollback/goal.ts'
 import { isOfAddresses, replacesServiceLb } from '../cluster/rollback/kinds.ts'
 import type { Outlook } from '../cluster/rollback/look.ts'
-import type { Outage, PlannedStep } from '../engine/model.ts'
-
-type Break = Pick<Outage, 'what' | 'expectedMs'>
+import { duration } from '../base/duration.ts'
+import type { PlannedStep } from '../engine/model.ts'
 
 /** By the entry of Cilium's ConfigMap with which only Cilium knows these connections, so that the kernel can't continue them. */
 const knownOnlyToCilium = [
@@ -15,23 +14,23 @@ const knownOnlyToCilium = [
 
 /** Cilium's removal, and the restarts of K3s that follow it. */
 const untilServiceLbMs = 180_000
+const untilMetalLbMs = 2_000
 
 /** @param steps those that the rollback would undo */
 export function breaksAtSwitch(
   { goal, outlook }: { goal: Goal; outlook: Outlook | null },
   steps: readonly PlannedStep[],
-): Break[] {
+): string[] {
   const hasStages = goal.steps.some(({ operation }) => operation === 'stage.agents-way-back')
   if (outlook === null || !steps.some(({ stepId }) => stepId === 'switch')) return []
   const config = outlook.sight.kube?.cilium.config
   const ended = knownOnlyToCilium.filter(([key, value]) => (config ? config[key] === value : hasStages))
-  const addresses = steps.filter(isOfAddresses).map((step): Break => {
-    return replacesServiceLb(step, goal)
-      ? {
-          what: 'LoadBalancer Services, until ServiceLB gives them their former addresses',
-          expectedMs: untilServiceLbMs,
-        }
-      : { what: 'LoadBalancer addresses, for clients that must ask with ARP', expectedMs: 2_000 }
-  })
-  return [...ended.map(([, , what]) => ({ what: `${what} break`, expectedMs: 0 })), ...addresses]
+  const addresses = steps
+    .filter(isOfAddresses)
+    .map((step) =>
+      replacesServiceLb(step, goal)
+        ? `LoadBalancer Services, until ServiceLB is back: ${duration(untilServiceLbMs)}`
+        : `LoadBalancer addresses, for clients that must ask with ARP: ${duration(untilMetalLbMs)}`,
+    )
+  return [...ended.map(([, , what]) => `${what} break`), ...addresses]
 }

@@ -94,19 +94,14 @@ function interruptions(preview: Preview, expected: readonly Expected[]): string[
     intents: targets.map((target) => ({ target })),
   }))
   const losesQuorum = costsOf(preview).some((cost) => cost.includes('quorum'))
-  const { outages } = rollbackEffects(preview.plan, preview.state, undone)
-  const lines = [
-    ...outages,
-    ...breaksAtSwitch(
-      preview,
-      expected.map(({ step }) => step),
-    ),
-  ].map(({ what, expectedMs }) => {
+  const lines = rollbackEffects(preview.plan, preview.state, undone).outages.map(({ what, expectedMs }) => {
     if (losesQuorum && what.includes('API')) return 'the API, as the warning says'
     // A connection that breaks does not come back after some time.
     const ends = /^open connections.*?( may)? break$/s.exec(what)
     return ends ? `${firstSentence(what)}${ends[1] ?? ''} break` : `${firstSentence(what)}: ${duration(expectedMs)}`
   })
+  const steps = expected.map(({ step }) => step)
+  lines.push(...breaksAtSwitch(preview, steps))
   return lines.length === 0 ? ['no traffic'] : [...new Set(lines)]
 }
 

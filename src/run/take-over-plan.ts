@@ -9,15 +9,12 @@ import { toolVersion } from '../base/version.ts'
 import { admittedLabel, hasLabels, labelsOf } from '../cluster/cilium/labels.ts'
 import { hasLastValues, keepsLastValues } from '../cluster/cilium/standing.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
-import { withoutFlannel } from '../cluster/flannel/flags.ts'
 import type { Flows } from '../cluster/flows/facts.ts'
 import { podsAdoptable } from '../cluster/in-place/checks.ts'
-import { k3sFlags } from '../cluster/k3s/flags.ts'
-import { withoutKubeProxy } from '../cluster/k3s/service-flags.ts'
 import { nodesOfRole } from '../cluster/steps/step.ts'
 import { canOnlyGoBack, hasRollbackBegun, progressOfRollback } from '../cluster/take-over/begun-rollback.ts'
 import { type FoundMove, findMove } from '../cluster/take-over/find-move.ts'
-import { kubeProxyOffIn } from '../cluster/take-over/former-flags.ts'
+import { withFoundChanges } from '../cluster/take-over/found-changes.ts'
 import {
   type Installed,
   installedSettings,
@@ -138,27 +135,9 @@ export async function planTakeOver(
   const installs = progress.found.every(({ stepId, place }) => stepId !== 'cilium-beside' || place !== 'passed')
 
   const steps = planned.steps.map((step) => {
-    if (step.stepId === 'commit') {
-      // kube-router's rules may be gone by now.
-      const change = (target: string) => ({ hadKubeRouter: move.origins[target]?.hadKubeRouter ?? true })
-      return { ...step, tasks: step.tasks.map((task) => ({ ...task, change: change(task.target) })) }
-    }
-    if (step.stepId === 'commit-flags') {
-      const tasks = step.tasks.map((task) => {
-        const node = move.facts.nodes[task.target]
-        const flags = { ...withoutFlannel, ...withoutKubeProxy }
-        return node && kubeProxyOffIn(node.k3s) ? { ...task, change: k3sFlags.diff(facts, node.name, { flags }) } : task
-      })
-      return { ...step, tasks }
-    }
     // The release may lack values that this release of migrate would install. That is no drift.
-    if (
-      isRollback ||
-      step.stepId !== 'cilium-alone' ||
-      installs ||
-      progress.found.some(({ stepId }) => stepId === step.stepId)
-    )
-      return step
+    const isAhead = !isRollback && !installs && progress.found.every(({ stepId }) => stepId !== step.stepId)
+    if (step.stepId !== 'cilium-alone' || !isAhead) return withFoundChanges(step, move)
     const phase = runbook.phases({}, facts).find(({ id }) => id === step.phaseId)
     const own = phase?.steps.find(({ id }) => id === step.stepId)
     return phase && own ? planStep(phase, own, { ...facts, kube: move.facts.kube }, []).planned : step

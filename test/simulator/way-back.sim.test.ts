@@ -8,6 +8,7 @@ import { playCase } from './sick/judge.ts'
 import { leftovers } from './sick/leftovers.ts'
 import { carriersOf } from './sick/new-pods.ts'
 import { anotherMachine, Story } from './sick/story.ts'
+import { moved, shopOnFlannel } from './verdict/shop.ts'
 
 const { done, stopped, blocked } = exitCodes
 
@@ -162,4 +163,21 @@ test('with a dead etcd member, the rollback asks before the first restart of a s
   })
   expect(broken, told.join('\n')).toEqual({})
   expect(questions.join('\n')).toContain("etcd's member old")
+})
+
+test("ServiceLB returns only when Cilium's agents are gone, and the preview says how long the addresses are away", async () => {
+  const story = new Story(await moved(shopOnFlannel()))
+  expect(await story.play('resume')).toMatchObject({ code: done })
+  const { state } = story.site
+  const hasServiceLb = () => state.pods.some(({ name, deleted }) => name.startsWith('svclb-') && !deleted)
+  let wasBesideCilium = false
+  story.look = () => {
+    wasBesideCilium ||= hasServiceLb() && Object.keys(state.cilium.agents).length > 0
+  }
+  const { text, exitCode } = await screenOf(story, 'rollback --yes', 200)
+  expect(exitCode, text).toBe(done)
+  expect(text).toMatch(/LoadBalancer Services.*: \d+ min/)
+  expect(text).not.toContain('was changed after the run')
+  expect([hasServiceLb(), wasBesideCilium]).toEqual([true, false])
+  expect(nodesOf(story).flatMap(({ files }) => Object.keys(files).filter((path) => path.endsWith('cni-migrate.yaml')))).toEqual([])
 })

@@ -3,7 +3,8 @@
 # $1: the folder that has the lock. $2: the nonce of its owner.
 
 set -eu
-[ -d "$1/lock" ] || exit 0
+# A node whose disk was full may have got no lock, and the folder later.
+[ -d "$1/lock" ] || { rmdir -- "$1" 2>/dev/null || :; exit 0; }
 grep -qF -- "\"nonce\":\"$2\"" "$1/lock/owner" || exit 0
 lock=$1/lock
 # On a full disk, it is a link to a folder in /run.

@@ -135,12 +135,6 @@ const formerK3s: readonly Part[] = [
     },
     waits: true,
   },
-  {
-    title: 'remove publishNotReadyAddresses from Services',
-    has: named('kube.services-kept'),
-    isNeeded: ({ kube }, { isOpen }) => kube?.services.some((one) => one.publishesUnready === 'ours') ?? isOpen,
-    isSafe: hasApi,
-  },
 ]
 
 const toFlannel: readonly Part[] = [
@@ -234,6 +228,13 @@ const withoutCilium: readonly Part[] = [
 ]
 
 const end: readonly Part[] = [
+  {
+    // After every restart of K3s, because each sets it for a moment.
+    title: 'remove publishNotReadyAddresses from Services',
+    has: named('kube.services-kept'),
+    isNeeded: ({ kube }, { isOpen }) => kube?.services.some((one) => one.publishesUnready === 'ours') ?? isOpen,
+    isSafe: hasApi,
+  },
   {
     title: 'stop measuring',
     has: startsProbes,

@@ -8,7 +8,7 @@ import { stopCilium } from '../release/uninstalled.ts'
 import { rollbackOnly, type StepTable } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { all, minutes, onEveryNode } from '../steps/step.ts'
-import { readKube } from '../steps/world.ts'
+import { mustAnswer } from '../steps/world.ts'
 import { cordonLeftBehind } from './cordon.ts'
 import { keeperRemoved } from './keeper-removed.ts'
 import { makeRoom } from './make-room.ts'
@@ -23,6 +23,18 @@ const nodesReady = onRollback({
     const scope = { agent: false, tables: [] }
     for (const runId of runs.filter((id) => id === task.runId || runIdSchema.safeParse(id).success))
       await underGuardsLeft(world, [target], scope, { ...task, runId }, async () => {}, undoUnderGuard)
+  },
+})
+
+/** Its note is the id of a later run that held the locks. Only the plan of a take-over has one. */
+const stagesLeft = onRollback<string | null>({
+  name: 'take-over.way-back',
+  how: "resume the CronJobs and Flux objects that have migrate's annotation, and stop the probes of a later run",
+  async run(world, _target, laterRun) {
+    const facts = await world.look(['kube'])
+    await setAllSuspended(world.kube, itemsLeft(mustAnswer(facts.kube), false), false)
+    const { data: runId } = runIdSchema.safeParse(laterRun)
+    if (runId !== undefined) await world.probe.stop(runId, facts)
   },
 })
 
@@ -58,20 +70,16 @@ export const rollbackOnlySteps = {
     timeoutMs: minutes(10),
   }),
 
-  'quiet-way-back': {
+  'take-over-way-back': {
     ...rollbackOnly({
-      title: 'resume the CronJobs and Flux objects that another machine has suspended',
-      why: 'A take-over lacks the journal of the stages, which suspend them.',
-      operation: onRollback({
-        name: 'kube.quiet-way-back',
-        how: "resume the CronJobs and Flux objects that have migrate's annotation",
-        run: async (world) => setAllSuspended(world.kube, itemsLeft(await readKube(world), false), false),
-      }),
+      title: "remove what another machine's stages have left",
+      why: 'A take-over lacks the journal of the stages, which suspend CronJobs and may have probes of their own.',
+      operation: stagesLeft,
       targets: () => [CLUSTER],
       order: 'serial',
-      timeoutMs: minutes(2),
+      timeoutMs: minutes(5),
     }),
-    when: (facts: Facts) => facts.moveStart !== undefined && itemsLeft(facts.kube, false).length > 0,
+    when: (facts: Facts) => facts.moveStart !== undefined,
   },
 
   'keeper-removed': {

@@ -48,9 +48,11 @@ const disarmGuard: Handler = (_state, node, { args: [folder = ''] }) => {
   return said('')
 }
 
-const lookAtGuard: Handler = (state, node, _call) => {
+const lookAtGuard: Handler = (state, node, { args: [folder = ''] }) => {
   const { guard } = node
-  if (guard === null) return said('none\n')
+  if (!(`${folder}/armed` in node.files)) return said('none\n')
+  // A simulated node has one timer, which the guard of another run has taken.
+  if (guard === null) return said('gone\n')
   if (guard.state === 'spared') return said('spared\nspared: another node answers\n')
   if (guard.state !== 'fired') return said(`${guard.state}\n`)
   const atMs = Math.round(Math.min(guard.firesAtMs, state.nowMs) + node.clockSkewMs)

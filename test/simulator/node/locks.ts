@@ -23,7 +23,7 @@ const inspectLock: Handler = (_state, node, { args: [folder = ''] }) =>
   said(node.files[`${folder}/lock/owner`]?.text ?? 'free\n')
 
 const releaseLock: Handler = (_state, node, { args: [folder = '', nonce] }) => {
-  if (!node.files[`${folder}/lock`]) return said('')
+  if (!node.files[`${folder}/lock`]) removeEmpty(node, folder)
   if (node.files[`${folder}/lock/owner`]?.text.includes(`"nonce":"${nonce}"`)) {
     delete node.files[`${folder}/lock/owner`]
     removeEmpty(node, `${folder}/lock`)
