@@ -72,6 +72,7 @@ jobs:
           - real/bad-values
           - real/vm
           - real/wary-servers
+          - real/way-back
           - real/watch
           - real/why-move
     uses: ./.github/workflows/slow-test.yml

@@ -24,12 +24,15 @@ import { readPaths } from '../cluster/probes/node-paths.ts'
 import { probeState } from '../cluster/probes/probe-state.ts'
 import { readPairs } from '../cluster/probes/read-pairs.ts'
 import { readTrafficPaths } from '../cluster/probes/traffic-paths.ts'
+import { roundsOf } from '../cluster/rollback/rounds.ts'
 import { aboutFailedStage } from '../cluster/stages/failed.ts'
 import type { OutageProbe, World } from '../cluster/steps/world.ts'
 import { tryWrites } from '../cluster/writes/facts.ts'
+import { joinedPlan } from '../engine/joined-runs.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
 import type { Clock, FactsReader, Plan, ReadTargets } from '../engine/model.ts'
+import { rollbackTowards } from '../engine/next-commands.ts'
 import type { RecordFiles, RunContext } from '../engine/session.ts'
 import { foldState, isInForce, type RunState } from '../engine/state.ts'
 import { pairsToFollow } from '../evidence/outages/outage-probe.ts'
@@ -39,7 +42,7 @@ import { askingSteps } from '../library/for-engine.ts'
 import { runbookOfRun } from './chosen-runbook.ts'
 import { checkRollback, checkWayForward } from './look-first.ts'
 import { deletionLookout, newcomerLookout } from './node-changes.ts'
-import { roundsOf } from './rollback-rounds.ts'
+import { goalOfRun, toFlannel } from './rollback-runs.ts'
 import type { RunbookFile } from './runbook-file.ts'
 
 /** A cluster's nodes and API: real ones, or those of a simulation. */
@@ -119,11 +122,22 @@ interface RunParts
   extends ClusterAccess,
     Pick<
       Context,
-      'runId' | 'idOnNodes' | 'initialFacts' | 'journal' | 'records' | 'reader' | 'operator' | 'interrupts' | 'emit'
+      | 'runId'
+      | 'idOnNodes'
+      | 'initialFacts'
+      | 'journal'
+      | 'records'
+      | 'reader'
+      | 'operator'
+      | 'interrupts'
+      | 'emit'
+      | 'later'
     > {
   plan: Plan
   /** The plan's runbook file, if it has one. */
   own?: RunbookFile | undefined
+  /** This machine has a move in place that `rollback --to flannel` would undo. */
+  offersFlannel?: boolean | undefined
   backups: World['backups']
   probe: OutageProbe
   lostChart?: World['lostChart']
@@ -192,7 +206,7 @@ export function looking(reader: FactsReader<Facts>, planned: Facts, { nodes }: P
 
 /** Everything that the engine needs for one run. */
 export function openRun(parts: RunParts): Context {
-  const { inventory, nodes, kube, clock, backups, locks, probe, own, lostChart, ...rest } = parts
+  const { inventory, nodes, kube, clock, backups, locks, probe, own, lostChart, offersFlannel, ...rest } = parts
   const runbook = runbookOfRun(parts.plan, inventory, own)
   const asking = askingSteps(runbook, runbook.parseParams(parts.plan.params), parts.initialFacts)
   const reader = withAnswers(parts.reader, parts, asking)
@@ -214,10 +228,13 @@ export function openRun(parts: RunParts): Context {
       ),
     // On a thin line that takes minutes, in whichever task needs the program first.
     excusedMs: () => nodes.programSendingMs?.() ?? 0,
-    checkRollback: (...given) => checkRollback(run, ...given),
+    checkRollback: (...given) => checkRollback({ ...run, plan: joinedPlan(parts.plan, parts.later ?? []) }, ...given),
     goneTargets: Object.keys(parts.initialFacts.nodes).filter((name) => !nodes.names.includes(name)),
-    rounds: (plan, ...given) =>
-      roundsOf({ world: { inventory, look, clock }, plan, facts: parts.initialFacts }, ...given),
+    rounds(plan, state, to, emit) {
+      const onWorld = { world: { inventory, look, clock }, plan, facts: parts.initialFacts }
+      const goal = goalOfRun(onWorld, to)
+      return goal && roundsOf(onWorld, goal, state, emit, offersFlannel ? rollbackTowards(toFlannel) : undefined)
+    },
     ...(isInPlace(parts.plan) && {
       canBeTakenOver: isUnderWay,
       obstacle: newcomerLookout(cluster),

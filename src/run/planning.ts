@@ -8,7 +8,7 @@ import type { Facts } from '../cluster/facts/facts.ts'
 import { askJobImages } from '../cluster/release/job-image.ts'
 import { askRepository } from '../cluster/release/repository.ts'
 import { digestOf } from '../engine/json.ts'
-import type { Plan } from '../engine/model.ts'
+import type { FactsReader, Plan } from '../engine/model.ts'
 import { type PlanFile, readPlanFile } from '../engine/plan-file.ts'
 import { plan as makePlan } from '../engine/planner.ts'
 import { valuesRunbook } from '../inventory/runbook-name.ts'
@@ -16,6 +16,7 @@ import type { Inventory } from '../inventory/schema.ts'
 import { familyOf, readAgain, withAnswers } from '../library/answers.ts'
 import { askingSteps } from '../library/for-engine.ts'
 import { flagOf } from '../library/options.ts'
+import type { Access } from '../library/target.ts'
 import { type Chosen, chooseRunbook, fileOfPlan, runbookOf } from './chosen-runbook.ts'
 import type { Connections, Person } from './connections.ts'
 import { inventoryDigest, planAgain } from './plan-check.ts'
@@ -122,9 +123,19 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
     ...(repository && { repository }),
     ...(jobImages && { jobImages }),
   }
+  return await withOwnReads(facts, choice, { ...cluster, inventory, clock: systemClock }, required)
+}
+
+/** The facts, with what the user's own steps read when they are planned. */
+export async function withOwnReads(
+  facts: Facts,
+  choice: Choice,
+  cluster: Access & { reader: FactsReader<Facts> },
+  required: 'all' | 'answering',
+): Promise<Facts> {
   const steps = askedWhenPlanning(choice, facts)
   if (steps.length === 0) return facts
-  const reader = withAnswers(cluster.reader, { ...cluster, inventory, clock: systemClock }, steps)
+  const reader = withAnswers(cluster.reader, cluster, steps)
   const families = steps.map(({ id }) => familyOf(id))
   return { ...facts, ...(await reader.read(families, required, facts)), answersFor: askerOf(choice) }
 }

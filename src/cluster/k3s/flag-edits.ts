@@ -75,12 +75,19 @@ export function editUnit(text: string, { key, value }: FlagEdit, path: string): 
   })
 }
 
+const heading = '# Written by cni-migrate. Its rollback deletes this file.\n'
+
+/** Whether a run may have written this line of our drop-in. */
+export const isOwnLine = (line: string): boolean =>
+  line === heading.trim() ||
+  /^((flannel-backend|disable-network-policy|disable-kube-proxy|disable\+): [\w-]+)?$/.test(line)
+
 /**
  * Sets flags in our drop-in, and adds those that it does not have.
  * @param text the drop-in; empty when it does not exist yet
  */
 export function editDropIn(text: string, edits: readonly FlagEdit[]): string {
-  const start = text === '' ? '# Written by cni-migrate. Its rollback deletes this file.\n' : text
+  const start = text === '' ? heading : text
   return edits.reduce((now, edit) => {
     const line = `${edit.key}: ${edit.value}`
     const adds = edit.key.endsWith('+')
@@ -88,4 +95,20 @@ export function editDropIn(text: string, edits: readonly FlagEdit[]): string {
     const isSet = !adds && new RegExp(`^${edit.key}:`, 'm').test(now)
     return isSet ? editYaml(now, edit, dropInPath()) : `${now}${now.endsWith('\n') ? '' : '\n'}${line}\n`
   }, start)
+}
+
+/**
+ * Takes these edits out of our drop-in, and leaves every other line. So steps that share the file can be undone in any order.
+ * @param former the file before the edits
+ * @returns null: no setting is left
+ */
+export function uneditDropIn(text: string, edits: readonly FlagEdit[], former: string): string | null {
+  const lines = text.split(/(?<=\n)/).flatMap((line) => {
+    if (line === heading && former === '') return []
+    const edit = edits.find(({ key, value }) => line.replace(/[ \t]#.*/, '').trimEnd() === `${key}: ${value}`)
+    if (edit === undefined) return line
+    const start = edit.key.endsWith('+') ? `${edit.key}: ${edit.value}` : `${edit.key}:`
+    return former.split(/(?<=\n)/).findLast((one) => one.startsWith(start)) ?? []
+  })
+  return lines.some((line) => /^[^#\s]/.test(line)) ? lines.join('') : null
 }

@@ -1,10 +1,14 @@
 /** Steps that only the rollbacks of a move in place have. order.ts gives them their places. */
 import { bind, CLUSTER } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { runIdSchema } from '../facts/names.ts'
 import { underGuardsLeft, undoUnderGuard } from '../guard/under-guard.ts'
+import { itemsLeft, setAllSuspended } from '../pods/suspended.ts'
 import { stopCilium } from '../release/uninstalled.ts'
 import { rollbackOnly, type StepTable } from '../steps/declare.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import { all, minutes, onEveryNode } from '../steps/step.ts'
+import { mustAnswer } from '../steps/world.ts'
 import { cordonLeftBehind } from './cordon.ts'
 import { keeperRemoved } from './keeper-removed.ts'
 import { makeRoom } from './make-room.ts'
@@ -14,7 +18,23 @@ const nodesReady = onRollback({
   how: "stop any timer that the run has left to restore the node's network, and make room if /run or the disk is full",
   async run(world, target, _note, task) {
     await makeRoom(world, target, task)
-    await underGuardsLeft(world, [target], { agent: false, tables: [] }, task, async () => {}, undoUnderGuard)
+    // A later run, or a run of another machine, may have left one too.
+    const { runs = [] } = (await world.look(['guards'], [target])).nodes[target]?.guards ?? {}
+    const scope = { agent: false, tables: [] }
+    for (const runId of runs.filter((id) => id === task.runId || runIdSchema.safeParse(id).success))
+      await underGuardsLeft(world, [target], scope, { ...task, runId }, async () => {}, undoUnderGuard)
+  },
+})
+
+/** Its note is the id of a later run that held the locks. Only the plan of a take-over has one. */
+const stagesLeft = onRollback<string | null>({
+  name: 'take-over.way-back',
+  how: "resume the CronJobs and Flux objects that have migrate's annotation, and stop the probes of a later run",
+  async run(world, _target, laterRun) {
+    const facts = await world.look(['kube'])
+    await setAllSuspended(world.kube, itemsLeft(mustAnswer(facts.kube), false), false)
+    const { data: runId } = runIdSchema.safeParse(laterRun)
+    if (runId !== undefined) await world.probe.stop(runId, facts)
   },
 })
 
@@ -49,6 +69,18 @@ export const rollbackOnlySteps = {
     order: 'serial',
     timeoutMs: minutes(10),
   }),
+
+  'take-over-way-back': {
+    ...rollbackOnly({
+      title: "remove what another machine's stages have left",
+      why: 'A take-over lacks the journal of the stages, which suspend CronJobs and may have probes of their own.',
+      operation: stagesLeft,
+      targets: () => [CLUSTER],
+      order: 'serial',
+      timeoutMs: minutes(5),
+    }),
+    when: (facts: Facts) => facts.moveStart !== undefined,
+  },
 
   'keeper-removed': {
     ...onEveryNode,

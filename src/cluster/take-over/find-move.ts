@@ -6,13 +6,14 @@ import type { LockOwner } from '../../engine/lock.ts'
 import type { FactsReader } from '../../engine/model.ts'
 import { isMigrated, isMovingInPlace, standingFamilies, standingOf } from '../cilium/standing.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { runIdSchema } from '../facts/names.ts'
 import { hasRunFlannel } from '../flannel/network.ts'
 import { defaultConfDir } from '../host/cni-files.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { nodesOfRole } from '../steps/step.ts'
 import { mustAnswer } from '../steps/world.ts'
 import { formerFlags } from './former-flags.ts'
-import { type Origin, readOrigin, runIdSchema } from './origin.ts'
+import { type Origin, readOrigin } from './origin.ts'
 import type { Sighting } from './progress.ts'
 import { isTouched, likelyOrigin, unmovedKube, unmovedNode } from './unmoved.ts'
 
@@ -40,11 +41,11 @@ const byName = <T>(nodes: readonly NodeFacts[], of: (node: NodeFacts) => T): Rec
 
 /**
  * null: none is under way.
- * @param known what this machine knows of the nodes before the move
+ * @param ofThisMachine what this machine knows of the nodes before the move
  */
 export async function findMove(
   { nodes, reader }: Cluster,
-  known: Readonly<Record<string, Origin>> = {},
+  ofThisMachine: Readonly<Record<string, Origin>> = {},
 ): Promise<FoundMove | null> {
   const [all, onNodes, locks] = await Promise.all([
     reader.read(standingFamilies, 'all', null),
@@ -56,6 +57,7 @@ export async function findMove(
   const { state } = standingOf(all)
   if (!Object.values(all.nodes).some(hasPart) && !isMovingInPlace(state)) return null
   const notes = nodesOfRole(all, 'server').flatMap((name) => kept.get(name) ?? [])
+  const known: Readonly<Record<string, Origin>> = Object.assign({}, ...notes.map(({ others }) => others), ofThisMachine)
   const hadFlannel = ({ cni }: Origin) => cni.confDir !== defaultConfDir
   const isSecondMove = state === 'stray-keepers' || (isMigrated(all) && notes.length > 0 && !notes.some(hadFlannel))
   const registered = new Map(mustAnswer(all.kube).nodes.map((node) => [node.name, node]))
@@ -69,7 +71,7 @@ export async function findMove(
     (node) => hasPart(node) || runsFlannel(node) || hasRunFlannel(registered.get(node.name)),
   )
   const facts = { ...all, nodes: byName(moving, (node) => node) }
-  const originOf = (node: NodeFacts) =>
+  const originOf = (node: NodeFacts): Origin =>
     kept.get(node.name) ?? (isTouched(facts, node) ? known[node.name] : undefined) ?? likelyOrigin(facts, node)
   const former = await Promise.all(
     moving.map(async (node) => {
