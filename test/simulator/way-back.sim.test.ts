@@ -179,5 +179,7 @@ test("ServiceLB returns only when Cilium's agents are gone, and the preview says
   expect(text).toMatch(/LoadBalancer Services.*: \d+ min/)
   expect(text).not.toContain('was changed after the run')
   expect([hasServiceLb(), wasBesideCilium]).toEqual([true, false])
-  expect(nodesOf(story).flatMap(({ files }) => Object.keys(files).filter((path) => path.endsWith('cni-migrate.yaml')))).toEqual([])
+  expect(
+    nodesOf(story).flatMap(({ files }) => Object.keys(files).filter((path) => path.endsWith('cni-migrate.yaml'))),
+  ).toEqual([])
 })

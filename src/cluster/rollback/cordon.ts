@@ -18,6 +18,8 @@ export function cordonChanges({ nodes, pods }: KubeFacts, behind: readonly strin
   ] as const
 }
 
+export const cordonedText = (name: string): string => `Cordoned ${name}, which has no pod network`
+
 export const cordonLeftBehind = onRollback({
   name: 'nodes.left-behind',
   how: 'cordon each node that stays on Cilium, and delete its CoreDNS pods; uncordon it when it is back on flannel',
@@ -28,7 +30,7 @@ export const cordonLeftBehind = onRollback({
       const unschedulable = down.includes(name) || null
       const patch = { metadata: { annotations: { [cordonKey]: unschedulable && 'true' } }, spec: { unschedulable } }
       await world.kube.patch({ apiVersion: 'v1', kind: 'Node' }, name, undefined, patch)
-      await tell(unschedulable ? `Cordoned ${name}, which has no pod network` : `Uncordoned ${name}`)
+      await tell(unschedulable ? cordonedText(name) : `Uncordoned ${name}`)
     }
     for (const { name, namespace, node } of pods) {
       await world.kube.delete({ apiVersion: 'v1', kind: 'Pod' }, name, namespace)

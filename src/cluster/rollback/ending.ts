@@ -8,7 +8,7 @@ import type { NodeFacts } from '../facts/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { isActive, isComing, isStopped } from '../k3s/unit.ts'
 import { firstFew } from '../steps/finding.ts'
-import { hasOurCordon } from './cordon.ts'
+import { cordonedText, hasOurCordon } from './cordon.ts'
 import { targetOf } from './decide.ts'
 import type { Goal } from './goal.ts'
 import type { Outlook, RunOnWorld } from './look.ts'
@@ -112,7 +112,8 @@ export function ending(
 ): Decision {
   const names = world.inventory.nodes.map(({ name }) => name)
   const nodes = nodeRows(names, { sight, work })
-  const changes = [...made, ...cordoned(sight).map((name) => `${name} stays cordoned until it is back on flannel`)]
+  const earlier = cordoned(sight).filter((name) => !made.includes(cordonedText(name)))
+  const changes = [...made, ...earlier.map((name) => `${name} stays cordoned until it is back on flannel`)]
   const passing = sight.nodes.filter((node) => problemOf(sight, node)?.mayPass).map(({ name }) => name)
   const lastMs = tries.at(-1)?.endMs ?? 0
   if (passing.length > 0 && sight.nowMs - lastMs < sight.pace * settleMs)
