@@ -65,9 +65,9 @@ test("one run ends with the person's values, no stage cuts pods off, and a rollb
 
 test('killed in each stage and in its rollback it goes on, also with pods that started without portmap', async () => {
   const simulation = moved.fork()
-  const killedAt = async (way: 'forward' | 'back', point: string) => {
+  const killedAt = async (way: 'forward' | 'back', point: string, to?: string) => {
     killAt(simulation, point)
-    expect(await go(simulation, way), point).toBe('killed')
+    expect(await go(simulation, way, to), point).toBe('killed')
   }
   const steps = ['values', 'operator', 'agents-1', 'agents-2', 'strategy']
   for (const [at, stage] of stages.entries())
@@ -75,7 +75,7 @@ test('killed in each stage and in its rollback it goes on, also with pods that s
   keepPodsStarting(simulation)
   expect(await go(simulation, 'forward')).toBe('finished')
   for (const [at, stage] of stages.toReversed().entries())
-    await killedAt('back', `task.afterUndo:${stage}-${at % 2 === 0 ? 'values' : 'agents-back'}`)
+    await killedAt('back', `task.afterUndo:${stage}-${at % 2 === 0 ? 'values' : 'agents-back'}`, 'move')
   expect(await go(simulation, 'back')).toBe('rolled-back')
   await settle(simulation)
   expect(endStateOf(simulation.state).reach).toEqual(expect.arrayContaining(origin.reach ?? []))

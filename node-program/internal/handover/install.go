@@ -162,6 +162,7 @@ func (node *Node) StandDown(request requests.StandDown) (nothing, error) {
 			unit.Uninstall(),
 			node.unpin(request),
 			node.openHooks(),
+			pods.LeaveFronts(),
 			node.removeFence(),
 			node.restoreWeights(),
 			errs.Each(slices.Concat(node.rules(), node.strictRules(), node.withoutIdentityMark(), node.withoutMasquerading(), node.withTracking()), kernel.Rule.Remove),

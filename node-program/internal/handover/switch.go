@@ -177,6 +177,9 @@ func (node *Node) prepareSwitch(wanted lease.Switch) (*switching, error) {
 		one.ends, err = node.fillBridge(one.ends)
 		one.filtersErr = errors.Join(one.filtersErr, err)
 	}
+	if wanted.To == requests.Cilium {
+		one.filtersErr = errors.Join(one.filtersErr, pods.LeaveFronts())
+	}
 	// After a boot there are no connections.
 	if before, err := node.state.Network(); err != nil || before != "" && before != wanted.To {
 		errs.Warn(err)

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,7 +33,9 @@ func onCommittedNode(t *testing.T, test func(node testNode)) {
 
 // attachments are the two ways of an agent without the trial's values.
 var attachments = map[string]func(t *testing.T, name, direction string){
-	"tc": func(t *testing.T, name, direction string) { nettest.Attach(t, name, direction, "cil_from_container", 1) },
+	"tc": func(t *testing.T, name, direction string) {
+		nettest.Attach(t, name, direction, "cil_from_container", 1)
+	},
 	"tcx": func(t *testing.T, name, direction string) {
 		accept := asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return()}
 		program, err := ebpf.NewProgram(&ebpf.ProgramSpec{Name: "cil_from_contai", Type: ebpf.SchedCLS, Instructions: accept})
@@ -53,15 +56,30 @@ var attachments = map[string]func(t *testing.T, name, direction string){
 
 var tcx = map[string]ebpf.AttachType{"ingress": ebpf.AttachTCXIngress, "egress": ebpf.AttachTCXEgress}
 
-// isBehind tells whether Cilium's program gets these packets only as a tc filter of priority 2.
-func (node testNode) isBehind(name, direction string) bool {
+// tcxPrograms returns their names, in the order in which they run.
+func (node testNode) tcxPrograms(name, direction string) (names []string) {
 	link, err := kernel.Link(name)
 	nettest.Must(node.t, err)
 	attached, err := bpflink.QueryPrograms(bpflink.QueryOptions{Target: link.Attrs().Index, Attach: tcx[direction]})
+	if err != nil {
+		return nil
+	}
+	for _, one := range attached.Programs {
+		program, err := ebpf.NewProgramFromID(one.ID)
+		nettest.Must(node.t, err)
+		info, err := program.Info()
+		nettest.Must(node.t, errors.Join(err, program.Close()))
+		names = append(names, info.Name)
+	}
+	return names
+}
+
+// isBehind tells whether Cilium's program gets these packets only as a tc filter of priority 2.
+func (node testNode) isBehind(name, direction string) bool {
 	ofPriority := func(priority string) bool {
 		return strings.Contains(nettest.Sh(node.t, "tc filter show dev "+name+" "+direction+" pref "+priority), "cil_from_cont")
 	}
-	return (err != nil || len(attached.Programs) == 0) && ofPriority("2") && !ofPriority("1")
+	return !slices.Contains(node.tcxPrograms(name, direction), "cil_from_contai") && ofPriority("2") && !ofPriority("1")
 }
 
 func (node testNode) isBypassed(name, direction string) bool {
@@ -89,6 +107,27 @@ func TestAPodGoesBackFromAnAgentWithItsFinalValues(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAnAgentThatAttachesAgainGetsNoPacketOfFlannel(t *testing.T) {
+	onCommittedNode(t, func(node testNode) {
+		attachments["tcx"](t, lxc, "ingress")
+		if len(node.tcxPrograms(lxc, "ingress")) == 0 {
+			t.Skip("this kernel has no tcx")
+		}
+		_, err := node.Uncommit(nothing{})
+		nettest.Must(t, errors.Join(err, node.propose(requests.Flannel, 0, longMs), node.converge()))
+
+		attachments["tcx"](t, lxc, "ingress")
+		if order := node.tcxPrograms(lxc, "ingress"); !slices.Equal(order, []string{"cni_migrate", "cil_from_contai"}) {
+			t.Fatalf("the programs run in this order: %v", order)
+		}
+		nettest.Must(t, errors.Join(node.converge(), node.propose(requests.Cilium, 0, longMs)))
+		node.expectOn("cilium")
+		if left := node.tcxPrograms(lxc, "ingress"); len(left) > 0 {
+			t.Fatalf("on Cilium, the pod still has %v", left)
+		}
+	})
 }
 
 func TestTheDevicesFollowThePodsAfterACommit(t *testing.T) {

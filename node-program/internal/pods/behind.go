@@ -98,10 +98,11 @@ func detach(program bpflink.AttachedProgram) error {
 func KeepBypassed() error {
 	ends, err := Ends()
 	return errors.Join(err, errs.Each(ends, func(link netlink.Link) error {
+		frontErr := holdFront(link)
 		if hasMoved, err := PutBehind(link, Bypass.Parent); !hasMoved || err != nil {
-			return err
+			return errors.Join(frontErr, err)
 		}
-		return kernel.UnlessGone(link.Attrs().Name, Bypass.Put(link))
+		return errors.Join(frontErr, kernel.UnlessGone(link.Attrs().Name, Bypass.Put(link)))
 	}))
 }
 

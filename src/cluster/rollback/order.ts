@@ -186,17 +186,18 @@ const withoutCilium: readonly Part[] = [
     needs: 'all',
   },
   {
+    // Soon after the switch, because an agent that runs keeps attaching its programs in front of flannel.
+    title: 'stop Cilium',
+    has: named('cilium-stop-way-back'),
+    isSafe: (round) =>
+      mayChangeCilium(round) && !round.nodes.some((one) => isHealthy(one) && round.behind.has(one.name)),
+  },
+  {
     title: 'stop recording traffic, and remove rules and routes of the move',
     has: (step, goal) =>
       goal.isFlannel && [isOnHost, suspends, named('measure-commit', 'flows-watched')].some((is) => is(step)),
     isSafe: (round, { step }) =>
       isPast(round, 'switch') && (round.silent.size === 0 || step.stepId !== 'measure-commit'),
-  },
-  {
-    title: 'stop Cilium',
-    has: named('cilium-stop-way-back'),
-    isSafe: (round) =>
-      mayChangeCilium(round) && !round.nodes.some((one) => isHealthy(one) && round.behind.has(one.name)),
   },
   {
     title: 'remove Cilium from the nodes',
