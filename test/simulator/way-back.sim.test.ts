@@ -98,6 +98,17 @@ describe('another machine', () => {
     })
   })
 
+  test('cleans an agent that has missed the rollback, and has booted with flannel since', async () => {
+    const one: Case = { cluster: 'stages', from: 'services', events: ['down:a2', 'rollback'], isTakenOver: true }
+    expect(await codesOf(one)).toEqual([stopped, done])
+  })
+
+  test('does not mistake the keepers of a rollback that reached no server for strays', async () => {
+    const story = await storyOf('stages', 'services', 'no-ssh:s1', 'rollback', 'heal', anotherMachine)
+    expect(await story.play('rollback')).toMatchObject({ code: done })
+    expect(nodesOf(story).flatMap(carriersOf)).toEqual(['flannel', 'flannel', 'flannel'])
+  })
+
   test('resumes the CronJobs that a stage has suspended', async () => {
     const events = ['writes-denied', 'rollback']
     expect(await codesOf({ cluster: 'stages', from: 'services', events, isTakenOver: true })).toEqual([stopped, done])

@@ -41,11 +41,11 @@ const byName = <T>(nodes: readonly NodeFacts[], of: (node: NodeFacts) => T): Rec
 
 /**
  * null: none is under way.
- * @param ofThisMachine what this machine knows of the nodes before the move
+ * @param known what this machine knows of the nodes before the move
  */
 export async function findMove(
   { nodes, reader }: Cluster,
-  ofThisMachine: Readonly<Record<string, Origin>> = {},
+  known: Readonly<Record<string, Origin>> = {},
 ): Promise<FoundMove | null> {
   const [all, onNodes, locks] = await Promise.all([
     reader.read(standingFamilies, 'all', null),
@@ -57,9 +57,11 @@ export async function findMove(
   const { state } = standingOf(all)
   if (!Object.values(all.nodes).some(hasPart) && !isMovingInPlace(state)) return null
   const notes = nodesOfRole(all, 'server').flatMap((name) => kept.get(name) ?? [])
-  const known: Readonly<Record<string, Origin>> = Object.assign({}, ...notes.map(({ others }) => others), ofThisMachine)
+  const onServers: Readonly<Record<string, Origin>> = Object.assign(Object.create(null), ...notes.map(({ others }) => others))
+  const isRollingBack = [...kept.values()].some((origin) => origin.isRollingBack)
   const hadFlannel = ({ cni }: Origin) => cni.confDir !== defaultConfDir
-  const isSecondMove = state === 'stray-keepers' || (isMigrated(all) && notes.length > 0 && !notes.some(hadFlannel))
+  const looksMoved = state === 'stray-keepers' || (isMigrated(all) && notes.length > 0 && !notes.some(hadFlannel))
+  const isSecondMove = looksMoved && !isRollingBack
   const registered = new Map(mustAnswer(all.kube).nodes.map((node) => [node.name, node]))
   const gone = nodes.names.find((name) => !registered.has(name))
   if (gone !== undefined)
@@ -72,14 +74,14 @@ export async function findMove(
   )
   const facts = { ...all, nodes: byName(moving, (node) => node) }
   const originOf = (node: NodeFacts): Origin =>
-    kept.get(node.name) ?? (isTouched(facts, node) ? known[node.name] : undefined) ?? likelyOrigin(facts, node)
+    kept.get(node.name) ?? onServers[node.name] ?? (isTouched(facts, node) ? known[node.name] : undefined) ?? likelyOrigin(facts, node)
   const former = await Promise.all(
     moving.map(async (node) => {
       const { k3s, backups } = await formerFlags(nodes.get(node.name), node.k3s, originOf(node))
       return { node: unmovedNode(node, originOf(node), k3s), backups }
     }),
   )
-  const unknown = moving.filter(({ name }) => !kept.has(name))
+  const unknown = moving.filter(({ name }) => !kept.has(name) && onServers[name] === undefined)
   const holder = locks.find((one) => one !== null) ?? null
   const ids = [...kept.values(), holder].map((one) => runIdSchema.safeParse(one?.runId).data)
   return {

@@ -1,6 +1,7 @@
 /** P4, P28 and P30: plays a case, and judges it by the simulator's own view. */
 import { duration } from '../../../src/base/duration.ts'
 import { exitCodes } from '../../../src/base/errors.ts'
+import { originFile } from '../../../src/cluster/take-over/origin.ts'
 import { apiServers, servers } from '../cluster/schedule.ts'
 import { type ClusterState, isHeard, type NodeState } from '../cluster/state.ts'
 import { deeds, rest } from '../owner/deeds.ts'
@@ -420,9 +421,9 @@ class Judge implements Verdict {
     if (this.#mustBeOnFlannel && !this.#history.lackedWrites(ending)) this.#judgeNewPods('agent-crashes')
     if (this.#history.during(this.#since(ending[0])).length > 0) await this.#judgeReturn()
     for (const event of this.#case.afterHealing ?? []) await this.play(event)
-    // If nothing is left but the first machine's locks, there is no move to take over.
-    const isLeft = () => exit.code === exitCodes.stopped && !leftovers(simulation).every(isOfLock)
-    if (this.#case.isTakenOver && isLeft()) await this.play(anotherMachine)
+    // Only what a server keeps lets another machine restore every node.
+    const isKept = servers(this.#state).some(({ files }) => originFile in files)
+    if (this.#case.isTakenOver && exit.code === exitCodes.stopped && isKept) await this.play(anotherMachine)
     if (exit.code !== exitCodes.done) exit = await this.play(whole)
     await simulation.idle(60_000)
     // A run that has changed nothing is not rolled back, and the next one takes its locks.
