@@ -57,7 +57,10 @@ export async function findMove(
   const { state } = standingOf(all)
   if (!Object.values(all.nodes).some(hasPart) && !isMovingInPlace(state)) return null
   const notes = nodesOfRole(all, 'server').flatMap((name) => kept.get(name) ?? [])
-  const onServers: Readonly<Record<string, Origin>> = Object.assign(Object.create(null), ...notes.map(({ others }) => others))
+  const onServers: Readonly<Record<string, Origin>> = Object.assign(
+    Object.create(null),
+    ...notes.map(({ others }) => others),
+  )
   const isRollingBack = [...kept.values()].some((origin) => origin.isRollingBack)
   const hadFlannel = ({ cni }: Origin) => cni.confDir !== defaultConfDir
   const looksMoved = state === 'stray-keepers' || (isMigrated(all) && notes.length > 0 && !notes.some(hadFlannel))
@@ -74,7 +77,10 @@ export async function findMove(
   )
   const facts = { ...all, nodes: byName(moving, (node) => node) }
   const originOf = (node: NodeFacts): Origin =>
-    kept.get(node.name) ?? onServers[node.name] ?? (isTouched(facts, node) ? known[node.name] : undefined) ?? likelyOrigin(facts, node)
+    kept.get(node.name) ??
+    onServers[node.name] ??
+    (isTouched(facts, node) ? known[node.name] : undefined) ??
+    likelyOrigin(facts, node)
   const former = await Promise.all(
     moving.map(async (node) => {
       const { k3s, backups } = await formerFlags(nodes.get(node.name), node.k3s, originOf(node))
