@@ -103,11 +103,9 @@ test('a server misses the rollback and returns, and another machine finishes it'
   await expect.poll(() => onNode(lab, 's1', 'systemctl is-active k3s || :'), polling).toBe('active\n')
 
   renameSync(join(operator.home, '.migrate'), join(operator.home, `lost-${Date.now()}`))
-  const refusal = await operator.ends(exitCodes.blocked, ['rollback', '--yes'])
-  const [, nonce] = /--break-lock (\w[\w-]*)/.exec(refusal)
-  const said = await operator.must('rollback', '--yes', '--break-lock', nonce)
+  const said = await operator.must('rollback', '--yes')
   console.log(said)
-  expect(said).toContain('Uncordoned s1')
+  expect(said).toMatch(/This machine takes over.*Uncordoned s1/s)
   await everyNodeReady(lab, 's2')
   await expectNothingLeft()
 })

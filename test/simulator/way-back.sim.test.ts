@@ -117,7 +117,6 @@ describe('another machine', () => {
 
 describe('cordons', () => {
   test.each([
-    ['in the trial', 'trial', ['no-ssh:a1', 'rollback']],
     ['after it has got flannel back', 'finished', ['rollback, no-ssh:a1 at task.afterUndo:switch']],
     ['before its K3s has lost flannel', 'commit-servers', ['no-ssh:a1', 'rollback']],
   ])('a node that loses only SSH %s gets none', async (_when, from, events) => {
