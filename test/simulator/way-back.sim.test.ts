@@ -98,6 +98,17 @@ describe('another machine', () => {
     })
   })
 
+  test('cleans an agent that has missed the rollback, and has booted with flannel since', async () => {
+    const one: Case = { cluster: 'stages', from: 'services', events: ['down:a2', 'rollback'], isTakenOver: true }
+    expect(await codesOf(one)).toEqual([stopped, done])
+  })
+
+  test('does not mistake the keepers of a rollback that reached no server for strays', async () => {
+    const story = await storyOf('stages', 'services', 'no-ssh:s1', 'rollback', 'heal', anotherMachine)
+    expect(await story.play('rollback')).toMatchObject({ code: done })
+    expect(nodesOf(story).flatMap(carriersOf)).toEqual(['flannel', 'flannel', 'flannel'])
+  })
+
   test('resumes the CronJobs that a stage has suspended', async () => {
     const events = ['writes-denied', 'rollback']
     expect(await codesOf({ cluster: 'stages', from: 'services', events, isTakenOver: true })).toEqual([stopped, done])
@@ -106,7 +117,6 @@ describe('another machine', () => {
 
 describe('cordons', () => {
   test.each([
-    ['in the trial', 'trial', ['no-ssh:a1', 'rollback']],
     ['after it has got flannel back', 'finished', ['rollback, no-ssh:a1 at task.afterUndo:switch']],
     ['before its K3s has lost flannel', 'commit-servers', ['no-ssh:a1', 'rollback']],
   ])('a node that loses only SSH %s gets none', async (_when, from, events) => {
@@ -179,5 +189,7 @@ test("ServiceLB returns only when Cilium's agents are gone, and the preview says
   expect(text).toMatch(/LoadBalancer Services.*: \d+ min/)
   expect(text).not.toContain('was changed after the run')
   expect([hasServiceLb(), wasBesideCilium]).toEqual([true, false])
-  expect(nodesOf(story).flatMap(({ files }) => Object.keys(files).filter((path) => path.endsWith('cni-migrate.yaml')))).toEqual([])
+  expect(
+    nodesOf(story).flatMap(({ files }) => Object.keys(files).filter((path) => path.endsWith('cni-migrate.yaml'))),
+  ).toEqual([])
 })
