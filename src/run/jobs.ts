@@ -222,7 +222,7 @@ export async function rollbackJob(
   const way = isToFlannel ? await wayIn(store) : null
   if (isToFlannel && newest && way === null)
     throw new InputError(`${store.root} has no move in place that can be rolled back. Nothing was changed`, {
-      next: 'To return to flannel with a new run, which restarts every pod: migrate plan --runbook cilium-to-flannel',
+      next: 'To undo the last run: migrate rollback. To return to flannel with a new run, which restarts every pod: migrate plan --runbook cilium-to-flannel',
     })
   const found = way ? runs.find(({ runId }) => runId === way.move) : newest
   const to = isToFlannel ? undefined : named
