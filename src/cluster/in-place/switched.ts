@@ -12,6 +12,7 @@ import type { World } from '../steps/world.ts'
 import { nodesSparedNow, whyNodesCutOff } from '../values/node-addresses.ts'
 import { adoptAll } from './adopted.ts'
 import { handoverOf, withChangedHandover } from './facts.ts'
+import { untilNewPodsProtected } from './new-pods-protected.ts'
 import { holdMs } from './pace.ts'
 import { switchToCilium, switchToFlannel } from './switch-together.ts'
 
@@ -103,6 +104,9 @@ export const switched: Operation<Facts, World, undefined, Record<never, never>> 
   },
   undo: {
     how: 'switch all nodes back to flannel at one moment. Until its next boot, a node keeps nf_conntrack_tcp_be_liberal=1',
-    run: (world, _target, _change, task) => switchToFlannel(world, task),
+    async run(world, _target, _change, task) {
+      await untilNewPodsProtected(world, task)
+      await switchToFlannel(world, task)
+    },
   },
 }
