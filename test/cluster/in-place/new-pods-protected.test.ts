@@ -5,7 +5,11 @@ import { noting } from '../../support/fake-guards.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 const ofKubeRouter = '-A FORWARD -m comment --comment "kube-router netpol - TEMCG2JMHZYE7H7T" -j KUBE-ROUTER-FORWARD\n'
-const policy = { namespace: 'shop', name: 'all', spec: { podSelector: {}, policyTypes: ['Ingress'] } }
+const policy = {
+  namespace: 'shop',
+  name: 'all',
+  spec: { podSelector: { matchLabels: {}, matchExpressions: [] }, policyTypes: ['Ingress'] },
+}
 
 /** One pod, which gets its address after 3 s. @returns how long the switch waits, and its notes */
 async function waiting({ rulesAtS = 7, isAfterCommit = true, policies = [policy], hasAgent = true }) {
