@@ -47,7 +47,7 @@ func frontOf(link netlink.Link) (front *ebpf.Program, hasTcx bool, err error) {
 func holdFront(link netlink.Link) error {
 	front, hasTcx, err := frontOf(link)
 	if front != nil {
-		return front.Close()
+		return errs.Wrap(front.Close(), "closing the program")
 	} else if !hasTcx || err != nil {
 		return err
 	}
