@@ -53,7 +53,7 @@ describe('the scenarios find what a repair prevents', () => {
     expect(playScenario(secondRun.with(0, 'moved formerly'), noStartStates)).rejects.toThrow(/^[^\n]*is cut off/))
 
   test.each([
-    ['switches kube-proxy off', /^[^\n]*has no Services/],
+    ['switches kube-proxy off', /^it failed half-way.*kube-proxy has not written its rules/s],
     ['switches WireGuard on', /^WireGuard is gone/],
     ['gives Flux a HelmRelease', /^it acted behind the back of Flux/],
     ['writes a CiliumNetworkPolicy', /^the owner's policy is no longer enforced/],
