@@ -82,3 +82,7 @@ export function unlessThrown<T>(read: () => T): T | undefined {
     return undefined
   }
 }
+
+/** For `catch`, where a read that fails is an answer too. A bug is still thrown. */
+export const nullIfFailed = (error: unknown): null | Promise<never> =>
+  error instanceof MigrateError ? null : Promise.reject(error)

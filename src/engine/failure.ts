@@ -54,8 +54,10 @@ async function undoTrial<Facts, World>(
   { to, checkId, announcement, undone, next }: FailedTrial,
   stepId: string,
 ): Promise<Outcome> {
-  await note(session, { stepId, target: CLUSTER }, `trial ${session.journal.entries.length}`, announcement)
   try {
+    // The question may have waited for hours, and another machine may have gone on.
+    await session.locks.mustHold()
+    await note(session, { stepId, target: CLUSTER }, `trial ${session.journal.entries.length}`, announcement)
     await undoSteps(session, to)
     // A whole rollback has made its own check.
     const isChecked = to === null || (await checkAgain(session, checkId))

@@ -111,6 +111,19 @@ test('a guided run asks first. After a no, the stage stays in force, and the scr
   await follow(site, error, good)
 })
 
+test('a yes undoes nothing if somebody has broken the lock while the question waited', async () => {
+  const site = moved.fork()
+  async function undoTrial() {
+    for (const { files } of Object.values(site.state.nodes))
+      for (const path of Object.keys(files)) if (path.endsWith('/lock/owner')) delete files[path]
+    return true
+  }
+  site.mistake = { context: (context) => ({ ...context, operator: { ...context.operator, undoTrial } }) }
+  site.state.cilium.badValues = { word: 'poison', how: 'crash' }
+  expect(await site.type('resume')).toContain('somebody has removed the lock')
+  expect(site.state.cilium.release.values).toContain('poison')
+})
+
 test('a change that needs all agents at once is tried on one node too', async () => {
   const values = { ...bad, tunnelProtocol: 'geneve' }
   const site = withValues(untouched.fork(), values)

@@ -3,7 +3,7 @@
  * its policies at a switch to flannel. After the commit that is likely: the restarts of K3s have held new pods back, and keep the
  * nodes busy.
  */
-import { MigrateError } from '../../base/errors.ts'
+import { nullIfFailed } from '../../base/errors.ts'
 import { within } from '../../base/within.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
@@ -50,7 +50,11 @@ export async function untilNewPodsProtected(world: World, task: TaskContext): Pr
   const untilMs = clock.nowMs() + patienceMs
   let pods: string[] = []
   while (clock.nowMs() < untilMs) {
-    const facts = await within(clock, untilMs - clock.nowMs(), world.look(['kube', 'iptables'], names).catch(unread))
+    const facts = await within(
+      clock,
+      untilMs - clock.nowMs(),
+      world.look(['kube', 'iptables'], names).catch(nullIfFailed),
+    )
     if (!facts?.kube.reachable) break
     pods = podsWithoutRules(facts, names)
     if (pods.length === 0) return
@@ -63,5 +67,3 @@ export async function untilNewPodsProtected(world: World, task: TaskContext): Pr
       `kube-router had no rules yet for ${firstFew(pods)}. On flannel, their policies apply from its next sync`,
     )
 }
-
-const unread = (error: unknown): null | Promise<never> => (error instanceof MigrateError ? null : Promise.reject(error))

@@ -1,7 +1,7 @@
 /** Ends a wait for Cilium's pods when they can't start. cilium/hopeless.ts decides that. */
 import type { KubePod } from '../../access/kube/facts.ts'
 import { type PodFailures, readPodFailures } from '../../access/kube/pod-failures.ts'
-import { MigrateError } from '../../base/errors.ts'
+import { nullIfFailed } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import { keepAgentLog, whereAgentLog } from '../cilium/agent-logs.ts'
@@ -71,7 +71,7 @@ export async function cannotStart(
 ): Promise<HopelessError> {
   const { name, node } = pod
   const isOfAgent = log !== undefined && !name.startsWith('cilium-operator-')
-  const kept = isOfAgent ? await keepAgentLog(world, node).catch(noLog) : []
+  const kept = (isOfAgent && (await keepAgentLog(world, node).catch(nullIfFailed))) || []
   const lines = kept.length > 0 ? kept : (log ?? [])
   const said = lines.length === 0 ? '' : `. Its log says: ${lines.join(' | ')}`
   const where = kept.length === 0 ? '' : `. The full log is in ${whereAgentLog(node)}`
@@ -80,6 +80,3 @@ export async function cannotStart(
     next: 'repair the cause',
   })
 }
-
-const noLog = (error: unknown): string[] | Promise<never> =>
-  error instanceof MigrateError ? [] : Promise.reject(error)

@@ -35,7 +35,7 @@ export const allAreHealthy = (round: Round): boolean =>
 
 export const healthyServers = ({ nodes }: Round): NodeFacts[] => nodes.filter(isServer).filter(isHealthy)
 
-/** Whether some node has begun its way back to flannel. */
+/** Whether the goal is flannel, and some node already runs the keeper or flannel. */
 export const isUnderWay = ({ goal, nodes }: Round): boolean =>
   goal.isFlannel && nodes.some((node) => node.handover || runsFlannel(node))
 

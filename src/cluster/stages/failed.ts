@@ -1,5 +1,5 @@
 /** How a run goes on if the user's values make a stage fail. A run never changes its plan, so corrected values need a new one. */
-import { MigrateError } from '../../base/errors.ts'
+import { nullIfFailed } from '../../base/errors.ts'
 import type { AboutFailure, FailedTrial } from '../../engine/failure-model.ts'
 import type { Plan } from '../../engine/model.ts'
 import { rollbackTowards } from '../../engine/next-commands.ts'
@@ -101,11 +101,8 @@ export function aboutFailedStage(
     instead: `If your values are the cause, undo this stage: ${rollbackTowards(failed.to)}. Then correct them, and run: migrate run`,
     async failedTrial() {
       if (!['operator', 'agents-1', 'served-1'].some((name) => stepId === `${id}-${name}`)) return null
-      const facts = await look(['kube', 'etcd', 'unit']).catch(unlessSilent)
+      const facts = await look(['kube', 'etcd', 'unit']).catch(nullIfFailed)
       return facts && isOfValues(failed, state, facts) ? trialOf(failed, others) : null
     },
   }
 }
-
-const unlessSilent = (error: unknown): null | Promise<never> =>
-  error instanceof MigrateError ? null : Promise.reject(error)
