@@ -70,6 +70,7 @@ jobs:
           - real/slow-boot
           - real/verdict
           - real/bad-values
+          - real/dead-member
           - real/vm
           - real/wary-servers
           - real/way-back

@@ -5,17 +5,12 @@ import { afterAll, expect, test } from 'vitest'
 import { exitCodes } from '../../src/base/errors.ts'
 import { onNode } from './support/lab-access.ts'
 import { everyNodeReady } from './support/nodes-ready.ts'
+import { commandsUnder } from './support/recovery-page.ts'
 import { leaveThreeServers, threeServers } from './support/three-servers.ts'
 
 afterAll(leaveThreeServers)
 
-const manual = readFileSync(join(import.meta.dirname, '../../docs/recovery.md'), 'utf8')
-const steps = manual.split('### Restore the etcd snapshot')[1].split('\n## ')[0]
-/** The command of a numbered step. */
-function commandOf(number: number): string {
-  const step = steps.split(/\n(?=\d+\. )/).find((one) => one.startsWith(`${number}. `))
-  return (/```sh\n\s*(.*)/.exec(step) ?? /run `(.*?)`/.exec(step))[1]
-}
+const commandOf = commandsUnder('Restore the etcd snapshot')
 
 /** No machine of the lab has this address. */
 const usualSettings = `etcd-snapshot-compress: true
