@@ -25,6 +25,13 @@ test.each([
   expect(preview.includes('migrate rollback --to before-switch')).toBe(from === 'trial')
 })
 
+test('nodes with the same problem share one sentence', async () => {
+  const status = await (await after('finished', 'agent-crashes:all', 'wait 60s'))('status --nodes')
+  expect(status.replaceAll(/\s+/g, ' ')).toContain(
+    " No pod starts on s1, s2, s3 and 1 more, because Cilium's agent is not ready there. All nodes are on Cilium.",
+  )
+})
+
 test('after the stages, the preview names the open connections that their rollback breaks', async () => {
   const story = new Story(await siteOf({ cluster: 'stages', from: 'finished', events: [] }))
   const preview = previewIn((await screenOf(story, 'rollback', 80)).text)

@@ -55,9 +55,15 @@ export function nodeRows(
 /** One sentence for each thing that is broken now. The nodes that are not Ready come first. */
 export function whatIsBroken(sight: Sight): string[] {
   const isReady = ({ name }: NodeFacts) => (sight.kube?.nodes.some((one) => one.name === name && one.ready) ? 1 : 0)
-  const nodes = sight.nodes
+  const sick = sight.nodes
     .toSorted((a, b) => isReady(a) - isReady(b))
-    .flatMap((node) => problemOf(sight, node)?.says ?? [])
+    .flatMap((node) => {
+      const problem = problemOf(sight, node)
+      return problem ? { name: node.name, says: problem.says } : []
+    })
+  const alike = [...Map.groupBy(sick, ({ says }) => says([])).values()]
+  const namesOf = (nodes: typeof sick) => nodes.map(({ name }) => name)
+  const others = namesOf(alike.slice(mostLines).flat())
   const silent = [...sight.silent.keys()]
   const [listed, deleted] = [
     silent.filter((name) => isListed(sight, name)),
@@ -65,8 +71,8 @@ export function whatIsBroken(sight: Sight): string[] {
   ]
   const noApi = lacksQuorum(sight) ? 'etcd has no quorum, so the API is down' : 'The API does not answer'
   return [
-    ...nodes.slice(0, mostLines),
-    ...(nodes.length > mostLines ? [`${nodes.length - mostLines} more nodes start no pods`] : []),
+    ...alike.slice(0, mostLines).flatMap((nodes) => nodes[0]?.says(namesOf(nodes)) ?? []),
+    ...(others.length > 0 ? [`No pod starts on ${firstFew(others)} either`] : []),
     ...(listed.length > 0 ? [`${firstFew(listed)} ${listed.length === 1 ? 'does' : 'do'} not answer over SSH`] : []),
     ...(deleted.length > 0 ? [`The cluster no longer has ${firstFew(deleted)}`] : []),
     ...(sight.kube === null ? [noApi] : []),

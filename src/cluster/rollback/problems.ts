@@ -3,15 +3,19 @@ import { lostContact } from '../datastore/quorum.ts'
 import type { NodeFacts } from '../facts/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { isActive } from '../k3s/unit.ts'
+import { firstFew } from '../steps/finding.ts'
 import { fullDisks, isCutOff, isHealthy, lacksQuorum, networkOf, type Sight } from './sight.ts'
 
 export interface Problem {
-  says: string
+  /** One sentence for all the nodes that have this problem. */
+  says(names: readonly string[]): string
   /** Absent: the rollback repairs it, or another node's repair does. */
   repair?: string
   /** It is usual for some seconds after a restart. */
   mayPass?: true
 }
+
+const areText = (names: readonly string[]): string => `${firstFew(names)} ${names.length === 1 ? 'is' : 'are'}`
 
 export function problemOf(sight: Sight, node: NodeFacts): Problem | null {
   const { name, unit } = node
@@ -23,33 +27,46 @@ export function problemOf(sight: Sight, node: NodeFacts): Problem | null {
   const log = `read journalctl -u ${unit.name}`
   if (isCutOff(sight, node))
     return {
-      says: lostContact(name),
+      says: (names) => lostContact(firstFew(names)),
       repair: 'let the servers reach each other on TCP 2379 and 2380',
     }
   if (!isHealthy(node) && unit.mainPid !== 0 && lacksQuorum(sight))
-    return { says: `K3s on ${name} waits for etcd, which has no quorum`, mayPass: true }
+    return { says: (names) => `K3s on ${firstFew(names)} waits for etcd, which has no quorum`, mayPass: true }
   if (!isActive(unit))
     return {
-      says: `K3s does not run on ${name}`,
+      says: (names) => `K3s does not run on ${firstFew(names)}`,
       repair: `start ${unit.name}; if it fails, ${log}`,
       ...(unit.mainPid !== 0 && { mayPass: true }),
     }
   if (network === 'none' || (network === 'flannel' && !runsFlannel(node)))
     return {
-      says: `${name} ${listed?.ready === false ? 'is not Ready' : 'has no pod network'}, because its K3s runs without flannel`,
+      says(names) {
+        const [has, its] = names.length === 1 ? ['has', 'its'] : ['have', 'their']
+        const state =
+          listed?.ready === false ? `${areText(names)} not Ready` : `${firstFew(names)} ${has} no pod network`
+        return `${state}, because ${its} K3s runs without flannel`
+      },
     }
   if (listed?.ready === false)
-    return { says: `${name} is not Ready: ${listed.readyMessage}`, repair: log, mayPass: true }
+    return { says: (names) => `${areText(names)} not Ready: ${listed.readyMessage}`, repair: log, mayPass: true }
   if (full.length > 0)
-    return { says: `${full.join(' and ')} is full on ${name}`, repair: `free some space in ${full.join(' and ')}` }
+    return {
+      says: (names) => `${full.join(' and ')} is full on ${firstFew(names)}`,
+      repair: `free some space in ${full.join(' and ')}`,
+    }
   if (network === 'unknown')
-    return { says: `${name} is between two networks`, repair: 'read journalctl -u cni-migrate-handover', mayPass: true }
+    return {
+      says: (names) => `${areText(names)} between two networks`,
+      repair: 'read journalctl -u cni-migrate-handover',
+      mayPass: true,
+    }
   if (network === 'flannel' && node.cni.files['/run/flannel/subnet.env'] === undefined)
-    return { says: `flannel has not started on ${name}`, repair: log, mayPass: true }
+    return { says: (names) => `flannel has not started on ${firstFew(names)}`, repair: log, mayPass: true }
   const isTainted = listed?.taints.some((taint) => taint.startsWith('node.cilium.io/agent-not-ready'))
   const lacksAgent =
     network === 'cilium' && sight.kube?.cilium.agents.some((agent) => agent.node === name && agent.ready) === false
   if (!isTainted && !lacksAgent) return null
-  const says = `${name} starts no pods, because Cilium's agent is not ready there`
+  const says: Problem['says'] = (names) =>
+    `No pod starts on ${firstFew(names)}, because Cilium's agent is not ready there`
   return sight.kube?.cilium.daemonSet ? { says, repair: "repair Cilium's agent", mayPass: true } : { says }
 }
