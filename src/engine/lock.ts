@@ -347,7 +347,8 @@ async function releaseLeftover(place: LockPlace, { owner, mayBeAlive }: LockOpti
   )
 }
 
-export const ifGoneForGood = 'If it is gone for good, see docs/recovery.md#a-node-is-gone-for-good'
+export const goneForGoodPage = 'docs/recovery.md#a-node-is-gone-for-good'
+export const ifGoneForGood = `If it is gone for good, see ${goneForGoodPage}`
 
 async function acquire(
   place: LockPlace,

@@ -29,6 +29,8 @@ export function reachableCheckpoints(state: RunState): readonly string[] {
   return index === -1 ? [] : state.checkpoints.slice(index)
 }
 
+export const toListCheckpoints = 'To list its checkpoints: migrate status'
+
 /**
  * The run that a rollback undoes: the newest one that has changed something. An ended one whose changes can't be undone is passed over,
  * or it would bar the way to the runs before it.

@@ -3,13 +3,16 @@ import { checkpointName } from './checkpoint-name.ts'
 import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
 import { idInRun, joinedPlan } from './joined-runs.ts'
 import { type Plan, type PlannedStep, undoNote } from './model.ts'
-import { nextCommandText, reachableCheckpoints, rollbackTowards } from './next-commands.ts'
+import { nextCommandText, reachableCheckpoints, rollbackTowards, toListCheckpoints } from './next-commands.ts'
 import { inReverseOrder } from './reverse-order.ts'
 import { inRounds } from './rounds.ts'
 import type { Down } from './rounds-model.ts'
 import { awaitLocks, changeStep, type RunContext, type Session, stateOfAll, stopRun, withSession } from './session.ts'
 import { type IntentState, nextTaskId, notUndone, type RunState } from './state.ts'
 import { countAsUndone, type RollbackStep, targetsOf } from './undo.ts'
+
+/** A move has about a hundred checkpoints, and `status` knows which of them matter. */
+const mostListed = 10
 
 /**
  * The steps that a rollback undoes, the last one first: every change after the checkpoint that is not undone, whatever
@@ -19,10 +22,10 @@ import { countAsUndone, type RollbackStep, targetsOf } from './undo.ts'
  */
 export function rollbackSteps(plan: Plan, state: RunState, to: string | null): readonly RollbackStep[] {
   if (to !== null && !state.checkpoints.includes(to)) {
-    const known = reachableCheckpoints(state)
-    const next =
-      known.length === 0 ? nextCommandText(state) : `It can go back to: ${known.map(checkpointName).join(', ')}`
-    throw new InputError(`--to ${to} is not a checkpoint of this run`, { next })
+    const known = reachableCheckpoints(state).map(checkpointName)
+    const listed = known.length > mostListed ? toListCheckpoints : `It can go back to: ${known.join(', ')}`
+    const next = known.length === 0 ? nextCommandText(state) : listed
+    throw new InputError(`--to ${checkpointName(to)} is not a checkpoint of this run`, { next })
   }
   const kept = to === null ? 0 : plan.steps.findIndex((step) => step.stepId === to) + 1
   const steps: RollbackStep[] = []

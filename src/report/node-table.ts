@@ -26,13 +26,16 @@ export function nodeTable(
 export interface NodesShown {
   /** The command that continues an unfinished rollback. Absent: there is none. */
   command?: string
+  /** The command that leads to flannel, if that rollback keeps the pods on Cilium. */
+  instead?: string
   /** Whole sentences, without their full stops. null: the nodes were not read. */
   now: readonly string[] | null
   nodes: readonly NodeRow[]
 }
 
-export function nodesText({ command, now, nodes }: NodesShown, options: TextOptions): string {
-  const next = command === undefined ? [] : [`The rollback is not finished. To continue it, run: ${command}`]
+export function nodesText({ command, instead, now, nodes }: NodesShown, options: TextOptions): string {
+  const or = instead === undefined ? '' : `. To go back to flannel instead, run: ${instead}`
+  const next = command === undefined ? [] : [`The rollback is not finished. To continue it, run: ${command}${or}`]
   const text = [...(now ?? []).map((sentence) => `${sentence}.`), ...next].join(' ')
   return `\n${paragraph(visible(text), options.width).join('\n')}\n${now === null ? '' : nodeTable(nodes, options)}`
 }

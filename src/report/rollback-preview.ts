@@ -4,8 +4,8 @@ import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { restsInTrial } from '../cluster/in-place/checkpoints.ts'
 import { targetOf } from '../cluster/rollback/decide.ts'
-import { whatIsBroken, whereThePodsAre } from '../cluster/rollback/ending.ts'
 import type { Goal } from '../cluster/rollback/goal.ts'
+import { deadMembersText, whatIsBroken, whereThePodsAre } from '../cluster/rollback/in-words.ts'
 import { isOfAddresses } from '../cluster/rollback/kinds.ts'
 import type { Outlook } from '../cluster/rollback/look.ts'
 import { questionsAbout } from '../cluster/rollback/questions.ts'
@@ -65,7 +65,9 @@ export const costsOf = ({ outlook }: Pick<Preview, 'outlook'>): string[] => [
   ...new Set(outlook?.work.flatMap((one) => questionsAbout(one, one.needed))),
 ]
 
-function whatHappens(expected: readonly Expected[], { removesCilium, isFlannel }: Goal): string[] {
+function whatHappens(expected: readonly Expected[], { goal, outlook }: Preview): string[] {
+  const { removesCilium, isFlannel } = goal
+  const skipsStages = !isFlannel && outlook?.work.some(({ part, ready }) => part.needs === 'all' && ready.length === 0)
   const has = (id: string) => expected.some(({ step }) => step.stepId === id)
   const restarted = [
     ...new Set(expected.flatMap(({ step, targets }) => (step.operation === 'k3s.restart-way-back' ? targets : []))),
@@ -73,6 +75,7 @@ function whatHappens(expected: readonly Expected[], { removesCilium, isFlannel }
   const own = expected.filter(({ step }) => step.operation?.startsWith('own.')).map(({ step }) => step.title)
   const removes = removesCilium && ['cilium-beside', 'cilium-way-back', 'keeper'].some(has)
   const lines = [
+    skipsStages === true && 'No stage can be undone until every node is healthy.',
     expected.some(({ isOfStages }) => isOfStages) &&
       "Give Cilium its former values, stage by stage. Cilium's agents restart.",
     own.length > 0 && `Undo your own steps: ${firstFew(own, 3)}.`,
@@ -116,7 +119,7 @@ export function previewText(preview: Preview, { colour, width, verbose }: TextOp
   const { runId, state, goal, to, outlook, findings } = preview
   const { bold, yellow } = createColors(colour)
   const expected = expectedSteps(preview)
-  const broken = outlook ? whatIsBroken(outlook.sight) : []
+  const broken = outlook ? [...whatIsBroken(outlook.sight), ...deadMembersText(outlook.sight)] : []
   const hurry =
     isUrgent(goal, state) && broken.some((line) => line.includes('not answer'))
       ? [`This check waited only ${duration(urgentLookMs)} for answers, so what did not answer may just be slow`]
@@ -124,12 +127,14 @@ export function previewText(preview: Preview, { colour, width, verbose }: TextOp
   const now = outlook
     ? [...broken, ...hurry, `${whereThePodsAre(outlook.sight)}${broken.length === 0 ? ', and healthy' : ''}`].join('. ')
     : 'This is the trial. The rollback switches back first, and reads the nodes afterwards'
-  const steps = whatHappens(expected, goal)
+  const isHeldUp = broken.length > 0 && expected.length > 0 && outlook?.work.every(({ ready }) => ready.length === 0)
+  const steps = [...(isHeldUp ? [heldUp] : []), ...whatHappens(expected, preview)]
+  const takes = `about ${roughly(expected.reduce((sum, one) => sum + takesMs(one), 0))}`
   const rows = [
     ['now', { text: visible(`${now}.`), ...(broken.length > 0 && { style: yellow }) }],
     ['next', steps.map((text, at) => visible(steps.length > 1 ? `${at + 1}. ${text}` : text)).join('\n')],
     ['interrupts', interruptions(preview, expected).map(visible).join('\n')],
-    ['takes', `about ${roughly(expected.reduce((sum, one) => sum + takesMs(one), 0))}`],
+    ['takes', isHeldUp ? `${takes}, after the repair` : takes],
   ]
   const listed = expected.flatMap(({ step: { stepId, undo }, targets }) =>
     paragraph(visible(`${stepId} on ${targets.join(' ')}: ${undo ? undoText(undo) : ''}`), width, '  ', '    '),
@@ -148,5 +153,6 @@ export function previewText(preview: Preview, { colour, width, verbose }: TextOp
   ].join('\n')}\n`
 }
 
+const heldUp = 'Wait briefly for a repair. Without it, nothing can be undone.'
 const keepCilium = 'To keep Cilium installed for another try: migrate rollback --to before-switch'
 const orFlannel = 'This rollback keeps the pods on Cilium. To go back to flannel instead: migrate rollback --to flannel'

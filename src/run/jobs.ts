@@ -12,7 +12,7 @@ import type { World } from '../cluster/steps/world.ts'
 import { execute, finishAfter, type RunEnd } from '../engine/execute.ts'
 import { linesOf } from '../engine/gate-step.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
-import { rollbackTowards, toRollBack } from '../engine/next-commands.ts'
+import { rollbackTowards, toListCheckpoints, toRollBack } from '../engine/next-commands.ts'
 import { rollback, rollbackSteps } from '../engine/rollback.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import type { RunContext } from '../engine/session.ts'
@@ -28,7 +28,7 @@ import { buildFor, buildForRollback } from './needed-builds.ts'
 import { isInPlace } from './open-run.ts'
 import { continuedPlan } from './plan-check.ts'
 import { type Planned, timeId } from './planning.ts'
-import { plannedRun, toFlannel, type WayToFlannel, wayToFlannel } from './rollback-runs.ts'
+import { toFlannel, wayToFlannelIn } from './rollback-runs.ts'
 import { type RunToGoOn, runToGoOn } from './run-to-go-on.ts'
 import { resumeMove } from './take-over-plan.ts'
 
@@ -186,9 +186,6 @@ function admitTakeOver({ inventory, plan }: Pick<Job, 'inventory' | 'plan'>, ear
     )
 }
 
-const wayIn = async (store: RunStore): Promise<WayToFlannel | null> =>
-  wayToFlannel(await store.runs(), (run) => plannedRun(store, run))
-
 /** What a rollback needs to know of other runs than its own. @param ids of the later runs that it undoes too */
 async function otherRuns(
   inventory: OpenedInventory,
@@ -203,7 +200,7 @@ async function otherRuns(
   // That the inventory has changed since is no news.
   for (const run of runs) later.push(await runToGoOn(inventory, { ...person, note() {} }, run, 'rollback', undefined))
   const hasStages = plan.steps.some(({ stage }) => stage !== undefined)
-  return { later, offersFlannel: isInPlace(plan) || (hasStages && (await wayIn(store)) !== null) }
+  return { later, offersFlannel: isInPlace(plan) || (hasStages && (await wayToFlannelIn(store)) !== null) }
 }
 
 /** @param options.to the step whose checkpoint is kept, or `toFlannel` */
@@ -219,7 +216,7 @@ export async function rollbackJob(
   const runs = await store.runs()
   const newest = toRollBack(runs)
   const isToFlannel = named === toFlannel && !newest?.state.checkpoints.includes(named)
-  const way = isToFlannel ? await wayIn(store) : null
+  const way = isToFlannel ? await wayToFlannelIn(store) : null
   if (isToFlannel && newest && way === null)
     throw new InputError(`${store.root} has no move in place that can be rolled back. Nothing was changed`, {
       next: 'To undo the last run: migrate rollback. To return to flannel with a new run, which restarts every pod: migrate plan --runbook cilium-to-flannel',
@@ -228,13 +225,20 @@ export async function rollbackJob(
   const to = isToFlannel ? undefined : named
   const { begin, ...job } = await runToGoOn(inventory, person, found ?? none, 'rollback', runbook, to)
   const kept = to === undefined ? null : stepNamed(job.plan.steps, to)
+  const others = await otherRuns(inventory, person, job, way?.later ?? job.state.takesAlong)
+  if (kept !== null && !job.state.checkpoints.includes(kept) && others.offersFlannel && !isInPlace(job.plan))
+    throw new InputError(
+      `the last run only changed Cilium's values, and has no checkpoint ${to}. Nothing was changed`,
+      {
+        next: `To undo that run: migrate rollback. To go back to flannel: ${rollbackTowards(toFlannel)}. ${toListCheckpoints}`,
+      },
+    )
   const steps = rollbackSteps(job.plan, job.state, kept)
   const work: Job['work'] = async (context) => {
     await buildForRollback(job.plan, context.initialFacts, person.note)
     await begin(() => rollback(context, kept))
     return 'rolled-back'
   }
-  const others = await otherRuns(inventory, person, job, way?.later ?? job.state.takesAlong)
   return { ...job, ...others, steps, to: kept, work }
 }
 

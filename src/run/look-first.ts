@@ -123,7 +123,7 @@ const urgentPatienceMs = 3_000
 /** One server that hangs takes less. The pods wait too, so no further try begins after this time. */
 const apiRetriesMs = 15_000
 
-const looked = about('rollback-checked', 'the cluster was read before the rollback')
+const looked = about('rollback-checked', 'the rollback still fits the cluster')
 
 /** A node that does not answer keeps the facts of the plan. The API gets a try for each server, because one of them may be sick. */
 async function readWhatAnswers(
@@ -182,7 +182,7 @@ async function rollbackFindings(
     ]
   const found = rollbackFits(knownRun(run, state), now, undone)
   if (now.kube.reachable) return found
-  const unread = `the Kubernetes API does not answer, so it is not known whether somebody has changed Cilium: ${now.kube.error}`
+  const unread = `somebody may have changed Cilium, and migrate could not read the API: ${now.kube.error}`
   const stopped = Object.values(now.nodes).filter(({ unit }) => unit.role === 'server' && unit.mainPid === 0)
   const starts = stopped.map(
     ({ name, unit }) =>

@@ -1,9 +1,10 @@
 /** The rollback's table for `status`, where no rollback is unfinished. It needs no run on this machine, and changes nothing. */
 import { unreachable } from '../access/kube/read.ts'
 import type { Facts, NodeFacts } from '../cluster/facts/facts.ts'
-import { nodeRows, whatIsBroken, whereThePodsAre } from '../cluster/rollback/ending.ts'
+import { deadMembersText, nodeRows, whatIsBroken, whereThePodsAre } from '../cluster/rollback/in-words.ts'
 import { lookout, type Outlook } from '../cluster/rollback/look.ts'
 import { oneTryMs } from '../cluster/rollback/rounds.ts'
+import { hasSwitched, type Sight } from '../cluster/rollback/sight.ts'
 import type { NodeRow } from '../engine/operator.ts'
 import { type ClusterAccess, clusterReader, looking } from './open-run.ts'
 
@@ -25,7 +26,7 @@ export const onlyLooking = (access: ClusterAccess, known: Facts) => ({
 
 /** @param ofRollback what is left to do on a node that only a rollback repairs */
 export const nodesNow = ({ inventory }: ClusterAccess, outlook: Outlook, ofRollback?: string): NodesNow => ({
-  now: [...whatIsBroken(outlook.sight), whereThePodsAre(outlook.sight)],
+  now: [...whatIsBroken(outlook.sight), ...deadMembersText(outlook.sight), whereThePodsAre(outlook.sight)],
   nodes: nodeRows(
     inventory.nodes.map(({ name }) => name),
     outlook,
@@ -33,6 +34,21 @@ export const nodesNow = ({ inventory }: ClusterAccess, outlook: Outlook, ofRollb
   ),
   silent: outlook.sight.silent,
 })
+
+/** Without its run, only these remains show that a move or its rollback is not finished. */
+function withRemains({ kube, nodes }: Sight, read: NodesNow): NodesNow {
+  const isInMove = ({ name, network }: NodeRow) =>
+    network === 'cilium' || nodes.some((node) => node.name === name && node.handover)
+  const isInstalled = Boolean(kube?.cilium.chart ?? kube?.cilium.daemonSet)
+  return {
+    ...read,
+    now: [...read.now, ...(isInstalled ? ['Cilium is still installed'] : [])],
+    nodes: read.nodes.map((row) => ({
+      ...row,
+      toDo: row.toDo ?? (isInMove(row) ? 'finish the move or its rollback' : null),
+    })),
+  }
+}
 
 export async function readNodes(access: ClusterAccess): Promise<NodesNow> {
   const { inventory, clock } = access
@@ -47,5 +63,6 @@ export async function readNodes(access: ClusterAccess): Promise<NodesNow> {
   }
   // A rollback reads only parts of these two, and has the rest from its plan.
   const sight = await lookout(onlyLooking(access, nothing), 1, ['k3s', 'etcd'])({ onceMs: oneTryMs })
-  return nodesNow(access, { sight, work: [] }, 'run migrate rollback')
+  const read = nodesNow(access, { sight, work: [] }, 'run migrate rollback')
+  return hasSwitched(sight) ? withRemains(sight, read) : read
 }

@@ -50,3 +50,6 @@ export async function wayToFlannel<Run extends Pick<RunSummary, 'runId' | 'state
   }
   return null
 }
+
+export const wayToFlannelIn = async (store: RunStore): Promise<WayToFlannel | null> =>
+  wayToFlannel(await store.runs(), (run) => plannedRun(store, run))

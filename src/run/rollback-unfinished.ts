@@ -9,7 +9,7 @@ import type { RunStore } from '../engine/run-store.ts'
 import type { RunState } from '../engine/state.ts'
 import { type NodesNow, nodesNow, onlyLooking } from './nodes-now.ts'
 import type { ClusterAccess } from './open-run.ts'
-import { goalOfRun, plannedRun } from './rollback-runs.ts'
+import { goalOfRun, plannedRun, toFlannel, wayToFlannelIn } from './rollback-runs.ts'
 
 export interface OpenRollback {
   plan: Plan
@@ -18,6 +18,8 @@ export interface OpenRollback {
   goal: Goal
   /** The command that continues it. */
   command: string
+  /** The command that leads to flannel, if the goal keeps the pods on Cilium. */
+  instead?: string
 }
 
 /** Contacts no node. null: no rollback that works in rounds is unfinished. */
@@ -29,14 +31,16 @@ export async function openRollback(store: RunStore): Promise<OpenRollback | null
   const later = await Promise.all(taken.toReversed().map((one) => plannedRun(store, one)))
   const joined = { facts: first.facts, plan: joinedPlan(first.plan, later), state: joinedState(first.state, later) }
   const goal = goalOfRun(joined, run.state.rollbackTo)
-  return goal && { ...joined, goal, command: rollbackTowards(run.state.rollbackTo) }
+  if (goal === null) return null
+  const instead = !goal.isFlannel && (await wayToFlannelIn(store)) && { instead: rollbackTowards(toFlannel) }
+  return { ...joined, goal, command: rollbackTowards(run.state.rollbackTo), ...instead }
 }
 
 export async function readRollback(
   access: ClusterAccess,
-  { plan, facts, state, goal, command }: OpenRollback,
-): Promise<NodesNow & { command: string }> {
+  { plan, facts, state, goal, ...commands }: OpenRollback,
+): Promise<NodesNow & Pick<OpenRollback, 'command' | 'instead'>> {
   const inventory = { ...access.inventory, nodes: access.inventory.nodes.filter(({ name }) => name in facts.nodes) }
   const world = onlyLooking({ ...access, inventory }, facts)
-  return { command, ...nodesNow(world, await outlookOf({ world, plan, facts }, goal, state)) }
+  return { ...commands, ...nodesNow(world, await outlookOf({ world, plan, facts }, goal, state)) }
 }

@@ -25,11 +25,46 @@ test.each([
   expect(preview.includes('migrate rollback --to before-switch')).toBe(from === 'trial')
 })
 
-test('nodes with the same problem share one sentence', async () => {
-  const status = await (await after('finished', 'agent-crashes:all', 'wait 60s'))('status --nodes')
-  expect(status.replaceAll(/\s+/g, ' ')).toContain(
-    " No pod starts on s1, s2, s3 and 1 more, because Cilium's agent is not ready there. All nodes are on Cilium.",
-  )
+const toBeforeSwitch = 'rollback --to before-switch'
+
+test.each([
+  [
+    ['agent-crashes:all', 'wait 60s'],
+    'status --nodes',
+    / No pod starts on s1, s2, s3 and 1 more, because Cilium's agent is not ready there\. All nodes are on Cilium\./,
+  ],
+  [['dead-member'], 'status --nodes', / etcd has a dead member, old-\w+ at [\d.]+ All nodes are on Cilium/],
+  [
+    ['dead-member'],
+    'rollback',
+    /now etcd has a dead member, .* Warning: .* see docs\/recovery.md#etcd-has-a-dead-member/,
+  ],
+  [
+    ['no-ssh:s1', 'wait 60s'],
+    'rollback',
+    /all pods stay on Cilium\..* next: Repair SSH on s1, and run.* s1 (unknown ){3}repair SSH/,
+  ],
+  [['writes-hang'], 'rollback', /could not stop Cilium: the API answers reads, but not writes/],
+  [['down:s1', 'wait 60s', toBeforeSwitch, 'heal', 'wait 120s'], toBeforeSwitch, /now s1 is still on Cilium, so /],
+  [
+    ['down:s1', 'wait 60s', 'rollback', 'down:s2', 'wait 60s'],
+    'rollback',
+    /next 1\. Wait briefly for a repair\..* next: Bring back s1, s2, or see docs\/recovery.md#the-api-is-down/,
+  ],
+  [
+    ['writes-hang', 'rollback', 'heal', 'another machine'],
+    'status --nodes',
+    /Cilium is still installed\. node .* do( \w\d flannel running yes finish the move or its rollback){4} $/,
+  ],
+])('after the move and %j, %s says what is wrong', async (events, line, said) => {
+  expect((await (await after('finished', ...events))(line)).replaceAll(/\s+/g, ' ')).toMatch(said)
+})
+
+test('with a sick server, the preview promises no undo of a stage', async () => {
+  const story = new Story(await siteOf({ cluster: 'three servers and stages', from: 'finished', events: [] }))
+  for (const event of ['etcd-cut-off:s2', 'wait 60s']) await story.play(event)
+  const preview = previewIn((await screenOf(story, 'rollback --to services', 80)).text)
+  expect(preview).toMatch(/\n {2}next +No stage can be undone until every node is healthy\.\n {2}interrupts/)
 })
 
 test('after the stages, the preview names the open connections that their rollback breaks', async () => {

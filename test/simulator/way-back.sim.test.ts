@@ -172,7 +172,7 @@ test('with a dead etcd member, the rollback asks before the first restart of a s
     events: ['dead-member', 'rollback'],
   })
   expect(broken, told.join('\n')).toEqual({})
-  expect(questions.join('\n')).toContain("etcd's member old")
+  expect(questions.join('\n')).toContain("etcd's dead member old")
 })
 
 test("ServiceLB returns only when Cilium's agents are gone, and the preview says how long the addresses are away", async () => {

@@ -5,8 +5,8 @@ import { about, firstFew, readAgain } from '../steps/finding.ts'
 import { nodesOfRole } from '../steps/step.ts'
 import { etcdOf } from './health.ts'
 import { type Datastore, datastoreOf } from './kind.ts'
-import type { Member } from './members.ts'
-import { belowQuorum } from './quorum.ts'
+import { type Member, memberText } from './members.ts'
+import { belowQuorum, deadMember } from './quorum.ts'
 
 /** etcd's documentation advises less than 10 ms (99th percentile). Near 500 ms, members begin to lose their leader. */
 const slowMs = 10
@@ -14,7 +14,7 @@ const tooSlowMs = 500
 
 function howToRemove({ kube }: Facts, { name, address }: Member): string {
   const ofMember = kube.nodes.find(({ internalIp, ready }) => internalIp === address && !ready)
-  const page = 'docs/recovery.md#etcd-has-a-dead-member'
+  const { page } = deadMember
   return ofMember !== undefined && name.startsWith(`${ofMember.name}-`)
     ? `start that server, and add it to the inventory. If it is gone for good: kubectl delete node ${ofMember.name}`
     : name === ''
@@ -39,18 +39,15 @@ export function noStrayMembers(facts: Facts): Finding[] {
     ]
   const { strays, size, spare, unreached } = etcd
   if (strays.length === 0) return [here.fine(`${size} of ${size}`)]
-  const named = ({ name, address }: Member) => `${name || 'without a name'} at ${address}`
   if (unreached < strays.length)
     return [
       here.blocks(
-        `etcd has members that are not in the inventory, and at least one of them runs: ${firstFew(strays.map(named))}`,
+        `etcd has members that are not in the inventory, and at least one of them runs: ${firstFew(strays.map(memberText))}`,
         'add each server that runs under "nodes" in the inventory',
       ),
     ]
   const harm = spare > 0 ? 'It counts for the quorum' : `Because of it, each ${belowQuorum.says}`
-  return strays.map((member) =>
-    here.blocks(`etcd has a dead member, ${named(member)}. ${harm}`, howToRemove(facts, member)),
-  )
+  return strays.map((member) => here.blocks(`${deadMember.says(member)}. ${harm}`, howToRemove(facts, member)))
 }
 
 /** With etcd: the members' disks are fast enough for a restart, and the cluster survives the loss of one member. */

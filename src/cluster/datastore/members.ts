@@ -19,6 +19,8 @@ export const membersSchema = z
   .max(mostMembers)
 export type Member = z.infer<typeof membersSchema>[number]
 
+export const memberText = ({ name, address }: Member): string => `${name || 'without a name'} at ${address}`
+
 const answerSchema = z.object({
   members: z.array(
     z.object({ name: z.string().default(''), peerURLs: z.array(z.string()), isLearner: z.boolean().default(false) }),

@@ -1,6 +1,6 @@
 /** etcd's health and quorum. A run and its rollback both ask here, so they never judge the same cluster differently. Pure. */
 import type { NodeFacts } from '../facts/facts.ts'
-import type { Member } from './members.ts'
+import { type Member, memberText } from './members.ts'
 
 type Node = Pick<NodeFacts, 'name' | 'etcd'>
 
@@ -23,6 +23,11 @@ export interface EtcdState {
 }
 
 export const lostContact = (server: string): string => `etcd on ${server} has lost contact with the other servers`
+
+export const deadMember = {
+  says: (member: Member): string => `etcd has a dead member, ${memberText(member)}`,
+  page: 'docs/recovery.md#etcd-has-a-dead-member',
+}
 
 /** What a restart does while `spare` is 0. */
 export const belowQuorum = { says: 'restart of a server takes etcd below its quorum', apiDownMs: 60_000 }

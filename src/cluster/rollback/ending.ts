@@ -1,92 +1,22 @@
 /** What a rollback says when it can do nothing more: whether its goal is reached, and else what is wrong and who must repair it. Pure. */
+import { KubeUnreachableError } from '../../access/kube/errors.ts'
 import { FailedError, messageOf } from '../../base/errors.ts'
-import { ifGoneForGood } from '../../engine/lock.ts'
+import { goneForGoodPage } from '../../engine/lock.ts'
 import { CLUSTER } from '../../engine/model.ts'
-import type { NodeRow } from '../../engine/operator.ts'
 import type { Decision } from '../../engine/rounds-model.ts'
-import type { NodeFacts } from '../facts/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
-import { isActive, isComing, isStopped } from '../k3s/unit.ts'
 import { firstFew } from '../steps/finding.ts'
-import { cordonedText, hasOurCordon } from './cordon.ts'
+import { cordonedText } from './cordon.ts'
 import { targetOf } from './decide.ts'
 import type { Goal } from './goal.ts'
+import { cordoned, isListed, mostLines, nodeRows, whatIsBroken, whereThePodsAre } from './in-words.ts'
 import type { Outlook, RunOnWorld } from './look.ts'
-import { problemOf } from './problems.ts'
-import { isHealthy, isServer, lacksQuorum, networkOf, type Sight, strangers } from './sight.ts'
+import { areText, problemOf } from './problems.ts'
+import { isHealthy, isReady, isServer, type Sight, strangers } from './sight.ts'
 import type { Try } from './tries.ts'
 
 /** After the last action, a node gets this long to become Ready. */
 const settleMs = 60_000
-const mostLines = 3
-
-const isListed = ({ kube }: Sight, name: string): boolean => kube?.nodes.some((node) => node.name === name) ?? true
-
-const cordoned = ({ kube }: Sight): string[] => (kube?.nodes ?? []).filter(hasOurCordon).map(({ name }) => name)
-
-function k3sOf({ unit }: NodeFacts): NodeRow['k3s'] {
-  if (isActive(unit)) return 'running'
-  if (isComing(unit)) return 'starting'
-  return isStopped(unit) ? 'stopped' : 'failing'
-}
-
-export function nodeRows(
-  names: readonly string[],
-  { sight, work }: Outlook,
-  ofRollback = 'repeat the rollback',
-): NodeRow[] {
-  return names.map((name): NodeRow => {
-    const node = sight.nodes.find((one) => one.name === name)
-    const toDo = isListed(sight, name) ? 'bring it back, or delete it' : 'take it out of the inventory'
-    if (node === undefined) return { name, network: 'unknown', k3s: 'unknown', startsPods: 'unknown', toDo }
-    const problem = problemOf(sight, node)
-    const isCordoned = cordoned(sight).includes(name)
-    const isLeft = work.some(({ needed }) => needed.some((task) => targetOf(task) === name))
-    return {
-      name,
-      network: networkOf(sight, node),
-      k3s: k3sOf(node),
-      startsPods: problem || isCordoned || sight.kube === null ? 'no' : 'yes',
-      toDo: problem?.repair ?? (problem || isCordoned || isLeft ? ofRollback : null),
-    }
-  })
-}
-
-/** One sentence for each thing that is broken now. The nodes that are not Ready come first. */
-export function whatIsBroken(sight: Sight): string[] {
-  const isReady = ({ name }: NodeFacts) => (sight.kube?.nodes.some((one) => one.name === name && one.ready) ? 1 : 0)
-  const sick = sight.nodes
-    .toSorted((a, b) => isReady(a) - isReady(b))
-    .flatMap((node) => {
-      const problem = problemOf(sight, node)
-      return problem ? { name: node.name, says: problem.says } : []
-    })
-  const alike = [...Map.groupBy(sick, ({ says }) => says([])).values()]
-  const namesOf = (nodes: typeof sick) => nodes.map(({ name }) => name)
-  const others = namesOf(alike.slice(mostLines).flat())
-  const silent = [...sight.silent.keys()]
-  const [listed, deleted] = [
-    silent.filter((name) => isListed(sight, name)),
-    silent.filter((name) => !isListed(sight, name)),
-  ]
-  const noApi = lacksQuorum(sight) ? 'etcd has no quorum, so the API is down' : 'The API does not answer'
-  return [
-    ...alike.slice(0, mostLines).flatMap((nodes) => nodes[0]?.says(namesOf(nodes)) ?? []),
-    ...(others.length > 0 ? [`No pod starts on ${firstFew(others)} either`] : []),
-    ...(listed.length > 0 ? [`${firstFew(listed)} ${listed.length === 1 ? 'does' : 'do'} not answer over SSH`] : []),
-    ...(deleted.length > 0 ? [`The cluster no longer has ${firstFew(deleted)}`] : []),
-    ...(sight.kube === null ? [noApi] : []),
-  ]
-}
-
-export function whereThePodsAre(sight: Sight): string {
-  if (sight.nodes.length === 0) return 'It is not known which network the pods use'
-  const all = sight.nodes.length + sight.silent.size
-  const count = (network: string) => sight.nodes.filter((node) => networkOf(sight, node) === network).length
-  const network = count('flannel') > 0 ? 'flannel' : 'Cilium'
-  const on = count(network.toLowerCase())
-  return on === all ? `All nodes are on ${network}` : `${on} of ${all} nodes are on ${network}`
-}
 
 /** An agent has no flags of its own to look at. */
 function staleServers(sight: Sight, tries: readonly Try[]): string[] {
@@ -100,6 +30,24 @@ function staleServers(sight: Sight, tries: readonly Try[]): string[] {
     `${firstFew(agents.map(({ name }) => name))} restarted without flannel. An agent takes its flags from any server, and ${firstFew(servers)} still has flannel switched off. If you can't reach that server over SSH, stop K3s there from its console, or power it off`,
   ]
 }
+
+/** Ends in the word before the command. */
+function beforeRepeating(sight: Sight): string {
+  const silent = [...sight.silent.keys()]
+  const names = firstFew(silent)
+  if (silent.length === 0) return 'When that is repaired, run'
+  // Without the API, no node can be deleted.
+  if (sight.kube === null) return `Bring back ${names}, or see docs/recovery.md#the-api-is-down. Then run`
+  if (silent.some((name) => !isListed(sight, name))) return 'Take the deleted node out of the inventory. Then run'
+  if (silent.every((name) => isReady(sight, name))) return `Repair SSH on ${names}, and run`
+  return `If ${areText(silent)} gone for good, see ${goneForGoodPage}. Otherwise bring back ${names}, and run`
+}
+
+/** A request that got no answer, although the API has just been read. */
+const whyFailed = ({ kube }: Sight, error: unknown): string =>
+  kube !== null && error instanceof KubeUnreachableError
+    ? 'the API answers reads, but not writes. An admission webhook may hang'
+    : messageOf(error)
 
 /** What a command's rollback has done, and what else it could do. */
 export interface Course {
@@ -152,7 +100,7 @@ export function ending(
   )
   const failed = [...Map.groupBy(failures, ({ title }) => title)].slice(0, mostLines).map(([title, alike]) => {
     const where = [...new Set(alike.flatMap(({ target }) => (target === CLUSTER ? [] : target)))]
-    return `The rollback could not ${title}${where.length > 0 ? ` (${firstFew(where)})` : ''}: ${messageOf(alike[0]?.error)}`
+    return `The rollback could not ${title}${where.length > 0 ? ` (${firstFew(where)})` : ''}: ${whyFailed(sight, alike[0]?.error)}`
   })
   const staysOnCilium = goal.isFlannel && sight.nodes.length > 0 && nodes.every(({ network }) => network !== 'flannel')
   const standing = staysOnCilium
@@ -161,16 +109,10 @@ export function ending(
   const reason = [...broken, ...staleServers(sight, tries), ...failed, standing]
     .map((line) => `${line.replace(/\.$/, '')}.`)
     .join('\n')
-  const silent = [...sight.silent.keys()]
-  const next = silent.some((name) => !isListed(sight, name))
-    ? 'Take the deleted node out of the inventory. Then run'
-    : silent.length > 0
-      ? `${ifGoneForGood.replace('it is', `${firstFew(silent)} is`)}. Otherwise bring back ${firstFew(silent)}, and run`
-      : 'When that is repaired, run'
   // The pods may not stay where they are, or they have lost traffic.
   const isFailure = failures.some(
     ({ stepId, error }) => ['switch', 'traffic-way-back'].includes(stepId) && error instanceof FailedError,
   )
   const instead = !goal.isFlannel && toFlannel && { instead: `To go back to flannel instead, run: ${toFlannel}` }
-  return { kind: 'end', nodes, changes, left: { reason, next, isFailure, ...instead } }
+  return { kind: 'end', nodes, changes, left: { reason, next: beforeRepeating(sight), isFailure, ...instead } }
 }

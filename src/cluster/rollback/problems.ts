@@ -15,7 +15,7 @@ export interface Problem {
   mayPass?: true
 }
 
-const areText = (names: readonly string[]): string => `${firstFew(names)} ${names.length === 1 ? 'is' : 'are'}`
+export const areText = (names: readonly string[]): string => `${firstFew(names)} ${names.length === 1 ? 'is' : 'are'}`
 
 export function problemOf(sight: Sight, node: NodeFacts): Problem | null {
   const { name, unit } = node

@@ -1,22 +1,24 @@
 /** The harm that a rollback can't avoid on a broken cluster. It asks before each, and its preview warns of them. Pure. */
-import { belowQuorum } from '../datastore/quorum.ts'
+import { belowQuorum, deadMember } from '../datastore/quorum.ts'
 import { firstFew } from '../steps/finding.ts'
 import type { Work } from './decide.ts'
 import { isOwn, isRestart, named } from './kinds.ts'
 import type { Round, Task } from './round.ts'
-import { etcdIn, hasSwitched, isHealthy, isServer } from './sight.ts'
+import { deadMembers, etcdIn, hasSwitched, isHealthy, isReady, isServer } from './sight.ts'
 
 /** P4. With one server, the preview says that the API will be down. */
 function lostQuorum(round: Round, { step, node }: Task): string | null {
   const isVoter = node !== undefined && isServer(node) && isHealthy(node)
   const etcd = isRestart(step) && isVoter ? etcdIn(round) : null
   if (etcd === null || etcd.size === 1 || etcd.spare !== 0) return null
+  const dead = deadMembers(round)
   const missing = [
     ...round.servers.filter((name) => !round.nodes.some((one) => one.name === name && isHealthy(one))),
-    ...(etcd.unreached > 0 ? etcd.strays.map(({ name, address }) => `etcd's member ${name || address}`) : []),
+    ...dead.map(({ name, address }) => `etcd's dead member ${name || address}`),
   ]
   const each = missing.length > 0 ? `Without ${firstFew(missing)}, each` : 'Each'
-  return `${each} ${belowQuorum.says}. The API will be down for about a minute each time. Pods keep running.`
+  const remedy = dead.length > 0 ? ` To remove that member first, see ${deadMember.page}` : ''
+  return `${each} ${belowQuorum.says}. The API will be down for about a minute each time. Pods keep running.${remedy}`
 }
 
 /** In the trial, a node that is left behind switches back by itself. */
@@ -27,9 +29,12 @@ function nodesLeftBehind(round: Round, { step }: Task): string | null {
   const sick = [...silent.keys(), ...unhealthy]
   if (step.stepId !== 'switch' || sick.length === 0 || isInTrial || hasSwitched(round)) return null
   const [verb, its] = sick.length === 1 ? ['recovers', 'its'] : ['recover', 'their']
-  const agents = servers.some((name) => silent.has(name))
-    ? ' Until then, an agent that restarts K3s can lose flannel, because it takes its flags from any server.'
-    : ''
+  const away = servers.filter((name) => silent.has(name))
+  const agents = away.some((name) => isReady(round, name))
+    ? ' An agent takes its flags from any server that runs. If it gets no flannel, all pods stay on Cilium.'
+    : away.length > 0
+      ? ' Until then, an agent that restarts K3s can lose flannel, because it takes its flags from any server.'
+      : ''
   return `Unless ${firstFew(sick)} ${verb} first, ${its} pods stay on Cilium, and reach no other node until you repeat the rollback.${agents}`
 }
 

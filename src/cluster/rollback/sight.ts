@@ -1,6 +1,7 @@
 /** What one round of a rollback has read, and what follows from it for each node. Pure. */
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import type { NodeRow } from '../../engine/operator.ts'
+import type { Member } from '../datastore/members.ts'
 import { type EtcdState, etcdState, isMember, votes } from '../datastore/quorum.ts'
 import type { NodeFacts } from '../facts/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
@@ -37,6 +38,17 @@ export const etcdIn = ({ nodes, servers }: Sight): EtcdState | null => etcdState
 
 export const lacksQuorum = (sight: Sight): boolean => (etcdIn(sight)?.spare ?? 0) < 0
 
+/** The members that belong to no server, if the servers that don't vote can't account for those that nobody reaches. */
+export function deadMembers(sight: Sight): Member[] {
+  const { strays = [], unreached = 0, spare = 0 } = etcdIn(sight) ?? {}
+  const absent = sight.servers.length - sight.nodes.filter(votes).length
+  return spare >= 0 && unreached >= strays.length + absent ? strays : []
+}
+
+/** Also of a node that does not answer over SSH. For 40 s, that includes one that has lost its power. */
+export const isReady = ({ kube }: Sight, name: string): boolean =>
+  kube?.nodes.some((node) => node.name === name && node.ready) === true
+
 export const hasCiliumPods = ({ network }: NodeFacts): boolean =>
   network.links.some(({ name }) => /^lxc[0-9a-f]{12}$/.test(name))
 
@@ -54,6 +66,10 @@ export const strangers = ({ kube, nodes, silent }: Sight): string[] =>
     .filter((name) => kube?.cilium.agents.some(({ node }) => node === name))
 
 export const hasSwitched = (sight: Sight): boolean => sight.nodes.some((node) => networkOf(sight, node) === 'flannel')
+
+/** The nodes that answer, and are still on Cilium while others are on flannel. */
+export const stillOnCilium = (sight: Sight): NodeFacts[] =>
+  hasSwitched(sight) ? sight.nodes.filter((node) => networkOf(sight, node) === 'cilium') : []
 
 /** systemd and containerd need about this much. */
 const leastFreeBytes = 16 * 1024 ** 2
