@@ -134,7 +134,7 @@ export function previewText(preview: Preview, { colour, width, verbose }: TextOp
     ['now', { text: visible(`${now}.`), ...(broken.length > 0 && { style: yellow }) }],
     ['next', steps.map((text, at) => visible(steps.length > 1 ? `${at + 1}. ${text}` : text)).join('\n')],
     ['interrupts', interruptions(preview, expected).map(visible).join('\n')],
-    ['takes', isHeldUp ? `${takes}, after the repair` : takes],
+    ['takes', isHeldUp ? `${takes}, after that wait` : takes],
   ]
   const listed = expected.flatMap(({ step: { stepId, undo }, targets }) =>
     paragraph(visible(`${stepId} on ${targets.join(' ')}: ${undo ? undoText(undo) : ''}`), width, '  ', '    '),
@@ -153,6 +153,6 @@ export function previewText(preview: Preview, { colour, width, verbose }: TextOp
   ].join('\n')}\n`
 }
 
-const heldUp = 'Wait briefly for a repair. Without it, nothing can be undone.'
+const heldUp = 'Wait briefly for the cluster to recover. Until it does, nothing can be undone.'
 const keepCilium = 'To keep Cilium installed for another try: migrate rollback --to before-switch'
 const orFlannel = 'This rollback keeps the pods on Cilium. To go back to flannel instead: migrate rollback --to flannel'

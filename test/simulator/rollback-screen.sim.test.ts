@@ -49,7 +49,7 @@ test.each([
   [
     ['down:s1', 'wait 60s', 'rollback', 'down:s2', 'wait 60s'],
     'rollback',
-    /next 1\. Wait briefly for a repair\..* next: Bring back s1, s2, or see docs\/recovery.md#the-api-is-down/,
+    /next 1\. Wait briefly for the cluster to recover\..* next: Bring back s1, s2, or see docs\/recovery.md#the-api-is-down/,
   ],
   [
     ['writes-hang', 'rollback', 'heal', 'another machine'],
