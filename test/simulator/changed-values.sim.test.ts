@@ -13,15 +13,9 @@ import { makeCluster } from './cluster/make.ts'
 import { contextOf, unattended } from './operator/context.ts'
 import { arrive, runState } from './play.ts'
 import { Simulation } from './simulation.ts'
+import { twoNodes } from './two-nodes.ts'
 
-const text = `cluster: { name: simulated }
-nodes:
-  - { name: s1, role: server, address: 192.168.77.11 }
-  - { name: a1, role: agent, address: 192.168.77.12 }
-cilium:
-  version: 1.19.10
-  podCidr: keep
-  valuesFile: values.yaml
+const text = `${twoNodes}  valuesFile: values.yaml
 `
 const values = 'envoy: { enabled: false }\nextraArgs: [--a]\n'
 const folder = mkdtempSync(join(tmpdir(), 'changed-'))

@@ -18,15 +18,9 @@ import { networksOf, settle } from './in-place.ts'
 import { arrive } from './play.ts'
 import { Simulation } from './simulation.ts'
 import { takeOver } from './take-over.ts'
+import { twoNodes } from './two-nodes.ts'
 
-const text = `cluster: { name: simulated }
-nodes:
-  - { name: s1, role: server, address: 192.168.77.11 }
-  - { name: a1, role: agent, address: 192.168.77.12 }
-cilium:
-  version: 1.19.10
-  podCidr: keep
-  values: { debug: { enabled: true } }
+const text = `${twoNodes}  values: { debug: { enabled: true } }
 `
 const folder = mkdtempSync(join(tmpdir(), 'edited-'))
 afterAll(() => rmSync(folder, { recursive: true }))

@@ -16,15 +16,8 @@ import { accessOf } from './operator/context.ts'
 import { Site } from './owner/site.ts'
 import { Story } from './sick/story.ts'
 import { Simulation } from './simulation.ts'
+import { twoNodes } from './two-nodes.ts'
 
-const text = `cluster: { name: simulated }
-nodes:
-  - { name: s1, role: server, address: 192.168.77.11 }
-  - { name: a1, role: agent, address: 192.168.77.12 }
-cilium:
-  version: 1.19.10
-  podCidr: keep
-`
 const folder = mkdtempSync(join(tmpdir(), 'later-'))
 afterAll(() => rmSync(folder, { recursive: true }))
 const file = join(folder, 'inventory.yaml')
@@ -33,7 +26,7 @@ function written(content: string) {
   return loadInventory(file, { checkFiles: true })
 }
 
-const site = new Site(new Simulation(makeCluster({ ...inPlace, servers: 1 }, 1)), written(text))
+const site = new Site(new Simulation(makeCluster({ ...inPlace, servers: 1 }, 1)), written(twoNodes))
 const store = await openRunStore(site.inventory.stateDir, 'simulated')
 async function runAndStore() {
   expect(await site.type('run')).toBeNull()
@@ -46,7 +39,7 @@ async function runAndStore() {
 }
 await runAndStore()
 writeFileSync(join(folder, 'values.yaml'), 'kubeProxyReplacement: true\nenvoy: { enabled: false }\n', { mode: 0o600 })
-site.inventory = written(`${text}  valuesFile: values.yaml\n`)
+site.inventory = written(`${twoNodes}  valuesFile: values.yaml\n`)
 const storeJournal = await runAndStore()
 
 test('a checkpoint of the move is refused, with the command that leads to flannel', async () => {

@@ -42,7 +42,7 @@ test.each([
   [
     ['no-ssh:s1', 'wait 60s'],
     'rollback',
-    /all pods stay on Cilium\..* next: Repair SSH on s1, and run.* s1 (unknown ){3}repair SSH/,
+    /keeps all pods on Cilium\..* next: Repair SSH on s1, .* s1 (unknown ){3}repair SSH/,
   ],
   [['writes-hang'], 'rollback', /could not stop Cilium: the API answers reads, but not writes/],
   [['down:s1', 'wait 60s', toBeforeSwitch, 'heal', 'wait 120s'], toBeforeSwitch, /now s1 is still on Cilium, so /],

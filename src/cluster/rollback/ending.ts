@@ -39,7 +39,8 @@ function beforeRepeating(sight: Sight): string {
   // Without the API, no node can be deleted.
   if (sight.kube === null) return `Bring back ${names}, or see docs/recovery.md#the-api-is-down. Then run`
   if (silent.some((name) => !isListed(sight, name))) return 'Take the deleted node out of the inventory. Then run'
-  if (silent.every((name) => isReady(sight, name))) return `Repair SSH on ${names}, and run`
+  if (silent.every((name) => isReady(sight, name)))
+    return `Repair SSH on ${names}, or see docs/recovery.md#a-node-that-does-not-answer. Then run`
   return `If ${areText(silent)} gone for good, see ${goneForGoodPage}. Otherwise bring back ${names}, and run`
 }
 

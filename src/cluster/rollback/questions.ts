@@ -4,7 +4,7 @@ import { firstFew } from '../steps/finding.ts'
 import type { Work } from './decide.ts'
 import { isOwn, isRestart, named } from './kinds.ts'
 import type { Round, Task } from './round.ts'
-import { deadMembers, etcdIn, hasSwitched, isHealthy, isReady, isServer } from './sight.ts'
+import { deadMembers, etcdIn, hasSwitched, isHealthy, isServer } from './sight.ts'
 
 /** P4. With one server, the preview says that the API will be down. */
 function lostQuorum(round: Round, { step, node }: Task): string | null {
@@ -29,12 +29,9 @@ function nodesLeftBehind(round: Round, { step }: Task): string | null {
   const sick = [...silent.keys(), ...unhealthy]
   if (step.stepId !== 'switch' || sick.length === 0 || isInTrial || hasSwitched(round)) return null
   const [verb, its] = sick.length === 1 ? ['recovers', 'its'] : ['recover', 'their']
-  const away = servers.filter((name) => silent.has(name))
-  const agents = away.some((name) => isReady(round, name))
-    ? ' An agent takes its flags from any server that runs. If it gets no flannel, all pods stay on Cilium.'
-    : away.length > 0
-      ? ' Until then, an agent that restarts K3s can lose flannel, because it takes its flags from any server.'
-      : ''
+  const agents = servers.some((name) => silent.has(name))
+    ? ' Until then, an agent that restarts K3s can lose flannel, because it takes its flags from any server. In the rollback, that keeps all pods on Cilium.'
+    : ''
   return `Unless ${firstFew(sick)} ${verb} first, ${its} pods stay on Cilium, and reach no other node until you repeat the rollback.${agents}`
 }
 

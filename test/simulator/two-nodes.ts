@@ -1,0 +1,9 @@
+/** The inventory file of a simulated server and agent, which move in place. More keys of `cilium` can follow. */
+export const twoNodes = `cluster: { name: simulated }
+nodes:
+  - { name: s1, role: server, address: 192.168.77.11 }
+  - { name: a1, role: agent, address: 192.168.77.12 }
+cilium:
+  version: 1.19.10
+  podCidr: keep
+`
