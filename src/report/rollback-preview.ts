@@ -3,13 +3,14 @@ import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { restsInTrial } from '../cluster/in-place/checkpoints.ts'
-import { targetOf } from '../cluster/rollback/decide.ts'
+import { targetOf, type Work } from '../cluster/rollback/decide.ts'
 import type { Goal } from '../cluster/rollback/goal.ts'
 import { deadMembersText, whatIsBroken, whereThePodsAre } from '../cluster/rollback/in-words.ts'
 import { isOfAddresses } from '../cluster/rollback/kinds.ts'
 import type { Outlook } from '../cluster/rollback/look.ts'
 import { questionsAbout } from '../cluster/rollback/questions.ts'
 import { isUrgent, partsOf, urgentLookMs } from '../cluster/rollback/rounds.ts'
+import { networkOf } from '../cluster/rollback/sight.ts'
 import { firstFew } from '../cluster/steps/finding.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
 import { laterRunOf } from '../engine/joined-runs.ts'
@@ -44,12 +45,19 @@ interface Expected {
 /** Rounded from runs of the programs that docs/measurements.md#a-rollback-after-the-end names. */
 const usualMs = { restart: 35_000, stage: 60_000, uninstall: 30_000, step: 2_000 }
 
+/** A journal can still have the switch open, as after a take-over. To repeat it changes nothing. */
+const changesNothing = ({ step, round }: Work): boolean =>
+  step.stepId === 'switch' &&
+  round.nodes.length > 0 &&
+  round.nodes.every((node) => networkOf(round, node) === 'flannel')
+
 function expectedSteps({ goal, state, outlook }: Preview): Expected[] {
   const open = ({ stepId }: PlannedStep) => [...(state.steps.get(stepId)?.tasks.values() ?? [])].flatMap(notUndone)
   const all = outlook
     ? // What needs every node is left out while one is sick.
       outlook.work
         .filter(({ part, ready }) => part.needs !== 'all' || ready.length > 0)
+        .filter((one) => !changesNothing(one))
         .map(({ step, needed }) => ({ step, targets: needed.map(targetOf) }))
     : partsOf(goal).flatMap(({ steps }) =>
         steps.map((step) => ({ step, targets: open(step).map(({ target }) => target) })),
