@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { exitCodes } from '../../src/base/errors.ts'
 import { screenOf } from '../docs/excerpts/screen.ts'
+import { endPod } from './cluster/workloads.ts'
 import { runState } from './play.ts'
 import { type Case, siteOf } from './sick/cases.ts'
 import { playCase } from './sick/judge.ts'
@@ -112,6 +113,32 @@ describe('another machine', () => {
   test('resumes the CronJobs that a stage has suspended', async () => {
     const events = ['writes-denied', 'rollback']
     expect(await codesOf({ cluster: 'stages', from: 'services', events, isTakenOver: true })).toEqual([stopped, done])
+  })
+
+  describe('after a rollback that was killed', () => {
+    const killedAt = (point: string) => storyOf('stages', 'finished', `rollback, kill at ${point}`, anotherMachine)
+    const afterSwitch = 'task.beforeUndo:cilium-stop-way-back'
+
+    test.each([
+      ['task.beforeUndo:switch', true],
+      [afterSwitch, false],
+    ])('at %s, the preview announces the switch and its gaps: %s', async (point, isAnnounced) => {
+      const text = await screen(await killedAt(point), 'rollback --yes')
+      const preview = text.slice(0, text.indexOf('resuming run'))
+      expect(preview).toContain('Remove Cilium.')
+      for (const part of ['Switch the pods to flannel', 'packets between nodes', 'open connections'])
+        expect(preview.includes(part), preview).toBe(isAnnounced)
+    })
+
+    test('ends with 0 if no pod could ask the cluster DNS, and says so', async () => {
+      const story = await killedAt(afterSwitch)
+      const { state } = story.site
+      for (const pod of state.pods) if (!pod.hostNetwork && !pod.name.startsWith('coredns')) endPod(state, pod)
+      for (const [key, { kind }] of Object.entries(state.objects)) if (kind === 'Pod') delete state.objects[key]
+      const { text, exitCode } = await screenOf(story, 'rollback --yes')
+      expect(exitCode, text).toBe(done)
+      expect(text).toContain('DNS was not tested, because the cluster has no pod that could ask it')
+    })
   })
 })
 

@@ -1,10 +1,12 @@
 /** The findings about the paths of which the cluster's own objects say whether they must answer. Pure. */
+import type { KubePod } from '../../access/kube/facts.ts'
+import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeRouter } from '../policies/enforcers.ts'
 import { pairAllowed } from '../probes/pair-policies.ts'
 import { pair, pairText } from '../probes/pairs.ts'
-import { isDns } from '../probes/representatives.ts'
+import { isDns, mayBeSource } from '../probes/representatives.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { isBroken, type Judged, judge, ofSort } from './judge.ts'
 import { halfOpenPairs } from './pair-findings.ts'
@@ -48,8 +50,13 @@ export function dnsAnswered(asked: readonly Judged<'dns'>[]): Finding[] {
 
 /** The same on flannel, where there is no record, from the pairs that were just tried. */
 export function dnsReached(facts: Facts): Finding[] {
-  if (!facts.kube.services.some(isDns))
-    return [about('dns', 'the cluster DNS answers').fine('this cluster has no kube-dns')]
+  const check = about('dns', 'the cluster DNS answers')
+  const service = facts.kube.services.find(isDns)
+  if (service === undefined) return [check.fine('this cluster has no kube-dns')]
+  // A pod that does not run yet is worth a wait. One that does not exist is not.
+  const mayAsk = (pod: KubePod) => mayBeSource(pod, facts) && podsBehind([pod], service).length === 0
+  if (!facts.kube.pods.some(mayAsk))
+    return [check.unsure('DNS was not tested, because the cluster has no pod that could ask it')]
   const dns = (facts.reachability ?? [])
     .filter(({ to }) => to.startsWith('dns:'))
     .map(({ from, to, port, outcome }) => {

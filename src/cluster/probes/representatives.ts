@@ -33,13 +33,16 @@ export function podOfEachNode(facts: Facts, pods: readonly KubePod[], direction:
   return new Map(worstFirst.map(({ pod }) => [pod.node ?? '', pod]))
 }
 
-function isSource(pod: KubePod, facts: Facts): boolean {
+const isSource = (pod: KubePod, facts: Facts): boolean =>
+  mayBeSource(pod, facts) && pod.phase === 'Running' && Boolean(sandboxOf(pod, facts)?.netns)
+
+/** Whether connections can be tried from a pod once it runs. */
+export function mayBeSource(pod: KubePod, facts: Facts): boolean {
   // Those of `migrate watch` may only reach DNS: whatever else is tried from there sets off an alert.
   if (pod.hostNetwork || isShortLived(pod) || pod.namespace === watchNamespace) return false
   if (isExcludedStop(facts, { namespace: pod.namespace })) return false
   // The run removes them, and could not try their paths again.
-  if (facts.hasPool && isOfServiceLb(pod)) return false
-  return pod.phase === 'Running' && Boolean(sandboxOf(pod, facts)?.netns)
+  return !(facts.hasPool && isOfServiceLb(pod))
 }
 
 /** Pods of Jobs end by themselves, and that would look like an outage. */

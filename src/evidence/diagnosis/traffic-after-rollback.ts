@@ -16,14 +16,17 @@ import { verified, verifiedFamilies } from './verification.ts'
 
 const isOnCilium = (facts: Facts): boolean => isInTrial(facts) || isMigrated(facts)
 
-async function failures(world: World): Promise<Finding[]> {
+async function failures(world: World, task: TaskContext): Promise<Finding[]> {
   const { before, now } = await world.compare(verifiedFamilies)
   mustAnswer(now.kube)
   // A take-over has no record, or one that was made on Cilium.
   const isComparable = before !== undefined && isOnCilium(before) === isOnCilium(now)
-  return (isComparable ? verified(world.inventory, 'warns').check(now, { before }, {}) : dnsReached(now)).filter(
-    isBlocking,
-  )
+  if (isComparable) return verified(world.inventory, 'warns').check(now, { before }, {}).filter(isBlocking)
+  const found = dnsReached(now)
+  // It is the only test here, so silence would read as a pass.
+  const untested = found.find((one) => one.level === 'unknown' && !isBlocking(one))
+  if (untested) await task.note('traffic not tested', untested.detail)
+  return found.filter(isBlocking)
 }
 
 /** No wait repairs the traffic of a node without K3s. And nobody should accept lost traffic while a node is not Ready. */
@@ -55,7 +58,7 @@ async function trafficWorks(world: World, { patienceMs: ofRound, ...task }: Task
     new StoppedError(`every change is undone, but the traffic can't be checked: ${why}`, { next: 'Repair that' })
   const problem = async (): Promise<string | null> => {
     const askedMs = clock.nowMs()
-    const failed = await failures(world).catch((error: unknown) => {
+    const failed = await failures(world, task).catch((error: unknown) => {
       // A round looks again by itself.
       if (!(error instanceof FailedError) || (!ofRound && clock.nowMs() - readMs < unreadMs)) throw error
       ending = unchecked(error.message)

@@ -5,6 +5,7 @@ import * as findings from '../../../src/cluster/judge/policy-findings.ts'
 import type { AttemptClass } from '../../../src/cluster/probes/attempts.ts'
 import { pair } from '../../../src/cluster/probes/pairs.ts'
 import type { LargeResult } from '../../../src/cluster/probes/probe-state.ts'
+import { isBlocking } from '../../../src/engine/model.ts'
 import { tried } from '../../support/probe-state.ts'
 import { someFacts } from '../../support/some-facts.ts'
 import { addPod } from '../probes/some-paths.ts'
@@ -206,5 +207,25 @@ describe('large packets', () => {
 
   test('are fine on a single node', () => {
     expect(largePacketsCross([])[0]?.level).toBe('fine')
+  })
+})
+
+describe('DNS on flannel, when no pod has asked', () => {
+  function foundWith(...others: object[]) {
+    const facts = structuredClone(someFacts())
+    facts.reachability = []
+    facts.kube.pods = []
+    facts.kube.services = [{ namespace: 'kube-system', name: 'kube-dns', selector: { app: 'coredns' }, ports: [] }]
+    addPod(facts, 'kube-system', 'coredns', 's1')
+    for (const [at, rest] of others.entries()) addPod(facts, 'shop', `web-${at}`, 's1', rest)
+    return findings.dnsReached(facts).map((one) => [one.level, isBlocking(one)])
+  }
+
+  test('it is not known, and holds nothing up, if no pod could ask', () => {
+    expect(foundWith({ hostNetwork: true }, { owner: 'Job/backup' })).toEqual([['unknown', false]])
+  })
+
+  test('it blocks while a pod that could ask does not run', () => {
+    expect(foundWith({ phase: 'Pending' })).toEqual([['unknown', true]])
   })
 })
