@@ -57,7 +57,7 @@ export async function driveThroughTrial(
   const broken = await stay(job, forMs, options)
   if (broken === null) {
     if (until === trialStep) throw stopped
-    // flows.accept may have changed meanwhile.
+    // `accept` may have changed meanwhile.
     await drive(await resumeJob(inventoryOfRuns(options, true), person, { until }), options, rest)
     return
   }

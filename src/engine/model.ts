@@ -195,6 +195,8 @@ export interface Finding {
   atWorst?: 'warns'
   /** Only with `warns`. `note`: nothing to decide on this cluster. `untried`: we never tried that; people read all these as one. */
   kind?: 'note' | 'untried'
+  /** Only of a harm that the owner may accept. With `blocks`: the names that are not yet accepted. With `warns`: all are. */
+  accept?: string[]
 }
 
 /** Whether a finding stops a run. Unknown counts as the worst it can be. */

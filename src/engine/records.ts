@@ -29,6 +29,7 @@ export const findingSchema = z.strictObject({
   fix: z.string().exactOptional(),
   atWorst: z.literal('warns').exactOptional(),
   kind: z.enum(['note', 'untried']).exactOptional(),
+  accept: z.array(z.string()).exactOptional(),
 })
 
 /** What a check found to be wrong. Absent: no check has failed, or an earlier release wrote the record. */

@@ -96,7 +96,7 @@ function open(
     k3s: parsed.k3s,
     probes: parsed.probes,
     ...(parsed.maxWaveSize === undefined ? {} : { maxWaveSize: parsed.maxWaveSize }),
-    ...(parsed.flows === undefined ? {} : { flows: parsed.flows }),
+    accept: [...parsed.accept, ...(parsed.flows?.accept ?? [])],
     ...(parsed.approvals === undefined ? {} : { approvals: parsed.approvals }),
     ...(runbook === undefined ? {} : { runbook: isRunbookFile(runbook) ? absolute(runbook) : runbook }),
     stateDir: stateDirOf(file, parsed.stateDir, options),

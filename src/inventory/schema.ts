@@ -42,6 +42,8 @@ function isHostPort(text: string): boolean {
 }
 
 const text = z.string().min(1)
+const flowName = /^\S+ -> \S+\/\w+$/
+const harmName = /^[a-z][a-z0-9-]*(:\S.*)?$/
 const port = z.int().min(1).max(65_535)
 
 // Descriptions and examples are in docs/inventory.md, in schema.json for editors, and in error messages. `npm run schema`
@@ -343,24 +345,30 @@ export const inventorySchema = z.strictObject({
     })
     .default({ externalTargets: [] })
     .describe('Which test connections `migrate` makes before and after the move, besides those to pods and Services.'),
+  accept: z
+    .array(
+      z
+        .string()
+        .max(700)
+        .refine((name) => harmName.test(name) || flowName.test(name), 'a name from the message that blocks the run'),
+    )
+    .max(10_000)
+    .default([])
+    .describe(
+      'The harms that the run may do. Copy each name from the message that blocks the run. A name covers only the object or the connection that it names. As the client of a connection, `*` stands for every client. You can edit this list while a run is stopped.',
+    )
+    .meta({ examples: [['policies-off', 'home/assistant -> 224.0.0.251:5353/udp']] }),
   flows: z
     .strictObject({
       accept: z
-        .array(
-          z
-            .string()
-            .max(700)
-            .regex(/^\S+ -> \S+\/\w+$/, 'CLIENT -> SERVER:PORT/PROTOCOL, as the plan names it'),
-        )
+        .array(z.string().max(700).regex(flowName, 'CLIENT -> SERVER:PORT/PROTOCOL, as the plan names it'))
         .max(1000)
         .default([])
-        .describe(
-          'The connections that may stop working, and the closed ports that may open, without blocking the run. Copy each name from the message that blocks the run. As the client, `*` stands for every client.',
-        )
+        .describe('Names of connections. They count as if they stood in the top-level list `accept`.')
         .meta({ examples: [['home/assistant -> 224.0.0.251:5353/udp']] }),
     })
     .optional()
-    .describe('Recorded connections that may stop working without blocking the run.'),
+    .describe('Another place for the connections of `accept`.'),
   approvals: approvals
     .optional()
     .describe(
@@ -416,7 +424,8 @@ export interface Inventory {
   cilium: CiliumSettings
   k3s: { harmlessFlags: readonly string[]; databaseBackup?: string }
   probes: { externalTargets: readonly string[]; exclude?: { namespaces: string[]; ports: number[] } }
-  flows?: { accept: readonly string[] }
+  /** The names under `accept` and `flows.accept`. No digest covers them, so they may change while a run is stopped. */
+  accept: readonly string[]
   /** Absent: no approval is needed. */
   approvals?: Approvals
   /** A built-in runbook's name, or the absolute path of a file. */

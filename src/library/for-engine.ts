@@ -1,5 +1,6 @@
 import type { Facts } from '../cluster/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../cluster/facts/secrets.ts'
+import { withAccepted } from '../cluster/steps/finding.ts'
 import type { World } from '../cluster/steps/world.ts'
 import type * as engine from '../engine/model.ts'
 import type { Inventory } from '../inventory/schema.ts'
@@ -66,9 +67,14 @@ function phasesOf(parts: RunbookParts, context: RunbookContext): engine.Phase<Fa
     id,
     title,
     ...(stage && { stage }),
-    steps: (lists[at] ?? []).map(({ step }) => step),
+    steps: (lists[at] ?? []).map(({ step }) => accepting(step, context.inventory)),
   }))
 }
+
+const accepting = (step: EngineStep, { accept }: Inventory): EngineStep =>
+  step.kind === 'gate'
+    ? { ...step, check: (...given) => step.check(...given).map((finding) => withAccepted(finding, accept)) }
+    : step
 
 function listed(step: Step, context: RunbookContext, place: string | undefined): Listed[] {
   if (typeof step === 'function') return listed(step(context), context, place)

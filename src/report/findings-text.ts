@@ -23,7 +23,9 @@ const textOf = ({ title, detail, fix }: Finding): string => JSON.stringify([titl
 
 /** With NODE for its node's name. */
 function ofAnyNode(finding: Finding): Finding {
-  const { target, title, detail, fix } = finding
+  const { target, title, detail, fix, accept } = finding
+  // Its names must stay as they are, to be copied.
+  if (accept !== undefined) return finding
   const general = (text: string) => text.replace(/\w(?:[\w.-]*\w)?/g, (word) => (word === target ? 'NODE' : word))
   return { ...finding, title: general(title), detail: general(detail), ...(fix && { fix: general(fix) }) }
 }
@@ -122,7 +124,7 @@ export function findingsText(findings: readonly Finding[], options: FindingsOpti
   const { bold, dim, green, magenta, red, reset, yellow } = createColors(colour)
   const most = verbose ? findings.length : mostNamed
   const those = (isWanted: (finding: Finding) => boolean) => alike(findings.filter(isWanted), most)
-  const notes = those(({ kind }) => kind === 'note')
+  const notes = those(({ kind, accept }) => kind === 'note' && accept === undefined)
   const warnings = verbose
     ? [...plainWarnings(findings, most), ...those(({ kind }) => kind === 'untried')]
     : warningsOf(findings)
@@ -130,6 +132,7 @@ export function findingsText(findings: readonly Finding[], options: FindingsOpti
     [afterRun ? 'FAILED' : 'FAILED, and blocks a run', those(({ level }) => level === 'blocks'), red],
     ['Could not be checked', those(({ level }) => level === 'unknown'), magenta],
     ['Warnings', warnings, yellow],
+    ['Accepted in the inventory', those(({ kind, accept }) => kind === 'note' && accept !== undefined), reset],
     ['Notes', verbose ? notes : [], reset],
   ] as const
   const groups = sections.flatMap(([heading, found, style]) =>

@@ -83,18 +83,18 @@ export function planAgain(
   const [first] = different
   if (first === undefined) return { plan: again, facts: known }
   if (plan.toolVersion !== toolVersion) throw otherRelease()
-  // The digest leaves out flows.accept, which may change while a run has stopped.
+  // The digest leaves out `accept`, which may change while a run has stopped.
   const others = ({ findings, ...rest }: Plan) => ({
     ...rest,
-    findings: findings.filter(({ id }) => !['flows-kept', 'firewall-kept', 'own-rules-accept'].includes(id ?? '')),
+    findings: findings.filter(
+      ({ id = '', accept }) =>
+        accept === undefined && !['flows-kept', 'firewall-kept', 'own-rules-accept'].includes(id),
+    ),
   })
   if (differences(asJson(others(plan)), asJson(others(again))).length === 0)
-    throw new InputError(
-      `flows.accept in ${inventory.file} has changed since ${path} was made, or that plan was edited`,
-      {
-        next,
-      },
-    )
+    throw new InputError(`accept in ${inventory.file} has changed since ${path} was made, or that plan was edited`, {
+      next,
+    })
   // Nor does it cover maxWaveSize.
   if (different.every((one) => /^\$\.steps\[\d+\]\.(waves|takesMs|timeoutMs)\b/.test(one.path)))
     throw new InputError(

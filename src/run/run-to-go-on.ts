@@ -117,7 +117,7 @@ function afterEdit(run: RunFiles, state: RunState, keys: readonly string[], canG
     existsSync(copy) && `The run's copy of the inventory is ${copy}`,
     (keys.length === 0 || keys.some(isOfNodes)) &&
       'If a node has a new address, keep the old address in the inventory, and give the new one as HostName in ~/.ssh/config',
-    keys.some((key) => key.startsWith('probes')) && 'To accept the loss of a connection, list it under flows.accept',
+    keys.some((key) => key.startsWith('probes')) && 'To accept the loss of a connection, list it under accept',
     back && `A rollback works in spite of the edit: ${back}`,
   ]
     .filter(Boolean)

@@ -36,7 +36,7 @@ const corpus: Record<string, [text: string, errors: string[]]> = {
   'unknown key without a similar one': [
     `${good}colour: red\n`,
     [
-      'i.yaml:7:1 colour: unknown key. Known keys: format, cluster, nodes, ssh, lifeboat, canary, maxWaveSize, cilium, k3s, probes, flows, approvals, runbook, stateDir',
+      'i.yaml:7:1 colour: unknown key. Known keys: format, cluster, nodes, ssh, lifeboat, canary, maxWaveSize, cilium, k3s, probes, accept, flows, approvals, runbook, stateDir',
     ],
   ],
   'host keys can not be ignored': [

@@ -55,6 +55,7 @@ export function inventoryOf(scenario: Scenario): Inventory {
     digests: ['0'.repeat(64)],
     k3s: { harmlessFlags: [] },
     probes: { externalTargets: [] },
+    accept: [],
     stateDir: '/simulated/.migrate',
   }
 }

@@ -71,7 +71,7 @@ test('what the move has cut off blocks, until the names in the error are accepte
   const error = await arrive(simulation, base, 'forward')
   expect(error).toContain('pods reach the nodes')
   const accept = [...error.matchAll(/"(\S+ -> \S+)"/g)].map(([, name]) => name)
-  const run = { ...base.run, inventory: { ...base.run.inventory, flows: { accept } } }
+  const run = { ...base.run, inventory: { ...base.run.inventory, accept } }
   expect(await arrive(simulation, { ...base, run }, 'forward')).toBe('arrived')
   expect(warnings(simulation)).toMatch(/-> nodes:10250\/tcp.* You accepted this loss/)
 })

@@ -2,25 +2,35 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { choose, planFrom } from '../../src/run/planning.ts'
 
 /**
  * @param values those of a values file
  * @param policies added to the cluster's own
+ * @param more.inventory lines to add to the inventory
+ * @param more.spoil changes the facts
  */
-export async function homePlan(values?: object, policies: object[] = []) {
+export async function homePlan(
+  values?: object,
+  policies: object[] = [],
+  more: { inventory?: string; spoil?: (facts: Facts) => void } = {},
+) {
   const folder = mkdtempSync(join(tmpdir(), 'home-'))
   try {
     const put = (name: string, text: string) => writeFileSync(join(folder, name), text, { mode: 0o600 })
     put('values.yaml', JSON.stringify(values ?? {}))
     put(
       'inventory.yaml',
-      readFileSync('examples/home/inventory.yaml', 'utf8') + (values ? '  valuesFile: values.yaml\n' : ''),
+      readFileSync('examples/home/inventory.yaml', 'utf8') +
+        (values ? '  valuesFile: values.yaml\n' : '') +
+        (more.inventory ?? ''),
     )
     const inventory = loadInventory(join(folder, 'inventory.yaml'), { checkFiles: false })
     const facts = JSON.parse(readFileSync('examples/home/facts.json', 'utf8'))
     facts.kube.policies.push(...policies)
+    more.spoil?.(facts)
     return planFrom(facts, inventory, await choose(inventory, undefined, {}))
   } finally {
     rmSync(folder, { recursive: true })

@@ -314,5 +314,6 @@ export const someInventory: Inventory = {
   digests: ['0'.repeat(64)],
   k3s: { harmlessFlags: [] },
   probes: { externalTargets: [] },
+  accept: [],
   stateDir: '/tmp/.migrate',
 }

@@ -20,7 +20,7 @@ import type { OperatorFacts } from './operator.ts'
 import { nodeFamilies } from './schema.ts'
 
 export interface FactsSources {
-  inventory: Pick<Inventory, 'cluster' | 'nodes' | 'probes' | 'flows' | 'cilium'>
+  inventory: Pick<Inventory, 'cluster' | 'nodes' | 'probes' | 'accept' | 'cilium'>
   nodes: Nodes
   kube: KubeApi
   /** Tests which pods can connect to which. Gets all other facts, and the record that it will be compared with. */
@@ -150,7 +150,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         }
       }
       const unprobed = sources.inventory.probes.exclude
-      const accepted = [...(sources.inventory.flows?.accept ?? [])]
+      const accepted = [...sources.inventory.accept]
       const facts: Facts = {
         format: 1,
         cluster: sources.inventory.cluster.name,

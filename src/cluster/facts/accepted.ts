@@ -1,11 +1,11 @@
 /**
- * What the person accepts by name, under `flows.accept` in the inventory. A name is `CLIENT -> SERVER[:PORT]/PROTOCOL`, and outlives
- * pods. Pure.
+ * What the person accepts by name, under `accept` in the inventory. A name outlives pods. That of a connection is
+ * `CLIENT -> SERVER[:PORT]/PROTOCOL`, and that of another harm is `HARM` or `HARM:OBJECT`. Pure.
  */
 
-/** `*` stands for every client. */
+/** In the name of a connection, `*` stands for every client. */
 export const isAccepted = (name: string, accepted: readonly string[]): boolean =>
-  accepted.includes(name) || accepted.includes(name.replace(/^\S+/, '*'))
+  accepted.includes(name) || accepted.includes(name.replace(/^\S+(?= -> )/, '*'))
 
 export const howToAccept = (names: readonly string[]): string =>
-  `add to flows.accept in the inventory: ${[...new Set(names)].map((name) => `"${name}"`).join(', ')}`
+  `add to accept in the inventory: ${[...new Set(names)].map((name) => JSON.stringify(name)).join(', ')}`

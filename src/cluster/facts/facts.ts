@@ -25,7 +25,7 @@ export interface Facts {
   unprobed?: { namespaces: string[]; ports: number[] }
   /** The inventory names `cilium.loadBalancerPool`, so a run removes ServiceLB's pods. */
   hasPool?: true
-  /** `flows.accept` of the inventory when they were read. Absent: none. */
+  /** `accept` of the inventory when they were read. Absent: none. */
   accepted?: string[]
   /** What the steps and checks of a person's runbook have read, by step and target. */
   answers?: Record<string, Record<string, Json>>

@@ -127,7 +127,7 @@ export function firewallKept(facts: Facts, inventory: Inventory, before: Values 
     })),
   )
   const found = [
-    ...openingFindings(openings, inventory.flows?.accept ?? [], ranges),
+    ...openingFindings(openings, inventory.accept, ranges),
     ...byCause(idle, (cause, some) =>
       check.warns(
         `rules on ${nodesOf(some)} will stop working: ${causes[cause].why}. Your rules: ${rulesOf(some)}`,

@@ -33,7 +33,7 @@ function findingOf(alike: readonly Loss[]): Finding[] {
 }
 
 export function flowsKept(context: PlanningContext, recorded: Flows): Finding[] {
-  const accepted = context.inventory.flows?.accept ?? []
+  const accepted = context.inventory.accept
   const losses = lossesOf(context, recorded)
   const open = losses.filter(({ flow }) => !isAccepted(flowName(flow), accepted))
   const groups = Map.groupBy(open, ({ flow, ...cause }) => JSON.stringify([serverName(flow), cause]))

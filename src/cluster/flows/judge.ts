@@ -195,7 +195,7 @@ export function judgeFlows(
       server: flow.server.name,
       ...now,
       ...(isStale && { state: 'not-seen' }),
-      accepted: isAccepted(name, context.inventory.flows?.accept ?? []),
+      accepted: isAccepted(name, context.inventory.accept),
       beforeMs,
       remedy: now.remedy ?? (now.state === 'dropped' ? (remedies?.get(name) ?? null) : null),
       unwell: traffic.unwell.filter(({ workload }) => workloadsOf(flow).includes(workload)).map(({ text }) => text),

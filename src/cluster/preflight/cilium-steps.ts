@@ -11,6 +11,7 @@ import type { StepTable } from '../steps/declare.ts'
 import { preflightGate } from '../steps/step.ts'
 import { imagesUsable } from '../values/images.ts'
 import { knownFaults } from '../values/known-faults.ts'
+import { policiesStayOn } from '../values/policies-off.ts'
 import { routedByTunnel } from '../values/routing-checks.ts'
 import { valuesSafe } from '../values/value-checks.ts'
 import { cniDirsAgree } from './cni-checks.ts'
@@ -31,6 +32,7 @@ export const ciliumChecks = {
         ...helmJobFitsMove(facts, inventory.cilium),
         agentsAdmitted(facts),
         ...valuesSafe(inventory, facts),
+        ...policiesStayOn(facts, {}, inventory.cilium.values, () => 'cilium.values in the inventory'),
         ...(backendOf(facts) === 'host-gw'
           ? []
           : routedByTunnel(facts, "the move would switch Cilium's agents back to a tunnel one by one")),

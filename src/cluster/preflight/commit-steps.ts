@@ -30,7 +30,7 @@ export const commitChecks = {
         allOnCilium(facts),
         ...firewallsNotBypassed(facts, 'warns'),
         ...(Object.keys(nodes).length > 0
-          ? nodesAcceptPods({ ...facts, nodes }, inventory.cilium.move, inventory.flows?.accept)
+          ? nodesAcceptPods({ ...facts, nodes }, inventory.cilium.move, inventory.accept)
           : []),
         ...commitChanges(facts),
         ...restartChangesNothingElse(facts),

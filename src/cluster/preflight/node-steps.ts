@@ -143,7 +143,7 @@ export const nodeChecks = {
         ...portsOpen(facts, pathsOfValues(facts, inventory.cilium)),
         ...tunnelOpenInWireguard(facts, inventory),
         ...firewallOpen(facts, inventory),
-        ...nodesAcceptPods(facts, inventory.cilium.move, inventory.flows?.accept),
+        ...nodesAcceptPods(facts, inventory.cilium.move, inventory.accept),
       ],
     }),
 

@@ -77,7 +77,7 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, judge: OwnNode
     : here.warns(`${others}. Nothing listens at such a TCP port now`, fix([anyOther]))
 }
 
-/** @param accepted the inventory's `flows.accept` */
+/** @param accepted the inventory's `accept` */
 export function nodesAcceptPods(facts: Facts, move: Move, accepted: readonly string[] = []): Finding[] {
   const ranges = ciliumPodRanges(facts, move)
   const found = Object.values(facts.nodes).flatMap((node) => {

@@ -33,6 +33,7 @@ import { encryptionKept } from '../values/like-flannel.ts'
 import { nodesSparedAtEnd } from '../values/node-addresses.ts'
 import { isOn, isSameValue, type Values } from '../values/paths.ts'
 import { podsInRange } from '../values/pod-range-checks.ts'
+import { policiesStayOn } from '../values/policies-off.ts'
 import { inForce } from '../values/usual-defaults.ts'
 import { alwaysDangerous, dangersIn, valueAt } from '../values/value-checks.ts'
 import { runAtEnd, runAtStart } from './as-run.ts'
@@ -264,6 +265,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
   return [
     ...valuesReachable(context),
     ...encryptionKept(context, start, end, (path) => whereIs(context, path)),
+    ...policiesStayOn(now, start, end, (path) => whereIs(context, path)),
     ...firewallKept(now, inventory, start, end),
     ...stagesTested(context, stages),
     ...apiAtEnd(context, now),

@@ -1,4 +1,5 @@
 import type { Finding, Target } from '../../engine/model.ts'
+import { howToAccept, isAccepted } from '../facts/accepted.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 
 /**
@@ -27,7 +28,20 @@ function findingsOf(id: string, title: string, target?: Target) {
   })
   return {
     fine: (detail: string) => found('fine', detail),
-    /** What this person must decide or do. `detail` stands without the title, and names their object. */
+    /**
+     * This run would cut, open or overwrite something of this cluster, and can't prevent that. It blocks until the inventory
+     * accepts every name: see `withAccepted`.
+     * @param names one for each object, as `HARM:OBJECT`. They never change, because inventories hold them
+     * @param fix how to avoid the harm
+     */
+    harms: (names: readonly string[], detail: string, fix: string): Finding => ({
+      ...found('blocks', detail, fix),
+      accept: [...new Set(names)],
+    }),
+    /**
+     * A risk that this person must decide on. Never a harm that the facts show: that is `harms`.
+     * `detail` stands without the title, and names their object.
+     */
     warns: (detail: string, fix?: string) => found('warns', detail, fix),
     /** True, but nothing to decide on this cluster. Only `--verbose` shows it. */
     notes: (detail: string, fix?: string): Finding => ({ ...found('warns', detail, fix), kind: 'note' }),
@@ -44,6 +58,18 @@ function findingsOf(id: string, title: string, target?: Target) {
   }
 }
 export type About = ReturnType<typeof findingsOf>
+
+/**
+ * A harm becomes a note once all its names are accepted. Until then, it says which names are missing. Every check of a runbook
+ * passes through here (src/library/for-engine.ts), so no check reads the list itself.
+ */
+export function withAccepted(finding: Finding, accepted: readonly string[]): Finding {
+  const { accept: names = [], fix, ...rest } = finding
+  if (names.length === 0 || finding.level !== 'blocks') return finding
+  const missing = names.filter((name) => !isAccepted(name, accepted))
+  if (missing.length === 0) return { ...rest, level: 'warns', kind: 'note', accept: names }
+  return { ...finding, fix: `${fix}. Or, if you accept this harm, ${howToAccept(missing)}`, accept: missing }
+}
 
 /**
  * What to do when saved facts (`--facts FILE`) lack what a check needs: an older version saved them, or another

@@ -57,17 +57,9 @@ const dangerous: readonly Danger[] = [
   ],
 ]
 
-const neverEnforced = 'policies are then only logged, never enforced'
-
-/** The move in place refuses these keys of the inventory. */
+/** The move in place refuses this key of the inventory. */
 const dangerousWithRestart: readonly Danger[] = [
   ['kubeProxyReplacement', 'blocks', always, 'set cilium.kubeProxyReplacement in the inventory instead'],
-  [
-    'policyAuditMode',
-    'warns',
-    Boolean,
-    `${neverEnforced}. To log what policies would drop during one step, set cilium.auditPolicies in the inventory`,
-  ],
 ]
 
 /** While pods keep their addresses, flannel and Cilium share one range. */
@@ -78,7 +70,6 @@ const dangerousInPlace: readonly Danger[] = [
     always,
     'kube-proxy stays during the move. The run replaces kube-proxy afterwards, if cilium.valuesFile says so',
   ],
-  ['policyAuditMode', 'warns', Boolean, neverEnforced],
   [
     'ipv4NativeRoutingCIDR',
     'blocks',

@@ -23,9 +23,7 @@ export const withoutKubeProxy = { ...moved, kubeProxyReplacement: true }
 export const hostRouting = { ...withoutKubeProxy, bpf: { masquerade: true } }
 
 export const told = (facts, values, accept: string[] = []) =>
-  firewallKept(facts, { ...keepInventory, flows: { accept } }, 'flannel', values).filter(
-    ({ level }) => level !== 'fine',
-  )
+  firewallKept(facts, { ...keepInventory, accept }, 'flannel', values).filter(({ level }) => level !== 'fine')
 
 /** The names that the blockers offer for acceptance. */
 export const namesIn = (findings) =>

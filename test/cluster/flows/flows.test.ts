@@ -90,7 +90,7 @@ describe('the plan', () => {
 
   function told(rows: string[], { facts = cluster(), values = null, cilium = {}, accept = [] } = {}) {
     const context = wanting(values, facts, cilium)
-    const inventory = { ...context.inventory, flows: { accept } }
+    const inventory = { ...context.inventory, accept }
     return flowsKept({ facts, inventory }, recorded(rows, facts)).map(
       ({ level, detail, fix }) => `${level}: ${detail}${fix ? ` FIX ${fix}` : ''}`,
     )

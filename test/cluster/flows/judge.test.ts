@@ -20,7 +20,7 @@ function judged(
 ) {
   const tables = [table('s1', [], seen.join('')), table('s2', [], 'pod 10.42.1.5 shop/db-0 400 id ns\n')]
   const flows = seenFlows(tables, facts.kube)
-  const inventory = { ...wanting(null, facts).inventory, flows: { accept } }
+  const inventory = { ...wanting(null, facts).inventory, accept }
   const traffic = { fromMs: nowMs - 600_000, untilMs: nowMs, flows, unwell, probed, crowded: [], leftOut: [] }
   return judgeFlows({ inventory, facts }, recorded(before, facts), now.kube, traffic)
 }

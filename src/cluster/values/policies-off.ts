@@ -1,0 +1,50 @@
+/** Values with which Cilium enforces no NetworkPolicy. Pure. */
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../facts/facts.ts'
+import { about, firstFew } from '../steps/finding.ts'
+import type { Values } from './paths.ts'
+import { valueAt } from './value-checks.ts'
+
+/** Accepts that forbidden connections open. */
+export const policiesOff = 'policies-off'
+
+/** The chart's key, the agent's flag, and the value that turns the policies off. */
+const switches = [
+  ['policyAuditMode', 'policy-audit-mode', 'true'],
+  ['policyEnforcementMode', 'enable-policy', 'never'],
+  ['k8sNetworkPolicy.enabled', 'enable-k8s-networkpolicy', 'false'],
+] as const
+
+/** The keys of these values that turn the policies off. */
+function keysThatOpen(values: Values): string[] {
+  const args = [values.extraArgs].flat().map(String)
+  return switches.flatMap(([key, flag, off]) => [
+    ...[key, `extraConfig.${flag}`].filter((path) => String(valueAt(values, path)) === off),
+    ...(args.includes(`--${flag}=${off}`) || (off === 'true' && args.includes(`--${flag}`)) ? ['extraArgs'] : []),
+  ])
+}
+
+/**
+ * @param start the values with which Cilium runs before these. Before the move, there are none
+ * @param whereIs the file and line of a key
+ */
+export function policiesStayOn(
+  { kube }: Facts,
+  start: Values,
+  end: Values,
+  whereIs: (path: string) => string,
+): Finding[] {
+  const [path] = keysThatOpen(end)
+  if (path === undefined || keysThatOpen(start).length > 0) return []
+  const check = about('policies-stay-on', 'your values leave NetworkPolicies enforced')
+  const cause = `${whereIs(path)}: with ${path}: ${JSON.stringify(valueAt(end, path))}, Cilium enforces no NetworkPolicy`
+  const names = kube.policies.map(({ namespace, name }) => `${namespace}/${name}`)
+  if (names.length === 0) return [check.notes(`${cause}. The cluster has none today`)]
+  return [
+    check.harms(
+      [policiesOff],
+      `${cause}. Every connection opens that these forbid: ${firstFew(names)}`,
+      `remove ${path} there`,
+    ),
+  ]
+}
