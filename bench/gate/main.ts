@@ -1,5 +1,5 @@
 /**
- * `npm run gate`: the gate of a release, on one real cluster. CONTRIBUTING.md#the-gate has its options.
+ * `npm run gate`: the gate of a release, on one real cluster. docs/testing.md#the-gate has its options.
  * It exits with 1 if a part failed, and then leaves the cluster for a look.
  */
 import { createHash } from 'node:crypto'

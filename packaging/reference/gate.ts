@@ -1,5 +1,4 @@
 /** What follows from the gate's results: the manual's tables, and the product's word "tested". */
-import semver from 'semver'
 import type { Part, PartFigures, Result } from '../../bench/gate/result.ts'
 import type { Form, Proof } from '../../src/cluster/cilium/tested.ts'
 import { counted } from '../../src/report/table.ts'
@@ -52,21 +51,11 @@ export const outOf = (some: number | undefined, all: number | undefined): string
 const releasesOf = (one: Result): string =>
   `K3s ${k3sOf(one)} and Cilium ${one.builds.cilium}, ${one.builds.areDownloaded ? 'as released' : 'built from source'}`
 
-const ourRelease = 'release of `migrate`'
-const ourReleaseOf = ({ release, commit }: Result): string => `${release} (${commit})`
-
-/** `0.20 in 6 runs, 0.23 in 1 run` */
-function ourReleases(results: readonly Result[]): string {
-  const sorted = semver.sort(results.map(({ release }) => release))
-  const bySeries = Map.groupBy(sorted, (one) => `${semver.major(one)}.${semver.minor(one)}`)
-  return [...bySeries].map(([series, { length }]) => `${series} in ${counted(length, 'run')}`).join(', ')
-}
-
 const distinct = (texts: readonly string[]): string[] => [...new Set(texts)]
 
-export const allReleases = (results: readonly Result[]): string => distinct(results.map(releasesOf)).join(', or ')
+const allReleases = (results: readonly Result[]): string => distinct(results.map(releasesOf)).join(', or ')
 
-export const machinesOf = (results: readonly Result[]): string =>
+const machinesOf = (results: readonly Result[]): string =>
   distinct(results.map(({ machine }) => `${machine.cores} cores and Linux ${machine.linux.split('-')[0]}`)).join(
     ', or ',
   )
@@ -97,14 +86,16 @@ export function triedTable(results: readonly Result[]): string {
     const result = one.passed ? 'passed' : '**failed**'
     return [
       clusterOf(one) + workloadOf(one),
-      ourReleaseOf(one),
+      `${one.release} (${one.commit})`,
       result,
       lacking.length === stages.length ? 'none' : tested,
     ]
   }
   return [
     `The gate runs the stages ${stages.map(code).join(', ')}.\n`,
-    ...byReleases('On', whole, (same) => table(['cluster', ourRelease, 'result', 'tested stages'], same.map(row))),
+    ...byReleases('On', whole, (same) =>
+      table(['cluster', 'release of `migrate`', 'result', 'tested stages'], same.map(row)),
+    ),
   ].join('\n')
 }
 
@@ -167,20 +158,19 @@ function figuresOf(results: readonly Result[]): string {
   const closedPorts =
     totalOf(parts, 'knocks') > 0 ? [`At the ports that had to stay closed, ${knocks} attempts got through.`] : []
   return [
-    `The table combines [${counted(results.length, 'run')}](../bench/gate/results) of up to ${minutes} minutes each, on ${machinesOf(results)}. They used ${allReleases(results)}. The release of \`migrate\` was ${ourReleases(results)}: [Status](status.md#the-gate) lists each run. Counts are sums over all runs. Each time is the longest of any run, except that the control path comes from the run with the longest gap.\n`,
+    `The table combines [${counted(results.length, 'run')}](../bench/gate/results) of up to ${minutes} minutes each, on ${machinesOf(results)}. They used ${allReleases(results)}. Counts are sums over all runs. Each time is the longest of any run, except that the control path comes from the run with the longest gap.\n`,
     table([...probeHead, 'new pod unprotected, s', 'cells that differ from flannel', 'of these, unannounced'], rows),
     `${[...closedPorts, ...wireSentences(results), ...results.flatMap(connectivitySentences)].join(' ')}\n`,
   ].join('\n')
 }
 
 function eventsTable(results: readonly Result[]): string {
-  const head = ['seed', 'cluster', ourRelease, 'longest gap, s', 'open connections ended', 'rollouts', 'requests lost']
+  const head = ['seed', 'cluster', 'longest gap, s', 'open connections ended', 'rollouts', 'requests lost']
   const rows = results.map((one) => {
     const { longestGapMs, ended, openConnections, rollouts, requests, requestsLost } = one.parts.at(-1)?.figures ?? {}
     return [
       `${one.seed}${one.passed ? '' : ': **failed**'}`,
       clusterOf(one),
-      ourReleaseOf(one),
       seconds(longestGapMs, 2),
       outOf(ended?.length, openConnections),
       `${rollouts ?? ''}`,
@@ -198,22 +188,18 @@ function dayAfterTable(results: readonly Result[]): string {
     const title = `${dayAfter?.services === 'kube-proxy' ? 'beside' : 'without'} kube-proxy, to ${dayAfter?.nextCilium} by ${dayAfter?.hasFlux ? 'Flux' : 'helm'}`
     return combinedParts(shownParts(result).map((part) => ({ ...part, title }))).map((all) => [
       // The longest part's time says nothing of the whole.
-      ...probeCells(all).with(1, ourReleaseOf(result)),
+      ...probeCells(all).toSpliced(1, 1),
       `${movedPods ?? ''}`,
       seconds(backAfterMs, 0),
     ])
   })
-  return table(
-    ['upgrade', ourRelease, ...probeHead.slice(2), 'moved pods', 'all pods ready after the power cut, s'],
-    rows,
-  )
+  return table(['upgrade', ...probeHead.slice(2), 'moved pods', 'all pods ready after the power cut, s'], rows)
 }
 
 /** A row for each run, and what the runs left out. */
 function destinationTable(results: readonly Result[]): string {
   const head = [
     'cluster',
-    ourRelease,
     "restarts of all of Cilium's agents",
     'the stages, s',
     'the commit, s',
@@ -225,7 +211,6 @@ function destinationTable(results: readonly Result[]): string {
     const gaps = parts.flatMap(({ figures }) => figures.addressGapMs ?? [])
     return [
       `${clusterOf(result)}${passed ? '' : ': **failed**'}`,
-      ourReleaseOf(result),
       ...[stages?.restartsOfAllAgents, stages?.seconds, stages?.commitSeconds, stages?.ended.length].map(
         (one) => `${one ?? ''}`,
       ),

@@ -2,7 +2,7 @@
 import type { Part, Result } from '../../bench/gate/result.ts'
 import { counted } from '../../src/report/table.ts'
 import { combinedParts } from './combined-parts.ts'
-import { allReleases, clusterOf, hasEvents, hasPassed, isWhole, machinesOf, outOf, seconds } from './gate.ts'
+import { clusterOf, hasEvents, hasPassed, isWhole, outOf, seconds } from './gate.ts'
 import { table } from './markdown.ts'
 
 interface Subject {
@@ -51,10 +51,8 @@ function rowsOf({ title, isOf, has }: Subject, results: readonly Result[]): stri
   ]
 }
 
-const watchedRuns = (results: readonly Result[]): Result[] => results.filter((one) => isWhole(one) || hasEvents(one))
-
 export function headline(results: readonly Result[]): string {
-  const runs = watchedRuns(results)
+  const runs = results.filter((one) => isWhole(one) || hasEvents(one))
   const head = [
     'what',
     'last runs',
@@ -69,11 +67,4 @@ export function headline(results: readonly Result[]): string {
       subjects.flatMap((subject) => rowsOf(subject, runs)),
     ),
   ].join('\n')
-}
-
-/** What the figures of `headline` were measured on. The README has it beside its other caveats about testing. */
-export function headlineCaveat(results: readonly Result[]): string {
-  const runs = watchedRuns(results)
-  const mostNodes = Math.max(...runs.map(({ cluster }) => cluster.servers + cluster.agents))
-  return `The runs in [the table of interruptions](#what-it-interrupts) used ${allReleases(runs)}. Each cluster had at most ${mostNodes} nodes, which **shared one machine** with ${machinesOf(runs)}, so no packet crossed a real network.\n`
 }

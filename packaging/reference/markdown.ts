@@ -6,9 +6,6 @@ export const table = (head: readonly string[], rows: readonly (readonly string[]
 
 export const code = (text: string): string => `\`${text}\``
 
-export const fenced = (language: string, lines: readonly string[]): string =>
-  `${[`\`\`\`${language}`, ...lines, '```'].join('\n')}\n`
-
 const [begin, end] = ['<!-- Written by npm run schema -->\n', '<!-- End -->\n']
 
 /** The page with new texts between its pairs of marks, in their order. The rest is written by hand, and stays. */

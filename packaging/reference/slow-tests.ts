@@ -1,6 +1,5 @@
-/** What the record of the slow tests says, for the README and the page on the product's status. */
+/** What the record of the slow tests says, for the page on the product's status. */
 import semver from 'semver'
-import { counted } from '../../src/report/table.ts'
 import { slowTests } from '../../test/slow/catalog.ts'
 import { type Entry, readRecord, recordFile, runsOf } from '../../test/slow/record.ts'
 import { code, table } from './markdown.ts'
@@ -21,7 +20,7 @@ const resultOf = ({ entry }: SlowResult): Entry['result'] => entry?.result ?? 'n
 const isOnStandIn = ({ name }: SlowResult): boolean => name.startsWith('drill/')
 
 /** `0.20.1 to 0.23.3` */
-export function releaseSpan(releases: readonly string[]): string {
+function releaseSpan(releases: readonly string[]): string {
   const sorted = semver.sort([...releases])
   return [...new Set([sorted[0], sorted.at(-1)])].join(' to ')
 }
@@ -41,20 +40,6 @@ function byPlace(results: readonly SlowResult[]): [where: string, results: SlowR
 }
 
 const failuresOf = ({ entry }: SlowResult): number => runsOf(entry).filter(({ result }) => result === 'failed').length
-
-const failedRuns = (one: SlowResult): string =>
-  `${failuresOf(one)} of ${counted(runsOf(one.entry).length, 'recorded run')}`
-
-export function slowTestSentences(results: readonly SlowResult[]): string {
-  const having = (result: Entry['result']) => results.filter((one) => resultOf(one) === result)
-  return [
-    ...byPlace(results).map(([where, some]) => passes(where, some)),
-    ...having('failed').map((one) => `${code(one.name)} **failed** in ${failedRuns(one)}, including the last.`),
-    ...having('not run').map(({ name }) => `${code(name)} has not run.`),
-  ]
-    .map((sentence) => `- ${sentence}\n`)
-    .join('')
-}
 
 export function slowTestTables(results: readonly SlowResult[]): string {
   const head = ['test', 'last result', 'release of `migrate`', 'recorded runs', 'of these, failed', 'remark']

@@ -3,18 +3,17 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { readResults } from '../../bench/gate/result.ts'
 import { commandTables } from './commands.ts'
-import { planExcerpt, runbookExcerpt } from './excerpts.ts'
 import { findingTable } from './findings.ts'
 import { figureTables, proofsOf, triedTable } from './gate.ts'
 import { goRequests } from './go-requests.ts'
-import { headline, headlineCaveat } from './headline.ts'
+import { headline } from './headline.ts'
 import { jsonSchemaText, keyTables } from './inventory.ts'
 import { jsonSchemas } from './json-schemas.ts'
 import { withGenerated } from './markdown.ts'
 import { pictureWithCaption, readPictured } from './pictured.ts'
 import { releaseTable } from './releases.ts'
 import { describedRunbooks } from './runbooks.ts'
-import { slowResults, slowTestSentences, slowTestTables } from './slow-tests.ts'
+import { slowResults, slowTestTables } from './slow-tests.ts'
 import { stepTables } from './steps.ts'
 
 type Generated = [path: string, text: string]
@@ -38,15 +37,7 @@ export const generatedFiles = async (): Promise<Generated[]> => [
   ['src/cluster/cilium/tested.json', `${JSON.stringify(proofsOf(readResults()), null, 2)}\n`],
   page('docs/status.md', triedTable(readResults()), slowTestTables(slowResults())),
   page('docs/measurements.md', ...figureTables(readResults())),
-  page(
-    'README.md',
-    await planExcerpt(),
-    runbookExcerpt(),
-    headline(readResults()),
-    pictureWithCaption(readPictured()),
-    headlineCaveat(readResults()),
-    slowTestSentences(slowResults()),
-  ),
+  page('README.md', headline(readResults()), pictureWithCaption(readPictured())),
 ]
 
 if (import.meta.main) for (const [path, text] of await generatedFiles()) writeFileSync(inRepository(path), text)

@@ -1,4 +1,4 @@
-/** The versions of what is stored, and what happens to a file of another release. CONTRIBUTING.md#stored-formats */
+/** The versions of what is stored, and what happens to a file of another release. docs/extending.md#stored-formats */
 import semver from 'semver'
 import { InputError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'

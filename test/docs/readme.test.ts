@@ -1,10 +1,10 @@
-/** What generated.test.ts can't see of the README: its picture, and what it says in its own words. */
+/** What generated.test.ts can't see: the README's picture, and what the pages say of the code and the tests in their own words. */
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import semver from 'semver'
 import { expect, test } from 'vitest'
 import { pictureFile, readPictured } from '../../packaging/reference/pictured.ts'
-import { slowResults, slowTestSentences, slowTestTables } from '../../packaging/reference/slow-tests.ts'
+import { slowResults, slowTestTables } from '../../packaging/reference/slow-tests.ts'
 import { toolVersion } from '../../src/base/version.ts'
 import { builtin } from '../../src/library/steps.ts'
 
@@ -12,13 +12,13 @@ const readme = readFileSync('README.md', 'utf8')
 
 test('the picture is the one that its caption describes, from this minor version or the one before', () => {
   const { pictureSha256, release } = readPictured()
-  const again = 'see CONTRIBUTING.md: npm run picture'
+  const again = 'see docs/releasing.md#the-picture'
   expect(createHash('sha256').update(readFileSync(pictureFile)).digest('hex'), again).toBe(pictureSha256)
   expect(semver.satisfies(toolVersion(), `<=${semver.major(release)}.${semver.minor(release) + 1}`), again).toBe(true)
 })
 
 test('the steps of the move by hand exist', () => {
-  const [table] = /^\| by hand .*?\n\n/ms.exec(readme)
+  const [table] = /^\| by hand .*?\n\n/ms.exec(readFileSync('docs/steps.md', 'utf8'))
   const ids = table.split('\n').flatMap(
     (row) =>
       row
@@ -44,8 +44,8 @@ test('a slow test that failed or never ran is named, each failure is counted, an
     { name: 'd', entry: undefined },
     { name: 'drill/e', entry: { result: 'passed', release: '0.11.0' } },
   ]
-  expect(slowTestSentences(results)).toMatch(
-    /^- On K3s and Cilium, 2 of 4 .* 0.9.0 to 0.10.0\.\n- On a stand-in.* 1 of 1 .*\n- `c` \*\*failed.* 2 of 3 recorded runs.*\n- `d` has not run/,
+  expect(slowTestTables(results)).toMatch(
+    /^On K3s and Cilium, 2 of 4 .* 0.9.0 to 0.10.0\.\n[\s\S]*^On a stand-in.* 1 of 1 /m,
   )
   expect(slowTestTables(results)).toContain(
     '| `c` | **failed** | 0.8.0 | 3 | 2 | a case |\n| `d` | not run |  | 0 | 0 |',

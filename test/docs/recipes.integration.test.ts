@@ -119,8 +119,8 @@ test('every command in the manual exists, with its options', async () => {
   expect(wrong).toEqual([])
 })
 
-test("the README's plan is what its command prints, whole up to the marked cut", async () => {
-  const [, command, shown] = /^\$ migrate (plan .*?)\n(.*?)^\[… cut here/ms.exec(read('README.md'))
+test("the README's command shows a plan without a cluster", async () => {
+  const [, command] = /^migrate (plan .*--facts .*)$/m.exec(read('README.md'))
   const { stdout } = await typed(command.split(' '))
-  expect(stdout.replace(/^Plan \S+/, 'Plan […]').split(/^Steps/m)[0]).toBe(shown)
+  expect(stdout).toMatch(/^Plan \S+ for the cluster home-cluster$.*^Steps/ms)
 })

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { figureTables as eachTable, proofsOf, triedTable } from '../../packaging/reference/gate.ts'
-import { headline, headlineCaveat } from '../../packaging/reference/headline.ts'
+import { headline } from '../../packaging/reference/headline.ts'
 import { closestTestText, testedRelease } from '../../src/cluster/cilium/tested.ts'
 import { someFacts } from '../support/some-facts.ts'
 
@@ -50,9 +50,7 @@ test('the day after proves no stage, and has a table of its own', () => {
     headline([result()]),
   ])
   expect(figureTables([day])).toMatch(/^On .*1\.19\.4/)
-  expect(figureTables([day])).toContain(
-    '| without kube-proxy, to 1.20.0 by helm | 0.9.1 (0123abcd) | 0.04 |  |  |  | 15 |',
-  )
+  expect(figureTables([day])).toContain('| without kube-proxy, to 1.20.0 by helm | 0.04 |  |  |  | 15 |')
   expect(figureTables([{ ...day, parts: [...parts, { ...parts[0], problems: ['a gap'] }] }])).toContain('**failed**')
 })
 
@@ -82,7 +80,7 @@ test('a form of a stage is tested only by a run that had it', () => {
 
 test('the manual has the restarts and times of a run to a pool, and what it left out', () => {
   const text = figureTables([toPool('from-servicelb', { addressGapMs: 41_000 })])
-  expect(text).toContain('from ServiceLB to a pool | 0.9.1 (0123abcd) | 5 | 480 | 170 | 1 | 41.0 |')
+  expect(text).toContain('from ServiceLB to a pool | 5 | 480 | 170 | 1 | 41.0 |')
   expect(text).toContain('left out the kill and the switch back.')
 })
 
@@ -137,7 +135,6 @@ test("the README's figures name their runs, and each failure has a row with its 
   const runs = [result(), result('rollback'), withEvents(1, 90, []), withEvents(2, 60_000, ['a gap'])]
   const text = headline(runs)
   expect(text).toContain('[4 runs]')
-  expect(headlineCaveat(runs)).toMatch(/K3s 1.34.4 and Cilium 1.19.4, as released\..* 2 cores/)
   expect(text).toContain('| the move | 2 passed | 0.31 |')
   expect(text).toMatch(/^\| the move, while.* 1 passed \| 0.09 .*\n.*failed.* \| 60.00 \|/m)
   expect(text).toMatch(/^\| the rollback.* 1 passed .*\n\| the same, on 1 server, vxlan \| .*failed/m)

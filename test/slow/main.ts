@@ -1,4 +1,4 @@
-/** `npm run test:slow`: runs drills, real tests and the gate, and records each result. See CONTRIBUTING.md#slow-tests. */
+/** `npm run test:slow`: runs drills, real tests and the gate, and records each result. See docs/testing.md#slow-tests. */
 import { Command, Option } from 'commander'
 import { InputError } from '../../src/base/errors.ts'
 import { toolVersion } from '../../src/base/version.ts'
@@ -67,7 +67,7 @@ async function main(words: string[], { since, cannotRun, ...options }: Options):
   }
   if (!process.env.REAL_K3S && tests.some(({ kind }) => kind !== 'drill'))
     throw new InputError('no test ran: real tests and the gate need REAL_K3S', {
-      next: 'Set it as CONTRIBUTING.md#a-real-k3s says, or run only the drills: npm run test:slow -- drill',
+      next: 'Set it as docs/testing.md#a-real-k3s says, or run only the drills: npm run test:slow -- drill',
     })
   await prepareMachine({ yes: options.yes === true, packages: packagesOf(tests) })
   const first = since ?? (await commitNow()).replace('-dirty', '')

@@ -1,6 +1,6 @@
 /**
  * All that migrate knows to differ between releases of Cilium, as of December 2026. No other file compares a version of Cilium
- * with a number, except for the chart's lost keys in values/retired-keys.ts. CONTRIBUTING.md#a-new-minor-release-of-cilium
+ * with a number, except for the chart's lost keys in values/retired-keys.ts. docs/releasing.md#a-new-minor-release-of-cilium
  */
 import semver from 'semver'
 

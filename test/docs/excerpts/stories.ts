@@ -1,9 +1,10 @@
-/** The simulated runs that the manual quotes. CONTRIBUTING.md#output-in-the-manual says how to add one. */
+/** The simulated runs that the manual quotes. docs/extending.md#output-in-the-manual says how to add one. */
 import {
   firstLines,
   firstParagraph,
   firstQuestion,
   from,
+  joined,
   lastLines,
   lastMessage,
   lastParagraph,
@@ -12,6 +13,7 @@ import {
 
 const preview = from(/^Rollback of run/, /^resuming run/)
 const table = from(/^node +network/)
+const step = (id: string) => from(new RegExp(`^\\[\\d+/\\d+] ${id}:`), /^\S/)
 /** The message with which a rollback stops, and the table below it. */
 const ending = (lines: string[]) =>
   lines.slice(lines.findIndex((line) => line.includes('rollback is not finished')) + 1)
@@ -20,18 +22,30 @@ export const stories: Record<string, ManualStory> = {
   move: {
     servers: 1,
     events: [
+      { run: 'migrate diagnose', excerpts: { diagnose: from(/^1\. /, /^ +Evidence/) } },
       { run: 'migrate preflight', excerpts: { preflight: lastLines(3) } },
       { run: 'migrate plan -o plan.json', excerpts: { plan: firstParagraph } },
       {
         run: 'migrate run plan.json --until trial',
         exits: 4,
-        excerpts: { 'first-question': firstQuestion, trial: lastMessage },
+        excerpts: {
+          'first-question': firstQuestion,
+          trial: lastMessage,
+          'switch-and-trial': joined(step('switch'), lastMessage),
+        },
       },
       { run: 'migrate verify', excerpts: { verify: firstLines(1) } },
       { run: 'migrate status', excerpts: { 'status-in-trial': firstParagraph } },
       { run: 'migrate rollback --to before-switch', excerpts: { 'switched-back': from(/^Switched back/) } },
       { run: 'migrate resume --until trial', exits: 4 },
-      { run: 'migrate resume', excerpts: { 'commit-question': firstQuestion, finished: lastParagraph } },
+      {
+        run: 'migrate resume',
+        excerpts: {
+          'commit-question': firstQuestion,
+          finished: lastParagraph,
+          'commit-and-end': joined(step('commit-servers'), from(/^the run is finished/)),
+        },
+      },
       { run: 'migrate rollback' },
     ],
   },
