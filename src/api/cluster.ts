@@ -7,7 +7,17 @@ import { loadInventory, openInventory } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { eventLine, type RunEvent } from '../report/json-renderer.ts'
 import { connect, type Person } from '../run/connections.ts'
-import { admit, carryOut, type Job, makeWayJob, resumeJob, rollbackJob, runJob, storeOf } from '../run/jobs.ts'
+import {
+  admit,
+  carryOut,
+  type Job,
+  makeWayJob,
+  resumeJob,
+  rollbackJob,
+  runJob,
+  storeOf,
+  supersedeEnded,
+} from '../run/jobs.ts'
 import { heldLock } from '../run/locks.ts'
 import { choose, planNow, readPlan } from '../run/planning.ts'
 import { openForRollback } from '../run/rollback-inventory.ts'
@@ -66,14 +76,14 @@ export interface RunOptions extends DriveOptions {
 }
 
 export interface RollbackOptions extends DriveOptions {
-  /** Undoes only the steps after the one with this id. */
+  /** As `migrate rollback --to`: a step's id, `flannel`, or `before-` and a run's id. */
   to?: string
 }
 
 export type RunResult =
   /** `stopped`: by `until`, `confirm`, `stop` or `abort`. It can be resumed or rolled back. */
   | { end: 'finished' | 'stopped' | 'rolled-back'; runId: string }
-  /** The plan has no steps. */
+  /** The plan has no steps, or the rollback has nothing to undo. */
   | { end: 'nothing-to-do'; runId: null }
 
 /** Each method does what the command of its name does. It rejects with a MigrateError that has the command's exit code. */
@@ -112,19 +122,25 @@ export function openCluster(inventoryFile: string, settings: ClusterOptions = {}
       return { file: saved, plan, isBlocked: blockers.length > 0, blockers, outline: outlineOf(plan, inventory) }
     },
     async run(planFile, options = {}) {
+      await supersedeEnded(file, folder, 'run')
       const inventory = read()
       const planned = await readPlan(planFile, inventory, options.runbook)
       await admit(inventory, planned.plan, planFile, options.until)
       const earlier = options.breakLock === undefined ? await makeWayJob(open(), person, planned.plan) : null
       const before = earlier && (await drive(earlier, person, options))
       if (before && before.end !== 'finished') return before
+      if (before) await supersedeEnded(file, folder, 'run')
       if (planned.plan.steps.length === 0) return { end: 'nothing-to-do', runId: null }
       return await drive(await runJob(inventory, planned, options.until), person, options)
     },
-    resume: async (options = {}) => await drive(await resumeJob(open(), person, options), person, options),
+    async resume(options = {}) {
+      await supersedeEnded(file, folder, 'resume')
+      return await drive(await resumeJob(open(), person, options), person, options)
+    },
     async rollback(options = {}) {
       const inventory = await openForRollback(file, folder.stateDir, person)
-      return await drive(await rollbackJob(inventory, person, options), person, options)
+      const job = await rollbackJob(inventory, person, options)
+      return 'reason' in job ? { end: 'nothing-to-do', runId: null } : await drive(job, person, options)
     },
     async status() {
       const inventory = open(false)

@@ -22,7 +22,7 @@ interface RunStatus
   dir: string
   /** A change of this run is in force, or may be. */
   hasChanges: boolean
-  /** `resume`, `rollback`, or `rollback --to STEP`. */
+  /** `resume`, `rollback`, or `rollback --to` with a step or with `before-RUN`. */
   next: string[]
   /** Where the run stands, for people. */
   stands: string

@@ -189,14 +189,15 @@ function rollbackCommand(): Command {
     .description('undo what the last run changed: everything, or back to a checkpoint')
     .option(
       '--to <step>',
-      'undo only the steps after this checkpoint, which migrate status lists. --to flannel undoes the move and the values of later runs',
+      'undo only the steps after this checkpoint, which migrate status lists. --to flannel undoes the move and the values of later runs. --to before-RUN undoes an earlier run',
     )
     .option('--verbose', 'also name each step that is undone')
     .action(async (flags, self) => (await import('./rollback.ts')).rollBack(flags, self))
   return withExamples(
     withDriveOptions(command, 'ask no questions, and continue without the nodes or components that are broken'),
     {
-      'migrate rollback': 'show what will be undone, ask, then undo everything',
+      'migrate rollback':
+        'show what will be undone, ask, then undo the last run. If that is undone already, change nothing',
       'migrate rollback --to before-switch':
         'switch the pods back to flannel, and leave Cilium installed. In the trial, this takes seconds',
       'migrate rollback --to canary': 'undo only what was done after the step "canary"',

@@ -4,7 +4,7 @@ import tab from '@bomb.sh/tab/commander'
 import type { Command } from 'commander'
 import { MigrateError } from '../base/errors.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
-import { toRollBack } from '../engine/next-commands.ts'
+import { lastInForce } from '../engine/next-commands.ts'
 import { openRunStore, type RunSummary } from '../engine/run-store.ts'
 import { openInventory } from '../inventory/load.ts'
 import { defaultInventory } from './call.ts'
@@ -56,5 +56,5 @@ export async function addCompletion(root: Command, does: string): Promise<void> 
       }
   }
   offer('report', 'run', () => runs.map(({ runId }) => runId))
-  offer('rollback', 'to', () => toRollBack(runs)?.state.checkpoints.map(checkpointName) ?? [])
+  offer('rollback', 'to', () => lastInForce(runs)?.state.checkpoints.map(checkpointName) ?? [])
 }

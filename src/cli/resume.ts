@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { lastStep, resumeJob } from '../run/jobs.ts'
+import { lastStep, resumeJob, supersedeEnded } from '../run/jobs.ts'
 import { refuseUnjudged } from '../run/timed-trial.ts'
 import { commonOptions, inventoryOfRuns, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
@@ -9,6 +9,7 @@ import { driveThroughTrial, type TrialFlags } from './timed-trial.ts'
 
 export async function resumeRun(given: TrialFlags, self: Command): Promise<void> {
   const options = commonOptions(self)
+  await supersedeEnded(options.inventoryFile, options, 'resume')
   requireAnswers(given, options, 'resume')
   const [inventory, person] = [inventoryOfRuns(options, true), personAt(options.terminal)]
   const { trialFor, until } = given

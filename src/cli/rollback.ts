@@ -1,9 +1,10 @@
 import type { Command } from 'commander'
 import { StoppedError } from '../engine/operator.ts'
 import { confirmsRollback } from '../report/prompts.ts'
+import { nothingToUndoText } from '../report/rollback-text.ts'
 import { type Job, rollbackJob } from '../run/jobs.ts'
 import { openForRollback } from '../run/rollback-inventory.ts'
-import { commonOptions, requireAnswers } from './call.ts'
+import { commonOptions, printResult, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
 import type { DriveFlags } from './options.ts'
 import { previewOf } from './rollback-preview.ts'
@@ -20,6 +21,7 @@ export async function rollBack(given: RollbackFlags, self: Command): Promise<voi
   requireAnswers(given, options, 'rollback')
   const person = personAt(options.terminal)
   const job = await rollbackJob(await openForRollback(options.inventoryFile, options.stateDir, person), person, given)
+  if ('reason' in job) return printResult(options.json, job, () => nothingToUndoText(job, options.terminal.width))
   const flags = await confirmTakeOver(job, options, given)
   const work: Job['work'] = async (context, person) => {
     if (options.json) return await job.work(context, person)

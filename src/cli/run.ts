@@ -4,7 +4,7 @@ import { exitCodes, InputError } from '../base/errors.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { planText } from '../report/plan-text.ts'
 import { runbookOfPlan } from '../run/chosen-runbook.ts'
-import { admit, makeWayJob, refuseUnsaved, runJob, storeOf } from '../run/jobs.ts'
+import { admit, makeWayJob, refuseUnsaved, runJob, storeOf, supersedeEnded } from '../run/jobs.ts'
 import { choose, type Planned, planNow, readPlan } from '../run/planning.ts'
 import { testedLine } from '../run/tested-line.ts'
 import { refuseUnjudged } from '../run/timed-trial.ts'
@@ -21,6 +21,7 @@ interface RunFlags extends TrialFlags {
 
 export async function run(planPath: string | undefined, flags: RunFlags, self: Command): Promise<void> {
   const options = commonOptions(self)
+  await supersedeEnded(options.inventoryFile, options, 'run')
   requireAnswers(flags, options, 'run')
   const { json, terminal } = options
   const { verbose = false } = flags
@@ -48,6 +49,7 @@ export async function run(planPath: string | undefined, flags: RunFlags, self: C
     process.exitCode = exitCodes.failed
     return
   }
+  if (earlier !== null) await supersedeEnded(options.inventoryFile, options, 'run')
   if (plan.steps.length === 0) return
   if (flags.trialFor !== undefined)
     return await driveThroughTrial(await runJob(inventory, planned, 'trial'), options, flags, flags.trialFor)

@@ -63,7 +63,9 @@ export async function driveThroughTrial(
   }
   printNote(broken.what)
   const inventory = await openForRollback(options.inventoryFile, options.stateDir, person)
-  await drive(await rollbackJob(inventory, person, { to: beforeSwitch.name }), options, { ...rest, yes: true })
+  const back = await rollbackJob(inventory, person, { to: beforeSwitch.name })
+  if ('reason' in back) throw new FailedError(`the pods were not switched back, because ${back.reason}`)
+  await drive(back, options, { ...rest, yes: true })
   throw new MigrateError(
     `switched back to flannel, because ${broken.because}:\n${linesOf(broken.findings).join('\n')}`,
     exitCodes.worse,

@@ -32,10 +32,10 @@ export function reachableCheckpoints(state: RunState): readonly string[] {
 export const toListCheckpoints = 'To list its checkpoints: migrate status'
 
 /**
- * The run that a rollback undoes: the newest one that has changed something. An ended one whose changes can't be undone is passed over,
- * or it would bar the way to the runs before it.
+ * The newest run of which a rollback has something to undo. An ended one whose changes can't be undone is passed over, or it would
+ * bar the way to the runs before it.
  */
-export const toRollBack = <Run extends { state: RunState }>(runs: readonly Run[]): Run | undefined =>
+export const lastInForce = <Run extends { state: RunState }>(runs: readonly Run[]): Run | undefined =>
   runs.find(
     ({ state }) =>
       state.next.includes('rollback') &&
@@ -43,15 +43,24 @@ export const toRollBack = <Run extends { state: RunState }>(runs: readonly Run[]
       (state.finished === null || (!hasNoChanges(state) && rollbackCommand(state) !== null)),
   )
 
-/** A run that an earlier run's rollback has taken along continues only as a part of that rollback. */
-export function withoutThoseTakenAlong<Run extends { runId: string; state: RunState }>(runs: readonly Run[]): Run[] {
+/** What follows for each run from the others. @param runs the newest first */
+export function amongOthers<Run extends { runId: string; state: RunState }>(runs: readonly Run[]): Run[] {
   const taken = runs.flatMap(({ state }) => state.takesAlong)
-  return runs.map((run) => (taken.includes(run.runId) ? { ...run, state: { ...run.state, next: [] } } : run))
+  return runs.map((run, index) => {
+    const { runId, state } = run
+    // One that a rollback has taken along continues only as a part of it. An older one without a change has a plan that is out of date.
+    if (taken.includes(runId) || (index > 0 && isUntouched(state))) return { ...run, state: { ...state, next: [] } }
+    return index > 0 && state.finished === 'done' ? { ...run, state: { ...state, isSuperseded: true } } : run
+  })
 }
+
+/** The value of `rollback --to` that undoes this run, and no earlier one. */
+export const beforeRun = (runId: string | null): string => `before-${runId}`
 
 /** The command that undoes as much as can be undone. null: nothing can be. */
 export function rollbackCommand(state: RunState): string | null {
-  if (lastIrreversibleStep(state) === undefined) return 'migrate rollback'
+  if (lastIrreversibleStep(state) === undefined)
+    return rollbackTowards(state.isSuperseded ? beforeRun(state.runId) : null)
   const [to] = reachableCheckpoints(state)
   if (to === undefined) return null
   const steps = [...state.steps.values()]

@@ -1,16 +1,16 @@
-import { existsSync, type Stats, statSync } from 'node:fs'
+import { existsSync, readFileSync, type Stats, statSync } from 'node:fs'
 import { chmod, readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { InputError, messageOf } from '../base/errors.ts'
 import { ignoreInGit, makeFolder, writeDurably } from './durable-file.ts'
 import { type JournalStore, journalFile, readJournal } from './journal.ts'
 import { sha256 } from './json.ts'
-import { withoutThoseTakenAlong } from './next-commands.ts'
+import { amongOthers } from './next-commands.ts'
 import { refuseOthers } from './own-file.ts'
 import { type PlanFile, readPlanFile, writePlanFile } from './plan-file.ts'
 import type { RecordFiles } from './session.ts'
 import type { RunState } from './state.ts'
-import { foldState, isUntouched } from './state.ts'
+import { foldState } from './state.ts'
 
 /** One run's folder: `runs/<id>/`. */
 export interface RunFiles {
@@ -47,7 +47,15 @@ export interface RunStore {
   runs(): Promise<readonly RunSummary[]>
   /** The newest run that can be resumed. */
   newestUnfinished(): Promise<RunSummary | null>
+  /** Sets `isSuperseded` until the run's journal grows. A call that is refused leaves no run that would show it. */
+  supersede(run: RunSummary): Promise<void>
 }
+
+/** Has the time of the journal's last record. */
+const markIn = (dir: string): string => join(dir, 'superseded')
+
+const isMarked = (dir: string, { changedAt }: RunState): boolean =>
+  existsSync(markIn(dir)) && readFileSync(markIn(dir), 'utf8').trim() === changedAt
 
 /** Opens `<stateDir>/<cluster>/`, and creates it when it is missing. */
 export async function openRunStore(stateDir: string, cluster: string): Promise<RunStore> {
@@ -73,7 +81,7 @@ export async function openRunStore(stateDir: string, cluster: string): Promise<R
     for (const runId of await readdir(runsDir)) {
       const { dir, journal } = await openRun(runId)
       const state = foldState(await readJournal(journal))
-      if (state.runId !== null) found.push({ runId, dir, state })
+      if (state.runId !== null) found.push({ runId, dir, state: { ...state, isSuperseded: isMarked(dir, state) } })
     }
     // A run whose lock was broken by another run must not be resumed or rolled back after it.
     const broken = new Set(found.flatMap(({ runId, state }) => [...state.brokenRuns].filter((id) => id !== runId)))
@@ -82,13 +90,7 @@ export async function openRunStore(stateDir: string, cluster: string): Promise<R
         run.state = { ...run.state, isTakenOver: true, next: [] }
     }
     const startedAt = ({ state }: RunSummary): string => state.startedAt ?? ''
-    const [newest, ...older] = found.toSorted((a, b) => startedAt(b).localeCompare(startedAt(a)))
-    if (newest === undefined) return []
-    // Stopped before its first change, and others came after it: its plan is out of date.
-    for (const run of older) {
-      if (isUntouched(run.state)) run.state = { ...run.state, next: [] }
-    }
-    return withoutThoseTakenAlong([newest, ...older])
+    return amongOthers(found.toSorted((a, b) => startedAt(b).localeCompare(startedAt(a))))
   }
 
   return {
@@ -110,6 +112,7 @@ export async function openRunStore(stateDir: string, cluster: string): Promise<R
     openRun,
     runs,
     newestUnfinished: async () => (await runs()).find(({ state }) => state.next.includes('resume')) ?? null,
+    supersede: ({ dir, state }) => writeDurably(markIn(dir), `${state.changedAt}\n`),
   }
 }
 

@@ -87,6 +87,8 @@ export interface RunState {
   readonly brokenRuns: ReadonlySet<string>
   /** Another run has broken its locks, and went on without it. */
   readonly isTakenOver: boolean
+  /** It had ended, and `run` was called again, even if that changed nothing. Only a rollback that says how far to go undoes it. */
+  readonly isSuperseded: boolean
   /** Whether the run can go on, and whether it can go back. For how far back, see next-commands.ts. */
   readonly next: readonly ('resume' | 'rollback')[]
 }
@@ -315,6 +317,7 @@ class Fold {
       stopped: this.#stopped,
       brokenRuns: new Set(this.#brokenRuns),
       isTakenOver,
+      isSuperseded: false,
       next: isTakenOver ? [] : this.#next(),
     }
   }

@@ -141,14 +141,14 @@ async function move({ action, member, settings }: Ticket, site: Site, status: St
 
 async function rollBack({ member }: Ticket, site: Site, status: Status): Promise<Outcome> {
   const run = runOf(status, member)
-  // The library would go on to the run before this one.
   if (run === undefined || (!run.hasChanges && run.direction === 'forward')) return { state: 'rolled-back' }
-  if (!run.next.includes('rollback'))
+  const to = `before-${run.runId}`
+  if (!run.next.includes('rollback') && !run.next.includes(`rollback --to ${to}`))
     return held(
       'blocked',
       `run ${run.runId} can't be undone as a whole. To see what you can do, run on the worker: migrate status`,
     )
-  const { end } = await site.cluster.rollback(driving(site, status))
+  const { end } = await site.cluster.rollback({ ...driving(site, status), to })
   return end === 'rolled-back' ? { state: end } : held('blocked', 'its rollback was interrupted')
 }
 
@@ -166,7 +166,7 @@ async function act(ticket: Ticket, site: Site, status: Status): Promise<Outcome>
   const run = runOf(status, member)
   const file = join(site.cluster.describe().dir, member.plan?.file ?? '')
   if (run === undefined && (member.run !== null || !existsSync(file))) return noFolder(member, site.cluster)
-  // `resume` and `rollback` take the newest run.
+  // `resume` takes the newest run.
   const [newest] = status.runs
   if (run !== undefined && newest !== undefined && newest !== run && !run.finished) return otherRun(newest)
   if (action === 'verify') return await verify(ticket, site, status)

@@ -5,10 +5,11 @@ import { checkpointName } from '../engine/checkpoint-name.ts'
 import type { Finding, Plan } from '../engine/model.ts'
 import type { RunState } from '../engine/state.ts'
 import type { RollbackStep } from '../engine/undo.ts'
+import { furtherText, type NothingToUndo } from '../run/rollback-runs.ts'
 import { findingsText } from './findings-text.ts'
 import { roughly, undoText } from './plan-summary.ts'
 import { type RollbackEffects, rollbackEffects } from './rollback-effects.ts'
-import { indentedTable, type TextOptions, wrap } from './table.ts'
+import { indentedTable, paragraph, type TextOptions, wrap } from './table.ts'
 
 interface Rollback {
   runId: string
@@ -62,3 +63,8 @@ function effectRows({ outages, lasting, open }: RollbackEffects): [string, strin
   const end = to === null ? `on, ${afterwards}` : `to ${to}, about ${roughly(lastsMs)}`
   return [...rows, ['unprotected', `${what}, from ${from ?? 'now'} ${end}`]]
 }
+
+export const nothingToUndoText = ({ reason, further }: NothingToUndo, width: number): string[] => [
+  ...paragraph(visible(`Nothing to undo: ${reason}.`), width),
+  ...furtherText(further).map(visible),
+]

@@ -6,7 +6,7 @@ import { isRollbackNote } from '../cluster/steps/on-rollback.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
 import type { LockOwner } from '../engine/lock.ts'
 import { toDo } from '../engine/model.ts'
-import { nextCommands, reachableCheckpoints, rollbackTowards, toRollBack } from '../engine/next-commands.ts'
+import { lastInForce, nextCommands, reachableCheckpoints, rollbackTowards } from '../engine/next-commands.ts'
 import type { RunSummary } from '../engine/run-store.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
 import { indentedTable, paragraph } from './table.ts'
@@ -71,7 +71,7 @@ export function statusText(
     `${visible(cluster)} has no run on this machine. If a move was started from another machine, migrate resume or migrate rollback finds it, and asks before it changes anything. To see what a run would do: migrate plan`,
     width,
   )
-  const newest = isRollbackShown ? undefined : toRollBack(runs)
+  const newest = isRollbackShown ? undefined : lastInForce(runs)
   const shown = isRollbackShown ? runs.map((run) => ({ ...run, state: { ...run.state, stopped: null } })) : runs
   const parts = [
     ...(runs.length === 0 ? [none] : shown.map((run) => runLines(run, width))),

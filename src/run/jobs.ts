@@ -4,7 +4,9 @@
  */
 
 import { setMaxListeners } from 'node:events'
-import { BlockedError, InputError } from '../base/errors.ts'
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { BlockedError, InputError, nullIfFailed } from '../base/errors.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { appliesValues, stageAtRest } from '../cluster/stages/failed.ts'
 import { stepNamed } from '../cluster/stages/step-named.ts'
@@ -12,7 +14,7 @@ import type { World } from '../cluster/steps/world.ts'
 import { execute, finishAfter, type RunEnd } from '../engine/execute.ts'
 import { linesOf } from '../engine/gate-step.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
-import { rollbackTowards, toListCheckpoints, toRollBack } from '../engine/next-commands.ts'
+import { lastInForce, rollbackCommand, rollbackTowards, toListCheckpoints } from '../engine/next-commands.ts'
 import { rollback, rollbackSteps } from '../engine/rollback.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import type { RunContext } from '../engine/session.ts'
@@ -28,8 +30,9 @@ import { buildFor, buildForRollback } from './needed-builds.ts'
 import { isInPlace } from './open-run.ts'
 import { continuedPlan } from './plan-check.ts'
 import { type Planned, timeId } from './planning.ts'
-import { toFlannel, wayToFlannelIn } from './rollback-runs.ts'
-import { type RunToGoOn, runToGoOn } from './run-to-go-on.ts'
+import { placeOf } from './rollback-inventory.ts'
+import { chooseRollback, type NothingToUndo, plannedRun, toFlannel, wayToFlannelIn } from './rollback-runs.ts'
+import { fromCluster, type RunToGoOn, runToGoOn } from './run-to-go-on.ts'
 import { resumeMove } from './take-over-plan.ts'
 
 export interface Job extends Omit<RunToGoOn, 'state' | 'begin'> {
@@ -44,6 +47,27 @@ export interface Job extends Omit<RunToGoOn, 'state' | 'begin'> {
 
 export const storeOf = ({ stateDir, cluster }: Pick<Inventory, 'stateDir' | 'cluster'>): Promise<RunStore> =>
   openRunStore(stateDir, cluster.name)
+
+/**
+ * Call it before anything can refuse a `run` or `resume`. A script answers their failure with a rollback, and that must not undo
+ * a run that has ended before, or that rests between two stages.
+ */
+export async function supersedeEnded(
+  inventoryFile: string,
+  options: { stateDir?: string },
+  command: 'run' | 'resume',
+): Promise<void> {
+  const place = placeOf(inventoryFile, options)
+  if (place === undefined || !existsSync(join(place.stateDir, place.cluster.name))) return
+  const mark = async (store: RunStore): Promise<void> => {
+    const last = lastInForce(await store.runs())
+    if (last === undefined || last.state.isSuperseded) return
+    const rests = async () => stageAtRest((await (await store.openRun(last.runId)).plan()).plan, last.state)
+    if (last.state.finished === 'done' || (command === 'run' && (await rests()))) await store.supersede(last)
+  }
+  // Runs that can't be read can't be rolled back either.
+  await storeOf(place).then(mark).catch(nullIfFailed)
+}
 
 /**
  * Refuses before anything is locked or written. The run's own checks would find the same later.
@@ -203,34 +227,39 @@ async function otherRuns(
   return { later, offersFlannel: isInPlace(plan) || (hasStages && (await wayToFlannelIn(store)) !== null) }
 }
 
-/** @param options.to the step whose checkpoint is kept, or `toFlannel` */
+export interface RollbackJob extends Job {
+  state: RunState
+  steps: readonly RollbackStep[]
+  to: string | null
+}
+
+/** @param options.to as `chooseRollback` takes it */
 export async function rollbackJob(
   inventory: OpenedInventory,
   person: Person,
   { runbook, to: named }: { runbook?: string | undefined; to?: string | undefined },
-): Promise<Job & { state: RunState; steps: readonly RollbackStep[]; to: string | null }> {
+): Promise<RollbackJob | NothingToUndo> {
   const store = await storeOf(inventory)
+  const choice = await chooseRollback(await store.runs(), (run) => plannedRun(store, run), named)
+  if (choice.kind === 'nothing-to-undo') return choice
+  const { to } = choice
   const none = new InputError(`${inventory.cluster.name} has no run in ${store.root} that can be rolled back`, {
     next: 'To see all runs: migrate status',
   })
-  const runs = await store.runs()
-  const newest = toRollBack(runs)
-  const isToFlannel = named === toFlannel && !newest?.state.checkpoints.includes(named)
-  const way = isToFlannel ? await wayToFlannelIn(store) : null
-  if (isToFlannel && newest && way === null)
-    throw new InputError(`${store.root} has no move in place that can be rolled back. Nothing was changed`, {
-      next: 'To undo the last run: migrate rollback. To return to flannel with a new run, which restarts every pod: migrate plan --runbook cilium-to-flannel',
-    })
-  const found = way ? runs.find(({ runId }) => runId === way.move) : newest
-  const to = isToFlannel ? undefined : named
-  const { begin, ...job } = await runToGoOn(inventory, person, found ?? none, 'rollback', runbook, to)
+  const found =
+    choice.kind === 'cluster' && choice.otherwise
+      ? ((await fromCluster(inventory, person, { message: choice.otherwise.reason }, 'rollback', to)) ??
+        choice.otherwise)
+      : await runToGoOn(inventory, person, choice.kind === 'run' ? choice.run : none, 'rollback', runbook, to)
+  if ('reason' in found) return found
+  const { begin, ...job } = found
   const kept = to === undefined ? null : stepNamed(job.plan.steps, to)
-  const others = await otherRuns(inventory, person, job, way?.later ?? job.state.takesAlong)
+  const others = await otherRuns(inventory, person, job, choice.kind === 'run' ? choice.later : [])
   if (kept !== null && !job.state.checkpoints.includes(kept) && others.offersFlannel && !isInPlace(job.plan))
     throw new InputError(
       `the last run only changed Cilium's values, and has no checkpoint ${to}. Nothing was changed`,
       {
-        next: `To undo that run: migrate rollback. To go back to flannel: ${rollbackTowards(toFlannel)}. ${toListCheckpoints}`,
+        next: `To undo that run: ${rollbackCommand(job.state)}. To go back to flannel: ${rollbackTowards(toFlannel)}. ${toListCheckpoints}`,
       },
     )
   const steps = rollbackSteps(job.plan, job.state, kept)

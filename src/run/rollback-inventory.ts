@@ -3,7 +3,7 @@
 import { z } from 'zod'
 import { InputError, unlessThrown } from '../base/errors.ts'
 import { bestRelease } from '../cluster/cilium/releases.ts'
-import { toRollBack } from '../engine/next-commands.ts'
+import { lastInForce } from '../engine/next-commands.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import { openRunStore, type RunFiles } from '../engine/run-store.ts'
 import { inventoryText, type OpenedInventory, openInventory, openText, stateDirOf } from '../inventory/load.ts'
@@ -37,12 +37,12 @@ export async function openForRollback(
       note(`a rollback needs only the nodes and SSH settings of the inventory, so you can fix this later: ${mistake}`)
       return opened
     }
-    const { data: place } = placeSchema.safeParse(sections)
+    const place = placeOf(file, options)
     if (place === undefined) throw error
-    const folder = stateDirOf(file, place.stateDir, options)
-    const store = await openRunStore(folder, place.cluster.name)
-    const found = toRollBack(await store.runs())
-    const copy = found && keptInventory(await store.openRun(found.runId), file, { ...options, stateDir: folder })
+    const store = await openRunStore(place.stateDir, place.cluster.name)
+    const found = lastInForce(await store.runs())
+    const copy =
+      found && keptInventory(await store.openRun(found.runId), file, { ...options, stateDir: place.stateDir })
     // The file may be meant for another cluster of the same name.
     const words = new Set(text.split(/[\s,'"{}[\]]+/))
     if (!copy?.nodes.every(({ address }) => words.has(address))) throw error
@@ -55,6 +55,14 @@ export async function openForRollback(
 
 const { shape } = inventorySchema
 const placeSchema = z.object({ format: shape.format, cluster: shape.cluster.loose(), stateDir: shape.stateDir })
+
+export type Place = Pick<Inventory, 'stateDir' | 'cluster'>
+
+/** Where the runs are, whatever else is wrong with the inventory. undefined: it does not even say that. */
+export function placeOf(file: string, options: { stateDir?: string }): Place | undefined {
+  const { data } = placeSchema.safeParse(unlessThrown(() => sectionsOf(inventoryText(file))))
+  return data && { cluster: data.cluster, stateDir: stateDirOf(file, data.stateDir, { ...options, checkFiles: false }) }
+}
 
 /** Today's inventory with the settings of the run. null: it has them already, or an earlier release stored too little. */
 export function withSettingsOfRun(opened: OpenedInventory, run: RunFiles, file: PlanFile): Inventory | null {

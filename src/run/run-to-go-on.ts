@@ -57,9 +57,10 @@ export async function runToGoOn(
   const store = await openRunStore(opened.stateDir, opened.cluster.name)
   const undoesAll = direction === 'rollback' && to === undefined
   if (found instanceof InputError) {
-    const written = inventoryToTakeOver(opened, direction, to)
-    if (written === null) throw found
-    return await fromCluster(written, person, store, found, undoesAll)
+    const taken = await fromCluster(opened, person, found, direction, to)
+    if (taken !== null) return taken
+    if (inventoryToTakeOver(opened, direction, to) === null) throw found
+    throw new InputError(`${found.message}, and no move in place is under way`, found.context)
   }
   const { runId, state } = found
   const run = await store.openRun(runId)
@@ -143,13 +144,21 @@ export function inventoryToTakeOver(
   return opened.with({ chart, wanted })
 }
 
-async function fromCluster(
-  written: Inventory,
+/**
+ * null: the cluster shows no move in place that is under way.
+ * @param none why this machine has no run to work on
+ */
+export async function fromCluster(
+  opened: OpenedInventory,
   person: Person,
-  store: RunStore,
-  none: InputError,
-  undoesAll: boolean,
-): Promise<RunToGoOn> {
+  none: Pick<Error, 'message'>,
+  direction: RunState['direction'],
+  to: string | undefined,
+): Promise<RunToGoOn | null> {
+  const written = inventoryToTakeOver(opened, direction, to)
+  if (written === null) return null
+  const store = await openRunStore(opened.stateDir, opened.cluster.name)
+  const undoesAll = direction === 'rollback' && to === undefined
   const takeOver = await readTakeOver(written, person, store, undoesAll).catch((cause: unknown) => {
     if (!(cause instanceof FailedError)) throw cause
     const {
@@ -157,8 +166,7 @@ async function fromCluster(
     } = cause.context
     throw new InputError(`${none.message}, and the cluster can't be read: ${cause.message}`, { next }, cause)
   })
-  if (takeOver === null) throw new InputError(`${none.message}, and no move in place is under way`, none.context)
-  return await takingOver(takeOver, written, person, store)
+  return takeOver && (await takingOver(takeOver, written, person, store))
 }
 
 async function takingOver(

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { bind } from '../../src/engine/model.ts'
-import { nextCommands, reachableCheckpoints, rollbackTowards, toRollBack } from '../../src/engine/next-commands.ts'
+import { lastInForce, nextCommands, reachableCheckpoints, rollbackTowards } from '../../src/engine/next-commands.ts'
 import type { Operator } from '../../src/engine/operator.ts'
 import { ToyMachine } from './toy/machine.ts'
 import { setKey, setStep, toyRunbook, toySteps } from './toy/runbook.ts'
@@ -41,12 +41,12 @@ test('checkpoints before a step that cannot be undone are out of reach', async (
   await expect(machine.rollback(state.checkpoints[0])).rejects.toMatchObject({ exitCode: 3 })
 })
 
-test('a rollback passes over an ended run with nothing to undo, and takes the one before', async () => {
+test('an ended run with nothing to undo does not bar the way to the one before', async () => {
   const [older, newest] = [new ToyMachine(), new ToyMachine(toyRunbook([oneWay]))]
   await older.run()
   await newest.run()
   const runs = [{ state: await newest.state() }, { state: await older.state() }]
-  expect(toRollBack(runs)).toBe(runs[1])
+  expect(lastInForce(runs)).toBe(runs[1])
   await older.rollback()
   // Killed after the last undo: it still has to end.
   const state = {
@@ -55,8 +55,8 @@ test('a rollback passes over an ended run with nothing to undo, and takes the on
     direction: 'rollback' as const,
     next: ['rollback' as const],
   }
-  expect(toRollBack([{ state }])).toBeDefined()
-  expect(toRollBack([{ state: await newest.state() }, { state: await older.state() }])).toBeUndefined()
+  expect(lastInForce([{ state }])).toBeDefined()
+  expect(lastInForce([{ state: await newest.state() }, { state: await older.state() }])).toBeUndefined()
 })
 
 test('the question before a step offers a rollback only while it is possible', async () => {

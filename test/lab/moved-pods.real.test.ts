@@ -73,7 +73,7 @@ test("pods that 0.6.0 moved are repaired to be as Cilium's own, and the rollback
 
   // It tries the traffic that worked before the repair, and only the probe serves the workload's ports.
   await expectUndisturbed(() => operator.must('rollback', '--yes'))
-  await operator.must('rollback', '--yes')
+  await operator.must('rollback', '--to', 'flannel', '--yes')
   // The kernel sets it when a link gets a qdisc.
   const queueLength = 'node.link.txqlen'
   expect.soft(Object.keys(differences(await likenessOf(lab, moved), flannels))).toEqual([queueLength])

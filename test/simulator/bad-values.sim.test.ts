@@ -63,7 +63,7 @@ test('a crash ends the wait, the advice leads on, and rollbacks still lead to fl
   expect(error).toMatch(/The stage unproved changes these Helm values: .*extraArgs/)
   expect(error + site.runs[0].disk.journal.lines.join()).not.toContain('hunter2')
   await follow(site, error, { ...good, extraArgs: ['--harmless'] })
-  expect([await site.type('rollback'), await site.type('rollback')]).toEqual([null, null])
+  expect([await site.type('rollback'), await site.type('rollback --to flannel')]).toEqual([null, null])
   await settle(site.simulation)
   expect(differences(endStateOf(untouched.state), endStateOf(site.state))).toEqual([])
 })
@@ -95,6 +95,14 @@ test('in the first stage of a later run, only that run is undone', async () => {
     'rolled-back',
     'done',
   ])
+  // As in: migrate run --yes || migrate rollback --yes
+  const written = site.simulation.trace.length
+  expect(await site.type('rollback')).toBeNull()
+  expect(site.simulation.trace).toHaveLength(written)
+  expect(site.nothingToUndo).toMatchObject({
+    reason: expect.stringContaining('is rolled back already'),
+    further: [{ command: 'migrate rollback --to flannel' }],
+  })
   await follow(site, error, { ...good, extraArgs: ['--harmless'] })
 })
 

@@ -1,8 +1,9 @@
 /** What the commands offer after a later run has applied the values. The runs' folders are real, and the cluster is simulated. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, expect, test } from 'vitest'
+import { afterAll, expect, onTestFinished, test } from 'vitest'
+import { statusOf } from '../../src/api/status.ts'
 import { openRunStore } from '../../src/engine/run-store.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { nodesText } from '../../src/report/node-table.ts'
@@ -10,6 +11,7 @@ import { rollbackJob } from '../../src/run/jobs.ts'
 import { keepFiles } from '../../src/run/kept-files.ts'
 import { openForRollback } from '../../src/run/rollback-inventory.ts'
 import { openRollback, readRollback } from '../../src/run/rollback-unfinished.ts'
+import { typed } from '../stored/samples.ts'
 import { inPlace } from './campaign.ts'
 import { makeCluster } from './cluster/make.ts'
 import { accessOf } from './operator/context.ts'
@@ -49,6 +51,36 @@ test('a checkpoint of the move is refused, with the command that leads to flanne
     message: "the last run only changed Cilium's values, and has no checkpoint before-switch. Nothing was changed",
     context: { next: expect.stringContaining('migrate rollback --to flannel') },
   })
+})
+
+test('--to names a run, and the move takes the later runs along', async () => {
+  const [values, move] = await store.runs()
+  const person = { note() {} }
+  const jobTo = async (to: string) => rollbackJob(await openForRollback(file, undefined, person), person, { to })
+  expect(await jobTo(`before-${values.runId}`)).toMatchObject({ run: { runId: values.runId }, later: [] })
+  expect(await jobTo(`before-${move.runId}`)).toMatchObject({ later: [{ run: { runId: values.runId } }] })
+})
+
+test.each([
+  ['a mistake in the values', 'values.yaml', 'run'],
+  ['a mistake in the inventory', 'inventory.yaml', 'run'],
+  ['nothing to resume', null, 'resume'],
+])('after a command that was refused for %s, a rollback leaves the finished runs alone', async (_why, broken, command) => {
+  const [{ runId, dir }] = await store.runs()
+  const path = join(folder, broken ?? 'values.yaml')
+  const text = readFileSync(path, 'utf8')
+  onTestFinished(() => {
+    writeFileSync(path, text)
+    rmSync(join(dir, 'superseded'))
+  })
+  if (broken) writeFileSync(path, `${text}probes: [\n`)
+  expect(await typed([command, '--yes', '-i', file])).toMatchObject({ code: 2 })
+  const { code, stdout } = await typed(['rollback', '--yes', '-i', file])
+  expect([code, stdout]).toEqual([0, expect.stringMatching(/^Nothing to undo: the last run or resume changed nothing/)])
+  expect(stdout).toContain(
+    `migrate rollback --to before-${runId}\nTo go back to flannel: migrate rollback --to flannel\n`,
+  )
+  expect(statusOf('simulated', await store.runs(), null).runs[0].next).toEqual([`rollback --to before-${runId}`])
 })
 
 test('status offers flannel while the rollback of that run is not finished', async () => {

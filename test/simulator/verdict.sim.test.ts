@@ -89,7 +89,7 @@ test('a rollback whose verdict is bad says so within a minute, and the run befor
   expect(tookMs).toBeLessThan(60_000)
   expect(await verdictOf(site)).toMatchObject([{ heading: 'Broken' }])
   site.state.lan.cuts = []
-  expect(await site.type('rollback')).toBeNull()
+  expect(await site.type('rollback --to flannel')).toBeNull()
   expect(site.state.cilium.release).toBeNull()
 })
 

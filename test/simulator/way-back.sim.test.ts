@@ -52,6 +52,17 @@ describe('after a later run has applied the values', () => {
     expect(await states(story)).toEqual(['rolled-back', 'done'])
   })
 
+  test('a repeated rollback changes nothing, and the command that it offers goes on to flannel', async () => {
+    const story = await storyOf('later values', 'finished', 'rollback')
+    expect(await story.play('rollback')).toMatchObject({ code: done })
+    expect(await states(story)).toEqual(['rolled-back', 'done'])
+    const [{ command }] = story.site.nothingToUndo.further
+    for (const _ of ['once', 'again'])
+      expect(await story.play(command.slice('migrate '.length))).toMatchObject({ code: done })
+    expect(story.site.nothingToUndo).toMatchObject({ further: [] })
+    expect(nodesOf(story).flatMap(carriersOf)).toEqual(['flannel', 'flannel', 'flannel'])
+  })
+
   test('with all agents crashing, its last screen offers flannel, and that command undoes both runs', async () => {
     const story = await storyOf('later values', 'finished', 'agent-crashes:all', 'wait 60s')
     const text = await screen(story, 'rollback --yes')

@@ -86,7 +86,7 @@ const stillFailing = (failed: readonly Finding[]): WorseError =>
   new WorseError(
     ['every change is undone, but some things that worked before the run still fail:', ...linesOf(failed)].join('\n'),
     failed,
-    'The rollback is finished. To test again, run migrate verify. If there was an earlier run, another migrate rollback undoes that one',
+    'The rollback is finished. To test again, run migrate verify',
   )
 
 export const trafficAfterRollbackSteps = {

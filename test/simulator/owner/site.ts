@@ -5,7 +5,7 @@ import { stageAtRest } from '../../../src/cluster/stages/failed.ts'
 import { stepNamed } from '../../../src/cluster/stages/step-named.ts'
 import { finishAfter, resume } from '../../../src/engine/execute.ts'
 import type { Finding } from '../../../src/engine/model.ts'
-import { toRollBack, withoutThoseTakenAlong } from '../../../src/engine/next-commands.ts'
+import { amongOthers } from '../../../src/engine/next-commands.ts'
 import { StoppedError } from '../../../src/engine/operator.ts'
 import { rollback } from '../../../src/engine/rollback.ts'
 import { verification, verifiedFamilies } from '../../../src/evidence/diagnosis/verification.ts'
@@ -14,7 +14,7 @@ import { forEngine } from '../../../src/library/for-engine.ts'
 import { admit } from '../../../src/run/jobs.ts'
 import { isInPlace, isUnderWay, readForPlan } from '../../../src/run/open-run.ts'
 import { type Choice, choose, planFrom, withOwnReads } from '../../../src/run/planning.ts'
-import { toFlannel, wayToFlannel } from '../../../src/run/rollback-runs.ts'
+import { chooseRollback, type NothingToUndo, wayToFlannel } from '../../../src/run/rollback-runs.ts'
 import type { RunbookFile } from '../../../src/run/runbook-file.ts'
 import { resumeMove } from '../../../src/run/take-over-plan.ts'
 import { copyOf } from '../copy.ts'
@@ -51,6 +51,8 @@ export class Site {
   mistake: Mistake = {}
   /** What the last command threw, also if it only stopped as asked. */
   thrown: unknown
+  /** What the last `rollback` said, if it had nothing to undo. */
+  nothingToUndo: NothingToUndo | undefined
   /** What the last `verify` found. */
   verified: Finding[] = []
   /** Called where the command line shows the preview of a rollback. */
@@ -143,14 +145,16 @@ export class Site {
   /** The choice of the run is that of src/run/run-to-go-on.ts, which needs real files. */
   async #goOn(verb, until, named) {
     const stored = await Promise.all(this.runs.map(async (run) => ({ ...run, ...run.of, state: await runState(run) })))
-    const runs = withoutThoseTakenAlong(stored)
-    const way = await wayToFlannel(runs, async ({ of }) => of)
-    const withId = (id: string) => runs.find(({ runId }) => runId === id)
-    const isToFlannel = named === toFlannel
-    const to = isToFlannel ? undefined : named
-    const toUndo = isToFlannel ? withId(way?.move) : toRollBack(runs)
-    let run = verb === 'resume' ? runs.find(({ state }) => state.next.includes('resume')) : toUndo
-    const later = ((isToFlannel ? way?.later : run?.state.takesAlong) ?? []).map(withId)
+    const runs = amongOthers(stored)
+    const read = async ({ of }: Run) => of
+    const way = await wayToFlannel(runs, read)
+    const choice = verb === 'rollback' ? await chooseRollback(runs, read, named) : undefined
+    this.nothingToUndo = choice?.kind === 'nothing-to-undo' ? choice : undefined
+    if (choice?.kind === 'nothing-to-undo') return
+    const to = choice?.to
+    const chosen = choice?.kind === 'run' ? choice : undefined
+    let run = choice ? chosen?.run : runs.find(({ state }) => state.next.includes('resume'))
+    const later = (chosen?.later ?? run?.state.takesAlong ?? []).map((id) => runs.find(({ runId }) => runId === id))
     const more = this.inventory.nodes.length - (run?.of.inventory.nodes.length ?? 0)
     const isRollback = verb === 'rollback' || run?.state.direction === 'rollback'
     if (isRollback && more < 0) {
@@ -165,6 +169,8 @@ export class Site {
           throw new InputError(`there is no such run, and the cluster can't be read: ${error.message}`)
         },
       )
+      if (taken === null && choice?.kind === 'cluster') this.nothingToUndo = choice.otherwise ?? undefined
+      if (this.nothingToUndo) return
       if (taken === null) throw new InputError('there is no such run')
       run = { of: taken.run, disk: this.simulation.disk, alter: taken.breaking, state: await runState(this.simulation) }
       this.runs = [run]
