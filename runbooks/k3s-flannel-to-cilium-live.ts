@@ -36,6 +36,7 @@ export const flannelToCiliumLive = defineRunbook({
       builtin.canary(),
       builtin['cilium-beside']({ nodeByNode: true, policies }),
       builtin['canary-healthy'](),
+      builtin['policies-allow-nodes'](), // add CiliumNetworkPolicies for the nodes that policies allow by ipBlock
       builtin['cilium-on-the-rest'](),
       builtin['rest-healthy'](),
       builtin['cilium-on-the-lifeboat'](),

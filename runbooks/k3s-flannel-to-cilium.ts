@@ -24,6 +24,7 @@ export const staged = [
     builtin.canary(), // allow Cilium on one node
     builtin['cilium-beside'](), // install it, with no pod on it
     builtin['canary-healthy'](),
+    builtin['policies-allow-nodes'](), // add CiliumNetworkPolicies for the nodes that policies allow by ipBlock
     builtin['cilium-on-the-rest'](),
     builtin['rest-healthy'](),
     builtin['cilium-on-the-lifeboat'](),
@@ -75,6 +76,7 @@ const flannelFirst = [
     builtin.canary(),
     builtin['cilium-carrying'](),
     builtin['canary-healthy']({ besideFlannel: false }),
+    builtin['policies-allow-nodes'](), // add CiliumNetworkPolicies for the nodes that policies allow by ipBlock
     builtin['cilium-on-the-rest'](),
     builtin['rest-healthy']({ besideFlannel: false }),
     builtin['cilium-on-the-lifeboat'](),

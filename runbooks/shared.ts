@@ -66,7 +66,7 @@ export const quietBeforeMove = phase('quiet', 'Quiet', [
   onRollback['services-way-back'](), // make every node serve all Services again
   builtin.quiet(), // suspend CronJobs and Flux
   builtin['flows-recorded'](), // stop recording which workloads talk to each other on flannel
-  builtin['policies-corrected'](), // if the inventory asks for it, correct policies that Cilium reads differently
+  builtin['policies-corrected'](), // correct the NetworkPolicies that Cilium would read differently
 ])
 
 export const moved = [

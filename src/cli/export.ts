@@ -9,6 +9,7 @@ import { printedJson, visible } from '../base/visible.ts'
 import { parseYaml } from '../base/yaml-text.ts'
 import { dropsOtherPorts } from '../cluster/cilium/release-table.ts'
 import { refuseValuesOfTrial } from '../cluster/in-place/trial.ts'
+import { exportedCorrections } from '../cluster/policies/exported.ts'
 import {
   type ExportedFile,
   exportedRelease,
@@ -57,8 +58,20 @@ export function filesFor(
   inventory: Inventory,
   release: Release,
   repo: string,
+  corrections = '',
 ): { files: ExportedFile[]; changing: ExportedFile[]; remarks: string[] } {
-  const ours = exportedRelease(release, repo)
+  const ours = [
+    ...exportedRelease(release, repo),
+    ...(corrections === ''
+      ? []
+      : [
+          {
+            name: 'policies.yaml',
+            text: corrections,
+            reader: 'the tool that deploys your NetworkPolicies: their corrections',
+          },
+        ]),
+  ]
   const originals = [valuesFileOf(inventory), inventory.file]
   const isOriginal = (name: string) => isOneOf(join(folder, name), originals)
   const isFree = (name: string) => !isOriginal(name) && ours.every((one) => one.name !== name.toLowerCase())
@@ -93,7 +106,13 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
   refuseValuesOfTrial(release.values)
   const { chart } = inventory.cilium
   const repo = 'repo' in chart ? chart.repo : 'https://helm.cilium.io'
-  const { files, changing, remarks } = filesFor(folder, inventory, release, repo)
+  const { files, changing, remarks } = filesFor(
+    folder,
+    inventory,
+    release,
+    repo,
+    await exportedCorrections(cluster.kube),
+  )
   await writeNamed(folder, async () => {
     await makeFolder(folder)
     for (const { name, text } of changing) await writeDurably(join(folder, name), text)

@@ -1,9 +1,12 @@
 import type { Facts } from '../cluster/facts/facts.ts'
-import { comparePolicies, type PolicyComparison } from '../cluster/policies/compare.ts'
-import { ciliumWith } from '../cluster/policies/enforcers.ts'
+import { afterMove, type Corrected } from '../cluster/policies/corrections.ts'
 import type { Plan } from '../engine/model.ts'
 import type { Inventory } from '../inventory/schema.ts'
 
 /** What Cilium does with the policies that kube-router enforces today. null: the plan does not move between them. */
-export const policiesAfter = (plan: Plan, facts: Facts, { cilium }: Inventory): PolicyComparison | null =>
-  plan.runbook.startsWith('k3s-flannel-to-cilium') ? comparePolicies(facts, ciliumWith(cilium)) : null
+export function policiesAfter(plan: Plan, facts: Facts, { cilium }: Inventory): Corrected | null {
+  if (!plan.runbook.startsWith('k3s-flannel-to-cilium')) return null
+  // A plan of an earlier release may lack the step, whatever today's default is.
+  const correctPolicies = plan.steps.some(({ stepId }) => stepId === 'policies-corrected')
+  return afterMove(facts, { ...cilium, correctPolicies })
+}

@@ -1,9 +1,8 @@
 import { join } from 'node:path'
 import type { Command } from 'commander'
 import { printedJson } from '../base/visible.ts'
-import { comparePolicies } from '../cluster/policies/compare.ts'
-import { type Correction, correctionsOf } from '../cluster/policies/corrections.ts'
-import { ciliumWith } from '../cluster/policies/enforcers.ts'
+import type { Correction } from '../cluster/policies/correction.ts'
+import { afterMove, corrected } from '../cluster/policies/corrections.ts'
 import { makeFolder, writeDurably } from '../engine/durable-file.ts'
 import { unifiedDiff } from '../report/file-diff.ts'
 import { policiesJson, policiesText } from '../report/policies-text.ts'
@@ -26,14 +25,21 @@ export async function policies({ facts: file, output }: PoliciesFlags, self: Com
     file === undefined
       ? await readFacts(inventory, personAt(terminal), await choose(inventory, moveOf(inventory), {}))
       : await loadFacts(file, inventory)
-  const later = ciliumWith(inventory.cilium)
-  const comparison = comparePolicies(facts, later)
-  const corrections = correctionsOf(facts, comparison.differences, later)
-  const compared = { ...comparison, cluster: facts.cluster, policies: facts.kube.policies.length, corrections }
+  const { correctPolicies } = inventory.cilium
+  const after = afterMove(facts, inventory.cilium)
+  const { comparison } = after
+  const { corrections } = correctPolicies ? after : corrected(facts, inventory.cilium)
+  const compared = {
+    ...comparison,
+    cluster: facts.cluster,
+    policies: facts.kube.policies.length,
+    corrections,
+    correctPolicies,
+  }
   if (output !== undefined) await writeNamed(output, () => save(output, corrections))
   if (json) process.stdout.write(printedJson(policiesJson(compared), 2))
   else {
-    const lines = [...policiesText(compared, terminal), ...nextSteps(corrections, output)]
+    const lines = [...policiesText(compared, terminal), ...nextSteps(corrections, output, correctPolicies)]
     process.stdout.write(`${lines.join('\n')}\n`)
   }
 }
@@ -50,10 +56,10 @@ async function save(folder: string, corrections: readonly Correction[]): Promise
   }
 }
 
-function nextSteps(corrections: readonly Correction[], folder: string | undefined): string[] {
+function nextSteps(corrections: readonly Correction[], folder: string | undefined, byRun: boolean): string[] {
   if (corrections.length === 0) return []
-  if (folder === undefined)
-    return ['', `${corrections.length} corrected policies are ready. To write them: migrate policies -o FOLDER`]
+  if (folder === undefined) return ['', 'To write the corrections into files: migrate policies -o FOLDER']
+  if (byRun) return ['', `The corrections are in ${folder}. You need not apply them, because the run does.`]
   const of = (apply: Correction['apply']) => corrections.filter((one) => one.apply === apply)
   const changed = corrections.flatMap(({ replaces, manifest, policy }) =>
     replaces === null ? [] : ['', ...unifiedDiff({ subject: policy, before: replaces, after: manifest }).lines],
@@ -69,6 +75,6 @@ function nextSteps(corrections: readonly Correction[], folder: string | undefine
         ]),
     ...(of('after').length === 0
       ? []
-      : ['Apply these policies as soon as Cilium is installed:', `  kubectl apply -f ${join(folder, 'after')}`]),
+      : ['Apply these policies after the step canary-healthy:', `  kubectl apply -f ${join(folder, 'after')}`]),
   ]
 }

@@ -84,7 +84,7 @@ async function readRun(opened: OpenedInventory, store: RunStore, run: RunFiles):
     journal,
     before,
     after,
-    policies: known.success ? policiesAfter(plan, known.data, inventory) : null,
+    policies: (known.success && policiesAfter(plan, known.data, inventory)?.comparison) || null,
     flows: lastFlows(run),
     pairs: outagesOf(attempts, meantSilences(before, after)),
     beforehand: interruptedBeforehand(before, baseline?.evidence ?? null),

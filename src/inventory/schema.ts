@@ -201,9 +201,9 @@ const cilium = z.strictObject({
     ),
   correctPolicies: z
     .boolean()
-    .default(false)
+    .default(true)
     .describe(
-      'Adds a step that corrects the NetworkPolicies that Cilium would read differently, before any pod moves. `migrate policies` shows the corrections. A rollback restores your original policies.',
+      'Whether the run corrects the NetworkPolicies that Cilium would read differently, before Cilium enforces any. `migrate policies` shows the corrections, and a rollback removes them. With `false`, each such policy blocks the run.',
     ),
   values: z
     .record(z.string(), z.json())

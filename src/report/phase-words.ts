@@ -16,6 +16,7 @@ export const stepWords: Readonly<Record<string, string>> = {
   keeper: 'install a service on each node that switches it between flannel and Cilium',
   'cilium-beside': 'start Cilium beside flannel, on one node first',
   'cilium-carrying': 'install Cilium, on one node first',
+  'policies-allow-nodes': 'add CiliumNetworkPolicies for nodes',
   adopt: 'give each pod a Cilium endpoint',
   proved: 'check that every pod can use Cilium',
   switch: 'switch the pods to Cilium',

@@ -3,7 +3,8 @@ import { z } from 'zod'
 import { visible } from '../base/visible.ts'
 import { whyDifferent } from '../cluster/policies/checks.ts'
 import type { PolicyComparison, PolicyDifference } from '../cluster/policies/compare.ts'
-import type { Correction } from '../cluster/policies/corrections.ts'
+import type { Correction } from '../cluster/policies/correction.ts'
+import type { Corrected } from '../cluster/policies/corrections.ts'
 import { type TextOptions, wrap } from './table.ts'
 
 /** What `migrate policies --json` prints. See schema/policies.json. */
@@ -12,15 +13,17 @@ export const policiesSchema = z.object({
   format: z.literal(1),
   cluster: z.string(),
   policies: z.number().describe('How many NetworkPolicies the cluster has.'),
-  differences: z.array(
-    z.object({
-      policy: z.string().describe('namespace/name'),
-      effect: z.enum(['opens', 'closes']).describe('opens: refused today, allowed under Cilium.'),
-      why: z.string(),
-      fix: z.string(),
-      connections: z.array(z.string()),
-    }),
-  ),
+  differences: z
+    .array(
+      z.object({
+        policy: z.string().describe('namespace/name'),
+        effect: z.enum(['opens', 'closes']).describe('opens: refused today, allowed under Cilium.'),
+        why: z.string(),
+        fix: z.string(),
+        connections: z.array(z.string()),
+      }),
+    )
+    .describe('What differs after the move, with the corrections that the run applies.'),
   unchanged: z.number().describe('Connections that a policy restricts, and that kube-router and Cilium treat alike.'),
   incomplete: z.array(z.string()).describe('Namespaces that were not compared completely.'),
   corrections: z.array(
@@ -32,6 +35,8 @@ interface Compared extends PolicyComparison {
   cluster: string
   policies: number
   corrections: readonly Correction[]
+  /** The run applies them, and the comparison has them. */
+  correctPolicies: boolean
 }
 
 export const policiesJson = (compared: Compared): z.infer<typeof policiesSchema> => ({
@@ -51,10 +56,10 @@ export const policiesJson = (compared: Compared): z.infer<typeof policiesSchema>
 })
 
 /** One line under a plan. */
-export function policiesLine({ differences, unchanged }: PolicyComparison): string {
+export function policiesLine({ comparison: { differences, unchanged }, corrections }: Corrected): string {
   const count = (wanted: PolicyDifference['effect']) =>
     new Set(differences.flatMap(({ effect, connections }) => (effect === wanted ? connections : []))).size
-  return `Under Cilium, policies newly block ${count('closes')} direct connections and newly allow ${count('opens')}; ${unchanged} are unchanged. Details: migrate policies`
+  return `${corrections.length > 0 ? "With the run's corrections" : 'Under Cilium'}, policies newly block ${count('closes')} direct connections and newly allow ${count('opens')}; ${unchanged} are unchanged. Details: migrate policies`
 }
 
 /** More connections of one policy are counted. */
@@ -67,11 +72,21 @@ export function policiesText(compared: Compared, { colour, width }: TextOptions)
   const section = (heading: string, list: readonly PolicyDifference[]) =>
     list.length === 0 ? [] : ['', heading, ...list.flatMap((one) => differenceText(one, width))]
   const [opens, closes] = [of('opens'), of('closes')]
+  const corrected = [...Map.groupBy(compared.corrections, ({ policy }) => policy)]
   const incomplete = compared.incomplete.map(visible).join(', ')
   return [
     `${visible(compared.cluster)}: kube-router today, and Cilium after the move. NetworkPolicies: ${compared.policies}`,
     ...section(bold(red(`Opens: refused today, allowed under Cilium (${opens.length})`)), opens),
     ...section(bold(yellow(`Closes: allowed today, times out under Cilium (${closes.length})`)), closes),
+    ...(corrected.length === 0
+      ? []
+      : [
+          '',
+          bold(
+            `${compared.correctPolicies ? 'Corrected by the run' : 'Not corrected, because of correctPolicies: false'} (${corrected.length})`,
+          ),
+          ...corrected.map(([policy, some]) => `  ${visible(`${policy}: ${some.map(correctionText).join(', ')}`)}`),
+        ]),
     '',
     green(`Unchanged: ${compared.unchanged} connections`),
     ...(incomplete === ''
@@ -79,6 +94,9 @@ export function policiesText(compared: Compared, { colour, width }: TextOptions)
       : wrap(`Not compared completely, because there are too many pods and policies: ${incomplete}`, width)),
   ]
 }
+
+const correctionText = ({ name, apply, replaces }: Correction): string =>
+  replaces === null ? `add ${apply === 'after' ? 'CiliumNetworkPolicy ' : ''}${name}` : 'edit it'
 
 function differenceText({ policy, reason, connections }: PolicyDifference, width: number): string[] {
   const { why, fix } = whyDifferent(reason)

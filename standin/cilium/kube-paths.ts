@@ -6,6 +6,7 @@ export const ciliumNodeConfigs = '/apis/cilium.io/v2/namespaces/kube-system/cili
 export const allCiliumEndpoints = '/apis/cilium.io/v2/ciliumendpoints'
 export const ciliumEndpoints = (namespace: string) => `/apis/cilium.io/v2/namespaces/${namespace}/ciliumendpoints`
 export const networkPolicies = '/apis/networking.k8s.io/v1/networkpolicies'
+export const ciliumPolicies = '/apis/cilium.io/v2/ciliumnetworkpolicies'
 export const services = '/api/v1/services'
 export const endpointSlices = '/apis/discovery.k8s.io/v1/endpointslices'
 export const nodes = '/api/v1/nodes'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { rangeIdentities, verdict } from './policy.ts'
+import { fromCiliumPolicy, rangeIdentities, verdict } from './policy.ts'
 
 const pod = (identity: number, namespace: string, app: string, port = 8080) => ({
   identity,
@@ -49,4 +49,18 @@ test('ports are numbers, ranges, names and bare protocols', () => {
   const ports = [{ port: 'web' }, { port: 80, endPort: 88, protocol: 'UDP' }, { protocol: 'SCTP' }]
   expect(ingress({ ports })).toEqual(['0 TCP 8080/16', '0 UDP 80/13', '0 UDP 88/16', '0 SCTP 0/0'])
   expect(lines(of({ egress: [{ ports: [{ port: 'web' }] }] }).egress)).toContain('0 TCP 9090/16')
+})
+
+test('a CiliumNetworkPolicy allows nodes, and has no effect if it says anything else', () => {
+  const withRule = (rule: object) => {
+    const policy = { metadata: { namespace: 'shop' }, spec: { endpointSelector: {}, egress: [rule] } }
+    return verdict(pods[0], fromCiliumPolicy(policy), pods, 'default')
+  }
+  const ports = [
+    { port: '6443', protocol: 'TCP' },
+    { port: '0', protocol: 'UDP' },
+  ]
+  const { ingress, egress } = withRule({ toEntities: ['remote-node'], toPorts: [{ ports }] })
+  expect([ingress, lines(egress)]).toEqual([null, ['6 TCP 6443/16', '6 UDP 0/0']])
+  expect(withRule({ toFQDNs: [{ matchName: 'example.org' }] }).egress).toBeNull()
 })

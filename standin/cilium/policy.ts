@@ -19,6 +19,8 @@ interface Selecting {
   podSelector?: LabelSelector
   namespaceSelector?: LabelSelector
   ipBlock?: { cidr: string; except?: string[] }
+  /** Only of a CiliumNetworkPolicy. */
+  entity?: string
 }
 interface Rule {
   from?: Selecting[]
@@ -38,6 +40,36 @@ export type Verdict = Record<Direction, Allowance[] | null>
 
 const everything = { protocol: 'ANY', port: 0, portBits: 0 }
 const peersOf = (rule: Rule): Selecting[] => rule.from ?? rule.to ?? []
+
+interface CiliumRule {
+  fromEntities?: string[]
+  toEntities?: string[]
+  toPorts?: { ports: { port: string; endPort?: number; protocol?: string }[] }[]
+}
+
+/** The servers have no identity of their own here. */
+const entities: Record<string, number[]> = {
+  host: [reserved.host],
+  'remote-node': [reserved.remoteNode],
+  'kube-apiserver': [reserved.host, reserved.remoteNode],
+}
+
+/** A CiliumNetworkPolicy whose rules all name nodes, in the form of a NetworkPolicy. Empty: it says something else. */
+export function fromCiliumPolicy(policy: ApiObject): ApiObject[] {
+  const { endpointSelector: podSelector, ...given } = policy.spec ?? {}
+  const named = ({ fromEntities, toEntities }: CiliumRule) => fromEntities ?? toEntities ?? []
+  const ruleOf = (rule: CiliumRule): Rule => ({
+    from: named(rule).map((entity) => ({ entity })),
+    ports: (rule.toPorts ?? [])
+      .flatMap(({ ports }) => ports)
+      .map(({ port, ...rest }) => ({ ...rest, ...(port !== '0' && { port: Number(port) || port }) })),
+  })
+  const used = directions.filter((direction) => given[direction]?.length > 0)
+  const rules: CiliumRule[] = used.flatMap((direction) => given[direction])
+  if (!rules.every((rule) => named(rule).length > 0 && named(rule).every((one) => one in entities))) return []
+  const byDirection = Object.fromEntries(used.map((direction) => [direction, given[direction].map(ruleOf)]))
+  return [{ ...policy, spec: { podSelector, policyTypes: used, ...byDirection } }]
+}
 
 /** Each range that an ipBlock names has an identity of its own, which only this node knows. */
 export function rangeIdentities(policies: readonly ApiObject[]): Map<string, number> {
@@ -77,7 +109,8 @@ function portsOf({ ports = [] }: Rule, receivers: readonly Peer[]): Omit<Allowan
 /** What the policies of the cluster allow one pod. An ipBlock never matches a pod or a node: they have their own identities. */
 export function verdict(own: Peer, policies: readonly ApiObject[], pods: readonly Peer[], mode: Enforcement): Verdict {
   const ranges = [...rangeIdentities(policies)]
-  const identities = ({ ipBlock, namespaceSelector, podSelector = {} }: Selecting): number[] => {
+  const identities = ({ entity, ipBlock, namespaceSelector, podSelector = {} }: Selecting): number[] => {
+    if (entity !== undefined) return entities[entity] ?? []
     if (ipBlock !== undefined)
       return ranges
         .filter(([cidr]) => isWithin(cidr, ipBlock.cidr) && !ipBlock.except?.some((other) => isWithin(cidr, other)))

@@ -16,6 +16,7 @@ import { watched } from './informers.ts'
 import * as kube from './kube-paths.ts'
 import type { Log } from './log.ts'
 import { forgetEndedConnections } from './maps.ts'
+import { fromCiliumPolicy } from './policy.ts'
 
 export interface AgentOptions {
   api: ApiClient
@@ -29,7 +30,12 @@ export interface AgentOptions {
   log: Log
 }
 
-const neededCrds = ['ciliumnodes.cilium.io', 'ciliumendpoints.cilium.io', 'ciliumidentities.cilium.io']
+const neededCrds = [
+  'ciliumnodes.cilium.io',
+  'ciliumendpoints.cilium.io',
+  'ciliumidentities.cilium.io',
+  'ciliumnetworkpolicies.cilium.io',
+]
 /** How long a new endpoint waits for its pod's labels before it goes on as `init`. */
 const labelsTimeoutMs = 10_000
 
@@ -78,9 +84,10 @@ export async function runAgent(options: AgentOptions): Promise<void> {
 
   const pods = watch(kube.allCiliumEndpoints)
   const policies = watch(kube.networkPolicies)
+  const ciliumPolicies = watch(kube.ciliumPolicies)
   const services = watch(kube.services)
   const slices = watch(kube.endpointSlices)
-  await Promise.all([pods.synced, policies.synced, services.synced, slices.synced])
+  await Promise.all([pods.synced, policies.synced, ciliumPolicies.synced, services.synced, slices.synced])
   const cluster: Cluster = {
     identify: identifier(api, log),
     onEndpoints: () => publishing?.request(),
@@ -92,7 +99,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
           name !== nodeName && podCidr && address ? [{ address, podCidr, router }] : [],
         ),
       pods: pods.items().flatMap((object) => peerFromObject(object) ?? []),
-      policies: policies.items(),
+      policies: [...policies.items(), ...ciliumPolicies.items().flatMap(fromCiliumPolicy)],
       frontends: servicePorts(services.items(), slices.items()),
     }),
   }

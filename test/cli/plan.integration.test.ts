@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url'
 import { afterAll, describe, expect, test } from 'vitest'
 import type { Plan } from '../../src/engine/model.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
+import { listedSteps } from '../../src/report/plan-summary.ts'
 import { someFacts } from '../support/some-facts.ts'
 
 const main = fileURLToPath(new URL('../../src/cli/main.js', import.meta.url))
@@ -61,7 +62,7 @@ describe('planning offline, from a facts file', () => {
     expect(seed.changesDigest).not.toBe(staged.changesDigest)
     const text = plan('--verbose')
     const markdown = plan('--format', 'markdown')
-    for (const step of staged.steps) {
+    for (const step of listedSteps(staged)) {
       expect(text).toContain(step.stepId)
       expect(markdown).toContain(`| ${step.phaseTitle} |`)
     }

@@ -179,7 +179,7 @@ describe('a correct inventory', () => {
       install: 'helm-chart-object',
       kubeProxyReplacement: false,
       auditPolicies: false,
-      correctPolicies: false,
+      correctPolicies: true,
       hubble: false,
       values: {},
     })

@@ -78,7 +78,7 @@ beforeAll(async () => {
   operator = await operatorOf(lab)
   // Cilium up to 1.19.4 needs this beside a policy with an ipBlock (CVE-2026-56743).
   const values = { clustermesh: { policyDefaultLocalCluster: false } }
-  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep', values })
+  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep', values, correctPolicies: false })
 })
 afterAll(async () => {
   servers.abort()
@@ -125,7 +125,12 @@ test('the plan names all six, also from what the nodes record after the baseline
   console.log(await operator.ends(exitCodes.blocked, ['plan']))
 })
 
-const accept = (flows: string[]) => editInventory(operator, (inventory) => inventory.set('flows', { accept: flows }))
+/** With the policies that the run would correct by default. */
+async function accept(flows: string[]): Promise<void> {
+  const { findings } = JSON.parse((await operator.migrate(['preflight', '--json'])).stdout)
+  const policies = findings.flatMap(({ id, accept = [] }) => (id === 'policies-same' ? accept : []))
+  editInventory(operator, (inventory) => inventory.set('accept', [...flows, ...policies]))
+}
 
 async function verified(): Promise<{ name: string; state: string }[]> {
   return JSON.parse((await operator.migrate(['verify', '--duration', '5s', '--json'])).stdout).flows.flows
@@ -133,7 +138,7 @@ async function verified(): Promise<{ name: string; state: string }[]> {
 const dropped = (flows) => flows.flatMap(({ name, state }) => (state.includes('drop') ? name : [])).toSorted()
 
 test('accepted unread, they block no run, and verify names all six in the trial', async () => {
-  accept(lost)
+  await accept(lost)
   await operator.ends(exitCodes.stopped, [operator.newestRun() ? 'resume' : 'run', '--until', 'trial', '--yes'])
   const sentMs = Date.now()
   expect(await working()).toEqual(['ordinary'])
@@ -159,7 +164,7 @@ test('accepted unread, they block no run, and verify names all six in the trial'
 
 test('one that is no longer accepted blocks the commit, and an unattended run switches back', async () => {
   const open = 'flows/client -> flows/vault:7000/tcp'
-  accept(lost.filter((flow) => flow !== open))
+  await accept(lost.filter((flow) => flow !== open))
   expect(await operator.ends(exitCodes.blocked, ['resume', '--yes'])).toContain(`${open} is dropped: Policy denied`)
   const said = await operator.ends(exitCodes.worse, ['resume', '--trial-for', '1h', '--yes'])
   console.log(said)

@@ -49,16 +49,14 @@ async function factsNow(): Promise<Facts> {
   return loadFacts(file, loadInventory(lab.inventoryFile, { checkFiles: false }))
 }
 
-/** The tests' own connections are flows too, and those that Cilium would drop block a run. @returns their names */
+/** Accepts what blocks the run. The tests' own connections are flows too. @returns the names */
 async function acceptLosses(...others: string[]): Promise<string[]> {
-  const accept = (names: string[]) => editInventory(lab, (inventory) => inventory.set('flows', { accept: names }))
+  const accept = (names: string[]) => editInventory(lab, (inventory) => inventory.set('accept', names))
   accept([])
   const { findings } = JSON.parse((await migrate(lab, ['preflight', '--json'])).stdout)
-  const names = findings
-    .filter(({ id }) => id === 'flows-kept')
-    .flatMap(({ fix = '' }) => fix.match(/(?<=")\S+ -> [^"]+/g) ?? [])
+  const names = findings.flatMap(({ level, accept = [] }) => (level === 'blocks' ? accept : []))
   accept([...names, ...others])
-  return names
+  return names.filter((name) => name.includes(' -> ') || name.startsWith('policy-'))
 }
 
 /** Pairs of pods whose connection is not as foretold, of all that were tried. */
@@ -136,6 +134,7 @@ test('kube-router: every connection is as foretold', async () => {
 })
 
 test('Cilium: every connection is as foretold', async () => {
+  editInventory(lab, (inventory) => inventory.setIn(['cilium', 'correctPolicies'], false))
   // Without a baseline, only the connections of the last two minutes are known.
   await settledState(lab)
   // No pod has asked for a name, so the plan only warns of this one. The run's last check tries it.
@@ -165,20 +164,12 @@ const reachedByPolicy = async () =>
   )
 
 test('with corrected policies, the same connections work before and after', async () => {
+  editInventory(lab, (inventory) => inventory.deleteIn(['cilium', 'correctPolicies']))
   // No correction is possible for a label that Cilium ignores.
   await kubectl('delete networkpolicy ignored-label')
   const before = await reachedByPolicy()
-  const corrected = `${lab.stateDir}/corrected`
-  await mustMigrate(lab, 'policies', '-o', corrected)
-  const apply = (folder: string) =>
-    lab
-      .run(['sh', '-c', `awk 'FNR == 1 { print "---" } 1' ${corrected}/${folder}/*`])
-      .then(({ stdout }) => kubectl(`apply -f - <<'END'\n${stdout}\nEND`))
-  await apply('before')
-  expect(await reachedByPolicy()).toEqual(before)
-  // What concerns nodes needs a CiliumNetworkPolicy, which can't exist yet. Ping and SCTP have no correction.
-  expect((await acceptLosses()).filter((name) => !/\bnodes\b|\/(icmp|sctp)$/.test(name))).toEqual([])
+  // Ping and SCTP have no correction.
+  expect((await acceptLosses()).filter((name) => !/\/(icmp|sctp)$/.test(name))).toEqual([])
   await mustMigrate(lab, 'run', '--yes')
-  await apply('after')
   expect(await reachedByPolicy()).toEqual(before)
 })

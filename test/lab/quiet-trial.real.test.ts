@@ -78,7 +78,8 @@ beforeAll(async () => {
   operator = await operatorOf(lab)
   writeFileSync(join(operator.home, 'values.yaml'), 'envoy: { enabled: false }\nhubble: { enabled: true }\n')
   const values = { clustermesh: { policyDefaultLocalCluster: false } }
-  await operator.init({ podCidr: 'keep', values, valuesFile: 'values.yaml' })
+  await operator.init({ podCidr: 'keep', values, valuesFile: 'values.yaml', correctPolicies: false })
+  editInventory(operator, (inventory) => inventory.set('accept', ['policy-closes:shop/vault']))
   accept([lost])
 })
 afterAll(() => takeDown(name))

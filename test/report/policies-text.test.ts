@@ -1,36 +1,47 @@
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
-import { comparePolicies } from '../../src/cluster/policies/compare.ts'
-import { correctionsOf } from '../../src/cluster/policies/corrections.ts'
-import { cilium } from '../../src/cluster/policies/enforcers.ts'
+import { corrected } from '../../src/cluster/policies/corrections.ts'
 import { policiesJson, policiesLine, policiesSchema, policiesText } from '../../src/report/policies-text.ts'
-import { someFacts } from '../support/some-facts.ts'
+import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const facts = someFacts()
-const range = policySpecSchema.parse({ ingress: [{ from: [{ ipBlock: { cidr: '10.42.0.0/16' } }] }] })
-facts.kube.policies = [{ namespace: 'shop', name: 'from-pods', spec: range }]
-const comparison = comparePolicies(facts, cilium)
-const corrections = correctionsOf(facts, comparison.differences, cilium)
-const compared = { ...comparison, cluster: 'lab', policies: 1, corrections }
+const range = (cidr: string, port: number) =>
+  policySpecSchema.parse({ ingress: [{ from: [{ ipBlock: { cidr } }], ports: [{ port }] }] })
+facts.kube.policies = [
+  { namespace: 'shop', name: 'from-pods', spec: range('10.42.0.0/16', 8080) },
+  { namespace: 'shop', name: 'from-s3', spec: range('10.42.2.0/32', 9090) },
+]
+const after = corrected(facts, someInventory.cilium)
+const compared = {
+  ...after.comparison,
+  cluster: 'lab',
+  policies: 2,
+  corrections: after.corrections,
+  correctPolicies: true,
+}
 
 test('lists what closes by policy, with the reason, the connections and what to do', () => {
   expect(policiesText(compared, { colour: false, width: 100 }).join('\n')).toMatchInlineSnapshot(`
-    "lab: kube-router today, and Cilium after the move. NetworkPolicies: 1
+    "lab: kube-router today, and Cilium after the move. NetworkPolicies: 2
 
     Closes: allowed today, times out under Cilium (1)
-      shop/from-pods
-          under Cilium, its ipBlock ranges do not match pods, nodes or the API servers
-            nodes -> shop/web:8080/tcp
-            shop/web -> shop/web:8080/tcp
-          To do: select pods with podSelector and namespaceSelector, not by address
+      shop/from-s3
+          under Cilium, its ipBlock matches no node
+            nodes -> shop/web:9090/tcp
+          To do: let the rule's ipBlocks cover every node as a sender: by the first address of each of
+          its pod ranges, or with host-gw by its InternalIP. Then the run allows the nodes in a
+          CiliumNetworkPolicy
 
-    Unchanged: 4 connections"
+    Corrected by the run (1)
+      shop/from-pods: add from-pods-pods-in, add CiliumNetworkPolicy from-pods-nodes
+
+    Unchanged: 46 connections"
   `)
 })
 
 test('a plan has the three counts', () => {
-  expect(policiesLine(comparison)).toBe(
-    'Under Cilium, policies newly block 2 direct connections and newly allow 0; 4 are unchanged. Details: migrate policies',
+  expect(policiesLine(after)).toBe(
+    `With the run's corrections, policies newly block 1 direct connections and newly allow 0; ${after.comparison.unchanged} are unchanged. Details: migrate policies`,
   )
 })
 

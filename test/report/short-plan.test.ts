@@ -38,7 +38,7 @@ test('the phases show every interruption, and --verbose every step and finding',
   for (const { level, detail } of plan.findings) if (level === 'warns') expect(whole).toContain(detail)
 })
 
-test('a policy that will cut off DNS is the first warning, and the verdict does not pass over it', async () => {
+test('a policy that would cut off DNS is corrected, and gives nothing more to read', async () => {
   const spec = policySpecSchema.parse({
     podSelector: { matchLabels: { app: 'shop' } },
     policyTypes: ['Egress'],
@@ -46,8 +46,9 @@ test('a policy that will cut off DNS is the first warning, and the verdict does 
   })
   const plan = await homePlan(undefined, [{ namespace: 'web', name: 'out', spec }])
   const text = planText(plan, { colour: false, width: 120, verbose: false })
-  expect(text).toMatch(/^Warnings \(2\)\n {2}- web\/out cuts off DNS: /m)
-  expect(text).toContain('Nothing blocks a run, but the run may change which connections are allowed.')
+  expect(text).toContain('correct NetworkPolicies')
+  expect(text).toContain('add CiliumNetworkPolicies for nodes')
+  expect(plan.findings.filter(({ id }) => id === 'policies-same')).toMatchObject([{ level: 'fine' }])
 })
 
 test('the summary says what was tested, as no warning, and does not promise every rollback', async () => {

@@ -53,6 +53,16 @@ const running = (namespace: string, name: string, kind = 'StatefulSet'): Spoil =
       : { owner: `${kind}/${name}` }),
   })
 
+/** The run edits it, and a GitOps tool would undo that. */
+const editedPolicy = policy({
+  ingress: [
+    {
+      from: [{ ipBlock: { cidr: '172.16.0.0/12', except: ['172.16.1.0/24'] } }, { ipBlock: { cidr: '172.16.0.0/20' } }],
+    },
+  ],
+  podSelector: { matchLabels: { app: 'none' } },
+})
+
 const [tunnel, dual] = [/^(vxlan|wireguard)/, /dual-stack/]
 
 /** The last column: the networks on which it is a finding, if not all. */
@@ -226,12 +236,12 @@ const ofTheHosts: Case[] = [
     running('system-upgrade', 'system-upgrade-controller', 'ReplicaSet'),
   ],
   ['the autoscaler', 'automatic-upgrades', running('kube-system', 'cluster-autoscaler', 'ReplicaSet')],
-  ['Fleet', 'gitops', both(cilium({ correctPolicies: true }), running('cattle-fleet-system', 'fleet-agent'))],
+  ['Fleet', 'gitops', both(editedPolicy, running('cattle-fleet-system', 'fleet-agent'))],
   [
     'Argo CD',
     'gitops',
     both(
-      cilium({ correctPolicies: true }),
+      editedPolicy,
       obstacles({ argo: [{ namespace: 'cd', name: 'apps' }] }),
       running('cd', 'argocd-application-controller'),
       running('cd', 'argocd-repo-server', 'ReplicaSet'),

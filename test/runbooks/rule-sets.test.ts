@@ -20,8 +20,8 @@ eachIsTold([
   [
     'not enforced',
     both(policy({}), on('s1', rules('*filter\n:KUBE-FORWARD - [0:0]\nCOMMIT\n'))),
-    'warns',
-    /nothing is enforced today/,
+    'blocks',
+    /they are not enforced today/,
   ],
   [
     'a frozen firewall',

@@ -49,7 +49,7 @@ export function inventoryOf(scenario: Scenario): Inventory {
       kubeProxyReplacement: false,
       hubble: false,
       auditPolicies: false,
-      correctPolicies: false,
+      correctPolicies: true,
       values: {},
     },
     digests: ['0'.repeat(64)],

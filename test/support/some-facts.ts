@@ -308,7 +308,7 @@ export const someInventory: Inventory = {
     kubeProxyReplacement: false,
     hubble: false,
     auditPolicies: false,
-    correctPolicies: false,
+    correctPolicies: true,
     values: {},
   },
   digests: ['0'.repeat(64)],

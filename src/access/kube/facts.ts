@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { ciliumRuleSchema } from './cilium-policy.ts'
+import { nodePolicySchema } from './correction.ts'
 import { policySpecSchema } from './policy-spec.ts'
 
 /** Marks what this run suspended, so that only that is resumed, also by another operator. */
@@ -101,7 +102,15 @@ export const kubeSchema = z.object({
     }),
   ),
   namespaces: z.array(z.object({ name: z.string(), labels })),
-  policies: z.array(z.object({ namespace: z.string(), name: z.string(), spec: policySpecSchema })),
+  policies: z.array(
+    z.object({
+      namespace: z.string(),
+      name: z.string(),
+      spec: policySpecSchema,
+      /** A move has added it. */
+      isCorrection: z.literal(true).exactOptional(),
+    }),
+  ),
   services: z.array(
     z.object({
       namespace: z.string(),
@@ -210,6 +219,8 @@ export const kubeSchema = z.object({
     policies: z.array(z.string()).exactOptional(),
     /** Of the policies of its own kinds. Absent: none, or facts of an older version. */
     rules: z.array(ciliumRuleSchema).exactOptional(),
+    /** The CiliumNetworkPolicies that a move has added. `policies` and `rules` leave them out. Absent: none. */
+    corrections: z.array(nodePolicySchema).exactOptional(),
   }),
 })
 export type KubeFacts = z.infer<typeof kubeSchema>

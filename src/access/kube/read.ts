@@ -3,6 +3,7 @@ import { compiled } from '../../base/compiled.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { KindRef, KubeApi } from './api.ts'
 import { ciliumPolicy, ciliumRulesOf } from './cilium-policy.ts'
+import { ciliumCorrection, correctionLabel } from './correction.ts'
 import { KubeError, KubeUnreachableError } from './errors.ts'
 import { type KubeFacts, type KubePod, suspendedAnnotation, suspendedByTest } from './facts.ts'
 import { helmChart, readHelmRelease } from './helm-release.ts'
@@ -104,6 +105,8 @@ export async function readChart(api: KubeApi): Promise<KubeFacts['cilium']['char
   return release && { by: 'helm', ...release }
 }
 
+const ownOrCorrection = ciliumCorrection.or(ciliumPolicy)
+
 async function readCilium(api: KubeApi, listing: Promise<z.infer<typeof objects.pod>[]>): Promise<KubeFacts['cilium']> {
   const [pods, kinds, chart, config, daemonSet, operator, nodes, endpoints, policies, clusterwide] = await Promise.all([
     listing,
@@ -115,10 +118,12 @@ async function readCilium(api: KubeApi, listing: Promise<z.infer<typeof objects.
     listOf(api, { apiVersion: 'cilium.io/v2', kind: 'CiliumNode' }, objects.ciliumNode),
     // After the pods, or a new pod could seem to have none.
     listing.then(() => listOf(api, { apiVersion: 'cilium.io/v2', kind: 'CiliumEndpoint' }, objects.ciliumEndpoint)),
-    listOf(api, { apiVersion: 'cilium.io/v2', kind: 'CiliumNetworkPolicy' }, ciliumPolicy),
+    listOf(api, { apiVersion: 'cilium.io/v2', kind: 'CiliumNetworkPolicy' }, ownOrCorrection),
     listOf(api, { apiVersion: 'cilium.io/v2', kind: 'CiliumClusterwideNetworkPolicy' }, ciliumPolicy),
   ])
-  const rules = [...policies, ...clusterwide].flatMap(ciliumRulesOf)
+  const corrections = policies.flatMap((one) => ('metadata' in one ? [] : one))
+  const own = policies.filter((one) => 'metadata' in one)
+  const rules = [...own, ...clusterwide].flatMap(ciliumRulesOf)
   const agents = pods.filter(
     (pod) => pod.metadata.namespace === 'kube-system' && pod.metadata.labels['k8s-app'] === 'cilium',
   )
@@ -156,8 +161,9 @@ async function readCilium(api: KubeApi, listing: Promise<z.infer<typeof objects.
       ip: endpoint.status.networking.addressing[0]?.ipv4 ?? endpoint.status.networking.addressing[0]?.ipv6 ?? null,
       state: endpoint.status.state,
     })),
-    policies: [...new Set(policies.flatMap(({ metadata }) => metadata.namespace ?? []))].sort(),
+    policies: [...new Set(own.flatMap(({ metadata }) => metadata.namespace ?? []))].sort(),
     ...(rules.length > 0 && { rules }),
+    ...(corrections.length > 0 && { corrections }),
   }
 }
 
@@ -189,7 +195,12 @@ async function readAll(api: KubeApi): Promise<KubeFacts> {
     }),
     pods: pods.map(objects.podFacts),
     namespaces: namespaces.map(({ metadata: { name, labels } }) => ({ name, labels })),
-    policies: policies.map(({ metadata: { namespace, name }, spec }) => ({ namespace, name, spec })),
+    policies: policies.map(({ metadata: { namespace, name, labels }, spec }) => ({
+      namespace,
+      name,
+      spec,
+      ...(labels[correctionLabel] === 'added' && { isCorrection: true as const }),
+    })),
     services: services.map(objects.serviceFacts),
     cronJobs: cronJobs.map((job) => ({
       ...suspension(job),

@@ -2,7 +2,7 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
-import { kubeRouterEnforces, whyDifferent } from '../policies/checks.ts'
+import { kubeRouterEnforces, letRunCorrect, whyDifferent } from '../policies/checks.ts'
 import { decidersOf, reasonFinder } from '../policies/compare.ts'
 import { blocksOf } from '../policies/ends.ts'
 import type { Enforcer } from '../policies/enforcers.ts'
@@ -18,8 +18,6 @@ export interface Cause {
 /** An address that no policy names. */
 const stranger: End = { kind: 'address', address: '203.0.113.1' }
 const protocols: Readonly<Record<string, Flow['protocol']>> = { tcp: 'TCP', udp: 'UDP', sctp: 'SCTP' }
-const allowNodes =
-  'write policyCIDRMatchMode: [nodes] in the values (see docs/policies.md#ipblock). Or allow the entities host, remote-node and kube-apiserver in a CiliumNetworkPolicy. The pre-flight check does not read CiliumNetworkPolicies, so it blocks the run until you list the flow in flows.accept'
 const named = (policies: Iterable<Policy>) => firstFew([...policies].map((one) => `${one.namespace}/${one.name}`))
 
 /** Some pods of a workload. */
@@ -55,7 +53,7 @@ export function refusalFinder(kube: Facts['kube'], podsOf: PodsOf): (flow: Asked
   return (flow) => connectionsOf(flow).some((one) => judge.verdict(one).allowed === false)
 }
 
-export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: PodsOf) {
+export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: PodsOf, isCorrected: boolean) {
   const judges = { today: judgeOf(facts.kube), later: judgeOf(facts.kube, cilium) }
   const reasonOf = reasonFinder(facts, cilium)
   const isEnforced = Object.values(facts.nodes).some(kubeRouterEnforces)
@@ -85,10 +83,9 @@ export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: PodsOf) {
         fix: "set externalTrafficPolicy: Local on the server's Service",
       }
     const { why, fix } = whyDifferent(reasonOf(flow, false))
-    const isOfNode = [flow.from, flow.to].some(({ kind }) => kind === 'node')
     return {
       why: `${named(decidersOf(judges, flow))} allows the flow today, but ${why}`,
-      fix: isOfNode ? allowNodes : fix,
+      fix: isCorrected ? fix : letRunCorrect,
     }
   }
 

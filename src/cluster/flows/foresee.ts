@@ -1,13 +1,12 @@
 /** What Cilium would do with each recorded flow, with the values of every stage. Pure. */
 
 import type { KubePod } from '../../access/kube/facts.ts'
-import { CLUSTER } from '../../engine/model.ts'
 import { hasExtendedProtocols } from '../cilium/release-table.ts'
 import type { Facts } from '../facts/facts.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
 import { flowNameOf } from '../pods/workload.ts'
-import { policiesCorrected } from '../policies/corrected.ts'
-import { ciliumWith } from '../policies/enforcers.ts'
+import { afterMove } from '../policies/corrections.ts'
+import { ciliumOn } from '../policies/enforcers.ts'
 import { servesServices } from '../stages/stage.ts'
 import { type ValueSet, valueSets } from '../stages/value-sets.ts'
 import type { PlanningContext } from '../steps/declare.ts'
@@ -96,23 +95,18 @@ export function suspectFinder(kube: Facts['kube'], pods: ReadonlyMap<string, rea
 export const routersOf = ({ client, server }: RecordedFlow): string[] =>
   [client, server].flatMap((end) => (end.kind === 'network' && end.behind) || [])
 
-/** The facts with the policies as the run leaves them. */
-function withCorrections({ facts, inventory: { cilium } }: PlanningContext): Facts {
-  const change = cilium.correctPolicies ? policiesCorrected.diff(facts, CLUSTER, cilium) : null
-  return change === null ? facts : policiesCorrected.predict(facts, CLUSTER, change)
-}
-
 /** TCP that nobody answered did not work, and neither did a group without a listener. Other protocols may go one way only. */
 export const mayHaveWorked = ({ answered, protocol, server }: RecordedFlow): boolean =>
   answered || !(['tcp', 'icmp'].includes(protocol) || (server.kind === 'group' && protocol === 'udp'))
 
 export function lossesOf(context: PlanningContext, recorded: Flows): Loss[] {
-  const facts = withCorrections(context)
+  const settings = context.inventory.cilium
+  const { facts } = afterMove(context.facts, settings)
   const pods = podsByWorkload(facts.kube, recorded)
   const podsOf = (workload: string) => pods.get(workload) ?? []
   const sets = valueSets(context).map((set) => {
-    const cilium = ciliumWith({ version: set.version, move: context.inventory.cilium.move, values: set.values })
-    return { set, byPolicies: policyJudge(facts, cilium, podsOf) }
+    const cilium = ciliumOn(facts, { version: set.version, move: settings.move, values: set.values })
+    return { set, byPolicies: policyJudge(facts, cilium, podsOf, settings.correctPolicies) }
   })
   const suspectsOf = suspectFinder(facts.kube, pods)
 

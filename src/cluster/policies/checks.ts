@@ -5,17 +5,29 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { workloadTitle } from '../pods/workload.ts'
 import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
-import { comparePolicies, type Reason, waitingPolicies } from './compare.ts'
-import { ciliumWith } from './enforcers.ts'
+import type { Reason } from './compare.ts'
+import { afterMove, corrected } from './corrections.ts'
+import { isAlive, selectorKeys } from './ends.ts'
+import { ciliumWith, type Enforcer } from './enforcers.ts'
+import { namesSome, placedRules } from './ranges.ts'
 import { matches, policiesOf } from './verdict.ts'
 
-/** Why kube-router and Cilium differ, and what to do. docs/policies.md#differences */
+/** Why kube-router and Cilium differ, and what to do where the run has no correction. docs/policies.md#differences */
 const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
   inRange: {
-    why: 'under Cilium, its ipBlock ranges do not match pods, nodes or the API servers',
-    fix: 'select pods with podSelector and namespaceSelector, not by address',
+    why: 'under Cilium, its ipBlock matches no pod',
+    fix: 'add a podSelector and a namespaceSelector for these pods to the rule',
+  },
+  toNodes: {
+    why: 'under Cilium, its ipBlock matches no node',
+    fix: "let the rule's ipBlocks cover every InternalIP of every node. Then the run allows the nodes in a CiliumNetworkPolicy",
+  },
+  fromNodes: {
+    why: 'under Cilium, its ipBlock matches no node',
+    fix: "let the rule's ipBlocks cover every node as a sender: by the first address of each of its pod ranges, or with host-gw by its InternalIP. Then the run allows the nodes in a CiliumNetworkPolicy",
   },
   bothWays: {
     why: 'it selects both ends of a connection: kube-router applies each rule in both directions, Cilium does not',
@@ -29,7 +41,7 @@ const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
     why: 'no pod has the port that it names: kube-router opens all ports instead, Cilium opens none',
     fix: 'correct the name of the port',
   },
-  sctp: { why: 'Cilium drops SCTP by default', fix: 'set sctp.enabled: true under cilium.values' },
+  sctp: { why: 'Cilium drops SCTP by default', fix: 'set sctp.enabled: true under cilium.values in the inventory' },
   seesLabel: {
     why: 'it selects by a label that Cilium ignores',
     fix: 'give these pods a label of their own, and select that',
@@ -41,28 +53,50 @@ const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
 }
 export const whyDifferent = (reason: Reason): { why: string; fix: string } => reasons[reason]
 
-/** Warns about each policy that means something else under Cilium, with the connections that open or close. */
+export const letRunCorrect = 'remove correctPolicies: false from the inventory, so that the run corrects the policy'
+
+/** Policies that select no pod yet, and may mean something else when they do, although the run corrects what it can. */
+function waitingPolicies(facts: Facts, later: Enforcer): string[] {
+  const pods = facts.kube.pods.filter(isAlive)
+  return facts.kube.policies
+    .filter(
+      (policy) =>
+        placedRules(policy).some((placed) => namesSome(facts, placed)) ||
+        selectorKeys(policy.spec.podSelector).some((key) => !later.seesLabel(key)),
+    )
+    .filter(
+      ({ namespace, spec }) =>
+        !pods.some((pod) => pod.namespace === namespace && matches(spec.podSelector, pod.labels)),
+    )
+    .map(namespacedName)
+}
+
+/** Each policy that means something else under Cilium even with the run's corrections, with the connections that open or close. */
 export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
   const check = about('policies-same', 'policies allow the same connections under Cilium')
-  const later = ciliumWith(cilium)
-  const { differences, unchanged, incomplete } = comparePolicies(facts, later)
+  const { comparison, corrections } = afterMove(facts, cilium)
+  const { differences, unchanged, incomplete } = comparison
+  const lasting = cilium.correctPolicies ? differences : corrected(facts, cilium).comparison.differences
   const found = differences.map(({ policy, effect, reason, connections }) => {
     const { why, fix } = reasons[reason]
     const what =
       effect === 'opens' ? 'refused today, and allowed under Cilium' : 'allowed today, and time out under Cilium'
     const dns = effect === 'closes' && connections.some((one) => one.endsWith(':53/udp')) ? ' cuts off DNS' : ''
-    return check.warns(
+    return check.harms(
+      [`policy-${effect}:${policy}`],
       `${policy}${dns}: ${why}. These connections are ${what}: ${firstFew(connections)}`,
-      `${fix}. To get the corrected policies: migrate policies -o FOLDER`,
+      lasting.some((one) => one.policy === policy && one.reason === reason) ? fix : letRunCorrect,
     )
   })
-  const waiting = waitingPolicies(facts, later)
+  const waiting = waitingPolicies(facts, ciliumWith(cilium))
+  const { size } = new Set(corrections.map(({ policy }) => policy))
   return orFine(
     [
       ...found,
       ...incomplete.map((namespace) =>
-        check.unsure(
-          `the policies of ${namespace} were not compared completely: that namespace has too many pods and policies`,
+        check.harms(
+          [`policies-not-compared:${namespace}`],
+          `the policies of ${namespace} were not compared completely, so connections may open or close: that namespace has too many pods and policies`,
           'compare them yourself: docs/policies.md#differences',
         ),
       ),
@@ -71,12 +105,12 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
         : [
             check.warns(
               `no pod is selected now by ${firstFew(waiting)}. When one of these policies selects a pod, kube-router and Cilium may interpret the policy differently`,
-              "look at these policies' ranges, labels and port names: docs/policies.md#differences",
+              "look at these policies' ranges and labels: docs/policies.md#differences",
             ),
           ]),
     ],
     check,
-    `policies: ${facts.kube.policies.length}, connections compared: ${unchanged}`,
+    `policies: ${facts.kube.policies.length}${size > 0 ? `, corrected by the run: ${size}` : ''}, connections compared: ${unchanged}`,
   )
 }
 
@@ -99,7 +133,7 @@ const namesPods = ({ podSelector }: PolicyPeer) =>
   podSelector !== null && Object.keys(podSelector.matchLabels).length + podSelector.matchExpressions.length > 0
 
 /**
- * Warns about policies that try to select pods on the host network. No selector matches these, under kube-router or
+ * Notes policies that try to select pods on the host network. No selector matches these, under kube-router or
  * under Cilium (docs/policies.md#pods-on-the-host-network). Pods on the same node are allowed anyway.
  */
 export function hostNetworkPeers(facts: Facts): Finding[] {
@@ -113,9 +147,9 @@ export function hostNetworkPeers(facts: Facts): Finding[] {
     })
     if (meant.length === 0) return []
     const pods = [...new Set(meant.map(workloadTitle))]
-    return check.warns(
+    return check.notes(
       `${namespace}/${name} selects ${firstFew(pods)}, which use the host network. No selector matches pods on the host network, today or under Cilium. Connections of these pods to or from other nodes are refused today and will time out under Cilium`,
-      'allow the nodes instead: a CiliumNetworkPolicy with the entities host and remote-node, or an ipBlock with the nodes and policyCIDRMatchMode: [nodes]',
+      'if you want these connections, allow the entities host and remote-node in a CiliumNetworkPolicy after the move',
     )
   })
   return orFine(found, check, `policies checked: ${facts.kube.policies.length}`)
@@ -135,7 +169,8 @@ export function sctpGetsThrough({ kube }: Facts, { cilium }: Inventory): Finding
   const policies = kube.policies.filter(({ spec }) =>
     [...spec.ingress, ...spec.egress].some(({ ports }) => ports.some(({ protocol }) => protocol === 'SCTP')),
   )
-  if (policies.length > 0) return [here.warns(`${names(policies)} allow SCTP, which Cilium drops by default`, fix)]
+  // Where such a policy selects pods, `policiesSame` blocks.
+  if (policies.length > 0) return [here.notes(`${names(policies)} allow SCTP, which Cilium drops by default`, fix)]
   return kube.pods.some(({ containerPorts }) => containerPorts === undefined)
     ? [here.unsure("the saved facts do not have the pods' ports", readAgain)]
     : [here.fine('no pod or policy names an SCTP port')]
@@ -174,19 +209,20 @@ export function policiesEnforcedNow(facts: Facts): Finding[] {
     const { name, unit } = node
     const here = about('policies-as-flags', "policies are enforced as K3s' flags say").on(name)
     const hasRules = kubeRouterEnforces(node)
-    if (isOff)
-      return hasRules
-        ? here.warns(
-            "K3s' policy controller is off, but its old rules are still there and still refuse connections (k3s#7244)",
-            'nothing to do: the migration removes these rules. Connections that they refuse now can work afterwards',
-          )
-        : here.fine('the policy controller is off and left no rules')
-    if (hasRules) return here.fine('kube-router enforces the policies')
-    return policies === 0
-      ? here.fine('there are no policies')
-      : here.warns(
-          'there are NetworkPolicies, but kube-router has no rules: nothing is enforced today, and Cilium will enforce all of them',
-          `find out why before you migrate. On ${name}: journalctl -u ${unit.name} | grep -i "network policy controller". A kernel without the module ip_set is a known cause`,
+    if (hasRules && !isOff) return here.fine('kube-router enforces the policies')
+    if (policies > 0)
+      return here.harms(
+        ['policies-enforced'],
+        `there are NetworkPolicies, but ${isOff ? "K3s' policy controller is off" : 'kube-router has no rules'}: they are not enforced today, and Cilium will enforce all of them`,
+        isOff
+          ? 'delete the policies that you do not want enforced. To list them: kubectl get networkpolicies -A'
+          : `find out why before you migrate. On ${name}: journalctl -u ${unit.name} | grep -i "network policy controller". A kernel without the module ip_set is a known cause`,
+      )
+    return hasRules
+      ? here.notes(
+          "K3s' policy controller is off, but its old rules are still there and still refuse connections (k3s#7244)",
+          'nothing to do: the migration removes these rules, and no policy forbids those connections',
         )
+      : here.fine('there are no policies')
   })
 }

@@ -1,13 +1,15 @@
 import type { KubePod } from '../../access/kube/facts.ts'
-import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../facts/ipv6.ts'
-import { blocksOf, endsOf, flowText, isAlive, peersOf, portsAt, selectorKeys } from './ends.ts'
+import { blocksOf, endsOf, flowText, type Port, peersOf, portFinder, selectorKeys } from './ends.ts'
 import { type Enforcer, kubeRouter } from './enforcers.ts'
+import { apiServers } from './node-addresses.ts'
 import { type Direction, type End, type Flow, type Judge, judgeOf, type Policy, typesOf } from './verdict.ts'
 
-/** The habit in which the two programs differ, or `several` together. */
-export type Reason = keyof Enforcer | 'several'
+const habits = ['bothWays', 'narrowestDecides', 'unknownPortOpens', 'sctp', 'inRange', 'seesLabel'] as const
+
+/** The habit in which the two programs differ, or `several` together. `inRange` is of pods, and the two others are the same of nodes. */
+export type Reason = (typeof habits)[number] | 'toNodes' | 'fromNodes' | 'several'
 
 /** What one policy means under Cilium, and does not mean today. */
 export interface PolicyDifference {
@@ -70,7 +72,7 @@ export function comparePolicies(facts: Facts, later: Enforcer): PolicyComparison
 
 function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
   const { policies } = facts.kube
-  const ends = endsOf(facts)
+  const [ends, portsAt, servers] = [endsOf(facts), portFinder(facts), apiServers(facts)]
   const judges = { today: judgeOf(facts.kube, kubeRouter), later: judgeOf(facts.kube, later) }
   const reasonOf = reasonFinder(facts, later)
   const steps = new Map<string, number>()
@@ -78,9 +80,18 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
   const found = new Map<string, PolicyDifference & { seen: Set<string> }>()
   let unchanged = 0
 
-  const note = (flow: Flow, opens: boolean) => {
+  const isToApi = ({ to, port, protocol }: Flow) =>
+    to.kind === 'node' && protocol === 'TCP' && servers.some((one) => one.name === to.name && one.port === port)
+  /** Every server gives the same API, and Cilium has one entity for them all. */
+  const reachesApiToday = (flow: Flow) =>
+    servers.some(
+      ({ name, address, port }) =>
+        judges.today.verdict({ ...flow, to: { kind: 'node', name, addresses: [address] }, port }).allowed,
+    )
+
+  const note = (flow: Flow & Port, opens: boolean) => {
     const reason = reasonOf(flow, opens)
-    const text = flowText(facts, flow)
+    const text = flowText(flow, isToApi(flow))
     for (const policy of decidersOf(judges, flow)) {
       const effect = opens ? 'opens' : 'closes'
       const name = `${policy.namespace}/${policy.name}`
@@ -93,7 +104,7 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
 
   const suspects = new Set(policies.filter((policy) => isSuspect(policy, later)))
   for (const policy of policies) {
-    for (const { flow, key } of flowsOf(facts, policy, ends, judges)) {
+    for (const { flow, key } of flowsOf(policy, ends, portsAt, judges)) {
       if (tried.has(key)) continue
       tried.add(key)
       const selecting = selectingEnds(judges, flow)
@@ -105,12 +116,11 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
       steps.set(policy.namespace, spent)
       if (spent > mostSteps) break
       const [today, then] = [judges.today.verdict(flow).allowed, judges.later.verdict(flow).allowed]
-      // Where it depends on a node's route today, only a clear refusal under Cilium is a difference.
-      if (today === then || then === null || (today === null && then)) unchanged++
+      if (today === then || (then && isToApi(flow) && reachesApiToday(flow))) unchanged++
       else {
         // To find the reason, each habit is tried.
         steps.set(policy.namespace, spent + 12 * selecting.length)
-        note(flow, then)
+        note(flow, then === true)
       }
     }
   }
@@ -158,24 +168,24 @@ export function decidersOf(judges: Judges, flow: Flow): Set<Policy> {
 
 /** Connections to and from the pods that a policy selects, for either program. */
 function* flowsOf(
-  facts: Facts,
   policy: Policy,
-  ends: readonly End[],
+  ends: Record<Direction, readonly End[]>,
+  portsAt: ReturnType<typeof portFinder>,
   { today, later }: Judges,
-): Generator<{ flow: Flow; key: string }> {
+): Generator<{ flow: Flow & Port; key: string }> {
   const selects = (pod: KubePod, direction: Direction) =>
     pod.namespace === policy.namespace &&
     (today.selecting(pod, direction).includes(policy) || later.selecting(pod, direction).includes(policy))
   for (const direction of directions) {
     if (!typesOf(policy.spec).includes(direction)) continue
-    for (const [at, own] of ends.entries()) {
+    for (const [at, own] of ends[direction].entries()) {
       if (own.kind !== 'pod' || !selects(own.pod, direction)) continue
-      for (const [other, peer] of ends.entries()) {
+      for (const [other, peer] of ends[direction].entries()) {
         if (other === at) continue
         const [from, to] = direction === 'Ingress' ? [peer, own] : [own, peer]
         const pair = direction === 'Ingress' ? `${other} ${at}` : `${at} ${other}`
-        for (const { port, protocol } of portsAt(facts, to, policy))
-          yield { flow: { from, to, port, protocol }, key: `${pair} ${port}${protocol}` }
+        for (const port of portsAt(to, policy))
+          yield { flow: { from, to, ...port }, key: `${pair} ${port.port}${port.protocol}` }
       }
     }
   }
@@ -183,30 +193,13 @@ function* flowsOf(
 
 /** Finds the one habit that makes the difference: today's program with only this habit of the other. */
 export function reasonFinder(facts: Facts, later: Enforcer) {
-  const habits = Object.keys(kubeRouter) as (keyof Enforcer)[]
   const mixed = habits.map((habit) => ({
     habit,
     judge: judgeOf(facts.kube, { ...kubeRouter, [habit]: later[habit] }),
   }))
-  return (flow: Flow, allowed: boolean): Reason =>
-    mixed.find(({ judge }) => judge.verdict(flow).allowed === allowed)?.habit ?? 'several'
-}
-
-/** Policies that select no pod yet, and will mean something else when they do: by ranges of the cluster, or by labels. */
-export function waitingPolicies(facts: Facts, later: Enforcer): string[] {
-  const { nodes, policies } = facts.kube
-  const addresses = nodes.flatMap(({ internalIp, podCidr }) => [internalIp, podCidr])
-  const differs = (policy: Policy) =>
-    blocksOf(policy).some(({ cidr }) => addresses.some((address) => isInCidr(address, cidr))) ||
-    selectorKeys(policy.spec.podSelector).some((key) => !later.seesLabel(key))
-  return policies
-    .filter((policy) => differs(policy) && hasNoPod(facts, policy))
-    .map(({ namespace, name }) => `${namespace}/${name}`)
-}
-
-function hasNoPod({ kube }: Facts, policy: Policy): boolean {
-  const judge = judgeOf({ ...kube, policies: [policy] }, kubeRouter)
-  return !kube.pods.some(
-    (pod) => isAlive(pod) && directions.some((direction) => judge.selecting(pod, direction).length > 0),
-  )
+  return (flow: Flow, allowed: boolean): Reason => {
+    const habit = mixed.find(({ judge }) => judge.verdict(flow).allowed === allowed)?.habit ?? 'several'
+    if (habit !== 'inRange') return habit
+    return flow.to.kind === 'node' ? 'toNodes' : flow.from.kind === 'node' ? 'fromNodes' : habit
+  }
 }

@@ -1,110 +1,103 @@
 import { isDeepStrictEqual } from 'node:util'
-import { parse } from 'yaml'
 import type { Write } from '../../access/kube/api.ts'
-import { type PolicySpec, policySpecSchema } from '../../access/kube/policy-spec.ts'
+import { correctionLabel } from '../../access/kube/correction.ts'
+import { tolerating } from '../../access/kube/errors.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Operation } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import type { World } from '../steps/world.ts'
-import { comparePolicies } from './compare.ts'
-import { type Correction, correctionsOf } from './corrections.ts'
-import { ciliumWith } from './enforcers.ts'
+import { type Correction, objectOf, specOf, stateOf, withCorrections } from './correction.ts'
+import { ciliumCorrections, corrected } from './corrections.ts'
+import { networkPolicy } from './manifests.ts'
 
-const networkPolicy = { apiVersion: 'networking.k8s.io/v1', kind: 'NetworkPolicy' }
-
-interface Manifest {
-  metadata: { namespace: string; name: string }
-  spec: object
-}
-/** This program wrote it: see manifests.ts. */
-const read = (manifest: string): Manifest => parse(manifest) as Manifest
-const specOf = (manifest: string): PolicySpec => policySpecSchema.parse(read(manifest).spec)
-
+type Stored = Pick<Correction, 'policy' | 'manifest' | 'replaces'>
 interface CorrectionChange {
-  corrections: Pick<Correction, 'policy' | 'manifest' | 'replaces'>[]
-  /** Those of Cilium's own kind, which exists only later. */
-  later: number
+  corrections: Stored[]
 }
-
-function isThere({ kube }: Facts, manifest: string): boolean {
-  const { namespace, name } = read(manifest).metadata
-  const now = kube.policies.find((one) => one.namespace === namespace && one.name === name)
-  return now !== undefined && isDeepStrictEqual(now.spec, specOf(manifest))
-}
+type Correcting = Operation<Facts, World, Inventory['cilium'], CorrectionChange>
 
 export function correctionWrite({ manifest, replaces }: Pick<Correction, 'manifest' | 'replaces'>): Write {
-  if (replaces === null) return { verb: 'create', object: { ...networkPolicy, ...read(manifest) } }
-  const { metadata, spec } = read(manifest)
-  return { verb: 'patch', kind: networkPolicy, name: metadata.name, namespace: metadata.namespace, patch: { spec } }
+  const object = objectOf(manifest)
+  if (replaces === null) return { verb: 'create', object }
+  const { name, namespace, labels = {} } = object.metadata
+  return { verb: 'patch', kind: networkPolicy, name, namespace, patch: { metadata: { labels }, spec: object.spec } }
 }
 
-/** Corrects NetworkPolicies so that they mean the same to kube-router and to Cilium: see corrections.ts. */
-export const policiesCorrected: Operation<Facts, World, Inventory['cilium'], CorrectionChange> = {
-  name: 'policies.corrected',
+const changeOf = (all: readonly Correction[]): CorrectionChange | null =>
+  all.length === 0
+    ? null
+    : { corrections: all.map(({ policy, manifest, replaces }) => ({ policy, manifest, replaces })) }
+
+const policiesIn = (corrections: readonly Stored[]): string[] => [...new Set(corrections.map(({ policy }) => policy))]
+
+const correcting: Omit<Correcting, 'name' | 'diff'> = {
   reads: ['kube'],
-  diff(facts, _target, cilium) {
-    const enforcer = ciliumWith(cilium)
-    const all = correctionsOf(facts, comparePolicies(facts, enforcer).differences, enforcer)
-    const corrections = all
-      .filter(({ apply, manifest }) => apply === 'before' && !isThere(facts, manifest))
-      .map(({ policy, manifest, replaces }) => ({ policy, manifest, replaces }))
-    return corrections.length === 0 ? null : { corrections, later: all.filter(({ apply }) => apply === 'after').length }
-  },
-  predict(facts, _target, { corrections }) {
-    const changed = corrections.map(({ manifest }) => ({ ...read(manifest).metadata, spec: specOf(manifest) }))
-    const isChanged = (one: { namespace: string; name: string }) =>
-      changed.some(({ namespace, name }) => one.namespace === namespace && one.name === name)
-    const kept = facts.kube.policies.filter((one) => !isChanged(one))
-    const policies = [...kept, ...changed.map(({ namespace, name, spec }) => ({ namespace, name, spec }))]
-    return { ...facts, kube: { ...facts.kube, policies } }
-  },
+  // The owner may have applied some of them since the plan was made.
+  mayShrink: true,
+  predict: (facts, _target, { corrections }) => withCorrections(facts, corrections),
   fingerprint: ({ corrections }) => corrections.map(({ manifest }) => manifest),
-  render: ({ corrections, later }) => ({
-    summary: `correct ${new Set(corrections.map(({ policy }) => policy)).size} NetworkPolicies`,
-    diffs: corrections.map(({ manifest, replaces }) => {
-      const { namespace, name } = read(manifest).metadata
-      return { subject: `NetworkPolicy ${namespace}/${name}`, before: replaces, after: manifest }
-    }),
-    notes:
-      later === 0
-        ? []
-        : [
-            `${later} more corrections are CiliumNetworkPolicies. Save them with migrate policies -o FOLDER, and apply them after the move`,
-          ],
-  }),
+  render({ corrections }) {
+    const { length } = policiesIn(corrections)
+    return {
+      summary: `correct ${length === 1 ? '1 NetworkPolicy' : `${length} NetworkPolicies`}`,
+      diffs: corrections.map(({ manifest, replaces }) => {
+        const { kind, metadata } = objectOf(manifest)
+        return { subject: `${kind} ${metadata.namespace}/${metadata.name}`, before: replaces, after: manifest }
+      }),
+    }
+  },
   async apply({ kube }, _target, { corrections }) {
     for (const write of corrections.map(correctionWrite)) {
-      if (write.verb === 'create') await kube.create(write.object)
+      // 409: an earlier try has created it. If somebody else has, `verify` finds that out.
+      if (write.verb === 'create') await tolerating(409, () => kube.create(write.object))
       else await kube.patch(write.kind, write.name, write.namespace, write.patch)
     }
   },
   async verify(world, _target, { corrections }) {
     const facts = await world.look(['kube'])
-    const missing = corrections.filter(({ manifest }) => !isThere(facts, manifest))
-    if (missing.length > 0)
-      throw new FailedError(`not corrected: ${[...new Set(missing.map(({ policy }) => policy))].join(', ')}`)
+    const missing = corrections.filter(({ manifest }) => stateOf(facts, objectOf(manifest)) !== 'there')
+    if (missing.length > 0) throw new FailedError(`not corrected: ${policiesIn(missing).join(', ')}`)
   },
   undo: {
     how: 'delete the added policies, and restore the changed ones, unless somebody has changed them since',
     async run({ kube }, _target, { corrections }, task) {
       for (const { manifest, replaces } of corrections.toReversed()) {
-        const { namespace, name } = read(manifest).metadata
-        const now = await kube.get(networkPolicy, name, namespace)
+        const [object, former] = [objectOf(manifest), replaces === null ? null : objectOf(replaces)]
+        const { apiVersion, kind, metadata } = object
+        const { namespace, name } = metadata
+        const now = await kube.get({ apiVersion, kind }, name, namespace)
         if (!now) continue
-        const spec = policySpecSchema.parse(now.spec)
+        const isAs = (other: typeof object) => isDeepStrictEqual(specOf({ ...now, kind }), specOf(other))
         // Also when the step failed before it came to this one.
-        if (replaces !== null && isDeepStrictEqual(spec, specOf(replaces))) continue
-        if (!isDeepStrictEqual(spec, specOf(manifest))) {
+        if (former !== null && isAs(former)) continue
+        if (!isAs(object))
           await task.note(
             `policy ${namespace}/${name}`,
-            `NetworkPolicy ${namespace}/${name} was changed, and is left as it is`,
+            `${kind} ${namespace}/${name} was changed, and is left as it is`,
           )
-          continue
-        }
-        if (replaces === null) await kube.delete(networkPolicy, name, namespace)
-        else await kube.patch(networkPolicy, name, namespace, { spec: read(replaces).spec })
+        else if (former === null) await kube.delete({ apiVersion, kind }, name, namespace)
+        else
+          await kube.patch(networkPolicy, name, namespace, {
+            metadata: { labels: { [correctionLabel]: null } },
+            spec: former.spec,
+          })
       }
     },
   },
+}
+
+/** The corrections that are NetworkPolicies: see corrections.ts. */
+export const policiesCorrected: Correcting = {
+  ...correcting,
+  name: 'policies.corrected',
+  diff: (facts, _target, cilium) =>
+    changeOf(corrected(facts, cilium).corrections.filter(({ apply }) => apply === 'before')),
+}
+
+/** Those that are CiliumNetworkPolicies. Cilium's operator creates that kind, and no agent is healthy before it has. */
+export const nodesAllowed: Correcting = {
+  ...correcting,
+  name: 'policies.nodes-allowed',
+  diff: (facts, _target, cilium) => changeOf(ciliumCorrections(facts, cilium)),
 }

@@ -4,7 +4,8 @@ import type { PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { workloadTitle } from '../pods/workload.ts'
-import { type End, type Flow, type Policy, policiesOf } from './verdict.ts'
+import { apiServers, senderAddress, translatedPorts } from './node-addresses.ts'
+import { type Direction, type End, type Flow, type Policy, policiesOf } from './verdict.ts'
 
 /** The ends of connections that a comparison of policies tries: one for everything that no policy can tell apart. */
 
@@ -75,39 +76,86 @@ function otherEnds({ policies, nodes }: Facts['kube']): End[] {
   }))
 }
 
-export const endsOf = ({ kube }: Facts): End[] => [
-  ...representatives(kube).map((pod): End => ({ kind: 'pod', pod })),
-  ...nodeEnds(kube),
-  ...otherEnds(kube),
-]
+/** Both lists have the same pods and machines at the same places. A node sends from another address than it is called at. */
+export function endsOf(facts: Facts): Record<Direction, End[]> {
+  const { kube } = facts
+  const common = [...representatives(kube).map((pod): End => ({ kind: 'pod', pod })), ...otherEnds(kube)]
+  const node = (name: string, address: string): End[] =>
+    address === '' ? [] : [{ kind: 'node', name, addresses: [address] }]
+  const isInternal = (address: string) => kube.nodes.some(({ internalIp }) => internalIp === address)
+  return {
+    Ingress: [...common, ...kube.nodes.flatMap((one) => node(one.name, senderAddress(facts, one)))],
+    Egress: [
+      ...common,
+      ...kube.nodes.flatMap(({ name, internalIp }) => node(name, internalIp)),
+      ...apiServers(facts).flatMap(({ name, address }) => (isInternal(address) ? [] : node(name, address))),
+    ],
+  }
+}
 
-type Port = Pick<Flow, 'port' | 'protocol'>
+export interface Port extends Pick<Flow, 'port' | 'protocol'> {
+  /** It stands for the ports that nothing names. */
+  isOther?: true
+}
 const isProtocol = (text: string): text is Flow['protocol'] => ['TCP', 'UDP', 'SCTP'].includes(text)
-const isServer = (facts: Facts, name: string) => facts.nodes[name]?.unit.role === 'server'
+const portsIn = ({ spec }: Policy) => [...spec.ingress, ...spec.egress].flatMap(({ ports }) => ports)
+const declaredBy = (pod: KubePod) => pod.containerPorts ?? pod.ports.map((port) => ({ port, protocol: 'TCP' }))
 
-/** The ports to try at an end: those that its containers declare, else those that the policy names. */
-export function portsAt(facts: Facts, to: End, { spec }: Policy): Port[] {
-  const ofPolicy = [...spec.ingress, ...spec.egress]
-    .flatMap(({ ports }) => ports)
-    .flatMap(({ port, protocol }) => (typeof port === 'number' ? [{ port, protocol }] : []))
-  const ofPod =
-    to.kind === 'pod'
-      ? (to.pod.containerPorts ?? to.pod.ports.map((port) => ({ port, protocol: 'TCP' })))
-      : to.kind === 'node'
-        ? [10250, ...(isServer(facts, to.name) ? [6443] : [])].map((port) => ({ port, protocol: 'TCP' }))
-        : [{ port: 443, protocol: 'TCP' }]
-  const all = to.kind === 'pod' && ofPod.length > 0 ? ofPod : [...ofPod, ...ofPolicy]
-  const unique = new Map(all.map(({ port, protocol }) => [`${port}/${protocol}`, { port, protocol }]))
-  return [...unique.values()].flatMap(({ port, protocol }) => (isProtocol(protocol) ? [{ port, protocol }] : []))
+/**
+ * Finds the ports to try at an end: those that it is known to serve, those that a policy names, and one for each stretch of other
+ * ports that the policy's ranges mark off. A pod need not declare a port to listen on it.
+ */
+export function portFinder(facts: Facts): (to: End, policy: Policy) => Port[] {
+  const [servers, translated] = [apiServers(facts), translatedPorts(facts.kube)]
+  const isTranslated = new Set(translated.map(({ port, protocol }) => `${port}${protocol}`))
+  const named = new Set([
+    ...[...facts.kube.policies.flatMap(portsIn), ...facts.kube.pods.flatMap(declaredBy), ...servers, ...translated].map(
+      ({ port }) => port,
+    ),
+  ])
+  const unnamedFrom = (first: number): number => {
+    let port = first
+    while (named.has(port)) port++
+    return port
+  }
+  const other = unnamedFrom(1)
+  const known = new Map<Policy, Port[]>()
+
+  function ofPolicy(policy: Policy): Port[] {
+    const ports = portsIn(policy).flatMap(({ port, endPort, protocol }): Port[] => {
+      if (!isProtocol(protocol) || typeof port === 'string') return []
+      if (port === null) return [{ port: other, protocol, isOther: true }]
+      if (endPort === null) return [{ port, protocol }]
+      const inside = Math.min(unnamedFrom(port), endPort)
+      return [
+        { port, protocol },
+        { port: inside, protocol },
+        { port: unnamedFrom(endPort + 1), protocol, isOther: true },
+      ]
+    })
+    const others = (['TCP', 'UDP'] as const).map((protocol): Port => ({ port: other, protocol, isOther: true }))
+    return [...others, ...ports.filter(({ port }) => port <= 65_535)]
+  }
+  function servedBy(to: End): { port: number; protocol: string }[] {
+    if (to.kind === 'pod') return declaredBy(to.pod)
+    const ports =
+      to.kind === 'node' ? [10250, ...servers.flatMap((one) => (one.name === to.name ? one.port : []))] : [443]
+    return ports.map((port) => ({ port, protocol: 'TCP' }))
+  }
+  return (to, policy) => {
+    const all = known.get(policy) ?? ofPolicy(policy)
+    known.set(policy, all)
+    const own = to.kind === 'node' ? all.filter(({ port, protocol }) => !isTranslated.has(`${port}${protocol}`)) : all
+    return [...servedBy(to).flatMap(({ port, protocol }) => (isProtocol(protocol) ? { port, protocol } : [])), ...own]
+  }
 }
 
 /** Pods are named by their owner, as their own names change. */
-function nameOf(facts: Facts, end: End, port: number | null): string {
+function nameOf(end: End): string {
   if (end.kind === 'address') return [outside, outside6].includes(end.address) ? 'other machines' : end.address
-  if (end.kind === 'node') return port === 6443 && isServer(facts, end.name) ? 'the API servers' : 'nodes'
-  return workloadTitle(end.pod)
+  return end.kind === 'node' ? 'nodes' : workloadTitle(end.pod)
 }
 
 /** `shop/web -> shop/db:5432/tcp` */
-export const flowText = (facts: Facts, { from, to, port, protocol }: Flow): string =>
-  `${nameOf(facts, from, null)} -> ${nameOf(facts, to, port)}:${port}/${protocol.toLowerCase()}`
+export const flowText = ({ from, to, port, protocol, isOther }: Flow & Port, isApi: boolean): string =>
+  `${nameOf(from)} -> ${isApi ? 'the API servers' : nameOf(to)}:${isOther ? 'other ports' : `${port}/${protocol.toLowerCase()}`}`

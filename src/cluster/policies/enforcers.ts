@@ -1,10 +1,12 @@
 import semver from 'semver'
+import type { NodePolicy } from '../../access/kube/correction.ts'
 import { type Move, parseMove } from '../../inventory/move.ts'
 import { defaultPodCidr } from '../../inventory/schema.ts'
 import { isOnK3sRange } from '../cilium/kept-range.ts'
 import { assumedForPolicies, matchesPodsByCidr, takesEverythingForWorld } from '../cilium/release-table.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
+import { apiServers } from './node-addresses.ts'
 
 /*
  * Source: kube-router pkg/controllers/netpol/policy.go; Cilium pkg/labelsfilter/filter.go, pkg/policy/l4.go,
@@ -28,6 +30,8 @@ export interface Enforcer {
   inRange(what: 'pod' | 'node' | 'other', address: string, cidr: string): boolean
   /** Whether selectors see this label of a pod. */
   seesLabel(key: string): boolean
+  /** The corrections of Cilium's own kind, and the addresses of their entity `kube-apiserver`. */
+  forNodes?: { policies: readonly NodePolicy[]; apiAddresses: readonly string[] }
 }
 
 /** kube-router 2.6.3-k3s1: pkg/controllers/netpol/policy.go, pkg/utils/ipset.go */
@@ -40,7 +44,7 @@ export const kubeRouter: Enforcer = {
   seesLabel: () => true,
 }
 
-interface CiliumSettings {
+export interface CiliumSettings {
   version: string
   move: Move
   values: Readonly<Record<string, unknown>>
@@ -69,11 +73,18 @@ export function ciliumWith({ version, move, values }: CiliumSettings): Enforcer 
   }
 }
 
+/** Cilium with these settings, and with the corrections of its own kind that the cluster has. */
+export function ciliumOn(facts: Facts, settings: CiliumSettings): Enforcer {
+  const { corrections: policies } = facts.kube.cilium
+  const apiAddresses = policies ? apiServers(facts).map(({ address }) => address) : []
+  return { ...ciliumWith(settings), ...(policies && { forNodes: { policies, apiAddresses } }) }
+}
+
 /** Cilium as it runs, by its ConfigMap. Without one: with its default settings. */
 export function ciliumOf(facts: Facts): Enforcer {
   const { config, chart } = facts.kube.cilium
   if (config === null) return cilium
-  return ciliumWith({
+  return ciliumOn(facts, {
     version: semver.valid(chart?.version ?? null) ?? assumedForPolicies,
     move: isOnK3sRange(facts) ? { kind: 'in-place' } : parseMove(config['cluster-pool-ipv4-cidr'] ?? defaultPodCidr),
     values: {

@@ -1,6 +1,9 @@
 import { yamlText } from '../../base/yaml-text.ts'
 import { type Policy, typesOf } from './verdict.ts'
 
+export const networkPolicy = { apiVersion: 'networking.k8s.io/v1', kind: 'NetworkPolicy' }
+export const ciliumNetworkPolicy = { apiVersion: 'cilium.io/v2', kind: 'CiliumNetworkPolicy' }
+
 /** Facts name every key. The API leaves out empty ones, and so do the manifests. */
 function trimmed(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(trimmed)
@@ -17,13 +20,12 @@ function trimmed(value: unknown): unknown {
 export const manifestOf = (object: object): string => yamlText(trimmed(object))
 
 /** A NetworkPolicy as it is, to put it back later. */
-export function policyManifest({ namespace, name, spec }: Policy): string {
+export function policyManifest({ namespace, name, spec }: Policy, labels?: Record<string, string>): string {
   const { ingress, egress, podSelector } = spec
   const types = typesOf(spec)
   return manifestOf({
-    apiVersion: 'networking.k8s.io/v1',
-    kind: 'NetworkPolicy',
-    metadata: { name, namespace },
+    ...networkPolicy,
+    metadata: { name, namespace, ...(labels && { labels }) },
     spec: {
       podSelector,
       policyTypes: types,
@@ -33,19 +35,16 @@ export function policyManifest({ namespace, name, spec }: Policy): string {
   })
 }
 
+/** Of a second policy beside the owner's. A name may have 253 characters. */
+export const metadataBeside = ({ namespace, name }: Policy, suffix: string, labels: Record<string, string> = {}) => ({
+  name: `${name.slice(0, 253 - suffix.length - 1)}-${suffix}`,
+  namespace,
+  labels: { 'app.kubernetes.io/managed-by': 'cni-migrate', ...labels },
+})
+
 /** A second policy for the same pods. Policies add up, so the existing one stays as it is, and deleting this one undoes it. */
-export function additionTo(
-  { namespace, name, spec: { podSelector } }: Policy,
-  suffix: string,
-  spec: object,
-): { name: string; manifest: string } {
-  // A name may have 253 characters.
-  const full = `${name.slice(0, 253 - suffix.length - 1)}-${suffix}`
-  const object = {
-    apiVersion: 'networking.k8s.io/v1',
-    kind: 'NetworkPolicy',
-    metadata: { name: full, namespace, labels: { 'app.kubernetes.io/managed-by': 'cni-migrate' } },
-    spec: { podSelector, ...spec },
-  }
-  return { name: full, manifest: manifestOf(object) }
+export function additionTo(policy: Policy, suffix: string, spec: object): { name: string; manifest: string } {
+  const metadata = metadataBeside(policy, suffix)
+  const object = { ...networkPolicy, metadata, spec: { podSelector: policy.spec.podSelector, ...spec } }
+  return { name: metadata.name, manifest: manifestOf(object) }
 }

@@ -1,19 +1,31 @@
 import { bind } from '../../engine/model.ts'
-import { flannelRuns } from '../flannel/flags.ts'
 import type { StepTable } from '../steps/declare.ts'
 import { minutes, onCluster } from '../steps/step.ts'
-import { policiesCorrected } from './corrected.ts'
+import { nodesAllowed, policiesCorrected } from './corrected.ts'
 
+const risk = 'a correction does not follow later edits of your policy. migrate export writes the corrections for Git'
+
+/** A plan has both even if it corrects nothing. The checks count on them, also for a policy that is newer than the plan. */
 export const policySteps = {
-  /** Only if the inventory asks for it. */
   'policies-corrected': ({ inventory: { cilium } }) => ({
     ...onCluster,
     title: 'Correct NetworkPolicies that mean something else under Cilium',
     why: 'The corrections change nothing under kube-router. Under Cilium, the corrected policies will mean what they mean today.',
     operation: bind(policiesCorrected, () => cilium),
     undoWhileDown: 'waits',
-    risk: "a tool that deploys your policies can undo the corrections, so correct the policies in that tool's source too",
+    risk,
     timeoutMs: minutes(2),
-    when: (facts) => cilium.correctPolicies && flannelRuns(facts),
+    when: () => cilium.correctPolicies,
+  }),
+
+  'policies-allow-nodes': ({ inventory: { cilium } }) => ({
+    ...onCluster,
+    title: 'Add CiliumNetworkPolicies for the nodes that your policies allow by ipBlock',
+    why: 'Under Cilium, an ipBlock matches no node and no API server. These policies are in force before Cilium enforces any.',
+    operation: bind(nodesAllowed, () => cilium),
+    undoWhileDown: 'waits',
+    risk,
+    timeoutMs: minutes(2),
+    when: () => cilium.correctPolicies,
   }),
 } satisfies StepTable

@@ -1,3 +1,4 @@
+import type { Entity } from '../../access/kube/correction.ts'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { LabelSelector, PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
 import type { Facts } from '../facts/facts.ts'
@@ -76,8 +77,10 @@ export function judgeOf(kube: Kube, enforcer: Enforcer = kubeRouter): Judge {
     if (by.length === 0) return { selected: false, allowed: true }
     if (direction === 'Ingress' && peer.kind === 'node' && peer.name === own.pod.node)
       return { selected: true, allowed: true }
-    const answers = aspects(peer).map((seen) =>
-      by.some((policy) => admitsSeen(policy, direction, own.pod, peer, seen, flow)),
+    const answers = aspects(peer).map(
+      (seen) =>
+        by.some((policy) => admitsSeen(policy, direction, own.pod, peer, seen, flow)) ||
+        (only === undefined && admitsNode(enforcer, direction, own.pod, seen, flow)),
     )
     return { selected: true, allowed: unanimous(answers) }
   }
@@ -93,6 +96,32 @@ export function judgeOf(kube: Kube, enforcer: Enforcer = kubeRouter): Judge {
     },
     admits: (policy, direction, flow) => judge(direction, flow, policy).allowed,
   }
+}
+
+/** Whether a correction of Cilium's own kind lets this pod talk to a node. */
+function admitsNode(enforcer: Enforcer, direction: Direction, own: KubePod, peer: Aspect, flow: Flow): boolean {
+  const { forNodes, seesLabel } = enforcer
+  if (forNodes === undefined || peer.pod !== null || !peer.isNode) return false
+  const isMeant = (entities: readonly Entity[]) =>
+    (entities.includes('host') && entities.includes('remote-node')) ||
+    (entities.includes('kube-apiserver') && forNodes.apiAddresses.includes(peer.address))
+  const isOpen = ({ port, endPort, protocol }: { port: string; endPort?: number; protocol: string }) =>
+    isPort(
+      { protocol, port: /^\d+$/.test(port) ? Number(port) || null : port, endPort: endPort ?? null },
+      flow,
+      enforcer,
+    )
+  return forNodes.policies
+    .filter(
+      ({ namespace, spec }) => namespace === own.namespace && matches(spec.endpointSelector, own.labels, seesLabel),
+    )
+    .some(({ spec }) =>
+      (direction === 'Ingress' ? spec.ingress : spec.egress).some(
+        (rule) =>
+          isMeant('toEntities' in rule ? rule.toEntities : rule.fromEntities) &&
+          (rule.toPorts?.some(({ ports }) => ports.some(isOpen)) ?? true),
+      ),
+    )
 }
 
 /** What a pod sends to its own address never leaves it, whatever policies say. Measured with both. */
@@ -166,21 +195,31 @@ function isSelected(
   )
 }
 
-/** Whether a rule has only port names, and none of the pods that receive has one of them: those of the policy, or the peers. */
-export function hasUnknownPorts(
+/** The pods that receive what a rule allows: those of the policy, or the peers. */
+export const receiversOf = (
   kube: Kube,
   policy: Policy,
   direction: Direction,
-  { ports, peers }: Rule,
+  { peers }: Rule,
   seesLabel: SeesLabel = kubeRouter.seesLabel,
-): boolean {
-  if (ports.length === 0 || ports.some(({ port }) => typeof port !== 'string')) return false
-  const receivers = kube.pods.filter((pod) =>
+): KubePod[] =>
+  kube.pods.filter((pod) =>
     direction === 'Ingress'
       ? pod.namespace === policy.namespace && matches(policy.spec.podSelector, pod.labels, seesLabel)
       : peers.some((peer) => peer.ipBlock === null && isSelected(kube, peer, policy.namespace, pod, seesLabel)),
   )
-  return !receivers.some((pod) =>
+
+/** Whether a rule has only port names, and none of the pods that receive has one of them. */
+export function hasUnknownPorts(
+  kube: Kube,
+  policy: Policy,
+  direction: Direction,
+  rule: Rule,
+  seesLabel: SeesLabel = kubeRouter.seesLabel,
+): boolean {
+  const { ports } = rule
+  if (ports.length === 0 || ports.some(({ port }) => typeof port !== 'string')) return false
+  return !receiversOf(kube, policy, direction, rule, seesLabel).some((pod) =>
     pod.containerPorts?.some((one) =>
       ports.some(({ port, protocol }) => one.name === port && one.protocol === protocol),
     ),

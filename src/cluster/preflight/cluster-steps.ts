@@ -24,6 +24,7 @@ import { agentFlags, flagsEditable, flagsInForce, flagsSupported, serverFlagsAgr
 import { controllerOff } from '../k3s/kube-router-checks.ts'
 import { restartChangesNothingElse, restartReads } from '../k3s/restart-checks.ts'
 import { withoutKubeProxy } from '../k3s/service-flags.ts'
+import { mayEditPolicies } from '../policies/corrections.ts'
 import { type StepTable, withOptions } from '../steps/declare.ts'
 import { type Gate, preflightGate } from '../steps/step.ts'
 import { backendKnown, familiesKnown } from './flannel-checks.ts'
@@ -196,7 +197,7 @@ export const clusterChecks = {
         ...gitopsPaused(
           facts,
           goal !== 'cilium' || cilium.move.kind !== 'in-place' ? 'the start' : cilium.wanted ? 'the stages' : 'never',
-          cilium.correctPolicies,
+          cilium.correctPolicies && mayEditPolicies(facts),
         ),
       ],
     }),

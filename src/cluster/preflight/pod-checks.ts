@@ -6,9 +6,6 @@ import type { Facts } from '../facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import type { Pod } from '../pods/turns.ts'
 import { workloadForKubectl } from '../pods/workload.ts'
-import { nodeEnds } from '../policies/ends.ts'
-import { cilium } from '../policies/enforcers.ts'
-import { policyVerdict } from '../policies/verdict.ts'
 import { about, type Check, firstFew, orFine, readAgain } from '../steps/finding.ts'
 
 const notSaved = (check: Check, what: string): Finding => check.unsure(`the saved facts have no ${what}`, readAgain)
@@ -121,10 +118,7 @@ const written = new Set([
   'ciliumidentities',
 ])
 
-/**
- * A webhook with failurePolicy "Fail" refuses requests while its own pods restart. Under Cilium a NetworkPolicy can
- * also shut out the API servers: their addresses no longer match its ranges.
- */
+/** A webhook with failurePolicy "Fail" refuses requests while its own pods restart. */
 export const webhooksReachable = (facts: Facts): Finding[] => webhookFindings(facts, true)
 
 /** The same for a move in which no pod restarts. */
@@ -146,12 +140,6 @@ function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
     if (service === null) return []
     const pods = podsOf(facts, service)
     const webhook = `the webhook ${name} of ${configuration}, served by ${namespacedName(service)},`
-    const shutOut = pods.filter((pod) => shutsOutServers(facts, pod))
-    if (shutOut.length > 0)
-      return check.blocks(
-        `${webhook} will not be reached under Cilium. NetworkPolicies allow the API servers of other nodes today, and will deny them under Cilium: ${firstFew(shutOut.map(({ name }) => name))}`,
-        'allow the webhook\'s port from everywhere (a rule without "from"), or set its failurePolicy to Ignore during the move',
-      )
     // It guards Longhorn's own objects and volumes, which `volumesSafe` speaks of.
     if (service.name === 'longhorn-admission-webhook') return []
     const affected = resources.filter((resource) => written.has(resource))
@@ -173,21 +161,6 @@ function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
 export function podsOf(facts: Facts, service: { namespace: string; name: string }): Pod[] {
   const known = facts.kube.services.find((one) => namespacedName(one) === namespacedName(service))
   return known === undefined ? [] : podsBehind(facts.kube.pods, known)
-}
-
-/** Whether a server other than the pod's own node reaches it today, and will not under Cilium. */
-function shutsOutServers(facts: Facts, pod: Pod): boolean {
-  const servers = nodeEnds(facts.kube).filter(
-    ({ name }) => facts.nodes[name]?.unit.role === 'server' && name !== pod.node,
-  )
-  return servers.some((from) =>
-    pod.ports.some((port) => {
-      const flow = { from, to: { kind: 'pod', pod }, port, protocol: 'TCP' } as const
-      return (
-        policyVerdict(facts.kube, flow).allowed !== false && policyVerdict(facts.kube, flow, cilium).allowed === false
-      )
-    }),
-  )
 }
 
 const longhorn = 'driver.longhorn.io'
@@ -303,9 +276,9 @@ export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
 export function gitopsPaused(
   facts: Facts,
   from: 'the start' | 'the stages' | 'never',
-  correctsPolicies: boolean,
+  editsPolicies: boolean,
 ): Finding[] {
-  const mayUndo = from !== 'never' || correctsPolicies
+  const mayUndo = from !== 'never' || editsPolicies
   const check = about('gitops', 'no GitOps tool undoes changes during the run')
   const found: Finding[] = []
   if (facts.obstacles === undefined) found.push(notSaved(check, 'Applications of Argo CD'))

@@ -54,7 +54,7 @@ export const podChecks = {
     preflightGate({
       title: 'Policies will mean what they mean today',
       why: 'Cilium interprets ipBlock differently, and silently drops the connections that kube-router rejects.',
-      reads: ['kube'],
+      reads: ['kube', 'k3s'],
       check: (facts) => [
         ...policiesSame(facts, inventory),
         ...hostNetworkPeers(facts),

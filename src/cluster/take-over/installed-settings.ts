@@ -29,7 +29,8 @@ export type Installed = z.infer<typeof installedSchema>
 export const withInstalled = (inventory: Inventory, installed: Installed, chart: ChartSource): Inventory => ({
   ...inventory,
   cilium: {
-    ...({ kubeProxyReplacement: false, hubble: false, auditPolicies: false, correctPolicies: false } as const),
+    ...({ kubeProxyReplacement: false, hubble: false, auditPolicies: false } as const),
+    correctPolicies: inventory.cilium.correctPolicies,
     ...withPodCidr('keep'),
     ...installed,
     chart,

@@ -64,6 +64,7 @@ export const unmovedKube = (kube: Facts['kube']): Facts['kube'] => ({
     ...node,
     labels: Object.fromEntries(Object.entries(node.labels).filter(([key]) => !(key in admittedLabel))),
   })),
+  policies: kube.policies.filter(({ isCorrection }) => !isCorrection),
   cilium: {
     chart: null,
     config: null,

@@ -52,7 +52,7 @@ function testB(pod: string, policies: readonly Policy[]): Advice[] {
       text: `Test B: delete ${what} ${pod}. If connections stop failing, kube-router's rules are the cause. To put ${them} back, apply this manifest.`,
       warning: `until you put ${them} back, anyone can connect to the selected pods, and these can connect to anything`,
       command: `kubectl -n ${first.namespace} delete networkpolicy ${policies.map(({ name }) => name).join(' ')}`,
-      manifest: policies.map(policyManifest).join('---\n'),
+      manifest: policies.map((policy) => policyManifest(policy)).join('---\n'),
     },
   ]
 }

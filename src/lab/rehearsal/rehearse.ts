@@ -9,8 +9,7 @@ import { standingOf } from '../../cluster/cilium/standing.ts'
 import { parseFacts } from '../../cluster/collect/schema.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
 import { whyDifferent } from '../../cluster/policies/checks.ts'
-import { comparePolicies } from '../../cluster/policies/compare.ts'
-import { ciliumWith } from '../../cluster/policies/enforcers.ts'
+import { afterMove } from '../../cluster/policies/corrections.ts'
 import { mergeValues, valuesText } from '../../cluster/values/values.ts'
 import { readJournal } from '../../engine/journal.ts'
 import { isBlocking, type Plan } from '../../engine/model.ts'
@@ -188,7 +187,7 @@ function otherVersions({ k3s, facts, inventory: { cilium } }: RehearsalOptions, 
 /** Nothing for runbooks that leave the enforcer of policies as it is. */
 const policiesThatDiffer = (facts: Facts, { cilium }: Inventory): Rehearsal['policies'] =>
   standingOf(facts).cilium === null
-    ? comparePolicies(facts, ciliumWith(cilium)).differences.map(({ reason, ...difference }) => ({
+    ? afterMove(facts, cilium).comparison.differences.map(({ reason, ...difference }) => ({
         ...difference,
         why: whyDifferent(reason).why,
       }))

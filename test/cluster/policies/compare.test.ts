@@ -8,12 +8,13 @@ import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { policiesSame } from '../../../src/cluster/policies/checks.ts'
 import { comparePolicies } from '../../../src/cluster/policies/compare.ts'
-import { correctionsOf } from '../../../src/cluster/policies/corrections.ts'
-import { cilium, ciliumWith, kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
+import { corrected } from '../../../src/cluster/policies/corrections.ts'
+import { cilium, ciliumOn, ciliumWith, kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
+import { senderAddress } from '../../../src/cluster/policies/node-addresses.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
-import { judgeOf } from '../../../src/cluster/policies/verdict.ts'
-import { webhooksReachable } from '../../../src/cluster/preflight/pod-checks.ts'
+import { type End, type Flow, judgeOf } from '../../../src/cluster/policies/verdict.ts'
 import { withPodCidr } from '../../../src/inventory/move.ts'
+import { runningOn } from '../../support/on-network.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 type Pod = Facts['kube']['pods'][number]
@@ -43,8 +44,15 @@ function shop(...policies: object[]): Facts {
 }
 const from = (...peers: object[]) => ({ policyTypes: ['Ingress'], ingress: [{ from: peers }] })
 const block = (cidr: string, except: string[] = []) => ({ ipBlock: { cidr, except } })
+/** Without the ports that nothing names: they have a test of their own. */
 const found = (facts: Facts, later = cilium) =>
-  comparePolicies(facts, later).differences.map(({ effect, reason, connections }) => [effect, reason, connections])
+  comparePolicies(facts, later).differences.map(({ effect, reason, connections }) => [
+    effect,
+    reason,
+    connections.filter((one) => !one.endsWith(':other ports')),
+  ])
+const to = (peers: object[], ...ports: object[]) => ({ policyTypes: ['Egress'], egress: [{ to: peers, ports }] })
+const fromNodes = ['closes', 'fromNodes', ['nodes -> shop/web:8080/tcp']]
 const settings = (version: string, values: object) =>
   ciliumWith({ version, ...withPodCidr('10.52.0.0/16'), values: { ...values } })
 const podName = { matchLabels: { 'statefulset.kubernetes.io/pod-name': 'web-1' } }
@@ -52,11 +60,7 @@ const toWeb = ['pay/client -> shop/web:8080/tcp', 'shop/web -> shop/web:8080/tcp
 
 describe('finds what a policy means under Cilium and not today', () => {
   test.each<[string, object[], unknown[]]>([
-    [
-      'a range of all pods',
-      [from(block('10.42.0.0/16'))],
-      [['closes', 'inRange', ['nodes -> shop/web:8080/tcp', ...toWeb]]],
-    ],
+    ['a range of all pods', [from(block('10.42.0.0/16'))], [['closes', 'inRange', toWeb], fromNodes]],
     ['a range of one pod', [from(block('10.42.0.6/32'))], [['closes', 'inRange', toWeb.slice(0, 1)]]],
     ['a range that another policy allows too', [from(block('10.42.0.6/32')), from({ namespaceSelector: {} })], []],
     ['a range of other machines', [from(block('203.0.113.0/24'))], []],
@@ -94,8 +98,8 @@ describe('finds what a policy means under Cilium and not today', () => {
   })
 
   test('ranges of nodes and of everything, by mode and version', () => {
-    const nodes = shop(from(block('192.168.77.0/24')))
-    expect(found(nodes)).toEqual([['closes', 'inRange', ['nodes -> shop/web:8080/tcp']]])
+    const nodes = shop(to([block('192.168.77.0/24')], { port: 10250 }))
+    expect(found(nodes)).toEqual([['closes', 'toNodes', ['shop/web -> nodes:10250/tcp']]])
     expect(found(nodes, settings('1.18.0', { policyCIDRMatchMode: ['nodes'] }))).toEqual([])
     const all = shop(from(block('0.0.0.0/0')))
     const lost = (version: string, modes: string[]) =>
@@ -103,7 +107,7 @@ describe('finds what a policy means under Cilium and not today', () => {
     expect(lost('1.19.5', ['nodes'])).not.toContain('nodes -> shop/web:8080/tcp')
     expect(lost('1.19.6', ['nodes'])).toContain('nodes -> shop/web:8080/tcp')
     const pods = shop(from(block('10.0.0.0/8')))
-    expect(found(pods, settings('1.19.6', { policyCIDRMatchMode: ['pods'] }))).toHaveLength(1)
+    expect(found(pods, settings('1.19.6', { policyCIDRMatchMode: ['pods'] }))).toHaveLength(2)
     expect(found(pods, settings('1.20.0', { policyCIDRMatchMode: ['pods', 'nodes'] }))).toEqual([])
   })
 
@@ -112,7 +116,37 @@ describe('finds what a policy means under Cilium and not today', () => {
       policyTypes: ['Egress'],
       egress: [{ to: [block('192.168.77.11/32')], ports: [{ port: 6443 }] }],
     })
-    expect(found(facts)).toEqual([['closes', 'inRange', ['shop/web -> the API servers:6443/tcp']]])
+    expect(found(facts)).toEqual([['closes', 'toNodes', ['shop/web -> the API servers:6443/tcp']]])
+  })
+
+  test("a node sends from flannel's tunnel, and only with host-gw from its own address", () => {
+    const facts = shop(from(block('192.168.77.0/24')))
+    expect(found(facts)).toEqual([])
+    expect(found({ ...facts, nodes: runningOn('host-gw').nodes })).toEqual([fromNodes])
+  })
+
+  const onePod = [block('10.42.0.6/32')]
+  const rule = (peers: object[], ...ports: object[]) => ({ ingress: [{ from: peers, ports }] })
+  const everyPod = [{ namespaceSelector: {} }]
+  test.each<[string, object[], string[]]>([
+    ['a port that no pod declares', [rule(onePod, { port: 7000 })], ['7000/tcp']],
+    ['all ports, beside a rule for the declared one', [rule(onePod), rule(everyPod, { port: 8080 })], ['other ports']],
+    ['all ports of a protocol', [rule(onePod, { protocol: 'UDP' })], ['other ports']],
+    [
+      'a range whose first port another rule opens',
+      [rule(onePod, { port: 7000, endPort: 7009 }), rule(everyPod, { port: 7000 })],
+      ['7001/tcp'],
+    ],
+    [
+      'a range whose first half another rule opens',
+      [rule(onePod, { port: 7000, endPort: 7009 }), rule(everyPod, { port: 7000, endPort: 7004 })],
+      ['other ports'],
+    ],
+  ])('%s', (_what, policies, ports) => {
+    const { differences } = comparePolicies(shop(...policies), cilium)
+    expect(differences.flatMap(({ connections }) => connections)).toEqual(
+      ports.map((port) => `pay/client -> shop/web:${port}`),
+    )
   })
 })
 
@@ -126,36 +160,31 @@ test("labels: the chart's own list can add and exclude some", () => {
   expect(seen('k8s:team')('team')).toBe(true)
 })
 
-test('pre-flight warns, with the connections and what to do', () => {
-  const [finding] = policiesSame(shop(from(block('10.42.0.0/16'))), someInventory)
-  expect(finding).toMatchObject({ level: 'warns' })
-  expect(finding?.detail).toMatch(/^shop\/p0: .* time out under Cilium: nodes .*, pay\/client -> shop\/web:8080\/tcp/)
-  expect(finding?.fix).toMatch(/podSelector/)
-  expect(policiesSame(shop(), someInventory)).toMatchObject([{ level: 'fine' }])
-  const later = { podSelector: { matchLabels: { app: 'later' } }, ...from(block('10.42.0.0/16')) }
-  expect(policiesSame(shop(later), someInventory)[0]?.detail).toContain('no pod is selected now by shop/p0')
-})
+describe('pre-flight', () => {
+  const told = (facts: Facts, correctPolicies = true) =>
+    policiesSame(facts, { ...someInventory, cilium: { ...someInventory.cilium, correctPolicies } })
 
-test('blocks when only a range lets the API servers of other nodes reach a webhook', () => {
-  const facts = shop(from(block('192.168.77.0/24')))
-  facts.kube.services.push({
-    namespace: 'shop',
-    name: 'hook',
-    type: 'ClusterIP',
-    clusterIp: null,
-    ports: [],
-    selector: { app: 'web' },
+  test('passes what the run corrects', () => {
+    const facts = shop(from(block('10.42.0.0/16')))
+    expect(told(facts)).toMatchObject([{ level: 'fine', detail: expect.stringContaining('corrected by the run: 1') }])
+    for (const finding of told(facts, false))
+      expect(finding).toMatchObject({ level: 'blocks', fix: expect.stringContaining('correctPolicies: false') })
   })
-  facts.obstacles?.webhooks.push({
-    kind: 'V',
-    configuration: 'w',
-    name: 'w.io',
-    service: { namespace: 'shop', name: 'hook' },
-    resources: ['x'],
+
+  test.each<[string, object, string, RegExp]>([
+    ['one pod by its address', from(block('10.42.0.6/32')), 'policy-closes:shop/p0', /podSelector/],
+    ['one agent by its address', to([block('192.168.77.14/32')], { port: 53 }), 'policy-closes:shop/p0', /every node/],
+    ['one node as a sender', from(block('10.42.0.0/32')), 'policy-closes:shop/p0', /every node as a sender/],
+    ['a label that Cilium ignores', { podSelector: podName }, 'policy-opens:shop/p0', /label of their own/],
+  ])('blocks %s, with one remedy', (_what, spec, name, fix) => {
+    expect(told(shop(spec))).toMatchObject([{ level: 'blocks', accept: [name], fix: expect.stringMatching(fix) }])
   })
-  expect(webhooksReachable(facts)).toMatchObject([{ level: 'blocks' }])
-  facts.kube.policies = []
-  expect(webhooksReachable(facts)).toMatchObject([{ level: 'fine' }])
+
+  test('warns of a policy without pods only if the run cannot correct it', () => {
+    const waiting = (cidr: string) => shop({ podSelector: { matchLabels: { app: 'later' } }, ...from(block(cidr)) })
+    expect(told(waiting('10.42.0.0/16'))).toMatchObject([{ level: 'fine' }])
+    expect(told(waiting('10.42.0.0/24'))[0]?.detail).toContain('no pod is selected now by shop/p0')
+  })
 })
 
 test('warns that policies may see other clients behind a NodePort', () => {
@@ -187,57 +216,94 @@ test.each([
   expect(nodePortsSame(facts)).toMatchObject([{ level }])
 })
 
-/** The cluster with the corrections that can be applied before the move. */
-function corrected(facts: Facts): Facts {
-  const changed = structuredClone(facts)
-  const { differences } = comparePolicies(facts, cilium)
-  for (const { manifest, apply } of correctionsOf(facts, differences, cilium)) {
-    if (apply === 'after') continue
-    const { metadata, spec } = parse(manifest)
-    const others = changed.kube.policies.filter(({ name }) => name !== metadata.name)
-    changed.kube.policies = [...others, { ...metadata, spec: policySpecSchema.parse(spec) }]
-  }
-  return changed
-}
+const asDefault = someInventory.cilium
 
 describe('corrections', () => {
+  const everything = [block('0.0.0.0/0')]
   test.each<[string, object]>([
     ['a range of all pods', from(block('10.42.0.0/16'))],
-    ['a range of one workload', from(block('10.42.0.6/32'), block('10.42.1.6/32'))],
+    ['a port that no pod declares', { ingress: [{ from: [block('10.42.0.0/16')], ports: [{ port: 7000 }] }] }],
+    ['egress to everything', to(everything)],
+    ['egress to everything, and no ingress', { ...to(everything), policyTypes: ['Ingress', 'Egress'] }],
+    ['egress to all nodes', to([block('192.168.77.0/24')], { port: 9100, endPort: 9110 }, { protocol: 'UDP' })],
+    ['the API at one server', to([block('192.168.77.11/32')], { port: 6443 })],
     [
       'an egress rule between pods of the policy',
       { policyTypes: ['Ingress', 'Egress'], egress: [{ to: [{ podSelector: {} }] }] },
     ],
     ['a port name that no pod has', { ingress: [{ from: [{ podSelector: {} }], ports: [{ port: 'htpp' }] }] }],
     ['an exception that another range allows', from(block('172.16.0.0/12', ['172.16.1.0/24']), block('172.16.0.0/20'))],
-  ])('%s: afterwards both programs agree', (_what, spec) => {
+  ])('%s: afterwards both programs agree, and nothing more is to be done', (_what, spec) => {
     const facts = shop(spec)
     expect(found(facts)).not.toEqual([])
-    // Nodes need a policy of Cilium's own kind.
-    expect(found(corrected(facts)).flatMap((one) => one[2])).toEqual(
-      found(facts)
-        .flat(2)
-        .filter((one) => one === 'nodes -> shop/web:8080/tcp'),
-    )
+    const after = corrected(facts, asDefault)
+    expect(after.comparison.differences).toEqual([])
+    expect(corrected(after.facts, asDefault).corrections).toEqual([])
   })
 
-  test('for nodes and the API: a policy of a kind that only Cilium has', () => {
-    const egress = { policyTypes: ['Egress'], egress: [{ to: [block('192.168.77.11/32')], ports: [{ port: 6443 }] }] }
-    const facts = shop(egress)
-    const [one, ...rest] = correctionsOf(facts, comparePolicies(facts, cilium).differences, cilium)
-    expect(rest).toEqual([])
-    expect(one).toMatchObject({ apply: 'after', name: 'p0-nodes', replaces: null })
-    expect(parse(one?.manifest ?? '')).toMatchObject({
-      kind: 'CiliumNetworkPolicy',
-      spec: {
-        endpointSelector: { matchLabels: { app: 'web' } },
-        egress: [{ toEntities: ['kube-apiserver'], toPorts: [{ ports: [{ port: '6443', protocol: 'TCP' }] }] }],
+  const specsOf = (facts: Facts) => corrected(facts, asDefault).corrections.map(({ manifest }) => parse(manifest))
+
+  test('for the API: a policy of a kind that only Cilium has, also before its pod runs', () => {
+    const podSelector = { matchLabels: { app: 'nightly' } }
+    expect(specsOf(shop({ podSelector, ...to([block('192.168.77.11/32')], { port: 6443 }) }))).toMatchObject([
+      {
+        kind: 'CiliumNetworkPolicy',
+        metadata: { name: 'p0-nodes' },
+        spec: {
+          endpointSelector: podSelector,
+          egress: [{ toEntities: ['kube-apiserver'], toPorts: [{ ports: [{ port: '6443', protocol: 'TCP' }] }] }],
+        },
       },
-    })
+    ])
+  })
+
+  test('open no NodePort to a pod that may call only the nodes', () => {
+    const portsOf = (range: string, ...ports: object[]) => {
+      const facts = shop(to([block(range)], ...ports))
+      const door = [30_080, 30_081].map((nodePort) => ({ protocol: 'TCP', port: 80, nodePort }))
+      facts.kube.services = [
+        { namespace: 'pay', name: 'door', type: 'NodePort', clusterIp: null, ports: door, selector: {} },
+      ]
+      expect(corrected(facts, asDefault).comparison.differences).toEqual([])
+      const rule = specsOf(facts).find(({ kind }) => kind === 'CiliumNetworkPolicy')?.spec.egress[0]
+      return rule && (rule.toPorts?.[0].ports.map((one) => Object.values(one).join(' ')) ?? 'all')
+    }
+    expect(portsOf('192.168.77.0/24')).toEqual(['1 30079 TCP', '30082 65535 TCP', '0 UDP', '0 SCTP'])
+    expect(portsOf('192.168.77.0/24', { port: 30_080 })).toBeUndefined()
+    expect(portsOf('0.0.0.0/0')).toBe('all')
+  })
+
+  test('split a list of ports that is too long for Cilium', () => {
+    const ports = Array.from({ length: 41 }, (_, at) => ({ port: 9000 + at }))
+    const [{ spec }] = specsOf(shop(to([block('192.168.77.0/24')], ...ports)))
+    expect(spec.egress[0].toPorts.map((one) => one.ports.length)).toEqual([40, 1])
+  })
+
+  test("leave the owner's policy of the same name alone", () => {
+    const facts = shop(to([block('10.42.0.0/16')]), {})
+    Object.assign(facts.kube.policies[1] ?? {}, { name: 'p0-pods-out' })
+    expect(specsOf(facts).map(({ metadata }) => metadata.name)).toEqual(['p0-pods-out-2'])
+  })
+
+  test('open no IPv6 where a policy names only IPv4', () => {
+    const dual = (...peers: object[]) => {
+      const facts = runningOn('vxlan', { dualStack: true })
+      return { ...facts, kube: { ...facts.kube, policies: shop(from(...peers)).kube.policies } }
+    }
+    expect(specsOf(dual(block('0.0.0.0/0')))).toEqual([])
+    expect(specsOf(dual(block('0.0.0.0/0'), block('::/0')))).toHaveLength(2)
   })
 
   const peer = fc.constantFrom<object>(
-    ...['10.42.0.0/16', '10.42.0.3/32', '172.16.0.0/20', '203.0.113.0/24'].map((cidr) => block(cidr)),
+    ...[
+      '10.42.0.0/16',
+      '10.42.0.3/32',
+      '172.16.0.0/20',
+      '203.0.113.0/24',
+      '0.0.0.0/0',
+      '192.168.77.0/24',
+      '192.168.77.14/32',
+    ].map((cidr) => block(cidr)),
     block('172.16.0.0/12', ['172.16.1.0/24']),
     // The narrowest of all ranges decides, also over another rule's range for the same pods.
     block('10.42.0.0/16', ['10.42.1.0/24']),
@@ -256,18 +322,33 @@ describe('corrections', () => {
     egress: rules('to'),
   })
 
-  test('never change what kube-router does today', () => {
+  /** Between all pods and nodes, and not only those that the comparison chooses. */
+  function allFlows(facts: Facts): Flow[] {
+    const pods = facts.kube.pods.map((one): End => ({ kind: 'pod', pod: one }))
+    const pairs = pods.flatMap((own): [End, End][] => [
+      ...pods.map((other): [End, End] => [own, other]),
+      ...facts.kube.nodes.flatMap((node): [End, End][] => [
+        [own, { kind: 'node', name: node.name, addresses: [node.internalIp] }],
+        [{ kind: 'node', name: node.name, addresses: [senderAddress(facts, node)] }, own],
+      ]),
+    ])
+    return pairs.flatMap(([from, to]) => [8080, 7000].map((port) => ({ from, to, port, protocol: 'TCP' as const })))
+  }
+
+  test('change nothing under kube-router and open nothing under Cilium, and what still differs is reported', () => {
     fc.assert(
       fc.property(fc.array(spec, { minLength: 1, maxLength: 2 }), (specs) => {
         const facts = shop(...specs)
-        const [before, after] = [judgeOf(facts.kube, kubeRouter), judgeOf(corrected(facts).kube, kubeRouter)]
-        const pods = facts.kube.pods.map((one) => ({ kind: 'pod', pod: one }) as const)
-        for (const one of pods)
-          for (const other of pods) {
-            if (one === other) continue
-            const flow = { from: one, to: other, port: 8080, protocol: 'TCP' } as const
-            expect(after.verdict(flow).allowed).toBe(before.verdict(flow).allowed)
-          }
+        const { facts: after, comparison } = corrected(facts, asDefault)
+        const [today, todayCorrected] = [judgeOf(facts.kube, kubeRouter), judgeOf(after.kube, kubeRouter)]
+        const [plain, later] = [judgeOf(facts.kube, cilium), judgeOf(after.kube, ciliumOn(after, asDefault))]
+        const wrong = allFlows(facts).filter((flow) => {
+          const [was, is] = [today.verdict(flow).allowed, later.verdict(flow).allowed]
+          const isOpened = is && !was && !plain.verdict(flow).allowed
+          const isUnreported = is !== was && comparison.differences.length === 0
+          return todayCorrected.verdict(flow).allowed !== was || isOpened || isUnreported
+        })
+        expect(wrong).toEqual([])
       }),
     )
   })
@@ -287,7 +368,11 @@ describe('on a recorded cluster', () => {
     const { differences, unchanged } = comparePolicies(facts, settings('1.13.9', { policyCIDRMatchMode: ['nodes'] }))
     expect(unchanged).toBeGreaterThan(100)
     expect(differences.every(({ effect }) => effect === 'closes')).toBe(true)
-    expect([...new Set(differences.flatMap(({ connections }) => connections))].sort()).toMatchInlineSnapshot(`
+    expect(
+      [...new Set(differences.flatMap(({ connections }) => connections))]
+        .filter((one) => one.endsWith(':8080/tcp'))
+        .sort(),
+    ).toMatchInlineSnapshot(`
       [
         "data/web -> data/web:8080/tcp",
         "data/web -> default/probe:8080/tcp",

@@ -47,7 +47,12 @@ function apiOf(facts: Facts) {
   const at = (name: string) => policies.findIndex((one) => one.name === name)
   return {
     create: async ({ metadata, spec }: KubeObject) =>
-      void policies.push({ namespace: 'shop', name: metadata.name, spec: policySpecSchema.parse(spec) }),
+      void policies.push({
+        namespace: 'shop',
+        name: metadata.name,
+        spec: policySpecSchema.parse(spec),
+        isCorrection: true,
+      }),
     patch: async (_kind: object, name: string, _namespace: string, { spec }: { spec: object }) =>
       void Object.assign(policies[at(name)] ?? {}, { spec: policySpecSchema.parse(spec) }),
     get: async (_kind: object, name: string) => policies[at(name)] ?? null,

@@ -17,7 +17,11 @@ test('the owner of one namespace cannot make the comparison of policies take for
     const podSelector = { matchLabels: {}, matchExpressions: [{ key: 'name', operator: 'Exists', values: [] }] }
     facts.kube.policies.push({ namespace: 'tenant', name, spec: { ...closed, podSelector } })
   }
-  facts.kube.policies.push({ namespace: 'shop', name: 'last', spec: closed })
+  facts.kube.policies.push({
+    namespace: 'shop',
+    name: 'last',
+    spec: policySpecSchema.parse({ egress: [{ to: [{ ipBlock: { cidr: '192.168.77.14/32' } }] }] }),
+  })
   const found = policiesSame(facts, someInventory)
   // The comparison counts its steps, and says this when it has stopped at their limit.
   expect(found.some(({ detail }) => detail.startsWith('the policies of tenant were not compared completely'))).toBe(

@@ -89,17 +89,17 @@ eachIsTold([
     /refuses changes to pods/,
   ],
   [
-    "a webhook whose policy admits the API servers by the pod range, which has flannel's own addresses",
+    "a webhook whose policy admits the API servers by the address of one server's tunnel",
     (facts) => {
       const service = { namespace: 'shop', name: 'w' }
       facts.kube.services.push({ ...service, type: 'ClusterIP', selector: { app: 'w' }, ports: [] })
       facts.kube.pods[0].labels = { app: 'w' }
       const webhook = { kind: 'V', configuration: 'w', name: 'w.io', service, resources: ['clusters'] }
       obstacles({ webhooks: [webhook] })(facts)
-      policy({ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '10.42.0.0/16' } }] }] })(facts)
+      policy({ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '10.42.2.0/32' } }] }] })(facts)
     },
     'blocks',
-    /the webhook w.io of w.* will not be reached under Cilium/,
+    /shop\/p: .* time out under Cilium: nodes -> /,
   ],
 ])
 

@@ -1,0 +1,47 @@
+/** The addresses by which a policy's ipBlock can name a node today. Pure. */
+import type { Facts } from '../facts/facts.ts'
+import { backendOf, flannelAddress } from '../flannel/network.ts'
+
+type Node = Facts['kube']['nodes'][number]
+
+/**
+ * From which address a node reaches the pods of other nodes. flannel's tunnel has the first address of the node's pod range, and
+ * flannel masquerades every other source to that. Source: flannel pkg/trafficmngr/iptables/iptables.go
+ */
+export function senderAddress(facts: Facts, node: Node): string {
+  const own = flannelAddress(node, node.internalIp.includes(':')) ?? node.internalIp
+  return backendOf(facts) === 'host-gw' ? own : (node.podCidr?.split('/')[0] ?? own)
+}
+
+export interface ApiServer {
+  name: string
+  address: string
+  port: number
+}
+
+/**
+ * The endpoints of the Service `kubernetes`, which Cilium's entity `kube-apiserver` stands for.
+ * Source: K3s pkg/cli/server/server.go
+ */
+export const apiServers = ({ kube, nodes }: Pick<Facts, 'kube' | 'nodes'>): ApiServer[] =>
+  kube.nodes.flatMap(({ name, internalIp, labels }) => {
+    const node = nodes[name]
+    if (node ? node.unit.role !== 'server' : !('node-role.kubernetes.io/control-plane' in labels)) return []
+    const flag = (key: string) => node?.k3s.flags[key]?.value.split(',')[0] || undefined
+    const address = flag('advertise-address') ?? flag('node-external-ip') ?? internalIp
+    return { name, address, port: Number(flag('https-listen-port') ?? 6443) }
+  })
+
+/**
+ * The NodePorts and host ports. kube-router judges a connection to one of them by the pod behind it, so a range that has the node
+ * says nothing about these.
+ */
+export const translatedPorts = ({ services, pods }: Facts['kube']): { port: number; protocol: string }[] => [
+  ...services.flatMap(({ ports }) =>
+    ports.flatMap(({ nodePort, protocol }) => (nodePort ? { port: nodePort, protocol } : [])),
+  ),
+  ...pods
+    .filter(({ hostNetwork }) => !hostNetwork)
+    .flatMap(({ containerPorts = [] }) => containerPorts)
+    .flatMap(({ hostPort, protocol }) => (hostPort ? { port: hostPort, protocol } : [])),
+]

@@ -1,0 +1,149 @@
+/**
+ * Whom the ipBlocks of a rule name. Cilium matches no pod and no node by its address, and can say the same in other words only for
+ * all pods, all nodes, or the API servers. Pure.
+ */
+import type { Entity, NodePolicy } from '../../access/kube/correction.ts'
+import { isInCidr } from '../facts/cidr.ts'
+import type { Facts } from '../facts/facts.ts'
+import { inFamilyOf, isDualStack } from '../facts/ipv6.ts'
+import { added, type Correction } from './correction.ts'
+import { type Enforcer, kubeRouter } from './enforcers.ts'
+import { apiServers, senderAddress, translatedPorts } from './node-addresses.ts'
+import { areOpen, type Block, type Direction, isPort, type Policy, type Rule, rulesOf, typesOf } from './verdict.ts'
+
+export interface PlacedRule {
+  direction: Direction
+  rule: Rule
+}
+
+export const placedRules = (policy: Policy): PlacedRule[] =>
+  (['Ingress', 'Egress'] as const)
+    .filter((direction) => typesOf(policy.spec).includes(direction))
+    .flatMap((direction) => rulesOf(policy, direction).map((rule) => ({ direction, rule })))
+
+const blocksIn = ({ peers }: Rule): Block[] => peers.flatMap(({ ipBlock }) => ipBlock ?? [])
+
+/** Whether kube-router lets this address in, or all of a range. */
+const isOpen = (rule: Rule, address: string): boolean =>
+  areOpen(blocksIn(rule), (cidr) => isInCidr(address, cidr), kubeRouter)
+
+/** Selectors and entities hold for IPv4 and IPv6 alike, so they say the same only if the ranges of both do. */
+const familiesOf = (facts: Facts): Facts[] =>
+  isDualStack(facts.kube) ? [facts, inFamilyOf(facts, { ipv6: true })] : [facts]
+
+const podRanges = (facts: Facts): string[] =>
+  familiesOf(facts).flatMap(({ kube }) => kube.nodes.flatMap(({ podCidr }) => podCidr ?? []))
+
+const nodeAddresses = (facts: Facts, direction: Direction): string[] =>
+  familiesOf(facts)
+    .flatMap((family) =>
+      family.kube.nodes.map((node) => (direction === 'Ingress' ? senderAddress(family, node) : node.internalIp)),
+    )
+    .filter((address) => address !== '')
+
+export function namesAllPods(facts: Facts, rule: Rule): boolean {
+  const [ranges, exceptions] = [podRanges(facts), blocksIn(rule).flatMap(({ except }) => except)]
+  const isWhole = (range: string) => isOpen(rule, range) && !exceptions.some((one) => isInCidr(one, range))
+  return ranges.length > 0 && ranges.every(isWhole)
+}
+
+/** Whether the rule names some pods or nodes, and no correction can name just those. */
+export function namesSome(facts: Facts, placed: PlacedRule): boolean {
+  const { direction, rule } = placed
+  const hasPods = (range: string) => isOpen(rule, range) || blocksIn(rule).some(({ cidr }) => isInCidr(cidr, range))
+  return (
+    (podRanges(facts).some(hasPods) && !namesAllPods(facts, rule)) ||
+    (nodeAddresses(facts, direction).some((one) => isOpen(rule, one)) && entitiesOf(facts, placed) === null)
+  )
+}
+
+const lastPort = 65_535
+
+/**
+ * A rule's ports without the NodePorts and host ports. Cilium judges these by the node, so they would open the way to pods that
+ * the rule does not name. null: none is left.
+ */
+function withoutTranslated({ kube }: Facts, ports: Rule['ports']): Rule['ports'] | null {
+  const translated = translatedPorts(kube).toSorted((a, b) => a.port - b.port)
+  if (translated.length === 0) return ports
+  const all = ['TCP', 'UDP', 'SCTP'].map((protocol) => ({ protocol, port: null, endPort: null }))
+  const left = (ports.length === 0 ? all : ports).flatMap((one): Rule['ports'] => {
+    const { protocol } = one
+    const [first, last] = typeof one.port === 'number' ? [one.port, one.endPort ?? one.port] : [1, lastPort]
+    const holes = translated.flatMap((hole) =>
+      hole.protocol === protocol && first <= hole.port && hole.port <= last ? hole.port : [],
+    )
+    if (holes.length === 0) return [one]
+    return [first - 1, ...holes].flatMap((before, at) => {
+      const [port, end] = [before + 1, (holes[at] ?? last + 1) - 1]
+      return port > end ? [] : { protocol, port, endPort: port === end ? null : end }
+    })
+  })
+  return left.length === 0 ? null : left
+}
+
+/** The same nodes as entities, and the ports at which that is so. */
+function entitiesOf(
+  facts: Facts,
+  { direction, rule }: PlacedRule,
+): { entities: Entity[]; ports: Rule['ports'] } | null {
+  const addresses = nodeAddresses(facts, direction)
+  const nodes: Entity[] =
+    addresses.length > 0 && addresses.every((one) => isOpen(rule, one)) ? ['host', 'remote-node'] : []
+  // What a server sends through Cilium's tunnel comes from a `remote-node`, and not from the `kube-apiserver`: bpf/bpf_overlay.c
+  if (direction === 'Ingress') return nodes.length > 0 ? { entities: nodes, ports: rule.ports } : null
+  // A node has no named ports.
+  const numbered = rule.ports.filter(({ port }) => typeof port !== 'string')
+  if (numbered.length === 0 && rule.ports.length > 0) return null
+  const ports = namesAllPods(facts, rule) ? numbered : withoutTranslated(facts, numbered)
+  if (ports === null) return null
+  const servers = apiServers(facts)
+  const named = servers.filter(({ address }) => isOpen(rule, address))
+  const [first] = named
+  if (first === undefined) return nodes.length > 0 ? { entities: nodes, ports } : null
+  if (named.length === servers.length) return { entities: [...nodes, 'kube-apiserver'], ports }
+  // Whoever may call the API at one server gains nothing by calling it at another.
+  const api = { protocol: 'TCP', port: first.port } as const
+  const to = { kind: 'address', address: first.address } as const
+  const allowsApi = ports.length === 0 || ports.some((one) => isPort(one, { ...api, to }, kubeRouter))
+  return allowsApi ? { entities: ['kube-apiserver'], ports: [{ ...api, endPort: null }] } : null
+}
+
+/** Cilium refuses a longer list: pkg/policy/api/rule_validation.go */
+const mostPorts = 40
+
+function toPortsOf(ports: Rule['ports']): Pick<NodePolicy['spec']['egress'][number], 'toPorts'> {
+  const all = ports.map(({ port, endPort, protocol }) => ({
+    port: String(port ?? 0),
+    ...(endPort !== null && { endPort }),
+    protocol,
+  }))
+  const lists = Map.groupBy(all, (_, at) => Math.floor(at / mostPorts))
+  return all.length === 0 ? {} : { toPorts: [...lists.values()].map((some) => ({ ports: some })) }
+}
+
+/** Nodes that a policy names by their addresses. Only Cilium's own kind of policy can name them otherwise. */
+export function nodesInRanges(facts: Facts, policy: Policy, later: Enforcer): Correction[] {
+  const isMatched = (rule: Rule, address: string) =>
+    !isOpen(rule, address) || areOpen(blocksIn(rule), (cidr) => later.inRange('node', address, cidr), later)
+  const called = [...nodeAddresses(facts, 'Egress'), ...apiServers(facts).map(({ address }) => address)]
+  const made = placedRules(policy).flatMap((placed) => {
+    const { direction, rule } = placed
+    // `policyCIDRMatchMode` helps only here: as a sender, a node has another address under Cilium.
+    if (blocksIn(rule).length === 0 || (direction === 'Egress' && called.every((one) => isMatched(rule, one))))
+      return []
+    const found = entitiesOf(facts, placed)
+    if (found === null) return []
+    const peers = { [direction === 'Ingress' ? 'fromEntities' : 'toEntities']: found.entities }
+    return { direction, rule: { ...peers, ...toPortsOf(found.ports) } }
+  })
+  if (made.length === 0) return []
+  const rules = [...Map.groupBy(made, ({ direction }) => direction.toLowerCase())].map(([key, some]) => [
+    key,
+    some.map(({ rule }) => rule),
+  ])
+  return added(facts, policy, 'after', 'nodes', {
+    endpointSelector: policy.spec.podSelector,
+    ...Object.fromEntries(rules),
+  })
+}

@@ -1,0 +1,70 @@
+/** Policies that name pods, nodes and the API by their addresses, in a move with the default settings. */
+import { describe, expect, test } from 'vitest'
+import { parseAllDocuments } from 'yaml'
+import { exportedCorrections } from '../../src/cluster/policies/exported.ts'
+import { inventoryOf } from './base.ts'
+import { makeCluster } from './cluster/make.ts'
+import { rest, shapeWith } from './owner/deeds.ts'
+import { Site } from './owner/site.ts'
+import { Simulation } from './simulation.ts'
+import { remove } from './spare-node.ts'
+
+function siteWith(spec: object): Site {
+  const cluster = new Simulation(makeCluster(shapeWith(2), 1))
+  remove(cluster)
+  const site = new Site(cluster, inventoryOf(shapeWith(1)))
+  site.state.objects['NetworkPolicy shop/by-address'] = {
+    apiVersion: 'networking.k8s.io/v1',
+    kind: 'NetworkPolicy',
+    metadata: { namespace: 'shop', name: 'by-address' },
+    spec,
+  }
+  return site
+}
+const corrections = ({ state }: Site) => Object.keys(state.objects).filter((key) => key.includes('shop/by-address-'))
+
+describe('the API at a server, and a port of the pods that none declares', async () => {
+  const site = siteWith({
+    podSelector: { matchLabels: { app: 'nightly' } },
+    policyTypes: ['Egress'],
+    egress: [
+      { to: [{ ipBlock: { cidr: '192.168.77.11/32' } }], ports: [{ port: 6443 }] },
+      { to: [{ ipBlock: { cidr: '10.42.0.0/16' } }], ports: [{ port: 7000 }] },
+    ],
+  })
+  const both = ['NetworkPolicy shop/by-address-pods-out', 'CiliumNetworkPolicy shop/by-address-nodes']
+  const stopped = await site.type('run --until adopt')
+
+  test('are corrected before Cilium has a pod', () => {
+    expect([stopped, corrections(site)]).toEqual([null, both])
+  })
+
+  test('keep their corrections after the move, which export writes, and a rollback removes', async () => {
+    const moved = site.fork()
+    expect(await moved.type('resume')).toBeNull()
+    const { simulation } = moved
+    const file = await simulation.drive(() => simulation.process('alice', ({ kube }) => exportedCorrections(kube)))
+    const exported = parseAllDocuments(file).map((one) => one.toJS())
+    expect(exported.map(({ kind, metadata }) => `${kind} ${metadata.namespace}/${metadata.name}`)).toEqual(both)
+    await rest(moved)
+    expect(await moved.type('rollback')).toBeNull()
+    expect([corrections(moved), moved.state.cilium.kinds]).toEqual([[], []])
+  })
+
+  test('lose their corrections in a rollback from another machine too', async () => {
+    const other = site.fork()
+    expect(await other.type('resume --until trial')).toBeNull()
+    await rest(other)
+    other.runs = []
+    expect(await other.type('rollback')).toBeNull()
+    expect(corrections(other)).toEqual([])
+  })
+})
+
+test('a policy that selects by a label that Cilium ignores stops the run before its first change', async () => {
+  const label = 'statefulset.kubernetes.io/pod-name'
+  const site = siteWith({ podSelector: { matchLabels: { [label]: 'db-0' } }, policyTypes: ['Egress'] })
+  for (const pod of site.state.pods) if (pod.namespace === 'shop') pod.labels[label] = 'db-0'
+  expect(await site.type('run')).toContain('policy-opens:shop/by-address')
+  expect(site.state.cilium.release).toBeNull()
+})
