@@ -20,3 +20,12 @@ export function cached<Result extends NonNullable<unknown>>(
     return result
   }
 }
+
+/** Keeps the result of a pure function for its last argument, which must not change afterwards. */
+export function keepingLast<Given, Result>(compute: (given: Given) => Result): (given: Given) => Result {
+  let last: { given: Given; result: Result } | undefined
+  return (given) => {
+    if (last === undefined || last.given !== given) last = { given, result: compute(given) }
+    return last.result
+  }
+}

@@ -11,7 +11,7 @@ import { backendOf, unusualNetwork } from '../flannel/network.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { encryptionOverrides, likeFlannel } from '../values/like-flannel.ts'
 import { isOn } from '../values/paths.ts'
-import { layoutOf } from './layout.ts'
+import { layoutsOf } from './layout.ts'
 import { needsBeyondLimit, networkedPods } from './network-needs.ts'
 
 /** The moves that restart pods take only VXLAN with IPv4. */
@@ -62,6 +62,7 @@ export function settingsFit({ cilium }: Inventory, facts: Facts): Finding {
 }
 
 export function nodesFit(facts: Facts, inventory: Inventory): Finding[] {
+  const layoutOf = layoutsOf(facts, inventory)
   return Object.values(facts.nodes).map((node) => {
     const here = about('handover-node', 'the node can move its running pods to Cilium').on(node.name)
     if (node.handover)
@@ -69,7 +70,7 @@ export function nodesFit(facts: Facts, inventory: Inventory): Finding[] {
         "another run has begun to move this node's pods",
         "continue that move with migrate resume, or undo it with migrate rollback. Resume and rollback both work without that run's folder",
       )
-    const layout = layoutOf(facts, node.name, inventory)
+    const layout = layoutOf(node.name)
     if (layout === null)
       return here.blocks(
         'Kubernetes has given this node no IPv4 pod range',

@@ -37,31 +37,46 @@ export const layoutSchema = familyOf(z.cidrv4(), z.ipv4()).extend({
 })
 export type Layout = z.infer<typeof layoutSchema>
 
-/** null: Kubernetes has not given the node its ranges. Pre-flight blocks then. */
-export function layoutOf(facts: Facts, name: string, inventory: Inventory): Layout | null {
-  const [backend, ipv6] = [backendOf(facts), ipv6PodRange(facts)]
-  function family({ nodes }: Facts['kube'], cluster: string, range: z.ZodType) {
-    const all = nodes
-      .filter(({ podCidr }) => range.safeParse(podCidr).success)
-      .toSorted((a, b) => a.name.localeCompare(b.name))
-    const at = all.findIndex((node) => node.name === name)
+/** By node. undefined: the node has no range, or one of the addresses is not valid. */
+function familiesIn({ nodes }: Facts['kube'], cluster: string, isIpv6: boolean, hasGateways: boolean) {
+  const [range, address] = isIpv6 ? [z.cidrv6(), z.ipv6()] : [z.cidrv4(), z.ipv4()]
+  const all = nodes
+    .filter(({ podCidr }) => range.safeParse(podCidr).success)
+    .toSorted((a, b) => a.name.localeCompare(b.name))
+  const places = new Map(all.map(({ name }, at) => [name, at]))
+  const ranges = all.map(({ podCidr }) => podCidr ?? '')
+  const gateways = hasGateways ? all.map((node) => flannelAddress(node, isIpv6) ?? node.internalIp ?? '') : []
+  const invalid = gateways.flatMap((gateway, at) => (address.safeParse(gateway).success ? [] : at))
+  return (name: string): Family | undefined => {
+    const at = places.get(name) ?? -1
+    const own = ranges[at]
+    if (own === undefined || invalid.some((one) => one !== at) || !range.safeParse(cluster).success) return undefined
     // Beginning with the next node, so that every node is the first of one other.
-    const others = [...all.slice(at + 1), ...all.slice(0, at)]
-    const gateways = backend === 'host-gw' && {
-      gateways: others.map((node) => flannelAddress(node, cluster === ipv6) ?? node.internalIp),
-    }
-    return { own: all[at]?.podCidr, others: others.map(({ podCidr }) => podCidr), cluster, ...gateways }
+    const ofOthers = (list: readonly string[]) => list.slice(at + 1).concat(list.slice(0, at))
+    return { own, others: ofOthers(ranges), cluster, ...(hasGateways && { gateways: ofOthers(gateways) }) }
   }
-  const fence = { device: clusterDevice(facts, name)?.name, port: inventory.cilium.tunnelPort }
-  const layout = layoutSchema.safeParse({
-    ...family(facts.kube, k3sPodRange(facts), z.cidrv4()),
-    mtu: tunnelMtu(inventory, facts) - backends[backend].overheadBytes,
-    pluginFolder: facts.nodes[name]?.k3s.cni.binDir,
-    ...(backend !== 'vxlan' && { backend }),
-    ...(ipv6 && { ipv6: family(kubeOverIpv6(facts.kube), ipv6, z.cidrv6()) }),
-    ...(backend === 'wireguard-native' && { fence }),
-  })
-  return layout.data ?? null
+}
+
+const besideRanges = layoutSchema.pick({ mtu: true, pluginFolder: true, backend: true, fence: true })
+
+/** By node. null: Kubernetes has not given the node its ranges. Pre-flight blocks then. */
+export function layoutsOf(facts: Facts, inventory: Inventory): (name: string) => Layout | null {
+  const [backend, ipv6Range] = [backendOf(facts), ipv6PodRange(facts)]
+  const ipv4Of = familiesIn(facts.kube, k3sPodRange(facts), false, backend === 'host-gw')
+  const ipv6Of = ipv6Range ? familiesIn(kubeOverIpv6(facts.kube), ipv6Range, true, backend === 'host-gw') : null
+  const mtu = tunnelMtu(inventory, facts) - backends[backend].overheadBytes
+  return (name) => {
+    const [ipv4, ipv6] = [ipv4Of(name), ipv6Of?.(name)]
+    const { data: rest } = besideRanges.safeParse({
+      mtu,
+      pluginFolder: facts.nodes[name]?.k3s.cni.binDir,
+      ...(backend !== 'vxlan' && { backend }),
+      ...(backend === 'wireguard-native' && {
+        fence: { device: clusterDevice(facts, name)?.name, port: inventory.cilium.tunnelPort },
+      }),
+    })
+    return ipv4 && rest && (ipv6 || !ipv6Of) ? { ...ipv4, ...rest, ...(ipv6 && { ipv6 }) } : null
+  }
 }
 
 /** The range's first address, with one bit set. Bit 0 is the highest. */
@@ -106,6 +121,17 @@ export const pinnedRoutes = (layout: Layout, network: Network): Route[] =>
       halvesOf(to).map((half) => ({ to: half, protocol: ours, ...nextHop(layout, family, network, to) })),
     ),
   )
+
+/** A plan has these for every node, so all of them would grow with the square of the nodes. */
+const mostShown = 16
+
+/** The pinned routes to the node's own range and to the first others, for the plan. */
+export function pinnedRoutesText(layout: Layout, network: Network): string {
+  const few = <One extends Family>(family: One): One => ({ ...family, others: family.others.slice(0, mostShown) })
+  const lines = pinnedRoutes({ ...few(layout), ...(layout.ipv6 && { ipv6: few(layout.ipv6) }) }, network).map(routeText)
+  const more = layout.others.length - mostShown
+  return `${[...lines, ...(more > 0 ? [`# the same for ${more} more ${more === 1 ? 'node' : 'nodes'}`] : [])].join('\n')}\n`
+}
 
 /**
  * Cilium's pinned routes, where it may route natively: a rollback must not lead packets into a tunnel that is gone.

@@ -22,9 +22,8 @@ import {
   flannelRoutes,
   type Layout,
   layoutSchema,
-  pinnedRoutes,
+  pinnedRoutesText,
   routerOf,
-  routeText,
   standByRequest,
 } from './layout.ts'
 import { type Telling, tell } from './program.ts'
@@ -110,7 +109,7 @@ export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
       `while Cilium carries the pods, a node that joins gets the taint ${joinerKey}, with a label and an Event`,
     ],
     diffs: [
-      { subject: 'routes', before: null, after: `${pinnedRoutes(layout, 'flannel').map(routeText).join('\n')}\n` },
+      { subject: 'routes', before: null, after: pinnedRoutesText(layout, 'flannel') },
       { subject: "the SHA-256 of the service's program", before: null, after: digestLines },
     ],
   }),

@@ -1,5 +1,6 @@
 /** Running pods go from flannel to Cilium, with their interfaces and addresses (docs/design.md#the-move-in-place). */
 
+import { keepingLast } from '../../base/cached.ts'
 import { bind } from '../../engine/model.ts'
 import { agentsHealthy } from '../cilium/agent-checks.ts'
 import { isMigrated } from '../cilium/standing.ts'
@@ -11,7 +12,7 @@ import { podsAdopted } from './adopted.ts'
 import { addressesInReach, newPodsHeld, nodesFit, podsAdoptable, releaseProved, settingsFit } from './checks.ts'
 import { committed } from './committed.ts'
 import { decisionGone, decisionMade } from './decision.ts'
-import { layoutOf } from './layout.ts'
+import { layoutsOf } from './layout.ts'
 import { movedPodsAlike, podsRepaired } from './moved-pods.ts'
 import { holdMs, nodesQuick } from './pace.ts'
 import { policyMapsAgree } from './policy-proof.ts'
@@ -22,10 +23,10 @@ import { standingBy, standingByWithoutFlannel, stoodDown } from './standby.ts'
 import { switched } from './switched.ts'
 
 /** The nodes are those of the plan: after the commit, K3s names no backend, and another folder for plugins. */
-const layout =
-  ({ inventory, facts: planned }: PlanningContext) =>
-  (facts: Facts, node: string) =>
-    layoutOf({ ...facts, nodes: planned.nodes }, node, inventory)
+function layout({ inventory, facts: planned }: PlanningContext) {
+  const layouts = keepingLast((facts: Facts) => layoutsOf({ ...facts, nodes: planned.nodes }, inventory))
+  return (facts: Facts, node: string) => layouts(facts)(node)
+}
 
 const differences = [
   'denied connections and pings time out instead of being refused',

@@ -1,4 +1,5 @@
 /** Every set of values that the chart gets on the way, and what helm said about it. Pure. */
+import { keepingLast } from '../../base/cached.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { ciliumImages } from '../values/images.ts'
@@ -38,7 +39,7 @@ export function valueSets(context: PlanningContext): ValueSet[] {
 }
 
 /** The images in the manifests of the move, or of the stages after it. Without manifests: those that `migrate` names. */
-export function imagesToPull(context: PlanningContext, of: 'move' | 'stages'): string[] {
+function imagesOf(context: PlanningContext, of: 'move' | 'stages'): string[] {
   const sets = context.facts.chart === undefined ? [] : valueSets(context)
   const images = sets.flatMap(({ stage, rendering }) =>
     (stage === 'move') === (of === 'move') ? (rendering?.images ?? []) : [],
@@ -47,3 +48,11 @@ export function imagesToPull(context: PlanningContext, of: 'move' | 'stages'): s
   if (of === 'stages') return busyboxOfLink(stagesOf(context).at(-1)?.values ?? {})
   return [...ciliumImages(context.inventory.cilium), ...busyboxOfLink(valuesAfterMove(context))]
 }
+
+const imagesFor = {
+  move: keepingLast((context: PlanningContext) => imagesOf(context, 'move')),
+  stages: keepingLast((context: PlanningContext) => imagesOf(context, 'stages')),
+}
+
+/** A step asks this for each node, and the values behind the answer depend on all nodes. */
+export const imagesToPull = (context: PlanningContext, of: 'move' | 'stages'): string[] => [...imagesFor[of](context)]

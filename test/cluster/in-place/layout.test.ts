@@ -3,7 +3,8 @@ import * as layouts from '../../../src/cluster/in-place/layout.ts'
 import { onNetwork } from '../../support/on-network.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
-const { layoutOf, routeText, standByRequest } = layouts
+const { layoutsOf, pinnedRoutesText, routeText, standByRequest } = layouts
+const layoutOf = (facts, name, inventory) => layoutsOf(facts, inventory)(name)
 const textOf = (routes) => routes.map(routeText).join('\n')
 const pinnedRoutes = (layout, network) => textOf(layouts.pinnedRoutes(layout, network))
 const flannelRoutes = (layout) => textOf(layouts.flannelRoutes(layout))
@@ -121,4 +122,10 @@ test('a node that Cilium reaches without a tunnel keeps that way, and the others
     '10.42.5.0/24 via 192.168.1.14',
   ])
   expect(now).toHaveLength(pinned.length)
+})
+
+test('a plan shows the routes to a few nodes, and counts the others', () => {
+  const others = Array.from({ length: 200 }, (_, at) => `10.42.${at + 1}.0/24`)
+  const lines = pinnedRoutesText({ ...layoutOf(someFacts(), 's1', withMtu(1500)), others }, 'flannel').split('\n')
+  expect(lines.slice(33)).toEqual([expect.stringContaining('10.42.16.128/25'), '# the same for 184 more nodes', ''])
 })

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
-import { layoutOf } from '../../../src/cluster/in-place/layout.ts'
+import { layoutsOf } from '../../../src/cluster/in-place/layout.ts'
 import { sameUplink } from '../../../src/cluster/preflight/uplink.ts'
 import { keepInventory } from '../../support/kept-facts.ts'
 import { onNetwork } from '../../support/on-network.ts'
@@ -59,7 +59,7 @@ test("a second address of the same interface moves, and host-gw keeps flannel's 
   if (known) known.annotations[`${annotation}v6`] = 'fd00:77::a1'
   facts.nodes.a1?.network.links[0]?.addresses.push('fd00:77::a1/64', 'fd00:77::4/64')
   expect(sameUplink(facts)).toMatchObject([{ level: 'fine' }])
-  expect(layoutOf(facts, 's3', keepInventory)).toMatchObject({
+  expect(layoutsOf(facts, keepInventory)('s3')).toMatchObject({
     gateways: ['192.168.77.14', '192.168.77.11', '192.168.77.12'],
     ipv6: { gateways: ['fd00:77::a1', 'fd00:77::1', 'fd00:77::2'] },
   })
