@@ -229,7 +229,7 @@ async function verifyFoundDone<Facts, World>(
 }
 
 /** Intent, apply, verify, done. Returns what went wrong, after it was written to the journal. */
-async function makeChange<Facts, World>(
+export async function makeChange<Facts, World>(
   session: Session<Facts, World>,
   step: ChangeStep<Facts, World>,
   job: Job,

@@ -1,10 +1,11 @@
-import { BlockedError } from '../base/errors.ts'
+import { BlockedError, FailedError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { runChangeStep } from './change-step.ts'
 import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
 import { afterFailure } from './failure.ts'
 import { faultPoint } from './fault-point.ts'
 import { loadRecords, runGate } from './gate-step.ts'
+import { letGo } from './let-go.ts'
 import { type ChangeStep, CLUSTER, type PlannedStep, type RecordStep, type Step } from './model.ts'
 import { rollbackTowards } from './next-commands.ts'
 import { undoSteps } from './rollback.ts'
@@ -63,7 +64,13 @@ async function requireNodes<Facts, World>(session: Session<Facts, World>): Promi
 }
 
 const runSteps = <Facts, World>(session: Session<Facts, World>, until: string | undefined): Promise<RunEnd> =>
-  goForward(session, until).catch((error: unknown) => afterFailure(session, error))
+  goForward(session, until)
+    .catch((error: unknown) => afterFailure(session, error))
+    .catch(async (error: unknown) => {
+      // Without a step, it has refused to begin, and says that nothing was changed.
+      if ((error instanceof FailedError || error instanceof BlockedError) && error.context.step) await letGo(session)
+      throw error
+    })
 
 async function goForward<Facts, World>(session: Session<Facts, World>, until: string | undefined): Promise<RunEnd> {
   const { context, journal } = session

@@ -284,6 +284,12 @@ export interface ChangeStep<Facts, World> extends StepBase {
    * something is left to do.
    */
   readonly checkedAgainBy?: string
+  /**
+   * For a change that holds something back, and is needed only while the run works. When the run stops by itself, it makes the
+   * change that this returns, and a resume runs the step again. null: there is nothing to let go, or that would do harm.
+   * @param open the later steps with a change in force, but for those of finished stages
+   */
+  whenStopped?(facts: Facts, open: readonly PlannedStep[]): unknown
   /** Absent: the step can't cut a target off. */
   guard?(facts: Facts, targets: readonly Target[]): Guard
   /** Absent: a rollback ends before this step while a node is down. */

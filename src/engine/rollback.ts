@@ -2,6 +2,7 @@ import { BlockedError, InputError, messageOf } from '../base/errors.ts'
 import { checkpointName } from './checkpoint-name.ts'
 import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
 import { idInRun, joinedPlan } from './joined-runs.ts'
+import { letGo } from './let-go.ts'
 import { type Plan, type PlannedStep, undoNote } from './model.ts'
 import { nextCommandText, reachableCheckpoints, rollbackTowards, toListCheckpoints } from './next-commands.ts'
 import { inReverseOrder } from './reverse-order.ts'
@@ -131,6 +132,7 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
     if (down === undefined && slow.length === 0) await context.checkRollback?.(stateOfAll(session), undone, null)
     await begin()
     await inRounds(session, rounds, command, async () => down ?? (await lookAround()))
+    // The rounds have seen their goal. What is left needs no undo, or has gone with the undo of another step.
     for (const one of all)
       for (const intent of stepsOf(one).flatMap(({ intents }) => intents))
         if (intent.seq !== notInJournal) await countAsUndone(one, intent)
@@ -144,6 +146,7 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
   const [worse] = session.worse.values()
   await journal.append({ kind: 'rollback-finished', to, ...(worse && { findings: [...worse.findings] }) })
   context.emit({ kind: 'rollback-finished', to })
+  await letGo(session)
   if (worse) throw worse
 }
 

@@ -1,5 +1,7 @@
 /** Places in the runbooks at which a cluster must not stay. Ids of steps never change, so this holds for old plans too. */
 import { visible } from '../base/visible.ts'
+import { stillSuspended } from '../cluster/pods/suspended.ts'
+import { firstFew } from '../cluster/steps/finding.ts'
 import type { Plan } from '../engine/model.ts'
 import { isInForce, notUndone, type RunState } from '../engine/state.ts'
 import { paragraph } from './table.ts'
@@ -29,8 +31,18 @@ function stoppedNodes({ steps }: RunState): string[] {
 }
 
 /** What harms the cluster for as long as the run stays where it is. Empty: nothing that is known. */
-export function leftOpenText({ steps }: Plan, state: RunState, width: number): string {
+export function leftOpenText(plan: Plan, state: RunState, width: number): string {
   if (state.finished !== null || state.isTakenOver) return ''
+  return harmsText(plan, state, width) + suspendedText(stillSuspended(plan, state), width)
+}
+
+function suspendedText(titles: readonly string[], width: number): string {
+  if (titles.length === 0) return ''
+  const text = `Still suspended until the run is finished or rolled back: ${firstFew(titles)}`
+  return `${paragraph(visible(text), width, '', '  ').join('\n')}\n`
+}
+
+function harmsText({ steps }: Plan, state: RunState, width: number): string {
   const stopped = stoppedNodes(state)
   const harms = [
     ...(stopped.length > 0 ? [`K3s is stopped on ${stopped.join(', ')}. Pods there are evicted after 5 min`] : []),

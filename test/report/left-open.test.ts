@@ -29,9 +29,10 @@ test('a rollback that ends inside a span says so, with the nodes', () => {
     `Do not leave the cluster in this state:
   K3s is stopped on a1. Pods there are evicted after 5 min
   NetworkPolicies may not be enforced, until the step policies-on is done
+Still suspended until the run is finished or rolled back: CronJob shop/report
 `,
   )
-  expect(said(atOnce, { backAt: 'cni-seed' })).toBe('')
+  expect(said(atOnce, { backAt: 'cni-seed' })).toMatch(/^Still suspended .*\n$/)
 })
 
 test('the move in place can be left at every checkpoint', () => {

@@ -1,6 +1,7 @@
 /** Values that keep Cilium's agent from starting: they reach one node, and the screen names the way on. */
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
+import { leftOpenText } from '../../src/report/left-open.ts'
 import { inventoryOf } from './base.ts'
 import { inPlace } from './campaign.ts'
 import { makeCluster } from './cluster/make.ts'
@@ -27,6 +28,12 @@ const untouched = withValues(new Site(new Simulation(makeCluster(scenario, 1)), 
 const moved = untouched.fork()
 expect(await moved.type('run --until move')).toBeNull()
 
+/** Of the one CronJob that runs before the move, and what the last screen says of it. */
+const suspended = async ({ state, runs: [run] }: Site) => ({
+  isSuspended: state.objects['CronJob shop/report'].spec.suspend,
+  said: leftOpenText(run.of.plan, await runState(run), 200),
+})
+
 const agentsOf = (site: Site) => site.state.cilium.agents
 const answering = (site: Site, answer: boolean, asked: string[] = []) => {
   const undoTrial = async (...texts: string[]) => asked.push(...texts) > 0 && answer
@@ -41,6 +48,7 @@ async function failed(site: Site, how: BadValues['how'], line = 'resume'): Promi
   expect(error).toContain('Only a1 got these values. It has the former ones again, and the traffic works as before.')
   expect(Object.values(agentsOf(site)).map(({ ready }) => ready)).toEqual([true, true])
   expect(site.state.cilium.release.values).not.toMatch(/poison|OnDelete|held-for/)
+  expect(await suspended(site)).toEqual({ isSuspended: false, said: '' })
   return error
 }
 
@@ -73,6 +81,22 @@ test('a missing Secret ends the wait, and a resume goes on once it exists', asyn
   expect(await failed(site, 'secret')).toContain('secret "keys" not found')
   delete site.state.cilium.badValues
   expect(await site.type('resume')).toBeNull()
+})
+
+test('CronJobs are suspended only while the run works, or after a stop that was asked for', async () => {
+  const site = moved.fork()
+  await failed(site, 'secret')
+  delete site.state.cilium.badValues
+  expect(await site.type('resume --until unproved-values')).toBeNull()
+  expect(await suspended(site)).toEqual({
+    isSuspended: true,
+    said: 'Still suspended until the run is finished or rolled back: CronJob shop/report\n',
+  })
+  for (const line of ['resume', 'rollback --to settings', 'rollback']) {
+    expect(await site.type(line)).toBeNull()
+    expect(await suspended(site), line).toEqual({ isSuspended: false, said: '' })
+  }
+  expect(site.state.objects['CronJob shop/asleep'].spec.suspend).toBe(true)
 })
 
 test('the advice also ends the run if the corrected values need no further stage', async () => {
@@ -114,6 +138,7 @@ test('a guided run asks first. After a no, the stage stays in force, and the scr
   expect(asked).toEqual([expect.stringMatching(/can't start.*\n.*extraArgs/), 'Give a1 its former values back?'])
   expect(site.state.nowMs - agentsOf(site).a1.stuck.sinceMs).toBeLessThan(60_000)
   expect(error).toContain("It has restarted Cilium's agent on a1, and not on s1. Nothing was rolled back.")
+  expect(await suspended(site)).toEqual({ isSuspended: false, said: '' })
   expect((await withValues(site.fork(), good).exit('run')).code).toBe(3)
   expect(await site.type(/undo this stage: migrate (.*?)\. Then/.exec(error)[1])).toBeNull()
   await follow(site, error, good)

@@ -1,7 +1,7 @@
 import { bind } from '../../engine/model.ts'
 import type { StepTable } from '../steps/declare.ts'
 import { type ChangeBody, minutes, onCluster } from '../steps/step.ts'
-import { cronJobsAndFluxSuspended } from './suspended.ts'
+import { cronJobsAndFluxSuspended, harmlessToResume } from './suspended.ts'
 
 const quiet: ChangeBody = {
   ...onCluster,
@@ -14,7 +14,7 @@ const quiet: ChangeBody = {
 }
 
 export const quietSteps = {
-  quiet: { ...quiet, undoWhileDown: 'goes-on' },
+  quiet: { ...quiet, undoWhileDown: 'goes-on', whenStopped: harmlessToResume },
 
   unquiet: {
     ...quiet,

@@ -7,7 +7,8 @@ import type { Node } from '../../access/ssh/node.ts'
 import { mustWrite, script } from '../../access/ssh/run.ts'
 import { FailedError, InputError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Operation } from '../../engine/model.ts'
+import type { Operation, Plan, PlannedStep } from '../../engine/model.ts'
+import { notUndone, type RunState } from '../../engine/state.ts'
 import type { Facts } from '../facts/facts.ts'
 import { readKube, type World } from '../steps/world.ts'
 
@@ -49,6 +50,39 @@ export function itemsLeft({ cronJobs, flux }: Facts['kube'], suspend: boolean): 
   return [...cronJobs.map((one) => ({ ...cronJob, ...one })), ...flux]
     .filter((one) => (suspend ? !one.suspended : one.ours))
     .map(({ kind, apiVersion, namespace, name }) => ({ kind, apiVersion, namespace, name }))
+}
+
+/**
+ * What may run again while the run stands still. In the middle of a stage, pods start as usual, but Flux would undo half of the
+ * stage. Its own release of Cilium would give all nodes the values that have just failed. In the middle of any other change, a new
+ * pod may get a network that is being removed.
+ * @param open as `whenStopped` gets them
+ */
+export function harmlessToResume({ kube }: Facts, open: readonly PlannedStep[]): SuspendChange | null {
+  if (open.some(({ stage }) => stage === undefined)) return null
+  const mayFlux = open.length === 0 && !kube.flux.some(({ kind, name }) => kind === 'HelmRelease' && name === 'cilium')
+  const items = itemsLeft(kube, false).filter(({ kind }) => mayFlux || kind === cronJob.kind)
+  return items.length === 0 ? null : { suspend: false, items }
+}
+
+const storedChange = z.object({
+  suspend: z.boolean(),
+  items: z.array(z.object({ kind: z.string(), apiVersion: z.string(), namespace: z.string(), name: z.string() })),
+})
+
+/** What the run has suspended and not resumed, by its journal: `Kind namespace/name`. */
+export function stillSuspended({ steps }: Plan, state: RunState): string[] {
+  const intents = steps
+    .filter(({ operation }) => operation === cronJobsAndFluxSuspended.name)
+    .flatMap(({ stepId }) => [...(state.steps.get(stepId)?.tasks.values() ?? [])].flatMap(notUndone))
+  const titles = new Set<string>()
+  for (const { change, outcome } of intents.toSorted((a, b) => a.seq - b.seq)) {
+    const { suspend, items = [] } = storedChange.safeParse(change).data ?? {}
+    for (const title of items.map(titleOf))
+      if (suspend) titles.add(title)
+      else if (outcome === 'done') titles.delete(title)
+  }
+  return [...titles]
 }
 
 /** Objects that were deleted meanwhile are skipped. */

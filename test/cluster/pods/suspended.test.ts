@@ -4,6 +4,7 @@ import { InputError } from '../../../src/base/errors.ts'
 import {
   checkCronJobs,
   cronJobsAndFluxSuspended,
+  harmlessToResume,
   resumeCronJobs,
   runningJobs,
   suspendCronJobs,
@@ -25,6 +26,20 @@ it('a run suspends what is active, and resumes exactly that', () => {
   expect(resume?.items.map((item) => item.name)).toEqual(['report'])
   if (!resume) throw new Error('no change')
   expect(cronJobsAndFluxSuspended.predict(suspended, CLUSTER, resume)).toEqual(facts)
+})
+
+it.each([
+  ['between two stages', [], 'shop', ['report', 'shop']],
+  ['in a stage', [{ stage: {} }], 'shop', ['report']],
+  ['beside a HelmRelease of Cilium', [], 'cilium', ['report']],
+  ['in a move', [{ stage: {} }, {}], 'shop', undefined],
+])('a run that stops %s resumes only what is harmless', (_where, open, name, resumed) => {
+  const facts = someFacts()
+  const ours = { namespace: 'a', suspended: true, ours: true }
+  const cronJobs = [{ ...ours, name: 'report' }]
+  const flux = [{ ...ours, kind: 'HelmRelease', apiVersion: 'v2', name }]
+  const change = harmlessToResume({ ...facts, kube: { ...facts.kube, cronJobs, flux } }, open)
+  expect(change?.items.map((item) => item.name)).toEqual(resumed)
 })
 
 it('someone who resumes a CronJob again does not stop the run', async () => {
