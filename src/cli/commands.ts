@@ -194,7 +194,10 @@ function rollbackCommand(): Command {
     .option('--verbose', 'also name each step that is undone')
     .action(async (flags, self) => (await import('./rollback.ts')).rollBack(flags, self))
   return withExamples(
-    withDriveOptions(command, 'ask no questions, and continue without the nodes or components that are broken'),
+    withDriveOptions(
+      command,
+      'ask no questions, and continue without the nodes or components that are broken. It does not accept that etcd loses its quorum',
+    ),
     {
       'migrate rollback':
         'show what will be undone, ask, then undo the last run. If that is undone already, change nothing',

@@ -28,12 +28,13 @@ export async function rollBack(given: RollbackFlags, self: Command): Promise<voi
     const shown = { ...options.terminal, verbose: flags.verbose === true, isAsked: !flags.yes }
     const { text, costs } = await previewOf(context, job, shown)
     process.stdout.write(text)
+    if (flags.yes) return await job.work(context, person)
     // One question for the whole rollback: between two steps there is no good place to stop.
-    if (!flags.yes && !(await confirmsRollback(promptAsk(new AbortController().signal), 'Roll back?')))
+    if (!(await confirmsRollback(promptAsk(new AbortController().signal), 'Roll back?')))
       throw new StoppedError('nothing was rolled back', { next: 'To decide what to do, see docs/recovery.md' })
     // The rollback asks again only about harm that the preview has not named.
     const goOnWithout = async (cost: string) =>
-      costs.includes(cost) || ((await context.operator.goOnWithout?.(cost)) ?? true)
+      costs.includes(cost) || (await context.operator.goOnWithout?.(cost)) === true
     return await job.work({ ...context, operator: { ...context.operator, goOnWithout } }, person)
   }
   await drive({ ...job, work }, options, flags)

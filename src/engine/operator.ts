@@ -25,7 +25,7 @@ export interface Operator {
    * Asked when the change that `target` needs now differs from the plan. `accept`: make the change that it needs now.
    */
   drift(step: PlannedStep, target: Target, moved: readonly Difference[]): Promise<'accept' | 'stop'>
-  /** Asked in a rollback before it does harm that it can't avoid. `cost` says which. Absent: it continues. */
+  /** Asked in a rollback before it does harm that it can't avoid. `cost` says which. Absent: see `Question`. */
   goOnWithout?(cost: string): Promise<boolean>
   /** Asked before the run undoes a change that has failed on its first targets. Absent: it does. */
   undoTrial?(failure: string, question: string): Promise<boolean>

@@ -13,9 +13,16 @@ export interface Action {
   isInWaves?: boolean
 }
 
+export interface Question {
+  text: string
+  /** How to accept this harm where nobody can be asked. Absent: the rollback then continues. */
+  toAccept?: string
+}
+
 export type Decision =
   | { kind: 'act'; title: string; actions: readonly Action[] }
-  | { kind: 'ask' | 'wait'; text: string }
+  | ({ kind: 'ask' } & Question)
+  | { kind: 'wait'; text: string }
   /** `left` null: the goal is reached. `changes`: what the last screen must name beside the table. */
   | { kind: 'end'; nodes: NodeRow[]; changes: string[]; left: Left | null }
 

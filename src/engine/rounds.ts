@@ -57,8 +57,12 @@ export async function inRounds<Facts, World>(
 
   let decision = rounds.urgent(session.locks.unlocked) ?? (await next())
   for (; decision.kind !== 'end'; decision = await next()) {
-    const isRefused = decision.kind === 'ask' && (await operator.goOnWithout?.(decision.text)) === false
-    if (isRefused || interrupts.stop.aborted)
+    const answer = decision.kind === 'ask' ? await operator.goOnWithout?.(decision.text) : true
+    if (answer === undefined && decision.kind === 'ask' && decision.toAccept !== undefined) {
+      const reason = `the rollback is not finished, because nobody has accepted this harm: ${decision.text}`
+      await stopRun(session, reason, undefined, `${decision.toAccept}. Then run: ${nextCommand}`)
+    }
+    if (answer === false || interrupts.stop.aborted)
       await stopRun(session, 'the rollback stopped, as asked', undefined, nextCommand)
     if (decision.kind === 'act') {
       const actions = await Promise.all(decision.actions.map(nextWave))

@@ -3,14 +3,15 @@ import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { restsInTrial } from '../cluster/in-place/checkpoints.ts'
-import { targetOf, type Work } from '../cluster/rollback/decide.ts'
+import { targetOf, type Work, wouldHarm } from '../cluster/rollback/decide.ts'
 import type { Goal } from '../cluster/rollback/goal.ts'
-import { deadMembersText, whatIsBroken, whereThePodsAre } from '../cluster/rollback/in-words.ts'
+import { deadMembersText, notRestartedText, whatIsBroken, whereThePodsAre } from '../cluster/rollback/in-words.ts'
 import { isOfAddresses } from '../cluster/rollback/kinds.ts'
 import type { Outlook } from '../cluster/rollback/look.ts'
+import { isOwn } from '../cluster/rollback/order.ts'
 import { questionsAbout } from '../cluster/rollback/questions.ts'
 import { isUrgent, partsOf, urgentLookMs } from '../cluster/rollback/rounds.ts'
-import { networkOf } from '../cluster/rollback/sight.ts'
+import { switchedTo } from '../cluster/rollback/sight.ts'
 import { firstFew } from '../cluster/steps/finding.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
 import { laterRunOf } from '../engine/joined-runs.ts'
@@ -49,7 +50,7 @@ const usualMs = { restart: 35_000, stage: 60_000, uninstall: 30_000, step: 2_000
 const changesNothing = ({ step, round }: Work): boolean =>
   step.stepId === 'switch' &&
   round.nodes.length > 0 &&
-  round.nodes.every((node) => networkOf(round, node) === 'flannel')
+  round.nodes.every((node) => switchedTo(round, node) === 'flannel')
 
 function expectedSteps({ goal, state, outlook }: Preview): Expected[] {
   const open = ({ stepId }: PlannedStep) => [...(state.steps.get(stepId)?.tasks.values() ?? [])].flatMap(notUndone)
@@ -58,7 +59,10 @@ function expectedSteps({ goal, state, outlook }: Preview): Expected[] {
       outlook.work
         .filter(({ part, ready }) => part.needs !== 'all' || ready.length > 0)
         .filter((one) => !changesNothing(one))
-        .map(({ step, needed }) => ({ step, targets: needed.map(targetOf) }))
+        .map(({ step, needed, round }) => ({
+          step,
+          targets: needed.filter((task) => !wouldHarm(round, task)).map(targetOf),
+        }))
     : partsOf(goal).flatMap(({ steps }) =>
         steps.map((step) => ({ step, targets: open(step).map(({ target }) => target) })),
       )
@@ -80,7 +84,7 @@ function whatHappens(expected: readonly Expected[], { goal, outlook }: Preview):
   const restarted = [
     ...new Set(expected.flatMap(({ step, targets }) => (step.operation === 'k3s.restart-way-back' ? targets : []))),
   ]
-  const own = expected.filter(({ step }) => step.operation?.startsWith('own.')).map(({ step }) => step.title)
+  const own = expected.filter(({ step }) => isOwn(step, goal)).map(({ step }) => step.title)
   const removes = removesCilium && ['cilium-beside', 'cilium-way-back', 'keeper'].some(has)
   const lines = [
     skipsStages === true && 'No stage can be undone until every node is healthy.',
@@ -127,7 +131,9 @@ export function previewText(preview: Preview, { colour, width, verbose }: TextOp
   const { runId, state, goal, to, outlook, findings } = preview
   const { bold, yellow } = createColors(colour)
   const expected = expectedSteps(preview)
-  const broken = outlook ? [...whatIsBroken(outlook.sight), ...deadMembersText(outlook.sight)] : []
+  const broken = outlook
+    ? [...notRestartedText(outlook), ...whatIsBroken(outlook.sight), ...deadMembersText(outlook.sight)]
+    : []
   const hurry =
     isUrgent(goal, state) && broken.some((line) => line.includes('not answer'))
       ? [`This check waited only ${duration(urgentLookMs)} for answers, so what did not answer may just be slow`]

@@ -1,7 +1,13 @@
 /** The rollback's table for `status`, where no rollback is unfinished. It needs no run on this machine, and changes nothing. */
 import { unreachable } from '../access/kube/read.ts'
 import type { Facts, NodeFacts } from '../cluster/facts/facts.ts'
-import { deadMembersText, nodeRows, whatIsBroken, whereThePodsAre } from '../cluster/rollback/in-words.ts'
+import {
+  deadMembersText,
+  nodeRows,
+  notRestartedText,
+  whatIsBroken,
+  whereThePodsAre,
+} from '../cluster/rollback/in-words.ts'
 import { lookout, type Outlook } from '../cluster/rollback/look.ts'
 import { oneTryMs } from '../cluster/rollback/rounds.ts'
 import { hasSwitched, type Sight } from '../cluster/rollback/sight.ts'
@@ -26,7 +32,12 @@ export const onlyLooking = (access: ClusterAccess, known: Facts) => ({
 
 /** @param ofRollback what is left to do on a node that only a rollback repairs */
 export const nodesNow = ({ inventory }: ClusterAccess, outlook: Outlook, ofRollback?: string): NodesNow => ({
-  now: [...whatIsBroken(outlook.sight), ...deadMembersText(outlook.sight), whereThePodsAre(outlook.sight)],
+  now: [
+    ...notRestartedText(outlook),
+    ...whatIsBroken(outlook.sight),
+    ...deadMembersText(outlook.sight),
+    whereThePodsAre(outlook.sight),
+  ],
   nodes: nodeRows(
     inventory.nodes.map(({ name }) => name),
     outlook,

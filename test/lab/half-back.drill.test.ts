@@ -6,6 +6,7 @@ import { exitCodes } from '../../src/base/errors.ts'
 import { power, up } from '../../src/lab/lab.ts'
 import { clusterDns, namespace, serving } from '../../src/lab/scenarios/manifests.ts'
 import { buildProgramOf, checkOut } from '../support/earlier-release.ts'
+import { acceptLostQuorum } from './support/edit-inventory.ts'
 import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { migrate, mustMigrate, planOf } from './support/migrate.ts'
@@ -40,6 +41,7 @@ test.each([
   await power(name, 's1', 'off')
   if (isEarlier) await earlier('rollback', exitCodes.stopped)
   else {
+    acceptLostQuorum(lab)
     const left = await migrate(lab, ['rollback', '--yes'])
     expect(left.code, `${left.stdout}\n${left.stderr}`).toBe(exitCodes.stopped)
   }

@@ -7,6 +7,7 @@ import { exitCodes } from '../../src/base/errors.ts'
 import { type Lab, power } from '../../src/lab/lab.ts'
 import { deployment, namespace } from '../../src/lab/scenarios/manifests.ts'
 import type { Operator } from './support/default-k3s/operator.ts'
+import { acceptLostQuorum } from './support/edit-inventory.ts'
 import { onNode } from './support/lab-access.ts'
 import { leaveThreeServers, threeServers } from './support/three-servers.ts'
 import { traces } from './support/traces.ts'
@@ -25,6 +26,7 @@ const podsOn = (prefix: string, nodes: readonly string[]) =>
 
 beforeAll(async () => {
   ;({ lab, operator } = await threeServers())
+  acceptLostQuorum(operator)
   await applyAndWait(lab, [namespace(space), ...podsOn('old', all)])
 })
 afterAll(leaveThreeServers)

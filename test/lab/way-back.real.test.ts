@@ -11,7 +11,7 @@ import { exitCodes } from '../../src/base/errors.ts'
 import { yamlText } from '../../src/base/yaml-text.ts'
 import { type Lab, power } from '../../src/lab/lab.ts'
 import type { Operator } from './support/default-k3s/operator.ts'
-import { editInventory } from './support/edit-inventory.ts'
+import { acceptLostQuorum, editInventory } from './support/edit-inventory.ts'
 import { avoidIpBlockFault } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { everyNodeReady } from './support/nodes-ready.ts'
@@ -98,6 +98,7 @@ test('a server misses the rollback and returns, and another machine finishes it'
   // One stage is enough to give that server flags which the move alone does not set.
   await operator.ends(exitCodes.stopped, ['run', '--yes', '--until', 'services'])
   await power(lab.name, 's1', 'off')
+  acceptLostQuorum(operator)
   expect(await operator.ends(exitCodes.stopped, ['rollback', '--yes'])).toContain('Cordoned s1')
   await power(lab.name, 's1', 'on')
   await expect.poll(() => onNode(lab, 's1', 'systemctl is-active k3s || :'), polling).toBe('active\n')

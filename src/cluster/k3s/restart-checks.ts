@@ -12,7 +12,7 @@ const folder = '/var/lib/rancher/k3s/server/manifests'
 export const runningVersion = ({ kube }: Facts, { name, k3s }: NodeFacts): string =>
   kube.nodes.find((node) => node.name === name)?.kubeletVersion ?? k3s.version
 
-function sameProgram(facts: Facts, level: 'blocks' | 'warns'): Finding[] {
+export function sameProgram(facts: Facts, level: 'blocks' | 'warns'): Finding[] {
   const check = about('k3s-program-on-disk', 'a restart of K3s starts the release that runs now')
   const others = Object.values(facts.nodes).filter((node) => runningVersion(facts, node) !== node.k3s.version)
   const [first] = others

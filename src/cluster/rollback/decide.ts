@@ -1,10 +1,10 @@
 /** What each node still lacks, and which actions are safe now. order.ts has the order. Pure. */
-import { CLUSTER, type PlannedStep } from '../../engine/model.ts'
-import type { Action, Decision } from '../../engine/rounds-model.ts'
+import { CLUSTER, type Finding, type PlannedStep } from '../../engine/model.ts'
+import type { Action, Decision, Question } from '../../engine/rounds-model.ts'
 import { isInForce, notUndone, type RunState } from '../../engine/state.ts'
 import type { Goal } from './goal.ts'
-import { isOwn, isRestart } from './kinds.ts'
-import { order, type Part } from './order.ts'
+import { isRestart } from './kinds.ts'
+import { isOwn, order, type Part } from './order.ts'
 import { leftBehind, type Round, type Task } from './round.ts'
 import { isHealthy, type Sight } from './sight.ts'
 
@@ -23,6 +23,10 @@ function tasksOf({ nodes }: Sight, state: RunState, step: PlannedStep): Task[] {
 
 export const targetOf = ({ node }: Task): string => node?.name ?? CLUSTER
 
+/** Why the task's restart of K3s is left out. undefined: it is not. */
+export const wouldHarm = ({ noRestart }: Sight, task: Task): Finding | undefined =>
+  isRestart(task.step) ? noRestart.get(targetOf(task)) : undefined
+
 /** A step that a round still needs. `ready`: the tasks that it may do now. */
 export type Work = { part: Part; step: PlannedStep; needed: Task[]; ready: Task[]; round: Round }
 
@@ -37,10 +41,10 @@ export interface Memory {
  * the cluster. No other step waits for them.
  */
 function waitsForOwnStep({ goal, state, stuck, silent }: Round, { step, node }: Task): boolean {
-  if (!isOwn(step)) return false
+  if (!isOwn(step, goal)) return false
   const isOpenOn = (stepId: string, target: string): boolean =>
     notUndone(state.steps.get(stepId)?.tasks.get(target) ?? { intents: [] }).length > 0
-  const later = goal.steps.slice(0, goal.steps.indexOf(step)).filter(isOwn)
+  const later = goal.steps.slice(0, goal.steps.indexOf(step)).filter((one) => isOwn(one, goal))
   return later.some(
     ({ stepId }) => stuck.has(stepId) || (!node && [...silent.keys()].some((name) => isOpenOn(stepId, name))),
   )
@@ -56,13 +60,13 @@ export function* survey(goal: Goal, sight: Sight, state: RunState, { lastUndone,
     for (const step of goal.steps.filter((one) => part.has(one, goal))) {
       const needed = tasksOf(sight, state, step).filter((task) => isNeeded(round, task))
       const ready = needed
-        .filter((task) => !isHalted && !isLeftOut(task) && !waitsForOwnStep(round, task))
+        .filter((task) => !isHalted && !isLeftOut(task) && !waitsForOwnStep(round, task) && !wouldHarm(round, task))
         .filter((task) => mayTry(step.stepId, targetOf(task)) && isSafe(round, task))
       if (needed.length > 0) yield { part, step, needed, ready, round }
       if (ready.length === needed.length) continue
 
       isHalted = part.needs === 'all'
-      const holdsNodes = part.needs === 'node' && !isOwn(step)
+      const holdsNodes = part.needs === 'node' && !isOwn(step, goal)
       const behind = needed.flatMap((task) => (holdsNodes && !ready.includes(task) && task.node?.name) || [])
       round = { ...round, behind: new Set([...round.behind, ...behind]), stuck: new Set([...round.stuck, step.stepId]) }
     }
@@ -81,7 +85,7 @@ function actionOf({ part, step, ready, round }: Work): Action {
     targets,
     down: down.filter((name) => !targets.includes(name)),
     isInWaves: isInTurns && hasApi,
-    ...(!isOwn(step) && { patienceMs: round.pace * patienceMs }),
+    ...(!isOwn(step, round.goal) && { patienceMs: round.pace * patienceMs }),
   }
 }
 
@@ -89,13 +93,13 @@ function actionOf({ part, step, ready, round }: Work): Action {
  * null: nothing more can be done.
  * @param questionOf what the operator must still agree to before this work
  */
-export function decide(work: readonly Work[], questionOf: (work: Work) => string | undefined): Decision | null {
+export function decide(work: readonly Work[], questionOf: (work: Work) => Question | undefined): Decision | null {
   const waits = ({ part, round }: Work) => part.waits && round.recovering.length > 0
   const first = work.find((one) => one.ready.length > 0 || waits(one))
   if (first === undefined) return null
   if (waits(first)) return { kind: 'wait', text: `K3s and etcd to work on ${first.round.recovering.join(', ')}` }
-  const text = questionOf(first)
-  if (text !== undefined) return { kind: 'ask', text }
+  const question = questionOf(first)
+  if (question !== undefined) return { kind: 'ask', ...question }
   const own = work.filter(({ part, ready }) => part === first.part && ready.length > 0)
   // Each restart of K3s gets a round of its own.
   const restartAt = own.findIndex(({ step }) => isRestart(step))

@@ -9,10 +9,10 @@ import { firstFew } from '../steps/finding.ts'
 import { cordonedText } from './cordon.ts'
 import { targetOf } from './decide.ts'
 import type { Goal } from './goal.ts'
-import { cordoned, isListed, mostLines, nodeRows, whatIsBroken, whereThePodsAre } from './in-words.ts'
+import { cordoned, isListed, mostLines, nodeRows, notRestartedText, whatIsBroken, whereThePodsAre } from './in-words.ts'
 import type { Outlook, RunOnWorld } from './look.ts'
 import { areText, problemOf } from './problems.ts'
-import { isHealthy, isReady, isServer, type Sight, strangers } from './sight.ts'
+import { hasStrayPods, hasSwitched, isHealthy, isReady, isServer, type Sight, strangers } from './sight.ts'
 import type { Try } from './tries.ts'
 
 /** After the last action, a node gets this long to become Ready. */
@@ -78,6 +78,7 @@ export function ending(
     (name) => !names.includes(name) && sight.kube && isListed(sight, name),
   )
   const broken = [
+    ...notRestartedText({ sight, work }),
     ...whatIsBroken(sight),
     ...unlisted.map((name) => `${name} is a node of the cluster, but not of the inventory`),
     ...strangers(sight)
@@ -103,9 +104,9 @@ export function ending(
     const where = [...new Set(alike.flatMap(({ target }) => (target === CLUSTER ? [] : target)))]
     return `The rollback could not ${title}${where.length > 0 ? ` (${firstFew(where)})` : ''}: ${whyFailed(sight, alike[0]?.error)}`
   })
-  const staysOnCilium = goal.isFlannel && sight.nodes.length > 0 && nodes.every(({ network }) => network !== 'flannel')
+  const staysOnCilium = goal.isFlannel && sight.nodes.length > 0 && !hasSwitched(sight)
   const standing = staysOnCilium
-    ? 'The pods stay on Cilium, which keeps running, because not every healthy node can get flannel now'
+    ? `The ${sight.nodes.some(hasStrayPods) ? 'other ' : ''}pods stay on Cilium, which keeps running, because not every healthy node can get flannel now`
     : `${whereThePodsAre(sight)}, but the rollback is not finished`
   const reason = [...broken, ...staleServers(sight, tries), ...failed, standing]
     .map((line) => `${line.replace(/\.$/, '')}.`)

@@ -1,14 +1,15 @@
 /** What one look at the cluster shows, in the sentences and rows that the preview, the rollback's end and `status` share. Pure. */
+import type { Finding } from '../../engine/model.ts'
 import type { NodeRow } from '../../engine/operator.ts'
 import { deadMember } from '../datastore/quorum.ts'
 import type { NodeFacts } from '../facts/facts.ts'
 import { isActive, isComing, isStopped } from '../k3s/unit.ts'
 import { firstFew } from '../steps/finding.ts'
 import { hasOurCordon } from './cordon.ts'
-import { targetOf } from './decide.ts'
+import { targetOf, wouldHarm } from './decide.ts'
 import type { Outlook } from './look.ts'
 import { areText, problemOf } from './problems.ts'
-import { deadMembers, isReady, lacksQuorum, networkOf, type Sight, stillOnCilium } from './sight.ts'
+import { deadMembers, hasStrayPods, isReady, lacksQuorum, networkOf, type Sight, stillOnCilium } from './sight.ts'
 
 export const mostLines = 3
 
@@ -28,11 +29,28 @@ function toDoOnSilent(sight: Sight, name: string): string {
   return isListed(sight, name) ? 'bring it back, or delete it' : 'take it out of the inventory'
 }
 
+/** The nodes that need a restart of K3s and get none, with why. */
+const notRestarted = ({ sight, work }: Outlook): Map<string, Finding> =>
+  new Map(
+    work
+      .flatMap(({ needed }) => needed)
+      .flatMap((task) => {
+        const harm = wouldHarm(sight, task)
+        return harm ? [[targetOf(task), harm] as const] : []
+      }),
+  )
+
+export const notRestartedText = (outlook: Outlook): string[] =>
+  [...notRestarted(outlook)]
+    .slice(0, mostLines)
+    .map(([name, { detail, fix }]) => `The rollback does not restart K3s on ${name}: ${detail}. To repair that, ${fix}`)
+
 export function nodeRows(
   names: readonly string[],
   { sight, work }: Outlook,
   ofRollback = 'repeat the rollback',
 ): NodeRow[] {
+  const held = notRestarted({ sight, work })
   return names.map((name): NodeRow => {
     const node = sight.nodes.find((one) => one.name === name)
     if (node === undefined)
@@ -45,7 +63,10 @@ export function nodeRows(
       network: networkOf(sight, node),
       k3s: k3sOf(node),
       startsPods: problem || isCordoned || sight.kube === null ? 'no' : 'yes',
-      toDo: problem?.repair ?? (problem || isCordoned || isLeft ? ofRollback : null),
+      toDo:
+        problem?.repair ??
+        (held.has(name) ? 'make K3s safe to restart' : null) ??
+        (problem || isCordoned || isLeft ? ofRollback : null),
     }
   })
 }
@@ -62,6 +83,7 @@ export function whatIsBroken(sight: Sight): string[] {
   const namesOf = (nodes: typeof sick) => nodes.map(({ name }) => name)
   const others = namesOf(alike.slice(mostLines).flat())
   const apart = stillOnCilium(sight).flatMap(({ name }) => (namesOf(sick).includes(name) ? [] : name))
+  const astray = sight.nodes.filter(hasStrayPods).map(({ name }) => name)
   const silent = [...sight.silent.keys()]
   const [listed, deleted] = [
     silent.filter((name) => isListed(sight, name)),
@@ -72,6 +94,11 @@ export function whatIsBroken(sight: Sight): string[] {
     ...alike.slice(0, mostLines).flatMap((nodes) => nodes[0]?.says(namesOf(nodes)) ?? []),
     ...(others.length > 0 ? [`No pod starts on ${firstFew(others)} either`] : []),
     ...(apart.length > 0 ? [`${areText(apart)} still on Cilium, so pods there reach no node on flannel`] : []),
+    ...(astray.length > 0
+      ? [
+          `Pods on ${firstFew(astray)} have started on flannel, so they reach no pod on Cilium. Unless they are still starting, delete them`,
+        ]
+      : []),
     ...(listed.length > 0 ? [`${firstFew(listed)} ${listed.length === 1 ? 'does' : 'do'} not answer over SSH`] : []),
     ...(deleted.length > 0 ? [`The cluster no longer has ${firstFew(deleted)}`] : []),
     ...(sight.kube === null ? [noApi] : []),

@@ -1,5 +1,5 @@
 /** The kinds of steps that the order tells apart. It knows them by their ids and operations, which no release changes. Pure. */
-import { idInRun } from '../../engine/joined-runs.ts'
+import { idInRun, laterRunOf } from '../../engine/joined-runs.ts'
 import type { PlannedStep } from '../../engine/model.ts'
 import type { Goal } from './goal.ts'
 
@@ -14,8 +14,7 @@ export function between(first: string, last: string): Kind {
   return ({ stepId }, { at }) => at(first) < at(stepId) && at(stepId) < at(last)
 }
 
-/** A step that the user has written. */
-export const isOwn = ({ operation = '' }: PlannedStep): boolean => operation.startsWith('own.')
+export const isWrittenByUser = ({ operation = '' }: PlannedStep): boolean => operation.startsWith('own.')
 
 export const isRestart = named('k3s.restart-way-back')
 
@@ -26,6 +25,9 @@ export const isMark = named('origin-gone', 'flows-unwatched', 'admission-ends', 
 
 /** Its undo changes a node's kernel, where Cilium's removal would not. */
 export const isOnHost = named('stage.masquerade', 'cilium.sysctls-way-back')
+
+/** A copy of SQLite that was cut short may lie on the server. */
+export const isLateBackup: Kind = (step, { at }) => named('sqlite.backup')(step) && at(step.stepId) > at('switch')
 
 export const startsProbes = ({ stepId }: PlannedStep): boolean => idInRun(stepId) === 'measure'
 
@@ -44,6 +46,33 @@ export const hasOwnPlace = named(
 
 export const isOfStage: Kind = (step, { at }) =>
   at(step.stepId) > at('commit-agents') && ![isGuard, isMark, isOfTraffic, hasOwnPlace].some((is) => is(step))
+
+/** What sets Cilium's values, restarts its agents, or only serves such a restart. */
+const isOfValues = named(
+  'cilium-alone',
+  'cilium.values-set',
+  'cilium.nodes-reachable',
+  'stage.agents-way-back',
+  'stage.devices-freed',
+  'stage.portmap-way-back',
+  'stage.routes-add',
+)
+
+/** Plans of earlier releases name an undo for it. */
+const hasLostItsUndo = named('kube.services-released')
+
+/** The first run has its own steps for these. */
+const isRepeatedByLaterRun = (step: PlannedStep): boolean =>
+  laterRunOf(step.stepId) !== undefined && named('probe.measuring', 'traffic.way-back', 'images.present')(step)
+
+/**
+ * The steps whose goal the way to flannel reaches without their undo. The values go with Cilium's release, or with the undo of
+ * `cilium-alone`. The commit's restart of K3s serves the stages too. What `unquiet` has resumed must keep running.
+ */
+export const needsNoUndo: Kind = (step, { isFlannel }) =>
+  isFlannel &&
+  (idInRun(step.stepId) === 'unquiet' ||
+    [isOfValues, isRestart, hasLostItsUndo, isRepeatedByLaterRun].some((is) => is(step)))
 
 export const isOfAddresses = ({ operation = '' }: PlannedStep): boolean => operation.startsWith('balancer.')
 

@@ -1,13 +1,15 @@
 /** Reads every node and the API for one round. One that is down does not hold up the others. */
+import { unreachable } from '../../access/kube/read.ts'
 import { duration } from '../../base/duration.ts'
-import { FailedError, MigrateError } from '../../base/errors.ts'
+import { FailedError, MigrateError, nullIfFailed } from '../../base/errors.ts'
 import { within } from '../../base/within.ts'
 import type { Plan } from '../../engine/model.ts'
 import type { Facts, FamilyName, NodeFacts } from '../facts/facts.ts'
-import { isComing } from '../k3s/unit.ts'
+import { isActive, isComing } from '../k3s/unit.ts'
 import { readKube, type World } from '../steps/world.ts'
 import { patienceMs, type Work } from './decide.ts'
 import { problemOf } from './problems.ts'
+import { restartFamilies, restartHarm } from './restart-harm.ts'
 import { isCutOff, isHealthy, type Sight } from './sight.ts'
 
 export interface RunOnWorld {
@@ -49,8 +51,11 @@ interface How {
   restartedMs?(node: string): number
 }
 
-/** @param more what else the goal needs of each node */
-export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyName[] = []) {
+/**
+ * @param more what else the goal needs of each node
+ * @param mayRestart the rollback may restart K3s
+ */
+export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyName[] = [], mayRestart = false) {
   const { inventory, clock } = world
   const servers = inventory.nodes.flatMap(({ name, role }) => (role === 'server' ? name : []))
   const unhealthySinceMs = new Map<string, number>()
@@ -58,6 +63,8 @@ export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyNa
   const reads = new Map<string, Promise<unknown>>()
   const answered = new Map<string, boolean>()
   const lastSeen = new Map<string, NodeFacts>()
+  /** It is slow to read, so each node is asked until it has told it once. */
+  const beforeRestart = new Map<string, NodeFacts>()
 
   async function ask<Answer extends object>(
     key: string,
@@ -94,6 +101,9 @@ export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyNa
     const readNode = async (name: string) => {
       await how.reach?.(name)
       const facts = await world.look([...families, ...more, ...(servers.includes(name) ? ofServers : [])], [name])
+      const isUnread = mayRestart && !beforeRestart.has(name)
+      const read = isUnread ? (await world.look(restartFamilies, [name]).catch(nullIfFailed))?.nodes[name] : undefined
+      if (read) beforeRestart.set(name, read)
       return facts.nodes[name] as NodeFacts
     }
     const names = inventory.nodes.map(({ name }) => name)
@@ -111,7 +121,16 @@ export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyNa
       names.flatMap((name, at) => (typeof read[at] === 'string' ? [[name, read[at]] as const] : [])),
     )
     const api = typeof kube === 'string' ? null : kube
-    const sight = { nowMs, pace, nodes, silent, lastSeen, servers, kube: api, recovering: [], allStartPods: false }
+    const noRestart = new Map(
+      nodes.flatMap(({ name, unit }) => {
+        const read = beforeRestart.get(name)
+        // A K3s that has started since has applied it all.
+        const harm = isActive(unit) && read?.unit.mainPid === unit.mainPid && restartHarm(read, api ?? unreachable(''))
+        return harm ? [[name, harm] as const] : []
+      }),
+    )
+    const seen = { nowMs, pace, nodes, silent, lastSeen, servers, kube: api, noRestart }
+    const sight = { ...seen, recovering: [], allStartPods: false }
     const mayRecover = (node: NodeFacts) => {
       const sinceMs = Math.max(unhealthySinceMs.get(node.name) ?? 0, how.restartedMs?.(node.name) ?? 0)
       const limitMs = pace * (isCutOff(sight, node) ? etcdPatienceMs : patienceMs)

@@ -1,6 +1,6 @@
 /**
  * The order of the rollback of a move in place, and of its stages. Each round does the first part from the top that is needed and safe
- * now. A step that is in no part needs no undo: so the way to flannel skips the stages' values, which go with Cilium. Pure.
+ * now. A step for which no part has a rule gets its own undo, unless kinds.ts says that it needs none. Pure.
  */
 import { isInForce } from '../../engine/state.ts'
 import { purgeOf } from '../cleanup/purge.ts'
@@ -13,15 +13,17 @@ import {
   hasOwnPlace,
   isGuard,
   isLastRestart,
+  isLateBackup,
   isMark,
   isOfAddresses,
   isOfStage,
   isOfTraffic,
   isOnHost,
-  isOwn,
   isRestart,
+  isWrittenByUser,
   type Kind,
   named,
+  needsNoUndo,
   replacesServiceLb,
   serviceLbOffBeside,
   startsProbes,
@@ -38,7 +40,7 @@ import {
   type Round,
   type Task,
 } from './round.ts'
-import { fullDisks, hasCiliumPods, hasSwitched, isCutOff, isHealthy, isServer } from './sight.ts'
+import { canGetFlannel, fullDisks, hasCiliumPods, hasSwitched, isCutOff, isHealthy, isServer } from './sight.ts'
 import { withoutPodNetwork } from './stranded.ts'
 
 export interface Part {
@@ -62,6 +64,18 @@ function needsRestart({ step: { stepId }, node, isOpen }: Task): boolean {
   return isOpen || (stepId.startsWith('kube-proxy-') && purgeOf(node, 'kube-proxy') === null)
 }
 
+/** They may have taken away what flannel needs, so they come early. */
+const addedAfterCommit: Part = {
+  title: 'undo your own steps after the commit',
+  has: (step, goal) => goal.at(step.stepId) > goal.at('commit') && hasNoRule(step, goal),
+}
+
+const addedInTrial: Part = {
+  title: 'undo your own steps of the trial',
+  has: (step, goal) => goal.at(step.stepId) < goal.at('commit') && hasNoRule(step, goal),
+  isSafe: (round) => isPast(round, 'switch'),
+}
+
 const beginning: readonly Part[] = [
   {
     title: 'get each node ready for the rollback',
@@ -83,11 +97,7 @@ const beginning: readonly Part[] = [
     needs: 'all',
     waits: true,
   },
-  {
-    // They may have taken away what flannel needs.
-    title: 'undo your own steps after the commit',
-    has: (step, { isFlannel, at }) => isFlannel && isOwn(step) && at(step.stepId) > at('commit'),
-  },
+  addedAfterCommit,
   {
     // On the way to flannel, each node's keeper gives the host ports back.
     title: 'give back host ports and LoadBalancer addresses',
@@ -152,7 +162,8 @@ const toFlannel: readonly Part[] = [
     isNeeded: ({ nodes, behind }, { isOpen }) =>
       isOpen || nodes.some(({ name, handover }) => handover && handover.network !== 'flannel' && !behind.has(name)),
     isSafe(round) {
-      const needed = healthyServers(round).length > 0 ? round.nodes.filter(isHealthy) : round.nodes
+      const able = round.nodes.filter((node) => canGetFlannel(round, node))
+      const needed = able.some(isServer) ? able : round.nodes
       return hasSwitched(round) || needed.every((node) => runsFlannel(node) && !round.behind.has(node.name))
     },
   },
@@ -165,11 +176,7 @@ const toFlannel: readonly Part[] = [
       cordonChanges(round.kube, withoutPodNetwork(round)).flat().length > 0,
     down: withoutPodNetwork,
   },
-  {
-    title: 'undo your own steps of the trial',
-    has: (step, goal) => goal.isFlannel && isOwn(step) && between('switch', 'commit')(step, goal),
-    isSafe: (round) => isPast(round, 'switch'),
-  },
+  addedInTrial,
   {
     title: "remove Cilium's LoadBalancer addresses",
     has: (step, goal) => goal.isFlannel && isOfAddresses(step) && replacesServiceLb(step, goal),
@@ -190,12 +197,13 @@ const withoutCilium: readonly Part[] = [
     title: 'stop Cilium',
     has: named('cilium-stop-way-back'),
     isSafe: (round) =>
-      mayChangeCilium(round) && !round.nodes.some((one) => isHealthy(one) && round.behind.has(one.name)),
+      mayChangeCilium(round) && !round.nodes.some((one) => canGetFlannel(round, one) && round.behind.has(one.name)),
   },
   {
     title: 'stop recording traffic, and remove rules and routes of the move',
     has: (step, goal) =>
-      goal.isFlannel && [isOnHost, suspends, named('measure-commit', 'flows-watched')].some((is) => is(step)),
+      goal.isFlannel &&
+      [isOnHost, suspends, isLateBackup, named('measure-commit', 'flows-watched')].some((is) => is(step, goal)),
     isSafe: (round, { step }) =>
       isPast(round, 'switch') && (round.silent.size === 0 || step.stepId !== 'measure-commit'),
   },
@@ -259,3 +267,10 @@ const end: readonly Part[] = [
 ]
 
 export const order: readonly Part[] = [...beginning, ...formerK3s, ...toFlannel, ...withoutCilium, ...end]
+
+const rules = order.filter((part) => part !== addedAfterCommit && part !== addedInTrial)
+
+const hasNoRule: Kind = (step, goal) => !needsNoUndo(step, goal) && !rules.some(({ has }) => has(step, goal))
+
+/** A step that the user has written, or a built-in one in a place where the rollback has no rule for it. */
+export const isOwn: Kind = (step, goal) => isWrittenByUser(step) || hasNoRule(step, goal)

@@ -4,7 +4,7 @@ import type { NodeFacts } from '../facts/facts.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { isActive } from '../k3s/unit.ts'
 import { firstFew } from '../steps/finding.ts'
-import { fullDisks, isCutOff, isHealthy, lacksQuorum, networkOf, type Sight } from './sight.ts'
+import { fullDisks, isCutOff, isHealthy, lacksQuorum, type Sight, switchedTo } from './sight.ts'
 
 export interface Problem {
   /** One sentence for all the nodes that have this problem. */
@@ -21,7 +21,7 @@ export function problemOf(sight: Sight, node: NodeFacts): Problem | null {
   const { name, unit } = node
   const [listed, network, full] = [
     sight.kube?.nodes.find((one) => one.name === name),
-    networkOf(sight, node),
+    switchedTo(sight, node),
     fullDisks(node),
   ]
   const log = `read journalctl -u ${unit.name}`

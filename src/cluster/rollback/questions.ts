@@ -1,10 +1,13 @@
 /** The harm that a rollback can't avoid on a broken cluster. It asks before each, and its preview warns of them. Pure. */
+import type { Question } from '../../engine/rounds-model.ts'
 import { belowQuorum, deadMember } from '../datastore/quorum.ts'
+import { howToAccept, isAccepted } from '../facts/accepted.ts'
 import { firstFew } from '../steps/finding.ts'
 import type { Work } from './decide.ts'
-import { isOwn, isRestart, named } from './kinds.ts'
+import { isRestart, named } from './kinds.ts'
+import { isOwn } from './order.ts'
 import type { Round, Task } from './round.ts'
-import { deadMembers, etcdIn, hasSwitched, isHealthy, isServer } from './sight.ts'
+import { canGetFlannel, deadMembers, etcdIn, hasSwitched, isHealthy, isServer } from './sight.ts'
 
 /** P4. With one server, the preview says that the API will be down. */
 function lostQuorum(round: Round, { step, node }: Task): string | null {
@@ -25,7 +28,9 @@ function lostQuorum(round: Round, { step, node }: Task): string | null {
 function nodesLeftBehind(round: Round, { step }: Task): string | null {
   const { nodes, silent, servers } = round
   const isInTrial = nodes.some(({ handover }) => handover && !handover.committed && !handover.uncommitted)
-  const unhealthy = nodes.filter((node) => !isHealthy(node) && !node.handover?.uncommitted).map(({ name }) => name)
+  const unhealthy = nodes
+    .filter((node) => !canGetFlannel(round, node) && !node.handover?.uncommitted)
+    .map(({ name }) => name)
   const sick = [...silent.keys(), ...unhealthy]
   if (step.stepId !== 'switch' || sick.length === 0 || isInTrial || hasSwitched(round)) return null
   const [verb, its] = sick.length === 1 ? ['recovers', 'its'] : ['recover', 'their']
@@ -46,13 +51,29 @@ function skippedStages({ goal, stuck }: Round, { step }: Task): string | null {
 }
 
 function skippedOwnStep({ goal, stuck }: Round, { step }: Task): string | null {
-  const own = changesK3s(step) ? goal.steps.find((one) => isOwn(one) && stuck.has(one.stepId)) : undefined
+  const own = changesK3s(step) ? goal.steps.find((one) => stuck.has(one.stepId) && isOwn(one, goal)) : undefined
   return own
     ? `Your step "${own.title}" can't be undone now. If the rollback continues, K3s restarts without that undo.`
     : null
 }
 
 const questions = [lostQuorum, nodesLeftBehind, skippedStages, skippedOwnStep]
+
+/** To wait for the missing server, or to remove a dead member, would avoid this harm. So `--yes` does not accept it. */
+const quorumLost = 'quorum-lost-in-rollback'
+
+/**
+ * undefined: the operator has agreed to all that this work does.
+ * @param accepted the names in the inventory
+ */
+export function openQuestion(work: Work, agreed: readonly string[], accepted: readonly string[]): Question | undefined {
+  const text = questionsAbout(work, work.ready).find((one) => !agreed.includes(one))
+  if (text === undefined) return undefined
+  if (isAccepted(quorumLost, accepted) || !work.ready.some((task) => lostQuorum(work.round, task) === text))
+    return { text }
+  const toAccept = `If you can, bring back etcd's missing members first. Otherwise leave out --yes, or ${howToAccept([quorumLost])}`
+  return { text, toAccept }
+}
 
 export const questionsAbout = ({ round }: Work, tasks: readonly Task[]): string[] =>
   tasks.flatMap((task) => questions.flatMap((ask) => ask(round, task) ?? []))

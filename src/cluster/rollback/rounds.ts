@@ -8,10 +8,10 @@ import { clusterPace } from '../host/pace.ts'
 import { decide, survey, type Work } from './decide.ts'
 import { ending } from './ending.ts'
 import type { Goal } from './goal.ts'
-import { isOwn, isRestart } from './kinds.ts'
+import { isRestart } from './kinds.ts'
 import { lookout, type Outlook, type RunOnWorld } from './look.ts'
-import { order } from './order.ts'
-import { questionsAbout } from './questions.ts'
+import { isOwn, order } from './order.ts'
+import { openQuestion } from './questions.ts'
 import { isHealthy } from './sight.ts'
 import { mayRepeat, type Try } from './tries.ts'
 
@@ -23,23 +23,24 @@ export const urgentLookMs = 2_000
 const awayMs = 600_000
 
 /** Whether the switch back is the first thing to do. It then waits for no look. */
-export const isUrgent = ({ steps }: Goal, state: RunState): boolean =>
-  steps.find((step) => !isOwn(step) && isInForce(state, step.stepId))?.stepId === 'switch' &&
+export const isUrgent = (goal: Goal, state: RunState): boolean =>
+  goal.steps.find((step) => isInForce(state, step.stepId) && !isOwn(step, goal))?.stepId === 'switch' &&
   // After a commit, only a look shows whether the nodes have flannel again.
   (state.steps.get('commit')?.status ?? 'undone') === 'undone'
 
 export const partsOf = (goal: Goal) =>
   order.map((part) => ({ part, steps: goal.steps.filter((step) => part.has(step, goal)) }))
 
-function lookoutOf({ world, facts }: RunOnWorld, goal: Goal) {
+function lookoutOf({ world, facts }: RunOnWorld, goal: Goal, state: RunState) {
   const readsRules = !goal.isFlannel && goal.steps.some(({ stepId }) => stepId === 'kube-proxy-off-flags')
-  return lookout(world, clusterPace(facts), readsRules ? ['iptables'] : [])
+  const mayRestart = goal.steps.some((step) => isRestart(step) && state.steps.has(step.stepId))
+  return lookout(world, clusterPace(facts), readsRules ? ['iptables'] : [], mayRestart)
 }
 
 /** @param toFlannel the command that the rollback offers if it can't reach a goal on Cilium */
 export function roundsOf(run: RunOnWorld, goal: Goal, state: RunState, emit: Emit, toFlannel?: string): Rounds {
   const { clock, inventory } = run.world
-  const [look, parts] = [lookoutOf(run, goal), partsOf(goal)]
+  const [look, parts] = [lookoutOf(run, goal, state), partsOf(goal)]
   const [tries, agreed]: [Try[], string[]] = [[], []]
   let [silent, reachedMs]: [Down | undefined, number] = [undefined, clock.nowMs()]
   let lastRound = { situation: '', isLastChance: false }
@@ -73,7 +74,7 @@ export function roundsOf(run: RunOnWorld, goal: Goal, state: RunState, emit: Emi
       )
     const lastUndone = tries.at(-1)?.error ? undefined : tries.at(-1)?.stepId
     const work = [...survey(goal, sight, now(), { mayTry, lastUndone })]
-    const questionOf = (one: Work) => questionsAbout(one, one.ready).find((text) => !agreed.includes(text))
+    const questionOf = (one: Work) => openQuestion(one, agreed, inventory.accept)
     const notes = now().notes.slice(state.notes.length)
     const changes = notes.flatMap(({ stepId, message }) => (stepId === 'cordon-left-behind' ? message : []))
     const decision = decide(work, questionOf) ?? ending(run, goal, { sight, work }, { tries, changes, toFlannel })
@@ -100,6 +101,6 @@ export function roundsOf(run: RunOnWorld, goal: Goal, state: RunState, emit: Emi
 
 /** Takes no lock, and changes nothing. */
 export async function outlookOf(run: RunOnWorld, goal: Goal, state: RunState, onceMs = oneTryMs): Promise<Outlook> {
-  const sight = await lookoutOf(run, goal)({ onceMs })
+  const sight = await lookoutOf(run, goal, state)({ onceMs })
   return { sight, work: [...survey(goal, sight, state, { mayTry: () => true })] }
 }

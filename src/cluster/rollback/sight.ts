@@ -1,5 +1,6 @@
 /** What one round of a rollback has read, and what follows from it for each node. Pure. */
 import type { KubeFacts } from '../../access/kube/facts.ts'
+import type { Finding } from '../../engine/model.ts'
 import type { NodeRow } from '../../engine/operator.ts'
 import type { Member } from '../datastore/members.ts'
 import { type EtcdState, etcdState, isMember, votes } from '../datastore/quorum.ts'
@@ -24,11 +25,17 @@ export interface Sight {
   /** The nodes that are not healthy, and have not had their time to recover by themselves. */
   recovering: readonly string[]
   allStartPods: boolean
+  /** The nodes whose K3s runs and must not be restarted, with why. */
+  noRestart: ReadonlyMap<string, Finding>
 }
 
 export const isServer = ({ unit }: NodeFacts): boolean => unit.role === 'server'
 
 export const isHealthy = (node: NodeFacts): boolean => isActive(node.unit) && (!isMember(node) || votes(node))
+
+/** Whether the switch to flannel waits for this node. */
+export const canGetFlannel = ({ noRestart }: Sight, node: NodeFacts): boolean =>
+  isHealthy(node) && (runsFlannel(node) || !noRestart.has(node.name))
 
 /** Only if the other members have a leader. Without a quorum, no member is to blame. */
 export const isCutOff = ({ nodes }: Sight, node: NodeFacts): boolean =>
@@ -49,10 +56,23 @@ export function deadMembers(sight: Sight): Member[] {
 export const isReady = ({ kube }: Sight, name: string): boolean =>
   kube?.nodes.some((node) => node.name === name && node.ready) === true
 
-export const hasCiliumPods = ({ network }: NodeFacts): boolean =>
-  network.links.some(({ name }) => /^lxc[0-9a-f]{12}$/.test(name))
+const hasEndpoint = (link: string): boolean => /^lxc[0-9a-f]{12}$/.test(link)
 
-export function networkOf({ kube }: Sight, node: NodeFacts): NodeRow['network'] {
+export const hasCiliumPods = ({ network }: NodeFacts): boolean => network.links.some(({ name }) => hasEndpoint(name))
+
+/**
+ * The node has booted with flannel, and its new keeper has followed the cluster to Cilium, which moves no pod without an endpoint. A
+ * pod that starts in the trial looks the same for a moment.
+ */
+export const hasStrayPods = ({ handover }: NodeFacts): boolean =>
+  handover?.network === 'cilium' && !handover.committed && !handover.bridged.every(hasEndpoint)
+
+/** What carries the pods. */
+export const networkOf = (sight: Sight, node: NodeFacts): NodeRow['network'] =>
+  hasStrayPods(node) && !hasCiliumPods(node) ? 'flannel' : switchedTo(sight, node)
+
+/** Where the node's routes lead. */
+export function switchedTo({ kube }: Sight, node: NodeFacts): NodeRow['network'] {
   if (!node.handover && !hasCiliumPods(node))
     return runsFlannel(node) ? 'flannel' : kube?.cilium.daemonSet === null ? 'none' : 'cilium'
   return node.handover ? (node.handover.network ?? 'unknown') : 'cilium'
@@ -65,11 +85,11 @@ export const strangers = ({ kube, nodes, silent }: Sight): string[] =>
     .filter((name) => !silent.has(name) && !nodes.some((node) => node.name === name))
     .filter((name) => kube?.cilium.agents.some(({ node }) => node === name))
 
-export const hasSwitched = (sight: Sight): boolean => sight.nodes.some((node) => networkOf(sight, node) === 'flannel')
+export const hasSwitched = (sight: Sight): boolean => sight.nodes.some((node) => switchedTo(sight, node) === 'flannel')
 
 /** The nodes that answer, and are still on Cilium while others are on flannel. */
 export const stillOnCilium = (sight: Sight): NodeFacts[] =>
-  hasSwitched(sight) ? sight.nodes.filter((node) => networkOf(sight, node) === 'cilium') : []
+  hasSwitched(sight) ? sight.nodes.filter((node) => switchedTo(sight, node) === 'cilium') : []
 
 /** systemd and containerd need about this much. */
 const leastFreeBytes = 16 * 1024 ** 2

@@ -3,7 +3,7 @@ import { notUndone } from '../../engine/state.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { hasOurCordon } from './cordon.ts'
 import type { Round } from './round.ts'
-import { networkOf } from './sight.ts'
+import { switchedTo } from './sight.ts'
 
 /** A node whose K3s has flannel follows the switch by itself. */
 function lacksFlannel({ lastSeen, servers, state }: Round, name: string): boolean {
@@ -22,7 +22,7 @@ export function withoutPodNetwork(round: Round): string[] {
   const staysCordoned = (name: string) => round.kube?.nodes.some((node) => node.name === name && hasOurCordon(node))
   const silent = [...round.silent.keys()].filter((name) => staysCordoned(name) || lacksFlannel(round, name))
   const behind = round.nodes.filter(
-    (node) => round.behind.has(node.name) && !(runsFlannel(node) && networkOf(round, node) === 'flannel'),
+    (node) => round.behind.has(node.name) && !(runsFlannel(node) && switchedTo(round, node) === 'flannel'),
   )
   return [...silent, ...behind.map(({ name }) => name)]
 }

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import type { NodeFacts } from '../../../src/cluster/facts/facts.ts'
 import { decide, survey } from '../../../src/cluster/rollback/decide.ts'
 import { goalOf } from '../../../src/cluster/rollback/goal.ts'
-import { questionsAbout } from '../../../src/cluster/rollback/questions.ts'
+import { openQuestion } from '../../../src/cluster/rollback/questions.ts'
 import type { Sight } from '../../../src/cluster/rollback/sight.ts'
 import { CLUSTER, type Plan, type PlannedStep } from '../../../src/engine/model.ts'
 import type { JournalEntry } from '../../../src/engine/records.ts'
@@ -32,7 +32,12 @@ const steps: [string, string, string[]][] = [
   ['services-agents-back', 'stage.agents-way-back', [CLUSTER]],
   ['services-values', 'cilium.values-set', [CLUSTER]],
 ]
-const planned = steps.map(([stepId, operation]) => ({ stepId, operation, phaseId: 'all', undo: { how: '' } }))
+const planned = steps.map(([stepId, operation]) => ({
+  stepId,
+  operation,
+  phaseId: 'all',
+  undo: ['k3s.restarted', 'none'].includes(operation) ? { notNeeded: '' } : { how: '' },
+}))
 const plan = { steps: planned as PlannedStep[] } as Plan
 
 type Condition = 'on Cilium' | 'restarted' | 'ready' | 'on flannel' | 'stopped' | 'starting' | 'silent'
@@ -68,6 +73,7 @@ function nodeIn(name: string, condition: Condition): NodeFacts {
       : null,
     handover: {
       network: condition === 'on flannel' ? 'flannel' : 'cilium',
+      bridged: [],
       committed: !['ready', 'on flannel'].includes(condition),
       uncommitted: ['ready', 'on flannel'].includes(condition),
     },
@@ -104,9 +110,10 @@ function next({
     kube: noApi ? null : { ...kube, nodes: names.map((name) => ({ ...kube.nodes[0], name })) },
     recovering: names.filter((name) => conditionOf(name) === 'starting'),
     allStartPods: true,
+    noRestart: new Map(),
   }
   const work = [...survey(goalOf(plan, to), sight, state, { mayTry: (stepId) => !failed.includes(stepId) })]
-  const decision = decide(work, (one) => (isAgreed ? undefined : questionsAbout(one, one.ready)[0]))
+  const decision = decide(work, (one) => (isAgreed ? undefined : openQuestion(one, [], [])))
   if (decision === null) return 'nothing'
   if (decision.kind !== 'act') return `${decision.kind}: ${Object(decision).text}`
   const without = (down: readonly string[]) => (down.length > 0 ? ` without ${down.join(' ')}` : '')

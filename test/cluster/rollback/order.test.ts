@@ -1,7 +1,10 @@
 import { expect, test } from 'vitest'
 import { goalOf } from '../../../src/cluster/rollback/goal.ts'
+import { isOwn } from '../../../src/cluster/rollback/order.ts'
 import { partsOf } from '../../../src/cluster/rollback/rounds.ts'
+import { joinedPlan } from '../../../src/engine/joined-runs.ts'
 import { planOf } from '../../report/course.ts'
+import { homePlan } from '../../support/home-plan.ts'
 import { keepInventory } from '../../support/kept-facts.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
@@ -34,6 +37,18 @@ test("every step that has an undo is in the order, but for the values that Ciliu
   const lacking = (to: string | null) =>
     goalOf(plan, to).steps.flatMap(({ stepId }) => (order(to).includes(stepId) ? [] : stepId))
   expect([null, 'canary', 'cilium-beside', 'proved'].map(lacking)).toEqual([['cilium-alone'], ['cilium-alone'], [], []])
+})
+
+test("no step of the built-in move and its stages counts as a user's own, also not in a later run", async () => {
+  const whole = await homePlan({ kubeProxyReplacement: true, bpf: { masquerade: true }, envoy: { enabled: false } })
+  const isOfMove = ({ phaseId }) => plan.steps.some((step) => step.phaseId === phaseId)
+  const steps = whole.steps.filter((step) => !isOfMove(step) || ['safety', 'validate'].includes(step.phaseId))
+  const later = {
+    runId: 'later',
+    plan: { ...whole, steps: steps.filter(({ stepId }) => !/^(origin-gone|flows-unwatched)$/.test(stepId)) },
+  }
+  for (const goal of [goalOf(whole, null), goalOf(whole, 'proved'), goalOf(joinedPlan(plan, [later]), null)])
+    expect(goal.steps.filter((step) => isOwn(step, goal)).map(({ stepId }) => stepId)).toEqual([])
 })
 
 test('a rollback into the commit, and one of a move that restarts pods, go in reverse order', () => {

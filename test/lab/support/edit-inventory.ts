@@ -6,3 +6,7 @@ export function editInventory({ inventoryFile }: { inventoryFile: string }, edit
   edit(inventory)
   writeFileSync(inventoryFile, inventory.toString())
 }
+
+/** For a rollback with `--yes` while etcd can spare no member. */
+export const acceptLostQuorum = (place: { inventoryFile: string }): void =>
+  editInventory(place, (inventory) => inventory.set('accept', ['quorum-lost-in-rollback']))
