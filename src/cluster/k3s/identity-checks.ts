@@ -52,14 +52,15 @@ export function sameTokens(facts: Facts, level: Level): Finding[] {
   const found = (['server', 'agent'] as const).flatMap((role) => {
     const [changed, unknown] = ['changed', 'unknown'].map((state) => named(({ logins }) => logins?.[role] === state))
     const [flag, file] = [tokenFiles[role], `/var/lib/rancher/k3s/server/${tokenFiles[role]}`]
-    const rotated =
+    // Without an agent token, that file is a link to the server's token, which K3s would take as a new password.
+    const fix =
       role === 'server'
-        ? '. If you have run k3s token rotate, instead give every node the new token, and restart K3s on the servers one at a time'
-        : ''
+        ? `set token there to the content of ${file}. If you have run k3s token rotate, instead give every node the new token, and restart K3s on the servers one at a time`
+        : `if ${file} is a symbolic link there, remove agent-token from the configuration. If it is a regular file, set agent-token to its content`
     if (changed)
       return check[level](
         `the ${flag} in K3s' configuration on ${changed} is not the one that K3s runs with. After a restart, K3s may refuse to start there`,
-        `set ${flag} there to the content of ${file}${rotated}`,
+        fix,
       )
     return unknown
       ? check.unsure(
