@@ -5,7 +5,7 @@ import { printedJson } from '../base/visible.ts'
 import { standingOf } from '../cluster/cilium/standing.ts'
 import { withFindingIds } from '../cluster/earlier-releases/findings.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
-import type { Plan, PlannedStep } from '../engine/model.ts'
+import { isBlocking, type Plan, type PlannedStep } from '../engine/model.ts'
 import { readPlanFile, writePlanFile } from '../engine/plan-file.ts'
 import { valuesFileOf } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
@@ -88,7 +88,10 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
   if (output !== undefined) {
     await writeNamed(output, () => writePlanFile(output, { plan, facts }))
     const until = plan.steps.some(({ stepId }) => stepId === 'trial') ? ' --until trial' : ''
-    process.stderr.write(`Saved the plan in ${output}. To run it: migrate run ${output}${namedAgain(flags)}${until}\n`)
+    const next = plan.findings.some(isBlocking)
+      ? "It is blocked, so it can't be run. Fix what blocks it, and plan again"
+      : `To run it: migrate run ${output}${namedAgain(flags)}${until}`
+    process.stderr.write(`Saved the plan in ${output}. ${next}\n`)
   }
 }
 

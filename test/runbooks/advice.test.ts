@@ -191,6 +191,43 @@ const ofTheNetwork: Case[] = [
   ],
 ]
 
+const fromBlock = (cidr: string, port = 8080) =>
+  policy({ ingress: [{ from: [{ ipBlock: { cidr } }], ports: [{ port }] }] })
+const toBlock = (cidr: string) =>
+  policy({ policyTypes: ['Egress'], egress: [{ to: [{ ipBlock: { cidr } }], ports: [{ port: 9100 }] }] })
+const podName = { 'statefulset.kubernetes.io/pod-name': 'db-0' }
+const withoutFaults = cilium({ version: '1.19.10' })
+
+const ofPolicies: Case[] = (
+  [
+    [
+      'corrections that are off',
+      'policies-same',
+      both(toBlock('192.168.77.0/24'), cilium({ correctPolicies: false })),
+      /IPv4/,
+    ],
+    ['egress to one node', 'policies-same', toBlock('192.168.77.14/32')],
+    ['egress to all nodes, by IPv4 alone', 'policies-same', toBlock('192.168.77.0/24'), dual],
+    ["ingress from one node's tunnel", 'policies-same', fromBlock('10.42.2.0/32'), tunnel],
+    ["ingress from one node's own address", 'policies-same', fromBlock('192.168.77.13/32'), /host-gw/],
+    [
+      'a label that Cilium ignores',
+      'policies-same',
+      both(pod({ name: 'db-0', labels: { ...podName } }), policy({ podSelector: { matchLabels: podName } })),
+    ],
+    ['SCTP', 'policies-same', policy({ ingress: [{ ports: [{ port: 9, protocol: 'SCTP' }] }] })],
+    [
+      'ingress from one pod',
+      'policies-same',
+      both(
+        pod({ name: 'db-0', owner: 'StatefulSet/db', labels: { app: 'db' }, ip: '10.42.0.77' }),
+        fromBlock('10.42.0.77/32'),
+      ),
+      /vxlan, IPv4/,
+    ],
+  ] satisfies Case[]
+).map(([what, id, spoil, only]) => [what, id, both(withoutFaults, spoil), only ?? /./])
+
 /** No backend or family changes these, so one network is enough. */
 const ofTheHosts: Case[] = [
   ['an edit that K3s has not read', 'k3s-flags-applied', onServers(flag('disable-kube-proxy', 'true'))],
@@ -272,7 +309,8 @@ const problems = (facts: Facts, inventory: Inventory) =>
 const networks = ['vxlan', 'host-gw', 'wireguard-native'].flatMap((one) => [`${one}, IPv4`, `${one}, dual-stack`])
 
 describe.each(networks)('%s', (network) => {
-  const cases = network === networks[0] ? [...ofTheNetwork, ...ofTheHosts] : ofTheNetwork
+  const cases =
+    network === networks[0] ? [...ofTheNetwork, ...ofPolicies, ...ofTheHosts] : [...ofTheNetwork, ...ofPolicies]
   test.each(cases.filter(([, , , only]) => only?.test(network) ?? true))('%s', (_, id, spoil) => {
     const facts = runningOn(network.split(',')[0] ?? '', { dualStack: dual.test(network) })
     const inventory = structuredClone(keepInventory)

@@ -1,8 +1,12 @@
 /** Does to the facts and the inventory what a finding advises, going by its words alone, as a person would. */
 import { parse } from 'yaml'
+import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
+import { backendOf } from '../../src/cluster/flannel/network.ts'
 import { firewallFamily } from '../../src/cluster/host/firewall.ts'
-import { workloadForKubectl } from '../../src/cluster/pods/workload.ts'
+import { namespacedName } from '../../src/cluster/pods/namespaced-name.ts'
+import { flowNameOf, workloadForKubectl, workloadTitle } from '../../src/cluster/pods/workload.ts'
+import { matches } from '../../src/cluster/policies/verdict.ts'
 import { withValue } from '../../src/cluster/values/paths.ts'
 import type { Finding } from '../../src/engine/model.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
@@ -99,6 +103,16 @@ const files: Action[] = [
       else Object.assign(cilium, { [key]: Number(value) })
     },
   ],
+  [
+    /remove correctPolicies: false from the inventory/g,
+    ({ inventory: { cilium } }) => Object.assign(cilium, { correctPolicies: true }),
+  ],
+  [/cilium\.loadBalancerPool from the inventory/g, ({ inventory: { cilium } }) => delete cilium.loadBalancerPool],
+  [/^remove ([\w.]+) from your values/g, (scene, path) => writeValue(scene, path, undefined)],
+  [
+    /^set ([\w.]+): (\w+) (?:\(beta\) )?under cilium\.values/g,
+    (scene, path, value) => writeValue(scene, path, parse(value)),
+  ],
   [/set another cilium\.tunnelPort/g, ({ inventory: { cilium } }) => cilium.tunnelPort++],
   [
     /add the node under "nodes" in the inventory$/g,
@@ -158,6 +172,71 @@ const k3s: Action[] = [
   [/"KillMode=(\w+)"/g, ({ node }, killMode) => Object.assign(node.unit, { killMode })],
 ]
 
+/** The policy that a finding begins with. */
+function policyOf({ facts, finding }: Scene) {
+  const found = facts.kube.policies.find((one) => new RegExp(`${namespacedName(one)}\\b`).test(finding.detail))
+  if (found === undefined) throw new Error(`this finding names no policy: ${finding.detail}`)
+  return found
+}
+
+function addPeers(scene: Scene, peers: object[]): void {
+  const { spec } = policyOf(scene)
+  const added = policySpecSchema.parse({ ingress: [{ from: peers }] }).ingress.flatMap(({ from }) => from)
+  for (const rule of spec.ingress) rule.from.push(...added)
+  for (const rule of spec.egress) rule.to.push(...added)
+}
+
+const blocksFor = (addresses: (string | null | undefined)[]) =>
+  addresses.flatMap((one) => (one ? { ipBlock: { cidr: `${one.split('/')[0]}/${one.includes(':') ? 128 : 32}` } } : []))
+const internalIps = ({ facts }: Scene) => facts.kube.nodes.flatMap((node) => [node.internalIp, node.internalIp6])
+
+const objects: Action[] = [
+  [
+    /set externalTrafficPolicy: (Local|Cluster) on ((?:\S+\/[\w-]+(?:, )?)+)/g,
+    ({ facts }, policy, names) => {
+      for (const one of facts.kube.services)
+        if (names.split(/, ?/).includes(namespacedName(one))) one.localOnly = policy === 'Local'
+    },
+  ],
+  [/add an ipBlock for (\S+) to the policy/g, (scene, cidr) => addPeers(scene, [{ ipBlock: { cidr } }])],
+  [/cover every InternalIP of every node/g, (scene) => addPeers(scene, blocksFor(internalIps(scene)))],
+  [
+    /by the first address of each of its pod ranges, or with host-gw by its InternalIP/g,
+    (scene) => {
+      const ranges = scene.facts.kube.nodes.flatMap((node) => [node.podCidr, node.podCidr6])
+      addPeers(scene, blocksFor(backendOf(scene.facts) === 'host-gw' ? internalIps(scene) : ranges))
+    },
+  ],
+  [
+    /add a podSelector and a namespaceSelector for these pods to the rule/g,
+    (scene) => {
+      const named = scene.facts.kube.pods.filter((pod) => scene.finding.detail.includes(`${workloadTitle(pod)} ->`))
+      addPeers(
+        scene,
+        named.map(({ labels: { app } }) => ({ podSelector: { matchLabels: { app } }, namespaceSelector: {} })),
+      )
+    },
+  ],
+  [
+    /give these pods a label of their own, and select that/g,
+    (scene) => {
+      const { spec } = policyOf(scene)
+      for (const { labels } of scene.facts.kube.pods) if (matches(spec.podSelector, labels)) labels.own = 'yes'
+      spec.podSelector = { matchLabels: { own: 'yes' }, matchExpressions: [] }
+    },
+  ],
+  [
+    /delete the policies that you do not want enforced/g,
+    ({ facts: { kube } }) => Object.assign(kube, { policies: [] }),
+  ],
+  [
+    /^give these pods hostNetwork/g,
+    ({ facts, finding }) => {
+      for (const pod of facts.kube.pods) if (finding.detail.startsWith(flowNameOf(pod))) pod.hostNetwork = true
+    },
+  ],
+]
+
 const commands: Action[] = [
   [
     /systemctl stop ([\w. -]+\.(?:service|timer))/g,
@@ -186,7 +265,7 @@ const commands: Action[] = [
 /** Changes its arguments. @throws if it understands nothing of the advice */
 export function follow(finding: Finding, facts: Facts, inventory: Inventory): void {
   const scene = { facts, inventory, finding, node: facts.nodes[finding.target ?? ''] as Scene['node'] }
-  const steps = [...firewalls, ...files, ...k3s, ...commands].flatMap(([words, act]) =>
+  const steps = [...firewalls, ...files, ...k3s, ...objects, ...commands].flatMap(([words, act]) =>
     [...(finding.fix ?? '').matchAll(words)].map(
       ([, ...groups]) =>
         () =>

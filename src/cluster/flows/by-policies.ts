@@ -2,10 +2,13 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { kubeRouterEnforces, letRunCorrect, whyDifferent } from '../policies/checks.ts'
 import { decidersOf, reasonFinder } from '../policies/compare.ts'
 import { blocksOf } from '../policies/ends.ts'
 import type { Enforcer } from '../policies/enforcers.ts'
+import { senderAddress } from '../policies/node-addresses.ts'
+import { stranger } from '../policies/outside-clients.ts'
 import { type End, type Flow, judgeOf, type Policy } from '../policies/verdict.ts'
 import { firstFew } from '../steps/finding.ts'
 import type { FlowEnd, RecordedFlow } from './facts.ts'
@@ -15,8 +18,6 @@ export interface Cause {
   fix: string
 }
 
-/** An address that no policy names. */
-const stranger: End = { kind: 'address', address: '203.0.113.1' }
 const protocols: Readonly<Record<string, Flow['protocol']>> = { tcp: 'TCP', udp: 'UDP', sctp: 'SCTP' }
 const named = (policies: Iterable<Policy>) => firstFew([...policies].map((one) => `${one.namespace}/${one.name}`))
 
@@ -59,8 +60,15 @@ export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: PodsOf, isCo
   const isEnforced = Object.values(facts.nodes).some(kubeRouterEnforces)
   const connectionsOf = connectionFinder(facts.kube, podsOf)
 
-  function causeOf(flow: Flow, { masqueraded, client }: RecordedFlow): Cause | null {
-    const isHidden = masqueraded && client.kind === 'network'
+  const keepingClients = new Set(facts.kube.services.filter(({ localOnly }) => localOnly).map(namespacedName))
+  const senders = facts.kube.nodes.map(
+    (node): End => ({ kind: 'node', name: '', addresses: [senderAddress(facts, node)] }),
+  )
+
+  function causeOf(flow: Flow, { masqueraded, client, service }: RecordedFlow): Cause | null {
+    // The Service decides as it is now. A recording, and conntrack, keep connections from before an edit.
+    const isHidden = masqueraded && client.kind === 'network' && !keepingClients.has(service ?? '')
+    const local = `set externalTrafficPolicy: Local on ${service ?? "the server's Service"}`
     const seen = isHidden ? { ...flow, from: stranger } : flow
     if (judges.later.verdict(seen).allowed !== false) return null
     const selecting = [
@@ -75,12 +83,18 @@ export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: PodsOf, isCo
         why: `under ${named(selecting)}, Cilium allows only TCP, UDP and SCTP to the listed ports, and no ping`,
         fix: 'allow the flow in a policy rule without ports',
       }
-    // The policies have changed since.
-    if (judges.today.verdict(flow).allowed === false) return null
+    if (judges.today.verdict(flow).allowed === false) {
+      // Otherwise the policies have changed since.
+      if (!isHidden || !senders.some((from) => judges.today.verdict({ ...flow, from }).allowed)) return null
+      return {
+        why: `${named(selecting)} admits only the node that masquerades the client, and Cilium will see a client from outside`,
+        fix: `add an ipBlock for ${client.name} to the policy, and ${local}`,
+      }
+    }
     if (isHidden)
       return {
         why: `the node masquerades the client, so that no ipBlock of ${named(selecting)} matches it under Cilium`,
-        fix: "set externalTrafficPolicy: Local on the server's Service",
+        fix: local,
       }
     const { why, fix } = whyDifferent(reasonOf(flow, false))
     return {

@@ -95,6 +95,11 @@ export function suspectFinder(kube: Facts['kube'], pods: ReadonlyMap<string, rea
 export const routersOf = ({ client, server }: RecordedFlow): string[] =>
   [client, server].flatMap((end) => (end.kind === 'network' && end.behind) || [])
 
+const ownersOf = ({ client, server }: RecordedFlow): string[] =>
+  [client, server].flatMap((end: FlowEnd) =>
+    end.kind === 'workload' ? end.name : (end.kind === 'network' && end.behind) || [],
+  )
+
 /** TCP that nobody answered did not work, and neither did a group without a listener. Other protocols may go one way only. */
 export const mayHaveWorked = ({ answered, protocol, server }: RecordedFlow): boolean =>
   answered || !(['tcp', 'icmp'].includes(protocol) || (server.kind === 'group' && protocol === 'udp'))
@@ -116,20 +121,26 @@ export function lossesOf(context: PlanningContext, recorded: Flows): Loss[] {
     return near.length === 0 ? null : { ...foreignSource(`perhaps ${firstFew(near)}`, set), doubt }
   }
 
-  function doubtOf({ answered, client, server }: RecordedFlow): Pick<Loss, 'doubt'> {
-    const owners = [client, server].flatMap((end: FlowEnd) =>
-      end.kind === 'workload' ? end.name : (end.kind === 'network' && end.behind) || [],
-    )
-    const gone = owners.find((workload) => !pods.has(workload))
+  function doubtOf(flow: RecordedFlow): Pick<Loss, 'doubt'> {
+    const gone = ownersOf(flow).find((workload) => !pods.has(workload))
     if (gone !== undefined) return { doubt: `${gone} has no pod on the pod network now` }
-    return answered ? {} : { doubt: 'the flow got no answer on flannel' }
+    return flow.answered ? {} : { doubt: 'the flow got no answer on flannel' }
   }
 
-  return recorded.flows.filter(mayHaveWorked).flatMap((flow) => {
-    for (const { set, byPolicies } of sets) {
-      const cause = byDatapath(flow, set) ?? byPolicies(flow) ?? throughRouter(flow, set)
-      if (cause !== null) return [{ flow, stage: set.stage, ...doubtOf(flow), ...cause }]
-    }
-    return []
-  })
+  // Several remedies say so. Cilium does not see what such pods send and get.
+  const onHost = new Set(facts.kube.pods.filter(({ hostNetwork }) => hostNetwork).map(flowNameOf))
+  const hasLeft = (flow: RecordedFlow) => {
+    const owners = ownersOf(flow)
+    return owners.length > 0 && owners.every((workload) => onHost.has(workload) && !pods.has(workload))
+  }
+
+  return recorded.flows
+    .filter((flow) => mayHaveWorked(flow) && !hasLeft(flow))
+    .flatMap((flow) => {
+      for (const { set, byPolicies } of sets) {
+        const cause = byDatapath(flow, set) ?? byPolicies(flow) ?? throughRouter(flow, set)
+        if (cause !== null) return [{ flow, stage: set.stage, ...doubtOf(flow), ...cause }]
+      }
+      return []
+    })
 }

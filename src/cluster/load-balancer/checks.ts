@@ -3,6 +3,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { isInCidr } from '../facts/cidr.ts'
 import type { Facts } from '../facts/facts.ts'
 import { serviceLbRuns } from '../k3s/service-flags.ts'
+import { admitsByAddress, outsideClientsOf } from '../policies/outside-clients.ts'
 import { matches } from '../policies/verdict.ts'
 import { about, firstFew, readAgain } from '../steps/finding.ts'
 import { isOn } from '../values/paths.ts'
@@ -11,7 +12,7 @@ import { writtenValues } from '../values/written.ts'
 import type { Balancers } from './facts.ts'
 import { ifAny, kept, movable, readyPodsOf } from './findings.ts'
 import { metalLbStaysOff } from './keepers.ts'
-import { type Layout, policiesFor } from './layout.ts'
+import { type Layout, type Placed, policiesFor } from './layout.ts'
 import { servicesMarked } from './marked.ts'
 import { differences, metalLbAddressesKept, metalLbMovable } from './metallb-checks.ts'
 import { titleOf } from './names.ts'
@@ -20,8 +21,55 @@ import { poolFits } from './pool-checks.ts'
 
 const reached = about('addresses-reached', 'clients reach the node that announces an address')
 
-/** @param devices Cilium's, as its values or its ConfigMap have them */
-function announcersFit(facts: Facts, layout: Layout, devices: readonly string[]): Finding[] {
+/**
+ * Cilium announces an address from any node that may, whether it has a pod of the Service or not: its l2-announcements.rst. Every
+ * case gets one remedy, which no other check contradicts.
+ */
+function clientsArrive(
+  facts: Facts,
+  layout: Layout,
+  one: Placed,
+  announcers: readonly string[],
+  mode: string,
+): Finding[] {
+  const service = facts.kube.services.find((known) => titleOf(known) === titleOf(one.service))
+  if (service === undefined) return []
+  const what = `${titleOf(service)} (${one.addresses[0]})`
+  const withPod = new Set(readyPodsOf(facts, one).map(({ node }) => node))
+  const withoutPod = announcers.filter((name) => !withPod.has(name))
+  // With direct server return, the pod's node sees the client: Cilium's kubeproxy-free.rst.
+  const isDirect = (inMode: string) =>
+    inMode === 'dsr' || (inMode === 'hybrid' && service.ports.every(({ protocol }) => protocol === 'TCP'))
+  const needsClient = admitsByAddress(facts, { ...service, addresses: one.addresses })
+  const isForwarded = withoutPod.length > 0 || (!service.localOnly && withPod.size > 1)
+  // Cluster is safe only once the cluster has that mode, and not while the values merely ask for it.
+  const isClusterSafe = !needsClient || isDirect(service.localOnly ? presentSettings(facts).mode : mode)
+  const stay = `remove l2announcements from your values${layout.from === 'MetalLB' ? '' : ' and cilium.loadBalancerPool from the inventory'}, so that ${layout.from} stays`
+  if (isForwarded && !isClusterSafe)
+    return [
+      reached.harms(
+        [outsideClientsOf(service)],
+        `a policy admits the clients of ${what} by ipBlock, so they must enter at the pod's node, with externalTrafficPolicy: Local. Cilium can't make an address follow its pod, and these clients would be dropped`,
+        `${stay}. The alternatives are in docs/load-balancer.md#a-policy-that-admits-clients-by-ipblock`,
+      ),
+    ]
+  if (!service.localOnly) return []
+  const remedy = isClusterSafe ? `set externalTrafficPolicy: Cluster on ${titleOf(service)}` : stay
+  if (isForwarded)
+    return [
+      reached.blocks(
+        `${what} has externalTrafficPolicy: Local. Cilium may announce it from ${firstFew(withoutPod)}, where the Service has no ready pod, and clients would be dropped`,
+        `${remedy}, or run a pod of the Service on every node that may announce`,
+      ),
+    ]
+  const stuck = `${what} has externalTrafficPolicy: Local. The Service's address stays on a node, and drops clients, while the pod there restarts`
+  // MetalLB moves the address to another pod's node meanwhile.
+  return layout.from === 'MetalLB' && announcers.length > 1
+    ? [reached.harms([`address-stays-on-node:${titleOf(service)}`], stuck, remedy)]
+    : [reached.notes(stuck, 'nothing to do: that is so today too')]
+}
+
+function announcersFit(facts: Facts, layout: Layout, { devices, mode }: Settings): Finding[] {
   const isDevice = (name: string) =>
     devices.some((one) => (one.endsWith('+') ? name.startsWith(one.slice(0, -1)) : one === name))
   const found = layout.placed.flatMap((one): Finding[] => {
@@ -37,12 +85,6 @@ function announcersFit(facts: Facts, layout: Layout, devices: readonly string[])
       .filter(({ addresses }) => addresses.some((network) => isInCidr(address, network)))
       .map(({ name }) => name)
     const foreign = [...new Set(interfaces)].filter((name) => !isDevice(name))
-    const isLocal = facts.kube.services.some(
-      (service) => titleOf(service) === titleOf(one.service) && service.localOnly,
-    )
-    const withoutPod = isLocal
-      ? nodes.filter(({ name }) => !readyPodsOf(facts, one).some(({ node }) => node === name))
-      : []
     return [
       ...ifAny(foreign, (listed) =>
         reached.blocks(
@@ -53,27 +95,19 @@ function announcersFit(facts: Facts, layout: Layout, devices: readonly string[])
       ...(interfaces.length > 0
         ? []
         : [
-            reached.warns(
+            // MetalLB needs the same of the router.
+            reached[layout.from === 'MetalLB' ? 'notes' : 'warns'](
               `${what} is in no network of the nodes`,
               "make sure that your router asks for that address with ARP on the nodes' network",
             ),
           ]),
-      ...ifAny(
-        withoutPod.map(({ name }) => name),
-        (listed) =>
-          reached.blocks(
-            `${what} has externalTrafficPolicy: Local. Cilium may announce it from ${listed}, where the Service has no ready pod, and clients would be dropped`,
-            'set externalTrafficPolicy: Cluster, or run a pod of the Service on every node that may announce',
-          ),
+      ...clientsArrive(
+        facts,
+        layout,
+        one,
+        nodes.map(({ name }) => name),
+        mode,
       ),
-      ...(isLocal && withoutPod.length === 0
-        ? [
-            reached.warns(
-              `${what} has externalTrafficPolicy: Local. The Service's address stays on a node, and drops clients, while the pod there restarts`,
-              'set externalTrafficPolicy: Cluster if that matters',
-            ),
-          ]
-        : []),
     ]
   })
   return found.length > 0 ? found : [reached.fine('each address is in the network of an interface that Cilium uses')]
@@ -93,6 +127,8 @@ function nobodyElse({ pools, policies }: Balancers): Finding[] {
 interface Settings {
   isIpamOn: boolean
   devices: readonly string[]
+  /** `loadBalancer.mode` */
+  mode: string
 }
 
 const namesIn = (value: unknown): string[] =>
@@ -111,6 +147,7 @@ function wantedSettings(inventory: Inventory): Settings {
   return {
     isIpamOn: enableLBIPAM !== false && (defaultLBServiceIPAM ?? 'lbipam') === 'lbipam',
     devices: namesIn((devices ?? inventory.cilium.devices) || allDevices),
+    mode: String(valueAt(writtenValues(inventory.cilium), 'loadBalancer.mode') ?? 'snat'),
   }
 }
 
@@ -119,18 +156,14 @@ function presentSettings({ kube }: Facts): Settings {
   return {
     isIpamOn: config['enable-lb-ipam'] !== 'false' && (config['default-lb-service-ipam'] ?? 'lbipam') === 'lbipam',
     devices: namesIn(config.devices || allDevices),
+    mode: config['bpf-lb-mode'] ?? 'snat',
   }
 }
 
 /** What can change between the plan and the move. */
-function nothingInTheWay(
-  facts: Facts,
-  balancers: Balancers,
-  layout: Layout,
-  { isIpamOn, devices }: Settings,
-): Finding[] {
+function nothingInTheWay(facts: Facts, balancers: Balancers, layout: Layout, settings: Settings): Finding[] {
   return [
-    ...(isIpamOn
+    ...(settings.isIpamOn
       ? []
       : [
           movable.blocks(
@@ -140,7 +173,7 @@ function nothingInTheWay(
         ]),
     ...nobodyElse(balancers),
     ...(layout.from === 'MetalLB' ? metalLbAddressesKept(layout) : []),
-    ...announcersFit(facts, layout, devices),
+    ...announcersFit(facts, layout, settings),
   ]
 }
 

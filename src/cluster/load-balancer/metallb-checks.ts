@@ -96,7 +96,7 @@ export function metalLbAddressesKept(layout: Layout): Finding[] {
       ? blockers
       : [kept.fine(`${services.length - pending.length} Services keep their addresses`)]),
     ...ifAny(titles(pending), (listed) =>
-      kept.warns(
+      kept.notes(
         `these Services have no address, and Cilium may give them any free one: ${listed}`,
         `to choose the address, annotate each Service with ${marks.ips.key}`,
       ),
@@ -126,13 +126,13 @@ export function differences({ pools }: MetalLb, layout: Layout): Finding[] {
       ),
     ),
     ...ifAny(titles(asking), (listed) =>
-      alike.warns(
+      alike.notes(
         `Cilium does not read MetalLB's annotations, so the run adds Cilium's to ${listed}`,
         'after the run, add these annotations to your manifests too. The run lists them',
       ),
     ),
     ...ifAny(titles(classless(layout).filter((one) => one.marks.announce !== undefined)), (listed) =>
-      alike.warns(
+      alike.notes(
         `a shared address is announced for only one of its Services, and not for ${listed}`,
         `if you delete the Service that is announced, remove the label ${marks.announce.key} from another Service that shares the address`,
       ),

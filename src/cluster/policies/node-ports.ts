@@ -10,6 +10,7 @@ import type { Facts } from '../facts/facts.ts'
 import { about, firstFew, orFine, unlessUnused } from '../steps/finding.ts'
 import { labelled } from './checks.ts'
 import { kubeRouter } from './enforcers.ts'
+import { admitsByAddress, outsideClientsOf } from './outside-clients.ts'
 import { type Flow, isPort, policiesOf, type Rule, rulesOf } from './verdict.ts'
 
 const nameOf = ({ namespace, name }: { namespace: string; name: string }) => `${namespace}/${name}`
@@ -76,14 +77,27 @@ export function nodePortsSame(facts: Facts): Finding[] {
   if (facts.kube.cilium.config?.['kube-proxy-replacement'] === 'true')
     return [check.fine('Cilium serves Services: policies see the IP of the client pod')]
   const [guarded, allowing] = [guardedDoors(facts), facts.kube.cilium.config === null ? allowingByLabel(facts) : []]
+  const hiding = facts.kube.services.filter(
+    (service) => !service.localOnly && guarded.includes(nameOf(service)) && admitsByAddress(facts, service),
+  )
+  // A NodePort alone shows no client outside. If one was recorded, the check of the flows blocks.
+  const cut = facts.kube.cilium.config === null ? hiding.filter(({ addresses }) => addresses !== undefined) : []
+  const local = (services: typeof hiding) => `set externalTrafficPolicy: Local on ${services.map(nameOf).join(', ')}`
+  const others = hiding.filter((service) => !cut.includes(service))
   const found = [
+    cut.length > 0 &&
+      check.harms(
+        cut.map(outsideClientsOf),
+        `clients outside the cluster would lose ${firstFew(cut.map(nameOf))}: a policy admits them by ipBlock, and Cilium will see the node that masquerades them`,
+        local(cut),
+      ),
     guarded.length > 0 &&
       unlessUnused(
         facts,
         ({ via }) => via === 'node' || via === 'external-address',
         check.warns(
           `clients of NodePorts, host ports and external addresses may be refused or allowed differently from today, because policies will see another source address: ${firstFew(guarded)}`,
-          "let pods use the Service's own name. For clients outside, set externalTrafficPolicy: Local. Then policies see the IP of the client",
+          `let pods use the Service's own name${others.length > 0 ? `. For clients outside, ${local(others)}` : ''}`,
         ),
       ),
     allowing.length > 0 &&

@@ -37,7 +37,12 @@ test.each([
   ['a token file that is gone', {}, 'server --token-file /etc/token', 'unknown same'],
   ['a variable in the unit', {}, 'server --token $TOKEN', 'unknown same'],
   ['an agent token', { [passwd]: users('hunter4'), [config]: 'agent-token: hunter4\n' }, 'server', 'same same'],
-  ["the server's token as the agent token", { [config]: 'agent-token: K10abc::server:hunter2\n' }, 'server', 'same changed'],
+  [
+    "the server's token as the agent token",
+    { [config]: 'agent-token: K10abc::server:hunter2\n' },
+    'server',
+    'same changed',
+  ],
   [
     'the content of the file agent-token',
     { [passwd]: users('hunter4'), [config]: 'agent-token: K10abc::node:hunter4\n' },

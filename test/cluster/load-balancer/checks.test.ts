@@ -115,15 +115,14 @@ test('a MetalLB that does not say what it announces blocks', async () => {
 test('externalTrafficPolicy Local needs a pod on every node that may announce', async () => {
   const some = await serving(['s1', 's2'], true, announcedBySpeaker(web))
   expect(blockers(some)).toMatch(/may announce it from s3/)
-  expect(
-    blockers(
-      await serving(
-        some.kube.nodes.map(({ name }) => name),
-        true,
-        announcedBySpeaker(web),
-      ),
-    ),
-  ).toBe('')
+  const everywhere = await serving(
+    some.kube.nodes.map(({ name }) => name),
+    true,
+    announcedBySpeaker(web),
+  )
+  expect(addressesCanMove(everywhere, inventoryWith()).filter(isBlocking)).toMatchObject([
+    { accept: ['address-stays-on-node:shop/lb'] },
+  ])
 })
 
 test('what Cilium cannot say is named', async () => {

@@ -1,0 +1,44 @@
+/**
+ * Services whose policies admit clients outside the cluster only by their address. A node that masquerades such a client hides that
+ * address from Cilium (docs/load-balancer.md#a-policy-that-admits-clients-by-ipblock). Pure.
+ */
+import { podsBehind } from '../../access/kube/services.ts'
+import { isInCidr } from '../facts/cidr.ts'
+import type { Facts } from '../facts/facts.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
+import { blocksOf } from './ends.ts'
+import { type End, type Flow, judgeOf } from './verdict.ts'
+
+type Service = Facts['kube']['services'][number]
+
+/** To Cilium, a masqueraded client is just `world`. Only a range of everything has this reserved address. */
+export const stranger: End = { kind: 'address', address: '240.0.0.1' }
+
+/** In `accept`. The move and the stage `addresses` can do the same harm. */
+export const outsideClientsOf = (service: Pick<Service, 'namespace' | 'name'>): string =>
+  `outside-clients:${namespacedName(service)}`
+
+export function admitsByAddress({ kube }: Facts, service: Service): boolean {
+  const judge = judgeOf(kube)
+  const isOfCluster = (cidr: string) =>
+    kube.nodes.some(
+      ({ podCidr, internalIp }) =>
+        isInCidr(podCidr, cidr) || isInCidr(cidr, podCidr ?? '') || isInCidr(cidr, `${internalIp}/32`),
+    )
+  return podsBehind(kube.pods, service).some((pod) => {
+    const ranges = judge.selecting(pod, 'Ingress').flatMap(blocksOf)
+    // The Service's own address stands for its neighbours, also where a range has the pods too.
+    const clients = [
+      ...ranges.flatMap(({ cidr }) => (isOfCluster(cidr) ? [] : cidr.replace(/\/.*/, ''))),
+      ...(service.addresses ?? []).filter((address) => !isOfCluster(address)),
+    ]
+    return service.ports.some(({ protocol, port: own, targetPort = own }) => {
+      const port =
+        typeof targetPort === 'number' ? targetPort : pod.containerPorts?.find(({ name }) => name === targetPort)?.port
+      const admits = (from: End) =>
+        port !== undefined &&
+        judge.verdict({ from, to: { kind: 'pod', pod }, port, protocol: protocol as Flow['protocol'] }).allowed
+      return !admits(stranger) && clients.some((address) => admits({ kind: 'address', address }))
+    })
+  })
+}
