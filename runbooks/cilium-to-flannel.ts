@@ -7,7 +7,7 @@
  */
 import { defineRunbook, phase, type RunbookContext, type Step } from '../src/library/authoring.ts'
 import { builtin, isDone, standingOf } from '../src/library/steps.ts'
-import { evidenceBefore, quiet, safety, startWithFlannel, stopForFlannel, verification } from './shared.ts'
+import { evidenceBefore, quietBeforeRestart, safety, startWithFlannel, stopForFlannel, verification } from './shared.ts'
 
 const goal = 'flannel'
 
@@ -28,7 +28,7 @@ export const ciliumToFlannel = defineRunbook({
     phase('checks', 'Checks', [
       builtin['inventory-complete']({ goal }),
       builtin['control-plane-whole']({ goal }),
-      builtin['k3s-as-expected']({ goal }),
+      builtin['k3s-as-expected']({ goal, restart: 'held' }),
       builtin['cilium-removable'](),
       builtin['rule-sets']({ goal }),
       builtin['nobody-interferes']({ goal }),
@@ -36,7 +36,7 @@ export const ciliumToFlannel = defineRunbook({
     ]),
     evidenceBefore,
     safety,
-    quiet,
+    quietBeforeRestart,
     phase('uninstall', 'Uninstall Cilium', [builtin['cilium-uninstalled']()]),
     ...stopForFlannel,
     phase('clean', 'Clean', [ifInCommit(context, builtin['keeper-removed']()), builtin['cilium-leftovers']()]),
@@ -47,6 +47,7 @@ export const ciliumToFlannel = defineRunbook({
       ifInCommit(context, restOfMove),
       builtin.unquiet(),
       verification({ ifOpened: 'warns' }),
+      builtin['start-released'](),
     ]),
   ],
   finished: (context) =>

@@ -55,6 +55,7 @@ export const inPlace = [
   ]),
   // K3s restarts without flannel. From here on, a rollback must restart K3s too, and takes minutes.
   phase('commit', 'Commit', [
+    builtin['start-held'](), // if K3s' restarts would undo an edit or import image archives, keep them from that
     builtin['flows-hold'](), // check that Cilium drops no recorded connection that worked on flannel
     builtin['trial-holds'](), // check that the cluster is still on Cilium, and healthy
     builtin.commit(), // end the trial: tell every node to stay on Cilium
@@ -95,6 +96,7 @@ export const flannelToCiliumInPlace = defineRunbook({
     phase('validate', 'Validate', [
       moved, // check that every pod is on Cilium, and that nothing of flannel is left
       verification({ ifOpened: 'blocks' }), // stop if a connection that worked fails, or one that was refused works
+      builtin['start-released'](), // end what `start-held` began
       builtin['flows-unwatched'](), // stop recording connections on the nodes
       builtin['origin-gone'](), // delete the original state that `origin-kept` saved on the nodes
     ]),

@@ -4,7 +4,7 @@
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'
 import { builtin, isKubeProxyReplaced, onRollback, singleStage, wavesOf } from '../src/library/steps.ts'
-import { evidenceBefore, kubeProxyOff, quiet, safety } from './shared.ts'
+import { evidenceBefore, kubeProxyOff, quietBeforeRestart, safety } from './shared.ts'
 
 const goal = 'services'
 const values = 'services'
@@ -17,7 +17,7 @@ export const kubeProxyReplacement = defineRunbook({
     phase('checks', 'Checks', [
       builtin['inventory-complete']({ goal }),
       builtin['cluster-whole']({ goal }),
-      builtin['k3s-as-expected']({ goal }),
+      builtin['k3s-as-expected']({ goal, restart: 'held' }),
       builtin['release-fits']({ values }),
       builtin['kernels-fit']({ goal }),
       builtin['nobody-interferes']({ goal }),
@@ -26,7 +26,7 @@ export const kubeProxyReplacement = defineRunbook({
     ]),
     evidenceBefore,
     safety,
-    quiet,
+    quietBeforeRestart,
     phase('values', 'Prepare Cilium', [
       onRollback['sysctls-way-back']({ values }),
       onRollback['agents-way-back']({ values }),
@@ -48,6 +48,7 @@ export const kubeProxyReplacement = defineRunbook({
       builtin['evidence-after'](),
       builtin['clients-served'](),
       builtin['connectivity-kept']({ ifOpened: 'warns' }),
+      builtin['start-released'](),
     ]),
   ],
   finished: isKubeProxyReplaced,

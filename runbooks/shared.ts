@@ -29,6 +29,11 @@ export const quiet = phase('quiet', 'Quiet', [
   builtin.quiet(), // suspend CronJobs and Flux until the step `unquiet`
 ])
 
+export const quietBeforeRestart = phase('quiet', 'Quiet', [
+  quiet.steps,
+  builtin['start-held'](), // if K3s' restarts would undo an edit or import image archives, keep them from that
+])
+
 /** The end of a run that began with `evidenceBefore` and `safety`. `ifOpened` is for a refused connection that now works. */
 export const verification = (options: { ifOpened: 'blocks' | 'warns' }) => [
   builtin.measured(), // stop the probes, and save the outages that they measured
@@ -45,7 +50,7 @@ export const verification = (options: { ifOpened: 'blocks' | 'warns' }) => [
 export const moveChecks = ({ besideFlannel, nodeByNode = false }: { besideFlannel: boolean; nodeByNode?: boolean }) => [
   builtin['inventory-complete'](), // the inventory lists exactly the cluster's nodes
   builtin['cluster-whole'](), // the cluster is healthy
-  builtin['k3s-as-expected'](), // migrate understands K3s' flags, and can edit them
+  builtin['k3s-as-expected']({ restart: 'held' }), // migrate understands K3s' flags, and can edit them
   builtin['api-found'](), // Cilium's agent will reach the API from every node
   builtin['rule-sets']({ besideFlannel }), // migrate understands the nodes' firewall rules
   builtin['ranges-free']({ besideFlannel }), // Cilium's pod range and tunnel port are free, and the MTU fits
@@ -65,6 +70,7 @@ export const quietBeforeMove = phase('quiet', 'Quiet', [
   builtin['needs-tried'](), // check that SELinux and AppArmor let migrate's systemd units do their work
   onRollback['services-way-back'](), // make every node serve all Services again
   builtin.quiet(), // suspend CronJobs and Flux
+  builtin['start-held'](), // if K3s' restarts would undo an edit or import image archives, keep them from that
   builtin['flows-recorded'](), // stop recording which workloads talk to each other on flannel
   builtin['policies-corrected'](), // correct the NetworkPolicies that Cilium would read differently
 ])
@@ -78,6 +84,7 @@ export const validateMove = phase('validate', 'Validate', [
   moved,
   builtin.unquiet(), // resume the CronJobs and Flux objects that `quiet` suspended
   verification({ ifOpened: 'blocks' }),
+  builtin['start-released'](), // end what `start-held` began
 ])
 
 /** Whether a cluster is on Cilium, with the values that the inventory wants. */

@@ -7,7 +7,7 @@ import { defineRunbook, type Phase, phase, type Step } from '../src/library/auth
 import { builtin, type Stage, stagesOf } from '../src/library/steps.ts'
 import { staged } from './k3s-flannel-to-cilium.ts'
 import { inPlace, inPlaceChecks } from './k3s-flannel-to-cilium-in-place.ts'
-import { backupsAndProbes, evidenceBefore, isMoved, moveChecks, quiet } from './shared.ts'
+import { backupsAndProbes, evidenceBefore, isMoved, moveChecks, quiet, quietBeforeRestart } from './shared.ts'
 import { stagePhase } from './stages.ts'
 
 const goal = 'services'
@@ -22,6 +22,7 @@ const validate = phase('validate', 'Validate', [
   builtin.unquiet(),
   builtin.measured(),
   builtin['evidence-after'](),
+  builtin['start-released'](),
   builtin['flows-unwatched'](),
 ])
 
@@ -42,17 +43,20 @@ const withPodRestarts = (stages: Stage[]): Phase[] => [
   validate,
 ]
 
+const restartsK3s = (stages: Stage[]): boolean =>
+  stages.some(({ id, takesOver }) => id === 'services' || takesOver === 'ServiceLB')
+
 const withoutMove = (stages: Stage[]): Phase[] => [
   ...begin([
     builtin['inventory-complete']({ goal }),
     builtin['cluster-whole']({ goal }),
-    builtin['k3s-as-expected']({ goal }),
+    builtin['k3s-as-expected']({ goal, restart: restartsK3s(stages) ? 'held' : 'none' }),
     builtin['nobody-interferes']({ goal }),
     builtin['writes-allowed'](),
     builtin['agents-can-start'](),
     builtin['values-fit'](),
   ]),
-  quiet,
+  restartsK3s(stages) ? quietBeforeRestart : quiet,
   ...stages.map(stagePhase),
   validate,
 ]

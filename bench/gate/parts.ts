@@ -3,7 +3,7 @@ import { exitCodes } from '../../src/base/errors.ts'
 import type { Backend } from '../../src/cluster/flannel/network.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
-import { editInventory } from '../../test/lab/support/edit-inventory.ts'
+import { accept, editInventory } from '../../test/lab/support/edit-inventory.ts'
 import { onNode } from '../../test/lab/support/lab-access.ts'
 import { addNamesakes, namesakesTouched } from '../../test/lab/support/namesakes.ts'
 import { noticed } from '../in-place/judge.ts'
@@ -63,6 +63,8 @@ interface Wanted {
 
 export async function prepare(lab: Lab, operator: Operator, { backend, oldIptables, probes }: Wanted): Promise<Start> {
   await initWith(operator, valuesFor(backend))
+  // The nodes have no firewall.
+  if (backend === 'wireguard-native') accept(operator, 'outside -> open:nodes:8473/udp')
   if (oldIptables) await addOldHosts(lab, operator, oldIptables)
   const doors = probes.use(await closeDoors(lab))
   await Promise.all([addProbedPods(lab), addMatrix(lab), addNamesakes(lab), addEntrances(lab)])

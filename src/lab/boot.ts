@@ -157,7 +157,13 @@ function k3sOf(
     ...(scenario.k3sFlags === undefined ? {} : { own: scenario.k3sFlags(node.name) }),
   })
   if (!isKit(options.k3s)) return files
-  return [...files, { path: '/usr/local/bin/k3s', content: readFileSync(options.k3s.program), mode: 0o755 }]
+  const { program, curl } = options.k3s
+  const installed = (name: string, from: string) => ({
+    path: `/usr/local/bin/${name}`,
+    content: readFileSync(from),
+    mode: 0o755,
+  })
+  return [...files, installed('k3s', program), ...(curl === undefined ? [] : [installed('curl', curl)])]
 }
 
 /** Settings that are easier to make with the node's own programs than in its files. */

@@ -18,6 +18,8 @@ const kitSchema = z.strictObject({
   summary: z.string().min(1),
   /** Becomes /usr/local/bin/k3s. */
   program: z.string(),
+  /** Becomes /usr/local/bin/curl, to answer for the chart's repository. */
+  curl: z.string().exactOptional(),
   /** A folder that the nodes can read, as /usr/lib/migrate-lab/app. */
   shares: z.string(),
   /** Runs on this machine, and fills the folder that it is given. `packages`: of Debian, each with a file that it installs. */
@@ -72,7 +74,11 @@ export function readKit(folder: string): Kit {
   }
   try {
     const kit = kitSchema.parse(JSON.parse(readWritten(fileOf(folder)).toString('utf8')))
-    const paths = { program: resolve(folder, kit.program), shares: resolve(folder, kit.shares) }
+    const paths = {
+      program: resolve(folder, kit.program),
+      shares: resolve(folder, kit.shares),
+      ...(kit.curl && { curl: resolve(folder, kit.curl) }),
+    }
     const missing = Object.entries(paths).find(([, path]) => !existsSync(path))
     if (missing !== undefined) throw new Error(`${missing[0]}: ${missing[1]} does not exist`)
     return { ...kit, ...paths, folder: resolve(folder) }

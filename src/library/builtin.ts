@@ -9,6 +9,7 @@ import { hostSteps } from '../cluster/host/needs.ts'
 import { handoverSteps } from '../cluster/in-place/steps.ts'
 import { admissionSteps } from '../cluster/install/admission-steps.ts'
 import { installSteps } from '../cluster/install/steps.ts'
+import { heldSteps } from '../cluster/k3s-restart/held.ts'
 import { rollingSteps } from '../cluster/k3s-restart/rolling-steps.ts'
 import { k3sSteps } from '../cluster/k3s-restart/steps.ts'
 import { loadBalancerSteps } from '../cluster/load-balancer/steps.ts'
@@ -59,6 +60,7 @@ export const tables = [
   admissionSteps,
   k3sSteps,
   rollingSteps,
+  heldSteps,
   reconnectSteps,
   waveSteps,
   handoverSteps,

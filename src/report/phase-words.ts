@@ -12,6 +12,7 @@ export const stepWords: Readonly<Record<string, string>> = {
   measure: 'start measuring interruptions',
   quiet: 'suspend CronJobs and Flux',
   'policies-corrected': 'correct NetworkPolicies',
+  'start-held': "keep K3s' restarts from undoing your edits or importing images",
   images: "pull Cilium's images",
   keeper: 'install a service on each node that switches it between flannel and Cilium',
   'cilium-beside': 'start Cilium beside flannel, on one node first',

@@ -5,6 +5,7 @@ import { InputError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { standingOf } from '../cluster/cilium/standing.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
+import { askPool } from '../cluster/load-balancer/pool-answers.ts'
 import { askJobImages } from '../cluster/release/job-image.ts'
 import { askRepository } from '../cluster/release/repository.ts'
 import { digestOf } from '../engine/json.ts'
@@ -114,6 +115,9 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
   const writes = isTried ? (await cluster.reader.read(['writes'], [], read)).writes : undefined
   const changesRelease = isTried || stepIds.includes('release-fits')
   const repository = changesRelease ? await askRepository(cluster.nodes, read, inventory.cilium) : undefined
+  const poolAnswers = stepIds.includes('address-pools')
+    ? await askPool(cluster.nodes, read, inventory.cilium)
+    : undefined
   const pullsImages = stepIds.some((id) => ['images', 'stage-images'].includes(id))
   const jobImages = pullsImages ? await askJobImages(cluster.nodes, read, inventory.cilium) : undefined
   const facts = {
@@ -121,6 +125,7 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
     ...(flows && { flows }),
     ...(writes && { writes }),
     ...(repository && { repository }),
+    ...(poolAnswers && { poolAnswers }),
     ...(jobImages && { jobImages }),
   }
   return await withOwnReads(facts, choice, { ...cluster, inventory, clock: systemClock }, required)

@@ -6,7 +6,7 @@ import type { Lab } from '../../src/lab/lab.ts'
 import { app, deployment, namespace, policy, service } from '../../src/lab/scenarios/manifests.ts'
 import { attemptsFromPod } from './support/attempts-from-pod.ts'
 import type { Operator } from './support/default-k3s/operator.ts'
-import { editInventory } from './support/edit-inventory.ts'
+import { accept, editInventory } from './support/edit-inventory.ts'
 import { onNode } from './support/lab-access.ts'
 import { everyNodeReady } from './support/nodes-ready.ts'
 import { leaveThreeServers, threeServers } from './support/three-servers.ts'
@@ -20,8 +20,10 @@ let lab: Lab
 let operator: Operator
 
 const kubectl = (words: string) => onNode(lab, 's1', `k3s kubectl -n ${space} ${words}`)
-const usePodRange = (range: string) =>
+function usePodRange(range: string): void {
   editInventory(operator, (inventory) => inventory.setIn(['cilium', 'podCidr'], range))
+  accept(operator, 'policies-paused')
+}
 const onEach = (script: string) => Promise.all(lab.nodes.map(({ name }) => onNode(lab, name, script)))
 const settingsOfK3s = () =>
   onEach('find /etc/rancher/k3s /etc/systemd/system/k3s* -type f ! -name k3s.yaml | sort | xargs sha256sum')

@@ -13,6 +13,7 @@ import { defaultKernel } from '../../src/lab/vm/choice.ts'
 import { helm } from '../setup/tools.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
+import { accept } from './support/edit-inventory.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { labNode } from './support/lab-node.ts'
@@ -56,6 +57,7 @@ beforeAll(async () => {
     ? { install: 'helm', values: { operator: { ...onServer, extraArgs } } }
     : { values: { operator: onServer } }
   if (!operator.hasInventory()) await operator.init({ podCidr: 'keep', ...cilium })
+  accept(operator, 'bandwidth-limit:few/door', ...(REAL_WIREGUARD ? ['outside -> open:nodes:8473/udp'] : []))
 })
 afterAll(() => (REAL_LAB === undefined ? takeDown(name) : undefined))
 

@@ -138,11 +138,9 @@ test('it is resumed, commits, and removes flannel', async () => {
   await addPod('after-the-commit')
 })
 
-test("a plan that only changes the routing asks for the chart's repository too, which a lab lacks", async () => {
+test("a plan that only changes the routing asks for the chart's repository too", async () => {
   const { stdout } = await lab.run('migrate plan --runbook routing-mode-change --to native --json'.split(' '), { env })
-  expect(JSON.parse(stdout).findings).toContainEqual(
-    expect.objectContaining({ id: 'chart-repository', level: 'warns' }),
-  )
+  expect(JSON.parse(stdout).findings).toContainEqual(expect.objectContaining({ id: 'chart-repository', level: 'fine' }))
 })
 
 test('the rollback from the end brings flannel back, and leaves nothing', async () => {

@@ -45,9 +45,9 @@ test('a restart undoes the edits that pre-flight names, and keeps an edit whose 
   await kubectl(`patch configmap coredns -p '${JSON.stringify({ data: { Corefile } })}'`)
 
   expect(await said()).toEqual([
-    expect.stringMatching(/^warns: .*own manifest runtimes.yaml on s2/),
-    expect.stringMatching(/^warns: .*different copies of these manifests: twice.json \(s1 against s2\)\./),
-    expect.stringMatching(/^warns: .*edited ConfigMap kube-system\/coredns \(data.Corefile\)\./),
+    expect.stringMatching(/^blocks: .*own manifest runtimes.yaml on s2/),
+    expect.stringMatching(/^warns: .*edited ConfigMap kube-system\/coredns \(data.Corefile\)\. This run keeps/),
+    expect.stringMatching(/^blocks: .*different copies of these manifests: twice.json \(s1 against s2\)\./),
   ])
 
   // K3s applies its files in the order of their names.

@@ -51,7 +51,8 @@ async function factsNow(): Promise<Facts> {
 
 /** Accepts what blocks the run. The tests' own connections are flows too. @returns the names */
 async function acceptLosses(...others: string[]): Promise<string[]> {
-  const accept = (names: string[]) => editInventory(lab, (inventory) => inventory.set('accept', names))
+  const accept = (names: string[]) =>
+    editInventory(lab, (inventory) => inventory.set('accept', ['policies-paused', ...names]))
   accept([])
   const { findings } = JSON.parse((await migrate(lab, ['preflight', '--json'])).stdout)
   const names = findings.flatMap(({ level, accept = [] }) => (level === 'blocks' ? accept : []))

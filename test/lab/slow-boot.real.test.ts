@@ -4,6 +4,7 @@ import { components } from '../../src/lab/components.ts'
 import { type Lab, power } from '../../src/lab/lab.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
+import { accept } from './support/edit-inventory.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { traces } from './support/traces.ts'
@@ -30,6 +31,7 @@ beforeAll(async () => {
   lab = await freshLab({ name, servers: 1, agents: 1, twin: fewPods, disabled: components, say: console.log })
   operator = await operatorOf(lab)
   await operator.init({ podCidr: 'keep' })
+  accept(operator, 'bandwidth-limit:few/door')
   await operator.ends(exitCodes.stopped, ['run', '--until', 'trial', '--yes'])
 })
 afterAll(() => takeDown(name))

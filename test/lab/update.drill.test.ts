@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { Lab } from '../../src/lab/lab.ts'
 import { checkOut } from '../support/earlier-release.ts'
 import { type ClusterState, expectState, settledState } from './support/cluster-state.ts'
+import { editInventory } from './support/edit-inventory.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { killed, mustMigrate, planOf } from './support/migrate.ts'
@@ -16,6 +17,8 @@ let before: ClusterState
 beforeAll(async () => {
   // 0.1.0 knows no other datastore.
   lab = await quietLab({ name, servers: 1, agents: 1, datastore: 'etcd' })
+  // The earlier releases know no such key, and their runs need no acceptance.
+  editInventory(lab, (inventory) => inventory.delete('accept'))
   before = await settledState(lab)
 })
 afterAll(() => takeDown(name))

@@ -10,7 +10,7 @@ import type { Lab } from '../../src/lab/lab.ts'
 import { namespaceOf } from '../../src/lab/layout.ts'
 import { app, daemonSet, deployment, namespace, policy, server, toDns } from '../../src/lab/scenarios/manifests.ts'
 import type { Operator } from './support/default-k3s/operator.ts'
-import { editInventory } from './support/edit-inventory.ts'
+import { accept, editInventory } from './support/edit-inventory.ts'
 import { lanMachine, startLanMachine } from './support/lan-machine.ts'
 import { busybox as image } from './support/own-images.ts'
 import { leaveThreeServers, threeServers } from './support/three-servers.ts'
@@ -68,6 +68,8 @@ beforeAll(async () => {
     inventory.setIn(['cilium', 'loadBalancerPool'], `${newAddress}-192.168.77.250`)
     inventory.delete('flows')
   })
+  // The owner believes that the LAN has a route to the pods.
+  accept(operator, 'unmasqueraded:10.77.0.0/24')
   await operator.must('baseline', '--duration', '30s')
 })
 afterAll(async () => {

@@ -7,6 +7,7 @@ import { find, type Lab, list } from '../../src/lab/lab.ts'
 import { defaultKernel } from '../../src/lab/vm/choice.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
+import { accept } from './support/edit-inventory.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { traces } from './support/traces.ts'
@@ -31,6 +32,7 @@ beforeAll(async () => {
   // Emulated, Cilium's operator starts too slowly for its liveness probe.
   const values = { operator: { replicas: 1, nodeSelector: { 'kubernetes.io/hostname': 's1' } } }
   if (!operator.hasInventory()) await operator.init({ podCidr: 'keep', values })
+  accept(operator, 'bandwidth-limit:few/door')
 })
 afterAll(() => (REAL_LAB === undefined ? takeDown(name) : undefined))
 

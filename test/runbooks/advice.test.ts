@@ -288,7 +288,7 @@ const ofTheHosts: Case[] = [
 
 /** No command ends these: they tell what differs, or what to leave alone during the run. */
 const notices =
-  /^warns (firewall-reload|tunnel-new|handover-release|native-like-host-gw|ipv4-only|policies-denial|kernel-btf|cilium-kubernetes-version)/
+  /^warns (firewall-reload|handover-release|native-like-host-gw|ipv4-only|policies-denial|kernel-btf|cilium-kubernetes-version)/
 
 /** Each connection ends as the destination's firewall says. */
 function withPathsTried(facts: Facts, { cilium }: Inventory): Facts {
@@ -300,10 +300,11 @@ function withPathsTried(facts: Facts, { cilium }: Inventory): Facts {
   return { ...facts, paths }
 }
 
-/** Without what needs helm's answer. */
+/** Without what needs helm's answer, and what every cluster with WireGuard gets: test/cluster/firewall/checks.test.ts */
 const problems = (facts: Facts, inventory: Inventory) =>
   foundInPlace(withPathsTried(facts, inventory), inventory).filter(
-    ({ id, level }) => level !== 'fine' && id !== 'values-chart' && !notices.test(`${level} ${id}`),
+    ({ id, level }) =>
+      level !== 'fine' && !['values-chart', 'tunnel-new'].includes(id) && !notices.test(`${level} ${id}`),
   )
 
 const networks = ['vxlan', 'host-gw', 'wireguard-native'].flatMap((one) => [`${one}, IPv4`, `${one}, dual-stack`])

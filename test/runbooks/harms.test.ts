@@ -1,7 +1,19 @@
 /** With default settings, a known harm does not happen, or the run is refused before its first change. */
 import { describe, expect, test } from 'vitest'
+import { parse } from 'yaml'
+import { destinations } from '../../bench/gate/destinations.ts'
+import { bandwidthLimit } from '../../src/access/kube/facts.ts'
+import { skipsPolicyAfterItself } from '../../src/cluster/cilium/release-table.ts'
+import { bestRelease } from '../../src/cluster/cilium/releases.ts'
+import type { Facts } from '../../src/cluster/facts/facts.ts'
+import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
+import { withoutServiceLb as serviceLbOff } from '../../src/cluster/k3s/service-flags.ts'
+import { askPool } from '../../src/cluster/load-balancer/pool-answers.ts'
+import { devicesFit } from '../../src/cluster/values/device-checks.ts'
 import { isBlocking } from '../../src/engine/model.ts'
+import { alike, warningsOf } from '../../src/report/findings-text.ts'
 import { admit } from '../../src/run/jobs.ts'
+import { cluster } from '../cluster/firewall/cluster.ts'
 import { homePlan } from '../support/home-plan.ts'
 import { someInventory } from '../support/some-facts.ts'
 
@@ -40,5 +52,244 @@ describe('values that turn the policies off', () => {
       spoil: ({ kube }) => void kube.policies.splice(0),
     })
     expect(plan.findings.filter(isBlocking)).toEqual([])
+  })
+})
+
+const blockers = async (values?: object, more: More = {}) =>
+  (await homePlan(values, [], more)).findings.filter(isBlocking).map(({ detail, fix }) => `${detail} => ${fix}`)
+const both =
+  (...spoilers) =>
+  (facts) => {
+    for (const spoil of spoilers) spoil(facts)
+  }
+const traefik = ({ kube }) => kube.services.find(({ name }) => name === 'traefik')
+
+/** The saved facts lack what only a plan with a pool reads. */
+function withBalancers(facts): void {
+  const { namespace, name, addresses } = traefik(facts)
+  const service = { namespace, name, addresses, labels: {}, class: null, specAddress: null, marks: {}, sharedAs: null }
+  facts.balancers = { error: null, services: [service], metalLb: null, pools: [], policies: [], isOperatorOff: false }
+}
+
+describe('a hole in the policies of a release', () => {
+  test.each(['v1.33.5+k3s1', 'v1.34.1+k3s1', 'v1.36.3+k3s1', null])('init chooses none for %s', (kubernetes) => {
+    expect(skipsPolicyAfterItself(bestRelease({ kubernetes, kernels: ['6.8.0'] }))).toBe(false)
+  })
+
+  test('a move that restarts pods has no dry run to find it, and pauses the policies too', async () => {
+    await blocksUntilAccepted(['policy-skipped-once', 'policies-paused'], undefined, {
+      cilium: { podCidr: '10.52.0.0/16' },
+    })
+  })
+})
+
+test('a move that restarts pods pauses the policies, if there are any', async () => {
+  const cilium = { version: '1.19.11', podCidr: '10.52.0.0/16' }
+  await blocksUntilAccepted(['policies-paused'], undefined, { cilium })
+  expect(await blockers(undefined, { cilium, spoil: ({ kube }) => void kube.policies.splice(0) })).toEqual([])
+})
+
+describe('a restart of K3s', () => {
+  const listed = (facts) => {
+    facts.nodes.s1.manifests = []
+    facts.obstacles.editedObjects = { found: [], incomplete: [] }
+  }
+  const held = ({ steps }) =>
+    steps
+      .filter(({ stepId }) => /^(start-|commit-servers$)/.test(stepId))
+      .map(({ stepId, tasks }) => [stepId, ...tasks.map(({ target }) => target)].join(' '))
+  const airGapped = (facts) => {
+    facts.nodes.a1.archives = { sizeBytes: 200e6, isCached: false, isHeld: false }
+  }
+
+  test('leaves an edited Corefile alone', async () => {
+    const corefile = { what: 'ConfigMap kube-system/coredns', addon: 'coredns', fields: ['data.Corefile'] }
+    const plan = await homePlan(undefined, [], {
+      spoil: both(listed, (facts) => facts.obstacles.editedObjects.found.push(corefile)),
+    })
+    expect(plan.findings.filter(isBlocking)).toEqual([])
+    expect(held(plan)).toEqual(['start-held s1', 'commit-servers s1', 'start-released s1'])
+    expect(held(await homePlan(undefined, [], { spoil: listed }))).toEqual(['commit-servers s1'])
+  })
+
+  test('imports no archives', async () => {
+    const plan = await homePlan(undefined, [], { spoil: airGapped })
+    expect(plan.findings.filter(isBlocking)).toEqual([])
+    expect(held(plan)).toEqual(['start-held a1', 'commit-servers s1', 'start-released a1'])
+  })
+
+  test('blocks where K3s is too old to remember them', async () => {
+    const old = ({ nodes, kube }) => {
+      nodes.a1.k3s.version = 'v1.33.0+k3s1'
+      kube.nodes.find(({ name }) => name === 'a1').kubeletVersion = nodes.a1.k3s.version
+    }
+    await blocksUntilAccepted(['image-import:a1'], undefined, { spoil: both(airGapped, old) })
+  })
+})
+
+test('a bandwidth limit ends, unless the values have the bandwidth manager', async () => {
+  const spoil = ({ kube }) =>
+    void Object.assign(
+      kube.pods.find(({ name }) => name.startsWith('traefik-')),
+      { ownNetwork: bandwidthLimit },
+    )
+  await blocksUntilAccepted(['bandwidth-limit:kube-system/traefik'], undefined, { spoil })
+  expect(await blockers({ bandwidthManager: { enabled: true } }, { spoil })).toEqual([])
+})
+
+test('pods lose the address of a Service with Local, unless the release leaves it to kube-proxy', async () => {
+  const spoil = (facts) => void Object.assign(traefik(facts), { localOnly: true })
+  await blocksUntilAccepted(['local-address:kube-system/traefik'], undefined, { spoil, cilium: { version: '1.19.6' } })
+  expect(await blockers(undefined, { spoil, cilium: { version: '1.19.7' } })).toEqual([])
+})
+
+test("a webhook must admit Cilium's pods", async () => {
+  const every = { matchLabels: {}, matchExpressions: [] }
+  const newPods = { namespaces: every, pods: every, hasConditions: false }
+  const service = { namespace: 'kube-system', name: 'traefik' }
+  const webhook = {
+    kind: 'ValidatingWebhookConfiguration',
+    configuration: 'guard',
+    name: 'pods',
+    service,
+    resources: ['pods'],
+    newPods,
+  }
+  await blocksUntilAccepted(['webhook-needs-cilium:guard/pods'], undefined, {
+    spoil: ({ obstacles }) => void obstacles.webhooks.push(webhook),
+  })
+})
+
+test("Flux's HelmRelease of Cilium must be suspended, and the run does not resume it", async () => {
+  const release = {
+    kind: 'HelmRelease',
+    apiVersion: 'helm.toolkit.fluxcd.io/v2',
+    namespace: 'flux-system',
+    name: 'cilium',
+    ours: false,
+  }
+  const flux = (suspended: boolean) => ({ spoil: ({ kube }) => void kube.flux.push({ ...release, suspended }) })
+  const values = { hubble: { enabled: true } }
+  expect(await blockers(values, flux(false))).toEqual([
+    expect.stringContaining('flux suspend helmrelease cilium -n flux-system'),
+  ])
+  const plan = await homePlan(values, [], flux(true))
+  expect(plan.findings.filter(isBlocking)).toEqual([])
+  expect(JSON.stringify(plan.steps.find(({ stepId }) => stepId === 'unquiet').tasks)).not.toContain('HelmRelease')
+})
+
+test("values end masquerading for the nodes' network", async () => {
+  await blocksUntilAccepted(['unmasqueraded:192.168.77.0/24'], { enableIPv4Masquerade: false })
+})
+
+test("the server can't reach the chart's repository", async () => {
+  const repository = { url: 'https://helm.cilium.io', servers: [{ name: 's1', curlExitCode: 6 }] }
+  await blocksUntilAccepted(['chart-unreachable'], undefined, {
+    spoil: (facts) => void Object.assign(facts, { repository }),
+  })
+})
+
+test('NodePorts leave a global IPv6 address, and the advice keeps both families', () => {
+  const facts = cluster()
+  facts.nodes.s1.network.links[0].addresses.push('2001:db8::11/64')
+  const lost = (addresses?: string[]) =>
+    devicesFit(facts, { kubeProxyReplacement: true, ipv6: { enabled: true }, nodePort: { addresses } }).filter(
+      isBlocking,
+    )
+  expect(lost()).toMatchObject([{ accept: ['node-ports:s1/eth0'] }])
+  expect(lost(['0.0.0.0/0'])).toHaveLength(1)
+  expect(lost(parse(/\[.*\]/.exec(lost()[0].fix)[0]))).toEqual([])
+})
+
+describe('a pool', () => {
+  const values = { kubeProxyReplacement: true, l2announcements: { enabled: true } }
+  const cilium = { loadBalancerPool: '192.168.77.240-192.168.77.243' }
+  /** The plan's facts, after a node has said this. */
+  async function answered(stdout: string) {
+    let facts: Facts | undefined
+    await homePlan(values, [], {
+      cilium,
+      spoil: (read) => {
+        facts = read
+      },
+    })
+    const run = async ({ argv }) => {
+      expect(argv.slice(3)).toEqual([240, 241, 242, 243].map((last) => `192.168.77.${last}`))
+      return { kind: 'exited', stdout }
+    }
+    const poolAnswers = await askPool({ get: () => ({ run }) }, facts, cilium)
+    return { cilium, spoil: both(withBalancers, (read) => Object.assign(read, { poolAnswers })) }
+  }
+
+  test('with an address that a machine has', async () => {
+    await blocksUntilAccepted(
+      ['address-taken:192.168.77.241'],
+      values,
+      await answered('192.168.77.241\n10.0.0.1\ndone\n'),
+    )
+  })
+
+  test('is not called free if the node could not ask', async () => {
+    const { findings } = await homePlan(values, [], await answered(''))
+    expect(findings).toContainEqual(expect.objectContaining({ id: 'pool-free', level: 'unknown' }))
+  })
+
+  test('needs the API of the only server', async () => {
+    const { findings } = await homePlan(values, [], await answered('done\n'))
+    expect(findings.filter(isBlocking)).toEqual([])
+    expect(warningsOf(findings).map(({ finding }) => finding.id)).toContain('addresses-need-api')
+  })
+
+  test("gives Cilium's ingress the ports that ServiceLB has given to Traefik", async () => {
+    const withIngress = { ...values, ingressController: { enabled: true } }
+    expect(await blockers({ ...withIngress, l2announcements: undefined })).toEqual([
+      expect.stringMatching(/cilium-ingress needs the ports 80 and 443 .* kube-system\/traefik/),
+    ])
+    expect(await blockers(withIngress, await answered('done\n'))).toEqual([])
+  })
+})
+
+test("Hubble's UI needs Traefik's port too", async () => {
+  const hubble = { enabled: true, relay: { enabled: true }, ui: { enabled: true, service: { type: 'LoadBalancer' } } }
+  expect(await blockers({ hubble })).toEqual([expect.stringMatching(/hubble-ui needs the port 80 .*traefik/)])
+})
+
+test('without ServiceLB, the values file is not said to cut pods off from the nodes', async () => {
+  const alone = async (spoil) =>
+    (
+      await homePlan({ kubeProxyReplacement: true }, [], {
+        cilium: { version: '1.19.4', values: { clustermesh: { policyDefaultLocalCluster: false } } },
+        spoil,
+      })
+    ).findings.find(({ id }) => id === 'values-alone').detail
+  expect(await alone(() => {})).toContain('defaultLBServiceIPAM')
+  const withoutServiceLb = (facts) => {
+    Object.assign(facts, k3sFlags.predict(facts, 's1', k3sFlags.diff(facts, 's1', { flags: serviceLbOff })))
+    const { kube } = facts
+    kube.pods = kube.pods.filter(({ name }) => !name.startsWith('svclb-'))
+    kube.services = kube.services.filter(({ type }) => type !== 'LoadBalancer')
+  }
+  expect(await alone(withoutServiceLb)).not.toContain('defaultLBServiceIPAM')
+})
+
+describe('an ordinary cluster', () => {
+  /** Without what only a plan from saved facts says. */
+  const toRead = ({ findings }) =>
+    [...warningsOf(findings), ...alike(findings.filter((one) => one.level === 'unknown' || isBlocking(one)))]
+      .map(({ finding }) => finding)
+      .filter(({ detail }) => !detail.includes('the saved facts'))
+      .map(({ level, id }) => `${level} ${id}`)
+
+  test('has one warning, and none with the release that init chooses', async () => {
+    expect(toRead(await homePlan())).toEqual(['warns cilium-known-faults'])
+    const version = bestRelease({ kubernetes: 'v1.34.1+k3s1', kernels: [] })
+    expect(toRead(await homePlan(undefined, [], { cilium: { version } }))).toEqual([])
+  })
+
+  test('has at most four things to read with the values that most people want', async () => {
+    const cilium = { loadBalancerPool: '192.168.77.240-192.168.77.250' }
+    const all = toRead(await homePlan(destinations.usual.values, [], { cilium, spoil: withBalancers }))
+    expect(all.length, all.join()).toBeLessThanOrEqual(4)
+    expect(all.filter((one) => !one.startsWith('warns'))).toEqual([])
   })
 })

@@ -55,7 +55,7 @@ export function inventoryOf(scenario: Scenario): Inventory {
     digests: ['0'.repeat(64)],
     k3s: { harmlessFlags: [] },
     probes: { externalTargets: [] },
-    accept: [],
+    accept: ['cni-renamed:/etc/cni/net.d/99-mine.conf', ...(scenario.order === 'in-place' ? [] : ['policies-paused'])],
     stateDir: '/simulated/.migrate',
   }
 }

@@ -2,20 +2,28 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { parseDocument } from 'yaml'
 import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { choose, planFrom } from '../../src/run/planning.ts'
 
+function withCilium(settings: object = {}): string {
+  const inventory = parseDocument(readFileSync('examples/home/inventory.yaml', 'utf8'))
+  for (const [key, value] of Object.entries(settings)) inventory.setIn(['cilium', key], value)
+  return inventory.toString()
+}
+
 /**
  * @param values those of a values file
  * @param policies added to the cluster's own
+ * @param more.cilium in place of these keys of the inventory's `cilium`
  * @param more.inventory lines to add to the inventory
  * @param more.spoil changes the facts
  */
 export async function homePlan(
   values?: object,
   policies: object[] = [],
-  more: { inventory?: string; spoil?: (facts: Facts) => void } = {},
+  more: { cilium?: object; inventory?: string; spoil?: (facts: Facts) => void } = {},
 ) {
   const folder = mkdtempSync(join(tmpdir(), 'home-'))
   try {
@@ -23,9 +31,7 @@ export async function homePlan(
     put('values.yaml', JSON.stringify(values ?? {}))
     put(
       'inventory.yaml',
-      readFileSync('examples/home/inventory.yaml', 'utf8') +
-        (values ? '  valuesFile: values.yaml\n' : '') +
-        (more.inventory ?? ''),
+      withCilium(more.cilium) + (values ? '  valuesFile: values.yaml\n' : '') + (more.inventory ?? ''),
     )
     const inventory = loadInventory(join(folder, 'inventory.yaml'), { checkFiles: false })
     const facts = JSON.parse(readFileSync('examples/home/facts.json', 'utf8'))

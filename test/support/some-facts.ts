@@ -151,6 +151,7 @@ export function someNode(name: string, index: number, role: 'server' | 'agent'):
       drivers: { eth0: 'e1000e' },
     },
     manifests: [],
+    archives: { sizeBytes: 0, isCached: false, isHeld: false },
     logins: role === 'server' ? { server: 'same', agent: 'same' } : null,
     firewall: { ufw: null, firewalld: null, silent: [] },
     containerd: { given: Object.values(bundledCni), named: [], used: Object.values(bundledCni) },

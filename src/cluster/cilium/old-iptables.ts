@@ -22,7 +22,7 @@ const useLegacy = (node: string): string =>
 const wouldOpen = (program: IptablesProgram | null): string =>
   `iptables ${program?.version} (nf_tables). With that version, kube-router would damage a rule of Cilium, so that the host's firewall accepts every packet`
 
-const runsKubeRouter = ({ nodes }: Facts): boolean =>
+export const runsKubeRouter = ({ nodes }: Facts): boolean =>
   Object.values(nodes).some(
     ({ unit, k3s }) => unit.role === 'server' && k3s.flags['disable-network-policy']?.value !== 'true',
   )

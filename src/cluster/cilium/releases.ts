@@ -12,6 +12,7 @@ import {
   releases,
   type Series,
   series,
+  skipsPolicyAfterItself,
 } from './release-table.ts'
 
 export const rehearseFirst = 'test the move on a copy of your cluster first: migrate rehearse'
@@ -77,9 +78,10 @@ export function newestPatch(version: string, cluster: ClusterVersions): string |
   return own && releaseFor(own, cluster)
 }
 
-/** Of the releases that run on every kernel, the newest that Cilium tests with this Kubernetes, or with the nearest. */
+/** Of the releases that run on every kernel and have no known hole in their policies, the newest that Cilium tests with this Kubernetes, or with the nearest. */
 export function bestRelease(cluster: ClusterVersions): string {
   const distance = (one: Series) => distanceOf(one, cluster.kubernetes)
   const nearestFirst = series.toSorted((a, b) => distance(a) - distance(b))
-  return nearestFirst.map((one) => releaseFor(one, cluster)).find(Boolean) ?? series[0].newest
+  const running = nearestFirst.flatMap((one) => releaseFor(one, cluster) ?? [])
+  return running.find((release) => !skipsPolicyAfterItself(release)) ?? running[0] ?? series[0].newest
 }

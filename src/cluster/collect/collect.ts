@@ -21,6 +21,7 @@ import { upkeepFamily } from '../host/upkeep.ts'
 import { handoverFamily } from '../in-place/facts.ts'
 import { interfacesFamily } from '../in-place/interfaces.ts'
 import { movedFamily } from '../in-place/moved-pods.ts'
+import { archivesFamily } from '../k3s/archives.ts'
 import { containerdFamily } from '../k3s/containerd.ts'
 import { cniDirsPart, k3sFamily } from '../k3s/facts.ts'
 import { loginsFamily } from '../k3s/logins.ts'
@@ -54,6 +55,7 @@ const families: { readonly [F in NodeFamily]: Family<Required<NodeFacts>[F]> } =
   agent: agentFamily,
   manifests: manifestsFamily,
   logins: loginsFamily,
+  archives: archivesFamily,
 }
 
 const parts: Readonly<Record<NodePart, Part<NodeFamily>>> = {

@@ -20,12 +20,14 @@ import { upkeepSchema } from '../host/upkeep.ts'
 import { handoverSchema } from '../in-place/facts.ts'
 import { interfacesSchema } from '../in-place/interfaces.ts'
 import { movedSchema } from '../in-place/moved-pods.ts'
+import { archivesSchema } from '../k3s/archives.ts'
 import { containerdSchema } from '../k3s/containerd.ts'
 import { k3sSchema } from '../k3s/facts.ts'
 import { loginsSchema } from '../k3s/logins.ts'
 import { manifestsSchema } from '../k3s/manifests.ts'
 import { unitSchema } from '../k3s/unit.ts'
 import { balancersSchema } from '../load-balancer/facts.ts'
+import { poolAnswersSchema } from '../load-balancer/pool-answers.ts'
 import { netfilterSchema } from '../netfilter/facts.ts'
 import { containersSchema, imagesSchema, sandboxesSchema } from '../pods/containerd.ts'
 import { obstaclesSchema } from '../pods/obstacles.ts'
@@ -75,6 +77,7 @@ export const nodeFactsSchema = z.object({
   agent: agentSchema.exactOptional(),
   manifests: manifestsSchema.exactOptional(),
   logins: loginsSchema.exactOptional(),
+  archives: archivesSchema.exactOptional(),
 }) satisfies z.ZodType<NodeFacts>
 
 /** The families that are read on each node. */
@@ -114,6 +117,7 @@ export const factsSchema = z.object({
   installation: installationSchema.exactOptional(),
   balancers: balancersSchema.exactOptional(),
   repository: repositorySchema.exactOptional(),
+  poolAnswers: poolAnswersSchema.exactOptional(),
   jobImages: jobImagesSchema.exactOptional(),
   writes: writesSchema.exactOptional(),
   flows: flowsSchema.exactOptional(),
@@ -137,6 +141,7 @@ export const clusterFamilies: readonly ClusterFamily[] = factsSchema
     'ended',
     'chart',
     'repository',
+    'poolAnswers',
     'jobImages',
     'flows',
     'moveStart',

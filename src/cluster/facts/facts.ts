@@ -51,6 +51,7 @@ export type ClusterFamily = Exclude<
   | 'ended'
   | 'chart'
   | 'repository'
+  | 'poolAnswers'
   | 'jobImages'
   | 'flows'
   | 'traffic'

@@ -3,15 +3,18 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { ciliumPodRanges } from '../cilium/kept-range.ts'
 import { howToAccept, isAccepted } from '../facts/accepted.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { ciliumWith } from '../policies/enforcers.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
+import { usesWireguard } from '../values/chart/agent-flags.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { ciliumDatapath, flannelDatapath } from './datapath.ts'
-import { closesAnything, firewallOf, unjudgedRules } from './firewall.ts'
+import { closesAnything, type Firewall, firewallOf, isClosed, unjudgedRules } from './firewall.ts'
 import { idleRules } from './idle-rules.ts'
 import { type Cause, type Opening, openingsOn, type Transition } from './openings.ts'
-import { servedPorts } from './served-ports.ts'
+import { toListener } from './passages.ts'
+import { openingName, servedPorts } from './served-ports.ts'
+import { sidesOf } from './sides.ts'
 
 const check = about('firewall-kept', "what the nodes' firewalls block stays blocked")
 
@@ -75,8 +78,7 @@ function openingFindings(
   )
   return [
     ...byCause(open, (cause, some) =>
-      // No rule was written for these ports, and none leads to a pod.
-      check[cause === 'listener' ? 'warns' : 'blocks'](
+      check.blocks(
         openingText(cause, some),
         `${wayToClose(cause)}. To accept that it becomes reachable, ${howToAccept(some.map(({ name }) => name))}`,
       ),
@@ -86,13 +88,28 @@ function openingFindings(
 }
 
 /** WireGuard and host-gw had no port that takes a stranger's packets for pods. */
-function firstTunnel({ from, to }: Transition): Finding[] {
+function firstTunnel(
+  { facts, from, to }: Transition,
+  nodes: readonly { node: NodeFacts; firewall: Firewall }[],
+): Finding[] {
   const [former, next] = [from, to].map(({ listeners }) => listeners.find(({ isTunnel }) => isTunnel))
   if (former !== undefined || next === undefined) return []
+  const here = about('tunnel-new', 'no new port leads to the pods')
+  const open = nodes.filter(({ node, firewall }) =>
+    // The tunnel runs over the nodes' IPv4 addresses.
+    sidesOf(facts, node, to.podRanges.slice(0, 1)).some((side) =>
+      side.strangers.usual.some((source) => !isClosed(firewall, toListener(side, next), to, { source })),
+    ),
+  )
+  if (open.length === 0) return [here.fine(`the nodes' firewalls close ${next.port}/udp to strangers`)]
+  const rule = usesWireguard(to.values)
+    ? `iptables -I INPUT -p udp --dport ${next.port} ! -i cilium_wg0 -j DROP`
+    : `close ${next.port}/udp to all but the nodes`
   return [
-    about('tunnel-new', 'no new port leads to the pods').notes(
-      `Cilium's tunnel listens at ${next.port}/udp, and anyone who reaches it can send packets to pods. Today no port allows that`,
-      'close that port to all but the nodes: docs/firewalls.md#ports',
+    here.harms(
+      [openingName(facts, { ...next, address: null })],
+      `Cilium's tunnel listens at ${next.port}/udp on ${firstFew(open.map(({ node }) => node.name))}, and anyone who reaches it can send packets to pods. Today no port allows that`,
+      `on each of these nodes, now and at every boot: ${rule}`,
     ),
   ]
 }
@@ -143,5 +160,5 @@ export function firewallKept(facts: Facts, inventory: Inventory, before: Values 
           ),
         ]),
   ]
-  return [...orFine(found, check, 'no firewall rule was found to stop working'), ...firstTunnel(transition)]
+  return [...orFine(found, check, 'no firewall rule was found to stop working'), ...firstTunnel(transition, nodes)]
 }

@@ -7,7 +7,8 @@ import { limitsIngressBandwidth } from '../cilium/release-table.ts'
 import type { Facts } from '../facts/facts.ts'
 import { backendOf } from '../flannel/network.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
-import { about, firstFew, unlessUnused } from '../steps/finding.ts'
+import { flowNameOf } from '../pods/workload.ts'
+import { about, firstFew, namesOf, unlessUnused } from '../steps/finding.ts'
 import { valueAt } from '../values/value-checks.ts'
 
 // Read in Cilium 1.19.4 and in reports, not tried: cilium#15824 and #36351 for limits, sini/nix-config#108 for gluetun.
@@ -33,7 +34,7 @@ const named = (pods: readonly { namespace: string; name: string }[]): string =>
 /** A move in place can't begin with every value. */
 const whereToWrite = ({ cilium }: Inventory): string =>
   cilium.move.kind === 'in-place'
-    ? 'in your values file, and after the move: migrate run --runbook your-cilium'
+    ? 'in a values file, and name that file as cilium.valuesFile'
     : 'under cilium.values in the inventory'
 
 function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] {
@@ -57,7 +58,8 @@ function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] 
           `${limits} are not enforced ${from} until the stage bandwidth, so not in the trial either. After the bandwidth stage, ${between}${back}`,
           "if your network can't take the unlimited traffic, scale these workloads to 0 for that time",
         )
-      : here.warns(
+      : here.harms(
+          namesOf('bandwidth-limit', pods.map(flowNameOf)),
           `${limits} are not enforced ${from} on: Cilium ignores them by default${back}`,
           `to limit ${which}, write bandwidthManager.enabled: true ${whereToWrite(inventory)}`,
         ),
@@ -79,9 +81,10 @@ function subnetFirewalls(pods: readonly Pod[], inventory: Inventory): Finding[] 
   const loses = `The pod gets a /32 ${whenSubnetGoes(inventory)}`
   return [...Map.groupBy(pods, ({ managesNetwork }) => managesNetwork === 'gluetun')].map(([isGluetun, some]) =>
     isGluetun
-      ? here.warns(
+      ? here.harms(
+          namesOf('pod-subnet', some.map(flowNameOf)),
           `gluetun in ${named(some)} admits clients by the pod's subnet. ${loses}. Then gluetun drops them`,
-          "list the pod's ports in gluetun's FIREWALL_INPUT_PORTS before the move",
+          "list the pod's ports in gluetun's FIREWALL_INPUT_PORTS before the move. migrate can't see that setting, so then accept the name",
         )
       : here.warns(
           `the VPN client in ${named(some)} may admit only the pod's subnet. ${loses}. Then the VPN client drops packets of other pods and the kubelet's probes`,

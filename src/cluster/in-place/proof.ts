@@ -49,7 +49,7 @@ export function endpointsReady(facts: Facts): Finding[] {
       )
     return missing.length === 0
       ? here.fine(`${ofPods.length} pods`)
-      : here.warns(
+      : here.notes(
           `${missing.length} pods have no Cilium endpoint yet`,
           'nothing to do: the switch to Cilium creates these endpoints first',
         )

@@ -4,6 +4,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { faultAfterItself } from '../policies/release-faults.ts'
 import { about, firstFew } from '../steps/finding.ts'
+import { policySkippedOnce } from '../values/known-faults.ts'
 import { podLinks } from './facts.ts'
 import { routerOf } from './layout.ts'
 
@@ -52,10 +53,10 @@ function tableFits(node: NodeFacts): Finding {
   const here = about('handover-table', "open connections can be handed over to Cilium's connection table").on(node.name)
   const [result = ''] = results(node, 'table')
   if (result === 'same') return here.fine('three entries were written, and cilium-dbg read them back')
-  return here.warns(
-    `${tableProblems[result] ?? "Cilium's connection table could not be tried"}. So a switch to Cilium or back can't preserve connection state: open TCP connections through a Service, or of a pod with policies, may be reset`,
-    'if your applications reconnect by themselves, continue. Otherwise run migrate rollback, and set another cilium.version',
-  )
+  const problem = tableProblems[result]
+  const detail = `${problem ?? "Cilium's connection table could not be tried"}. So a switch to Cilium or back can't preserve connection state: open TCP connections through a Service, or of a pod with policies, may be reset`
+  const fix = 'unless your applications reconnect by themselves, run migrate rollback, and set another cilium.version'
+  return problem === undefined ? here.warns(detail, fix) : here.harms(['connections-reset'], detail, fix)
 }
 
 function filterFirst(node: NodeFacts): Finding[] {
@@ -91,11 +92,22 @@ function policiesHold(nodes: readonly NodeFacts[], { kube }: Facts): Finding[] {
   const open = nodes.find((node) => results(node, 'forbidden').includes('passed'))
   const probesFollow =
     'nothing to do: the switch to Cilium tests forbidden connections, and returns to flannel if one succeeds'
-  if (open) return [here.on(open.name).warns('in a dry run, a packet passed that NetworkPolicies forbid', probesFollow)]
+  if (open)
+    return [
+      here
+        .on(open.name)
+        .harms(['policy-not-enforced'], 'in a dry run, a packet passed that NetworkPolicies forbid', otherRelease),
+    ]
   if (kube.policies.length === 0) return []
   const tried = dropping.filter((node) => results(node, 'to-itself').includes('passed'))
   if (tried.some((node) => results(node, 'after-itself').includes('passed')))
-    return [here.warns(`In a dry run, a forbidden packet passed. ${faultAfterItself.what}`, faultAfterItself.fix)]
+    return [
+      here.harms(
+        [policySkippedOnce],
+        `In a dry run, a forbidden packet passed. ${faultAfterItself.what}`,
+        faultAfterItself.fix,
+      ),
+    ]
   if (tried.length > 0)
     return [
       here.fine(

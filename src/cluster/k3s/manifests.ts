@@ -2,10 +2,11 @@
 import { basename } from 'node:path'
 import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
+import { sha256 as digestOfText } from '../../engine/json.ts'
 import type { Family } from '../facts/family.ts'
 
 /**
- * The files that K3s applies, and the files `.skip` of its own manifests, which facts of an older version lack.
+ * The files that K3s applies, and the files `.skip` of its own manifests and of a run, which facts of an older version lack.
  * `path` is relative to the folder. null: they could not be listed, or are too many.
  */
 export const manifestsSchema = z
@@ -34,11 +35,11 @@ export const manifestsFamily: Family<Manifest[] | null> = {
     }))
     if (files.length > mostManifests) return null
     // A file NAME.skip makes K3s ignore NAME in every subfolder.
-    const names = new Set(files.map(({ path }) => basename(path)))
+    const names = new Set(files.filter((file) => !isOurSkip(file)).map(({ path }) => basename(path)))
     const isApplied = (name: string) => !name.startsWith('.') && !name.endsWith('.skip') && !names.has(`${name}.skip`)
     const isOwnSkip = (name: string) => packaged.some((path) => skipOf(path) === name)
     return files
-      .filter(({ path }) => isApplied(basename(path)) || isOwnSkip(basename(path)))
+      .filter((file) => isApplied(basename(file.path)) || isOwnSkip(basename(file.path)) || isOurSkip(file))
       .sort((a, b) => (a.path < b.path ? -1 : 1))
   },
 }
@@ -61,3 +62,10 @@ export const packaged: readonly string[] = [
 ].map((name) => `${name}.yaml`)
 
 export const skipOf = (path: string): string => `${basename(path)}.skip`
+
+/** The one line of a file `.skip` that a run writes. Later releases find such files by it, so it never changes. */
+export const skipText = 'cni-migrate keeps K3s from undoing your edits, and deletes this file at the end of its run.'
+const skipDigest = digestOfText(`${skipText}\n`)
+
+export const ourSkip = (name: string): Manifest => ({ path: skipOf(name), sha256: skipDigest, modifiedMs: 0 })
+export const isOurSkip = ({ path, sha256 }: Manifest): boolean => path.endsWith('.skip') && sha256 === skipDigest

@@ -1,10 +1,21 @@
 /** A restart of K3s applies all that has piled up since its last start. A trial can't show that, and no rollback undoes it. */
 import { basename } from 'node:path'
-import type { Finding } from '../../engine/model.ts'
+import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Facts, FamilyName, NodeFacts } from '../facts/facts.ts'
-import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
+import { about, firstFew, namesOf, onlyWarning, orFine, readAgain } from '../steps/finding.ts'
+import { serversOf } from './flag-checks.ts'
 import { sameNodeNames, sameTokens } from './identity-checks.ts'
-import { addonOf, type Manifest, mostManifests, packaged, skipOf } from './manifests.ts'
+import { addonOf, mostManifests, packaged, skipOf } from './manifests.ts'
+import {
+  appliedBy,
+  canCacheImports,
+  differingCopies,
+  editedFiles,
+  heldBy,
+  importsAtStart,
+  manifestFiles,
+  type OnServer,
+} from './start-effects.ts'
 
 const folder = '/var/lib/rancher/k3s/server/manifests'
 
@@ -28,34 +39,23 @@ export function sameProgram(facts: Facts, level: 'blocks' | 'warns'): Finding[] 
 
 const manifestsKept = about('k3s-manifests', 'a restart of K3s overwrites nothing with its manifests')
 
-type OnServer = Manifest & { server: string }
+/** `plain`: K3s restarts as it is. `held`: the step start-held comes before that. `none`: the run does not restart K3s. */
+export type Restart = 'plain' | 'held' | 'none'
 
-/** Each server applies its own copy of a file, so the server that starts last wins. */
-function copiesDiffer(files: readonly OnServer[]): Finding[] {
-  const addons = [...new Set(files.map(({ path }) => addonOf(path)))]
-  const differing = addons.flatMap((addon) => {
-    const copies = files.filter(({ path }) => addonOf(path) === addon)
-    const [first] = copies
-    const other = copies.find(({ server, sha256 }) => server !== first?.server && sha256 !== first?.sha256)
-    return first && other ? `${first.path} (${first.server} against ${other.server})` : []
-  })
-  if (differing.length === 0) return []
+function copiesDiffer(pairs: readonly (readonly [OnServer, OnServer])[]): Finding[] {
+  if (pairs.length === 0) return []
+  const differing = pairs.map(([first, other]) => `${first.path} (${first.server} against ${other.server})`)
   return [
-    manifestsKept.warns(
+    manifestsKept.harms(
+      namesOf(
+        'manifest-applied',
+        pairs.map(([{ path }]) => path),
+      ),
       `the servers have different copies of these manifests: ${firstFew(differing)}. Each server applies its own copy when K3s restarts, and the last one wins`,
       `copy the right file to the other servers, in ${folder}. If K3s itself writes that file, give all servers the same release and flags`,
     ),
   ]
 }
-
-/** K3s writes all its own files within moments, and `rolebindings.yaml` is one that no flag disables. */
-const stagingMs = 10_000
-const isEditedSinceStart = (file: OnServer, files: readonly OnServer[]): boolean =>
-  packaged.includes(file.path) &&
-  files.some(
-    ({ server, path, modifiedMs }) =>
-      server === file.server && path === 'rolebindings.yaml' && file.modifiedMs > modifiedMs + stagingMs,
-  )
 
 function howToKeep(path: string): string {
   if (!packaged.includes(path))
@@ -69,51 +69,56 @@ function howToKeep(path: string): string {
     : `to keep the edit, move it into ${place}. Or make K3s ignore that manifest, also in upgrades: ${skip}`
 }
 
-function filesRewritten(edited: readonly OnServer[]): Finding[] {
-  return [...new Set(edited.map(({ path }) => path))].map((path) => {
-    const servers = edited.flatMap((file) => (file.path === path ? file.server : []))
-    return manifestsKept.warns(
-      `somebody has edited K3s' own manifest ${path} on ${firstFew(servers)}. A restart of K3s overwrites that file, and undoes the edit in the cluster`,
-      howToKeep(path),
-    )
-  })
-}
-
-/** Those of K3s' own manifests that some server writes and applies at its start, whether or not the file is there now. */
-const writtenAgain = (servers: readonly NodeFacts[]): string[] =>
-  packaged.filter((own) =>
-    servers.some(({ manifests }) => manifests?.every(({ path }) => basename(path) !== skipOf(own))),
-  )
-
-function objectsOverwritten({ obstacles }: Facts, applied: readonly string[]): Finding[] {
-  const { found = [], incomplete = [] } = obstacles?.editedObjects ?? {}
-  const overwritten = [...new Set(found.map(({ addon }) => addon))].flatMap((addon) => {
+/** Each manifest that would undo an edit, and what was edited. */
+function editsOf(facts: Facts): Map<string, string[]> {
+  const applied = serversOf(facts).flatMap(appliedBy)
+  const ofFiles = [...Map.groupBy(editedFiles(manifestFiles(facts)), ({ path }) => path)].map(([path, files]) => ({
+    path,
+    what: `K3s' own manifest ${path} on ${firstFew(files.map(({ server }) => server))}`,
+  }))
+  const ofObjects = (facts.obstacles?.editedObjects?.found ?? []).flatMap(({ addon, what, fields }) => {
     const path = applied.find((one) => addonOf(one) === addon)
-    if (path === undefined) return []
-    const edits = found.flatMap((one) => (one.addon === addon ? `${one.what} (${firstFew(one.fields)})` : []))
-    return manifestsKept.warns(
-      `somebody has edited ${firstFew(edits)}. A restart of K3s applies the manifest ${path} again, which undoes that edit`,
-      howToKeep(path),
-    )
+    return path === undefined ? [] : { path, what: `${what} (${firstFew(fields)})` }
   })
-  if (incomplete.length === 0) return overwritten
-  const unknown = `it is not known whether a restart of K3s undoes an edit, because these kinds could not be read completely: ${firstFew(incomplete)}`
-  return [...overwritten, manifestsKept.unsure(unknown, `compare those objects with the files in ${folder} yourself`)]
+  const byPath = Map.groupBy([...ofFiles, ...ofObjects], ({ path }) => path)
+  return new Map([...byPath].map(([path, edits]) => [path, edits.map(({ what }) => what)]))
 }
 
-function nothingOverwritten(facts: Facts): Finding[] {
-  const servers = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server')
+function nothingOverwritten(facts: Facts, restart: Restart): Finding[] {
+  const servers = serversOf(facts)
   if (facts.obstacles?.editedObjects === undefined || servers.some(({ manifests }) => manifests === undefined))
     return [manifestsKept.unsure("the saved facts lack K3s' manifests", readAgain)]
+  const [edits, differing] = [editsOf(facts), differingCopies(manifestFiles(facts))]
+  const isHeldNow = (path: string) =>
+    servers.every((node) => !appliedBy(node).includes(path) || heldBy(node).includes(basename(path)))
+  const isKept = (path: string) =>
+    !differing.some(([one]) => addonOf(one.path) === addonOf(path)) && (restart === 'held' || isHeldNow(path))
+  const ofEdits = [...edits].map(([path, edited]) => {
+    const undoes = `applies the manifest ${path} again, which undoes that edit`
+    return isKept(path)
+      ? manifestsKept.warns(
+          `somebody has edited ${firstFew(edited)}. This run keeps that edit. As before, any other restart of K3s ${undoes}`,
+          howToKeep(path),
+        )
+      : manifestsKept.harms(
+          namesOf('manifest-applied', [path]),
+          `somebody has edited ${firstFew(edited)}. A restart of K3s ${undoes}`,
+          howToKeep(path),
+        )
+  })
+  const { incomplete } = facts.obstacles.editedObjects
   const unlisted = servers.filter(({ manifests }) => manifests === null).map(({ name }) => name)
-  const files = servers
-    .flatMap(({ name, manifests }) => (manifests ?? []).map((file) => ({ ...file, server: name })))
-    .filter(({ path }) => !path.endsWith('.skip'))
-  const edited = files.filter((file) => isEditedSinceStart(file, files))
   const found = [
-    ...filesRewritten(edited),
-    ...copiesDiffer(files.filter((file) => !edited.includes(file))),
-    ...objectsOverwritten(facts, [...files.map(({ path }) => path), ...writtenAgain(servers)]),
+    ...ofEdits,
+    ...copiesDiffer(differing.filter(([one, other]) => !edits.has(one.path) && !edits.has(other.path))),
+    ...(incomplete.length === 0
+      ? []
+      : [
+          manifestsKept.unsure(
+            `it is not known whether a restart of K3s undoes an edit, because these kinds could not be read completely: ${firstFew(incomplete)}`,
+            `compare those objects with the files in ${folder} yourself`,
+          ),
+        ]),
     ...unlisted.map((name) =>
       manifestsKept.unsure(
         `${folder} on ${name} is unreadable, or has more than ${mostManifests} files`,
@@ -124,13 +129,45 @@ function nothingOverwritten(facts: Facts): Finding[] {
   return orFine(found, manifestsKept, 'yes')
 }
 
-/** What `restartChangesNothingElse` reads. */
-export const restartReads: readonly FamilyName[] = ['unit', 'k3s', 'host', 'manifests', 'logins', 'kube', 'obstacles']
+/** Says nothing of nodes without large archives. */
+function nothingImported({ nodes }: Facts, restart: Restart): Finding[] {
+  const check = about('k3s-image-imports', 'K3s restarts without importing its images again')
+  const importing = Object.values(nodes).filter(importsAtStart)
+  if (importing.length === 0) return []
+  const slow = importing.filter((node) => restart !== 'held' || !canCacheImports(node)).map(({ name }) => name)
+  if (slow.length === 0) return [check.fine('the step start-held lets K3s remember its archives')]
+  return [
+    check.harms(
+      namesOf('image-import', slow),
+      `when K3s restarts on ${firstFew(slow)}, it first imports its image archives again. If that takes 40 s, the node counts as down, and Services lose its pods`,
+      'move the archives out of /var/lib/rancher/k3s/agent/images until the run is done. Their images stay on the node',
+    ),
+  ]
+}
 
-/** @param level what another release on disk, another name or another token does to the run */
-export const restartChangesNothingElse = (facts: Facts, level: 'blocks' | 'warns' = 'blocks'): Finding[] => [
-  ...sameProgram(facts, level),
-  ...sameNodeNames(facts, level),
-  ...sameTokens(facts, level),
-  ...nothingOverwritten(facts),
+/** What `restartChangesNothingElse` reads. */
+export const restartReads: readonly FamilyName[] = [
+  'unit',
+  'k3s',
+  'host',
+  'manifests',
+  'archives',
+  'logins',
+  'kube',
+  'obstacles',
 ]
+
+/** @param level `warns` in an incident that only a restart of K3s ends */
+export function restartChangesNothingElse(
+  facts: Facts,
+  restart: Restart = 'plain',
+  level: 'blocks' | 'warns' = 'blocks',
+): Finding[] {
+  const ofStart = restart === 'none' ? [] : [...nothingOverwritten(facts, restart), ...nothingImported(facts, restart)]
+  return [
+    ...sameProgram(facts, level),
+    ...sameNodeNames(facts, level),
+    ...sameTokens(facts, level),
+    ...ofStart.map((finding) => (level === 'warns' && isBlocking(finding) ? onlyWarning(finding) : finding)),
+  ]
+}

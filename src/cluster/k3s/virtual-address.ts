@@ -62,7 +62,7 @@ export function virtualAddressMoves(facts: Facts, restarts: readonly string[]): 
       ? check.fine(
           `${address} stays on ${holders.join(' and ')}: K3s does not restart. The run tests that address after every stage`,
         )
-      : check.warns(
+      : check.notes(
           `${address} is on ${holders.join(' and ')}. It ${isAlone ? 'does not answer' : 'may move to another server'} while K3s restarts there, in ${restarts.join(' and ')}. The run tests that address after every stage`,
           'expect open connections to that address, such as those of kubectl, to break when K3s restarts',
         ),

@@ -53,9 +53,5 @@ export function poolFits(facts: Facts, layout: Layout): Finding[] {
             `point DNS, port forwards and clients to ${address}`,
           ),
     ),
-    movable.warns(
-      "migrate has not checked that the pool's addresses are free",
-      'keep the pool out of the range of your DHCP server',
-    ),
   ]
 }

@@ -8,6 +8,7 @@ import { addressesAnnounced } from './announced.ts'
 import { addressesCanMove, readyForAddresses, servicesReady, wantsAnnouncements } from './checks.ts'
 import { servicesMarked } from './marked.ts'
 import { metalLbOff } from './metallb-off.ts'
+import { announcingSafe } from './new-risks.ts'
 import { layoutOf } from './origin.ts'
 import { addressesAway } from './outage.ts'
 import { poolsCreated } from './pools.ts'
@@ -17,14 +18,14 @@ const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial', t
 const hasMetalLb = ({ facts }: PlanningContext): boolean => Boolean(facts.balancers?.metalLb)
 
 export const loadBalancerSteps = {
-  'addresses-can-move': ({ inventory }) => ({
+  'addresses-can-move': (context) => ({
     ...preflightGate({
       title: 'LoadBalancer addresses can move to Cilium',
       why: 'As soon as Cilium has an address pool, it takes over every LoadBalancer Service that has no loadBalancerClass.',
       reads: ['balancers', 'kube', 'obstacles', 'k3s', 'network'],
-      check: (facts) => addressesCanMove(facts, inventory),
+      check: (facts) => [...addressesCanMove(facts, context.inventory), ...announcingSafe(context)],
     }),
-    when: () => wantsAnnouncements(inventory) || inventory.cilium.loadBalancerPool !== undefined,
+    when: () => wantsAnnouncements(context.inventory) || context.inventory.cilium.loadBalancerPool !== undefined,
   }),
 
   'addresses-marked': ({ inventory }) => ({

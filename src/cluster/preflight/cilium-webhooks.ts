@@ -32,9 +32,7 @@ export function ciliumPodsAdmitted(facts: Facts): Finding[] {
         ? check.unsure(`the saved facts do not tell whether ${webhook} must admit Cilium's pods`, readAgain)
         : []
     if (!matches(newPods.namespaces, system) || !ciliumLabels.some((labels) => matches(newPods.pods, labels))) return []
-    return check.warns(
-      `${webhook} must admit Cilium's pods${newPods.hasConditions ? ', unless its matchConditions exempt them' : ''}, and the pods of ${namespacedName(service)} that serve it will need Cilium. While the webhook's pods are down, no Cilium agent can be created, so both may stay down`,
-      exemption,
-    )
+    const detail = `${webhook} must admit Cilium's pods${newPods.hasConditions ? ', unless its matchConditions exempt them' : ''}, and the pods of ${namespacedName(service)} that serve it will need Cilium. While the webhook's pods are down, no Cilium agent can be created, so both may stay down`
+    return check.harms([`webhook-needs-cilium:${configuration}/${name}`], detail, exemption)
   })
 }

@@ -1,3 +1,4 @@
+import { z } from 'zod'
 import type { Inventory } from '../../inventory/schema.ts'
 import { standingOf } from '../cilium/standing.ts'
 import { nodesAgree, noMoveInPlace } from '../cilium/standing-checks.ts'
@@ -22,10 +23,11 @@ import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { containerdCanReturn, containerdUsesK3sFolders } from '../k3s/containerd.ts'
 import { agentFlags, flagsEditable, flagsInForce, flagsSupported, serverFlagsAgree } from '../k3s/flag-checks.ts'
 import { controllerOff } from '../k3s/kube-router-checks.ts'
-import { restartChangesNothingElse, restartReads } from '../k3s/restart-checks.ts'
+import { type Restart, restartChangesNothingElse, restartReads } from '../k3s/restart-checks.ts'
 import { withoutKubeProxy } from '../k3s/service-flags.ts'
+import { needsHold } from '../k3s/start-effects.ts'
 import { mayEditPolicies } from '../policies/corrections.ts'
-import { type StepTable, withOptions } from '../steps/declare.ts'
+import { type PlanningContext, type StepTable, withOptions } from '../steps/declare.ts'
 import { type Gate, preflightGate } from '../steps/step.ts'
 import { backendKnown, familiesKnown } from './flannel-checks.ts'
 import { apiPaths, type Goal, goal, goalAmong, timed } from './goal.ts'
@@ -47,7 +49,20 @@ const ifLeftOut: Record<Goal, string> = {
 const k3sCanStop = (facts: Facts) => [oneDatastore(facts), ...dataDirDefault(facts), ...containersSurviveStop(facts)]
 const flagsSettled = (facts: Facts) => [...serverFlagsAgree(facts), ...flagsInForce(facts), ...agentFlags(facts)]
 
-const k3sFor = (inventory: Inventory) =>
+const restart = z
+  .enum(['plain', 'held', 'none'])
+  .default('plain')
+  .describe(
+    'How your runbook restarts K3s. `held`: between the steps `start-held` and `start-released`. `plain`: without them, so an edit that the restart would undo blocks the run. `none`: not at all.',
+  )
+
+/** The step start-held is only in a plan whose facts asked for it, and in no plan of an earlier release. */
+const asPlanned = (wanted: Restart, { facts, begun }: PlanningContext): Restart =>
+  wanted === 'held' && !(begun?.steps.some(({ stepId }) => stepId === 'start-held') ?? needsHold(facts))
+    ? 'plain'
+    : wanted
+
+const k3sFor = (inventory: Inventory, restart: Restart) =>
   ({
     cilium: {
       reads: [...restartReads, 'containerd', 'etcd', 'network'],
@@ -64,7 +79,7 @@ const k3sFor = (inventory: Inventory) =>
         ...containerdUsesK3sFolders(facts),
         ...egressSelector(facts),
         ...k3sVersion(facts),
-        ...restartChangesNothingElse(facts),
+        ...restartChangesNothingElse(facts, restart),
       ],
     },
     flannel: {
@@ -75,7 +90,7 @@ const k3sFor = (inventory: Inventory) =>
         ...flagsSettled(facts),
         ...containerdOwn(facts),
         ...containerdCanReturn(facts),
-        ...restartChangesNothingElse(facts),
+        ...restartChangesNothingElse(facts, restart),
       ],
     },
     services: {
@@ -86,7 +101,7 @@ const k3sFor = (inventory: Inventory) =>
         ...flagsEditable(facts, () => withoutKubeProxy),
         ...kubeProxyMode(facts),
         ...flagsSettled(facts),
-        ...restartChangesNothingElse(facts),
+        ...restartChangesNothingElse(facts, restart),
       ],
     },
     recovery: {
@@ -97,7 +112,7 @@ const k3sFor = (inventory: Inventory) =>
         ...serverFlagsAgree(facts),
         ...agentFlags(facts),
         // The pods have no network until this runbook has restarted K3s.
-        ...restartChangesNothingElse(facts, 'warns'),
+        ...restartChangesNothingElse(facts, restart, 'warns'),
       ],
     },
   }) satisfies Partial<Record<Goal, Pick<Gate, 'reads' | 'check'>>>
@@ -151,14 +166,14 @@ export const clusterChecks = {
   ),
 
   'k3s-as-expected': withOptions(
-    { goal: goalAmong(['cilium', 'flannel', 'services', 'recovery']).default('cilium') },
-    ({ inventory, goal }) =>
+    { goal: goalAmong(['cilium', 'flannel', 'services', 'recovery']).default('cilium'), restart },
+    (given) =>
       timed(
-        goal,
+        given.goal,
         preflightGate({
           title: 'K3s is set up as this runbook expects',
           why: 'For each flag, the run edits the file whose value K3s uses.',
-          ...k3sFor(inventory)[goal],
+          ...k3sFor(given.inventory, asPlanned(given.restart, given))[given.goal],
         }),
       ),
   ),

@@ -8,7 +8,7 @@ import type { Facts } from '../facts/facts.ts'
 import type { CniFacts } from '../host/cni.ts'
 import { conflistPath, conflistText, defaultConfDir } from '../host/cni-files.ts'
 import { runsFlannel } from '../k3s/facts.ts'
-import { about, firstFew, orFine } from '../steps/finding.ts'
+import { about, firstFew, namesOf, orFine } from '../steps/finding.ts'
 import { usesPortmap } from '../values/values.ts'
 
 /** The folders for CNI files differ between K3s releases, and Cilium's chart knows only one. */
@@ -80,7 +80,8 @@ export function cniFolderReady(facts: Facts, inventory: Inventory): Finding[] {
         ...(others.length === 0 || keepsOthers.safeParse(inventory.cilium.values).success
           ? []
           : [
-              here.warns(
+              here.harms(
+                namesOf('cni-renamed', others),
                 `Cilium will rename ${firstFew(others)} to *.cilium_bak. Podman or nerdctl may need these CNI configurations`,
                 'if a program needs them, set cni.exclusive to false under cilium.values in the inventory',
               ),

@@ -4,10 +4,12 @@ import type { Finding } from '../../engine/model.ts'
 import { apiAddress, type Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { localApi } from '../k3s/checks.ts'
-import { about, firstFew, onEachNode, orFine, readAgain } from '../steps/finding.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
+import { about, firstFew, onEachNode, orFine, readAgain, unlessUnused } from '../steps/finding.ts'
 import { dangerousWithTunnel } from '../values/routing-checks.ts'
 import { routingOf } from '../values/routing-values.ts'
 import { alwaysDangerous, dangersIn } from '../values/value-checks.ts'
+import { lacksPodOnSomeNode, localAddressNames } from './local-addresses.ts'
 
 const apiValues = z.looseObject({
   k8sServiceHost: z.string().nullish(),
@@ -84,17 +86,22 @@ export function stickyServices({ kube }: Facts): Finding {
 /**
  * kube-proxy lets pods of its cluster-cidr reach external addresses of such Services on every node. Cilium's pods have another range.
  */
-export function localServices({ kube }: Facts): Finding[] {
+export function localServices(facts: Facts): Finding[] {
+  const { services } = facts.kube
   const here = about('external-addresses', 'pods reach the external addresses of Services')
-  if (kube.services.some(({ localOnly }) => localOnly === undefined))
+  if (services.some(({ localOnly }) => localOnly === undefined))
     return [here.unsure('the saved facts do not say which Services have externalTrafficPolicy: Local', readAgain)]
-  const found = kube.services.flatMap(({ namespace, name, localOnly }) => (localOnly ? [`${namespace}/${name}`] : []))
+  const found = services.filter((one) => one.localOnly && lacksPodOnSomeNode(facts, one))
+  if (found.length === 0) return [here.fine('no Service with externalTrafficPolicy: Local lacks a pod on some node')]
   return [
-    found.length === 0
-      ? here.fine('no Service has externalTrafficPolicy: Local')
-      : here.warns(
-          `after the move, pods reach the external addresses and NodePorts of ${firstFew(found)} only from nodes that run a pod of that Service`,
-          "let pods use the Service's own name. Programs that call your public names from inside, such as single sign-on or cert-manager's self-check, need a DNS entry in the cluster for them",
-        ),
+    unlessUnused(
+      facts,
+      ({ client, via }) => client.kind === 'workload' && (via === 'external-address' || via === 'node'),
+      here.harms(
+        localAddressNames(found),
+        `after the move, pods reach the external addresses and NodePorts of ${firstFew(found.map(namespacedName))} only from nodes that run a pod of that Service. Single sign-on and cert-manager's self-check call such addresses`,
+        'run a pod of each of these Services on every node, or set cilium.podCidr in the inventory to keep',
+      ),
+    ),
   ]
 }

@@ -8,10 +8,12 @@ import type { Finding } from '../../engine/model.ts'
 import { balancesNodePortsAtClient } from '../cilium/release-table.ts'
 import type { Facts } from '../facts/facts.ts'
 import { isDualStack } from '../facts/ipv6.ts'
+import { serviceLbRuns } from '../k3s/service-flags.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { needsPacketServices, packetServiceUsers } from '../pods/packet-services.ts'
 import { blocksOf } from '../policies/ends.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
-import { about, firstFew, orFine, unlessUnused } from '../steps/finding.ts'
+import { about, firstFew, namesOf, orFine, unlessUnused } from '../steps/finding.ts'
 import { balancesInPods } from '../values/datapath.ts'
 import { devicesOf } from '../values/devices.ts'
 import { isNative, returnsDirectly } from '../values/ends.ts'
@@ -140,7 +142,8 @@ const externalIps: Limit = (facts, values) => {
   return unlessUnused(
     facts,
     ({ client, via }) => client.kind !== 'network' && via === 'external-address',
-    check.warns(
+    check.harms(
+      namesOf('external-ip', lost.map(namespacedName)),
       `nodes will reach these externalIPs only if your network routes the addresses back to a node. ${forPods}, the same applies to pods: ${named(lost)}`,
       "let these clients use the Service's ClusterIP. For a Service without externalTrafficPolicy: Local, bpf.disableExternalIPMitigation: true restores kube-proxy's behaviour",
     ),
@@ -199,8 +202,12 @@ const largeDatagrams: Limit = ({ kube }, values) => {
   )
 }
 
+const outerBalancers = "load balancers that check kube-proxy's port 10256"
+
 /** One finding for all, because every cluster gets it. */
-function unseen(values: Values): Finding[] {
+function unseen(facts: Facts, values: Values): Finding[] {
+  // A cluster that serves its own LoadBalancer addresses needs no load balancer in front of it.
+  const balancesItself = serviceLbRuns(facts) || isOn(values, 'l2announcements.enabled')
   const all: readonly [isLost: boolean, who: string, value: string][] = [
     [
       !isOn(values, 'bpf.lbExternalClusterIP'),
@@ -214,15 +221,16 @@ function unseen(values: Values): Finding[] {
     ],
     [
       !values.kubeProxyReplacementHealthzBindAddr,
-      "load balancers that check kube-proxy's port 10256",
+      outerBalancers,
       'kubeProxyReplacementHealthzBindAddr: 0.0.0.0:10256, once kube-proxy is gone',
     ],
     [returnsDirectly(values), 'clients that use TCP Fast Open', 'loadBalancer.mode: snat'],
   ]
   const lost = all.filter(([isLost]) => isLost)
+  const isUnlikely = balancesItself && lost.every(([, who]) => who === outerBalancers)
   if (lost.length === 0) return []
   return [
-    about('kube-proxy-users', 'all clients can do without kube-proxy').unsure(
+    about('kube-proxy-users', 'all clients can do without kube-proxy')[isUnlikely ? 'notes' : 'unsure'](
       `migrate can't see whether you have these clients, and they would stop working: ${lost.map(([, who]) => who).join('; ')}`,
       `if you have such clients, write the matching value in Cilium's values (in the same order): ${lost.map(([, , value]) => value).join('; ')}`,
     ),
@@ -252,6 +260,6 @@ export function limitsWithoutKubeProxy(facts: Facts, values: Values, version: st
   return [
     ...nodePortsFit(facts, values),
     ...orFine(found, check, 'migrate found no client that needs kube-proxy'),
-    ...unseen(values),
+    ...unseen(facts, values),
   ]
 }

@@ -1,5 +1,6 @@
 /** What Cilium changes at the external addresses of Services, mostly with externalTrafficPolicy: Local: docs/traffic.md. Pure. */
 
+import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import {
@@ -9,13 +10,22 @@ import {
 } from '../cilium/release-table.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns, serviceLbRuns } from '../k3s/service-flags.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
-import { about, firstFew, orFine, readAgain, unlessUnused } from '../steps/finding.ts'
+import { about, firstFew, namesOf, orFine, readAgain, unlessUnused } from '../steps/finding.ts'
 import { servicesAtNodes } from '../values/node-addresses.ts'
 
 type Service = Facts['kube']['services'][number]
 
 const named = (services: readonly Service[]) => firstFew(services.map(({ namespace, name }) => `${namespace}/${name}`))
+
+export const localAddressNames = (services: readonly Service[]): string[] =>
+  namesOf('local-address', services.map(namespacedName))
+
+export function lacksPodOnSomeNode({ kube }: Facts, service: Service): boolean {
+  const served = new Set(podsBehind(kube.pods, service).map(({ node }) => node))
+  return kube.nodes.length > 1 && kube.nodes.some(({ name }) => !served.has(name))
+}
 
 /** For a Cilium on K3s' own pod range. With another range, `localServices` says more. */
 export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Finding[] {
@@ -30,14 +40,18 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
     servesBalancersBesideKubeProxy(cilium.version) && !cilium.kubeProxyReplacement && kubeProxyRuns(facts)
   const warn = (some: readonly Service[], detail: (names: string) => string, fix: string) =>
     some.length === 0 ? [] : [check.warns(detail(named(some)), fix)]
+  const harm = (all: readonly Service[], detail: (names: string) => string, fix: string) => {
+    const some = all.filter((one) => lacksPodOnSomeNode(facts, one))
+    return some.length === 0 ? [] : [check.harms(localAddressNames(some), detail(named(some)), fix)]
+  }
   const ofPods = [
-    ...warn(
+    ...harm(
       hasFault ? balanced : [],
       (names) =>
         `with Cilium ${cilium.version} beside kube-proxy, pods will reach the load balancer addresses of Services with externalTrafficPolicy: Local only from nodes that run one of their pods (cilium#47204): ${names}. Single sign-on and cert-manager's self-check call such addresses`,
       `set cilium.version in the inventory to ${patchesLeavingBalancers} or a later patch release, or run a pod of each of these Services on every node`,
     ),
-    ...warn(
+    ...harm(
       local.filter(({ externalIps }) => externalIps !== undefined),
       (names) =>
         `pods will reach the externalIPs of Services with externalTrafficPolicy: Local only from nodes that run one of their pods: ${names}`,

@@ -239,7 +239,7 @@ export function oneIptablesBackend(facts: Facts): Finding[] {
             `find out why: ${saver('nft')} and ${saver('legacy')} print all rules`,
           )
     if (netfilter.defaultBackend !== null && netfilter.defaultBackend !== backend)
-      return here.warns(
+      return here.notes(
         `K3s uses the ${backend} backend, and the node's own iptables uses ${netfilter.defaultBackend}. So "iptables -S" does not show Kubernetes' rules`,
         `to see Kubernetes' rules, use ${saver(backend)}. Do not switch the backend during the run`,
       )

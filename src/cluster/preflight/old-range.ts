@@ -51,7 +51,8 @@ export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
   const found: Finding[] = []
   if (files.length > 0)
     found.push(
-      check.warns(
+      check.harms(
+        ['pods-through-proxy'],
         `${change}. K3s uses an HTTP proxy, and would send requests for webhooks and metrics-server there: ${firstFew(files)}`,
         `add ${podCidr} to NO_PROXY in these files before the run, which restarts K3s`,
       ),

@@ -6,7 +6,7 @@ import type { Facts } from '../facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import type { Pod } from '../pods/turns.ts'
 import { workloadForKubectl } from '../pods/workload.ts'
-import { about, type Check, firstFew, orFine, readAgain } from '../steps/finding.ts'
+import { about, type Check, firstFew, namesOf, orFine, readAgain } from '../steps/finding.ts'
 
 const notSaved = (check: Check, what: string): Finding => check.unsure(`the saved facts have no ${what}`, readAgain)
 
@@ -33,7 +33,8 @@ export function budgetsAllow(facts: Facts): Finding[] {
   const found = disruptionBudgets
     .filter((budget) => budget.allowed === 0 && !longhorns.has(namespacedName(budget)))
     .map((budget) =>
-      check.warns(
+      check.harms(
+        namesOf('budget-ignored', [namespacedName(budget)]),
         `${namespacedName(budget)} allows no disruption now (${budget.healthy} healthy, ${budget.wanted} wanted), but the run restarts pods regardless of that budget`,
         `${isOneNode(facts) ? '' : 'add a replica on another node first, or '}announce that these pods will be down for a few seconds`,
       ),
@@ -78,7 +79,8 @@ export function podsStartAgain(facts: Facts): Finding[] {
     ...(others.length === 0
       ? []
       : [
-          check.warns(
+          check.harms(
+            namesOf('pod-ends', others.map(namespacedName)),
             `restartPolicy is Never, so these pods will end as Failed: ${firstFew(others.map(namespacedName))}`,
             'wait until these pods have finished. Or create them again after the run',
           ),
@@ -243,13 +245,20 @@ export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
   const volumes = facts.obstacles?.volumes ?? []
   const found = [...Map.groupBy(volumes, ({ kind }) => kind)].flatMap(([kind, those]) => {
     const claims = claimsOf(those)
-    const why =
-      servedByPods[kind] ??
-      (isCeph(kind) ? 'Ceph: if it runs in this cluster, its monitors and OSDs are pods' : undefined)
-    if (why !== undefined)
+    const scaleDown = 'take a backup, and scale the workloads that use these volumes to 0 before the move'
+    if (isCeph(kind))
       return check.warns(
-        `${why}. Volumes: ${claims}`,
-        `take a backup, and scale the workloads that use these volumes to 0 before the move${kind === longhorn ? untilDetached : ''}`,
+        `Ceph: if it runs in this cluster, its monitors and OSDs are pods. Volumes: ${claims}`,
+        scaleDown,
+      )
+    if (servedByPods[kind] !== undefined)
+      return check.harms(
+        namesOf(
+          'volume-fails',
+          those.map(({ claim, name }) => claim ?? name),
+        ),
+        `${servedByPods[kind]}. Volumes: ${claims}`,
+        `${scaleDown}${kind === longhorn ? untilDetached : ''}. migrate can't see whether a volume is in use, so then accept its name`,
       )
     if (isNfs(kind))
       return cilium.kubeProxyReplacement
@@ -267,6 +276,28 @@ export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
     check,
     volumes.length === 0 ? 'no PersistentVolumes' : `${volumes.length} volumes, none known to be served by pods`,
   )
+}
+
+/** A run resumes only what it has suspended itself, so one that the owner has suspended stays so. */
+function ciliumReleasesSuspended(facts: Facts, check: Check): Finding[] {
+  // Of the one that manages the installed Cilium, `managerPaused` says it.
+  const isManager = (one: { namespace: string; name: string }) => {
+    const manager = standingOf(facts).cilium?.manager
+    return manager?.kind === 'HelmRelease' && namespacedName(manager) === namespacedName(one)
+  }
+  return facts.kube.flux
+    .filter((one) => one.kind === 'HelmRelease' && one.name === 'cilium' && !isManager(one))
+    .map(({ namespace, name, suspended, ours }) => {
+      return suspended && !ours
+        ? check.warns(
+            `Flux's HelmRelease ${namespace}/${name} stays suspended. Once you resume it, it replaces Cilium's values by its own`,
+            'before you resume it, give it the values that migrate export writes',
+          )
+        : check.blocks(
+            `Flux has a HelmRelease ${namespace}/${name}, which would replace Cilium's values by its own`,
+            `suspend it: flux suspend helmrelease ${name} -n ${namespace}. Before you resume it, give it the values that migrate export writes`,
+          )
+    })
 }
 
 /**
@@ -311,15 +342,7 @@ export function gitopsPaused(
         `stop Fleet until the move is done: kubectl -n ${fleet.namespace} scale ${workloadForKubectl(fleet)} --replicas 0`,
       ),
     )
-  const cilium = facts.kube.flux.filter(({ kind, name }) => kind === 'HelmRelease' && name === 'cilium')
-  // Once Cilium is installed, `managerPaused` says it.
-  if (cilium.length > 0 && standingOf(facts).cilium === null)
-    found.push(
-      check.warns(
-        `Flux has a HelmRelease ${firstFew(cilium.map(namespacedName))}: after the run it would replace Cilium's values by its own`,
-        'give that HelmRelease the values of the plan before Flux is resumed',
-      ),
-    )
+  found.push(...ciliumReleasesSuspended(facts, check))
   const active = facts.kube.flux.filter((one) => !one.suspended).length
   const jobs = facts.kube.cronJobs.filter((one) => !one.suspended).length
   const both = `${active} objects of Flux and ${jobs} CronJobs`

@@ -11,6 +11,7 @@ import { stickyServices } from './kube-proxy-checks.ts'
 import { podsCanRestart, podsKeepRunning } from './move-checks.ts'
 import { oldRangeUnused } from './old-range.ts'
 import { dnsCaches, nfsThroughServices, webhooksStayReachable } from './pod-checks.ts'
+import { policiesNeverPause } from './policies-paused.ts'
 
 export const podChecks = {
   'pods-can-move': withOptions({ goal: goalAmong(['cilium', 'flannel']).default('cilium') }, ({ inventory, goal }) => {
@@ -28,6 +29,7 @@ export const podChecks = {
         ...(podsRestart ? podsCanRestart : podsKeepRunning)(facts, inventory),
         ...(goal === 'cilium'
           ? [
+              ...policiesNeverPause(facts, inventory),
               ...ciliumPodsAdmitted(facts),
               ...networkNeedsMet(facts, inventory),
               dnsCaches(facts),

@@ -56,7 +56,7 @@ const curlErrors: Readonly<Record<number, string>> = {
   60: "the repository's certificate is not trusted",
 }
 
-/** It only warns: the Job has certificates of its own, and one that gets no chart changes nothing. */
+/** The Job is a pod, with certificates and a resolver of its own. So its owner may know better, and accept this. */
 export function repositoryReached(facts: Facts, cilium: CiliumSettings): Finding[] {
   const { repository } = facts
   if (repository === undefined || repository.url !== repositoryOf(facts, cilium)) return []
@@ -71,7 +71,8 @@ export function repositoryReached(facts: Facts, cilium: CiliumSettings): Finding
     if (code === null || code === withoutCurl)
       return here.unsure(`curl did not run on ${names}, so it is not known whether K3s gets the chart from ${url}`, fix)
     const why = curlErrors[code] ?? `curl exited with ${code}`
-    return here.warns(
+    return here.harms(
+      ['chart-unreachable'],
       `${names} can't reach ${url} (${why}). K3s downloads Cilium's chart there, so the run would stop`,
       fix,
     )

@@ -42,6 +42,7 @@ export const hasOwnPlace = named(
   'flows-watched',
   'keeper-gone',
   'cilium-alone',
+  'k3s.start-released',
 )
 
 export const isOfStage: Kind = (step, { at }) =>

@@ -79,7 +79,8 @@ const addedInTrial: Part = {
 const beginning: readonly Part[] = [
   {
     title: 'get each node ready for the rollback',
-    has: (step, { at }) => step.stepId === 'commit-way-back' || (isGuard(step) && at(step.stepId) > at('switch')),
+    has: (step, { at }) =>
+      named('commit-way-back', 'k3s.start-released')(step) || (isGuard(step) && at(step.stepId) > at('switch')),
     isNeeded: (_round, { step, node, isOpen }) =>
       isGuard(step) ? isOpen && node?.guards?.runs.length !== 0 : isOpen || (node && fullDisks(node).length > 0),
   },
@@ -255,7 +256,9 @@ const end: readonly Part[] = [
     has: (step, { isFlannel, removesCilium, at }) =>
       isFlannel &&
       !isOfTraffic(step) &&
-      (at(step.stepId) <= at('decision') || (removesCilium && named('images.present')(step))),
+      (at(step.stepId) <= at('decision') ||
+        named('k3s.start-held')(step) ||
+        (removesCilium && named('images.present')(step))),
     isSafe: (round) => leftBehind(round).length === 0 && isPast(round, 'switch', 'cilium-beside'),
   },
   {

@@ -37,6 +37,7 @@ import { policiesStayOn } from '../values/policies-off.ts'
 import { inForce } from '../values/usual-defaults.ts'
 import { alwaysDangerous, dangersIn, valueAt } from '../values/value-checks.ts'
 import { runAtEnd, runAtStart } from './as-run.ts'
+import { balancersGetPorts } from './chart-balancers.ts'
 import { chartConfigFits } from './chart-config-checks.ts'
 import { ownersValuesKept, versionKept } from './installed-values.ts'
 import { beyondSettings } from './settings.ts'
@@ -266,6 +267,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
     ...valuesReachable(context),
     ...encryptionKept(context, start, end, (path) => whereIs(context, path)),
     ...policiesStayOn(now, start, end, (path) => whereIs(context, path)),
+    ...balancersGetPorts(context, now, end, (path) => whereIs(context, path)),
     ...firewallKept(now, inventory, start, end),
     ...stagesTested(context, stages),
     ...apiAtEnd(context, now),

@@ -4,6 +4,7 @@ import type { PlanningContext } from '../steps/declare.ts'
 import { about } from '../steps/finding.ts'
 import { k3sValues, valuesAtEnd } from '../values/ends.ts'
 import { harmWithout, needs } from '../values/needs.ts'
+import { publishesNodes } from '../values/node-addresses.ts'
 import { isOn } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 
@@ -18,11 +19,19 @@ export function fileSafeAlone(context: PlanningContext): Finding[] {
   const harm = harmWithout(
     Object.keys(needs)
       .filter(isLacking)
+      .filter((path) => path !== 'defaultLBServiceIPAM' || publishesNodes(context.facts))
       .filter((path) => isOn(end, 'kubeProxyReplacement') || !path.startsWith('k8sService')),
   )
   if (harm === '') return [here.fine('it lacks no value that the cluster needs')]
+  const { kube, obstacles } = context.facts
+  // K3s' Job does not read the file, so nothing applies it unless the owner has one of these tools.
+  const mayBeApplied =
+    context.inventory.cilium.install === 'helm' ||
+    Object.keys(wanted.release).length > 0 ||
+    kube.flux.length > 0 ||
+    (obstacles?.argo.length ?? 0) > 0
   return [
-    here.warns(
+    here[mayBeApplied ? 'warns' : 'notes'](
       `${wanted.file} would harm the cluster if helm, Flux or Argo CD applied it as it is: ${harm}. The run adds these values to the release, not to your file`,
       'keep your tool from applying that file. After the run, migrate export FOLDER writes a complete copy',
     ),

@@ -7,7 +7,7 @@ import type { Facts } from '../facts/facts.ts'
 import { masqueradesIpv6 } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import type { PlanningContext } from '../steps/declare.ts'
-import { about, firstFew, orFine } from '../steps/finding.ts'
+import { about, firstFew, namesOf, orFine } from '../steps/finding.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import { isMoved, runAtStart } from './as-run.ts'
@@ -73,7 +73,7 @@ function nodeNetworks(facts: Facts): string[] {
 
 const familyOf = (range: string): 4 | 6 => (range.includes(':') ? 6 : 4)
 
-/** It only warns: a router may have routes to the pods, and nothing on the nodes shows that. */
+/** A router may have routes to the pods, and nothing on the nodes shows that. Its owner then accepts the network. */
 export function masqueradingKept(context: PlanningContext, end: Values): Finding[] {
   const { facts, inventory } = context
   const check = about('masquerading-kept', "networks outside the cluster go on seeing the nodes' addresses")
@@ -102,9 +102,11 @@ export function masqueradingKept(context: PlanningContext, end: Values): Finding
         ...(names.length > 0 ? [`the recorded flows ${firstFew(names)}`] : []),
       ]
       if (hit.length === 0) return []
-      return check.warns(
+      const called = outbound.map(({ server }) => server.name).filter(isInside)
+      return check.harms(
+        namesOf('unmasqueraded', [...networks, ...called]),
         `${whereIs(context, path)}: with ${path}, Cilium no longer masquerades the pods' packets for ${hit.join(', and for ')}. Machines there would see pod addresses, and can answer only if they have a route to ${podRange}`,
-        `${instead(podRange)}. If your network has that route, continue`,
+        `${instead(podRange)}, unless your network has that route`,
       )
     })
   })

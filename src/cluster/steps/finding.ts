@@ -59,6 +59,12 @@ function findingsOf(id: string, title: string, target?: Target) {
 }
 export type About = ReturnType<typeof findingsOf>
 
+/** The names that accept one harm to each of these objects. An object's name must outlive its pods. */
+export const namesOf = (harm: string, objects: readonly string[]): string[] => objects.map((one) => `${harm}:${one}`)
+
+/** A harm that this run does not cause, or must not stop for. */
+export const onlyWarning = ({ accept: _, ...finding }: Finding): Finding => ({ ...finding, level: 'warns' })
+
 /**
  * A harm becomes a note once all its names are accepted. Until then, it says which names are missing. Every check of a runbook
  * passes through here (src/library/for-engine.ts), so no check reads the list itself.
@@ -103,12 +109,14 @@ type RecordedFlow = NonNullable<Facts['flows']>['flows'][number]
 
 const dayMs = 86_400_000
 
-/** A warning of what some clients lose is a note if a whole day was recorded without such a client. */
+/** A warning or a harm of what some clients lose is a note if a whole day was recorded without such a client. */
 export function unlessUnused({ flows }: Facts, isHit: (flow: RecordedFlow) => boolean, warning: Finding): Finding {
   const isWholeDay = flows !== undefined && flows.untilMs - flows.fromMs >= dayMs && flows.leftOut.length === 0
   if (!isWholeDay || flows.flows.some(isHit)) return warning
+  const { accept: _, ...rest } = warning
   return {
-    ...warning,
+    ...rest,
+    level: 'warns',
     kind: 'note',
     detail: `${warning.detail}. No such client was seen in a whole day of recorded flows`,
   }

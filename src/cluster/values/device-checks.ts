@@ -1,11 +1,13 @@
 /** What the devices of a set of values cut off on these nodes. Pure. */
 import type { Finding } from '../../engine/model.ts'
+import { isInCidr } from '../facts/cidr.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
-import { about, firstFew } from '../steps/finding.ts'
-import { ipv4Of, outerLinks } from './device-values.ts'
+import { type About, about, firstFew, onlyWarning } from '../steps/finding.ts'
+import { outerLinks } from './device-values.ts'
 import {
   devicesOf,
+  isGlobal,
   type Link,
   mostVlans,
   mtuOf,
@@ -63,6 +65,47 @@ function mtuIsTheNetworks(facts: Facts, values: Values): Finding[] {
 const isInUse = ({ network }: NodeFacts, { name, kind }: Link): boolean =>
   kind !== 'bridge' || network.links.some(({ master }) => master === name)
 
+/** As `getAddressesFromDevice` in Cilium's pkg/datapath/tables/node_address.go: one address of each family, unless ranges are named. */
+function losesAddresses({ kube }: Facts, { addresses }: Link, values: Values): boolean {
+  const ranges = wordsAt(values, 'nodePort.addresses')
+  // Cilium serves a Service's own address by itself.
+  const ofServices = kube.services.flatMap(({ addresses = [] }) => addresses)
+  const isOfNode = (address: string) => kube.nodes.some((node) => [node.internalIp, node.internalIp6].includes(address))
+  const own = addresses
+    .filter(isGlobal)
+    .map((one) => one.split('/')[0] ?? '')
+    .filter(
+      (one) => (isOfNode(one) || !ofServices.includes(one)) && (!one.includes(':') || isOn(values, 'ipv6.enabled')),
+    )
+  if (ranges.length > 0) return own.some((one) => !ranges.some((range) => isInCidr(one, range)))
+  return Map.groupBy(own, (one) => one.includes(':'))
+    .values()
+    .some((family) => family.length > 1)
+}
+
+function nodePortsOnAll(facts: Facts, values: Values, here: About): Finding | false {
+  const linksOf = (node: NodeFacts) =>
+    namesOf(
+      outerLinks(node).filter((link) => devicesOf(node, values).includes(link) && losesAddresses(facts, link, values)),
+    )
+  const names = Object.values(facts.nodes).flatMap((node) =>
+    linksOf(node).map((link) => `node-ports:${node.name}/${link}`),
+  )
+  if (names.length === 0) return false
+  const serves =
+    wordsAt(values, 'nodePort.addresses').length > 0
+      ? 'only on the addresses in nodePort.addresses. These interfaces have others'
+      : 'on one IPv4 and one IPv6 address of an interface, a private one first. These interfaces have several addresses'
+  const detail = `Cilium serves NodePorts and host ports ${serves}: ${where(facts, linksOf)}`
+  const all = isOn(values, 'ipv6.enabled') ? '[0.0.0.0/0, "::/0"]' : '[0.0.0.0/0]'
+  const fix = `write nodePort.addresses: ${all} in Cilium's values`
+  const { services, pods } = facts.kube
+  const isUsed =
+    services.some(({ ports }) => ports.some(({ nodePort }) => nodePort !== null)) ||
+    pods.some(({ hostNetwork, hostPorts }) => !hostNetwork && hostPorts.length > 0)
+  return isUsed ? here.harms(names, detail, fix) : here.notes(detail, fix)
+}
+
 function servedEverywhere(facts: Facts, values: Values): Finding[] {
   if (!isOn(values, 'kubeProxyReplacement')) return []
   const here = about('services-on-all-addresses', "Services answer on all of a node's addresses")
@@ -74,9 +117,6 @@ function servedEverywhere(facts: Facts, values: Values): Finding[] {
     const uplink = clusterDevice(facts, node.name)?.name
     return uplink === undefined || namesOf(devicesOf(node, values)).includes(uplink) ? [] : [uplink]
   })
-  const several = where(facts, (node) =>
-    namesOf(outerLinks(node).filter((link) => devicesOf(node, values).includes(link) && ipv4Of(link).length > 1)),
-  )
   const add = "add these interfaces to devices in Cilium's values, or to cilium.devices in the inventory"
   const masquerades = isOn(values, 'bpf.masquerade') ? ', and does not masquerade what pods send there' : ''
   const found = [
@@ -92,12 +132,7 @@ function servedEverywhere(facts: Facts, values: Values): Finding[] {
         `Cilium serves no NodePort, host port or LoadBalancer address to clients behind ${left}${masquerades}`,
         `if clients there need these Services, ${add}`,
       ),
-    several &&
-      wordsAt(values, 'nodePort.addresses').length === 0 &&
-      here.warns(
-        `Cilium serves NodePorts and host ports on one address of an interface, a private one first. These interfaces have several addresses: ${several}`,
-        "if clients use the other addresses, write nodePort.addresses: [0.0.0.0/0] in Cilium's values",
-      ),
+    nodePortsOnAll(facts, values, here),
   ].filter((one) => typeof one === 'object')
   return found.length > 0 ? found : [here.fine(where(facts, (node) => namesOf(devicesOf(node, values))))]
 }
@@ -109,6 +144,6 @@ const judged = (facts: Facts, values: Values): Finding[] =>
 export function devicesFit(facts: Facts, values: Values, installed?: Values): Finding[] {
   const known = installed === undefined ? [] : judged(facts, installed).map(({ detail }) => detail)
   return judged(facts, values).map((finding) =>
-    finding.level === 'blocks' && known.includes(finding.detail) ? { ...finding, level: 'warns' } : finding,
+    finding.level === 'blocks' && known.includes(finding.detail) ? onlyWarning(finding) : finding,
   )
 }

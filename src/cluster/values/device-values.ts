@@ -21,7 +21,7 @@ import { valueAt } from './value-checks.ts'
 
 const nodesOf = (facts: Facts): NodeFacts[] => Object.values(facts.nodes)
 
-export const ipv4Of = ({ addresses }: Link): string[] => addresses.filter((one) => !one.includes(':') && isGlobal(one))
+const ipv4Of = ({ addresses }: Link): string[] => addresses.filter((one) => !one.includes(':') && isGlobal(one))
 
 /** The host's own interfaces on which packets of other machines arrive. kube-proxy serves them all. */
 export const outerLinks = ({ network }: NodeFacts): Link[] =>

@@ -9,7 +9,7 @@ import { packetServiceUsers } from '../pods/packet-services.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 import { deviceValues } from './device-values.ts'
 import { type K3sValue, type NeededPath, needed } from './needs.ts'
-import { protectingValues } from './node-addresses.ts'
+import { protectingValues, publishesNodes } from './node-addresses.ts'
 import { partValues, withPartsFitted } from './of-parts.ts'
 import { isEveryNodeTainted, valuesAfterMove } from './ordinary.ts'
 import { isOn, type Values, withValue } from './paths.ts'
@@ -89,7 +89,11 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
             : 'to remove it would end open connections of pods to Services',
       }),
     ),
-    ...need('defaultLBServiceIPAM' in protecting, 'defaultLBServiceIPAM', protecting.defaultLBServiceIPAM),
+    ...need('defaultLBServiceIPAM' in protecting, 'defaultLBServiceIPAM', protecting.defaultLBServiceIPAM).map((one) =>
+      publishesNodes(facts)
+        ? one
+        : { ...one, why: "if a Service ever gets a node's address, Cilium would drop other packets to that node" },
+    ),
     ...partValues(facts, own, start),
     ...need(hasPortmap, 'cni.chainingMode'),
     ...need(hasOwnName, 'cni.configMap'),

@@ -2,16 +2,16 @@
 
 import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
+import type { Move } from '../../inventory/move.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import {
-  beforeSkippedPolicy,
   crashesOnLinux72,
   selectsLocalClusterByDefault,
   skipsPolicyAfterItself,
   type Trait,
   widensIpBlocks,
 } from '../cilium/release-table.ts'
-import { bestRelease, type ClusterVersions, newestPatch, testsKubernetes, versionsOf } from '../cilium/releases.ts'
+import { bestRelease, type ClusterVersions, newestPatch, versionsOf } from '../cilium/releases.ts'
 import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { firstFew, orFine } from '../steps/finding.ts'
@@ -23,17 +23,17 @@ import { valueAt } from './value-checks.ts'
 interface Verdict {
   level: 'blocks' | 'warns' | 'fine'
   here: string
+  /** Lets the owner accept a fault that blocks. */
+  name?: string
 }
 
 interface Fault {
   isIn: Trait
   what: string
   source: string
-  /** Where no release is known to lack it. */
-  fix?(facts: Facts): string
   /** A value with which the release lacks it. */
   avoidedBy?: string
-  judge(facts: Facts, release: Release): Verdict
+  judge(facts: Facts, release: Release, move: Move): Verdict
 }
 
 const named = ({ namespace, name }: { namespace: string; name: string }): string => `${namespace}/${name}`
@@ -81,16 +81,24 @@ const crashOnNewKernels: Fault = {
   },
 }
 
+/** Accepts this fault, both in the plan and after the dry run. */
+export const policySkippedOnce = 'policy-skipped-once'
+
 const skipsPolicyOnce: Fault = {
   isIn: skipsPolicyAfterItself,
   what: "may skip a pod's ingress policies for one packet, after that pod has connected to itself through a Service",
   source: 'cilium#48521',
-  fix: ({ kube }) =>
-    `${testsKubernetes(beforeSkippedPolicy, kube.version) ? `use Cilium ${beforeSkippedPolicy}, or continue` : 'continue if you can accept that'}: before the switch, a move without pod restarts tests for this fault, and warns if it finds the fault`,
-  judge: ({ kube }) =>
-    kube.policies.length === 0
-      ? { level: 'fine', here: 'The cluster has no NetworkPolicy' }
-      : { level: 'warns', here: `That can affect ${firstFew(kube.policies.map(named), 2)}` },
+  // Some patch releases may have the fix. Only the move in place can try that before a packet depends on it.
+  judge({ kube }, _release, { kind }) {
+    if (kube.policies.length === 0) return { level: 'fine', here: 'The cluster has no NetworkPolicy' }
+    const affected = `That can affect ${firstFew(kube.policies.map(named), 2)}`
+    return kind === 'in-place'
+      ? {
+          level: 'warns',
+          here: `${affected}. The run tests for this fault before the switch, and stops if it finds it`,
+        }
+      : { level: 'blocks', here: affected, name: policySkippedOnce }
+  },
 }
 
 const faults: readonly Fault[] = [namespaceAdmitted, crashOnNewKernels, skipsPolicyOnce]
@@ -113,12 +121,13 @@ export function knownFaults(facts: Facts, cilium: CiliumSettings): Finding[] {
     `set cilium.version in the inventory to ${releaseToTake(version, versionsOf(facts), isFaulty)}${'path' in cilium.chart ? ', and cilium.chart to its file' : ''}`
   const found = faults
     .filter(({ isIn }) => isIn(version))
-    .map(({ isIn, what, source, judge, fix, avoidedBy }) => {
-      const { level, here } = judge(facts, release)
+    .map(({ isIn, what, source, judge, avoidedBy }) => {
+      const { level, here, name } = judge(facts, release, cilium.move)
       const detail = `Cilium ${version} ${what} (${source}). ${here}`
       if (level === 'fine') return noKnownBug.fine(detail)
       const orValue = avoidedBy === undefined ? '' : `. Or write ${avoidedBy} in your values`
-      return noKnownBug[level](detail, (fix?.(facts) ?? otherRelease(isIn)) + orValue)
+      const advice = otherRelease(isIn) + orValue
+      return name === undefined ? noKnownBug[level](detail, advice) : noKnownBug.harms([name], detail, advice)
     })
   return orFine([...nodesSpared(facts, release), ...found], noKnownBug, `no fault of ${version} is known`)
 }

@@ -72,7 +72,7 @@ export function encryptionKept(
   const detail = `${placeOf(cause.path)}: ${cause.path}: ${cause.what}`
   return [
     inventory.cilium.allowClearText
-      ? here.warns(`${detail}. You allowed that with cilium.allowClearText`)
+      ? here.notes(`${detail}. You allowed that with cilium.allowClearText`)
       : here.blocks(
           detail,
           'keep the tunnel, and encryption with the type wireguard. To accept unencrypted traffic, set cilium.allowClearText: true in the inventory',

@@ -57,6 +57,9 @@ export function servicesAtNodes({ kube, nodes }: Pick<Facts, 'kube' | 'nodes'>):
     .map(({ name }) => name)
 }
 
+/** Whether a Service has a node's address, or the next one would get it. */
+export const publishesNodes = (facts: Facts): boolean => serviceLbRuns(facts) || servicesAtNodes(facts).length > 0
+
 /** Whether the first LoadBalancer Service would get a node's address, as far as that harms. */
 const isOneServiceAway = (facts: Facts, version: string): boolean => serviceLbRuns(facts) || dropsAtOwnNode(version)
 

@@ -257,7 +257,7 @@ const lastLines = (text: string) => text.trim().split('\n').slice(-12).join('\n'
  * Cilium as the cluster will have it, with what the lab needs: its addresses, its copy of the chart, and values.
  * @returns the paths of the person's values that the copy can't have
  */
-function writeInventory(lab: Lab, { cilium, k3s }: Inventory): string[] {
+function writeInventory(lab: Lab, { cilium, k3s, accept }: Inventory): string[] {
   const own = parse(readFileSync(lab.inventoryFile, 'utf8'))
   const { podCidr, tunnelPort, kubeProxyReplacement, hubble, auditPolicies, correctPolicies, allowClearText } = cilium
   const server = lab.nodes[0]?.address ?? ''
@@ -275,7 +275,7 @@ function writeInventory(lab: Lab, { cilium, k3s }: Inventory): string[] {
   }
   const valuesFile = cilium.wanted && join(lab.stateDir, 'values.yaml')
   if (valuesFile) writeFileSync(valuesFile, valuesText(wanted.values), { mode: 0o600 })
-  const whole = { ...own, k3s, cilium: { ...own.cilium, ...settings, valuesFile } }
+  const whole = { ...own, k3s, accept, cilium: { ...own.cilium, ...settings, valuesFile } }
   writeFileSync(lab.inventoryFile, stringify(whole), { mode: 0o600 })
   return [...inline.changed, ...wanted.changed]
 }

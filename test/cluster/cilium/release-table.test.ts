@@ -1,7 +1,7 @@
 import { globSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { releases, series } from '../../../src/cluster/cilium/release-table.ts'
-import { bestRelease, linuxFor } from '../../../src/cluster/cilium/releases.ts'
+import { linuxFor } from '../../../src/cluster/cilium/releases.ts'
 
 test.each([
   ['1.19.8', true],
@@ -20,7 +20,6 @@ test('a message names the first release as people do', () => {
 test('the series follow each other without a gap, the newest first', () => {
   const minors = series.map(({ newest }) => Number(newest.split('.')[1]))
   expect(minors).toEqual(minors.map((_, at) => (minors[0] ?? 0) - at))
-  expect(bestRelease({ kubernetes: null, kernels: [] })).toBe(series[0].newest)
 })
 
 test('a release outside the table needs the kernel of the newest series, or an old one', () => {

@@ -50,6 +50,7 @@ const said: Readonly<Record<string, string>> = {
     frame('kernel.sysctls', ''),
   'upkeep.units': frame('upkeep.units', '', 3),
   'guards.runs': frame('guards.runs', ''),
+  'archives.files': frame('archives.files', ''),
 }
 
 interface Asked {
@@ -100,6 +101,7 @@ function setUp(over: { fail?: readonly string[]; refuse?: Error; nowMs?: () => n
       { name: 'n2', role: 'agent', address: '10.0.0.2', ssh: {} },
     ] as const,
     probes: { externalTargets: [] },
+    accept: [],
     cilium: {},
   }
   const reader = factsReader({

@@ -60,13 +60,23 @@ test("Cilium's ports must be as closed as flannel's", () => {
     foundInPlace(withRules(cluster(), 'filter', ...rules), keepInventory).filter(({ id }) => id === 'firewall-kept')
   expect(found(closing('udp', 8472))).toMatchObject([
     { level: 'blocks', detail: expect.stringMatching(/^8473\/udp/) },
-    { level: 'warns', detail: expect.stringMatching(/^4240\/tcp.*9963\/tcp/) },
+    { level: 'blocks', detail: expect.stringMatching(/^4240\/tcp.*9963\/tcp/) },
   ])
   expect(found(closing('udp', '8472,8473'), closing('tcp', '4240,4244,9963'))).toMatchObject([{ level: 'fine' }])
 })
 
-test("after flannel's WireGuard, the plan notes the tunnel's port", () => {
-  expect(told(cluster('wireguard-native'), moved)).toMatchObject([{ id: 'tunnel-new', kind: 'note' }])
+test("after flannel's WireGuard, the tunnel's port blocks until every node closes it to strangers", () => {
+  const facts = cluster('wireguard-native')
+  const open = () =>
+    foundInPlace(facts, keepInventory).filter(({ id, level }) => id === 'tunnel-new' && level !== 'fine')
+  expect(open()).toMatchObject([{ level: 'blocks', accept: ['outside -> open:nodes:8473/udp'] }])
+  const [, rule] = /iptables -I (.*)$/.exec(open()[0].fix)
+  for (const { netfilter } of Object.values(facts.nodes)) {
+    expect(open()).toHaveLength(1)
+    netfilter.rulesets['ip-nft'] = `*filter\n:INPUT ACCEPT [0:0]\n-A ${rule}\nCOMMIT\n`
+  }
+  const tunnel = expect.objectContaining({ level: 'blocks', detail: expect.stringContaining('8473') })
+  expect(foundInPlace({ ...facts, paths: [] }, keepInventory)).not.toContainEqual(tunnel)
 })
 
 test('the stages are judged in the plan, and again after the move, for a rule that was written since', () => {

@@ -19,9 +19,9 @@ const limited = { metadata: { annotations } }
 
 test('every move says that a bandwidth limit ends, and where to bring it back', () => {
   expect(said(limited)).toEqual(
-    one(/^warns .*shop\/odd are not enforced from the moment.* => .*enabled: true under cilium.values/),
+    one(/^blocks .*shop\/odd are not enforced from the moment.* => .*enabled: true under cilium.values/),
   )
-  expect(said(limited, { ...withPodCidr('keep') })).toEqual(one(/from the step adopt on.* => .*--runbook your-cilium/))
+  expect(said(limited, { ...withPodCidr('keep') })).toEqual(one(/from the step adopt on.* => .*cilium.valuesFile/))
   expect(said({ ...limited, spec: { runtimeClassName: 'gvisor' } })).toHaveLength(1)
 })
 
@@ -48,7 +48,7 @@ test.each([
   ['a sidecar', { initContainers: [{ ...gluetun, restartPolicy: 'Always' }] }],
 ])('gluetun as %s is named, and how the trial shows its fault', (_, spec) => {
   expect(said({ spec }, { ...withPodCidr('keep') })).toEqual(
-    one(/^warns pod-firewalls .*shop\/odd.*restart the pod in the trial.* => .*FIREWALL_INPUT_PORTS/),
+    one(/^blocks pod-firewalls .*shop\/odd.*restart the pod in the trial.* => .*FIREWALL_INPUT_PORTS/),
   )
   expect(said({ spec })).toEqual(one(/\/32 when it moves to Cilium/))
 })

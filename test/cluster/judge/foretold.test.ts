@@ -13,8 +13,10 @@ function withLocal(more = {}) {
   return facts
 }
 const warnings = (findings) => findings.filter(({ level }) => level === 'warns').map(({ detail }) => detail)
+const told = (findings) =>
+  findings.filter(({ level, accept }) => level === 'warns' || accept).map(({ detail }) => detail)
 const planned = (facts, version, kubeProxyReplacement = false) =>
-  warnings(localAddressesReached(facts, { version, kubeProxyReplacement }))
+  told(localAddressesReached(facts, { version, kubeProxyReplacement }))
 
 function onCilium(before, version, fails, outcome, config = {}) {
   const now = withPaths(structuredClone(before))
@@ -153,9 +155,7 @@ test('a pod whose egress policy allows only pods loses their ports on nodes, as 
 
 test('before kube-proxy goes, the plan names the Services that nodes will reach differently', () => {
   const limits = (facts, bpf = {}) =>
-    warnings(
-      limitsWithoutKubeProxy(facts, { bpf: { masquerade: true, ...bpf }, socketLB: { hostNamespaceOnly: true } }),
-    )
+    told(limitsWithoutKubeProxy(facts, { bpf: { masquerade: true, ...bpf }, socketLB: { hostNamespaceOnly: true } }))
   const plain = (more = {}) => withLocal({ localOnly: false, ...more })
   expect(limits(plain())).toEqual([])
   for (const facts of [withLocal(), withPolicy('Ingress')])

@@ -53,13 +53,13 @@ describe('another release on disk', () => {
 
 test('copies that differ are named, also in different subfolders', () => {
   const facts = cluster({ s1: [file('apps.yaml')], s3: [file('old/apps.yml', 'other')] })
-  expect(said(facts)).toEqual([expect.stringMatching(/^warns: .*apps.yaml \(s1 against s3\)/)])
+  expect(said(facts)).toEqual([expect.stringMatching(/^blocks: .*apps.yaml \(s1 against s3\)/)])
 })
 
-test("an edit of K3s' own file is one warning, although the copies now differ too", () => {
+test("an edit of K3s' own file is one finding, although the copies now differ too", () => {
   const facts = cluster()
   Object.assign(facts.nodes.s2.manifests.at(-1), { sha256: 'edited', modifiedMs: 60_000 })
-  expect(said(facts)).toEqual([expect.stringMatching(/^warns: .*traefik.yaml on s2.* => .*HelmChartConfig/)])
+  expect(said(facts)).toEqual([expect.stringMatching(/^blocks: .*traefik.yaml on s2.* => .*HelmChartConfig/)])
 })
 
 test.each([
@@ -129,4 +129,13 @@ test.each([
   const facts = cluster()
   spoil(facts)
   expect(said(facts)).toEqual([expect.stringMatching(/^unknown: /)])
+})
+
+test('a hold keeps an edit, unless the servers would apply different copies when it ends', () => {
+  const held = (facts) => lines(restartChangesNothingElse(facts, 'held'))
+  const facts = cluster({}, [corefile])
+  expect(held(facts)).toEqual([expect.stringMatching(/^warns: .*This run keeps that edit/)])
+  expect(lines(restartChangesNothingElse(facts, 'none'))).toEqual([])
+  facts.nodes.s2.manifests[0].sha256 = 'other'
+  expect(held(facts)).toEqual([expect.stringMatching(/^blocks: .*coredns/)])
 })

@@ -27,7 +27,7 @@ test.each([
   ['pods that meet a condition', { matchConditions: [{ name: 'c', expression: 'true' }] }],
 ])("a webhook for %s makes Cilium's pods depend on a pod", async (_, over) => {
   expect(told(await clusterWith(over))).toMatchObject([
-    { level: 'warns', detail: expect.stringMatching(/pods\.example\.org .* must admit Cilium's pods.*shop\/guard/) },
+    { level: 'blocks', detail: expect.stringMatching(/pods\.example\.org .* must admit Cilium's pods.*shop\/guard/) },
   ])
 })
 

@@ -38,7 +38,7 @@ eachIsTold([
     'blocks',
     /does not have the plugins cilium-cni and portmap.*rm \/etc\/cni\/net\.d\/05-cilium\.conflist/,
   ],
-  ['Podman', inDefaultFolder('87-podman.conflist', ['bridge']), 'warns', /rename .*87-podman\.conflist/],
+  ['Podman', inDefaultFolder('87-podman.conflist', ['bridge']), 'blocks', /rename .*87-podman\.conflist/],
 ])
 
 test('the configuration that a run has written, and one that is kept, are as needed', () => {

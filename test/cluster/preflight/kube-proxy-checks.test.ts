@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { localServices } from '../../../src/cluster/preflight/kube-proxy-checks.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
-test('warns of Services whose external addresses pods will reach on some nodes only', () => {
+test('blocks for Services whose external addresses pods will reach on some nodes only', () => {
   const facts = someFacts()
   const services = (localOnly: boolean) =>
     facts.kube.services.map((service) => ({ ...service, localOnly: localOnly && service.name === 'web' }))
@@ -18,5 +18,5 @@ test('warns of Services whose external addresses pods will reach on some nodes o
   facts.kube.services = services(false)
   expect(localServices(facts)).toMatchObject([{ level: 'fine' }])
   facts.kube.services = services(true)
-  expect(localServices(facts)).toMatchObject([{ level: 'warns', detail: expect.stringContaining('edge/web') }])
+  expect(localServices(facts)).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('edge/web') }])
 })

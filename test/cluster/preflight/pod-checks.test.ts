@@ -7,7 +7,7 @@ eachIsTold([
   [
     'a pod that never restarts',
     pod({ name: 'import', owner: null, restartPolicy: 'Never' }),
-    'warns',
+    'blocks',
     /will end as Failed: shop\/import/,
   ],
   [
@@ -39,19 +39,19 @@ eachIsTold([
         },
       ]
     },
-    'warns',
+    'blocks',
     /HelmRelease kube-system\/cilium/,
   ],
   [
     'a budget that allows no disruption',
     obstacles({ disruptionBudgets: [{ namespace: 'shop', name: 'web', allowed: 0, healthy: 1, wanted: 1 }] }),
-    'warns',
+    'blocks',
     /shop\/web allows no disruption now/,
   ],
   [
     'Longhorn',
     obstacles({ volumes: [{ name: 'pv', claim: 'shop/data', kind: 'driver.longhorn.io', accessModes: [] }] }),
-    'warns',
+    'blocks',
     /shop\/data/,
   ],
   [

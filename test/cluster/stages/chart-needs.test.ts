@@ -222,7 +222,7 @@ describe('masquerading', () => {
     ],
   ])("%j exposes pod addresses to the nodes' network", (wrong, repaired, fix) => {
     expect(judged(wrong)).toEqual(
-      one(new RegExp(`^warns v.yaml:\\d: .*the nodes' network 192.168.77.0/24\\. .* => ${fix.source}`)),
+      one(new RegExp(`^blocks v.yaml:\\d: .*the nodes' network 192.168.77.0/24\\. .* => ${fix.source}`)),
     )
     expect(judged(repaired)).toEqual([])
   })
@@ -238,7 +238,7 @@ describe('masquerading', () => {
       flow('shop/vpn-user', { name: '10.8.0.0/24', behind: 'vpn/gateway' }),
     ]
     expect(judged('ipv4NativeRoutingCIDR: 10.0.0.0/8', { ...someFacts(), flows: { flows } } as never)).toEqual(
-      one(/^warns .* for the recorded flows shop\/web -> 10.0.77.0\/24\. /),
+      one(/^blocks .* for the recorded flows shop\/web -> 10.0.77.0\/24\. /),
     )
   })
 

@@ -130,12 +130,12 @@ test('a crash that is only reported warns, and names the nodes', () => {
 })
 
 test.each([
-  ['v1.34.10+k3s1', '6.8.0-45-generic', '1.20.5'],
-  ['v1.36.3+k3s1', '7.2.0', '1.20.5'],
-  ['v1.37.1+k3s1', '6.12.0', '1.20.5'],
+  ['v1.34.10+k3s1', '6.8.0-45-generic', '1.19.11'],
+  ['v1.36.3+k3s1', '7.2.0', '1.19.11'],
+  ['v1.37.1+k3s1', '6.12.0', '1.19.11'],
   ['v1.31.4+k3s1', '6.12.0', '1.18.12'],
   ['v1.32.9+k3s1', '5.4.0-200-generic', '1.17.18'],
-  ['v1.33.1+k3s1', '4.18.0-553.16.1.el8_10.x86_64', '1.20.5'],
+  ['v1.33.1+k3s1', '4.18.0-553.16.1.el8_10.x86_64', '1.19.11'],
   ['v1.27.16+k3s1', '6.1.0', '1.16.19'],
 ])('K3s %s on Linux %s takes Cilium %s', (kubernetes, kernel, release) => {
   expect(bestRelease({ kubernetes, kernels: ['6.1.0', kernel] })).toBe(release)
@@ -146,14 +146,11 @@ test('a kernel without BTF gets the newest release that runs on it', () => {
   expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: [], lacksBtf: true, hasIpv6: true })).toBe('1.18.12')
 })
 
-test.each([
-  ['v1.35.2+k3s1', true],
-  ['v1.36.3+k3s1', false],
-])('on %s, the advice for a fault of 1.20 names 1.19 only if Cilium tests that pair', (version, isNamed) => {
+test('the advice for the hole in the policies of 1.20 names a release without it', () => {
   const facts = someFacts()
   const spec = policySpecSchema.parse({ podSelector: {} })
-  Object.assign(facts.kube, { version, policies: [{ namespace: 'web', name: 'db', spec }] })
-  expect(notFine(facts, { version: '1.20.5' }).map(({ fix }) => fix.includes('Cilium 1.19'))).toEqual([isNamed])
+  Object.assign(facts.kube, { version: 'v1.36.3+k3s1', policies: [{ namespace: 'web', name: 'db', spec }] })
+  expect(notFine(facts, { version: '1.20.5' })).toMatchObject([{ fix: expect.stringMatching(/ to 1\.19\.11$/) }])
 })
 
 test('a fault names each way around it, and each of them helps', () => {

@@ -7,6 +7,11 @@ export function editInventory({ inventoryFile }: { inventoryFile: string }, edit
   writeFileSync(inventoryFile, inventory.toString())
 }
 
+/** Adds to the inventory's list `accept`. */
+export const accept = (owner: { inventoryFile: string }, ...names: string[]): void =>
+  editInventory(owner, (inventory) =>
+    inventory.set('accept', [...new Set([...(inventory.toJS().accept ?? []), ...names])]),
+  )
+
 /** For a rollback with `--yes` while etcd can spare no member. */
-export const acceptLostQuorum = (place: { inventoryFile: string }): void =>
-  editInventory(place, (inventory) => inventory.set('accept', ['quorum-lost-in-rollback']))
+export const acceptLostQuorum = (place: { inventoryFile: string }): void => accept(place, 'quorum-lost-in-rollback')

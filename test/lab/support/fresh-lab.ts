@@ -5,7 +5,7 @@ import { isKit } from '../../../src/lab/kit.ts'
 import { down, type Lab, type LabOptions, list, up } from '../../../src/lab/lab.ts'
 import type { RealK3s } from '../../../src/lab/real-k3s.ts'
 import { defaultCilium } from '../../../src/lab/state.ts'
-import { editInventory } from './edit-inventory.ts'
+import { accept, editInventory } from './edit-inventory.ts'
 import { quietCronJob, servicesServed } from './workload.ts'
 
 /** The lab of that name, if there is one: also of a test that was killed. */
@@ -27,6 +27,7 @@ export async function freshLab(options: LabOptions & { name: string }): Promise<
   const lab = await up(process.env.REAL_K3S ? { ...options, k3s: await realK3s() } : options)
   if (options.twin === undefined) avoidIpBlockFault(lab)
   editInventory(lab, (inventory) => inventory.deleteIn(['cilium', 'podCidr']))
+  accept(lab, 'policies-paused')
   return lab
 }
 

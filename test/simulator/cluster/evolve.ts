@@ -299,6 +299,7 @@ export function start(state: ClusterState, node: NodeState): void {
   if (node.unit.phase === 'active' || node.unit.phase === 'starting') return
   node.unit.phase = 'starting'
   node.unit.starts += 1
+  if (node.manifest && !node.manifest.isSkipped) node.manifest.isEdited = false
   node.unit.sinceMs = state.nowMs
   node.etcdSinceMs = null
   node.begunWith = node.role === 'server' ? serverSettings(node) : null

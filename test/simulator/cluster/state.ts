@@ -229,6 +229,8 @@ export interface NodeState {
   /** Which /24 of either pod range. */
   index: number
   powered: boolean
+  /** Its owner has edited K3s' own `coredns.yaml`. A start of K3s undoes that, unless the manifest is skipped. */
+  manifest?: { isEdited: boolean; isSkipped: boolean }
   /** The next agent that is installed there takes its node off the network when it starts (the field report's incident). */
   agentCuts: boolean
   /** When an agent did so, and until when. */

@@ -1,4 +1,5 @@
 import type { NodeFamily } from '../../../src/cluster/facts/facts.ts'
+import { ourSkip } from '../../../src/cluster/k3s/manifests.ts'
 import type { ClusterState, NodeState } from '../cluster/state.ts'
 import { type Handler, said } from './answer.ts'
 import { guardSections, hostSections, kernelSections, upkeepSections } from './facts-of-host.ts'
@@ -22,6 +23,17 @@ export type SectionsOf = (
   script: string,
 ) => (readonly [string, SectionText])[]
 
+function manifestFiles({ manifest }: NodeState): string {
+  if (manifest === undefined) return ''
+  const line = (seconds: number, path: string, sha256 = '0'.repeat(64)) => `${seconds} ${sha256} ${path}\n`
+  const skip = ourSkip('coredns.yaml')
+  return [
+    line(1, 'rolebindings.yaml'),
+    line(manifest.isEdited ? 100 : 1, 'coredns.yaml'),
+    manifest.isSkipped ? line(1, skip.path, skip.sha256) : '',
+  ].join('')
+}
+
 const sectionsOf: Readonly<Record<NodeFamily, SectionsOf>> = {
   host: hostSections,
   unit: unitSections,
@@ -43,7 +55,8 @@ const sectionsOf: Readonly<Record<NodeFamily, SectionsOf>> = {
   containerd: containerdSections,
   agent: agentSections,
   interfaces: () => [['interfaces.changed', '']],
-  manifests: () => [['manifests.files', '']],
+  manifests: (_state, node) => [['manifests.files', manifestFiles(node)]],
+  archives: () => [['archives.files', '']],
   logins: (_state, { role }) => (role === 'server' ? [['logins.compared', 'same\nsame\n']] : []),
 }
 

@@ -181,6 +181,15 @@ export const changeScripts: Readonly<Record<string, Handler>> = {
   // The simulated agents write no log.
   'agent-logs': () => said(''),
   'ask-repository': () => said('0\n'),
+  'hold-start'(_state, { manifest }, { args }) {
+    if (manifest && args.includes('skip=coredns.yaml')) manifest.isSkipped = true
+    return said('')
+  },
+  'release-start'(_state, { manifest }) {
+    if (manifest) manifest.isSkipped = false
+    return said('')
+  },
+  'ask-pool': () => said('done\n'),
   'ask-job-image': () => said('rancher/klipper-helm:v0.9.14-build20260210\n'),
   'ipset-restore': ipsetRestore,
   'iptables-add': iptablesRestore,

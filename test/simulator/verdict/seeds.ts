@@ -52,7 +52,7 @@ function drawCuts({ state }: Site, dice: RandomState) {
 const ownersChanges: Record<string, (site: Site, meant: Meant) => void> = {
   'switches the machine off': ({ state }) => Object.assign(state.lan, { isMachineOn: false }),
   'accepts the loss of the flow'(site, meant) {
-    site.inventory = { ...site.inventory, accept: ['other/client -> 10.77.0.0/24:8080/tcp'] }
+    site.inventory = { ...site.inventory, accept: [...site.inventory.accept, 'other/client -> 10.77.0.0/24:8080/tcp'] }
     site.runs[0].of = { ...site.runs[0].of, inventory: site.inventory }
     meant.acceptsFlow = true
   },

@@ -28,6 +28,9 @@ const lossesOfBenches = [
   ),
 ]
 
+/** The matrix has every kind of Service, to compare what Cilium changes with what the plan has said. */
+const harmsToMatrix = services.flatMap(({ name }) => [`local-address:matrix/${name}`, `external-ip:matrix/${name}`])
+
 /** A person with a folder for the cluster, whose `ssh` reaches the nodes. The lab's inventory is not theirs. */
 export async function operatorOf(lab: Lab, program = application().commandLine) {
   const home = join(lab.stateDir, 'home-cluster')
@@ -82,6 +85,7 @@ export async function operatorOf(lab: Lab, program = application().commandLine) 
       editInventory({ inventoryFile }, (inventory) => {
         inventory.set('cilium', { ...cilium, chart, values: mergeValues(cilium.values ?? {}, values), ...settings })
         inventory.set('flows', { accept: lossesOfBenches })
+        inventory.set('accept', harmsToMatrix)
       })
     },
     hasInventory: () => existsSync(inventoryFile),

@@ -1,0 +1,96 @@
+/** What a start of K3s would overwrite or import, and which of that a run can hold back (k3s-restart/held.ts). Pure. */
+import { basename } from 'node:path'
+import semver from 'semver'
+import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { serversOf } from './flag-checks.ts'
+import { addonOf, isOurSkip, type Manifest, packaged, skipOf } from './manifests.ts'
+
+export type OnServer = Manifest & { server: string }
+
+export const manifestFiles = (facts: Facts): OnServer[] =>
+  serversOf(facts)
+    .flatMap(({ name, manifests }) => (manifests ?? []).map((file) => ({ ...file, server: name })))
+    .filter(({ path }) => !path.endsWith('.skip'))
+
+/** K3s writes all its own files within moments, and `rolebindings.yaml` is one that no flag disables. */
+const stagingMs = 10_000
+
+/** K3s' own manifests that somebody has edited since K3s wrote them. */
+export const editedFiles = (files: readonly OnServer[]): OnServer[] =>
+  files.filter(
+    (file) =>
+      packaged.includes(file.path) &&
+      files.some(
+        ({ server, path, modifiedMs }) =>
+          server === file.server && path === 'rolebindings.yaml' && file.modifiedMs > modifiedMs + stagingMs,
+      ),
+  )
+
+/** The manifests that this server applies when it starts, unless a run holds them. It writes its own again if they are missing. */
+export function appliedBy({ manifests }: NodeFacts): string[] {
+  if (!manifests) return []
+  const skips = manifests.filter((file) => !isOurSkip(file)).map(({ path }) => basename(path))
+  const files = manifests.map(({ path }) => path).filter((path) => !path.endsWith('.skip'))
+  return [...new Set([...files, ...packaged.filter((own) => !skips.includes(skipOf(own)))])]
+}
+
+/** The names of the manifests that a run has made this server skip. */
+export const heldBy = ({ manifests }: NodeFacts): string[] =>
+  (manifests ?? []).filter(isOurSkip).map(({ path }) => basename(path, '.skip'))
+
+/** Of each Addon, two copies that differ. Each server applies its own, so the one that starts last wins. */
+export function differingCopies(files: readonly OnServer[]): [OnServer, OnServer][] {
+  return [...Map.groupBy(files, ({ path }) => addonOf(path)).values()].flatMap(([first, ...others]) => {
+    const other = others.find(({ server, sha256 }) => server !== first?.server && sha256 !== first?.sha256)
+    return first && other ? [[first, other]] : []
+  })
+}
+
+/**
+ * The Addons whose edits a hold keeps. Not those whose copies differ: when the hold ends, each server would apply its own.
+ * The run is about to edit Cilium's release, so an Addon that manages it counts as edited.
+ */
+function addonsToHold(facts: Facts): string[] {
+  const files = manifestFiles(facts)
+  const differing = differingCopies(files).map(([{ path }]) => addonOf(path))
+  const manager = facts.installation?.manager
+  return [
+    ...editedFiles(files).map(({ path }) => addonOf(path)),
+    ...(facts.obstacles?.editedObjects?.found ?? []).map(({ addon }) => addon),
+    ...(manager?.kind === 'Addon' ? [manager.name] : []),
+  ].filter((addon) => !differing.includes(addon))
+}
+
+/** A smaller archive is imported within seconds. A node counts as down after 40 s without its kubelet. */
+const largeArchivesBytes = 50 * 1024 ** 2
+
+export const importsAtStart = ({ archives }: NodeFacts): boolean =>
+  archives !== undefined && archives.sizeBytes >= largeArchivesBytes && !archives.isCached
+
+/** The releases of May 2025 brought `.cache.json`. */
+export const canCacheImports = ({ k3s }: NodeFacts): boolean =>
+  semver.satisfies(semver.coerce(k3s.version) ?? '', '~1.30.13 || ~1.31.9 || ~1.32.5 || >=1.33.1')
+
+export interface Hold {
+  /** Names of files in the folder of manifests. */
+  manifests: string[]
+  imports: boolean
+}
+
+/** What is still to be held on this node. null: nothing. */
+export function holdNeeded(facts: Facts, node: NodeFacts): Hold | null {
+  const addons = node.unit.role === 'server' ? addonsToHold(facts) : []
+  const applied = appliedBy(node).flatMap((path) => (addons.includes(addonOf(path)) ? basename(path) : []))
+  const manifests = [...new Set(applied)].filter((name) => !heldBy(node).includes(name))
+  const imports = importsAtStart(node) && canCacheImports(node)
+  return manifests.length > 0 || imports ? { manifests, imports } : null
+}
+
+/** What a run holds on this node. null: nothing. */
+export function holdInForce(node: NodeFacts): Hold | null {
+  const [manifests, imports] = [heldBy(node), node.archives?.isHeld === true]
+  return manifests.length > 0 || imports ? { manifests, imports } : null
+}
+
+export const needsHold = (facts: Facts): boolean =>
+  Object.values(facts.nodes).some((node) => holdNeeded(facts, node) !== null)
