@@ -104,7 +104,7 @@ test('a whole rollback undoes by what the run stored', async () => {
   const simulation = await goBack()
   await settle(simulation)
   expect(differences(endStateOf(untouched.state), endStateOf(simulation.state))).toEqual([])
-  expect(person.note).toHaveBeenCalledWith(expect.stringMatching(/inventory.yaml:10:15 cilium.tunnelPort/))
+  expect(person.note).toHaveBeenCalledWith(expect.stringMatching(/inventory.yaml:11:15 cilium.tunnelPort/))
 })
 
 test('what was excluded since is spared, also beside a mistake', async () => {

@@ -19,7 +19,8 @@ declare module '../facts/facts.ts' {
 export const archivesFamily: Family<Archives> = {
   script: shellFile(import.meta.url, './read-archives.sh'),
   parse(sections) {
-    const lines = sections.lines('archives.files')
+    // K3s imports nothing from a folder that root can't enter.
+    const lines = (sections.optional('archives.files') ?? '').split('\n')
     return {
       sizeBytes: lines.filter((line) => /^\d+$/.test(line)).reduce((sum, line) => sum + Number(line), 0),
       isCached: lines.includes('cached'),

@@ -50,7 +50,6 @@ const said: Readonly<Record<string, string>> = {
     frame('kernel.sysctls', ''),
   'upkeep.units': frame('upkeep.units', '', 3),
   'guards.runs': frame('guards.runs', ''),
-  'archives.files': frame('archives.files', ''),
 }
 
 interface Asked {

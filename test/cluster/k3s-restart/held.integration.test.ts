@@ -4,8 +4,10 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, utimesSync, 
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { archivesFamily } from '../../../src/cluster/k3s/archives.ts'
 import { isOurSkip, skipText } from '../../../src/cluster/k3s/manifests.ts'
 import { sha256 } from '../../../src/engine/json.ts'
+import { about, answered } from '../collect/sections.ts'
 
 let data: string
 const manifest = (name: string) => join(data, 'server/manifests', name)
@@ -62,4 +64,21 @@ test("without a restart, the owner's later edit stays, and so does their own cac
   expect(run('release')).toBe('')
   expect(readFileSync(manifest('traefik.yaml'), 'utf8')).toBe('edited again')
   expect(listed()).toEqual(['.cache.json', ...before])
+})
+
+test('the facts show large archives, and when K3s has remembered them', () => {
+  const read = () => {
+    const text = `k3s_data=$1; emit() { shift; "$@"; }\n${archivesFamily.script}`
+    return archivesFamily.parse(
+      answered({ 'archives.files': execFileSync('sh', ['-c', text, 'sh', data], { encoding: 'utf8' }) }),
+      about,
+    )
+  }
+  writeFileSync(join(data, 'agent/images/more.tar.zst'), '12345')
+  writeFileSync(join(data, 'agent/images/list.txt'), 'an image')
+  expect(read()).toEqual({ sizeBytes: 5, isCached: false, isHeld: false })
+  hold()
+  expect(read()).toMatchObject({ isCached: false, isHeld: true })
+  writeFileSync(join(data, 'agent/images/.cache.json'), '{"more.tar.zst":{"size":5}}')
+  expect(read()).toEqual({ sizeBytes: 5, isCached: true, isHeld: true })
 })
