@@ -34,7 +34,7 @@ export const afterUpdate = defineRunbook({
     evidenceBefore,
     safety,
     phase('mend', 'Repair', [repairing, hasLeftovers(context) ? cleaning : []]),
-    phase('validate', 'Validate', [verification({ ifOpened: 'warns' })]),
+    phase('validate', 'Validate', [verification]),
   ],
   finished: (context) => isDone(context, repairing) && !hasLeftovers(context),
 })

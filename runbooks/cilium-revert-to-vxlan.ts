@@ -29,7 +29,7 @@ export const ciliumRevertToVxlan = defineRunbook({
     safety,
     quiet,
     ...changeRouting('repaired'),
-    phase('validate', 'Validate', [builtin.unquiet(), verification({ ifOpened: 'warns' })]),
+    phase('validate', 'Validate', [builtin.unquiet(), verification]),
   ],
   finished: (context) => isRouted(context, 'repaired'),
 })

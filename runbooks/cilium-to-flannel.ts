@@ -46,7 +46,7 @@ export const ciliumToFlannel = defineRunbook({
       builtin['pods-on-flannel'](),
       ifInCommit(context, restOfMove),
       builtin.unquiet(),
-      verification({ ifOpened: 'warns' }),
+      verification,
       builtin['start-released'](),
     ]),
   ],

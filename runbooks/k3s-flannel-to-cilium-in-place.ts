@@ -55,10 +55,10 @@ export const inPlace = [
   ]),
   // K3s restarts without flannel. From here on, a rollback must restart K3s too, and takes minutes.
   phase('commit', 'Commit', [
+    builtin['flows-hold'](), // check that the traffic still works, and that Cilium drops no recorded connection
     builtin['start-held'](), // if K3s' restarts would undo an edit or import image archives, keep them from that
-    builtin['flows-hold'](), // check that Cilium drops no recorded connection that worked on flannel
     builtin['trial-holds'](), // check that the cluster is still on Cilium, and healthy
-    builtin.commit(), // end the trial: tell every node to stay on Cilium
+    builtin.commit(), // check the traffic and a new pod once more, and then tell every node to stay on Cilium
     onRollback['commit-way-back'](), // get each node ready to start K3s with flannel again
     onRollback['cordon-left-behind'](), // cordon each node that must stay on Cilium, and move CoreDNS off it
     builtin['fresh-etcd-snapshot'](), // with etcd: take another snapshot, because the trial may have lasted for days
@@ -95,7 +95,7 @@ export const flannelToCiliumInPlace = defineRunbook({
     ...inPlace, // the move itself: the phases above
     phase('validate', 'Validate', [
       moved, // check that every pod is on Cilium, and that nothing of flannel is left
-      verification({ ifOpened: 'blocks' }), // stop if a connection that worked fails, or one that was refused works
+      verification, // stop if a connection that worked fails, or one that was refused works
       builtin['start-released'](), // end what `start-held` began
       builtin['flows-unwatched'](), // stop recording connections on the nodes
       builtin['origin-gone'](), // delete the original state that `origin-kept` saved on the nodes

@@ -23,7 +23,7 @@ export const kubeRouterPurge = defineRunbook({
     evidenceBefore,
     safety,
     phase('clean', 'Clean', [builtin['frozen-rules']()]),
-    phase('validate', 'Validate', [builtin['frozen-rules-gone'](), verification({ ifOpened: 'warns' })]),
+    phase('validate', 'Validate', [builtin['frozen-rules-gone'](), verification]),
   ],
   finished: (context) => isDone(context, [builtin['frozen-rules']()]),
 })

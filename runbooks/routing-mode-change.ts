@@ -28,7 +28,7 @@ export const routingModeChange = defineRunbook({
     safety,
     quiet,
     ...changeRouting(to),
-    phase('validate', 'Validate', [builtin.unquiet(), verification({ ifOpened: 'blocks' })]),
+    phase('validate', 'Validate', [builtin.unquiet(), verification]),
   ],
   finished: (context) => isRouted(context, context.options.to),
 })

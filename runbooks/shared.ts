@@ -34,11 +34,11 @@ export const quietBeforeRestart = phase('quiet', 'Quiet', [
   builtin['start-held'](), // if K3s' restarts would undo an edit or import image archives, keep them from that
 ])
 
-/** The end of a run that began with `evidenceBefore` and `safety`. `ifOpened` is for a refused connection that now works. */
-export const verification = (options: { ifOpened: 'blocks' | 'warns' }) => [
+/** The end of a run that began with `evidenceBefore` and `safety`. */
+export const verification = [
   builtin.measured(), // stop the probes, and save the outages that they measured
   builtin['evidence-after'](), // record again which connections work
-  builtin['connectivity-kept'](options), // stop the run if a connection fails that worked before
+  builtin['connectivity-kept'](), // stop the run if a connection that worked fails, or a forbidden one works
 ]
 
 // From flannel to Cilium
@@ -64,6 +64,7 @@ export const moveChecks = ({ besideFlannel, nodeByNode = false }: { besideFlanne
   builtin['pods-can-move'](), // no pod needs something that it would lose on Cilium
   builtin['policies-same'](), // the NetworkPolicies mean the same under Cilium
   builtin['flows-kept'](), // the connections that `migrate baseline` recorded would work on Cilium
+  builtin['baseline-holds'](), // the paths that worked in that baseline still work
 ]
 
 export const quietBeforeMove = phase('quiet', 'Quiet', [
@@ -83,7 +84,7 @@ export const moved = [
 export const validateMove = phase('validate', 'Validate', [
   moved,
   builtin.unquiet(), // resume the CronJobs and Flux objects that `quiet` suspended
-  verification({ ifOpened: 'blocks' }),
+  verification,
   builtin['start-released'](), // end what `start-held` began
 ])
 

@@ -2,14 +2,15 @@
 import { duration } from '../base/duration.ts'
 import { exitCodes, FailedError, MigrateError } from '../base/errors.ts'
 import { printedJson, visible } from '../base/visible.ts'
-import { flowCounts } from '../cluster/flows/held.ts'
-import type { JudgedFlows } from '../cluster/flows/judge.ts'
 import { beforeSwitch } from '../cluster/in-place/checkpoints.ts'
-import { linesOf } from '../engine/gate-step.ts'
+import { isOfTraffic } from '../cluster/judge/check.ts'
+import type { JudgedFlows } from '../cluster/judge/flows.ts'
+import { flowCounts } from '../cluster/judge/flows.ts'
+import { FindingsError, linesOf } from '../engine/gate-step.ts'
 import { processInterrupts, StoppedError } from '../engine/operator.ts'
 import { type Job, resumeJob, rollbackJob } from '../run/jobs.ts'
 import { openForRollback } from '../run/rollback-inventory.ts'
-import { isInTrial, type SwitchBack, trialStep, watchTrial } from '../run/timed-trial.ts'
+import { brokenTraffic, canSwitchBack, isInTrial, type SwitchBack, trialStep, watchTrial } from '../run/timed-trial.ts'
 import { type CommonOptions, inventoryOfRuns } from './call.ts'
 import { drive } from './driving.ts'
 import type { DriveFlags } from './options.ts'
@@ -47,20 +48,29 @@ export async function driveThroughTrial(
   // Only the first job can meet the lock that the person has named.
   const { breakLock: _, until, runbook, ...rest } = flags
   const person = personAt(options.terminal)
-  const stopped = await drive(job, options, flags).catch((error: unknown) => {
-    const isAsked = error instanceof StoppedError && error.context.step === trialStep
-    if (isAsked) return error
-    throw error
-  })
-  if (typeof stopped === 'string') throw new FailedError(`the run was ${stopped} before its trial period on Cilium`)
-  if (!(await isInTrial(job))) throw stopped
-  const broken = await stay(job, forMs, options)
-  if (broken === null) {
+  async function goThrough(): Promise<SwitchBack | null> {
+    const stopped = await drive(job, options, flags).catch((error: unknown) => {
+      const isAsked = error instanceof StoppedError && error.context.step === trialStep
+      if (isAsked) return error
+      throw error
+    })
+    if (typeof stopped === 'string') throw new FailedError(`the run was ${stopped} before its trial period on Cilium`)
+    if (!(await isInTrial(job))) throw stopped
+    const broken = await stay(job, forMs, options)
+    if (broken !== null) return broken
     if (until === trialStep) throw stopped
     // `accept` may have changed meanwhile.
     await drive(await resumeJob(inventoryOfRuns(options, true), person, { until }), options, rest)
-    return
+    return null
   }
+  const broken = await goThrough().catch(async (error: unknown) => {
+    // Nobody is there to switch back, if the check at either end of the trial fails.
+    const findings = error instanceof FindingsError ? error.findings : []
+    const found = findings.filter((one) => isOfTraffic(one) && one.level === 'blocks')
+    if (found.length === 0 || !(await canSwitchBack(job))) throw error
+    return brokenTraffic(found)
+  })
+  if (broken === null) return
   printNote(broken.what)
   const inventory = await openForRollback(options.inventoryFile, options.stateDir, person)
   const back = await rollbackJob(inventory, person, { to: beforeSwitch.name })

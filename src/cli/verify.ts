@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
 import { exitCodes, FailedError, InputError } from '../base/errors.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
-import { withPolicyMapsConfirmed } from '../cluster/release/policy-maps.ts'
 import { about } from '../cluster/steps/finding.ts'
-import type { FactsReader, Finding } from '../engine/model.ts'
+import type { FactsReader } from '../engine/model.ts'
+import type { RunStore } from '../engine/run-store.ts'
 import { openBaselines, readBaseline } from '../evidence/baseline/baselines.ts'
 import { asRecords } from '../evidence/baseline/compare-pairs.ts'
 import { comparePeriods } from '../evidence/baseline/compare-periods.ts'
@@ -16,10 +16,10 @@ import type { Verified } from '../report/json-reports.ts'
 import { nodeTable } from '../report/node-table.ts'
 import { verdictOf, verifyText } from '../report/verify-text.ts'
 import { systemClock } from '../run/connections.ts'
-import { flowsLacking, verifyFlows } from '../run/flows.ts'
+import { flowsLacking } from '../run/flows.ts'
 import { storeOf } from '../run/jobs.ts'
 import { openRollback, readRollback } from '../run/rollback-unfinished.ts'
-import { endVisit, notVerified, verifyRun } from '../run/verify.ts'
+import { endVisit, notVerified, verifyRead, verifyRun } from '../run/verify.ts'
 import { type CommonOptions, commonOptions, inventoryOf, printResult } from './call.ts'
 import { printLast } from './failure.ts'
 import type { WatchFlags } from './options.ts'
@@ -90,13 +90,12 @@ async function againstBaseline(
     { ...before.facts, reachability: pairs.before },
     { ...now.facts, reachability: pairs.now },
   ] as const
-  const { now: last, findings: found } = await verifyAfterWatching(inventory, cluster.reader, ...records)
-  const { flows, findings } = await verifyFlows(inventory, store, cluster.reader, last)
+  const { flows, findings } = await verifyAfterWatching(inventory, store, cluster.reader, ...records)
   return {
     kind: 'verify',
     against: { baseline: file, fromMs: before.fromMs, untilMs: before.untilMs },
     watched: { fromMs: now.fromMs, untilMs: now.untilMs, file: saved },
-    findings: [...found, ...flowsLacking(before), ...findings],
+    findings: [...findings, ...flowsLacking(before)],
     evidence: compareEvidence(before.facts, now.facts),
     compared,
     left: leftByRun(now.facts),
@@ -121,21 +120,21 @@ async function againstRun(inventory: Inventory, { terminal }: CommonOptions): Pr
 /** A node that does not answer is a finding, not an error: an error would discard the comparison, which took minutes. */
 export async function verifyAfterWatching(
   inventory: Inventory,
+  store: RunStore,
   reader: FactsReader<Facts>,
   before: Facts,
   known: Facts,
-): Promise<{ now: Facts; findings: Finding[] }> {
-  const options = { ifOpened: 'blocks' } as const
-  const families = verifiedFamilies.filter((family) => family !== 'reachability')
+): ReturnType<typeof verifyRead> {
+  // The watch has tried the pairs.
+  const families = verifiedFamilies().filter((family) => family !== 'reachability')
   try {
-    const now = await reader.read(families, 'all', known, { before })
-    return { now, findings: await withPolicyMapsConfirmed(verification(inventory, before, now, options), reader, now) }
+    return await verifyRead(inventory, store, reader, before, await reader.read(families, 'all', known, { before }))
   } catch (error) {
     if (!(error instanceof FailedError)) throw error
     const notTested = about('state-tested', 'the cluster works at the end of the measurement').unknown(
       `not tested: ${error.message}`,
       'when the nodes and the API answer again, run migrate verify again',
     )
-    return { now: known, findings: [...verification(inventory, before, known, options), notTested] }
+    return { flows: null, findings: [...verification(inventory, before, known), notTested] }
   }
 }

@@ -1,4 +1,5 @@
 import { BlockedError, FailedError, InputError, MigrateError, messageOf } from '../base/errors.ts'
+import { checkWithin } from './check-within.ts'
 import { faultPoint } from './fault-point.ts'
 import { isEarlierRelease } from './formats.ts'
 import { type Difference, differences, type Json } from './json.ts'
@@ -48,8 +49,34 @@ export async function runChangeStep<Facts, World>(
   }
   await journal.append({ kind: 'step-started', stepId: step.id })
   context.emit({ kind: 'step-started', step: planned })
+  if (hasWork) await checkFirst(session, step, open)
   await runWaves(session, planned, step, open)
   return 'done'
+}
+
+/** A check that is not older serves a step with `checksFirst` too. */
+const freshMs = 30_000
+const checkLimitMs = 5 * 60_000
+
+/** The run may have rested for days since its last gate, and a resume does not repeat that. */
+async function checkFirst<Facts, World>(
+  session: Session<Facts, World>,
+  { id, title, pointOfNoReturn, checksFirst }: ChangeStep<Facts, World>,
+  [target]: readonly Target[],
+): Promise<void> {
+  const { lastCheck, clock } = session.context
+  const tasks = [...(session.state().steps.get(id)?.tasks.values() ?? [])]
+  // A restart that was interrupted is finished first. The check would wait for its node.
+  const isUntouched = tasks.every((task) => notUndone(task).length === 0)
+  const isStale = clock.nowMs() - (session.checkedMs ?? Number.NEGATIVE_INFINITY) > freshMs
+  if (!lastCheck || target === undefined || !(pointOfNoReturn !== undefined || (checksFirst && isUntouched && isStale)))
+    return
+  await checkWithin(
+    session,
+    { stepId: id, title, target, timeoutMs: checkLimitMs, what: 'the check before the first change' },
+    lastCheck,
+  )
+  session.checkedMs = clock.nowMs()
 }
 
 async function ask<Facts, World>(session: Session<Facts, World>, planned: PlannedStep) {

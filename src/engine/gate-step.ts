@@ -32,6 +32,7 @@ export async function runGate<Facts, World>(
     error instanceof WaitStopped
       ? stopRun(session, `stopped while waiting: ${planned.title}`, planned.stepId)
       : Promise.reject(error)
+  let earlier: readonly Finding[] = []
   for (let isFirst = true; ; isFirst = false) {
     const reading = () => read(session, step, isFirst ? together : step.reads, records)
     const unread = isFirst && isRead ? null : await untilStopped(interrupts.stop, reading).catch(ifStopped)
@@ -41,7 +42,7 @@ export async function runGate<Facts, World>(
     if (blockers.length === 0) {
       await journal.append({ kind: 'gate-passed', stepId: step.id, findings: [...findings] })
       context.emit({ kind: 'gate-passed', stepId: step.id, findings })
-      session.readFor = isFirst ? following.map(({ id }) => id) : []
+      session.readFor = [...(isFirst ? following : []), ...alsoReadFor(session, step)].map(({ id }) => id)
       return
     }
     const deleted = await deletion(session)
@@ -52,7 +53,7 @@ export async function runGate<Facts, World>(
     const waitedMs = clock.nowMs() - beganMs
     if (isNew(linesOf(blockers).join()) && !step.isLimitFixed) limitMs = limitAfterProgress(step.timeoutMs, waitedMs)
     const remainingMs = limitMs - waitedMs
-    if (remainingMs <= 0) {
+    if (remainingMs <= 0 || (unread === null && step.isHopeless?.(session.facts, blockers, earlier))) {
       const reopened = await reopenSteps(session, step.id)
       await journal.append({
         kind: 'stopped',
@@ -61,6 +62,7 @@ export async function runGate<Facts, World>(
       })
       throw blocked(session, planned, blockers, reopened)
     }
+    earlier = blockers
     context.emit({ kind: 'gate-waiting', stepId: step.id, remainingMs, findings })
     await untilStopped(interrupts.stop, () => clock.sleep(Math.min(pauseMs(), remainingMs), interrupts.stop)).catch(
       ifStopped,
@@ -79,6 +81,18 @@ function gatesAfter<Facts, World>({ context, steps }: Session<Facts, World>, gat
     gates.push(step)
   }
   return gates
+}
+
+/** The next step, if it is a gate that reads nothing else. */
+function alsoReadFor<Facts, World>(
+  { context, steps }: Session<Facts, World>,
+  gate: GateStep<Facts>,
+): GateStep<Facts>[] {
+  const ids = context.plan.steps.map(({ stepId }) => stepId)
+  const next = steps.get(ids[ids.indexOf(gate.id) + 1] ?? '')
+  const isCovered =
+    next?.kind === 'gate' && next.targets === gate.targets && next.reads.every((one) => gate.reads.includes(one))
+  return isCovered && gate.preflight !== true ? [next] : []
 }
 
 const notesOf = <Facts, World>({ state }: Session<Facts, World>): Record<string, string> =>
@@ -160,7 +174,7 @@ async function targetsWithWork<Facts, World>(
 }
 
 function blocked<Facts, World>(
-  { state }: Session<Facts, World>,
+  { context, state }: Session<Facts, World>,
   planned: PlannedStep,
   findings: readonly Finding[],
   reopened: readonly string[],
@@ -169,9 +183,24 @@ function blocked<Facts, World>(
     reopened.length === 0
       ? []
       : ['migrate resume first runs these steps again:', ...reopened.map((title) => `  ${title}`)]
-  return new BlockedError([`the check "${planned.title}" failed`, ...linesOf(findings), ...again].join('\n'), {
-    step: planned.stepId,
-    next: 'Fix the problems above',
-    nextCommand: nextCommandText(state()),
-  })
+  const head = [`the check "${planned.title}" failed`, context.safeWayBack?.(state()) ?? []].flat().join('\n')
+  const about = { step: planned.stepId, nextCommand: nextCommandText(state()) }
+  return new FindingsError(head, findings, about, again)
+}
+
+/** A check has failed. */
+export class FindingsError extends BlockedError {
+  readonly head: string
+  readonly findings: readonly Finding[]
+
+  constructor(
+    head: string,
+    findings: readonly Finding[],
+    context: MigrateError['context'] = {},
+    more: readonly string[] = [],
+  ) {
+    super([head, ...linesOf(findings), ...more].join('\n'), { next: 'Fix the problems above', ...context })
+    this.head = head
+    this.findings = findings
+  }
 }

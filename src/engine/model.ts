@@ -74,6 +74,8 @@ export interface WaveProgress {
   readonly left: readonly Target[]
   /** Those of `left` that an earlier attempt has changed in part. */
   readonly begun: readonly Target[]
+  /** The wave that this process has just ended. */
+  readonly last?: readonly Target[]
   readonly doneCount: number
   readonly isRollback: boolean
 }
@@ -276,9 +278,12 @@ export interface ChangeStep<Facts, World> extends StepBase {
   /** What is open to whom from this step on, until a later step says otherwise. */
   readonly exposure?: string
   /**
-   * What a rollback costs once this step has begun, and did not cost before. The plan names it; the run asks about it.
+   * What a rollback costs once this step has begun, and did not cost before. The plan names it; the run asks about it, and then
+   * makes its last check (RunContext.lastCheck).
    */
   readonly pointOfNoReturn?: string
+  /** The way back gets slower with it too, so the last check comes before its first change. */
+  readonly checksFirst?: true
   /**
    * Id of a later gate that checks again what this step has done. If the gate blocks, a resume first runs this step again where
    * something is left to do.
@@ -316,6 +321,11 @@ export interface GateStep<Facts> extends StepBase {
    */
   check(facts: Facts, records: Records<Facts>, notes: Readonly<Record<string, string>>): readonly Finding[]
   readonly timeoutMs: number
+  /**
+   * Whether no wait would help.
+   * @param earlier what has blocked at the reading before
+   */
+  isHopeless?(facts: Facts, blockers: readonly Finding[], earlier: readonly Finding[]): boolean
   /** `timeoutMs` is a person's own: progress does not extend it. */
   readonly isLimitFixed?: true
   /** What to type next, when the run was asked to stop here. Absent: resume or rollback. */

@@ -17,6 +17,7 @@ import {
   type Runbook,
   type Step,
   type Target,
+  type TaskContext,
 } from './model.ts'
 import { nextCommandText, rollbackTowards } from './next-commands.ts'
 import { type Emit, type Interrupts, type Operator, StoppedError, type WorseError } from './operator.ts'
@@ -71,6 +72,10 @@ export interface RunContext<Facts, World> {
   ): Promise<readonly Finding[]>
   /** For a rollback that has a goal. null: it undoes the steps in reverse order, and a failure ends it. */
   rounds?(plan: Plan, state: RunState, to: string | null, emit: Emit): Rounds | null
+  /** Called just before a step acts after which the way back gets slower. @throws FindingsError */
+  lastCheck?(task: TaskContext): Promise<void>
+  /** What to do first when a check has failed, as a sentence. null: nothing is safer than to stay. */
+  safeWayBack?(state: RunState): string | null
   /** What stops the way forward at once, whichever step has read these facts. */
   obstacle?(facts: Facts, state: RunState): Promise<BlockedError | null>
   /** null: the step's own error says all. */
@@ -95,6 +100,8 @@ export interface Session<Facts, World> {
   facts: Facts
   /** The gates that come next, if `facts` were read for them too. */
   readFor: readonly string[]
+  /** When this process last passed `lastCheck`. */
+  checkedMs?: number
   /** The places whose locks are in the journal. */
   recordedLocks: readonly string[]
   /** By step, what its last undo has found. A rollback reports it when it has finished. */

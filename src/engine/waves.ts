@@ -1,9 +1,6 @@
-import { BlockedError } from '../base/errors.ts'
+import { checkWithin } from './check-within.ts'
 import type { ChangeStep, RunningWave, Target, WaveProgress, Waves } from './model.ts'
-import { nextCommandText } from './next-commands.ts'
-import { untilStopped } from './operator.ts'
-import { type Session, stopRun } from './session.ts'
-import { endOnTrouble, runTask } from './task.ts'
+import type { Session } from './session.ts'
 
 type Paced<Facts, World> = Pick<ChangeStep<Facts, World>, 'id' | 'title' | 'order' | 'timeoutMs'> & {
   waves?: Waves<Facts, World> | undefined
@@ -42,7 +39,13 @@ export function afterWave(progress: WaveProgress, targets: readonly Target[]): W
   const left = without(progress.left)
   if (gone.size === 0 || left.length + targets.length !== progress.left.length)
     throw new Error(`the wave [${targets.join(', ')}] is not a part of what is left`)
-  return { ...progress, left, begun: without(progress.begun), doneCount: progress.doneCount + targets.length }
+  return {
+    ...progress,
+    left,
+    begun: without(progress.begun),
+    last: targets,
+    doneCount: progress.doneCount + targets.length,
+  }
 }
 
 async function choose<Facts, World>(
@@ -52,36 +55,9 @@ async function choose<Facts, World>(
   progress: WaveProgress,
   rollback: InRollback | undefined,
 ): Promise<readonly Target[]> {
-  const nextCommand = rollback?.nextCommand ?? nextCommandText(session.state())
-  const down = rollback?.down ?? []
-  const { world, interrupts } = session.context
+  const { world } = session.context
   // What the wait says stands with the first target that waits.
   const [target = ''] = progress.left
-  let chosen: readonly Target[] = []
-  const trouble = await runTask(session, { stepId, target, timeoutMs, down }, async (task) => {
-    // No task is running, so the first Ctrl-C ends the wait at once.
-    const signal = AbortSignal.any([task.signal, interrupts.stop])
-    chosen = await untilStopped(interrupts.stop, () => waves.next(world, progress, { ...task, signal }))
-  })
-  if (interrupts.stop.aborted) {
-    const reason = `${progress.isRollback ? 'rollback ' : ''}stopped during: ${title}`
-    await stopRun(session, reason, stepId, progress.isRollback ? nextCommand : undefined)
-  }
-  if (trouble === null) return chosen
-  if (trouble.kind === 'failed' && trouble.error instanceof BlockedError) {
-    const { message, context } = trouble.error
-    await session.journal.append({
-      kind: 'stopped',
-      reason: `blocked: the check between two waves of nodes in "${title}" failed`,
-    })
-    throw new BlockedError(`${title}: ${message}`, { ...context, step: stepId, nextCommand })
-  }
-  await endOnTrouble(
-    session,
-    stepId,
-    `the check between two waves of nodes in "${title}"`,
-    [{ target, trouble }],
-    nextCommand,
-  )
-  return chosen
+  const wait = { stepId, title, target, timeoutMs, what: 'the check between two waves of nodes', ...rollback }
+  return await checkWithin(session, wait, (task) => waves.next(world, progress, task))
 }

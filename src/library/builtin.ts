@@ -9,6 +9,7 @@ import { hostSteps } from '../cluster/host/needs.ts'
 import { handoverSteps } from '../cluster/in-place/steps.ts'
 import { admissionSteps } from '../cluster/install/admission-steps.ts'
 import { installSteps } from '../cluster/install/steps.ts'
+import { baselineSteps } from '../cluster/judge/baseline.ts'
 import { heldSteps } from '../cluster/k3s-restart/held.ts'
 import { rollingSteps } from '../cluster/k3s-restart/rolling-steps.ts'
 import { k3sSteps } from '../cluster/k3s-restart/steps.ts'
@@ -50,6 +51,7 @@ export const tables = [
   chartSteps,
   podChecks,
   flowSteps,
+  baselineSteps,
   outageSteps,
   backupSteps,
   hostSteps,
@@ -127,6 +129,16 @@ function named(caller: Caller, id: string, given: unknown): BuiltinStep {
     throw mistake(place, `there is no built-in step "${id}"`, 'Take an id from docs/steps.md')
   const schema: z.ZodType<{ wave?: Wave; stage?: { id: string } }> =
     'options' in declaration ? declaration.options : z.strictObject({})
+  // A run that began with this option in its runbook file must still resume and roll back, and that file must not change.
+  if (id === 'connectivity-kept' && 'ifOpened' in Object(given))
+    return (context) => {
+      if (context.begun) return named(caller, id, {})(context)
+      throw mistake(
+        place,
+        `${id} has no option ifOpened: a forbidden connection that works always blocks`,
+        'Remove the option',
+      )
+    }
   const options = parseDefinition(`${caller}('${id}')`, schema, given ?? {}, place)
   return (context) => {
     const body = bodyOf(declaration, context, options)

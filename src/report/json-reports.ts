@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { printedJson } from '../base/visible.ts'
-import { judgedFlowsSchema } from '../cluster/flows/judge.ts'
+import { judgedFlowsSchema } from '../cluster/judge/flows.ts'
 import { type Finding, isBlocking } from '../engine/model.ts'
 import { printedFindingSchema } from '../engine/records.ts'
 import { periodsComparedSchema } from '../evidence/baseline/compare-periods.ts'

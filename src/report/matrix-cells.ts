@@ -95,7 +95,7 @@ export function recordedCells(before: Facts, after: Facts | null): Cell[] {
   const recorded = fromRecord((after ? followed(before, after) : before).reachability ?? [])
   if (!after?.reachability) return [...recorded.values()].map((one) => cellOf(one, one.seen, null))
   const tried = fromRecord(after.reachability)
-  return ofSort(judge(before, after, ['reachability']), 'pair').map((pair): Cell => {
+  return ofSort(judge(before, after), 'pair').map((pair): Cell => {
     const { should, result, verdict, edit } = pair
     const [then, now] = [recorded, tried].map((side) => side.get(pairText(pair))?.seen ?? null)
     const cell = cellOf({ from: pair.from, to: destinationText(pair) }, then ?? null, now ?? null)

@@ -1,6 +1,7 @@
 import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
+import { switchBack } from '../cluster/in-place/checkpoints.ts'
 import { keeperRecovered } from '../cluster/in-place/proof.ts'
 import { afterTrial, trialFinding } from '../cluster/in-place/trial.ts'
 import { pairText } from '../cluster/probes/pairs.ts'
@@ -46,30 +47,40 @@ function verdictText(verified: Verified, { colour, width }: TextOptions): string
 export function verifyText(verified: Verified, options: TextOptions & { verbose: boolean }): string[] {
   const { findings, evidence, compared, watched, flows } = verified
   const { width, verbose } = options
+  const [isWorse, isTrial] = [verdictOf(verified) === 'worse', findings.some(({ id }) => id === trialFinding.id)]
   const recovered = findings
     .filter(({ id }) => id === keeperRecovered.fine('').id)
     .flatMap(({ target, detail }) =>
       paragraph(visible(`The keeper (migrate's service) on ${target}: ${detail}`), width),
     )
   const parts = [
-    [...verdictText(verified, options), ...paragraph(headOf(verified, verbose), width)],
-    verbose ? verifyTable(evidence, width) : compared === null ? pairsLine(evidence, width) : [],
+    [
+      ...verdictText(verified, options),
+      ...(isWorse && isTrial ? paragraph(switchBack, width) : []),
+      ...paragraph(headOf(verified, verbose), width),
+    ],
+    verbose
+      ? verifyTable(evidence, width)
+      : compared === null && !isWorse && !findings.some(changesTraffic)
+        ? pairsLine(evidence, width)
+        : [],
     compared === null ? [] : periodsText(compared, options),
-    flows ? flowsText(flows, width, { drops: false, ...(verbose && { listed: 8 }) }) : [],
+    // Flows that worked earlier in the trial say nothing against a path that is broken now.
+    flows && !isWorse ? flowsText(flows, width, { drops: false, ...(verbose && { listed: 8 }) }) : [],
     findingsText(findings, { ...options, afterRun: true }),
     recovered,
     watched !== null && verbose ? [`Saved the measurements in ${visible(watched.file)}`] : [],
-    nextText(verified, width),
+    nextText(isWorse, isTrial, width),
   ]
   const lines = parts.filter((part) => part.length > 0).flatMap((part, at) => (at === 0 ? part : ['', ...part]))
   return [...leftText(verified.left ?? [], options), ...lines]
 }
 
 /** The findings leave this out, because the last check of a rollback shows them too. */
-function nextText(verified: Verified, width: number): string[] {
-  if (verified.findings.some(({ id }) => id === trialFinding.id))
-    return [...paragraph(`This is the trial: ${trialFinding.detail}.`, width), ...afterTrial]
-  return verdictOf(verified) === 'worse' ? paragraph('To see which run you can roll back: migrate status', width) : []
+function nextText(isWorse: boolean, isTrial: boolean, width: number): string[] {
+  if (isTrial && isWorse) return paragraph('After a repair, test again: migrate verify', width)
+  if (isTrial) return [...paragraph(`This is the trial: ${trialFinding.detail}.`, width), ...afterTrial]
+  return isWorse ? paragraph('To see which run you can roll back: migrate status', width) : []
 }
 
 function pairsLine({ now, pairs }: EvidenceComparison, width: number): string[] {

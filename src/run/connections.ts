@@ -12,16 +12,18 @@ import { parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { fileBackups } from '../cluster/steps/backups.ts'
 import type { World } from '../cluster/steps/world.ts'
+import { journalFile } from '../engine/journal.ts'
 import type { LockOptions } from '../engine/lock.ts'
 import type { Clock, FactsReader } from '../engine/model.ts'
 import type { Emit, Interrupts, Operator } from '../engine/operator.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import { openRunStore, type RunFiles } from '../engine/run-store.ts'
 import type { RunContext } from '../engine/session.ts'
+import { storedBaseline } from '../evidence/baseline/baselines.ts'
 import { storedFlows } from '../evidence/baseline/flows.ts'
 import { outageProbe } from '../evidence/outages/outage-probe.ts'
 import type { Inventory } from '../inventory/schema.ts'
-import { keepingFlows } from './flows.ts'
+import { keepFlows } from './flows.ts'
 import { helmsOf, lostChartOf } from './kept-download.ts'
 import { lockOptions, useLocks } from './locks.ts'
 import { clusterReader, lockPlaces, openRun } from './open-run.ts'
@@ -78,7 +80,14 @@ export function connect(
   const kube = purpose === 'change' ? api : readOnlyKube(api)
   let stored: ReturnType<typeof storedFlows> | undefined
   const reader = clusterReader(
-    { inventory, nodes, kube, clock: systemClock, storedFlows: () => (stored ??= storedFlows(inventory)) },
+    {
+      inventory,
+      nodes,
+      kube,
+      clock: systemClock,
+      storedFlows: () => (stored ??= storedFlows(inventory)),
+      storedBaseline: () => storedBaseline(inventory),
+    },
     tryTcp,
     inventory.cilium.install === 'helm' ? readOperator : undefined,
   )
@@ -176,7 +185,6 @@ export async function connectRun(
   for (const one of later) others.push(await connectRun(one, person, outside))
   const cluster = connect(inventory, person, 'change', { logDir: run.logDir, emit: driving.emit })
   const { nodes, kube } = cluster
-  const reader = keepingFlows(cluster.reader, run, { inventory, facts: initialFacts })
   const backups = fileBackups(run.backupsDir)
   const context = openRun({
     ...driving,
@@ -193,7 +201,9 @@ export async function connectRun(
     initialFacts,
     nodes,
     kube,
-    reader,
+    reader: cluster.reader,
+    journalToRead: () => journalFile(run.journal.name),
+    keepFlows: (judged) => keepFlows(run, judged),
     clock: systemClock,
     runId: run.runId,
     ...(idOnNodes && { idOnNodes }),

@@ -1,4 +1,5 @@
 /** How a run's flows fare on Cilium. The last result stays in the run's folder, for commands that contact no node. */
+
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
@@ -8,17 +9,16 @@ import { isInTrial } from '../cluster/cilium/standing.ts'
 import { parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import type { Flows } from '../cluster/flows/facts.ts'
-import { flowFindings, judgedNow } from '../cluster/flows/held.ts'
-import { type JudgedFlows, judgedFlowsSchema } from '../cluster/flows/judge.ts'
-import type { PlanningContext } from '../cluster/steps/declare.ts'
+import { judgedNow } from '../cluster/flows/held.ts'
+import { type JudgedFlows, judgedFlowsSchema } from '../cluster/judge/flows.ts'
 import { about } from '../cluster/steps/finding.ts'
 import { mustAnswer } from '../cluster/steps/world.ts'
 import { writeDurably } from '../engine/durable-file.ts'
-import { journalFile, readJournal } from '../engine/journal.ts'
+import { readJournal } from '../engine/journal.ts'
 import type { FactsReader, Finding } from '../engine/model.ts'
 import type { RunFiles, RunStore } from '../engine/run-store.ts'
-import { isInForce, type RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { isWatched, withLastChange } from './checking.ts'
 
 const fileOf = ({ dir }: Pick<RunFiles, 'dir'>): string => join(dir, 'flows.json')
 const savedSchema = judgedFlowsSchema.extend({ format: z.literal(1) })
@@ -33,38 +33,8 @@ export function lastFlows(run: Pick<RunFiles, 'dir'>): JudgedFlows | null {
   }
 }
 
-/** Any change may break a flow. One that can't only makes the flows count as not seen for a while. */
-export async function withLastChange(run: Pick<RunFiles, 'journal'>, now: Facts): Promise<Facts> {
-  if (now.traffic === undefined) return now
-  // Not through the run's own store: after a reading, that would no longer notice a second writer.
-  const entries = await readJournal(journalFile(run.journal.name))
-  const last = entries.findLast((entry) => 'taskId' in entry || (entry.kind === 'found-done' && 'intent' in entry))
-  return last === undefined ? now : { ...now, traffic: { ...now.traffic, changedMs: Date.parse(last.time) } }
-}
-
-async function keep(run: RunFiles, context: PlanningContext, now: Facts): Promise<JudgedFlows | null> {
-  const judged = now.kube.reachable ? judgedNow(context, now) : null
-  if (judged !== null) await writeDurably(fileOf(run), JSON.stringify({ format: 1, ...judged }))
-  return judged
-}
-
-/** Keeps the result whenever a check of the run reads the flows. */
-export const keepingFlows = (
-  reader: FactsReader<Facts>,
-  run: RunFiles,
-  context: PlanningContext,
-): FactsReader<Facts> => ({
-  problem: reader.problem,
-  async read(...asked) {
-    const now = await withLastChange(run, await reader.read(...asked))
-    await keep(run, context, now)
-    return now
-  },
-})
-
-/** Whether the nodes note flows for this run now. */
-export const isWatched = (state: RunState): boolean =>
-  !state.isTakenOver && isInForce(state, 'flows-watched') && !isInForce(state, 'flows-unwatched')
+export const keepFlows = (run: RunFiles, judged: JudgedFlows): Promise<void> =>
+  writeDurably(fileOf(run), JSON.stringify({ format: 1, ...judged }))
 
 /**
  * Reads the nodes' tables, and keeps the result.
@@ -84,7 +54,9 @@ export async function readFlows(
   const facts = parseFacts((await run.plan()).facts, `the facts of run ${run.runId}`, next)
   const now = await reader.read(['kube', 'traffic'], 'all', { ...known, ...(facts.flows && { flows: facts.flows }) })
   mustAnswer(now.kube)
-  return await keep(run, { inventory, facts }, await withLastChange(run, now))
+  const judged = judgedNow({ inventory, facts }, withLastChange(await readJournal(run.journal), now))
+  if (judged !== null) await keepFlows(run, judged)
+  return judged
 }
 
 const compared = about('flows-compared', "the cluster's own flows are compared with those before")
@@ -106,7 +78,7 @@ export async function verifyFlows(
 ): Promise<{ flows: JudgedFlows | null; findings: Finding[] }> {
   try {
     const flows = await readFlows(inventory, store, reader, now)
-    if (flows !== null) return { flows, findings: flowFindings(flows, { ...now, waits: false }) }
+    if (flows !== null) return { flows, findings: [] }
     const why = 'an earlier release of migrate planned this run, and recorded no flows'
     return { flows, findings: isInTrial(now) ? [compared.unsure(why, 'test your applications yourself')] : [] }
   } catch (error) {

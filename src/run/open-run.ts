@@ -12,14 +12,19 @@ import { inventoryWithoutSecrets } from '../cluster/facts/secrets.ts'
 import { exitsOfFlows } from '../cluster/flows/exits.ts'
 import type { Flows } from '../cluster/flows/facts.ts'
 import { guardMsOf, networkGuards } from '../cluster/guard/network-guards.ts'
+import { safeWayBack } from '../cluster/in-place/checkpoints.ts'
+import { sinceBaseline } from '../cluster/judge/baseline.ts'
+import type { JudgedFlows } from '../cluster/judge/flows.ts'
 import { waysToTry } from '../cluster/judge/list.ts'
-import { recordedFamilies } from '../cluster/judge/paths.ts'
+import { probeFamilies } from '../cluster/judge/paths.ts'
 import { followed } from '../cluster/judge/successors.ts'
+import { lastCheck } from '../cluster/judge/waiting.ts'
 import { choosePairs } from '../cluster/probes/choose-pairs.ts'
 import { readDatagrams } from '../cluster/probes/datagrams.ts'
 import { readDoors } from '../cluster/probes/doors.ts'
 import { readEntrances } from '../cluster/probes/entrances.ts'
 import { exitsOfNodes, readExits } from '../cluster/probes/exits.ts'
+import { tryNewPods } from '../cluster/probes/new-pods.ts'
 import { readPaths } from '../cluster/probes/node-paths.ts'
 import { probeState } from '../cluster/probes/probe-state.ts'
 import { readPairs } from '../cluster/probes/read-pairs.ts'
@@ -39,6 +44,7 @@ import { pairsToFollow } from '../evidence/outages/outage-probe.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { withAnswers } from '../library/answers.ts'
 import { askingSteps } from '../library/for-engine.ts'
+import { checking } from './checking.ts'
 import { runbookOfRun } from './chosen-runbook.ts'
 import { checkRollback, checkWayForward } from './look-first.ts'
 import { deletionLookout, newcomerLookout } from './node-changes.ts'
@@ -53,6 +59,8 @@ export interface ClusterAccess {
   clock: Clock
   /** The flows that an earlier command has recorded, for one that has none of its own. */
   storedFlows?(): Promise<Flows | undefined>
+  /** The cluster as the newest baseline has recorded it. */
+  storedBaseline?(): Promise<Facts | undefined>
 }
 
 /** @param connect how the operator's machine connects to Services */
@@ -81,6 +89,16 @@ export function clusterReader(
       const worked = flows?.flows.filter(({ answered }) => answered) ?? []
       return await readExits(nodes, facts, [...exitsOfFlows(facts, worked, flows), ...exitsOfNodes(facts)])
     },
+    async baseline(facts) {
+      const baseline = await access.storedBaseline?.()
+      if (!baseline?.ways || !facts.kube.reachable) return undefined
+      const [ways, entrances] = await Promise.all([
+        readTrafficPaths(nodes, kube, facts, waysToTry(baseline, facts)),
+        readEntrances(facts, connect),
+      ])
+      return sinceBaseline(baseline, { ...facts, reachability: null, ways, entrances })
+    },
+    newPods: (facts, names) => tryNewPods(nodes, facts, names),
     writes: (facts) => tryWrites(access, facts),
     datagrams: (facts) => readDatagrams(nodes, facts),
     probed: async (facts) => (isMigrated(facts) || isInTrial(facts) ? await probeState(nodes, facts) : null),
@@ -92,7 +110,7 @@ export function clusterReader(
  * @param required `answering`: nodes and the API may be silent. Then nothing is read that needs them all.
  */
 export function readForPlan(reader: FactsReader<Facts>, required: 'all' | 'answering'): Promise<Facts> {
-  const tried = [...recordedFamilies, 'probed', 'writes']
+  const tried = [...probeFamilies, 'writes']
   const leftOut = required === 'all' ? tried : [...tried, 'paths', 'obstacles', 'stuck', 'balancers']
   const families = [...nodeFamilies, ...clusterFamilies].filter((family) => !leftOut.includes(family))
   return reader.read(families, required, null)
@@ -138,6 +156,10 @@ interface RunParts
   own?: RunbookFile | undefined
   /** This machine has a move in place that `rollback --to flannel` would undo. */
   offersFlannel?: boolean | undefined
+  /** Opens the journal apart from `journal`, which after a reading would no longer notice a second writer. */
+  journalToRead(): Context['journal']
+  /** Hears of each reading of the run's flows. */
+  keepFlows?(judged: JudgedFlows): Promise<void>
   backups: World['backups']
   probe: OutageProbe
   lostChart?: World['lostChart']
@@ -206,16 +228,53 @@ export function looking(reader: FactsReader<Facts>, planned: Facts, { nodes }: P
 
 /** Everything that the engine needs for one run. */
 export function openRun(parts: RunParts): Context {
-  const { inventory, nodes, kube, clock, backups, locks, probe, own, lostChart, offersFlannel, ...rest } = parts
+  const {
+    inventory,
+    nodes,
+    kube,
+    clock,
+    backups,
+    locks,
+    probe,
+    own,
+    lostChart,
+    offersFlannel,
+    journalToRead,
+    keepFlows,
+    ...rest
+  } = parts
+  const entries = () => readJournal(journalToRead())
   const runbook = runbookOfRun(parts.plan, inventory, own)
   const asking = askingSteps(runbook, runbook.parseParams(parts.plan.params), parts.initialFacts)
-  const reader = withAnswers(parts.reader, parts, asking)
+  const reader = withAnswers(
+    checking(parts.reader, { inventory, facts: parts.initialFacts, entries, backups, keepFlows }),
+    parts,
+    asking,
+  )
   const { look, compare } = looking(reader, parts.initialFacts, inventory)
   const { local, ...lockOptions } = locks
   const cluster = { inventory, kube, clock, reader }
   const deletedNodes = deletionLookout(cluster)
   const records = loadedOnce(parts.records)
   const run = { ...cluster, plan: parts.plan, facts: parts.initialFacts }
+  const world: World = {
+    inventory,
+    nodes,
+    kube,
+    look,
+    async compare(families, given) {
+      if (given) return { before: given, now: await compare(families, given) }
+      const record = foldState(await entries()).records.get('before')
+      // `load` has checked the digest, so these are the facts that the run saved.
+      const before = record && ((await records.load(record.file, record.sha256)) as Facts)
+      return { before, now: await compare(families, before) }
+    },
+    backups,
+    clock,
+    guards: networkGuards(nodes, guardMsOf(parts.initialFacts), parts.initialFacts.kube.nodes),
+    probe: withFreshSandboxes(probe, look, parts.initialFacts),
+    ...(lostChart && { lostChart }),
+  }
   return {
     ...rest,
     records,
@@ -244,24 +303,9 @@ export function openRun(parts: RunParts): Context {
     runbook,
     reader,
     clock,
-    world: {
-      inventory,
-      nodes,
-      kube,
-      look,
-      async compare(families, given) {
-        if (given) return { before: given, now: await compare(families, given) }
-        const record = foldState(await readJournal(parts.journal)).records.get('before')
-        // `load` has checked the digest, so these are the facts that the run saved.
-        const before = record && ((await records.load(record.file, record.sha256)) as Facts)
-        return { before, now: await compare(families, before) }
-      },
-      backups,
-      clock,
-      guards: networkGuards(nodes, guardMsOf(parts.initialFacts), parts.initialFacts.kube.nodes),
-      probe: withFreshSandboxes(probe, look, parts.initialFacts),
-      ...(lostChart && { lostChart }),
-    },
+    world,
+    lastCheck: (task) => lastCheck(world, task),
+    safeWayBack,
     locks: { ...lockOptions, places: lockPlaces(parts, local, runbook.unsettled !== undefined) },
   }
 }

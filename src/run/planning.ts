@@ -112,7 +112,8 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
   const flows = isJudged ? await newestFlows(inventory, { ...cluster, clock: systemClock }, read.kube) : undefined
   const stepIds = stepsOf(fitting(choice, read, inventory), read).map(({ id }) => id)
   const isTried = stepIds.includes('writes-allowed')
-  const writes = isTried ? (await cluster.reader.read(['writes'], [], read)).writes : undefined
+  const asked = [...(isTried ? ['writes'] : []), ...(stepIds.includes('baseline-holds') ? ['baseline'] : [])]
+  const { writes, baseline } = await cluster.reader.read(asked, [], read)
   const changesRelease = isTried || stepIds.includes('release-fits')
   const repository = changesRelease ? await askRepository(cluster.nodes, read, inventory.cilium) : undefined
   const poolAnswers = stepIds.includes('address-pools')
@@ -124,6 +125,7 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
     ...read,
     ...(flows && { flows }),
     ...(writes && { writes }),
+    ...(baseline && { baseline }),
     ...(repository && { repository }),
     ...(poolAnswers && { poolAnswers }),
     ...(jobImages && { jobImages }),

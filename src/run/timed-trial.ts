@@ -1,16 +1,20 @@
 /** A trial that nobody watches: when it switches back by itself, when it goes on, and when it waits for a person. */
 import { FailedError, InputError } from '../base/errors.ts'
 import { parseFacts } from '../cluster/collect/schema.ts'
-import { flowFindings, isBroken } from '../cluster/flows/held.ts'
-import type { JudgedFlows } from '../cluster/flows/judge.ts'
-import { restsInTrial } from '../cluster/in-place/checkpoints.ts'
+import type { Facts } from '../cluster/facts/facts.ts'
+import { restsInTrial, safeWayBack } from '../cluster/in-place/checkpoints.ts'
 import { newcomers } from '../cluster/in-place/newcomers.ts'
+import { checkReads, checkTraffic } from '../cluster/judge/check.ts'
+import { isDropped, type JudgedFlows } from '../cluster/judge/flows.ts'
 import { stepNamed } from '../cluster/stages/step-named.ts'
-import { type Finding, isBlocking, type Plan } from '../engine/model.ts'
+import { type FactsReader, type Finding, isBlocking, type Plan } from '../engine/model.ts'
 import { StoppedError } from '../engine/operator.ts'
+import type { RunStore } from '../engine/run-store.ts'
+import type { RunState } from '../engine/state.ts'
 import { connect, type Person, systemClock } from './connections.ts'
 import { readFlows } from './flows.ts'
 import { type Job, storeOf } from './jobs.ts'
+import { recordIn, workedSince } from './verify.ts'
 
 export const trialStep = 'trial'
 /** Nodes add to their tables this often. */
@@ -34,10 +38,13 @@ export function refuseUnjudged({ id, steps }: Plan, { trialFor, until }: { trial
     })
 }
 
-export async function isInTrial({ inventory, run }: Job): Promise<boolean> {
-  const state = (await (await storeOf(inventory)).runs()).find(({ runId }) => runId === run.runId)?.state
-  return state !== undefined && restsInTrial(state)
-}
+const asks =
+  (question: (state: RunState) => boolean) =>
+  async ({ inventory, run }: Job): Promise<boolean> =>
+    (await (await storeOf(inventory)).runs()).some(({ runId, state }) => runId === run.runId && question(state))
+
+export const isInTrial = asks(restsInTrial)
+export const canSwitchBack = asks((state) => safeWayBack(state) !== null)
 
 /** Why the run must switch back to flannel. */
 export interface SwitchBack {
@@ -46,11 +53,35 @@ export interface SwitchBack {
   findings: readonly Finding[]
 }
 
-const brokenFlows = (judged: JudgedFlows): SwitchBack => ({
-  what: `a connection broke in the trial on Cilium, so the run switches back to flannel: ${judged.flows.find(isBroken)?.name}`,
-  because: 'Cilium dropped traffic that worked before',
-  findings: flowFindings(judged, { waits: false }).filter(isBlocking),
+/** The flows are read at every look. A whole check sends packets to the applications, so it is made only this often. */
+const checkEveryMs = 60_000
+
+export const brokenTraffic = (findings: readonly Finding[]): SwitchBack => ({
+  what: 'traffic broke in the trial on Cilium, so the run switches back to flannel',
+  because: 'traffic that worked before fails on Cilium',
+  findings,
 })
+
+/** The check, again and again. It gives what is broken once that has lasted from one regular check to the next, or can't recover. */
+function lookout(
+  { inventory }: Job,
+  store: RunStore,
+  reader: FactsReader<Facts>,
+  known: Facts,
+  before: Facts | undefined,
+) {
+  let [dueMs, earlier]: [number, readonly Finding[]] = [systemClock.nowMs() + checkEveryMs, []]
+  return async (judgedFlows: JudgedFlows | null): Promise<readonly Finding[]> => {
+    const isLost = judgedFlows?.flows.some(isDropped) === true
+    if (!isLost && systemClock.nowMs() < dueMs) return []
+    const read = await reader.read(checkReads(), 'all', known, before && { before })
+    const now = { ...read, worked: before ? await workedSince(store, before) : [], ...(judgedFlows && { judgedFlows }) }
+    const broken = checkTraffic(inventory, before, now, { waits: false }).filter(({ level }) => level === 'blocks')
+    const lasts = broken.some(({ id }) => earlier.some((one) => one.id === id))
+    ;[dueMs, earlier] = [systemClock.nowMs() + checkEveryMs, broken]
+    return isLost || lasts ? broken : []
+  }
+}
 
 interface Watch {
   forMs: number
@@ -60,25 +91,28 @@ interface Watch {
 }
 
 /**
- * Stays in the trial until a flow breaks or a node joins. null: the time is over, and the run may commit.
+ * Stays in the trial until a path breaks or a node joins. null: the time is over, and the run may commit.
  * @throws StoppedError when a person must decide, or has done so
  */
 export async function watchTrial(job: Job, person: Person, { forMs, stop, onLook }: Watch): Promise<SwitchBack | null> {
   const { inventory, file, run } = job
   await using cluster = connect(inventory, person, 'read')
   const [store, known] = [await storeOf(inventory), parseFacts(file.facts, `the facts of run ${run.runId}`, afterStop)]
+  const brokenNow = lookout(job, store, cluster.reader, known, await recordIn(store, run.runId))
+  const unread = (what: string) => (error: unknown) => {
+    if (!(error instanceof FailedError)) throw error
+    person.note(`${what} now: ${error.message}`)
+    return null
+  }
   const endMs = systemClock.nowMs() + forMs
   for (;;) {
     if (!(await isInTrial(job)))
       throw new StoppedError('another command has ended the trial period on Cilium', {
         next: 'To see where the run stands: migrate status',
       })
-    const judged = await readFlows(inventory, store, cluster.reader, known).catch((error: unknown) => {
-      if (!(error instanceof FailedError)) throw error
-      person.note(`the flows can't be read now: ${error.message}`)
-      return null
-    })
-    if (judged?.flows.some(isBroken)) return brokenFlows(judged)
+    const judged = await readFlows(inventory, store, cluster.reader, known).catch(unread("the flows can't be read"))
+    const broken = await brokenNow(judged).catch(unread("the traffic can't be tested"))
+    if (broken?.length) return brokenTraffic(broken)
     const findings = newcomers(await cluster.reader.read(['kube'], [], known), inventory).filter(isBlocking)
     if (findings[0] !== undefined) {
       const what = `${findings[0].target} has joined the cluster during the trial, so the run switches back to flannel`

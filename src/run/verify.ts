@@ -1,13 +1,16 @@
 import { FailedError, InputError } from '../base/errors.ts'
 import { parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
-import type { JudgedFlows } from '../cluster/flows/judge.ts'
+import type { JudgedFlows } from '../cluster/judge/flows.ts'
 import { withPolicyMapsConfirmed } from '../cluster/release/policy-maps.ts'
-import type { Finding } from '../engine/model.ts'
+import { fileBackups } from '../cluster/steps/backups.ts'
+import { readJournal } from '../engine/journal.ts'
+import type { FactsReader, Finding } from '../engine/model.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
 import { isUntouched } from '../engine/state.ts'
 import { verification, verifiedFamilies } from '../evidence/diagnosis/verification.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { workedIn } from './checking.ts'
 import { type Connections, connect, type Person } from './connections.ts'
 import { verifyFlows } from './flows.ts'
 import { openRollback } from './rollback-unfinished.ts'
@@ -32,16 +35,32 @@ export async function verifyRun(
   const { runId, facts: before } = await recordOf(store)
   await using cluster = connect(inventory, person, 'read')
   await endVisit(cluster, store)
-  const now = await cluster.reader.read(verifiedFamilies, 'all', null, { before })
-  const { flows, findings } = await verifyFlows(inventory, store, cluster.reader, now)
-  const found = verification(inventory, before, now, { ifOpened: 'blocks' })
-  return {
-    runId,
-    before,
-    now,
-    flows,
-    findings: [...(await withPolicyMapsConfirmed(found, cluster.reader, now)), ...findings],
-  }
+  const now = await cluster.reader.read(verifiedFamilies(), 'all', null, { before })
+  return { runId, before, now, ...(await verifyRead(inventory, store, cluster.reader, before, now)) }
+}
+
+/** What a run has seen to work since `before` was recorded, which its own checks expect too. */
+export async function workedSince(store: RunStore, before: Facts): Promise<string[]> {
+  const [last] = (await store.runs()).filter(({ state }) => state.records.has(recordName))
+  if (last === undefined) return []
+  const run = await store.openRun(last.runId)
+  const entries = await readJournal(run.journal)
+  const isLater = Date.parse(entries.at(-1)?.time ?? '') > Date.parse(before.readAt)
+  return isLater ? await workedIn(fileBackups(run.backupsDir), entries) : []
+}
+
+/** @param read with `verifiedFamilies` */
+export async function verifyRead(
+  inventory: Inventory,
+  store: RunStore,
+  reader: FactsReader<Facts>,
+  before: Facts,
+  read: Facts,
+): Promise<{ findings: Finding[]; flows: JudgedFlows | null }> {
+  const { flows, findings } = await verifyFlows(inventory, store, reader, read)
+  const now = { ...read, worked: await workedSince(store, before), ...(flows && { judgedFlows: flows }) }
+  const found = await withPolicyMapsConfirmed(verification(inventory, before, now), reader, now)
+  return { flows, findings: [...found, ...findings] }
 }
 
 /** `verify` is the last command of a move, unless a run is half-way. */
@@ -50,15 +69,22 @@ export async function endVisit(cluster: Connections, store: RunStore): Promise<v
   if (!isHalfWay) cluster.leaveNothing()
 }
 
+/** undefined: the run has recorded nothing. */
+export async function recordIn(store: RunStore, runId: string): Promise<Facts | undefined> {
+  const record = (await store.runs()).find((one) => one.runId === runId)?.state.records.get(recordName)
+  if (record === undefined) return undefined
+  const value = await (await store.openRun(runId)).records.load(record.file, record.sha256)
+  return parseFacts(
+    value,
+    `what run ${runId} recorded (${record.file})`,
+    'Use the version of migrate that made the run.',
+  )
+}
+
 async function recordOf(store: RunStore): Promise<{ runId: string; facts: Facts }> {
-  for (const { runId, state } of await store.runs()) {
-    const record = state.records.get(recordName)
-    if (record === undefined) continue
-    const { records } = await store.openRun(runId)
-    const value = await records.load(record.file, record.sha256)
-    const next = 'Use the version of migrate that made the run.'
-    return { runId, facts: parseFacts(value, `what run ${runId} recorded (${record.file})`, next) }
-  }
+  const runId = (await store.runs()).find(({ state }) => state.records.has(recordName))?.runId
+  const facts = runId === undefined ? undefined : await recordIn(store, runId)
+  if (runId !== undefined && facts !== undefined) return { runId, facts }
   throw new InputError(
     `there is nothing to compare with: no baseline, and no run in ${store.root} that recorded the cluster`,
     {

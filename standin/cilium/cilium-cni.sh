@@ -33,7 +33,7 @@ lxc=$(printf 'lxc%.12s' "$(printf %s "$CNI_CONTAINERID:$CNI_IFNAME" | sha256sum)
 # An address that is set keeps udev from choosing another.
 random_mac() { echo "02$(od -An -N5 -tx1 /dev/urandom | tr ' ' :)"; }
 host_mac=$(random_mac) mac=$(random_mac)
-ip link add "$lxc" address "$host_mac" mtu "$mtu" up type veth peer name "$CNI_IFNAME" address "$mac" mtu "$mtu" netns "${CNI_NETNS##*/}" ||
+ip link add "$lxc" address "$host_mac" mtu "$mtu" up type veth peer name "$CNI_IFNAME" address "$mac" mtu "$mtu" netns "$CNI_NETNS" ||
   fail 'unable to set up veth on host side'
 echo 0 > "/proc/sys/net/ipv4/conf/$lxc/rp_filter"
 in_pod ip -batch - <<END || fail 'unable to configure interfaces in container namespace'

@@ -14,7 +14,9 @@ const before = { ...someFacts(), ways: [], reachability: [] }
 async function verifyWith(readFacts: () => Promise<Facts>, known: Facts) {
   const read = async () => ({ ...(await readFacts()), reachability: [] })
   const reader = { read, problem: () => null }
-  return (await verifyAfterWatching(someInventory, reader, before, { ...known, reachability: [] })).findings
+  return (
+    await verifyAfterWatching(someInventory, { runs: async () => [] }, reader, before, { ...known, reachability: [] })
+  ).findings
 }
 
 test('a cluster that is not migrated has no checks of Cilium', async () => {

@@ -7,7 +7,7 @@ import { tables } from '../../src/library/builtin.ts'
 const stepWith = (options) => [['drain', withOptions(options, () => null)]]
 
 test('every option of a built-in step has an explanation', () => {
-  expect(optionTable(tables.flatMap((table) => Object.entries(table)))).toContain('| `ifOpened` | `blocks` (default)')
+  expect(optionTable(tables.flatMap((table) => Object.entries(table)))).toContain('| `flannel` | `off` (default)')
 })
 
 test('an option without an explanation is refused', () => {

@@ -199,28 +199,28 @@ const plants: {
         'iptables -w 10 -t nat -D PREROUTING -p tcp --dport 9100 -j DNAT --to-destination 10.52.250.9:8080',
       ),
     title: 'host ports answer',
-    detail: /worked before and do not work now: host port of edge\/probe-\w+ at 192\.168\.77\.22:9100 \([^)]*\)\. /,
+    detail: /worked before and do not work now: host port of edge\/probe-\w+ at 192\.168\.77\.22:9100 \(/,
   },
   {
     what: 'DNS broken for one namespace',
     plant: () => dropInPod('data', 'meta l4proto { tcp, udp } th sport 53'),
     repair: () => inPod('data', 'web', 'nft delete table inet planted'),
     title: 'the cluster DNS answers pods of every namespace',
-    detail: /1 of 1 tested pods in data got no DNS answer: data\/web-/,
+    detail: /kube-dns:53 \([^)]*from data\/web-/,
   },
   {
     what: 'a policy not enforced',
     plant: () => letAllIn('pay', 'web', 'update'),
     repair: () => letAllIn('pay', 'web', 'delete'),
-    title: 'connections that policies deny are blocked',
-    detail: /denied connections work, so policies are not enforced there: .*-> pay\/web-/,
+    title: 'connections that policies forbid fail',
+    detail: /Policies are not enforced, and forbidden connections work: .*-> pay\/web-/,
   },
   {
     what: 'a policy enforced too much',
     plant: () => dropInPod('shop', 'ip saddr != $router tcp dport 8080'),
     repair: () => inPod('shop', 'web', 'nft delete table inet planted'),
     title: 'connections that policies allow work',
-    detail: /allowed connections failed in .*-> shop\/web-.*\(timeout\)/,
+    detail: /shop\/web-.*\(timeout from /,
   },
   {
     what: 'MTU too large across nodes',
@@ -228,7 +228,7 @@ const plants: {
     repair: () =>
       onNode(lab, 's1', 'iptables -w 10 -D INPUT -p udp --dport 8473 -m length --length 1400:65535 -j DROP'),
     title: 'large packets arrive on other nodes',
-    detail: /in 2 of 6 directions .*6000 bytes does not arrive: .*a1 -> s1.*a2 -> s1/,
+    detail: /large packets to s1 \(lost from a1, a2\)/,
   },
   {
     what: 'one pod left on the old network',

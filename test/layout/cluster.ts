@@ -17,7 +17,7 @@ const work = {
   'in-place': ['judge', 'probes', 'release', 'cleanup'],
   'pod-restart': ['judge', 'probes', 'release', 'cleanup'],
   waves: ['judge', 'probes', 'release', 'guard'],
-  judge: ['probes'],
+  judge: ['probes', 'cleanup'],
   probes: ['load-balancer'],
   'load-balancer': ['release'],
   release: ['cleanup', 'guard'],

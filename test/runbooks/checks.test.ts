@@ -33,8 +33,8 @@ test('every check reads again what it looks at on nodes, so it sees a repair whi
   const gates = moveChecks({ besideFlannel: true }).map((gate) =>
     gate({ inventory: someInventory, facts: someFacts() }),
   )
-  expect(gates.map(({ id }) => id)).toHaveLength(16)
-  const families: readonly string[] = [...nodeFamilies, ...clusterFamilies]
+  expect(gates.map(({ id }) => id)).toHaveLength(17)
+  const families: readonly string[] = [...nodeFamilies, ...clusterFamilies, 'baseline']
   for (const { reads } of gates) for (const family of reads) expect(families).toContain(family)
   // `unit` tells servers from agents, which does not change.
   const unread = gates.flatMap(({ id, reads, check }) =>

@@ -76,7 +76,7 @@ test('a rollback does not end with 0 while traffic that worked fails', async () 
   const { code, error } = await site.exit('rollback')
   expect(code).toBe(5)
   expect(error).toMatch('every change is undone, but some things that worked before the run still fail')
-  expect(error).toMatch('To accept the loss')
+  expect(error).toMatch("The pods' network is cut between a1 and s1")
   expect(error).not.toMatch(/To do: .*roll ?back/)
   tunnel.up = true
   await site.type('verify')

@@ -33,6 +33,8 @@ const startOf = (text: string, length: number): string => Buffer.from(text.slice
 
 /** A cluster, an operator's disk, and the processes that come and go. Copied with `fork`, to try several ways on. */
 export class Simulation {
+  /** The cluster as the operator's baseline has recorded it. */
+  baseline: object | undefined
   state: ClusterState
   disk: Disk
   trace: TraceEntry[] = []

@@ -192,7 +192,7 @@ test('lost pairs keep the next wave from beginning, also in a resume. They do no
   const simulation = beforeAgents.fork()
   const alter = losingPairs(() => node(simulation, 'a3').runs?.flannel === false)
   const ended = expect.stringMatching(
-    /3 of 4 nodes are done, and the others are untouched.*tested connections no longer work/s,
+    /3 of 4 nodes are done, and the others are untouched.*worked before and do not work now/s,
   )
   expect(await go(simulation, 'forward', undefined, { alter })).toMatchObject({ ended, k3s: 'a1 | a2 a3' })
   expect(await go(simulation, 'forward', undefined, { alter })).toMatchObject({ ended, k3s: '' })

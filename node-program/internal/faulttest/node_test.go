@@ -62,6 +62,11 @@ esac`,
   case $word in --unit=*) unit=${word#*=} ;; --property=WorkingDirectory=*) cd ${word##*=} ;; esac
 done
 if [ $word = needs ]; then echo '["a need"]' > unmet; else : > began; echo runs > /run/units/$unit; fi`,
+	"/run/test/wire": `ip link delete wire 2>/dev/null
+[ $CNI_COMMAND = ADD ] || exit 0
+ip link add wire up type veth peer name eth0 netns $CNI_NETNS && ip route add 10.42.9.9 dev wire src 10.42.0.1 &&
+  printf 'link set eth0 up\naddress add 10.42.9.9/32 dev eth0\nroute add 10.42.0.1 dev eth0\n' | nsenter --net=$CNI_NETNS ip -batch - &&
+  echo '{"cniVersion":"0.3.1","ips":[{"version":"4","address":"10.42.9.9/32"}]}'`,
 	"/opt/cni/bin/portmap": `echo $CNI_CONTAINERID > /run/units/portmap`,
 	"/usr/local/sbin/cilium-dbg": `read mode < /run/units/mode
 read now _ < /proc/uptime

@@ -141,6 +141,15 @@ var ofProbe = []scenario{
 	{name: "connect-probe", given: `{"attemptMs":60000,"targets":[` + toWeb + `]}`, shows: `"said":"hello"`, admits: `"outcome":"other"`},
 	{name: "large-packets", given: `{"targets":[` + toWeb + `]}`, shows: `"passed"`, admits: `"unknown"`},
 	{name: "try-fresh-pod", given: `{"uid":"u1","address":"10.42.0.1","port":80,"networkWithinMs":60000,"forMs":99}`, shows: `"ok"`, admits: `"outcome":"other"`},
+	{
+		name: "large-packets", given: `{"targets":[{"id":"pod","netns":"-","address":"10.42.0.7","port":0,"kind":"ping"}]}`,
+		shows: `"passed"`, admits: `"unknown"`,
+	},
+	{
+		name: "try-new-pod", shows: `"outcome":"ok".*"id":"web".*"outcome":"ok"`, admits: `"outcome":"other"|"failure":"[^"]`,
+		given:   `{"token":"aa","networks":"/run/test/net.d","plugins":"/run/test","namespace":"shop","name":"web","withinMs":60000,"attemptMs":60000,"targets":[` + toWeb + `]}`,
+		prepare: []string{`write /run/test/net.d/05.conflist {"cniVersion":"0.3.1","name":"test","plugins":[{"type":"wire"},{"type":"cni-migrate"}]}`, "remove /run/cni-migrate-aa"},
+	},
 	{name: "follow-targets", given: follow, prepare: []string{"remove /run/cni-migrate-probe", "write /run/units/probe.service earlier"}, shows: `^\+.*/began`},
 	{
 		name: "finish-probe", given: `{"folder":"/run/cni-migrate-probe","unit":"probe","withinMs":60000}`, shows: `^\+.*/end`,

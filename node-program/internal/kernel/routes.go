@@ -148,3 +148,19 @@ func RemoveRoutes(routes []netlink.Route) error {
 		return errs.Wrap(errs.Ignore(netlink.RouteDel(&route), unix.ESRCH, unix.ENODEV), "removing the route to %s from table %d", route.Dst, route.Table)
 	})
 }
+
+// MTUTo returns the size of the largest packet that the node sends to an address in one piece.
+func MTUTo(address netip.Addr) (int, error) {
+	routes, err := netlink.RouteGet(address.AsSlice())
+	if err != nil || len(routes) == 0 {
+		return 0, errors.Join(fmt.Errorf("finding the route to %s", address), err)
+	}
+	if routes[0].MTU > 0 {
+		return routes[0].MTU, nil
+	}
+	link, err := netlink.LinkByIndex(routes[0].LinkIndex)
+	if err != nil {
+		return 0, fmt.Errorf("finding the interface of the route to %s: %w", address, err)
+	}
+	return link.Attrs().MTU, nil
+}

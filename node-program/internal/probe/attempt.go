@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"strconv"
 	"strings"
 	"time"
@@ -16,6 +17,7 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/flows"
+	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/pods"
 	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
@@ -164,14 +166,44 @@ func closeOutcome(conn *net.TCPConn) string {
 
 // LargePackets tries whether large packets reach each target's kernel. Its program need not read the bytes.
 func (Node) LargePackets(request requests.LargePackets) (answer requests.LargePacketsAnswer, _ error) {
-	for at := range request.Targets {
-		request.Targets[at].Kind = "whole"
+	for at, target := range request.Targets {
+		if target.Kind != "ping" {
+			request.Targets[at].Kind = "whole"
+		}
 	}
 	flows.NoteProbed(0, request.Targets...)
 	answer.Results = together(request.Targets, func(target requests.Target) requests.Large {
-		return requests.Large{ID: target.ID, Result: sendLarge(target)}
+		if target.Kind != "ping" {
+			return requests.Large{ID: target.ID, Result: sendLarge(target)}
+		}
+		result, err := pingLarge(target.Address)
+		errs.Warn(err)
+		return requests.Large{ID: target.ID, Result: result}
 	})
 	return answer, nil
+}
+
+// pingLarge sends a ping that fills the MTU of its route. A small one shows whether the address answers pings at all.
+func pingLarge(text string) (result string, _ error) {
+	address, err := netip.ParseAddr(text)
+	if err != nil {
+		return "unknown", fmt.Errorf("reading the address to ping: %w", err)
+	}
+	if isAnswered, err := kernel.Ping(netip.Addr{}, address, 0, after(2000)); !isAnswered {
+		return "unknown", err
+	}
+	mtu, err := kernel.MTUTo(address)
+	if err != nil {
+		return "unknown", err
+	}
+	const headerBytes = 28
+	switch isAnswered, err := kernel.Ping(netip.Addr{}, address, mtu-headerBytes, after(3000)); {
+	case err != nil:
+		return "unknown", err
+	case isAnswered:
+		return "passed", nil
+	}
+	return "stuck", nil
 }
 
 func sendLarge(target requests.Target) string {

@@ -16,10 +16,19 @@ import (
 	"cni-migrate/node-program/internal/requests"
 )
 
-// counter is a table in a pod. It drops what it counts, so no server gets a datagram, and it touches no other packet.
+// counter is a table in a pod, or in the node. It drops what it counts, so no server gets a datagram, and it touches no other packet.
 type counter struct {
 	requests.Sink
 	chain *nftables.Chain
+}
+
+// newCounter counts before a pod's own rules, which are none of our business, and after a node's firewall, which is.
+func newCounter(sink requests.Sink, table *nftables.Table) counter {
+	priority := nftables.ChainPriority(-450)
+	if sink.Netns == ofNode {
+		sink.Netns, priority = "/proc/self/ns/net", 450
+	}
+	return counter{sink, &nftables.Chain{Table: table, Name: "input", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: &priority}}
 }
 
 func (c counter) with(work func(*nftables.Conn) error) error {
@@ -84,18 +93,15 @@ func (Node) ExpectDatagrams(request requests.ExpectDatagrams) (requests.ExpectDa
 	if request.IsIPv6 {
 		table.Family = nftables.TableFamilyIPv6
 	}
-	chain := &nftables.Chain{
-		Table: table, Name: "input", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityRef(-450),
-	}
 	end := func() (answer requests.CountDatagramsAnswer, _ error) {
-		counted, err := tryTogether(request.Sinks, func(sink requests.Sink) ([]requests.Count, error) { return counter{sink, chain}.take() })
+		counted, err := tryTogether(request.Sinks, func(sink requests.Sink) ([]requests.Count, error) { return newCounter(sink, table).take() })
 		answer.Counted = slices.Concat(counted...)
 		return answer, err
 	}
 	return hold(request, request.Token, request.ForMs, func() (answer requests.ExpectDatagramsAnswer, _ ender[requests.CountDatagramsAnswer], _ error) {
 		// A pod may have ended, and a kernel may lack nftables.
 		failures := together(request.Sinks, func(sink requests.Sink) error {
-			one := counter{sink, chain}
+			one := newCounter(sink, table)
 			return one.with(one.put)
 		})
 		for at, sink := range request.Sinks {

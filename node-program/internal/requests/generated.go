@@ -63,6 +63,7 @@ type Probe interface {
 	FollowTargets(FollowTargets) (Nothing, error)
 	FinishProbe(FinishProbe) (Nothing, error)
 	TryFreshPod(TryFreshPod) (TryFreshPodAnswer, error)
+	TryNewPod(TryNewPod) (TryNewPodAnswer, error)
 	LargePackets(LargePackets) (LargePacketsAnswer, error)
 	ListenOnPaths(ListenOnPaths) (ListenOnPathsAnswer, error)
 	TryPaths(TryPaths) (TryPathsAnswer, error)
@@ -83,6 +84,7 @@ func OfProbe(node Probe) Handlers {
 		"follow-targets":   handle(node.FollowTargets),
 		"finish-probe":     handle(node.FinishProbe),
 		"try-fresh-pod":    handle(node.TryFreshPod),
+		"try-new-pod":      handle(node.TryNewPod),
 		"large-packets":    handle(node.LargePackets),
 		"listen-on-paths":  handle(node.ListenOnPaths),
 		"try-paths":        handle(node.TryPaths),
@@ -357,6 +359,22 @@ type TryFreshPod struct {
 
 type TryFreshPodAnswer struct {
 	Attempts []Attempt `json:"attempts"`
+}
+
+type TryNewPod struct {
+	Token     string   `json:"token"`
+	Networks  string   `json:"networks"`
+	Plugins   string   `json:"plugins"`
+	Namespace string   `json:"namespace"`
+	Name      string   `json:"name"`
+	Targets   []Target `json:"targets"`
+	WithinMs  int      `json:"withinMs"`
+	AttemptMs int      `json:"attemptMs"`
+}
+
+type TryNewPodAnswer struct {
+	Attempts []Attempt `json:"attempts"`
+	Failure  string    `json:"failure"`
 }
 
 type LargePackets struct {

@@ -1,5 +1,6 @@
 import { bind } from '../../engine/model.ts'
 import { flannelRuns } from '../flannel/flags.ts'
+import { announcements } from '../steps/announcements.ts'
 import { nodesFor, rollbackOnly, type StepTable, wave, withOptions } from '../steps/declare.ts'
 import { all, minutes, onNodes } from '../steps/step.ts'
 import { ciliumPodsAdmittedOnRollback, nobodyAdmittedOnRollback } from './admitted.ts'
@@ -12,7 +13,7 @@ const everywhere = {
   title: "Remove kube-router's rules and ipsets",
   why: 'Nothing updates these rules any more, so they refuse every new pod address. From this step until the step policies-on, no NetworkPolicy is enforced.',
   risk: 'every pod is open to every other until the step policies-on',
-  exposure: 'no NetworkPolicy is enforced: every pod can reach every other',
+  exposure: announcements['policies-open'],
 }
 
 /** With closed policies, when all pods of a wave are on Cilium, which enforces their policies. */

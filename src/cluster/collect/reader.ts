@@ -9,7 +9,7 @@ import { readInstallation } from '../cilium/installation.ts'
 import type { Facts, NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
 import { factsWithoutSecrets } from '../facts/secrets.ts'
 import { readTraffic } from '../flows/watcher.ts'
-import { recordedFamilies } from '../judge/paths.ts'
+import { changedIn, probeFamilies } from '../judge/paths.ts'
 import { readBalancers } from '../load-balancer/read.ts'
 import { readObstacles } from '../pods/obstacles.ts'
 import { readEnded } from '../probes/ended-pods.ts'
@@ -39,6 +39,10 @@ export interface FactsSources {
   exits(facts: Facts, before?: Facts): Promise<NonNullable<Facts['exits']>>
   /** Tries what must hold on a migrated cluster. Gets all other facts. */
   probed(facts: Facts): Promise<NonNullable<Facts['probed']> | null>
+  /** Starts a bare sandbox on each of these nodes. Gets all other facts. */
+  newPods(facts: Facts, nodes: readonly string[]): Promise<NonNullable<Facts['newPods']>>
+  /** Tries the paths of the newest baseline again. Gets all other facts. undefined: there is none. */
+  baseline(facts: Facts): Promise<Facts['baseline']>
   /** Tries the writes of a run as dry runs. Gets all other facts. */
   writes(facts: Facts): Promise<NonNullable<Facts['writes']>>
   /** Looks at the operator's own machine. Absent if nothing there is used. */
@@ -46,8 +50,7 @@ export interface FactsSources {
   clock: Clock
 }
 
-const ofTraffic = [...recordedFamilies, 'probed'] as const
-const probes = [...ofTraffic, 'paths', 'writes'] as const
+const probes = [...probeFamilies, 'paths', 'writes', 'baseline'] as const
 
 const isNodeFamily = (name: string): name is NodeFamily => nodeFamilies.some((family) => family === name)
 
@@ -169,21 +172,26 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         ...(installation === undefined ? {} : { installation }),
         ...(needed === undefined ? {} : { needed }),
         ...(previous?.flows === undefined ? {} : { flows: previous.flows }),
+        ...(previous?.baseline === undefined ? {} : { baseline: previous.baseline }),
         ...(previous?.paths === undefined ? {} : { paths: previous.paths }),
         ...(previous?.entrances === undefined ? {} : { entrances: previous.entrances }),
       }
       // Together, because each waits for attempts that time out.
-      const tried = await waitForAll(
-        probes
+      const changed = changedIn(families)
+      const tried = await waitForAll<unknown[]>([
+        ...probes
           .filter((name) => families.includes(name))
           .map(async (name) => [name, await sources[name](facts, records?.before)]),
-      )
+        ...(changed.length === 0 ? [] : [sources.newPods(facts, changed).then((pods) => ['newPods', pods])]),
+      ])
       const ended =
-        kube.reachable && ofTraffic.some((name) => families.includes(name)) && (await readEnded(sources.kube, facts))
+        kube.reachable &&
+        probeFamilies.some((name) => families.includes(name)) &&
+        (await readEnded(sources.kube, facts))
       const readEnd = (name: string) => readNode(name, ['netfilter', 'network', 'sandboxes'], nodes[name], false)
       const traffic = families.includes('traffic') &&
         kube.reachable && { traffic: await readTraffic(sources, kube, { facts, readNode: readEnd }) }
-      return { ...facts, ...Object.fromEntries(tried), ...ended, ...traffic }
+      return { ...facts, ...Object.fromEntries(tried.filter(([, read]) => read !== undefined)), ...ended, ...traffic }
     },
   }
 }

@@ -20,6 +20,7 @@ import { upkeepSchema } from '../host/upkeep.ts'
 import { handoverSchema } from '../in-place/facts.ts'
 import { interfacesSchema } from '../in-place/interfaces.ts'
 import { movedSchema } from '../in-place/moved-pods.ts'
+import { sinceBaselineSchema } from '../judge/baseline.ts'
 import { archivesSchema } from '../k3s/archives.ts'
 import { containerdSchema } from '../k3s/containerd.ts'
 import { k3sSchema } from '../k3s/facts.ts'
@@ -121,6 +122,7 @@ export const factsSchema = z.object({
   jobImages: jobImagesSchema.exactOptional(),
   writes: writesSchema.exactOptional(),
   flows: flowsSchema.exactOptional(),
+  baseline: sinceBaselineSchema.exactOptional(),
   moveStart: z.record(z.string(), moveStartSchema).exactOptional(),
 }) satisfies z.ZodType<Facts>
 
@@ -144,6 +146,7 @@ export const clusterFamilies: readonly ClusterFamily[] = factsSchema
     'poolAnswers',
     'jobImages',
     'flows',
+    'baseline',
     'moveStart',
   ]).options
 

@@ -55,12 +55,16 @@ export type ClusterFamily = Exclude<
   | 'jobImages'
   | 'flows'
   | 'traffic'
+  | 'judgedFlows'
+  | 'newPods'
+  | 'worked'
+  | 'baseline'
   | 'moveStart'
 >
 /** The names of parts of a node's families: of `netfilter`, `etcd` and `k3s`. */
 export type NodePart = 'iptables' | 'etcd-health' | 'cni-dirs'
 /** With `whole-rules`, `netfilter` also has what netfilter/read-iptables.sh otherwise leaves out. */
-export type FamilyName = NodeFamily | NodePart | ClusterFamily | 'whole-rules'
+export type FamilyName = NodeFamily | NodePart | ClusterFamily | 'whole-rules' | 'baseline' | `new pod on ${string}`
 
 /** The facts after a change to some families of one node. A node without facts stays without. */
 export function withNode(facts: Facts, name: string, changed: (node: NodeFacts) => Partial<NodeFacts>): Facts {

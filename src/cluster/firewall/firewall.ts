@@ -118,3 +118,6 @@ export const closuresOf = ({ chains }: Firewall, passage: Passage, datapath: Dat
           .map((choice) => ({ rule: closer.rule, base, choice })),
       )
   })
+
+/** For now and for later. A reload would empty iptables: policies are then open until kube-router's next sync. */
+export const forFirewalld = (option: string): string => `firewall-cmd ${option} && firewall-cmd --permanent ${option}`

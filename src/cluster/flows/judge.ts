@@ -1,8 +1,8 @@
-/** What the nodes' tables show of each recorded flow on Cilium. held.ts asks the judge for its verdict. Pure. */
+/** What the nodes' tables show of each recorded flow on Cilium. ../judge/flows.ts makes paths of them. Pure. */
 
-import { z } from 'zod'
 import { isAccepted } from '../facts/accepted.ts'
 import type { Facts } from '../facts/facts.ts'
+import { type JudgedFlow, type JudgedFlows, judgedFlowSchema } from '../judge/flows.ts'
 import { closedSince } from '../policies/changed-since.ts'
 import { kubeRouterEnforces } from '../policies/checks.ts'
 import type { PlanningContext } from '../steps/declare.ts'
@@ -12,47 +12,6 @@ import type { Flows, RecordedFlow, SeenFlow, Traffic } from './facts.ts'
 import { lossesOf, mayHaveWorked, noGroups, podsByWorkload } from './foresee.ts'
 import { flowName } from './names.ts'
 import { type Blame, causeFinder, isUnaccepted } from './unanswered.ts'
-
-const judgedFlowSchema = z.object({
-  name: z.string(),
-  client: z.string(),
-  server: z.string(),
-  /**
-   * `dropped`: by Cilium, by a node's rule, or on the way to a server that runs.
-   * `just-dropped`: too recently to tell it from a pod that starts. `partly-dropped`: other connections of it are answered,
-   * or the drops may be a stranger's.
-   * `new-drop`: dropped, and not known to have worked before.
-   * `unanswered`: it is not known whose fault that is. `not-seen`: not since the run's last change.
-   */
-  state: z.enum(['dropped', 'just-dropped', 'partly-dropped', 'unanswered', 'new-drop', 'not-seen', 'works']),
-  accepted: z.boolean(),
-  /** Which change of the owner's policies explains its drops. Absent: none. */
-  intended: z.string().exactOptional(),
-  /** When it was last seen on flannel, answered on Cilium, and dropped. */
-  beforeMs: z.number().nullable(),
-  answeredMs: z.number().nullable(),
-  droppedMs: z.number().nullable(),
-  reason: z.string().nullable(),
-  /** What repairs it, if that is known. */
-  remedy: z.string().nullable(),
-  /** Pods at its ends that have restarted or stopped being ready since the switch. */
-  unwell: z.array(z.string()),
-})
-export type JudgedFlow = z.infer<typeof judgedFlowSchema>
-
-export const judgedFlowsSchema = z.object({
-  fromMs: z.number(),
-  untilMs: z.number(),
-  /** When the run last changed something. Only later answers show that a flow works. Absent: `fromMs`. */
-  changedMs: z.number().exactOptional(),
-  /** The worst first. */
-  flows: z.array(judgedFlowSchema),
-  /** What is missing, and why. */
-  leftOut: z.array(z.string()),
-  /** Nodes on which a `new-drop` may be missing. Absent: none. */
-  crowded: z.array(z.string()).exactOptional(),
-})
-export type JudgedFlows = z.infer<typeof judgedFlowsSchema>
 
 /** A new pod's first packet may be dropped, and its second answered. Nodes add to their tables every 10 s. */
 const settleMs = 25_000

@@ -1,8 +1,9 @@
 import { bind } from '../../engine/model.ts'
+import { trafficGate } from '../judge/waiting.ts'
 import type { StepTable } from '../steps/declare.ts'
 import { minutes, onEveryNode, preflightGate } from '../steps/step.ts'
 import { flowsKept } from './checks.ts'
-import { flowsStillWork, watchesFlows } from './held.ts'
+import { watchesFlows } from './held.ts'
 import { recordingEnded } from './recorder.ts'
 import { unwatched, watched } from './watcher.ts'
 
@@ -43,16 +44,7 @@ export const flowSteps = {
     when: () => watchesFlows(context),
   }),
 
-  'flows-hold': (context) => ({
-    kind: 'gate',
-    title: 'No flow that worked on flannel is dropped',
-    why: 'Until the commit, you can repair a dropped flow within seconds by switching back to flannel.',
-    reads: ['kube', 'traffic'],
-    check: (now) => flowsStillWork(context, now),
-    timeoutMs: minutes(1),
-    isLimitFixed: true,
-    when: () => watchesFlows(context),
-  }),
+  'flows-hold': (context) => ({ ...trafficGate(context.inventory, []), when: () => watchesFlows(context) }),
 
   'flows-unwatched': (context) => ({
     ...onEveryNode,

@@ -1,6 +1,6 @@
 /** The two checkpoints of a move in place that people name. Pure. */
 import { checkpointName } from '../../engine/checkpoint-name.ts'
-import { notUndone, type RunState } from '../../engine/state.ts'
+import { isInForce, notUndone, type RunState } from '../../engine/state.ts'
 
 /** The checkpoint of the switch back. People type its name, and plans and journals have the id of its step. */
 export const beforeSwitch = { name: checkpointName('proved'), stepId: 'proved' } as const
@@ -18,3 +18,11 @@ export const restsSwitchedBack = ({ direction, finished, checkpoints, steps }: R
   direction !== 'rollback' &&
   checkpoints.at(-1) === beforeSwitch.stepId &&
   steps.get('switch')?.status === 'undone'
+
+export const switchBack = `To switch back to flannel in seconds: migrate rollback --to ${beforeSwitch.name}`
+
+/** For a check that fails between the switch and the commit. */
+export const safeWayBack = (state: RunState): string | null =>
+  state.direction === 'forward' && state.checkpoints.includes('switch') && !isInForce(state, 'commit')
+    ? `Nothing was committed. ${switchBack}`
+    : null

@@ -8,6 +8,7 @@ import type { Facts } from '../facts/facts.ts'
 import { backendOf } from '../flannel/network.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
 import { flowNameOf } from '../pods/workload.ts'
+import { announcements } from '../steps/announcements.ts'
 import { about, firstFew, namesOf, unlessUnused } from '../steps/finding.ts'
 import { valueAt } from '../values/value-checks.ts'
 
@@ -122,10 +123,7 @@ function directRouting(facts: Facts): Finding[] {
           unlessUnused(
             facts,
             ({ client, via }) => client.kind === 'workload' && via === 'node',
-            here.warns(
-              `pods may get no answer at another node's NodePort of these Services with externalTrafficPolicy: Local: ${named(local)}`,
-              "let pods use the Service's own name",
-            ),
+            here.warns(`${announcements['local-node-ports']}: ${named(local)}`, "let pods use the Service's own name"),
           ),
         ]),
   ]

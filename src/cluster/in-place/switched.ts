@@ -1,15 +1,14 @@
 import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
+import { linesOf } from '../../engine/gate-step.ts'
 import { isBlocking, type Operation, type TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
-import { trafficKept } from '../judge/checks.ts'
-import { isBroken, judge } from '../judge/judge.ts'
-import { type LostPath, lostPaths, lostPathsText } from '../judge/lost-paths.ts'
-import { recordedFamilies } from '../judge/paths.ts'
-import { orAccept } from '../judge/wording.ts'
+import { checkReads, checkTraffic } from '../judge/check.ts'
+import { dropLines } from '../judge/drop-lines.ts'
+import { judge } from '../judge/judge.ts'
 import { watchingDrops } from '../probes/drops.ts'
 import { waitFor } from '../steps/wait-for.ts'
-import type { World } from '../steps/world.ts'
-import { nodesSparedNow, whyNodesCutOff } from '../values/node-addresses.ts'
+import { mustAnswer, type World } from '../steps/world.ts'
+import { nodesSparedNow } from '../values/node-addresses.ts'
 import { adoptAll } from './adopted.ts'
 import { handoverOf, withChangedHandover } from './facts.ts'
 import { untilNewPodsProtected } from './new-pods-protected.ts'
@@ -23,42 +22,29 @@ export const notSwitched = (facts: Facts): string[] =>
     return handover?.network !== 'cilium' || handover.decision !== 'cilium'
   })
 
-const probed = ['kube', 'sandboxes', ...recordedFamilies] as const
-
 /** If a path is broken, all are tried again while the agents tell what they drop. */
 async function pathsKept(world: World, before: Facts, task: TaskContext): Promise<void> {
   task.say('all nodes are on Cilium; testing the traffic before the switch is confirmed')
   const attempt = async () => {
-    const { now } = await world.compare(probed, before)
-    return { now, broken: judge(before, now, recordedFamilies).filter(isBroken) }
+    const { now } = await world.compare(checkReads(), before)
+    mustAnswer(now.kube)
+    return { now, broken: checkTraffic(world.inventory, before, now, { waits: false }).filter(isBlocking) }
   }
   if ((await attempt()).broken.length === 0) return
   // The nodes may be switching back, and need their CPU.
   task.signal.throwIfAborted()
   const [{ now, broken }, drops] = await watchingDrops(world.nodes, attempt)
   if (broken.length === 0) return
-  const lost = lostPaths(broken)
-  const opened = trafficKept(before, now, recordedFamilies).filter(
-    ({ id = '', level }) => level === 'blocks' && ['doors-closed', 'pairs-still-closed'].includes(id),
-  )
-  const isOfNode = ({ address }: LostPath) => now.kube.nodes.some(({ internalIp }) => internalIp === address)
-  const fault = lost.some(isOfNode) ? whyNodesCutOff(now, world.inventory.cilium.version) : null
   const lines = [
-    ...(lost.length === 0
-      ? []
-      : [
-          `${lost.length} traffic paths worked on flannel and fail on Cilium:`,
-          ...lostPathsText(lost, drops, now),
-          orAccept(lost),
-        ]),
-    ...opened.map(({ id, detail, fix }) => (id === 'doors-closed' ? `${detail}. To continue, ${fix}` : detail)),
-    ...(fault ? [fault.detail] : []),
+    'the check of the traffic on Cilium failed:',
+    ...linesOf(broken),
+    ...dropLines(judge(before, now), drops, now),
   ]
-  throw new FailedError(lines.join('\n'), fault ? { next: fault.fix } : {})
+  throw new FailedError(lines.join('\n'))
 }
 
 async function switchOrGoBack(world: World, task: TaskContext): Promise<void> {
-  const before = await world.look([...probed, 'k3s', 'handover'])
+  const before = await world.look(checkReads())
   const fault = nodesSparedNow(before, world.inventory.cilium.version).find(isBlocking)
   if (fault) throw new FailedError(`${fault.detail}. No node was switched`, { next: fault.fix ?? '' })
   await waitFor(world, task, 'every node to be ready for the switch', async () => {

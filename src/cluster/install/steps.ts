@@ -19,6 +19,7 @@ import { ciliumInstalled } from '../release/installed.ts'
 import { plannedChart } from '../release/installers.ts'
 import { jobImagesOn } from '../release/job-image.ts'
 import { imagesToPull } from '../stages/value-sets.ts'
+import { policiesHold } from '../steps/announcements.ts'
 import {
   nodeByNode,
   type PlanningContext,
@@ -211,7 +212,7 @@ export const installSteps = {
       why: 'From here on a denied connection times out. With kube-router it was refused at once.',
       operation: ciliumAtEnd(given),
       risk: 'policies that name addresses of pods or nodes mean something else under Cilium',
-      exposure: 'nothing more than policies allow: Cilium enforces them on every pod',
+      exposure: policiesHold,
       ...agentsInTurn(given.inventory),
     }),
   ),

@@ -7,7 +7,7 @@ import { type Path, podOf, sandboxOf } from '../probes/pairs.ts'
 import { isShortLived } from '../probes/representatives.ts'
 import { firstFew } from '../steps/finding.ts'
 import { intentionsOf } from './intended.ts'
-import { judge } from './judge.ts'
+import type { Judged } from './judge.ts'
 import { allPairsTried, isMissing } from './pair-findings.ts'
 import { orAccept } from './wording.ts'
 
@@ -18,9 +18,9 @@ const isLeaving = (pod: KubePod): boolean =>
  * Blocks while a recorded pair or traffic path is not tried, and one of its pods is expected back: it was ready, and still exists.
  * Pods are known by their uid, because a new one that is starting may have the old one's name.
  */
-export function podsAwaited(before: Facts, now: Facts): Finding[] {
+export function podsAwaited(judged: readonly Judged[], before: Facts, now: Facts): Finding[] {
   const { whyClosed } = intentionsOf(before, now)
-  const missing = judge(before, now, ['reachability', 'ways', 'entrances']).filter(isMissing)
+  const missing = judged.filter((one) => (one.sort === 'pair' || one.sort === 'way') && isMissing(one))
   const paths = missing.filter((one) => whyClosed(one) === null)
   const endsOf = (one: Path) => [podOf(before, one.from), ...podsOf(before, one)]
   const ends = paths.flatMap(endsOf)

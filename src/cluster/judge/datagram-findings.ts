@@ -1,35 +1,21 @@
 /** The findings about UDP datagrams. Pure. */
 
 import type { Finding } from '../../engine/model.ts'
-import { socketText } from '../probes/pairs.ts'
 import { about, firstFew, orFine } from '../steps/finding.ts'
-import { externalIpsLeave } from './foretold.ts'
 import { isBroken, type Judged } from './judge.ts'
-import { edited, ifAny, intendedFindings, orAccept } from './wording.ts'
+import { pathsText } from './path-text.ts'
+import { edited, ifAny, intendedFindings } from './wording.ts'
 
 type Datagram = Judged<'datagram'>
 
 /** Each size is a path of its own. People read one line for all of them. */
-export const onePerId = <One extends Pick<Datagram, 'id'>>(sizes: readonly One[]): One[] => [
+const onePerId = <One extends Pick<Datagram, 'id'>>(sizes: readonly One[]): One[] => [
   ...new Map(sizes.map((one) => [one.id, one])).values(),
 ]
 
-export function lostSizes({ arrivedBytes, sentBytes }: Datagram): string {
-  const lost = sentBytes.filter((bytes) => !arrivedBytes?.includes(bytes))
-  return lost.length === sentBytes.length
-    ? 'datagrams of all sizes were lost'
-    : `datagrams of ${lost.join(', ')} bytes were lost`
-}
+export const datagramsArrive = about('datagrams', 'small and large UDP datagrams arrive')
 
-const listed = (losses: readonly Datagram[]): string =>
-  firstFew(
-    losses.map(
-      (one) =>
-        `${one.from.replace(/^node:/, '')} -> ${one.what} at ${socketText(one.address, one.port)} (${lostSizes(one)})`,
-    ),
-  )
-
-function whereToLook(losses: readonly Datagram[]): string {
+export function whereToLook(losses: readonly Datagram[]): string {
   return losses.some(({ arrivedBytes }) => arrivedBytes?.length)
     ? "small datagrams arrive, so compare the MTUs of the pod's interfaces, cilium_host and the node's own: ip link. If an earlier release of migrate moved the pods: migrate plan --runbook after-update. Between nodes, a firewall may drop fragments"
     : "see what is dropped: run cilium-dbg monitor --type drop in the Cilium pod of the destination's node"
@@ -37,7 +23,7 @@ function whereToLook(losses: readonly Datagram[]): string {
 
 export function datagramFindings(sizes: readonly Datagram[]): Finding[] {
   if (sizes.length === 0) return []
-  const check = about('datagrams', 'small and large UDP datagrams arrive')
+  const check = datagramsArrive
   const those = (isIt: (one: Datagram) => boolean) => onePerId(sizes.filter(isIt))
   const lost = those(isBroken)
   const whole = those(
@@ -45,12 +31,6 @@ export function datagramFindings(sizes: readonly Datagram[]): Finding[] {
   )
   const arrived = [...new Set(whole.flatMap(({ sentBytes }) => sentBytes))].toSorted((a, b) => a - b)
   const findings = [
-    ...ifAny(lost, (some) =>
-      check.blocks(
-        `${some.length} paths lose UDP datagrams: ${listed(some)}`,
-        `${whereToLook(some)}. ${orAccept(some)}`,
-      ),
-    ),
     ...intendedFindings(check, sizes),
     ...ifAny(
       those(
@@ -58,18 +38,15 @@ export function datagramFindings(sizes: readonly Datagram[]): Finding[] {
       ),
       (some) =>
         check.unsure(
-          `${some.length} paths lose UDP datagrams, and no record shows that they worked before: ${listed(some)}`,
+          `${some.length} paths lose UDP datagrams, and no record shows that they worked before: ${pathsText(some)}`,
           `if the datagrams should arrive: ${whereToLook(some)}`,
         ),
     ),
     ...ifAny(onePerId(edited(sizes, 'forbidden')), (some) =>
       check.warns(
-        `NetworkPolicies forbid ${some.length} UDP paths that worked before: ${listed(some)}`,
+        `NetworkPolicies forbid ${some.length} UDP paths that worked before: ${pathsText(some)}`,
         'if an application needs these paths, allow them in a policy. To see what changed under Cilium: migrate policies',
       ),
-    ),
-    ...ifAny(onePerId(edited(sizes, 'foretold')), (some) =>
-      check.warns(`as the plan announced, ${externalIpsLeave}: ${listed(some)}`, 'use the ClusterIP: docs/traffic.md'),
     ),
     ...ifAny(
       those(({ arrivedBytes }) => arrivedBytes === null),
@@ -80,6 +57,7 @@ export function datagramFindings(sizes: readonly Datagram[]): Finding[] {
         ),
     ),
   ]
+  if (lost.length > 0 || edited(sizes, 'foretold').length > 0) return findings
   if (findings.length === 0 && whole.length === 0)
     return [check.unsure('policies forbid every UDP path that was tested', 'test UDP with your applications')]
   return orFine(findings, check, `datagrams of ${arrived.join(', ')} bytes arrived on ${whole.length} paths`)

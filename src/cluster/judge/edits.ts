@@ -15,7 +15,7 @@ import { isWitness, pairAllowed, podsOf, policiesThatDiffer, sourceOf } from '..
 import { type AnyPath, hopsOf, legsOf } from '../probes/path-ends.ts'
 import { firstFew } from '../steps/finding.ts'
 import { clientMovedAway, movedAway, movesOf } from './addresses.ts'
-import { externalIpsLeave, foretold, leavesForNetwork } from './foretold.ts'
+import { announced } from './announced.ts'
 import { acceptedLoss, intentionsOf } from './intended.ts'
 import type { Tried } from './paths.ts'
 import type { Edit, Should } from './verdict.ts'
@@ -49,8 +49,6 @@ function ofPair(pair: Tried<'pair'>, before: Facts, now: Facts): Edit | null {
 }
 
 function ofWay(path: Tried<'way'>, now: Facts): Edit | null {
-  const announced = foretold(path, now)
-  if (announced !== null) return { reason: 'foretold', why: announced }
   // Policies may forbid what only we try. Clients and the API server need the rest.
   const isOnlyOurs = !['aggregated-api', 'webhook', 'ingress'].includes(path.kind) && path.from !== outside
   const why = isOnlyOurs ? whyForbidden(path, now) : null
@@ -63,8 +61,7 @@ function ofDatagram(path: Tried<'datagram'>, both: Facts): Edit | null {
     const [from, to] = [sourceOf(now, path.from), sourceOf(now, pod)]
     return from && to && policyVerdict(now.kube, { from, to, port, protocol: 'UDP' }, enforcerOf(now)).allowed === false
   })
-  if (isForbidden) return { reason: 'forbidden' }
-  return leavesForNetwork(path, both) ? { reason: 'foretold', why: externalIpsLeave } : null
+  return isForbidden ? { reason: 'forbidden' } : null
 }
 
 function ofExit(path: Tried<'exit'>, before: Facts, now: Facts): Edit | null {
@@ -91,15 +88,19 @@ export function editorOf(before: Facts, now: Facts): Editor {
     path.sort === 'pair' && !(isWitness(before, path) && isWitness(now, path)) ? { reason: 'no-witness' } : null
 
   const nameOf: Editor['nameOf'] = (path, should) =>
-    should === 'stay closed' && (path.sort === 'door' || path.sort === 'way')
+    should === 'stay closed' && (path.sort === 'door' || path.sort === 'way') && path.from === outside
       ? openingName(now, { address: path.address ?? '', port: path.port, protocol: 'tcp' })
       : intentions.nameOf(path)
 
   function ofOpened(path: Tried): Edit | null {
-    if (path.sort === 'policy') return null
-    if (path.sort !== 'pair')
-      return isAccepted(nameOf(path, 'stay closed'), now.accepted ?? []) ? { reason: 'owner' } : null
-    const allowed = intentions.mayBeOpened(path) ? null : pairAllowed(now, path, ciliumOf(now))
+    const isDoor = path.sort === 'door' || path.from === outside
+    if (isDoor && isAccepted(nameOf(path, 'stay closed'), now.accepted ?? [])) return { reason: 'owner' }
+    // Only a port that policies alone have closed opens with them.
+    const isOfPolicies = !isDoor || (path.sort === 'way' && whyForbidden(path, now) !== null)
+    const foretold = isOfPolicies ? announced(path, before, now) : null
+    if (foretold || isDoor || path.sort === 'policy') return foretold
+    if (intentions.mayBeOpened(path)) return { reason: 'policy-unknown' }
+    const allowed = path.sort === 'pair' ? pairAllowed(now, path, enforcerOf(now)) : whyForbidden(path, now) === null
     return allowed === false ? null : { reason: allowed ? 'allowed' : 'policy-unknown' }
   }
 
@@ -108,7 +109,8 @@ export function editorOf(before: Facts, now: Facts): Editor {
     if (path.sort === 'datagram' && path.arrivedBytes?.length)
       return byOwner(intentions.isLossAccepted(path) ? acceptedLoss : null)
     const intended = byOwner(intentions.whyClosed(path))
-    if (intended) return intended
+    const planned = intended ?? announced(path, before, now)
+    if (planned) return planned
     switch (path.sort) {
       case 'pair':
         return ofPair(path, before, now)
@@ -131,6 +133,9 @@ export function editorOf(before: Facts, now: Facts): Editor {
       const moved =
         movedAway(path, moves, before) ?? (path.sort === 'pair' ? clientMovedAway(path, moves, before) : null)
       if (moved || path.result === 'untried' || should === 'stay closed') return moved
+      // No policy and no plan closes the way between two nodes.
+      if (path.sort === 'large' || path.sort === 'tunnel')
+        return byOwner(intentions.isLossAccepted(path) ? acceptedLoss : null)
       // A pod that never had DNS has lost nothing, but its owner should hear of it.
       if (path.sort === 'dns' && should === 'unknown') return null
       return ifNoWitness(path) ?? ofSilent(path)

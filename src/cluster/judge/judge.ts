@@ -1,10 +1,12 @@
 /** Gives each path its verdict. A run, a rollback, `verify` and the report all take theirs from here. Pure. */
+
 import type { Facts } from '../facts/facts.ts'
 import { podOf } from '../probes/pairs.ts'
 import { isWithdrawn, movesOf } from './addresses.ts'
 import { editorOf } from './edits.ts'
+import { dropText, isFailing, type JudgedFlow, verdictOfFlow } from './flows.ts'
 import { type Listed, listOfRecord, unrecordedFinder } from './list.ts'
-import { type PathFamily, pathsOf, type Sort, type Tried } from './paths.ts'
+import { pathsOf, probeFamilies, type Sort, type Tried } from './paths.ts'
 import { followed, isAlike } from './successors.ts'
 import { type Edit, isAsExpected, type Should, type Verdict, verdictOf } from './verdict.ts'
 
@@ -13,7 +15,7 @@ export type Judged<Of extends Sort = Sort> = Tried<Of> & {
   should: Should
   verdict: Verdict
   edit: Edit | null
-  /** For `flows.accept`. */
+  /** For `accept`. */
   name: string
   /** Its Service no longer has the address. */
   isWithdrawn?: true
@@ -38,9 +40,23 @@ function hasOtherEnds(was: Tried, is: Tried, before: Facts, now: Facts): boolean
 const hasLostRoute = (was: Tried, is: Tried): boolean =>
   was.sort === 'way' && is.sort === 'way' && is.kind === 'ingress' && is.status === 404 && was.status !== 404
 
-/** @param read the families that `now` has just read */
-export function judge(record: Facts, now: Facts, read: readonly PathFamily[]): Judged[] {
-  const families = read.filter((family) => now[family])
+function flowPaths(before: Facts, { judgedFlows }: Facts): Judged<'flow'>[] {
+  // A switch that was taken back has left its drops in the nodes' tables.
+  const wasOnFlannel = Object.values(before.nodes).some(({ handover }) => handover?.network === 'flannel')
+  const isOutdated = (flow: JudgedFlow) =>
+    wasOnFlannel && isFailing(flow) && flow.droppedMs !== null && flow.droppedMs < Date.parse(before.readAt)
+  const { flows = [], untilMs = 0 } = judgedFlows ?? {}
+  return flows
+    .filter((seen) => !isOutdated(seen))
+    .map((seen) => {
+      const ends = { from: seen.client, to: seen.server, port: 0, name: seen.name, key: `flow ${seen.name}` }
+      return { ...ends, sort: 'flow', seen, text: dropText(seen, untilMs), ...verdictOfFlow(seen) }
+    })
+}
+
+/** Of all paths that `now` has tried. */
+export function judge(record: Facts, now: Facts): Judged[] {
+  const families = [...probeFamilies, 'newPods' as const].filter((family) => now[family])
   const before = followed(record, now)
   const [{ nameOf, editOf }, moves] = [editorOf(before, now), movesOf(before, now)]
   const tried = new Map(pathsOf(now, families).map((path) => [path.key, path]))
@@ -58,9 +74,13 @@ export function judge(record: Facts, now: Facts, read: readonly PathFamily[]): J
   }
 
   const recorded = listOfRecord(before, now, families)
-  const [known, unrecorded] = [new Set(recorded.map(({ path }) => path.key)), unrecordedFinder(before, now)]
-  return [
+  const [known, unrecorded] = [
+    new Set(recorded.map(({ path }) => path.key)),
+    unrecordedFinder(before, now, [...tried.values()]),
+  ]
+  const listed = [
     ...recorded.map((one) => ({ ...one, path: seenOf(one) })),
     ...[...tried.values()].flatMap((path) => (known.has(path.key) ? [] : (unrecorded(path) ?? []))),
-  ].map(judged)
+  ]
+  return [...listed.map(judged), ...flowPaths(record, now)]
 }

@@ -1,4 +1,5 @@
 /** The one list of paths, and what each should do. It begins as the record, and each change of the cluster edits it. Pure. */
+import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { isUnderRules } from '../policies/cilium-rules.ts'
@@ -9,9 +10,11 @@ import { isReached } from '../probes/exits.ts'
 import type { TrafficPath } from '../probes/facts.ts'
 import { flowsOf, pairAllowed } from '../probes/pair-policies.ts'
 import { podOf } from '../probes/pairs.ts'
-import { sourcesOf } from '../probes/representatives.ts'
+import { hopsOf, podsOn } from '../probes/path-ends.ts'
+import { selecting, sourcesOf } from '../probes/representatives.ts'
 import { movesOf, toNewAddresses } from './addresses.ts'
 import { closureFinder } from './closed-ports.ts'
+import { whyForbidden } from './edits.ts'
 import { newClientFinder } from './intended.ts'
 import { type PathFamily, pathsOf, type Tried } from './paths.ts'
 import { standInFor } from './successors.ts'
@@ -42,24 +45,44 @@ export function waysToTry(before: Facts, now: Facts): TrafficPath[] {
   })
 }
 
+/** The keys of the paths that have answered in the baseline, or at an earlier check of this run. */
+const workedOf = (before: Facts, now: Facts): Set<string> =>
+  new Set([...(before.baseline?.answered ?? []), ...(now.worked ?? [])])
+
+/**
+ * A path that was never seen to work. Where a node translates it, policies may see another source than its client. So if one
+ * selects a pod on the way, or no pod is behind the port, its silence is no riddle, and its opening proves no fault.
+ */
+function unanswered(path: Tried, facts: Facts): Listed {
+  if (path.sort !== 'way') return { path, should: 'unknown' }
+  const isDirect = path.kind === 'pod-to-node' || path.kind === 'node-to-pod'
+  if (isDirect) return { path, should: whyForbidden(path, facts) === null ? 'unknown' : 'stay closed' }
+  const { service, backends = [] } = hopsOf(path, facts).at(-1) ?? {}
+  const isGuarded = podsOn(path, facts).some((pod) => selecting(facts.kube.policies, pod).length > 0)
+  const isIdle = service !== undefined && backends.length === 0 && podsBehind(facts.kube.pods, service).length === 0
+  const isPort = ['node-port', 'host-port', 'load-balancer'].includes(path.kind)
+  return { path, should: isPort && (isGuarded || isIdle) ? 'either' : 'unknown' }
+}
+
 /** @param before in which replaced pods have the names of their successors */
 export function listOfRecord(before: Facts, now: Facts, families: readonly PathFamily[]): Listed[] {
   const closureOf = closureFinder(before, now)
-  const compared = families.filter((family) => family !== 'probed')
+  const compared = families.filter((family) => family !== 'probed' && family !== 'newPods')
+  const worked = workedOf(before, now)
   return recordedPaths(before, now, compared).flatMap((path): Listed | [] => {
     if (path.result === 'untried') return []
-    if (path.result === 'answers') return path.sort === 'door' ? [] : { path, should: 'answer' }
+    if (path.result === 'answers' || worked.has(path.key)) return path.sort === 'door' ? [] : { path, should: 'answer' }
     if (path.sort === 'door') return { path, should: 'stay closed' }
     if (path.sort === 'pair') return { path, should: isConclusive(path.outcome) ? 'stay closed' : 'unknown' }
     // The record shows nothing of a server that was down.
     if (path.sort === 'exit' && !isReached(path.control)) return []
     const closure = path.sort === 'way' && path.from === outside ? closureOf(path) : null
-    return closure ? { path, should: 'stay closed', ...closure } : { path, should: 'unknown' }
+    return closure ? { path, should: 'stay closed', ...closure } : unanswered(path, before)
   })
 }
 
 /** What a path should do that the record lacks. null: nothing follows from it. */
-export function unrecordedFinder(before: Facts, now: Facts): (path: Tried) => Listed | null {
+export function unrecordedFinder(before: Facts, now: Facts, tried: readonly Tried[]): (path: Tried) => Listed | null {
   const namespaceOf = ({ from }: { from: string }) => from.split('/')[0]
   const answered = (before.reachability ?? []).filter(({ to, outcome }) => to.startsWith('dns:') && outcome === 'ok')
   const [hadDns, hasNewClient] = [new Set(answered.map(namespaceOf)), newClientFinder(before)]
@@ -73,7 +96,25 @@ export function unrecordedFinder(before: Facts, now: Facts): (path: Tried) => Li
       ? flowsOf(now, path).some((flow) => isUnderRules(now.kube, flow))
       : now.probed?.otherPolicies !== 0
 
-  return (path) => {
+  const worked = workedOf(before, now)
+  const reached = new Set(
+    tried.flatMap(({ sort, to, result }) => (sort !== 'new-pod' && result === 'answers' ? to : [])),
+  )
+  const isLost = (to: string) => !reached.has(to) && tried.some((one) => one.sort !== 'new-pod' && one.to === to)
+
+  // Other pods may stand for their nodes by now. In a move, only a take-over has such a record, and the move made its faults.
+  const faultOf = (path: Tried) =>
+    [
+      path.sort,
+      'allowed' in path && path.allowed,
+      'fromNode' in path && path.fromNode,
+      'toNode' in path && path.toNode,
+      path.result,
+    ].join()
+  const isOfMove = Object.values(before.nodes).some(({ handover }) => handover)
+  const earlier = new Set(isOfMove || before === now ? [] : pathsOf(before, ['probed']).map(faultOf))
+
+  function listed(path: Tried): Listed | null {
     const answerIf = (should: boolean | undefined): Listed => ({ path, should: should ? 'answer' : 'unknown' })
     switch (path.sort) {
       case 'policy':
@@ -86,16 +127,39 @@ export function unrecordedFinder(before: Facts, now: Facts): (path: Tried) => Li
         // Without a record of host ports, their pods show which ones should answer.
         return before.ways ? null : answerIf(now.probed?.direct[path.direct.id])
       case 'exit':
-        return answerIf(path.flow !== undefined)
+        return answerIf(path.flow !== undefined || worked.has(path.key))
+      case 'large':
+      case 'tunnel':
+        return answerIf(true)
+      case 'new-pod':
+        // The other pods are its control. Their own paths tell if its server is lost for all.
+        return path.flow === undefined && isLost(path.to) ? null : answerIf(true)
+      case 'way':
+        if (!worked.has(path.key)) return unanswered(path, now)
+        // The record lacks its application, so no edit knows that the owner has stopped that.
+        return {
+          path,
+          should: 'answer',
+          doubt:
+            unanswered(path, now).should === 'either' && podsOn({ ...path, from: '' }, now).length === 0
+              ? { reason: 'gone' }
+              : null,
+        }
       case 'datagram': {
         // No other network than the pods' can lose some sizes within one node.
         const isWithinNode = path.kind.endsWith('-to-pod') && path.receivers.every(({ node }) => node === path.fromNode)
-        return answerIf(isWithinNode && Boolean(path.arrivedBytes?.length))
+        return answerIf(worked.has(path.key) || (isWithinNode && Boolean(path.arrivedBytes?.length)))
       }
       case 'door':
         return null
       default:
         return answerIf(false)
     }
+  }
+
+  return (path) => {
+    const found = listed(path)
+    const isOld = found && found.should !== 'unknown' && !found.doubt && earlier.has(faultOf(path))
+    return isOld ? { ...found, doubt: { reason: 'as-before' } } : found
   }
 }

@@ -4,11 +4,12 @@ import { faultAfterItself } from '../policies/release-faults.ts'
 import { type Path, pairText } from '../probes/pairs.ts'
 import { about, firstFew } from '../steps/finding.ts'
 import { isBroken, type Judged } from './judge.ts'
-import { edited, forEachWhy, ifAny, intendedFindings, orAccept } from './wording.ts'
+import { edited, forEachWhy, ifAny, intendedFindings } from './wording.ts'
 
 type Pair = Judged<'pair'>
 
 export const pairsKept = about('pairs-kept', 'the tested connections that worked before still work')
+export const stillClosed = about('pairs-still-closed', 'connections that policies forbid fail')
 export const allPairsTried = about('pairs-tried', 'all recorded connections were tested again')
 
 const listed = (pairs: readonly Path[]): string => firstFew(pairs.map(pairText))
@@ -17,20 +18,14 @@ const listed = (pairs: readonly Path[]): string => firstFew(pairs.map(pairText))
 export const isMissing = ({ should, verdict, result, edit }: Judged): boolean =>
   should !== 'unknown' && verdict === 'unknown' && (result === 'untried' || edit?.reason === 'gone')
 
-/** @param ifOpened level of pairs that connect now although policies forbid them. `warns` if nothing has to enforce policies. */
-export function pairFindings(pairs: readonly Pair[], ifOpened: 'blocks' | 'warns'): Finding[] {
+export function pairFindings(pairs: readonly Pair[]): Finding[] {
   const recorded = pairs.filter(({ should }) => should !== 'unknown').length
   const worked = pairs.filter(({ should }) => should === 'answer')
   const [lost, kept] = [worked.filter(isBroken), worked.filter(({ verdict }) => verdict === 'as-expected')]
   return [
-    lost.length === 0
-      ? pairsKept.fine(`${kept.length} of ${recorded} tested connections worked before, and still work`)
-      : pairsKept.blocks(
-          `${lost.length} of ${recorded} tested connections no longer work: ${firstFew(
-            lost.map((one) => `${pairText(one)} (${one.outcome})`),
-          )}`,
-          `look for policies whose ipBlock is meant for pods, nodes or the API (docs/policies.md#ipblock). ${orAccept(lost)}`,
-        ),
+    ...ifAny(lost.length > 0 ? [] : [kept], () =>
+      pairsKept.fine(`${kept.length} of ${recorded} tested connections worked before, and still work`),
+    ),
     ...forEachWhy(edited(pairs, 'read-differently'), (why, some) =>
       about('policies-same', 'policies allow the same connections under Cilium').warns(
         `${some.length} connections no longer work, as the plan announced, because ${why}: ${listed(some)}`,
@@ -44,10 +39,7 @@ export function pairFindings(pairs: readonly Pair[], ifOpened: 'blocks' | 'warns
         'make sure that no application needs these connections',
       ),
     ),
-    ...openedPairs(
-      pairs.filter(({ should, result }) => should === 'stay closed' && result === 'answers'),
-      ifOpened,
-    ),
+    ...openedPairs(pairs.filter(({ should, result }) => should === 'stay closed' && result === 'answers')),
     ...halfOpenPairs(pairs.filter(({ outcome, result }) => outcome === 'half-open' && result === 'silent')),
     ...ifAny(pairs.filter(isMissing), (some) =>
       allPairsTried.warns(
@@ -57,19 +49,12 @@ export function pairFindings(pairs: readonly Pair[], ifOpened: 'blocks' | 'warns
   ]
 }
 
-function openedPairs(opened: readonly Pair[], ifOpened: 'blocks' | 'warns'): Finding[] {
-  const here = about('pairs-still-closed', 'connections that failed before still fail')
+function openedPairs(opened: readonly Pair[]): Finding[] {
   return [
-    ...ifAny(opened.filter(isBroken), (some) =>
-      here[ifOpened](
-        `${some.length} connections work now and failed before, although NetworkPolicies forbid them: ${listed(some)}`,
-        'policies may not be enforced yet (docs/policies.md#old-entries). Do not continue the move while this persists',
-      ),
-    ),
     ...ifAny(
       opened.filter(({ edit }) => edit?.reason === 'policy-unknown'),
       (some) =>
-        here.warns(
+        stillClosed.warns(
           `${some.length} connections work now and failed before, and it is not known whether NetworkPolicies allow them: ${listed(some)}`,
           'check whether a policy should forbid them',
         ),

@@ -1,7 +1,7 @@
 /** The one rule by which every path gets its verdict: docs/diagnose-and-verify.md#the-verdict. Pure. */
 
-/** `unknown`: no record shows that it worked, or that it was meant to be closed. */
-export type Should = 'answer' | 'stay closed' | 'unknown'
+/** `either`: it has not worked, and the cluster shows why. `unknown`: no record shows that it worked, or that it was meant to be closed. */
+export type Should = 'answer' | 'stay closed' | 'either' | 'unknown'
 
 /** `silent` has repeated: ../probes/repeats.ts. */
 export type Result = 'answers' | 'silent' | 'untried'
@@ -12,7 +12,7 @@ export type Verdict = 'as-expected' | 'as-planned' | 'broken' | 'unknown'
 const changes = {
   owner: 'the owner accepted the change, or made it',
   moved: 'its Service has another address',
-  foretold: 'Cilium closes it by its nature',
+  foretold: 'the plan has announced it',
   'read-differently': 'Cilium reads a policy differently',
   forbidden: 'policies forbid it',
   allowed: 'policies allow it',
@@ -28,6 +28,7 @@ type Doubt =
   | 'one-sample'
   | 'out-of-reach'
   | 'unsettled'
+  | 'as-before'
 
 export interface Edit {
   reason: keyof typeof changes | Doubt
@@ -41,7 +42,7 @@ export const whyOf = ({ reason, why }: Edit): string =>
   why ?? (changes as Partial<Record<Edit['reason'], string>>)[reason] ?? 'its result proves nothing'
 
 export const isAsExpected = (should: Should, result: Result): boolean =>
-  result === (should === 'stay closed' ? 'silent' : 'answers')
+  should === 'either' || result === (should === 'stay closed' ? 'silent' : 'answers')
 
 export function verdictOf(should: Should, result: Result, edit: Edit | null): Verdict {
   if (isAsExpected(should, result)) return 'as-expected'

@@ -8,19 +8,14 @@ import { pathKinds, type TrafficPath } from '../probes/facts.ts'
 import { mostIngressRequests } from '../probes/ingresses.ts'
 import { about, type Check, firstFew } from '../steps/finding.ts'
 import { isBroken, type Judged } from './judge.ts'
-import { edited, forEachWhy, ifAny, intendedFindings, orAccept } from './wording.ts'
+import type { Explain } from './known-causes.ts'
+import { countOf, pathsText } from './path-text.ts'
+import { edited, forEachWhy, ifAny, intendedFindings } from './wording.ts'
 
 type Way = Judged<'way'>
 
-/** Why a path is lost, where the facts show it. */
-export interface Cause {
-  says: string
-  fix: string
-}
-export type Explain = (lost: TrafficPath) => Cause | null
-
 /** `look`: where to begin if the cause is not known. */
-const subjects: Record<TrafficPath['kind'], { check: Check; look: string }> = {
+export const subjects: Record<TrafficPath['kind'], { check: Check; look: string }> = {
   'pod-to-node': {
     check: about('way-pod-to-node', 'pods reach the nodes'),
     look: "look at the node's firewall: it must allow the pod range",
@@ -52,43 +47,7 @@ const subjects: Record<TrafficPath['kind'], { check: Check; look: string }> = {
   },
 }
 
-export const sourceText = ({ from }: Pick<TrafficPath, 'from'>): string =>
-  from === outside ? 'your machine' : from === 'api-server' ? 'the API server' : from.replace(/^node:/, '')
-
-export function outcomeText({ kind, address, outcome, status }: TrafficPath): string {
-  if (status !== undefined) return `HTTP ${status}`
-  return kind === 'ingress' && address === null ? 'this cluster has no such address to test' : outcome
-}
-
-/** `host port of edge/gate at 192.0.2.7:443 (timeout from s1, s2)`, once for each destination and outcome. */
-function listed(paths: readonly TrafficPath[], outcomeOf = outcomeText): string {
-  const placeOf = ({ what, address, port }: TrafficPath) => (address === null ? what : `${what} at ${address}:${port}`)
-  const groups = Map.groupBy(paths, (one) => `${placeOf(one)} ${outcomeOf(one)}`)
-  return firstFew(
-    [...groups.values()].flatMap((group) =>
-      group.slice(0, 1).map((one) => `${placeOf(one)} (${outcomeOf(one)} from ${firstFew(group.map(sourceText))})`),
-    ),
-  )
-}
-
-const workedBefore = (paths: readonly Way[]): string =>
-  `${paths.length} worked before and ${paths.length === 1 ? 'does' : 'do'} not work now: ${listed(paths)}`
-
 const checkOf = ([first]: readonly Way[]): Check => subjects[first?.kind ?? 'load-balancer'].check
-
-/** One cause is one finding, whatever it cuts off. */
-function lostFindings(lost: readonly Way[], explain: Explain): Finding[] {
-  const explained = lost.map((path) => ({ path, cause: explain(path) }))
-  return [...Map.groupBy(explained, ({ path, cause }) => cause?.says ?? path.kind).values()].flatMap((group) =>
-    group.slice(0, 1).map(({ path, cause }) => {
-      const paths = group.map((one) => one.path)
-      return checkOf(paths).blocks(
-        cause ? `${cause.says}. ${workedBefore(paths)}` : `${workedBefore(paths)}. The cause is not known`,
-        `${cause?.fix ?? subjects[path.kind].look}. ${orAccept(paths)}`,
-      )
-    }),
-  )
-}
 
 const plannedFindings = (ways: readonly Way[]): Finding[] => [
   ...[...Map.groupBy(edited(ways, 'owner'), ({ edit }) => edit?.why).values()].flatMap((some) =>
@@ -96,14 +55,8 @@ const plannedFindings = (ways: readonly Way[]): Finding[] => [
   ),
   ...forEachWhy(edited(ways, 'forbidden'), (why, some) =>
     checkOf(some).warns(
-      `${why}. ${workedBefore(some)}`,
+      `${why}. ${countOf(some)}: ${pathsText(some)}`,
       'if an application needs these connections, allow them. To see what changed under Cilium: migrate policies',
-    ),
-  ),
-  ...forEachWhy(edited(ways, 'foretold'), (why, some) =>
-    about('foretold-paths', 'pods reach NodePorts, host ports and external addresses').warns(
-      `as the plan announced, ${why}: ${firstFew(some.map(({ from, what, address, port }) => `${from} -> ${what} at ${address}:${port}`))}`,
-      "let pods use the Service's own name: docs/traffic.md",
     ),
   ),
   ...forEachWhy(edited(ways, 'moved'), (why) => addressesMoved.fine(`${why}, as the plan announced`)),
@@ -124,7 +77,7 @@ function findingsOfKind(kind: TrafficPath['kind'], ways: readonly Way[], explain
     ...ifAny(ways.some(isBroken) ? [] : kept, () => check.fine(`${kept.length} worked before, and still work`)),
     ...ifAny(failing, () =>
       check.unsure(
-        `${failing.length === 1 ? '1 fails, and was' : `${failing.length} fail, and were`} not seen to work before: ${listed(failing)}${cause ? `. ${cause.says}` : ''}`,
+        `${failing.length === 1 ? '1 fails, and was' : `${failing.length} fail, and were`} not seen to work before: ${pathsText(failing)}${cause ? `. ${cause.says}` : ''}`,
         `if these paths should work, ${cause?.fix ?? look}`,
       ),
     ),
@@ -134,20 +87,10 @@ function findingsOfKind(kind: TrafficPath['kind'], ways: readonly Way[], explain
 /** What did not work before blocks nothing, and is not called fine. Ports that must stay closed: door-findings.ts */
 export function wayFindings(all: readonly Way[], explain: Explain): Finding[] {
   const ways = all.filter(({ should }) => should !== 'stay closed')
-  const { lost = [], withdrawn = [] } = Object.groupBy(ways.filter(isBroken), (one) =>
-    one.isWithdrawn ? 'withdrawn' : 'lost',
-  )
   const gone = ways.filter(
     ({ should, verdict, result }) => should === 'answer' && verdict === 'unknown' && result === 'untried',
   )
   return [
-    ...lostFindings(lost, explain),
-    ...ifAny(withdrawn, () =>
-      subjects['load-balancer'].check.blocks(
-        `the Services no longer have these addresses: ${firstFew([...new Set(withdrawn.map(({ what, address }) => `${what} (${address})`))])}`,
-        `${subjects['load-balancer'].look}. ServiceLB's pods are kube-system/svclb-*. ${orAccept(withdrawn)}`,
-      ),
-    ),
     ...plannedFindings(ways),
     ...pathKinds.flatMap((kind) =>
       findingsOfKind(
@@ -162,13 +105,13 @@ export function wayFindings(all: readonly Way[], explain: Explain): Finding[] {
       ),
       (some) =>
         fromOutside.unsure(
-          `your machine does not reach ${some.length} addresses, and no record shows that it did before: ${listed(some)}`,
+          `your machine does not reach ${some.length} addresses, and no record shows that it did before: ${pathsText(some)}`,
           tryYourself,
         ),
     ),
     ...ifAny(gone, () =>
       about('ways-tried-again', 'all traffic paths that worked were tested again').warns(
-        `${gone.length} of the traffic paths that worked could not be tested again, because a pod or an object is gone or not ready: ${listed(gone, () => 'not tested')}`,
+        `${gone.length} of the traffic paths that worked could not be tested again, because a pod or an object is gone or not ready: ${pathsText(gone)}`,
         'make sure that this is intended',
       ),
     ),

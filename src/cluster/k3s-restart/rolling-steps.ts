@@ -11,6 +11,7 @@ import { servicesKept, servicesReleased } from '../gentle-restart/services-kept.
 import { k3sFlags } from '../k3s/flags.ts'
 import { kubeProxyRuns, serviceLbRuns, withoutKubeProxy, withoutServiceLb } from '../k3s/service-flags.ts'
 import { addressesAway } from '../load-balancer/outage.ts'
+import { announcements } from '../steps/announcements.ts'
 import { type PlanningContext, policies, rollbackOnly, type StepTable, withOptions } from '../steps/declare.ts'
 import { type ChangeBody, minutes, nodesOfRole, onNodes } from '../steps/step.ts'
 import { inWaves } from '../waves/in-waves.ts'
@@ -26,8 +27,6 @@ interface Rolling {
   /** An earlier step of this run edits the same files. */
   again?: true
   pointOfNoReturn?: string
-  /** Some pairs may not connect until a later step, so probes can't judge a wave. */
-  breaksPairs?: true
   /** Cilium's agents pause their watches of the API after the restart, and no keeper holds new pods back meanwhile. */
   dropsNewPods?: true
 }
@@ -36,8 +35,6 @@ const policiesOff: Rolling = {
   title: 'Switch the policy controller off in K3s',
   flags: { 'disable-network-policy': 'true' },
   flannel: true,
-  // kube-router's frozen rules refuse new pods.
-  breaksPairs: true,
 }
 
 const flannelOff: Rolling = {
@@ -68,7 +65,6 @@ const serviceLbOff: Rolling = {
   flags: withoutServiceLb,
   flannel: false,
   again: true,
-  breaksPairs: true,
   dropsNewPods: true,
 }
 
@@ -76,13 +72,13 @@ type Role = 'server' | 'agent'
 
 const isAlone = ({ nodes }: Inventory) => nodes.filter(({ role }) => role === 'server').length === 1
 
-const inTurn = ({ flags, breaksPairs }: Rolling, role: Role, context: PlanningContext) =>
+const inTurn = ({ flags }: Rolling, role: Role, context: PlanningContext) =>
   ({
     why: 'K3s reads flags only when it starts.',
     targets: (facts: Facts) => nodesOfRole(facts, role, context.inventory.lifeboat),
     order: 'serial',
     waves: inWaves(context.inventory, {
-      check: breaksPairs ? 'health' : 'probes',
+      isChecked: true,
       followsRestarts: role === 'agent',
       limit: isPlannedWithoutWaves(context) ? 1 : undefined,
     }),
@@ -107,6 +103,7 @@ const setFlags =
     operation: bind(k3sFlags, () => ({ flags, ...(again ? { again } : {}) })),
     risk: 'none until K3s restarts',
     timeoutMs: minutes(2),
+    checksFirst: true,
     ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),
   })
 
@@ -148,6 +145,7 @@ const restartServers =
     title: isAlone(context.inventory)
       ? 'Restart K3s on the server'
       : 'Restart K3s on the servers, one after the other, the lifeboat last',
+    checksFirst: true,
     risk: 'a server may not come up again. The run then stops',
     availability: membersUp((count) => `${count - 1} of ${count} while one restarts`),
     outage: outageOf(rolling, context),
@@ -179,9 +177,6 @@ const holding =
   <Step extends ChangeBody>(step: (context: PlanningContext) => Step) =>
   (context: PlanningContext): Step =>
     holdingNewPods(step(context), 'K3s')
-
-const exposureIfClosed =
-  'no policy protects pods that start on a node before it moves. Pods of a node that is moving are open to each other for some seconds. The rules that kube-router left protect all other pods'
 
 const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial', timeoutMs: minutes(3) } as const
 
@@ -215,7 +210,8 @@ export const rollingSteps = {
   'policies-off-flags': setFlags(policiesOff),
   'policies-off-servers': withOptions({ policies }, (given) => ({
     ...restartServers(policiesOff)(given),
-    ...(given.policies === 'closed' ? { exposure: exposureIfClosed } : {}),
+    risk: `a server may not come up again. The run then stops. Until its rules are removed, ${announcements['stale-refusals']}`,
+    ...(given.policies === 'closed' ? { exposure: announcements['flannel-pods-open'] } : {}),
   })),
   'policies-off-agents': restartAgents(policiesOff),
 

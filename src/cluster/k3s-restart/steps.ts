@@ -52,7 +52,9 @@ export const k3sSteps = {
     }),
   ),
 
-  'stop-agents': withOptions({ flannel }, ({ inventory, flannel: { when } }) => ({
+  'stop-agents': withOptions({ flannel }, ({ inventory, flannel: { when, flannel } }) => ({
+    // The way to flannel is for a cluster whose traffic is broken, too.
+    ...(!flannel && { checksFirst: true }),
     ...onNodes(() => named(inventory, 'agent')),
     title: 'Stop K3s on the agents',
     why: 'K3s agents read the new flags only when they start.',
@@ -64,8 +66,9 @@ export const k3sSteps = {
     availability: allVote,
   })),
 
-  'stop-servers': withOptions({ flannel }, ({ inventory, facts, flannel: { when } }) => ({
+  'stop-servers': withOptions({ flannel }, ({ inventory, facts, flannel: { when, flannel } }) => ({
     kind: 'change',
+    ...(!flannel && named(inventory, 'agent').length === 0 && { checksFirst: true }),
     title: isAlone(inventory)
       ? 'Stop K3s on the server'
       : 'Stop K3s on the servers, one after the other, the lifeboat last',

@@ -49,3 +49,12 @@ export function nodePortsOf(facts: Facts): PortRange {
 /** The end of the full names of Services. */
 export const clusterDomain = (facts: Facts): string =>
   facts.nodes[nodesOfRole(facts, 'server')[0] ?? '']?.k3s.flags['cluster-domain']?.value || 'cluster.local'
+
+/** Whether the servers' files disable ServiceLB, and one of them has not restarted since. */
+export const isServiceLbGoing = (facts: Facts): boolean =>
+  !serviceLbRuns(facts) &&
+  facts.kube.nodes.some(
+    ({ name, annotations }) =>
+      facts.nodes[name]?.unit.role === 'server' &&
+      !/[",=]servicelb[",]/.test(annotations['k3s.io/node-args'] ?? '"servicelb"'),
+  )

@@ -66,6 +66,7 @@ export const loadBalancerSteps = {
     title: 'Switch MetalLB off',
     why: "Only one program may give addresses to Services. MetalLB's objects stay for a rollback.",
     operation: bind(metalLbOff, () => undefined),
+    checksFirst: true,
     risk: 'a new Service gets no address until the next step',
     afterwards: () =>
       'Cilium assigns and announces the LoadBalancer addresses. MetalLB is switched off, and still installed',

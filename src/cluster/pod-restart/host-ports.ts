@@ -65,6 +65,13 @@ export async function withHostPortsUpdated(
   for (const end of await Promise.allSettled([working, follow()])) if (end.status === 'rejected') throw end.reason
 }
 
+/** A run that was killed just after the node's last pod had moved leaves such a rule. */
+export const hasRuleInTheWay = (node: NodeFacts | undefined): boolean =>
+  node !== undefined &&
+  hostPortsOf(node).some(
+    ({ sandbox, isInTheWay }) => isInTheWay && node.sandboxes?.every(({ id, ready }) => id !== sandbox || !ready),
+  )
+
 async function remove(world: World, node: NodeFacts, rules: readonly HostPort[], task: TaskContext): Promise<void> {
   const ids = new Set(rules.map(({ sandbox }) => sandbox))
   if (ids.size > 0) await purge(world, node.name, hostPortsOfSandboxes(ids), task, node)

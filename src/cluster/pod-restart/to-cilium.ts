@@ -15,6 +15,7 @@ import { namespacedName } from '../pods/namespaced-name.ts'
 import { firstFew } from '../steps/finding.ts'
 import { onRollback } from '../steps/on-rollback.ts'
 import type { World } from '../steps/world.ts'
+import { hasRuleInTheWay } from './host-ports.ts'
 import { readLeftovers, removeLeftovers } from './pod-leftovers.ts'
 import {
   changeOf,
@@ -75,11 +76,11 @@ async function waitUntilMoved(
 
 export const podsRecreated: Operation<Facts, World, { move: Move }, PodsChange> = {
   name: 'pods.recreated',
-  reads: ['sandboxes', 'kube'],
+  reads: ['sandboxes', 'kube', 'netfilter'],
   diff(facts, target, { move }) {
     const left = sandboxesOn(facts, target, 'flannel', move)
     const isKnown = facts.nodes[target]?.sandboxes !== null
-    return isKnown && left.length === 0 ? null : changeOf(facts, target, left)
+    return isKnown && left.length === 0 && !hasRuleInTheWay(facts.nodes[target]) ? null : changeOf(facts, target, left)
   },
   predict: withoutSandboxes,
   // Pods come and go between plan and run. That all of them move is what was planned.

@@ -4,10 +4,11 @@ import { podsOnCilium } from '../cilium/carried-pods.ts'
 import { guardedRules } from '../cleanup/guarded-steps.ts'
 import { purgedForGood } from '../cleanup/purge.ts'
 import { flannelRuns } from '../flannel/flags.ts'
-import { pairsKeptWithin, trafficKept } from '../judge/checks.ts'
+import { trafficGate } from '../judge/waiting.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { nodeCordoned } from '../pods/node-cordoned.ts'
 import { guardedAgents } from '../release/guarded-steps.ts'
+import { announcements } from '../steps/announcements.ts'
 import {
   nodesFor,
   type PlanningContext,
@@ -41,7 +42,7 @@ function cordoning({ inventory, facts, wave }: PlanningContext & { wave: Wave },
  * a packet from the other network, so a pod that a policy selects refuses it.
  */
 const networksApart = (inventory: Inventory) => ({
-  what: 'connections between pods on flannel and pods on Cilium, if a policy selects one of them. This includes DNS',
+  what: announcements['networks-apart'],
   expectedMs: waves({ inventory }).length * waveMs,
 })
 
@@ -95,20 +96,21 @@ export const waveSteps = {
     }),
   ),
 
-  moved: withOptions({ wave, policies }, ({ inventory: { cilium }, wave, policies }) => ({
-    kind: 'gate',
-    title: `Every pod of the wave is on Cilium, and connections that worked before work now, ${policies === 'closed' ? 'within each network' : 'across both networks'}`,
-    why: 'Each pod is checked, and new connections are opened both ways from inside pods.',
-    reads: ['kube', 'sandboxes', 'network', 'etcd', 'reachability'],
-    check: (facts, records) => [
-      ...podsOnCilium(facts, cilium.move, cilium.tunnelPort, wave.nodes),
-      ...clusterHealthy(facts),
-      ...(policies === 'closed'
-        ? pairsKeptWithin(records.before, facts, cilium.podCidr)
-        : trafficKept(records.before, facts, ['reachability'], { ifOpened: 'warns' })),
-    ],
-    timeoutMs: minutes(5),
-  })),
+  moved: withOptions({ wave, policies }, ({ inventory, wave, policies }) => {
+    const [{ move, tunnelPort }, gate] = [inventory.cilium, trafficGate(inventory, wave.nodes)]
+    return {
+      ...gate,
+      title: `Every pod of the wave is on Cilium, and connections that worked before work now, ${policies === 'closed' ? 'within each network' : 'across both networks'}`,
+      why: 'Each pod is checked, and new connections are opened both ways from inside pods.',
+      reads: [...gate.reads, 'etcd'],
+      check: (facts, ...rest) => [
+        ...podsOnCilium(facts, move, tunnelPort, wave.nodes),
+        ...clusterHealthy(facts),
+        ...gate.check(facts, ...rest),
+      ],
+      timeoutMs: minutes(5),
+    }
+  }),
 
   uncordon: withOptions({ wave }, (given) => ({
     ...cordoning(given, { cordoned: false }),

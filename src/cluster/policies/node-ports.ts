@@ -3,10 +3,12 @@
  * sender by the node's address that it calls, and a receiver by the source that is left after masquerading
  * (docs/traffic.md). Pure.
  */
+
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import { announcements } from '../steps/announcements.ts'
 import { about, firstFew, orFine, unlessUnused } from '../steps/finding.ts'
 import { labelled } from './checks.ts'
 import { kubeRouter } from './enforcers.ts'
@@ -96,7 +98,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
         facts,
         ({ via }) => via === 'node' || via === 'external-address',
         check.warns(
-          `clients of NodePorts, host ports and external addresses may be refused or allowed differently from today, because policies will see another source address: ${firstFew(guarded)}`,
+          `${announcements['other-source']}: ${firstFew(guarded)}`,
           `let pods use the Service's own name${others.length > 0 ? `. For clients outside, ${local(others)}` : ''}`,
         ),
       ),
@@ -105,7 +107,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
         facts,
         ({ client, via }) => client.kind === 'workload' && via === 'node',
         check.warns(
-          `egress policies that allow a pod will no longer allow its NodePorts and host ports: ${firstFew(allowing)}`,
+          `on Cilium, ${announcements['egress-to-node-ports']}: ${firstFew(allowing)}`,
           "let these pods use the Service's own name",
         ),
       ),

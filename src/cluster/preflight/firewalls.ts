@@ -1,6 +1,8 @@
 /** What ufw and firewalld do with a packet, and the commands that make them let it in. Pure. */
+
 import { isInCidr } from '../facts/cidr.ts'
 import type { NodeFacts } from '../facts/facts.ts'
+import { forFirewalld } from '../firewall/firewall.ts'
 import type { FirewallFacts } from '../host/firewall.ts'
 
 /*
@@ -93,9 +95,6 @@ interface Wording {
   /** The options of one firewall-cmd. */
   firewalld(zones: readonly Zone[], stopped: Packet): string[]
 }
-
-/** For now and for later. A reload would empty iptables: policies are then open until kube-router's next sync. */
-export const forFirewalld = (option: string): string => `firewall-cmd ${option} && firewall-cmd --permanent ${option}`
 
 /** The commands for each firewall that stops one of the packets. */
 function commandsFor({ firewall }: NodeFacts, packets: readonly Packet[], wording: Wording): string {

@@ -5,6 +5,7 @@ import { apiAddress, type Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
 import { localApi } from '../k3s/checks.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
+import { announcements } from '../steps/announcements.ts'
 import { about, firstFew, onEachNode, orFine, readAgain, unlessUnused } from '../steps/finding.ts'
 import { dangerousWithTunnel } from '../values/routing-checks.ts'
 import { routingOf } from '../values/routing-values.ts'
@@ -99,7 +100,7 @@ export function localServices(facts: Facts): Finding[] {
       ({ client, via }) => client.kind === 'workload' && (via === 'external-address' || via === 'node'),
       here.harms(
         localAddressNames(found),
-        `after the move, pods reach the external addresses and NodePorts of ${firstFew(found.map(namespacedName))} only from nodes that run a pod of that Service. Single sign-on and cert-manager's self-check call such addresses`,
+        `after the move, ${announcements['local-on-new-range']}: ${firstFew(found.map(namespacedName))}. Single sign-on and cert-manager's self-check call such addresses`,
         'run a pod of each of these Services on every node, or set cilium.podCidr in the inventory to keep',
       ),
     ),

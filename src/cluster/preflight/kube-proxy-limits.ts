@@ -13,6 +13,7 @@ import { namespacedName } from '../pods/namespaced-name.ts'
 import { needsPacketServices, packetServiceUsers } from '../pods/packet-services.ts'
 import { blocksOf } from '../policies/ends.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
+import { announcements } from '../steps/announcements.ts'
 import { about, firstFew, namesOf, orFine, unlessUnused } from '../steps/finding.ts'
 import { balancesInPods } from '../values/datapath.ts'
 import { devicesOf } from '../values/devices.ts'
@@ -144,7 +145,7 @@ const externalIps: Limit = (facts, values) => {
     ({ client, via }) => client.kind !== 'network' && via === 'external-address',
     check.harms(
       namesOf('external-ip', lost.map(namespacedName)),
-      `nodes will reach these externalIPs only if your network routes the addresses back to a node. ${forPods}, the same applies to pods: ${named(lost)}`,
+      `${announcements['external-ips']}. So nodes will reach these externalIPs only if your network routes the addresses back to a node. ${forPods}, the same applies to pods: ${named(lost)}`,
       "let these clients use the Service's ClusterIP. For a Service without externalTrafficPolicy: Local, bpf.disableExternalIPMitigation: true restores kube-proxy's behaviour",
     ),
   )

@@ -12,6 +12,7 @@ import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns, serviceLbRuns } from '../k3s/service-flags.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { guardedDoors } from '../policies/node-ports.ts'
+import { announcements } from '../steps/announcements.ts'
 import { about, firstFew, namesOf, orFine, readAgain, unlessUnused } from '../steps/finding.ts'
 import { servicesAtNodes } from '../values/node-addresses.ts'
 
@@ -48,13 +49,12 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
     ...harm(
       hasFault ? balanced : [],
       (names) =>
-        `with Cilium ${cilium.version} beside kube-proxy, pods will reach the load balancer addresses of Services with externalTrafficPolicy: Local only from nodes that run one of their pods (cilium#47204): ${names}. Single sign-on and cert-manager's self-check call such addresses`,
+        `with Cilium ${cilium.version} beside kube-proxy, ${announcements['local-addresses']} (load balancer addresses, cilium#47204): ${names}. Single sign-on and cert-manager's self-check call such addresses`,
       `set cilium.version in the inventory to ${patchesLeavingBalancers} or a later patch release, or run a pod of each of these Services on every node`,
     ),
     ...harm(
       local.filter(({ externalIps }) => externalIps !== undefined),
-      (names) =>
-        `pods will reach the externalIPs of Services with externalTrafficPolicy: Local only from nodes that run one of their pods: ${names}`,
+      (names) => `on Cilium, ${announcements['local-addresses']} (externalIPs): ${names}`,
       "let pods use the Service's own name, or run a pod of each of these Services on every node",
     ),
   ]

@@ -118,9 +118,9 @@ async function tryRound(
  * A size counts as lost only if that repeats.
  * @throws FailedError if a node does not answer
  */
-export async function readDatagrams(nodes: Nodes, facts: Facts): Promise<Datagrams[]> {
+export async function tryDatagrams(nodes: Nodes, facts: Facts, paths: readonly DatagramPath[]): Promise<Datagrams[]> {
   const [first, ...later] = attemptsOfRounds
-  let all = await tryRound(nodes, facts, chooseDatagrams(facts), first)
+  let all = await tryRound(nodes, facts, paths, first)
   for (const count of later) {
     const lossy = all.flatMap((one) => {
       const sentBytes = one.sentBytes.filter((bytes) => one.arrivedBytes?.includes(bytes) === false)
@@ -137,3 +137,6 @@ export async function readDatagrams(nodes: Nodes, facts: Facts): Promise<Datagra
   }
   return all
 }
+
+export const readDatagrams = (nodes: Nodes, facts: Facts): Promise<Datagrams[]> =>
+  tryDatagrams(nodes, facts, chooseDatagrams(facts))

@@ -181,8 +181,22 @@ export const probedSchema = z.object({
       results: z.array(pathSchema.omit({ ipv6: true }).extend({ result: z.enum(largeResults) })),
     }),
   ),
+  /** Whether a datagram to the tunnel's port passes the other node's firewall. Only between nodes where nothing else has passed. */
+  tunnels: z
+    .array(z.object({ fromNode: z.string(), toNode: z.string(), port: z.number(), isOpen: z.boolean() }))
+    .exactOptional(),
 })
 export type ProbedState = z.infer<typeof probedSchema>
+
+/** A bare sandbox that a check has started on a node. */
+export interface NewPod {
+  node: string
+  /** Why none was started, and why it got no network. */
+  untried: string | null
+  failure: string | null
+  /** `to` as in a pair, or `itself` for the node's connection to the sandbox. */
+  paths: { to: string; port: number; outcome: (typeof attemptClasses)[number] }[]
+}
 
 declare module '../facts/facts.ts' {
   interface Facts {
@@ -201,5 +215,7 @@ declare module '../facts/facts.ts' {
     ended?: string[]
     /** As `ways`. null: the cluster is not migrated. */
     probed?: ProbedState | null
+    /** Only just after a check has read them, and never saved. */
+    newPods?: NewPod[]
   }
 }

@@ -48,7 +48,7 @@ export interface Target {
    * For DNS with the name to ask for: `dns:example.org`. `forbidden`: as `tcp`, but a handshake alone is no connection.
    * `wary`: as `tcp`, but never with a whole connection.
    */
-  kind: ProbeKind | 'forbidden' | 'wary' | `dns:${string}`
+  kind: ProbeKind | 'forbidden' | 'wary' | 'ping' | `dns:${string}`
 }
 
 export const pairId = ({ from, to, port, ipv6 }: Path): string => `${from}>${to}:${port}${ipv6 ? '/ipv6' : ''}`

@@ -115,3 +115,12 @@ export function legsOf(path: AnyPath, facts: Facts): Flow[][] {
   const end = scheme === 'load-balancer' ? endAt(name, facts) : nodeEnd(name, facts)
   return [leg(sources, [{ end, port: path.port }]), ...legs, leg([nodeEnd(node, facts)], hops[0]?.backends)]
 }
+
+/** Its client and all that may answer it, if they are pods with a network of their own. */
+export const podsOn = (path: AnyPath, facts: Facts): KubePod[] =>
+  [
+    podOf(facts, path.from),
+    ...hopsOf(path, facts).flatMap(({ backends }) =>
+      backends.map(({ end }) => (end.kind === 'pod' ? end.pod : undefined)),
+    ),
+  ].filter((pod): pod is KubePod => pod !== undefined && !pod.hostNetwork)

@@ -66,7 +66,25 @@ export const probeRequests = {
     z.object({ uid: z.string(), address, port: z.int(), networkWithinMs: ms, forMs: ms }),
     attempts,
   ),
-  /** Whether 6,000 bytes are acknowledged. An MTU that is too large lets handshakes and short answers through, but never these. */
+  /** Starts a bare sandbox under the name of a pod, with the first CNI configuration in `networks`, and tries the targets from there. */
+  'try-new-pod': request(
+    z.object({
+      token,
+      networks: z.string(),
+      plugins: z.string(),
+      namespace: z.string(),
+      name: z.string(),
+      targets,
+      withinMs: ms,
+      attemptMs: ms,
+    }),
+    /** `failure`: why it got no network, or empty. The attempt from the node to the sandbox has an empty id. */
+    attempts.extend({ failure: z.string().max(300) }),
+  ),
+  /**
+   * Whether 6,000 bytes are acknowledged. An MTU that is too large lets handshakes and short answers through, but never these.
+   * A target of the kind `ping` gets a ping that fills the route's MTU instead.
+   */
   'large-packets': request(
     z.object({ targets }),
     z.object({ results: z.array(z.object({ id: z.string(), result: z.enum(largeResults) }).meta({ go: 'Large' })) }),
@@ -92,7 +110,7 @@ export const probeRequests = {
     }),
   ),
 
-  /** A table of nftables in each pod counts and drops the datagrams that begin with its marks, of 16 characters each. */
+  /** A table of nftables in each pod, or in the node, counts and drops the datagrams that begin with its marks, of 16 characters each. */
   'expect-datagrams': request(
     z.object({ ...held, isIpv6: z.boolean(), sinks: z.array(sink) }),
     z.object({ expecting: z.array(z.string()) }),

@@ -4,7 +4,7 @@ import { agentErrors } from '../cilium/agent-logs.ts'
 import { noMoveInPlace } from '../cilium/standing-checks.ts'
 import { lifeboatAnswers, nodesAnswer, silentNodes } from '../guard/checks.ts'
 import { formerGuardsEnded } from '../guard/former-guards.ts'
-import { dnsReached } from '../judge/policy-findings.ts'
+import { trafficGate } from '../judge/waiting.ts'
 import { k3sRunning } from '../k3s/checks.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { managerPaused } from '../release/ownership.ts'
@@ -86,14 +86,13 @@ export const recoverySteps = {
     timeoutMs: minutes(5),
   })),
 
-  'dns-answers': {
-    kind: 'gate',
+  /** This run has no record, so the check can judge only the DNS. */
+  'dns-answers': ({ inventory }) => ({
+    ...trafficGate(inventory, []),
     title: "The cluster's DNS answers pods",
     why: 'The run sends DNS queries from inside pods.',
-    reads: ['kube', 'sandboxes', 'reachability'],
-    check: dnsReached,
     timeoutMs: minutes(5),
-  },
+  }),
 
   'what-next': {
     kind: 'gate',

@@ -2,20 +2,22 @@
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../facts/facts.ts'
 import { flowNameOf } from '../pods/workload.ts'
-import { sourcesOf } from '../probes/representatives.ts'
+import { selecting, sourcesOf } from '../probes/representatives.ts'
 import type { PlanningContext } from '../steps/declare.ts'
 
-/** For each kind of traffic, the nodes whose pods have it: they serve a Service, or call a machine outside the cluster. */
+/** For each kind of traffic, the nodes whose pods have it: they serve a Service, call a machine outside the cluster, or a policy guards them. */
 function nodesWithTraffic(facts: Facts): Set<string | null>[] {
   const { kube, flows } = facts
   const pods = kube.pods.filter(({ ready, hostNetwork }) => ready && !hostNetwork)
   const byNamespace = Map.groupBy(pods, ({ namespace }) => namespace)
+  const policies = Map.groupBy(kube.policies, ({ namespace }) => namespace)
   // Of each workload, the probes use one pod.
   const clients = Map.groupBy(sourcesOf(facts), flowNameOf)
   const callers = flows?.flows.filter(({ host, answered }) => host && answered) ?? []
   return [
     kube.services.flatMap((one) => podsBehind(byNamespace.get(one.namespace) ?? [], one)),
     callers.flatMap(({ client }) => clients.get(client.name)?.[0] ?? []),
+    pods.filter((pod) => selecting(policies.get(pod.namespace) ?? [], pod).length > 0),
   ].map((some) => new Set(some.map(({ node }) => node)))
 }
 

@@ -5,7 +5,7 @@ import { guardedRules } from '../cleanup/guarded-steps.ts'
 import { purgedForGood } from '../cleanup/purge.ts'
 import { refusalsGone, refusalsGoneOnRollback } from '../cleanup/stale-refusals.ts'
 import { flannelRuns } from '../flannel/flags.ts'
-import { trafficKept } from '../judge/checks.ts'
+import { isHopeless, trafficGate } from '../judge/waiting.ts'
 import { clusterHealthy } from '../k3s/cluster-health.ts'
 import { flagsInForce } from '../k3s/flag-checks.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
@@ -16,6 +16,7 @@ import {
   type PlanningContext,
   rollbackOnly,
   type StepTable,
+  type Wave,
   withOptions,
 } from '../steps/declare.ts'
 import { about } from '../steps/finding.ts'
@@ -41,23 +42,17 @@ const staleRefusals = {
   timeoutMs: minutes(2),
 } as const
 
-const tried = {
-  kind: 'gate',
-  why: 'New connections are opened to each kind of address.',
-  timeoutMs: minutes(2),
-} as const
-
-const served = ['reachability', 'entrances', 'doors', 'exits'] as const
-
-export const servedAsBefore = (): GateBody => ({
-  ...tried,
-  title: 'Traffic works as before: between pods, and into and out of the cluster',
-  reads: ['kube', 'sandboxes', 'etcd', ...served],
-  check: (facts, { before }) => [
-    ...clusterHealthy(facts),
-    ...trafficKept(before, facts, served, { ifOpened: 'warns' }),
-  ],
-})
+/** After the agents of a wave have got new values. */
+export function servedAsBefore({ inventory, wave }: PlanningContext & { wave: Wave }): GateBody {
+  const gate = trafficGate(inventory, wave.nodes)
+  const tried = wave.number === 1 && wave.nodes.length === 1 ? wave.nodes[0] : undefined
+  return {
+    ...gate,
+    reads: [...gate.reads, 'etcd'],
+    check: (facts, ...rest) => [...clusterHealthy(facts), ...gate.check(facts, ...rest)],
+    isHopeless: (...given) => isHopeless(...given, tried),
+  }
+}
 
 export const kubeProxySteps = {
   'kube-proxy-rules': kubeProxyRules,
@@ -77,12 +72,7 @@ export const kubeProxySteps = {
     timeoutMs: minutes(2),
   },
 
-  'clients-served': {
-    ...tried,
-    title: 'Clients outside the cluster reach the same Services as before',
-    reads: ['kube', 'entrances'],
-    check: (facts, { before }) => trafficKept(before, facts, ['entrances']),
-  },
+  'clients-served': ({ inventory }) => trafficGate(inventory, []),
 
   /** For a run that ends with kube-router. */
   'services-served': withOptions({ includeUnreachable }, (given) => ({

@@ -70,6 +70,6 @@ export const nodesReachableSteps = {
       risk: "Cilium's agents restart. Pods stay connected, and policies stay enforced",
       afterwards: () => "Cilium's own pools give addresses only to Services with one of its loadBalancerClasses",
       timeoutMs: minutes(10) + context.inventory.nodes.length * 30_000,
-      takesMs: 20_000 + wavesTakeMs(inWaves(context.inventory, { check: 'nothing' }), context.facts, agentRestartMs),
+      takesMs: 20_000 + wavesTakeMs(inWaves(context.inventory, { isChecked: false }), context.facts, agentRestartMs),
     }),
 } satisfies StepTable

@@ -164,7 +164,7 @@ export const stageSteps = {
         takesMs: agentRestartMs,
         waves: given.stage.isAtOnce
           ? oneThenAll(given.inventory.canary)
-          : inWaves(given.inventory, { check: 'probes', isNumbered: true }),
+          : inWaves(given.inventory, { isChecked: true, isNumbered: true }),
         ...(given.stage.outage && given.wave.number === 1 && { outage: given.stage.outage }),
       },
       // With these values it could cut its node off again. The stage's rollback lets it start.

@@ -1,4 +1,5 @@
 /** Values with which Cilium enforces no NetworkPolicy. Pure. */
+import { parseYaml } from '../../base/yaml-text.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
 import { about, firstFew } from '../steps/finding.ts'
@@ -23,6 +24,12 @@ function keysThatOpen(values: Values): string[] {
     ...(args.includes(`--${flag}=${off}`) || (off === 'true' && args.includes(`--${flag}`)) ? ['extraArgs'] : []),
   ])
 }
+
+/** Whether the installed Cilium enforces none. Its ConfigMap lacks what `extraArgs` say. */
+export const hasPoliciesOff = ({ kube: { cilium } }: Facts): boolean =>
+  switches.some(([, flag, off]) => cilium.config?.[flag] === off) ||
+  (cilium.chart?.values.includes('extraArgs') === true &&
+    keysThatOpen(Object(parseYaml(cilium.chart.values))).length > 0)
 
 /**
  * @param start the values with which Cilium runs before these. Before the move, there are none

@@ -36,7 +36,7 @@ export const restartAgents = (
 ): Promise<void> =>
   eachWave(
     world,
-    inWaves(world.inventory, { check: 'nothing' }),
+    inWaves(world.inventory, { isChecked: false }),
     { left: nodes, begun: [], doneCount: 0, isRollback: true },
     task,
     (wave) => recreate(world, wave, task),
@@ -87,7 +87,7 @@ async function rollOut(world: World, { after }: CiliumChange, task: TaskContext)
   await holdWith(world, after, heldForWaves(after.values), task)
   const { left, begun } = await nodesLeft(world, after.values)
   const start = { left, begun, doneCount: names.length - left.length, isRollback: false }
-  await eachWave(world, inWaves(world.inventory, { check: 'probes' }), start, task, (wave) =>
+  await eachWave(world, inWaves(world.inventory, { isChecked: true }), start, task, (wave) =>
     recreateUnder(underGuard)(world, wave, task),
   )
   // Only the DaemonSet's strategy changes, which restarts nothing.
@@ -139,7 +139,7 @@ export function installedInWaves(
   { inventory, facts }: PlanningContext,
   step: Omit<ChangeBody, 'timeoutMs' | 'takesMs'>,
 ): ChangeBody {
-  const takesMs = 20_000 + wavesTakeMs(inWaves(inventory, { check: 'probes' }), facts, agentRestartMs)
+  const takesMs = 20_000 + wavesTakeMs(inWaves(inventory, { isChecked: true }), facts, agentRestartMs)
   const timeoutMs = minutes(15) + 3 * takesMs
   // The plan names the guards. The operation arms them itself, wave by wave.
   return { ...guardedAgents({ ...step, takesMs, timeoutMs }), operation: heldBack(step.operation) }

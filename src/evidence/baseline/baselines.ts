@@ -8,6 +8,7 @@ import { parseJson, untilFirstIssue } from '../../base/nesting.ts'
 import { ignoreInGit, makeFolder, syncFolder, writeDurably } from '../../engine/durable-file.ts'
 import { refuseLaterFormat, refuseOtherKind } from '../../engine/formats.ts'
 import { refuseOthers, refuseWritableByOthers } from '../../engine/own-file.ts'
+import type { Inventory } from '../../inventory/schema.ts'
 import { type Evidence, evidenceSchema } from './evidence.ts'
 
 /** `baseline`: saved by `migrate baseline`. `after`: saved by `migrate verify`, which compares it with a baseline. */
@@ -96,4 +97,15 @@ export async function readBaseline(path: string, cluster: string): Promise<Evide
   if (result.data.cluster !== cluster)
     throw new InputError(`the baseline ${path} is for the cluster ${result.data.cluster}, not for ${cluster}`, { next })
   return result.data
+}
+
+/** The cluster in the newest baseline. undefined: there is none. A plan needs none, and warns of a damaged one with its flows. */
+export async function storedBaseline({ stateDir, cluster }: Inventory): Promise<Evidence['facts'] | undefined> {
+  try {
+    const file = await openBaselines(stateDir, cluster.name).newest()
+    return file === null ? undefined : (await readBaseline(file, cluster.name)).facts
+  } catch (error) {
+    if (error instanceof InputError) return undefined
+    throw error
+  }
 }

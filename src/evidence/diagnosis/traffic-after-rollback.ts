@@ -2,7 +2,7 @@
 import { FailedError } from '../../base/errors.ts'
 import { isInTrial, isMigrated } from '../../cluster/cilium/standing.ts'
 import type { Facts } from '../../cluster/facts/facts.ts'
-import { dnsReached } from '../../cluster/judge/policy-findings.ts'
+import { checkTraffic } from '../../cluster/judge/check.ts'
 import { isComing } from '../../cluster/k3s/unit.ts'
 import { rollbackOnly, type StepTable } from '../../cluster/steps/declare.ts'
 import { onRollback } from '../../cluster/steps/on-rollback.ts'
@@ -17,14 +17,14 @@ import { verified, verifiedFamilies } from './verification.ts'
 const isOnCilium = (facts: Facts): boolean => isInTrial(facts) || isMigrated(facts)
 
 async function failures(world: World, task: TaskContext): Promise<Finding[]> {
-  const { before, now } = await world.compare(verifiedFamilies)
+  const { before, now } = await world.compare(verifiedFamilies())
   mustAnswer(now.kube)
   // A take-over has no record, or one that was made on Cilium.
   const isComparable = before !== undefined && isOnCilium(before) === isOnCilium(now)
-  if (isComparable) return verified(world.inventory, 'warns').check(now, { before }, {}).filter(isBlocking)
-  const found = dnsReached(now)
+  if (isComparable) return verified(world.inventory).check(now, { before }, {}).filter(isBlocking)
+  const found = checkTraffic(world.inventory, undefined, now, { waits: true })
   // It is the only test here, so silence would read as a pass.
-  const untested = found.find((one) => one.level === 'unknown' && !isBlocking(one))
+  const untested = found.find((one) => one.id === 'dns' && one.level === 'unknown' && !isBlocking(one))
   if (untested) await task.note('traffic not tested', untested.detail)
   return found.filter(isBlocking)
 }

@@ -1,27 +1,20 @@
 /** Whether the cluster works as before. `migrate verify` and the last gate of a run both ask this. */
 
-import { z } from 'zod'
 import { podsOnCilium } from '../../cluster/cilium/carried-pods.ts'
 import { agentsWhole } from '../../cluster/cilium/degraded.ts'
 import { firewallsNotBypassed } from '../../cluster/cilium/old-iptables.ts'
 import { isInTrial, isMigrated } from '../../cluster/cilium/standing.ts'
 import { leftoversGone } from '../../cluster/cleanup/flannel.ts'
-import type { Facts } from '../../cluster/facts/facts.ts'
+import type { Facts, FamilyName } from '../../cluster/facts/facts.ts'
 import { firewallKept } from '../../cluster/firewall/checks.ts'
-import { flowsStillWork, watchesFlows } from '../../cluster/flows/held.ts'
 import { roomLeft } from '../../cluster/host/disk-room.ts'
 import { movedPodsAlike } from '../../cluster/in-place/moved-pods.ts'
 import { newcomers } from '../../cluster/in-place/newcomers.ts'
 import { keepersWork } from '../../cluster/in-place/proof.ts'
 import { everyPodHasEndpoint, trialFinding } from '../../cluster/in-place/trial.ts'
-import { podsAwaited } from '../../cluster/judge/awaited-pods.ts'
-import { trafficKept } from '../../cluster/judge/checks.ts'
-import { judge, ofSort } from '../../cluster/judge/judge.ts'
-import { largePacketsCross } from '../../cluster/judge/large-packets.ts'
-import { recordedFamilies } from '../../cluster/judge/paths.ts'
-import { dnsAnswered, hostPortsLead, policiesEnforced } from '../../cluster/judge/policy-findings.ts'
+import { checkReads, checkTraffic } from '../../cluster/judge/check.ts'
+import { isHopeless } from '../../cluster/judge/waiting.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
-import { nodeAddress } from '../../cluster/probes/pairs.ts'
 import { failureKeepsCilium } from '../../cluster/release/failure-policy.ts'
 import { policyMapsFinding } from '../../cluster/release/policy-maps.ts'
 import { chartPodsReady } from '../../cluster/stages/checks.ts'
@@ -34,37 +27,23 @@ import { tunnelPortOf, valuesKept } from '../../cluster/values/lost-values.ts'
 import { nodesSparedNow } from '../../cluster/values/node-addresses.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import { causesIn } from './path-causes.ts'
 
 /** What `verification` needs of the cluster as it is now. */
-export const verifiedFamilies = [
-  'kube',
+export const verifiedFamilies = (changed: readonly string[] = []): FamilyName[] => [
+  ...checkReads(changed),
   'installation',
-  'k3s',
-  'sandboxes',
-  'netfilter',
-  'network',
   'cni',
   'endpoints',
   'agent',
   'host',
-  'firewall',
-  'handover',
   'moved',
-  ...recordedFamilies,
-  'probed',
-] as const
-
-interface Options {
-  /** The level of pairs that connect although policies forbid them. `warns` if nothing has to enforce policies. */
-  ifOpened: 'blocks' | 'warns'
-}
+]
 
 /** What must hold on every cluster whose pods are on Cilium, whatever was before. */
-function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened }: Options): Finding[] {
+function stateOf({ cilium }: Inventory, now: Facts): Finding[] {
   const isTrial = isInTrial(now)
   if (!isTrial && !isMigrated(now)) return []
-  const listed = [
+  return [
     ...valuesKept(now, cilium),
     ...failureKeepsCilium(now, 'warns'),
     ...podsOnCilium(now, cilium.move, tunnelPortOf(now, cilium.tunnelPort)),
@@ -75,50 +54,24 @@ function stateOf({ cilium }: Inventory, before: Facts, now: Facts, { ifOpened }:
     ...agentsWhole(now),
     ...roomLeft(now),
   ]
-  const { probed } = now
-  if (!probed) return listed
-  const [judged, causeOf] = [judge(before, now, ['probed']), causesIn(cilium, before, now)]
-  return [
-    ...listed,
-    ...policiesEnforced(judged, ifOpened),
-    ...dnsAnswered(ofSort(judged, 'dns')),
-    ...(before.ways
-      ? []
-      : hostPortsLead(ofSort(judged, 'host-port'), ({ from, fromNode, to, toNode, port, pod }) =>
-          causeOf({
-            kind: 'host-port',
-            from,
-            fromNode,
-            to,
-            port,
-            outcome: 'other',
-            what: `host port of ${pod}`,
-            pod,
-            address: nodeAddress(toNode ?? '', now),
-          }),
-        )),
-    ...largePacketsCross(probed.large),
-  ]
 }
 
+const besideTraffic = (inventory: Inventory, before: Facts, now: Facts): Finding[] =>
+  now.kube.reachable
+    ? [
+        ...virtualAddressKept(before, now),
+        ...keepersWork(now),
+        ...firewallsNotBypassed(now, 'blocks'),
+        ...(isInTrial(now) || isMigrated(now) ? newcomers(now, inventory) : []),
+        ...stateOf(inventory, now),
+      ]
+    : []
+
 /** @param now with `verifiedFamilies` */
-export function verification(inventory: Inventory, before: Facts, now: Facts, options: Options): Finding[] {
-  if (!now.kube.reachable)
-    return [
-      about('api-answers', 'the Kubernetes API answers').unknown(
-        `${now.kube.error}`,
-        "read K3s' log: journalctl -u k3s",
-      ),
-    ]
-  return [
-    ...trafficKept(before, now, recordedFamilies, { ...options, explain: causesIn(inventory.cilium, before, now) }),
-    ...virtualAddressKept(before, now),
-    ...keepersWork(now),
-    ...firewallsNotBypassed(now, 'blocks'),
-    ...(isInTrial(now) || isMigrated(now) ? newcomers(now, inventory) : []),
-    ...stateOf(inventory, before, now, options),
-  ]
-}
+export const verification = (inventory: Inventory, before: Facts, now: Facts): Finding[] => [
+  ...checkTraffic(inventory, before, now, { waits: false }),
+  ...besideTraffic(inventory, before, now),
+]
 
 /** A run must be able to end. It does not wait for what was wrong before it began, or for what can never be known. */
 function forRun(findings: readonly Finding[], atStart: readonly Finding[], now: Facts): Finding[] {
@@ -138,11 +91,12 @@ function forRun(findings: readonly Finding[], atStart: readonly Finding[], now: 
 }
 
 /** It waits for what comes back slowly, such as metrics-server. */
-export const verified = (inventory: Inventory, ifOpened: Options['ifOpened']): GateBody => ({
+export const verified = (inventory: Inventory): GateBody => ({
   kind: 'gate',
   title: 'Verify: what worked before works now, unless the plan named it',
   why: 'Every traffic path into and out of the cluster is tested, as migrate verify does.',
-  reads: verifiedFamilies,
+  reads: verifiedFamilies(inventory.nodes.map(({ name }) => name)),
+  isHopeless,
   check(now, { before }) {
     if (before === undefined)
       return [
@@ -151,41 +105,25 @@ export const verified = (inventory: Inventory, ifOpened: Options['ifOpened']): G
           'make a new plan and run it: migrate run',
         ),
       ]
-    const atStart = before.probed ? stateOf(inventory, before, before, { ifOpened }) : []
-    return [...forRun(verification(inventory, before, now, { ifOpened }), atStart, now), ...podsAwaited(before, now)]
+    const atStart = before.probed ? stateOf(inventory, before) : []
+    return [
+      ...checkTraffic(inventory, before, now, { waits: true }),
+      ...forRun(besideTraffic(inventory, before, now), atStart, now),
+    ]
   },
   timeoutMs: minutes(5),
 })
-
-/** With the cluster's own flows, in a run that watches them. */
-function withFlows(context: PlanningContext, gate: GateBody): GateBody {
-  if (!watchesFlows(context)) return gate
-  return {
-    ...gate,
-    reads: [...gate.reads, 'traffic'],
-    check: (now, ...rest) => [...gate.check(now, ...rest), ...flowsStillWork(context, now)],
-  }
-}
 
 /** A trial may last for days, in which the owner writes rules that the plan has not seen. */
 const openedByLaterStages = (given: PlanningContext & { stage: Stage }, now: Facts): Finding[] =>
   firewallKept(now, given.inventory, given.stage.values, valuesAtEnd(given)).filter(isBlocking)
 
-const ifOpened = z
-  .enum(['blocks', 'warns'])
-  .default('blocks')
-  .describe(
-    'Whether the check blocks the run or only warns, if a connection that was refused before the run now works.',
-  )
-
 export const verificationSteps = {
-  /** The last gate of a run. `ifOpened`: what a connection counts as that was refused before and works now. */
-  'connectivity-kept': withOptions({ ifOpened }, (given) =>
-    withFlows(given, verified(given.inventory, given.ifOpened)),
-  ),
+  /** The last gate of a run. */
+  'connectivity-kept': ({ inventory }) => verified(inventory),
 
   trial: ({ inventory }) => ({
-    ...verified(inventory, 'blocks'),
+    ...verified(inventory),
     title: 'Verify on Cilium, while flannel stands by',
     why: 'To test Cilium for as long as you like, stop the run here: migrate run --until trial',
     nextCommand:
@@ -195,7 +133,7 @@ export const verificationSteps = {
   /** The last step of a stage. It has the stage's id. */
   stage: withOptions({ stage }, (given): GateBody => {
     const { sharesWith, takesOver } = given.stage
-    const gate = withFlows(given, verified(given.inventory, 'blocks'))
+    const gate = verified(given.inventory)
     if (sharesWith !== undefined && takesOver === undefined)
       return {
         ...gate,

@@ -1,4 +1,4 @@
-import { recordedFamilies } from '../../cluster/judge/paths.ts'
+import { probeFamilies } from '../../cluster/judge/paths.ts'
 import type { StepTable } from '../../cluster/steps/declare.ts'
 import { type ChangeBody, minutes } from '../../cluster/steps/step.ts'
 import { bind, CLUSTER } from '../../engine/model.ts'
@@ -32,7 +32,7 @@ export const outageSteps = {
     kind: 'record',
     title: 'Record connectivity, REJECT counters and all firewall rules',
     why: 'At its end, the run compares the cluster with this record.',
-    reads: [...recorded, ...recordedFamilies, 'endpoints', 'probed'],
+    reads: [...recorded, ...probeFamilies, 'endpoints'],
     saveAs: 'before',
   },
 

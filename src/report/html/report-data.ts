@@ -1,5 +1,5 @@
 import type { Facts } from '../../cluster/facts/facts.ts'
-import type { JudgedFlows } from '../../cluster/flows/judge.ts'
+import type { JudgedFlows } from '../../cluster/judge/flows.ts'
 import type { PolicyComparison } from '../../cluster/policies/compare.ts'
 import type { Plan } from '../../engine/model.ts'
 import type { JournalEntry } from '../../engine/records.ts'

@@ -1,10 +1,11 @@
 import { describe, expect, test } from 'vitest'
 import { ciliumPolicy, ciliumRulesOf } from '../../../src/access/kube/cilium-policy.ts'
 import { seenFlows } from '../../../src/cluster/flows/flows.ts'
-import { flowFindings, isBroken } from '../../../src/cluster/flows/held.ts'
 import { judgeFlows } from '../../../src/cluster/flows/judge.ts'
+import { isDropped } from '../../../src/cluster/judge/flows.ts'
 import { flowsText } from '../../../src/report/flows-text.ts'
 import { wanting } from '../../support/hosts.ts'
+import { flowFindings } from '../judge/kept.ts'
 import { cluster, nowMs, recorded, table } from './shop.ts'
 
 const toDb = 'pod:shop/web at:10.42.1.5 6 5432'
@@ -26,7 +27,7 @@ function judged(
 }
 const states = (...given: Parameters<typeof judged>) => judged(...given).flows.map(({ state }) => state)
 const said = (...given: Parameters<typeof judged>) =>
-  flowFindings(judged(...given), { waits: true }).map(({ level, detail }) => `${level}: ${detail}`)
+  flowFindings(judged(...given)).map(({ level, detail }) => `${level}: ${detail}`)
 
 test.each([
   ['nothing', [], 'not-seen'],
@@ -171,7 +172,7 @@ describe('a policy that the owner writes in the trial', () => {
   ])('explains what policies drop, and nothing else: %s', (_kind, now) => {
     for (const seen of [drop(900, 990), drop(995, 995)]) {
       expect(said([worked], [seen], { now })[0]).toMatch(/^warns: .*After a change that you made/)
-      expect(judged([worked], [seen], { now }).flows.some(isBroken)).toBe(false)
+      expect(judged([worked], [seen], { now }).flows.some(isDropped)).toBe(false)
     }
     expect(said([worked], [drop(900, 990).replace('Policy_denied', 'No_tunnel')], { now })[0]).toMatch(/^blocks/)
   })

@@ -1,9 +1,10 @@
 /** From the lines of Cilium's monitor, through the watcher on a node, to what holds up a commit. */
 import { describe, expect, test } from 'vitest'
-import { flowFindings, isBroken } from '../../../src/cluster/flows/held.ts'
 import { judgeFlows } from '../../../src/cluster/flows/judge.ts'
 import { readTraffic, startWatcher } from '../../../src/cluster/flows/watcher.ts'
+import { isDropped } from '../../../src/cluster/judge/flows.ts'
 import { wanting } from '../../support/hosts.ts'
+import { flowFindings } from '../judge/kept.ts'
 import { cluster, planned } from './shop.ts'
 import { denied, smallNode } from './small-node.ts'
 
@@ -32,9 +33,9 @@ async function inTrial(worked: string[], policies: object[] = []) {
       ...traffic,
       untilMs: traffic.untilMs + 60_000,
     })
-    const findings = flowFindings(judged, { waits: true })
+    const findings = flowFindings(judged)
     return {
-      broken: judged.flows.filter(isBroken).map(({ name }) => name),
+      broken: judged.flows.filter(isDropped).map(({ name }) => name),
       // The test stops the watcher to give it lines.
       leftOut: judged.leftOut.filter((why) => !why.includes('was off')),
       warnings: findings.filter(({ level }) => level === 'warns').map(({ detail }) => detail),

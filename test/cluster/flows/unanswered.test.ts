@@ -3,12 +3,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { seenFlows } from '../../../src/cluster/flows/flows.ts'
-import { flowCounts, flowFindings } from '../../../src/cluster/flows/held.ts'
 import { judgeFlows } from '../../../src/cluster/flows/judge.ts'
 import { readTraffic } from '../../../src/cluster/flows/watcher.ts'
+import { flowCounts } from '../../../src/cluster/judge/flows.ts'
 import { journalFile, openJournal } from '../../../src/engine/journal.ts'
-import { withLastChange } from '../../../src/run/flows.ts'
+import { withLastChange } from '../../../src/run/checking.ts'
 import { wanting } from '../../support/hosts.ts'
+import { someFacts } from '../../support/some-facts.ts'
+import { checked, flowFindings, only } from '../judge/kept.ts'
 import { cluster, nowMs, recorded, table } from './shop.ts'
 
 const [toOwn, toOther] = ['pod:shop/web at:192.168.77.11 6 9100', 'pod:shop/web at:192.168.77.12 6 9100']
@@ -41,7 +43,7 @@ function judged(worked: string, seen: string[], { facts = cluster(), now = facts
   return judgeFlows(context, recorded([row], facts), now.kube, { ...traffic, ...more })
 }
 const states = (...given: Parameters<typeof judged>) => judged(...given).flows.map(({ state }) => state)
-const findings = (...given: Parameters<typeof judged>) => flowFindings(judged(...given), { waits: true })
+const findings = (...given: Parameters<typeof judged>) => flowFindings(judged(...given))
 
 describe('a pod that calls its own node', () => {
   const lost = [answer(toOwn, 895), failed(toOwn)]
@@ -184,7 +186,7 @@ test('the last change is the end of the last task, not a later check', async () 
     atMs += 1000
     await journal.append(record)
   }
-  expect((await withLastChange({ journal: store }, { traffic: {} })).traffic).toEqual({ changedMs: nowMs + 2000 })
+  expect(withLastChange(journal.entries, { traffic: {} }).traffic).toEqual({ changedMs: nowMs + 2000 })
 })
 
 test('only a node that did not accept a pod is asked for its rules', async () => {
@@ -238,11 +240,18 @@ describe('a machine outside that stops answering', () => {
   const name = 'shop/web -> 10.77.0.0/24:8080/tcp'
   const probe = (outcome: string, control?: string) => ({
     flow: name,
+    from: 'shop/web-0',
+    fromNode: 's1',
+    to: 'address:10.77.0.1',
     address: '10.77.0.1',
     port: 8080,
     outcome,
     control,
   })
+  function blockersWith(judgedFlows, exits) {
+    const facts = only(someFacts())
+    return checked(facts, { ...facts, judgedFlows, exits }).filter(({ level }) => level === 'blocks')
+  }
   // Our own probes of that flow hide nothing.
   const probed = [{ client: 'shop/web', port: 8080 }]
 
@@ -262,6 +271,17 @@ describe('a machine outside that stops answering', () => {
     expect(flows.flows).toMatchObject([
       { name, state: 'dropped', reason: '10.77.0.1 answers the nodes, and not the pod' },
     ])
-    expect(flowFindings(flows, { waits: true, exits })).toEqual([])
+    expect(blockersWith(flows, exits)).toMatchObject([{ id: 'flows-hold', detail: expect.stringContaining(name) }])
+  })
+
+  test.each([
+    ['is unsure', probe('timeout', 'timeout')],
+    ['gets an answer', probe('ok')],
+  ])('a drop that Cilium has reported blocks although the probe %s', (_, exit) => {
+    const flows = judged(toLan, lost, { exits: [probe('timeout', 'ok')] })
+    Object.assign(flows.flows[0], { reason: 'Policy denied', remedy: null })
+    expect(blockersWith(flows, [exit])).toMatchObject([
+      { detail: expect.stringContaining('is dropped: Policy denied') },
+    ])
   })
 })

@@ -11,13 +11,7 @@ import { verifyText } from '../../../src/report/verify-text.ts'
 import { addFile, keepInventory, keptFacts, trialFacts } from '../../support/kept-facts.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
-const verify = (now) =>
-  verification(
-    keepInventory,
-    { ...someFacts(), reachability: [] },
-    { ...now, reachability: [] },
-    { ifOpened: 'blocks' },
-  )
+const verify = (now) => verification(keepInventory, { ...someFacts(), reachability: [] }, { ...now, reachability: [] })
 const blocking = (findings) => findings.filter(({ level }) => level === 'blocks')
 
 describe('verify in the trial', () => {

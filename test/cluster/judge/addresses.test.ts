@@ -39,7 +39,7 @@ function withPool(addresses = [pool]) {
 }
 const verdictsAt = (now, address: string) =>
   new Set(
-    judge(before, now, ['ways', 'entrances'])
+    judge(before, now)
       .filter((one) => one.kind === 'load-balancer' && one.address === address && one.fromNode !== 's1')
       .map(({ verdict }) => verdict),
   )
@@ -70,7 +70,7 @@ test('the silence of the former address is no interruption', () => {
 
 test('a client that is gone is replaced only by one that the same policies select', async () => {
   const fromPodOnS1 = async (facts) =>
-    judge(before, await tried(facts, undefined, before), ['ways'])
+    judge(before, await tried(facts, undefined, before))
       .filter(({ kind, fromNode }) => kind === 'pod-to-node' && fromNode === 's1')
       .map(({ from, verdict }) => `${from} ${verdict}`)
   const facts = withPool()

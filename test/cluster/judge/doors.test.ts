@@ -28,7 +28,7 @@ async function tried(facts, shut: number[], before?) {
 
 const ofDoors = (findings) => findings.filter(({ id }) => id === 'doors-closed')
 const compared = (before, now, accept: string[] = []) =>
-  ofDoors(verification(keepInventory, before, { ...now, accepted: accept }, { ifOpened: 'blocks' }))
+  ofDoors(verification(keepInventory, before, { ...now, accepted: accept }))
 
 test('a node gets two knocks, none at SSH or an excluded port, and none without rules', async () => {
   const knocked = async (facts) => (await tried(facts, [])).doors.map(({ port }) => port)

@@ -75,7 +75,7 @@ describe('a recorded flow', () => {
     for (const { netfilter } of Object.values(facts.nodes)) netfilter.rulesets = { 'ip-nft': rules }
     const exits = exitsOfFlows(facts, [flow('10.77.0.1')], undefined)
     const silent = exits.map((one) => ({ ...one, outcome: 'timeout', control: 'ok' }))
-    expect(judge(facts, { ...facts, exits: silent }, ['exits'])).toMatchObject([{ verdict }])
+    expect(judge(facts, { ...facts, exits: silent })).toMatchObject([{ verdict }])
   })
 
   /** @param ofPod the outcome of each of its attempts, and the last for all further ones */
@@ -93,7 +93,7 @@ describe('a recorded flow', () => {
       stdout: JSON.stringify({ attempts: JSON.parse(stdin).targets.map(attempt) }),
     })
     const exits = await readExits({ get: () => ({ run }) }, facts, exitsOfFlows(facts, [flow('10.77.0.1')], undefined))
-    return [judge(facts, { ...facts, exits }, ['exits'])[0].verdict, asked.includes('-')]
+    return [judge(facts, { ...facts, exits })[0].verdict, asked.includes('-')]
   }
 
   test.each([

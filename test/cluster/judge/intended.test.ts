@@ -70,7 +70,7 @@ const rule =
 const closing = { ingress: [{}] }
 const labelled = (matchLabels) => ({ ...closing, endpointSelector: { matchLabels } })
 const scaledToZero = ({ kube }) => kube.pods.pop()
-const verify = (before, now) => verification(someInventory, before, now, { ifOpened: 'blocks' })
+const verify = (before, now) => verification(someInventory, before, now)
 
 describe.each(Object.entries(paths))('the loss of %s', (name, tried) => {
   test.each([
@@ -101,7 +101,7 @@ describe.each(Object.entries(paths))('the loss of %s', (name, tried) => {
   ])('blocks, and gives its name, after: %s', (_what, was, is) => {
     const [before, now] = [cluster(tried(true), ...was), cluster(tried(false), ...is)]
     expect(verify(before, now).filter(isBlocking)).toMatchObject([{ fix: expect.stringContaining(`"${name}"`) }])
-    expect(lostIn(before, now)).toMatchObject([{ name }])
+    expect(new Set(lostIn(before, now).map((one) => one.name))).toEqual(new Set([name]))
     expect(inventorySchema.shape.flows.safeParse({ accept: [name] }).success).toBe(true)
   })
 })

@@ -1,16 +1,32 @@
-/** The judge's findings for one kind of probe at a time. */
-import { trafficKept } from '../../../src/cluster/judge/checks.ts'
-import { judge } from '../../../src/cluster/judge/judge.ts'
-import { lostPaths } from '../../../src/cluster/judge/lost-paths.ts'
-import { recordedFamilies } from '../../../src/cluster/judge/paths.ts'
+/** What the check finds if only some kinds of probes have results. */
+import { checkTraffic } from '../../../src/cluster/judge/check.ts'
+import { isBroken, judge } from '../../../src/cluster/judge/judge.ts'
+import { probeFamilies } from '../../../src/cluster/judge/paths.ts'
+import { someFacts, someInventory } from '../../support/some-facts.ts'
 
+export const only = (facts, ...families) => ({
+  reachability: null,
+  ...Object.fromEntries(
+    Object.entries(facts).filter(([key]) => families.includes(key) || !probeFamilies.includes(key)),
+  ),
+})
+
+export const checked = (before, now, waits = false) => checkTraffic(someInventory, before ?? undefined, now, { waits })
+
+/** @param lacking what the check says of the other kinds */
 const keptOf =
-  (...families) =>
+  (lacking: RegExp, ...families) =>
   (before, now) =>
-    trafficKept(before ?? undefined, now, families)
+    checked(before, only(now, ...families)).filter(({ detail }) => !lacking.test(detail))
 
-export const pairsKept = keptOf('reachability')
-export const waysKept = keptOf('ways', 'entrances')
-export const entrancesKept = keptOf('entrances')
-export const datagramsKept = keptOf('datagrams')
-export const lostIn = (before, now) => lostPaths(judge(before, now, recordedFamilies))
+const [noPairs, noWays] = ['it was not recorded which pods', 'That record lacks traffic|DNS was not tested']
+export const pairsKept = keptOf(new RegExp(noWays), 'reachability')
+export const waysKept = keptOf(new RegExp(`${noPairs}|DNS was not tested`), 'ways', 'entrances')
+export const entrancesKept = keptOf(new RegExp(`${noPairs}|${noWays}`), 'entrances')
+export const datagramsKept = keptOf(new RegExp(`${noPairs}|${noWays}`), 'datagrams')
+export const lostIn = (before, now) => judge(before, now).filter((one) => isBroken(one) && one.should === 'answer')
+
+export function flowFindings(judgedFlows) {
+  const facts = only(someFacts())
+  return checked(facts, { ...facts, judgedFlows }, true).filter(({ id }) => id === 'flows-hold')
+}

@@ -1,7 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { ciliumPolicy, ciliumRulesOf } from '../../../src/access/kube/cilium-policy.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import { pairsKeptWithin } from '../../../src/cluster/judge/checks.ts'
 import type { ReachabilityFacts } from '../../../src/cluster/probes/facts.ts'
 import { someFacts } from '../../support/some-facts.ts'
 import { pairsKept } from './kept.ts'
@@ -63,7 +62,7 @@ describe('connectivity before and now', () => {
     ['allow it', allow, 'fine'],
     ['do not select it', [], 'fine'],
   ] as const)('a pair that connects only now, although policies %s', (_, specs, level) => {
-    expect(levels(underPolicies('refused', specs), underPolicies('ok', specs))).toEqual(['fine', level])
+    expect(levels(underPolicies('refused', specs), underPolicies('ok', specs)).toSorted()).toEqual([level, 'fine'])
   })
 
   test.each([
@@ -88,7 +87,7 @@ describe('connectivity before and now', () => {
     const matchingPods = (outcome: 'ok' | 'timeout', specs: readonly object[]) => {
       const now = underPolicies(outcome, specs)
       const config = { ipam: 'kubernetes', 'policy-cidr-match-mode': 'pods' }
-      Object.assign(now.kube.cilium, { config, chart: { version: '1.20.0' } })
+      Object.assign(now.kube.cilium, { config, chart: { version: '1.20.0', values: '' } })
       return now
     }
     expect(levels(underPolicies('refused', byRange), matchingPods('ok', byRange))).toEqual(['fine', 'fine'])
@@ -152,6 +151,18 @@ describe('connectivity while pods move', () => {
   function factsWith(outcomes: readonly ('ok' | 'timeout')[]) {
     const facts = someFacts()
     for (const pod of facts.kube.pods.slice(0, 2)) pod.ip = pod.ip?.replace('10.42.', '10.52.') ?? null
+    const values = 'podAnnotations: { cni-migrate.io/stage: node-by-node }'
+    Object.assign(facts.kube.cilium, {
+      config: { 'cluster-pool-ipv4-cidr': podCidr },
+      chart: { by: 'helm', version: '1.19.4', values },
+    })
+    for (const { k3s } of Object.values(facts.nodes)) k3s.flags['disable-network-policy'] = { value: 'true' }
+    const spec = policySpecSchema.parse({
+      podSelector: {},
+      policyTypes: ['Ingress'],
+      ingress: [{ from: [{ podSelector: {} }] }],
+    })
+    facts.kube.policies = [{ namespace: 'shop', name: 'own', spec }]
     facts.reachability = outcomes.map((outcome, index) => ({
       from: `shop/web-${index}`,
       to: `shop/web-${index + 1}`,
@@ -164,17 +175,15 @@ describe('connectivity while pods move', () => {
   }
 
   const blocked = (before: readonly ('ok' | 'timeout')[], now: readonly ('ok' | 'timeout')[]) =>
-    pairsKeptWithin(factsWith(before), factsWith(now), podCidr).flatMap(({ level, detail }) =>
-      level === 'blocks' ? [detail] : [],
-    )
+    pairsKept(factsWith(before), factsWith(now)).flatMap(({ level, detail }) => (level === 'blocks' ? [detail] : []))
 
   test('may be lost between the two networks, but not within one', () => {
     expect(blocked(['ok', 'ok', 'ok'], ['ok', 'timeout', 'ok'])).toEqual([])
     expect(blocked(['ok', 'ok', 'ok'], ['timeout', 'ok', 'ok'])).toEqual([
-      expect.stringMatching(/web-0 -> shop\/web-1/),
+      expect.stringMatching(/shop\/web-1.* from shop\/web-0/),
     ])
     expect(blocked(['ok', 'ok', 'ok'], ['ok', 'ok', 'timeout'])).toEqual([
-      expect.stringMatching(/web-2 -> shop\/web-3/),
+      expect.stringMatching(/shop\/web-3.* from shop\/web-2/),
     ])
   })
 })

@@ -5,7 +5,6 @@ import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { entrancesOf, pathsFromOutside, readEntrances } from '../../../src/cluster/probes/entrances.ts'
 import { entrancesSchema } from '../../../src/cluster/probes/facts.ts'
 import { chooseTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
-import { isBlocking } from '../../../src/engine/model.ts'
 import { someFacts } from '../../support/some-facts.ts'
 import { entrancesKept } from '../judge/kept.ts'
 
@@ -51,7 +50,8 @@ test('an address that answered before and does not now blocks; one that never an
     ...facts,
     entrances: entrancesOf(facts).map((one, index) => ({ ...one, outcome: outcomes[index] ?? 'timeout' })),
   })
-  const neverReached = { level: 'unknown', atWorst: 'warns', detail: expect.stringContaining('not reach 4 addresses') }
+  // No pod is behind the Service, which explains its NodePorts. The host port has a ready pod.
+  const neverReached = { level: 'unknown', atWorst: 'warns', detail: expect.stringContaining('not reach 1 addresses') }
   expect(entrancesKept(tried('open', 'open'), tried('open', 'open'))).toMatchObject([
     { level: 'fine', title: 'NodePorts answer' },
     { level: 'fine', title: 'LoadBalancer addresses answer' },
@@ -66,8 +66,7 @@ test('an address that answered before and does not now blocks; one that never an
     neverReached,
   ])
   expect(entrancesKept(tried(), tried())).toMatchObject([{ level: 'unknown', atWorst: 'warns' }])
-  expect(entrancesKept(null, tried()).filter(isBlocking)).toMatchObject([{ level: 'unknown' }])
-  expect(entrancesKept({ ...facts, entrances: [] }, { ...facts, entrances: [] })).toMatchObject([{ level: 'fine' }])
+  expect(entrancesKept(null, tried())).toMatchObject([{ level: 'unknown', atWorst: 'warns' }])
 })
 
 describe.each([
@@ -95,7 +94,7 @@ describe.each([
     const now = structuredClone(facts)
     now.kube.services[0].addresses = []
     expect(entrancesKept(before, await storedOf(now))).toContainEqual(
-      expect.objectContaining({ level: 'blocks', detail: expect.stringContaining('no longer have these addresses') }),
+      expect.objectContaining({ level: 'blocks', detail: expect.stringContaining('address withdrawn') }),
     )
   })
 })

@@ -21,7 +21,7 @@ test('a pod that ends while it is probed is no failure, and one that goes silent
   const list = async ({ kind }) => (kind === 'Pod' ? pods.map((metadata) => ({ metadata })) : [])
   const probed = await probeState({ get: () => ({ run }) }, facts)
   const now = { ...facts, probed, ...(await readEnded({ list }, facts)) }
-  const broken = judge(facts, now, ['probed']).filter(isBroken)
+  const broken = judge(facts, now).filter(isBroken)
   expect(broken.map(({ id, outcomes }) => [id, outcomes.length])).toEqual([['shop/client>shop/silent:8080', 7]])
   expect(probed.policies.filter(connects)).not.toEqual([])
 })

@@ -70,6 +70,7 @@ test('a namespace that is excluded is neither client nor server, and takes no pl
 
 test('what is excluded is not called fine', async () => {
   const facts = cluster({ namespaces: ['git'], ports: [3306] })
+  facts.kube.cilium = { ...facts.kube.cilium, chart: null, config: null }
   const tried = { ...facts, entrances: await readEntrances(facts, async () => 'open') }
   expect(entrancesKept(tried, tried)).toMatchObject([
     { level: 'unknown', detail: 'probes.exclude of the inventory leaves out the namespace git, port 3306' },

@@ -3,9 +3,9 @@ import { readFileSync } from 'node:fs'
 import { gunzipSync } from 'node:zlib'
 import { expect, test } from 'vitest'
 import { parseFacts } from '../../../src/cluster/collect/schema.ts'
+import { causesIn } from '../../../src/cluster/judge/known-causes.ts'
 import { lostValues } from '../../../src/cluster/values/lost-values.ts'
 import { diagnose } from '../../../src/evidence/diagnosis/diagnose.ts'
-import { causesIn } from '../../../src/evidence/diagnosis/path-causes.ts'
 import { verification } from '../../../src/evidence/diagnosis/verification.ts'
 import { healthy } from '../../evidence/diagnosis/support/evidence.ts'
 import { keepInventory } from '../../support/kept-facts.ts'
@@ -37,7 +37,7 @@ function withThreeValues({ isRestarted = true } = {}) {
 }
 
 const said = (facts) =>
-  verification(inventory, moved(), facts, { ifOpened: 'blocks' })
+  verification(inventory, moved(), facts)
     .filter(({ level }) => level !== 'fine')
     .map(({ level, id, detail, fix }) => `${level} ${id}: ${detail} | ${fix}`)
 const newlySaid = (facts) => said(facts).filter((line) => !said(moved()).includes(line))
@@ -65,8 +65,10 @@ test('while the tunnels are still on their port, the repair is to name it again'
 })
 
 test('a dead host port is blamed on the values', () => {
-  const path = { kind: 'host-port', from: 'node:a1', address: '192.168.77.11', port: 9100 }
-  expect(causesIn(inventory.cilium, moved(), withThreeValues())(path)?.says).toContain('has lost cni.chainingMode')
+  const path = { sort: 'way', kind: 'host-port', from: 'node:a1', address: '192.168.77.11', port: 9100 }
+  expect(causesIn(inventory.cilium.version, moved(), withThreeValues())(path)?.says).toContain(
+    'has lost cni.chainingMode',
+  )
 })
 
 test('diagnose names the values, and not the rules that their loss leaves behind', () => {

@@ -131,11 +131,11 @@ async function status(site: Site, width: number, withNodes: boolean): Promise<st
 async function verified({ simulation, inventory, runs: [{ of, disk }] }: Site): Promise<string> {
   const before = JSON.parse(disk.files['records/before.json'].text)
   const now = await simulation.drive(() =>
-    simulation.process('alice', (one) => readerOf(one, inventory).read(verifiedFamilies, 'all', null, { before })),
+    simulation.process('alice', (one) => readerOf(one, inventory).read(verifiedFamilies(), 'all', null, { before })),
   )
   const result = {
     against: { runId: of.runId, recordedAt: before.readAt },
-    findings: verification(inventory, before, now, { ifOpened: 'blocks' }),
+    findings: verification(inventory, before, now),
     evidence: compareEvidence(before, now),
   }
   const lacking = { watched: null, compared: null, left: [], flows: null }

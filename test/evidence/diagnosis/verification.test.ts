@@ -9,7 +9,7 @@ import { defaultK3s, withPaths } from '../../cluster/probes/some-paths.ts'
 import { someInventory } from '../../support/some-facts.ts'
 
 const verify = (before: Facts, now: Facts) =>
-  verification(someInventory, { ...before, reachability: [] }, { ...now, reachability: [] }, { ifOpened: 'blocks' })
+  verification(someInventory, { ...before, reachability: [] }, { ...now, reachability: [] })
 const notFine = (before: Facts, now: Facts) => verify(before, now).filter(({ level }) => level !== 'fine')
 const is = (kind: TrafficPath['kind']) => (path: TrafficPath) => path.kind === kind
 const before = withPaths(defaultK3s())
@@ -40,7 +40,10 @@ describe('traffic paths', () => {
     'load-balancer',
   ] as const)('of the kind %s block when they are lost, and no cause is guessed', (kind) => {
     expect(notFine(before, withPaths(defaultK3s(), is(kind)))).toMatchObject([
-      { level: 'blocks', detail: expect.stringMatching(/timeout.*The cause is not known$/) },
+      {
+        level: 'blocks',
+        detail: expect.stringMatching(/^(Paths to \S+ are broken\. )?\d+ worked before and do not work now: .*timeout/),
+      },
     ])
   })
 
@@ -226,7 +229,7 @@ describe('the last gate', () => {
 
   test('finds what verify finds', () => {
     const [was, now] = [tried(before), tried(withPaths(defaultK3s(), is('pod-to-node')))]
-    expect(gate(was, now)).toEqual(verification(someInventory, was, now, { ifOpened: 'blocks' }))
+    expect(gate(was, now)).toEqual(verification(someInventory, was, now))
     expect(gate(was, now).some(isBlocking)).toBe(true)
   })
 

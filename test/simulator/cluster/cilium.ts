@@ -119,7 +119,7 @@ export function taintUnready(state: ClusterState, node: NodeState): void {
 
 export const configKey = 'ConfigMap kube-system/cilium-config'
 
-/** cilium-config as the chart makes it, as far as routing goes. */
+/** cilium-config as the chart makes it, as far as routing and policies go. */
 export function configOf(values: string): KubeObject {
   const {
     routingMode = 'tunnel',
@@ -129,6 +129,9 @@ export function configOf(values: string): KubeObject {
     kubeProxyReplacement = false,
     egressGateway,
     l2announcements,
+    policyEnforcementMode = 'default',
+    policyAuditMode,
+    ipam,
   } = parseYaml(values) as {
     routingMode?: string
     tunnelPort?: number
@@ -137,7 +140,11 @@ export function configOf(values: string): KubeObject {
     autoDirectNodeRoutes?: boolean
     ipv4NativeRoutingCIDR?: string
     kubeProxyReplacement?: boolean
+    policyEnforcementMode?: string
+    policyAuditMode?: boolean
+    ipam?: { mode?: string; operator?: { clusterPoolIPv4PodCIDRList?: string[] } }
   }
+  const pool = ipam?.mode !== 'kubernetes' && ipam?.operator?.clusterPoolIPv4PodCIDRList?.join(' ')
   return {
     apiVersion: 'v1',
     kind: 'ConfigMap',
@@ -147,6 +154,9 @@ export function configOf(values: string): KubeObject {
       ...(ipv4NativeRoutingCIDR === undefined ? {} : { 'ipv4-native-routing-cidr': ipv4NativeRoutingCIDR }),
       'kube-proxy-replacement': `${kubeProxyReplacement}`,
       'routing-mode': routingMode,
+      'enable-policy': policyEnforcementMode,
+      ...(policyAuditMode && { 'policy-audit-mode': 'true' }),
+      ...(pool && { 'cluster-pool-ipv4-cidr': pool }),
       ...(l2announcements?.enabled && { 'enable-l2-announcements': 'true' }),
       ...(egressGateway?.enabled && { 'enable-egress-gateway': 'true' }),
       ...(routingMode === 'native' && !egressGateway?.enabled ? {} : { 'tunnel-port': `${tunnelPort}` }),

@@ -166,6 +166,7 @@ export function attempt(
   if (isOfPool(address)) return answerOfPool(state, address, port) === 'open' ? 'ok' : 'timeout'
   const reaches = (to: End) =>
     !isCut(state, client, `pods of ${to.node.name}`) &&
+    !isTunnelCut(state, from, to) &&
     !isShutOff(state, to) &&
     isConnected(from, to) &&
     (to.pod === null || !isEnforced(state, to) || admits(state, from, to, to.pod))
@@ -195,8 +196,14 @@ function hostPortTarget(node: NodeState, port: number): string | undefined {
 export const gateway = '192.168.77.1'
 export const lanMachine = { address: '10.77.0.1', port: 8080 }
 
-const isCut = ({ lan }: ClusterState, from: string, to: string, port?: number): boolean =>
+export const isCut = ({ lan }: ClusterState, from: string, to: string, port?: number): boolean =>
   lan?.cuts.some((cut) => cut.from === from && [to, `${to}:${port}`].includes(cut.to)) ?? false
+
+export const areApart = (state: ClusterState, one: NodeState, other: NodeState): boolean =>
+  isCut(state, one.name, `tunnel of ${other.name}`) || isCut(state, other.name, `tunnel of ${one.name}`)
+
+const isTunnelCut = (state: ClusterState, from: End, to: End): boolean =>
+  networkOf(to) === 'cilium' && areApart(state, from.node, to.node)
 
 /** The LAN has no route to the pods. Its gateway has no open port. */
 function leave(state: ClusterState, from: End, address: string, port: number): 'ok' | 'refused' | 'timeout' {

@@ -68,7 +68,7 @@ export interface Lan {
   isMachineOn: boolean
   /** The share of attempts that fail because a packet is lost, if they leave their node. */
   lostShare: number
-  /** What is dropped. `from` is a node, `pods of NODE` or `outside`. `to` is an address, with or without a port, or `pods of NODE`. */
+  /** What is dropped. `from` is a node, `pods of NODE` or `outside`. `to` is an address, with or without a port, `pods of NODE`, `tunnel of NODE` for Cilium's, or `new pods`, which then get no network on that node. */
   cuts: { from: string; to: string }[]
 }
 

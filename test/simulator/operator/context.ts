@@ -47,6 +47,7 @@ export const accessOf = (process: OperatorProcess, inventory: Inventory): Cluste
   nodes: { ...process.nodes, names: inventory.nodes.map(({ name }) => name) },
   kube: process.kube,
   clock: process.clock,
+  storedBaseline: async () => process.simulation.baseline,
   storedFlows: async () => process.simulation.state.lan && flowsToLan,
 })
 
@@ -74,6 +75,7 @@ export function contextOf(
     own,
     initialFacts: facts,
     journal: simulatedJournal(process, disk),
+    journalToRead: () => simulatedJournal(process, disk),
     records: simulatedRecords(process, disk),
     reader: readerOf(process, inventory),
     backups: simulatedBackups(process, disk),

@@ -106,7 +106,8 @@ export class Site {
       : await choose(inventory, runbook, options)
     const facts = await this.#process(async (process) => {
       const cluster = { ...accessOf(process, inventory), reader: readerOf(process, inventory) }
-      const read = await readForPlan(cluster.reader, 'all')
+      const planned = await readForPlan(cluster.reader, 'all')
+      const read = this.simulation.baseline ? await cluster.reader.read(['baseline'], [], planned) : planned
       return own ? await withOwnReads(read, choice, cluster, 'all') : read
     })
     const plan = planFrom(facts, inventory, this.mistake.choice?.(choice, inventory) ?? choice)
@@ -137,9 +138,9 @@ export class Site {
     if (record === undefined) return
     const before = JSON.parse(record.text)
     const now = await this.#process((one) =>
-      readerOf(one, this.inventory).read(verifiedFamilies, 'all', null, { before }),
+      readerOf(one, this.inventory).read(verifiedFamilies(), 'all', null, { before }),
     )
-    this.verified = verification(this.inventory, before, now, { ifOpened: 'blocks' })
+    this.verified = verification(this.inventory, before, now)
   }
 
   /** The choice of the run is that of src/run/run-to-go-on.ts, which needs real files. */

@@ -1,7 +1,9 @@
+import { globSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { limitsWithoutKubeProxy } from '../../../src/cluster/preflight/kube-proxy-limits.ts'
 import { localAddressesReached, serviceLbBypassed } from '../../../src/cluster/preflight/local-addresses.ts'
+import { announcements } from '../../../src/cluster/steps/announcements.ts'
 import { defaultK3s, withPaths } from '../probes/some-paths.ts'
 import { datagramsKept, waysKept } from './kept.ts'
 
@@ -21,7 +23,10 @@ const planned = (facts, version, kubeProxyReplacement = false) =>
 function onCilium(before, version, fails, outcome, config = {}) {
   const now = withPaths(structuredClone(before))
   now.ways = now.ways.map((path) => (fails(path) ? { ...path, outcome } : path))
-  Object.assign(now.kube.cilium, { config, chart: { by: 'helm', version, values: '' } })
+  Object.assign(now.kube.cilium, {
+    config: { ipam: 'kubernetes', ...config },
+    chart: { by: 'helm', version, values: '' },
+  })
   const findings = waysKept(withPaths(before), now)
   return { blocks: findings.some(({ level }) => level === 'blocks'), warnings: warnings(findings) }
 }
@@ -46,7 +51,7 @@ test('a pod that is refused at such an address only warns', () => {
   expect(onCilium(withLocal(), '1.19.4', fromPodOn('s1', 'load-balancer'), 'refused')).toEqual({
     blocks: false,
     warnings: [
-      expect.stringMatching(/^as the plan announced.*shop\/web-s1 -> external address of kube-system\/traefik/),
+      expect.stringMatching(/^as the plan announced.*external address of kube-system\/traefik .* from shop\/web-s1/),
     ],
   })
 })
@@ -80,6 +85,15 @@ test.each([
   ['a node as the client', {}, '1.19.4', (path) => path.kind === 'load-balancer' && path.from === 'node:s1', 'refused'],
 ])('%s still blocks', (_, service, version, fails, outcome) => {
   expect(onCilium(withLocal(service), version, fails, outcome).blocks).toBe(true)
+})
+
+test('with a new pod range, the same holds for its NodePorts, and for a time-out', () => {
+  const atOtherNode = (path) => fromPodOn('s1', 'node-port')(path) && path.to === 'node-port:s2'
+  expect(onCilium(withLocal(), '1.19.11', atOtherNode, 'timeout', { ipam: 'cluster-pool' })).toEqual({
+    blocks: false,
+    warnings: [expect.stringMatching(/^as the plan announced.*NodePort of kube-system\/traefik/)],
+  })
+  expect(onCilium(withLocal(), '1.19.11', atOtherNode, 'timeout').blocks).toBe(true)
 })
 
 const atSockets = { 'kube-proxy-replacement': 'true' }
@@ -121,7 +135,7 @@ test('the plan names the ports at which policies judge differently', () => {
     expect.stringMatching(/another source address: kube-system\/traefik, kube-system\/svclb$/),
   ])
   expect(warnings(nodePortsSame(withPolicy('Egress')))).toEqual([
-    expect.stringMatching(/^egress .*: kube-system\/all$/),
+    expect.stringMatching(/an egress policy .*: kube-system\/all$/),
   ])
 })
 
@@ -199,4 +213,16 @@ test.each([
   const ports = [{ protocol: 'TCP', port: 80, nodePort: 30080 }]
   const found = limitsWithoutKubeProxy(withLocal({ ports }), { kubeProxyReplacement: true, ...values }, version)
   expect(found.some(({ detail }) => detail.startsWith('pods will reach the NodePorts of other nodes'))).toBe(isSaid)
+})
+
+const sources = globSync('src/cluster/**/*.ts', { exclude: ['src/cluster/judge/**'] })
+  .map((file) => readFileSync(file, 'utf8'))
+  .join('\n')
+
+test('each edit belongs to words of a plan', () => {
+  expect(Object.keys(announcements).filter((name) => !sources.includes(`announcements['${name}']`))).toEqual([])
+})
+
+test('no step says in its own words what is open', () => {
+  expect(sources.match(/exposure: (?!announcements\[|policiesHold).*/g)).toBeNull()
 })

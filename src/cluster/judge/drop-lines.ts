@@ -1,4 +1,4 @@
-/** The broken paths for the message of a failed switch, with what Cilium dropped on them. Pure. */
+/** What Cilium dropped on the broken paths, for the message of a failed switch. Pure. */
 
 import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf } from '../facts/ipv6.ts'
@@ -9,38 +9,14 @@ import { backendsOf } from '../probes/pair-policies.ts'
 import { nodeAddress, type Path, socketText } from '../probes/pairs.ts'
 import { protocolOf } from '../probes/path-ends.ts'
 import { firstFew } from '../steps/finding.ts'
-import { lostSizes, onePerId } from './datagram-findings.ts'
-import { isBroken, type Judged, ofSort } from './judge.ts'
-import { outcomeText, sourceText } from './way-findings.ts'
+import { isBroken, type Judged } from './judge.ts'
 
-export interface LostPath extends Path {
-  /** For `flows.accept`. */
-  name: string
-  protocol: 'TCP' | 'UDP'
-  /** For people to read. */
-  what: string
-  address: string | null
-  /** How it fails. */
-  how: string
-}
-
-export function lostPaths(judged: readonly Judged[]): LostPath[] {
-  const lost = judged.filter((one) => isBroken(one) && one.should === 'answer')
-  return [
-    ...ofSort(lost, 'pair').map((one) => ({ ...one, what: one.to, how: one.outcome })),
-    ...ofSort(lost, 'way').map((one) => ({ ...one, how: one.isWithdrawn ? 'address withdrawn' : outcomeText(one) })),
-    ...onePerId(ofSort(lost, 'datagram')).map((one) => ({ ...one, how: lostSizes(one) })),
-    ...ofSort(lost, 'exit').map((one) => ({
-      ...one,
-      what: 'a machine outside that the nodes reach',
-      how: one.outcome,
-    })),
-  ].map((one) => ({ ...one, protocol: protocolOf(one) }))
-}
+type LostPath = Judged<'pair' | 'way' | 'datagram' | 'exit'> & Path
 
 /** The Services that a path leads to, each with its port. */
-const servicesOf = ({ to, address, port, protocol }: LostPath, { kube }: Facts) =>
+const servicesOf = (path: LostPath, { kube }: Facts) =>
   kube.services.flatMap((service) => {
+    const [{ to, address, port }, protocol] = [path, protocolOf(path)]
     const isAt = service.clusterIp === address || service.addresses?.includes(address ?? '')
     // No two Services have the same.
     const isNodePort = to.startsWith('node-port:')
@@ -92,41 +68,22 @@ const dropsText = (drops: readonly Drop[]): string[] =>
       ),
   )
 
-function placeOf(path: LostPath, now: Facts): string {
-  const { protocol, what, address, port } = path
-  const isLocal = servicesOf(path, now).some(({ service }) => service.localOnly && service.clusterIp !== address)
-  return `${protocol} to ${what}${address === null ? '' : ` at ${socketText(address, port)}`}${isLocal ? ' (externalTrafficPolicy: Local)' : ''}`
-}
-
-/** One line for each destination, with all its sources, and under it what Cilium dropped. */
-export function lostPathsText(paths: readonly LostPath[], { drops, unwatched }: Drops, now: Facts): string[] {
-  const groups = [...Map.groupBy(paths, (path) => placeOf(path, inFamilyOf(now, path)))].map(([place, group]) => ({
-    place,
-    group,
-    dropped: [...new Set(group.flatMap((path) => dropsOn(path, drops, inFamilyOf(now, path))))],
-  }))
-  const lines = groups.flatMap(({ place, group, dropped }) => {
-    const hows = [...Map.groupBy(group, ({ how }) => how)].map(
-      ([how, some]) => `${how} from ${firstFew([...new Set(some.map(sourceText))])}`,
-    )
-    return [`  ${place}: ${hows.join('; ')}`, ...dropsText(dropped).map((text) => `    Cilium dropped packets ${text}`)]
-  })
-  if (groups.every(({ dropped }) => dropped.length > 0)) return lines
-  const explained = new Set(groups.flatMap(({ dropped }) => dropped))
-  const others = dropsText(drops.filter((drop) => !explained.has(drop)))
-  const isRefused = groups.some(
-    ({ group, dropped }) => dropped.length === 0 && group.some(({ how }) => how === 'refused'),
+export function dropLines(judged: readonly Judged[], { drops, unwatched }: Drops, now: Facts): string[] {
+  const lost = judged.filter(
+    (one): one is LostPath =>
+      isBroken(one) && one.should === 'answer' && ['pair', 'way', 'datagram', 'exit'].includes(one.sort),
   )
-  const whereElse = isRefused
+  if (lost.length === 0) return []
+  const own = new Set(lost.flatMap((path) => dropsOn(path, drops, inFamilyOf(now, path))))
+  if (own.size > 0) return [`On these paths, Cilium dropped packets ${firstFew(dropsText([...own]))}.`]
+  if (unwatched.length > 0) return [`migrate could not read which packets Cilium dropped on ${firstFew(unwatched)}.`]
+  const whereElse = lost.some((one) => one.sort !== 'datagram' && one.outcome === 'refused')
     ? "Cilium reports no drop when it refuses a Service for which it knows no pod. To check that, run cilium-dbg service list in the Cilium pod of the client's node."
     : 'Look at MTUs, routes and iptables rules.'
   return [
-    ...lines,
-    unwatched.length > 0
-      ? `migrate could not read which packets Cilium dropped on ${firstFew(unwatched)}.`
-      : `Cilium reported no drop on ${explained.size > 0 ? 'the other' : 'these'} paths. ${whereElse}`,
-    ...(others.length === 0
+    `Cilium reported no drop on these paths. ${whereElse}`,
+    ...(drops.length === 0
       ? []
-      : [`Cilium dropped other packets, perhaps because policies forbid them, ${firstFew(others)}.`]),
+      : [`Cilium dropped other packets, perhaps because policies forbid them, ${firstFew(dropsText(drops))}.`]),
   ]
 }

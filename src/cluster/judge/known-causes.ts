@@ -1,27 +1,33 @@
-/** Why a path into or out of the cluster is lost. A cause is named only if the facts show it. */
+/** Why a path is lost, where the facts show it. Pure. */
 
 import { podsBehind } from '../../access/kube/services.ts'
-import { isInCidr } from '../../cluster/facts/cidr.ts'
-import type { Facts } from '../../cluster/facts/facts.ts'
-import { whyForbidden } from '../../cluster/judge/edits.ts'
-import type { Cause, Explain } from '../../cluster/judge/way-findings.ts'
-import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
-import { forFirewalld } from '../../cluster/preflight/firewalls.ts'
-import type { TrafficPath } from '../../cluster/probes/facts.ts'
-import { nodeAt, podOf } from '../../cluster/probes/pairs.ts'
-import { hopsOf } from '../../cluster/probes/path-ends.ts'
-import { lostValues } from '../../cluster/values/lost-values.ts'
-import { whyNodesCutOff } from '../../cluster/values/node-addresses.ts'
-import type { CiliumSettings } from '../../inventory/schema.ts'
-import { staleOf } from './stale-host-ports.ts'
+import { staleOf } from '../cleanup/stale-host-ports.ts'
+import { isInCidr } from '../facts/cidr.ts'
+import type { Facts } from '../facts/facts.ts'
+import { forFirewalld } from '../firewall/firewall.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
+import type { TrafficPath } from '../probes/facts.ts'
+import { nodeAddress, nodeAt, podOf } from '../probes/pairs.ts'
+import { hopsOf } from '../probes/path-ends.ts'
+import { lostValues } from '../values/lost-values.ts'
+import { whyNodesCutOff } from '../values/node-addresses.ts'
+import { whyForbidden } from './edits.ts'
+import type { Tried } from './paths.ts'
 
-type Finder = (path: TrafficPath, now: Facts, before: Facts) => Cause | null
+export interface Cause {
+  says: string
+  fix: string
+}
+export type Explain = (lost: Tried) => Cause | null
+
+type Way = Pick<TrafficPath, 'kind' | 'from' | 'fromNode' | 'address' | 'port'>
+type Finder<Of = Way> = (path: Of, now: Facts, before: Facts) => Cause | null
 
 /**
  * Whether a pod sends to a node whose address a load balancer has, at a port that is not the load balancer's. A pod
  * behind a host port does so when it answers that node.
  */
-function isAtTakenAddress({ kind, from, fromNode, address, port }: TrafficPath, now: Facts): boolean {
+function isAtTakenAddress({ kind, from, fromNode, address, port }: Way, now: Facts): boolean {
   const isAnswer = kind === 'host-port' && from.startsWith('node:')
   const node = isAnswer ? fromNode : podOf(now, from) && nodeAt(now, address)
   if (!node) return false
@@ -76,7 +82,7 @@ const firewall: Finder = ({ kind, from, address }, now, before) => {
   }
 }
 
-const noReadyPod: Finder = (path, now) => {
+const noReadyPod: Finder<Tried> = (path, now) => {
   const service = hopsOf(path, now).at(-1)?.service
   if (!service || Object.keys(service.selector).length === 0) return null
   if (podsBehind(now.kube.pods, service).some(({ ready }) => ready)) return null
@@ -86,17 +92,38 @@ const noReadyPod: Finder = (path, now) => {
   }
 }
 
-const policies: Finder = (path, now) => {
+const dnsDenied: Finder<Tried> = (path) => {
+  if (path.sort !== 'dns' || path.allowed) return null
+  const [namespace = ''] = path.from.split('/')
+  return {
+    says: `Egress policies in ${namespace} deny DNS under Cilium, and allowed it under kube-router`,
+    fix: allowDns(namespace),
+  }
+}
+
+export const allowDns = (namespace: string): string =>
+  `unless this is intended, allow UDP and TCP port 53 to the namespace kube-system in an egress policy of ${namespace}`
+
+const policies: Finder<Tried> = (path, now) => {
   const says = whyForbidden(path, now)
   const fix =
     'if an application needs these connections, allow them. To see what changed under Cilium: migrate policies'
   return says === null ? null : { says, fix }
 }
 
-export function causesIn(cilium: CiliumSettings, before: Facts, now: Facts): Explain {
-  const fault = whyNodesCutOff(now, cilium.version)
+function wayOf(path: Tried, now: Facts): Way | null {
+  if (path.sort === 'host-port') return { ...path, kind: 'host-port', address: nodeAddress(path.toNode ?? '', now) }
+  return path.sort === 'way' ? path : null
+}
+
+/** @param version Cilium's, in the inventory */
+export function causesIn(version: string, before: Facts, now: Facts): Explain {
+  const fault = whyNodesCutOff(now, version)
   const knownFault: Finder = (path) =>
     fault && isAtTakenAddress(path, now) ? { says: fault.detail, fix: fault.fix } : null
-  const finders = [knownFault, lostPortmap, staleRules, firewall, noReadyPod, policies]
-  return (path) => finders.reduce<Cause | null>((found, finder) => found ?? finder(path, now, before), null)
+  const first = <Of>(finders: readonly Finder<Of>[], path: Of | null) =>
+    path && finders.reduce<Cause | null>((found, finder) => found ?? finder(path, now, before), null)
+  return (path) =>
+    first([knownFault, lostPortmap, staleRules, firewall], wayOf(path, now)) ??
+    first([noReadyPod, dnsDenied, policies], ['large', 'tunnel', 'new-pod', 'flow'].includes(path.sort) ? null : path)
 }

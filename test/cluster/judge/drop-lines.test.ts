@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import type { Facts } from '../../../src/cluster/facts/facts.ts'
-import { lostPathsText } from '../../../src/cluster/judge/lost-paths.ts'
+import { dropLines } from '../../../src/cluster/judge/drop-lines.ts'
 import { chooseDatagrams } from '../../../src/cluster/probes/choose-datagrams.ts'
 import { parseDrops } from '../../../src/cluster/probes/drops.ts'
 import { readEntrances } from '../../../src/cluster/probes/entrances.ts'
@@ -36,7 +36,7 @@ test('a Service with Local is tried from nodes with and without its pod, and nev
 const drop = (reason: string, packet: string) =>
   `xx drop (${reason}) flow 0x0 to endpoint 0, ifindex 7, file bpf_lxc.c:1650, , identity 4711->unknown: ${packet}\n`
 
-test('every lost path is listed by its destination, with the drops of its own packets only', () => {
+test("only the drops of a lost path's own packets are named for it", () => {
   const before = withPaths(withLocal())
   const now = withPaths(
     withLocal(),
@@ -47,22 +47,32 @@ test('every lost path is listed by its destination, with the drops of its own pa
   const said =
     drop('Policy denied', `${answer} tcp SYN, ACK`).repeat(2) +
     drop('Policy denied', `${ipOf('web-a1')}:1 -> ${ipOf('traefik')}:8080 tcp SYN`)
-  const textWith = (unwatched: string[]) =>
-    lostPathsText(lostIn(before, now), { drops: parseDrops('s2', said), unwatched }, now)
-  expect(textWith([])).toEqual([
-    '  TCP to kubelet of a1 at 192.168.77.14:10250: timeout from shop/web-s1, kube-system/traefik, shop/web-s3 and 1 more',
-    '  TCP to NodePort of kube-system/traefik at 192.168.77.12:30080 (externalTrafficPolicy: Local): timeout from shop/web-s2, shop/web-s3, shop/web-s1',
-    `    Cilium dropped packets on s2: Policy denied (2, such as ${answer})`,
-    expect.stringMatching(/^Cilium reported no drop on the other paths/),
+  const textWith = (text: string, unwatched = []) =>
+    dropLines(lostIn(before, now), { drops: parseDrops('s2', text), unwatched }, now)
+  expect(textWith(said)).toEqual([
+    `On these paths, Cilium dropped packets on s2: Policy denied (2, such as ${answer}).`,
+  ])
+  expect(textWith(said.split('\n')[2])).toEqual([
+    expect.stringMatching(/^Cilium reported no drop on these paths/),
     expect.stringMatching(/^Cilium dropped other packets, .* on s2: Policy denied \(1,/),
   ])
-  expect(textWith(['a1'])).toContain('migrate could not read which packets Cilium dropped on a1.')
+  expect(textWith('', ['a1'])).toEqual(['migrate could not read which packets Cilium dropped on a1.'])
 })
 
 test('a refusal without a drop may be that of Cilium, which reports none for a Service without a pod', () => {
   const address = '192.168.77.240'
-  const path = { protocol: 'TCP', from: 'shop/web-s1', to: `load-balancer:${address}`, what: 'x', address, port: 80 }
-  const adviceOf = (how: string) => lostPathsText([{ ...path, how }], { drops: [], unwatched: [] }, withLocal()).at(-1)
+  const path = {
+    sort: 'way',
+    should: 'answer',
+    verdict: 'broken',
+    from: 'shop/web-s1',
+    to: `load-balancer:${address}`,
+    what: 'x',
+    address,
+    port: 80,
+  }
+  const adviceOf = (outcome: string) =>
+    dropLines([{ ...path, outcome }], { drops: [], unwatched: [] }, withLocal()).at(-1)
   expect(adviceOf('refused')).toContain('cilium-dbg service list')
   expect(adviceOf('timeout')).toContain('MTUs')
 })
@@ -96,7 +106,7 @@ function withDatagrams(arriving: (id: string, bytes: number) => boolean, facts =
 test('datagrams that are lost between nodes fail a switch only if they arrived before, and policies allow them', () => {
   const levels = (before: Facts, now: Facts) => [
     datagramsKept(before, now).map(({ level }) => level),
-    lostIn(before, now).length,
+    new Set(lostIn(before, now).map(({ id }) => id)).size,
   ]
   const whole = withDatagrams(() => true)
   const lossy = withDatagrams((id, bytes) => id !== 'node:s1 > pod on a1' || bytes < 4000)
