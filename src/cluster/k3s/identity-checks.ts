@@ -56,7 +56,7 @@ export function sameTokens(facts: Facts, level: Level): Finding[] {
     const fix =
       role === 'server'
         ? `set token there to the content of ${file}. If you have run k3s token rotate, instead give every node the new token, and restart K3s on the servers one at a time`
-        : `if ${file} is a symbolic link there, remove agent-token from the configuration. If it is a regular file, set agent-token to its content`
+        : `if ${file} is a symlink there, remove agent-token from the configuration. If it is a regular file, set agent-token to its content`
     if (changed)
       return check[level](
         `the ${flag} in K3s' configuration on ${changed} is not the one that K3s runs with. After a restart, K3s may refuse to start there`,

@@ -111,7 +111,7 @@ test.each([
 
 test.each([
   ['server', /^blocks: the token .* on s1, s3 .*k3s token rotate/],
-  ['agent', /^blocks: the agent-token .* on s1, s3 .*is a symbolic link there, remove agent-token/],
+  ['agent', /^blocks: the agent-token .* on s1, s3 .*is a symlink there, remove agent-token/],
 ])('a changed token of the %s blocks the move, in one finding', (role, blocker) => {
   const facts = cluster()
   for (const name of ['s1', 's3']) facts.nodes[name].logins[role] = 'changed'

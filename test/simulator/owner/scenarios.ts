@@ -17,7 +17,11 @@ const cluster = new Simulation(makeCluster(shapeWith(2), 1))
 remove(cluster)
 const flannel = new Site(cluster, inventoryOf(shapeWith(1)))
 const ownRange = flannel.fork()
-ownRange.inventory = { ...flannel.inventory, cilium: { ...flannel.inventory.cilium, ...withPodCidr('10.52.0.0/16') } }
+ownRange.inventory = {
+  ...flannel.inventory,
+  accept: [...flannel.inventory.accept, 'policies-paused'],
+  cilium: { ...flannel.inventory.cilium, ...withPodCidr('10.52.0.0/16') },
+}
 
 async function after(from: Site, command: string): Promise<Site> {
   const site = from.fork()
@@ -44,7 +48,10 @@ async function withValuesOfMove(): Promise<Site> {
   const wanted = { file: 'values.yaml', values: {}, lines: {}, release: {} }
   site.inventory = { ...flannel.inventory, cilium: { ...flannel.inventory.cilium, wanted } }
   const moved = await after(site, 'run --runbook k3s-flannel-to-cilium-in-place')
-  return Object.assign(moved, { inventory: flannel.inventory })
+  // A second move takes Cilium's policies for ones that nothing enforces.
+  return Object.assign(moved, {
+    inventory: { ...flannel.inventory, accept: [...flannel.inventory.accept, 'policies-enforced'] },
+  })
 }
 export const movedFormerly = await withValuesOfMove()
 
