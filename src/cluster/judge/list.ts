@@ -4,12 +4,14 @@ import type { Facts } from '../facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { isUnderRules } from '../policies/cilium-rules.ts'
 import { kubeRouter } from '../policies/enforcers.ts'
+import { judgeOf } from '../policies/verdict.ts'
 import { isConclusive } from '../probes/attempts.ts'
+import { enforcerOf } from '../probes/candidates.ts'
 import { outside } from '../probes/entrances.ts'
 import { isReached } from '../probes/exits.ts'
 import type { TrafficPath } from '../probes/facts.ts'
-import { flowsOf, pairAllowed } from '../probes/pair-policies.ts'
-import { podOf } from '../probes/pairs.ts'
+import { flowsOf, nodeEnd, pairAllowed } from '../probes/pair-policies.ts'
+import { nodeAt, podOf } from '../probes/pairs.ts'
 import { hopsOf, podsOn } from '../probes/path-ends.ts'
 import { selecting, sourcesOf } from '../probes/representatives.ts'
 import { movesOf, toNewAddresses } from './addresses.ts'
@@ -64,6 +66,23 @@ function unanswered(path: Tried, facts: Facts): Listed {
   return { path, should: isPort && (isGuarded || isIdle) ? 'either' : 'unknown' }
 }
 
+/**
+ * Whether a path answers only by luck. A node masquerades the clients of its ports, and every policy admits a pod's own node. So if
+ * policies refuse that node elsewhere, an attempt gets through only if the Service chooses the pod on that node.
+ */
+function isLottery(path: Tried, facts: Facts): boolean {
+  if (path.sort !== 'way' || !['node-port', 'host-port', 'load-balancer'].includes(path.kind)) return false
+  const isUnmasked = facts.kube.cilium.config?.['kube-proxy-replacement'] === 'true' && path.from.includes('/')
+  const node = facts.kube.policies.length > 0 && !isUnmasked ? nodeAt(facts, path.address) : undefined
+  const { service, backends = [] } = (node && hopsOf(path, facts).at(-1)) || {}
+  if (node === undefined || service === undefined || service.localOnly) return false
+  const [{ verdict }, from] = [judgeOf(facts.kube, enforcerOf(facts)), nodeEnd(node, facts)]
+  const refused = backends.filter(
+    ({ end, port }) => verdict({ from, to: end, port, protocol: 'TCP' }).allowed === false,
+  )
+  return refused.length > 0 && refused.length < backends.length
+}
+
 /** @param before in which replaced pods have the names of their successors */
 export function listOfRecord(before: Facts, now: Facts, families: readonly PathFamily[]): Listed[] {
   const closureOf = closureFinder(before, now)
@@ -71,6 +90,7 @@ export function listOfRecord(before: Facts, now: Facts, families: readonly PathF
   const worked = workedOf(before, now)
   return recordedPaths(before, now, compared).flatMap((path): Listed | [] => {
     if (path.result === 'untried') return []
+    if (isLottery(path, before)) return { path, should: 'either' }
     if (path.result === 'answers' || worked.has(path.key)) return path.sort === 'door' ? [] : { path, should: 'answer' }
     if (path.sort === 'door') return { path, should: 'stay closed' }
     if (path.sort === 'pair') return { path, should: isConclusive(path.outcome) ? 'stay closed' : 'unknown' }
@@ -135,7 +155,7 @@ export function unrecordedFinder(before: Facts, now: Facts, tried: readonly Trie
         // The other pods are its control. Their own paths tell if its server is lost for all.
         return path.flow === undefined && isLost(path.to) ? null : answerIf(true)
       case 'way':
-        if (!worked.has(path.key)) return unanswered(path, now)
+        if (!worked.has(path.key) || isLottery(path, now)) return unanswered(path, now)
         // The record lacks its application, so no edit knows that the owner has stopped that.
         return {
           path,

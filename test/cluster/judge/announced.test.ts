@@ -226,3 +226,13 @@ test('each edit belongs to words of a plan', () => {
 test('no step says in its own words what is open', () => {
   expect(sources.match(/exposure: (?!announcements\[|policiesHold).*/g)).toBeNull()
 })
+
+test('a NodePort that policies open only to the pod of its own node answers by luck, so its silence is no finding', () => {
+  const facts = withPolicy('Ingress')
+  facts.kube.policies[0].spec.ingress = []
+  const atOwnNode = (path) => path.to === 'node-port:s2' && path.from === 'node:s2'
+  expect(onCilium(facts, '1.19.11', atOwnNode, 'timeout').blocks).toBe(true)
+  const traefik = facts.kube.pods.find(({ name }) => name === 'traefik')
+  facts.kube.pods.push({ ...traefik, name: 'traefik-2', uid: 'other', node: 's3', ip: '10.42.2.77' })
+  expect(onCilium(facts, '1.19.11', atOwnNode, 'timeout')).toEqual({ blocks: false, warnings: [] })
+})
