@@ -6,9 +6,14 @@ import type { ClusterState } from './cluster/state.ts'
 /** Secrets by where they stand. Each is another one. */
 export class Planted {
   readonly byPlace = new Map<string, string>()
+  readonly #ending: string
+
+  constructor(ending = 'x7') {
+    this.#ending = ending
+  }
 
   at(place: string): string {
-    const secret = `canary-${this.byPlace.size + 10}-x7`
+    const secret = `canary-${this.byPlace.size + 10}-${this.#ending}`
     this.byPlace.set(place, secret)
     return secret
   }

@@ -30,7 +30,7 @@ const rule = z.looseObject({
 })
 
 export const ciliumPolicy = z.object({
-  metadata: z.object({ name: z.string(), namespace: orElse(z.string(), null) }),
+  metadata: z.object({ name: z.string(), namespace: orElse(z.string(), null), uid: orElse(z.string(), '') }),
   spec: orElse(rule, null),
   specs: list(rule),
 })
@@ -40,11 +40,17 @@ const having = (ingress: readonly unknown[], egress: readonly unknown[]): Cilium
   ...(egress.length > 0 ? (['Egress'] as const) : []),
 ]
 
-export const ciliumRulesOf = ({ metadata, spec, specs }: z.infer<typeof ciliumPolicy>): CiliumRule[] =>
+/** A rule for HTTP can hold a password. No plan has the object's uid, so nobody can test a guess with this digest. */
+const digestOf = (rule: string, uid: string): string =>
+  createHash('sha256')
+    .update(rule.includes('"rules":') ? uid + rule : rule)
+    .digest('hex')
+    .slice(0, 6)
+
+export const ciliumRulesOf = ({ metadata: { uid, ...metadata }, spec, specs }: z.infer<typeof ciliumPolicy>): CiliumRule[] =>
   [...(spec ? [spec] : []), ...specs].map((one) => ({
     ...metadata,
-    // Short, because a rule for HTTP can hold a password.
-    digest: createHash('sha256').update(JSON.stringify(one)).digest('hex').slice(0, 6),
+    digest: digestOf(JSON.stringify(one), uid),
     pods: one.endpointSelector,
     directions: having([...one.ingress, ...one.ingressDeny], [...one.egress, ...one.egressDeny]),
     denies: having(one.ingressDeny, one.egressDeny),

@@ -7,7 +7,7 @@ import type { Clock, FactsReader } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { readInstallation } from '../cilium/installation.ts'
 import type { Facts, NodeFacts, NodeFamily, NodePart } from '../facts/facts.ts'
-import { factsWithoutSecrets } from '../facts/secrets.ts'
+import { factsWithoutSecrets, withShownDigests } from '../facts/secrets.ts'
 import { readTraffic } from '../flows/watcher.ts'
 import { changedIn, probeFamilies } from '../judge/paths.ts'
 import { readBalancers } from '../load-balancer/read.ts'
@@ -94,7 +94,10 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
     const options = { address, nodeNames, clock: sources.clock, sandboxes: lastSandboxes.get(name), update, wholeRules }
     const { clockOffsetMs, ...read } = await collect(sources.nodes.get(name), wanted, options)
     if (read.sandboxes) lastSandboxes.set(name, read.sandboxes)
-    const node = { ...before, ...factsWithoutSecrets(read), name, address } as NodeFacts
+    const masked = factsWithoutSecrets(read)
+    if (masked.k3s) masked.k3s.files = withShownDigests(masked.k3s.files)
+    if (masked.cni) masked.cni.files = withShownDigests(masked.cni.files)
+    const node = { ...before, ...masked, name, address } as NodeFacts
     // The earlier offset may be from another machine: a plan is made here and run there.
     return { ...node, host: { ...node.host, clockOffsetMs } }
   }

@@ -9,14 +9,16 @@ import { sha256 } from '../../engine/json.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 
 /*
- * Facts, plans, journals and reports have marks in place of secrets: `*** 1a2b3c`. A mark contains the beginning of the
- * secret's digest, so that a changed secret is noticed. A whole digest would confirm a guess at a weak password.
+ * Facts, plans, journals and reports have marks in place of secrets. A mark is `***`, and says nothing of its secret. Only in
+ * Cilium's settings it also has the beginning of the secret's digest, `*** 1a2b3c`: a run must notice that such a secret has
+ * changed, and put the right one back.
  */
 
 type Leaf = string | number
 type Path = readonly (string | number)[]
 const isLeaf = (value: unknown): value is Leaf => typeof value === 'string' || typeof value === 'number'
 export const isMark = (value: unknown): boolean => typeof value === 'string' && /^\*{3}( [0-9a-f]{6})?$/.test(value)
+const bare = '***'
 export const markOf = (value: Leaf): string =>
   isMark(value) ? String(value) : `*** ${sha256(JSON.stringify(value)).slice(0, 6)}`
 
@@ -137,9 +139,9 @@ function isSecretSetting(settings: unknown, leaf: Leaf, isSecret: boolean, path:
 }
 
 /** Settings with marks in place of secrets. */
-export const settingsWithoutSecrets = <T>(settings: T): T =>
+export const settingsWithoutSecrets = <T>(settings: T, mark: (leaf: Leaf) => string = markOf): T =>
   mapped(settings, (leaf, isSecret, path) =>
-    isSecretSetting(settings, leaf, isSecret, path) ? markOf(leaf) : leaf,
+    isSecretSetting(settings, leaf, isSecret, path) ? mark(leaf) : leaf,
   ) as T
 
 /** The inventory as plans are made from it. */
@@ -185,7 +187,7 @@ export const valuesWithoutSecrets = memoized((text): string => {
 const jsonWithoutSecrets = memoized((text): string => {
   try {
     const settings = parseJson(text)
-    const masked = settingsWithoutSecrets(settings)
+    const masked = settingsWithoutSecrets(settings, () => bare)
     return isDeepStrictEqual(settings, masked) ? text : JSON.stringify(masked, null, 2)
   } catch {
     return maskKnownPatterns(text)
@@ -199,10 +201,33 @@ const textWithoutSecrets = (text: string): string =>
 /** What a node or the API answered, with marks in place of secrets. The only way into the facts. */
 export const factsWithoutSecrets = <T>(facts: T): T =>
   mapped(facts, (leaf, isSecret, path) => {
-    if (isSecret) return markOf(leaf)
+    if (isSecret) return path.includes('cilium') ? markOf(leaf) : bare
     if (typeof leaf !== 'string') return leaf
     return path.at(-1) === 'values' ? valuesWithoutSecrets(leaf) : textWithoutSecrets(leaf)
   }) as T
+
+interface TextFile {
+  sha256: string | null
+  /** With marks. null: it stays on the node. */
+  text: string | null
+}
+
+export const hasMarks = (text: string): boolean => text.includes(bare)
+
+/**
+ * The digest by which plans and journals know a file. That of its bytes would let their reader test a guess at the secrets in it.
+ * Facts of earlier releases still have that one.
+ */
+export const shownDigest = ({ sha256: ofBytes, text }: TextFile & { text: string }): string =>
+  ofBytes === null || hasMarks(text) ? sha256(text) : ofBytes
+
+export const withShownDigests = <File extends TextFile>(files: Readonly<Record<string, File>>): Record<string, File> =>
+  Object.fromEntries(
+    Object.entries(files).map(([path, file]) => {
+      const { text } = file
+      return [path, { ...file, sha256: text === null ? null : shownDigest({ ...file, text }) }]
+    }),
+  )
 
 const valueAt = (settings: unknown, path: Path): unknown =>
   path.reduce<unknown>((value, key) => (Object.hasOwn(Object(value), key) ? Object(value)[key] : undefined), settings)
@@ -215,7 +240,7 @@ export function withSecrets(text: string, sources: readonly (string | object)[])
   const known = sources.map((source) => (typeof source === 'string' ? parsedYaml(source) : source))
   const settings: unknown = parseYaml(text)
   const real = mapped(settings, (leaf, _isSecret, path) => {
-    if (!isMark(leaf) || leaf === '***') return leaf
+    if (!isMark(leaf) || leaf === bare) return leaf
     const found = known
       .map((source) => valueAt(source, path))
       .find((value) => isLeaf(value) && !isMark(value) && markOf(value) === leaf)

@@ -13,7 +13,7 @@ const cniFileSchema = z.object({
   mode: z.number(),
   /** For configuration files of up to 64 KiB; null for others. */
   text: z.string().nullable(),
-  /** For regular files of up to 64 KiB. */
+  /** For the same files: see `shownDigest`. */
   sha256: z.string().nullable(),
 })
 

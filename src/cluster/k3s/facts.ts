@@ -13,6 +13,7 @@ import { parseUnit, property, type UnitFacts } from './unit.ts'
 
 /** A file that K3s reads. In `text` the values of secrets (token, datastore-endpoint, S3 keys) are masked. */
 const textFileSchema = z.object({
+  /** See `shownDigest`. */
   sha256: z.string(),
   mode: z.number(),
   uid: z.number(),

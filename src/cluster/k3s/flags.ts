@@ -9,6 +9,7 @@ import { sha256 } from '../../engine/json.ts'
 import { type Operation, type TaskContext, toDo } from '../../engine/model.ts'
 import { type Facts, type NodeFacts, withNode } from '../facts/facts.ts'
 import { pathSchema } from '../facts/names.ts'
+import { hasMarks, shownDigest } from '../facts/secrets.ts'
 import { backupName } from '../steps/backups.ts'
 import type { World } from '../steps/world.ts'
 import { effectiveFlags } from './effective-flags.ts'
@@ -42,7 +43,7 @@ interface FileEdit {
   /** `yaml`: a person's configuration file. Only changes of release 0.1.0 edit one. */
   kind: 'unit' | 'yaml' | 'drop-in'
   edits: FlagEdit[]
-  /** null: the file does not exist yet. */
+  /** null: the file does not exist yet. `sha256`: see `shownDigest`. */
   before: { sha256: string; mode: number; uid: number; gid: number } | null
   /** Texts for the diff, with secrets masked. `after` is null when the file is deleted. */
   masked: { before: string | null; after: string | null }
@@ -95,12 +96,14 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
       // A file that must not exist yet is not read first, because K3s may be stopped meanwhile. Writing fails if it
       // exists.
       const now = file.before && (await readFile(node, file.path))
-      if (now?.sha256 !== file.before?.sha256)
+      if ((now ? await digestNow(world, target, file, now.sha256) : undefined) !== file.before?.sha256)
         throw new FailedError(`${file.path} has changed since the plan was made. It was left as it is`, {
           host: target,
           next: 'migrate plan',
         })
-      if (now) await world.backups.put(target, backupOf(file.path, now.sha256), now.bytes)
+      if (now && file.before)
+        for (const [name, bytes] of backupsOf(file.path, file.before.sha256, now.bytes))
+          await world.backups.put(target, name, bytes)
       if (now && file.masked.after === null) {
         await removeFile(node, file.path, now.sha256, true)
         continue
@@ -108,7 +111,7 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
       const text = edited(file, now ? textOf(now.bytes) : '')
       const { mode, uid, gid } = file.before ?? newFile
       if (!file.before) await mustWrite(node, ['mkdir', '-p', dirname(file.path)], 30_000)
-      const expectedSha256Before = file.before?.sha256 ?? null
+      const expectedSha256Before = now?.sha256 ?? null
       await writeFileAtomic(node, file.path, bytesOf(text), { mode, uid, gid, expectedSha256Before })
     }
     await reloadUnits(world, target, change)
@@ -139,11 +142,15 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
           continue
         }
         if (!file.before) continue
-        if (now?.sha256 === file.before.sha256) continue
+        const noted = await world.backups.get(target, digestOfBytes(file.path, file.before.sha256))
+        const digest = noted === null ? file.before.sha256 : textOf(noted)
+        if (now?.sha256 === digest) continue
+        // The step failed before it came to this file.
+        if (now && noted === null && isShownAsMasked(file) && !isEdited(textOf(now.bytes), file)) continue
         const bytes =
-          (await world.backups.get(target, backupOf(file.path, file.before.sha256))) ??
+          (await world.backups.get(target, backupOf(file.path, digest))) ??
           (await world.backups.get(target, backupName(file.path)))
-        if (!bytes || sha256(bytes) !== file.before.sha256)
+        if (!bytes || sha256(bytes) !== digest)
           throw new FailedError(`the backup of ${file.path} is missing or damaged. The file was left as it is`, {
             host: target,
           })
@@ -209,7 +216,7 @@ async function keepingLaterChanges(
   const present = textOf(now.bytes)
   if (present === written) return null
   // Taken back before, by a rollback that was interrupted.
-  if (!file.edits.some((edit) => isIn(present, file, edit))) return now.bytes
+  if (!isEdited(present, file)) return now.bytes
   const back = structuredPatch(file.path, file.path, written, former, undefined, undefined, { context: 0 })
   const merged = applyPatch(present, back)
   const kept = merged !== false && merged.trim() !== ''
@@ -220,7 +227,27 @@ async function keepingLaterChanges(
 const newFile = { mode: 0o600, uid: 0, gid: 0 }
 
 /** Several steps may edit the same file. Each has a backup of its own, named after the digest. */
-export const backupOf = (path: string, digest: string): string => `${backupName(path)}.${digest.slice(0, 12)}`
+const backupOf = (path: string, digest: string): string => `${backupName(path)}.${digest.slice(0, 12)}`
+
+/** Of a file with secrets, only the backups may have the digest of its bytes. */
+const digestOfBytes = (path: string, shown: string): string => `${backupOf(path, shown)}.sha256`
+
+/** What the undo needs, by name and in the order of writing. @param shown the digest that the change has */
+export function backupsOf(path: string, shown: string, bytes: Uint8Array): [string, Uint8Array][] {
+  const digest = sha256(bytes)
+  const copy: [string, Uint8Array] = [backupOf(path, digest), bytes]
+  return digest === shown ? [copy] : [copy, [digestOfBytes(path, shown), bytesOf(digest)]]
+}
+
+/** Changes of earlier releases have the digest of the bytes, also for a file with secrets. */
+const isShownAsMasked = ({ before, masked }: FileEdit): boolean =>
+  masked.before !== null && hasMarks(masked.before) && before?.sha256 === sha256(masked.before)
+
+/** In the form that the change has. Only the node can mask a file. */
+async function digestNow(world: World, target: string, file: FileEdit, ofBytes: string): Promise<string | undefined> {
+  if (!isShownAsMasked(file)) return ofBytes
+  return (await world.look(['k3s'], [target])).nodes[target]?.k3s.files[file.path]?.sha256
+}
 
 type K3s = NodeFacts['k3s']
 
@@ -232,7 +259,8 @@ export function flagsWithout(k3s: K3s, own: string): K3s['flags'] {
   const files = Object.keys(k3s.files)
     .filter((path) => path !== own && isConfig(k3s, path))
     .sort()
-    .map((path) => ({ path, text: k3s.files[path]?.text ?? '' }))
+    // Without quotes, YAML would read a mark as an alias.
+    .map((path) => ({ path, text: (k3s.files[path]?.text ?? '').replace(/(?<=[:-][ \t]+)\*{3}$/gm, '"***"') }))
   return effectiveFlags({ role: 'server', args: [], files, env: [] }).flags
 }
 
@@ -258,7 +286,7 @@ function fileEdits(facts: Facts, target: string, wanted: FlagsWanted['flags']): 
   return [...byPath].map(([path, edits]): FileEdit => {
     const file = k3s.files[path]
     const kind = isOwnDropIn(path) ? 'drop-in' : 'unit'
-    const before = file ? { sha256: file.sha256, mode: file.mode, uid: file.uid, gid: file.gid } : null
+    const before = file ? { sha256: shownDigest(file), mode: file.mode, uid: file.uid, gid: file.gid } : null
     const isDeleted = kind === 'drop-in' && isObsolete(k3s, path, edits)
     const after = isDeleted ? null : editedIfPlain({ path, kind, edits }, file?.text ?? '')
     return {
@@ -287,9 +315,9 @@ const edited = ({ kind, edits, path }: Pick<FileEdit, 'kind' | 'edits' | 'path'>
     ? editDropIn(text, edits)
     : edits.reduce((now, edit) => (kind === 'unit' ? editUnit : editYaml)(now, edit, path), text)
 
-/** Whether a file still has what an edit wrote. */
-const isIn = (text: string, file: FileEdit, edit: FlagEdit): boolean =>
-  editedIfPlain({ ...file, edits: [edit] }, text) === text
+/** Whether a file still has what one of the edits wrote. */
+const isEdited = (text: string, file: FileEdit): boolean =>
+  file.edits.some((edit) => editedIfPlain({ ...file, edits: [edit] }, text) === text)
 
 /** systemd must read a changed unit again. */
 async function reloadUnits(world: World, target: string, change: FlagsChange): Promise<void> {

@@ -8,6 +8,7 @@ import { makeFolder, writeDurably } from '../../engine/durable-file.ts'
 import type { Operation, Target } from '../../engine/model.ts'
 import { readOwnFile } from '../../engine/own-file.ts'
 import type { Facts } from '../facts/facts.ts'
+import { shownDigest } from '../facts/secrets.ts'
 import type { Backups, World } from './world.ts'
 
 /** Backups as files in a run's `backups` folder: folders 0700, files 0600, on disk before `put` resolves. */
@@ -58,13 +59,10 @@ export const backupTaken: Operation<Facts, World, undefined, BackupChange> = {
   diff(facts, target) {
     const node = facts.nodes[target]
     if (!node) return null
-    const cniFiles = Object.values(node.cni.files).filter((file) => file.text !== null && file.sha256 !== null)
-    return {
-      files: {
-        ...Object.fromEntries(Object.entries(node.k3s.files).map(([path, file]) => [path, file.sha256])),
-        ...Object.fromEntries(cniFiles.map((file) => [file.path, file.sha256 ?? ''])),
-      },
-    }
+    const files = [...Object.entries(node.k3s.files), ...Object.entries(node.cni.files)].flatMap(([path, { sha256, text }]) =>
+      text === null ? [] : [[path, shownDigest({ sha256, text })]],
+    )
+    return { files: Object.fromEntries(files) }
   },
   predict: (facts) => facts,
   // K3s and the CNI plugins rewrite their leases and caches all the time. Only a changed service file is drift.

@@ -1,4 +1,5 @@
 /** K3s' files as they were before the commit. Its edits change nothing but values, so they can be taken back byte for byte. */
+import { hasMarks, shownDigest } from '../facts/secrets.ts'
 import { readFile } from '../../access/ssh/files.ts'
 import type { Node } from '../../access/ssh/node.ts'
 import { bytesOf, textOf } from '../../access/ssh/text.ts'
@@ -7,7 +8,7 @@ import { sha256 } from '../../engine/json.ts'
 import type { NodeFacts } from '../facts/facts.ts'
 import { withoutFlannel } from '../flannel/flags.ts'
 import { editUnit, editYaml, isOwnDropIn } from '../k3s/flag-edits.ts'
-import { backupOf, isConfig } from '../k3s/flags.ts'
+import { backupsOf, isConfig } from '../k3s/flags.ts'
 import type { Origin } from './origin.ts'
 
 type K3s = NodeFacts['k3s']
@@ -74,7 +75,7 @@ export async function formerFlags(node: Node, now: K3s, origin: Origin): Promise
   const backups = new Map<string, Uint8Array>()
   for (const [path, edits] of Map.groupBy(editedFlags(now, origin), (edit) => edit.path)) {
     const [masked, real] = [now.files[path], await readFile(node, path)]
-    if (masked === undefined || real?.sha256 !== masked.sha256)
+    if (masked === undefined || real === null || (real.sha256 !== masked.sha256 && !hasMarks(masked.text)))
       throw new FailedError(`${node.name}: ${path} changed while it was read`, {
         host: node.name,
         next: 'Run the command again',
@@ -86,8 +87,9 @@ export async function formerFlags(node: Node, now: K3s, origin: Origin): Promise
       continue
     }
     const bytes = bytesOf(text)
-    k3s.files[path] = { ...masked, sha256: sha256(bytes), text: unedited(masked.text, path, edits) ?? '' }
-    backups.set(backupOf(path, sha256(bytes)), bytes)
+    const former = { ...masked, sha256: sha256(bytes), text: unedited(masked.text, path, edits) ?? '' }
+    k3s.files[path] = { ...former, sha256: shownDigest(former) }
+    for (const [name, content] of backupsOf(path, shownDigest(former), bytes)) backups.set(name, content)
   }
   return { k3s, backups }
 }

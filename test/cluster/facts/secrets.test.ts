@@ -98,7 +98,7 @@ test('facts have labels, rules and images word for word', () => {
     images: ['example.org/token:1'],
   }
   const masked = factsWithoutSecrets(facts)
-  expect(masked.nodes[0]?.annotations.note).toEqual(mark)
+  expect(masked.nodes[0]?.annotations.note).toBe('***')
   if (masked.nodes[0]) masked.nodes[0].annotations.note = 'hunter2'
   expect(masked).toEqual(facts)
 })

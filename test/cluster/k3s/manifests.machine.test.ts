@@ -7,13 +7,14 @@ const clock = { nowMs: Date.now, sleep: async () => {} }
 
 async function manifestsOf(names: readonly string[]) {
   const files = Object.fromEntries(names.map((name) => [`/var/lib/rancher/k3s/server/manifests/${name}`, 'a secret']))
+  files['/var/lib/rancher/k3s/server/tls/server-ca.key'] = 'the key'
   const node = machine('s1', { files, programs: { systemctl: 'exit 0' } })
   return (await collect(node, ['manifests'], { address: '192.168.77.11', nodeNames: [], clock })).manifests
 }
 
-test('only the files that K3s applies are listed, with their digests', async () => {
+test('only the files that K3s applies are listed, with digests that need the key of the CA', async () => {
   const ignored = ['.hidden.yaml', 'notes.txt', 'apps/off.yaml', 'off.yaml.skip']
-  const sha256 = createHash('sha256').update('a secret').digest('hex')
+  const sha256 = createHash('sha256').update('the key').update('a secret').digest('hex')
   expect(await manifestsOf(['my apps.YML', 'apps/web.json', ...ignored])).toEqual([
     { path: 'apps/web.json', sha256, modifiedMs: expect.any(Number) },
     { path: 'my apps.YML', sha256, modifiedMs: expect.any(Number) },
