@@ -32,7 +32,10 @@ test('nothing outside the backups depends on the secrets of the nodes and the AP
     const { id, createdAt } = of.plan
     const plan = JSON.stringify([of.plan, of.facts]).replaceAll(id, '').replaceAll(createdAt, '')
     // These cover the plan's id, and the lines before.
-    const journal = Buffer.from(journalBytes(disk)).toString().replaceAll(id, '').replaceAll(/"(prev|planDigest)":"[^"]+"/g, '')
+    const journal = Buffer.from(journalBytes(disk))
+      .toString()
+      .replaceAll(id, '')
+      .replaceAll(/"(prev|planDigest)":"[^"]+"/g, '')
     return [plan, journal, ...records.map(([, { text }]) => text)].join('\n').split(/[\n,]/)
   }
   const [one, other] = [await stored('x7'), await stored('y8')]

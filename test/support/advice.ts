@@ -100,7 +100,7 @@ const files: Action[] = [
     ({ inventory: { cilium } }, key, value) => {
       if (key === 'podCidr') Object.assign(cilium, withPodCidr(value))
       else if (key === 'version') cilium.version = /^\d+\.\d+$/.test(value) ? `${value}.11` : value
-      else Object.assign(cilium, { [key]: Number(value) })
+      else Object.assign(cilium, { [key]: parse(value) })
     },
   ],
   [
@@ -112,6 +112,27 @@ const files: Action[] = [
   [
     /^set ([\w.]+): (\w+) (?:\(beta\) )?under cilium\.values/g,
     (scene, path, value) => writeValue(scene, path, parse(value)),
+  ],
+  [
+    /set (?:another|a larger) cilium\.podCidr/g,
+    ({ inventory: { cilium } }) => Object.assign(cilium, withPodCidr('10.128.0.0/14')),
+  ],
+  [
+    /(?:set|correct) cilium\.devices( and cilium\.mtu)? in the inventory/g,
+    ({ facts, inventory: { cilium } }, withMtu) => {
+      const links = Object.values(facts.nodes).flatMap(({ address, network }) =>
+        network.links.filter(({ addresses }) => addresses.some((one) => one.startsWith(`${address}/`))),
+      )
+      const mtu = Math.min(...links.map((one) => one.mtu))
+      Object.assign(cilium, { devices: [...new Set(links.map(({ name }) => name))] }, withMtu && { mtu })
+    },
+  ],
+  [
+    /set k8sServiceHost and k8sServicePort to an address that works on every node/g,
+    (scene) => {
+      writeValue(scene, 'k8sServiceHost', scene.facts.nodes.s1?.address)
+      writeValue(scene, 'k8sServicePort', 6443)
+    },
   ],
   [/set another cilium\.tunnelPort/g, ({ inventory: { cilium } }) => cilium.tunnelPort++],
   [

@@ -47,7 +47,11 @@ const digestOf = (rule: string, uid: string): string =>
     .digest('hex')
     .slice(0, 6)
 
-export const ciliumRulesOf = ({ metadata: { uid, ...metadata }, spec, specs }: z.infer<typeof ciliumPolicy>): CiliumRule[] =>
+export const ciliumRulesOf = ({
+  metadata: { uid, ...metadata },
+  spec,
+  specs,
+}: z.infer<typeof ciliumPolicy>): CiliumRule[] =>
   [...(spec ? [spec] : []), ...specs].map((one) => ({
     ...metadata,
     digest: digestOf(JSON.stringify(one), uid),

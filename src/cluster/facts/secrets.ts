@@ -140,9 +140,7 @@ function isSecretSetting(settings: unknown, leaf: Leaf, isSecret: boolean, path:
 
 /** Settings with marks in place of secrets. */
 export const settingsWithoutSecrets = <T>(settings: T, mark: (leaf: Leaf) => string = markOf): T =>
-  mapped(settings, (leaf, isSecret, path) =>
-    isSecretSetting(settings, leaf, isSecret, path) ? mark(leaf) : leaf,
-  ) as T
+  mapped(settings, (leaf, isSecret, path) => (isSecretSetting(settings, leaf, isSecret, path) ? mark(leaf) : leaf)) as T
 
 /** The inventory as plans are made from it. */
 export function inventoryWithoutSecrets(inventory: Inventory): Inventory {

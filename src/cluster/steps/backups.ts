@@ -59,8 +59,8 @@ export const backupTaken: Operation<Facts, World, undefined, BackupChange> = {
   diff(facts, target) {
     const node = facts.nodes[target]
     if (!node) return null
-    const files = [...Object.entries(node.k3s.files), ...Object.entries(node.cni.files)].flatMap(([path, { sha256, text }]) =>
-      text === null ? [] : [[path, shownDigest({ sha256, text })]],
+    const files = [...Object.entries(node.k3s.files), ...Object.entries(node.cni.files)].flatMap(
+      ([path, { sha256, text }]) => (text === null ? [] : [[path, shownDigest({ sha256, text })]]),
     )
     return { files: Object.fromEntries(files) }
   },

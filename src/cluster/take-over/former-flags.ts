@@ -1,11 +1,12 @@
 /** K3s' files as they were before the commit. Its edits change nothing but values, so they can be taken back byte for byte. */
-import { hasMarks, shownDigest } from '../facts/secrets.ts'
+
 import { readFile } from '../../access/ssh/files.ts'
 import type { Node } from '../../access/ssh/node.ts'
 import { bytesOf, textOf } from '../../access/ssh/text.ts'
 import { FailedError, InputError, unlessThrown } from '../../base/errors.ts'
 import { sha256 } from '../../engine/json.ts'
 import type { NodeFacts } from '../facts/facts.ts'
+import { hasMarks, shownDigest } from '../facts/secrets.ts'
 import { withoutFlannel } from '../flannel/flags.ts'
 import { editUnit, editYaml, isOwnDropIn } from '../k3s/flag-edits.ts'
 import { backupsOf, isConfig } from '../k3s/flags.ts'
