@@ -9,7 +9,6 @@ import { readPlanFile } from '../../src/engine/plan-file.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
 import { kubectl } from '../../test/lab/support/default-k3s/ways.ts'
-import { editInventory } from '../../test/lab/support/edit-inventory.ts'
 import { traces } from '../../test/lab/support/traces.ts'
 import { isOfServiceLb } from '../in-place/api.ts'
 import type { Figures } from '../in-place/figures.ts'
@@ -17,7 +16,6 @@ import { unannounced } from '../in-place/judge.ts'
 import type { Allowed } from '../in-place/observe.ts'
 import { workedMs } from '../in-place/steps.ts'
 import type { Recording } from '../matrix/outcome.ts'
-import { space } from '../matrix/workload.ts'
 import {
   asOnFlannel,
   followsK3sRestart,
@@ -49,13 +47,6 @@ export async function initWith(operator: Operator, file: Values, settings: objec
   // Cilium up to 1.19.4 needs this beside a policy with an ipBlock (CVE-2026-56743).
   const values = { clustermesh: { policyDefaultLocalCluster: false } }
   await operator.init({ podCidr: 'keep', valuesFile: 'values.yaml', values, ...settings })
-  // The matrix measures what becomes of these clients.
-  editInventory(operator, (inventory) =>
-    inventory.set(
-      'accept',
-      ['cluster', 'local'].map((kind) => `outside-clients:${space}/guarded-${kind}`),
-    ),
-  )
 }
 
 export async function planWay(lab: Lab, operator: Operator): Promise<Way> {

@@ -106,3 +106,16 @@ test('a pod that was given hostNetwork, as advised, no longer has the flows of t
   expect(followed(context, checks.slice(1, 2))).toEqual(['flows-kept'])
   expect(findings(context, checks.slice(1, 2))).toMatchObject([{ level: 'fine' }])
 })
+
+test.each([
+  ['only the pod behind it', { podSelector: {} }, ['blocks']],
+  ['everything', { ipBlock: { cidr: '0.0.0.0/0' } }, ['fine']],
+])('a recorded call of a NodePort, by a pod that may reach %s', async (_, peer, levels) => {
+  const client = { kind: 'workload', name: 'shop/caller' } as const
+  const context = await cluster({ values: '{}', flows: [{ ...fromLan, client, via: 'node' }] })
+  const { kube } = context.facts
+  kube.pods.push({ ...kube.pods[0], namespace: 'shop', name: 'caller', ip: '10.42.0.51' })
+  const spec = policySpecSchema.parse({ policyTypes: ['Egress'], egress: [{ to: [peer] }] })
+  kube.policies = [{ namespace: 'shop', name: 'out', spec }]
+  expect(findings(context, checks.slice(1, 2)).map(({ level }) => level)).toEqual(levels)
+})

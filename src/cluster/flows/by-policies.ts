@@ -13,6 +13,9 @@ import { type End, type Flow, judgeOf, type Policy } from '../policies/verdict.t
 import { firstFew } from '../steps/finding.ts'
 import type { FlowEnd, RecordedFlow } from './facts.ts'
 
+/** A recording keeps what an application did before, and conntrack does for two minutes. */
+export const recordAgain = 'After a change of the application, wait two minutes and run migrate baseline again'
+
 export interface Cause {
   why: string
   fix: string
@@ -106,5 +109,31 @@ export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: PodsOf, isCo
   return (recorded: RecordedFlow): Cause | null => {
     const causes = connectionsOf(recorded).map((flow) => causeOf(flow, recorded))
     return causes.find((cause) => cause !== null) ?? null
+  }
+}
+
+/** Beside kube-proxy, Cilium judges a pod that calls a NodePort or host port by the node, and not by the pod behind that port. */
+export function nodePortJudge({ kube }: Facts, cilium: Enforcer, podsOf: PodsOf) {
+  const [today, later, connectionsOf] = [judgeOf(kube), judgeOf(kube, cilium), connectionFinder(kube, podsOf)]
+  const nodes = kube.nodes.map(({ name, internalIp }): End => ({ kind: 'node', name, addresses: [internalIp] }))
+
+  function portsCalled({ service }: RecordedFlow, { to, port }: Flow): number[] {
+    const ofService = kube.services.find((one) => namespacedName(one) === service)?.ports
+    if (ofService) return ofService.flatMap(({ nodePort }) => nodePort ?? [])
+    const declared = to.kind === 'pod' ? (to.pod.containerPorts ?? []) : []
+    return declared.flatMap((one) => (one.port === port && one.hostPort) || [])
+  }
+
+  return (recorded: RecordedFlow): Cause | null => {
+    if (recorded.via !== 'node' || recorded.client.kind !== 'workload') return null
+    const from = connectionsOf(recorded).find((flow) => {
+      const calls = portsCalled(recorded, flow).flatMap((port) => nodes.map((to) => ({ ...flow, to, port })))
+      return today.verdict(flow).allowed && calls.length > 0 && calls.every((one) => !later.verdict(one).allowed)
+    })?.from
+    if (from?.kind !== 'pod') return null
+    return {
+      why: `the client calls a port of a node, and ${named(later.selecting(from.pod, 'Egress'))} allows only the pod behind that port`,
+      fix: `let the client use a Service's name. ${recordAgain}`,
+    }
   }
 }

@@ -13,7 +13,7 @@ import type { PlanningContext } from '../steps/declare.ts'
 import { firstFew } from '../steps/finding.ts'
 import { isOn } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
-import { type Cause, policyJudge } from './by-policies.ts'
+import { type Cause, nodePortJudge, policyJudge, recordAgain } from './by-policies.ts'
 import type { FlowEnd, Flows, RecordedFlow } from './facts.ts'
 
 export interface Loss extends Cause {
@@ -41,7 +41,7 @@ function byProtocol({ protocol }: RecordedFlow, set: ValueSet): Cause | null {
       ? null
       : { why: 'Cilium drops SCTP by default', fix: write('sctp.enabled: true', set) }
   const why = 'Cilium drops all protocols but TCP, UDP and ICMP by default'
-  const otherwise = 'tunnel that protocol in UDP, or give the pods hostNetwork'
+  const otherwise = `tunnel that protocol in UDP, or give the pods hostNetwork. ${recordAgain}`
   if (!hasExtendedProtocols(set.version)) return { why, fix: otherwise }
   if (isOn(set.values, 'extraConfig.enable-extended-ip-protocols')) return null
   return { why, fix: `${write('extraConfig.enable-extended-ip-protocols: "true"', set)}. Or ${otherwise}` }
@@ -55,7 +55,7 @@ function byDatapath(flow: RecordedFlow, set: ValueSet): Cause | null {
   if (server.kind === 'group')
     return {
       why: noGroups,
-      fix: 'give these pods hostNetwork, or let them find each other by a Service',
+      fix: `give these pods hostNetwork, or let them find each other by a Service. ${recordAgain}`,
     }
   const [router] = routersOf(flow)
   if (router !== undefined && checksSources(set)) return foreignSource(router, set)
@@ -111,7 +111,9 @@ export function lossesOf(context: PlanningContext, recorded: Flows): Loss[] {
   const podsOf = (workload: string) => pods.get(workload) ?? []
   const sets = valueSets(context).map((set) => {
     const cilium = ciliumOn(facts, { version: set.version, move: settings.move, values: set.values })
-    return { set, byPolicies: policyJudge(facts, cilium, podsOf, settings.correctPolicies) }
+    const direct = policyJudge(facts, cilium, podsOf, settings.correctPolicies)
+    const throughNode = servesServices(set.values) ? null : nodePortJudge(facts, cilium, podsOf)
+    return { set, byPolicies: (flow: RecordedFlow) => direct(flow) ?? throughNode?.(flow) }
   })
   const suspectsOf = suspectFinder(facts.kube, pods)
 
