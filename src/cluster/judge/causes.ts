@@ -151,7 +151,9 @@ export function groupsOf(judged: readonly Judged[], now: Facts, explain: Explain
   const balance = new Map<string, number>()
   for (const [path, { sure }] of traits)
     for (const key of sure.map(keyOf)) balance.set(key, (balance.get(key) ?? 0) + (isBroken(path) ? 1 : -1))
-  const isLikely = (one: Suspect) => ['machine', 'server'].includes(one.what) || (balance.get(keyOf(one)) ?? -1) >= 0
+  // Large packets have their control in the small ones of the same path.
+  const isLikely = (one: Suspect) =>
+    ['machine', 'server'].includes(one.what) || keyOf(one) === 'kind large' || (balance.get(keyOf(one)) ?? -1) >= 0
 
   const flows = left.filter(({ sort }) => sort === 'flow')
   function suspectsOf(path: Judged): Suspect[] {

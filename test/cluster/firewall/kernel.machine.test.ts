@@ -25,6 +25,8 @@ const nft = (hook: string, rules: string, more = '', family = 'inet') =>
   `nft -f - <<EOF\ntable ${family} mine {\n${more}\nchain base {\ntype filter hook ${hook};\n${rules}\n}\n}\nEOF`
 const [early, input, forward] = ['prerouting priority raw', 'input priority filter', 'forward priority filter']
 const [nodePort, tunnel] = ['outside -> open:nodes:30080/tcp', 'outside -> open:nodes:8473/udp']
+/** Who closes flannel's port to strangers hears of all ports that Cilium opens. */
+const ofCilium = [tunnel, ...[4240, 4244, 9963, 9964].map((port) => `outside -> open:nodes:${port}/tcp`)]
 const [egress, direct] = ['pods -> open:outside/any', 'outside -> open:pods/any']
 const uplink = 'ip link add eth0 type veth peer name far'
 
@@ -37,12 +39,12 @@ test.each([
   ],
   ['iptables-nft -A INPUT -p tcp --dport 30080 -j DROP', hostRouting, []],
   ['iptables-nft -I FORWARD -p tcp -m conntrack --ctstate DNAT --ctorigdstport 30080 -j REJECT', moved, [nodePort]],
-  ['iptables-nft -A INPUT ! -s 192.168.77.0/24 -p udp --dport 8472 -j DROP', moved, [tunnel]],
-  ['iptables-nft -A INPUT -p udp --dport 8472:8473 -m state --state NEW -j DROP', moved, [tunnel]],
+  ['iptables-nft -A INPUT ! -s 192.168.77.0/24 -p udp --dport 8472 -j DROP', moved, ofCilium],
+  ['iptables-nft -A INPUT -p udp --dport 8472:8473 -m state --state NEW -j DROP', moved, ofCilium],
   [
     'ipset create nodes hash:ip; iptables-nft -A INPUT -p udp --dport 8472 -m set ! --match-set nodes src -j DROP',
     moved,
-    [tunnel],
+    ofCilium,
   ],
   [
     'iptables-nft -t mangle -A PREROUTING -m rpfilter --invert -j DROP; iptables-nft -t raw -A PREROUTING -p tcp --tcp-flags ALL NONE -j DROP',
@@ -64,7 +66,7 @@ test.each([
   [
     nft(input, 'udp dport 8472 ip saddr != @nodes drop', 'set nodes { type ipv4_addr; elements = { 192.168.77.12 }; }'),
     moved,
-    [tunnel],
+    ofCilium,
   ],
   [
     nft(

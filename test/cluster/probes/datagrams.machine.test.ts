@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { readDatagrams } from '../../../src/cluster/probes/datagrams.ts'
 import { askProbe } from '../../../src/cluster/probes/requests.ts'
 import { onNetwork } from '../../support/on-network.ts'
-import { datagramsKept } from '../judge/kept.ts'
+import { datagramsKept, lostIn } from '../judge/kept.ts'
 import { someNamespaces } from './some-namespaces.ts'
 import { twoNodesWithUdp } from './some-paths.ts'
 
@@ -93,12 +93,11 @@ describe('datagrams', () => {
     const now = await read()
     const [found, ...others] = datagramsKept(before, now)
     expect([found?.level, others]).toEqual(['blocks', []])
-    expect(found?.detail).toContain('a1 -> shop/web-a1 at 10.42.1.2:9 (datagrams of 1440, 1472, 4000 bytes were lost)')
-    expect(found?.detail).toContain(
-      's1 -> NodePort of shop/dns at 192.168.77.14:30053 (datagrams of 4000 bytes were lost)',
+    expect(found?.detail).toMatch(
+      /shop\/web-a1 at 10.42.1.2:9 \(datagrams of 1440, 1472, 4000 bytes were lost from [^)]*a1/,
     )
-    expect(found?.detail).toContain(
-      's1 -> host port of shop/dns at 192.168.77.14:5353 (datagrams of 4000 bytes were lost)',
+    expect(lostIn(before, now).map(({ name }) => name)).toEqual(
+      expect.arrayContaining(['nodes -> shop/dns:30053/udp', 'nodes -> shop/dns:5353/udp']),
     )
     expect(datagramsKept(twoNodesWithUdp(), now).map(({ level }) => level)).toEqual(['blocks', 'unknown'])
   })
@@ -117,7 +116,7 @@ describe('datagrams', () => {
     const [found, ...others] = datagramsKept(before, await read())
     expect([found?.level, others]).toEqual(['blocks', []])
     expect(found?.detail).toContain(
-      'a1 -> shop/web-a1 at [fd00:42:0:1::2]:9 (datagrams of 1420, 1452, 3980 bytes were lost)',
+      'shop/web-a1 at [fd00:42:0:1::2]:9 (datagrams of 1420, 1452, 3980 bytes were lost from s1, shop/web-s1, a1',
     )
     expect(found?.detail).not.toContain('10.42.')
   })
