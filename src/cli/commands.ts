@@ -151,7 +151,7 @@ const correctedFile = "use this corrected runbook file instead of the copy in th
 const trialFor = () =>
   durationOption(
     '--trial-for <time>',
-    'after the switch to Cilium, wait this long before the commit. If Cilium drops a flow of the baseline meanwhile, switch back to flannel',
+    'after the switch to Cilium, wait this long before the commit. If a flow of the baseline or a tested path breaks meanwhile, switch back to flannel',
     60_000,
     14 * 86_400_000,
   )

@@ -66,7 +66,7 @@ export async function driveThroughTrial(
   const broken = await goThrough().catch(async (error: unknown) => {
     // Nobody is there to switch back, if the check at either end of the trial fails.
     const findings = error instanceof FindingsError ? error.findings : []
-    const found = findings.filter((one) => isOfTraffic(one) && one.level === 'blocks')
+    const found = findings.filter((one) => isOfTraffic(one) && one.level === 'blocks' && one.id !== 'pairs-tried')
     if (found.length === 0 || !(await canSwitchBack(job))) throw error
     return brokenTraffic(found)
   })

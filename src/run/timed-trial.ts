@@ -4,7 +4,7 @@ import { parseFacts } from '../cluster/collect/schema.ts'
 import type { Facts } from '../cluster/facts/facts.ts'
 import { restsInTrial, safeWayBack } from '../cluster/in-place/checkpoints.ts'
 import { newcomers } from '../cluster/in-place/newcomers.ts'
-import { checkReads, checkTraffic } from '../cluster/judge/check.ts'
+import { brokenKeys, checkReads, checkTraffic } from '../cluster/judge/check.ts'
 import { isDropped, type JudgedFlows } from '../cluster/judge/flows.ts'
 import { stepNamed } from '../cluster/stages/step-named.ts'
 import { type FactsReader, type Finding, isBlocking, type Plan } from '../engine/model.ts'
@@ -57,8 +57,8 @@ export interface SwitchBack {
 const checkEveryMs = 60_000
 
 export const brokenTraffic = (findings: readonly Finding[]): SwitchBack => ({
-  what: 'traffic broke in the trial on Cilium, so the run switches back to flannel',
-  because: 'traffic that worked before fails on Cilium',
+  what: 'the check of the traffic failed in the trial on Cilium, so the run switches back to flannel',
+  because: 'the check of the traffic failed on Cilium',
   findings,
 })
 
@@ -70,15 +70,16 @@ function lookout(
   known: Facts,
   before: Facts | undefined,
 ) {
-  let [dueMs, earlier]: [number, readonly Finding[]] = [systemClock.nowMs() + checkEveryMs, []]
+  let [dueMs, earlier]: [number, readonly string[]] = [systemClock.nowMs() + checkEveryMs, []]
   return async (judgedFlows: JudgedFlows | null): Promise<readonly Finding[]> => {
     const isLost = judgedFlows?.flows.some(isDropped) === true
     if (!isLost && systemClock.nowMs() < dueMs) return []
     const read = await reader.read(checkReads(), 'all', known, before && { before })
     const now = { ...read, worked: before ? await workedSince(store, before) : [], ...(judgedFlows && { judgedFlows }) }
     const broken = checkTraffic(inventory, before, now, { waits: false }).filter(({ level }) => level === 'blocks')
-    const lasts = broken.some(({ id }) => earlier.some((one) => one.id === id))
-    ;[dueMs, earlier] = [systemClock.nowMs() + checkEveryMs, broken]
+    const keys = brokenKeys(before, now)
+    const lasts = keys.some((key) => earlier.includes(key))
+    ;[dueMs, earlier] = [systemClock.nowMs() + checkEveryMs, keys]
     return isLost || lasts ? broken : []
   }
 }

@@ -70,8 +70,11 @@ const blocks = (language: string) =>
 
 test("the manual's inventory is the example, and has the Cilium that init writes", () => {
   expect(read('docs/inventory.md')).toContain(read('inventory/example.yaml'))
-  for (const file of ['inventory/example.yaml', 'examples/home/inventory.yaml'])
-    expect(parse(read(file)).cilium).toEqual(written.cilium)
+  expect(parse(read('inventory/example.yaml')).cilium).toEqual(written.cilium)
+  // Its saved facts belong to one release.
+  expect({ ...parse(read('examples/home/inventory.yaml')).cilium, version: written.cilium.version }).toEqual(
+    written.cilium,
+  )
 })
 
 test.each(

@@ -59,7 +59,9 @@ test("with the tunnel's port closed in one direction, the commit does not begin,
   await rule('-I')
   const verified = await operator.ends(exitCodes.worse, ['verify', '--duration', '10s'])
   console.log(verified)
-  expect(/migrate [\w -]+/.exec(verified)[0]).toBe('migrate rollback --to before-switch')
+  expect(/migrate [\w -]+/.exec(verified.slice(verified.indexOf('WORSE')))[0]).toBe(
+    'migrate rollback --to before-switch',
+  )
   const said = await operator.ends(exitCodes.blocked, ['resume', '--yes'])
   const error = errorOf(said)
   console.log(error)

@@ -90,7 +90,7 @@ test('a first node whose pods are cut off is undone at once, and is the one find
 
 test('a path that has first worked at a check of this run must go on working', async () => {
   const site = shopOnFlannel()
-  const cut = { from: 'outside', to: `${site.state.nodes.s1.address}:${nodePort}` }
+  const cut = { from: 'pods of s1', to: `${site.state.nodes.s2.address}:10250` }
   site.state.lan.cuts = [cut]
   expect(await site.type('run --until switch')).toBeNull()
   site.state.lan.cuts = []

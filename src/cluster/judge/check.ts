@@ -99,3 +99,9 @@ export function checkTraffic(
     ...(waits && !judged.some(isBroken) ? podsAwaited(judged, before, now) : []),
   ]
 }
+
+/** What is broken, by names that are the same at the next check. */
+export const brokenKeys = (record: Facts | undefined, now: Facts): string[] =>
+  judge(record ?? withoutProbes(now), now)
+    .filter(isBroken)
+    .map(({ key }) => key)

@@ -1,9 +1,12 @@
 /** What has changed, since the record, about what a path should do. The first edit that fits a path counts. Pure. */
+import type { KubePod } from '../../access/kube/facts.ts'
+import { podsBehind } from '../../access/kube/services.ts'
 import { isAccepted } from '../facts/accepted.ts'
 import type { Facts } from '../facts/facts.ts'
 import { inFamilyOf } from '../facts/ipv6.ts'
 import { openingName } from '../firewall/served-ports.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
+import { hasEnded } from '../pods/readiness.ts'
 import { kubeRouterEnforces } from '../policies/checks.ts'
 import { sidesOf } from '../policies/cilium-rules.ts'
 import { ciliumOf, kubeRouter } from '../policies/enforcers.ts'
@@ -41,10 +44,16 @@ function ofPair(pair: Tried<'pair'>, before: Facts, now: Facts): Edit | null {
   if (pairAllowed(now, pair, cilium) === false)
     if (pairAllowed(before, pair, cilium) !== false || pairAllowed(now, pair, kubeRouter) === false)
       return { reason: 'forbidden' }
-  const differing = policiesThatDiffer(before, pair, cilium)
+  // The run may have corrected them.
+  const differing = pairAllowed(now, pair, cilium) ? [] : policiesThatDiffer(before, pair, cilium)
   if (differing.length > 0)
     return { reason: 'read-differently', why: `Cilium reads ${firstFew(differing)} differently` }
   const serversIn = (facts: Facts) => (pair.to.startsWith('service:') ? podsOf(facts, pair) : hopsOf(pair, facts))
+  // The network may be why a new pod does not get ready. One of the record is waited for: awaited-pods.ts
+  const isNew = (pod: KubePod) =>
+    !pod.terminating && !hasEnded(pod) && !before.kube.pods.some(({ uid }) => uid === pod.uid)
+  const { service } = hopsOf(pair, now)[0] ?? {}
+  if (service && podsBehind(now.kube.pods, service).some(isNew)) return null
   return serversIn(before).length > 0 && serversIn(now).length === 0 ? { reason: 'gone' } : null
 }
 

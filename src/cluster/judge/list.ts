@@ -87,17 +87,19 @@ function isLottery(path: Tried, facts: Facts): boolean {
 export function listOfRecord(before: Facts, now: Facts, families: readonly PathFamily[]): Listed[] {
   const closureOf = closureFinder(before, now)
   const compared = families.filter((family) => family !== 'probed' && family !== 'newPods')
-  const worked = workedOf(before, now)
+  const [worked, inBaseline] = [workedOf(before, now), new Set(before.baseline?.answered)]
   return recordedPaths(before, now, compared).flatMap((path): Listed | [] => {
     if (path.result === 'untried') return []
-    if (isLottery(path, before)) return { path, should: 'either' }
-    if (path.result === 'answers' || worked.has(path.key)) return path.sort === 'door' ? [] : { path, should: 'answer' }
+    const mustAnswer = (): Listed => ({ path, should: isLottery(path, before) ? 'either' : 'answer' })
+    if (path.result === 'answers' || inBaseline.has(path.key)) return path.sort === 'door' ? [] : mustAnswer()
     if (path.sort === 'door') return { path, should: 'stay closed' }
     if (path.sort === 'pair') return { path, should: isConclusive(path.outcome) ? 'stay closed' : 'unknown' }
     // The record shows nothing of a server that was down.
     if (path.sort === 'exit' && !isReached(path.control)) return []
     const closure = path.sort === 'way' && path.from === outside ? closureOf(path) : null
-    return closure ? { path, should: 'stay closed', ...closure } : unanswered(path, before)
+    // A port that was meant to be closed has not begun to work when it opens.
+    if (closure) return { path, should: 'stay closed', ...closure }
+    return worked.has(path.key) ? mustAnswer() : unanswered(path, before)
   })
 }
 

@@ -29,7 +29,7 @@ export function pairFindings(pairs: readonly Pair[]): Finding[] {
     ...forEachWhy(edited(pairs, 'read-differently'), (why, some) =>
       about('policies-same', 'policies allow the same connections under Cilium').warns(
         `${some.length} connections no longer work, as the plan announced, because ${why}: ${listed(some)}`,
-        'if an application needs these connections, apply the corrected policies that this command writes: migrate policies -o FOLDER',
+        'if an application needs these connections, allow them. To see what changed under Cilium: migrate policies',
       ),
     ),
     ...intendedFindings(pairsKept, pairs),

@@ -98,7 +98,7 @@ export function lastCheck(world: World, task: TaskContext): Promise<void> {
   const how = {
     what: 'the check of the traffic',
     patienceMs: minutes(1),
-    failed: 'the check of the traffic failed, so this step has not begun',
+    failed: 'the check of the traffic failed, so the run has stopped before its next change',
   }
   return untilNothingBlocks(world, task, how, () => trafficBlockers(world, world.nodes.names))
 }

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { newlyWorking } from '../../../src/cluster/judge/newly-working.ts'
 import { readDoors } from '../../../src/cluster/probes/doors.ts'
 import { readEntrances } from '../../../src/cluster/probes/entrances.ts'
 import { chooseTrafficPaths } from '../../../src/cluster/probes/traffic-paths.ts'
@@ -48,7 +49,7 @@ test('a port that opens stops the run and is WORSE, also if its rule is gone, un
   const before = await tried(guarded(), [111, 9100])
   expect(compared(before, await tried(guarded(), [111, 9100], before))).toMatchObject([{ level: 'fine' }])
   const now = await tried(listening(), [111], before)
-  const names = namesIn(ofDoors(verified(keepInventory, 'warns').check(now, { before }, {})))
+  const names = namesIn(ofDoors(verified(keepInventory).check(now, { before }, {})))
   expect(names).toEqual(['outside -> open:nodes:9100/tcp'])
   expect(verdictOf({ findings: compared(before, now), compared: null })).toBe('worse')
   expect(compared(before, now, names)).toMatchObject([{ kind: 'note' }, { level: 'fine' }])
@@ -57,6 +58,13 @@ test('a port that opens stops the run and is WORSE, also if its rule is gone, un
 test('a record of an earlier release still shows a NodePort that opens', async () => {
   const { doors: _, ways: __, ...before } = await tried(withRules(cluster(), 'raw', closedNodePort), [30080])
   expect(namesIn(compared(before, await tried(cluster(), [], before)))).toEqual(['outside -> open:nodes:30080/tcp'])
+})
+
+test('a port that has opened does not count as working at the next check', async () => {
+  const before = await tried(withRules(cluster(), 'raw', closedNodePort), [30080])
+  const now = await tried(cluster(), [], before)
+  const worked = newlyWorking(before, now)
+  expect(namesIn(compared(before, { ...now, worked }))).toEqual(['outside -> open:nodes:30080/tcp'])
 })
 
 test.each([
