@@ -38,7 +38,7 @@ test('a server that gets no index is named, with the way around it', async () =>
   expect(await findings(`${url}/charts/`)).toMatchObject([{ level: 'fine' }])
   expect(await findings(`${url}/other`)).toMatchObject([
     {
-      level: 'warns',
+      level: 'blocks',
       detail: expect.stringMatching(/^s1 can't reach .*the repository does not serve index.yaml/),
       fix: expect.stringContaining('cilium.chart.path'),
     },
