@@ -31,7 +31,8 @@ function objects() {
   return [
     namespace('shop'),
     // No pod of s1 may be reached, so only a ping can carry large packets there.
-    deployment(named('web'), httpd('web'), { nodes: ['s2', 's3', 'a1'] }),
+    deployment(named('web'), httpd('web'), { nodes: ['s2'] }),
+    deployment(named('far'), httpd('far'), { nodes: ['a1'] }),
     nodePort('web'),
     daemonSet(named('closed'), httpd('closed')),
     nodePort('closed'),
@@ -86,10 +87,10 @@ const agentsOfServers = async () =>
     .filter((line) => servers.some((name) => line.includes(` ${name} `)))
     .map((line) => line.split(' ')[0])
 
-/** From the first to the last second in which s2 did not reach the pod `web` of a1. */
+/** From the first to the last second in which s2 did not reach the pod `far` of a1. */
 async function cutOffSeconds(work: () => Promise<void>): Promise<number> {
   const address = await kubectl(
-    '-n shop get pods -l app=web --field-selector spec.nodeName=a1 -o jsonpath={.items[0].status.podIP}',
+    '-n shop get pods -l app=far -o jsonpath={.items[0].status.podIP}',
   )
   const loop = `while :; do timeout 1 bash -c "</dev/tcp/${address.trim()}/8080" || date +%s >>/run/cut; sleep 0.5; done`
   await onNode(lab, 's2', `: >/run/cut; systemd-run --unit cut --collect bash -c '${loop.replace('%', '%%')}'`)

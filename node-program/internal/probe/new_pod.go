@@ -62,7 +62,7 @@ func (Node) TryNewPod(request requests.TryNewPod) (answer requests.TryNewPodAnsw
 		return failed(err)
 	}
 	var namespace netns.NsHandle
-	if err := kernel.OnOwnThread(func() (err error) { namespace, err = netns.New(); return err }); err != nil {
+	if err := kernel.OnOwnThread(func() (err error) { namespace, err = netns.New(); return err }); err != nil { //nolint:wrapcheck // wrapped below
 		return answer, fmt.Errorf("making a network namespace: %w", err)
 	}
 	defer namespace.Close()
@@ -134,7 +134,7 @@ func tryFromAndTo(path string, address netip.Addr, request requests.TryNewPod) (
 	if leave(); err != nil {
 		return nil, fmt.Errorf("listening in the sandbox: %w", err)
 	}
-	defer listener.Close()
+	defer func() { errs.Warn(listener.Close()) }()
 	targets := []requests.Target{{Netns: ofNode, Address: address.String(), Port: listener.Addr().(*net.TCPAddr).Port, Kind: "tcp"}}
 	for _, target := range request.Targets {
 		target.Netns = path
