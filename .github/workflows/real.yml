@@ -57,6 +57,7 @@ jobs:
           - real/metallb
           - real/migration
           - real/moved-pods
+          - real/one-check
           - real/piled-up
           - real/policies
           - real/power-off

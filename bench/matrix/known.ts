@@ -135,15 +135,15 @@ const always: Known[] = [
 
 const besideKubeProxy: Known[] = [
   closes(
-    'pods will reach the load balancer addresses of Services with externalTrafficPolicy: Local only from nodes that run one of their pods',
+    'pods reach the addresses of a Service with externalTrafficPolicy: Local only from nodes that run one of its pods',
     (cell) => isLocalFromAfar(cell) && cell.to === 'LoadBalancer' && cell.via === "server's node",
   ),
   closes(
-    'pods will reach the externalIPs of Services with externalTrafficPolicy: Local only from nodes that run one of their pods',
+    'pods reach the addresses of a Service with externalTrafficPolicy: Local only from nodes that run one of its pods',
     (cell) => isLocalFromAfar(cell) && cell.to === 'external IP',
   ),
   closes(
-    'egress policies that allow a pod will no longer allow its NodePorts and host ports',
+    "an egress policy that allows a pod does not allow that pod's NodePorts and host ports",
     (cell) => cell.policy === 'egress allows' && isAtNodesPort(cell),
   ),
   closes(policiesSeeOthers, (cell) => cell.policy.startsWith('ingress') && isFromPod(cell) && isAtNodesPort(cell)),
