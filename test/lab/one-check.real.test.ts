@@ -89,9 +89,7 @@ const agentsOfServers = async () =>
 
 /** From the first to the last second in which s2 did not reach the pod `far` of a1. */
 async function cutOffSeconds(work: () => Promise<void>): Promise<number> {
-  const address = await kubectl(
-    '-n shop get pods -l app=far -o jsonpath={.items[0].status.podIP}',
-  )
+  const address = await kubectl('-n shop get pods -l app=far -o jsonpath={.items[0].status.podIP}')
   const loop = `while :; do timeout 1 bash -c "</dev/tcp/${address.trim()}/8080" || date +%s >>/run/cut; sleep 0.5; done`
   await onNode(lab, 's2', `: >/run/cut; systemd-run --unit cut --collect bash -c '${loop.replace('%', '%%')}'`)
   await work()
