@@ -282,7 +282,7 @@ export interface ChangeStep<Facts, World> extends StepBase {
    * makes its last check (RunContext.lastCheck).
    */
   readonly pointOfNoReturn?: string
-  /** The way back gets slower with it too, so the last check comes before its first change. */
+  /** It makes a rollback slower too, so the last check comes before its first change. */
   readonly checksFirst?: true
   /**
    * Id of a later gate that checks again what this step has done. If the gate blocks, a resume first runs this step again where

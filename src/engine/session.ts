@@ -72,7 +72,7 @@ export interface RunContext<Facts, World> {
   ): Promise<readonly Finding[]>
   /** For a rollback that has a goal. null: it undoes the steps in reverse order, and a failure ends it. */
   rounds?(plan: Plan, state: RunState, to: string | null, emit: Emit): Rounds | null
-  /** Called just before a step acts after which the way back gets slower. @throws FindingsError */
+  /** Called just before a step that makes a rollback slower. @throws FindingsError */
   lastCheck?(task: TaskContext): Promise<void>
   /** What to do first when a check has failed, as a sentence. null: nothing is safer than to stay. */
   safeWayBack?(state: RunState): string | null

@@ -15,7 +15,7 @@ expect(await beforePool.type('resume --until addresses-ready')).toBeNull()
 const beforeProxy = onCilium.fork()
 expect(await beforeProxy.type('resume --until services-served-1')).toBeNull()
 
-/** Where a seed begins, and the steps ahead of it after which the way back is slower. */
+/** Where a seed begins, and the steps ahead of it that make a rollback slower. */
 const parts = [
   { start: inTrial, steps: ['commit', 'commit-flags', 'commit-servers'] },
   { start: beforeProxy, steps: ['kube-proxy-off-flags', 'kube-proxy-off-servers'] },

@@ -92,7 +92,7 @@ export async function untilNothingBlocks(
   })
 }
 
-/** Before a step after which the way back gets slower. */
+/** Before a step that makes a rollback slower. */
 export function lastCheck(world: World, task: TaskContext): Promise<void> {
   task.say('testing the traffic, and a new pod on each node')
   const how = {
