@@ -7,9 +7,9 @@
  */
 import { readFileSync } from 'node:fs'
 import { parseYaml, yamlText } from '../src/base/yaml-text.ts'
-import { parseFacts } from '../src/cluster/collect/schema.ts'
 import { differences, type Values } from '../src/cluster/values/paths.ts'
 import { mergeValues } from '../src/cluster/values/values.ts'
+import { parseFacts } from '../src/collect/schema.ts'
 import { isBlocking } from '../src/engine/model.ts'
 import { inPackedChart } from '../src/inventory/chart-images.ts'
 import { loadInventory, packedChart } from '../src/inventory/load.ts'

@@ -5,7 +5,7 @@
  */
 import fc from 'fast-check'
 import { MigrateError } from '../src/base/errors.ts'
-import { guardMs } from '../src/cluster/guard/network-guards.ts'
+import { guardMs } from '../src/changes/guard/network-guards.ts'
 import { table } from '../src/report/table.ts'
 import { anyLong, largestAnswers, longAnswer, longAnswers, type Reading } from '../test/hostile/support/long-answers.ts'
 

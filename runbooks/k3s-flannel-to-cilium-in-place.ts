@@ -6,7 +6,7 @@
  * a rollback. A plan leaves out the steps that its cluster does not need.
  *
  * From top to bottom, the list is the run. A rollback has its own order, which brings the pods back to flannel first, and
- * continues past what is broken: src/cluster/rollback/order.ts.
+ * continues past what is broken: src/rollback/rounds/order.ts.
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'
 import { builtin, onRollback } from '../src/library/steps.ts'

@@ -1,5 +1,5 @@
 /**
- * The steps of each stage. A stage is one change of Cilium's Helm values, such as turning Hubble on. src/cluster/stages/ declares
+ * The steps of each stage. A stage is one change of Cilium's Helm values, such as turning Hubble on. src/moves/stages/ declares
  * the stages. In a plan, the stage's id replaces the word `stage` in each step's id: `stage-values` becomes `hubble-values`.
  */
 import { isDeepStrictEqual } from 'node:util'

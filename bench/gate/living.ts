@@ -1,8 +1,8 @@
 /** The gate with `--seed`: one move in place, while the cluster lives and things go wrong. */
 import { setTimeout as pause } from 'node:timers/promises'
-import { joinerKey } from '../../src/cluster/in-place/joiner-taint.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { namespace } from '../../src/lab/scenarios/manifests.ts'
+import { joinerKey } from '../../src/moves/in-place/joiner-taint.ts'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
 import { kubectl } from '../../test/lab/support/default-k3s/ways.ts'
 import { busybox, manifestsFor } from '../../test/lab/support/own-images.ts'
@@ -17,7 +17,7 @@ import { type Strike, scenarioOf } from './scenario.ts'
 import { joinerOf, keepJoinerOut, repairInventory, soonOnAServer, strike, withoutJoiner } from './strikes.ts'
 import { addProbedPods } from './workload.ts'
 
-/** From then on a restarted K3s has reported its pods, and updated Services (src/cluster/k3s-restart). */
+/** From then on a restarted K3s has reported its pods, and updated Services (src/moves/k3s-restart). */
 const settledAfterMs = 30_000
 
 const say = (text: string) => console.log(`${new Date().toISOString().slice(11, 19)} ${text}`)

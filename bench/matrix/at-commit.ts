@@ -1,5 +1,5 @@
 /** The cells in which the trial differs from the cluster after the commit, by the words of the product's list. Pure. */
-import { largePings, ownNodePorts } from '../../src/cluster/in-place/commit-changes.ts'
+import { largePings, ownNodePorts } from '../../src/moves/in-place/commit-changes.ts'
 import { type Cell, isFromPod } from './cells.ts'
 import type { Known } from './known.ts'
 import type { Recording } from './outcome.ts'

@@ -8,8 +8,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import type { Facts } from '../../src/cluster/facts/facts.ts'
-import { peersOf } from '../../src/cluster/probes/node-paths.ts'
+import type { Facts } from '../../src/model/facts/facts.ts'
+import { peersOf } from '../../src/traffic/probes/node-paths.ts'
 
 const inClone = (path: string): string => fileURLToPath(new URL(`../../${path}`, import.meta.url))
 

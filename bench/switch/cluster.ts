@@ -7,10 +7,10 @@ import { openNodes } from '../../src/access/nodes.ts'
 import { openBuilds } from '../../src/access/program/builds.ts'
 import { createRedactor } from '../../src/access/ssh/secrets.ts'
 import { mustRun, runInTerminal } from '../../src/base/program.ts'
-import type { Layout } from '../../src/cluster/in-place/layout.ts'
-import type { World } from '../../src/cluster/steps/world.ts'
 import type { TaskContext } from '../../src/engine/model.ts'
 import { installMissing, requireRoot } from '../../src/lab/host.ts'
+import type { World } from '../../src/model/steps/world.ts'
+import type { Layout } from '../../src/moves/in-place/layout.ts'
 import { systemClock } from '../../src/run/connections.ts'
 
 const here = import.meta.dirname

@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { mustRun } from '../../src/base/program.ts'
-import { decide } from '../../src/cluster/in-place/decision.ts'
+import { decide } from '../../src/moves/in-place/decision.ts'
 import { table } from '../../src/report/table.ts'
 import { inOwnNamespaces, makeCluster, task } from './cluster.ts'
 
@@ -20,7 +20,7 @@ const unpack =
   'mkdir $1 && git -c safe.directory=* archive $0 src package.json | tar -xC $1 && ln -s $PWD/node_modules $1'
 await mustRun(['sh', '-fec', unpack, commit, earlier], { cwd: root })
 for (const [at, { name, layout }] of places.entries()) {
-  const { standingBy } = await import(`${at === 0 ? root : earlier}/src/cluster/in-place/standby.ts`)
+  const { standingBy } = await import(`${at === 0 ? root : earlier}/src/moves/in-place/standby.ts`)
   await standingBy.apply(world, name, layout, task)
 }
 await decide(world.kube, 'cilium')

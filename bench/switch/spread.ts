@@ -6,11 +6,11 @@
  */
 import { loadavg } from 'node:os'
 import { parseArgs } from 'node:util'
-import { decide } from '../../src/cluster/in-place/decision.ts'
-import type { Network } from '../../src/cluster/in-place/facts.ts'
-import { tell } from '../../src/cluster/in-place/program.ts'
-import { standingBy } from '../../src/cluster/in-place/standby.ts'
-import { switchToCilium, switchToFlannel } from '../../src/cluster/in-place/switch-together.ts'
+import { decide } from '../../src/moves/in-place/decision.ts'
+import type { Network } from '../../src/moves/in-place/facts.ts'
+import { tell } from '../../src/moves/in-place/program.ts'
+import { standingBy } from '../../src/moves/in-place/standby.ts'
+import { switchToCilium, switchToFlannel } from '../../src/moves/in-place/switch-together.ts'
 import { table } from '../../src/report/table.ts'
 import { inOwnNamespaces, longestDelayMs, makeCluster, task } from './cluster.ts'
 

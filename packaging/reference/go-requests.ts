@@ -1,11 +1,11 @@
 /** Go's side of the requests for the nodes' program, laid out as gofmt does. */
 import { z } from 'zod'
 import type { Requests } from '../../src/access/program/request.ts'
-import { flowRequests } from '../../src/cluster/flows/requests.ts'
 import { hostRequests } from '../../src/cluster/host/requests.ts'
-import { networks, requests } from '../../src/cluster/in-place/requests.ts'
-import { probeRequests } from '../../src/cluster/probes/requests.ts'
 import { baselineRequests } from '../../src/evidence/baseline/requests.ts'
+import { networks, requests } from '../../src/moves/in-place/requests.ts'
+import { flowRequests } from '../../src/traffic/flows/requests.ts'
+import { probeRequests } from '../../src/traffic/probes/requests.ts'
 
 const subjects: Record<string, Requests> = {
   Handover: requests,

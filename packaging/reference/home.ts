@@ -1,9 +1,9 @@
 /** The cluster in examples/home, whose facts were saved from a real one. */
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
+import type { Facts } from '../../src/model/facts/facts.ts'
 
 const home = (name: string): string => fileURLToPath(new URL(`../../examples/home/${name}`, import.meta.url))
 

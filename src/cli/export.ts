@@ -7,9 +7,6 @@ import { readWritten } from '../base/files/read.ts'
 import { textOf } from '../base/files/text.ts'
 import { printedJson, visible } from '../base/visible.ts'
 import { parseYaml } from '../base/yaml-text.ts'
-import { dropsOtherPorts } from '../cluster/cilium/release-table.ts'
-import { refuseValuesOfTrial } from '../cluster/in-place/trial.ts'
-import { exportedCorrections } from '../cluster/policies/exported.ts'
 import {
   type ExportedFile,
   exportedRelease,
@@ -18,14 +15,17 @@ import {
   readInstalled,
   releaseFromK3s,
   withVersionComment,
-} from '../cluster/release/exported.ts'
-import { ownFile } from '../cluster/release/own-file.ts'
+} from '../changes/release/exported.ts'
+import { ownFile } from '../changes/release/own-file.ts'
+import { dropsOtherPorts } from '../cluster/cilium/release-table.ts'
+import { exportedCorrections } from '../cluster/policies/exported.ts'
 import { claimsAddresses, servicesAtNodes } from '../cluster/values/node-addresses.ts'
 import { makeFolder, writeDurably } from '../engine/durable-file.ts'
 import { refuseOthers } from '../engine/own-file.ts'
 import { valuesFileOf } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { withChartVersion } from '../inventory/values-file/completed.ts'
+import { refuseValuesOfTrial } from '../moves/in-place/trial.ts'
 import { paragraph, table } from '../report/table.ts'
 import { commonOptions, inventoryOf } from './call.ts'
 import { isOneOf, writeNamed } from './files.ts'

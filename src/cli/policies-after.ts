@@ -1,7 +1,7 @@
-import type { Facts } from '../cluster/facts/facts.ts'
 import { afterMove, type Corrected } from '../cluster/policies/corrections.ts'
 import type { Plan } from '../engine/model.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import type { Facts } from '../model/facts/facts.ts'
 
 /** What Cilium does with the policies that kube-router enforces today. null: the plan does not move between them. */
 export function policiesAfter(plan: Plan, facts: Facts, { cilium }: Inventory): Corrected | null {

@@ -1,6 +1,6 @@
 /** A power failure of the whole lab, and the wait until its pods are back. */
 import { z } from 'zod'
-import { firstFew } from '../cluster/steps/finding.ts'
+import { firstFew } from '../model/steps/finding.ts'
 import { waitUntil } from './host.ts'
 import { type Lab, power } from './lab.ts'
 

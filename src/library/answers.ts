@@ -3,10 +3,10 @@
  * before planning, kept in the plan file, and read again before the step runs.
  */
 import { InputError } from '../base/errors.ts'
-import type { Facts } from '../cluster/facts/facts.ts'
 import type { Json } from '../engine/json.ts'
 import type { FactsReader, Target } from '../engine/model.ts'
 import { allEnded } from '../engine/task.ts'
+import type { Facts } from '../model/facts/facts.ts'
 import type { Access } from './target.ts'
 
 /** What `step` and `check` add to a step of the engine. */

@@ -1,9 +1,9 @@
 import { z } from 'zod'
 import { type ClusterState, clusterStates } from '../cluster/cilium/standing.ts'
-import type { Facts } from '../cluster/facts/facts.ts'
-import type { World } from '../cluster/steps/world.ts'
 import type { Step as EngineStep, StageFields } from '../engine/model.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import type { Facts } from '../model/facts/facts.ts'
+import type { World } from '../model/steps/world.ts'
 import { id, isFunction, parseDefinition, text } from './definition.ts'
 import { placeOf } from './place.ts'
 

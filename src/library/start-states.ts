@@ -1,10 +1,10 @@
 /** Keeps a runbook from planning a change in a state of the cluster that it was not made for. */
 import { type ClusterState, standingFamilies, standingOf } from '../cluster/cilium/standing.ts'
 import { startsHere } from '../cluster/cilium/standing-checks.ts'
-import type { Facts } from '../cluster/facts/facts.ts'
-import { preflightGate } from '../cluster/steps/step.ts'
-import type { World } from '../cluster/steps/world.ts'
 import { isBlocking, type Runbook } from '../engine/model.ts'
+import type { Facts } from '../model/facts/facts.ts'
+import { preflightGate } from '../model/steps/step.ts'
+import type { World } from '../model/steps/world.ts'
 import { isAsking } from './answers.ts'
 
 /** Only here may a runbook for another state find that nothing is left to do. */

@@ -1,6 +1,7 @@
 /** The steps at which a guided run always asks. */
-import { isOfStage } from '../cluster/earlier-releases/stages.ts'
+
 import type { Plan, PlannedStep } from '../engine/model.ts'
+import { isOfStage } from '../model/earlier-releases/stages.ts'
 import { mayChange } from './plan-summary.ts'
 
 /** The steps that make a rollback dearer or impossible, and those that begin a stage or a phase's interruptions. */

@@ -1,9 +1,9 @@
 import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible, visibleLines } from '../base/visible.ts'
-import { firstFew } from '../cluster/steps/finding.ts'
 import type { Diagnoses } from '../evidence/diagnosis/diagnose.ts'
 import type { Advice, Detail, Diagnosis, Figure, Point } from '../evidence/diagnosis/diagnosis.ts'
+import { firstFew } from '../model/steps/finding.ts'
 import { mostNamed } from './findings-text.ts'
 import { type Cell, type TextOptions, table, wrap } from './table.ts'
 

@@ -1,11 +1,11 @@
 import { awaitedText } from '../access/ssh/run.ts'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
-import { firstFew } from '../cluster/steps/finding.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
 import type { Difference } from '../engine/json.ts'
 import { CLUSTER, type Finding, isBlocking } from '../engine/model.ts'
 import type { EngineEvent } from '../engine/operator.ts'
+import { firstFew } from '../model/steps/finding.ts'
 import { mostNamed, warningsOf } from './findings-text.ts'
 import { summarise } from './plan-summary.ts'
 

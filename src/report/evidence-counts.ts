@@ -1,9 +1,9 @@
 import { z } from 'zod'
-import type { OwnerName } from '../cluster/cleanup/owners.ts'
-import { purgeOf } from '../cluster/cleanup/purge.ts'
-import type { Facts } from '../cluster/facts/facts.ts'
+import type { OwnerName } from '../changes/cleanup/owners.ts'
+import { purgeOf } from '../changes/cleanup/purge.ts'
 import { sum } from '../evidence/statistics/blocks.ts'
 import { countSchema } from '../evidence/statistics/intervals.ts'
+import type { Facts } from '../model/facts/facts.ts'
 import { recordedCells } from './matrix-cells.ts'
 
 /** Connectivity and rules of the whole cluster, in numbers. */

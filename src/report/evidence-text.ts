@@ -1,12 +1,12 @@
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
-import { flowName } from '../cluster/flows/names.ts'
-import { pairSorts } from '../cluster/probes/pairs.ts'
 import type { Evidence, Series } from '../evidence/baseline/evidence.ts'
 import { burstsOf, clustering, summarizeBursts } from '../evidence/baseline/patterns.ts'
 import { refusedForMs } from '../evidence/diagnosis/fresh-pods.ts'
 import { blockLength, blocksOf } from '../evidence/statistics/blocks.ts'
 import { proportionOfBlocks, rateOfParts } from '../evidence/statistics/intervals.ts'
+import { flowName } from '../traffic/flows/names.ts'
+import { pairSorts } from '../traffic/probes/pairs.ts'
 import { table, wrap } from './table.ts'
 
 /** This many names are listed, worst first. The rest is counted. */

@@ -1,7 +1,7 @@
 import { createColors } from 'picocolors'
 import { visible } from '../base/visible.ts'
-import { firstFew, otherId } from '../cluster/steps/finding.ts'
 import { CLUSTER, type Finding, isBlocking } from '../engine/model.ts'
+import { firstFew, otherId } from '../model/steps/finding.ts'
 import { counted, firstSentence, paragraph, type TextOptions, wrap } from './table.ts'
 
 interface FindingsOptions extends TextOptions {

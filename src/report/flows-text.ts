@@ -1,8 +1,8 @@
 /** The flows on Cilium in a few lines. */
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
-import type { JudgedFlow, JudgedFlows } from '../cluster/judge/flows.ts'
-import { dropText, flowCounts, isFailing } from '../cluster/judge/flows.ts'
+import type { JudgedFlow, JudgedFlows } from '../traffic/judge/flows.ts'
+import { dropText, flowCounts, isFailing } from '../traffic/judge/flows.ts'
 import { paragraph } from './table.ts'
 
 /** @param drops whether to list them too. `verify` has them among its findings */

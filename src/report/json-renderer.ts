@@ -1,8 +1,8 @@
 import { z } from 'zod'
 import { printedJson } from '../base/visible.ts'
-import { otherId } from '../cluster/steps/finding.ts'
 import type { EngineEvent } from '../engine/operator.ts'
 import { printedFindingSchema } from '../engine/records.ts'
+import { otherId } from '../model/steps/finding.ts'
 import type { Now, Renderer } from './renderer.ts'
 
 const stepId = z.string()

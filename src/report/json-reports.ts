@@ -1,6 +1,5 @@
 import { z } from 'zod'
 import { printedJson } from '../base/visible.ts'
-import { judgedFlowsSchema } from '../cluster/judge/flows.ts'
 import { type Finding, isBlocking } from '../engine/model.ts'
 import { printedFindingSchema } from '../engine/records.ts'
 import { periodsComparedSchema } from '../evidence/baseline/compare-periods.ts'
@@ -9,6 +8,7 @@ import { evidenceSchema } from '../evidence/baseline/evidence.ts'
 import type { Diagnoses } from '../evidence/diagnosis/diagnose.ts'
 import { diagnosisSchema } from '../evidence/diagnosis/diagnosis.ts'
 import { leftByRun, leftSchema } from '../evidence/diagnosis/left-by-run.ts'
+import { judgedFlowsSchema } from '../traffic/judge/flows.ts'
 import { evidenceComparisonSchema } from './evidence-counts.ts'
 
 /**

@@ -1,7 +1,8 @@
 /** What the last check of the traffic found, by the journal. The last lines of a run and its report begin with it. Pure. */
-import { isOfTraffic } from '../cluster/judge/check.ts'
+
 import { type Finding, isBlocking } from '../engine/model.ts'
 import type { JournalEntry } from '../engine/records.ts'
+import { isOfTraffic } from '../traffic/check.ts'
 import { changesTraffic } from './findings-text.ts'
 
 export interface VerdictGroup {

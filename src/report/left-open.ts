@@ -1,9 +1,9 @@
 /** Places in the runbooks at which a cluster must not stay. Ids of steps never change, so this holds for old plans too. */
 import { visible } from '../base/visible.ts'
 import { stillSuspended } from '../cluster/pods/suspended.ts'
-import { firstFew } from '../cluster/steps/finding.ts'
 import type { Plan } from '../engine/model.ts'
 import { isInForce, notUndone, type RunState } from '../engine/state.ts'
+import { firstFew } from '../model/steps/finding.ts'
 import { paragraph } from './table.ts'
 
 /** Each begins with a change of a step in `from`, and ends with the checkpoint `to`. */

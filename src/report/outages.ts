@@ -1,13 +1,13 @@
-import type { Facts } from '../cluster/facts/facts.ts'
-import { editorOf } from '../cluster/judge/edits.ts'
-import { pairPath } from '../cluster/judge/paths.ts'
-import { isPlanned } from '../cluster/judge/verdict.ts'
-import { pairId, pathOfId } from '../cluster/probes/pairs.ts'
 import type { OutageSpan, Plan } from '../engine/model.ts'
 import type { JournalEntry } from '../engine/records.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
 import { expectedPairs, isIntermittent } from '../evidence/diagnosis/watched-pairs.ts'
 import type { PairOutages } from '../evidence/outages/outages.ts'
+import type { Facts } from '../model/facts/facts.ts'
+import { editorOf } from '../traffic/judge/edits.ts'
+import { pairPath } from '../traffic/judge/paths.ts'
+import { isPlanned } from '../traffic/judge/verdict.ts'
+import { pairId, pathOfId } from '../traffic/probes/pairs.ts'
 import { isEffective } from './plan-summary.ts'
 
 /** What was interrupted while one step ran. */

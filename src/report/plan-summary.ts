@@ -1,6 +1,5 @@
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
-import { isRollbackNote } from '../cluster/steps/on-rollback.ts'
 import {
   CLUSTER,
   type Finding,
@@ -13,6 +12,7 @@ import {
   type Target,
   type UndoNote,
 } from '../engine/model.ts'
+import { isRollbackNote } from '../model/steps/on-rollback.ts'
 
 /** The totals of a plan, for all output formats. */
 export interface PlanSummary {

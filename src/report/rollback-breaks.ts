@@ -1,10 +1,10 @@
 /** What the way to flannel interrupts because it skips the stages. It goes by the values that Cilium runs with. Pure. */
 
 import { duration } from '../base/duration.ts'
-import type { Goal } from '../cluster/rollback/goal.ts'
-import { isOfAddresses, replacesServiceLb } from '../cluster/rollback/kinds.ts'
-import type { Outlook } from '../cluster/rollback/look.ts'
 import type { PlannedStep } from '../engine/model.ts'
+import type { Goal } from '../rollback/rounds/goal.ts'
+import { isOfAddresses, replacesServiceLb } from '../rollback/rounds/kinds.ts'
+import type { Outlook } from '../rollback/rounds/look.ts'
 
 /** By the entry of Cilium's ConfigMap with which only Cilium knows these connections, so that the kernel can't continue them. */
 const knownOnlyToCilium = [

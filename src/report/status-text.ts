@@ -1,14 +1,14 @@
 import { visible } from '../base/visible.ts'
-import { beforeSwitch, restsInTrial, restsSwitchedBack } from '../cluster/in-place/checkpoints.ts'
-import { afterSwitchBack, afterTrial, switchedBack, trialFinding } from '../cluster/in-place/trial.ts'
-import { stageOrder } from '../cluster/stages/stages.ts'
-import { isRollbackNote } from '../cluster/steps/on-rollback.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
 import type { LockOwner } from '../engine/lock.ts'
 import { toDo } from '../engine/model.ts'
 import { lastInForce, nextCommands, reachableCheckpoints, rollbackTowards } from '../engine/next-commands.ts'
 import type { RunSummary } from '../engine/run-store.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
+import { isRollbackNote } from '../model/steps/on-rollback.ts'
+import { beforeSwitch, restsInTrial, restsSwitchedBack } from '../moves/in-place/checkpoints.ts'
+import { afterSwitchBack, afterTrial, switchedBack, trialFinding } from '../moves/in-place/trial.ts'
+import { stageOrder } from '../moves/stages/stages.ts'
 import { indentedTable, paragraph } from './table.ts'
 
 /** The state of a run in a few words. */

@@ -1,14 +1,14 @@
 /** What a check knows because it is part of a run: the run's flows, and the paths that have worked at its earlier checks. */
 import { z } from 'zod'
-import type { Facts } from '../cluster/facts/facts.ts'
-import { judgedNow, watchesFlows } from '../cluster/flows/held.ts'
-import type { JudgedFlows } from '../cluster/judge/flows.ts'
-import { newlyWorking } from '../cluster/judge/newly-working.ts'
-import type { PlanningContext } from '../cluster/steps/declare.ts'
-import type { Backups } from '../cluster/steps/world.ts'
 import { CLUSTER, type FactsReader } from '../engine/model.ts'
 import type { JournalEntry } from '../engine/records.ts'
 import { foldState, isInForce, type RunState } from '../engine/state.ts'
+import type { Facts } from '../model/facts/facts.ts'
+import type { PlanningContext } from '../model/steps/declare.ts'
+import type { Backups } from '../model/steps/world.ts'
+import { judgedNow, watchesFlows } from '../moves/flows/held.ts'
+import type { JudgedFlows } from '../traffic/judge/flows.ts'
+import { newlyWorking } from '../traffic/judge/newly-working.ts'
 
 /** Whether the nodes note flows for this run now. */
 export const isWatched = (state: RunState): boolean =>

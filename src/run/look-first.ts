@@ -2,8 +2,17 @@
 
 import { BlockedError, FailedError } from '../base/errors.ts'
 import { within } from '../base/within.ts'
+import { managerPaused } from '../changes/release/ownership.ts'
+import { ciliumUninstalled } from '../changes/release/uninstalled.ts'
 import { type ClusterState, standingFamilies, standingOf } from '../cluster/cilium/standing.ts'
 import { standingText } from '../cluster/cilium/standing-checks.ts'
+import { linesOf } from '../engine/gate-step.ts'
+import { type Clock, type FactsReader, type Finding, isBlocking, type Plan } from '../engine/model.ts'
+import { hasNoChanges, type IntentState, isInForce, type RunState } from '../engine/state.ts'
+import type { Inventory } from '../inventory/schema.ts'
+import type { Facts } from '../model/facts/facts.ts'
+import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
+import { about, firstFew } from '../model/steps/finding.ts'
 import {
   flagsSetBy,
   plannedChanges,
@@ -11,18 +20,9 @@ import {
   undoRemovesCilium,
   undoWritesValues,
   writesRelease,
-} from '../cluster/drift/changes.ts'
-import { needsLook, releaseStillOurs, rollbackFits } from '../cluster/drift/checks.ts'
-import { type KnownRun, valuesChangedSince } from '../cluster/drift/release.ts'
-import type { Facts } from '../cluster/facts/facts.ts'
-import { inventoryWithoutSecrets } from '../cluster/facts/secrets.ts'
-import { managerPaused } from '../cluster/release/ownership.ts'
-import { ciliumUninstalled } from '../cluster/release/uninstalled.ts'
-import { about, firstFew } from '../cluster/steps/finding.ts'
-import { linesOf } from '../engine/gate-step.ts'
-import { type Clock, type FactsReader, type Finding, isBlocking, type Plan } from '../engine/model.ts'
-import { hasNoChanges, type IntentState, isInForce, type RunState } from '../engine/state.ts'
-import type { Inventory } from '../inventory/schema.ts'
+} from '../rollback/drift/changes.ts'
+import { needsLook, releaseStillOurs, rollbackFits } from '../rollback/drift/checks.ts'
+import { type KnownRun, valuesChangedSince } from '../rollback/drift/release.ts'
 import { isSecondMove } from './earlier-releases/second-move.ts'
 
 export interface RunOnCluster {

@@ -1,9 +1,9 @@
 /** A clone builds the nodes' program before a run changes anything. No task's time limit has room for that. */
 import { architectureOf, openBuilds } from '../access/program/builds.ts'
 import { MigrateError } from '../base/errors.ts'
-import type { Facts } from '../cluster/facts/facts.ts'
 import { isEarlierRelease } from '../engine/formats.ts'
 import type { Plan } from '../engine/model.ts'
+import type { Facts } from '../model/facts/facts.ts'
 
 type Say = (line: string) => void
 

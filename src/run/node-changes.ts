@@ -2,11 +2,11 @@
 import type { KubeApi, KubeObject } from '../access/kube/api.ts'
 import { BlockedError, MigrateError } from '../base/errors.ts'
 import { within } from '../base/within.ts'
-import type { Facts } from '../cluster/facts/facts.ts'
-import { newcomers } from '../cluster/in-place/newcomers.ts'
 import { type Clock, type FactsReader, isBlocking } from '../engine/model.ts'
 import { isInForce, type RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import type { Facts } from '../model/facts/facts.ts'
+import { newcomers } from '../moves/in-place/newcomers.ts'
 
 interface Cluster {
   inventory: Inventory

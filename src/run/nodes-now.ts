@@ -1,17 +1,17 @@
 /** The rollback's table for `status`, where no rollback is unfinished. It needs no run on this machine, and changes nothing. */
 import { unreachable } from '../access/kube/read.ts'
-import type { Facts, NodeFacts } from '../cluster/facts/facts.ts'
+import type { NodeRow } from '../engine/operator.ts'
+import type { Facts, NodeFacts } from '../model/facts/facts.ts'
 import {
   deadMembersText,
   nodeRows,
   notRestartedText,
   whatIsBroken,
   whereThePodsAre,
-} from '../cluster/rollback/in-words.ts'
-import { lookout, type Outlook } from '../cluster/rollback/look.ts'
-import { oneTryMs } from '../cluster/rollback/rounds.ts'
-import { hasSwitched, type Sight } from '../cluster/rollback/sight.ts'
-import type { NodeRow } from '../engine/operator.ts'
+} from '../rollback/rounds/in-words.ts'
+import { lookout, type Outlook } from '../rollback/rounds/look.ts'
+import { hasSwitched, type Sight } from '../rollback/rounds/observed.ts'
+import { oneTryMs } from '../rollback/rounds/rounds.ts'
 import { type ClusterAccess, clusterReader, looking } from './open-run.ts'
 
 export interface NodesNow {

@@ -3,11 +3,10 @@ import { isDeepStrictEqual } from 'node:util'
 import { createRedactor } from '../access/ssh/secrets.ts'
 import { InputError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
+import { askPool } from '../changes/load-balancer/pool-answers.ts'
+import { askJobImages } from '../changes/release/job-image.ts'
+import { askRepository } from '../changes/release/repository.ts'
 import { standingOf } from '../cluster/cilium/standing.ts'
-import type { Facts } from '../cluster/facts/facts.ts'
-import { askPool } from '../cluster/load-balancer/pool-answers.ts'
-import { askJobImages } from '../cluster/release/job-image.ts'
-import { askRepository } from '../cluster/release/repository.ts'
 import { digestOf } from '../engine/json.ts'
 import type { FactsReader, Plan } from '../engine/model.ts'
 import { type PlanFile, readPlanFile } from '../engine/plan-file.ts'
@@ -18,6 +17,7 @@ import { familyOf, readAgain, withAnswers } from '../library/answers.ts'
 import { askingSteps } from '../library/for-engine.ts'
 import { flagOf } from '../library/options.ts'
 import type { Access } from '../library/target.ts'
+import type { Facts } from '../model/facts/facts.ts'
 import { type Chosen, chooseRunbook, fileOfPlan, runbookOf } from './chosen-runbook.ts'
 import type { Connections, Person } from './connections.ts'
 import { inventoryDigest, planAgain } from './plan-check.ts'
@@ -95,7 +95,7 @@ export async function withChart(
 ): Promise<Facts> {
   if (!stepsOf(fitting(choice, facts, inventory), facts).some(({ id, when }) => id === 'values-fit' && when?.(facts)))
     return facts
-  const { withNeeded, withRenderings } = await import('../cluster/stages/render.ts')
+  const { withNeeded, withRenderings } = await import('../moves/stages/render.ts')
   const rendered = await withRenderings(facts, inventory, cluster)
   return cluster ? await withNeeded(rendered, inventory, cluster.kube) : rendered
 }

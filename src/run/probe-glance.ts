@@ -1,8 +1,8 @@
 /** What the probes of a run see just now, for the screen. The run does not depend on it. */
 import type { Nodes } from '../access/ssh/node.ts'
 import { MigrateError } from '../base/errors.ts'
-import { latestAttempts } from '../cluster/probes/continuous.ts'
-import { firstFew } from '../cluster/steps/finding.ts'
+import { firstFew } from '../model/steps/finding.ts'
+import { latestAttempts } from '../traffic/probes/continuous.ts'
 
 export interface ProbeGlance extends AsyncDisposable {
   /** The last answer; null while nothing is probed. Asks the nodes again if that is old. */

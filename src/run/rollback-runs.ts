@@ -1,13 +1,13 @@
 /** Which runs a rollback undoes, and where it leads. */
 import { BlockedError, InputError } from '../base/errors.ts'
-import { parseFacts } from '../cluster/collect/schema.ts'
-import type { Facts } from '../cluster/facts/facts.ts'
-import { ciliumUninstalled } from '../cluster/release/uninstalled.ts'
-import { type Goal, goalOf } from '../cluster/rollback/goal.ts'
+import { ciliumUninstalled } from '../changes/release/uninstalled.ts'
+import { parseFacts } from '../collect/schema.ts'
 import type { Plan } from '../engine/model.ts'
 import { beforeRun, lastInForce, rollbackCommand, rollbackTowards } from '../engine/next-commands.ts'
 import type { RunStore, RunSummary } from '../engine/run-store.ts'
 import { hasNoChanges, type RunState } from '../engine/state.ts'
+import type { Facts } from '../model/facts/facts.ts'
+import { type Goal, goalOf } from '../rollback/rounds/goal.ts'
 import { isSecondMove } from './earlier-releases/second-move.ts'
 
 /** The value of `rollback --to` that undoes the move in place, together with the runs that have changed Cilium's values since. */

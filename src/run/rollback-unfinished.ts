@@ -1,12 +1,13 @@
 /** For the commands that only read. While a rollback is unfinished, the cluster is between two states, and only that rollback helps. */
-import type { Facts } from '../cluster/facts/facts.ts'
-import type { Goal } from '../cluster/rollback/goal.ts'
-import { outlookOf } from '../cluster/rollback/rounds.ts'
+
 import { joinedPlan, joinedState } from '../engine/joined-runs.ts'
 import type { Plan } from '../engine/model.ts'
 import { rollbackTowards } from '../engine/next-commands.ts'
 import type { RunStore } from '../engine/run-store.ts'
 import type { RunState } from '../engine/state.ts'
+import type { Facts } from '../model/facts/facts.ts'
+import type { Goal } from '../rollback/rounds/goal.ts'
+import { outlookOf } from '../rollback/rounds/rounds.ts'
 import { type NodesNow, nodesNow, onlyLooking } from './nodes-now.ts'
 import type { ClusterAccess } from './open-run.ts'
 import { goalOfRun, plannedRun, toFlannel, wayToFlannelIn } from './rollback-runs.ts'

@@ -8,23 +8,6 @@ import { BlockedError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { admittedLabel, hasLabels, labelsOf } from '../cluster/cilium/labels.ts'
 import { hasLastValues, keepsLastValues } from '../cluster/cilium/standing.ts'
-import type { Facts } from '../cluster/facts/facts.ts'
-import type { Flows } from '../cluster/flows/facts.ts'
-import { podsAdoptable } from '../cluster/in-place/checks.ts'
-import { nodesOfRole } from '../cluster/steps/step.ts'
-import { canOnlyGoBack, hasRollbackBegun, progressOfRollback } from '../cluster/take-over/begun-rollback.ts'
-import { type FoundMove, findMove } from '../cluster/take-over/find-move.ts'
-import { withFoundChanges } from '../cluster/take-over/found-changes.ts'
-import {
-  type Installed,
-  installedSettings,
-  readInstalledChart,
-  withInstalled,
-  withoutValues,
-} from '../cluster/take-over/installed-settings.ts'
-import { type EarlierRun, likelyMoveStart } from '../cluster/take-over/move-start.ts'
-import { type Origin, originOf } from '../cluster/take-over/origin.ts'
-import { type Progress, progressOf } from '../cluster/take-over/progress.ts'
 import { type RunEnd, resume } from '../engine/execute.ts'
 import type { Plan } from '../engine/model.ts'
 import { plan as makePlan, planStep } from '../engine/planner.ts'
@@ -35,6 +18,23 @@ import { chartOfBytes } from '../inventory/load.ts'
 import { inPlaceRunbook } from '../inventory/runbook-name.ts'
 import type { ChartSource, Inventory } from '../inventory/schema.ts'
 import { fromAnyState } from '../library/for-engine.ts'
+import type { Facts } from '../model/facts/facts.ts'
+import { nodesOfRole } from '../model/steps/step.ts'
+import { podsAdoptable } from '../moves/in-place/checks.ts'
+import { canOnlyGoBack, hasRollbackBegun, progressOfRollback } from '../rollback/take-over/begun-rollback.ts'
+import { type FoundMove, findMove } from '../rollback/take-over/find-move.ts'
+import { withFoundChanges } from '../rollback/take-over/found-changes.ts'
+import {
+  type Installed,
+  installedSettings,
+  readInstalledChart,
+  withInstalled,
+  withoutValues,
+} from '../rollback/take-over/installed-settings.ts'
+import { type EarlierRun, likelyMoveStart } from '../rollback/take-over/move-start.ts'
+import { type Origin, originOf } from '../rollback/take-over/origin.ts'
+import { type Progress, progressOf } from '../rollback/take-over/progress.ts'
+import type { Flows } from '../traffic/flows/facts.ts'
 import type { Connections } from './connections.ts'
 import { inventoryDigest } from './plan-check.ts'
 

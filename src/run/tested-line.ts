@@ -1,10 +1,10 @@
 import { chartVersionOf } from '../cluster/cilium/standing.ts'
 import { closestTestText } from '../cluster/cilium/tested.ts'
-import type { Facts } from '../cluster/facts/facts.ts'
 import { unusualNetwork } from '../cluster/flannel/network.ts'
 import type { Plan } from '../engine/model.ts'
 import { inPlaceRunbook, valuesRunbook } from '../inventory/runbook-name.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import type { Facts } from '../model/facts/facts.ts'
 import { restartsPods } from './moves.ts'
 
 /**

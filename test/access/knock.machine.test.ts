@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { tryTcp } from '../../src/access/tcp.ts'
-import { askProbe } from '../../src/cluster/probes/requests.ts'
+import { askProbe } from '../../src/traffic/probes/requests.ts'
 import { localNode } from './ssh/local-node.ts'
 
 let folder: string

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { staying } from '../../src/access/program/stay.ts'
-import { askProbe } from '../../src/cluster/probes/requests.ts'
-import { someNamespaces } from '../cluster/probes/some-namespaces.ts'
+import { askProbe } from '../../src/traffic/probes/requests.ts'
 import { digest, programs, visited } from '../support/program.ts'
+import { someNamespaces } from '../traffic/probes/some-namespaces.ts'
 
 const ask = (node) => askProbe(node, 'read-attachments', { withinMs: 1 }, { mode: 'read', timeoutMs: 10_000 })
 

@@ -13,7 +13,7 @@ import { agentLedger, sinceFirstAnswer } from '../../bench/in-place/figures.ts'
 import { noticed, unannounced } from '../../bench/in-place/judge.ts'
 import { followedPath } from '../../bench/in-place/paths.ts'
 import { workedMs } from '../../bench/in-place/steps.ts'
-import { addressesAway } from '../../src/cluster/load-balancer/outage.ts'
+import { addressesAway } from '../../src/changes/load-balancer/outage.ts'
 
 const gap = (ms: number) => ({ ms, at: '2026-12-29T10:00:00.000Z' })
 const path = (name: string, ms: number) => ({ name, longestGap: gap(ms) })

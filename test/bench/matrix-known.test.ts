@@ -84,7 +84,7 @@ test('with a pool, no words excuse a loss at its address, and none lets another 
 })
 
 test('the product has all these words', () => {
-  const folder = new URL('../../src/cluster/', import.meta.url)
+  const folder = new URL('../../src/', import.meta.url)
   const files = readdirSync(folder, { recursive: true }).filter((file) => file.endsWith('.ts'))
   const source = files.map((file) => readFileSync(new URL(file, folder), 'utf8')).join('\n')
   expect(allWords.filter((words) => !source.includes(words))).toEqual([])

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { UnreachableError } from '../../src/access/ssh/errors.ts'
 import { verifyAfterWatching } from '../../src/cli/verify.ts'
-import type { Facts } from '../../src/cluster/facts/facts.ts'
+import type { Facts } from '../../src/model/facts/facts.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const migrated = (): Facts => {

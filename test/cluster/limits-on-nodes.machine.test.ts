@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { shellFile } from '../../src/base/shell-file.ts'
-import { machine } from './collect/machine.ts'
+import { machine } from '../collect/machine.ts'
 
-const scriptOf = (file: string) => shellFile(import.meta.url, `../../src/cluster/${file}`)
+const scriptOf = (file: string) => shellFile(import.meta.url, `../../src/${file}`)
 const onNode = async (lines: string, file: string) =>
   (await machine('n1', {}).run({ argv: ['sh', '-c', lines, scriptOf(file)] })).stdout
 
@@ -18,6 +18,6 @@ describe('what is repeated on a node does not pile up', () => {
     const lines = `mkdir /run/guard; echo 'echo held | tee -a /run/boots' > /run/guard/at-boot
       ln -s fired /run/guard/decided; echo held > /run/guard/receipt
       for _ in 1 2 3; do sh -c "$0" boot /run/guard >/dev/null; done; wc -l < /run/boots; cat /run/guard/receipt`
-    expect(await onNode(lines, 'guard/boot.sh')).toBe('3\nheld\n')
+    expect(await onNode(lines, 'changes/guard/boot.sh')).toBe('3\nheld\n')
   })
 })

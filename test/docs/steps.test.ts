@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { z } from 'zod'
 import { optionTable } from '../../packaging/reference/steps.ts'
-import { withOptions } from '../../src/cluster/steps/declare.ts'
 import { tables } from '../../src/library/builtin.ts'
+import { withOptions } from '../../src/model/steps/declare.ts'
 
 const stepWith = (options) => [['drain', withOptions(options, () => null)]]
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { waitFor } from '../../src/cluster/steps/wait-for.ts'
+import { waitFor } from '../../src/model/steps/wait-for.ts'
 import { ToyMachine } from './toy/machine.ts'
 import { type ToyStep, toyRunbook, toySteps } from './toy/runbook.ts'
 

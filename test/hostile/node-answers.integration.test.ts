@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { textOf } from '../../src/access/ssh/text.ts'
-import { nodeFactsSchema } from '../../src/cluster/collect/schema.ts'
+import { nodeFactsSchema } from '../../src/collect/schema.ts'
 import { hostile } from './support/cases.ts'
 import { hostileText } from './support/hostile-text.ts'
 import { framed, readAnswer, recorded, recordedSections } from './support/node-answer.ts'

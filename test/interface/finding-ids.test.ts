@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { findingsInSource } from '../../packaging/reference/findings.ts'
-import { idOfFormerTitle, titlesById } from '../../src/cluster/earlier-releases/findings.ts'
+import { idOfFormerTitle, titlesById } from '../../src/model/earlier-releases/findings.ts'
 import { unpack } from '../stored/samples.ts'
 
 test('a check has the id that earlier releases gave to its title', () => {

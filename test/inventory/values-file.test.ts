@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { yamlText } from '../../src/base/yaml-text.ts'
-import { inventoryWithoutSecrets, secretSources, withSecrets } from '../../src/cluster/facts/secrets.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
 import { lineOf, placeOf } from '../../src/inventory/values-file/wanted.ts'
+import { inventoryWithoutSecrets, secretSources, withSecrets } from '../../src/model/facts/secrets.ts'
 
 const parsed = (text: string) => parseValuesFile(Buffer.from(text), 'v.yaml')
 const plain = 'kubeProxyReplacement: yes\nhubble:\n  relay:\n    enabled: true\nmode: 0644\n'

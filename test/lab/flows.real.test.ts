@@ -30,7 +30,7 @@ import { busybox as image } from './support/own-images.ts'
 // REAL_LAB names a lab that stays.
 const { REAL_LAB } = process.env
 const name = REAL_LAB ?? 'real-flows'
-const traffic = join(import.meta.dirname, '../cluster/flows/traffic.py')
+const traffic = join(import.meta.dirname, '../traffic/flows/traffic.py')
 const named = (name: string) => ({ namespace: 'flows', name })
 const pods = new Map<string, { address: string; enter: string[] }>()
 const servers = new AbortController()

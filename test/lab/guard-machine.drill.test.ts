@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { Node } from '../../src/access/ssh/node.ts'
 import { mustRun } from '../../src/base/program.ts'
-import { GuardFiredError, networkGuards } from '../../src/cluster/guard/network-guards.ts'
+import { GuardFiredError, networkGuards } from '../../src/changes/guard/network-guards.ts'
 import { type Lab, power } from '../../src/lab/lab.ts'
 import { namespaceOf } from '../../src/lab/layout.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'

@@ -1,6 +1,5 @@
 import { globSync, readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { levels } from './cluster.ts'
 import { brokenRules, circles, layers } from './layers.ts'
 
 test('no import goes upwards', () => {
@@ -23,10 +22,6 @@ test('a circle through types is found', () => {
   expect(circles(texts)).toEqual([['src/a.ts', 'src/sub/b.ts']])
 })
 
-test('src/ has at most 14 entries', () => {
-  expect(readdirSync('src').filter((name) => !name.startsWith('.')).length).toBeLessThanOrEqual(14)
-})
-
 test.each([
   ['an import', "import { a } from '../../evidence/a.ts'"],
   ['an import of a type', "import type { A } from '../../evidence/a.ts'"],
@@ -44,28 +39,18 @@ test.each([
 })
 
 test.each([
-  ['flannel', 'k3s', true],
-  ['in-place', 'k3s', true],
-  ['k3s', 'flannel', false],
-  ['cilium', 'guard', false],
-  ['in-place', 'pod-restart', false],
-  ['unlisted', 'facts', false],
-])('in src/cluster, %s may use %s: %s', (folder, used, isAllowed) => {
-  expect(brokenRules(`src/cluster/${folder}/b.ts`, `import '../${used}/a.ts'`)).toHaveLength(isAllowed ? 0 : 1)
-})
-
-const folders = levels.flatMap((level) => Object.entries(level))
-
-test('each folder of src/cluster names only folders below it, so none form a circle', () => {
-  const order = folders.map(([folder]) => folder)
-  expect(order.toSorted()).toEqual(readdirSync('src/cluster').filter((name) => name !== 'README.md'))
-  for (const [at, [folder, uses]] of folders.entries())
-    expect(order.slice(at + 1), folder).toEqual(expect.arrayContaining(uses))
+  ['rollback', 'moves', true],
+  ['moves', 'cluster', true],
+  ['cluster', 'changes', false],
+  ['traffic', 'moves', false],
+  ['model', 'cluster', false],
+])('%s may use %s: %s', (folder, used, isAllowed) => {
+  expect(brokenRules(`src/${folder}/b.ts`, `import '../${used}/a.ts'`)).toHaveLength(isAllowed ? 0 : 1)
 })
 
 test('each folder for earlier releases says which stored form each of its files serves', () => {
   const earlier = globSync('src/*/earlier-releases')
-  expect(earlier).toContain('src/cluster/earlier-releases')
+  expect(earlier).toContain('src/model/earlier-releases')
   for (const folder of earlier) {
     const rows = readFileSync(`${folder}/README.md`, 'utf8').matchAll(/^\| `(.+?)` \| .+ \| .+ \|$/gm)
     expect(
@@ -95,11 +80,7 @@ test('a new folder needs a layer', () => {
   expect(brokenRules('src/utils/b.ts', '')).toEqual(['src/utils/b.ts is in no layer'])
 })
 
-test('the pages list the layers in their order', () => {
+test('the page lists the layers in their order', () => {
   const [, section] = /^## Folders$(.*?)^## /ms.exec(`${readFileSync('docs/code.md', 'utf8')}\n## `)
   expect([...section.matchAll(/^\| `((?:src|runbooks)\/[^`]*)` \|/gm)].map(([, layer]) => layer)).toEqual(layers)
-  const cells = [...readFileSync('src/cluster/README.md', 'utf8').matchAll(/^\|[a-z ]+\| (`[^|]+) \|/gm)].map(
-    ([, cell]) => cell,
-  )
-  expect(cells.join().match(/[\w-]+/g)).toEqual(folders.map(([folder]) => folder))
 })

@@ -1,5 +1,4 @@
 import { join } from 'node:path/posix'
-import { folderOf, mayUse } from './cluster.ts'
 
 /** Top first. A file may use its own layer and those below it: docs/code.md */
 export const layers = [
@@ -13,7 +12,13 @@ export const layers = [
   'runbooks/',
   'src/library/',
   'src/evidence/',
+  'src/collect/',
+  'src/rollback/',
+  'src/moves/',
+  'src/traffic/',
+  'src/changes/',
   'src/cluster/',
+  'src/model/',
   'src/inventory/',
   'src/access/',
   'src/engine/',
@@ -59,8 +64,6 @@ function problemOf(file: string, used: string): string | null {
     return forFleet.some((start) => used.startsWith(start)) ? null : 'is not the public library'
   if (used === executable || data.some((start) => used.startsWith(start))) return null
   if (layerOf(used) < 0) return 'is no part of the product'
-  const [from, to] = [folderOf(file), folderOf(used)]
-  if (from && to) return mayUse(from, to) ? null : `is not for ${from}/: see test/layout/cluster.ts`
   return layerOf(used) < layerOf(file) ? 'is in a higher layer' : null
 }
 

@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import manifest from '../../package.json' with { type: 'json' }
 import { mustRun, run } from '../../src/base/program.ts'
-import { clusterFamilies, nodeFamilies } from '../../src/cluster/collect/schema.ts'
+import { clusterFamilies, nodeFamilies } from '../../src/collect/schema.ts'
 
 const cwd = fileURLToPath(new URL('../..', import.meta.url))
 beforeAll(() => mustRun(['npm', 'run', 'build'], { cwd }).then(() => {}), 60_000)

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { about, otherId } from '../../src/cluster/steps/finding.ts'
 import type { Finding } from '../../src/engine/model.ts'
+import { about, otherId } from '../../src/model/steps/finding.ts'
 import { findingsText, preflightText } from '../../src/report/findings-text.ts'
 import { preflightJson, preflightSchema } from '../../src/report/json-reports.ts'
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
-import type { Attempt } from '../../src/cluster/probes/attempts.ts'
 import type { JournalEntry, JournalRecord } from '../../src/engine/records.ts'
 import { runEndText } from '../../src/report/run-end.ts'
+import type { Attempt } from '../../src/traffic/probes/attempts.ts'
 import { planFixture } from './plan-fixture.ts'
 
 const t0 = Date.UTC(2026, 10, 21, 22)

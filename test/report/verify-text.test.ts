@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest'
-import { trialFinding } from '../../src/cluster/in-place/trial.ts'
-import { about } from '../../src/cluster/steps/finding.ts'
 import { asRecords } from '../../src/evidence/baseline/compare-pairs.ts'
 import { comparePeriods } from '../../src/evidence/baseline/compare-periods.ts'
+import { about } from '../../src/model/steps/finding.ts'
+import { trialFinding } from '../../src/moves/in-place/trial.ts'
 import { type Verified, verifiedSchema } from '../../src/report/json-reports.ts'
 import { verdictOf, verifyTable, verifyText } from '../../src/report/verify-text.ts'
-import { pairsKept } from '../cluster/judge/kept.ts'
 import { someEvidence, someSeries } from '../evidence/baseline/some-evidence.ts'
 import { someFacts } from '../support/some-facts.ts'
+import { pairsKept } from '../traffic/judge/kept.ts'
 
 const ok = '.'.repeat(240)
 const inBursts = '......xxxx...............xx.......xxx...'.repeat(6)

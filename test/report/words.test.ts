@@ -17,7 +17,7 @@ const ours: Record<string, RegExp> = {
 }
 
 /** Old titles must stay, for their ids. */
-const exempt = ['src/cluster/earlier-releases/findings.ts']
+const exempt = ['src/model/earlier-releases/findings.ts']
 
 function textsIn(node: unknown): string[] {
   if (typeof node !== 'object' || node === null) return []

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { KubeUnreachableError } from '../../src/access/kube/errors.ts'
 import { readLeft } from '../../src/run/left-now.ts'
-import { machine } from '../cluster/collect/machine.ts'
+import { machine } from '../collect/machine.ts'
 
 test('a stopped agent is found on its node while the API is down', async () => {
   const get = (name: string) => machine(name, { setup: name === 'a1' ? 'echo held > /run/cilium' : ':' })

@@ -1,6 +1,6 @@
 /** A finding speaks of the runbook and the network at hand, also when it is fine. */
 import { expect, test } from 'vitest'
-import { podChecks } from '../../src/cluster/preflight/pod-steps.ts'
+import { podChecks } from '../../src/moves/preflight/pod-steps.ts'
 import { keepInventory } from '../support/kept-facts.ts'
 import { runningOn } from '../support/on-network.ts'
 import { someFacts } from '../support/some-facts.ts'

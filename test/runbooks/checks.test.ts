@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { moveChecks } from '../../runbooks/shared.ts'
-import { clusterFamilies, nodeFamilies } from '../../src/cluster/collect/schema.ts'
+import { clusterFamilies, nodeFamilies } from '../../src/collect/schema.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 import { found, on } from './spoiled.ts'
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
+import type { Facts } from '../../src/model/facts/facts.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { wholeText } from '../report/plan-fixture.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'

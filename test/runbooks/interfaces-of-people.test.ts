@@ -1,8 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import type { Facts } from '../../src/cluster/facts/facts.ts'
-import { releaseChange } from '../../src/cluster/release/release-change.ts'
-import { stagesOf } from '../../src/cluster/stages/stages.ts'
+import { releaseChange } from '../../src/changes/release/release-change.ts'
 import { devicesFit } from '../../src/cluster/values/device-checks.ts'
 import { devicesOf, mtuOf, vlanFilterOf } from '../../src/cluster/values/devices.ts'
 import { k3sValues, valuesAtEnd } from '../../src/cluster/values/ends.ts'
@@ -10,6 +8,8 @@ import { ordinaryValues } from '../../src/cluster/values/ordinary.ts'
 import { isOn } from '../../src/cluster/values/paths.ts'
 import { ciliumValues } from '../../src/cluster/values/values.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
+import type { Facts } from '../../src/model/facts/facts.ts'
+import { stagesOf } from '../../src/moves/stages/stages.ts'
 import {
   type Change,
   link,

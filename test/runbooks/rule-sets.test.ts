@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { nodesAcceptPods } from '../../src/cluster/preflight/pods-accepted.ts'
 import { parseMove } from '../../src/inventory/move.ts'
+import { nodesAcceptPods } from '../../src/moves/preflight/pods-accepted.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 import { both, eachIsTold, filter, flag, on, onServers, policy, rules } from './spoiled.ts'
 

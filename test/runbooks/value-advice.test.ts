@@ -4,10 +4,10 @@
  */
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
-import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { type Values, withValue } from '../../src/cluster/values/paths.ts'
 import { valueAt } from '../../src/cluster/values/value-checks.ts'
 import type { Finding } from '../../src/engine/model.ts'
+import type { Facts } from '../../src/model/facts/facts.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { type Change, onFlannel, wanting } from '../support/hosts.ts'
 import { type Edit, waysOut } from '../support/value-advice.ts'

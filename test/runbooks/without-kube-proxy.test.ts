@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
-import type { Facts } from '../../src/cluster/facts/facts.ts'
-import { services } from '../../src/cluster/stages/services.ts'
-import { stagesOf } from '../../src/cluster/stages/stages.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
+import type { Facts } from '../../src/model/facts/facts.ts'
+import { services } from '../../src/moves/stages/services.ts'
+import { stagesOf } from '../../src/moves/stages/stages.ts'
 import { type Change, noKubeProxy, onCilium, onFlannel, only, tailscale, told, wanting } from '../support/hosts.ts'
 import { flag, obstacles, type Pod, pod } from './spoiled.ts'
 

@@ -40,7 +40,7 @@ const packages: Packages = [
   ['nftables', '/usr/sbin/nft|/sbin/nft'],
   ['rust-coreutils', '/usr/bin/coreutils'],
   ['busybox', '/usr/bin/busybox|/bin/busybox'],
-  // For the nodes of test/cluster/in-place/support.
+  // For the nodes of test/moves/in-place/support.
   ['curl', '/usr/bin/curl'],
   ['python3', '/usr/bin/python3'],
   ['openssl', '/usr/bin/openssl'],

@@ -1,8 +1,8 @@
 /** What the chart's installation needs of the cluster: the image of K3s' helm Job, and objects that it does not create. */
 import { expect, test } from 'vitest'
-import type { Facts } from '../../src/cluster/facts/facts.ts'
-import { askJobImages } from '../../src/cluster/release/job-image.ts'
+import { askJobImages } from '../../src/changes/release/job-image.ts'
 import { plan as makePlan } from '../../src/engine/planner.ts'
+import type { Facts } from '../../src/model/facts/facts.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { prepare } from './base.ts'
 import { inPlace } from './campaign.ts'

@@ -1,6 +1,6 @@
 /** The node on which a stage begins. */
 import { expect, test } from 'vitest'
-import { wavesOf } from '../../src/cluster/stages/stage.ts'
+import { wavesOf } from '../../src/moves/stages/stage.ts'
 import { planNow, prepare } from './base.ts'
 import { inPlace } from './campaign.ts'
 

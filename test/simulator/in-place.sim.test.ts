@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { Command } from '../../src/access/ssh/node.ts'
-import { holdMs } from '../../src/cluster/in-place/pace.ts'
+import { holdMs } from '../../src/moves/in-place/pace.ts'
 import { cutOff, reconcile } from './cluster/evolve.ts'
 import { leases, runningSandboxes } from './cluster/handover.ts'
 import { sandboxOf, stopSandbox } from './cluster/pods.ts'

@@ -1,7 +1,7 @@
 /** Nodes come and go during a move in place. LIVING_SEEDS=1000 plays more scenarios. */
 import { expect, test } from 'vitest'
-import { joinerKey } from '../../src/cluster/in-place/joiner-taint.ts'
 import { isBlocking } from '../../src/engine/model.ts'
+import { joinerKey } from '../../src/moves/in-place/joiner-taint.ts'
 import { type Base, inventoryOf, planNow } from './base.ts'
 import { inPlace } from './campaign.ts'
 import { end, reconcile } from './cluster/evolve.ts'

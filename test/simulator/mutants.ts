@@ -1,11 +1,11 @@
 import { parse, stringify } from 'yaml'
 import type { KubeObject } from '../../src/access/kube/api.ts'
-import type { Facts } from '../../src/cluster/facts/facts.ts'
-import type { World } from '../../src/cluster/steps/world.ts'
 import type { JournalStore } from '../../src/engine/journal.ts'
 import type { Json } from '../../src/engine/json.ts'
 import type { BoundOperation, Step } from '../../src/engine/model.ts'
 import type { RunContext } from '../../src/engine/session.ts'
+import type { Facts } from '../../src/model/facts/facts.ts'
+import type { World } from '../../src/model/steps/world.ts'
 import type { Alter } from './play.ts'
 
 type Context = RunContext<Facts, World>

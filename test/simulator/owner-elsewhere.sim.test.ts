@@ -1,9 +1,9 @@
 /** The refusals that protect the owner's changes also stop a rollback that has taken the move over. */
 import { describe, expect, test } from 'vitest'
-import { parseFacts } from '../../src/cluster/collect/schema.ts'
-import { plannedChanges } from '../../src/cluster/drift/changes.ts'
-import { rollbackFits } from '../../src/cluster/drift/checks.ts'
-import { originFile } from '../../src/cluster/take-over/origin.ts'
+import { parseFacts } from '../../src/collect/schema.ts'
+import { plannedChanges } from '../../src/rollback/drift/changes.ts'
+import { rollbackFits } from '../../src/rollback/drift/checks.ts'
+import { originFile } from '../../src/rollback/take-over/origin.ts'
 import { inventoryOf } from './base.ts'
 import { configFile } from './cluster/k3s.ts'
 import { makeCluster } from './cluster/make.ts'

@@ -1,8 +1,8 @@
 /** OWNER_SEEDS=1000 plays more scenarios, from OWNER_FROM on. */
 import { describe, expect, test } from 'vitest'
 import { runbooks } from '../../runbooks/runbooks.ts'
-import { standingBy } from '../../src/cluster/in-place/standby.ts'
 import { fromAnyState } from '../../src/library/for-engine.ts'
+import { standingBy } from '../../src/moves/in-place/standby.ts'
 import { differences, endStateOf } from './end-state.ts'
 import { deeds, deployed, rest } from './owner/deeds.ts'
 import { beginnings, movedFormerly, playScenario, scenarioOf } from './owner/scenarios.ts'

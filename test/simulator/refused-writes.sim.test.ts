@@ -1,8 +1,8 @@
 /** An admission policy that denies our writes: what pre-flight says, and that a run does without those that it can. */
 import { expect, test } from 'vitest'
 import { publishedAnnotation } from '../../src/access/kube/facts.ts'
-import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { plan as makePlan } from '../../src/engine/planner.ts'
+import type { Facts } from '../../src/model/facts/facts.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { prepare } from './base.ts'
 import { inPlace } from './campaign.ts'

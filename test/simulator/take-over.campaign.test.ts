@@ -1,6 +1,6 @@
 /** P23: the run's folder is lost. */
 import { describe, expect, test } from 'vitest'
-import { originFile } from '../../src/cluster/take-over/origin.ts'
+import { originFile } from '../../src/rollback/take-over/origin.ts'
 import { planNow, prepare } from './base.ts'
 import { inPlace } from './campaign.ts'
 import { adoptingConflist, execWords, putFile, unitFile } from './cluster/k3s.ts'

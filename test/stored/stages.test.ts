@@ -2,10 +2,10 @@ import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { brotliDecompressSync } from 'node:zlib'
 import { expect, test } from 'vitest'
-import { stagesOf } from '../../src/cluster/stages/stages.ts'
 import type { Plan } from '../../src/engine/model.ts'
 import { plan as makePlan } from '../../src/engine/planner.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
+import { stagesOf } from '../../src/moves/stages/stages.ts'
 import { runbookOfPlan, runbookOfRun } from '../../src/run/chosen-runbook.ts'
 
 const stored = (name: string) => fileURLToPath(new URL(`../fixtures/stored/stages/${name}`, import.meta.url))

@@ -1,7 +1,6 @@
 /** Does to the facts and the inventory what a finding advises, going by its words alone, as a person would. */
 import { parse } from 'yaml'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
-import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
 import { backendOf } from '../../src/cluster/flannel/network.ts'
 import { firewallFamily } from '../../src/cluster/host/firewall.ts'
 import { namespacedName } from '../../src/cluster/pods/namespaced-name.ts'
@@ -11,7 +10,8 @@ import { withValue } from '../../src/cluster/values/paths.ts'
 import type { Finding } from '../../src/engine/model.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
-import { about, answered } from '../cluster/collect/sections.ts'
+import type { Facts, NodeFacts } from '../../src/model/facts/facts.ts'
+import { about, answered } from '../collect/sections.ts'
 
 interface Scene {
   facts: Facts

@@ -1,7 +1,7 @@
 import { CommandFailedError, UnreachableError } from '../../src/access/ssh/errors.ts'
-import { GuardFiredError, guardMs } from '../../src/cluster/guard/network-guards.ts'
-import type { GuardState, NetworkGuards } from '../../src/cluster/steps/world.ts'
+import { GuardFiredError, guardMs } from '../../src/changes/guard/network-guards.ts'
 import type { TaskContext } from '../../src/engine/model.ts'
+import type { GuardState, NetworkGuards } from '../../src/model/steps/world.ts'
 import { ToyClock } from '../engine/toy/clock.ts'
 
 const receipt = { whole: true, done: ['set eth0 up', "hold Cilium's agent down"], failed: [] }

@@ -3,8 +3,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseDocument } from 'yaml'
-import type { Facts } from '../../src/cluster/facts/facts.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
+import type { Facts } from '../../src/model/facts/facts.ts'
 import { choose, planFrom } from '../../src/run/planning.ts'
 
 function withCilium(settings: object = {}): string {

@@ -1,7 +1,7 @@
 import { ciliumLinkOf } from '../../src/cluster/cilium/kept-range.ts'
-import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
+import type { Facts, NodeFacts } from '../../src/model/facts/facts.ts'
 import { someFacts, someInventory } from './some-facts.ts'
 
 export const keepInventory: Inventory = {

@@ -1,4 +1,4 @@
-import type { Backups } from '../../src/cluster/steps/world.ts'
+import type { Backups } from '../../src/model/steps/world.ts'
 
 /** Backups in memory, by `target/name`. */
 export function memoryBackups(): Backups & { kept: Map<string, string> } {

@@ -1,7 +1,7 @@
 import type { KindRef, KubeApi } from '../../src/access/kube/api.ts'
 import { KubeUnreachableError } from '../../src/access/kube/errors.ts'
-import type { Facts } from '../../src/cluster/facts/facts.ts'
-import type { World } from '../../src/cluster/steps/world.ts'
+import type { Facts } from '../../src/model/facts/facts.ts'
+import type { World } from '../../src/model/steps/world.ts'
 import { ToyClock } from '../engine/toy/clock.ts'
 import { someFacts, someInventory } from './some-facts.ts'
 

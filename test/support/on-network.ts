@@ -1,4 +1,4 @@
-import type { NodeFacts } from '../../src/cluster/facts/facts.ts'
+import type { NodeFacts } from '../../src/model/facts/facts.ts'
 import { someFacts } from './some-facts.ts'
 
 /** The usual facts, with another of K3s' networks. */

@@ -1,6 +1,6 @@
-import type { AttemptClass } from '../../src/cluster/probes/attempts.ts'
-import { pair } from '../../src/cluster/probes/pairs.ts'
-import type { Tried } from '../../src/cluster/probes/probe-state.ts'
+import type { AttemptClass } from '../../src/traffic/probes/attempts.ts'
+import { pair } from '../../src/traffic/probes/pairs.ts'
+import type { Tried } from '../../src/traffic/probes/probe-state.ts'
 
 /** A pair with the outcomes of its attempts. @param allowed whether policies allow it */
 export const tried = (

@@ -1,6 +1,6 @@
 import { stringify } from 'yaml'
 import type { RoutingMode } from '../../src/cluster/cilium/health.ts'
-import type { Facts } from '../../src/cluster/facts/facts.ts'
+import type { Facts } from '../../src/model/facts/facts.ts'
 import { someFacts } from './some-facts.ts'
 
 const port = 8473

@@ -1,7 +1,7 @@
-import type { Facts, NodeFacts } from '../../src/cluster/facts/facts.ts'
 import { bundledCni } from '../../src/cluster/k3s/facts.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
+import type { Facts, NodeFacts } from '../../src/model/facts/facts.ts'
 
 export const podCidr = '10.52.0.0/16'
 

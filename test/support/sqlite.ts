@@ -1,4 +1,4 @@
-import type { Facts } from '../../src/cluster/facts/facts.ts'
+import type { Facts } from '../../src/model/facts/facts.ts'
 
 /** These facts with K3s' default datastore: no etcd, and no leases of controllers. They must have one server. */
 export function onSqlite(facts: Facts): Facts {

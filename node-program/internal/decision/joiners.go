@@ -15,7 +15,7 @@ import (
 )
 
 // A node that joins has flannel, and while Cilium carries the others, their policies refuse its pods. A taint keeps pods off it.
-// src/cluster/in-place/joiner-taint.ts has the same key, and takes the marks away too.
+// src/moves/in-place/joiner-taint.ts has the same key, and takes the marks away too.
 
 const (
 	// joined is the key of the taint, of a label and of an annotation. The label stays when the owner removes the taint, so that

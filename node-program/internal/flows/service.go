@@ -22,7 +22,7 @@ type Node struct{}
 
 type nothing = requests.Nothing
 
-// noting is what the recorder and the watcher have in common. src/cluster/flows/service.sh reads and removes either.
+// noting is what the recorder and the watcher have in common. src/traffic/flows/service.sh reads and removes either.
 type noting struct{ name, job, description string }
 
 var (

@@ -15,7 +15,7 @@ import (
 	"cni-migrate/node-program/internal/pods"
 )
 
-// A table is a text that src/cluster/flows/table.ts reads. Releases in shell wrote the same.
+// A table is a text that src/traffic/flows/table.ts reads. Releases in shell wrote the same.
 //
 //	record FIRST LAST BLIND LEFT_OUT       the first and last reading; seconds in which a flow can have been missed; entries beyond a limit
 //	crowded                                flows that the baseline lacks were left out; LEFT_OUT does not count them

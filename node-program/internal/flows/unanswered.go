@@ -13,7 +13,7 @@ import (
 // (bpf/lib/conntrack.h). It prints an ICMP error without the ports that it is about, and kernels limit their rate.
 // So a firewall's REJECT counts as no answer, as its DROP does.
 
-// src/cluster/flows/unanswered.ts knows these reasons.
+// src/traffic/flows/unanswered.ts knows these reasons.
 const noAnswer, reset = "!No_answer", "!Reset"
 
 const (

@@ -18,7 +18,7 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
-// More files of a guard's folder. src/cluster/guard/arm.sh writes the first two.
+// More files of a guard's folder. src/changes/guard/arm.sh writes the first two.
 const peersFile, timeFile, lookoutFile, receiptFile = "peers", "seconds", "lookout", "receipt"
 
 const kubeletPort = 10250

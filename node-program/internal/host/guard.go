@@ -19,7 +19,7 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
-// The files of a guard's folder. src/cluster/guard/save.sh writes the last three.
+// The files of a guard's folder. src/changes/guard/save.sh writes the last three.
 const savedFile, holdsAgent, hadCilium, savedSysctls = "network", "holds-agent", "had-cilium", "sysctls"
 
 // network is what a guard knows of a node. The first three are restored. By the others it tells what Cilium has added.

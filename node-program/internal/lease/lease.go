@@ -1,5 +1,5 @@
 // Package lease says which network must carry a node, and when. Pure: all times are uptimes that are passed in.
-// src/cluster/in-place/README.md#time gives the reasons for the limits.
+// src/moves/in-place/README.md#time gives the reasons for the limits.
 package lease
 
 import (

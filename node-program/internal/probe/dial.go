@@ -105,7 +105,7 @@ func dial(ctx context.Context, target requests.Target, network string, isKnock b
 	return conn, err
 }
 
-// outcomeOf names an error in the words of attemptClasses in src/cluster/probes/facts.ts.
+// outcomeOf names an error in the words of attemptClasses in src/traffic/probes/facts.ts.
 func outcomeOf(err error) string {
 	var timed interface{ Timeout() bool }
 	switch {

@@ -17,7 +17,7 @@ import (
 	"cni-migrate/node-program/internal/store"
 )
 
-// The files of a probe's folder. src/cluster/probes/attempts.ts reads the results.
+// The files of a probe's folder. src/traffic/probes/attempts.ts reads the results.
 const (
 	requestFile, beganFile, resultsFile, endFile = "order", "began", "results", "end"
 	mostResultBytes                              = 64 << 20

@@ -21,7 +21,7 @@ import (
 	"cni-migrate/node-program/internal/requests"
 )
 
-// attemptsInTurn is as many as a silence needs in src/cluster/probes/repeats.ts.
+// attemptsInTurn is as many as a silence needs in src/traffic/probes/repeats.ts.
 const attemptsInTurn = 7
 
 // firstNetwork reads the configuration that containerd would use: the first file by its name.

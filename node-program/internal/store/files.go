@@ -1,5 +1,5 @@
 // Package store has the files in which a node keeps its part of a move. They are those that the releases in shell wrote,
-// so a new keeper goes on where an old one was. src/cluster/in-place/read-handover.sh reads some of them too.
+// so a new keeper goes on where an old one was. src/moves/in-place/read-handover.sh reads some of them too.
 package store
 
 import (

@@ -1,6 +1,6 @@
 import type { Finding } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
-import { about, firstFew } from '../steps/finding.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, firstFew } from '../../model/steps/finding.ts'
 import { ciliumProblem, linksProblem, nodesOfAgents } from './health.ts'
 
 /** Whether Cilium's DaemonSet covers every node. A node without an agent would keep its old routes. */

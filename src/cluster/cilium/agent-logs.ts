@@ -1,8 +1,8 @@
 import { mustRun, script } from '../../access/ssh/run.ts'
 import { maskKnownPatterns } from '../../access/ssh/secrets.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Facts } from '../facts/facts.ts'
-import type { World } from '../steps/world.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { World } from '../../model/steps/world.ts'
 
 type Agent = Facts['kube']['cilium']['agents'][number]
 

@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import { isMembers } from '../../base/files/yaml-value.ts'
-import { parsedYaml } from '../facts/secrets.ts'
+import { parsedYaml } from '../../model/facts/secrets.ts'
 
 export const chartConfigSchema = z.object({
   /** null: that of the HelmChart object counts. Newer CRDs fill in `reinstall`. */

@@ -2,15 +2,15 @@
 import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Finding } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
-import type { Family } from '../facts/family.ts'
-import { about, firstFew, orFine } from '../steps/finding.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { Family } from '../../model/facts/family.ts'
+import { about, firstFew, orFine } from '../../model/steps/finding.ts'
 
 /** null: no agent runs there, or it did not answer. Cilium 1.16 has no `cilium-dbg shell`. */
 export const agentSchema = z.object({ degraded: z.array(z.object({ part: z.string(), why: z.string() })) }).nullable()
 type AgentFacts = z.infer<typeof agentSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     agent?: AgentFacts
   }

@@ -1,6 +1,6 @@
 import { parseYaml, sameValues } from '../../base/yaml-text.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { firstFew } from '../steps/finding.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { firstFew } from '../../model/steps/finding.ts'
 import { admittedLabel, hasLabels, labelsOf, stageAnnotation } from './labels.ts'
 
 /** How packets travel between pods of different nodes. native: as they are, through routes. tunnel: inside VXLAN packets. */

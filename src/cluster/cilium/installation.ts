@@ -33,7 +33,7 @@ export const installationSchema = z.object({
 })
 export type Installation = z.infer<typeof installationSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface Facts {
     /** Absent in facts of an older version. */
     installation?: Installation

@@ -2,8 +2,8 @@
 import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import type { Facts } from '../facts/facts.ts'
-import { about, onEachNode, readAgain } from '../steps/finding.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, onEachNode, readAgain } from '../../model/steps/finding.ts'
 import { minorOf, needsBtf, needsBtfForSockets, series } from './release-table.ts'
 import { isAfterKnownSeries, isKernelEnough, linuxFor } from './releases.ts'
 

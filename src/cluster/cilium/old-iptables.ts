@@ -1,8 +1,8 @@
 /** Hosts on which kube-router would damage Cilium's rules, and so turn the firewall off: docs/old-iptables.md. Pure. */
 import type { Finding } from '../../engine/model.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { about, orFine } from '../../model/steps/finding.ts'
 import type { IptablesProgram } from '../netfilter/facts.ts'
-import { about, orFine } from '../steps/finding.ts'
 
 /*
  * From 1.8.8 on, as in Cilium's image, iptables-nft writes `-m mark` as an expression of nftables. Earlier versions print

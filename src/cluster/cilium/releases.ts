@@ -1,7 +1,7 @@
 /** Which release of Cilium fits which cluster: docs/versions.md#which-cilium */
 
 import semver from 'semver'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
 import {
   type Linux,

@@ -1,8 +1,8 @@
 /** Where the cluster stands, in words and as findings. Pure. */
 import type { Manager } from '../../access/kube/managed-by.ts'
 import type { Finding } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
-import { about, firstFew } from '../steps/finding.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, firstFew } from '../../model/steps/finding.ts'
 import { type ClusterState, isMovingInPlace, type Standing, standingOf } from './standing.ts'
 
 export function managerText({ kind, namespace, name }: Manager): string {

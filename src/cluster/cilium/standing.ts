@@ -1,7 +1,7 @@
 /** Where the cluster stands. Every command and runbook asks here, and none guesses by itself. Pure. */
 import type { Manager } from '../../access/kube/managed-by.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { parsedYaml } from '../facts/secrets.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { parsedYaml } from '../../model/facts/secrets.ts'
 import { switchesFlannelOff } from '../flannel/flags.ts'
 import { runsFlannel } from '../k3s/facts.ts'
 import { stageOf } from './health.ts'

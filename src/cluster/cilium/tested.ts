@@ -1,6 +1,6 @@
 /** What is tested: what the gate of a release has run on a real cluster, and rolled back. Pure. */
 import semver from 'semver'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { unusualNetwork } from '../flannel/network.ts'
 // npm run schema writes it from the gate's results.
 import gateProofs from './tested.json' with { type: 'json' }

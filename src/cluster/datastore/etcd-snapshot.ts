@@ -1,8 +1,8 @@
 import { mustWrite } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Operation } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
-import type { World } from '../steps/world.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { World } from '../../model/steps/world.ts'
 import { copyToken, requireToken } from './token.ts'
 
 interface SnapshotChange {

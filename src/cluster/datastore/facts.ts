@@ -1,9 +1,9 @@
 import { z } from 'zod'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Family, Part } from '../facts/family.ts'
-import { pathSchema } from '../facts/names.ts'
-import type { Sections } from '../facts/sections.ts'
+import type { Family, Part } from '../../model/facts/family.ts'
+import { pathSchema } from '../../model/facts/names.ts'
+import type { Sections } from '../../model/facts/sections.ts'
 import { membersSchema, parseMembers } from './members.ts'
 
 /** A server's datastore: its etcd member, from its metrics and files, or SQLite. null on agents. */
@@ -31,7 +31,7 @@ export const etcdSchema = z
   .nullable()
 type EtcdFacts = z.infer<typeof etcdSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     etcd: EtcdFacts
   }

@@ -1,8 +1,8 @@
 /** Whether the datastore is healthy, and what stopping a server means to it. */
 import type { Finding } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
-import { about } from '../steps/finding.ts'
-import { nodesOfRole } from '../steps/step.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about } from '../../model/steps/finding.ts'
+import { nodesOfRole } from '../../model/steps/step.ts'
 import { hasEtcd } from './kind.ts'
 import { type EtcdState, etcdState } from './quorum.ts'
 

@@ -1,4 +1,4 @@
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 
 /** Where K3s keeps the API's objects. */
 export type Datastore = 'etcd' | 'sqlite' | 'external'

@@ -1,5 +1,5 @@
 /** etcd's health and quorum. A run and its rollback both ask here, so they never judge the same cluster differently. Pure. */
-import type { NodeFacts } from '../facts/facts.ts'
+import type { NodeFacts } from '../../model/facts/facts.ts'
 import { type Member, memberText } from './members.ts'
 
 type Node = Pick<NodeFacts, 'name' | 'etcd'>

@@ -5,8 +5,8 @@
 
 import { MigrateError } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
-import type { World } from '../steps/world.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { World } from '../../model/steps/world.ts'
 import { hasEtcd } from './kind.ts'
 
 /*

@@ -1,6 +1,6 @@
 import { readFile } from '../../access/ssh/files.ts'
 import { FailedError } from '../../base/errors.ts'
-import type { World } from '../steps/world.ts'
+import type { World } from '../../model/steps/world.ts'
 
 const tokenPath = '/var/lib/rancher/k3s/server/token'
 

@@ -1,6 +1,7 @@
 /** What a firewall notices of a pod network. Pure. */
+
+import type { Facts } from '../../model/facts/facts.ts'
 import { k3sPodRange } from '../cilium/kept-range.ts'
-import type { Facts } from '../facts/facts.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { isNative } from '../values/ends.ts'
 import { wireguardPort } from '../values/like-flannel.ts'

@@ -1,5 +1,5 @@
 /** All rules of a node's owner, and which packets they stop. Pure. */
-import type { NodeFacts } from '../facts/facts.ts'
+import type { NodeFacts } from '../../model/facts/facts.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import type { Datapath } from './datapath.ts'
 import { chainsOfIptables } from './from-iptables.ts'

@@ -1,6 +1,6 @@
 /** Rules that lose their effect although nothing opens today, such as a mark, a log or a translation. Pure. */
-import { isInCidr } from '../facts/cidr.ts'
-import type { NodeFacts } from '../facts/facts.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { NodeFacts } from '../../model/facts/facts.ts'
 import { flannelInterfaces } from '../flannel/names.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
 import { routesInBpf, servesServices } from '../values/datapath.ts'

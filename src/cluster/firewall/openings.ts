@@ -1,7 +1,7 @@
 /** What a node's rules close with one datapath, and no longer with the next. Pure. */
 
-import { isInCidr } from '../facts/cidr.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { flannelBridge } from '../flannel/names.ts'
 import { backendOf, backends } from '../flannel/network.ts'
 import { blocksOf } from '../policies/ends.ts'

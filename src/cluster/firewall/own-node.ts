@@ -1,5 +1,5 @@
 /** What a node's rules do with the connections of its own pods to its own ports, today and with Cilium. Pure. */
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { flannelBridge } from '../flannel/names.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
 import { workloadTitle } from '../pods/workload.ts'

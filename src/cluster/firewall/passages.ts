@@ -1,5 +1,5 @@
 /** The ways of a connection through a node, and what each of netfilter's hooks sees of it with each datapath. Pure. */
-import { isInCidr } from '../facts/cidr.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
 import { flannelBridge } from '../flannel/names.ts'
 import { routesInBpf, servesServices } from '../values/datapath.ts'
 import type { Datapath, Listener } from './datapath.ts'

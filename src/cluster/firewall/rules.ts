@@ -1,5 +1,5 @@
 /** Rules of iptables and nftables in one form, and what they do with the first packet of a connection. Pure. */
-import { isInCidr } from '../facts/cidr.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
 
 export interface Packet {
   family: 'ipv4' | 'ipv6'

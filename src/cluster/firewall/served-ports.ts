@@ -1,7 +1,7 @@
 /** The ports at which a node passes clients on to pods. Pure. */
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 
 export interface ServedPort {

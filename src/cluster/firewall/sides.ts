@@ -1,7 +1,7 @@
 /** Where strangers reach a node, and addresses that stand for them. Nothing is ever sent to these. Pure. */
 import ipaddr from 'ipaddr.js'
-import { isInCidr } from '../facts/cidr.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { hasDefaultRoute, isGlobal } from '../values/devices.ts'
 
 /** The values that one field of a packet can have. */

@@ -1,6 +1,6 @@
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { nodesOfRole } from '../../model/steps/step.ts'
 import { k3sFlags } from '../k3s/flags.ts'
-import { nodesOfRole } from '../steps/step.ts'
 import { backendOf } from './network.ts'
 
 /** Flannel and the policy controller switched off or on: flags of the servers, set while K3s is stopped everywhere. */

@@ -1,5 +1,5 @@
 /** Which of K3s' networks a cluster has, or had before it moved: flannel's backend and the address families. Pure. */
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { flannelAnnotations, flannelVxlan, flannelWireguard } from './names.ts'
 
 /*

@@ -1,5 +1,5 @@
 /** Which iptables rules are flannel's. */
-import { isInCidr } from '../facts/cidr.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
 import type { OwnRules, RuleFinder } from '../netfilter/removal.ts'
 import { chainNames, type Rule, type Ruleset, rulesOf, tablesOf, wordsOf } from '../netfilter/ruleset.ts'
 

@@ -3,8 +3,8 @@ import { mustWrite, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation } from '../../engine/model.ts'
-import { type Facts, withNode } from '../facts/facts.ts'
-import type { World } from '../steps/world.ts'
+import { type Facts, withNode } from '../../model/facts/facts.ts'
+import type { World } from '../../model/steps/world.ts'
 
 /*
  * The folders change at the restart that switches flannel off, and a node with empty ones is NotReady. Until then K3s

@@ -2,9 +2,9 @@ import { z } from 'zod'
 import { textOf } from '../../access/ssh/text.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Family } from '../facts/family.ts'
-import { pathSchema } from '../facts/names.ts'
-import type { Sections } from '../facts/sections.ts'
+import type { Family } from '../../model/facts/family.ts'
+import { pathSchema } from '../../model/facts/names.ts'
+import type { Sections } from '../../model/facts/sections.ts'
 
 const cniFileSchema = z.object({
   path: pathSchema,
@@ -21,7 +21,7 @@ const cniFileSchema = z.object({
 export const cniSchema = z.object({ files: z.record(pathSchema, cniFileSchema) })
 export type CniFacts = z.infer<typeof cniSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     cni: CniFacts
   }

@@ -1,7 +1,7 @@
 /** How full a node's disk may get before its kubelet evicts pods, and whether the node is near that. Pure. */
 import type { Finding } from '../../engine/model.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { about, orFine } from '../steps/finding.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { about, orFine } from '../../model/steps/finding.ts'
 import type { Disk, Eviction } from './host.ts'
 
 export const MiB = 1024 ** 2

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Family } from '../facts/family.ts'
+import type { Family } from '../../model/facts/family.ts'
 
 /** One line of `ufw status`. */
 const ufwRuleSchema = z.object({ to: z.string(), action: z.string(), from: z.string() })
@@ -31,7 +31,7 @@ export const firewallSchema = z.object({
 })
 export type FirewallFacts = z.infer<typeof firewallSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     firewall?: FirewallFacts
   }

@@ -2,8 +2,8 @@ import { z } from 'zod'
 import { reportedIp } from '../../access/reported-ip.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import { type About, clockOffsetMs, type Family } from '../facts/family.ts'
-import { parseSectionJson, type Sections } from '../facts/sections.ts'
+import { type About, clockOffsetMs, type Family } from '../../model/facts/family.ts'
+import { parseSectionJson, type Sections } from '../../model/facts/sections.ts'
 import { addressesSchema } from './network.ts'
 
 const diskSchema = z.object({ path: z.string(), freeBytes: z.number(), totalBytes: z.number() })
@@ -46,7 +46,7 @@ export const hostSchema = z.object({
 })
 type HostFacts = z.infer<typeof hostSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     host: HostFacts
   }

@@ -1,7 +1,7 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { about, firstFew, onEachNode } from '../steps/finding.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { about, firstFew, onEachNode } from '../../model/steps/finding.ts'
 import { installAdvice } from './programs.ts'
 
 /*

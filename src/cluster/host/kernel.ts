@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Family } from '../facts/family.ts'
+import type { Family } from '../../model/facts/family.ts'
 
 /**
  * The kernel's options, file systems, settings and drivers that Cilium depends on.
@@ -31,7 +31,7 @@ export const kernelSchema = z.object({
 })
 type KernelFacts = z.infer<typeof kernelSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     kernel?: KernelFacts
   }

@@ -1,10 +1,10 @@
 /** A host may allow over SSH what it forbids a systemd unit, as SELinux does. A guard and a keeper would then fail when they are needed. */
 import { FailedError } from '../../base/errors.ts'
 import { bind, type Operation } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
-import type { StepTable } from '../steps/declare.ts'
-import { minutes, onEveryNode } from '../steps/step.ts'
-import type { World } from '../steps/world.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { StepTable } from '../../model/steps/declare.ts'
+import { minutes, onEveryNode } from '../../model/steps/step.ts'
+import type { World } from '../../model/steps/world.ts'
 import { askHost } from './requests.ts'
 
 const needsTried: Operation<Facts, World, undefined, { tries: true }> = {

@@ -2,8 +2,8 @@ import { z } from 'zod'
 import { FailedError } from '../../base/errors.ts'
 import { listOf } from '../../base/nesting.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Family } from '../facts/family.ts'
-import { parseSectionJson, type Sections } from '../facts/sections.ts'
+import type { Family } from '../../model/facts/family.ts'
+import { parseSectionJson, type Sections } from '../../model/facts/sections.ts'
 
 /** Those that checks tell apart. */
 export const linkKinds = 'bond bridge dummy ipoib openvswitch tun veth vlan vrf vxlan wireguard'.split(' ')
@@ -35,7 +35,7 @@ export const networkSchema = z.object({
 })
 type NetworkFacts = z.infer<typeof networkSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     network: NetworkFacts
   }

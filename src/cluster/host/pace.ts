@@ -1,5 +1,5 @@
 /** What follows from the time that nodes take. */
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 
 /** Our limits leave room for a node that needs this long to start a program. Most need a millisecond or two. */
 const usualStartMs = 30

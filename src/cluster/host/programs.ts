@@ -1,7 +1,7 @@
 import { readableCommand } from '../../base/quote.ts'
 import type { Finding } from '../../engine/model.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { about } from '../steps/finding.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { about } from '../../model/steps/finding.ts'
 
 /*
  * Rules are read with the host's iptables, unless that is older than 1.8.8 and hides matches (kubernetes#112477), and

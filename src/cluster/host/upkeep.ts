@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Family } from '../facts/family.ts'
+import type { Family } from '../../model/facts/family.ts'
 
 /** What else may restart or change the node's network during a run. */
 export const upkeepSchema = z.object({
@@ -19,7 +19,7 @@ export const upkeepSchema = z.object({
 })
 type UpkeepFacts = z.infer<typeof upkeepSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     upkeep?: UpkeepFacts
   }

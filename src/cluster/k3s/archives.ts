@@ -4,13 +4,13 @@
  */
 import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Family } from '../facts/family.ts'
+import type { Family } from '../../model/facts/family.ts'
 
 /** `isCached`: K3s has written `.cache.json`. `isHeld`: a run has created that file, and will delete it. */
 export const archivesSchema = z.object({ sizeBytes: z.number(), isCached: z.boolean(), isHeld: z.boolean() })
 type Archives = z.infer<typeof archivesSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     archives?: Archives
   }

@@ -1,8 +1,8 @@
 import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about } from '../../model/steps/finding.ts'
 import { datastoreHealthy, datastoreProblem, hasLease } from '../datastore/health.ts'
-import type { Facts } from '../facts/facts.ts'
 import { apiAskedMs } from '../host/pace.ts'
-import { about } from '../steps/finding.ts'
 
 /** An older heartbeat proves nothing: the kubelet renews its Lease every 10 s. */
 const freshMs = 30_000

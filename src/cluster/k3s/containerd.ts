@@ -7,10 +7,10 @@ import { unlessThrown } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Finding } from '../../engine/model.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
-import type { Family } from '../facts/family.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import type { Family } from '../../model/facts/family.ts'
+import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
 import { defaultBinDir, defaultConfDir } from '../host/cni-files.ts'
-import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
 
 /** CNI folders, of configurations and of plugins alike. null: config.toml could not be read. */
 export const containerdSchema = z
@@ -25,7 +25,7 @@ export const containerdSchema = z
   .nullable()
 type ContainerdFacts = z.infer<typeof containerdSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     containerd?: ContainerdFacts
   }

@@ -2,10 +2,10 @@ import { z } from 'zod'
 import { textOf } from '../../access/ssh/text.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import { type Facts, type NodeFacts, withNode } from '../facts/facts.ts'
-import type { Family, Part } from '../facts/family.ts'
-import { pathSchema } from '../facts/names.ts'
-import type { Sections } from '../facts/sections.ts'
+import { type Facts, type NodeFacts, withNode } from '../../model/facts/facts.ts'
+import type { Family, Part } from '../../model/facts/family.ts'
+import { pathSchema } from '../../model/facts/names.ts'
+import type { Sections } from '../../model/facts/sections.ts'
 import { defaultBinDir, defaultConfDir } from '../host/cni-files.ts'
 import { splitWords } from '../netfilter/ruleset.ts'
 import { effectiveFlags, expandVariables, type FlagSources } from './effective-flags.ts'
@@ -51,7 +51,7 @@ export const k3sSchema = z.object({
 })
 type K3sFacts = z.infer<typeof k3sSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     k3s: K3sFacts
   }

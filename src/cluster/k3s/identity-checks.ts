@@ -1,7 +1,7 @@
 /** Whether a restarted K3s is still the same node of the same cluster. */
 import type { Finding } from '../../engine/model.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
-import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
 import { serversOf } from './flag-checks.ts'
 import { defaultConfig } from './flag-edits.ts'
 

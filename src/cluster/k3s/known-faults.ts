@@ -1,9 +1,9 @@
 /** Releases of K3s with faults that matter to a move: docs/versions.md#known-faults */
 import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, type Check } from '../../model/steps/finding.ts'
 import { hasEtcd } from '../datastore/kind.ts'
-import type { Facts } from '../facts/facts.ts'
-import { about, type Check } from '../steps/finding.ts'
 
 interface Fault {
   check: Check

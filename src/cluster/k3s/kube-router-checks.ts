@@ -1,6 +1,6 @@
 import type { Finding } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
-import { about, orFine } from '../steps/finding.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, orFine } from '../../model/steps/finding.ts'
 import { onServers, serversOf } from './flag-checks.ts'
 
 /**

@@ -5,7 +5,7 @@
  */
 import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Family } from '../facts/family.ts'
+import type { Family } from '../../model/facts/family.ts'
 
 const compared = z.enum(['same', 'changed', 'unknown'])
 
@@ -13,7 +13,7 @@ const compared = z.enum(['same', 'changed', 'unknown'])
 export const loginsSchema = z.object({ server: compared, agent: compared }).nullable()
 type Logins = z.infer<typeof loginsSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     logins?: Logins
   }

@@ -3,7 +3,7 @@ import { basename } from 'node:path'
 import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
 import { sha256 as digestOfText } from '../../engine/json.ts'
-import type { Family } from '../facts/family.ts'
+import type { Family } from '../../model/facts/family.ts'
 
 /**
  * The files that K3s applies, and the files `.skip` of its own manifests and of a run, which facts of an older version lack.
@@ -14,7 +14,7 @@ export const manifestsSchema = z
   .nullable()
 export type Manifest = NonNullable<z.infer<typeof manifestsSchema>>[number]
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     manifests?: Manifest[] | null
   }

@@ -1,8 +1,8 @@
 /** A restart of K3s applies all that has piled up since its last start. A trial can't show that, and no rollback undoes it. */
 import { basename } from 'node:path'
 import { type Finding, isBlocking } from '../../engine/model.ts'
-import type { Facts, FamilyName, NodeFacts } from '../facts/facts.ts'
-import { about, firstFew, namesOf, onlyWarning, orFine, readAgain } from '../steps/finding.ts'
+import type { Facts, FamilyName, NodeFacts } from '../../model/facts/facts.ts'
+import { about, firstFew, namesOf, onlyWarning, orFine, readAgain } from '../../model/steps/finding.ts'
 import { serversOf } from './flag-checks.ts'
 import { sameNodeNames, sameTokens } from './identity-checks.ts'
 import { addonOf, mostManifests, packaged, skipOf } from './manifests.ts'

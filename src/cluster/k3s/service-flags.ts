@@ -1,5 +1,5 @@
-import type { Facts } from '../facts/facts.ts'
-import { nodesOfRole } from '../steps/step.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { nodesOfRole } from '../../model/steps/step.ts'
 import { k3sFlags } from './flags.ts'
 
 /** kube-proxy runs inside K3s on every node. Agents take this flag from the servers. */

@@ -1,7 +1,7 @@
 /** What a start of K3s would overwrite or import, and which of that a run can hold back (k3s-restart/held.ts). Pure. */
 import { basename } from 'node:path'
 import semver from 'semver'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { serversOf } from './flag-checks.ts'
 import { addonOf, isOurSkip, type Manifest, packaged, skipOf } from './manifests.ts'
 

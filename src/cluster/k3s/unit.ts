@@ -1,9 +1,9 @@
 import { z } from 'zod'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Facts } from '../facts/facts.ts'
-import type { Family } from '../facts/family.ts'
-import { k3sUnitSchema } from '../facts/names.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { Family } from '../../model/facts/family.ts'
+import { k3sUnitSchema } from '../../model/facts/names.ts'
 import { splitWords } from '../netfilter/ruleset.ts'
 
 /*
@@ -32,7 +32,7 @@ export const unitSchema = z.object({
 })
 export type UnitFacts = z.infer<typeof unitSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     unit: UnitFacts
   }

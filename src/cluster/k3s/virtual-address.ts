@@ -1,8 +1,8 @@
 /** A virtual address for the API, which kube-vip or keepalived puts on one of the servers. */
 import type { Finding } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about } from '../../model/steps/finding.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
-import { about } from '../steps/finding.ts'
 
 /**
  * Further IPv4 addresses on the interface between the servers that no Service has. kube-vip's is a /32; another one counts if

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Family, Part } from '../facts/family.ts'
-import type { Sections } from '../facts/sections.ts'
+import type { Family, Part } from '../../model/facts/family.ts'
+import type { Sections } from '../../model/facts/sections.ts'
 import { isEmpty, normalise, parse, print, type Ruleset, rulesOf, tablesOf, targetOf } from './ruleset.ts'
 
 /*
@@ -43,7 +43,7 @@ export const netfilterSchema = z.object({
 })
 export type NetfilterFacts = z.infer<typeof netfilterSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     netfilter: NetfilterFacts
   }

@@ -5,7 +5,7 @@
 . ./programs.sh
 . ./prefers-bundled.sh
 k3s_prefers_bundled() (
-. ../facts/find-k3s.sh
+. ../../model/facts/find-k3s.sh
   prefers_bundled
 )
 xtables_restorer() {

@@ -6,8 +6,8 @@ import { z } from 'zod'
 import { reportedIp } from '../../access/reported-ip.ts'
 import { listOf } from '../../base/nesting.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Family } from '../facts/family.ts'
-import { parseSectionJson } from '../facts/sections.ts'
+import type { Family } from '../../model/facts/family.ts'
+import { parseSectionJson } from '../../model/facts/sections.ts'
 
 /*
  * k3s crictl inspectp took 0.5 s for one sandbox and 1.7 s for 34, and prints none if one is gone. So each is inspected
@@ -37,7 +37,7 @@ type ContainersFacts = z.infer<typeof containersSchema>
 export const imagesSchema = z.array(z.string()).nullable()
 type ImagesFacts = z.infer<typeof imagesSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     sandboxes: SandboxesFacts
     containers?: ContainersFacts

@@ -4,8 +4,8 @@ import type { Node } from '../../access/ssh/node.ts'
 import { mustRemove, mustWrite, scriptWithInput } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Operation } from '../../engine/model.ts'
-import { type Facts, withNode } from '../facts/facts.ts'
-import type { World } from '../steps/world.ts'
+import { type Facts, withNode } from '../../model/facts/facts.ts'
+import type { World } from '../../model/steps/world.ts'
 import { type Login, loginsFor, readLogins } from './pull-logins.ts'
 
 interface ImagesChange {

@@ -1,7 +1,7 @@
 import { FailedError } from '../../base/errors.ts'
 import type { Operation } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
-import { readKube, type World } from '../steps/world.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { readKube, type World } from '../../model/steps/world.ts'
 
 const kind = { apiVersion: 'v1', kind: 'Node' }
 

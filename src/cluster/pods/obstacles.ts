@@ -47,7 +47,7 @@ export const obstaclesSchema = z.object({
 })
 type ObstaclesFacts = z.infer<typeof obstaclesSchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface Facts {
     /** Absent until pre-flight reads them. */
     obstacles?: ObstaclesFacts

@@ -1,6 +1,6 @@
 /** Pods that need Services translated in their packets, and not when a program connects. */
 import type { KubePod } from '../../access/kube/facts.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 
 /*
  * Without kube-proxy, Cilium translates at connect, so open connections of pods to Services end when it takes over.

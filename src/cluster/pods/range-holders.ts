@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { KubeError, KubeUnreachableError } from '../../access/kube/errors.ts'
-import { isInCidr } from '../facts/cidr.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
 
 export const rangeHoldersSchema = z.object({
   /** `bits`: the prefix length of the narrowest range that it names. A wide one may hold a new pod range too. */

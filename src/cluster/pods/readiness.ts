@@ -1,6 +1,6 @@
 /** Why a node's pods are not ready, in a phrase that a person reads while waiting. Pure. */
 
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { namespacedName } from './namespaced-name.ts'
 import type { Pod } from './turns.ts'
 

@@ -1,6 +1,6 @@
 import { bind } from '../../engine/model.ts'
-import type { StepTable } from '../steps/declare.ts'
-import { type ChangeBody, minutes, onCluster } from '../steps/step.ts'
+import type { StepTable } from '../../model/steps/declare.ts'
+import { type ChangeBody, minutes, onCluster } from '../../model/steps/step.ts'
 import { cronJobsAndFluxSuspended, harmlessToResume } from './suspended.ts'
 
 const quiet: ChangeBody = {

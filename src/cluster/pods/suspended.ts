@@ -9,8 +9,8 @@ import { FailedError, InputError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Operation, Plan, PlannedStep } from '../../engine/model.ts'
 import { notUndone, type RunState } from '../../engine/state.ts'
-import type { Facts } from '../facts/facts.ts'
-import { readKube, type World } from '../steps/world.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { readKube, type World } from '../../model/steps/world.ts'
 
 export interface Suspendable {
   kind: string

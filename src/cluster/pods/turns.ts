@@ -1,6 +1,6 @@
 /** The order in which a node's pods restart, so that DNS and each workload keep a pod that serves. */
 
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import type { Sandbox } from './containerd.ts'
 import { namespacedName } from './namespaced-name.ts'
 import { workloadForKubectl } from './workload.ts'

@@ -1,9 +1,9 @@
 /** What the owner's policies have changed between two readings. That is no effect of the move. Pure. */
 import type { CiliumRule } from '../../access/kube/cilium-policy.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { firstFew } from '../../model/steps/finding.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { flowNameOf } from '../pods/workload.ts'
-import { firstFew } from '../steps/finding.ts'
 import { ruleName, selects, sidesOf } from './cilium-rules.ts'
 import { ciliumOf, kubeRouter } from './enforcers.ts'
 import { type End, type Flow, judgeOf } from './verdict.ts'

@@ -1,7 +1,7 @@
 /** Where policies of Cilium's own kinds have a say. Pure. */
 import type { CiliumRule } from '../../access/kube/cilium-policy.ts'
 import type { KubePod } from '../../access/kube/facts.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { type Direction, type End, type Flow, matches } from './verdict.ts'
 
 type Kube = Facts['kube']

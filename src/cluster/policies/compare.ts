@@ -1,6 +1,6 @@
 import type { KubePod } from '../../access/kube/facts.ts'
-import type { Facts } from '../facts/facts.ts'
-import { inFamilyOf, isDualStack } from '../facts/ipv6.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
 import { blocksOf, endsOf, flowText, type Port, peersOf, portFinder, selectorKeys } from './ends.ts'
 import { type Enforcer, kubeRouter } from './enforcers.ts'
 import { apiServers } from './node-addresses.ts'

@@ -1,8 +1,8 @@
 import { z } from 'zod'
 import { listOf } from '../../base/nesting.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import type { Family } from '../facts/family.ts'
-import { parseSectionJson } from '../facts/sections.ts'
+import type { Family } from '../../model/facts/family.ts'
+import { parseSectionJson } from '../../model/facts/sections.ts'
 
 const entrySchema = z.object({ direction: z.enum(['ingress', 'egress']), identity: z.number() })
 
@@ -30,7 +30,7 @@ export const endpointsSchema = z.array(endpointSchema).nullable()
 type EndpointsFacts = z.infer<typeof endpointsSchema>
 type Entry = z.infer<typeof entrySchema>
 
-declare module '../facts/facts.ts' {
+declare module '../../model/facts/facts.ts' {
   interface NodeFacts {
     /** Absent until it is read. */
     endpoints?: EndpointsFacts

@@ -2,10 +2,10 @@ import semver from 'semver'
 import type { NodePolicy } from '../../access/kube/correction.ts'
 import { type Move, parseMove } from '../../inventory/move.ts'
 import { defaultPodCidr } from '../../inventory/schema.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { isOnK3sRange } from '../cilium/kept-range.ts'
 import { assumedForPolicies, matchesPodsByCidr, takesEverythingForWorld } from '../cilium/release-table.ts'
-import { isInCidr } from '../facts/cidr.ts'
-import type { Facts } from '../facts/facts.ts'
 import { apiServers } from './node-addresses.ts'
 
 /*

@@ -1,5 +1,5 @@
 /** The addresses by which a policy's ipBlock can name a node today. Pure. */
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { backendOf, flannelAddress } from '../flannel/network.ts'
 
 type Node = Facts['kube']['nodes'][number]

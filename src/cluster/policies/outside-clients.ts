@@ -3,8 +3,8 @@
  * address from Cilium (docs/load-balancer.md#a-policy-that-admits-clients-by-ipblock). Pure.
  */
 import { podsBehind } from '../../access/kube/services.ts'
-import { isInCidr } from '../facts/cidr.ts'
-import type { Facts } from '../facts/facts.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { blocksOf } from './ends.ts'
 import { type End, type Flow, judgeOf } from './verdict.ts'

@@ -3,9 +3,9 @@
  * all pods, all nodes, or the API servers. Pure.
  */
 import type { Entity, NodePolicy } from '../../access/kube/correction.ts'
-import { isInCidr } from '../facts/cidr.ts'
-import type { Facts } from '../facts/facts.ts'
-import { inFamilyOf, isDualStack } from '../facts/ipv6.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
 import { added, type Correction } from './correction.ts'
 import { type Enforcer, kubeRouter } from './enforcers.ts'
 import { apiServers, senderAddress, translatedPorts } from './node-addresses.ts'

@@ -1,6 +1,6 @@
 import { bind } from '../../engine/model.ts'
-import type { StepTable } from '../steps/declare.ts'
-import { minutes, onCluster } from '../steps/step.ts'
+import type { StepTable } from '../../model/steps/declare.ts'
+import { minutes, onCluster } from '../../model/steps/step.ts'
 import { nodesAllowed, policiesCorrected } from './corrected.ts'
 
 const risk = 'a correction does not follow later edits of your policy. migrate export writes the corrections for Git'

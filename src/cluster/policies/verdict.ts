@@ -1,7 +1,7 @@
 import type { Entity } from '../../access/kube/correction.ts'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { LabelSelector, PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { type Enforcer, kubeRouter } from './enforcers.ts'
 
 export type Policy = Facts['kube']['policies'][number]

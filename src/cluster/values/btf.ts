@@ -1,10 +1,10 @@
 /** Which releases need the kernel's BTF, and with which values. Raspberry Pi OS has none, and no file can add it. */
 
 import type { CiliumSettings } from '../../inventory/schema.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import type { BtfNeed } from '../cilium/kernel-checks.ts'
 import { needsBtf, needsBtfForIpv6Nat, needsBtfForSockets } from '../cilium/release-table.ts'
 import { bestRelease, versionsOf } from '../cilium/releases.ts'
-import type { Facts } from '../facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { isOn, type Values, withValue } from './paths.ts'

@@ -1,9 +1,9 @@
 /** What the devices of a set of values cut off on these nodes. Pure. */
 import type { Finding } from '../../engine/model.ts'
-import { isInCidr } from '../facts/cidr.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { type About, about, firstFew, onlyWarning } from '../../model/steps/finding.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
-import { type About, about, firstFew, onlyWarning } from '../steps/finding.ts'
 import { outerLinks } from './device-values.ts'
 import {
   devicesOf,

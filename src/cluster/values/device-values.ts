@@ -1,7 +1,7 @@
 /** The values `devices`, `MTU` and `bpf.vlanBypass` that these nodes need. Pure. */
 import type { CiliumSettings } from '../../inventory/schema.ts'
-import { isInCidr } from '../facts/cidr.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import {

@@ -1,6 +1,6 @@
 /** What an agent makes of a node's interfaces with a set of chart values. Pure. */
-import { isInCidr } from '../facts/cidr.ts'
-import type { NodeFacts } from '../facts/facts.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { NodeFacts } from '../../model/facts/facts.ts'
 import { isOn, type Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
 

@@ -1,12 +1,12 @@
 /** Where the way begins, and where it ends: at the person's values, and the few that K3s needs. */
 
 import { parseYaml } from '../../base/yaml-text.ts'
+import type { PlanningContext } from '../../model/steps/declare.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
 import { chartVersionOf, isMigrated } from '../cilium/standing.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { packetServiceUsers } from '../pods/packet-services.ts'
-import type { PlanningContext } from '../steps/declare.ts'
 import { deviceValues } from './device-values.ts'
 import { type K3sValue, type NeededPath, needed } from './needs.ts'
 import { protectingValues, publishesNodes } from './node-addresses.ts'

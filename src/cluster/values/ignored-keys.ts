@@ -1,5 +1,5 @@
 /** A key that the chart ignores is no change, and neither is one that only repeats the chart's default. */
-import type { PlanningContext } from '../steps/declare.ts'
+import type { PlanningContext } from '../../model/steps/declare.ts'
 import { differences, isSameValue, type Values } from './paths.ts'
 import { retiredBy } from './retired-keys.ts'
 import { valueAt } from './value-checks.ts'

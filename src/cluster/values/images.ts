@@ -2,9 +2,9 @@
 import type { Finding } from '../../engine/model.ts'
 import { type ImageValues, imageValuesSchema } from '../../inventory/chart-images.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, firstFew, orFine } from '../../model/steps/finding.ts'
 import { hasImage } from '../pods/images-present.ts'
-import { about, firstFew, orFine } from '../steps/finding.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
 
 /*

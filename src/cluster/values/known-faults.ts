@@ -4,6 +4,8 @@ import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { firstFew, orFine } from '../../model/steps/finding.ts'
 import {
   crashesOnLinux72,
   selectsLocalClusterByDefault,
@@ -12,9 +14,7 @@ import {
   widensIpBlocks,
 } from '../cilium/release-table.ts'
 import { bestRelease, type ClusterVersions, newestPatch, versionsOf } from '../cilium/releases.ts'
-import type { Facts } from '../facts/facts.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
-import { firstFew, orFine } from '../steps/finding.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
 import { nodesSpared, noKnownBug, protectingValues, type Release } from './node-addresses.ts'
 import { valueAt } from './value-checks.ts'

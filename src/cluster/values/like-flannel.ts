@@ -1,10 +1,10 @@
 /** The values with which Cilium does what flannel's backend and address families did: docs/networks.md */
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about } from '../../model/steps/finding.ts'
 import { k3sPodRange } from '../cilium/kept-range.ts'
-import type { Facts } from '../facts/facts.ts'
 import { type Backend, backendOf, ipv6PodRange, masqueradesIpv6 } from '../flannel/network.ts'
-import { about } from '../steps/finding.ts'
 import { isOn, type Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
 

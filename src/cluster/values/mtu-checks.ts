@@ -1,10 +1,10 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, firstFew } from '../../model/steps/finding.ts'
 import { changesMtuOfRunningPods } from '../cilium/release-table.ts'
-import type { Facts } from '../facts/facts.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
-import { about, firstFew } from '../steps/finding.ts'
 import { isNamed } from './devices.ts'
 import { ciliumOverheadBytes } from './like-flannel.ts'
 

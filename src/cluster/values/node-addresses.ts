@@ -6,12 +6,12 @@
 import { parseYaml } from '../../base/yaml-text.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, firstFew } from '../../model/steps/finding.ts'
 import { dropsAtOwnNode, dropsOtherPorts, servesBalancersBesideKubeProxy } from '../cilium/release-table.ts'
 import { chartVersionOf } from '../cilium/standing.ts'
-import type { Facts } from '../facts/facts.ts'
 import { flannelRuns } from '../flannel/flags.ts'
 import { serviceLbRuns } from '../k3s/service-flags.ts'
-import { about, firstFew } from '../steps/finding.ts'
 import { valueAt } from './value-checks.ts'
 
 // Measured with 1.19.4, and with a build from before 1.20.0.

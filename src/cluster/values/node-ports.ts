@@ -1,8 +1,8 @@
 /** What Cilium's range of NodePorts takes from a node. Pure. */
 import type { Finding } from '../../engine/model.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
 import { defaultNodePorts, nodePortsOf, type PortRange, portRangeOf, rangeText } from '../k3s/service-flags.ts'
-import { about, firstFew, orFine, readAgain } from '../steps/finding.ts'
 import { wordsAt } from './devices.ts'
 import type { Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'

@@ -1,5 +1,5 @@
 /** The values that Cilium's Envoy and Hubble's relay need on this cluster. Pure. */
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { clusterDomain } from '../k3s/service-flags.ts'
 import { type K3sValue, type NeededPath, needed } from './needs.ts'
 import { isOn, type Values, withValue } from './paths.ts'

@@ -1,8 +1,8 @@
 /** Values with which Cilium enforces no NetworkPolicy. Pure. */
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { Finding } from '../../engine/model.ts'
-import type { Facts } from '../facts/facts.ts'
-import { about, firstFew } from '../steps/finding.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, firstFew } from '../../model/steps/finding.ts'
 import type { Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
 

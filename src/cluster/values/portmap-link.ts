@@ -1,7 +1,7 @@
 /** The init container that gives a node which joins later K3s' own portmap plugin. Without it, no pod starts there. */
 import { isDeepStrictEqual } from 'node:util'
 import type { CiliumSettings } from '../../inventory/schema.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { agentImage } from './images.ts'
 import type { Values } from './paths.ts'
 

@@ -5,7 +5,7 @@
 
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { protectingValues } from './node-addresses.ts'
 import { noEnvoyCheck, relayDomain } from './of-parts.ts'
 import { withValue } from './paths.ts'

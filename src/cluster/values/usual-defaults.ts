@@ -2,7 +2,7 @@
  * What holds where a key is absent, from 1.16 to 1.20. A chart that was read tells its own defaults. These also serve
  * where it was not, as with saved facts. `bench/large-values.ts` compares them with a chart.
  */
-import { isMark, markOf } from '../facts/secrets.ts'
+import { isMark, markOf } from '../../model/facts/secrets.ts'
 import type { Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
 import { isEmpty } from './written.ts'

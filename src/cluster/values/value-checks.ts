@@ -1,9 +1,9 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isValues } from '../../inventory/values-file/wanted.ts'
-import type { Facts } from '../facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, type Check, firstFew, orFine } from '../../model/steps/finding.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
-import { about, type Check, firstFew, orFine } from '../steps/finding.ts'
 
 /** A value of the chart that does harm: its path, when it does, and what happens then. */
 export type Danger = readonly [

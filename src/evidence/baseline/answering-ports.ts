@@ -1,10 +1,10 @@
 import { isIP } from 'node:net'
 import type { Nodes } from '../../access/ssh/node.ts'
-import type { Facts } from '../../cluster/facts/facts.ts'
-import type { AttemptClass } from '../../cluster/probes/attempts.ts'
-import { type Answering, portsToAsk } from '../../cluster/probes/candidates.ts'
-import { destinationText, pairId } from '../../cluster/probes/pairs.ts'
-import { type Measured, measure } from '../../cluster/probes/reachability.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { AttemptClass } from '../../traffic/probes/attempts.ts'
+import { type Answering, portsToAsk } from '../../traffic/probes/candidates.ts'
+import { destinationText, pairId } from '../../traffic/probes/pairs.ts'
+import { type Measured, measure } from '../../traffic/probes/reachability.ts'
 
 /** A proxy that cannot reach one of its backends may take five seconds to answer. */
 const slowAnswerMs = 7_000

@@ -1,8 +1,8 @@
 import { z } from 'zod'
-import { factsSchema } from '../../cluster/collect/schema.ts'
-import { flowsSchema } from '../../cluster/flows/facts.ts'
-import { attemptClasses } from '../../cluster/probes/facts.ts'
-import { pairSchema, pairSorts } from '../../cluster/probes/pairs.ts'
+import { factsSchema } from '../../collect/schema.ts'
+import { flowsSchema } from '../../traffic/flows/facts.ts'
+import { attemptClasses } from '../../traffic/probes/facts.ts'
+import { pairSchema, pairSorts } from '../../traffic/probes/pairs.ts'
 
 const milliseconds = z.number()
 const count = z.int().nonnegative()

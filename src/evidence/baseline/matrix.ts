@@ -1,14 +1,14 @@
 import { isIP } from 'node:net'
-import type { Facts } from '../../cluster/facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import {
   type Answering,
   type Candidate,
   type ChosenPair,
   candidates,
   withoutTraits,
-} from '../../cluster/probes/candidates.ts'
-import { chooseAmong } from '../../cluster/probes/choose-pairs.ts'
-import { pairId, withoutQuestion } from '../../cluster/probes/pairs.ts'
+} from '../../traffic/probes/candidates.ts'
+import { chooseAmong } from '../../traffic/probes/choose-pairs.ts'
+import { pairId, withoutQuestion } from '../../traffic/probes/pairs.ts'
 import type { Series } from './evidence.ts'
 
 /** A baseline counts failures. Those of a Service say nothing, unless policies treat all its pods alike. */

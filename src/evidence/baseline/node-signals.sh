@@ -2,7 +2,7 @@
 # Prints signs of trouble with the node's rules: who else writes them, who waited for the lock. Changes nothing.
 # $1: since when, in seconds since 1970 by the node's clock. Runs after facts/prelude.sh, as facts do.
 
-. ../../cluster/facts/find-k3s.sh
+. ../../model/facts/find-k3s.sh
 
 since=$1
 lock_journal() {

@@ -3,8 +3,8 @@ import type { Node } from '../../access/ssh/node.ts'
 import { mustRun, script, scriptWithInput } from '../../access/ssh/run.ts'
 import { runFolder, stateFolder } from '../../access/ssh/state-folder.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import { forgetProbe, stopProbe } from '../../cluster/probes/continuous.ts'
 import { mayBeAlive, thisProcess } from '../../engine/local-lock.ts'
+import { forgetProbe, stopProbe } from '../../traffic/probes/continuous.ts'
 
 const claimScript = shellFile(import.meta.url, './claim-watch.sh')
 const disclaimScript = shellFile(import.meta.url, './disclaim-watch.sh')

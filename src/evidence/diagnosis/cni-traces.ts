@@ -1,9 +1,9 @@
-import { isInCidr } from '../../cluster/facts/cidr.ts'
-import type { Facts, NodeFacts } from '../../cluster/facts/facts.ts'
 import { switchesFlannelOff } from '../../cluster/flannel/flags.ts'
 import { type RulesetName, rulesetNames } from '../../cluster/netfilter/facts.ts'
 import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
 import { parse, rulesOf, tablesOf, targetOf } from '../../cluster/netfilter/ruleset.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 
 /** Agents get these flags from the servers. If servers differ, the feature is not off. */
 function isOff({ nodes }: Facts, switchesOff: (server: NodeFacts) => boolean): boolean {

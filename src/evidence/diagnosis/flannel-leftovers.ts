@@ -1,6 +1,6 @@
-import type { NodeFacts } from '../../cluster/facts/facts.ts'
 import { isFlannelTunnel } from '../../cluster/flannel/names.ts'
 import { flannelRules } from '../../cluster/flannel/rules.ts'
+import type { NodeFacts } from '../../model/facts/facts.ts'
 import { clusterCidrs, flannelIsOff, nodesWithRules, rulesByNode, sumOf } from './cni-traces.ts'
 import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 

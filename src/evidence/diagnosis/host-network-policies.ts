@@ -1,10 +1,10 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { LabelSelector, PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
-import type { Facts } from '../../cluster/facts/facts.ts'
 import { isFlannelTunnel } from '../../cluster/flannel/names.ts'
 import { additionTo, manifestOf } from '../../cluster/policies/manifests.ts'
 import type { Policy } from '../../cluster/policies/verdict.ts'
 import { matches, policiesOf } from '../../cluster/policies/verdict.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import type { Evidence } from '../baseline/evidence.ts'
 import type { Advice } from './diagnosis.ts'
 

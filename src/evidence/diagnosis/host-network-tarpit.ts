@@ -1,5 +1,5 @@
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
-import { firstFew } from '../../cluster/steps/finding.ts'
+import { firstFew } from '../../model/steps/finding.ts'
 import type { Evidence, Series } from '../baseline/evidence.ts'
 import { type LatencyMode, latencyModes } from '../baseline/patterns.ts'
 import { confidenceOf, type Detail, type Figure, notFound, point, type Rule } from './diagnosis.ts'

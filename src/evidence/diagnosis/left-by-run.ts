@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { type KubeFacts, publishedAnnotation } from '../../access/kube/facts.ts'
 import { readableCommand } from '../../base/quote.ts'
-import type { GuardsFacts } from '../../cluster/guard/facts.ts'
+import type { GuardsFacts } from '../../changes/guard/facts.ts'
 
 export const leftSchema = z.object({
   kind: z.enum(['stopped-agent', 'unready-published', 'suspended']),

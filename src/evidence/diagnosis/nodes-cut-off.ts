@@ -1,6 +1,6 @@
 import { chartVersionOf } from '../../cluster/cilium/standing.ts'
-import { firstFew } from '../../cluster/steps/finding.ts'
 import { nodesSparedNow, servicesAtNodes } from '../../cluster/values/node-addresses.ts'
+import { firstFew } from '../../model/steps/finding.ts'
 import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 /** docs/versions.md#known-faults */

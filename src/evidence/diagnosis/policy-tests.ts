@@ -1,7 +1,7 @@
 import { additionTo, policyManifest } from '../../cluster/policies/manifests.ts'
 import type { Policy } from '../../cluster/policies/verdict.ts'
-import { podOf } from '../../cluster/probes/pairs.ts'
-import { selecting } from '../../cluster/probes/representatives.ts'
+import { podOf } from '../../traffic/probes/pairs.ts'
+import { selecting } from '../../traffic/probes/representatives.ts'
 import type { Evidence } from '../baseline/evidence.ts'
 import type { Advice } from './diagnosis.ts'
 

@@ -1,8 +1,8 @@
 import { shellFile } from '../../base/shell-file.ts'
-import type { Facts } from '../../cluster/facts/facts.ts'
 import { manifestOf } from '../../cluster/policies/manifests.ts'
-import { destinationText, socketText } from '../../cluster/probes/pairs.ts'
-import { isWary } from '../../cluster/probes/spared.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { destinationText, socketText } from '../../traffic/probes/pairs.ts'
+import { isWary } from '../../traffic/probes/spared.ts'
 import type { Evidence, PodNetwork } from '../baseline/evidence.ts'
 import {
   type Advice,

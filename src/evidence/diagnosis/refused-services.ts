@@ -1,4 +1,4 @@
-import { refusedServices as servicesRefusedOn } from '../../cluster/cleanup/stale-refusals.ts'
+import { refusedServices as servicesRefusedOn } from '../../changes/cleanup/stale-refusals.ts'
 import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 export const refusedServices: Rule = {

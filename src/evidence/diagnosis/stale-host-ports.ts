@@ -1,4 +1,4 @@
-import { staleOf } from '../../cluster/cleanup/stale-host-ports.ts'
+import { staleOf } from '../../changes/cleanup/stale-host-ports.ts'
 import { lostValues } from '../../cluster/values/lost-values.ts'
 import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
 

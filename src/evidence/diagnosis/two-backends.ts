@@ -1,6 +1,6 @@
-import type { NodeFacts } from '../../cluster/facts/facts.ts'
 import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
 import { chainsOf, tablesOf } from '../../cluster/netfilter/ruleset.ts'
+import type { NodeFacts } from '../../model/facts/facts.ts'
 import { ownedRules, sumOf } from './cni-traces.ts'
 import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 import { expectedPairs, tally } from './watched-pairs.ts'

@@ -1,9 +1,9 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { ciliumLink } from '../../cluster/cilium/kept-range.ts'
 import { standingOf } from '../../cluster/cilium/standing.ts'
-import type { Facts } from '../../cluster/facts/facts.ts'
 import { flannelBridge } from '../../cluster/flannel/names.ts'
 import { apiAskedMs } from '../../cluster/host/pace.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { clusterCidrs, flannelIsOff, hasOtherCni, isIn } from './cni-traces.ts'
 import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 

@@ -1,4 +1,4 @@
-import type { NodeFacts } from '../../cluster/facts/facts.ts'
+import type { NodeFacts } from '../../model/facts/facts.ts'
 import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 interface Clash {

@@ -5,9 +5,9 @@
 
 import { reportedIp } from '../../access/reported-ip.ts'
 import type { Node } from '../../access/ssh/node.ts'
-import type { Facts } from '../../cluster/facts/facts.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
-import { askProbe } from '../../cluster/probes/requests.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { askProbe } from '../../traffic/probes/requests.ts'
 
 /** By `namespace/pod`, the address and the network namespace of its newest sandbox. */
 export type Attachments = ReadonlyMap<string, { ip: string; netns: string }>

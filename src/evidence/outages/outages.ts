@@ -1,4 +1,4 @@
-import type { Attempt, AttemptClass } from '../../cluster/probes/attempts.ts'
+import type { Attempt, AttemptClass } from '../../traffic/probes/attempts.ts'
 import { joined } from '../statistics/spans.ts'
 
 /** The first attempts, five seconds, show whether a pair works at all. Nothing is interrupted that early. */

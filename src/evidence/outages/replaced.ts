@@ -1,7 +1,7 @@
 /** Pods are deployed and deleted during a run. That one no longer answers is then no outage. */
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
-import { parseAttempts } from '../../cluster/probes/attempts.ts'
+import { parseAttempts } from '../../traffic/probes/attempts.ts'
 import { podCalledBy } from './outages.ts'
 
 /**

@@ -1,7 +1,7 @@
-import { probeFamilies } from '../../cluster/judge/paths.ts'
-import type { StepTable } from '../../cluster/steps/declare.ts'
-import { type ChangeBody, minutes } from '../../cluster/steps/step.ts'
 import { bind, CLUSTER } from '../../engine/model.ts'
+import type { StepTable } from '../../model/steps/declare.ts'
+import { type ChangeBody, minutes } from '../../model/steps/step.ts'
+import { probeFamilies } from '../../traffic/judge/paths.ts'
 import { measuring } from './outage-probe.ts'
 
 const measure: ChangeBody = {

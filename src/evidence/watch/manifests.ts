@@ -1,5 +1,5 @@
 import { shellFile } from '../../base/shell-file.ts'
-import { watchNamespace } from '../../cluster/probes/representatives.ts'
+import { watchNamespace } from '../../traffic/probes/representatives.ts'
 
 export const namespace = watchNamespace
 /** Where node_exporter of Debian and Ubuntu reads files. */

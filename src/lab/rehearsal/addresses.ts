@@ -1,7 +1,7 @@
 import ipaddr from 'ipaddr.js'
-import { isInCidr } from '../../cluster/facts/cidr.ts'
-import type { Facts, NodeFacts } from '../../cluster/facts/facts.ts'
 import { clusterDevice } from '../../cluster/host/cluster-device.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { network, type PlannedNode } from '../layout.ts'
 
 /** A node of the lab, and the one that it is a copy of. */

@@ -1,4 +1,3 @@
-import type { NodeFacts } from '../../cluster/facts/facts.ts'
 import {
   chainsOf,
   parse,
@@ -9,7 +8,8 @@ import {
   targetOf,
   wordsOf,
 } from '../../cluster/netfilter/ruleset.ts'
-import { isForeign, isKubernetesChain } from '../../cluster/preflight/netfilter-checks.ts'
+import type { NodeFacts } from '../../model/facts/facts.ts'
+import { isForeign, isKubernetesChain } from '../../moves/preflight/netfilter-checks.ts'
 import type { OwnFile } from '../own-file.ts'
 import { type Addresses, labRange } from './addresses.ts'
 

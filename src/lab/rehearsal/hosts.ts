@@ -1,4 +1,4 @@
-import type { NodeFacts } from '../../cluster/facts/facts.ts'
+import type { NodeFacts } from '../../model/facts/facts.ts'
 import type { HostChoice } from '../hosts/choice.ts'
 import { type HostKind, hostKinds } from '../hosts/kinds.ts'
 import { ipv6Of } from '../layout.ts'

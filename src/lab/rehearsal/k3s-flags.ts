@@ -1,6 +1,6 @@
 import { basename } from 'node:path'
 import { parse } from 'yaml'
-import type { NodeFacts } from '../../cluster/facts/facts.ts'
+import type { NodeFacts } from '../../model/facts/facts.ts'
 import { type Component, components } from '../components.ts'
 import type { OwnFlags, Setting } from '../k3s-files.ts'
 

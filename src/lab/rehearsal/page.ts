@@ -1,6 +1,6 @@
 import { duration } from '../../base/duration.ts'
 import { visible, visibleLines } from '../../base/visible.ts'
-import { firstFew } from '../../cluster/steps/finding.ts'
+import { firstFew } from '../../model/steps/finding.ts'
 import { table, wrap } from '../../report/table.ts'
 import { findingText, hasPassed, type Rehearsal } from './rehearsal.ts'
 

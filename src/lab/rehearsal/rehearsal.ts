@@ -3,10 +3,10 @@ import { join } from 'node:path'
 import { z } from 'zod'
 import { unlessThrown } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
-import type { Facts } from '../../cluster/facts/facts.ts'
 import { ignoreInGit, makeFolder, writeDurably } from '../../engine/durable-file.ts'
 import { digestOf } from '../../engine/json.ts'
 import type { Finding, Plan } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { isRollbackOnly, mayChange } from '../../report/plan-summary.ts'
 
 /** What a rehearsal was made for, to notice later that the cluster or the plan has changed since. */

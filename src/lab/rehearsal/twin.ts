@@ -1,7 +1,7 @@
 import { InputError } from '../../base/errors.ts'
 import { datastoreOf } from '../../cluster/datastore/kind.ts'
-import type { Facts, NodeFacts } from '../../cluster/facts/facts.ts'
 import { backendOf, ipv6PodRange } from '../../cluster/flannel/network.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { type Component, chooseComponents, components } from '../components.ts'
 import type { LabDatastore } from '../datastores.ts'
 import { checkHosts, type HostChoice } from '../hosts/choice.ts'

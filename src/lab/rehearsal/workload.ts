@@ -1,7 +1,7 @@
 import type { KubeFacts, KubePod } from '../../access/kube/facts.ts'
 import type { PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
-import { isInCidr } from '../../cluster/facts/cidr.ts'
 import { workloadOf, workloadTitle } from '../../cluster/pods/workload.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
 import { type Component, isMadeBy } from '../components.ts'
 import type { Images } from '../images.ts'
 import { clusterDns, cronJobWith, type Manifest, type Port } from '../scenarios/manifests.ts'

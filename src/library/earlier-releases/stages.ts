@@ -1,7 +1,7 @@
 /** Up to 0.20.10, a stage's `isTested` was called `isProved`. People's runbooks get both. */
-import { singleStage as ownSingleStage } from '../../cluster/stages/single.ts'
-import type { Stage as OwnStage } from '../../cluster/stages/stage.ts'
-import { stagesOf as ownStagesOf } from '../../cluster/stages/stages.ts'
+import { singleStage as ownSingleStage } from '../../moves/stages/single.ts'
+import type { Stage as OwnStage } from '../../moves/stages/stage.ts'
+import { stagesOf as ownStagesOf } from '../../moves/stages/stages.ts'
 
 export interface Stage extends OwnStage {
   /** @deprecated The same as `isTested`. */

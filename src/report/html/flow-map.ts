@@ -1,6 +1,6 @@
 /** What the map of flows shows, and where. Pure. */
 import { Graph, layout } from '@dagrejs/dagre'
-import type { JudgedFlow } from '../../cluster/judge/flows.ts'
+import type { JudgedFlow } from '../../traffic/judge/flows.ts'
 
 /** The worst first. */
 export const looks = ['dropped', 'not seen yet', 'works'] as const

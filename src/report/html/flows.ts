@@ -1,6 +1,6 @@
 import * as Plot from '@observablehq/plot'
-import type { JudgedFlow, JudgedFlows } from '../../cluster/judge/flows.ts'
-import { flowCounts } from '../../cluster/judge/flows.ts'
+import type { JudgedFlow, JudgedFlows } from '../../traffic/judge/flows.ts'
+import { flowCounts } from '../../traffic/judge/flows.ts'
 import { figure, type Picture, shortened } from './figure.ts'
 import { boxHeight, type FlowMap, flowMap, type Look, lookOf } from './flow-map.ts'
 import { html, htmlTable, type Markup } from './html.ts'

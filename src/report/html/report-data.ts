@@ -1,5 +1,3 @@
-import type { Facts } from '../../cluster/facts/facts.ts'
-import type { JudgedFlows } from '../../cluster/judge/flows.ts'
 import type { PolicyComparison } from '../../cluster/policies/compare.ts'
 import type { Plan } from '../../engine/model.ts'
 import type { JournalEntry } from '../../engine/records.ts'
@@ -7,6 +5,8 @@ import type { PeriodsCompared } from '../../evidence/baseline/compare-periods.ts
 import type { Evidence } from '../../evidence/baseline/evidence.ts'
 import type { Diagnoses } from '../../evidence/diagnosis/diagnose.ts'
 import type { PairOutages } from '../../evidence/outages/outages.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { JudgedFlows } from '../../traffic/judge/flows.ts'
 
 /** The run itself. */
 export interface RunData {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { mustRun } from '../../../src/access/ssh/run.ts'
 import { asRoot } from '../../../src/access/ssh/sudo.ts'
-import { machine } from '../../cluster/collect/machine.ts'
+import { machine } from '../../collect/machine.ts'
 
 const bundled = '/var/lib/rancher/k3s/data/current/bin'
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { parseYaml, yamlText } from '../../../src/base/yaml-text.ts'
-import { settingsWithoutSecrets, valuesWithoutSecrets } from '../../../src/cluster/facts/secrets.ts'
 import { parseInventory } from '../../../src/inventory/parse.ts'
+import { settingsWithoutSecrets, valuesWithoutSecrets } from '../../../src/model/facts/secrets.ts'
 
 const valuesOf = (text: string) =>
   parseInventory(

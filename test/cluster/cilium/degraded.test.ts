@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { agentFamily, agentsWhole } from '../../../src/cluster/cilium/degraded.ts'
-import { about, answered } from '../collect/sections.ts'
+import { about, answered } from '../../collect/sections.ts'
 
 const header = 'Level\tModule\tComponent\tMessage\tError\n'
 const told = (text: string) =>

@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest'
 import { shellFile } from '../../../src/base/shell-file.ts'
 import { agentFamily } from '../../../src/cluster/cilium/degraded.ts'
+import { about, answered } from '../../collect/sections.ts'
 import { onContainerHost } from '../../support/containers.ts'
-import { about, answered } from '../collect/sections.ts'
 import { userlands } from '../host/userlands.ts'
 
-const source = (path: string) => shellFile(import.meta.url, `../../../src/cluster/${path}`)
+const source = (path: string) => shellFile(import.meta.url, `../../../src/${path}`)
 
 /** They start first, so they have the lower pids. Their ids come first too. */
 const namesakes = `
@@ -30,7 +30,7 @@ describe("among namesakes of Cilium's agent", () => {
 look() { PATH=/mnt/userland:$PATH /usr/bin/env sh -euc "$SCRIPT"'
 if find_agent; then echo "$agent_id $agent_pid"; else echo none; fi'; }
 look; ${namesakes} look; ${agent}; look; echo $pid`,
-      { SCRIPT: source('cilium/find-agent.sh') },
+      { SCRIPT: source('cluster/cilium/find-agent.sh') },
     ).split('\n')
     expect(said.slice(0, 3)).toEqual(['none', 'none', `f1 ${said[3]}`])
   })
@@ -38,7 +38,7 @@ look; ${namesakes} look; ${agent}; look; echo $pid`,
   test('a rollback ends only the agent', () => {
     const said = onContainerHost(
       `${namesakes}namesake=$pid\n${agent}\nsh -c "$SCRIPT"; wait $pid || echo $?; kill -0 $namesake && echo runs`,
-      { SCRIPT: source('cleanup/end-agent.sh') },
+      { SCRIPT: source('changes/cleanup/end-agent.sh') },
     )
     expect(said.trim().split('\n')).toEqual(['137', 'runs'])
   })
@@ -49,7 +49,7 @@ look; ${namesakes} look; ${agent}; look; echo $pid`,
   ])('endpoints are read from %s', (_, start, entered) => {
     const k3s = `printf '#!/bin/sh\\ncase $2 in ps) echo a1 ;; exec) echo $4 >> /run/ran ;; esac\\n' > /mnt/bin/k3s; chmod +x /mnt/bin/k3s`
     const said = onContainerHost(`${namesakes}${start}\n${k3s}\nsh -c "$SCRIPT" || :; sort -u /run/ran`, {
-      SCRIPT: `pace=1; emit() { shift; "$@"; }\n${source('policies/read-endpoints.sh')}`,
+      SCRIPT: `pace=1; emit() { shift; "$@"; }\n${source('cluster/policies/read-endpoints.sh')}`,
     })
     expect(said.split('\n').filter(Boolean)).toEqual(entered)
   })
@@ -62,7 +62,7 @@ Degraded   agent.controlplane.envoy-proxy   timer-job-version-check   timer job 
 Stopped    agent.datapath.mtu               job-mtu-updater           Degraded`
   const k3s = `printf '#!/bin/sh\\n[ "$4" = f1 ] && echo "$TABLE"\\n' > /mnt/bin/k3s; chmod +x /mnt/bin/k3s`
   const said = onContainerHost(`${namesakes}${agent}\n${k3s}\nsh -c "$SCRIPT"`, {
-    SCRIPT: `pace=1; emit() { shift; "$@"; }\n${source('cilium/read-agent.sh')}`,
+    SCRIPT: `pace=1; emit() { shift; "$@"; }\n${source('cluster/cilium/read-agent.sh')}`,
     TABLE: table,
   })
   expect(agentFamily.parse(answered({ 'agent.degraded': said }), about)).toEqual({

@@ -2,17 +2,17 @@ import { describe, expect, test } from 'vitest'
 import { mustRun, script } from '../../../src/access/ssh/run.ts'
 import { quote } from '../../../src/base/quote.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
+import { purgeOf } from '../../../src/changes/cleanup/purge.ts'
 import { firewallsNotBypassed, iptablesFitsCilium } from '../../../src/cluster/cilium/old-iptables.ts'
-import { purgeOf } from '../../../src/cluster/cleanup/purge.ts'
-import { collect } from '../../../src/cluster/collect/collect.ts'
 import { removalScript } from '../../../src/cluster/netfilter/removal.ts'
+import { collect } from '../../../src/collect/collect.ts'
+import { machine } from '../../collect/machine.ts'
 import { oldIptables } from '../../setup/old-iptables.ts'
 import { placeProgram } from '../../support/program.ts'
 import { someFacts } from '../../support/some-facts.ts'
-import { machine } from '../collect/machine.ts'
 
 const aux = '/var/lib/rancher/k3s/data/current/bin/aux'
-const ours = (path) => `sh -c ${quote(shellFile(import.meta.url, `../../../src/cluster/${path}`))} -`
+const ours = (path) => `sh -c ${quote(shellFile(import.meta.url, `../../../src/${path}`))} -`
 
 const ciliumsRules = `*filter
 :CILIUM_INPUT - [0:0]
@@ -109,7 +109,7 @@ describe.each([...prepared, ['no preparation', {}]])('with %s', (_, kind) => {
     const { run, facts } = host(kind, trial)
     const lines = removalScript(purgeOf((await facts()).nodes.s1, 'cilium').rulesets[ruleset])
     const said = await run(
-      `printf %s ${quote(lines)} | ${ours('cleanup/restore-rules.sh')} ${ruleset}; ${listed}; ${knock}`,
+      `printf %s ${quote(lines)} | ${ours('changes/cleanup/restore-rules.sh')} ${ruleset}; ${listed}; ${knock}`,
     )
     expect(said).not.toContain('CILIUM')
     expect(said).toMatch(/closed$/)
@@ -119,9 +119,9 @@ describe.each([...prepared, ['no preparation', {}]])('with %s', (_, kind) => {
     const said = await host(kind, 'kube_router; cilium').run(`set -e
 ${placeProgram}
 cd /opt; cp $program program
-${ours('guard/save.sh')} - '${ruleset} filter'
+${ours('changes/guard/save.sh')} - '${ruleset} filter'
 iptables -F
-${ours('guard/restore.sh')}
+${ours('changes/guard/restore.sh')}
 ${listed}; ${knock}`)
     expect(said).toMatch(/-A CILIUM_INPUT -m mark --mark 0x200\/0xf00 .*\nclosed$/)
   })

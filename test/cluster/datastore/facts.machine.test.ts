@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { collect } from '../../../src/cluster/collect/collect.ts'
-import { machine, nodeJs } from '../collect/machine.ts'
+import { collect } from '../../../src/collect/collect.ts'
+import { machine, nodeJs } from '../../collect/machine.ts'
 
 const db = '/var/lib/rancher/k3s/server/db'
 const clock = { nowMs: Date.now, sleep: async () => {} }

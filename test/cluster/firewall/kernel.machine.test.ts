@@ -1,13 +1,13 @@
 /** Rules go into a kernel, and are judged as iptables and nft print them. */
 import { expect, test, vi } from 'vitest'
-import { collect } from '../../../src/cluster/collect/collect.ts'
 import { flannelDatapath } from '../../../src/cluster/firewall/datapath.ts'
 import { firewallOf, isClosed } from '../../../src/cluster/firewall/firewall.ts'
 import { toListener } from '../../../src/cluster/firewall/passages.ts'
 import { sidesOf } from '../../../src/cluster/firewall/sides.ts'
-import { foreignRules } from '../../../src/cluster/preflight/netfilter-checks.ts'
-import { nodesAcceptPods } from '../../../src/cluster/preflight/pods-accepted.ts'
-import { machine, nodeJs } from '../collect/machine.ts'
+import { collect } from '../../../src/collect/collect.ts'
+import { foreignRules } from '../../../src/moves/preflight/netfilter-checks.ts'
+import { nodesAcceptPods } from '../../../src/moves/preflight/pods-accepted.ts'
+import { machine, nodeJs } from '../../collect/machine.ts'
 import { cluster, hostRouting, moved, namesIn, told, withoutKubeProxy } from './cluster.ts'
 
 vi.setConfig({ testTimeout: 60_000 })

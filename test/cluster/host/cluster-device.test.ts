@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { clusterDevice } from '../../../src/cluster/host/cluster-device.ts'
-import { noAutomaticUpgrades } from '../../../src/cluster/preflight/host-checks.ts'
 import { mtuFits } from '../../../src/cluster/values/mtu-checks.ts'
+import { noAutomaticUpgrades } from '../../../src/moves/preflight/host-checks.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 /** Reached over a public address, while the cluster has a private network with a smaller MTU. */

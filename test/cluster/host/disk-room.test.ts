@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { roomLeft } from '../../../src/cluster/host/disk-room.ts'
-import { diskSpaceFree } from '../../../src/cluster/preflight/host-checks.ts'
+import { diskSpaceFree } from '../../../src/moves/preflight/host-checks.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 const GiB = 1024 ** 3

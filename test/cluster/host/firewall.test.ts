@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { firewallFamily } from '../../../src/cluster/host/firewall.ts'
-import { about, answered } from '../collect/sections.ts'
+import { about, answered } from '../../collect/sections.ts'
 
 const ufw = `Status: active
 Logging: on (low)

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { kernelFamily } from '../../../src/cluster/host/kernel.ts'
-import { about, answered } from '../collect/sections.ts'
+import { about, answered } from '../../collect/sections.ts'
 
 const said = {
   'kernel.arch': 'x86_64\n',

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
-import { collect } from '../../../src/cluster/collect/collect.ts'
+import { collect } from '../../../src/collect/collect.ts'
+import { machine } from '../../collect/machine.ts'
 import { oddIp } from '../../support/odd-ip.ts'
-import { machine } from '../collect/machine.ts'
 
 const real = '/usr/bin/ip'
 const bundled = '/var/lib/rancher/k3s/data/current/bin'

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { addressesSchema, linkKinds, networkFamily } from '../../../src/cluster/host/network.ts'
-import { sameUplink } from '../../../src/cluster/preflight/uplink.ts'
+import { sameUplink } from '../../../src/moves/preflight/uplink.ts'
+import { about, answered } from '../../collect/sections.ts'
 import { found } from '../../runbooks/spoiled.ts'
 import { someFacts } from '../../support/some-facts.ts'
-import { about, answered } from '../collect/sections.ts'
 
 test('a link has a name as the kernel allows it: it becomes a value of Cilium’s chart', () => {
   const accepts = (ifname: string) => addressesSchema.safeParse([{ ifname, flags: [], mtu: 1500 }]).success

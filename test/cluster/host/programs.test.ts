@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { NodeFacts } from '../../../src/cluster/facts/facts.ts'
+import type { NodeFacts } from '../../../src/model/facts/facts.ts'
 import { both, cilium, eachIsTold, found, on, rules } from '../../runbooks/spoiled.ts'
 
 const without = (program: string, host: Partial<NodeFacts['host']> = {}) =>

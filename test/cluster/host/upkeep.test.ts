@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { upkeepFamily } from '../../../src/cluster/host/upkeep.ts'
-import { about, answered } from '../collect/sections.ts'
+import { about, answered } from '../../collect/sections.ts'
 
 test('the state of each unit, settings without the comments', () => {
   const facts = upkeepFamily.parse(

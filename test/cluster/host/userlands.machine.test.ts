@@ -5,11 +5,11 @@ import { describe, expect, onTestFinished, test } from 'vitest'
 import { fetchFile, readFile, removeFile, writeFileAtomic } from '../../../src/access/ssh/files.ts'
 import { mustRun, script } from '../../../src/access/ssh/run.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
-import { collect } from '../../../src/cluster/collect/collect.ts'
-import { networkGuards } from '../../../src/cluster/guard/network-guards.ts'
-import { firedText } from '../../../src/cluster/guard/under-guard.ts'
+import { networkGuards } from '../../../src/changes/guard/network-guards.ts'
+import { firedText } from '../../../src/changes/guard/under-guard.ts'
+import { collect } from '../../../src/collect/collect.ts'
 import { localNode } from '../../access/ssh/local-node.ts'
-import { machine } from '../collect/machine.ts'
+import { machine } from '../../collect/machine.ts'
 import { userlands } from './userlands.ts'
 
 const text = (path: string) => shellFile(import.meta.url, `../../../src/${path}`)
@@ -59,7 +59,7 @@ describe.each(userlands)('a node with $name', ({ into }) => {
     leaveGuard({ restore: 'echo "done: it"', seconds: '120' })
     const beforeMs = Date.now()
     await mustRun(node, {
-      ...script('fire', text('cluster/guard/fire.sh'), [folder]),
+      ...script('fire', text('changes/guard/fire.sh'), [folder]),
       mode: 'write',
       timeoutMs: 30_000,
     })

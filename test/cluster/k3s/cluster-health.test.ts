@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
 import { datastoreProblem } from '../../../src/cluster/datastore/health.ts'
-import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { clusterProblem, controlPlaneProblem, nodesProblem } from '../../../src/cluster/k3s/cluster-health.ts'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
+import type { Facts } from '../../../src/model/facts/facts.ts'
 import { eachIsTold, on } from '../../runbooks/spoiled.ts'
 import { someFacts } from '../../support/some-facts.ts'
 

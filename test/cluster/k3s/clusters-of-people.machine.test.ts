@@ -1,17 +1,17 @@
 import { expect, test, vi } from 'vitest'
-import { collect } from '../../../src/cluster/collect/collect.ts'
-import type { Facts, NodeFacts } from '../../../src/cluster/facts/facts.ts'
 import { withoutFlannel } from '../../../src/cluster/flannel/flags.ts'
 import { kubeProxyMode } from '../../../src/cluster/k3s/checks.ts'
 import { flagsEditable, flagsSupported } from '../../../src/cluster/k3s/flag-checks.ts'
 import { k3sFlags } from '../../../src/cluster/k3s/flags.ts'
-import { backendKnown, familiesKnown } from '../../../src/cluster/preflight/flannel-checks.ts'
+import { collect } from '../../../src/collect/collect.ts'
 import { type Finding, isBlocking } from '../../../src/engine/model.ts'
 import { plan } from '../../../src/engine/planner.ts'
+import type { Facts, NodeFacts } from '../../../src/model/facts/facts.ts'
+import { backendKnown, familiesKnown } from '../../../src/moves/preflight/flannel-checks.ts'
 import { runbookOf } from '../../../src/run/chosen-runbook.ts'
+import { machine } from '../../collect/machine.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 import { onSqlite } from '../../support/sqlite.ts'
-import { machine } from '../collect/machine.ts'
 
 const restarting = { kind: 'restart' }
 

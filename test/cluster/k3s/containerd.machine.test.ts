@@ -1,8 +1,8 @@
 /** The scripts that read the files of containerd and of the kubelet, on a node that has such files. */
 import { expect, test, vi } from 'vitest'
-import { collect } from '../../../src/cluster/collect/collect.ts'
 import { bundledCni } from '../../../src/cluster/k3s/facts.ts'
-import { machine } from '../collect/machine.ts'
+import { collect } from '../../../src/collect/collect.ts'
+import { machine } from '../../collect/machine.ts'
 
 vi.setConfig({ testTimeout: 60_000 })
 

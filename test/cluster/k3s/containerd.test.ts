@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { containerdCanReturn, containerdFamily } from '../../../src/cluster/k3s/containerd.ts'
 import { bundledCni } from '../../../src/cluster/k3s/facts.ts'
+import { about, answered } from '../../collect/sections.ts'
 import { foundInPlace } from '../../runbooks/spoiled.ts'
 import { keepInventory, keptFacts } from '../../support/kept-facts.ts'
-import { about, answered } from '../collect/sections.ts'
 
 const { confDir, binDir } = bundledCni
 const dropIn = '/var/lib/rancher/k3s/agent/etc/containerd/config-v3.toml.d/99-nvidia.toml'

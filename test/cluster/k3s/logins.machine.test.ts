@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { collect } from '../../../src/cluster/collect/collect.ts'
-import { parseSections } from '../../../src/cluster/facts/sections.ts'
-import { machine } from '../collect/machine.ts'
+import { collect } from '../../../src/collect/collect.ts'
+import { parseSections } from '../../../src/model/facts/sections.ts'
+import { machine } from '../../collect/machine.ts'
 
 const clock = { nowMs: Date.now, sleep: async () => {} }
 const [config, env, passwd] = [

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { expect, test } from 'vitest'
-import { collect } from '../../../src/cluster/collect/collect.ts'
-import { machine } from '../collect/machine.ts'
+import { collect } from '../../../src/collect/collect.ts'
+import { machine } from '../../collect/machine.ts'
 
 const clock = { nowMs: Date.now, sleep: async () => {} }
 

@@ -2,8 +2,8 @@ import { spawnSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
 import { bytesOf, textOf } from '../../../src/access/ssh/text.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
+import { staleHostPortRules } from '../../../src/changes/cleanup/owners.ts'
 import { ciliumRules } from '../../../src/cluster/cilium/rules.ts'
-import { staleHostPortRules } from '../../../src/cluster/cleanup/owners.ts'
 import { flannelRules } from '../../../src/cluster/flannel/rules.ts'
 import { destroyOrder, destroyScript, parseIpsets } from '../../../src/cluster/netfilter/ipset.ts'
 import { isKubeRouterSet, kubeRouterRules } from '../../../src/cluster/netfilter/kube-router.ts'
@@ -11,7 +11,7 @@ import { applyRemoval, planRemoval, removalScript, returnScript } from '../../..
 import { commentOf, normalise, parse, print, rulesOf, tablesOf } from '../../../src/cluster/netfilter/ruleset.ts'
 import { fixture, foreign, plant } from './fixtures.ts'
 
-const restoreScript = shellFile(import.meta.url, '../../../src/cluster/cleanup/restore-rules.sh')
+const restoreScript = shellFile(import.meta.url, '../../../src/changes/cleanup/restore-rules.sh')
 
 const run = (argv: readonly string[], input = '') => {
   const [program = '', ...args] = argv

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { malformedRules, ruleCounts } from '../../../src/cluster/preflight/netfilter-checks.ts'
+import { malformedRules, ruleCounts } from '../../../src/moves/preflight/netfilter-checks.ts'
 import { fixture, rulesFixtures } from './fixtures.ts'
 
 test.each(rulesFixtures)('%s has no such rules', (name) => {

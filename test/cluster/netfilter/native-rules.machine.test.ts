@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs'
 import { expect, test, vi } from 'vitest'
-import { collect } from '../../../src/cluster/collect/collect.ts'
-import { rulesOfIptablesOnly } from '../../../src/cluster/preflight/netfilter-checks.ts'
+import { collect } from '../../../src/collect/collect.ts'
+import { rulesOfIptablesOnly } from '../../../src/moves/preflight/netfilter-checks.ts'
+import { machine } from '../../collect/machine.ts'
 import { someFacts, someNode } from '../../support/some-facts.ts'
-import { machine } from '../collect/machine.ts'
 
 vi.setConfig({ testTimeout: 60_000 })
 

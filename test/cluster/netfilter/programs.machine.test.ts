@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { mustRun, script } from '../../../src/access/ssh/run.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
-import { machine } from '../collect/machine.ts'
+import { machine } from '../../collect/machine.ts'
 
 const bundled = '/var/lib/rancher/k3s/data/current/bin'
 const functions = shellFile(import.meta.url, '../../../src/cluster/netfilter/restorer.sh')

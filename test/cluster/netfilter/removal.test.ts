@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
+import { staleHostPortRules } from '../../../src/changes/cleanup/owners.ts'
 import { ciliumRules } from '../../../src/cluster/cilium/rules.ts'
-import { staleHostPortRules } from '../../../src/cluster/cleanup/owners.ts'
 import { flannelRules } from '../../../src/cluster/flannel/rules.ts'
 import { kubeRouterRules } from '../../../src/cluster/netfilter/kube-router.ts'
 import { applyRemoval, isNothing, planRemoval, removalScript } from '../../../src/cluster/netfilter/removal.ts'

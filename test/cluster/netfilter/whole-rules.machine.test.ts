@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { mustRun, script } from '../../../src/access/ssh/run.ts'
 import { shellFile } from '../../../src/base/shell-file.ts'
-import { collect } from '../../../src/cluster/collect/collect.ts'
-import { machine } from '../collect/machine.ts'
+import { collect } from '../../../src/collect/collect.ts'
+import { machine } from '../../collect/machine.ts'
 import { userlands } from '../host/userlands.ts'
 import { tornOnce } from './fixtures.ts'
 

@@ -2,9 +2,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { collect } from '../../../src/cluster/collect/collect.ts'
 import type { SandboxesFacts } from '../../../src/cluster/pods/containerd.ts'
-import { machine } from '../collect/machine.ts'
+import { collect } from '../../../src/collect/collect.ts'
+import { machine } from '../../collect/machine.ts'
 
 interface Pod {
   /** Its id is this digit, 64 times. */

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { parseSections } from '../../../src/cluster/facts/sections.ts'
 import { containersFamily } from '../../../src/cluster/pods/containerd.ts'
-import { framed } from '../collect/sections.ts'
+import { parseSections } from '../../../src/model/facts/sections.ts'
+import { framed } from '../../collect/sections.ts'
 
 const about = { node: 'n1', address: '', sentMs: 0, answeredMs: 0 }
 const parsed = (text: string, code = 0) =>

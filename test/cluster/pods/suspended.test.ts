@@ -10,8 +10,8 @@ import {
   suspendCronJobs,
   suspendedByTests,
 } from '../../../src/cluster/pods/suspended.ts'
-import type { World } from '../../../src/cluster/steps/world.ts'
 import { CLUSTER, type TaskContext } from '../../../src/engine/model.ts'
+import type { World } from '../../../src/model/steps/world.ts'
 import { aJob, CronJobsApi } from '../../support/cronjobs-api.ts'
 import { someFacts } from '../../support/some-facts.ts'
 

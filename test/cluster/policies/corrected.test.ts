@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { policiesCorrected } from '../../../src/cluster/policies/corrected.ts'
-import type { World } from '../../../src/cluster/steps/world.ts'
 import { CLUSTER } from '../../../src/engine/model.ts'
+import type { Facts } from '../../../src/model/facts/facts.ts'
+import type { World } from '../../../src/model/steps/world.ts'
 import { noting } from '../../support/fake-guards.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 

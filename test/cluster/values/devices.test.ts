@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { NodeFacts } from '../../../src/cluster/facts/facts.ts'
 import { devicesOf, mtuOf, vlanFilterOf } from '../../../src/cluster/values/devices.ts'
+import type { NodeFacts } from '../../../src/model/facts/facts.ts'
 import { type Change, link, onFlannel, tailscale, vlan } from '../../support/hosts.ts'
 
 const nodeWith = (...changes: Change[]) => onFlannel(...changes).nodes.s1 as NodeFacts

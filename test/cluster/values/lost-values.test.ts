@@ -2,11 +2,11 @@
 import { readFileSync } from 'node:fs'
 import { gunzipSync } from 'node:zlib'
 import { expect, test } from 'vitest'
-import { parseFacts } from '../../../src/cluster/collect/schema.ts'
-import { causesIn } from '../../../src/cluster/judge/known-causes.ts'
 import { lostValues } from '../../../src/cluster/values/lost-values.ts'
+import { parseFacts } from '../../../src/collect/schema.ts'
 import { diagnose } from '../../../src/evidence/diagnosis/diagnose.ts'
 import { verification } from '../../../src/evidence/diagnosis/verification.ts'
+import { causesIn } from '../../../src/traffic/judge/known-causes.ts'
 import { healthy } from '../../evidence/diagnosis/support/evidence.ts'
 import { keepInventory } from '../../support/kept-facts.ts'
 

@@ -1,4 +1,4 @@
-import type { NodeFacts } from '../../../src/cluster/facts/facts.ts'
+import type { NodeFacts } from '../../../src/model/facts/facts.ts'
 import { cilium, eachIsTold, on } from '../../runbooks/spoiled.ts'
 
 const setMtu = ({ network }: NodeFacts, mtu: number) => {

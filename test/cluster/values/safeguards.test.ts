@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { inventoryWithoutSecrets, valuesWithoutSecrets } from '../../../src/cluster/facts/secrets.ts'
-import { installSteps } from '../../../src/cluster/install/steps.ts'
 import { ciliumValues, valuesText } from '../../../src/cluster/values/values.ts'
 import { CLUSTER } from '../../../src/engine/model.ts'
+import { inventoryWithoutSecrets, valuesWithoutSecrets } from '../../../src/model/facts/secrets.ts'
+import { installSteps } from '../../../src/moves/install/steps.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 const inventoryWith = (values = {}) => ({

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { ciliumImages } from '../../../src/cluster/values/images.ts'
 import { ciliumValues, usesPortmap, valuesText } from '../../../src/cluster/values/values.ts'
+import type { Facts } from '../../../src/model/facts/facts.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 /** The facts after Cilium was installed with these values. */

@@ -2,7 +2,7 @@ import net from 'node:net'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { findAnswering, silentPorts, sourcesSeen } from '../../../src/evidence/baseline/answering-ports.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
-import { clusterFacts } from '../../cluster/probes/cluster-facts.ts'
+import { clusterFacts } from '../../traffic/probes/cluster-facts.ts'
 
 let node: LocalNode
 const servers: net.Server[] = []

@@ -3,9 +3,9 @@ import net from 'node:net'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { UnreachableError } from '../../../src/access/ssh/errors.ts'
-import type { Target } from '../../../src/cluster/probes/pairs.ts'
 import { type AttemptsOnNode, watchConnections } from '../../../src/evidence/baseline/connections.ts'
 import { removeAbandoned, thisOwner, type WatchOwner, watchName } from '../../../src/evidence/baseline/watch-owner.ts'
+import type { Target } from '../../../src/traffic/probes/pairs.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
 
 let node: LocalNode

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
-import type { Facts } from '../../../src/cluster/facts/facts.ts'
-import type { Attempt, AttemptClass } from '../../../src/cluster/probes/attempts.ts'
-import type { ChosenPair } from '../../../src/cluster/probes/candidates.ts'
 import { collectAttempts } from '../../../src/evidence/baseline/connections.ts'
+import type { Facts } from '../../../src/model/facts/facts.ts'
+import type { Attempt, AttemptClass } from '../../../src/traffic/probes/attempts.ts'
+import type { ChosenPair } from '../../../src/traffic/probes/candidates.ts'
 
 const facts = { nodes: { n1: { host: { clockOffsetMs: 1500 } } } } as unknown as Facts
 const pairOf = (id: string, allowed: boolean | null): ChosenPair => ({

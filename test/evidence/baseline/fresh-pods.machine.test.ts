@@ -5,12 +5,12 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { KubeApi } from '../../../src/access/kube/api.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import type { ChosenPair } from '../../../src/cluster/probes/candidates.ts'
-import { pair } from '../../../src/cluster/probes/pairs.ts'
 import { watchFreshPods } from '../../../src/evidence/baseline/fresh-pods.ts'
 import { readAttachments } from '../../../src/evidence/outages/attachments.ts'
+import type { ChosenPair } from '../../../src/traffic/probes/candidates.ts'
+import { pair } from '../../../src/traffic/probes/pairs.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
-import { clusterFacts } from '../../cluster/probes/cluster-facts.ts'
+import { clusterFacts } from '../../traffic/probes/cluster-facts.ts'
 
 let node: LocalNode
 let server: net.Server

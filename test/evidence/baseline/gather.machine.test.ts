@@ -7,11 +7,11 @@ import type { KubeApi } from '../../../src/access/kube/api.ts'
 import { KubeUnreachableError } from '../../../src/access/kube/errors.ts'
 import { UnreachableError } from '../../../src/access/ssh/errors.ts'
 import { FailedError } from '../../../src/base/errors.ts'
-import type { Facts } from '../../../src/cluster/facts/facts.ts'
 import { type GatherProgress, gather } from '../../../src/evidence/baseline/gather.ts'
+import type { Facts } from '../../../src/model/facts/facts.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
-import { clusterFacts } from '../../cluster/probes/cluster-facts.ts'
 import { neverMs } from '../../support/never.ts'
+import { clusterFacts } from '../../traffic/probes/cluster-facts.ts'
 
 let node: LocalNode
 let server: net.Server

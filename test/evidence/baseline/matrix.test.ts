@@ -1,12 +1,12 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import type { Facts } from '../../../src/cluster/facts/facts.ts'
-import { type Answering, type ChosenPair, portsToAsk } from '../../../src/cluster/probes/candidates.ts'
-import { destinationText, locate } from '../../../src/cluster/probes/pairs.ts'
 import { targetOf } from '../../../src/evidence/baseline/fresh-pods.ts'
 import { chooseMatrix } from '../../../src/evidence/baseline/matrix.ts'
-import { clusterFacts, type PodSpec } from '../../cluster/probes/cluster-facts.ts'
+import type { Facts } from '../../../src/model/facts/facts.ts'
+import { type Answering, type ChosenPair, portsToAsk } from '../../../src/traffic/probes/candidates.ts'
+import { destinationText, locate } from '../../../src/traffic/probes/pairs.ts'
+import { clusterFacts, type PodSpec } from '../../traffic/probes/cluster-facts.ts'
 
 const web = { labels: { app: 'web' } }
 const pods: (PodSpec & { labels?: Record<string, string> })[] = [

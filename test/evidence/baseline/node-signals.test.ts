@@ -4,8 +4,8 @@ import { UnreachableError } from '../../../src/access/ssh/errors.ts'
 import type { Command, Node, Outcome } from '../../../src/access/ssh/node.ts'
 import { describeCommand } from '../../../src/access/ssh/run.ts'
 import { watchSignals } from '../../../src/evidence/baseline/node-signals.ts'
-import { framed as framedAnswer } from '../../cluster/collect/sections.ts'
 import { fixture } from '../../cluster/netfilter/fixtures.ts'
+import { framed as framedAnswer } from '../../collect/sections.ts'
 
 const startMs = 1_795_245_158_000
 /** The node's clock is a minute behind. */

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { Series } from '../../../src/evidence/baseline/evidence.ts'
 import { podsToLookInto } from '../../../src/evidence/baseline/pod-networks.ts'
-import { clusterFacts } from '../../cluster/probes/cluster-facts.ts'
+import { clusterFacts } from '../../traffic/probes/cluster-facts.ts'
 
 const names = ['n1', 'n2'].flatMap((node) =>
   ['a', 'b', 'c', 'd', 'e'].map((name) => ({ name: `${name}-${node}`, node })),

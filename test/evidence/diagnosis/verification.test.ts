@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import type { Facts } from '../../../src/cluster/facts/facts.ts'
-import { choosePairs } from '../../../src/cluster/probes/choose-pairs.ts'
-import type { TrafficPath } from '../../../src/cluster/probes/facts.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { verification, verified } from '../../../src/evidence/diagnosis/verification.ts'
-import { defaultK3s, withPaths } from '../../cluster/probes/some-paths.ts'
+import type { Facts } from '../../../src/model/facts/facts.ts'
+import { choosePairs } from '../../../src/traffic/probes/choose-pairs.ts'
+import type { TrafficPath } from '../../../src/traffic/probes/facts.ts'
 import { someInventory } from '../../support/some-facts.ts'
+import { defaultK3s, withPaths } from '../../traffic/probes/some-paths.ts'
 
 const verify = (before: Facts, now: Facts) =>
   verification(someInventory, { ...before, reachability: [] }, { ...now, reachability: [] })

@@ -1,8 +1,8 @@
 import { mkdirSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { locate, pair } from '../../../src/cluster/probes/pairs.ts'
 import { readAttachments, withAttachments } from '../../../src/evidence/outages/attachments.ts'
+import { locate, pair } from '../../../src/traffic/probes/pairs.ts'
 import { localNode } from '../../access/ssh/local-node.ts'
 import { someFacts } from '../../support/some-facts.ts'
 

@@ -4,12 +4,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { UnreachableError } from '../../../src/access/ssh/errors.ts'
-import type { Facts } from '../../../src/cluster/facts/facts.ts'
-import { measure } from '../../../src/cluster/probes/reachability.ts'
 import { type OutageProbeOptions, outageProbe } from '../../../src/evidence/outages/outage-probe.ts'
 import { outagesOf, summarize } from '../../../src/evidence/outages/outages.ts'
+import type { Facts } from '../../../src/model/facts/facts.ts'
+import { measure } from '../../../src/traffic/probes/reachability.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
-import { clusterFacts } from '../../cluster/probes/cluster-facts.ts'
+import { clusterFacts } from '../../traffic/probes/cluster-facts.ts'
 
 let node: LocalNode
 let folder: string

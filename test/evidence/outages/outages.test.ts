@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { type Attempt, type AttemptClass, parseAttempts } from '../../../src/cluster/probes/attempts.ts'
 import { outagesOf, podOutages, summarize } from '../../../src/evidence/outages/outages.ts'
+import { type Attempt, type AttemptClass, parseAttempts } from '../../../src/traffic/probes/attempts.ts'
 
 const t0 = 1_700_000_000_000
 /** Two attempts a second: `.` connects, `r` is refused, `t` times out, `n` has no namespace, a blank is missing. */

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { parseAttempts } from '../../../src/cluster/probes/attempts.ts'
 import { outagesOf } from '../../../src/evidence/outages/outages.ts'
 import { withoutReplaced } from '../../../src/evidence/outages/replaced.ts'
+import { parseAttempts } from '../../../src/traffic/probes/attempts.ts'
 
 const beganMs = 1_795_245_158_000
 const web = { namespace: 'shop', name: 'web', startedMs: beganMs - 60_000 }

@@ -2,11 +2,11 @@
 import fc from 'fast-check'
 import { bytesOf, textOf } from '../../../src/access/ssh/text.ts'
 import { mostValues } from '../../../src/base/nesting.ts'
-import { closedText } from '../../../src/cluster/cleanup/egress-chain.ts'
-import { parseSections } from '../../../src/cluster/facts/sections.ts'
+import { closedText } from '../../../src/changes/cleanup/egress-chain.ts'
 import { returnScript } from '../../../src/cluster/netfilter/removal.ts'
 import { parse } from '../../../src/cluster/netfilter/ruleset.ts'
 import { parseMetrics } from '../../../src/evidence/baseline/prometheus.ts'
+import { parseSections } from '../../../src/model/facts/sections.ts'
 import { framed, readAnswer, recordedSections } from './node-answer.ts'
 
 export type Reading = readonly [what: string, read: () => unknown]

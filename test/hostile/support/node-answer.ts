@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs'
 import type { Node } from '../../../src/access/ssh/node.ts'
-import { collect } from '../../../src/cluster/collect/collect.ts'
-import { nodeFamilies } from '../../../src/cluster/collect/schema.ts'
-import { framed as framedAnswer } from '../../cluster/collect/sections.ts'
+import { collect } from '../../../src/collect/collect.ts'
+import { nodeFamilies } from '../../../src/collect/schema.ts'
+import { framed as framedAnswer } from '../../collect/sections.ts'
 
 /** What a K3s server said to the script that asks for everything (collect/collect.machine.test.ts has the server). */
 export const recorded = readFileSync(new URL('../corpus/node-answer.txt', import.meta.url), 'utf8')

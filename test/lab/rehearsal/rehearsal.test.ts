@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import { about } from '../../../src/cluster/steps/finding.ts'
 import { plan as makePlan } from '../../../src/engine/planner.ts'
 import { planNodes } from '../../../src/lab/layout.ts'
 import { kernelsNotTried, kernelsOfCopy } from '../../../src/lab/rehearsal/kernels.ts'
 import { rehearsalText, rehearsedLine } from '../../../src/lab/rehearsal/page.ts'
 import { changedSince, outlineOf, type Rehearsal, sortFindings } from '../../../src/lab/rehearsal/rehearsal.ts'
+import { about } from '../../../src/model/steps/finding.ts'
 import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 

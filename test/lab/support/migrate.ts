@@ -1,9 +1,9 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { z } from 'zod'
 import type { Ended } from '../../../src/base/program.ts'
-import { type Attempt, parseAttempts } from '../../../src/cluster/probes/attempts.ts'
 import type { FaultPoint } from '../../../src/engine/fault-point.ts'
 import type { Lab } from '../../../src/lab/lab.ts'
+import { type Attempt, parseAttempts } from '../../../src/traffic/probes/attempts.ts'
 
 /** Runs `migrate` on the operator's side. `killAt`: the fault point that kills it, like a power cut. */
 export function migrate(

@@ -10,16 +10,16 @@ import type { Command } from '../../../src/access/ssh/node.ts'
 import { nodeLock } from '../../../src/access/ssh/node-lock.ts'
 import { mustRun } from '../../../src/access/ssh/run.ts'
 import { createRedactor } from '../../../src/access/ssh/secrets.ts'
-import { parseAttempts } from '../../../src/cluster/probes/attempts.ts'
+import { sha256 } from '../../../src/engine/json.ts'
+import { loadInventory } from '../../../src/inventory/load.ts'
+import { parseAttempts } from '../../../src/traffic/probes/attempts.ts'
 import {
   collectProbe,
   forgetProbe,
   probeContinuously,
   probeFolder,
   runPace,
-} from '../../../src/cluster/probes/continuous.ts'
-import { sha256 } from '../../../src/engine/json.ts'
-import { loadInventory } from '../../../src/inventory/load.ts'
+} from '../../../src/traffic/probes/continuous.ts'
 
 const [inventoryFile = '', drill = '', nodeName = ''] = process.argv.slice(2)
 const inventory = loadInventory(inventoryFile, { checkFiles: true })

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { AttemptClass } from '../../../src/cluster/probes/attempts.ts'
 import { fromSeries, judgedCells, recordedCells } from '../../../src/report/matrix-cells.ts'
+import type { AttemptClass } from '../../../src/traffic/probes/attempts.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 const fromRecord = (reachability) => ({ ...someFacts(), reachability })

@@ -1,13 +1,13 @@
 import { readFileSync } from 'node:fs'
 import { z } from 'zod'
-import type { Facts } from '../../../src/cluster/facts/facts.ts'
-import { reachabilitySchema } from '../../../src/cluster/probes/facts.ts'
 import { planSchema } from '../../../src/engine/plan-file.ts'
 import type { JournalEntry } from '../../../src/engine/records.ts'
 import { comparePeriods } from '../../../src/evidence/baseline/compare-periods.ts'
 import type { Evidence } from '../../../src/evidence/baseline/evidence.ts'
 import type { PairOutages } from '../../../src/evidence/outages/outages.ts'
+import type { Facts } from '../../../src/model/facts/facts.ts'
 import type { ReportData } from '../../../src/report/html/report-data.ts'
+import { reachabilitySchema } from '../../../src/traffic/probes/facts.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 const folder = new URL('../../fixtures/report/', import.meta.url)

@@ -21,7 +21,7 @@ export function repairCut(state: ClusterState, node: NodeState): boolean {
   return true
 }
 
-/** How long an operation arms a guard for (src/cluster/guard/network-guards.ts). A renewal does not repeat it. */
+/** How long an operation arms a guard for (src/changes/guard/network-guards.ts). A renewal does not repeat it. */
 export const guardMs = 120_000
 
 /** After it has spared its node, a guard goes on looking (node-program/internal/host/cut_off.go). */
@@ -34,7 +34,7 @@ export function beginCut(state: ClusterState, node: NodeState): void {
   if (node.guard?.state === 'spared') due(state, `guard:${node.name}`, guardMs / 2 / state.pace)
 }
 
-/** What a boot makes of a guard that can stop the agent, before K3s starts (src/cluster/guard/boot.sh). */
+/** What a boot makes of a guard that can stop the agent, before K3s starts (src/changes/guard/boot.sh). */
 export function bootGuard(state: ClusterState, node: NodeState): void {
   const { guard } = node
   if (guard?.state === 'armed' || (guard && isWatching(state, guard))) {
@@ -59,7 +59,7 @@ export function watchGuard(state: ClusterState, node: NodeState): void {
   else fire(state, node, Object.assign(guard, { firesAtMs: atMs }))
 }
 
-/** The node's network as it was saved (src/cluster/guard/restore.sh). */
+/** The node's network as it was saved (src/changes/guard/restore.sh). */
 function fire(state: ClusterState, node: NodeState, guard: GuardOfNode): void {
   guard.state = 'fired'
   if (repairCut(state, node)) guard.did.push('set eth0 up')

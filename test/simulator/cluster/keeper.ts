@@ -1,7 +1,7 @@
 /** cni-migrate-handover.service: node-program/internal/handover. Its seconds don't depend on the world's pace. */
 import { admittedLabel, hasLabels } from '../../../src/cluster/cilium/labels.ts'
-import type { Network } from '../../../src/cluster/in-place/facts.ts'
-import { joinerKey } from '../../../src/cluster/in-place/joiner-taint.ts'
+import type { Network } from '../../../src/moves/in-place/facts.ts'
+import { joinerKey } from '../../../src/moves/in-place/joiner-taint.ts'
 import { backToTrial, converge, makeBridge, markHost } from './handover.ts'
 import { putLink } from './k3s.ts'
 import { syncPolicies } from './kube-router.ts'

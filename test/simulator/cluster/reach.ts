@@ -1,5 +1,5 @@
 import type { PolicySpec } from '../../../src/access/kube/policy-spec.ts'
-import { isInCidr } from '../../../src/cluster/facts/cidr.ts'
+import { isInCidr } from '../../../src/model/facts/cidr.ts'
 import { nextRandom } from '../random.ts'
 import { wayTo } from './cilium.ts'
 import { enforcesFor, policiesOf, selects } from './kube-router.ts'

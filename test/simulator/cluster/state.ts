@@ -188,7 +188,7 @@ export interface Sandbox {
   tornDown: boolean
 }
 
-/** A guard of a run on its node (src/cluster/guard). `gone`: its timer is no more, as after a reboot. */
+/** A guard of a run on its node (src/changes/guard). `gone`: its timer is no more, as after a reboot. */
 export interface GuardOfNode {
   state: 'armed' | 'gone' | 'spared' | 'fired'
   firesAtMs: number

@@ -1,5 +1,5 @@
-import type { NodeFamily } from '../../../src/cluster/facts/facts.ts'
 import { ourSkip } from '../../../src/cluster/k3s/manifests.ts'
+import type { NodeFamily } from '../../../src/model/facts/facts.ts'
 import type { ClusterState, NodeState } from '../cluster/state.ts'
 import { type Handler, said } from './answer.ts'
 import { guardSections, hostSections, kernelSections, upkeepSections } from './facts-of-host.ts'

@@ -1,7 +1,7 @@
 /** The requests of node-program/, the script that starts it, and the facts `handover`. */
 import { programDigests } from '../../../src/access/program/builds.ts'
-import { routeText } from '../../../src/cluster/in-place/layout.ts'
-import { type Answer, type Given, type RequestName, requests } from '../../../src/cluster/in-place/requests.ts'
+import { routeText } from '../../../src/moves/in-place/layout.ts'
+import { type Answer, type Given, type RequestName, requests } from '../../../src/moves/in-place/requests.ts'
 import { adopt, hostMark, markHost, release, runningSandboxes } from '../cluster/handover.ts'
 import { adoptingConflist, putFile, removeLink, waitingPlugin } from '../cluster/k3s.ts'
 import { askCluster, startKeeper, takeCommitBack, wakeForSwitch } from '../cluster/keeper.ts'

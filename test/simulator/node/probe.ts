@@ -1,4 +1,4 @@
-import { probeRequests } from '../../../src/cluster/probes/requests.ts'
+import { probeRequests } from '../../../src/traffic/probes/requests.ts'
 import { areApart, attempt, isCut, overLine } from '../cluster/reach.ts'
 import { type ClusterState, isReached, type NodeState } from '../cluster/state.ts'
 import { answered, carryingOut, type Handler, noSpace, noUnit, said } from './answer.ts'

@@ -1,4 +1,4 @@
-import { framed as framedAnswer } from '../../cluster/collect/sections.ts'
+import { framed as framedAnswer } from '../../collect/sections.ts'
 
 /** What one command of a fact script says on a simulated node: its output, or its exit code. */
 export type SectionText = string | { code: number }

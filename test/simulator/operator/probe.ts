@@ -1,8 +1,8 @@
-import { forgetProbe, stopProbe } from '../../../src/cluster/probes/continuous.ts'
-import { type Pair, pair } from '../../../src/cluster/probes/pairs.ts'
-import { measure } from '../../../src/cluster/probes/reachability.ts'
-import type { OutageProbe } from '../../../src/cluster/steps/world.ts'
 import { pairsToFollow, targetSender } from '../../../src/evidence/outages/outage-probe.ts'
+import type { OutageProbe } from '../../../src/model/steps/world.ts'
+import { forgetProbe, stopProbe } from '../../../src/traffic/probes/continuous.ts'
+import { type Pair, pair } from '../../../src/traffic/probes/pairs.ts'
+import { measure } from '../../../src/traffic/probes/reachability.ts'
 import type { Disk } from './disk.ts'
 import type { OperatorProcess } from './process.ts'
 

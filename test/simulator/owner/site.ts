@@ -1,8 +1,6 @@
 /** A cluster, and its owner's machine with the inventory and all runs. */
 
 import { exitCodes, FailedError, InputError, MigrateError } from '../../../src/base/errors.ts'
-import { stageAtRest } from '../../../src/cluster/stages/failed.ts'
-import { stepNamed } from '../../../src/cluster/stages/step-named.ts'
 import { finishAfter, resume } from '../../../src/engine/execute.ts'
 import type { Finding } from '../../../src/engine/model.ts'
 import { amongOthers } from '../../../src/engine/next-commands.ts'
@@ -11,6 +9,8 @@ import { rollback } from '../../../src/engine/rollback.ts'
 import { verification, verifiedFamilies } from '../../../src/evidence/diagnosis/verification.ts'
 import type { Inventory } from '../../../src/inventory/schema.ts'
 import { forEngine } from '../../../src/library/for-engine.ts'
+import { stageAtRest } from '../../../src/moves/stages/failed.ts'
+import { stepNamed } from '../../../src/moves/stages/step-named.ts'
 import { admit } from '../../../src/run/jobs.ts'
 import { isInPlace, isUnderWay, readForPlan } from '../../../src/run/open-run.ts'
 import { type Choice, choose, planFrom, withOwnReads } from '../../../src/run/planning.ts'

@@ -1,4 +1,4 @@
-import { guardMs } from '../../../src/cluster/guard/network-guards.ts'
+import { guardMs } from '../../../src/changes/guard/network-guards.ts'
 import type { EnginePromise } from './promise.ts'
 
 /** P6. Agents that are installed cut nodes off; what an agent does that nobody has just installed is not our doing. */

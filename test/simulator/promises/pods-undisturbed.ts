@@ -1,4 +1,4 @@
-import { holdMs } from '../../../src/cluster/in-place/pace.ts'
+import { holdMs } from '../../../src/moves/in-place/pace.ts'
 import type { Sighting } from '../sighting.ts'
 import type { EnginePromise } from './promise.ts'
 

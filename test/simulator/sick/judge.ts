@@ -1,7 +1,7 @@
 /** P4, P28 and P30: plays a case, and judges it by the simulator's own view. */
 import { duration } from '../../../src/base/duration.ts'
 import { exitCodes } from '../../../src/base/errors.ts'
-import { originFile } from '../../../src/cluster/take-over/origin.ts'
+import { originFile } from '../../../src/rollback/take-over/origin.ts'
 import { apiServers, servers } from '../cluster/schedule.ts'
 import { type ClusterState, isHeard, type NodeState } from '../cluster/state.ts'
 import { deeds, rest } from '../owner/deeds.ts'

@@ -2,8 +2,9 @@
  * What an agent gets: the chart's ConfigMap, over it its environment, and over that its arguments. Checks speak of the chart's
  * keys, so each flag that they judge is read back as its key.
  */
+
+import { isMark } from '../../../model/facts/secrets.ts'
 import { ignoresApiServerUrls, runsEnvoyInAgentByDefault } from '../../cilium/release-table.ts'
-import { isMark } from '../../facts/secrets.ts'
 import { wordsAt } from '../devices.ts'
 import { isOn, isSameValue, type Values, withValue } from '../paths.ts'
 import { valueAt } from '../value-checks.ts'

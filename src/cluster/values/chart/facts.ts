@@ -44,7 +44,7 @@ export const chartSchema = z.object({
 })
 export type ChartFacts = z.infer<typeof chartSchema>
 
-declare module '../../facts/facts.ts' {
+declare module '../../../model/facts/facts.ts' {
   interface Facts {
     /** Read once, for a plan with values of the person's own. */
     chart?: ChartFacts

@@ -7,7 +7,7 @@ import type { Node } from '../../../access/ssh/node.ts'
 import { FailedError } from '../../../base/errors.ts'
 import { type Ended, run } from '../../../base/program.ts'
 import { shellFile } from '../../../base/shell-file.ts'
-import type { NodeFacts } from '../../facts/facts.ts'
+import type { NodeFacts } from '../../../model/facts/facts.ts'
 
 /** Both throw a MigrateError when helm can't be asked. */
 export interface Helm {

@@ -1,6 +1,6 @@
 /** What rendered manifests ask of a cluster. */
 
-import { parsedYaml } from '../../facts/secrets.ts'
+import { parsedYaml } from '../../../model/facts/secrets.ts'
 import { valueAt } from '../value-checks.ts'
 import { flagsIn } from './agent-flags.ts'
 import { imageName, type Rendering } from './facts.ts'

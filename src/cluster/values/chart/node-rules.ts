@@ -1,13 +1,13 @@
 /** Values that these nodes' kernels or network can't carry. */
 
 import semver from 'semver'
+import { isInCidr } from '../../../model/facts/cidr.ts'
+import type { NodeFacts } from '../../../model/facts/facts.ts'
+import type { PlanningContext } from '../../../model/steps/declare.ts'
+import { firstFew } from '../../../model/steps/finding.ts'
 import { ciliumPodRanges } from '../../cilium/kept-range.ts'
-import { isInCidr } from '../../facts/cidr.ts'
-import type { NodeFacts } from '../../facts/facts.ts'
 import { ipv6PodRange } from '../../flannel/network.ts'
 import { clusterDevice } from '../../host/cluster-device.ts'
-import type { PlanningContext } from '../../steps/declare.ts'
-import { firstFew } from '../../steps/finding.ts'
 import { isNamed, wordsAt } from '../devices.ts'
 import { checksOwnEnvoy, noEnvoyCheck } from '../of-parts.ts'
 import { isOn, type Values } from '../paths.ts'

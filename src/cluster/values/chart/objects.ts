@@ -92,7 +92,7 @@ export type LookUp = z.infer<typeof lookUpSchema>
 
 export const neededSchema = z.array(lookUpSchema)
 
-declare module '../../facts/facts.ts' {
+declare module '../../../model/facts/facts.ts' {
   interface Facts {
     /** Absent: nothing was looked up. Reading it again looks up the same objects. */
     needed?: LookUp[]

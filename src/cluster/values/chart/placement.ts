@@ -1,7 +1,7 @@
 /** Values with which pods of the chart find no node. Pure. */
 import { z } from 'zod'
-import type { Facts } from '../../facts/facts.ts'
-import { firstFew } from '../../steps/finding.ts'
+import type { Facts } from '../../../model/facts/facts.ts'
+import { firstFew } from '../../../model/steps/finding.ts'
 import { isOn, type Values } from '../paths.ts'
 import { valueAt } from '../value-checks.ts'
 import type { Problem } from './agent-rules.ts'

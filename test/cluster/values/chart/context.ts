@@ -1,6 +1,6 @@
-import type { Facts } from '../../../../src/cluster/facts/facts.ts'
 import type { CiliumSettings } from '../../../../src/inventory/schema.ts'
 import { parseValuesFile } from '../../../../src/inventory/values-file/parse.ts'
+import type { Facts } from '../../../../src/model/facts/facts.ts'
 import { someFacts, someInventory } from '../../../support/some-facts.ts'
 
 /** A cluster with flannel, whose inventory names this text as its values file. null: none. */

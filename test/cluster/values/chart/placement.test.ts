@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { valuesFit } from '../../../../src/cluster/stages/chart-checks.ts'
+import { valuesFit } from '../../../../src/moves/stages/chart-checks.ts'
 import { someFacts } from '../../../support/some-facts.ts'
 import { contextWith } from './context.ts'
 

@@ -1,7 +1,7 @@
 import type { KubePod } from '../../../../src/access/kube/facts.ts'
 import { policySpecSchema } from '../../../../src/access/kube/policy-spec.ts'
-import type { NodeFacts } from '../../../../src/cluster/facts/facts.ts'
 import type { Churn, Evidence, NodeSignals, RejectSamples, Series } from '../../../../src/evidence/baseline/evidence.ts'
+import type { NodeFacts } from '../../../../src/model/facts/facts.ts'
 import { someFacts } from '../../../support/some-facts.ts'
 
 /** Parts of made-up evidence: a cluster of s1, s2, s3 and a1, watched for a minute with two attempts a second. */

@@ -1,7 +1,7 @@
 /** Run on the operator's side of a lab with the path of its inventory: plays the scenario on its nodes, as JSON. */
 
 import { personAt } from '../../../../src/cli/terminal.ts'
-import { parseFacts } from '../../../../src/cluster/collect/schema.ts'
+import { parseFacts } from '../../../../src/collect/schema.ts'
 import { readPlanFile } from '../../../../src/engine/plan-file.ts'
 import { openRunStore } from '../../../../src/engine/run-store.ts'
 import { loadInventory } from '../../../../src/inventory/load.ts'

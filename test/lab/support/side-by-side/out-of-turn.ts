@@ -5,15 +5,15 @@ import { nodeLock } from '../../../../src/access/ssh/node-lock.ts'
 import { scriptWithInput } from '../../../../src/access/ssh/run.ts'
 import { MigrateError } from '../../../../src/base/errors.ts'
 import { shellFile } from '../../../../src/base/shell-file.ts'
-import { changeSets } from '../../../../src/cluster/cleanup/purge.ts'
-import type { NodeFacts } from '../../../../src/cluster/facts/facts.ts'
+import { changeSets } from '../../../../src/changes/cleanup/purge.ts'
 import { parseIpsets } from '../../../../src/cluster/netfilter/ipset.ts'
 import { isKubeRouterSet } from '../../../../src/cluster/netfilter/kube-router.ts'
-import type { World } from '../../../../src/cluster/steps/world.ts'
 import { sha256 } from '../../../../src/engine/json.ts'
 import type { LockOwner } from '../../../../src/engine/lock.ts'
+import type { NodeFacts } from '../../../../src/model/facts/facts.ts'
+import type { World } from '../../../../src/model/steps/world.ts'
 
-const restoreScript = shellFile(import.meta.url, '../../../../src/cluster/cleanup/restore-rules.sh')
+const restoreScript = shellFile(import.meta.url, '../../../../src/changes/cleanup/restore-rules.sh')
 
 /** Things done in an order in which no run does them, and what each came to. */
 export interface Turn {

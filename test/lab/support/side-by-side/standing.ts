@@ -1,7 +1,7 @@
 import { suspendedByTest } from '../../../../src/access/kube/facts.ts'
-import { goneHostPorts, owners } from '../../../../src/cluster/cleanup/owners.ts'
-import { ownedBy } from '../../../../src/cluster/cleanup/purge.ts'
-import type { Facts, NodeFacts } from '../../../../src/cluster/facts/facts.ts'
+import { goneHostPorts, owners } from '../../../../src/changes/cleanup/owners.ts'
+import { ownedBy } from '../../../../src/changes/cleanup/purge.ts'
+import type { Facts, NodeFacts } from '../../../../src/model/facts/facts.ts'
 
 /** What two clusters of other names, addresses and pods have in common at the same step: sorted lines by section. */
 export type Standing = Record<string, string[]>

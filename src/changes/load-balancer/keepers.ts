@@ -1,0 +1,92 @@
+/** Programs that installed MetalLB, and would switch it on again. */
+import type { KubeObject } from '../../access/kube/api.ts'
+import { isApplicationOf, managersOf } from '../../access/kube/managed-by.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, orFine } from '../../model/steps/finding.ts'
+import type { Keeper } from './facts.ts'
+import { titleOf } from './names.ts'
+
+function keeperOf(object: KubeObject): Keeper | undefined {
+  const { namespace = '' } = object.metadata
+  const owners = (object.metadata as { ownerReferences?: { kind?: string; name?: string }[] }).ownerReferences
+  const name = owners?.find(({ kind }) => kind === 'MetalLB')?.name
+  return name ? { kind: 'MetalLB', namespace, name } : managersOf(object)[0]
+}
+
+export function keepersOf(objects: readonly KubeObject[]): Keeper[] {
+  const found = objects.flatMap((object) => keeperOf(object) ?? [])
+  return [...new Map(found.map((one) => [`${one.kind} ${titleOf(one)}`, one])).values()]
+}
+
+const afterwards = 'After the run, once you need no rollback'
+
+/** What to do so that MetalLB stays off for good. */
+export function removalOf({ kind, namespace, name }: Keeper): string {
+  const removals: Record<Keeper['kind'], string> = {
+    Kustomization: `remove MetalLB's objects from Git, then: flux resume kustomization ${name} -n ${namespace}`,
+    HelmRelease: `remove the HelmRelease ${namespace}/${name} from Git, then: helm uninstall it, because Flux leaves a suspended release installed`,
+    Application: `remove MetalLB's objects from the Git source of the Application ${name}, then sync it with pruning`,
+    Addon: `remove MetalLB's objects from ${name} in /var/lib/rancher/k3s/server/manifests on the servers`,
+    Helm: `delete the HelmChart ${name} if K3s has one, else: helm uninstall ${name} -n ${namespace}`,
+    MetalLB: "uninstall MetalLB's operator",
+  }
+  return removals[kind]
+}
+
+const check = about('metallb-stays-off', 'nothing switches MetalLB on again')
+
+function judged({ kube, obstacles }: Facts, keeper: Keeper): Finding[] {
+  const { kind, namespace, name } = keeper
+  const later = `${afterwards}: ${removalOf(keeper)}`
+  const twice = 'would switch MetalLB on again, and every address would be announced twice'
+  if (kind === 'MetalLB')
+    return [
+      check.blocks(
+        `MetalLB's operator ${twice}`,
+        `delete the operator's Deployment, and keep the MetalLB object ${name}`,
+      ),
+    ]
+  if (kind === 'Kustomization' || kind === 'HelmRelease') {
+    const object = kube.flux.find((one) => one.kind === kind && titleOf(one) === titleOf(keeper))
+    const what = `Flux's ${kind} ${titleOf(keeper)}`
+    if (object === undefined) return []
+    // At its end, a run resumes what it has suspended itself.
+    if (object.suspended && !object.ours) return [check.warns(`${what} is suspended. Once resumed, it ${twice}`, later)]
+    return [
+      check.blocks(
+        `${what} ${twice}`,
+        `before the run: flux suspend ${kind.toLowerCase()} ${name} -n ${namespace}. ${later}`,
+      ),
+    ]
+  }
+  if (kind === 'Application') {
+    const syncing = obstacles?.argo.find((one) => isApplicationOf(keeper, one))
+    const what = `Argo CD's Application ${name}`
+    if (obstacles === undefined || obstacles.unread.Application !== undefined)
+      return [
+        check.unknown(
+          `migrate could not read whether ${what} syncs by itself`,
+          'plan again when Applications can be read',
+        ),
+      ]
+    return [
+      syncing === undefined
+        ? check.warns(`if you sync ${what} or apply its manifests, that ${twice}`, later)
+        : check.blocks(
+            `${what} syncs by itself. It ${twice}`,
+            `before the run: remove syncPolicy.automated from the Application, in Git if the Application comes from there. ${later}`,
+          ),
+    ]
+  }
+  const what =
+    kind === 'Helm' ? `an upgrade of the Helm release ${titleOf(keeper)}` : `K3s, when it applies its manifest ${name},`
+  return [check.warns(`${what} can switch MetalLB on again`, later)]
+}
+
+export const metalLbStaysOff = (facts: Facts, keepers: readonly Keeper[]): Finding[] =>
+  orFine(
+    keepers.flatMap((keeper) => judged(facts, keeper)),
+    check,
+    'no object of MetalLB names Flux, Argo CD, Helm or a manifest of K3s',
+  )

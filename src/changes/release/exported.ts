@@ -1,0 +1,116 @@
+import { isDeepStrictEqual } from 'node:util'
+import type { KubeApi } from '../../access/kube/api.ts'
+import { helmChart, readHelmRelease } from '../../access/kube/helm-release.ts'
+import { parseYaml, rewritten, yamlText } from '../../base/yaml-text.ts'
+import { declaredBy } from '../../cluster/cilium/installation.ts'
+import { parsedYaml, valuesWithoutSecrets } from '../../model/facts/secrets.ts'
+import { helmChartObject } from './installers.ts'
+
+/** The release as it is installed. */
+export interface Release {
+  version: string
+  /** YAML, with its secrets. */
+  values: string
+  /** The HelmChart object has the chart of another version. */
+  isPastChartObject?: true
+}
+
+interface Installed extends Release {
+  /** null: K3s does not manage the release. */
+  chartObject: { isAsInstalled: boolean } | null
+}
+
+/** By helm's record, which has the values of a HelmChartConfig and of a `helm upgrade` too. null: helm has installed nothing. */
+export async function readInstalled(kube: KubeApi): Promise<Installed | null> {
+  const [record, object] = await Promise.all([
+    readHelmRelease(kube, metadata.namespace, metadata.name),
+    kube.get(helmChart, metadata.name, metadata.namespace),
+  ])
+  if (record === null) return null
+  if (object === null) return { ...record, chartObject: null }
+  const chart = declaredBy(object)
+  const isPastChartObject = (chart.version ?? record.version) !== record.version
+  const [asked, installed] = [parsedYaml(chart.values), parseYaml(record.values)]
+  const isAsInstalled = isDeepStrictEqual(asked, installed) && !isPastChartObject
+  // helm keeps neither order nor comments.
+  const values = isAsInstalled ? chart.values : asked ? rewritten(chart.values, installed) : record.values
+  return {
+    version: record.version,
+    values,
+    chartObject: { isAsInstalled },
+    ...(isPastChartObject && { isPastChartObject }),
+  }
+}
+
+export interface ExportedFile {
+  name: string
+  text: string
+  /** Whom it is for. */
+  reader: string
+}
+
+const metadata = { name: 'cilium', namespace: 'kube-system' }
+const yaml = (...documents: object[]) => documents.map(yamlText).join('---\n')
+
+/** For a file that has no key for the version. It replaces the line of an earlier export. */
+export const withVersionComment = (text: string, version: string): string =>
+  `# For Cilium's chart ${version}\n${text.replace(/^# For Cilium's chart \S+\r?\n/, '')}`
+
+/**
+ * Cilium's release as files for Flux, Argo CD, helm or K3s. They have the names and values of the installed release, so nothing
+ * restarts when one of these takes over.
+ * @param repo URL of the chart repository
+ */
+export function exportedRelease({ version, values, isPastChartObject }: Release, repo: string): ExportedFile[] {
+  const chart = { chart: 'cilium', version }
+  const source = { kind: 'HelmRepository', name: metadata.name }
+  const repository = repo.startsWith('oci://') ? { type: 'oci', url: repo } : { url: repo }
+  return [
+    {
+      name: 'values.yaml',
+      text: withVersionComment(values.endsWith('\n') ? values : `${values}\n`, version),
+      reader: 'helm, or Argo CD',
+    },
+    {
+      name: 'flux.yaml',
+      text: yaml(
+        {
+          apiVersion: 'source.toolkit.fluxcd.io/v1',
+          kind: source.kind,
+          metadata,
+          spec: { interval: '24h', ...repository },
+        },
+        {
+          apiVersion: 'helm.toolkit.fluxcd.io/v2',
+          kind: 'HelmRelease',
+          metadata,
+          spec: {
+            interval: '1h',
+            releaseName: metadata.name,
+            chart: { spec: { ...chart, sourceRef: source } },
+            values: parseYaml(values) as unknown,
+          },
+        },
+      ),
+      reader: 'Flux',
+    },
+    {
+      name: 'helmchart.yaml',
+      // A chart from a file wins over `version`. It stays while it is the installed one: the repository may be out of reach.
+      text: yaml(helmChartObject({ ...chart, repo, ...(isPastChartObject && { chartContent: '' }) }, values)),
+      reader: "K3s' helm controller",
+    },
+  ]
+}
+
+export const hasSecrets = ({ values }: Release): boolean => valuesWithoutSecrets(values) !== values
+
+/**
+ * Takes the release away from K3s' helm controller without uninstalling Cilium: without its finalizer, deleting the object runs no Job.
+ * People paste these lines together, so a failure must stop them before the last.
+ */
+export const releaseFromK3s: readonly string[] = [
+  'kubectl -n kube-system annotate helmchart cilium helmcharts.helm.cattle.io/unmanaged=true --overwrite &&',
+  `kubectl -n kube-system patch helmchart cilium --type merge -p '{"metadata":{"finalizers":null}}' &&`,
+  'kubectl -n kube-system delete helmchart cilium',
+]

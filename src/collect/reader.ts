@@ -1,0 +1,200 @@
+import type { KubeApi } from '../access/kube/api.ts'
+import { readKube } from '../access/kube/read.ts'
+import { UnknownOutcomeError, UnreachableError } from '../access/ssh/errors.ts'
+import type { Nodes } from '../access/ssh/node.ts'
+import { FailedError, InputError, messageOf } from '../base/errors.ts'
+import { readBalancers } from '../changes/load-balancer/read.ts'
+import { readInstallation } from '../cluster/cilium/installation.ts'
+import { readObstacles } from '../cluster/pods/obstacles.ts'
+import { lookUp } from '../cluster/values/chart/objects.ts'
+import type { Clock, FactsReader } from '../engine/model.ts'
+import type { Inventory } from '../inventory/schema.ts'
+import type { Facts, NodeFacts, NodeFamily, NodePart } from '../model/facts/facts.ts'
+import { factsWithoutSecrets, withShownDigests } from '../model/facts/secrets.ts'
+import { readStuck } from '../rollback/recovery/stuck/read.ts'
+import { readTraffic } from '../traffic/flows/watcher.ts'
+import { changedIn, probeFamilies } from '../traffic/judge/paths.ts'
+import { readEnded } from '../traffic/probes/ended-pods.ts'
+import { collect, isNodePart } from './collect.ts'
+import type { OperatorFacts } from './operator.ts'
+import { nodeFamilies } from './schema.ts'
+
+export interface FactsSources {
+  inventory: Pick<Inventory, 'cluster' | 'nodes' | 'probes' | 'accept' | 'cilium'>
+  nodes: Nodes
+  kube: KubeApi
+  /** Tests which pods can connect to which. Gets all other facts, and the record that it will be compared with. */
+  reachability(facts: Facts, before?: Facts): Promise<NonNullable<Facts['reachability']>>
+  /** Tries the ports between the nodes. Gets all other facts. */
+  paths(facts: Facts): Promise<NonNullable<Facts['paths']>>
+  /** Tries Services from the operator's machine, as clients outside the cluster do. Gets all other facts. */
+  entrances(facts: Facts): Promise<NonNullable<Facts['entrances']>>
+  /** Knocks at a few ports that the nodes' rules close. Gets the same as `reachability`. */
+  doors(facts: Facts, before?: Facts): Promise<NonNullable<Facts['doors']>>
+  /** Tries the paths into and out of the cluster from inside. Gets all other facts. */
+  ways(facts: Facts, before?: Facts): Promise<NonNullable<Facts['ways']>>
+  /** Tries small and large UDP. Gets all other facts. */
+  datagrams(facts: Facts): Promise<NonNullable<Facts['datagrams']>>
+  /** Tries the ways out of the cluster. Gets the same as `reachability`. */
+  exits(facts: Facts, before?: Facts): Promise<NonNullable<Facts['exits']>>
+  /** Tries what must hold on a migrated cluster. Gets all other facts. */
+  probed(facts: Facts): Promise<NonNullable<Facts['probed']> | null>
+  /** Starts a bare sandbox on each of these nodes. Gets all other facts. */
+  newPods(facts: Facts, nodes: readonly string[]): Promise<NonNullable<Facts['newPods']>>
+  /** Tries the paths of the newest baseline again. Gets all other facts. undefined: there is none. */
+  baseline(facts: Facts): Promise<Facts['baseline']>
+  /** Tries the writes of a run as dry runs. Gets all other facts. */
+  writes(facts: Facts): Promise<NonNullable<Facts['writes']>>
+  /** Looks at the operator's own machine. Absent if nothing there is used. */
+  operator?(): Promise<OperatorFacts>
+  clock: Clock
+}
+
+const probes = [...probeFamilies, 'paths', 'writes', 'baseline'] as const
+
+const isNodeFamily = (name: string): name is NodeFamily => nodeFamilies.some((family) => family === name)
+
+/** Waits for all, and throws one error with every reason. A reason that all nodes share is listed once. */
+async function waitForAll<T>(promises: readonly Promise<T>[]): Promise<T[]> {
+  const settled = await Promise.allSettled(promises)
+  const errors = settled.flatMap((one) => (one.status === 'rejected' ? [one.reason as unknown] : []))
+  const messages = [...new Set(errors.map(messageOf))]
+  if (messages.length === 1) throw errors[0]
+  if (messages.length > 1) {
+    const Kind = errors.every((error) => error instanceof InputError) ? InputError : FailedError
+    throw new Kind(messages.join('\n'))
+  }
+  return settled.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []))
+}
+
+type NodeAnswer = { node: NodeFacts } | { silent: string; why: string }
+
+/** The node did not answer, or not completely. An unknown host key or an unexpected answer is an error of its own. */
+const isNoAnswer = (error: unknown): error is Error =>
+  error instanceof UnreachableError || error instanceof UnknownOutcomeError
+
+/**
+ * Reads facts from nodes and the API, all at the same time. A node without facts is read completely, whatever was asked for. A
+ * node that did not answer before is read only when it is asked for. Slow families, or those that only pre-flight needs, are read
+ * only when they are asked for: reachability, paths, entrances, doors, ways, datagrams, exits, probed, writes, obstacles, stuck, balancers, installation, needed, traffic.
+ */
+export function factsReader(sources: FactsSources): FactsReader<Facts> {
+  const nodeNames = sources.inventory.nodes.map((node) => node.name)
+  const lastSandboxes = new Map<string, NodeFacts['sandboxes']>()
+  const readNode = async (
+    name: string,
+    families: readonly (NodeFamily | NodePart)[],
+    before: NodeFacts | undefined,
+    wholeRules: boolean,
+  ) => {
+    const address = sources.inventory.nodes.find((node) => node.name === name)?.address ?? name
+    if (families.length === 0 && before) return before
+    const wanted = before ? families.filter(isNodeFamily) : nodeFamilies
+    const update = before && { parts: families.filter(isNodePart), of: before }
+    const options = { address, nodeNames, clock: sources.clock, sandboxes: lastSandboxes.get(name), update, wholeRules }
+    const { clockOffsetMs, ...read } = await collect(sources.nodes.get(name), wanted, options)
+    if (read.sandboxes) lastSandboxes.set(name, read.sandboxes)
+    const masked = factsWithoutSecrets(read)
+    if (masked.k3s) masked.k3s.files = withShownDigests(masked.k3s.files)
+    if (masked.cni) masked.cni.files = withShownDigests(masked.cni.files)
+    const node = { ...before, ...masked, name, address } as NodeFacts
+    // The earlier offset may be from another machine: a plan is made here and run there.
+    return { ...node, host: { ...node.host, clockOffsetMs } }
+  }
+
+  return {
+    problem({ kube, stuck, balancers }, families) {
+      if (families.includes('kube') && !kube.reachable)
+        return `the Kubernetes API does not answer: ${kube.error ?? 'no reason given'}`
+      if (families.includes('stuck') && stuck?.error)
+        return `stuck objects cannot be read from the Kubernetes API: ${stuck.error}`
+      if (families.includes('balancers') && balancers?.error)
+        return `the load balancers cannot be read from the Kubernetes API: ${balancers.error}`
+      return null
+    },
+    async read(families, targets, previous, records) {
+      const ofNodes = families.filter((name) => isNodeFamily(name) || isNodePart(name))
+      const asked = typeof targets === 'string' ? nodeNames : targets.filter((target) => nodeNames.includes(target))
+      const isWanted = (name: string) => {
+        if (previous?.silent?.[name] !== undefined) return ofNodes.length > 0 && asked.includes(name)
+        return asked.includes(name) || !previous?.nodes[name]
+      }
+      const names = nodeNames.filter(isWanted)
+      const readOne = async (name: string): Promise<NodeAnswer> => {
+        try {
+          return { node: await readNode(name, ofNodes, previous?.nodes[name], families.includes('whole-rules')) }
+        } catch (error) {
+          if (targets === 'answering' && isNoAnswer(error)) return { silent: name, why: error.message }
+          throw error
+        }
+      }
+      const kubeWanted = families.includes('kube') || previous === null
+      const operatorWanted = families.includes('operator') || previous === null
+      const askedMs = sources.clock.nowMs()
+      const dated = <T>(answer: T) => ({ ...factsWithoutSecrets(answer), askedMs })
+      const [read, kube, operator, obstacles, stuck, balancers, installation, needed] = await Promise.all([
+        waitForAll(names.map(readOne)),
+        previous && !kubeWanted ? previous.kube : readKube(sources.kube).then(dated),
+        operatorWanted ? sources.operator?.() : previous.operator,
+        families.includes('obstacles') ? readObstacles(sources.kube).then(factsWithoutSecrets) : previous?.obstacles,
+        families.includes('stuck') ? readStuck(sources.kube).then(dated) : previous?.stuck,
+        families.includes('balancers') ? readBalancers(sources.kube).then(factsWithoutSecrets) : previous?.balancers,
+        families.includes('installation')
+          ? readInstallation(sources.kube).then(factsWithoutSecrets)
+          : previous?.installation,
+        families.includes('needed') && previous?.needed ? lookUp(sources.kube, previous.needed) : previous?.needed,
+      ])
+      const nodes = { ...previous?.nodes }
+      const silent = { ...previous?.silent }
+      for (const one of read) {
+        if ('node' in one) {
+          nodes[one.node.name] = one.node
+          delete silent[one.node.name]
+        } else {
+          silent[one.silent] = one.why
+          delete nodes[one.silent]
+        }
+      }
+      const unprobed = sources.inventory.probes.exclude
+      const accepted = [...sources.inventory.accept]
+      const facts: Facts = {
+        format: 1,
+        cluster: sources.inventory.cluster.name,
+        readAt: new Date(sources.clock.nowMs()).toISOString(),
+        nodes,
+        ...(Object.keys(silent).length === 0 ? {} : { silent }),
+        ...(unprobed === undefined ? {} : { unprobed }),
+        ...(sources.inventory.cilium.loadBalancerPool !== undefined && { hasPool: true as const }),
+        ...(accepted.length > 0 && { accepted }),
+        kube,
+        reachability: previous?.reachability ?? null,
+        ...(operator === undefined ? {} : { operator }),
+        ...(obstacles === undefined ? {} : { obstacles }),
+        ...(stuck === undefined ? {} : { stuck }),
+        ...(balancers === undefined ? {} : { balancers }),
+        ...(installation === undefined ? {} : { installation }),
+        ...(needed === undefined ? {} : { needed }),
+        ...(previous?.flows === undefined ? {} : { flows: previous.flows }),
+        ...(previous?.baseline === undefined ? {} : { baseline: previous.baseline }),
+        ...(previous?.paths === undefined ? {} : { paths: previous.paths }),
+        ...(previous?.entrances === undefined ? {} : { entrances: previous.entrances }),
+      }
+      // Together, because each waits for attempts that time out.
+      const changed = changedIn(families)
+      const tried = await waitForAll<unknown[]>([
+        ...probes
+          .filter((name) => families.includes(name))
+          .map(async (name) => [name, await sources[name](facts, records?.before)]),
+        ...(changed.length === 0 ? [] : [sources.newPods(facts, changed).then((pods) => ['newPods', pods])]),
+      ])
+      const ended =
+        kube.reachable &&
+        probeFamilies.some((name) => families.includes(name)) &&
+        (await readEnded(sources.kube, facts))
+      const readEnd = (name: string) => readNode(name, ['netfilter', 'network', 'sandboxes'], nodes[name], false)
+      const traffic = families.includes('traffic') &&
+        kube.reachable && { traffic: await readTraffic(sources, kube, { facts, readNode: readEnd }) }
+      return { ...facts, ...Object.fromEntries(tried.filter(([, read]) => read !== undefined)), ...ended, ...traffic }
+    },
+  }
+}

@@ -1,0 +1,61 @@
+import { duration } from '../../base/duration.ts'
+import type { Finding } from '../../engine/model.ts'
+import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
+import type { PlanningContext } from '../../model/steps/declare.ts'
+import { about, firstFew } from '../../model/steps/finding.ts'
+import type { Flows } from '../../traffic/flows/facts.ts'
+import { type Loss, lossesOf } from '../../traffic/flows/foresee.ts'
+import { flowName, serverName } from '../../traffic/flows/names.ts'
+import { valueSets } from '../stages/value-sets.ts'
+
+/** Of more clients, the finding suggests accepting all. */
+const namedClients = 3
+/** A pod's owner can make thousands. */
+const mostFindings = 50
+
+const check = about('flows-kept', 'recorded flows would work on Cilium')
+
+/** @param alike the same server, and the same cause */
+function findingOf(alike: readonly Loss[]): Finding[] {
+  const [first] = alike
+  if (first === undefined) return []
+  const { flow, stage, why, fix, doubt } = first
+  const clients = [...new Set(alike.map((one) => one.flow.client.name))]
+  const server = serverName(flow)
+  const names = (clients.length > namedClients ? ['*'] : clients).map((client) => `${client} -> ${server}`)
+  const what = `${firstFew(clients)} -> ${server}${flow.service === null ? '' : ` (Service ${flow.service})`}`
+  const detail = `${what} would stop${stage === 'move' ? '' : ` in the stage ${stage}`}: ${why}`
+  const remedy = `${fix}. To accept its loss, ${howToAccept(names)}`
+  return [
+    doubt === undefined
+      ? check.blocks(detail, remedy)
+      : check.warns(`${detail}. This may not matter, because ${doubt}`, remedy),
+  ]
+}
+
+export function flowsKept(context: PlanningContext, recorded: Flows): Finding[] {
+  const accepted = context.inventory.accept
+  const losses = lossesOf(context, valueSets(context), recorded)
+  const open = losses.filter(({ flow }) => !isAccepted(flowName(flow), accepted))
+  const groups = Map.groupBy(open, ({ flow, ...cause }) => JSON.stringify([serverName(flow), cause]))
+  const found = [...groups.values()].flatMap(findingOf).toSorted((a, b) => a.level.localeCompare(b.level))
+  const counted = (flows: readonly Loss['flow'][]) => new Set(flows.map(flowName)).size
+  const sure = counted(recorded.flows.filter(({ answered }) => answered))
+  const given = counted(losses.filter((loss) => !open.includes(loss)).map(({ flow }) => flow))
+  const summary = `${sure} recorded flows got an answer in ${duration(recorded.untilMs - recorded.fromMs)}; flows whose loss you accepted: ${given}`
+  return [
+    ...found.slice(0, mostFindings),
+    ...(found.length > mostFindings
+      ? [
+          check.warns(
+            `${found.length - mostFindings} more recorded flows would stop`,
+            'repair or accept the listed flows first, and plan again to see the others',
+          ),
+        ]
+      : []),
+    ...(recorded.leftOut.length === 0
+      ? []
+      : [check.unsure(`the recording may lack some flows: ${firstFew(recorded.leftOut)}`, 'see docs/flows.md#limits')]),
+    ...(found.length === 0 && recorded.leftOut.length === 0 ? [check.fine(summary)] : []),
+  ]
+}

@@ -1,0 +1,58 @@
+import { bind } from '../../engine/model.ts'
+import type { StepTable } from '../../model/steps/declare.ts'
+import { minutes, onEveryNode, preflightGate } from '../../model/steps/step.ts'
+import { recordingEnded } from '../../traffic/flows/recorder.ts'
+import { unwatched, watched } from '../../traffic/flows/watcher.ts'
+import { trafficGate } from '../../traffic/judge/waiting.ts'
+import { flowsKept } from './checks.ts'
+import { watchesFlows } from './held.ts'
+
+export const flowSteps = {
+  /** Only with facts that have flows. */
+  'flows-kept': (context) => {
+    const { flows } = context.facts
+    return {
+      ...preflightGate({
+        title: "The cluster's own traffic would work on Cilium",
+        why: "migrate's probes test only chosen pairs of pods. The recorded flows show which connections your pods really make.",
+        reads: ['kube'],
+        check: (facts) => (flows === undefined ? [] : flowsKept({ ...context, facts }, flows)),
+      }),
+      when: () => flows !== undefined,
+    }
+  },
+
+  'flows-recorded': (context) => ({
+    ...onEveryNode,
+    title: 'Stop recording the flows on flannel',
+    why: 'Once Cilium runs, conntrack sees only some of the packets. The plan keeps the flows that were recorded so far.',
+    operation: bind(recordingEnded, () => undefined),
+    undoWhileDown: 'goes-on',
+    risk: 'none',
+    timeoutMs: minutes(2),
+    when: () => context.facts.flows !== undefined,
+  }),
+
+  'flows-watched': (context) => ({
+    ...onEveryNode,
+    title: 'Record which flows work on Cilium, and which it drops',
+    why: "migrate verify and the check before the commit (flannel's removal) use this record. The nodes keep recording while your machine is off.",
+    operation: bind(watched(context.facts), () => undefined),
+    undoWhileDown: 'waits',
+    risk: "the recording uses a few percent of a CPU core on each node, partly in Cilium's agent",
+    timeoutMs: minutes(2),
+    when: () => watchesFlows(context),
+  }),
+
+  'flows-hold': (context) => ({ ...trafficGate(context.inventory, []), when: () => watchesFlows(context) }),
+
+  'flows-unwatched': (context) => ({
+    ...onEveryNode,
+    title: 'Stop recording flows',
+    why: 'The move leaves nothing on the nodes. migrate report still shows the last result.',
+    operation: bind(unwatched, () => undefined),
+    risk: 'none',
+    timeoutMs: minutes(2),
+    when: () => watchesFlows(context),
+  }),
+} satisfies StepTable

@@ -1,0 +1,142 @@
+/** What pods have on flannel and lose on Cilium, where no probe would notice. */
+
+import { bandwidthLimit } from '../../access/kube/facts.ts'
+import { limitsIngressBandwidth } from '../../cluster/cilium/release-table.ts'
+import { backendOf } from '../../cluster/flannel/network.ts'
+import { isOfServiceLb } from '../../cluster/pods/turns.ts'
+import { flowNameOf } from '../../cluster/pods/workload.ts'
+import { valueAt } from '../../cluster/values/value-checks.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { announcements } from '../../model/steps/announcements.ts'
+import { about, firstFew, namesOf, unlessUnused } from '../../model/steps/finding.ts'
+
+// Read in Cilium 1.19.4 and in reports, not tried: cilium#15824 and #36351 for limits, sini/nix-config#108 for gluetun.
+
+type Pod = Facts['kube']['pods'][number]
+
+/** The pods that have an interface of their own, or will get one. */
+export const networkedPods = ({ kube }: Facts): Pod[] =>
+  kube.pods.filter(({ hostNetwork, phase }) => !hostNetwork && phase !== 'Succeeded' && phase !== 'Failed')
+
+const hasBandwidthLimit = ({ ownNetwork }: Pod): boolean => ownNetwork?.includes(bandwidthLimit) ?? false
+
+/** What a pod has beyond a plain veth. A limit is no obstacle to a move: `bandwidth-limits` says what becomes of it. */
+export const needsBeyondLimit = ({ ownNetwork }: Pod): string | undefined =>
+  ownNetwork
+    ?.split(' and ')
+    .filter((need) => need !== bandwidthLimit)
+    .join(' and ') || undefined
+
+const named = (pods: readonly { namespace: string; name: string }[]): string =>
+  firstFew(pods.map(({ namespace, name }) => `${namespace}/${name}`))
+
+/** A move in place can't begin with every value. */
+const whereToWrite = ({ cilium }: Inventory): string =>
+  cilium.move.kind === 'in-place'
+    ? 'in a values file, and name that file as cilium.valuesFile'
+    : 'under cilium.values in the inventory'
+
+function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] {
+  if (pods.length === 0) return []
+  const here = about('bandwidth-limits', 'the bandwidth limits of pods stay enforced')
+  const { values, wanted, version, move } = inventory.cilium
+  const limits = `the bandwidth limits of ${named(pods)}`
+  const which = limitsIngressBandwidth(version)
+    ? 'traffic that leaves or enters the node'
+    : 'traffic that leaves the node'
+  const isManaged = (those: unknown) => String(valueAt(those, 'bandwidthManager.enabled')) === 'true'
+  const between = `Cilium ${version} limits only ${which}, and nothing between pods of one node`
+  if (isManaged(values))
+    return [here.warns(`${limits} change with the move. ${between}`, 'make sure that these weaker limits are enough')]
+  const from = move.kind === 'in-place' ? 'from the step adopt' : 'from the moment at which each pod moves'
+  const back =
+    move.kind === 'in-place' ? '. A rollback restores the bandwidth limits, except for pods that started on Cilium' : ''
+  return [
+    isManaged(wanted?.values)
+      ? here.warns(
+          `${limits} are not enforced ${from} until the stage bandwidth, so not in the trial either. After the bandwidth stage, ${between}${back}`,
+          "if your network can't take the unlimited traffic, scale these workloads to 0 for that time",
+        )
+      : here.harms(
+          namesOf('bandwidth-limit', pods.map(flowNameOf)),
+          `${limits} are not enforced ${from} on: Cilium ignores them by default${back}`,
+          `to limit ${which}, write bandwidthManager.enabled: true ${whereToWrite(inventory)}`,
+        ),
+  ]
+}
+
+const whenSubnetGoes = ({ cilium }: Inventory): string =>
+  cilium.move.kind === 'in-place'
+    ? 'at its first restart after the switch to Cilium (to test that, restart the pod in the trial)'
+    : 'when it moves to Cilium'
+
+export const isVpnClient = ({ managesNetwork, vpnClient }: Pod): boolean =>
+  managesNetwork === 'gluetun' || vpnClient === true
+
+const admitPods = "let the VPN client's firewall admit the pod range, or the pod's ports"
+
+function subnetFirewalls(pods: readonly Pod[], inventory: Inventory): Finding[] {
+  const here = about('pod-firewalls', "no pod's firewall depends on flannel's subnet")
+  const loses = `The pod gets a /32 ${whenSubnetGoes(inventory)}`
+  return [...Map.groupBy(pods, ({ managesNetwork }) => managesNetwork === 'gluetun')].map(([isGluetun, some]) =>
+    isGluetun
+      ? here.harms(
+          namesOf('pod-subnet', some.map(flowNameOf)),
+          `gluetun in ${named(some)} admits clients by the pod's subnet. ${loses}. Then gluetun drops them`,
+          "list the pod's ports in gluetun's FIREWALL_INPUT_PORTS before the move. migrate can't see that setting, so then accept the name",
+        )
+      : here.warns(
+          `the VPN client in ${named(some)} may admit only the pod's subnet. ${loses}. Then the VPN client drops packets of other pods and the kubelet's probes`,
+          `before the move, ${admitPods}`,
+        ),
+  )
+}
+
+/** Settings from a Secret or a file do not show, so such a pod may be a VPN's client. On the host network, that would take the node's routes. */
+function foreignSources(pods: readonly Pod[], { cilium }: Inventory): Finding[] {
+  if (pods.length === 0 || String(valueAt(cilium.values, 'daemon.enableSourceIPVerification')) === 'false') return []
+  return [
+    about('pod-source-addresses', 'pods send only from their own address').warns(
+      `${named(pods)} can route for others, as a VPN server does. Cilium drops a pod's packets that have another source address`,
+      `if one of these pods routes traffic for others, let it masquerade that traffic. Or write daemon.enableSourceIPVerification: false under cilium.values: then every pod can forge its source. If the pod is a VPN client, its subnet becomes a /32, so ${admitPods}`,
+    ),
+  ]
+}
+
+/** What native routing beside kube-proxy does otherwise than host-gw: docs/networks.md#host-gw */
+function directRouting(facts: Facts): Finding[] {
+  if (backendOf(facts) !== 'host-gw' || facts.kube.nodes.length < 2) return []
+  const here = about('native-like-host-gw', "Cilium's native routing behaves like flannel's host-gw")
+  const local = facts.kube.services.filter(
+    ({ localOnly, ports }) => localOnly && ports.some(({ nodePort }) => nodePort),
+  )
+  return [
+    here.warns(
+      "Cilium masquerades nothing between nodes. So firewalls and policies will see the address of the original client or pod, where they see a node's address today",
+      "allow the pod range in the nodes' firewalls",
+    ),
+    ...(local.length === 0
+      ? []
+      : [
+          unlessUnused(
+            facts,
+            ({ client, via }) => client.kind === 'workload' && via === 'node',
+            here.warns(`${announcements['local-node-ports']}: ${named(local)}`, "let pods use the Service's own name"),
+          ),
+        ]),
+  ]
+}
+
+/** Says nothing where no pod has such a need. ServiceLB's pods route too, and masquerade. */
+export function networkNeedsMet(facts: Facts, inventory: Inventory): Finding[] {
+  const pods = networkedPods(facts)
+  const routers = pods.filter((pod) => pod.managesNetwork === 'may-route' && !isVpnClient(pod) && !isOfServiceLb(pod))
+  return [
+    ...bandwidthLimits(pods.filter(hasBandwidthLimit), inventory),
+    ...directRouting(facts),
+    ...subnetFirewalls(pods.filter(isVpnClient), inventory),
+    ...foreignSources(routers, inventory),
+  ]
+}

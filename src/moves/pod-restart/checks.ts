@@ -1,0 +1,30 @@
+import { ciliumAbsent } from '../../changes/cleanup/cilium.ts'
+import { seeEvents } from '../../cluster/cilium/carried-pods.ts'
+import { flannelBridge } from '../../cluster/flannel/names.ts'
+import { backendOf, backends } from '../../cluster/flannel/network.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about } from '../../model/steps/finding.ts'
+import { podsOnFlannelProblem } from './to-flannel.ts'
+
+/** Per node: whether flannel's tunnel is up, every pod is on flannel, and nothing of Cilium is left. */
+export function podsOnFlannel(facts: Facts): Finding[] {
+  const [own = flannelBridge] = backends[backendOf(facts)].links ?? []
+  return Object.values(facts.nodes).flatMap(({ name, network }) => {
+    const tunnel = about('flannel-tunnel', "flannel's tunnel is up").on(name)
+    const pods = about('pods-on-flannel', 'every pod is on flannel').on(name)
+    const leftovers = about('cilium-gone', 'nothing of Cilium is left').on(name)
+    const isUp = network.links.some((link) => link.name === own && link.up)
+    const problem = podsOnFlannelProblem(facts, name, [])
+    const left = ciliumAbsent.diff(facts, name, undefined)
+    return [
+      isUp
+        ? tunnel.fine(own)
+        : tunnel.blocks(`${own} does not exist or is DOWN`, "read K3s' log on the node: journalctl -u 'k3s*'"),
+      problem === null ? pods.fine('yes') : pods.blocks(problem, seeEvents),
+      left === null
+        ? leftovers.fine('no interfaces, rules or files')
+        : leftovers.blocks(`still to do: ${ciliumAbsent.render(left).summary}`, 'to see what is left: migrate plan'),
+    ]
+  })
+}

@@ -1,0 +1,44 @@
+/** Whether the nodes' network cards carry Cilium's tunnel as they carry flannel's. Pure. */
+
+import { backendOf } from '../../cluster/flannel/network.ts'
+import { clusterDevice } from '../../cluster/host/cluster-device.ts'
+import { commandOn } from '../../cluster/host/programs.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, firstFew, onEachNode } from '../../model/steps/finding.ts'
+
+/** Some virtual network cards corrupt the checksums of tunnelled TCP packets, while ping works. */
+export function checksumOffload(facts: Facts): Finding[] {
+  const check = about('network-card', 'the network card does not corrupt tunnelled packets')
+  const driverOf = onEachNode(facts, 'kernel', check, ({ drivers }, here, node) => {
+    const device = clusterDevice(facts, node.name)?.name ?? ''
+    const driver = drivers[device]
+    return driver === 'vmxnet3'
+      ? here.warns(
+          `${device} is a vmxnet3 card. Some versions of its driver write wrong checksums into VXLAN packets (cilium#21801)`,
+          `if TCP hangs while ping works, run: ${commandOn(node, 'ethtool')} -K ${device} tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off`,
+        )
+      : here.fine(driver === undefined ? 'the network interface has no driver' : `the driver is ${driver}`)
+  })
+  // With the other backends, the card sees no VXLAN.
+  return [...(backendOf(facts) === 'vxlan' ? driverOf : []), ...flannelTuned(facts)]
+}
+
+/** The interface of Cilium that takes the place of flannel's. host-gw has none. */
+const successors = { vxlan: 'cilium_vxlan', 'wireguard-native': 'cilium_wg0', 'host-gw': null }
+
+function flannelTuned(facts: Facts): Finding[] {
+  const check = about('flannel-device-settings', "no setting applies only to flannel's network interfaces")
+  const successor = successors[backendOf(facts)]
+  if (successor === null) return []
+  return onEachNode(facts, 'upkeep', check, ({ flannelTuning }, here) =>
+    flannelTuning.length === 0
+      ? here.fine(
+          "no unit, script, cron job, udev rule or network file in the usual places names only flannel's interfaces",
+        )
+      : here.warns(
+          `${firstFew(flannelTuning)} names flannel. The settings for flannel's interface will not apply to Cilium's interface ${successor}`,
+          `if that file works around a fault of the network card, do the same for ${successor} in that file`,
+        ),
+  )
+}

@@ -1,0 +1,226 @@
+import { z } from 'zod'
+import { standingOf } from '../../cluster/cilium/standing.ts'
+import { nodesAgree, noMoveInPlace } from '../../cluster/cilium/standing-checks.ts'
+import { datastoreReady, oneDatastore } from '../../cluster/datastore/checks.ts'
+import { flannelOn, withoutFlannel } from '../../cluster/flannel/flags.ts'
+import {
+  containerdOwn,
+  containersSurviveStop,
+  dataDirDefault,
+  egressSelector,
+  inventoryComplete,
+  k3sInPath,
+  k3sRunning,
+  k3sVersion,
+  kubeProxyMode,
+  localApi,
+  nodeIpSet,
+  virtualAddresses,
+} from '../../cluster/k3s/checks.ts'
+import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
+import { containerdCanReturn, containerdUsesK3sFolders } from '../../cluster/k3s/containerd.ts'
+import {
+  agentFlags,
+  flagsEditable,
+  flagsInForce,
+  flagsSupported,
+  serverFlagsAgree,
+} from '../../cluster/k3s/flag-checks.ts'
+import { controllerOff } from '../../cluster/k3s/kube-router-checks.ts'
+import { type Restart, restartChangesNothingElse, restartReads } from '../../cluster/k3s/restart-checks.ts'
+import { withoutKubeProxy } from '../../cluster/k3s/service-flags.ts'
+import { needsHold } from '../../cluster/k3s/start-effects.ts'
+import { mayEditPolicies } from '../../cluster/policies/corrections.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { type PlanningContext, type StepTable, withOptions } from '../../model/steps/declare.ts'
+import { type Gate, preflightGate } from '../../model/steps/step.ts'
+import { backendKnown, familiesKnown } from './flannel-checks.ts'
+import { apiPaths, type Goal, goal, goalAmong, timed } from './goal.ts'
+import { filesLeftAlone, killallUnused, networkdKeepsRoutes, noAutomaticUpgrades } from './host-checks.ts'
+import { gitopsPaused } from './pod-checks.ts'
+import { idleFlags } from './uplink.ts'
+
+const ifLeftOut: Record<Goal, string> = {
+  cilium: 'A node that the inventory lacks would keep flannel.',
+  flannel: 'A node that the inventory lacks would keep Cilium.',
+  routing: 'A node that the inventory lacks would stay in the old routing mode, cut off from the others.',
+  services: 'A node that the inventory lacks would lose its Services.',
+  purge: 'A node that the inventory lacks keeps its rules.',
+  recovery: 'A node that the inventory lacks keeps what Cilium left there.',
+  stuck:
+    "Pods on a node that the inventory lacks are not touched. Take a node that doesn't answer out of the inventory: every node in the inventory must answer.",
+}
+
+const k3sCanStop = (facts: Facts) => [oneDatastore(facts), ...dataDirDefault(facts), ...containersSurviveStop(facts)]
+const flagsSettled = (facts: Facts) => [...serverFlagsAgree(facts), ...flagsInForce(facts), ...agentFlags(facts)]
+
+const restart = z
+  .enum(['plain', 'held', 'none'])
+  .default('plain')
+  .describe(
+    'How your runbook restarts K3s. `held`: between the steps `start-held` and `start-released`. `plain`: without them, so an edit that the restart would undo blocks the run. `none`: not at all.',
+  )
+
+/** The step start-held is only in a plan whose facts asked for it, and in no plan of an earlier release. */
+const asPlanned = (wanted: Restart, { facts, begun }: PlanningContext): Restart =>
+  wanted === 'held' && !(begun?.steps.some(({ stepId }) => stepId === 'start-held') ?? needsHold(facts))
+    ? 'plain'
+    : wanted
+
+const k3sFor = (inventory: Inventory, restart: Restart) =>
+  ({
+    cilium: {
+      reads: [...restartReads, 'containerd', 'etcd', 'network'],
+      check: (facts) => [
+        ...k3sCanStop(facts),
+        ...flagsSupported(facts, [...inventory.k3s.harmlessFlags, ...idleFlags(facts)]),
+        ...flagsEditable(facts, () => withoutFlannel),
+        ...k3sInPath(facts),
+        ...backendKnown(facts, inventory.cilium.move),
+        ...familiesKnown(facts, inventory.cilium.move),
+        ...kubeProxyMode(facts, inventory.cilium.move.kind !== 'restart' && inventory.cilium.wanted === undefined),
+        ...flagsSettled(facts),
+        ...containerdOwn(facts),
+        ...containerdUsesK3sFolders(facts),
+        ...egressSelector(facts),
+        ...k3sVersion(facts),
+        ...restartChangesNothingElse(facts, restart),
+      ],
+    },
+    flannel: {
+      reads: [...restartReads, 'containerd', 'etcd'],
+      check: (facts) => [
+        ...k3sCanStop(facts),
+        ...flagsEditable(facts, (server) => flannelOn.wanted(facts, server)),
+        ...flagsSettled(facts),
+        ...containerdOwn(facts),
+        ...containerdCanReturn(facts),
+        ...restartChangesNothingElse(facts, restart),
+      ],
+    },
+    services: {
+      reads: [...restartReads, 'etcd', 'network'],
+      check: (facts) => [
+        ...k3sCanStop(facts),
+        ...flagsSupported(facts, [...inventory.k3s.harmlessFlags, ...idleFlags(facts)]),
+        ...flagsEditable(facts, () => withoutKubeProxy),
+        ...kubeProxyMode(facts),
+        ...flagsSettled(facts),
+        ...restartChangesNothingElse(facts, restart),
+      ],
+    },
+    recovery: {
+      reads: [...restartReads, 'etcd'],
+      check: (facts) => [
+        oneDatastore(facts),
+        ...dataDirDefault(facts),
+        ...serverFlagsAgree(facts),
+        ...agentFlags(facts),
+        // The pods have no network until this runbook has restarted K3s.
+        ...restartChangesNothingElse(facts, restart, 'warns'),
+      ],
+    },
+  }) satisfies Partial<Record<Goal, Pick<Gate, 'reads' | 'check'>>>
+
+export const clusterChecks = {
+  'inventory-complete': withOptions({ goal }, ({ inventory, goal }) =>
+    timed(
+      goal,
+      preflightGate({
+        title: 'The inventory and the cluster agree',
+        why: ifLeftOut[goal],
+        reads: ['kube', 'k3s', 'handover'],
+        check: (facts) => [
+          ...inventoryComplete(facts, inventory, goal === 'stuck' ? 'warns' : 'blocks'),
+          ...(goal === 'cilium' || goal === 'stuck' || (goal === 'flannel' && standingOf(facts).state === 'commit')
+            ? []
+            : noMoveInPlace(facts)),
+          ...(goal === 'cilium' || goal === 'services' ? nodesAgree(facts) : []),
+        ],
+      }),
+    ),
+  ),
+
+  'cluster-whole': withOptions({ goal }, ({ goal }) =>
+    preflightGate({
+      title: 'The cluster is healthy',
+      why: `If something is broken already, you can't tell later whether the ${goal === 'cilium' ? 'move' : 'change'} broke it.`,
+      reads: goal === 'cilium' ? ['etcd', 'kube', 'unit', 'k3s', 'host'] : ['etcd', 'kube'],
+      check: (facts) => [
+        ...(goal === 'cilium' ? k3sRunning(facts) : []),
+        ...clusterHealthy(facts),
+        ...(goal === 'purge' ? [] : datastoreReady(facts)),
+      ],
+    }),
+  ),
+
+  /** In place of cluster-whole, where Cilium may be what is broken. */
+  'control-plane-whole': withOptions({ goal: goalAmong(['flannel', 'routing']) }, ({ goal }) =>
+    preflightGate({
+      title: 'The control plane is healthy, and every node sends heartbeats',
+      why:
+        goal === 'flannel'
+          ? 'The run stops and starts K3s on the servers. Nodes need not be Ready, because Cilium may be why they are not.'
+          : 'This runbook needs only the control plane and the nodes. It repairs the rest.',
+      reads: ['etcd', 'kube'],
+      check: (facts) => [
+        ...clusterHealthy(facts, { nodesReady: false }),
+        ...(goal === 'flannel' ? datastoreReady(facts) : []),
+      ],
+    }),
+  ),
+
+  'k3s-as-expected': withOptions(
+    { goal: goalAmong(['cilium', 'flannel', 'services', 'recovery']).default('cilium'), restart },
+    (given) =>
+      timed(
+        given.goal,
+        preflightGate({
+          title: 'K3s is set up as this runbook expects',
+          why: 'For each flag, the run edits the file whose value K3s uses.',
+          ...k3sFor(given.inventory, asPlanned(given.restart, given))[given.goal],
+        }),
+      ),
+  ),
+
+  'flags-known': preflightGate({
+    title: 'It is clear whether K3s runs kube-proxy',
+    why: 'Cilium replaces kube-proxy only if K3s runs without it.',
+    reads: ['k3s', 'kube'],
+    check: (facts) => [...serverFlagsAgree(facts), ...flagsInForce(facts)],
+  }),
+
+  'controller-off': preflightGate({
+    title: "Nothing writes kube-router's rules now",
+    why: 'If kube-router still runs, its rules enforce your policies, and must stay.',
+    reads: ['k3s', 'kube'],
+    check: (facts) => [...controllerOff(facts), ...flagsInForce(facts)],
+  }),
+
+  'api-found': ({ inventory }) =>
+    preflightGate({
+      title: 'Every node reaches the API and keeps its address',
+      why: 'Without the API no Cilium agent starts, and without a Cilium agent no pod starts.',
+      reads: ['k3s', 'kube', 'network', 'host', 'upkeep', ...apiPaths(inventory)],
+      check: (facts) => [...localApi(facts, inventory), ...nodeIpSet(facts), ...virtualAddresses(facts)],
+    }),
+
+  'nobody-interferes': withOptions({ goal }, ({ inventory: { cilium }, goal }) =>
+    preflightGate({
+      title: 'Nothing else changes the cluster during the run',
+      why: 'An upgrade or a GitOps tool in the middle of the run would undo or break the move.',
+      reads: ['upkeep', 'host', 'kube', 'obstacles'],
+      check: (facts) => [
+        ...(goal === 'cilium' ? [...networkdKeepsRoutes(facts), ...killallUnused(facts)] : []),
+        ...noAutomaticUpgrades(facts),
+        ...filesLeftAlone(facts),
+        ...gitopsPaused(
+          facts,
+          goal !== 'cilium' || cilium.move.kind !== 'in-place' ? 'the start' : cilium.wanted ? 'the stages' : 'never',
+          cilium.correctPolicies && mayEditPolicies(facts),
+        ),
+      ],
+    }),
+  ),
+} satisfies StepTable

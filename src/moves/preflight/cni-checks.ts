@@ -1,0 +1,119 @@
+import { posix } from 'node:path'
+import { z } from 'zod'
+import { parseJson } from '../../base/nesting.ts'
+import { isInstalledByRun } from '../../cluster/cilium/health.ts'
+import type { CniFacts } from '../../cluster/host/cni.ts'
+import { conflistPath, conflistText, defaultConfDir } from '../../cluster/host/cni-files.ts'
+import { runsFlannel } from '../../cluster/k3s/facts.ts'
+import { usesPortmap } from '../../cluster/values/values.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
+
+/** The folders for CNI files differ between K3s releases, and Cilium's chart knows only one. */
+export function cniDirsAgree(facts: Facts): Finding[] {
+  const here = about('cni-folders', 'all nodes have their CNI files in the same folders')
+  const places = Map.groupBy(Object.values(facts.nodes), ({ k3s: { cni } }) => `${cni.confDir} and ${cni.binDir}`)
+  if (places.size === 1) return [here.fine([...places.keys()].join())]
+  const listed = [...places].map(([place, nodes]) => `${place} on ${firstFew(nodes.map(({ name }) => name))}`)
+  return [
+    here.blocks(
+      `the folders differ: ${listed.join('; ')}`,
+      'install the same K3s release on all nodes. Or use --runbook k3s-flannel-to-cilium, which allows different folders',
+    ),
+  ]
+}
+
+/** Those of K3s' own configuration, and Cilium's. */
+const expectedPlugins = ['flannel', 'portmap', 'bandwidth', 'cilium-cni', 'cni-migrate']
+const plugin = z.object({ type: z.string() })
+const configuration = z.union([z.object({ plugins: z.array(plugin) }), plugin.transform((one) => ({ plugins: [one] }))])
+
+/** The plugins of a CNI configuration; null: it is none. */
+function pluginsIn(text: string): string[] | null {
+  try {
+    return configuration.parse(parseJson(text)).plugins.map(({ type }) => type)
+  } catch {
+    return null
+  }
+}
+
+/** Configurations in a folder, in the order in which containerd reads them: the first one decides. */
+const configurationsIn = ({ files }: CniFacts, folder: string) =>
+  Object.values(files)
+    .filter(
+      ({ path, type }) => type !== 'dir' && posix.dirname(path) === folder && /\.(conf|conflist|json)$/.test(path),
+    )
+    .sort((a, b) => (a.path < b.path ? -1 : 1))
+
+/**
+ * While K3s runs flannel, nobody notices files in the folder that containerd reads without it. Then they take the place of
+ * Cilium's configuration, and pods get another network or no host ports.
+ */
+export function cniFolderReady(facts: Facts, inventory: Inventory): Finding[] {
+  const check = about('cni-config', "containerd will use Cilium's CNI configuration")
+  const wanted = pluginsIn(conflistText(usesPortmap(facts, inventory))) ?? []
+  const found = Object.values(facts.nodes)
+    .filter(runsFlannel)
+    .flatMap(({ name, cni }) => {
+      const here = check.on(name)
+      const configurations = configurationsIn(cni, defaultConfDir)
+      const others = configurations.filter(({ path }) => path > conflistPath).map(({ path }) => path)
+      return [
+        ...configurations
+          .filter(({ path }) => path < conflistPath)
+          .map(({ path }) =>
+            here.blocks(
+              `${path} sorts before Cilium's CNI configuration by name, so pods would get that network`,
+              `on ${name}, move that file to another folder. K3s with flannel does not read it`,
+            ),
+          ),
+        ...configurations
+          .filter(({ path, text }) => path === conflistPath && String(pluginsIn(text ?? '')) !== String(wanted))
+          .map(({ path }) =>
+            here.blocks(
+              `${path} is left from another installation: it does not have the plugins ${wanted.join(' and ')}`,
+              `on ${name}: rm ${path}. K3s with flannel does not read it`,
+            ),
+          ),
+        ...(others.length === 0 || keepsOthers.safeParse(inventory.cilium.values).success
+          ? []
+          : [
+              here.harms(
+                namesOf('cni-renamed', others),
+                `Cilium will rename ${firstFew(others)} to *.cilium_bak. Podman or nerdctl may need these CNI configurations`,
+                'if a program needs them, set cni.exclusive to false under cilium.values in the inventory',
+              ),
+            ]),
+      ]
+    })
+  return orFine(found, check, `nothing else is in ${defaultConfDir}`)
+}
+
+const keepsOthers = z.object({ cni: z.object({ exclusive: z.literal(false) }) })
+
+/**
+ * Service meshes and Multus add plugins to flannel's network. Cilium's configuration lacks them, so pods would start without
+ * them: Linkerd's then crash, and Istio's traffic bypasses the mesh.
+ */
+export function noOtherPlugins(facts: Facts): Finding[] {
+  const check = about('cni-plugins', "pods use no CNI plugins besides K3s' own")
+  // Another CNI in place of flannel is judged by K3s' flags. To remove its plugin would cut its pods off.
+  const judged = Object.values(facts.nodes).filter((node) => runsFlannel(node) || isInstalledByRun(facts))
+  const found = judged.flatMap(({ name, cni, k3s }) => {
+    const [first] = configurationsIn(cni, k3s.cni.confDir)
+    if (first === undefined) return []
+    const here = check.on(name)
+    const plugins = first.text === null ? null : pluginsIn(first.text)
+    if (plugins === null)
+      return here.unknown(`${first.path} cannot be read as a CNI configuration`, 'check that file yourself')
+    const others = plugins.filter((type) => !expectedPlugins.includes(type))
+    if (others.length === 0) return []
+    return here.blocks(
+      `${first.path} has ${others.join(' and ')}. Under Cilium, pods would start without that plugin`,
+      'remove the plugin before the run: Istio and Linkerd can use init containers instead. After the run, install it again for /etc/cni/net.d, with cni.exclusive: false in the values of Cilium',
+    )
+  })
+  return orFine(found, check, 'no configuration that containerd uses names another plugin')
+}

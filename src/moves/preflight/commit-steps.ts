@@ -1,0 +1,41 @@
+/** The last check before flannel goes. */
+import { agentsHealthy } from '../../cluster/cilium/agent-checks.ts'
+import { firewallsNotBypassed } from '../../cluster/cilium/old-iptables.ts'
+import { noStrayMembers } from '../../cluster/datastore/checks.ts'
+import { inventoryComplete } from '../../cluster/k3s/checks.ts'
+import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
+import { restartChangesNothingElse, restartReads } from '../../cluster/k3s/restart-checks.ts'
+import type { StepTable } from '../../model/steps/declare.ts'
+import { minutes } from '../../model/steps/step.ts'
+import { commitChanges, stillUsesFlannelInTrial } from '../in-place/commit-changes.ts'
+import { allOnCilium, keepersWork } from '../in-place/proof.ts'
+import { nodesAcceptPods } from './pods-accepted.ts'
+
+export const commitChecks = {
+  'trial-holds': ({ inventory, facts: { flows } }) => ({
+    kind: 'gate',
+    title: 'The cluster is still on Cilium, and healthy',
+    why: 'The trial of Cilium may have lasted for days.',
+    reads: [...restartReads, 'etcd', 'network', 'netfilter', 'firewall', 'handover'],
+    check(now) {
+      const facts = { ...now, ...(flows && { flows }) }
+      // On the other nodes, the owner's rules judge the pods already.
+      const nodes = Object.fromEntries(Object.entries(facts.nodes).filter(([, node]) => stillUsesFlannelInTrial(node)))
+      return [
+        ...inventoryComplete(facts, inventory),
+        ...clusterHealthy(facts),
+        ...noStrayMembers(facts),
+        ...agentsHealthy(facts, inventory.cilium.tunnelPort),
+        ...keepersWork(facts),
+        allOnCilium(facts),
+        ...firewallsNotBypassed(facts, 'warns'),
+        ...(Object.keys(nodes).length > 0
+          ? nodesAcceptPods({ ...facts, nodes }, inventory.cilium.move, inventory.accept)
+          : []),
+        ...commitChanges(facts),
+        ...restartChangesNothingElse(facts),
+      ]
+    },
+    timeoutMs: minutes(5),
+  }),
+} satisfies StepTable

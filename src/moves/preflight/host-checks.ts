@@ -1,0 +1,189 @@
+import { duration } from '../../base/duration.ts'
+import { backupBytes } from '../../cluster/datastore/kind.ts'
+import { evictionBytes, inMiB, MiB } from '../../cluster/host/disk-room.ts'
+import { workloadForKubectl } from '../../cluster/pods/workload.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, firstFew, onEachNode, orFine, readAgain } from '../../model/steps/finding.ts'
+
+const usualDifferenceMs = 2_000
+/** An API server refuses a new pod's token if it was issued more than a minute in its future. */
+const maxDifferenceMs = 60_000
+
+/** Tokens and certificates depend on the clocks. */
+export function clocksAgree(facts: Facts): Finding[] {
+  const offsets = Object.values(facts.nodes).map((node) => node.host.clockOffsetMs)
+  const differenceMs = Math.max(...offsets) - Math.min(...offsets)
+  const here = about('clocks', "the nodes' clocks agree")
+  const found = `the clocks differ by ${duration(differenceMs)}`
+  if (differenceMs <= usualDifferenceMs) return [here.fine(found)]
+  const fix = 'synchronise them with chrony or systemd-timesyncd: tokens and certificates depend on the time'
+  return [differenceMs > maxDifferenceMs ? here.blocks(found, fix) : here.warns(found, fix)]
+}
+
+/** An estimate, for the layers both packed and unpacked. */
+const imagesBytes = 1280 * MiB
+
+/** Every node needs space for Cilium's images, and one server for the datastore's backup. Neither may make a kubelet evict pods. */
+export function diskSpaceFree(facts: Facts, { lifeboat }: Inventory): Finding[] {
+  const check = about('disk-space', 'the disks have enough free space')
+  const found = Object.values(facts.nodes).flatMap((node) => {
+    const { name, host } = node
+    const forBackup = name === lifeboat ? backupBytes(facts, name) : 0
+    const neededBytes = imagesBytes + (forBackup ?? 0)
+    const here = check.on(name)
+    return [
+      ...(forBackup === null
+        ? [
+            here.unsure(
+              "the size of the datastore is not known, so migrate can't tell how much space its backup needs",
+              'make sure that twice the size of /var/lib/rancher/k3s/server/db is free',
+            ),
+          ]
+        : []),
+      ...host.disks.flatMap((disk) => {
+        const limitBytes = evictionBytes(facts, node, disk)
+        const lackingBytes = neededBytes + limitBytes - disk.freeBytes
+        if (lackingBytes <= 0) return []
+        return here.blocks(
+          `${disk.path} has ${inMiB(disk.freeBytes)} free and needs ${inMiB(neededBytes)} for Cilium's images${forBackup ? " and the datastore's backup" : ''}${limitBytes > 0 ? `. Another ${inMiB(limitBytes)} must stay free, or the kubelet evicts pods` : ''}`,
+          `free some space on ${disk.path}: ${Math.ceil(lackingBytes / MiB)} MiB or more`,
+        )
+      }),
+    ]
+  })
+  return orFine(found, check, "there is space for Cilium's images and the datastore's backup")
+}
+
+/** Every node knows the names of the others, without the cluster's own DNS. */
+export function namesResolve(facts: Facts): Finding[] {
+  const check = about('node-names', 'every node can resolve the names of all nodes')
+  const found = Object.values(facts.nodes).flatMap(({ name: node, host }) => {
+    const names = Object.keys(host.resolves).filter((name) => host.resolves[name] === null)
+    if (names.length === 0) return []
+    return check
+      .on(node)
+      .warns(
+        `${firstFew(names)} ${names.length === 1 ? 'does' : 'do'} not resolve`,
+        'if your programs use the names of nodes, add them to /etc/hosts. K3s and Cilium use addresses',
+      )
+  })
+  return orFine(found, check, 'all names resolve on all nodes')
+}
+
+const upgraders =
+  /^(apt-daily-upgrade|dnf-automatic|dnf-automatic-install|dnf5-automatic|transactional-update|rpm-ostreed-automatic|update-engine|zincati|locksmithd|nixos-upgrade)\./
+
+/** An upgrade of systemd, the kernel or iptables would restart the network or the node during the run. */
+export function noAutomaticUpgrades(facts: Facts): Finding[] {
+  return [...upgradersInCluster(facts), ...upgradersOnNodes(facts)]
+}
+
+const noUpgrade = about('automatic-upgrades', 'no automatic upgrade can start during the run')
+
+/** Programs in pods that add, remove or reboot nodes, or restart K3s with another version, and how to pause them. */
+const inCluster: readonly { name: RegExp; does: string; pause: (namespace: string, workload: string) => string }[] = [
+  {
+    name: /^kured(-|$)/,
+    does: 'reboots nodes by itself',
+    pause: (namespace, workload) =>
+      `kubectl -n ${namespace} annotate ${workload} weave.works/kured-node-lock='{"nodeID":"manual"}'`,
+  },
+  {
+    name: /^system-upgrade-controller(-|$)/,
+    does: 'restarts K3s with a new version by itself',
+    pause: (namespace) => `kubectl -n ${namespace} scale deployment system-upgrade-controller --replicas=0`,
+  },
+  {
+    name: /(^|-)(cluster-autoscaler|karpenter)(-|$)/,
+    does: 'adds and removes nodes by itself',
+    pause: (namespace, workload) => `kubectl -n ${namespace} scale ${workload} --replicas=0`,
+  },
+]
+
+function upgradersInCluster({ kube }: Facts): Finding[] {
+  return inCluster.flatMap(({ name, does, pause }) => {
+    const pod = kube.pods.find((one) => name.test(one.name) && one.phase === 'Running')
+    if (pod === undefined) return []
+    return noUpgrade.warns(
+      `${pod.namespace}/${pod.name} ${does}`,
+      `pause that program until the run is done: ${pause(pod.namespace, workloadForKubectl(pod))}`,
+    )
+  })
+}
+
+function upgradersOnNodes(facts: Facts): Finding[] {
+  return onEachNode(facts, 'upkeep', noUpgrade, ({ units, aptInstalls }, here) => {
+    const active = Object.entries(units)
+      .filter(([unit, state]) => upgraders.test(unit) && state === 'active')
+      .map(([unit]) => unit)
+      // apt's timer is active on every Debian. A setting decides whether it installs anything.
+      .filter((unit) => unit !== 'apt-daily-upgrade.timer' || aptInstalls !== false)
+    return active.length === 0
+      ? here.fine('automatic upgrades are off')
+      : here.warns(
+          `${active.join(' and ')} ${active.length === 1 ? 'is' : 'are'} active, and can start an upgrade during the run`,
+          `stop automatic upgrades until the run is done: systemctl stop ${active.join(' ')}`,
+        )
+  })
+}
+
+const configurationManagers = [
+  'rancher-system-agent.service',
+  'puppet.service',
+  'chef-client.service',
+  'chef-client.timer',
+  'salt-minion.service',
+]
+
+/** They write K3s' files, firewall rules or sysctls back, and may restart K3s. */
+export function filesLeftAlone(facts: Facts): Finding[] {
+  const check = about('configuration-manager', "no configuration manager writes the nodes' files during the run")
+  return onEachNode(facts, 'upkeep', check, ({ units }, here, { name }) => {
+    if (configurationManagers.some((unit) => units[unit] === undefined))
+      return here.unsure(`the saved facts of ${name} lack some configuration managers`, readAgain)
+    const active = configurationManagers.filter((unit) => units[unit] === 'active')
+    return active.length === 0
+      ? here.fine('none is active')
+      : here.warns(
+          `${active.join(' and ')} can overwrite K3s' files and restart K3s on ${name}`,
+          `stop that program until the run is done: systemctl stop ${active.join(' ')}. Before you start it again, give it the K3s flags that the run has set`,
+        )
+  })
+}
+
+const settings = ['ManageForeignRoutes', 'ManageForeignRoutingPolicyRules']
+
+/**
+ * When systemd-networkd restarts, it removes routes and rules that it did not make. Nodes became unreachable that way
+ * (cilium#18706).
+ */
+export function networkdKeepsRoutes(facts: Facts): Finding[] {
+  const check = about('networkd-routes', 'systemd-networkd does not remove routes of other programs')
+  return onEachNode(facts, 'upkeep', check, ({ networkd }, here, { host }) => {
+    const state = host.services['systemd-networkd']
+    if (state !== 'active') return here.fine(`systemd-networkd is ${state ?? 'not installed'}`)
+    const managed = settings.filter((key) => !/^(no|false|0|off)$/i.test(networkd[key] ?? 'yes'))
+    return managed.length === 0
+      ? here.fine(`${settings.join(' and ')} are off`)
+      : here.warns(
+          `systemd-networkd runs with ${managed.map((key) => `${key}=yes`).join(' and ')}. When systemd-networkd restarts, as after an upgrade or "netplan apply", it removes Cilium's routes`,
+          `set ${managed.map((key) => `${key}=no`).join(' and ')} under [Network] in /etc/systemd/networkd.conf.d/cilium.conf`,
+        )
+  })
+}
+
+/** The script rewrites every iptables table, and with Cilium's interfaces in place that can cut the host off (k3s#7618). */
+export function killallUnused(facts: Facts): Finding[] {
+  const check = about('killall-called', 'nothing on the nodes calls k3s-killall.sh')
+  return onEachNode(facts, 'upkeep', check, ({ killing }, here) => {
+    if (killing === undefined) return null
+    return killing.length === 0
+      ? here.fine('no unit, script or cron job in the usual places calls k3s-killall.sh')
+      : here.warns(
+          `${firstFew(killing)} runs k3s-killall.sh. With Cilium, that script can cut the node off the network`,
+          "make that file remove Cilium's interfaces before it calls k3s-killall.sh: docs/after-the-move.md#stop-or-remove-a-node",
+        )
+  })
+}

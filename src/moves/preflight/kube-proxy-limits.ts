@@ -1,0 +1,266 @@
+/**
+ * The limitations of Cilium without kube-proxy, held against this cluster. Pure. docs/values.md#without-kube-proxy
+ * lists them, with those that other checks cover.
+ */
+
+import semver from 'semver'
+import { balancesNodePortsAtClient } from '../../cluster/cilium/release-table.ts'
+import { serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { needsPacketServices, packetServiceUsers } from '../../cluster/pods/packet-services.ts'
+import { blocksOf } from '../../cluster/policies/ends.ts'
+import { guardedDoors } from '../../cluster/policies/node-ports.ts'
+import { balancesInPods } from '../../cluster/values/datapath.ts'
+import { devicesOf } from '../../cluster/values/devices.ts'
+import { isNative, returnsDirectly } from '../../cluster/values/ends.ts'
+import { nodePortsFit } from '../../cluster/values/node-ports.ts'
+import { isOn, type Values } from '../../cluster/values/paths.ts'
+import { valueAt } from '../../cluster/values/value-checks.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { isDualStack } from '../../model/facts/ipv6.ts'
+import { announcements } from '../../model/steps/announcements.ts'
+import { about, firstFew, namesOf, orFine, unlessUnused } from '../../model/steps/finding.ts'
+import { isCeph } from './pod-checks.ts'
+
+const check = about('limits-without-kube-proxy', 'no limitation of Cilium without kube-proxy applies')
+
+type Limit = (facts: Facts, values: Values, version: string) => Finding | null
+
+const named = (those: readonly { namespace?: string; name: string }[]): string =>
+  firstFew(those.map(({ namespace, name }) => (namespace === undefined ? name : `${namespace}/${name}`)))
+
+const servicesInPackets: Limit = (facts, values) => {
+  const users = packetServiceUsers(facts)
+  if (users.length === 0 || isOn(values, 'socketLB.hostNamespaceOnly')) return null
+  return check[needsPacketServices(facts) ? 'blocks' : 'warns'](
+    `without socketLB.hostNamespaceOnly, Services can fail for ${users.join(', ')}`,
+    "write socketLB.hostNamespaceOnly: true in Cilium's values",
+  )
+}
+
+const sctp: Limit = ({ kube }, values) => {
+  const isEnabled = isOn(values, 'sctp.enabled')
+  const broken = kube.services.filter(({ ports }) =>
+    ports.some(
+      ({ protocol, port, targetPort, nodePort }) =>
+        protocol === 'SCTP' && (!isEnabled || nodePort !== null || targetPort !== port),
+    ),
+  )
+  if (broken.length === 0) return null
+  return check.blocks(
+    `Cilium serves SCTP only with sctp.enabled, and never translates SCTP ports: ${named(broken)}`,
+    'write sctp.enabled: true, and give these Services no NodePort and a targetPort that is the number of their port. Or keep kube-proxy',
+  )
+}
+
+const loopbackHostPorts: Limit = ({ kube }) => {
+  const pods = kube.pods.filter(
+    ({ hostNetwork, containerPorts = [] }) =>
+      !hostNetwork && containerPorts.some(({ hostIp }) => hostIp?.startsWith('127.')),
+  )
+  if (pods.length === 0) return null
+  return check.warns(
+    `Cilium does not support host ports with a hostIP on loopback: ${named(pods)}`,
+    'test these host ports after the run. If they fail, let their clients on the node use a Service',
+  )
+}
+
+/** kube-proxy and portmap can do that only for IPv4. */
+const ipv6Loopback: Limit = ({ kube }) => {
+  const open = [
+    ...kube.services.filter(({ clusterIp6, ports }) => clusterIp6 && ports.some(({ nodePort }) => nodePort !== null)),
+    ...kube.pods.filter(({ hostNetwork, hostPorts }) => !hostNetwork && hostPorts.length > 0),
+  ]
+  if (!isDualStack(kube) || open.length === 0) return null
+  return check.notes(
+    `NodePorts and host ports will answer programs on the node at ::1, as they do at 127.0.0.1: ${named(open)}`,
+    'nothing to do, unless a program on a node expects these ports to be closed at ::1',
+  )
+}
+
+/** Linux 5.8 lets Cilium tell a program that its peer is the Service. Red Hat's kernels have that under an older number. */
+const cephPeers: Limit = ({ nodes, obstacles }) => {
+  if (!obstacles?.volumes.some(({ kind }) => isCeph(kind))) return null
+  const old = Object.values(nodes).filter(({ host }) => semver.satisfies(semver.coerce(host.kernel) ?? '', '<5.8'))
+  if (old.length === 0) return null
+  return check.warns(
+    `Ceph refuses monitors behind a Service unless the kernel has eBPF hooks for getpeername. The kernel of ${named(old)} may be too old`,
+    'update to Linux 5.8 or later first',
+  )
+}
+
+const staleUdpSockets: Limit = ({ nodes }, values) => {
+  const lacking = Object.values(nodes).filter(({ kernel }) => kernel?.endsSockets === false)
+  if (lacking.length === 0) return null
+  const whose = isOn(values, 'socketLB.hostNamespaceOnly') ? 'of the node and of hostNetwork pods' : 'of pods'
+  return check.warns(
+    `the kernel of ${named(lacking)} can't close sockets on Cilium's behalf. Connected UDP sockets ${whose} keep sending to a Service's pod after it is gone`,
+    'use a kernel with CONFIG_INET_DIAG, CONFIG_INET_UDP_DIAG and CONFIG_INET_DIAG_DESTROY, or restart UDP clients when they hang',
+  )
+}
+
+const neighbours: Limit = ({ nodes }, values) => {
+  const usesXdp = (valueAt(values, 'loadBalancer.acceleration') ?? 'disabled') !== 'disabled'
+  if (!usesXdp && !isOn(values, 'l2NeighDiscovery.enabled')) return null
+  const several = Object.values(nodes).filter((node) => devicesOf(node, values).length > 1)
+  if (several.length === 0) return null
+  return check.warns(
+    `Cilium has several devices on ${named(several)}. Cilium's neighbour discovery may not notice when these devices change`,
+    "restart a node's Cilium agent after you add or remove an interface there",
+  )
+}
+
+const twoTranslators: Limit = (_facts, values) =>
+  isOn(values, 'bpf.masquerade') || values.enableIPv4Masquerade === false
+    ? null
+    : check.notes(
+        'iptables masquerades packets while Cilium serves NodePorts. If both choose the same source port, a connection is dropped',
+        'if that happens, write bpf.masquerade: true in a values file, and run migrate again',
+      )
+
+/** Such a client keeps its source, and so the identity of the ipBlock. That does not fit into the tunnel's header. */
+const routedClients: Limit = ({ kube }, values) => {
+  const ranged = kube.policies.filter((policy) => blocksOf(policy).length > 0)
+  if (!isOn(values, 'bpf.masquerade') || isNative(values) || kube.nodes.length === 1 || ranged.length === 0) return null
+  return check.warns(
+    `with eBPF masquerading, an external client that an ipBlock allows may fail to reach a pod's address through another node: ${named(ranged)}`,
+    "if your network has a route to the pods' range, route each node's range to that node. Or leave bpf.masquerade off",
+  )
+}
+
+/** Cilium's programs on sockets leave such an address alone (CVE-2020-8554), and with Local it has no entry for pods. */
+const externalIps: Limit = (facts, values) => {
+  const { kube } = facts
+  const isOfNode = (address: string) => kube.nodes.some(({ internalIp }) => internalIp === address)
+  const forNodes = isOn(values, 'bpf.disableExternalIPMitigation')
+  const lost = kube.services.filter(
+    ({ externalIps = [], localOnly }) => !externalIps.every(isOfNode) && (localOnly || !forNodes),
+  )
+  if (lost.length === 0) return null
+  const forPods =
+    balancesInPods(values) && !forNodes ? 'Without socketLB.hostNamespaceOnly' : 'With externalTrafficPolicy: Local'
+  return unlessUnused(
+    facts,
+    ({ client, via }) => client.kind !== 'network' && via === 'external-address',
+    check.harms(
+      namesOf('external-ip', lost.map(namespacedName)),
+      `${announcements['external-ips']}. So nodes will reach these externalIPs only if your network routes the addresses back to a node. ${forPods}, the same applies to pods: ${named(lost)}`,
+      "let these clients use the Service's ClusterIP. For a Service without externalTrafficPolicy: Local, bpf.disableExternalIPMitigation: true restores kube-proxy's behaviour",
+    ),
+  )
+}
+
+/** Cilium chooses the pod when the node's program connects, so the packet never visits the node that it called. */
+const nodePortsOfOthers: Limit = (facts) => {
+  const guarded = guardedDoors(facts)
+  const opened = facts.kube.services.filter(
+    (one) => one.ports.some(({ nodePort }) => nodePort !== null) && (one.localOnly || guarded.includes(named([one]))),
+  )
+  if (opened.length === 0 || facts.kube.nodes.length === 1) return null
+  return check.notes(
+    `a node will reach its own pods through the NodePorts of other nodes, although externalTrafficPolicy: Local or a policy refuses that today: ${named(opened)}`,
+    'nothing to do, unless a check on a node expects that refusal. A node can always reach its own pods',
+  )
+}
+
+/** With DSR, at a pod's socket, and always in newer releases, Cilium chooses the pod on the client's node. */
+const podsAtNodePorts: Limit = (facts, values, version) => {
+  const { kube } = facts
+  const doors = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort !== null))
+  const isOnClientsNode = returnsDirectly(values) || balancesInPods(values) || balancesNodePortsAtClient(version)
+  if (!isOnClientsNode || doors.length === 0) return null
+  const mayRefuse =
+    doors.some(({ localOnly }) => localOnly) ||
+    guardedDoors(facts).length > 0 ||
+    kube.policies.some(({ spec }) => spec.policyTypes?.includes('Egress'))
+  return check[mayRefuse ? 'warns' : 'notes'](
+    `pods will reach the NodePorts of other nodes as they reach the Service itself, although externalTrafficPolicy: Local or a policy refuses that today: ${named(doors)}`,
+    "check that you do not rely on that refusal. Policies must then allow the client pod and the Service's pod, not a node's address",
+  )
+}
+
+/** Cilium turns such a connection into one to the pod's own address, which never leaves the pod. */
+const podsAtThemselves: Limit = ({ kube }, values) => {
+  if (!balancesInPods(values) || kube.policies.length === 0) return null
+  return check.notes(
+    'a pod will reach itself through a Service or a host port, even if its policies refuse that today',
+    'nothing to do: a pod can always reach its own address',
+  )
+}
+
+/** The node that passes a datagram on adds eight bytes to it. `hybrid` does that only for TCP. */
+const largeDatagrams: Limit = ({ kube }, values) => {
+  const doors = kube.services.filter(
+    ({ ports, localOnly, addresses = [] }) =>
+      !localOnly &&
+      ports.some(({ protocol, nodePort }) => protocol === 'UDP' && (nodePort !== null || addresses.length > 0)),
+  )
+  if (valueAt(values, 'loadBalancer.mode') !== 'dsr' || doors.length === 0) return null
+  return check.warns(
+    `with direct server return (DSR), UDP packets from outside that fill the MTU or are fragmented get lost on their way to another node: ${named(doors)}`,
+    'write loadBalancer.mode: hybrid, or set externalTrafficPolicy: Local',
+  )
+}
+
+const outerBalancers = "load balancers that check kube-proxy's port 10256"
+
+/** One finding for all, because every cluster gets it. */
+function unseen(facts: Facts, values: Values): Finding[] {
+  // A cluster that serves its own LoadBalancer addresses needs no load balancer in front of it.
+  const balancesItself = serviceLbRuns(facts) || isOn(values, 'l2announcements.enabled')
+  const all: readonly [isLost: boolean, who: string, value: string][] = [
+    [
+      !isOn(values, 'bpf.lbExternalClusterIP'),
+      'machines or containers outside the cluster that reach ClusterIPs through a node',
+      'bpf.lbExternalClusterIP: true',
+    ],
+    [
+      !isOn(values, 'socketLB.hostNamespaceOnly'),
+      'pods that forward packets of others to Services, such as a VPN server',
+      'socketLB.hostNamespaceOnly: true',
+    ],
+    [
+      !values.kubeProxyReplacementHealthzBindAddr,
+      outerBalancers,
+      'kubeProxyReplacementHealthzBindAddr: 0.0.0.0:10256, once kube-proxy is gone',
+    ],
+    [returnsDirectly(values), 'clients that use TCP Fast Open', 'loadBalancer.mode: snat'],
+  ]
+  const lost = all.filter(([isLost]) => isLost)
+  const isUnlikely = balancesItself && lost.every(([, who]) => who === outerBalancers)
+  if (lost.length === 0) return []
+  return [
+    about('kube-proxy-users', 'all clients can do without kube-proxy')[isUnlikely ? 'notes' : 'unsure'](
+      `migrate can't see whether you have these clients, and they would stop working: ${lost.map(([, who]) => who).join('; ')}`,
+      `if you have such clients, write the matching value in Cilium's values (in the same order): ${lost.map(([, , value]) => value).join('; ')}`,
+    ),
+  ]
+}
+
+const limits = [
+  servicesInPackets,
+  sctp,
+  loopbackHostPorts,
+  ipv6Loopback,
+  cephPeers,
+  staleUdpSockets,
+  neighbours,
+  twoTranslators,
+  routedClients,
+  externalIps,
+  nodePortsOfOthers,
+  podsAtNodePorts,
+  podsAtThemselves,
+  largeDatagrams,
+]
+
+/** @param values those with which Cilium will serve Services */
+export function limitsWithoutKubeProxy(facts: Facts, values: Values, version: string): Finding[] {
+  const found = limits.flatMap((limit) => limit(facts, values, version) ?? [])
+  return [
+    ...nodePortsFit(facts, values),
+    ...orFine(found, check, 'migrate found no client that needs kube-proxy'),
+    ...unseen(facts, values),
+  ]
+}

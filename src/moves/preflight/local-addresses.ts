@@ -1,0 +1,108 @@
+/** What Cilium changes at the external addresses of Services, mostly with externalTrafficPolicy: Local: docs/traffic.md. Pure. */
+
+import { podsBehind } from '../../access/kube/services.ts'
+import {
+  patchesLeavingBalancers,
+  servesBalancersBesideKubeProxy,
+  tellsHostPortFromBalancer,
+} from '../../cluster/cilium/release-table.ts'
+import { kubeProxyRuns, serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { guardedDoors } from '../../cluster/policies/node-ports.ts'
+import { servicesAtNodes } from '../../cluster/values/node-addresses.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { CiliumSettings } from '../../inventory/schema.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { announcements } from '../../model/steps/announcements.ts'
+import { about, firstFew, namesOf, orFine, readAgain, unlessUnused } from '../../model/steps/finding.ts'
+
+type Service = Facts['kube']['services'][number]
+
+const named = (services: readonly Service[]) => firstFew(services.map(({ namespace, name }) => `${namespace}/${name}`))
+
+export const localAddressNames = (services: readonly Service[]): string[] =>
+  namesOf('local-address', services.map(namespacedName))
+
+export function lacksPodOnSomeNode({ kube }: Facts, service: Service): boolean {
+  const served = new Set(podsBehind(kube.pods, service).map(({ node }) => node))
+  return kube.nodes.length > 1 && kube.nodes.some(({ name }) => !served.has(name))
+}
+
+/** For a Cilium on K3s' own pod range. With another range, `localServices` says more. */
+export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Finding[] {
+  const check = about('external-addresses', 'pods reach the external addresses of Services')
+  const { services, nodes } = facts.kube
+  if (services.some(({ localOnly }) => localOnly === undefined))
+    return [check.unsure('the saved facts do not say which Services have externalTrafficPolicy: Local', readAgain)]
+  const local = services.filter(({ localOnly }) => localOnly && nodes.length > 1)
+  const balanced = local.filter(({ type }) => type === 'LoadBalancer')
+  // These releases then take a pod for a client outside.
+  const hasFault =
+    servesBalancersBesideKubeProxy(cilium.version) && !cilium.kubeProxyReplacement && kubeProxyRuns(facts)
+  const warn = (some: readonly Service[], detail: (names: string) => string, fix: string) =>
+    some.length === 0 ? [] : [check.warns(detail(named(some)), fix)]
+  const harm = (all: readonly Service[], detail: (names: string) => string, fix: string) => {
+    const some = all.filter((one) => lacksPodOnSomeNode(facts, one))
+    return some.length === 0 ? [] : [check.harms(localAddressNames(some), detail(named(some)), fix)]
+  }
+  const ofPods = [
+    ...harm(
+      hasFault ? balanced : [],
+      (names) =>
+        `with Cilium ${cilium.version} beside kube-proxy, ${announcements['local-addresses']} (load balancer addresses, cilium#47204): ${names}. Single sign-on and cert-manager's self-check call such addresses`,
+      `set cilium.version in the inventory to ${patchesLeavingBalancers} or a later patch release, or run a pod of each of these Services on every node`,
+    ),
+    ...harm(
+      local.filter(({ externalIps }) => externalIps !== undefined),
+      (names) => `on Cilium, ${announcements['local-addresses']} (externalIPs): ${names}`,
+      "let pods use the Service's own name, or run a pod of each of these Services on every node",
+    ),
+  ]
+  const found = [
+    ...ofPods.map((one) =>
+      unlessUnused(facts, ({ client, via }) => client.kind === 'workload' && via === 'external-address', one),
+    ),
+    ...warn(
+      serviceLbRuns(facts) ? balanced.filter(({ ports }) => ports.some(({ protocol }) => protocol === 'UDP')) : [],
+      (names) =>
+        `ServiceLB can lose large UDP packets on a node that runs no pod of a Service with externalTrafficPolicy: Local: ${names}`,
+      'let clients use only the addresses that the Service publishes',
+    ),
+  ]
+  return orFine(
+    found,
+    check,
+    `Services with externalTrafficPolicy: Local: ${services.filter(({ localOnly }) => localOnly).length}`,
+  )
+}
+
+/**
+ * Without kube-proxy, ServiceLB's host port and the Service's address are one entry for Cilium, and the last one written wins.
+ * @param isReplaced a later stage of this plan replaces ServiceLB
+ */
+export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings, isReplaced = false): Finding[] {
+  const { services, policies, cilium: installed } = facts.kube
+  const version = installed.chart?.version ?? cilium.version
+  if (!serviceLbRuns(facts) || tellsHostPortFromBalancer(version)) return []
+  const [atNodes, guarded] = [servicesAtNodes(facts), guardedDoors(facts)]
+  const limitsEgress = policies.some(({ spec }) => spec.egress.length > 0)
+  const harmed = services.filter(
+    (one) =>
+      atNodes.includes(named([one])) &&
+      (one.localOnly ||
+        limitsEgress ||
+        guarded.includes(named([one])) ||
+        one.ports.some(({ protocol }) => protocol === 'UDP')),
+  )
+  if (harmed.length === 0) return []
+  const here = about('servicelb-bypassed', 'clients of ServiceLB reach their Service directly')
+  const detail = `without kube-proxy, Cilium ${version} may send clients through ServiceLB's pod, after any restart of an agent (cilium#44730). Then policies, and Services with externalTrafficPolicy: Local, see that pod as the client, and large UDP packets are lost: ${named(harmed)}`
+  return [
+    isReplaced
+      ? here.notes(`${detail}. That ends with the stage addresses, which replaces ServiceLB`)
+      : here.warns(
+          detail,
+          `keep kube-proxy until you have Cilium ${tellsHostPortFromBalancer.first}, or let Cilium take the addresses over: docs/load-balancer.md`,
+        ),
+  ]
+}

@@ -1,0 +1,287 @@
+import { ciliumPodRange, ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
+import { nftRulesForFlannel } from '../../cluster/firewall/idle-rules.ts'
+import { isFor, type Packet } from '../../cluster/firewall/managers.ts'
+import { flannelBridge, isFlannelTunnel } from '../../cluster/flannel/names.ts'
+import { backendOf, backends } from '../../cluster/flannel/network.ts'
+import { commandOn, installAdvice } from '../../cluster/host/programs.ts'
+import { rulesetNames } from '../../cluster/netfilter/facts.ts'
+import {
+  chainsOf,
+  parse,
+  type Rule,
+  type Ruleset,
+  rulesOf,
+  type Table,
+  tablesOf,
+  targetOf,
+  wordsOf,
+} from '../../cluster/netfilter/ruleset.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Move } from '../../inventory/move.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { about, firstFew, orFine } from '../../model/steps/finding.ts'
+
+const kubernetesChain = /^(KUBE-|CNI-|FLANNEL-|CILIUM_)/
+export const isKubernetesChain = (name: string): boolean => kubernetesChain.test(name)
+const kubernetesText = /kube-router|flanneld|KUBE-|CNI-HOSTPORT|cilium/i
+/** Rules of old flannel versions, which have no comment. */
+const oldFlannelRule = /^-A (FORWARD|POSTROUTING) (! )?-[sd] \S+ ((! )?-d \S+ )?-j (ACCEPT|RETURN|MASQUERADE)/
+
+/** Whether a rule is neither from Kubernetes nor from its network. */
+export const isForeign = ({ chain, text }: Rule): boolean =>
+  !kubernetesChain.test(chain) && !kubernetesText.test(text) && !oldFlannelRule.test(text)
+
+/** Whether a rule names flannel's interfaces, or a part of today's pod range that does not include Cilium's. */
+function namesFlannel(rule: Rule, clusterCidrs: readonly string[], podCidr: string): boolean {
+  if (!isForeign(rule) || isKubernetesChain(targetOf(rule) ?? '')) return false
+  const overlaps = (word: string) => clusterCidrs.some((cidr) => isInCidr(word, cidr) || isInCidr(cidr, word))
+  return wordsOf(rule).some(
+    (word) =>
+      word === flannelBridge ||
+      (isFlannelTunnel(word) && !word.includes(' ')) ||
+      (overlaps(word) && !isInCidr(podCidr, word)),
+  )
+}
+
+/** A rule's text without the way in which it names pods: the same for `-i cni0`, `-i lxc+` and `-s` with their range. */
+function forAnyPod(rule: Rule, ranges: readonly string[]): string {
+  const sides = new Set<string>()
+  const rest = wordsOf(rule)
+    .join(' ')
+    .replace(/(! )?-([iosd]) (\S+) /g, (match, not = '', option, value) => {
+      if (!ranges.includes(value) && !/^(cni0$|flannel[.-]|lxc|cilium(?!_wg))/.test(value)) return match
+      sides.add(`${not}${'is'.includes(option) ? 'from' : 'to'}`)
+      return ''
+    })
+  return `${rule.chain} ${[...sides].sort()} ${rest}`
+}
+
+/**
+ * Rules that someone wrote for flannel's interfaces or today's pod range have no effect on Cilium's. And if FORWARD drops by default, packets may depend on
+ * kube-router's ACCEPT rules, which are removed (k3s#7203).
+ */
+export function foreignRules(facts: Facts, move: Move): Finding[] {
+  const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
+  const clusterCidrs = (server?.k3s.flags['cluster-cidr']?.value ?? '').split(',').filter((cidr) => cidr !== '')
+  const ranges = clusterCidrs.join(' and ')
+  const isKept = move.kind === 'in-place'
+  const podCidr = ciliumPodRange(facts, move)
+  const [podRanges, backend] = [ciliumPodRanges(facts, move), backendOf(facts)]
+  const goesAway = isKept ? [flannelBridge, backends[backend].links?.[0] ?? []].flat().join(' or ') : ranges
+  const interfaces = `lxc+, cilium_host${backend === 'host-gw' ? '' : ' and cilium_vxlan'}`
+  const check = about('foreign-rules', 'other firewall rules do not depend on flannel or kube-router')
+  const found = Object.values(facts.nodes).flatMap((node) => {
+    const { name, netfilter } = node
+    const here = check.on(name)
+    const native = nftRulesForFlannel(node, isKept ? [] : clusterCidrs, podRanges)
+    return [
+      ...rulesetNames.flatMap((ruleset) => {
+        const text = netfilter.rulesets[ruleset]
+        if (!text) return []
+        const parsed = parse(text, `${name}: ${ruleset}`)
+        const named = tablesOf(parsed).flatMap((table) => {
+          const foreign = rulesOf(table).filter(isForeign)
+          const ofFlannel = (rule: Rule) => namesFlannel(rule, isKept ? [] : clusterCidrs, podCidr)
+          const ofCilium = new Set(foreign.filter((rule) => !ofFlannel(rule)).map((rule) => forAnyPod(rule, podRanges)))
+          return foreign
+            .filter((rule) => ofFlannel(rule) && !ofCilium.has(forAnyPod(rule, clusterCidrs)))
+            .map((rule) => rule.text)
+        })
+        return [
+          ...(named.length === 0
+            ? []
+            : [
+                here.warns(
+                  `${ruleset} has rules for ${isKept ? '' : `today's pod range ${ranges} or `}flannel's interfaces, which will not apply to Cilium's pods: ${firstFew(named)}`,
+                  isKept
+                    ? `add the same rules for the pod range ${clusterCidrs[Number(ruleset.startsWith('ip6'))] ?? ranges}, or for Cilium's interfaces: ${interfaces}`
+                    : `add the same rules for Cilium's pod range ${podCidr}`,
+                ),
+              ]),
+          ...(filterOf(parsed).some((table) => deniesOthers(table, 'FORWARD'))
+            ? [
+                here.warns(
+                  `FORWARD drops by default in ${ruleset}. kube-router's ACCEPT rules will be removed, and Cilium adds its own only for its interfaces (k3s#7203)`,
+                  'if this node also forwards traffic that is not for pods, add rules that accept it',
+                ),
+              ]
+            : []),
+        ]
+      }),
+      ...(native.length === 0
+        ? []
+        : [
+            here.warns(
+              `nftables has rules for flannel's pods, which will not apply to Cilium's: ${firstFew(native)}`,
+              `add the same rules for ${podRanges.join(' and ')}`,
+            ),
+          ]),
+    ]
+  })
+  return orFine(found, check, `no other rule names ${goesAway}, and FORWARD accepts by default`)
+}
+
+/**
+ * iptables cannot print or restore rules that nft itself added to its tables: `ip saddr @blocked drop` would come back as
+ * `drop`, for everyone. The guards and the rollback restore these tables.
+ */
+export function rulesOfIptablesOnly(facts: Facts): Finding[] {
+  const check = about('iptables-restorable', "iptables' tables have only rules that iptables can restore")
+  const found = Object.values(facts.nodes).flatMap(({ name, netfilter: { nativeRules = [] } }) =>
+    nativeRules.length === 0
+      ? []
+      : check
+          .on(name)
+          .blocks(
+            `on ${name}, nft has added rules to iptables' tables. iptables would restore these rules without their conditions: ${firstFew(nativeRules)}`,
+            'move these rules into a table of their own, such as "nft add table inet mine"; migrate never touches such a table',
+          ),
+  )
+  return orFine(found, check, 'yes')
+}
+
+/** The rule sets of a source's family whose INPUT denies by default, each with the advice that adds a rule to it. */
+export function denyingInputs(node: NodeFacts, source: string) {
+  const { name, netfilter, firewall } = node
+  if (firewall?.ufw || firewall?.firewalld) return []
+  return rulesetNames
+    .filter((ruleset) => ruleset.startsWith('ip6') === source.includes(':'))
+    .flatMap((ruleset) =>
+      filterOf(parse(netfilter.rulesets[ruleset] ?? '', `${name}: ${ruleset}`))
+        .filter((table) => deniesOthers(table, 'INPUT'))
+        .map((table) => ({
+          ruleset,
+          rules: rulesFrom(table, 'INPUT'),
+          insert: (matches: string) =>
+            `on ${name}: ${commandOn(node, ruleset.replace('-', 'tables-'))} -I INPUT ${matches} -j ACCEPT. Save the rule with your other rules, so that it survives a reboot`,
+        })),
+    )
+}
+
+const filterOf = (ruleset: Ruleset): Table[] => tablesOf(ruleset).filter(({ name }) => name === 'filter')
+
+const rulesByChain = (table: Table) => Map.groupBy(rulesOf(table), ({ chain }) => chain)
+
+/** Whether a built-in chain denies packets that match no condition: by its policy, or by a rule there or in a chain that it jumps to. */
+function deniesOthers(table: Table, builtIn: string): boolean {
+  const rules = rulesByChain(table)
+  const visited = new Set([builtIn])
+  const path = [(rules.get(builtIn) ?? []).values()]
+  for (let current = path.at(-1); current !== undefined; current = path.at(-1)) {
+    const { value: rule } = current.next()
+    const target = rule === undefined ? 'RETURN' : matchesAll(rule) ? (targetOf(rule) ?? '') : ''
+    if (target === 'ACCEPT') return false
+    if (target === 'DROP' || target === 'REJECT') return true
+    if (target === 'RETURN') path.pop()
+    const jumped = rules.get(target)
+    if (jumped === undefined || visited.has(target) || isKubernetesChain(target)) continue
+    visited.add(target)
+    path.push(jumped.values())
+  }
+  return chainsOf(table).some(({ name, policy }) => name === builtIn && policy === 'DROP')
+}
+
+/** The rules of a chain and of all chains that it jumps to, except those of Kubernetes. */
+function rulesFrom(table: Table, first: string): Rule[] {
+  const rules = rulesByChain(table)
+  const names = new Set([first])
+  // A Set also visits what is added meanwhile.
+  for (const name of names)
+    for (const rule of rules.get(name) ?? []) {
+      const target = targetOf(rule)
+      if (target !== null && !isKubernetesChain(target)) names.add(target)
+    }
+  return [...names].flatMap((name) => rules.get(name) ?? [])
+}
+
+/** Whether a rule may accept a packet. A match that is not read here counts as met. */
+export function mayAccept(rule: Rule, packet: Packet): boolean {
+  const words = wordsOf(rule)
+  const meets = (option: RegExp, isMet: (value: string) => boolean) => {
+    const at = words.findIndex((word) => option.test(word))
+    return at === -1 || isMet(words[at + 1] ?? '') !== (words[at - 1] === '!')
+  }
+  const { source, protocol, device = '' } = packet
+  return (
+    targetOf(rule) === 'ACCEPT' &&
+    meets(/^-s$/, (range) => isInCidr(source, range)) &&
+    meets(/^-i$/, (name) => name === device || (name.endsWith('+') && device.startsWith(name.slice(0, -1)))) &&
+    meets(/^-p$/, (name) => name === protocol) &&
+    meets(/^--dports?$/, (ports) => isFor(ports, packet)) &&
+    meets(/^--(ct)?state$/, (states) => states.includes('UNTRACKED'))
+  )
+}
+
+const kubernetesChainLine = /^:KUBE-|^:FLANNEL-|^:CNI-/m
+
+/** Rules in the nft and the legacy backend both apply, but each program sees only one. */
+export function oneIptablesBackend(facts: Facts): Finding[] {
+  return Object.values(facts.nodes).map((node) => {
+    const { name, netfilter, host } = node
+    const saver = (backend: string) => commandOn(node, `iptables-${backend}-save`)
+    const here = about('iptables-backend', 'only one iptables backend is in use').on(name)
+    const used = rulesetNames.filter((ruleset) => kubernetesChainLine.test(netfilter.rulesets[ruleset] ?? ''))
+    const [backend, second] = new Set(used.map((ruleset) => ruleset.split('-')[1]))
+    if (second !== undefined)
+      return here.warns(
+        `Kubernetes has rules in ${used.join(' and ')}. Some of these rules are left over, but still apply`,
+        "migrate removes the rules of kube-router and flannel from both backends. To remove kube-proxy's old rules too, reboot the node after the run",
+      )
+    if (backend === undefined)
+      return host.commands['iptables-nft-save'] === false && host.commands['iptables-legacy-save'] === false
+        ? here.unknown(
+            'neither the node nor its K3s has iptables-save, so its rules cannot be read',
+            installAdvice(node, ['iptables']),
+          )
+        : here.unsure(
+            'Kubernetes has no rules on this node',
+            `find out why: ${saver('nft')} and ${saver('legacy')} print all rules`,
+          )
+    if (netfilter.defaultBackend !== null && netfilter.defaultBackend !== backend)
+      return here.notes(
+        `K3s uses the ${backend} backend, and the node's own iptables uses ${netfilter.defaultBackend}. So "iptables -S" does not show Kubernetes' rules`,
+        `to see Kubernetes' rules, use ${saver(backend)}. Do not switch the backend during the run`,
+      )
+    const foreign = rulesetNames.filter(
+      (ruleset) => netfilter.rulesets[ruleset] && !used.includes(ruleset) && ruleset.split('-')[1] !== backend,
+    )
+    return foreign.length > 0
+      ? here.warns(
+          `Kubernetes has its rules in ${used.join(' and ')}, and other programs have theirs in ${foreign.join(' and ')}`,
+          'make sure that these other rules are wanted: they apply too',
+        )
+      : here.fine(backend)
+  })
+}
+
+/** kube-proxy in IPVS mode ends this chain with a DROP for all packets (kubernetes pkg/proxy/ipvs). */
+const endsWithDrop = new Set(['KUBE-SOURCE-RANGES-FIREWALL'])
+const verdicts = new Set(['ACCEPT', 'DROP', 'REJECT'])
+
+/** Whether a rule matches every packet: it has nothing but a comment before its target. */
+function matchesAll(rule: Rule): boolean {
+  const words = wordsOf(rule)
+  const end = words.findIndex((word) => word === '-j' || word === '-g')
+  const matches = words.slice(0, Math.max(end, 0))
+  const comment = ['-m', 'comment', '--comment']
+  return matches.length === 0 || (matches.length === 4 && comment.every((word, index) => matches[index] === word))
+}
+
+/**
+ * Kubernetes' rules that accept or drop every packet. Normally, each of them matches only a mark, a state or an address. When another
+ * version of iptables saves and restores the rules, this match can get lost: KUBE-FIREWALL then drops all packets.
+ * @param text the output of iptables-save
+ */
+export function malformedRules(text: string): string[] {
+  return tablesOf(parse(text))
+    .filter((table) => table.name === 'filter')
+    .flatMap(rulesOf)
+    .filter((rule) => rule.chain.startsWith('KUBE-') && !endsWithDrop.has(rule.chain))
+    .filter((rule) => verdicts.has(targetOf(rule) ?? '') && matchesAll(rule))
+    .map((rule) => rule.text)
+}
+
+/** The number of rules in each table. */
+export const ruleCounts = (text: string): Record<string, number> =>
+  Object.fromEntries(tablesOf(parse(text)).map((table) => [table.name, rulesOf(table).length]))

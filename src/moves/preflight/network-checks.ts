@@ -1,0 +1,226 @@
+import { ciliumPodRanges, k3sPodRange } from '../../cluster/cilium/kept-range.ts'
+import {
+  firewallVerdict,
+  openingCommands,
+  type Packet,
+  trustingCommands,
+  type Verdict,
+} from '../../cluster/firewall/managers.ts'
+import { flannelVxlan } from '../../cluster/flannel/names.ts'
+import { backendOf, ipv6PodRange } from '../../cluster/flannel/network.ts'
+import { clusterDevice } from '../../cluster/host/cluster-device.ts'
+import { usesWireguard } from '../../cluster/values/chart/agent-flags.ts'
+import { tunnelPortOf, valuesAsked } from '../../cluster/values/ports.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { type About, about, firstFew, onEachNode, orFine, readAgain } from '../../model/steps/finding.ts'
+import { denyingInputs, mayAccept } from './netfilter-checks.ts'
+import { otherTunnelEnds } from './uplink.ts'
+
+/** From every node, so that the commands for them are the same on each. */
+const fromNodes = ({ kube }: Facts, packet: Omit<Packet, 'source'>): Packet[] =>
+  kube.nodes.map(({ internalIp }) => ({ ...packet, source: internalIp }))
+
+/** A firewall may allow flannel's pod range, as K3s' documentation says, and not Cilium's. Ports between nodes: see portsOpen. */
+export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
+  const check = about('firewall-pods', "the firewall allows Cilium's pods")
+  const ranges = ciliumPodRanges(facts, cilium.move)
+  const toKubelet = (source: string): Packet => ({ source, port: 10250, protocol: 'tcp', device: undefined })
+  return onEachNode(facts, 'firewall', check, ({ ufw, firewalld, silent }, here, node) => {
+    if (silent.length > 0)
+      return here.unknown(
+        `${silent.join(' and ')} is active, but did not list its rules`,
+        `make sure that its rules allow ${ranges.join(' and ')}`,
+      )
+    const active = [...(ufw ? ['ufw'] : []), ...(firewalld ? ['firewalld'] : [])].join(' and ')
+    if (active === '') return here.fine('neither ufw nor firewalld is active')
+    const allows = (range: string) => firewallVerdict(node, toKubelet(range)) === 'open'
+    const reload = about('firewall-reload', 'no firewall is reloaded during the run')
+      .on(node.name)
+      .warns(
+        `${active} is active. A reload of the firewall deletes or reorders the rules of Cilium and kube-proxy`,
+        "change the firewall's rules before the run, and do not reload the firewall until the run is done",
+      )
+    const closed = ranges.filter((range) => !allows(range))
+    if (closed.length === 0) return [here.fine(`${active} allows ${ranges.join(' and ')}`), reload]
+    const [today, command] = [k3sPodRange(facts), trustingCommands(node, closed.map(toKubelet))]
+    return [
+      allows(today)
+        ? here.blocks(`${active} allows ${today}, but not ${closed.join(' and ')}`, command)
+        : here.warns(
+            `${active} has no rule that allows ${closed.join(' or ')}. Pods may not reach the API and the kubelet of their node`,
+            command,
+          ),
+      reload,
+    ]
+  })
+}
+
+type Path = NonNullable<Facts['paths']>[number]
+
+const nameOf = ({ protocol, port }: Path) => (protocol === 'icmp' ? 'ICMP echo' : `${port}/${protocol}`)
+
+/** Cilium works without its health checks. Without the other ports, pods on different nodes cannot connect. */
+const isVital = ({ protocol, port, what }: Path) => protocol !== 'icmp' && port !== 4240 && what !== 'Hubble'
+
+/** If a program listens there, `refused` comes from a firewall. If none does, it comes from the node, which was reached. */
+const isThrough = ({ outcome, listening }: Path) => outcome === 'open' || (outcome === 'refused' && !listening)
+
+/** What the firewall of a path's destination does with it. */
+function verdictOn(facts: Facts, { from, to, port, protocol }: Path): Verdict {
+  const source = facts.kube.nodes.find(({ name }) => name === from)?.internalIp ?? ''
+  return firewallVerdict(facts.nodes[to], { source, port, protocol, device: clusterDevice(facts, to)?.name })
+}
+
+function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
+  const [first] = paths
+  if (!first) return []
+  const here = about('ports-open', `${nameOf(first)} is open between the nodes (${what})`)
+  const ends = ({ from, to }: Path) => `${from} to ${to}`
+  const open = `allow ${nameOf(first)} from the other nodes, on every node and in every firewall between them`
+  const worst = isVital(first) ? here.unknown : here.unsure
+  const failed = paths.filter((path) => !isThrough(path))
+  const {
+    own = [],
+    closed = [],
+    untried = [],
+  } = Object.groupBy(failed, (path) => {
+    if (path.protocol !== 'icmp' && verdictOn(facts, path) === 'closed') return 'own'
+    return path.outcome === 'not-tried' ? 'untried' : 'closed'
+  })
+  const findings = Object.values(facts.nodes)
+    .filter(({ name }) => own.some(({ to }) => to === name))
+    .map((node) => {
+      const { port, protocol } = first
+      const packets = fromNodes(facts, { port, protocol, device: clusterDevice(facts, node.name)?.name })
+      const found = here.on(node.name)[isVital(first) ? 'blocks' : 'warns']
+      return found(`the node's own firewall closes ${nameOf(first)}`, openingCommands(node, packets))
+    })
+  if (closed.length > 0) {
+    const found = `${closed.length} of ${paths.length} connections to ${nameOf(first)} failed: ${firstFew(closed.map((path) => `${ends(path)} (${path.outcome})`))}`
+    findings.push(isVital(first) ? here.blocks(found, open) : here.warns(found, open))
+  }
+  for (const [why, those] of Map.groupBy(untried, (path) => path.why ?? '')) {
+    const found = `${nameOf(first)} was not tested: ${firstFew(those.map(ends))}: ${why}`
+    findings.push(otherEvidence(here, first, found, those, facts) ?? worst(found, open))
+  }
+  return findings.length > 0 ? findings : [here.fine(`all ${paths.length} connections worked`)]
+}
+
+/** For a port that could not be tried: a tunnel that uses it today, or the nodes' firewall rules. */
+function otherEvidence(
+  here: About,
+  { protocol, port }: Path,
+  found: string,
+  those: readonly Path[],
+  facts: Facts,
+): Finding | null {
+  const carries = (link: string) => protocol === 'udp' && those.every(({ to }) => usesPort(facts, to, link, port))
+  if (carries(flannelVxlan)) return here.fine('flannel uses this port today')
+  if (carries('cilium_vxlan')) return here.fine("Cilium's tunnel uses this port already")
+  if (protocol === 'icmp') return null
+  const byRules = those.map((path) => verdictOn(facts, path))
+  return byRules.every((verdict) => verdict === 'open')
+    ? here.unsure(
+        `${found}. The nodes' own firewalls allow this port`,
+        'if there is a firewall between the nodes, make sure that it allows this port',
+      )
+    : null
+}
+
+const usesPort = (facts: Facts, node: string, name: string, port: number) =>
+  facts.nodes[node]?.network.links.some((link) => link.name === name && link.up && link.vxlanPort === port) === true
+
+/** Every port between the nodes that K3s uses and Cilium will use. Each was tried. */
+export function portsOpen(facts: Facts, ofValues: readonly Path[] = []): Finding[] {
+  const check = about('ports-open', 'the ports between the nodes are open')
+  if (Object.keys(facts.nodes).length === 1) return [check.fine('there is only one node')]
+  // sameUplink blocks with the true reason: these paths were never meant to work.
+  if (otherTunnelEnds(facts).length > 0) return []
+  if (facts.paths === undefined) return [check.unknown('the saved facts lack "paths"', readAgain)]
+  const among = [...new Set([...facts.paths, ...ofValues])].filter(({ to }) => facts.nodes[to] !== undefined)
+  const groups = Map.groupBy(among, (path) => `${path.what} ${path.protocol} ${path.port}`)
+  return [...groups.values()].flatMap((paths) => judge(paths[0]?.what ?? '', paths, facts))
+}
+
+/**
+ * With WireGuard, the tunnel's packets arrive once more, on an interface that does not exist yet. So only the rules can tell.
+ * Where they can't, the step `proved` does.
+ */
+export function tunnelOpenInWireguard(facts: Facts, { cilium }: Inventory): Finding[] {
+  const backend = backendOf(facts)
+  const later = usesWireguard(valuesAsked(cilium)) ? tunnelPortOf(cilium, backend) : undefined
+  const port = backend === 'wireguard-native' ? cilium.tunnelPort : later
+  if (port === undefined) return []
+  const device = 'cilium_wg0'
+  const all = fromNodes(facts, { port, protocol: 'udp', device })
+  return Object.values(facts.nodes).flatMap((node) => {
+    const here = about('ports-open', `${port}/udp is open on cilium_wg0 (Cilium's tunnel)`).on(node.name)
+    const packets = all.filter((_, at) => facts.kube.nodes[at]?.name !== node.name)
+    if (packets.some((packet) => firewallVerdict(node, packet) === 'closed'))
+      return here.blocks("the node's own firewall closes this port", openingCommands(node, all))
+    return denyingInputs(node, '0.0.0.0')
+      .filter(({ rules }) => !packets.every((packet) => rules.some((rule) => mayAccept(rule, packet))))
+      .map(({ ruleset, insert }) =>
+        here.blocks(
+          `INPUT denies by default in ${ruleset}, and no rule accepts this port`,
+          insert(`-i ${device} -p udp --dport ${port}`),
+        ),
+      )
+  })
+}
+
+/**
+ * Cilium marks a tunnel's packets with the pod's identity. One identity in 256 then looks like Tailscale's own mark, whose packets
+ * must leave outside the VPN.
+ */
+export function tunnelStaysInTailscale(facts: Facts): Finding[] {
+  if (Object.keys(facts.nodes).length === 1) return []
+  return Object.values(facts.nodes).flatMap(({ name, network: { rules } }) => {
+    const first = (pattern: RegExp) => Number.parseInt(rules.find((rule) => pattern.test(rule)) ?? '', 10)
+    const bypass = first(/ fwmark 0x80000\/0xff0000 /)
+    if (Number.isNaN(bypass) || !clusterDevice(facts, name)?.name.startsWith('tailscale')) return []
+    const here = about('tailscale-tunnel', "Cilium's tunnel stays inside Tailscale").on(name)
+    return first(/ fwmark 0x400\/0xf00 lookup 52\b/) < bypass
+      ? here.fine('a routing rule keeps the tunnel inside Tailscale')
+      : here.warns(
+          "about one workload in 256 gets a packet mark that Tailscale uses too. The pods of a workload with that mark can't reach other nodes (cilium#36104)",
+          `on ${name}, now and at every boot: ip rule add fwmark 0x400/0xf00 lookup 52 priority ${Math.min(bypass - 1, 5199)}`,
+        )
+  })
+}
+
+/** An address from DHCPv6 is a /128, and only a route says which network it is in. */
+const isOnLink = (routes: readonly string[], address: string): boolean =>
+  address.includes(':') && routes.some((route) => isInCidr(address, /^(\S+) dev /.exec(route)?.[1] ?? ''))
+
+/**
+ * Every node reaches the others without a gateway. autoDirectNodeRoutes makes routes to the nodes' addresses, and the kernel accepts
+ * only next hops in the node's own network.
+ */
+export function oneSegment(facts: Facts): Finding[] {
+  const check = about('one-segment', 'all nodes are in the same network segment')
+  const found = Object.values(facts.nodes).flatMap(({ name, network }) => {
+    const own = network.links
+      .filter((link) => !/^(cilium_|lxc|cni|flannel)/.test(link.name))
+      .flatMap((link) => link.addresses)
+    const far = facts.kube.nodes
+      .filter((other) => other.name !== name)
+      .flatMap((other) =>
+        [other.internalIp, ...(ipv6PodRange(facts) && other.internalIp6 ? [other.internalIp6] : [])]
+          .filter((address) => !own.some((network) => isInCidr(address, network)) && !isOnLink(network.routes, address))
+          .map((address) => `${other.name} (${address})`),
+      )
+    return far.length === 0
+      ? []
+      : check
+          .on(name)
+          .blocks(
+            `${firstFew(far)} can be reached only through a gateway`,
+            'keep the tunnel. Native routing would need other means, such as BGP, which this runbook does not set up',
+          )
+  })
+  return orFine(found, check, 'no node needs a gateway to reach another')
+}

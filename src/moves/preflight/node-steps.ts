@@ -1,0 +1,157 @@
+import { kernelHasBtf, kernelVersion } from '../../cluster/cilium/kernel-checks.ts'
+import { iptablesFitsCilium } from '../../cluster/cilium/old-iptables.ts'
+import { firewallKept } from '../../cluster/firewall/checks.ts'
+import { backendOf } from '../../cluster/flannel/network.ts'
+import { bpfMounted, cgroupV2, kernelOptions, rpFilter } from '../../cluster/host/kernel-checks.ts'
+import { programsInstalled } from '../../cluster/host/programs.ts'
+import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
+import { policiesEnforcedNow } from '../../cluster/policies/checks.ts'
+import { btfNeed } from '../../cluster/values/btf.ts'
+import { devicesFit } from '../../cluster/values/device-checks.ts'
+import { mtuFits } from '../../cluster/values/mtu-checks.ts'
+import { nodePortsFit } from '../../cluster/values/node-ports.ts'
+import { podsInRange, rangeLargeEnough, rangesFree } from '../../cluster/values/pod-range-checks.ts'
+import { ciliumValues } from '../../cluster/values/values.ts'
+import { type Finding, isBlocking } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { besideFlannel, type StepTable, withOptions } from '../../model/steps/declare.ts'
+import { preflightGate } from '../../model/steps/step.ts'
+import { pathsOfValues } from '../../traffic/probes/node-paths.ts'
+import { checksumOffload } from './card-checks.ts'
+import { goal, goalAmong, timed } from './goal.ts'
+import { clocksAgree, diskSpaceFree, namesResolve } from './host-checks.ts'
+import { firewalldLetsCiliumServe, localServices } from './kube-proxy-checks.ts'
+import { limitsWithoutKubeProxy } from './kube-proxy-limits.ts'
+import { localAddressesReached, serviceLbBypassed } from './local-addresses.ts'
+import { foreignRules, oneIptablesBackend, rulesOfIptablesOnly } from './netfilter-checks.ts'
+import { firewallOpen, oneSegment, portsOpen, tunnelOpenInWireguard, tunnelStaysInTailscale } from './network-checks.ts'
+import { nodesAcceptPods } from './pods-accepted.ts'
+import { sameUplink } from './uplink.ts'
+
+function valuesFitNodes(facts: Facts, inventory: Inventory): Finding[] {
+  const found = mtuFits(facts, inventory)
+  // Without the nodes' interfaces there are no values.
+  if (found.some(isBlocking)) return found
+  const values = ciliumValues(inventory, facts, 'enforcing')
+  // The move leaves kube-proxy running, but Cilium takes the packets of Services before it.
+  const takesOver = inventory.cilium.kubeProxyReplacement && kubeProxyRuns(facts)
+  const services = takesOver ? limitsWithoutKubeProxy : nodePortsFit
+  return [
+    ...found,
+    ...devicesFit(facts, values),
+    ...(values.kubeProxyReplacement ? services(facts, values, inventory.cilium.version) : []),
+    ...(values.kubeProxyReplacement && takesOver ? serviceLbBypassed(facts, inventory.cilium) : []),
+  ]
+}
+
+/** Without the nodes' interfaces there are no values, and `ranges-free` blocks. */
+const firewallKeptInMove = (facts: Facts, inventory: Inventory): Finding[] =>
+  mtuFits(facts, inventory).some(isBlocking)
+    ? []
+    : firewallKept(facts, inventory, 'flannel', ciliumValues(inventory, facts, 'enforcing'))
+
+export const nodeChecks = {
+  'rule-sets': withOptions({ goal, besideFlannel }, ({ inventory, goal, besideFlannel }) =>
+    timed(
+      goal,
+      preflightGate({
+        title: "migrate understands the nodes' firewall rules",
+        why: 'migrate leaves a rule that it does not understand in place, where it could block traffic.',
+        reads: goal === 'cilium' ? ['netfilter', 'k3s', 'kube', 'host', 'network'] : ['netfilter', 'host'],
+        check: (facts) => [
+          ...rulesOfIptablesOnly(facts),
+          ...oneIptablesBackend(facts),
+          ...(goal === 'cilium' && besideFlannel ? iptablesFitsCilium(facts) : []),
+          ...(goal === 'cilium'
+            ? [
+                ...policiesEnforcedNow(facts),
+                ...foreignRules(facts, inventory.cilium.move),
+                ...firewallKeptInMove(facts, inventory),
+              ]
+            : programsInstalled(facts)),
+        ],
+      }),
+    ),
+  ),
+
+  'ranges-free': withOptions({ besideFlannel }, ({ inventory, besideFlannel }) =>
+    preflightGate({
+      title: "Cilium's pod range and tunnel port are free, and the MTU fits",
+      why: "The pod range can't be changed later, and the tunnel fails silently if its port is in use.",
+      reads: ['network', 'k3s', 'host', 'kube', 'kernel'],
+      check: (facts) => [
+        ...rangesFree(facts, inventory, besideFlannel),
+        ...rangeLargeEnough(facts, inventory),
+        ...(inventory.cilium.move.kind === 'in-place'
+          ? localAddressesReached(facts, inventory.cilium)
+          : localServices(facts)),
+        ...valuesFitNodes(facts, inventory),
+      ],
+    }),
+  ),
+
+  'hosts-fit': ({ inventory }) =>
+    preflightGate({
+      title: 'The nodes have enough disk space, matching clocks and the needed programs',
+      why: 'A problem here would otherwise stop the run half-way.',
+      reads: ['host', 'etcd', 'netfilter', 'kube'],
+      check: (facts) => [
+        ...clocksAgree(facts),
+        ...diskSpaceFree(facts, inventory),
+        ...namesResolve(facts),
+        ...programsInstalled(facts),
+      ],
+    }),
+
+  'kernels-fit': withOptions({ goal: goalAmong(['cilium', 'services']).default('cilium') }, ({ inventory, goal }) =>
+    goal === 'cilium'
+      ? preflightGate({
+          title: 'The kernels have what Cilium needs',
+          why: 'If a Cilium agent cannot load its eBPF programs, no pod can start on its node.',
+          reads: ['kernel', 'host', 'upkeep', 'network', 'kube', 'k3s'],
+          check: (facts) => [
+            ...kernelVersion(facts, inventory),
+            ...kernelOptions(facts, backendOf(facts) !== 'host-gw'),
+            ...kernelHasBtf(facts, btfNeed(facts, inventory.cilium)),
+            ...bpfMounted(facts),
+            ...cgroupV2(facts),
+            ...rpFilter(facts, inventory),
+            ...checksumOffload(facts),
+          ],
+        })
+      : preflightGate({
+          title: 'The nodes have what Cilium needs for Services',
+          why: "Cilium translates a Service's address in the kernel when a program connects.",
+          reads: ['kernel', 'host', 'firewall'],
+          check: (facts) => [
+            ...kernelVersion(facts, inventory),
+            ...cgroupV2(facts),
+            ...firewalldLetsCiliumServe(facts),
+          ],
+        }),
+  ),
+
+  'network-open': ({ inventory }) =>
+    preflightGate({
+      title: "The network between the nodes lets Cilium's traffic through",
+      why: "If a firewall blocks one of Cilium's ports, Cilium seems broken.",
+      reads: ['paths', 'firewall', 'netfilter', 'host', 'network', 'k3s', 'kube', 'etcd'],
+      check: (facts) => [
+        ...sameUplink(facts),
+        ...tunnelStaysInTailscale(facts),
+        ...portsOpen(facts, pathsOfValues(facts, inventory.cilium)),
+        ...tunnelOpenInWireguard(facts, inventory),
+        ...firewallOpen(facts, inventory),
+        ...nodesAcceptPods(facts, inventory.cilium.move, inventory.accept),
+      ],
+    }),
+
+  'network-fits': ({ inventory }) =>
+    preflightGate({
+      title: 'Every node reaches every other directly',
+      why: 'Without a tunnel, a route sends pod packets straight to the other node.',
+      reads: ['network', 'kube', 'k3s'],
+      check: (facts) => [...oneSegment(facts), ...podsInRange(facts, inventory.cilium.move)],
+    }),
+} satisfies StepTable

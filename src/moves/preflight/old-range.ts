@@ -1,0 +1,81 @@
+/** Pods get addresses from a new range. What names the old one, such as a list of trusted proxies, stops matching them. */
+
+import { k3sPodRange } from '../../cluster/cilium/kept-range.ts'
+import { backendOf, ipv6PodRange } from '../../cluster/flannel/network.ts'
+import { runsFlannel } from '../../cluster/k3s/facts.ts'
+import { mostSearched, rangesIn } from '../../cluster/pods/range-holders.ts'
+import { wireguardPort } from '../../cluster/values/like-flannel.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
+
+const ofBackend = {
+  vxlan: '',
+  'host-gw': '; the move ends in native routing, without a tunnel',
+  'wireguard-native': `; in the move, Cilium's WireGuard (UDP ${wireguardPort}) encrypts what flannel's WireGuard encrypted, and a tc filter on each uplink drops packets that would leave unencrypted. The pods' MTU between nodes is up to 65 bytes less: docs/networks.md`,
+}
+
+/** For the head of a plan. */
+export const rangeChange = (facts: Facts, { cilium }: Inventory): string =>
+  cilium.move.kind === 'in-place'
+    ? `pods keep running, with their addresses from ${[k3sPodRange(facts), ipv6PodRange(facts) ?? []].flat().join(' and ')}${ofBackend[backendOf(facts)]}`
+    : `pods get addresses from ${cilium.podCidr}, no longer from ${k3sPodRange(facts)}; denied connections and pings time out instead of being refused`
+
+/** K3s adds its own cluster-cidr to NO_PROXY, so a proxy matters even if no file names the old range. */
+function proxyFiles({ nodes }: Facts, podCidr: string): string[] {
+  const valuesOf = (text: string, name: RegExp) => [...text.matchAll(name)].map(([, value = '']) => value)
+  return Object.values(nodes).flatMap(({ name, k3s }) => {
+    const texts = Object.entries(k3s.files).map(
+      ([path, { text }]) => [path, (text ?? '').replace(/^[ \t]*#.*/gm, '')] as const,
+    )
+    const exempt = texts.flatMap(([, text]) => valuesOf(text, /\bno_proxy=(.*)/gi)).flatMap(rangesIn)
+    if (exempt.some((range) => isInCidr(podCidr, range))) return []
+    return texts.filter(([, text]) => /\bhttps?_proxy=["']?[\w*]/i.test(text)).map(([path]) => `${path} on ${name}`)
+  })
+}
+
+/** Names what holds the old range and not the new one. It shows no value. */
+export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
+  if (inventory.cilium.move.kind === 'in-place' || !Object.values(facts.nodes).some(runsFlannel)) return []
+  const check = about('old-pod-range', 'no setting depends on the old pod range')
+  const { podCidr } = inventory.cilium
+  const old = k3sPodRange(facts)
+  const change = rangeChange(facts, inventory)
+  const files = proxyFiles(facts, podCidr)
+  const search = facts.obstacles?.rangeHolders
+  const holders = (search?.found ?? [])
+    .filter(({ bits }) => !isInCidr(podCidr, `${old.split('/')[0]}/${bits}`))
+    .map(({ what }) => what)
+  const found: Finding[] = []
+  if (files.length > 0)
+    found.push(
+      check.harms(
+        ['pods-through-proxy'],
+        `${change}. K3s uses an HTTP proxy, and would send requests for webhooks and metrics-server there: ${firstFew(files)}`,
+        `add ${podCidr} to NO_PROXY in these files before the run, which restarts K3s`,
+      ),
+    )
+  if (holders.length > 0)
+    found.push(
+      check.warns(
+        `${change}. These objects and files name the old pod range, or a part of it: ${firstFew(holders)}`,
+        `add ${podCidr} beside the old range before the run, unless it is there already. Secrets and files in volumes were not searched`,
+      ),
+    )
+  if (search === undefined)
+    found.push(check.unsure(`${change}. The saved facts do not say which objects name the old pod range`, readAgain))
+  else if (search.incomplete.length > 0)
+    found.push(
+      check.unsure(
+        `${change}. These kinds were not searched completely for the old pod range, because they are unreadable or have ${mostSearched} objects or more: ${search.incomplete.join(', ')}`,
+        `search them yourself: kubectl get ${search.incomplete.join(',').toLowerCase()} -A -o yaml | grep -F ${old.replace(/(\.0)*\/\d+$/, '.')}`,
+      ),
+    )
+  return orFine(
+    found,
+    check,
+    `${change}. No ConfigMap or workload names the old pod range. Secrets and volumes were not searched`,
+  )
+}

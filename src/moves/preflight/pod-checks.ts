@@ -1,0 +1,375 @@
+import { podsBehind } from '../../access/kube/services.ts'
+import { standingOf } from '../../cluster/cilium/standing.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import type { Pod } from '../../cluster/pods/turns.ts'
+import { workloadForKubectl } from '../../cluster/pods/workload.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, type Check, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
+
+const notSaved = (check: Check, what: string): Finding => check.unsure(`the saved facts have no ${what}`, readAgain)
+
+/** Longhorn runs these pods for ever, and replaces them itself. `volumesSafe` says what to do about Longhorn. */
+const isLonghorns = ({ owner }: Pod): boolean =>
+  /^(InstanceManager|ShareManager|BackingImageManager)\//.test(owner ?? '')
+
+const isOneNode = ({ nodes }: Facts): boolean => Object.keys(nodes).length === 1
+
+/** Pods are recreated in place, which PodDisruptionBudgets cannot prevent. */
+export function budgetsAllow(facts: Facts): Finding[] {
+  const check = about('disruption-budgets', 'PodDisruptionBudgets allow a restart of their pods')
+  if (facts.obstacles === undefined) return [notSaved(check, 'PodDisruptionBudgets')]
+  const { disruptionBudgets, unread } = facts.obstacles
+  if (unread.PodDisruptionBudget !== undefined)
+    return [
+      check.unsure(
+        `PodDisruptionBudgets could not be read: ${unread.PodDisruptionBudget}`,
+        'look at them yourself: kubectl get pdb -A',
+      ),
+    ]
+  // Longhorn names each budget as its pod.
+  const longhorns = new Set(facts.kube.pods.filter(isLonghorns).map(namespacedName))
+  const found = disruptionBudgets
+    .filter((budget) => budget.allowed === 0 && !longhorns.has(namespacedName(budget)))
+    .map((budget) =>
+      check.harms(
+        namesOf('budget-ignored', [namespacedName(budget)]),
+        `${namespacedName(budget)} allows no disruption now (${budget.healthy} healthy, ${budget.wanted} wanted), but the run restarts pods regardless of that budget`,
+        `${isOneNode(facts) ? '' : 'add a replica on another node first, or '}announce that these pods will be down for a few seconds`,
+      ),
+    )
+  return orFine(found, check, `${disruptionBudgets.length} budgets`)
+}
+
+const longGraceSeconds = 60
+
+/** Pods end as their owners wish, and some take their time: ingress controllers wait for open connections. */
+export function podsEndSoon(facts: Facts): Finding[] {
+  const check = about('grace-periods', `pods terminate within ${longGraceSeconds} s`)
+  const slow = facts.kube.pods.filter(
+    ({ hostNetwork, phase, graceSeconds = 0 }) =>
+      !hostNetwork && phase === 'Running' && graceSeconds > longGraceSeconds,
+  )
+  return slow.length === 0
+    ? [check.fine('their grace periods are shorter')]
+    : [
+        check.warns(
+          `each of these pods may take longer to terminate, and takes no new connections meanwhile: ${firstFew(slow.map((pod) => `${namespacedName(pod)} (${pod.graceSeconds} s)`))}`,
+          'tell their users, or set a shorter terminationGracePeriodSeconds before the run',
+        ),
+      ]
+}
+
+/**
+ * Pods are recreated by stopping their sandboxes. The kubelet makes no new one for a pod that must never restart.
+ */
+export function podsStartAgain(facts: Facts): Finding[] {
+  const check = about('pods-restart', 'every pod starts again after its sandbox was stopped')
+  const pods = facts.kube.pods.filter(
+    (pod) => !pod.hostNetwork && /^(Running|Pending)$/.test(pod.phase) && !isLonghorns(pod),
+  )
+  if (pods.some(({ restartPolicy }) => restartPolicy === undefined)) return [notSaved(check, 'restartPolicy of pods')]
+  const [ofJobs = [], others = []] = [true, false].map((isOfJob) =>
+    pods.filter(
+      ({ restartPolicy, owner }) => restartPolicy === 'Never' && (owner ?? '').startsWith('Job/') === isOfJob,
+    ),
+  )
+  const found = [
+    ...(others.length === 0
+      ? []
+      : [
+          check.harms(
+            namesOf('pod-ends', others.map(namespacedName)),
+            `restartPolicy is Never, so these pods will end as Failed: ${firstFew(others.map(namespacedName))}`,
+            'wait until these pods have finished. Or create them again after the run',
+          ),
+        ]),
+    ...(ofJobs.length === 0
+      ? []
+      : [
+          check.warns(
+            `restartPolicy is Never, so these pods of Jobs will fail, and their Jobs start over or give up: ${firstFew(ofJobs.map(namespacedName))}`,
+            'wait until these Jobs are done. The run suspends CronJobs, but not Jobs that run already',
+          ),
+        ]),
+  ]
+  return orFine(found, check, 'no affected pod has restartPolicy Never')
+}
+
+/** Resources that are written while pods move: by the run, by Cilium or by controllers. */
+const written = new Set([
+  '*',
+  '*/*',
+  'pods',
+  'pods/*',
+  'pods/status',
+  'nodes',
+  'leases',
+  'cronjobs',
+  'jobs',
+  'daemonsets',
+  'deployments',
+  'helmcharts',
+  'endpoints',
+  'endpointslices',
+  'configmaps',
+  'secrets',
+  'ciliumnodes',
+  'ciliumendpoints',
+  'ciliumidentities',
+])
+
+/** A webhook with failurePolicy "Fail" refuses requests while its own pods restart. */
+export const webhooksReachable = (facts: Facts): Finding[] => webhookFindings(facts, true)
+
+/** The same for a move in which no pod restarts. */
+export const webhooksStayReachable = (facts: Facts): Finding[] => webhookFindings(facts, false)
+
+function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
+  const check = about('webhooks-reachable', 'the API servers reach the admission webhooks')
+  if (facts.obstacles === undefined) return [notSaved(check, 'webhooks')]
+  const { webhooks, unread } = facts.obstacles
+  const error = Object.entries(unread).find(([kind]) => kind.endsWith('WebhookConfiguration'))?.[1]
+  if (error !== undefined)
+    return [
+      check.unsure(
+        `webhooks could not be read: ${error}`,
+        'look at them yourself: kubectl get validatingwebhookconfigurations,mutatingwebhookconfigurations',
+      ),
+    ]
+  const found = webhooks.flatMap(({ configuration, name, service, resources }) => {
+    if (service === null) return []
+    const pods = podsOf(facts, service)
+    const webhook = `the webhook ${name} of ${configuration}, served by ${namespacedName(service)},`
+    // It guards Longhorn's own objects and volumes, which `volumesSafe` speaks of.
+    if (service.name === 'longhorn-admission-webhook') return []
+    const affected = resources.filter((resource) => written.has(resource))
+    if (affected.length === 0 || (pods.length > 0 && (!podsRestart || pods.every((pod) => pod.hostNetwork)))) return []
+    return check.warns(
+      `${webhook} ${pods.length === 0 ? 'has no running pod' : 'is down while its pods restart'}. Until the webhook answers, the API refuses changes to ${firstFew(affected)}`,
+      `${isOneNode(facts) ? '' : 'run two replicas on different nodes, or '}set the webhook's failurePolicy to Ignore during the move`,
+    )
+  })
+  return orFine(
+    found,
+    check,
+    webhooks.length === 0
+      ? 'no webhook has failurePolicy "Fail"'
+      : `${webhooks.length} webhooks have failurePolicy "Fail", ${podsRestart ? 'none for resources that the move changes' : 'and their pods keep running'}`,
+  )
+}
+
+export function podsOf(facts: Facts, service: { namespace: string; name: string }): Pod[] {
+  const known = facts.kube.services.find((one) => namespacedName(one) === namespacedName(service))
+  return known === undefined ? [] : podsBehind(facts.kube.pods, known)
+}
+
+const longhorn = 'driver.longhorn.io'
+const untilDetached =
+  '. Wait until all are detached: kubectl get volumes.longhorn.io -A. Leave Longhorn running: it replaces its own pods'
+
+/**
+ * Drivers whose storage is served by pods, and what a restart does to it.
+ */
+const servedByPods: Readonly<Record<string, string>> = {
+  [longhorn]:
+    'Longhorn: its engines and replicas find each other by pod addresses, so attached volumes turn faulted or read-only',
+  'cstor.csi.openebs.io': 'OpenEBS: its targets are pods',
+  'io.openebs.csi-mayastor': 'OpenEBS Mayastor: its targets are pods',
+}
+
+/** Volumes whose data is on the node itself, or on servers outside the cluster. Not iSCSI and SMB: their servers may be pods. */
+const servedElsewhere = new Set([
+  'local',
+  'hostPath',
+  'ebs.csi.aws.com',
+  'efs.csi.aws.com',
+  'disk.csi.azure.com',
+  'file.csi.azure.com',
+  'pd.csi.storage.gke.io',
+  'csi.hetzner.cloud',
+  'dobs.csi.digitalocean.com',
+  'linodebs.csi.linode.com',
+  'block.csi.vultr.com',
+  'cinder.csi.openstack.org',
+  'csi.vsphere.vmware.com',
+  'csi.san.synology.com',
+  'local.csi.openebs.io',
+  'zfs.csi.openebs.io',
+  'topolvm.io',
+])
+
+const isNfs = (kind: string) => kind === 'nfs' || kind === 'nfs.csi.k8s.io'
+export const isCeph = (kind: string) => /\.(rbd|cephfs)\.csi\.ceph\.com$/.test(kind)
+
+/** They serve a volume for many nodes by NFS, behind a Service. */
+const sharesByNfs = [longhorn, 'pxd.portworx.com', 'robin']
+
+/** Why volumes are unknown, or null. */
+function volumesUnread(check: Check, { obstacles }: Facts): Finding | null {
+  if (obstacles === undefined) return notSaved(check, 'volumes')
+  const why = obstacles.unread.PersistentVolume
+  if (why === undefined) return null
+  return check.unsure(`volumes could not be read: ${why}`, 'look at them yourself: kubectl get pv')
+}
+
+const claimsOf = (volumes: readonly { claim: string | null; name: string }[]) =>
+  firstFew(volumes.map(({ claim, name }) => claim ?? name))
+
+const nfsHangs = (claims: string) =>
+  `NFS and SMB can hang on some kernels when Cilium replaces kube-proxy and the server is a Service (cilium#21541). Volumes: ${claims}`
+
+export function nfsThroughServices(facts: Facts): Finding[] {
+  const check = about('nfs-volumes', 'NFS volumes keep working')
+  const unread = volumesUnread(check, facts)
+  if (unread !== null) return [unread]
+  const nfs = (facts.obstacles?.volumes ?? []).filter(
+    ({ kind, accessModes }) =>
+      isNfs(kind) || kind === 'smb.csi.k8s.io' || (sharesByNfs.includes(kind) && accessModes.includes('ReadWriteMany')),
+  )
+  return [
+    nfs.length === 0
+      ? check.fine('there are none')
+      : check.warns(
+          nfsHangs(claimsOf(nfs)),
+          'if an NFS server is a Service, update the kernels first: Ubuntu 5.15.0-113 and 6.5.0-41 and RHEL 9.4 have the fix (cilium#21541)',
+        ),
+  ]
+}
+
+export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
+  const check = about('volumes', 'volumes keep working while pods restart')
+  const unread = volumesUnread(check, facts)
+  if (unread !== null) return [unread]
+  const volumes = facts.obstacles?.volumes ?? []
+  const found = [...Map.groupBy(volumes, ({ kind }) => kind)].flatMap(([kind, those]) => {
+    const claims = claimsOf(those)
+    const scaleDown = 'take a backup, and scale the workloads that use these volumes to 0 before the move'
+    if (isCeph(kind))
+      return check.warns(
+        `Ceph: if it runs in this cluster, its monitors and OSDs are pods. Volumes: ${claims}`,
+        scaleDown,
+      )
+    if (servedByPods[kind] !== undefined)
+      return check.harms(
+        namesOf(
+          'volume-fails',
+          those.map(({ claim, name }) => claim ?? name),
+        ),
+        `${servedByPods[kind]}. Volumes: ${claims}`,
+        `${scaleDown}${kind === longhorn ? untilDetached : ''}. migrate can't see whether a volume is in use, so then accept its name`,
+      )
+    if (isNfs(kind))
+      return cilium.kubeProxyReplacement
+        ? check.warns(nfsHangs(claims), 'set cilium.kubeProxyReplacement to false during the move')
+        : []
+    return servedElsewhere.has(kind)
+      ? []
+      : check.unsure(
+          `migrate does not know the storage ${kind === 'other' ? 'of these volumes' : kind}. If pods serve that storage, its volumes can fail while these pods restart: ${claims}`,
+          'find out whether pods serve that storage. If pods serve that storage, scale the workloads that use these volumes to 0 before the move',
+        )
+  })
+  return orFine(
+    found,
+    check,
+    volumes.length === 0 ? 'no PersistentVolumes' : `${volumes.length} volumes, none known to be served by pods`,
+  )
+}
+
+/** A run resumes only what it has suspended itself, so one that the owner has suspended stays so. */
+function ciliumReleasesSuspended(facts: Facts, check: Check): Finding[] {
+  // Of the one that manages the installed Cilium, `managerPaused` says it.
+  const isManager = (one: { namespace: string; name: string }) => {
+    const manager = standingOf(facts).cilium?.manager
+    return manager?.kind === 'HelmRelease' && namespacedName(manager) === namespacedName(one)
+  }
+  return facts.kube.flux
+    .filter((one) => one.kind === 'HelmRelease' && one.name === 'cilium' && !isManager(one))
+    .map(({ namespace, name, suspended, ours }) => {
+      return suspended && !ours
+        ? check.warns(
+            `Flux's HelmRelease ${namespace}/${name} stays suspended. Once you resume it, it replaces Cilium's values by its own`,
+            'before you resume it, give it the values that migrate export writes',
+          )
+        : check.blocks(
+            `Flux has a HelmRelease ${namespace}/${name}, which would replace Cilium's values by its own`,
+            `suspend it: flux suspend helmrelease ${name} -n ${namespace}. Before you resume it, give it the values that migrate export writes`,
+          )
+    })
+}
+
+/**
+ * A run suspends Flux and CronJobs itself. It cannot suspend Argo CD and Fleet. A move in place lets all go on.
+ * @param from where the run suspends them
+ */
+export function gitopsPaused(
+  facts: Facts,
+  from: 'the start' | 'the stages' | 'never',
+  editsPolicies: boolean,
+): Finding[] {
+  const mayUndo = from !== 'never' || editsPolicies
+  const check = about('gitops', 'no GitOps tool undoes changes during the run')
+  const found: Finding[] = []
+  if (facts.obstacles === undefined) found.push(notSaved(check, 'Applications of Argo CD'))
+  const unread = facts.obstacles?.unread.Application
+  if (unread !== undefined)
+    found.push(
+      check.unsure(
+        `Applications of Argo CD could not be read: ${unread}`,
+        'look at them yourself: kubectl get applications -A',
+      ),
+    )
+  const applications = facts.obstacles?.argo ?? []
+  const argo = facts.kube.pods.find(({ name }) => /argo-?cd-application-controller-/.test(name))
+  const controller = argo
+    ? `${argo.namespace} scale ${workloadForKubectl(argo)}`
+    : 'argocd scale statefulset argocd-application-controller'
+  const isStopped = argo === undefined && facts.kube.pods.some(({ name }) => /argo-?cd-repo-server-/.test(name))
+  if (applications.length > 0 && !isStopped && mayUndo)
+    found.push(
+      check.warns(
+        `Argo CD syncs by itself: ${firstFew(applications.map(namespacedName))}`,
+        `stop Argo CD until the move is done: kubectl -n ${controller} --replicas 0`,
+      ),
+    )
+  const fleet = facts.kube.pods.find(({ name, phase }) => /^fleet-agent(-|$)/.test(name) && phase === 'Running')
+  if (fleet !== undefined && mayUndo)
+    found.push(
+      check.warns(
+        `Fleet syncs by itself: ${namespacedName(fleet)}`,
+        `stop Fleet until the move is done: kubectl -n ${fleet.namespace} scale ${workloadForKubectl(fleet)} --replicas 0`,
+      ),
+    )
+  found.push(...ciliumReleasesSuspended(facts, check))
+  const active = facts.kube.flux.filter((one) => !one.suspended).length
+  const jobs = facts.kube.cronJobs.filter((one) => !one.suspended).length
+  const both = `${active} objects of Flux and ${jobs} CronJobs`
+  const said = {
+    'the start': `the run suspends and resumes ${both}`,
+    'the stages': `${both} keep running during the move. The run suspends them for the stages after the move`,
+    never: `nothing is paused: ${both} keep running`,
+  }
+  return [
+    ...orFine(
+      found,
+      check,
+      mayUndo ? 'no Argo CD or Fleet that syncs by itself' : 'the move needs no GitOps tool to be stopped',
+    ),
+    about('jobs-paused', 'CronJobs and Flux do not disturb the run').fine(said[from]),
+  ]
+}
+
+/** NodeLocal DNSCache answers on a link of its own, on the node. */
+export function dnsCaches(facts: Facts): Finding {
+  const check = about('node-local-dns', 'pods query the cluster DNS directly')
+  const caching = Object.values(facts.nodes).filter(({ network }) =>
+    network.links.some((link) => link.name === 'nodelocaldns'),
+  )
+  if (caching.length === 0) return check.fine('no node has the interface of a NodeLocal DNSCache')
+  return check.unsure(
+    `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tested with NodeLocal DNSCache`,
+    'allow DNS to the nodes in your policies: under Cilium, no ipBlock matches the address of the cache. Test DNS after the run',
+  )
+}

@@ -1,0 +1,75 @@
+import { hostNetworkPeers, pingUnderPolicies, policiesSame, sctpGetsThrough } from '../../cluster/policies/checks.ts'
+import { nodePortsSame } from '../../cluster/policies/node-ports.ts'
+import { type StepTable, withOptions } from '../../model/steps/declare.ts'
+import { preflightGate } from '../../model/steps/step.ts'
+import { networkNeedsMet } from '../in-place/network-needs.ts'
+import { ciliumPodsAdmitted } from './cilium-webhooks.ts'
+import { cniFolderReady, noOtherPlugins } from './cni-checks.ts'
+import { goalAmong } from './goal.ts'
+import { hostPorts } from './host-ports.ts'
+import { stickyServices } from './kube-proxy-checks.ts'
+import { podsCanRestart, podsKeepRunning } from './move-checks.ts'
+import { oldRangeUnused } from './old-range.ts'
+import { dnsCaches, nfsThroughServices, webhooksStayReachable } from './pod-checks.ts'
+import { policiesNeverPause } from './policies-paused.ts'
+
+export const podChecks = {
+  'pods-can-move': withOptions({ goal: goalAmong(['cilium', 'flannel']).default('cilium') }, ({ inventory, goal }) => {
+    const podsRestart = goal === 'flannel' || inventory.cilium.move.kind === 'restart'
+    return preflightGate({
+      title: podsRestart ? 'Pods can be recreated' : 'Pods can move while they run',
+      why: podsRestart
+        ? 'All pods of a node restart within seconds.'
+        : 'Cilium must support every network feature that the pods use today.',
+      reads: goal === 'cilium' ? ['obstacles', 'kube', 'host', 'cni', 'k3s', 'network'] : ['obstacles', 'kube', 'host'],
+      check: (facts) => [
+        ...(goal === 'cilium'
+          ? [...noOtherPlugins(facts), ...cniFolderReady(facts, inventory), ...hostPorts(facts, inventory)]
+          : []),
+        ...(podsRestart ? podsCanRestart : podsKeepRunning)(facts, inventory),
+        ...(goal === 'cilium'
+          ? [
+              ...policiesNeverPause(facts, inventory),
+              ...ciliumPodsAdmitted(facts),
+              ...networkNeedsMet(facts, inventory),
+              dnsCaches(facts),
+              ...oldRangeUnused(facts, inventory),
+            ]
+          : []),
+      ],
+    })
+  }),
+
+  'pods-unharmed': preflightGate({
+    title: 'Pods and their clients tolerate the change',
+    why: "No pod restarts, but kube-proxy's session affinity is lost.",
+    reads: ['obstacles', 'kube'],
+    check: (facts) => [
+      ...webhooksStayReachable(facts),
+      ...nfsThroughServices(facts),
+      stickyServices(facts),
+      ...nodePortsSame(facts),
+    ],
+  }),
+
+  'policies-same': ({ inventory }) =>
+    preflightGate({
+      title: 'Policies will mean what they mean today',
+      why: 'Cilium interprets ipBlock differently, and silently drops the connections that kube-router rejects.',
+      reads: ['kube', 'k3s'],
+      check: (facts) => [
+        ...policiesSame(facts, inventory),
+        ...hostNetworkPeers(facts),
+        ...nodePortsSame(facts),
+        ...sctpGetsThrough(facts, inventory),
+        pingUnderPolicies(facts),
+      ],
+    }),
+
+  'clients-known': preflightGate({
+    title: 'Policies see the same client addresses',
+    why: 'The source IP that a policy sees behind a NodePort depends on the routing.',
+    reads: ['kube'],
+    check: nodePortsSame,
+  }),
+} satisfies StepTable

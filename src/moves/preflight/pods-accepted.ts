@@ -1,0 +1,74 @@
+/** Whether pods still reach the ports of their own node when the rules of kube-router and flannel are gone. */
+
+import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
+import { firewallOf } from '../../cluster/firewall/firewall.ts'
+import { howToOpen } from '../../cluster/firewall/how-to-open.ts'
+import { type OwnNodeJudge, type OwnPort, ownNodeJudge, ownPorts } from '../../cluster/firewall/own-node.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Move } from '../../inventory/move.ts'
+import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { about, firstFew, orFine } from '../../model/steps/finding.ts'
+import { denyingInputs } from './netfilter-checks.ts'
+
+const check = about('own-rules-accept', "the nodes' own rules accept packets of Cilium's pods")
+
+const tcp = (port: number): OwnPort => ({ protocol: 'tcp', port })
+const [api, kubelet] = [tcp(6443), tcp(10_250)]
+/** Stands for the ports that no rule names. */
+const anyOther = tcp(9)
+
+const unique = (items: readonly string[]): string[] => [...new Set(items)]
+
+/** As recorded flows to that port are named, so that one entry accepts both. */
+const lossName = ({ protocol, port }: OwnPort, range: string): string =>
+  `* -> nodes:${port}/${protocol}${range.includes(':') ? '6' : ''}`
+
+const portsText = (ports: readonly OwnPort[]): string =>
+  firstFew(unique(ports.map(({ port, protocol, owner }) => `${port}/${protocol}${owner ? ` (${owner})` : ''}`)))
+
+function findingsOn(facts: Facts, node: NodeFacts, range: string, judge: OwnNodeJudge, accepted: readonly string[]) {
+  const here = check.on(node.name)
+  const isRefused = (port: OwnPort) => judge.refusals(port).length > 0
+  const isLost = (port: OwnPort) => isRefused(port) && judge.isOpenToday(port)
+  const fix = (ports: readonly OwnPort[]) => howToOpen(node, range, ports, judge)
+  const byRules = (ports: readonly OwnPort[]) =>
+    firstFew(unique(ports.flatMap(judge.refusals).map(({ rule }) => `"${rule.text.slice(0, 200)}"`)))
+
+  const needed = (node.unit.role === 'server' ? [api, kubelet] : [kubelet]).filter(isRefused)
+  const [denying] = needed.length === 0 ? [] : denyingInputs(node, range)
+  if (denying !== undefined)
+    return here.blocks(
+      `INPUT denies by default in ${denying.ruleset}, and no rule accepts ${range}: pods would not reach the API and the kubelet of their node`,
+      fix(needed),
+    )
+
+  const { given = [], lost = [] } = Object.groupBy(ownPorts(facts, node).filter(isLost), (port) =>
+    isAccepted(lossName(port, range), accepted) ? 'given' : 'lost',
+  )
+  const loss = (what: string, ports: readonly OwnPort[]) =>
+    `pods on ${node.name} would lose access to ${what}. Only a rule of kube-router, or one for flannel's pods, lets them in today. These rules of yours will refuse them: ${byRules(ports)}`
+  if (lost.length > 0)
+    return here.blocks(
+      loss(`${portsText(lost)} of their own node`, lost),
+      `${fix(lost)}. If no pod needs these ports, ${howToAccept(lost.map((port) => lossName(port, range)))}`,
+    )
+  if (given.length > 0) return here.notes(`${loss(`${portsText(given)} of their own node`, given)} (accepted)`)
+  if (!isLost(anyOther)) return []
+  const others = loss('the ports of their own node that your rules do not open', [anyOther])
+  return node.network.tcpListeners === undefined
+    ? here.unsure(`${others}. It is not known which programs listen on these ports`, fix([anyOther]))
+    : here.warns(`${others}. Nothing listens at such a TCP port now`, fix([anyOther]))
+}
+
+/** @param accepted the inventory's `accept` */
+export function nodesAcceptPods(facts: Facts, move: Move, accepted: readonly string[] = []): Finding[] {
+  const ranges = ciliumPodRanges(facts, move)
+  const found = Object.values(facts.nodes).flatMap((node) => {
+    const firewall = firewallOf(node)
+    return ranges.flatMap((range) =>
+      findingsOn(facts, node, range, ownNodeJudge(facts, node, firewall, { range, ranges }), accepted),
+    )
+  })
+  return orFine(found, check, 'no rule was found that would newly refuse the pods')
+}

@@ -1,0 +1,76 @@
+/** Cilium's bandwidth manager takes over the limits that K3s enforced with a CNI plugin. */
+
+import { isOn, taken, type Values } from '../../cluster/values/paths.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { type StepTable, withOptions } from '../../model/steps/declare.ts'
+import { about, onEachNode, readAgain } from '../../model/steps/finding.ts'
+import { type GateBody, minutes } from '../../model/steps/step.ts'
+import { runAtEnd } from './as-run.ts'
+import { changesUnder } from './settings.ts'
+import { type StageDefinition, stage } from './stage.ts'
+
+/*
+ * The plugin's ingress queue has the place of Cilium's clsact, so adoption deletes it and a rollback adds it again. Its
+ * interface bwp…, and the fq queues of the manager, stay until the node boots. Without fq the agent exits.
+ */
+
+const enabled = 'bandwidthManager.enabled'
+/** An agent sets it to fq. One that can't read it, as in a container, runs without the manager. */
+const queue = 'net.core.default_qdisc'
+
+function kernelsFit(facts: Facts, values: Values): Finding[] {
+  const check = about('bandwidth-kernel', 'the kernel has what the bandwidth manager needs')
+  const needed = ['NET_SCH_FQ', ...(isOn(values, 'bandwidthManager.bbr') ? ['TCP_CONG_BBR'] : [])]
+  return onEachNode(facts, 'kernel', check, ({ config, sysctls }, here, { name }) => {
+    // Every kernel that runs Cilium has NET_SCHED. Facts of earlier releases have none of these options.
+    if (config?.options.NET_SCHED === undefined)
+      return here.unsure("the kernel's options are not known", config === null ? undefined : readAgain)
+    if (sysctls[queue] === undefined)
+      return here.warns(
+        `${name} has no ${queue}, as in a container. Cilium's agent there switches the bandwidth manager off, and enforces no limit`,
+        'run pods that need a limit on other nodes',
+      )
+    const lacking = needed.filter((option) => config.options[option] === undefined)
+    return here.blocksIf(
+      lacking.length === 0
+        ? null
+        : `the kernel lacks ${lacking.map((one) => `CONFIG_${one}`).join(' and ')}, so Cilium's agent would exit`,
+      'boot a kernel that has these options, or remove bandwidthManager from your values',
+    )
+  })
+}
+
+/** It has a restart of its own, because an agent replaces the queue of each interface. */
+export const bandwidth: StageDefinition = {
+  id: 'bandwidth',
+  plan(context) {
+    if (!changesUnder(context, ['bandwidthManager'])) return null
+    const values = taken(context.now, context.end, ['bandwidthManager'])
+    return { title: `The bandwidth manager${isOn(values, enabled) ? '' : ' is switched off'}`, values, isTested: false }
+  },
+  check: (context, facts) => (isOn(runAtEnd(context), enabled) ? kernelsFit(facts, runAtEnd(context)) : []),
+}
+
+export const bandwidthSteps = {
+  'stage-paced': withOptions(
+    { stage },
+    ({ stage: { values } }): GateBody => ({
+      kind: 'gate',
+      title: 'The bandwidth manager runs on every node',
+      why: 'If a Cilium agent cannot use the bandwidth manager, it only logs that, and enforces no limit.',
+      reads: ['kernel'],
+      check: (facts) =>
+        onEachNode(facts, 'kernel', about('bandwidth-manager', 'the bandwidth manager runs'), ({ sysctls }, here) =>
+          sysctls[queue] === 'fq'
+            ? here.fine(`${queue} is fq`)
+            : here[sysctls[queue] === undefined ? 'warns' : 'blocks'](
+                `${queue} is ${sysctls[queue] ?? 'absent'}, so Cilium's agent has switched the bandwidth manager off. No limit is enforced on this node`,
+                "look for 'bandwidth manager' in the log of that node's Cilium agent",
+              ),
+        ),
+      timeoutMs: minutes(1),
+      when: () => isOn(values, enabled),
+    }),
+  ),
+} satisfies StepTable

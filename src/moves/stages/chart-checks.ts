@@ -1,0 +1,279 @@
+/** What the chart, Cilium and the nodes say to the person's values. Pure. */
+
+import { isDeepStrictEqual } from 'node:util'
+import { flagsAgainst } from '../../cluster/values/chart/agent-flags.ts'
+import { agentRules, type Problem } from '../../cluster/values/chart/agent-rules.ts'
+import { nodeProblems } from '../../cluster/values/chart/node-rules.ts'
+import { ownValues } from '../../cluster/values/ends.ts'
+import { isOn, type Values } from '../../cluster/values/paths.ts'
+import { retiredBy } from '../../cluster/values/retired-keys.ts'
+import { valueAt } from '../../cluster/values/value-checks.ts'
+import { isEmpty } from '../../cluster/values/written.ts'
+import type { Json } from '../../engine/json.ts'
+import type { Finding } from '../../engine/model.ts'
+import { isValues } from '../../inventory/values-file/wanted.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { isMark } from '../../model/facts/secrets.ts'
+import type { PlanningContext } from '../../model/steps/declare.ts'
+import { about, type Check, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
+import { objectsThere, portsFree } from './chart-needs.ts'
+import { whereIs } from './checks.ts'
+import { startsCold } from './cold-start.ts'
+import { fileFits } from './file-checks.ts'
+import { gatewayCrdsFit } from './gateway-crds.ts'
+import { masqueradingKept } from './unmasqueraded.ts'
+import { type ValueSet, valueSets } from './value-sets.ts'
+
+/** Keys of the person's values that this chart has lost. One that the chart refuses is reported also without helm. */
+function retiredIn(context: PlanningContext, version: string): Problem[] {
+  const own = ownValues(context)
+  const found = retiredBy(version).flatMap(({ path, since, isRefused, words, instead }): Problem[] => {
+    const value = valueAt(own, path) ?? null
+    if (value === null || words?.includes(String(value)) === false) return []
+    const blocks = isRefused && Boolean(value)
+    const what = `${words ? `is ${value}, which` : 'is a key that'} the chart ${blocks ? 'refuses' : 'ignores'} since ${since}`
+    return [{ path, level: blocks ? 'blocks' : 'warns', what, instead: instead(value as Json) }]
+  })
+  return found.filter(({ path }) => !found.some((other) => other.path.startsWith(`${path}.`)))
+}
+
+const pathsIn = (values: unknown, above = ''): string[] =>
+  Object.entries(isValues(values) ? values : {}).flatMap(([key, value]) => [
+    above + key,
+    ...pathsIn(value, `${above}${key}.`),
+  ])
+
+const monitorsIn = (own: Values): string[] =>
+  pathsIn(own).filter((path) => path.endsWith('serviceMonitor.enabled') && isOn(own, path))
+const withoutMonitors = (own: Values): string =>
+  `install Prometheus' operator first. Or write ${monitorsIn(own)
+    .map((path) => `${path}: false`)
+    .join(', ')}`
+
+/** The person's key that a line of a refusal is about: the longest that it names. */
+function keyNamedIn(words: string, own: Values): string | undefined {
+  if (/^Service Monitor/.test(words)) return monitorsIn(own)[0]
+  const paths = pathsIn(own)
+  // A schema's errors have `/bpf/masquerade`.
+  const names: string[] =
+    words
+      .replace(/https?:\S+/g, '')
+      .replaceAll('.Values.', '')
+      .replace(/'\/(\S+)'/g, (_, path) => path.replaceAll('/', '.'))
+      .match(/\w+(\.\w+)*/g) ?? []
+  const named = (all: readonly string[]) =>
+    paths.filter((path) => all.some((name) => `${name}.`.startsWith(`${path}.`)))
+  const exact = paths.filter((path) => names.includes(path))
+  // "The cluster name is invalid"
+  const spoken = words
+    .replace(/https?:\S+/g, '')
+    .replaceAll(' ', '')
+    .toLowerCase()
+  const described = paths.filter(
+    (path) => path.includes('.') && spoken.includes(path.replaceAll('.', '').toLowerCase()),
+  )
+  const candidates = [[...exact, ...described], named(names)].find((list) => list.length > 0)
+  return candidates?.reduce((best, path) => (path.split('.').length > best.split('.').length ? path : best))
+}
+
+function adviceFor(words: string, path: string | undefined, own: Values): string {
+  if (/^ConfigMap \S+ not found/.test(words))
+    return 'write k8sServiceHost: 127.0.0.1 and k8sServicePort: 6444, where K3s serves the API on every node'
+  if (/^Service Monitor/.test(words)) return withoutMonitors(own)
+  const required = / requires (.*)/.exec(words)?.[1]?.match(/(?<=\.Values\.)[\w.]+(?==true)/g) ?? []
+  const needed = required.filter((one) => !isOn(own, one))
+  if (needed.length > 0) return `write ${needed.map((one) => `${one}: true`).join(' and ')}`
+  if (path !== undefined && valueAt(own, path) === null)
+    return `remove ${path}: a key without a value deletes the chart's defaults below it`
+  return `change ${path ?? 'your values'} as the chart says`
+}
+
+function chartAccepts(context: PlanningContext, sets: readonly ValueSet[], retired: readonly Problem[]): Finding[] {
+  const {
+    inventory: { cilium },
+    facts,
+  } = context
+  const here = about('values-chart', "Cilium's chart accepts the values of every stage")
+  if (sets.some(({ rendering }) => rendering === undefined)) {
+    const problems = facts.chart?.problems ?? []
+    const fix =
+      'repo' in cilium.chart
+        ? `install helm, and name the chart's file as cilium.chart.path. To get it: helm pull cilium --repo ${cilium.chart.repo} --version ${sets[0]?.version}`
+        : 'install helm on this machine, and plan again'
+    if (problems.length === 0)
+      return [here.unsure("not checked: the saved facts lack helm's output for them", readAgain)]
+    return [here.unsure(`not checked: ${problems.join('; ')}`, fix)]
+  }
+  const refused = sets.findLast(({ rendering }) => rendering?.refusal !== null)
+  if (refused === undefined)
+    return [here.fine(`helm on ${facts.chart?.renderedOn} rendered ${sets.length} sets of values`)]
+  const words = refused.rendering?.refusal ?? ''
+  // The schema lists all that it refuses. A template stops at the first.
+  const listed = /^values don't meet/.test(words) ? words.split('\n').filter((line) => line.startsWith('- ')) : []
+  const own = ownValues(context)
+  const stage = refused === sets.at(-1) ? '' : ` in the stage ${refused.stage}`
+  return (listed.length > 0 ? listed.map((line) => line.slice(2)) : [words.replace(/\s+/g, ' ')]).map((said) => {
+    const path = keyNamedIn(said, own)
+    const known = retired.find((one) => one.level === 'blocks' && one.path === path)
+    const place = whereIs(context, path ?? '')
+    return here.blocks(`${place}: the chart says${stage}: ${said}`, known?.instead ?? adviceFor(said, path, own))
+  })
+}
+
+const findingOf = (check: Check, context: PlanningContext, { path, level, what, instead }: Problem): Finding =>
+  check[level](`${whereIs(context, path)}: ${path} ${what}`, instead)
+
+/** @param reported the retired keys that the chart has not refused by itself */
+function keysRead(
+  context: PlanningContext,
+  last: ValueSet,
+  reported: readonly Problem[],
+  retired: readonly Problem[],
+): Finding[] {
+  const { cilium } = context.inventory
+  const check = about('values-keys', "Cilium's chart reads every key of your values")
+  const own = ownValues(context)
+  const isRetired = (path: string) => retired.some((one) => `${one.path}.`.startsWith(`${path}.`))
+  const unread = (last.rendering?.unread ?? [])
+    .filter(({ path }) => valueAt(own, path) !== undefined && !isRetired(path))
+    .map(
+      ({ path, meant }): Problem => ({
+        path,
+        level: 'warns',
+        what: `does nothing: the chart ${last.version} has no such key`,
+        instead: meant === null ? `remove ${path}` : `rename ${path} to ${meant}, or remove it`,
+      }),
+    )
+  const keys = Object.keys(cilium.wanted?.values ?? {})
+  if (keys.length > 0 && keys.every((key) => unread.some(({ path }) => path === key))) {
+    const detail = `${whereIs(context, keys[0] ?? '')}: the chart has none of this file's keys: ${firstFew(keys)}`
+    return [
+      check.blocks(
+        detail,
+        "name a file with Cilium's values as cilium.valuesFile. docs/values.md lists the kinds of files that migrate reads",
+      ),
+    ]
+  }
+  const found = [...reported, ...unread].map((problem) => findingOf(check, context, problem))
+  return last.rendering === undefined ? found : orFine(found, check, 'yes')
+}
+
+/** Keys of the person that the agent does not get as they are written. */
+function overridden(context: PlanningContext, { flags }: ValueSet): Problem[] {
+  const own = ownValues(context)
+  return flagsAgainst(own, flags)
+    .filter(({ path, text }) => text !== '' && !isEmpty(valueAt(own, path) ?? null))
+    .map(({ path, flag, text }) => ({
+      path,
+      level: 'warns',
+      what: `does nothing: the agent gets ${flag}=${text}, from the chart or from extraConfig, extraArgs or extraEnv`,
+      instead: `remove ${path}, or what overrides it`,
+    }))
+}
+
+/** Any variable may be a secret, so only helm gets its value. */
+const notJudged = ({ flags, values }: ValueSet): Problem[] =>
+  Object.entries(flags)
+    .filter(([, text]) => isMark(text) && values.extraEnv !== undefined)
+    .map(([flag]) => ({
+      path: 'extraEnv',
+      level: 'warns',
+      what: `sets ${flag}, which migrate did not check`,
+      instead: "use the chart's own key for that flag",
+    }))
+
+/** One finding for each key. What only a stage on the way breaks says so. */
+function brokenIn(
+  context: PlanningContext,
+  sets: readonly ValueSet[],
+  check: Check,
+  judge: (set: ValueSet) => Problem[],
+): Finding[] {
+  const own = ownValues(context)
+  const isOwn = ({ values }: ValueSet, path: string) => isDeepStrictEqual(valueAt(values, path), valueAt(own, path))
+  const found = sets.toReversed().flatMap((set, back) =>
+    judge(set)
+      // Before the end, a feature may wait for what it needs. The move's own values have checks of their own.
+      .filter(({ level, path }) => (level === 'blocks' || back === 0) && (set.stage !== 'move' || isOwn(set, path)))
+      .map((problem) =>
+        back === 0 ? problem : { ...problem, what: `${problem.what}. This applies to the stage ${set.stage}` },
+      ),
+  )
+  const first = found.filter(({ path }, at) => found.findIndex((other) => other.path === path) === at)
+  return orFine(
+    first.map((problem) => findingOf(check, context, problem)),
+    check,
+    'no conflict is known',
+  )
+}
+
+/** The key that makes the chart create an object of this kind, and how to do without. */
+function askedFor(kind: string, own: Values): [path: string | undefined, fix: string] {
+  if (kind === 'ServiceMonitor') return [monitorsIn(own)[0], withoutMonitors(own)]
+  const method = pathsIn(own).find((path) => kind === 'Certificate' && valueAt(own, path) === 'certmanager')
+  if (method !== undefined) return [method, `install cert-manager first. Or write ${method}: helm`]
+  return [undefined, 'install the missing CRD first, or switch off the value that asks for it']
+}
+
+function kindsServed(context: PlanningContext, sets: readonly ValueSet[]): Finding[] {
+  const here = about('values-crds', 'the cluster has the CRDs that your values need')
+  const served = context.facts.chart?.apiVersions
+  const isMissing = (apiVersion: string) => served?.includes(apiVersion) !== true
+  const own = ownValues(context)
+  const missing = sets
+    .flatMap(({ rendering }) => rendering?.customKinds ?? [])
+    .filter(({ apiVersion }) => isMissing(apiVersion))
+  const kinds = [...new Set(missing.map(({ kind }) => kind))]
+  if (served === undefined)
+    return kinds.length === 0
+      ? []
+      : [here.unsure(`the cluster's APIs were not read. Your values need ${firstFew(kinds)}`, readAgain)]
+  return kinds.map((kind) => {
+    const [path = '', fix] = askedFor(kind, own)
+    return here.blocks(
+      `${whereIs(context, path)}: the chart would create a ${kind}, and the cluster has no such kind`,
+      fix,
+    )
+  })
+}
+
+/** @param now the latest facts. Objects and ports may have come or gone since the plan. */
+export function valuesFit(context: PlanningContext, now: Facts = context.facts): Finding[] {
+  const sets = valueSets(context)
+  const last = sets.at(-1)
+  if (last === undefined) return []
+  const retired = retiredIn(context, last.version)
+  const ofChart = chartAccepts(context, sets, retired)
+  const unreported = retired.filter(({ instead }) => !ofChart.some(({ fix }) => fix === instead))
+  // Until these are rewritten, it is not known what the rest means.
+  const isUnclear = retired.some(
+    ({ path, level }) => level === 'blocks' && ['tunnel', 'kubeProxyReplacement'].includes(path),
+  )
+  const ofAgent = (set: ValueSet) => [
+    ...agentRules
+      .filter(({ holdsIn, isBroken }) => holdsIn?.(set.version) !== false && isBroken(set.asRun))
+      .map((rule) => ({ ...rule, what: `${rule.what} (${rule.source})` })),
+    ...overridden(context, set),
+    ...notJudged(set),
+  ]
+  return [
+    ...fileFits(context, last),
+    ...ofChart,
+    ...keysRead(context, last, unreported, retired),
+    ...(isUnclear
+      ? []
+      : brokenIn(context, sets, about('values-agents', "Cilium's agents work with your values"), ofAgent)),
+    ...brokenIn(
+      context,
+      sets,
+      about('values-nodes', "the nodes' kernels and network support your values"),
+      ({ asRun }) => nodeProblems(context, asRun),
+    ),
+    ...kindsServed(context, sets),
+    ...gatewayCrdsFit(context, sets, now),
+    ...objectsThere(context, sets, now),
+    ...portsFree(context, sets, now),
+    ...masqueradingKept(context, last.asRun),
+    ...startsCold(context, sets),
+  ]
+}

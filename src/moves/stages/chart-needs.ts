@@ -1,0 +1,125 @@
+/** Whether the cluster has the objects and the free ports that the rendered chart counts on. Pure. */
+import { parseYaml } from '../../base/yaml-text.ts'
+import { ciliumDatapath } from '../../cluster/firewall/datapath.ts'
+import { nodePortsOf } from '../../cluster/k3s/service-flags.ts'
+import {
+  answerTo,
+  type LookUp,
+  onceEach,
+  type Port,
+  type Reference,
+  titleOf,
+} from '../../cluster/values/chart/objects.ts'
+import type { Values } from '../../cluster/values/paths.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { PlanningContext } from '../../model/steps/declare.ts'
+import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
+import { whereIs } from './checks.ts'
+import { gatewayCrdsOf } from './gateway-crds.ts'
+import type { ValueSet } from './value-sets.ts'
+
+const referencesOf = (sets: readonly ValueSet[]): Reference[] =>
+  onceEach(sets.flatMap(({ rendering }) => rendering?.references ?? []))
+
+/** All that the checks of these values want to know of the cluster's objects. */
+export const toLookUp = (sets: readonly ValueSet[]): LookUp[] => [
+  ...gatewayCrdsOf(sets).map((object) => ({ object, entries: [] })),
+  ...referencesOf(sets).map(({ object, entries }) => ({ object, entries })),
+]
+
+const needing = (context: PlanningContext, { by, path }: Reference | Port): string =>
+  `${whereIs(context, path ?? '')}: ${by} needs`
+
+export function objectsThere(context: PlanningContext, sets: readonly ValueSet[], { needed }: Facts): Finding[] {
+  const check = about('values-objects', "the cluster has the objects that Cilium's chart refers to")
+  // `values-chart` says why there are no manifests.
+  if (sets.some(({ rendering }) => rendering?.refusal !== null)) return []
+  if (sets.some(({ rendering }) => rendering?.references === undefined))
+    return [check.unsure('the saved facts do not say which objects the chart refers to', readAgain)]
+  const references = referencesOf(sets)
+  const findings = references.flatMap((reference) => {
+    const { object, entries, path, isDispensable } = reference
+    const answer = answerTo(needed, reference)
+    const found = answer?.found
+    const needs = `${needing(context, reference)} the ${titleOf(object)}`
+    const report = isDispensable ? check.warns : check.blocks
+    const orChange = `${path === undefined ? '' : `change ${path}, or `}remove the values that ask for it`
+    const keys = (names: readonly string[]) => `the ${names.length === 1 ? 'key' : 'keys'} ${firstFew(names, 5)}`
+    if (found === undefined)
+      return (isDispensable ? check.unsure : check.unknown)(
+        `${needs}, which was not read`,
+        answer === undefined ? readAgain : `make sure that the API answers for that ${object.kind}, and plan again`,
+      )
+    if (found === null)
+      return report(
+        `${needs}, which does not exist`,
+        `create that ${object.kind}${entries.length === 0 ? '' : ` with ${keys(entries)}`}. Or ${orChange}`,
+      )
+    if (found.release === 'cilium' && object.kind !== 'Namespace')
+      return report(
+        `${needs}. helm would delete it, because the chart no longer creates it`,
+        `give that ${object.kind} the annotation helm.sh/resource-policy: keep. Or ${orChange}`,
+      )
+    if (found.lacks.length === 0) return []
+    return report(`${needs}, which lacks ${keys(found.lacks)}`, `add ${keys(found.lacks)}. Or ${orChange}`)
+  })
+  return orFine(findings, check, firstFew(references.map(({ object }) => titleOf(object))) || 'it refers to none')
+}
+
+const usualPorts = (values: Values): Port[] =>
+  ciliumDatapath(values, [])
+    .listeners.filter(({ protocol }) => protocol === 'tcp')
+    .map(({ port, what }) => ({ kind: 'host port', port, by: `Cilium (${what})` }))
+
+const isOfChart = ({ namespace, labels }: Facts['kube']['pods'][number]): boolean =>
+  namespace === 'kube-system' &&
+  (labels['app.kubernetes.io/part-of'] === 'cilium' || /^cilium/.test(labels['k8s-app'] ?? ''))
+
+/** Who has this host port, and where. */
+function holdersOf(port: number, { kube, nodes }: Facts): string[] {
+  const pods = kube.pods.filter(({ hostPorts, phase }) => hostPorts.includes(port) && !/Succeeded|Failed/.test(phase))
+  const { chart } = kube.cilium
+  const isCiliums =
+    pods.some(isOfChart) ||
+    (chart !== null && usualPorts(parseYaml(chart.values) ?? {}).some((one) => one.port === port))
+  const listening = Object.values(nodes).filter(
+    ({ name, network }) =>
+      !isCiliums && network.tcpListeners?.some((one) => one.port === port) && !pods.some(({ node }) => node === name),
+  )
+  return [
+    ...pods
+      .filter((pod) => pod.node !== null && !isOfChart(pod))
+      .map(({ namespace, name, node }) => `${namespace}/${name} on ${node}`),
+    ...listening.map(({ name }) => `a program on ${name}`),
+  ]
+}
+
+/** Why a Service of the chart can't get this NodePort. */
+function nodePortProblem({ port, by }: Port, now: Facts): string | undefined {
+  const { first, last } = nodePortsOf(now)
+  if (port < first || port > last) return `K3s gives out only ${first} to ${last}`
+  const holder = now.kube.services.find(({ ports }) => ports.some(({ nodePort }) => nodePort === port))
+  const isOwn = holder?.namespace === 'kube-system' && `Service ${holder.name}` === by
+  return holder && !isOwn ? `it is taken by the Service ${holder.namespace}/${holder.name}` : undefined
+}
+
+/** Without manifests, it judges the ports that the chart is known to open. */
+export function portsFree(context: PlanningContext, sets: readonly ValueSet[], now: Facts): Finding[] {
+  const check = about('values-ports', "the ports that Cilium's chart takes on the nodes are free")
+  const all = sets.flatMap(({ rendering, asRun }) => rendering?.ports ?? usualPorts(asRun))
+  const ports = all.filter(
+    (one, at) => at === all.findIndex(({ kind, port }) => kind === one.kind && port === one.port),
+  )
+  const findings = ports.flatMap((one) => {
+    const { kind, port, path } = one
+    const holders = kind === 'host port' ? firstFew(holdersOf(port, now)) : ''
+    const problem = kind === 'NodePort' ? nodePortProblem(one, now) : holders && `it is taken by ${holders}`
+    if (!problem) return []
+    return check.blocks(
+      `${needing(context, one)} the ${kind} ${port}, but ${problem}`,
+      `write another ${path ?? 'port'} in your values`,
+    )
+  })
+  return orFine(findings, check, ports.map(({ port }) => port).join(', ') || 'it takes none')
+}

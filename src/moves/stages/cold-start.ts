@@ -1,0 +1,141 @@
+/**
+ * After a power cut no program of Cilium is left, and no pod has a network until an agent runs. So what an agent needs to
+ * start must not need Cilium: its way to the API, the names on that way, and its images. A run can't show that, because
+ * the old programs serve while an agent restarts. Pure.
+ */
+import ipaddr from 'ipaddr.js'
+import { serversOf } from '../../cluster/k3s/flag-checks.ts'
+import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
+import { virtualApiAddresses } from '../../cluster/k3s/virtual-address.ts'
+import { alwaysPulledIn } from '../../cluster/values/chart/manifests.ts'
+import { servesServices } from '../../cluster/values/datapath.ts'
+import { wordsAt } from '../../cluster/values/devices.ts'
+import { ciliumImages } from '../../cluster/values/images.ts'
+import type { Values } from '../../cluster/values/paths.ts'
+import { valueAt } from '../../cluster/values/value-checks.ts'
+import type { Finding } from '../../engine/model.ts'
+import { isLoopback } from '../../inventory/schema.ts'
+import type { PlanningContext } from '../../model/steps/declare.ts'
+import { about, firstFew, orFine } from '../../model/steps/finding.ts'
+import { whereIs } from './checks.ts'
+import { needOfCilium } from './in-cluster.ts'
+import type { ValueSet } from './value-sets.ts'
+
+const check = about('cold-start', 'Cilium starts after a power cut')
+const dead = 'After a power cut, no Cilium agent would start'
+const localApi = 'write k8sServiceHost: 127.0.0.1 and k8sServicePort: 6444, where K3s serves the API on every node'
+
+interface Endpoint {
+  host: string
+  port: number
+}
+
+function endpointOf(authority: string): Endpoint {
+  const url = URL.parse(authority.includes('://') ? authority : `https://${authority}`)
+  return { host: url?.hostname.replace(/^\[|\]$/g, '') ?? authority, port: Number(url?.port || 443) }
+}
+
+/** The agent tries each of the list. */
+function apisOf(values: Values): { path: string; endpoints: Endpoint[] } {
+  const urls = wordsAt(values, 'k8s.apiServerURLs')
+  if (urls.length > 0) return { path: 'k8s.apiServerURLs', endpoints: urls.map(endpointOf) }
+  const { k8sServiceHost: host, k8sServicePort: port } = values
+  return { path: 'k8sServiceHost', endpoints: host ? [{ host: String(host), port: Number(port) }] : [] }
+}
+
+/** An address that works, as long as something else does. */
+function apiDependsOn({ facts }: PlanningContext, host: string, hasKubeProxy: boolean): string | undefined {
+  if (!ipaddr.isValid(host) && !isLoopback(host) && !Object.hasOwn(facts.nodes, host))
+    return 'is a name, and was not tested. If a DNS server in this cluster answers for it, no Cilium agent starts after a power cut'
+  if (virtualApiAddresses(facts).some(({ address }) => address === host)) {
+    const announcer = facts.kube.pods.find(
+      ({ name, owner }) => /^kube-vip/.test(name) && owner?.startsWith('DaemonSet/'),
+    )
+    return announcer && !hasKubeProxy
+      ? `is a virtual address. If ${announcer.owner} finds the API by its Service, it and Cilium wait for each other after a power cut`
+      : undefined
+  }
+  const servers = serversOf(facts)
+  const server = servers.find(
+    ({ name, network }) =>
+      !isLoopback(host) &&
+      (name === host || network.links.some(({ addresses }) => addresses.some((one) => one.startsWith(`${host}/`)))),
+  )
+  return server && servers.length > 1
+    ? `is the server ${server.name}. While that server is down, no Cilium agent starts or learns of a change`
+    : undefined
+}
+
+function wayToApi(context: PlanningContext, { asRun, values }: ValueSet): Finding[] {
+  const hasKubeProxy = kubeProxyRuns(context.facts) && !servesServices(values)
+  const { path, endpoints } = apisOf(asRun)
+  const fix = path === 'k8sServiceHost' ? localApi : `remove ${path}, and ${localApi}`
+  const at = whereIs(context, path)
+  const [first, second] = endpoints
+  if (first === undefined) {
+    if (hasKubeProxy) return []
+    const isInConfigMap = ['name', 'key'].every((key) => valueAt(values, `k8sServiceHostRef.${key}`))
+    return [
+      isInConfigMap
+        ? check.unsure(
+            `${whereIs(context, 'k8sServiceHostRef')}: the API's address is in a ConfigMap, which was not read. If that address needs Cilium, no Cilium agent starts after a power cut`,
+            `remove k8sServiceHostRef, and ${localApi}`,
+          )
+        : check.blocks(
+            `${at}: Cilium's agents get no address of the API, and the API's Service does not work until they run. ${dead}`,
+            fix,
+          ),
+    ]
+  }
+  // `api-address` refuses it.
+  if (first.host === 'auto') return []
+  const needs = endpoints.map(({ host, port }) => needOfCilium(context, host, port, hasKubeProxy))
+  if (needs.every(Boolean)) return [check.blocks(`${at}: the API's address ${first.host} ${needs[0]}. ${dead}`, fix)]
+  if (isLoopback(first.host) && String(valueAt(values, 'operator.hostNetwork')) === 'false')
+    return [
+      check.blocks(
+        `${whereIs(context, 'operator.hostNetwork')}: the operator would look for the API at ${first.host} in its own pod`,
+        'remove operator.hostNetwork',
+      ),
+    ]
+  const doubt = second === undefined && apiDependsOn(context, first.host, hasKubeProxy)
+  return doubt ? [check.warns(`${at}: the API's address ${first.host} ${doubt}`, fix)] : []
+}
+
+const policies = ['image.pullPolicy', 'operator.image.pullPolicy']
+
+function alwaysPulled({ inventory }: PlanningContext, { rendering, values }: ValueSet): string[] {
+  if (rendering?.agent) return rendering.agent.alwaysPulled
+  const images = ciliumImages(inventory.cilium)
+  const own = policies.map((path, at) => ({
+    image: images[at],
+    imagePullPolicy: valueAt(values, path) ?? 'IfNotPresent',
+  }))
+  return alwaysPulledIn([own, values.extraInitContainers, values.extraContainers])
+}
+
+/** Other images stay on a node's disk. */
+function wayToImages(context: PlanningContext, set: ValueSet): Finding[] {
+  const hasKubeProxy = kubeProxyRuns(context.facts) && !servesServices(set.values)
+  const byRegistry = Map.groupBy(alwaysPulled(context, set), (image) => image.split('/', 1)[0] ?? '')
+  const path = policies.find((one) => valueAt(set.values, one) === 'Always')
+  const fix = path ? `write ${path}: IfNotPresent` : 'give its container imagePullPolicy: IfNotPresent'
+  return [...byRegistry].map(([registry, images]) => {
+    const { host, port } = endpointOf(registry)
+    const need = needOfCilium(context, host, port, hasKubeProxy)
+    const pulled = `${whereIs(context, path ?? 'extraInitContainers')}: each start pulls ${firstFew(images, 2)}`
+    if (need) return check.blocks(`${pulled}, and ${host} ${need}. ${dead}`, fix)
+    return check.warns(`${pulled}. After a power cut, no pod has a network until ${host} answers`, fix)
+  })
+}
+
+/** A run can stop after every stage. What only a stage on the way has says so. */
+export function startsCold(context: PlanningContext, sets: readonly ValueSet[]): Finding[] {
+  const found = new Map<string, Finding>()
+  for (const set of sets.toReversed())
+    for (const finding of [...wayToApi(context, set), ...wayToImages(context, set)]) {
+      const stage = set === sets.at(-1) ? '' : `. This applies to the stage ${set.stage}`
+      if (!found.has(finding.detail)) found.set(finding.detail, { ...finding, detail: finding.detail + stage })
+    }
+  return orFine([...found.values()], check, 'Cilium needs no pod and no Service to reach the API or to get its images')
+}

@@ -1,0 +1,112 @@
+/** Envoy carries nothing until an HTTP policy, an ingress or a gateway uses it. */
+
+import { valuesAtEnd } from '../../cluster/values/ends.ts'
+import { isOn, taken, type Values } from '../../cluster/values/paths.ts'
+import { inForce } from '../../cluster/values/usual-defaults.ts'
+import { valueAt } from '../../cluster/values/value-checks.ts'
+import type { Finding, Outage } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { type PlanningContext, type StepTable, withOptions } from '../../model/steps/declare.ts'
+import { about, firstFew, orFine } from '../../model/steps/finding.ts'
+import { type GateBody, minutes } from '../../model/steps/step.ts'
+import { changesUnder } from './settings.ts'
+import { type StageDefinition, stage } from './stage.ts'
+
+/*
+ * Each Envoy gets its configuration from its node's agent, so the stage waits for them after the restart.
+ * ingressController is no part of it: that creates a LoadBalancer Service, and can take another controller's Ingresses.
+ */
+
+/** Not `ingressController`: it creates a LoadBalancer Service, and can take the Ingresses of another controller. */
+const paths = ['envoy', 'envoyConfig', 'l7Proxy', 'gatewayAPI']
+
+const hasEnvoyPods = (values: Values): boolean =>
+  ['envoy.enabled', 'l7Proxy'].every((path) => String(inForce(values, path)) !== 'false')
+
+const hasProxy = (values: Values): boolean => String(inForce(values, 'l7Proxy')) !== 'false'
+
+/** Seen once, and the cause is not known. */
+const podConnectionsMayEnd: Outage = {
+  what: 'open connections between pods of different nodes. A few of them may break',
+  expectedMs: 1_000,
+}
+
+const isEnvoy = ({ namespace, labels }: Facts['kube']['pods'][number]) =>
+  namespace === 'kube-system' && labels['k8s-app'] === 'cilium-envoy'
+
+/** Cilium sends packets to Envoy with these, unless it has `bpf.tproxy`. */
+const redirecting = ['NETFILTER_XT_TARGET_TPROXY', 'NETFILTER_XT_MATCH_SOCKET']
+
+/** `values-nodes` has the kernels on which Envoy crashes, and `values-ports` its port. */
+function nodesFitEnvoy(context: PlanningContext, { nodes }: Facts): Finding[] {
+  const check = about('envoy-nodes', 'every node can run Envoy')
+  const values = valuesAtEnd(context)
+  const found = Object.values(nodes).flatMap(({ name, kernel }) => {
+    const here = check.on(name)
+    const options = kernel?.config?.options
+    const lacking = isOn(values, 'bpf.tproxy') ? [] : redirecting.filter((one) => options && !options[one])
+    if (lacking.length === 0) return []
+    return here.warns(
+      `the kernel lacks ${lacking.map((one) => `CONFIG_${one}`).join(' and ')}, so no packet would reach Envoy`,
+      'before you use HTTP policies or a gateway, boot a kernel that has them',
+    )
+  })
+  return orFine(found, check, 'no obstacle is known')
+}
+
+export const envoy: StageDefinition = {
+  id: 'envoy',
+  plan(context) {
+    // That key changes many defaults, and whether Envoy has pods is only one of them.
+    if (!changesUnder(context, paths) || changesUnder(context, ['upgradeCompatibility'])) return null
+    const values = taken(context.now, context.end, paths)
+    const [had, has] = [hasProxy(context.now), hasProxy(values)]
+    const hasGateways = isOn(values, 'gatewayAPI.enabled')
+    const title = hasGateways ? 'Envoy and the Gateway API' : 'Envoy'
+    return {
+      title: has ? title : 'The L7 proxy is switched off',
+      values,
+      isTested: !has,
+      // Then nothing starts that the stage must wait for.
+      canShare: !hasEnvoyPods(values) && !hasGateways,
+      ...(had !== has && { outage: podConnectionsMayEnd }),
+    }
+  },
+  check: nodesFitEnvoy,
+  notTried: 'migrate was never tested with a running Envoy, and no step sends a request through Envoy',
+}
+
+export function envoyEverywhere({ kube }: Facts, values: Values): Finding[] {
+  const check = about('envoy-pods', 'Envoy is ready on every node')
+  const pods = kube.pods.filter(isEnvoy)
+  const isPlaced = ['envoy.nodeSelector', 'envoy.affinity', 'envoy.tolerations'].some((path) => valueAt(values, path))
+  const without = kube.nodes.filter(({ name }) => !pods.some(({ node }) => node === name)).map(({ name }) => name)
+  const unready = pods
+    .filter(({ ready }) => !ready)
+    .map(({ name, node, waiting }) =>
+      check
+        .on(node ?? undefined)
+        .blocks(`${name} is not ready${waiting ? `: ${waiting}` : ''}`, `kubectl -n kube-system describe pod ${name}`),
+    )
+  // The person's values may keep it off some nodes.
+  const absent = check[isPlaced && pods.length > 0 ? 'warns' : 'blocks'](
+    `no pod of Envoy runs on ${firstFew(without)}, so HTTP policies and gateways would drop packets there`,
+    'kubectl -n kube-system describe daemonset cilium-envoy',
+  )
+  return orFine([...unready, ...(without.length > 0 ? [absent] : [])], check, `${pods.length} pods`)
+}
+
+export const envoySteps = {
+  'stage-pods': withOptions(
+    { stage },
+    ({ stage: { values } }): GateBody => ({
+      kind: 'gate',
+      title: 'Envoy is ready on every node',
+      why: 'Envoy is ready only when the Cilium agent of its node serves it. This check sends no request through Envoy.',
+      reads: ['kube'],
+      check: (facts) => envoyEverywhere(facts, values),
+      timeoutMs: minutes(5),
+      when: () => hasEnvoyPods(values),
+    }),
+  ),
+} satisfies StepTable

@@ -1,0 +1,108 @@
+/** How a run goes on if the user's values make a stage fail. A run never changes its plan, so corrected values need a new one. */
+import { nullIfFailed } from '../../base/errors.ts'
+import { isOperator } from '../../changes/release/start-watch.ts'
+import { k3sProblem } from '../../cluster/k3s/cluster-health.ts'
+import { changesRead } from '../../cluster/values/ignored-keys.ts'
+import type { AboutFailure, FailedTrial } from '../../engine/failure-model.ts'
+import type { Plan } from '../../engine/model.ts'
+import { rollbackTowards } from '../../engine/next-commands.ts'
+import { notUndone, type RunState } from '../../engine/state.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { PlanningContext } from '../../model/steps/declare.ts'
+import { firstFew } from '../../model/steps/finding.ts'
+import type { World } from '../../model/steps/world.ts'
+import { stagesOf } from './stages.ts'
+
+/** Whether its stages lead to the user's values, so that `migrate run` plans what is left of them. */
+export const appliesValues = ({ runbook, source }: Plan): boolean => runbook === 'your-cilium' && source === undefined
+
+/** The targets that a step has changed, or may have. */
+const changedBy = ({ steps }: RunState, stepId: string): string[] =>
+  [...(steps.get(stepId)?.tasks.values() ?? [])]
+    .filter((task) => notUndone(task).length > 0)
+    .map(({ target }) => target)
+
+/** The stage at whose end an unfinished run stands, with no change of a later one in force. undefined: it stands elsewhere. */
+export function stageAtRest(plan: Plan, state: RunState): string | undefined {
+  if (!appliesValues(plan) || !state.next.includes('resume') || state.direction !== 'forward') return undefined
+  const steps = plan.steps.filter(({ stage }) => stage !== undefined)
+  const at = steps.findLastIndex(({ stepId, phaseId }) => stepId === phaseId && state.checkpoints.includes(stepId))
+  return steps.slice(at + 1).some(({ stepId }) => changedBy(state, stepId).length > 0) ? undefined : steps[at]?.stepId
+}
+
+/** A stage in which a step has failed. */
+interface FailedStage {
+  id: string
+  /** The stage before it. null: there is none. */
+  to: string | null
+  stepId: string
+  /** The nodes whose agents have got its values. */
+  restarted: readonly string[]
+}
+
+/**
+ * Whether the values may be to blame for the failure of a step of the stage's trial, and a rollback can work. A lost connection
+ * needs only a resume, and a sick K3s needs a person.
+ */
+function isOfValues({ id, stepId, restarted }: FailedStage, { notes }: RunState, facts: Facts): boolean {
+  if (k3sProblem(facts) !== null) return false
+  const { pods, cilium } = facts.kube
+  if (stepId === `${id}-operator`) return !pods.some((pod) => isOperator(pod) && pod.ready && !pod.terminating)
+  if (stepId === `${id}-served-1`) return true
+  const wasCutOff = notes.some((note) => note.stepId === stepId && note.key.startsWith('guard '))
+  return wasCutOff || restarted.some((node) => !cilium.agents.some((agent) => agent.node === node && agent.ready))
+}
+
+function trialOf({ id, to, restarted }: FailedStage, others: readonly string[]): FailedTrial {
+  const who = restarted.length === 0 ? "Cilium's operator" : firstFew(restarted)
+  const isOne = restarted.length <= 1
+  const [its, gets, has] = isOne ? ['its', 'gets', 'It has'] : ['their', 'get', 'They have']
+  const otherwise = to === null ? 'run it again' : 'run: migrate resume'
+  return {
+    to,
+    checkId: `${id}-served-1`,
+    question: `Give ${who} ${its} former values back?`,
+    announcement: `the stage ${id} has failed, so ${who} ${gets} ${its} former values back`,
+    undone: `${others.length > 0 ? 'Only ' : ''}${who} got these values. ${has} the former ones again`,
+    next: `Correct your values, and run: migrate run. If the cause is in the cluster, repair it, and ${otherwise}`,
+  }
+}
+
+const mostKeys = 20
+
+/** null: the step belongs to no stage that has changed Cilium's values. */
+export function aboutFailedStage(
+  context: PlanningContext & { begun: Plan },
+  look: World['look'],
+  state: RunState,
+  stepId: string,
+): AboutFailure | null {
+  const { begun: plan, inventory } = context
+  const step = plan.steps.find((one) => one.stepId === stepId)
+  if (!appliesValues(plan) || step?.stage === undefined) return null
+  const stages = stagesOf(context)
+  const { sharesWith = step.phaseId, takesOver } = stages.find((one) => one.id === step.phaseId) ?? {}
+  const id = takesOver ? step.phaseId : sharesWith
+  const at = stages.findIndex((one) => one.id === id)
+  const stage = stages[at]
+  if (stage === undefined || changedBy(state, `${id}-values`).length === 0) return null
+
+  const restarted = plan.steps
+    .filter(({ phaseId, operation }) => phaseId === id && operation === 'stage.agent-restarted')
+    .flatMap((one) => changedBy(state, one.stepId))
+  const others = inventory.nodes.map(({ name }) => name).filter((name) => !restarted.includes(name))
+  const failed = { id, to: stages[at - 1]?.id ?? null, stepId, restarted }
+  return {
+    change: `The stage ${id} changes these Helm values: ${firstFew(changesRead(context, stage.before, stage.values), mostKeys)}`,
+    inForce:
+      restarted.length === 0
+        ? 'It has restarted no Cilium agent'
+        : `It has restarted Cilium's agent on ${others.length === 0 ? 'every node' : `${firstFew(restarted)}, and not on ${firstFew(others)}`}`,
+    instead: `If your values are the cause, undo this stage: ${rollbackTowards(failed.to)}. Then correct them, and run: migrate run`,
+    async failedTrial() {
+      if (!['operator', 'agents-1', 'served-1'].some((name) => stepId === `${id}-${name}`)) return null
+      const facts = await look(['kube', 'etcd', 'unit']).catch(nullIfFailed)
+      return facts && isOfValues(failed, state, facts) ? trialOf(failed, others) : null
+    },
+  }
+}

@@ -1,0 +1,95 @@
+/** What kube-proxy leaves behind, and whether Services still answer. */
+
+import { guardedRules } from '../../changes/cleanup/guarded-steps.ts'
+import { purgedForGood } from '../../changes/cleanup/purge.ts'
+import { refusalsGone, refusalsGoneOnRollback } from '../../changes/cleanup/stale-refusals.ts'
+import { hasValues } from '../../changes/release/release-change.ts'
+import { flannelRuns } from '../../cluster/flannel/flags.ts'
+import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
+import { flagsInForce } from '../../cluster/k3s/flag-checks.ts'
+import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
+import { bind } from '../../engine/model.ts'
+import {
+  includeUnreachable,
+  nodesFor,
+  type PlanningContext,
+  rollbackOnly,
+  type StepTable,
+  type Wave,
+  withOptions,
+} from '../../model/steps/declare.ts'
+import { about } from '../../model/steps/finding.ts'
+import { all, type ChangeBody, type GateBody, isDone, minutes, onEveryNode } from '../../model/steps/step.ts'
+import { isHopeless, trafficGate } from '../../traffic/judge/waiting.ts'
+
+/** From here on nothing reads these rules. */
+const kubeProxyRules: ChangeBody = guardedRules({
+  ...onEveryNode,
+  title: "Remove kube-proxy's rules",
+  why: 'K3s leaves these rules behind, and nothing updates them. The stale rules would send connections from the node to pods that are gone.',
+  operation: purgedForGood('kube-proxy', 'kube-proxy writes its rules again when the rollback restarts K3s with it'),
+  risk: 'none: Cilium serves every Service by now',
+  timeoutMs: minutes(2),
+})
+
+/** Whether Cilium serves all Services, and nothing of kube-proxy is left. */
+export const isKubeProxyReplaced = (context: PlanningContext): boolean =>
+  hasValues(context, 'services') && !kubeProxyRuns(context.facts) && isDone(context.facts, [kubeProxyRules])
+
+const staleRefusals = {
+  why: 'While pods restart, kube-router can restore stale REJECT rules of Services that have pods again.',
+  order: 'parallel',
+  timeoutMs: minutes(2),
+} as const
+
+/** After the agents of a wave have got new values. */
+export function servedAsBefore({ inventory, wave }: PlanningContext & { wave: Wave }): GateBody {
+  const gate = trafficGate(inventory, wave.nodes)
+  const tried = wave.number === 1 && wave.nodes.length === 1 ? wave.nodes[0] : undefined
+  return {
+    ...gate,
+    reads: [...gate.reads, 'etcd'],
+    check: (facts, ...rest) => [...clusterHealthy(facts), ...gate.check(facts, ...rest)],
+    isHopeless: (...given) => isHopeless(...given, tried),
+  }
+}
+
+export const kubeProxySteps = {
+  'kube-proxy-rules': kubeProxyRules,
+
+  'kube-proxy-gone': {
+    kind: 'gate',
+    title: 'kube-proxy runs nowhere, and nothing of it is left',
+    why: "The run reads K3s' flags and the nodes' rules again.",
+    reads: ['k3s', 'kube', 'netfilter', 'sandboxes'],
+    check: (facts) => [
+      ...flagsInForce(facts),
+      about('kube-proxy-gone', "no node has kube-proxy's rules").blocksIf(
+        isDone(facts, [kubeProxyRules]) ? null : "kube-proxy's rules are there again, so a kube-proxy still runs",
+        'look for a kube-proxy outside K3s: kubectl get daemonsets -A',
+      ),
+    ],
+    timeoutMs: minutes(2),
+  },
+
+  'clients-served': ({ inventory }) => trafficGate(inventory, []),
+
+  /** For a run that ends with kube-router. */
+  'services-served': withOptions({ includeUnreachable }, (given) => ({
+    ...staleRefusals,
+    kind: 'change',
+    title: 'Delete stale rules that refuse connections to Services',
+    operation: bind(refusalsGone, () => undefined),
+    targets: nodesFor(given),
+    risk: 'none',
+  })),
+
+  /** For a run that begins with kube-router. It stands early, so a rollback does this late. */
+  'services-way-back': rollbackOnly({
+    ...staleRefusals,
+    title: 'delete stale rules that refuse connections to Services',
+    operation: refusalsGoneOnRollback,
+    targets: all,
+    when: flannelRuns,
+  }),
+} satisfies StepTable

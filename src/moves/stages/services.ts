@@ -1,0 +1,123 @@
+/** Cilium takes over Services wave by wave, beside kube-proxy. kube-proxy-steps.ts then removes what that leaves. */
+
+import { addressesToMove } from '../../changes/load-balancer/origin.ts'
+import { askHost } from '../../cluster/host/requests.ts'
+import { flagsEditable } from '../../cluster/k3s/flag-checks.ts'
+import { kubeProxyRuns, withoutKubeProxy } from '../../cluster/k3s/service-flags.ts'
+import { needsDevices } from '../../cluster/values/devices.ts'
+import { ciliumNodePorts } from '../../cluster/values/node-ports.ts'
+import { differences, isOn, taken, type Values } from '../../cluster/values/paths.ts'
+import { valueAt } from '../../cluster/values/value-checks.ts'
+import { mergeValues } from '../../cluster/values/values.ts'
+import type { Finding, Outage } from '../../engine/model.ts'
+import type { Inventory } from '../../inventory/schema.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { type PlanningContext, rollbackOnly, type StepTable, withOptions } from '../../model/steps/declare.ts'
+import { onRollback } from '../../model/steps/on-rollback.ts'
+import { all, minutes } from '../../model/steps/step.ts'
+import { hostPorts } from '../preflight/host-ports.ts'
+import { firewalldLetsCiliumServe, stickyServices } from '../preflight/kube-proxy-checks.ts'
+import { limitsWithoutKubeProxy } from '../preflight/kube-proxy-limits.ts'
+import { serviceLbBypassed } from '../preflight/local-addresses.ts'
+import { nfsThroughServices } from '../preflight/pod-checks.ts'
+import { runAtEnd } from './as-run.ts'
+import { devicePaths } from './settings.ts'
+import { type StageDefinition, servesServices, stage } from './stage.ts'
+
+/*
+ * Going back to kube-proxy, a device's old program still forwards to a LoadBalancer address, and the tunnel's new one
+ * no longer translates the answers. So the devices' programs go first. Source: Cilium 1.19.4
+ * pkg/loadbalancer/reflectors/conversions.go.
+ */
+
+const notInGate = ['nodePort.addresses', 'loadBalancer.serviceTopology', 'sctp.enabled']
+/** With these, Cilium serves more of what kube-proxy serves. So they can't wait for a later stage. */
+const likeKubeProxy = ['bpf.lbExternalClusterIP', ...notInGate]
+
+export const outsideConnectionsEnd: Outage = {
+  what: 'open connections from outside the cluster to Services and host ports. These connections break',
+  expectedMs: 1_000,
+}
+
+/**
+ * Whether Cilium, with these values, serves all that kube-proxy serves.
+ * @param isReplaced a later stage of this plan replaces ServiceLB
+ */
+export function servedWithoutKubeProxy(
+  facts: Facts,
+  inventory: Inventory,
+  values: Values,
+  isReplaced = false,
+): Finding[] {
+  const withoutProxy = { ...inventory, cilium: { ...inventory.cilium, kubeProxyReplacement: true } }
+  return [
+    ...limitsWithoutKubeProxy(facts, values, inventory.cilium.version),
+    ...serviceLbBypassed(facts, inventory.cilium, isReplaced),
+    ...hostPorts(facts, withoutProxy, ciliumNodePorts(values) ?? undefined),
+  ]
+}
+
+const replacesServiceLb = (context: PlanningContext): boolean =>
+  isOn(runAtEnd(context), 'l2announcements.enabled') && addressesToMove(context) === 'ServiceLB'
+
+export const services: StageDefinition = {
+  id: 'services',
+  plan({ now, end, facts }) {
+    if (!servesServices(end) || (servesServices(now) && !kubeProxyRuns(facts))) return null
+    // Without kube-proxy, NodePorts answer only on Cilium's devices.
+    const ports = ['nodePort.range', 'nodePort.autoProtectPortRange', 'nodePort.directRoutingDevice']
+    const wanted = taken(now, end, ['kubeProxyReplacement', ...ports, ...devicePaths(now, end), ...likeKubeProxy])
+    return {
+      title: 'Cilium replaces kube-proxy',
+      values: servesServices(now)
+        ? wanted
+        : mergeValues(
+            { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444, socketLB: { hostNamespaceOnly: true } },
+            wanted,
+          ),
+      isTested: !differences(now, wanted).some((path) => notInGate.includes(path) && valueAt(end, path)),
+      outage: outsideConnectionsEnd,
+    }
+  },
+  check: (context, facts) => [
+    ...flagsEditable(facts, () => withoutKubeProxy),
+    ...firewalldLetsCiliumServe(facts),
+    ...servedWithoutKubeProxy(facts, context.inventory, runAtEnd(context), replacesServiceLb(context)),
+    ...nfsThroughServices(facts),
+    stickyServices(facts),
+  ],
+  changesSourceIps: true,
+}
+
+const devicesFreed = onRollback({
+  name: 'stage.devices-freed',
+  how: "detach Cilium's programs for Services from the node's interfaces, so that kube-proxy gets the traffic from outside",
+  async run({ nodes }, target) {
+    await askHost(nodes.get(target), 'free-devices', {}, { mode: 'write', timeoutMs: 60_000 })
+  },
+})
+
+/** What works in the programs of devices, although the agent starts without any. */
+const useDevices = ['bandwidthManager.enabled', 'forceDeviceDetection']
+
+/** Whether a node with these values can do without Cilium's programs on its devices. Raw options may turn anything on. */
+function canFreeDevices(values: Values): boolean {
+  const raw = ['extraArgs', 'extraEnv', 'extraConfig'].flatMap((path) => Object.keys(Object(valueAt(values, path))))
+  return (
+    raw.every((key) => key === 'cni-config') && !needsDevices(values) && !useDevices.some((path) => isOn(values, path))
+  )
+}
+
+export const servicesSteps = {
+  'stage-devices-freed': withOptions({ stage }, (given) =>
+    rollbackOnly({
+      title: "let kube-proxy serve external clients before Cilium's agents restart",
+      why: 'When a Cilium agent restarts, it stops translating replies seconds before it stops forwarding requests.',
+      operation: devicesFreed,
+      targets: all,
+      order: 'parallel',
+      timeoutMs: minutes(1),
+      when: () => canFreeDevices(given.stage.before),
+    }),
+  ),
+} satisfies StepTable

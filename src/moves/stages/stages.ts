@@ -1,0 +1,128 @@
+/** The stages from the cluster as it is to the person's values. Pure. */
+
+import { releaseOf } from '../../changes/release/release-change.ts'
+import { isMigrated } from '../../cluster/cilium/standing.ts'
+import { testedRelease } from '../../cluster/cilium/tested.ts'
+import { isNative, valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
+import { differences, isOn, type Values } from '../../cluster/values/paths.ts'
+import { inForce } from '../../cluster/values/usual-defaults.ts'
+import type { PlanningContext } from '../../model/steps/declare.ts'
+import { addresses, addressesAlone, nodeAddresses } from './addresses.ts'
+import { bandwidth } from './bandwidth.ts'
+import { stagesBegun } from './begun.ts'
+import { dsr, dsrReady } from './dsr.ts'
+import { envoy } from './envoy.ts'
+import { extras } from './extras.ts'
+import { formsOf } from './forms.ts'
+import { hostPortConnectionsEnd } from './host-ports.ts'
+import { hubble } from './hubble.ts'
+import { maglev } from './maglev.ts'
+import { hostRouting, masquerading } from './masquerading.ts'
+import { nativeRouting, tunnelOff } from './native-routing.ts'
+import { services } from './services.ts'
+import { beyondSettings, settings } from './settings.ts'
+import {
+  atOnce,
+  bothOutages,
+  type Stage,
+  type StageContext,
+  type StageDefinition,
+  servesServices,
+  withOwnRestart,
+} from './stage.ts'
+
+/*
+ * The order: eBPF masquerading needs no kube-proxy. Host routing needs that, and portmap gone, because packets then
+ * skip netfilter. Native routing without a gap and BBR need host routing, and DSR needs native routing.
+ *
+ * An agent writes its rules and routes first, and seconds later replaces its programs in any order. So each restart
+ * brings at most one change that needs care while old and new parts are mixed, and the others share it. `settings`
+ * can't come with `services`, whose rollback needs portmap's rules first.
+ */
+
+const tunnelOf = (values: Values) => (isNative(values) ? null : inForce(values, 'tunnelProtocol'))
+
+/** What no other stage covers. */
+const unproved: StageDefinition = {
+  id: 'unproved',
+  plan(context) {
+    const { now, end } = context
+    if (beyondSettings(context, now, end).length === 0) return null
+    const stage = { title: 'The rest of your values', values: end, isTested: false }
+    const isApart =
+      tunnelOf(now) !== tunnelOf(end) || isOn(now, 'encryption.enabled') !== isOn(end, 'encryption.enabled')
+    return isApart ? { ...stage, ...atOnce } : stage
+  },
+}
+
+/** Each starts from the values that those before it leave. */
+export const stageOrder: readonly StageDefinition[] = [
+  nodeAddresses,
+  services,
+  settings,
+  maglev,
+  masquerading,
+  hostRouting,
+  nativeRouting,
+  tunnelOff,
+  dsrReady,
+  dsr,
+  hubble,
+  bandwidth,
+  envoy,
+  extras,
+  addresses,
+  addressesAlone,
+  unproved,
+]
+
+function inOrder(order: readonly StageDefinition[], context: Omit<StageContext, 'now'>): Stage[] {
+  const { version } = releaseOf(context)
+  const stages: Stage[] = []
+  const now = () => stages.at(-1)?.values ?? context.start
+  for (const { id, plan } of order) {
+    const planned = plan({ ...context, now: now() })
+    if (planned === null) continue
+    // Only a values file describes all of Cilium. A line in the inventory asks for no change of K3s or MetalLB beside it.
+    if (context.inventory.cilium.wanted === undefined && differences(now(), planned.values).length === 0) continue
+    const { canShare, ...own } = planned
+    const forms = formsOf(now(), own, context.facts)
+    const isTested = own.isTested && testedRelease(id, version, context.facts, { forms }) !== undefined
+    const lacksGate = own.isTested && !isTested
+    const stage = { id, ...own, before: now(), isTested, ...(lacksGate && { lacksGate }) }
+    // What comes after the addresses have moved can't join a restart before that.
+    const last = stages.findLast(({ sharesWith, takesOver }) => !sharesWith || takesOver)
+    const isShared = last && !last.takesOver && (typeof canShare === 'function' ? canShare(last) : canShare)
+    const host = isShared ? last : undefined
+    if (host) Object.assign(host, { values: stage.values }, bothOutages(host.outage, stage.outage))
+    const restart = servesServices(stage.before) ? bothOutages(stage.outage, hostPortConnectionsEnd) : {}
+    stages.push(host ? { ...stage, sharesWith: host.id } : { ...stage, ...restart })
+  }
+  // What is left does nothing, such as the port of a tunnel that is gone. It needs no restart of its own.
+  for (const last of [stages.at(-1), withOwnRestart(stages).at(-1)]) if (last) last.values = context.end
+  return stages
+}
+
+/**
+ * `addresses-alone` needs a restart after the addresses have moved. So they move before the last restart of the other stages, and
+ * it shares that one. Either way, one restart interrupts their announcement.
+ */
+function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
+  const stages = inOrder(stageOrder, context)
+  if (!stages.some(({ id }) => id === addressesAlone.id)) return stages
+  const host = stages.find(({ id }) => id === addresses.id)?.sharesWith
+  const at = stageOrder.findIndex(({ id }) => id === host)
+  if (at <= stageOrder.indexOf(services)) return stages
+  return inOrder(stageOrder.filter((one) => one !== addresses).toSpliced(at, 0, addresses), context)
+}
+
+/**
+ * The stages that are left, in their order. Where flannel still runs, the first is `move`. The last has `valuesAtEnd`.
+ * Empty: the cluster has the person's values, as far as its chart reads them.
+ */
+export function stagesOf(context: PlanningContext): Stage[] {
+  const [start, end] = [valuesAtStart(context), valuesAtEnd(context)]
+  const move = { id: 'move', title: 'From flannel to Cilium', before: {}, values: start, isTested: true }
+  const later = (context.begun && stagesBegun(context.begun, start)) ?? afterTheMove({ ...context, start, end })
+  return isMigrated(context.facts) ? later : [move, ...later]
+}

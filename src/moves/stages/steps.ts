@@ -1,0 +1,219 @@
+/** The steps of one stage: new values while the agents are held back, a restart wave by wave, and the former strategy. */
+
+import { guardedRules } from '../../changes/cleanup/guarded-steps.ts'
+import { purgedForGood } from '../../changes/cleanup/purge.ts'
+import { sysctlsRollback } from '../../changes/cleanup/sysctls.ts'
+import { guardedAgents } from '../../changes/release/guarded-steps.ts'
+import { releaseOf } from '../../changes/release/release-change.ts'
+import { ciliumValuesSet } from '../../changes/release/values-set.ts'
+import { k3sValues, valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
+import { differences } from '../../cluster/values/paths.ts'
+import { heldBack } from '../../cluster/values/routing-values.ts'
+import { valuesText } from '../../cluster/values/values.ts'
+import { bind, CLUSTER } from '../../engine/model.ts'
+import { inYaml } from '../../inventory/problems.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import {
+  nodesFor,
+  type PlanningContext,
+  rollbackOnly,
+  type StepTable,
+  wave,
+  withOptions,
+} from '../../model/steps/declare.ts'
+import { firstFew } from '../../model/steps/finding.ts'
+import {
+  all,
+  type ChangeBody,
+  minutes,
+  onCluster,
+  onEveryNode,
+  onNodes,
+  preflightGate,
+} from '../../model/steps/step.ts'
+import { apiPaths } from '../preflight/goal.ts'
+import { agentRestartMs } from '../waves/agents.ts'
+import { inWaves, oneThenAll } from '../waves/in-waves.ts'
+import { agentRestarted, agentsRollback, operatorRestarted, restartAsIn } from './agents.ts'
+import { bandwidthSteps } from './bandwidth.ts'
+import { stagesFit } from './checks.ts'
+import { envoySteps } from './envoy.ts'
+import { fileSafeAlone } from './file-alone.ts'
+import { hasPortmap, portmapRollback } from './host-ports.ts'
+import { servedAsBefore } from './kube-proxy-steps.ts'
+import { masqueradingSteps } from './masquerading.ts'
+import { nativeRoutingSteps } from './native-routing.ts'
+import { servicesSteps } from './services.ts'
+import { type Stage, stage, withOwnRestart } from './stage.ts'
+import { stagesOf } from './stages.ts'
+
+const dropsPortmap = ({ before, values }: Stage) => hasPortmap(before) && !hasPortmap(values)
+
+/** What the plan says first of the last stage. */
+function addedValues(context: PlanningContext): string {
+  if (context.inventory.cilium.wanted === undefined)
+    return `Cilium keeps its version and its values, except ${firstFew(differences(valuesAtStart(context), valuesAtEnd(context)))}`
+  const added = k3sValues(context).map(({ path, value, why }) => {
+    const text = inYaml(value)
+    return `${path}${text.length > 30 ? '' : `: ${text}`} (${why})`
+  })
+  return added.length === 0
+    ? 'Cilium has exactly your values'
+    : `Cilium has your values and ${added.length} more, which migrate export adds to a copy of your file. They are ${added.join('; ')}`
+}
+
+const textOf = ({ text, values }: Stage): string => text ?? valuesText(values)
+
+export function strategyRestored(given: PlanningContext & { stage: Stage }): ChangeBody {
+  const values = textOf(given.stage)
+  return {
+    ...onCluster,
+    title: "Restore the update strategy of the agents' DaemonSet",
+    why: 'The run can stop here for as long as you like. No Cilium agent restarts now, because all agents are up to date.',
+    operation: bind(
+      {
+        ...ciliumValuesSet,
+        undo: { notNeeded: 'the rollback restores all former values of this change in another step' },
+      },
+      () => ({ ...releaseOf(given), values, back: values }),
+    ),
+    risk: 'none',
+    timeoutMs: minutes(5),
+    takesMs: 10_000,
+  }
+}
+
+export const stageSteps = {
+  ...servicesSteps,
+  ...masqueradingSteps,
+  ...nativeRoutingSteps,
+  ...bandwidthSteps,
+  ...envoySteps,
+
+  'stages-fit': (context) =>
+    preflightGate({
+      title: 'Your values can be applied in stages after the move',
+      why: 'A problem with your values would otherwise show only after the move.',
+      reads: [
+        'kube',
+        'k3s',
+        'unit',
+        'host',
+        'kernel',
+        'network',
+        'firewall',
+        'netfilter',
+        'obstacles',
+        'operator',
+        ...apiPaths(context.inventory),
+      ],
+      check: (now) => [...stagesFit(context, now), ...fileSafeAlone(context)],
+    }),
+
+  'stage-portmap-back': withOptions({ stage }, (given) =>
+    rollbackOnly({
+      title: 'let portmap serve host ports again',
+      why: 'While kube-proxy runs, Cilium serves no host ports.',
+      operation: portmapRollback(given.stage.before),
+      targets: all,
+      order: 'parallel',
+      timeoutMs: minutes(3),
+      when: () => dropsPortmap(given.stage),
+    }),
+  ),
+
+  'stage-sysctls-back': withOptions({ stage }, ({ stage }) => sysctlsRollback(stage.before, stage.values)),
+
+  'stage-agents-back': withOptions({ stage }, (given) =>
+    rollbackOnly({
+      title: "restart Cilium's operator and agents with their former values",
+      why: 'The operator and the agents read their values only when they start, so the former values must be back first.',
+      operation: agentsRollback(given, restartAsIn(given.stage)),
+      targets: () => [CLUSTER],
+      order: 'serial',
+      timeoutMs: minutes(10) + given.inventory.nodes.length * 30_000,
+    }),
+  ),
+
+  'stage-values': withOptions({ stage }, (given) => ({
+    ...onCluster,
+    title: "Change the release's values without restarting its agents",
+    why: given.stage.isTested
+      ? "Cilium's agents restart in the next steps, and a timer on each node restores its network if the restart cuts the node off."
+      : "This change of values is not tested on a real cluster. Cilium's agents restart in the next steps, and a timer on each node restores its network if the restart cuts the node off.",
+    operation: bind(ciliumValuesSet, ({ kube }: Facts) => ({
+      ...releaseOf(given),
+      values: heldBack(textOf(given.stage), given.stage.id),
+      back: heldBack(kube.cilium.chart?.values ?? '', `before-${given.stage.id}`),
+    })),
+    risk: given.stage.isAtOnce
+      ? 'if a Cilium agent restarts before the others, after a crash or a reboot, the pods on its node reach no pod of another node'
+      : 'none: if a Cilium agent restarts early with the new values, it still works with the others',
+    timeoutMs: minutes(5),
+    takesMs: 10_000,
+  })),
+
+  'stage-operator': withOptions({ stage }, () => ({
+    ...onCluster,
+    title: "Restart Cilium's operator",
+    why: 'The operator creates the CustomResourceDefinitions that agents with the new values wait for.',
+    operation: bind(operatorRestarted, () => undefined),
+    risk: 'none: no packet depends on the operator',
+    timeoutMs: minutes(5),
+    takesMs: 10_000,
+  })),
+
+  'stage-agents': withOptions({ stage, wave }, (given) =>
+    guardedAgents(
+      {
+        ...onNodes(nodesFor(given)),
+        title: given.stage.isAtOnce
+          ? `Restart Cilium's agent on ${given.inventory.canary}, and then all other agents at once`
+          : `Restart Cilium's agent on ${firstFew(given.wave.nodes)}`,
+        why: given.stage.isAtOnce
+          ? 'The first agent shows that it can start with the new values. Nodes with the old and the new values exchange no pod packets, so the others change together.'
+          : 'The agent reads the new values when it starts. Pods stay connected, and policies stay enforced.',
+        operation: bind(agentRestarted, () => undefined),
+        risk: 'a Cilium agent that crashes could cut its node off the network. While an agent is down, policies on its node refuse pods that start on other nodes',
+        timeoutMs: minutes(10),
+        takesMs: agentRestartMs,
+        waves: given.stage.isAtOnce
+          ? oneThenAll(given.inventory.canary)
+          : inWaves(given.inventory, { isChecked: true, isNumbered: true }),
+        ...(given.stage.outage && given.wave.number === 1 && { outage: given.stage.outage }),
+      },
+      // With these values it could cut its node off again. The stage's rollback lets it start.
+      () => 'left',
+    ),
+  ),
+
+  'stage-served': withOptions({ stage, wave }, servedAsBefore),
+
+  'stage-portmap': withOptions({ stage }, (given) =>
+    guardedRules({
+      ...onEveryNode,
+      title: "Remove portmap's rules",
+      why: "Cilium serves host ports now. Nothing would remove portmap's rules of a deleted pod.",
+      operation: purgedForGood(
+        'portmap',
+        "the rollback writes portmap's rules in a later step, once portmap is in use again",
+      ),
+      risk: 'a host port on 127.0.0.1 stops answering: Cilium serves no host ports on that address',
+      timeoutMs: minutes(2),
+      when: () => dropsPortmap(given.stage),
+    }),
+  ),
+
+  'stage-strategy': withOptions({ stage }, (given) => {
+    const restarts = withOwnRestart(stagesOf(given)).map(({ id }) => id)
+    const at = restarts.indexOf(given.stage.id)
+    const next = restarts[at + 1]
+    if (at === -1) return strategyRestored(given)
+    if (next === undefined) return { ...strategyRestored(given), afterwards: () => addedValues(given) }
+    return {
+      ...strategyRestored(given),
+      why: `The run can stop here for as long as you like. No Cilium agent restarts now. With --yes, the run skips this step unless it stops before the stage ${next}.`,
+      supersededBy: `${next}-values`,
+    }
+  }),
+} satisfies StepTable

@@ -1,0 +1,114 @@
+/** Networks that see a node's address today, and would see the pods' own with the person's values. Pure. */
+import ipaddr from 'ipaddr.js'
+import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
+import { masqueradesIpv6 } from '../../cluster/flannel/network.ts'
+import { clusterDevice } from '../../cluster/host/cluster-device.ts'
+import { isOn, type Values } from '../../cluster/values/paths.ts'
+import { valueAt } from '../../cluster/values/value-checks.ts'
+import type { Finding } from '../../engine/model.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { PlanningContext } from '../../model/steps/declare.ts'
+import { about, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
+import { isMoved, runAtStart } from './as-run.ts'
+import { whereIs } from './checks.ts'
+
+/** A key that ends masquerading for some ranges. */
+interface Exemption {
+  path: string
+  ranges: string[]
+  instead(podRange: string): string
+}
+
+/** What the ip-masq-agent spares without a configuration: Cilium's pkg/ipmasq/ipmasq.go. */
+const reservedRanges = [
+  '10.0.0.0/8',
+  '172.16.0.0/12',
+  '192.168.0.0/16',
+  '100.64.0.0/10',
+  '192.0.0.0/24',
+  '192.0.2.0/24',
+  '192.88.99.0/24',
+  '198.18.0.0/15',
+  '198.51.100.0/24',
+  '203.0.113.0/24',
+  '240.0.0.0/4',
+]
+
+/** The range for native routing counts in a tunnel too. */
+function exemptionsOf(values: Values, family: 4 | 6): Exemption[] {
+  const [masquerade, native, listed] = [
+    `enableIPv${family}Masquerade`,
+    `ipv${family}NativeRoutingCIDR`,
+    'ipMasqAgent.config.nonMasqueradeCIDRs',
+  ]
+  if (String(values[masquerade]) === 'false')
+    return [{ path: masquerade, ranges: [family === 4 ? '0.0.0.0/0' : '::/0'], instead: () => `remove ${masquerade}` }]
+  const rangesAt = (path: string) => [valueAt(values, path) ?? []].flat().map(String)
+  const hasList = valueAt(values, 'ipMasqAgent.config') !== undefined
+  const ofAgent: Exemption = {
+    path: hasList ? listed : 'ipMasqAgent.enabled',
+    ranges: hasList ? rangesAt(listed) : reservedRanges,
+    instead: (podRange) => `write ${listed}: [${podRange}]`,
+  }
+  return [
+    { path: native, ranges: rangesAt(native), instead: (podRange) => `write ${native}: ${podRange}` },
+    ...(isOn(values, 'ipMasqAgent.enabled') ? [ofAgent] : []),
+  ]
+}
+
+/** Those of the interfaces through which the nodes reach each other, without link-local ones and single addresses. */
+function nodeNetworks(facts: Facts): string[] {
+  const addresses = Object.values(facts.nodes).flatMap(
+    ({ name, network }) =>
+      network.links.find((link) => link.name === clusterDevice(facts, name)?.name)?.addresses ?? [],
+  )
+  const networks = addresses.filter(ipaddr.isValidCIDR).flatMap((text) => {
+    const [address, bits] = ipaddr.parseCIDR(text)
+    if (address.range() === 'linkLocal' || bits === address.toByteArray().length * 8) return []
+    return `${(address.kind() === 'ipv4' ? ipaddr.IPv4 : ipaddr.IPv6).networkAddressFromCIDR(text)}/${bits}`
+  })
+  return [...new Set(networks)]
+}
+
+const familyOf = (range: string): 4 | 6 => (range.includes(':') ? 6 : 4)
+
+/** A router may have routes to the pods, and nothing on the nodes shows that. Its owner then accepts the network. */
+export function masqueradingKept(context: PlanningContext, end: Values): Finding[] {
+  const { facts, inventory } = context
+  const check = about('masquerading-kept', "networks outside the cluster go on seeing the nodes' addresses")
+  const start = isMoved(facts) ? runAtStart(context) : { enableIPv6Masquerade: masqueradesIpv6(facts) }
+  // A network behind a pod is reached through that pod, and never saw a node's address.
+  const outbound = (facts.flows?.flows ?? []).filter(
+    ({ client, server }) => client.kind === 'workload' && server.kind === 'network' && server.behind === undefined,
+  )
+  const findings = ciliumPodRanges(facts, inventory.cilium.move).flatMap((podRange) => {
+    const family = familyOf(podRange)
+    const spared = [podRange, ...exemptionsOf(start, family).flatMap(({ ranges }) => ranges)]
+    return exemptionsOf(end, family).flatMap(({ path, ranges, instead }) => {
+      const fresh = ranges.filter((range) => familyOf(range) === family && !spared.some((one) => isInCidr(range, one)))
+      const isInside = (network: string) =>
+        fresh.some((range) => isInCidr(network, range)) && !spared.some((one) => isInCidr(network, one))
+      const networks = nodeNetworks(facts).filter((one) => isInside(one) || fresh.some((range) => isInCidr(range, one)))
+      const names = [
+        ...new Set(
+          outbound
+            .filter(({ server }) => isInside(server.name))
+            .map(({ client, server }) => `${client.name} -> ${server.name}`),
+        ),
+      ]
+      const hit = [
+        ...(networks.length > 0 ? [`the nodes' network ${firstFew(networks)}`] : []),
+        ...(names.length > 0 ? [`the recorded flows ${firstFew(names)}`] : []),
+      ]
+      if (hit.length === 0) return []
+      const called = outbound.map(({ server }) => server.name).filter(isInside)
+      return check.harms(
+        namesOf('unmasqueraded', [...networks, ...called]),
+        `${whereIs(context, path)}: with ${path}, Cilium no longer masquerades the pods' packets for ${hit.join(', and for ')}. Machines there would see pod addresses, and can answer only if they have a route to ${podRange}`,
+        `${instead(podRange)}, unless your network has that route`,
+      )
+    })
+  })
+  return orFine(findings, check, "your values end masquerading neither for the nodes' network nor for a recorded flow")
+}

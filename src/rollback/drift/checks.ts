@@ -1,0 +1,113 @@
+/** A journal says what a run did, not what is true today. These checks come before it continues, in either direction. Pure. */
+
+import { failureKeepsCilium } from '../../changes/release/failure-policy.ts'
+import { managerPaused } from '../../changes/release/ownership.ts'
+import { iptablesFitsRollback } from '../../cluster/cilium/old-iptables.ts'
+import { isMigrated, standingOf } from '../../cluster/cilium/standing.ts'
+import { standingText } from '../../cluster/cilium/standing-checks.ts'
+import { hasRunFlannel } from '../../cluster/flannel/network.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { parsedYaml } from '../../model/facts/secrets.ts'
+import { about, firstFew } from '../../model/steps/finding.ts'
+import { servesServices } from '../../moves/stages/stage.ts'
+import { flagsSetBy, type RunChange, releasesIn, undoRemovesCilium, undoWritesValues } from './changes.ts'
+import { flagsComeBack, networkFlags } from './flags.ts'
+import { policiesBeforeMove } from './move-start.ts'
+import { type KnownRun, releaseSame, releaseSameSinceMoveBegan } from './release.ts'
+
+/** For a run that has still to change Cilium's values. */
+export const releaseStillOurs = (run: KnownRun, now: Facts): Finding[] => [
+  ...managerPaused(now, 'change'),
+  ...releaseSame(run, now, true),
+  ...failureKeepsCilium(now, 'blocks'),
+]
+
+/** Whether anything that an owner may have changed matters to the undo of these changes. Nothing does to a switch back. */
+export const needsLook = (undone: readonly RunChange[]): boolean =>
+  undone.some((one) => undoRemovesCilium(one) || undoWritesValues(one)) ||
+  flagsSetBy(undone).length > 0 ||
+  endsCommit(undone)
+
+/** A node that is not in the inventory would be left behind. One that joined with flannel, and has no agent, needs nothing. */
+function noNewNodes({ inventory, facts }: KnownRun, { kube }: Facts): Finding[] {
+  const here = about('nodes-of-run', 'the run knows every node')
+  const hasAgent = (name: string) => kube.cilium.agents.some(({ node }) => node === name)
+  const unlisted = kube.nodes.filter(({ name }) => !inventory.nodes.some((node) => node.name === name))
+  const missing = unlisted.map(({ name }) => name).filter((name) => Object.hasOwn(facts.nodes, name))
+  const joined = unlisted
+    .filter((node) => !missing.includes(node.name) && (!hasRunFlannel(node) || hasAgent(node.name)))
+    .map(({ name }) => name)
+  return [
+    ...missing.map((name) =>
+      here.blocks(
+        `${name} is missing from the inventory, but it is part of this run and still a node of the cluster. The rollback cannot restore a node that the inventory does not list`,
+        `put ${name} back into the inventory. If ${name} is gone for good, delete it from the cluster instead: kubectl delete node ${name}`,
+      ),
+    ),
+    ...joined
+      .slice(0, 1)
+      .map((first) =>
+        here.blocks(
+          `${firstFew(joined)} joined the cluster after this run began. The rollback does not change a node that joined later, so its pods would be on another network than all others`,
+          `take each such node out of the cluster first: run kubectl drain ${first} --ignore-daemonsets, remove K3s from it (docs/after-the-move.md#stop-or-remove-a-node), then run kubectl delete node ${first}. After the rollback, install K3s on it again`,
+        ),
+      ),
+  ]
+}
+
+/** Those that were there before the run were not enforced then either. */
+function noCiliumPolicies({ facts }: KnownRun, { installation }: Facts): Finding[] {
+  const before = new Set(policiesBeforeMove(facts))
+  const added = installation?.policies.filter((name) => !before.has(name)) ?? []
+  if (added.length === 0) return []
+  return [
+    about('cilium-policies', 'no policy needs Cilium').blocks(
+      `only Cilium enforces CiliumNetworkPolicies, so the rollback would allow the traffic that these forbid: ${firstFew(added)}`,
+      'write a NetworkPolicy for each of these policies that you still need. Then save a copy of the CiliumNetworkPolicies, and delete them. To list them: kubectl get cnp,ccnp -A',
+    ),
+  ]
+}
+
+/** flannel takes the pods back from a Cilium that they were committed to. Only the switch back in the trial is too urgent for a refusal. */
+const endsCommit = (undone: readonly RunChange[]): boolean =>
+  ['handover.committed', 'handover.switched'].every((name) => undone.some(({ operation }) => operation === name))
+
+function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
+  const [removes, writes] = [undone.some(undoRemovesCilium), undone.some(undoWritesValues)]
+  // The former flags leave the pods to Cilium, also where the run has uninstalled it.
+  const needsCilium = writes || (isMigrated(run.facts) && flagsSetBy(undone).length > 0)
+  if (needsCilium && now.kube.cilium.chart === null)
+    return [
+      about('cilium-still-installed', "Cilium's release still exists").blocks(
+        `this run changed Cilium's helm release, and that release no longer exists. The cluster is ${standingText(standingOf(now))}`,
+        'this run can no longer be rolled back. To see what you can do instead, run: migrate plan',
+      ),
+    ]
+  if (!removes && !writes) return endsCommit(undone) ? noCiliumPolicies(run, now) : []
+  return [
+    ...managerPaused(now, removes ? 'remove' : 'change'),
+    ...releaseSameSinceMoveBegan(run, now, writes),
+    // On the way to flannel, a rollback can do without its changes of values.
+    ...(removes || endsCommit(undone) ? [] : failureKeepsCilium(now, 'blocks')),
+    ...(removes || endsCommit(undone) ? noCiliumPolicies(run, now) : []),
+  ]
+}
+
+export function rollbackFits(run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
+  const flags = flagsSetBy(undone)
+  const removes = undone.some(undoRemovesCilium)
+  const needsKubeProxy = releasesIn(undone).some(({ values }) => values && !servesServices(Object(parsedYaml(values))))
+  const keys = removes
+    ? networkFlags
+    : [...flags.map(({ key }) => key), ...(needsKubeProxy ? ['disable-kube-proxy'] : [])]
+  // In the order flannel-first, Cilium is gone before kube-router starts.
+  const meetsKubeRouter =
+    flags.some(({ key, value }) => key === 'disable-network-policy' && value === 'true') &&
+    run.begun?.steps.some(({ stepId }) => stepId === 'cilium-beside')
+  return [
+    ...flagsComeBack(run.facts, now, flags, keys),
+    ...(meetsKubeRouter ? iptablesFitsRollback(now) : []),
+    ...(now.kube.reachable ? [...releaseComesBack(run, now, undone), ...noNewNodes(run, now)] : []),
+  ]
+}

@@ -1,0 +1,121 @@
+import { lifeboatAnswers, nodesAnswer, silentNodes } from '../../changes/guard/checks.ts'
+import { formerGuardsEnded } from '../../changes/guard/former-guards.ts'
+import { managerPaused } from '../../changes/release/ownership.ts'
+import { ciliumFails } from '../../cluster/cilium/agent-checks.ts'
+import { agentErrors } from '../../cluster/cilium/agent-logs.ts'
+import { noMoveInPlace } from '../../cluster/cilium/standing-checks.ts'
+import { k3sRunning } from '../../cluster/k3s/checks.ts'
+import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
+import { bind, CLUSTER } from '../../engine/model.ts'
+import {
+  includeUnreachable,
+  nodesFor,
+  type PlanningContext,
+  type StepTable,
+  withOptions,
+} from '../../model/steps/declare.ts'
+import { about } from '../../model/steps/finding.ts'
+import { minutes, onCluster, onNodes, preflightGate } from '../../model/steps/step.ts'
+import { trafficGate } from '../../traffic/judge/waiting.ts'
+import { ciliumAgentsRemoved, ciliumReleaseDeleted } from './forced-removal.ts'
+
+/** Long enough to walk to a power switch, or to be let into the server room. */
+const patienceMinutes = 60
+
+/** Targets that did not answer. While Cilium's agents may still start somewhere, any node can change after it was read. */
+export function unsettled({ inventory, facts }: PlanningContext): string[] {
+  const unreachable = [...Object.keys(facts.silent ?? {}), ...(facts.kube.reachable ? [] : [CLUSTER])]
+  const isGone = ciliumAgentsRemoved.diff(facts, CLUSTER, { limitMinutes: patienceMinutes }) === null
+  return isGone ? unreachable : [...inventory.nodes.map(({ name }) => name), ...unreachable]
+}
+
+export const recoverySteps = {
+  'lifeboat-answers': ({ inventory }) =>
+    preflightGate({
+      title: 'At least one server answers, and Cilium is unhealthy',
+      why: 'This run needs only one server that answers. Other damage does not block it.',
+      reads: [],
+      check: (facts) => [
+        ...lifeboatAnswers(facts, inventory),
+        ...silentNodes(facts),
+        ciliumFails(facts),
+        ...noMoveInPlace(facts),
+        // In this incident the API comes and goes, and nothing may wait for a second reading.
+        ...(facts.installation?.error ? [] : managerPaused(facts, 'remove')),
+        ...k3sRunning(facts).map((one) => (one.level === 'blocks' ? { ...one, level: 'warns' as const } : one)),
+      ],
+    }),
+
+  'cilium-agents': {
+    ...onCluster,
+    title: "Remove Cilium's agents as soon as the API answers",
+    why: "Cilium's agents would cut off every node that comes back.",
+    operation: bind(ciliumAgentsRemoved, () => ({ limitMinutes: patienceMinutes })),
+    risk: "pods on Cilium keep their network, but no new pod can start. From this step on, the run can't be rolled back",
+    timeoutMs: minutes(patienceMinutes),
+  },
+
+  'nodes-back': {
+    kind: 'gate',
+    title: `Every node answers (waits up to ${patienceMinutes} min). Power-cycle a node that is unreachable`,
+    why: 'A node that still has Cilium would stay cut off.',
+    reads: ['unit'],
+    targets: 'answering',
+    check: nodesAnswer,
+    timeoutMs: minutes(patienceMinutes),
+  },
+
+  'control-plane-back': {
+    kind: 'gate',
+    title: 'The control plane is healthy, and every node sends heartbeats',
+    why: 'The next steps change every node. Nodes need not be Ready.',
+    reads: ['unit', 'etcd', 'kube'],
+    check: (facts) => [...k3sRunning(facts), ...clusterHealthy(facts, { nodesReady: false })],
+    timeoutMs: minutes(15),
+  },
+
+  'cilium-release': {
+    ...onCluster,
+    title: 'Delete what is left of Cilium in the API',
+    why: 'An upgrade, or a retry of a failed installation, would bring the agents back.',
+    operation: bind(ciliumReleaseDeleted, () => undefined),
+    risk: 'none: Cilium no longer runs',
+    timeoutMs: minutes(10),
+  },
+
+  'former-guards': withOptions({ includeUnreachable }, (given) => ({
+    ...onNodes(nodesFor(given)),
+    title: 'Remove the guard timers that an earlier run left on the nodes',
+    why: "These timers would restore the network settings that this run removes, and would keep Cilium's agents stopped in a later run.",
+    operation: bind(formerGuardsEnded, () => undefined),
+    risk: 'none: Cilium is gone',
+    timeoutMs: minutes(5),
+  })),
+
+  /** This run has no record, so the check can judge only the DNS. */
+  'dns-answers': ({ inventory }) => ({
+    ...trafficGate(inventory, []),
+    title: "The cluster's DNS answers pods",
+    why: 'The run sends DNS queries from inside pods.',
+    timeoutMs: minutes(5),
+  }),
+
+  'what-next': {
+    kind: 'gate',
+    title: 'What to do next',
+    why: 'The cluster is back on flannel, but the cause of the crashes is still there.',
+    reads: [],
+    check: (_facts, _records, notes) => {
+      const errors = Object.entries(notes).flatMap(([key, message]) => (key.startsWith(agentErrors) ? [message] : []))
+      return [
+        about('cilium-crash-cause', 'the cause of the crashes is fixed').warns(
+          errors.length > 0
+            ? errors.join('; ')
+            : 'no node had a log of the crashes. Usually the agents could not reach the API at their configured address, or their tunnel port was in use',
+          'repair the cause first. migrate preflight shows what it finds. Then migrate plan plans a new move to Cilium, in which a timer on each node restores its network if the node is cut off',
+        ),
+      ]
+    },
+    timeoutMs: minutes(1),
+  },
+} satisfies StepTable

@@ -1,0 +1,120 @@
+/** What a rollback says when it can do nothing more: whether its goal is reached, and else what is wrong and who must repair it. Pure. */
+import { KubeUnreachableError } from '../../access/kube/errors.ts'
+import { FailedError, messageOf } from '../../base/errors.ts'
+import { runsFlannel } from '../../cluster/k3s/facts.ts'
+import { goneForGoodPage } from '../../engine/lock.ts'
+import { CLUSTER } from '../../engine/model.ts'
+import type { Decision } from '../../engine/rounds-model.ts'
+import { firstFew } from '../../model/steps/finding.ts'
+import { cordonedText } from './cordon.ts'
+import { targetOf } from './decide.ts'
+import type { Goal } from './goal.ts'
+import { cordoned, isListed, mostLines, nodeRows, notRestartedText, whatIsBroken, whereThePodsAre } from './in-words.ts'
+import type { Outlook, RunOnWorld } from './look.ts'
+import { hasStrayPods, hasSwitched, isHealthy, isReady, isServer, type Sight, strangers } from './observed.ts'
+import { areText, problemOf } from './problems.ts'
+import type { Try } from './tries.ts'
+
+/** After the last action, a node gets this long to become Ready. */
+const settleMs = 60_000
+
+/** An agent has no flags of its own to look at. */
+function staleServers(sight: Sight, tries: readonly Try[]): string[] {
+  const isRestarted = (name: string) => tries.some((one) => one.target === name && one.stepId === 'commit-agents-back')
+  const agents = sight.nodes.filter(
+    (node) => !isServer(node) && isHealthy(node) && !runsFlannel(node) && isRestarted(node.name),
+  )
+  const servers = sight.servers.filter((name) => !sight.nodes.some((node) => node.name === name && runsFlannel(node)))
+  if (agents.length === 0 || servers.length === 0) return []
+  return [
+    `${firstFew(agents.map(({ name }) => name))} restarted without flannel. An agent takes its flags from any server, and ${firstFew(servers)} still has flannel switched off. If you can't reach that server over SSH, stop K3s there from its console, or power it off`,
+  ]
+}
+
+/** Ends in the word before the command. */
+function beforeRepeating(sight: Sight): string {
+  const silent = [...sight.silent.keys()]
+  const names = firstFew(silent)
+  if (silent.length === 0) return 'When that is repaired, run'
+  // Without the API, no node can be deleted.
+  if (sight.kube === null) return `Bring back ${names}, or see docs/recovery.md#the-api-is-down. Then run`
+  if (silent.some((name) => !isListed(sight, name))) return 'Take the deleted node out of the inventory. Then run'
+  if (silent.every((name) => isReady(sight, name)))
+    return `Repair SSH on ${names}, or see docs/recovery.md#a-node-that-does-not-answer. Then run`
+  return `If ${areText(silent)} gone for good, see ${goneForGoodPage}. Otherwise bring back ${names}, and run`
+}
+
+/** A request that got no answer, although the API has just been read. */
+const whyFailed = ({ kube }: Sight, error: unknown): string =>
+  kube !== null && error instanceof KubeUnreachableError
+    ? 'the API answers reads, but not writes. An admission webhook may hang'
+    : messageOf(error)
+
+/** What a command's rollback has done, and what else it could do. */
+export interface Course {
+  tries: readonly Try[]
+  /** One sentence for each cordon that it has set or lifted, and for each pod that it has deleted. */
+  changes: readonly string[]
+  /** The command that leads to flannel, if the goal keeps the pods on Cilium. */
+  toFlannel: string | undefined
+}
+
+export function ending(
+  { world, facts }: RunOnWorld,
+  goal: Goal,
+  { sight, work }: Outlook,
+  { tries, changes: made, toFlannel }: Course,
+): Decision {
+  const names = world.inventory.nodes.map(({ name }) => name)
+  const nodes = nodeRows(names, { sight, work })
+  const earlier = cordoned(sight).filter((name) => !made.includes(cordonedText(name)))
+  const changes = [...made, ...earlier.map((name) => `${name} stays cordoned until it is back on flannel`)]
+  const passing = sight.nodes.filter((node) => problemOf(sight, node)?.mayPass).map(({ name }) => name)
+  const lastMs = tries.at(-1)?.endMs ?? 0
+  if (passing.length > 0 && sight.nowMs - lastMs < sight.pace * settleMs)
+    return { kind: 'wait', text: `${firstFew(passing)} to start pods` }
+
+  const unlisted = Object.keys(facts.nodes).filter(
+    (name) => !names.includes(name) && sight.kube && isListed(sight, name),
+  )
+  const broken = [
+    ...notRestartedText({ sight, work }),
+    ...whatIsBroken(sight),
+    ...unlisted.map((name) => `${name} is a node of the cluster, but not of the inventory`),
+    ...strangers(sight)
+      .filter((name) => goal.isFlannel && work.length > 0 && !unlisted.includes(name))
+      .map(
+        (name) =>
+          `${name} has joined the cluster, and runs Cilium. Delete that node, and let it join again after the rollback`,
+      ),
+  ]
+  const wanted = goal.isFlannel ? 'flannel' : 'cilium'
+  const isThere = nodes.every(({ network, toDo }) => network === wanted && toDo === null)
+  if (broken.length === 0 && work.length === 0 && isThere) return { kind: 'end', nodes, changes, left: null }
+
+  const failures = work.flatMap(({ part, step, needed }) =>
+    needed.flatMap((task) => {
+      const { error } = tries.findLast((one) => one.stepId === step.stepId && one.target === targetOf(task)) ?? {}
+      // Lost traffic is judged only on a healthy cluster.
+      const isShown = error && !(step.stepId === 'traffic-way-back' && broken.length > 0)
+      return isShown ? { title: part.title, stepId: step.stepId, target: targetOf(task), error } : []
+    }),
+  )
+  const failed = [...Map.groupBy(failures, ({ title }) => title)].slice(0, mostLines).map(([title, alike]) => {
+    const where = [...new Set(alike.flatMap(({ target }) => (target === CLUSTER ? [] : target)))]
+    return `The rollback could not ${title}${where.length > 0 ? ` (${firstFew(where)})` : ''}: ${whyFailed(sight, alike[0]?.error)}`
+  })
+  const staysOnCilium = goal.isFlannel && sight.nodes.length > 0 && !hasSwitched(sight)
+  const standing = staysOnCilium
+    ? `The ${sight.nodes.some(hasStrayPods) ? 'other ' : ''}pods stay on Cilium, which keeps running, because not every healthy node can get flannel now`
+    : `${whereThePodsAre(sight)}, but the rollback is not finished`
+  const reason = [...broken, ...staleServers(sight, tries), ...failed, standing]
+    .map((line) => `${line.replace(/\.$/, '')}.`)
+    .join('\n')
+  // The pods may not stay where they are, or they have lost traffic.
+  const isFailure = failures.some(
+    ({ stepId, error }) => ['switch', 'traffic-way-back'].includes(stepId) && error instanceof FailedError,
+  )
+  const instead = !goal.isFlannel && toFlannel && { instead: `To go back to flannel instead, run: ${toFlannel}` }
+  return { kind: 'end', nodes, changes, left: { reason, next: beforeRepeating(sight), isFailure, ...instead } }
+}

@@ -1,0 +1,80 @@
+/** The harm that a rollback can't avoid on a broken cluster. It asks before each, and its preview warns of them. Pure. */
+
+import { belowQuorum, deadMember } from '../../cluster/datastore/quorum.ts'
+import type { Question } from '../../engine/rounds-model.ts'
+import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
+import { firstFew } from '../../model/steps/finding.ts'
+import type { Work } from './decide.ts'
+import { isRestart, named } from './kinds.ts'
+import { canGetFlannel, deadMembers, etcdIn, hasSwitched, isHealthy, isServer } from './observed.ts'
+import { isOwn } from './order.ts'
+import type { Round, Task } from './round.ts'
+
+/** P4. With one server, the preview says that the API will be down. */
+function lostQuorum(round: Round, { step, node }: Task): string | null {
+  const isVoter = node !== undefined && isServer(node) && isHealthy(node)
+  const etcd = isRestart(step) && isVoter ? etcdIn(round) : null
+  if (etcd === null || etcd.size === 1 || etcd.spare !== 0) return null
+  const dead = deadMembers(round)
+  const missing = [
+    ...round.servers.filter((name) => !round.nodes.some((one) => one.name === name && isHealthy(one))),
+    ...dead.map(({ name, address }) => `etcd's dead member ${name || address}`),
+  ]
+  const each = missing.length > 0 ? `Without ${firstFew(missing)}, each` : 'Each'
+  const remedy = dead.length > 0 ? ` To remove that member first, see ${deadMember.page}` : ''
+  return `${each} ${belowQuorum.says}. The API will be down for about a minute each time. Pods keep running.${remedy}`
+}
+
+/** In the trial, a node that is left behind switches back by itself. */
+function nodesLeftBehind(round: Round, { step }: Task): string | null {
+  const { nodes, silent, servers } = round
+  const isInTrial = nodes.some(({ handover }) => handover && !handover.committed && !handover.uncommitted)
+  const unhealthy = nodes
+    .filter((node) => !canGetFlannel(round, node) && !node.handover?.uncommitted)
+    .map(({ name }) => name)
+  const sick = [...silent.keys(), ...unhealthy]
+  if (step.stepId !== 'switch' || sick.length === 0 || isInTrial || hasSwitched(round)) return null
+  const [verb, its] = sick.length === 1 ? ['recovers', 'its'] : ['recover', 'their']
+  const agents = servers.some((name) => silent.has(name))
+    ? ' Until then, an agent that restarts K3s can lose flannel, because it takes its flags from any server. In the rollback, that keeps all pods on Cilium.'
+    : ''
+  return `Unless ${firstFew(sick)} ${verb} first, ${its} pods stay on Cilium, and reach no other node until you repeat the rollback.${agents}`
+}
+
+const isValues = named('cilium.values-set', 'cilium.nodes-reachable', 'stage.agents-way-back', 'stage.routes-add')
+const changesK3s = named('keeper-gone', 'k3s.flags')
+
+function skippedStages({ goal, stuck }: Round, { step }: Task): string | null {
+  if (goal.isFlannel || !changesK3s(step)) return null
+  return goal.steps.some((one) => isValues(one) && stuck.has(one.stepId))
+    ? "Cilium can't be given its former values now. If the rollback continues, it restores only K3s' flags, and with them kube-proxy."
+    : null
+}
+
+function skippedOwnStep({ goal, stuck }: Round, { step }: Task): string | null {
+  const own = changesK3s(step) ? goal.steps.find((one) => stuck.has(one.stepId) && isOwn(one, goal)) : undefined
+  return own
+    ? `Your step "${own.title}" can't be undone now. If the rollback continues, K3s restarts without that undo.`
+    : null
+}
+
+const questions = [lostQuorum, nodesLeftBehind, skippedStages, skippedOwnStep]
+
+/** To wait for the missing server, or to remove a dead member, would avoid this harm. So `--yes` does not accept it. */
+const quorumLost = 'quorum-lost-in-rollback'
+
+/**
+ * undefined: the operator has agreed to all that this work does.
+ * @param accepted the names in the inventory
+ */
+export function openQuestion(work: Work, agreed: readonly string[], accepted: readonly string[]): Question | undefined {
+  const text = questionsAbout(work, work.ready).find((one) => !agreed.includes(one))
+  if (text === undefined) return undefined
+  if (isAccepted(quorumLost, accepted) || !work.ready.some((task) => lostQuorum(work.round, task) === text))
+    return { text }
+  const toAccept = `If you can, bring back etcd's missing members first. Otherwise leave out --yes, or ${howToAccept([quorumLost])}`
+  return { text, toAccept }
+}
+
+export const questionsAbout = ({ round }: Work, tasks: readonly Task[]): string[] =>
+  tasks.flatMap((task) => questions.flatMap((ask) => ask(round, task) ?? []))

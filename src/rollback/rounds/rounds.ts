@@ -1,0 +1,106 @@
+/** Gives the engine the rounds of a run's rollback, and the commands that only show them one look. */
+
+import { clusterPace } from '../../cluster/host/pace.ts'
+import { CLUSTER } from '../../engine/model.ts'
+import type { Emit } from '../../engine/operator.ts'
+import type { Decision, Down, Rounds } from '../../engine/rounds-model.ts'
+import { isInForce, type RunState } from '../../engine/state.ts'
+import { decide, survey, type Work } from './decide.ts'
+import { ending } from './ending.ts'
+import type { Goal } from './goal.ts'
+import { isRestart } from './kinds.ts'
+import { lookout, type Outlook, type RunOnWorld } from './look.ts'
+import { isHealthy } from './observed.ts'
+import { isOwn, order } from './order.ts'
+import { openQuestion } from './questions.ts'
+import { mayRepeat, type Try } from './tries.ts'
+
+/** A connection to a node that is off fails within this time. */
+export const oneTryMs = 15_000
+/** For the preview of a switch back. A person takes longer to read it. */
+export const urgentLookMs = 2_000
+/** So long may this machine reach no node at all, as on a laptop that has lost its network. */
+const awayMs = 600_000
+
+/** Whether the switch back is the first thing to do. It then waits for no look. */
+export const isUrgent = (goal: Goal, state: RunState): boolean =>
+  goal.steps.find((step) => isInForce(state, step.stepId) && !isOwn(step, goal))?.stepId === 'switch' &&
+  // After a commit, only a look shows whether the nodes have flannel again.
+  (state.steps.get('commit')?.status ?? 'undone') === 'undone'
+
+export const partsOf = (goal: Goal) =>
+  order.map((part) => ({ part, steps: goal.steps.filter((step) => part.has(step, goal)) }))
+
+function lookoutOf({ world, facts }: RunOnWorld, goal: Goal, state: RunState) {
+  const readsRules = !goal.isFlannel && goal.steps.some(({ stepId }) => stepId === 'kube-proxy-off-flags')
+  const mayRestart = goal.steps.some((step) => isRestart(step) && state.steps.has(step.stepId))
+  return lookout(world, clusterPace(facts), readsRules ? ['iptables'] : [], mayRestart)
+}
+
+/** @param toFlannel the command that the rollback offers if it can't reach a goal on Cilium */
+export function roundsOf(run: RunOnWorld, goal: Goal, state: RunState, emit: Emit, toFlannel?: string): Rounds {
+  const { clock, inventory } = run.world
+  const [look, parts] = [lookoutOf(run, goal, state), partsOf(goal)]
+  const [tries, agreed]: [Try[], string[]] = [[], []]
+  let [silent, reachedMs]: [Down | undefined, number] = [undefined, clock.nowMs()]
+  let lastRound = { situation: '', isLastChance: false }
+
+  const restarts = goal.steps.filter(isRestart).map(({ stepId }) => stepId)
+  const restartedMs = (node: string) =>
+    tries.findLast(({ stepId, target }) => target === node && restarts.includes(stepId))?.beganMs ?? 0
+
+  /** @param isLastChance nothing else is left to do, so the nodes that are down get their full time too */
+  const round = async (
+    now: () => RunState,
+    reach: (node: string) => Promise<void>,
+    down: Down,
+    isLastChance: boolean,
+  ): Promise<Decision> => {
+    const isThorough = isLastChance || silent?.size === inventory.nodes.length
+    const sight = await look({ reach, silent: silent ?? down, restartedMs, ...(isThorough && { onceMs: oneTryMs }) })
+    const lost = [...sight.silent].flatMap(([name, error]) => (silent?.has(name) ? [] : { name, error }))
+    if (lost.length > 0) emit({ kind: 'nodes-down', nodes: lost })
+    silent = sight.silent
+    if (sight.nodes.length > 0) reachedMs = sight.nowMs
+    else if (sight.nowMs - reachedMs < awayMs)
+      return { kind: 'wait', text: "any node to answer. Check this machine's network" }
+
+    const situation = `${sight.nodes.map((node) => `${node.name} ${isHealthy(node)}`)} ${sight.kube !== null}`
+    lastRound = { situation, isLastChance }
+    const mayTry = (stepId: string, target: string) =>
+      mayRepeat(
+        tries.filter((one) => one.stepId === stepId && one.target === target),
+        { situation, isLastChance, beganMs: sight.nowMs },
+      )
+    const lastUndone = tries.at(-1)?.error ? undefined : tries.at(-1)?.stepId
+    const work = [...survey(goal, sight, now(), { mayTry, lastUndone })]
+    const questionOf = (one: Work) => openQuestion(one, agreed, inventory.accept)
+    const notes = now().notes.slice(state.notes.length)
+    const changes = notes.flatMap(({ stepId, message }) => (stepId === 'cordon-left-behind' ? message : []))
+    const decision = decide(work, questionOf) ?? ending(run, goal, { sight, work }, { tries, changes, toFlannel })
+    return decision.kind === 'end' && decision.left !== null && !isLastChance
+      ? await round(now, reach, down, true)
+      : decision
+  }
+
+  return {
+    order: [...new Set(parts.flatMap(({ steps }) => steps.map(({ stepId }) => stepId)))],
+    urgent(down) {
+      const { part } = parts.find(({ steps }) => steps.some(({ stepId }) => stepId === 'switch')) ?? {}
+      const actions = [{ stepId: 'switch', targets: [CLUSTER], down, patienceMs: oneTryMs }]
+      return part && isUrgent(goal, state) ? { kind: 'act', title: part.title, actions } : null
+    },
+    next: (now, reach, down) => round(now, reach, down, false),
+    tried({ stepId, targets }, beganMs, errors) {
+      for (const target of targets)
+        tries.push({ stepId, target, ...lastRound, beganMs, endMs: clock.nowMs(), error: errors.get(target) })
+    },
+    agreed: (question) => void agreed.push(question),
+  }
+}
+
+/** Takes no lock, and changes nothing. */
+export async function outlookOf(run: RunOnWorld, goal: Goal, state: RunState, onceMs = oneTryMs): Promise<Outlook> {
+  const sight = await lookoutOf(run, goal, state)({ onceMs })
+  return { sight, work: [...survey(goal, sight, state, { mayTry: () => true })] }
+}

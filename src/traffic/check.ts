@@ -1,0 +1,107 @@
+/** The one check of the traffic: docs/diagnose-and-verify.md#the-check. Every caller reads and judges by these two functions. Pure. */
+
+import type { Finding } from '../engine/model.ts'
+import type { Inventory } from '../inventory/schema.ts'
+import type { Facts, FamilyName } from '../model/facts/facts.ts'
+import { about } from '../model/steps/finding.ts'
+import { podsAwaited } from './judge/awaited-pods.ts'
+import { brokenFindings } from './judge/broken-findings.ts'
+import { changedFindings, openedByPolicies, openedFindings } from './judge/changed-findings.ts'
+import { datagramFindings } from './judge/datagram-findings.ts'
+import { exitFindings } from './judge/egress-findings.ts'
+import { doorFindings } from './judge/firewall-findings.ts'
+import { flowFindings } from './judge/flow-findings.ts'
+import { isBroken, judge, ofSort } from './judge/judge.ts'
+import { causesIn } from './judge/known-causes.ts'
+import { largeFindings, newPodFindings } from './judge/node-findings.ts'
+import { pairFindings, pairsKept } from './judge/pair-findings.ts'
+import { newPodsOn, probeFamilies } from './judge/paths.ts'
+import { askerAwaited, dnsFindings, hostPortFindings, policyFindings, withDnsOfPairs } from './judge/policy-findings.ts'
+import { beyondLimits, unrecordedWays, wayFindings } from './judge/traffic-path-findings.ts'
+import { outside } from './probes/exposed-ports.ts'
+
+const ofTraffic =
+  /^(pairs-|ways?-|(flows-hold|foretold-paths|reached-from-outside|doors-closed|datagrams|dns|host-ports|large-packets|new-pods|tunnel-open|nodes-connected|node-carries)$)/
+
+/** Whether a finding has a verdict on paths. */
+export const isOfTraffic = ({ id = '' }: Finding): boolean => ofTraffic.test(id)
+
+/**
+ * What the check reads. The reader of a run adds the recorded flows: src/run/checking.ts
+ * @param changed the nodes that have just changed. A new pod is started on each
+ */
+export const checkReads = (changed: readonly string[] = []): FamilyName[] => [
+  'kube',
+  'k3s',
+  'sandboxes',
+  'network',
+  'netfilter',
+  'firewall',
+  'handover',
+  ...probeFamilies,
+  ...newPodsOn(changed),
+]
+
+const withoutProbes = ({ format, cluster, readAt, nodes, kube }: Facts): Facts => ({
+  format,
+  cluster,
+  readAt,
+  nodes,
+  kube,
+  reachability: null,
+})
+
+/**
+ * @param record undefined: a take-over has none
+ * @param read with `checkReads`
+ * @param waits whether the caller asks again. Then it also waits for pods that are coming back, and for a drop to settle
+ */
+export function checkTraffic(
+  { cilium }: Pick<Inventory, 'cilium'>,
+  record: Facts | undefined,
+  read: Facts,
+  { waits }: { waits: boolean },
+): Finding[] {
+  if (!read.kube.reachable)
+    return [
+      about('api-answers', 'the Kubernetes API answers').unknown(
+        `${read.kube.error}`,
+        "read K3s' log: journalctl -u k3s",
+      ),
+    ]
+  const before = record ?? withoutProbes(read)
+  const now = read.probed || before.reachability ? read : withDnsOfPairs(read)
+  const [judged, explain] = [judge(before, now), causesIn(cilium.version, before, now)]
+  const [ways, dns, opened] = [ofSort(judged, 'way'), ofSort(judged, 'dns'), openedByPolicies(judged, now)]
+  return [
+    ...openedFindings(opened, before, now),
+    ...brokenFindings(judged, now, explain),
+    ...doorFindings([
+      ...ofSort(judged, 'door'),
+      ...ways.filter((one) => one.from === outside && !opened.includes(one)),
+    ]),
+    ...changedFindings(judged),
+    ...(now.exits ? exitFindings(ofSort(judged, 'exit')) : []),
+    ...wayFindings(ways, explain),
+    ...(record && !record.ways ? [unrecordedWays(record)] : []),
+    ...beyondLimits(now),
+    ...(before.reachability && now.reachability
+      ? pairFindings(ofSort(judged, 'pair'))
+      : [pairsKept.unsure(`it was not recorded which pods can connect ${before.reachability ? 'now' : 'before'}`)]),
+    ...datagramFindings(ofSort(judged, 'datagram')),
+    ...policyFindings([...ofSort(judged, 'policy'), ...dns, ...ofSort(judged, 'host-port')]),
+    ...(now.probed ? (dns.length === 0 && waits ? askerAwaited(now) : dnsFindings(dns)) : []),
+    ...hostPortFindings(ofSort(judged, 'host-port')),
+    ...largeFindings(ofSort(judged, 'large'), judged.some(isBroken)),
+    ...newPodFindings(ofSort(judged, 'new-pod')),
+    ...(now.judgedFlows ? flowFindings(judged, now.judgedFlows, waits) : []),
+    // With a broken path, they may be its victims.
+    ...(waits && !judged.some(isBroken) ? podsAwaited(judged, before, now) : []),
+  ]
+}
+
+/** What is broken, by names that are the same at the next check. */
+export const brokenKeys = (record: Facts | undefined, now: Facts): string[] =>
+  judge(record ?? withoutProbes(now), now)
+    .filter(isBroken)
+    .map(({ key }) => key)

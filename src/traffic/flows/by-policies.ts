@@ -1,0 +1,139 @@
+/** Whether Cilium's reading of the policies would drop a recorded flow. Pure. */
+import type { KubePod } from '../../access/kube/facts.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { kubeRouterEnforces, letRunCorrect, whyDifferent } from '../../cluster/policies/checks.ts'
+import { decidersOf, reasonFinder } from '../../cluster/policies/compare.ts'
+import { blocksOf } from '../../cluster/policies/ends.ts'
+import type { Enforcer } from '../../cluster/policies/enforcers.ts'
+import { senderAddress } from '../../cluster/policies/node-addresses.ts'
+import { stranger } from '../../cluster/policies/outside-clients.ts'
+import { type End, type Flow, judgeOf, type Policy } from '../../cluster/policies/verdict.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { firstFew } from '../../model/steps/finding.ts'
+import type { FlowEnd, RecordedFlow } from './facts.ts'
+
+/** A recording keeps what an application did before, and conntrack does for two minutes. */
+export const recordAgain = 'After a change of the application, wait two minutes and run migrate baseline again'
+
+export interface Cause {
+  why: string
+  fix: string
+}
+
+const protocols: Readonly<Record<string, Flow['protocol']>> = { tcp: 'TCP', udp: 'UDP', sctp: 'SCTP' }
+const named = (policies: Iterable<Policy>) => firstFew([...policies].map((one) => `${one.namespace}/${one.name}`))
+
+/** Some pods of a workload. */
+type PodsOf = (workload: string) => readonly KubePod[]
+
+/** Of the hosts outside, `range` says which: those that lie in it, and in no narrower range of a policy. */
+type Asked = RecordedFlow & { range?: string | undefined }
+
+/** The connections that stand for a flow before the policies. */
+export function connectionFinder({ policies }: Facts['kube'], podsOf: PodsOf) {
+  const ranges = policies.flatMap(blocksOf).map(({ cidr }) => cidr)
+  function endsOf(end: FlowEnd, { ipv6, range: known }: Asked): End[] {
+    if (end.kind === 'workload')
+      return podsOf(end.name).map((pod) => ({ kind: 'pod', pod: ipv6 ? { ...pod, ip: pod.ip6 ?? null } : pod }))
+    if (end.kind === 'node') return [{ kind: 'node', name: '', addresses: [end.address] }]
+    if (known !== undefined) return [{ kind: 'address', address: known }]
+    // Only the network was kept. If a policy names a host of it, that is likely the one.
+    const range = ranges.find((cidr) => isInCidr(cidr, end.name)) ?? end.name
+    return [{ kind: 'address', address: range.replace(/\/.*/, '') }]
+  }
+  return (flow: Asked): Flow[] => {
+    const { client, server, protocol, port } = flow
+    // A node always reaches its own pods.
+    return (client.name === 'own-node' ? [] : endsOf(client, flow)).flatMap((from) =>
+      endsOf(server, flow).map((to) => ({ from, to, port: port ?? 0, protocol: protocols[protocol] ?? 'other' })),
+    )
+  }
+}
+
+/** Whether kube-router would refuse a flow too. */
+export function refusalFinder(kube: Facts['kube'], podsOf: PodsOf): (flow: Asked) => boolean {
+  const [judge, connectionsOf] = [judgeOf(kube), connectionFinder(kube, podsOf)]
+  return (flow) => connectionsOf(flow).some((one) => judge.verdict(one).allowed === false)
+}
+
+export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: PodsOf, isCorrected: boolean) {
+  const judges = { today: judgeOf(facts.kube), later: judgeOf(facts.kube, cilium) }
+  const reasonOf = reasonFinder(facts, cilium)
+  const isEnforced = Object.values(facts.nodes).some(kubeRouterEnforces)
+  const connectionsOf = connectionFinder(facts.kube, podsOf)
+
+  const keepingClients = new Set(facts.kube.services.filter(({ localOnly }) => localOnly).map(namespacedName))
+  const senders = facts.kube.nodes.map(
+    (node): End => ({ kind: 'node', name: '', addresses: [senderAddress(facts, node)] }),
+  )
+
+  function causeOf(flow: Flow, { masqueraded, client, service }: RecordedFlow): Cause | null {
+    // The Service decides as it is now. A recording, and conntrack, keep connections from before an edit.
+    const isHidden = masqueraded && client.kind === 'network' && !keepingClients.has(service ?? '')
+    const local = `set externalTrafficPolicy: Local on ${service ?? "the server's Service"}`
+    const seen = isHidden ? { ...flow, from: stranger } : flow
+    if (judges.later.verdict(seen).allowed !== false) return null
+    const selecting = [
+      ...(flow.from.kind === 'pod' ? judges.later.selecting(flow.from.pod, 'Egress') : []),
+      ...(flow.to.kind === 'pod' ? judges.later.selecting(flow.to.pod, 'Ingress') : []),
+    ]
+    const allowIt = 'allow the flow in a NetworkPolicy'
+    if (!isEnforced)
+      return { why: `no policy is enforced today, and Cilium will enforce ${named(selecting)}`, fix: allowIt }
+    if (flow.protocol === 'other')
+      return {
+        why: `under ${named(selecting)}, Cilium allows only TCP, UDP and SCTP to the listed ports, and no ping`,
+        fix: 'allow the flow in a policy rule without ports',
+      }
+    if (judges.today.verdict(flow).allowed === false) {
+      // Otherwise the policies have changed since.
+      if (!isHidden || !senders.some((from) => judges.today.verdict({ ...flow, from }).allowed)) return null
+      return {
+        why: `${named(selecting)} admits only the node that masquerades the client, and Cilium will see a client from outside`,
+        fix: `add an ipBlock for ${client.name} to the policy, and ${local}`,
+      }
+    }
+    if (isHidden)
+      return {
+        why: `the node masquerades the client, so that no ipBlock of ${named(selecting)} matches it under Cilium`,
+        fix: local,
+      }
+    const { why, fix } = whyDifferent(reasonOf(flow, false))
+    return {
+      why: `${named(decidersOf(judges, flow))} allows the flow today, but ${why}`,
+      fix: isCorrected ? fix : letRunCorrect,
+    }
+  }
+
+  return (recorded: RecordedFlow): Cause | null => {
+    const causes = connectionsOf(recorded).map((flow) => causeOf(flow, recorded))
+    return causes.find((cause) => cause !== null) ?? null
+  }
+}
+
+/** Beside kube-proxy, Cilium judges a pod that calls a NodePort or host port by the node, and not by the pod behind that port. */
+export function nodePortJudge({ kube }: Facts, cilium: Enforcer, podsOf: PodsOf) {
+  const [today, later, connectionsOf] = [judgeOf(kube), judgeOf(kube, cilium), connectionFinder(kube, podsOf)]
+  const nodes = kube.nodes.map(({ name, internalIp }): End => ({ kind: 'node', name, addresses: [internalIp] }))
+
+  function portsCalled({ service }: RecordedFlow, { to, port }: Flow): number[] {
+    const ofService = kube.services.find((one) => namespacedName(one) === service)?.ports
+    if (ofService) return ofService.flatMap(({ nodePort }) => nodePort ?? [])
+    const declared = to.kind === 'pod' ? (to.pod.containerPorts ?? []) : []
+    return declared.flatMap((one) => (one.port === port && one.hostPort) || [])
+  }
+
+  return (recorded: RecordedFlow): Cause | null => {
+    if (recorded.via !== 'node' || recorded.client.kind !== 'workload') return null
+    const from = connectionsOf(recorded).find((flow) => {
+      const calls = portsCalled(recorded, flow).flatMap((port) => nodes.map((to) => ({ ...flow, to, port })))
+      return today.verdict(flow).allowed && calls.length > 0 && calls.every((one) => !later.verdict(one).allowed)
+    })?.from
+    if (from?.kind !== 'pod') return null
+    return {
+      why: `the client calls a port of a node, and ${named(later.selecting(from.pod, 'Egress'))} allows only the pod behind that port`,
+      fix: `let the client use a Service's name. ${recordAgain}`,
+    }
+  }
+}

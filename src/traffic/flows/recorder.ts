@@ -1,0 +1,108 @@
+/** Starts, reads and ends the recorders on the nodes. A node that fails is named among what is left out. */
+import { z } from 'zod'
+import type { KubeApi } from '../../access/kube/api.ts'
+import type { KubeFacts } from '../../access/kube/facts.ts'
+import { flowNameOf } from '../../cluster/pods/workload.ts'
+import type { Operation } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { World } from '../../model/steps/world.ts'
+import type { Flows } from './facts.ts'
+import { flowsOf } from './flows.ts'
+import { type Cluster, limits, namingOf, onEach, onService, readTables } from './nodes.ts'
+import { askFlows } from './requests.ts'
+import { parseTable } from './table.ts'
+
+const [reading, writing] = [
+  { mode: 'read', ...limits },
+  { mode: 'write', ...limits },
+] as const
+
+/** For a plan that is made some weeks later. */
+const keptMs = 30 * 86_400_000
+
+/**
+ * @param isKept whether the nodes keep their tables for later plans. Otherwise they remove them at `finish`, or when the time is over
+ * @returns the nodes that record, and why others do not. Both are empty on a cluster that flannel does not carry alone
+ */
+export async function startRecording(
+  cluster: Cluster,
+  kube: KubeFacts,
+  { forMs, isKept }: { forMs: number; isKept: boolean },
+): Promise<{ recording: string[]; problems: string[] }> {
+  const { done, problems } = await onEach(cluster.nodes.names, async (node) => {
+    const request = { naming: namingOf(kube, node), forMs, keptMs: isKept ? keptMs : 0 }
+    return {
+      node,
+      hasFlannel: (await askFlows(cluster.nodes.get(node), 'record-flows', request, writing)).isFlannelAlone,
+    }
+  })
+  const recording = done.filter(({ hasFlannel }) => hasFlannel).map(({ node }) => node)
+  const others = done.filter(({ hasFlannel }) => !hasFlannel).map(({ node }) => `${node} does not run flannel alone`)
+  return { recording, problems: recording.length === 0 ? problems : [...problems, ...others] }
+}
+
+export async function removeRecorder(cluster: Cluster, node: string): Promise<void> {
+  await onService(cluster, node, 'remove', 'flows')
+}
+
+export const recordingEnded: Operation<Facts, World, undefined, { recording: false }> = {
+  name: 'flows.recorded',
+  reads: [],
+  diff: () => ({ recording: false }),
+  predict: (facts) => facts,
+  fingerprint: ({ recording }) => recording,
+  render: () => ({
+    summary: 'remove the service cni-migrate-flows and its files, if a baseline (a recording of traffic) left them',
+  }),
+  apply: removeRecorder,
+  verify: async () => {},
+  undo: { notNeeded: "the run's plan keeps the recorded flows for later plans" },
+}
+
+const template = z.object({ metadata: z.object({ labels: z.record(z.string(), z.string()) }) })
+const cronJobSpec = z.object({ jobTemplate: z.object({ spec: z.object({ template }) }) })
+
+async function readCronJobs(kube: KubeApi): Promise<Flows['cronJobs']> {
+  const entries = (await kube.list({ apiVersion: 'batch/v1', kind: 'CronJob' })).map(({ metadata, spec }) => [
+    // As it would name a pod.
+    flowNameOf({ namespace: metadata.namespace ?? '', name: `${`${metadata.name}-29000000-`.slice(0, 58)}bcdfg` }),
+    cronJobSpec.safeParse(spec).data?.jobTemplate.spec.template.metadata.labels ?? {},
+  ])
+  return Object.fromEntries(entries)
+}
+
+/** @param how `finish` takes a last reading, and removes a recorder that is not kept. `read` changes nothing */
+export async function readRecording(
+  cluster: Cluster,
+  kube: KubeFacts,
+  how: 'read' | 'finish',
+  { recording, problems }: { recording: readonly string[]; problems: readonly string[] },
+): Promise<Flows> {
+  const read = await readTables(cluster, recording, async (node) =>
+    how === 'read'
+      ? await onService(cluster, node, 'read', 'flows')
+      : (await askFlows(cluster.nodes.get(node), 'finish-flows', {}, writing)).table,
+  )
+  const cronJobs = await readCronJobs(cluster.kube)
+  return flowsOf(read.done, { kube, cronJobs }, [...problems, ...read.problems], cluster.clock.nowMs())
+}
+
+const onlyNow =
+  'no baseline has recorded flows, so migrate knows only the open connections and those of the last two minutes (to record a whole day: migrate baseline --flows-for 1d)'
+
+/** What conntrack has now. Changes nothing. undefined: flannel carries no node alone. */
+export async function glanceAtFlows(cluster: Cluster, kube: KubeFacts): Promise<Flows | undefined> {
+  const { done, problems } = await onEach(cluster.nodes.names, async (node) => {
+    const request = { naming: namingOf(kube, node) }
+    const { table } = await askFlows(cluster.nodes.get(node), 'glance-at-flows', request, reading)
+    return [parseTable(node, table, cluster.clock.nowMs()) ?? []].flat()
+  })
+  const tables = done.flat()
+  if (tables.length + problems.length === 0) return undefined
+  return flowsOf(
+    tables,
+    { kube, cronJobs: await readCronJobs(cluster.kube) },
+    [onlyNow, ...problems],
+    cluster.clock.nowMs(),
+  )
+}

@@ -1,0 +1,152 @@
+/** One finding for each cause of the paths that are lost, with advice for that cause alone. Pure. */
+
+import { readAgentLog } from '../../cluster/cilium/agent-checks.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, type Check, firstFew } from '../../model/steps/finding.ts'
+import { hopsOf, podsOn } from '../probes/path-ends.ts'
+import { selecting } from '../probes/representatives.ts'
+import { type Group, groupsOf } from './causes.ts'
+import { datagramsArrive, whereToLook } from './datagram-findings.ts'
+import { waysOut, whyPodsOnly } from './egress-findings.ts'
+import { flowsHold, repairOf } from './flow-findings.ts'
+import { type Judged, ofSort } from './judge.ts'
+import type { Explain } from './known-causes.ts'
+import { largePackets, newPods } from './node-findings.ts'
+import { pairsKept } from './pair-findings.ts'
+import { countOf, pathLines, pathsText } from './path-text.ts'
+import { allowedWork, dnsAnswers, hostPorts } from './policy-findings.ts'
+import { subjects } from './traffic-path-findings.ts'
+import { orAccept } from './wording.ts'
+
+export const tunnelOpen = about('tunnel-open', "the nodes receive each other's packets at the port of Cilium's tunnel")
+const nodesConnected = about('nodes-connected', 'pods reach the pods of every other node')
+export const nodeCarries = about('node-carries', 'the pods of every node have their network')
+
+const seeDrops = (now: Facts, where: string): string =>
+  now.kube.cilium.config === null
+    ? `look at the rules and routes of ${where}: iptables-save, ip route`
+    : `see what is dropped: run cilium-dbg monitor --type drop in the Cilium pod of ${where}`
+
+const hasIpBlock = (path: Judged, now: Facts): boolean =>
+  podsOn(path, now).some((pod) => JSON.stringify(selecting(now.kube.policies, pod)).includes('"ipBlock":{'))
+
+/** The check that a path belongs to, and where to begin if its cause is not known. */
+function subjectOf(path: Judged, all: readonly Judged[], now: Facts): [Check, string] {
+  const drops = hasIpBlock(path, now)
+    ? 'look for policies whose ipBlock is meant for pods, nodes or the API (docs/policies.md#ipblock)'
+    : seeDrops(now, "the destination's node")
+  switch (path.sort) {
+    case 'way': {
+      const { check, look } = subjects[path.kind]
+      if (hopsOf(path, now).at(-1)?.service?.localOnly && !path.isWithdrawn)
+        return [check, 'the Service has externalTrafficPolicy: Local: docs/traffic.md']
+      return [check, path.isWithdrawn ? `${look}. ServiceLB's pods are kube-system/svclb-*` : look]
+    }
+    case 'datagram':
+      return [datagramsArrive, whereToLook(ofSort(all, 'datagram'))]
+    case 'exit':
+      return [waysOut, whyPodsOnly]
+    case 'host-port':
+      return [hostPorts, "on the port's node, look at its rules: iptables -t nat -S CNI-HOSTPORT-DNAT"]
+    case 'large':
+      return [
+        largePackets,
+        "the pods' MTU is too large for the network between these nodes. With VXLAN, the pods' MTU must be 50 bytes less than that of the node's interface: set MTU in the values of Cilium's chart, and recreate the pods",
+      ]
+    case 'new-pod':
+      return [
+        newPods,
+        `look at the first file in /etc/cni/net.d on that node, and at the Helm values under cni. Then ${readAgentLog}`,
+      ]
+    case 'flow':
+      return [flowsHold, repairOf(path.seen)]
+    default:
+      return [path.sort === 'dns' ? dnsAnswers : path.sort === 'policy' ? allowedWork : pairsKept, drops]
+  }
+}
+
+/** What only its own probe shows comes first. */
+const order: readonly Judged['sort'][] = [
+  'flow',
+  'new-pod',
+  'large',
+  'way',
+  'host-port',
+  'exit',
+  'dns',
+  'pair',
+  'policy',
+  'datagram',
+]
+const ordered = (paths: readonly Judged[]): Judged[] =>
+  paths.toSorted((a, b) => order.indexOf(a.sort) - order.indexOf(b.sort))
+
+function tunnelFinding(paths: readonly Judged[], lost: string): Finding {
+  const closed = ofSort(paths, 'tunnel')
+  const port = `UDP port ${closed[0]?.port}`
+  const receivers = firstFew([...new Set(closed.map(({ toNode }) => toNode))])
+  return tunnelOpen.blocks(
+    `${port}, Cilium's tunnel, is closed ${firstFew(closed.map(({ fromNode, toNode }) => `from ${fromNode} to ${toNode}`))}${lost && `. ${lost}`}`,
+    `allow ${port} in the firewall of ${receivers}, and in every firewall on the way there`,
+  )
+}
+
+function findingOf({ what, names, cause, paths: all }: Group, now: Facts): Finding[] {
+  const paths = ordered(all.filter(({ sort }) => sort !== 'tunnel'))
+  const [[name = '', other], [first]] = [names, paths]
+  const lost = first ? `${countOf(paths)}: ${pathsText(paths)}` : ''
+  if (what === 'tunnel') return [tunnelFinding(all, lost)]
+  if (first === undefined) return []
+  const [check, look] = subjectOf(first, paths, now)
+  const says = (shared: string, advice = look) => [check.blocks(`${shared}${lost}`, `${advice}. ${orAccept(paths)}`)]
+  const ifMany = (shared: string) => says(pathLines(paths).length > 1 ? shared : '')
+  const isOfSize = paths.every((one) => one.sort === 'large' || (one.sort === 'datagram' && one.arrivedBytes?.length))
+  const between = (nodes: string) =>
+    isOfSize
+      ? says(`Large packets are lost between ${nodes}. `)
+      : [
+          nodesConnected.blocks(
+            `The pods' network is cut between ${nodes}. ${lost}`,
+            `look for a firewall or a missing route between them: ip route get POD-ADDRESS. Then ${seeDrops(now, 'each node')}`,
+          ),
+        ]
+  const agentLog = now.kube.cilium.config === null ? "read K3s' log there" : readAgentLog
+  switch (what) {
+    case 'flow':
+      return first.sort === 'flow' ? [check.blocks(first.text, look)] : []
+    case 'known':
+      return says(`${name}. `, cause?.fix)
+    case 'machine':
+      return says(`Pods no longer reach ${name}, although the nodes do. `)
+    case 'server':
+      return ifMany(`Paths to ${name} are broken. `)
+    case 'client':
+      return ifMany(`Paths from ${name} are broken. `)
+    case 'direction':
+      return between(`${name} and ${other}`)
+    case 'between-nodes':
+      return between('the nodes')
+    case 'node':
+      return [nodeCarries.on(name).blocks(`The pods of ${name} are cut off. ${lost}`, agentLog)]
+    case 'all':
+      return [nodeCarries.blocks(`The pods of several nodes are cut off. ${lost}`, agentLog)]
+    default:
+      if (name === 'new-pod') return [check.blocks(pathsText(paths), look)]
+      return says(name === 'exit' ? 'Pods no longer reach these machines, although the nodes do. ' : '')
+  }
+}
+
+export function brokenFindings(judged: readonly Judged[], now: Facts, explain: Explain): Finding[] {
+  const { groups, rest } = groupsOf(judged, now, explain)
+  const others =
+    rest.length === 0
+      ? []
+      : [
+          pairsKept.blocks(
+            `For other reasons, ${countOf(rest)}: ${pathsText(rest)}`,
+            'repair the others first, and test again: migrate verify',
+          ),
+        ]
+  return [...groups.flatMap((group) => findingOf(group, now)), ...others]
+}

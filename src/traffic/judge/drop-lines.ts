@@ -1,0 +1,89 @@
+/** What Cilium dropped on the broken paths, for the message of a failed switch. Pure. */
+
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { isOfServiceLb } from '../../cluster/pods/turns.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { inFamilyOf } from '../../model/facts/ipv6.ts'
+import { firstFew } from '../../model/steps/finding.ts'
+import type { Drop, Drops, PacketEnd } from '../probes/drops.ts'
+import { backendsOf } from '../probes/pair-policies.ts'
+import { nodeAddress, type Path, socketText } from '../probes/pairs.ts'
+import { protocolOf } from '../probes/path-ends.ts'
+import { isBroken, type Judged } from './judge.ts'
+
+type LostPath = Judged<'pair' | 'way' | 'datagram' | 'exit'> & Path
+
+/** The Services that a path leads to, each with its port. */
+const servicesOf = (path: LostPath, { kube }: Facts) =>
+  kube.services.flatMap((service) => {
+    const [{ to, address, port }, protocol] = [path, protocolOf(path)]
+    const isAt = service.clusterIp === address || service.addresses?.includes(address ?? '')
+    // No two Services have the same.
+    const isNodePort = to.startsWith('node-port:')
+    return service.ports
+      .filter((one) => one.protocol === protocol && (isNodePort ? one.nodePort === port : isAt && one.port === port))
+      .map((served) => ({ service, served }))
+  })
+
+/** The destination, and what it may be translated to. */
+function endsOf(path: LostPath, now: Facts): PacketEnd[] {
+  const { address, port } = path
+  const ofServices = servicesOf(path, now).flatMap(({ service, served }) => [
+    { address: service.clusterIp, port: served.port },
+    ...backendsOf(service, served, now).map(({ end, port }) => ({
+      address: end.kind === 'pod' ? end.pod.ip : null,
+      port,
+    })),
+  ])
+  const ofHostPort = now.kube.pods
+    .filter((pod) => nodeAddress(pod.node ?? '', now) === address)
+    .flatMap(({ ip, containerPorts = [] }) =>
+      containerPorts.filter(({ hostPort }) => hostPort === port).map((one) => ({ address: ip, port: one.port })),
+    )
+  return [{ address, port }, ...ofServices, ...ofHostPort].flatMap(({ address, port }) =>
+    address === null ? [] : [{ address, port }],
+  )
+}
+
+/** The drops of a path's packets and their answers. Other pairs are tried at the same time, and policies may forbid those. */
+function dropsOn(path: LostPath, drops: readonly Drop[], now: Facts): Drop[] {
+  const ends = endsOf(path, now)
+  // ServiceLB's pods pass packets on under their own address.
+  const pods = now.kube.pods.filter((pod) => !pod.hostNetwork && !isOfServiceLb(pod))
+  const ofOthers = new Set(pods.filter((pod) => namespacedName(pod) !== path.from).map(({ ip }) => ip))
+  const isOn = (client: PacketEnd, server: PacketEnd) =>
+    !ofOthers.has(client.address) &&
+    ends.some(({ address, port }) => address === server.address && (server.port === null || port === server.port))
+  return drops.filter(({ source, destination }) => isOn(source, destination) || isOn(destination, source))
+}
+
+const endText = ({ address, port }: PacketEnd): string => (port === null ? address : socketText(address, port))
+
+const dropsText = (drops: readonly Drop[]): string[] =>
+  [...Map.groupBy(drops, ({ node, reason }) => `on ${node}: ${reason}`)].flatMap(([why, group]) =>
+    group
+      .slice(0, 1)
+      .map(
+        ({ source, destination }) => `${why} (${group.length}, such as ${endText(source)} -> ${endText(destination)})`,
+      ),
+  )
+
+export function dropLines(judged: readonly Judged[], { drops, unwatched }: Drops, now: Facts): string[] {
+  const lost = judged.filter(
+    (one): one is LostPath =>
+      isBroken(one) && one.should === 'answer' && ['pair', 'way', 'datagram', 'exit'].includes(one.sort),
+  )
+  if (lost.length === 0) return []
+  const own = new Set(lost.flatMap((path) => dropsOn(path, drops, inFamilyOf(now, path))))
+  if (own.size > 0) return [`On these paths, Cilium dropped packets ${firstFew(dropsText([...own]))}.`]
+  if (unwatched.length > 0) return [`migrate could not read which packets Cilium dropped on ${firstFew(unwatched)}.`]
+  const whereElse = lost.some((one) => one.sort !== 'datagram' && one.outcome === 'refused')
+    ? "Cilium reports no drop when it refuses a Service for which it knows no pod. To check that, run cilium-dbg service list in the Cilium pod of the client's node."
+    : 'Look at MTUs, routes and iptables rules.'
+  return [
+    `Cilium reported no drop on these paths. ${whereElse}`,
+    ...(drops.length === 0
+      ? []
+      : [`Cilium dropped other packets, perhaps because policies forbid them, ${firstFew(dropsText(drops))}.`]),
+  ]
+}

@@ -1,0 +1,85 @@
+import { expect, test } from 'vitest'
+import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
+import { isBlocking } from '../../../src/engine/model.ts'
+import { dryPackets } from '../../../src/moves/in-place/dry-run.ts'
+import { routerOf } from '../../../src/moves/in-place/layout.ts'
+import { releaseSupportsSwitch, roomForFlannel } from '../../../src/moves/in-place/release-proof.ts'
+import { trialFacts } from '../../support/kept-facts.ts'
+
+const closing = (labels: object) => ({
+  namespace: 'shop',
+  name: 'closed',
+  spec: policySpecSchema.parse({ podSelector: { matchLabels: labels } }),
+})
+const fits = {
+  table: ['same'],
+  filters: ['first'],
+  forbidden: ['dropped'],
+  'from-node': ['passed'],
+  'to-itself': ['passed', 'passed'],
+  'after-itself': ['dropped', 'dropped'],
+}
+
+function notFine(tried: object | undefined) {
+  const facts = trialFacts()
+  facts.kube.policies = [closing({})]
+  Object.assign(facts.nodes.s1.handover, { tried: tried && { ...fits, ...tried }, bridged: ['lxc0123456789ab'] })
+  return releaseSupportsSwitch(facts).filter(({ level }) => level !== 'fine')
+}
+
+test('a release that fits is fine', () => {
+  expect(notFine({})).toEqual([])
+})
+
+test.each([
+  [{ table: ['differs'] }, true, 'may be reset'],
+  [{ table: [] }, false, 'could not be tried'],
+  [{ filters: ['behind'] }, true, 'already handles the packets'],
+  [{ filters: ['unread'] }, true, "no pod's interface"],
+  [{ 'from-node': ['dropped'] }, true, "the pod's own node"],
+  [{ forbidden: ['passed'] }, true, 'a packet passed that NetworkPolicies forbid'],
+  [{ 'after-itself': ['dropped', 'passed'] }, true, 'This release of Cilium has a fault'],
+  [{ 'to-itself': ['dropped'] }, false, 'a pod that has connected to itself was not tested'],
+  [{ forbidden: [] }, false, 'not tested'],
+  [undefined, false, 'an earlier release of migrate'],
+])('%j stops the run: %s', (tried, stops, said) => {
+  expect(notFine(tried).map((one) => [isBlocking(one), one.detail])).toEqual([[stops, expect.stringContaining(said)]])
+})
+
+test.each([
+  [2, [], 'fine'],
+  [1, [], 'blocks'],
+  [undefined, [], 'blocks'],
+  [2, ['10.42.0.77/32'], 'blocks'],
+])('before the adoption, priority %s and the further addresses %j: %s', (filterPriority, more, level) => {
+  const facts = trialFacts()
+  const { s1 } = facts.nodes
+  s1.handover.filterPriority = filterPriority
+  s1.network.links = [{ name: 'cilium_host', addresses: [`${routerOf(facts.kube.nodes[0].podCidr)}/32`, ...more] }]
+  expect(roomForFlannel(facts)[0].level).toBe(level)
+})
+
+test('each forbidden packet that follows one to itself is of a new connection', () => {
+  const facts = trialFacts()
+  const [first, second] = facts.kube.pods
+  Object.assign(first, { labels: { n: '0' }, ip: '10.42.0.5' })
+  Object.assign(second, { labels: { n: '1' }, ip: '10.42.0.6', node: first.node })
+  const ports = [{ protocol: 'TCP', port: 80, targetPort: 8080 }]
+  facts.kube.services = [{ namespace: 'shop', name: 'own', clusterIp: '10.43.0.9', selector: { n: '0' }, ports }]
+  const packets = () =>
+    dryPackets(facts, first.node, '10.42.0.1', 20_000).map(({ name, by = 'node', frame }) => {
+      const bytes = Buffer.from(frame, 'base64')
+      return `${name} ${by}:${bytes.readUInt16BE(34)} ${bytes.subarray(30, 34).join('.')}`
+    })
+  facts.kube.policies = []
+  expect(packets()).toEqual([])
+  facts.kube.policies = [closing({ n: '1' })]
+  // Each pod's programs have a buffer of their own, so another pod's call would show nothing.
+  expect(packets().join()).not.toContain('itself')
+  facts.kube.services[0].selector = { n: '1' }
+  expect(packets()).toContain('to-itself 10.42.0.6:20001 10.43.0.9')
+  expect(packets().filter((one) => /^(forbidden|after-itself)/.test(one))).toEqual([
+    'forbidden 10.42.0.5:20000 10.42.0.6',
+    ...[4, 5, 6].map((last) => `after-itself 10.42.0.5:2000${last} 10.42.0.6`),
+  ])
+})

@@ -1,0 +1,69 @@
+import { expect, test } from 'vitest'
+import type { KubeApi } from '../../../src/access/kube/api.ts'
+import { KubeError } from '../../../src/access/kube/errors.ts'
+import { readRangeHolders } from '../../../src/cluster/pods/range-holders.ts'
+import { plan } from '../../../src/engine/planner.ts'
+import { oldRangeUnused } from '../../../src/moves/preflight/old-range.ts'
+import { planText } from '../../../src/report/plan-text.ts'
+import { runbookOf } from '../../../src/run/chosen-runbook.ts'
+import { someFacts, someInventory } from '../../support/some-facts.ts'
+
+async function findings(kinds: Record<string, object[] | Error>) {
+  const all: typeof kinds = { Node: [{ spec: { podCIDR: '10.42.0.0/24' } }], ...kinds }
+  const list = async ({ kind }: { kind: string }) => {
+    expect(kind).not.toBe('Secret')
+    const found = all[kind] ?? []
+    if (found instanceof Error) throw found
+    return found
+  }
+  const facts = someFacts()
+  Object.assign(facts.obstacles ?? {}, { rangeHolders: await readRangeHolders({ list } as unknown as KubeApi) })
+  expect(JSON.stringify(facts)).not.toContain('hunter2')
+  return oldRangeUnused(facts, someInventory)
+}
+
+const metadata = (name: string) => ({ namespace: 'home', name })
+const configMap = (name: string, text: string) => ({ metadata: metadata(name), data: { text } })
+
+test('names what holds the old range, and nothing that holds the new one too', async () => {
+  const containers = [{ env: [{ name: 'TRUSTED', value: 'hunter2,10.42.0.0/16' }] }]
+  const found = await findings({
+    ConfigMap: [
+      configMap('assistant', 'password: hunter2\ntrusted_proxies:\n10.42.0.0/16\n'),
+      configMap('wide', '10.0.0.0/8 0.0.0.0/0'),
+      configMap('other', '110.42.0.0/16 1.10.42.0.1 10.43.0.10'),
+    ],
+    Deployment: [{ metadata: metadata('proxy'), spec: { template: { spec: { containers } } } }],
+  })
+  expect(found).toMatchObject([{ level: 'warns' }])
+  expect(found[0]?.detail).toMatch(/10.52.0.0\/16.*10.42.0.0\/16.*: ConfigMap home\/assistant, Deployment home\/proxy$/)
+})
+
+test('what could not be searched is not fine', async () => {
+  expect(await findings({})).toMatchObject([{ level: 'fine' }])
+  expect(await findings({ ConfigMap: new KubeError(403, 'no') })).toMatchObject([{ level: 'unknown' }])
+})
+
+test.each([
+  ['HTTPS_PROXY=http://proxy:3128\nNO_PROXY=localhost,10.42.0.0/16\n', true],
+  ["https_proxy='http://proxy:3128'\n", true],
+  ['HTTPS_PROXY=http://proxy:3128\nNO_PROXY=10.0.0.0/8\n', false],
+  ['CONTAINERD_HTTPS_PROXY=http://proxy:3128\n# HTTP_PROXY=http://old\n', false],
+])("a proxy in K3s' environment: %j", (text, warns) => {
+  const facts = someFacts()
+  const file = { sha256: 'a'.repeat(64), mode: 0o600, uid: 0, gid: 0, text }
+  Object.assign(facts.nodes.s1?.k3s.files ?? {}, { '/etc/systemd/system/k3s.service.env': file })
+  const details = oldRangeUnused(facts, someInventory).map(({ detail }) => detail)
+  expect(details.join().includes('k3s.service.env on s1')).toBe(warns)
+})
+
+test.each([
+  ['k3s-flannel-to-cilium', { order: 'staged' }],
+  ['k3s-flannel-to-cilium', { order: 'flannel-first' }],
+  ['k3s-flannel-to-cilium-live', { policies: 'open' }],
+])('a plan of %s %j names both ranges first', (name, params) => {
+  const about = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '1', cluster: 'lab', inventoryDigest: 'x' }
+  const made = plan(runbookOf(name, someInventory), params, someFacts(), about)
+  const [, , , first] = planText(made, { colour: false, width: 120, verbose: false }).split('\n')
+  expect(first).toMatch(/afterwards +pods get addresses from 10.52.0.0\/16, no longer from 10.42.0.0\/16/)
+})

@@ -1,0 +1,116 @@
+import { expect, test } from 'vitest'
+import { podsEndSoon } from '../../../src/moves/preflight/pod-checks.ts'
+import { both, cilium, eachIsTold, found, obstacles, on, pod, policy } from '../../runbooks/spoiled.ts'
+import { someFacts } from '../../support/some-facts.ts'
+
+eachIsTold([
+  [
+    'a pod that never restarts',
+    pod({ name: 'import', owner: null, restartPolicy: 'Never' }),
+    'blocks',
+    /will end as Failed: shop\/import/,
+  ],
+  [
+    "a Job's pod that never restarts",
+    pod({ name: 'report-x', owner: 'Job/report', restartPolicy: 'Never' }),
+    'warns',
+    /their Jobs start over or give up: shop\/report-x/,
+  ],
+  [
+    'facts of an older version, without restartPolicy',
+    (facts) => {
+      for (const one of facts.kube.pods) delete one.restartPolicy
+    },
+    'unknown',
+    /no restartPolicy of pods plan again/,
+  ],
+  ['Argo CD', obstacles({ argo: [{ namespace: 'argocd', name: 'apps' }] }), 'warns', /argocd\/apps/],
+  [
+    'Flux with its own Cilium',
+    (facts) => {
+      facts.kube.flux = [
+        {
+          kind: 'HelmRelease',
+          apiVersion: 'v2',
+          namespace: 'kube-system',
+          name: 'cilium',
+          suspended: false,
+          ours: false,
+        },
+      ]
+    },
+    'blocks',
+    /HelmRelease kube-system\/cilium/,
+  ],
+  [
+    'a budget that allows no disruption',
+    obstacles({ disruptionBudgets: [{ namespace: 'shop', name: 'web', allowed: 0, healthy: 1, wanted: 1 }] }),
+    'blocks',
+    /shop\/web allows no disruption now/,
+  ],
+  [
+    'Longhorn',
+    obstacles({ volumes: [{ name: 'pv', claim: 'shop/data', kind: 'driver.longhorn.io', accessModes: [] }] }),
+    'blocks',
+    /shop\/data/,
+  ],
+  [
+    'storage that nobody knows',
+    obstacles({ volumes: [{ name: 'pv', claim: 'shop/data', kind: 'linstor.csi.linbit.com', accessModes: [] }] }),
+    'unknown',
+    /does not know the storage linstor/,
+  ],
+  [
+    'NFS without kube-proxy',
+    both(
+      cilium({ kubeProxyReplacement: true }),
+      obstacles({ volumes: [{ name: 'pv', claim: null, kind: 'nfs', accessModes: [] }] }),
+    ),
+    'warns',
+    /cilium#21541/,
+  ],
+  [
+    'NodeLocal DNSCache',
+    on('a1', ({ network }) => {
+      const dummy = { kind: 'dummy', up: true, mtu: 1500, master: null, vxlanPort: null }
+      network.links.push({ ...dummy, name: 'nodelocaldns', addresses: ['169.254.20.10/32'] })
+    }),
+    'unknown',
+    /NodeLocal DNSCache runs on a1/,
+  ],
+  [
+    'a webhook without pods',
+    obstacles({
+      webhooks: [
+        { kind: 'V', configuration: 'w', name: 'w.io', service: { namespace: 'shop', name: 'w' }, resources: ['pods'] },
+      ],
+    }),
+    'warns',
+    /refuses changes to pods/,
+  ],
+  [
+    "a webhook whose policy admits the API servers by the address of one server's tunnel",
+    (facts) => {
+      const service = { namespace: 'shop', name: 'w' }
+      facts.kube.services.push({ ...service, type: 'ClusterIP', selector: { app: 'w' }, ports: [] })
+      facts.kube.pods[0].labels = { app: 'w' }
+      const webhook = { kind: 'V', configuration: 'w', name: 'w.io', service, resources: ['clusters'] }
+      obstacles({ webhooks: [webhook] })(facts)
+      policy({ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '10.42.2.0/32' } }] }] })(facts)
+    },
+    'blocks',
+    /shop\/p: .* time out under Cilium: nodes -> /,
+  ],
+])
+
+test('a pod that is done, or on the network of its node, is not stopped', () => {
+  expect(found(pod({ restartPolicy: 'Never', phase: 'Succeeded' }))).toEqual([])
+  expect(found(pod({ restartPolicy: 'Never', hostNetwork: true }))).toEqual([])
+})
+
+test('names pods that may take long to end', () => {
+  const facts = someFacts()
+  expect(podsEndSoon(facts)).toMatchObject([{ level: 'fine' }])
+  for (const pod of facts.kube.pods) pod.graceSeconds = 300
+  expect(podsEndSoon(facts)).toMatchObject([{ level: 'warns', detail: expect.stringContaining('shop/web-1 (300 s)') }])
+})

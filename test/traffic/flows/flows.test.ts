@@ -1,0 +1,197 @@
+import { describe, expect, test } from 'vitest'
+import { flowNameOf } from '../../../src/cluster/pods/workload.ts'
+import { flowsKept } from '../../../src/moves/flows/checks.ts'
+import { continued, flowsOf } from '../../../src/traffic/flows/flows.ts'
+import { flowName } from '../../../src/traffic/flows/names.ts'
+import { parseTable } from '../../../src/traffic/flows/table.ts'
+import { rangesOf } from '../../../src/traffic/flows/watch-list.ts'
+import { noKubeProxy, wanting } from '../../support/hosts.ts'
+import { cluster, nowMs, recorded, table } from './shop.ts'
+
+test.each([
+  ['web-5d4f8b9c7-x2x4z', 'web'],
+  ['my-httpd-5d4f8b9c7d-x2x4z', 'my-httpd'],
+  ['node-exporter-k7m2p', 'node-exporter'],
+  ['db-12', 'db'],
+  ['report-29971230-b8zzq', 'report'],
+  [`${'a'.repeat(52)}-29971b8zzq`, 'a'.repeat(52)],
+  ['redis', 'redis'],
+])('the pod %s is of %s', (name, workload) => {
+  expect(flowNameOf({ namespace: 'shop', name })).toBe(`shop/${workload}`)
+})
+
+describe("a node's table", () => {
+  test("gets the operator's clock, names of other nodes' pods, and Services", () => {
+    expect(recorded(['pod:shop/web at:10.42.1.5 6 5432 10.43.0.9:5432 1 0']).flows).toEqual([
+      {
+        client: { kind: 'workload', name: 'shop/web' },
+        server: { kind: 'workload', name: 'shop/db' },
+        protocol: 'tcp',
+        port: 5432,
+        via: 'cluster-ip',
+        service: 'shop/db',
+        masqueraded: false,
+        answered: true,
+        firstMs: nowMs - 500_000,
+        lastMs: nowMs - 100_000,
+      },
+    ])
+  })
+
+  test('does not blame a pod for what an earlier one with its address did', () => {
+    const { flows, leftOut } = recorded(
+      ['pod:shop/web at:10.42.2.7 6 80 - 1 0'],
+      cluster(),
+      'pod 10.42.2.7 a/b 950 id ns\n',
+    )
+    expect(flows).toEqual([])
+    expect(leftOut).toEqual([expect.stringMatching(/^1 flows belong to pods that ended/)])
+  })
+
+  test.each([
+    'pod:shop/web;reboot at:10.42.1.5 6 80 - 1 0',
+    'pod:shop/web\u001b[2J at:10.42.1.5 6 80 - 1 0',
+    'net:10.1.2.3/32 at:10.42.1.5 6 80 - 1 0',
+  ])('is refused with %j', (row) => expect(() => table('s1', [row])).toThrow('s1: its table of flows is damaged'))
+
+  test.each([
+    '10.1.2.3/8',
+    '::/0',
+    '1:2:3:4:5:6:7::/128',
+    '::FFFF:1.2.3.4/128',
+    'FD00::/8',
+  ])("takes a policy's range %s as the node was told it", (cidr) => {
+    const [range] = rangesOf(cluster([{ ingress: [{ from: [{ ipBlock: { cidr } }] }] }]).kube)
+    expect(table('s1', [`net:10.1.2.0/24 pod:shop/web 6 80 !Policy_denied@${range} 0 0`]).rows).toMatchObject([
+      { range },
+    ])
+  })
+
+  test('says when it was not read, and when it was full', () => {
+    const full = parseTable('s1', 'clock 1000 2000 0\nrecord 400 1000 60 9\n', nowMs)
+    expect(flowsOf([full], { kube: cluster().kube, cronJobs: {} }, [], nowMs).leftOut).toEqual([
+      's1 was off or too busy to be read for 1 min of 10 min: short flows may be missing',
+      's1 had more flows or ports than its table holds, as after a port scan',
+    ])
+  })
+
+  test('adds to the baseline, which keeps what the node has lost', () => {
+    const [ping, api] = ['at:10.42.0.1 pod:shop/web 1 0 - 1 0', 'pod:shop/web at:192.168.77.11 6 6443 - 1 0']
+    expect(continued(recorded([ping, api]), recorded([api])).flows.map(flowName)).toEqual([
+      'own-node -> shop/web/icmp',
+      'shop/web -> nodes:6443/tcp',
+    ])
+  })
+})
+
+describe('the plan', () => {
+  const byAddress = { ingress: [{ from: [{ ipBlock: { cidr: '10.42.0.0/16' } }] }] }
+  const toDb = 'pod:shop/web at:10.42.1.5 6 5432 - 1 0'
+
+  function told(rows: string[], { facts = cluster(), values = null, cilium = {}, accept = [] } = {}) {
+    const context = wanting(values, facts, cilium)
+    const inventory = { ...context.inventory, accept }
+    return flowsKept({ facts, inventory }, recorded(rows, facts)).map(
+      ({ level, detail, fix }) => `${level}: ${detail}${fix ? ` FIX ${fix}` : ''}`,
+    )
+  }
+  const isFine = [expect.stringMatching(/^fine/)]
+
+  test.each([
+    [
+      'pod:shop/web group:224.0.0.251 17 5353 - 1 0',
+      /^blocks: shop\/web -> 224.0.0.251:5353\/udp .*no multicast.*hostNetwork/,
+    ],
+    ['pod:shop/web at:10.42.1.5 50 0 - 1 0', /^blocks: shop\/web -> shop\/db\/esp .*enable-extended-ip-protocols/],
+    ['pod:shop/web at:10.42.1.5 132 38412 - 1 0', /^blocks: .*sctp.enabled: true under cilium.values/],
+    [
+      'net:10.8.0.0/24:shop/vpn pod:shop/web 6 80 - 1 0',
+      /^blocks: 10.8.0.0\/24 -> .*shop\/vpn routes the flow without NAT/,
+    ],
+    ['pod:shop/web net:10.8.0.0/24:shop/vpn 6 80 - 1 0', /^blocks: .*shop\/vpn routes the flow without NAT/],
+    [
+      'pod:shop/web group:224.0.0.18 112 0 - 0 0',
+      /^warns: .*vrrp.*This may not matter, because the flow got no answer on flannel/,
+    ],
+    ['pod:shop/gone at:10.42.1.5 47 0 - 1 0', /^warns: .*This may not matter, because shop\/gone has no pod/],
+  ])('names %s', (row, finding) => expect(told([row])).toEqual([expect.stringMatching(finding)]))
+
+  test.each([
+    toDb,
+    'pod:shop/web group:239.255.255.250 17 1900 - 0 0',
+    'net:10.8.0.0/24:shop/vpn pod:shop/web 6 80 - 0 0',
+    'net:192.168.1.0/24 at:10.42.1.5 6 5432 10.43.0.9:5432 1 1',
+    'net:192.168.1.0/24 pod:shop/web 6 80 - 1 0',
+  ])('has nothing against %s', (row) => expect(told([row])).toEqual(isFine))
+
+  test('suspects a pod that may route, where a network reaches its neighbour untranslated', () => {
+    const facts = cluster()
+    facts.kube.pods[2].managesNetwork = 'may-route'
+    expect(told(['net:10.8.0.0/24 pod:shop/web 6 80 - 1 0'], { facts })[0]).toMatch(
+      /^warns: .*perhaps shop\/vpn routes/,
+    )
+  })
+
+  test('names the stage in which a ClusterIP closes to the outside, unless the values keep it open', () => {
+    const rows = ['net:192.168.1.0/24 at:10.42.1.5 6 5432 10.43.0.9:5432 1 1']
+    expect(told(rows, { values: noKubeProxy })[0]).toMatch(
+      /\(Service shop\/db\) would stop in the stage services: .*lbExternalClusterIP: true in your values file/,
+    )
+    expect(told(rows, { values: { ...noKubeProxy, bpf: { lbExternalClusterIP: true } } })).toEqual(isFine)
+  })
+
+  test('takes the remedy for other protocols', () => {
+    const values = { extraConfig: { 'enable-extended-ip-protocols': 'true' } }
+    expect(told(['pod:shop/web at:10.42.1.5 50 0 - 1 0'], { cilium: { values } })).toEqual(isFine)
+  })
+
+  test.each(['web', 'report'])('names the policy that allows %s only by its address', (client) => {
+    expect(
+      told([toDb.replace('web', client)], { facts: cluster([byAddress]), cilium: { correctPolicies: false } }),
+    ).toEqual([
+      expect.stringMatching(
+        `^blocks: shop/${client} -> shop/db:5432/tcp would stop: shop/policy-0 allows the flow today, but.* FIX remove correctPolicies`,
+      ),
+    ])
+  })
+
+  test('judges by the corrected policies, those of Cilium included', () => {
+    const toApi = {
+      podSelector: {},
+      policyTypes: ['Egress'],
+      egress: [{ to: [{ ipBlock: { cidr: '192.168.77.11/32' } }] }],
+    }
+    expect(told([toDb, 'at:10.42.2.0 at:10.42.1.5 6 5432 - 1 0'], { facts: cluster([byAddress]) })).toEqual(isFine)
+    const call = (port: number) => told([`pod:shop/web at:192.168.77.11 6 ${port} - 1 0`], { facts: cluster([toApi]) })
+    expect(call(6443)).toEqual(isFine)
+    expect(call(22)).toEqual([expect.stringMatching(/^blocks: .* FIX let the rule's ipBlocks cover every InternalIP/)])
+  })
+
+  test('leaves out what a policy has forbidden since, unless nothing enforces it', () => {
+    const facts = cluster([{ policyTypes: ['Ingress'] }])
+    expect(told([toDb], { facts })).toEqual(isFine)
+    for (const node of Object.values(facts.nodes)) node.netfilter.rulesets = {}
+    expect(told([toDb], { facts })[0]).toMatch(/^blocks: .*no policy is enforced today/)
+  })
+
+  test('knows that a masqueraded client is a stranger, and that a ping has no port', () => {
+    const facts = cluster([
+      { ingress: [{ from: [{ ipBlock: { cidr: '192.168.1.7/32' } }] }, { ports: [{ port: 80 }] }] },
+    ])
+    const through = (masqueraded: number) =>
+      `net:192.168.1.0/24 at:10.42.1.5 6 5432 192.168.77.11:30432 1 ${masqueraded}`
+    expect(told([through(1)], { facts })[0]).toMatch(/^blocks: .*externalTrafficPolicy: Local/)
+    expect(told([through(0)], { facts })).toEqual(isFine)
+    expect(told(['pod:shop/web at:10.42.1.5 1 0 - 1 0'], { facts })[0]).toMatch(/^blocks: .*no ping/)
+  })
+
+  test('blocks until each flow is accepted by the name that it gives', () => {
+    const rows = ['web', 'vpn'].map((client) => `pod:shop/${client} group:broadcast 17 9 - 1 0`)
+    const accept = JSON.parse(`[${told(rows)[0].split('in the inventory: ')[1]}]`)
+    expect(told(rows, { accept: accept.slice(1) })).toEqual([expect.stringMatching(/^blocks: shop\/vpn -> /)])
+    expect(told(rows, { accept })).toEqual([
+      'fine: 2 recorded flows got an answer in 10 min; flows whose loss you accepted: 2',
+    ])
+    expect(told(rows, { accept: ['* -> broadcast:9/udp'] })).toEqual(isFine)
+  })
+})
