@@ -41,12 +41,12 @@ export async function previewOf(
     ? await outlookOf({ world, plan, facts }, goal, state, isHurried ? urgentLookMs : undefined)
     : null
   // If no node has answered in so short a time, that says more about this machine than about the nodes.
-  const outlook = isHurried && seen?.sight.nodes.length === 0 ? null : seen
+  const outlook = isHurried && seen?.observed.nodes.length === 0 ? null : seen
   // A switch back waits for no node. The rollback checks the cluster in any case, once it has the locks.
   const undone = steps.flatMap(({ intents }) => intents)
-  const down = outlook && [...outlook.sight.silent.keys()]
+  const down = outlook && [...outlook.observed.silent.keys()]
   // If no node answers, the rollback says why when it tries to lock them.
-  const isChecked = !beginsWithSwitch(state) && outlook?.sight.nodes.length !== 0
+  const isChecked = !beginsWithSwitch(state) && outlook?.observed.nodes.length !== 0
   const findings = (isChecked && (await checkRollback?.(state, undone, down))) || []
   if (goal === null) return { text: rollbackText({ runId, plan, state, steps, to, findings }, options), costs: [] }
   return {

@@ -39,16 +39,16 @@ import { moveStartSchema } from '../rollback/drift/move-start.ts'
 import { stuckSchema } from '../rollback/recovery/stuck/facts.ts'
 import { flowsSchema } from '../traffic/flows/facts.ts'
 import { sinceBaselineSchema } from '../traffic/judge/baseline.ts'
-import { doorsSchema } from '../traffic/probes/closed-ports.ts'
 import {
   datagramsSchema,
-  entrancesSchema,
-  exitSchema,
+  egressSchema,
+  exposedPortsSchema,
   pathsSchema,
   probedSchema,
   reachabilitySchema,
   trafficPathSchema,
 } from '../traffic/probes/facts.ts'
+import { firewalledPortsSchema } from '../traffic/probes/firewalled-ports.ts'
 import { operatorSchema } from './operator.ts'
 
 /** One node's facts, by family. The compiler compares this schema with NodeFacts. */
@@ -105,11 +105,11 @@ export const factsSchema = z.object({
   /** This and all that follow are absent until they are read. */
   obstacles: obstaclesSchema.exactOptional(),
   paths: pathsSchema.exactOptional(),
-  entrances: entrancesSchema.exactOptional(),
-  doors: doorsSchema.exactOptional(),
+  entrances: exposedPortsSchema.exactOptional(),
+  doors: firewalledPortsSchema.exactOptional(),
   ways: z.array(trafficPathSchema).exactOptional(),
   datagrams: z.array(datagramsSchema).exactOptional(),
-  exits: z.array(exitSchema).exactOptional(),
+  exits: z.array(egressSchema).exactOptional(),
   ended: z.array(z.string()).exactOptional(),
   probed: probedSchema.nullable().exactOptional(),
   stuck: stuckSchema.exactOptional(),

@@ -7,11 +7,11 @@ export interface AboutFailure {
   /** How to go on if a resume can't help. */
   instead: string
   /** Looks at the targets. null: the run must undo nothing by itself. */
-  failedTrial(): Promise<FailedTrial | null>
+  failedCanary(): Promise<FailedCanary | null>
 }
 
 /** A change that has failed on the first targets that got it. The run undoes it before it stops. */
-export interface FailedTrial {
+export interface FailedCanary {
   /** The checkpoint from before the change. null: it is the run's first. */
   to: string | null
   /** The gate that tells afterwards whether that has helped. */

@@ -1,7 +1,7 @@
 /** What a run does when a step has failed on the way forward: it undoes a failed trial, and completes the error. */
 import { BlockedError, FailedError, MigrateError } from '../base/errors.ts'
 import { visible } from '../base/visible.ts'
-import type { AboutFailure, FailedTrial } from './failure-model.ts'
+import type { AboutFailure, FailedCanary } from './failure-model.ts'
 import { runGate } from './gate-step.ts'
 import { CLUSTER } from './model.ts'
 import { nextCommandText, rollbackTowards } from './next-commands.ts'
@@ -22,21 +22,21 @@ export async function afterFailure<Facts, World>(session: Session<Facts, World>,
   const state = session.state()
   const about = step !== undefined && state.direction === 'forward' && session.context.aboutFailure?.(state, step)
   if (!about) throw error
-  const trial = await agreedTrial(session, about, error)
-  const { lines, next } = trial ? await undoTrial(session, trial, step) : leftInPlace(session, about, error)
+  const trial = await agreedCanary(session, about, error)
+  const { lines, next } = trial ? await undoCanary(session, trial, step) : leftInPlace(session, about, error)
   error.message = [error.message, ...[about.change, ...lines].map(visible)].join('\n')
   error.context.next = next
   throw error
 }
 
-async function agreedTrial<Facts, World>(
+async function agreedCanary<Facts, World>(
   { context }: Session<Facts, World>,
   about: AboutFailure,
   error: MigrateError,
-): Promise<FailedTrial | null> {
-  const trial = context.interrupts.stop.aborted ? null : await about.failedTrial()
+): Promise<FailedCanary | null> {
+  const trial = context.interrupts.stop.aborted ? null : await about.failedCanary()
   if (trial === null) return null
-  const agrees = await context.operator.undoTrial?.([error.message, about.change].join('\n'), trial.question)
+  const agrees = await context.operator.undoCanary?.([error.message, about.change].join('\n'), trial.question)
   return agrees === false ? null : trial
 }
 
@@ -49,9 +49,9 @@ const leftInPlace = <Facts, World>(
   next: `${instead}. Otherwise: ${context.next ?? nextCommandText(state())}`,
 })
 
-async function undoTrial<Facts, World>(
+async function undoCanary<Facts, World>(
   session: Session<Facts, World>,
-  { to, checkId, announcement, undone, next }: FailedTrial,
+  { to, checkId, announcement, undone, next }: FailedCanary,
   stepId: string,
 ): Promise<Outcome> {
   try {

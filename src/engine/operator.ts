@@ -28,7 +28,7 @@ export interface Operator {
   /** Asked in a rollback before it does harm that it can't avoid. `cost` says which. Absent: see `Question`. */
   goOnWithout?(cost: string): Promise<boolean>
   /** Asked before the run undoes a change that has failed on its first targets. Absent: it does. */
-  undoTrial?(failure: string, question: string): Promise<boolean>
+  undoCanary?(failure: string, question: string): Promise<boolean>
 }
 
 /** How the operator ends a run early. */

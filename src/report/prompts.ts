@@ -49,7 +49,7 @@ export function guidedOperator(options: {
     mayStop: true,
     drift: (step, target, moved) => paused(() => askDrift(step, target, moved)),
     goOnWithout: (cost) => paused(() => askWithout(cost)),
-    undoTrial: (failure, question) => paused(() => askUndo(failure, question)),
+    undoCanary: (failure, question) => paused(() => askUndo(failure, question)),
   }
 
   async function askStep(step: PlannedStep, info: StepInfo): Promise<StepAnswer> {

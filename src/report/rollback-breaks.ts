@@ -24,7 +24,7 @@ export function breaksAtSwitch(
 ): string[] {
   const hasStages = goal.steps.some(({ operation }) => operation === 'stage.agents-way-back')
   if (outlook === null || !steps.some(({ stepId }) => stepId === 'switch')) return []
-  const config = outlook.sight.kube?.cilium.config
+  const config = outlook.observed.kube?.cilium.config
   const ended = knownOnlyToCilium.filter(([key, value]) => (config ? config[key] === value : hasStages))
   const addresses = steps
     .filter(isOfAddresses)

@@ -132,14 +132,16 @@ export function previewText(preview: Preview, { colour, width, verbose }: TextOp
   const { bold, yellow } = createColors(colour)
   const expected = expectedSteps(preview)
   const broken = outlook
-    ? [...notRestartedText(outlook), ...whatIsBroken(outlook.sight), ...deadMembersText(outlook.sight)]
+    ? [...notRestartedText(outlook), ...whatIsBroken(outlook.observed), ...deadMembersText(outlook.observed)]
     : []
   const hurry =
     isUrgent(goal, state) && broken.some((line) => line.includes('not answer'))
       ? [`This check waited only ${duration(urgentLookMs)} for answers, so what did not answer may just be slow`]
       : []
   const now = outlook
-    ? [...broken, ...hurry, `${whereThePodsAre(outlook.sight)}${broken.length === 0 ? ', and healthy' : ''}`].join('. ')
+    ? [...broken, ...hurry, `${whereThePodsAre(outlook.observed)}${broken.length === 0 ? ', and healthy' : ''}`].join(
+        '. ',
+      )
     : 'This is the trial. The rollback switches back first, and reads the nodes afterwards'
   const isHeldUp = broken.length > 0 && expected.length > 0 && outlook?.work.every(({ ready }) => ready.length === 0)
   const steps = [...(isHeldUp ? [heldUp] : []), ...whatHappens(expected, preview)]

@@ -10,7 +10,7 @@ import {
   whereThePodsAre,
 } from '../rollback/rounds/in-words.ts'
 import { lookout, type Outlook } from '../rollback/rounds/look.ts'
-import { hasSwitched, type Sight } from '../rollback/rounds/observed.ts'
+import { hasSwitched, type Observed } from '../rollback/rounds/observed.ts'
 import { oneTryMs } from '../rollback/rounds/rounds.ts'
 import { type ClusterAccess, clusterReader, looking } from './open-run.ts'
 
@@ -34,20 +34,20 @@ export const onlyLooking = (access: ClusterAccess, known: Facts) => ({
 export const nodesNow = ({ inventory }: ClusterAccess, outlook: Outlook, ofRollback?: string): NodesNow => ({
   now: [
     ...notRestartedText(outlook),
-    ...whatIsBroken(outlook.sight),
-    ...deadMembersText(outlook.sight),
-    whereThePodsAre(outlook.sight),
+    ...whatIsBroken(outlook.observed),
+    ...deadMembersText(outlook.observed),
+    whereThePodsAre(outlook.observed),
   ],
   nodes: nodeRows(
     inventory.nodes.map(({ name }) => name),
     outlook,
     ofRollback,
   ),
-  silent: outlook.sight.silent,
+  silent: outlook.observed.silent,
 })
 
 /** Without its run, only these remains show that a move or its rollback is not finished. */
-function withRemains({ kube, nodes }: Sight, read: NodesNow): NodesNow {
+function withRemains({ kube, nodes }: Observed, read: NodesNow): NodesNow {
   const isInMove = ({ name, network }: NodeRow) =>
     network === 'cilium' || nodes.some((node) => node.name === name && node.handover)
   const isInstalled = Boolean(kube?.cilium.chart ?? kube?.cilium.daemonSet)
@@ -73,7 +73,7 @@ export async function readNodes(access: ClusterAccess): Promise<NodesNow> {
     reachability: null,
   }
   // A rollback reads only parts of these two, and has the rest from its plan.
-  const sight = await lookout(onlyLooking(access, nothing), 1, ['k3s', 'etcd'])({ onceMs: oneTryMs })
-  const read = nodesNow(access, { sight, work: [] }, 'run migrate rollback')
-  return hasSwitched(sight) ? withRemains(sight, read) : read
+  const observed = await lookout(onlyLooking(access, nothing), 1, ['k3s', 'etcd'])({ onceMs: oneTryMs })
+  const read = nodesNow(access, { observed, work: [] }, 'run migrate rollback')
+  return hasSwitched(observed) ? withRemains(observed, read) : read
 }

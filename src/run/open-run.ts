@@ -26,19 +26,19 @@ import { safeWayBack } from '../moves/in-place/checkpoints.ts'
 import { aboutFailedStage } from '../moves/stages/failed.ts'
 import { tryWrites } from '../moves/writes/facts.ts'
 import { roundsOf } from '../rollback/rounds/rounds.ts'
-import { exitsOfFlows } from '../traffic/flows/egress.ts'
+import { egressOfFlows } from '../traffic/flows/egress.ts'
 import type { Flows } from '../traffic/flows/facts.ts'
 import { sinceBaseline } from '../traffic/judge/baseline.ts'
 import type { JudgedFlows } from '../traffic/judge/flows.ts'
-import { waysToTry } from '../traffic/judge/list.ts'
+import { northSouthToTry } from '../traffic/judge/list.ts'
 import { probeFamilies } from '../traffic/judge/paths.ts'
 import { followed } from '../traffic/judge/successors.ts'
 import { lastCheck } from '../traffic/judge/waiting.ts'
 import { choosePairs } from '../traffic/probes/choose-pairs.ts'
-import { readDoors } from '../traffic/probes/closed-ports.ts'
 import { readDatagrams } from '../traffic/probes/datagrams.ts'
-import { exitsOfNodes, readExits } from '../traffic/probes/egress.ts'
-import { readEntrances } from '../traffic/probes/exposed-ports.ts'
+import { egressOfNodes, readEgress } from '../traffic/probes/egress.ts'
+import { readExposedPorts } from '../traffic/probes/exposed-ports.ts'
+import { readFirewalledPorts } from '../traffic/probes/firewalled-ports.ts'
 import { tryNewPods } from '../traffic/probes/new-pods.ts'
 import { readPaths } from '../traffic/probes/node-paths.ts'
 import { probeState } from '../traffic/probes/probe-state.ts'
@@ -81,20 +81,20 @@ export function clusterReader(
       return readPairs(nodes, facts, choosePairs(facts, externalTargets, 1, first))
     },
     paths: (facts) => readPaths(nodes, facts, inventory.cilium),
-    entrances: (facts) => readEntrances(facts, connect),
-    doors: (facts, before) => readDoors(facts, connect, before),
-    ways: (facts, before) => readTrafficPaths(nodes, kube, facts, before && waysToTry(before, facts)),
+    entrances: (facts) => readExposedPorts(facts, connect),
+    doors: (facts, before) => readFirewalledPorts(facts, connect, before),
+    ways: (facts, before) => readTrafficPaths(nodes, kube, facts, before && northSouthToTry(before, facts)),
     async exits(facts, before) {
       const flows = facts.flows ?? before?.flows ?? (await access.storedFlows?.())
       const worked = flows?.flows.filter(({ answered }) => answered) ?? []
-      return await readExits(nodes, facts, [...exitsOfFlows(facts, worked, flows), ...exitsOfNodes(facts)])
+      return await readEgress(nodes, facts, [...egressOfFlows(facts, worked, flows), ...egressOfNodes(facts)])
     },
     async baseline(facts) {
       const baseline = await access.storedBaseline?.()
       if (!baseline?.ways || !facts.kube.reachable) return undefined
       const [ways, entrances] = await Promise.all([
-        readTrafficPaths(nodes, kube, facts, waysToTry(baseline, facts)),
-        readEntrances(facts, connect),
+        readTrafficPaths(nodes, kube, facts, northSouthToTry(baseline, facts)),
+        readExposedPorts(facts, connect),
       ])
       return sinceBaseline(baseline, { ...facts, reachability: null, ways, entrances })
     },

@@ -8,16 +8,16 @@ import { podsAwaited } from './judge/awaited-pods.ts'
 import { brokenFindings } from './judge/broken-findings.ts'
 import { changedFindings, openedByPolicies, openedFindings } from './judge/changed-findings.ts'
 import { datagramFindings } from './judge/datagram-findings.ts'
-import { exitFindings } from './judge/egress-findings.ts'
-import { doorFindings } from './judge/firewall-findings.ts'
+import { egressFindings } from './judge/egress-findings.ts'
+import { firewallFindings } from './judge/firewall-findings.ts'
 import { flowFindings } from './judge/flow-findings.ts'
 import { isBroken, judge, ofSort } from './judge/judge.ts'
 import { causesIn } from './judge/known-causes.ts'
 import { largeFindings, newPodFindings } from './judge/node-findings.ts'
+import { beyondLimits, northSouthFindings, unrecordedNorthSouth } from './judge/north-south-findings.ts'
 import { pairFindings, pairsKept } from './judge/pair-findings.ts'
 import { newPodsOn, probeFamilies } from './judge/paths.ts'
 import { askerAwaited, dnsFindings, hostPortFindings, policyFindings, withDnsOfPairs } from './judge/policy-findings.ts'
-import { beyondLimits, unrecordedWays, wayFindings } from './judge/traffic-path-findings.ts'
 import { outside } from './probes/exposed-ports.ts'
 
 const ofTraffic =
@@ -72,18 +72,18 @@ export function checkTraffic(
   const before = record ?? withoutProbes(read)
   const now = read.probed || before.reachability ? read : withDnsOfPairs(read)
   const [judged, explain] = [judge(before, now), causesIn(cilium.version, before, now)]
-  const [ways, dns, opened] = [ofSort(judged, 'way'), ofSort(judged, 'dns'), openedByPolicies(judged, now)]
+  const [ways, dns, opened] = [ofSort(judged, 'north-south'), ofSort(judged, 'dns'), openedByPolicies(judged, now)]
   return [
     ...openedFindings(opened, before, now),
     ...brokenFindings(judged, now, explain),
-    ...doorFindings([
-      ...ofSort(judged, 'door'),
+    ...firewallFindings([
+      ...ofSort(judged, 'firewalled'),
       ...ways.filter((one) => one.from === outside && !opened.includes(one)),
     ]),
     ...changedFindings(judged),
-    ...(now.exits ? exitFindings(ofSort(judged, 'exit')) : []),
-    ...wayFindings(ways, explain),
-    ...(record && !record.ways ? [unrecordedWays(record)] : []),
+    ...(now.exits ? egressFindings(ofSort(judged, 'egress')) : []),
+    ...northSouthFindings(ways, explain),
+    ...(record && !record.ways ? [unrecordedNorthSouth(record)] : []),
     ...beyondLimits(now),
     ...(before.reachability && now.reachability
       ? pairFindings(ofSort(judged, 'pair'))

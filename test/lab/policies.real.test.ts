@@ -2,7 +2,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { exitCodes } from '../../src/base/errors.ts'
 import { loadFacts } from '../../src/cli/files.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../../src/cluster/policies/enforcers.ts'
-import { type End, judgeOf } from '../../src/cluster/policies/verdict.ts'
+import { type End, evaluatorOf } from '../../src/cluster/policies/verdict.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { waitUntil } from '../../src/lab/host.ts'
 import type { Lab } from '../../src/lab/lab.ts'
@@ -63,7 +63,7 @@ async function acceptLosses(...others: string[]): Promise<string[]> {
 /** Pairs of pods whose connection is not as foretold, of all that were tried. */
 async function surprises(enforcer: (facts: Facts) => Enforcer): Promise<{ wrong: string[]; tried: number }> {
   const [{ reach = [] }, facts] = [await settledState(lab), await factsNow()]
-  const judge = judgeOf(facts.kube, enforcer(facts))
+  const judge = evaluatorOf(facts.kube, enforcer(facts))
   const ends = new Map<string, End>(
     facts.kube.pods.map((pod) => [`${pod.namespace}/${pod.name}`, { kind: 'pod', pod }]),
   )

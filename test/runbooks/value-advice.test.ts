@@ -10,7 +10,7 @@ import type { Finding } from '../../src/engine/model.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { type Change, onFlannel, wanting } from '../support/hosts.ts'
-import { type Edit, waysOut } from '../support/value-advice.ts'
+import { type Edit, egressKept } from '../support/value-advice.ts'
 import { policy } from './spoiled.ts'
 
 /** The blockers and warnings of the whole pre-flight whose advice is an edit of the values. */
@@ -23,7 +23,7 @@ function advised(values: Values, facts: Facts): Finding[] {
     .flatMap((step) =>
       step.kind === 'gate' && step.preflight && step.when?.(facts) !== false ? step.check(facts, {}, {}) : [],
     )
-    .filter((finding) => finding.level !== 'fine' && finding.kind === undefined && waysOut(finding).length > 0)
+    .filter((finding) => finding.level !== 'fine' && finding.kind === undefined && egressKept(finding).length > 0)
 }
 
 const said = ({ detail }: Finding) => detail.replace(/^values\.yaml(:\d+)?: /, '')
@@ -40,7 +40,7 @@ function follow(given: Values, facts: Facts, finding: Finding, way: Edit[], know
     for (const [path, value] of made) expect(valueAt(values, path), `"${finding.fix}" is undone`).toEqual(value)
     const now = advised(values, facts)
     expect(now.map(said), `after "${finding.fix}"`).not.toContain(said(finding))
-    edits = now.filter((one) => !known.includes(said(one))).flatMap((one) => waysOut(one)[0] ?? [])
+    edits = now.filter((one) => !known.includes(said(one))).flatMap((one) => egressKept(one)[0] ?? [])
   }
 }
 
@@ -94,5 +94,6 @@ test.each<[values: string, ...nodes: Change[]]>([
   policy({ podSelector: {}, ingress: [{}] })(facts)
   const found = advised(values, facts)
   expect(found).not.toEqual([])
-  for (const finding of found) for (const way of waysOut(finding)) follow(values, facts, finding, way, found.map(said))
+  for (const finding of found)
+    for (const way of egressKept(finding)) follow(values, facts, finding, way, found.map(said))
 })

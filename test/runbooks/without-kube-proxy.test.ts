@@ -122,9 +122,9 @@ test.each<[string, Partial<Pod>]>([
 ])('with %s, every stage translates Services in packets, and a file against that blocks', (name, over) => {
   const facts = spoiled(onFlannel(), pod(over))
   const stages = stagesOf(wanting(noKubeProxy, facts)).slice(1)
-  expect(stages.map(({ id, values, isTested, lacksGate }) => [id, values.socketLB, isTested || lacksGate])).toEqual(
-    ['services', 'settings', 'hubble'].map((id) => [id, { hostNamespaceOnly: true }, true]),
-  )
+  expect(
+    stages.map(({ id, values, isTested, lacksReleaseTest }) => [id, values.socketLB, isTested || lacksReleaseTest]),
+  ).toEqual(['services', 'settings', 'hubble'].map((id) => [id, { hostNamespaceOnly: true }, true]))
   expect(saidOf(limits, { socketLB: { hostNamespaceOnly: false } }, facts)[0]).toMatch(new RegExp(`^blocks: .*${name}`))
 })
 

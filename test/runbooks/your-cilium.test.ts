@@ -16,7 +16,7 @@ import { stepNamed } from '../../src/moves/stages/step-named.ts'
 import { decisionsOf } from '../../src/report/decisions.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { defaultRunbookOf } from '../../src/run/moves.ts'
-import { entrancesOf } from '../../src/traffic/probes/exposed-ports.ts'
+import { exposedPortsOf } from '../../src/traffic/probes/exposed-ports.ts'
 import { routedFacts } from '../support/routed-facts.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
@@ -167,9 +167,9 @@ test('the gates with ServiceLB do not test the stage that lets Cilium translate 
   expect(settings({ ...usual, ...inPackets }, '1.20.0')).toMatchObject({ isTested: true })
   const forms = ['balances-in-pods'] as const
   for (const version of ['1.19.4', '1.20.0']) {
-    const { isTested, lacksGate = false } = settings(usual, version) ?? {}
+    const { isTested, lacksReleaseTest = false } = settings(usual, version) ?? {}
     const hasPassed = testedRelease('settings', version, someFacts(), { forms }) !== undefined
-    expect([isTested, lacksGate], version).toEqual([hasPassed, !hasPassed])
+    expect([isTested, lacksReleaseTest], version).toEqual([hasPassed, !hasPassed])
   }
 })
 
@@ -199,7 +199,7 @@ test.each([
 ])('a run has the stages of its plan, %s', (_how, stored) => {
   const context = wanting({ ...usual, bpf: {}, ...inPackets, loadBalancer: { algorithm: 'maglev' }, envoy: {} })
   const shown = (stages: Stage[]) =>
-    stages.map(({ lacksGate: _, ...one }) => (one.sharesWith ? [one.id, one.sharesWith] : one))
+    stages.map(({ lacksReleaseTest: _, ...one }) => (one.sharesWith ? [one.id, one.sharesWith] : one))
   const made = planned(context)
   const begun = { ...made, steps: made.steps.map(stored) }
   expect(decisionsOf(begun).map(({ stepId }) => stepId)).toEqual(decisionsOf(made).map(({ stepId }) => stepId))
@@ -274,7 +274,7 @@ test('the plan announces dropped packets of new pods where K3s restarts and no k
 test("the API's virtual address is tried, the plan says when it moves, and its loss blocks", () => {
   const facts = someFacts()
   facts.nodes.s2?.network.links.find(({ name }) => name === 'eth0')?.addresses.push('192.168.77.5/32')
-  expect(entrancesOf(facts)).toContainEqual(expect.objectContaining({ address: '192.168.77.5', port: 6443 }))
+  expect(exposedPortsOf(facts)).toContainEqual(expect.objectContaining({ address: '192.168.77.5', port: 6443 }))
   expect(planned(wanting(usual, facts)).findings.map(({ detail }) => detail)).toContainEqual(
     expect.stringMatching(/^192.168.77.5 is on s2. It may move .* in the move and the step kube-proxy-off-servers/),
   )

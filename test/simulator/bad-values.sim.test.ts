@@ -36,8 +36,8 @@ const suspended = async ({ state, runs: [run] }: Site) => ({
 
 const agentsOf = (site: Site) => site.state.cilium.agents
 const answering = (site: Site, answer: boolean, asked: string[] = []) => {
-  const undoTrial = async (...texts: string[]) => asked.push(...texts) > 0 && answer
-  site.mistake = { context: (context) => ({ ...context, operator: { ...context.operator, undoTrial } }) }
+  const undoCanary = async (...texts: string[]) => asked.push(...texts) > 0 && answer
+  site.mistake = { context: (context) => ({ ...context, operator: { ...context.operator, undoCanary } }) }
 }
 
 /** Only a1 gets the values, and it has a ready agent without them when the command has ended. */
@@ -146,12 +146,12 @@ test('a guided run asks first. After a no, the stage stays in force, and the scr
 
 test('a yes undoes nothing if somebody has broken the lock while the question waited', async () => {
   const site = moved.fork()
-  async function undoTrial() {
+  async function undoCanary() {
     for (const { files } of Object.values(site.state.nodes))
       for (const path of Object.keys(files)) if (path.endsWith('/lock/owner')) delete files[path]
     return true
   }
-  site.mistake = { context: (context) => ({ ...context, operator: { ...context.operator, undoTrial } }) }
+  site.mistake = { context: (context) => ({ ...context, operator: { ...context.operator, undoCanary } }) }
   site.state.cilium.badValues = { word: 'poison', how: 'crash' }
   expect(await site.type('resume')).toContain('somebody has removed the lock')
   expect(site.state.cilium.release.values).toContain('poison')

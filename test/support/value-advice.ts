@@ -24,7 +24,7 @@ function editsIn(text: string, subject: string | undefined): Edit[] {
 }
 
 /** One list for each way out that is an edit of the values. */
-export function waysOut({ detail, fix = '' }: Finding): Edit[][] {
+export function egressKept({ detail, fix = '' }: Finding): Edit[][] {
   const subject = new RegExp(`^[^ ]+: (${key}) `).exec(detail)?.[1]
   return fix
     .split(/, or |\. Or,? /)

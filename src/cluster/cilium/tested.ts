@@ -3,7 +3,7 @@ import semver from 'semver'
 import type { Facts } from '../../model/facts/facts.ts'
 import { unusualNetwork } from '../flannel/network.ts'
 // npm run schema writes it from the gate's results.
-import gateProofs from './tested.json' with { type: 'json' }
+import releaseTestProofs from './tested.json' with { type: 'json' }
 
 export interface ClusterKind {
   k3s: string
@@ -32,7 +32,7 @@ export const testedRelease = (
   stage: string,
   version: string,
   facts: Pick<Facts, 'nodes' | 'kube'>,
-  { forms = [], proofs = gateProofs }: { forms?: readonly Form[]; proofs?: readonly Proof[] } = {},
+  { forms = [], proofs = releaseTestProofs }: { forms?: readonly Form[]; proofs?: readonly Proof[] } = {},
 ): string | undefined =>
   proofs.find(
     (proof) =>
@@ -55,7 +55,7 @@ const distances = (one: ClusterKind, other: ClusterKind): number[] => [
 ]
 
 /** The cluster on which the move in place has passed that is most like this one, for the summary of a plan. */
-export function closestTestText(cluster: ClusterKind, proofs: readonly Proof[] = gateProofs): string {
+export function closestTestText(cluster: ClusterKind, proofs: readonly Proof[] = releaseTestProofs): string {
   const byDistance = (a: Proof, b: Proof): number => {
     const ofB = distances(cluster, b)
     return (

@@ -111,7 +111,7 @@ function ofServedPorts(scene: Scene): Opening[] {
   )
 }
 
-const podWays: readonly (readonly [End, End])[] = [
+const podDirections: readonly (readonly [End, End])[] = [
   ['pods', 'outside'],
   ['pods', 'nodes'],
   ['pods', 'pods'],
@@ -122,7 +122,7 @@ const podWays: readonly (readonly [End, End])[] = [
 function ofPods(scene: Scene): Opening[] {
   const { facts, from, to, node, side } = scene
   const tunnel = backends[backendOf(facts)].links?.[Number(side.family === 'ipv6')]
-  return podWays.flatMap((ends) => {
+  return podDirections.flatMap((ends) => {
     const [client, server] = ends
     function causeOf({ base }: Closure): Cause {
       if (client === server) return 'between-pods'

@@ -61,7 +61,7 @@ export interface Refusal {
   rule: Rule
 }
 
-export interface OwnNodeJudge {
+export interface OwnNodeRules {
   /** The rule in each chain that will stop a pod of Cilium. */
   refusals(port: OwnPort): Refusal[]
   /** kube-router accepts a pod at every port of its node, ahead of the owner's rules. So may a rule for flannel's bridge. */
@@ -69,12 +69,12 @@ export interface OwnNodeJudge {
 }
 
 /** @param range Cilium's pod range of one family, and one of `ranges` */
-export function ownNodeJudge(
+export function ownNodeRules(
   facts: Facts,
   node: NodeFacts,
   { chains }: Firewall,
   { range, ranges }: { range: string; ranges: readonly string[] },
-): OwnNodeJudge {
+): OwnNodeRules {
   const isIpv6 = range.includes(':')
   const known = facts.kube.nodes.find(({ name }) => name === node.name)
   const [usualAddress = node.address, nodeRange] = isIpv6

@@ -2,7 +2,7 @@ import { isMap, isNode, isSeq, parseDocument, visit } from 'yaml'
 import { FailedError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import { memoized } from '../../base/yaml-text.ts'
-import { type Flag, fullName, judged, takesValue, unsupported, useOf } from './known-flags.ts'
+import { type Flag, fullName, supported, takesValue, unsupported, useOf } from './known-flags.ts'
 
 /*
  * Drop-ins end in .yaml or .yml, sort byte by byte, and are read also without config.yaml. --config and K3S_CONFIG_FILE
@@ -63,7 +63,7 @@ export function effectiveFlags(sources: FlagSources): Flags {
   const has = (flag: Flag) => sources.role === 'server' || flag.agent === true
 
   const flags: Record<string, Given> = {}
-  for (const [name, flag] of Object.entries(judged)) {
+  for (const [name, flag] of Object.entries(supported)) {
     const variable = has(flag) ? variableOf(flag.env) : undefined
     const found =
       effective(name, given.get(name) ?? []) ??
@@ -130,8 +130,8 @@ function withoutLease(program: string, args: readonly Given[]): Given | undefine
 function effective(name: string, given: readonly Given[]): Given | null {
   const last = given.at(-1)
   if (!last) return null
-  if (judged[name]?.kind === 'boolean') return { ...last, value: truth(last.value) }
-  return judged[name]?.kind === 'list' ? { ...last, value: given.map((one) => one.value).join(',') } : last
+  if (supported[name]?.kind === 'boolean') return { ...last, value: truth(last.value) }
+  return supported[name]?.kind === 'list' ? { ...last, value: given.map((one) => one.value).join(',') } : last
 }
 
 /** As Go reads it. */

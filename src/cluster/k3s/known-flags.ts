@@ -15,7 +15,7 @@ export interface Flag {
 }
 
 /** Flags that a check judges, or that the move changes. */
-export const judged: Readonly<Record<string, Flag>> = {
+export const supported: Readonly<Record<string, Flag>> = {
   'flannel-backend': { kind: 'text', default: 'vxlan' },
   'flannel-ipv6-masq': { kind: 'boolean', default: null },
   'disable-network-policy': { kind: 'boolean', default: 'false' },
@@ -183,7 +183,7 @@ const harmlessValues = [
 
 const booleans = new Set([
   ...harmlessBooleans,
-  ...Object.keys(judged).filter((name) => judged[name]?.kind === 'boolean'),
+  ...Object.keys(supported).filter((name) => supported[name]?.kind === 'boolean'),
   ...Object.keys(unsupported).filter((name) => unsupported[name]?.isBoolean),
 ])
 const harmless = new Set([...harmlessBooleans, ...harmlessValues])
@@ -192,12 +192,12 @@ const shortNames: Readonly<Record<string, string>> = { c: 'config', t: 'token', 
 
 /** The full name of a flag, from `i` or `node-ip`. */
 export const fullName = (name: string): string =>
-  Object.keys(judged).find((one) => judged[one]?.short === name) ?? shortNames[name] ?? name
+  Object.keys(supported).find((one) => supported[one]?.short === name) ?? shortNames[name] ?? name
 
 export type FlagUse = 'judged' | 'harmless' | 'unsupported' | 'unknown'
 
 export function useOf(name: string): FlagUse {
-  if (name in judged) return 'judged'
+  if (name in supported) return 'judged'
   if (name in unsupported) return 'unsupported'
   return harmless.has(name) ? 'harmless' : 'unknown'
 }

@@ -6,7 +6,7 @@ import { namespacedName } from '../pods/namespaced-name.ts'
 import { flowNameOf } from '../pods/workload.ts'
 import { ruleName, selects, sidesOf } from './cilium-rules.ts'
 import { ciliumOf, kubeRouter } from './enforcers.ts'
-import { type End, type Flow, judgeOf } from './verdict.ts'
+import { type End, evaluatorOf, type Flow } from './verdict.ts'
 
 /** Of Cilium's own kinds. A rule that was edited is in both lists. */
 export function changedRules(before: Facts, now: Facts): Record<'added' | 'removed', CiliumRule[]> {
@@ -32,8 +32,8 @@ const listed = (names: readonly string[]): string => firstFew([...new Set(names)
  */
 export function closedSince(before: Facts, now: Facts): (flows: readonly Flow[]) => string | null {
   const enforcers = now.kube.cilium.config ? [kubeRouter, ciliumOf(now)] : [kubeRouter]
-  const judges = enforcers.map((one) => ({ was: judgeOf(before.kube, one), is: judgeOf(now.kube, one) }))
-  const { selecting } = judgeOf(now.kube)
+  const evaluators = enforcers.map((one) => ({ was: evaluatorOf(before.kube, one), is: evaluatorOf(now.kube, one) }))
+  const { selecting } = evaluatorOf(now.kube)
   const { added, removed } = changedRules(before, now)
   const earlier = new Map(
     [flowNameOf, namespacedName].flatMap((key) => before.kube.pods.map((pod) => [key(pod), pod] as const)),
@@ -46,7 +46,7 @@ export function closedSince(before: Facts, now: Facts): (flows: readonly Flow[])
     return { kind: 'pod', pod: { ...end.pod, labels } }
   }
   const isNewlyDenied = (flow: Flow): boolean =>
-    judges.some(
+    evaluators.some(
       ({ was, is }) =>
         is.verdict(flow).allowed === false &&
         was.verdict({ ...flow, from: asBefore(flow.from), to: asBefore(flow.to) }).allowed !== false,

@@ -4,7 +4,7 @@ import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
 import { blocksOf, endsOf, flowText, type Port, peersOf, portFinder, selectorKeys } from './ends.ts'
 import { type Enforcer, kubeRouter } from './enforcers.ts'
 import { apiServers } from './node-addresses.ts'
-import { type Direction, type End, type Flow, type Judge, judgeOf, type Policy, typesOf } from './verdict.ts'
+import { type Direction, type End, type Evaluator, evaluatorOf, type Flow, type Policy, typesOf } from './verdict.ts'
 
 const habits = ['bothWays', 'narrowestDecides', 'unknownPortOpens', 'sctp', 'inRange', 'seesLabel'] as const
 
@@ -73,7 +73,7 @@ export function comparePolicies(facts: Facts, later: Enforcer): PolicyComparison
 function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
   const { policies } = facts.kube
   const [ends, portsAt, servers] = [endsOf(facts), portFinder(facts), apiServers(facts)]
-  const judges = { today: judgeOf(facts.kube, kubeRouter), later: judgeOf(facts.kube, later) }
+  const evaluators = { today: evaluatorOf(facts.kube, kubeRouter), later: evaluatorOf(facts.kube, later) }
   const reasonOf = reasonFinder(facts, later)
   const steps = new Map<string, number>()
   const tried = new Set<string>()
@@ -86,13 +86,13 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
   const reachesApiToday = (flow: Flow) =>
     servers.some(
       ({ name, address, port }) =>
-        judges.today.verdict({ ...flow, to: { kind: 'node', name, addresses: [address] }, port }).allowed,
+        evaluators.today.verdict({ ...flow, to: { kind: 'node', name, addresses: [address] }, port }).allowed,
     )
 
   const note = (flow: Flow & Port, opens: boolean) => {
     const reason = reasonOf(flow, opens)
     const text = flowText(flow, isToApi(flow))
-    for (const policy of decidersOf(judges, flow)) {
+    for (const policy of decidersOf(evaluators, flow)) {
       const effect = opens ? 'opens' : 'closes'
       const name = `${policy.namespace}/${policy.name}`
       const key = `${name} ${effect} ${reason}`
@@ -104,10 +104,10 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
 
   const suspects = new Set(policies.filter((policy) => isSuspect(policy, later)))
   for (const policy of policies) {
-    for (const { flow, key } of flowsOf(policy, ends, portsAt, judges)) {
+    for (const { flow, key } of flowsOf(policy, ends, portsAt, evaluators)) {
       if (tried.has(key)) continue
       tried.add(key)
-      const selecting = selectingEnds(judges, flow)
+      const selecting = selectingEnds(evaluators, flow)
       if (!selecting.some((one) => suspects.has(one.policy))) {
         unchanged++
         continue
@@ -115,7 +115,7 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
       const spent = (steps.get(policy.namespace) ?? 0) + 2 * selecting.length
       steps.set(policy.namespace, spent)
       if (spent > mostSteps) break
-      const [today, then] = [judges.today.verdict(flow).allowed, judges.later.verdict(flow).allowed]
+      const [today, then] = [evaluators.today.verdict(flow).allowed, evaluators.later.verdict(flow).allowed]
       if (today === then || (then && isToApi(flow) && reachesApiToday(flow))) unchanged++
       else {
         // To find the reason, each habit is tried.
@@ -133,13 +133,13 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
   }
 }
 
-export interface Judges {
-  today: Judge
-  later: Judge
+export interface Evaluators {
+  today: Evaluator
+  later: Evaluator
 }
 
 /** The policies that select the ends of a connection, for either program. */
-function selectingEnds({ today, later }: Judges, { from, to }: Flow): { policy: Policy; direction: Direction }[] {
+function selectingEnds({ today, later }: Evaluators, { from, to }: Flow): { policy: Policy; direction: Direction }[] {
   const of = (end: End, direction: Direction) =>
     end.kind !== 'pod'
       ? []
@@ -153,11 +153,12 @@ function selectingEnds({ today, later }: Judges, { from, to }: Flow): { policy: 
 }
 
 /** The policies because of which the two decide differently. */
-export function decidersOf(judges: Judges, flow: Flow): Set<Policy> {
-  const { today, later } = judges
-  const deciding = selectingEnds(judges, flow).filter(({ policy, direction }) => {
+export function decidersOf(evaluators: Evaluators, flow: Flow): Set<Policy> {
+  const { today, later } = evaluators
+  const deciding = selectingEnds(evaluators, flow).filter(({ policy, direction }) => {
     const end = direction === 'Ingress' ? flow.to : flow.from
-    const selects = (judge: Judge) => end.kind === 'pod' && judge.selecting(end.pod, direction).includes(policy)
+    const selects = (evaluator: Evaluator) =>
+      end.kind === 'pod' && evaluator.selecting(end.pod, direction).includes(policy)
     return (
       selects(today) !== selects(later) ||
       today.admits(policy, direction, flow) !== later.admits(policy, direction, flow)
@@ -171,7 +172,7 @@ function* flowsOf(
   policy: Policy,
   ends: Record<Direction, readonly End[]>,
   portsAt: ReturnType<typeof portFinder>,
-  { today, later }: Judges,
+  { today, later }: Evaluators,
 ): Generator<{ flow: Flow & Port; key: string }> {
   const selects = (pod: KubePod, direction: Direction) =>
     pod.namespace === policy.namespace &&
@@ -195,10 +196,10 @@ function* flowsOf(
 export function reasonFinder(facts: Facts, later: Enforcer) {
   const mixed = habits.map((habit) => ({
     habit,
-    judge: judgeOf(facts.kube, { ...kubeRouter, [habit]: later[habit] }),
+    evaluator: evaluatorOf(facts.kube, { ...kubeRouter, [habit]: later[habit] }),
   }))
   return (flow: Flow, allowed: boolean): Reason => {
-    const habit = mixed.find(({ judge }) => judge.verdict(flow).allowed === allowed)?.habit ?? 'several'
+    const habit = mixed.find(({ evaluator }) => evaluator.verdict(flow).allowed === allowed)?.habit ?? 'several'
     if (habit !== 'inRange') return habit
     return flow.to.kind === 'node' ? 'toNodes' : flow.from.kind === 'node' ? 'fromNodes' : habit
   }

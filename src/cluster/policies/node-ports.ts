@@ -17,7 +17,7 @@ import { type Flow, isPort, policiesOf, type Rule, rulesOf } from './verdict.ts'
 
 const nameOf = ({ namespace, name }: { namespace: string; name: string }) => `${namespace}/${name}`
 
-interface Door {
+interface Entry {
   name: string
   pods: KubePod[]
   /** At the pods: a number, or the name of a container port. undefined: the facts do not tell. */
@@ -25,7 +25,7 @@ interface Door {
 }
 
 /** The Services that nodes serve to clients outside, and the pods with a host port: each with the pods that answer. */
-const doorsOf = ({ kube }: Facts): Door[] => [
+const firewalledPortsOf = ({ kube }: Facts): Entry[] => [
   ...kube.services
     .filter(({ ports, addresses }) => addresses !== undefined || ports.some(({ nodePort }) => nodePort !== null))
     .map((service) => ({
@@ -43,10 +43,10 @@ const doorsOf = ({ kube }: Facts): Door[] => [
 ]
 
 /** Policies add up: where one rule admits everybody, no other asks who connects. */
-function asksWho({ kube }: Facts, pod: KubePod, { ports }: Door): boolean {
+function asksWho({ kube }: Facts, pod: KubePod, { ports }: Entry): boolean {
   const rules = policiesOf(kube.policies, pod, 'Ingress').flatMap((policy) => rulesOf(policy, 'Ingress'))
   const forEverybody = rules.filter(({ peers }) => peers.length === 0)
-  function isOpen({ protocol, port: given }: Door['ports'][number]): boolean {
+  function isOpen({ protocol, port: given }: Entry['ports'][number]): boolean {
     const port = typeof given === 'string' ? pod.containerPorts?.find(({ name }) => name === given)?.port : given
     const isMeant = (one: Rule['ports'][number]) =>
       port !== undefined &&
@@ -57,12 +57,12 @@ function asksWho({ kube }: Facts, pod: KubePod, { ports }: Door): boolean {
 }
 
 /** The names of those whose pods have a policy that asks who connects. */
-export const guardedDoors = (facts: Facts): string[] =>
-  doorsOf(facts).flatMap((door) => (door.pods.some((pod) => asksWho(facts, pod, door)) ? door.name : []))
+export const guardedPorts = (facts: Facts): string[] =>
+  firewalledPortsOf(facts).flatMap((entry) => (entry.pods.some((pod) => asksWho(facts, pod, entry)) ? entry.name : []))
 
 /** The egress policies that allow a pod behind such a port by its labels. */
 function allowingByLabel(facts: Facts): string[] {
-  const behind = doorsOf(facts).flatMap(({ pods }) => pods)
+  const behind = firewalledPortsOf(facts).flatMap(({ pods }) => pods)
   const among = { ...facts, kube: { ...facts.kube, pods: [...new Set(behind)] } }
   return facts.kube.policies
     .filter((policy) =>
@@ -78,7 +78,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
   const check = about('policies-node-ports', 'policies see the same clients behind NodePorts')
   if (facts.kube.cilium.config?.['kube-proxy-replacement'] === 'true')
     return [check.fine('Cilium serves Services: policies see the IP of the client pod')]
-  const [guarded, allowing] = [guardedDoors(facts), facts.kube.cilium.config === null ? allowingByLabel(facts) : []]
+  const [guarded, allowing] = [guardedPorts(facts), facts.kube.cilium.config === null ? allowingByLabel(facts) : []]
   const hiding = facts.kube.services.filter(
     (service) => !service.localOnly && guarded.includes(nameOf(service)) && admitsByAddress(facts, service),
   )

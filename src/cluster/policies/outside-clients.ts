@@ -7,7 +7,7 @@ import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { blocksOf } from './ends.ts'
-import { type End, type Flow, judgeOf } from './verdict.ts'
+import { type End, evaluatorOf, type Flow } from './verdict.ts'
 
 type Service = Facts['kube']['services'][number]
 
@@ -19,14 +19,14 @@ export const outsideClientsOf = (service: Pick<Service, 'namespace' | 'name'>): 
   `outside-clients:${namespacedName(service)}`
 
 export function admitsByAddress({ kube }: Facts, service: Service): boolean {
-  const judge = judgeOf(kube)
+  const evaluator = evaluatorOf(kube)
   const isOfCluster = (cidr: string) =>
     kube.nodes.some(
       ({ podCidr, internalIp }) =>
         isInCidr(podCidr, cidr) || isInCidr(cidr, podCidr ?? '') || isInCidr(cidr, `${internalIp}/32`),
     )
   return podsBehind(kube.pods, service).some((pod) => {
-    const ranges = judge.selecting(pod, 'Ingress').flatMap(blocksOf)
+    const ranges = evaluator.selecting(pod, 'Ingress').flatMap(blocksOf)
     // The Service's own address stands for its neighbours, also where a range has the pods too.
     const clients = [
       ...ranges.flatMap(({ cidr }) => (isOfCluster(cidr) ? [] : cidr.replace(/\/.*/, ''))),
@@ -37,7 +37,7 @@ export function admitsByAddress({ kube }: Facts, service: Service): boolean {
         typeof targetPort === 'number' ? targetPort : pod.containerPorts?.find(({ name }) => name === targetPort)?.port
       const admits = (from: End) =>
         port !== undefined &&
-        judge.verdict({ from, to: { kind: 'pod', pod }, port, protocol: protocol as Flow['protocol'] }).allowed
+        evaluator.verdict({ from, to: { kind: 'pod', pod }, port, protocol: protocol as Flow['protocol'] }).allowed
       return !admits(stranger) && clients.some((address) => admits({ kind: 'address', address }))
     })
   })

@@ -34,11 +34,11 @@ export interface Verdict {
   allowed: boolean | null
 }
 
-/** Whether all NetworkPolicies together allow a connection. For many connections: `judgeOf`. */
+/** Whether all NetworkPolicies together allow a connection. For many connections: `evaluatorOf`. */
 export const policyVerdict = (kube: Kube, flow: Flow, enforcer: Enforcer = kubeRouter): Verdict =>
-  judgeOf(kube, enforcer).verdict(flow)
+  evaluatorOf(kube, enforcer).verdict(flow)
 
-export interface Judge {
+export interface Evaluator {
   verdict(flow: Flow): Verdict
   /** The policies that select a pod in one direction. No policy selects a pod on the host network. */
   selecting(pod: KubePod, direction: Direction): readonly Policy[]
@@ -51,7 +51,7 @@ export interface Judge {
  * that no policy selects in that direction is open. An end that is selected allows what any of these policies allows. Both
  * ends must allow the connection. A node always reaches its own pods.
  */
-export function judgeOf(kube: Kube, enforcer: Enforcer = kubeRouter): Judge {
+export function evaluatorOf(kube: Kube, enforcer: Enforcer = kubeRouter): Evaluator {
   const selected = { Ingress: new Map<KubePod, Policy[]>(), Egress: new Map<KubePod, Policy[]>() }
   const selecting = (pod: KubePod, direction: Direction): Policy[] => {
     const known = selected[direction].get(pod)
@@ -70,7 +70,11 @@ export function judgeOf(kube: Kube, enforcer: Enforcer = kubeRouter): Judge {
       selecting(peer.pod, opposite[direction]).includes(policy) &&
       aspects({ kind: 'pod', pod: own }).some((one) => rules.admit(policy, opposite[direction], one, flow)))
 
-  const judge = (direction: Direction, flow: Flow, only?: Policy): { selected: boolean; allowed: boolean | null } => {
+  const evaluator = (
+    direction: Direction,
+    flow: Flow,
+    only?: Policy,
+  ): { selected: boolean; allowed: boolean | null } => {
     const [own, peer] = direction === 'Ingress' ? [flow.to, flow.from] : [flow.from, flow.to]
     if (own.kind !== 'pod') return { selected: false, allowed: true }
     const by = only === undefined ? selecting(own.pod, direction) : [only]
@@ -87,14 +91,14 @@ export function judgeOf(kube: Kube, enforcer: Enforcer = kubeRouter): Judge {
   return {
     selecting,
     verdict(flow) {
-      const [egress, ingress] = [judge('Egress', flow), judge('Ingress', flow)]
+      const [egress, ingress] = [evaluator('Egress', flow), evaluator('Ingress', flow)]
       return {
         fromSelected: egress.selected,
         toSelected: ingress.selected,
         allowed: isItself(flow) || both(egress.allowed, ingress.allowed),
       }
     },
-    admits: (policy, direction, flow) => judge(direction, flow, policy).allowed,
+    admits: (policy, direction, flow) => evaluator(direction, flow, policy).allowed,
   }
 }
 

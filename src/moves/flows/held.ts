@@ -2,7 +2,7 @@
 
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { judgeFlows } from '../../traffic/flows/judge.ts'
+import { judgeFlows } from '../../traffic/flows/states.ts'
 import type { JudgedFlows } from '../../traffic/judge/flows.ts'
 import { valueSets } from '../stages/value-sets.ts'
 

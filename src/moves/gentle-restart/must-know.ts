@@ -2,7 +2,7 @@
 import ipaddr from 'ipaddr.js'
 import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
 import { selects } from '../../cluster/policies/cilium-rules.ts'
-import { type Direction, judgeOf, matches, type Policy, rulesOf } from '../../cluster/policies/verdict.ts'
+import { type Direction, evaluatorOf, matches, type Policy, rulesOf } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { HeldPod } from '../in-place/requests.ts'
 
@@ -37,7 +37,7 @@ function mayMean({ namespaces }: Kube, policy: Policy, peer: PolicyPeer, pod: He
 
 /** @returns the function that names them. The pod's own node is left to the caller */
 export function nodesThatMustKnow(kube: Kube): (pod: HeldPod) => Set<string> {
-  const { selecting } = judgeOf(kube)
+  const { selecting } = evaluatorOf(kube)
   const { policies = [], rules } = kube.cilium
   const always = new Set<string>()
   const under = { Ingress: new Map<Policy, Set<string>>(), Egress: new Map<Policy, Set<string>>() }

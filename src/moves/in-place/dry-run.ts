@@ -2,7 +2,7 @@
 import ipaddr from 'ipaddr.js'
 import type { KubePod } from '../../access/kube/facts.ts'
 import { ciliumOf } from '../../cluster/policies/enforcers.ts'
-import { judgeOf } from '../../cluster/policies/verdict.ts'
+import { evaluatorOf } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { backendsOf } from '../../traffic/probes/pair-policies.ts'
 
@@ -40,7 +40,7 @@ const isIPv4 = (text: string | null): text is string => ipaddr.IPv4.isValidFourP
 
 /** For each pod that policies close, a client that only those refuse. */
 function forbiddenPairs(facts: Facts, pods: readonly Addressed[]) {
-  const { selecting, verdict } = judgeOf(facts.kube, ciliumOf(facts))
+  const { selecting, verdict } = evaluatorOf(facts.kube, ciliumOf(facts))
   const clients = pods.filter((pod) => selecting(pod, 'Egress').length === 0)
   return pods.flatMap((server) => {
     const to = { kind: 'pod', pod: server } as const

@@ -4,7 +4,7 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import { selects } from '../../cluster/policies/cilium-rules.ts'
 import type { Allowance } from '../../cluster/policies/endpoints.ts'
 import { ciliumOf } from '../../cluster/policies/enforcers.ts'
-import { type Direction, type Flow, type Judge, judgeOf, rulesOf } from '../../cluster/policies/verdict.ts'
+import { type Direction, type Evaluator, evaluatorOf, type Flow, rulesOf } from '../../cluster/policies/verdict.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
@@ -36,8 +36,8 @@ const oneOfEach = (known: readonly Known[], key: (one: Known) => unknown): Known
   ...new Map(known.map((one) => [key(one), one])).values(),
 ]
 
-function differences(judge: Judge, own: Known, direction: Direction, peers: readonly Known[]) {
-  const policies = judge.selecting(own.pod, direction)
+function differences(evaluator: Evaluator, own: Known, direction: Direction, peers: readonly Known[]) {
+  const policies = evaluator.selecting(own.pod, direction)
   const named = policies.flatMap((policy) => rulesOf(policy, direction).flatMap(({ ports }) => ports))
   // For egress, Cilium looks a port's name up in the whole cluster.
   if (direction === 'Egress' && named.some(({ port }) => typeof port === 'string')) return []
@@ -51,7 +51,7 @@ function differences(judge: Judge, own: Known, direction: Direction, peers: read
     return ports.flatMap((port) =>
       (['TCP', 'UDP'] as const).map((protocol) => {
         const flow: Flow = { from: { kind: 'pod', pod: from }, to: { kind: 'pod', pod: to }, port, protocol }
-        const byPolicies = policies.length === 0 || policies.some((policy) => judge.admits(policy, direction, flow))
+        const byPolicies = policies.length === 0 || policies.some((policy) => evaluator.admits(policy, direction, flow))
         const byKernel = ofPeer.some(
           ({ protocol: its, firstPort, lastPort }) =>
             (its === 'ANY' || its === protocol) && firstPort <= port && port <= lastPort,
@@ -78,7 +78,7 @@ export function policyMapsAgree(facts: Facts): Finding {
       "migrate could not match any endpoint of Cilium's agents to a pod, so it compared no policy map",
       "all pods still use flannel. If pods are running, this release of Cilium lists them in a format that migrate can't read: run migrate rollback, and set another cilium.version",
     )
-  const judge = judgeOf(facts.kube, ciliumOf(facts))
+  const evaluator = evaluatorOf(facts.kube, ciliumOf(facts))
   const peers = oneOfEach(known, ({ identity }) => identity).slice(0, mostPeers)
   const maps = oneOfEach(known, ({ identity, allows }) => JSON.stringify([identity, allows]))
   const { kube } = facts
@@ -87,7 +87,7 @@ export function policyMapsAgree(facts: Facts): Finding {
     kube.cilium.rules?.some((rule) => selects(kube, rule, { kind: 'pod', pod }, direction))
   const compared = maps.flatMap((own) =>
     (['Ingress', 'Egress'] as const).flatMap((direction) =>
-      isUnderRules(own, direction) ? [] : differences(judge, own, direction, peers),
+      isUnderRules(own, direction) ? [] : differences(evaluator, own, direction, peers),
     ),
   )
   const wrong = compared.filter((one) => one !== null)

@@ -9,7 +9,7 @@ import { serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { needsPacketServices, packetServiceUsers } from '../../cluster/pods/packet-services.ts'
 import { blocksOf } from '../../cluster/policies/ends.ts'
-import { guardedDoors } from '../../cluster/policies/node-ports.ts'
+import { guardedPorts } from '../../cluster/policies/node-ports.ts'
 import { balancesInPods } from '../../cluster/values/datapath.ts'
 import { devicesOf } from '../../cluster/values/devices.ts'
 import { isNative, returnsDirectly } from '../../cluster/values/ends.ts'
@@ -153,7 +153,7 @@ const externalIps: Limit = (facts, values) => {
 
 /** Cilium chooses the pod when the node's program connects, so the packet never visits the node that it called. */
 const nodePortsOfOthers: Limit = (facts) => {
-  const guarded = guardedDoors(facts)
+  const guarded = guardedPorts(facts)
   const opened = facts.kube.services.filter(
     (one) => one.ports.some(({ nodePort }) => nodePort !== null) && (one.localOnly || guarded.includes(named([one]))),
   )
@@ -172,7 +172,7 @@ const podsAtNodePorts: Limit = (facts, values, version) => {
   if (!isOnClientsNode || doors.length === 0) return null
   const mayRefuse =
     doors.some(({ localOnly }) => localOnly) ||
-    guardedDoors(facts).length > 0 ||
+    guardedPorts(facts).length > 0 ||
     kube.policies.some(({ spec }) => spec.policyTypes?.includes('Egress'))
   return check[mayRefuse ? 'warns' : 'notes'](
     `pods will reach the NodePorts of other nodes as they reach the Service itself, although externalTrafficPolicy: Local or a policy refuses that today: ${named(doors)}`,

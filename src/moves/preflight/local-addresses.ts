@@ -8,7 +8,7 @@ import {
 } from '../../cluster/cilium/release-table.ts'
 import { kubeProxyRuns, serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
-import { guardedDoors } from '../../cluster/policies/node-ports.ts'
+import { guardedPorts } from '../../cluster/policies/node-ports.ts'
 import { servicesAtNodes } from '../../cluster/values/node-addresses.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
@@ -84,7 +84,7 @@ export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings, isReplac
   const { services, policies, cilium: installed } = facts.kube
   const version = installed.chart?.version ?? cilium.version
   if (!serviceLbRuns(facts) || tellsHostPortFromBalancer(version)) return []
-  const [atNodes, guarded] = [servicesAtNodes(facts), guardedDoors(facts)]
+  const [atNodes, guarded] = [servicesAtNodes(facts), guardedPorts(facts)]
   const limitsEgress = policies.some(({ spec }) => spec.egress.length > 0)
   const harmed = services.filter(
     (one) =>

@@ -3,7 +3,7 @@
 import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
 import { firewallOf } from '../../cluster/firewall/firewall.ts'
 import { howToOpen } from '../../cluster/firewall/how-to-open.ts'
-import { type OwnNodeJudge, type OwnPort, ownNodeJudge, ownPorts } from '../../cluster/firewall/own-node.ts'
+import { type OwnNodeRules, type OwnPort, ownNodeRules, ownPorts } from '../../cluster/firewall/own-node.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
 import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
@@ -27,13 +27,13 @@ const lossName = ({ protocol, port }: OwnPort, range: string): string =>
 const portsText = (ports: readonly OwnPort[]): string =>
   firstFew(unique(ports.map(({ port, protocol, owner }) => `${port}/${protocol}${owner ? ` (${owner})` : ''}`)))
 
-function findingsOn(facts: Facts, node: NodeFacts, range: string, judge: OwnNodeJudge, accepted: readonly string[]) {
+function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNodeRules, accepted: readonly string[]) {
   const here = check.on(node.name)
-  const isRefused = (port: OwnPort) => judge.refusals(port).length > 0
-  const isLost = (port: OwnPort) => isRefused(port) && judge.isOpenToday(port)
-  const fix = (ports: readonly OwnPort[]) => howToOpen(node, range, ports, judge)
+  const isRefused = (port: OwnPort) => rules.refusals(port).length > 0
+  const isLost = (port: OwnPort) => isRefused(port) && rules.isOpenToday(port)
+  const fix = (ports: readonly OwnPort[]) => howToOpen(node, range, ports, rules)
   const byRules = (ports: readonly OwnPort[]) =>
-    firstFew(unique(ports.flatMap(judge.refusals).map(({ rule }) => `"${rule.text.slice(0, 200)}"`)))
+    firstFew(unique(ports.flatMap(rules.refusals).map(({ rule }) => `"${rule.text.slice(0, 200)}"`)))
 
   const needed = (node.unit.role === 'server' ? [api, kubelet] : [kubelet]).filter(isRefused)
   const [denying] = needed.length === 0 ? [] : denyingInputs(node, range)
@@ -67,7 +67,7 @@ export function nodesAcceptPods(facts: Facts, move: Move, accepted: readonly str
   const found = Object.values(facts.nodes).flatMap((node) => {
     const firewall = firewallOf(node)
     return ranges.flatMap((range) =>
-      findingsOn(facts, node, range, ownNodeJudge(facts, node, firewall, { range, ranges }), accepted),
+      findingsOn(facts, node, range, ownNodeRules(facts, node, firewall, { range, ranges }), accepted),
     )
   })
   return orFine(found, check, 'no rule was found that would newly refuse the pods')

@@ -12,7 +12,7 @@ import type { PlanningContext } from '../../model/steps/declare.ts'
 
 export const isMoved = (facts: Facts): boolean => isMigrated(facts) && standingOf(facts).state !== 'restarting'
 
-export interface Judged {
+export interface CheckedValues {
   /** As the chart gets them, without secrets. */
   values: Values
   version: string
@@ -25,7 +25,7 @@ export interface Judged {
   asRun: Values
 }
 
-export function judged({ inventory: { cilium }, facts }: PlanningContext, values: Values): Judged {
+export function checkedValues({ inventory: { cilium }, facts }: PlanningContext, values: Values): CheckedValues {
   const version = (isMoved(facts) && chartVersionOf(facts)) || cilium.version
   const digest = digestOf({ values, version, chart: plannedChart(cilium.chart) })
   const rendering = facts.chart?.renderings[digest]
@@ -33,5 +33,5 @@ export function judged({ inventory: { cilium }, facts }: PlanningContext, values
   return { values, version, digest, rendering, flags, asRun: withFlags(values, flags) }
 }
 
-export const runAtStart = (context: PlanningContext): Values => judged(context, valuesAtStart(context)).asRun
-export const runAtEnd = (context: PlanningContext): Values => judged(context, valuesAtEnd(context)).asRun
+export const runAtStart = (context: PlanningContext): Values => checkedValues(context, valuesAtStart(context)).asRun
+export const runAtEnd = (context: PlanningContext): Values => checkedValues(context, valuesAtEnd(context)).asRun

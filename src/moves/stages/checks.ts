@@ -193,8 +193,8 @@ function stagesTested(context: PlanningContext, stages: readonly Stage[]): Findi
   // The plan of a run that has begun does not say why a stage is not tested.
   const { begun: _, ...asPlanned } = context
   const planned = stagesOf(asPlanned)
-  const lackingGate = planned.flatMap(({ id, lacksGate }) => (lacksGate ? [id] : []))
-  const isUsual = ({ id, isTested }: Stage) => isTested || lackingGate.includes(id)
+  const lackingReleaseTest = planned.flatMap(({ id, lacksReleaseTest }) => (lacksReleaseTest ? [id] : []))
+  const isUsual = ({ id, isTested }: Stage) => isTested || lackingReleaseTest.includes(id)
   const found = stages.flatMap((stage) => {
     const { id, sharesWith } = stage
     if (isUsual(stage)) return []
@@ -208,7 +208,7 @@ function stagesTested(context: PlanningContext, stages: readonly Stage[]): Findi
     )
   })
   const seen = stages.filter(isUsual).map(({ id }) => id)
-  const notHere = seen.filter((id) => lackingGate.includes(id))
+  const notHere = seen.filter((id) => lackingReleaseTest.includes(id))
   if (notHere.length > 0)
     found.push(
       check.untried(`${notHere.join(', ')}: not tested with ${setUpOf(version, context.facts)}`, rehearseFirst),

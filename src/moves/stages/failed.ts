@@ -3,7 +3,7 @@ import { nullIfFailed } from '../../base/errors.ts'
 import { isOperator } from '../../changes/release/start-watch.ts'
 import { k3sProblem } from '../../cluster/k3s/cluster-health.ts'
 import { changesRead } from '../../cluster/values/ignored-keys.ts'
-import type { AboutFailure, FailedTrial } from '../../engine/failure-model.ts'
+import type { AboutFailure, FailedCanary } from '../../engine/failure-model.ts'
 import type { Plan } from '../../engine/model.ts'
 import { rollbackTowards } from '../../engine/next-commands.ts'
 import { notUndone, type RunState } from '../../engine/state.ts'
@@ -53,7 +53,7 @@ function isOfValues({ id, stepId, restarted }: FailedStage, { notes }: RunState,
   return wasCutOff || restarted.some((node) => !cilium.agents.some((agent) => agent.node === node && agent.ready))
 }
 
-function trialOf({ id, to, restarted }: FailedStage, others: readonly string[]): FailedTrial {
+function canaryOf({ id, to, restarted }: FailedStage, others: readonly string[]): FailedCanary {
   const who = restarted.length === 0 ? "Cilium's operator" : firstFew(restarted)
   const isOne = restarted.length <= 1
   const [its, gets, has] = isOne ? ['its', 'gets', 'It has'] : ['their', 'get', 'They have']
@@ -99,10 +99,10 @@ export function aboutFailedStage(
         ? 'It has restarted no Cilium agent'
         : `It has restarted Cilium's agent on ${others.length === 0 ? 'every node' : `${firstFew(restarted)}, and not on ${firstFew(others)}`}`,
     instead: `If your values are the cause, undo this stage: ${rollbackTowards(failed.to)}. Then correct them, and run: migrate run`,
-    async failedTrial() {
+    async failedCanary() {
       if (!['operator', 'agents-1', 'served-1'].some((name) => stepId === `${id}-${name}`)) return null
       const facts = await look(['kube', 'etcd', 'unit']).catch(nullIfFailed)
-      return facts && isOfValues(failed, state, facts) ? trialOf(failed, others) : null
+      return facts && isOfValues(failed, state, facts) ? canaryOf(failed, others) : null
     },
   }
 }

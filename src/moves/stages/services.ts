@@ -30,9 +30,9 @@ import { type StageDefinition, servesServices, stage } from './stage.ts'
  * pkg/loadbalancer/reflectors/conversions.go.
  */
 
-const notInGate = ['nodePort.addresses', 'loadBalancer.serviceTopology', 'sctp.enabled']
+const notInReleaseTest = ['nodePort.addresses', 'loadBalancer.serviceTopology', 'sctp.enabled']
 /** With these, Cilium serves more of what kube-proxy serves. So they can't wait for a later stage. */
-const likeKubeProxy = ['bpf.lbExternalClusterIP', ...notInGate]
+const likeKubeProxy = ['bpf.lbExternalClusterIP', ...notInReleaseTest]
 
 export const outsideConnectionsEnd: Outage = {
   what: 'open connections from outside the cluster to Services and host ports. These connections break',
@@ -75,7 +75,7 @@ export const services: StageDefinition = {
             { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444, socketLB: { hostNamespaceOnly: true } },
             wanted,
           ),
-      isTested: !differences(now, wanted).some((path) => notInGate.includes(path) && valueAt(end, path)),
+      isTested: !differences(now, wanted).some((path) => notInReleaseTest.includes(path) && valueAt(end, path)),
       outage: outsideConnectionsEnd,
     }
   },

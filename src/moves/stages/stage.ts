@@ -23,7 +23,7 @@ export interface Stage {
   /** Whether the gate has passed with it, this series of Cilium and this network. Of a definition: whether it has a usual form. */
   isTested: boolean
   /** It has a usual form, and is not tested only because no gate has passed with it here. */
-  lacksGate?: true
+  lacksReleaseTest?: true
   /** Nodes with and without it do not reach each other's pods, so all agents but the first restart at once. */
   isAtOnce?: true
   /** What it interrupts when the agents restart. */

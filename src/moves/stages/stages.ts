@@ -88,8 +88,8 @@ function inOrder(order: readonly StageDefinition[], context: Omit<StageContext, 
     const { canShare, ...own } = planned
     const forms = formsOf(now(), own, context.facts)
     const isTested = own.isTested && testedRelease(id, version, context.facts, { forms }) !== undefined
-    const lacksGate = own.isTested && !isTested
-    const stage = { id, ...own, before: now(), isTested, ...(lacksGate && { lacksGate }) }
+    const lacksReleaseTest = own.isTested && !isTested
+    const stage = { id, ...own, before: now(), isTested, ...(lacksReleaseTest && { lacksReleaseTest }) }
     // What comes after the addresses have moved can't join a restart before that.
     const last = stages.findLast(({ sharesWith, takesOver }) => !sharesWith || takesOver)
     const isShared = last && !last.takesOver && (typeof canShare === 'function' ? canShare(last) : canShare)

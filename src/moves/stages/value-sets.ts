@@ -6,11 +6,11 @@ import { busyboxOfLink } from '../../cluster/values/portmap-link.ts'
 import { type CiliumStage, ciliumValues } from '../../cluster/values/values.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { isMoved, type Judged, judged } from './as-run.ts'
+import { type CheckedValues, checkedValues, isMoved } from './as-run.ts'
 import { withOwnRestart } from './stage.ts'
 import { stagesOf } from './stages.ts'
 
-export interface ValueSet extends Judged {
+export interface ValueSet extends CheckedValues {
   /** The id of its stage. The move has several sets. */
   stage: string
 }
@@ -35,7 +35,7 @@ export function valueSets(context: PlanningContext): ValueSet[] {
     cilium.wanted === undefined && !isMoved(facts)
       ? []
       : withOwnRestart(stagesOf(context)).filter(({ id }) => id !== 'move')
-  return [...ofMove, ...later].map(({ id, values }) => ({ stage: id, ...judged(context, values) }))
+  return [...ofMove, ...later].map(({ id, values }) => ({ stage: id, ...checkedValues(context, values) }))
 }
 
 /** The images in the manifests of the move, or of the stages after it. Without manifests: those that `migrate` names. */

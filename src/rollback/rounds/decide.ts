@@ -4,7 +4,7 @@ import type { Action, Decision, Question } from '../../engine/rounds-model.ts'
 import { isInForce, notUndone, type RunState } from '../../engine/state.ts'
 import type { Goal } from './goal.ts'
 import { isRestart } from './kinds.ts'
-import { isHealthy, type Sight } from './observed.ts'
+import { isHealthy, type Observed } from './observed.ts'
 import { isOwn, order, type Part } from './order.ts'
 import { leftBehind, type Round, type Task } from './round.ts'
 
@@ -12,7 +12,7 @@ import { leftBehind, type Round, type Task } from './round.ts'
 export const patienceMs = 120_000
 
 /** What a step has done since the last rollback that finished, on the cluster and on the nodes that answer. */
-function tasksOf({ nodes }: Sight, state: RunState, step: PlannedStep): Task[] {
+function tasksOf({ nodes }: Observed, state: RunState, step: PlannedStep): Task[] {
   const own = state.steps.get(step.stepId)
   if (own === undefined || (own.status === 'undone' && !isInForce(state, step.stepId))) return []
   return [...own.tasks.values()].flatMap(({ target, intents }) => {
@@ -24,7 +24,7 @@ function tasksOf({ nodes }: Sight, state: RunState, step: PlannedStep): Task[] {
 export const targetOf = ({ node }: Task): string => node?.name ?? CLUSTER
 
 /** Why the task's restart of K3s is left out. undefined: it is not. */
-export const wouldHarm = ({ noRestart }: Sight, task: Task): Finding | undefined =>
+export const wouldHarm = ({ noRestart }: Observed, task: Task): Finding | undefined =>
   isRestart(task.step) ? noRestart.get(targetOf(task)) : undefined
 
 /** A step that a round still needs. `ready`: the tasks that it may do now. */
@@ -51,14 +51,19 @@ function waitsForOwnStep({ goal, state, stuck, silent }: Round, { step, node }: 
 }
 
 /** Walks the order from top to bottom. Once it has met work that is ready, the rest is only a forecast. */
-export function* survey(goal: Goal, sight: Sight, state: RunState, { lastUndone, mayTry }: Memory): Generator<Work> {
-  let round: Round = { ...sight, goal, state, behind: new Set(), stuck: new Set(), lastUndone }
+export function* survey(
+  goal: Goal,
+  observed: Observed,
+  state: RunState,
+  { lastUndone, mayTry }: Memory,
+): Generator<Work> {
+  let round: Round = { ...observed, goal, state, behind: new Set(), stuck: new Set(), lastUndone }
   for (const part of order) {
     const { isNeeded = (_round, { isOpen }) => isOpen, isSafe = () => true } = part
     const isLeftOut = (task: Task): boolean => part.needs === 'node' && round.behind.has(targetOf(task))
     let isHalted = false
     for (const step of goal.steps.filter((one) => part.has(one, goal))) {
-      const needed = tasksOf(sight, state, step).filter((task) => isNeeded(round, task))
+      const needed = tasksOf(observed, state, step).filter((task) => isNeeded(round, task))
       const ready = needed
         .filter((task) => !isHalted && !isLeftOut(task) && !waitsForOwnStep(round, task) && !wouldHarm(round, task))
         .filter((task) => mayTry(step.stepId, targetOf(task)) && isSafe(round, task))

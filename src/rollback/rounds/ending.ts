@@ -11,7 +11,7 @@ import { targetOf } from './decide.ts'
 import type { Goal } from './goal.ts'
 import { cordoned, isListed, mostLines, nodeRows, notRestartedText, whatIsBroken, whereThePodsAre } from './in-words.ts'
 import type { Outlook, RunOnWorld } from './look.ts'
-import { hasStrayPods, hasSwitched, isHealthy, isReady, isServer, type Sight, strangers } from './observed.ts'
+import { hasStrayPods, hasSwitched, isHealthy, isReady, isServer, type Observed, unknownNodes } from './observed.ts'
 import { areText, problemOf } from './problems.ts'
 import type { Try } from './tries.ts'
 
@@ -19,12 +19,14 @@ import type { Try } from './tries.ts'
 const settleMs = 60_000
 
 /** An agent has no flags of its own to look at. */
-function staleServers(sight: Sight, tries: readonly Try[]): string[] {
+function staleServers(observed: Observed, tries: readonly Try[]): string[] {
   const isRestarted = (name: string) => tries.some((one) => one.target === name && one.stepId === 'commit-agents-back')
-  const agents = sight.nodes.filter(
+  const agents = observed.nodes.filter(
     (node) => !isServer(node) && isHealthy(node) && !runsFlannel(node) && isRestarted(node.name),
   )
-  const servers = sight.servers.filter((name) => !sight.nodes.some((node) => node.name === name && runsFlannel(node)))
+  const servers = observed.servers.filter(
+    (name) => !observed.nodes.some((node) => node.name === name && runsFlannel(node)),
+  )
   if (agents.length === 0 || servers.length === 0) return []
   return [
     `${firstFew(agents.map(({ name }) => name))} restarted without flannel. An agent takes its flags from any server, and ${firstFew(servers)} still has flannel switched off. If you can't reach that server over SSH, stop K3s there from its console, or power it off`,
@@ -32,20 +34,20 @@ function staleServers(sight: Sight, tries: readonly Try[]): string[] {
 }
 
 /** Ends in the word before the command. */
-function beforeRepeating(sight: Sight): string {
-  const silent = [...sight.silent.keys()]
+function beforeRepeating(observed: Observed): string {
+  const silent = [...observed.silent.keys()]
   const names = firstFew(silent)
   if (silent.length === 0) return 'When that is repaired, run'
   // Without the API, no node can be deleted.
-  if (sight.kube === null) return `Bring back ${names}, or see docs/recovery.md#the-api-is-down. Then run`
-  if (silent.some((name) => !isListed(sight, name))) return 'Take the deleted node out of the inventory. Then run'
-  if (silent.every((name) => isReady(sight, name)))
+  if (observed.kube === null) return `Bring back ${names}, or see docs/recovery.md#the-api-is-down. Then run`
+  if (silent.some((name) => !isListed(observed, name))) return 'Take the deleted node out of the inventory. Then run'
+  if (silent.every((name) => isReady(observed, name)))
     return `Repair SSH on ${names}, or see docs/recovery.md#a-node-that-does-not-answer. Then run`
   return `If ${areText(silent)} gone for good, see ${goneForGoodPage}. Otherwise bring back ${names}, and run`
 }
 
 /** A request that got no answer, although the API has just been read. */
-const whyFailed = ({ kube }: Sight, error: unknown): string =>
+const whyFailed = ({ kube }: Observed, error: unknown): string =>
   kube !== null && error instanceof KubeUnreachableError
     ? 'the API answers reads, but not writes. An admission webhook may hang'
     : messageOf(error)
@@ -62,26 +64,26 @@ export interface Course {
 export function ending(
   { world, facts }: RunOnWorld,
   goal: Goal,
-  { sight, work }: Outlook,
+  { observed, work }: Outlook,
   { tries, changes: made, toFlannel }: Course,
 ): Decision {
   const names = world.inventory.nodes.map(({ name }) => name)
-  const nodes = nodeRows(names, { sight, work })
-  const earlier = cordoned(sight).filter((name) => !made.includes(cordonedText(name)))
+  const nodes = nodeRows(names, { observed, work })
+  const earlier = cordoned(observed).filter((name) => !made.includes(cordonedText(name)))
   const changes = [...made, ...earlier.map((name) => `${name} stays cordoned until it is back on flannel`)]
-  const passing = sight.nodes.filter((node) => problemOf(sight, node)?.mayPass).map(({ name }) => name)
+  const passing = observed.nodes.filter((node) => problemOf(observed, node)?.mayPass).map(({ name }) => name)
   const lastMs = tries.at(-1)?.endMs ?? 0
-  if (passing.length > 0 && sight.nowMs - lastMs < sight.pace * settleMs)
+  if (passing.length > 0 && observed.nowMs - lastMs < observed.pace * settleMs)
     return { kind: 'wait', text: `${firstFew(passing)} to start pods` }
 
   const unlisted = Object.keys(facts.nodes).filter(
-    (name) => !names.includes(name) && sight.kube && isListed(sight, name),
+    (name) => !names.includes(name) && observed.kube && isListed(observed, name),
   )
   const broken = [
-    ...notRestartedText({ sight, work }),
-    ...whatIsBroken(sight),
+    ...notRestartedText({ observed, work }),
+    ...whatIsBroken(observed),
     ...unlisted.map((name) => `${name} is a node of the cluster, but not of the inventory`),
-    ...strangers(sight)
+    ...unknownNodes(observed)
       .filter((name) => goal.isFlannel && work.length > 0 && !unlisted.includes(name))
       .map(
         (name) =>
@@ -102,13 +104,13 @@ export function ending(
   )
   const failed = [...Map.groupBy(failures, ({ title }) => title)].slice(0, mostLines).map(([title, alike]) => {
     const where = [...new Set(alike.flatMap(({ target }) => (target === CLUSTER ? [] : target)))]
-    return `The rollback could not ${title}${where.length > 0 ? ` (${firstFew(where)})` : ''}: ${whyFailed(sight, alike[0]?.error)}`
+    return `The rollback could not ${title}${where.length > 0 ? ` (${firstFew(where)})` : ''}: ${whyFailed(observed, alike[0]?.error)}`
   })
-  const staysOnCilium = goal.isFlannel && sight.nodes.length > 0 && !hasSwitched(sight)
+  const staysOnCilium = goal.isFlannel && observed.nodes.length > 0 && !hasSwitched(observed)
   const standing = staysOnCilium
-    ? `The ${sight.nodes.some(hasStrayPods) ? 'other ' : ''}pods stay on Cilium, which keeps running, because not every healthy node can get flannel now`
-    : `${whereThePodsAre(sight)}, but the rollback is not finished`
-  const reason = [...broken, ...staleServers(sight, tries), ...failed, standing]
+    ? `The ${observed.nodes.some(hasStrayPods) ? 'other ' : ''}pods stay on Cilium, which keeps running, because not every healthy node can get flannel now`
+    : `${whereThePodsAre(observed)}, but the rollback is not finished`
+  const reason = [...broken, ...staleServers(observed, tries), ...failed, standing]
     .map((line) => `${line.replace(/\.$/, '')}.`)
     .join('\n')
   // The pods may not stay where they are, or they have lost traffic.
@@ -116,5 +118,5 @@ export function ending(
     ({ stepId, error }) => ['switch', 'traffic-way-back'].includes(stepId) && error instanceof FailedError,
   )
   const instead = !goal.isFlannel && toFlannel && { instead: `To go back to flannel instead, run: ${toFlannel}` }
-  return { kind: 'end', nodes, changes, left: { reason, next: beforeRepeating(sight), isFailure, ...instead } }
+  return { kind: 'end', nodes, changes, left: { reason, next: beforeRepeating(observed), isFailure, ...instead } }
 }

@@ -9,15 +9,16 @@ import { firstFew } from '../../model/steps/finding.ts'
 import { hasOurCordon } from './cordon.ts'
 import { targetOf, wouldHarm } from './decide.ts'
 import type { Outlook } from './look.ts'
-import { deadMembers, hasStrayPods, isReady, lacksQuorum, networkOf, type Sight, stillOnCilium } from './observed.ts'
+import { deadMembers, hasStrayPods, isReady, lacksQuorum, networkOf, type Observed, stillOnCilium } from './observed.ts'
 import { areText, problemOf } from './problems.ts'
 
 export const mostLines = 3
 
-export const isListed = ({ kube }: Sight, name: string): boolean =>
+export const isListed = ({ kube }: Observed, name: string): boolean =>
   kube?.nodes.some((node) => node.name === name) ?? true
 
-export const cordoned = ({ kube }: Sight): string[] => (kube?.nodes ?? []).filter(hasOurCordon).map(({ name }) => name)
+export const cordoned = ({ kube }: Observed): string[] =>
+  (kube?.nodes ?? []).filter(hasOurCordon).map(({ name }) => name)
 
 function k3sOf({ unit }: NodeFacts): NodeRow['k3s'] {
   if (isActive(unit)) return 'running'
@@ -25,18 +26,18 @@ function k3sOf({ unit }: NodeFacts): NodeRow['k3s'] {
   return isStopped(unit) ? 'stopped' : 'failing'
 }
 
-function toDoOnSilent(sight: Sight, name: string): string {
-  if (isReady(sight, name)) return 'repair SSH; the API says Ready'
-  return isListed(sight, name) ? 'bring it back, or delete it' : 'take it out of the inventory'
+function toDoOnSilent(observed: Observed, name: string): string {
+  if (isReady(observed, name)) return 'repair SSH; the API says Ready'
+  return isListed(observed, name) ? 'bring it back, or delete it' : 'take it out of the inventory'
 }
 
 /** The nodes that need a restart of K3s and get none, with why. */
-const notRestarted = ({ sight, work }: Outlook): Map<string, Finding> =>
+const notRestarted = ({ observed, work }: Outlook): Map<string, Finding> =>
   new Map(
     work
       .flatMap(({ needed }) => needed)
       .flatMap((task) => {
-        const harm = wouldHarm(sight, task)
+        const harm = wouldHarm(observed, task)
         return harm ? [[targetOf(task), harm] as const] : []
       }),
   )
@@ -48,22 +49,22 @@ export const notRestartedText = (outlook: Outlook): string[] =>
 
 export function nodeRows(
   names: readonly string[],
-  { sight, work }: Outlook,
+  { observed, work }: Outlook,
   ofRollback = 'repeat the rollback',
 ): NodeRow[] {
-  const held = notRestarted({ sight, work })
+  const held = notRestarted({ observed, work })
   return names.map((name): NodeRow => {
-    const node = sight.nodes.find((one) => one.name === name)
+    const node = observed.nodes.find((one) => one.name === name)
     if (node === undefined)
-      return { name, network: 'unknown', k3s: 'unknown', startsPods: 'unknown', toDo: toDoOnSilent(sight, name) }
-    const problem = problemOf(sight, node)
-    const isCordoned = cordoned(sight).includes(name)
+      return { name, network: 'unknown', k3s: 'unknown', startsPods: 'unknown', toDo: toDoOnSilent(observed, name) }
+    const problem = problemOf(observed, node)
+    const isCordoned = cordoned(observed).includes(name)
     const isLeft = work.some(({ needed }) => needed.some((task) => targetOf(task) === name))
     return {
       name,
-      network: networkOf(sight, node),
+      network: networkOf(observed, node),
       k3s: k3sOf(node),
-      startsPods: problem || isCordoned || sight.kube === null ? 'no' : 'yes',
+      startsPods: problem || isCordoned || observed.kube === null ? 'no' : 'yes',
       toDo:
         problem?.repair ??
         (held.has(name) ? 'make K3s safe to restart' : null) ??
@@ -73,24 +74,24 @@ export function nodeRows(
 }
 
 /** One sentence for each thing that is broken now. The nodes that are not Ready come first. */
-export function whatIsBroken(sight: Sight): string[] {
-  const sick = sight.nodes
-    .toSorted((a, b) => Number(isReady(sight, a.name)) - Number(isReady(sight, b.name)))
+export function whatIsBroken(observed: Observed): string[] {
+  const sick = observed.nodes
+    .toSorted((a, b) => Number(isReady(observed, a.name)) - Number(isReady(observed, b.name)))
     .flatMap((node) => {
-      const problem = problemOf(sight, node)
+      const problem = problemOf(observed, node)
       return problem ? { name: node.name, says: problem.says } : []
     })
   const alike = [...Map.groupBy(sick, ({ says }) => says([])).values()]
   const namesOf = (nodes: typeof sick) => nodes.map(({ name }) => name)
   const others = namesOf(alike.slice(mostLines).flat())
-  const apart = stillOnCilium(sight).flatMap(({ name }) => (namesOf(sick).includes(name) ? [] : name))
-  const astray = sight.nodes.filter(hasStrayPods).map(({ name }) => name)
-  const silent = [...sight.silent.keys()]
+  const apart = stillOnCilium(observed).flatMap(({ name }) => (namesOf(sick).includes(name) ? [] : name))
+  const astray = observed.nodes.filter(hasStrayPods).map(({ name }) => name)
+  const silent = [...observed.silent.keys()]
   const [listed, deleted] = [
-    silent.filter((name) => isListed(sight, name)),
-    silent.filter((name) => !isListed(sight, name)),
+    silent.filter((name) => isListed(observed, name)),
+    silent.filter((name) => !isListed(observed, name)),
   ]
-  const noApi = lacksQuorum(sight) ? 'etcd has no quorum, so the API is down' : 'The API does not answer'
+  const noApi = lacksQuorum(observed) ? 'etcd has no quorum, so the API is down' : 'The API does not answer'
   return [
     ...alike.slice(0, mostLines).flatMap((nodes) => nodes[0]?.says(namesOf(nodes)) ?? []),
     ...(others.length > 0 ? [`No pod starts on ${firstFew(others)} either`] : []),
@@ -102,17 +103,18 @@ export function whatIsBroken(sight: Sight): string[] {
       : []),
     ...(listed.length > 0 ? [`${firstFew(listed)} ${listed.length === 1 ? 'does' : 'do'} not answer over SSH`] : []),
     ...(deleted.length > 0 ? [`The cluster no longer has ${firstFew(deleted)}`] : []),
-    ...(sight.kube === null ? [noApi] : []),
+    ...(observed.kube === null ? [noApi] : []),
   ]
 }
 
 /** A rollback can finish all the same. */
-export const deadMembersText = (sight: Sight): string[] => deadMembers(sight).slice(0, mostLines).map(deadMember.says)
+export const deadMembersText = (observed: Observed): string[] =>
+  deadMembers(observed).slice(0, mostLines).map(deadMember.says)
 
-export function whereThePodsAre(sight: Sight): string {
-  if (sight.nodes.length === 0) return 'It is not known which network the pods use'
-  const all = sight.nodes.length + sight.silent.size
-  const count = (network: string) => sight.nodes.filter((node) => networkOf(sight, node) === network).length
+export function whereThePodsAre(observed: Observed): string {
+  if (observed.nodes.length === 0) return 'It is not known which network the pods use'
+  const all = observed.nodes.length + observed.silent.size
+  const count = (network: string) => observed.nodes.filter((node) => networkOf(observed, node) === network).length
   const network = count('flannel') > 0 ? 'flannel' : 'Cilium'
   const on = count(network.toLowerCase())
   return on === all ? `All nodes are on ${network}` : `${on} of ${all} nodes are on ${network}`

@@ -8,7 +8,7 @@ import type { Plan } from '../../engine/model.ts'
 import type { Facts, FamilyName, NodeFacts } from '../../model/facts/facts.ts'
 import { readKube, type World } from '../../model/steps/world.ts'
 import { patienceMs, type Work } from './decide.ts'
-import { isCutOff, isHealthy, type Sight } from './observed.ts'
+import { isCutOff, isHealthy, type Observed } from './observed.ts'
 import { problemOf } from './problems.ts'
 import { restartFamilies, restartHarm } from './restart-harm.ts'
 
@@ -21,7 +21,7 @@ export interface RunOnWorld {
 
 /** What a rollback would find and do now. */
 export interface Outlook {
-  sight: Sight
+  observed: Observed
   work: readonly Work[]
 }
 
@@ -97,7 +97,7 @@ export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyNa
       error instanceof FailedError && tries > 1 ? readApi(tries - 1) : Promise.reject(error),
     )
 
-  return async (how: How = {}): Promise<Sight> => {
+  return async (how: How = {}): Promise<Observed> => {
     const readNode = async (name: string) => {
       await how.reach?.(name)
       const facts = await world.look([...families, ...more, ...(servers.includes(name) ? ofServers : [])], [name])
@@ -130,13 +130,13 @@ export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyNa
       }),
     )
     const seen = { nowMs, pace, nodes, silent, lastSeen, servers, kube: api, noRestart }
-    const sight = { ...seen, recovering: [], allStartPods: false }
+    const observed = { ...seen, recovering: [], allStartPods: false }
     const mayRecover = (node: NodeFacts) => {
       const sinceMs = Math.max(unhealthySinceMs.get(node.name) ?? 0, how.restartedMs?.(node.name) ?? 0)
-      const limitMs = pace * (isCutOff(sight, node) ? etcdPatienceMs : patienceMs)
+      const limitMs = pace * (isCutOff(observed, node) ? etcdPatienceMs : patienceMs)
       return !isHealthy(node) && isComing(node.unit) && nowMs - sinceMs < limitMs
     }
     const recovering = nodes.filter(mayRecover).map(({ name }) => name)
-    return { ...sight, recovering, allStartPods: nodes.every((node) => problemOf(sight, node) === null) }
+    return { ...observed, recovering, allStartPods: nodes.every((node) => problemOf(observed, node) === null) }
   }
 }

@@ -8,7 +8,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { NodeRow } from '../../engine/operator.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 
-export interface Sight {
+export interface Observed {
   nowMs: number
   /** How many times their usual length waits get on this cluster. */
   pace: number
@@ -34,26 +34,26 @@ export const isServer = ({ unit }: NodeFacts): boolean => unit.role === 'server'
 export const isHealthy = (node: NodeFacts): boolean => isActive(node.unit) && (!isMember(node) || votes(node))
 
 /** Whether the switch to flannel waits for this node. */
-export const canGetFlannel = ({ noRestart }: Sight, node: NodeFacts): boolean =>
+export const canGetFlannel = ({ noRestart }: Observed, node: NodeFacts): boolean =>
   isHealthy(node) && (runsFlannel(node) || !noRestart.has(node.name))
 
 /** Only if the other members have a leader. Without a quorum, no member is to blame. */
-export const isCutOff = ({ nodes }: Sight, node: NodeFacts): boolean =>
+export const isCutOff = ({ nodes }: Observed, node: NodeFacts): boolean =>
   isMember(node) && node.unit.mainPid !== 0 && !votes(node) && nodes.some(votes)
 
-export const etcdIn = ({ nodes, servers }: Sight): EtcdState | null => etcdState(nodes, servers)
+export const etcdIn = ({ nodes, servers }: Observed): EtcdState | null => etcdState(nodes, servers)
 
-export const lacksQuorum = (sight: Sight): boolean => (etcdIn(sight)?.spare ?? 0) < 0
+export const lacksQuorum = (observed: Observed): boolean => (etcdIn(observed)?.spare ?? 0) < 0
 
 /** The members that belong to no server, if the servers that don't vote can't account for those that nobody reaches. */
-export function deadMembers(sight: Sight): Member[] {
-  const { strays = [], unreached = 0, spare = 0 } = etcdIn(sight) ?? {}
-  const absent = sight.servers.length - sight.nodes.filter(votes).length
+export function deadMembers(observed: Observed): Member[] {
+  const { strays = [], unreached = 0, spare = 0 } = etcdIn(observed) ?? {}
+  const absent = observed.servers.length - observed.nodes.filter(votes).length
   return spare >= 0 && unreached >= strays.length + absent ? strays : []
 }
 
 /** Also of a node that does not answer over SSH. For 40 s, that includes one that has lost its power. */
-export const isReady = ({ kube }: Sight, name: string): boolean =>
+export const isReady = ({ kube }: Observed, name: string): boolean =>
   kube?.nodes.some((node) => node.name === name && node.ready) === true
 
 const hasEndpoint = (link: string): boolean => /^lxc[0-9a-f]{12}$/.test(link)
@@ -68,28 +68,29 @@ export const hasStrayPods = ({ handover }: NodeFacts): boolean =>
   handover?.network === 'cilium' && !handover.committed && !handover.bridged.every(hasEndpoint)
 
 /** What carries the pods. */
-export const networkOf = (sight: Sight, node: NodeFacts): NodeRow['network'] =>
-  hasStrayPods(node) && !hasCiliumPods(node) ? 'flannel' : switchedTo(sight, node)
+export const networkOf = (observed: Observed, node: NodeFacts): NodeRow['network'] =>
+  hasStrayPods(node) && !hasCiliumPods(node) ? 'flannel' : switchedTo(observed, node)
 
 /** Where the node's routes lead. */
-export function switchedTo({ kube }: Sight, node: NodeFacts): NodeRow['network'] {
+export function switchedTo({ kube }: Observed, node: NodeFacts): NodeRow['network'] {
   if (!node.handover && !hasCiliumPods(node))
     return runsFlannel(node) ? 'flannel' : kube?.cilium.daemonSet === null ? 'none' : 'cilium'
   return node.handover ? (node.handover.network ?? 'unknown') : 'cilium'
 }
 
 /** The nodes that run Cilium, and that the inventory lacks. A rollback can't clean them, so it must not take their agent away. */
-export const strangers = ({ kube, nodes, silent }: Sight): string[] =>
+export const unknownNodes = ({ kube, nodes, silent }: Observed): string[] =>
   (kube?.nodes ?? [])
     .map(({ name }) => name)
     .filter((name) => !silent.has(name) && !nodes.some((node) => node.name === name))
     .filter((name) => kube?.cilium.agents.some(({ node }) => node === name))
 
-export const hasSwitched = (sight: Sight): boolean => sight.nodes.some((node) => switchedTo(sight, node) === 'flannel')
+export const hasSwitched = (observed: Observed): boolean =>
+  observed.nodes.some((node) => switchedTo(observed, node) === 'flannel')
 
 /** The nodes that answer, and are still on Cilium while others are on flannel. */
-export const stillOnCilium = (sight: Sight): NodeFacts[] =>
-  hasSwitched(sight) ? sight.nodes.filter((node) => switchedTo(sight, node) === 'cilium') : []
+export const stillOnCilium = (observed: Observed): NodeFacts[] =>
+  hasSwitched(observed) ? observed.nodes.filter((node) => switchedTo(observed, node) === 'cilium') : []
 
 /** systemd and containerd need about this much. */
 const leastFreeBytes = 16 * 1024 ** 2

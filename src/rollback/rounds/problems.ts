@@ -4,7 +4,7 @@ import { runsFlannel } from '../../cluster/k3s/facts.ts'
 import { isActive } from '../../cluster/k3s/unit.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
-import { fullDisks, isCutOff, isHealthy, lacksQuorum, type Sight, switchedTo } from './observed.ts'
+import { fullDisks, isCutOff, isHealthy, lacksQuorum, type Observed, switchedTo } from './observed.ts'
 
 export interface Problem {
   /** One sentence for all the nodes that have this problem. */
@@ -17,20 +17,20 @@ export interface Problem {
 
 export const areText = (names: readonly string[]): string => `${firstFew(names)} ${names.length === 1 ? 'is' : 'are'}`
 
-export function problemOf(sight: Sight, node: NodeFacts): Problem | null {
+export function problemOf(observed: Observed, node: NodeFacts): Problem | null {
   const { name, unit } = node
   const [listed, network, full] = [
-    sight.kube?.nodes.find((one) => one.name === name),
-    switchedTo(sight, node),
+    observed.kube?.nodes.find((one) => one.name === name),
+    switchedTo(observed, node),
     fullDisks(node),
   ]
   const log = `read journalctl -u ${unit.name}`
-  if (isCutOff(sight, node))
+  if (isCutOff(observed, node))
     return {
       says: (names) => lostContact(firstFew(names)),
       repair: 'let the servers reach each other on TCP 2379 and 2380',
     }
-  if (!isHealthy(node) && unit.mainPid !== 0 && lacksQuorum(sight))
+  if (!isHealthy(node) && unit.mainPid !== 0 && lacksQuorum(observed))
     return { says: (names) => `K3s on ${firstFew(names)} waits for etcd, which has no quorum`, mayPass: true }
   if (!isActive(unit))
     return {
@@ -64,9 +64,9 @@ export function problemOf(sight: Sight, node: NodeFacts): Problem | null {
     return { says: (names) => `flannel has not started on ${firstFew(names)}`, repair: log, mayPass: true }
   const isTainted = listed?.taints.some((taint) => taint.startsWith('node.cilium.io/agent-not-ready'))
   const lacksAgent =
-    network === 'cilium' && sight.kube?.cilium.agents.some((agent) => agent.node === name && agent.ready) === false
+    network === 'cilium' && observed.kube?.cilium.agents.some((agent) => agent.node === name && agent.ready) === false
   if (!isTainted && !lacksAgent) return null
   const says: Problem['says'] = (names) =>
     `No pod starts on ${firstFew(names)}, because Cilium's agent is not ready there`
-  return sight.kube?.cilium.daemonSet ? { says, repair: "repair Cilium's agent", mayPass: true } : { says }
+  return observed.kube?.cilium.daemonSet ? { says, repair: "repair Cilium's agent", mayPass: true } : { says }
 }

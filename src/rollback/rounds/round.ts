@@ -5,10 +5,10 @@ import type { PlannedStep } from '../../engine/model.ts'
 import type { RunState } from '../../engine/state.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import type { Goal } from './goal.ts'
-import { isHealthy, isServer, type Sight, strangers } from './observed.ts'
+import { isHealthy, isServer, type Observed, unknownNodes } from './observed.ts'
 
 /** A round, as far as the earlier parts of the order have decided it. */
-export interface Round extends Sight {
+export interface Round extends Observed {
   goal: Goal
   state: RunState
   /** The nodes that answer, and can't do a part that they need. */
@@ -44,4 +44,4 @@ export const isUnderWay = ({ goal, nodes }: Round): boolean =>
 export const isPast = ({ stuck }: Round, ...stepIds: string[]): boolean => !stepIds.some((id) => stuck.has(id))
 
 export const mayChangeCilium = (round: Round): boolean =>
-  hasApi(round) && isPast(round, 'switch') && strangers(round).length === 0
+  hasApi(round) && isPast(round, 'switch') && unknownNodes(round).length === 0

@@ -57,27 +57,27 @@ export function roundsOf(run: RunOnWorld, goal: Goal, state: RunState, emit: Emi
     isLastChance: boolean,
   ): Promise<Decision> => {
     const isThorough = isLastChance || silent?.size === inventory.nodes.length
-    const sight = await look({ reach, silent: silent ?? down, restartedMs, ...(isThorough && { onceMs: oneTryMs }) })
-    const lost = [...sight.silent].flatMap(([name, error]) => (silent?.has(name) ? [] : { name, error }))
+    const observed = await look({ reach, silent: silent ?? down, restartedMs, ...(isThorough && { onceMs: oneTryMs }) })
+    const lost = [...observed.silent].flatMap(([name, error]) => (silent?.has(name) ? [] : { name, error }))
     if (lost.length > 0) emit({ kind: 'nodes-down', nodes: lost })
-    silent = sight.silent
-    if (sight.nodes.length > 0) reachedMs = sight.nowMs
-    else if (sight.nowMs - reachedMs < awayMs)
+    silent = observed.silent
+    if (observed.nodes.length > 0) reachedMs = observed.nowMs
+    else if (observed.nowMs - reachedMs < awayMs)
       return { kind: 'wait', text: "any node to answer. Check this machine's network" }
 
-    const situation = `${sight.nodes.map((node) => `${node.name} ${isHealthy(node)}`)} ${sight.kube !== null}`
+    const situation = `${observed.nodes.map((node) => `${node.name} ${isHealthy(node)}`)} ${observed.kube !== null}`
     lastRound = { situation, isLastChance }
     const mayTry = (stepId: string, target: string) =>
       mayRepeat(
         tries.filter((one) => one.stepId === stepId && one.target === target),
-        { situation, isLastChance, beganMs: sight.nowMs },
+        { situation, isLastChance, beganMs: observed.nowMs },
       )
     const lastUndone = tries.at(-1)?.error ? undefined : tries.at(-1)?.stepId
-    const work = [...survey(goal, sight, now(), { mayTry, lastUndone })]
+    const work = [...survey(goal, observed, now(), { mayTry, lastUndone })]
     const questionOf = (one: Work) => openQuestion(one, agreed, inventory.accept)
     const notes = now().notes.slice(state.notes.length)
     const changes = notes.flatMap(({ stepId, message }) => (stepId === 'cordon-left-behind' ? message : []))
-    const decision = decide(work, questionOf) ?? ending(run, goal, { sight, work }, { tries, changes, toFlannel })
+    const decision = decide(work, questionOf) ?? ending(run, goal, { observed, work }, { tries, changes, toFlannel })
     return decision.kind === 'end' && decision.left !== null && !isLastChance
       ? await round(now, reach, down, true)
       : decision
@@ -101,6 +101,6 @@ export function roundsOf(run: RunOnWorld, goal: Goal, state: RunState, emit: Emi
 
 /** Takes no lock, and changes nothing. */
 export async function outlookOf(run: RunOnWorld, goal: Goal, state: RunState, onceMs = oneTryMs): Promise<Outlook> {
-  const sight = await lookoutOf(run, goal, state)({ onceMs })
-  return { sight, work: [...survey(goal, sight, state, { mayTry: () => true })] }
+  const observed = await lookoutOf(run, goal, state)({ onceMs })
+  return { observed, work: [...survey(goal, observed, state, { mayTry: () => true })] }
 }

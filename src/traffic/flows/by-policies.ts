@@ -7,7 +7,7 @@ import { blocksOf } from '../../cluster/policies/ends.ts'
 import type { Enforcer } from '../../cluster/policies/enforcers.ts'
 import { senderAddress } from '../../cluster/policies/node-addresses.ts'
 import { stranger } from '../../cluster/policies/outside-clients.ts'
-import { type End, type Flow, judgeOf, type Policy } from '../../cluster/policies/verdict.ts'
+import { type End, evaluatorOf, type Flow, type Policy } from '../../cluster/policies/verdict.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
@@ -53,12 +53,12 @@ export function connectionFinder({ policies }: Facts['kube'], podsOf: PodsOf) {
 
 /** Whether kube-router would refuse a flow too. */
 export function refusalFinder(kube: Facts['kube'], podsOf: PodsOf): (flow: Asked) => boolean {
-  const [judge, connectionsOf] = [judgeOf(kube), connectionFinder(kube, podsOf)]
+  const [judge, connectionsOf] = [evaluatorOf(kube), connectionFinder(kube, podsOf)]
   return (flow) => connectionsOf(flow).some((one) => judge.verdict(one).allowed === false)
 }
 
-export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: PodsOf, isCorrected: boolean) {
-  const judges = { today: judgeOf(facts.kube), later: judgeOf(facts.kube, cilium) }
+export function policyLossFinder(facts: Facts, cilium: Enforcer, podsOf: PodsOf, isCorrected: boolean) {
+  const judges = { today: evaluatorOf(facts.kube), later: evaluatorOf(facts.kube, cilium) }
   const reasonOf = reasonFinder(facts, cilium)
   const isEnforced = Object.values(facts.nodes).some(kubeRouterEnforces)
   const connectionsOf = connectionFinder(facts.kube, podsOf)
@@ -113,8 +113,8 @@ export function policyJudge(facts: Facts, cilium: Enforcer, podsOf: PodsOf, isCo
 }
 
 /** Beside kube-proxy, Cilium judges a pod that calls a NodePort or host port by the node, and not by the pod behind that port. */
-export function nodePortJudge({ kube }: Facts, cilium: Enforcer, podsOf: PodsOf) {
-  const [today, later, connectionsOf] = [judgeOf(kube), judgeOf(kube, cilium), connectionFinder(kube, podsOf)]
+export function nodePortLossFinder({ kube }: Facts, cilium: Enforcer, podsOf: PodsOf) {
+  const [today, later, connectionsOf] = [evaluatorOf(kube), evaluatorOf(kube, cilium), connectionFinder(kube, podsOf)]
   const nodes = kube.nodes.map(({ name, internalIp }): End => ({ kind: 'node', name, addresses: [internalIp] }))
 
   function portsCalled({ service }: RecordedFlow, { to, port }: Flow): number[] {

@@ -3,7 +3,7 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { standInFor } from '../judge/successors.ts'
-import { type ExitPath, exitFrom, mayKnock, reachOf } from '../probes/egress.ts'
+import { type EgressPath, egressFrom, mayKnock, reachOf } from '../probes/egress.ts'
 import { pickVaried } from '../probes/pick.ts'
 import { sourcesOf } from '../probes/representatives.ts'
 import { isExcludedStop } from '../probes/spared.ts'
@@ -18,7 +18,7 @@ const most = { private: 32, public: 8 }
 type Called = RecordedFlow & Partial<Pick<SeenFlow, 'node'>>
 
 /** @param recorded tells the labels of a CronJob that has no pod now */
-export function exitsOfFlows(facts: Facts, flows: readonly Called[], recorded: Flows | undefined): ExitPath[] {
+export function egressOfFlows(facts: Facts, flows: readonly Called[], recorded: Flows | undefined): EgressPath[] {
   const sources = sourcesOf(facts)
   const [own, planned] = [Map.groupBy(sources, flowNameOf), recorded && podsByWorkload(facts.kube, recorded)]
 
@@ -46,7 +46,7 @@ export function exitsOfFlows(facts: Facts, flows: readonly Called[], recorded: F
       count,
     ).flatMap((flow) => {
       const pod = clientOf(flow)
-      const path = pod && { ...exitFrom(pod, flow.host, flow.port), flow: flow.id }
+      const path = pod && { ...egressFrom(pod, flow.host, flow.port), flow: flow.id }
       return path && (flow.protocol === 'tcp' || mayKnock(facts, pod, path)) ? path : []
     }),
   )

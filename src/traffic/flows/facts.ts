@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import type { NodeFacts } from '../../model/facts/facts.ts'
-import type { Exit } from '../probes/facts.ts'
+import type { Egress } from '../probes/facts.ts'
 
 const endSchema = z.discriminatedUnion('kind', [
   /** `namespace/name`, as `flowNameOf` gives it. */
@@ -75,7 +75,7 @@ export interface Traffic {
   /** The nodes at whose own ports a pod was not accepted, as they are now. One that can't be read is missing. */
   servers?: NodeFacts[]
   /** The probes of the flows that a machine outside has not answered, with their controls. */
-  exits?: Exit[]
+  exits?: Egress[]
   /** Nodes that have left out flows which the baseline lacks. */
   crowded: string[]
   /** The ports that our probes have tried from each workload. `-`: from a node. */

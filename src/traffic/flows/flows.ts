@@ -43,7 +43,7 @@ function endFinder(tables: readonly Table[], ofNodes: ReadonlyMap<string, string
   }
 }
 
-function wayFinder({ services }: KubeFacts) {
+function viaFinder({ services }: KubeFacts) {
   const ways = new Map<string, Pick<RecordedFlow, 'via' | 'service'>>()
   for (const { namespace, name, clusterIp, clusterIp6, addresses = [], ports } of services) {
     const service = `${namespace}/${name}`
@@ -74,7 +74,7 @@ export function namedRows(
   kube: KubeFacts,
 ): { node: string; row: Row; flow: RecordedFlow | null }[] {
   const ofNodes = nodesByAddress(tables, kube)
-  const [endOf, wayOf] = [endFinder(tables, ofNodes), wayFinder(kube)]
+  const [endOf, viaOf] = [endFinder(tables, ofNodes), viaFinder(kube)]
   function flowOf(node: string, row: Row): RecordedFlow | null {
     const { client: from, server: to, front, protocol, port, reason: _, range: __, ...rest } = row
     const [client, server] = [endOf(from, rest.lastMs), endOf(to, rest.lastMs)]
@@ -85,7 +85,7 @@ export function namedRows(
       server,
       protocol: protocols[protocol] ?? String(protocol),
       port: port === 0 ? null : port,
-      ...wayOf(front),
+      ...viaOf(front),
       ...rest,
     }
   }

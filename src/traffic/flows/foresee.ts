@@ -13,7 +13,7 @@ import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { firstFew } from '../../model/steps/finding.ts'
-import { type Cause, nodePortJudge, policyJudge, recordAgain } from './by-policies.ts'
+import { type Cause, nodePortLossFinder, policyLossFinder, recordAgain } from './by-policies.ts'
 import type { FlowEnd, Flows, RecordedFlow } from './facts.ts'
 
 /** What Cilium runs with after one stage. */
@@ -120,8 +120,8 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
   const podsOf = (workload: string) => pods.get(workload) ?? []
   const sets = stages.map((set) => {
     const cilium = ciliumOn(facts, { version: set.version, move: settings.move, values: set.values })
-    const direct = policyJudge(facts, cilium, podsOf, settings.correctPolicies)
-    const throughNode = servesServices(set.values) ? null : nodePortJudge(facts, cilium, podsOf)
+    const direct = policyLossFinder(facts, cilium, podsOf, settings.correctPolicies)
+    const throughNode = servesServices(set.values) ? null : nodePortLossFinder(facts, cilium, podsOf)
     return { set, byPolicies: (flow: RecordedFlow) => direct(flow) ?? throughNode?.(flow) }
   })
   const suspectsOf = suspectFinder(facts.kube, pods)

@@ -3,7 +3,7 @@ import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
 import { ciliumDatapath } from '../../cluster/firewall/datapath.ts'
 import { type Firewall, firewallOf } from '../../cluster/firewall/firewall.ts'
 import { howToOpen } from '../../cluster/firewall/how-to-open.ts'
-import { type OwnNodeJudge, type OwnPort, ownNodeJudge, type Refusal } from '../../cluster/firewall/own-node.ts'
+import { type OwnNodeRules, type OwnPort, ownNodeRules, type Refusal } from '../../cluster/firewall/own-node.ts'
 import { toListener } from '../../cluster/firewall/passages.ts'
 import { dropperOf } from '../../cluster/firewall/rules.ts'
 import { sidesOf } from '../../cluster/firewall/sides.ts'
@@ -11,9 +11,9 @@ import { mostListeners } from '../../cluster/host/network.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { whyPodsOnly } from '../judge/egress-findings.ts'
-import { exitPath } from '../judge/paths.ts'
+import { egressPath } from '../judge/paths.ts'
 import { isReached } from '../probes/egress.ts'
-import type { Exit } from '../probes/facts.ts'
+import type { Egress } from '../probes/facts.ts'
 import type { SeenFlow, Traffic } from './facts.ts'
 import { flowName } from './names.ts'
 
@@ -44,7 +44,7 @@ const byName = (nodes: readonly NodeFacts[]): Map<string, Server> =>
   new Map(nodes.map((node) => [node.name, { node, firewall: firewallOf(node) }]))
 
 /** @param source the address of the client's node: it masquerades its pods, with flannel as with Cilium's iptables rules */
-function otherNodeJudge(facts: Facts, { node, firewall }: Server, source: string): OwnNodeJudge {
+function otherNodeRules(facts: Facts, { node, firewall }: Server, source: string): OwnNodeRules {
   function refusals({ address, protocol, port }: OwnPort): Refusal[] {
     const side = sidesOf(facts, node, [source]).find((one) => one.address === address)
     if (side === undefined) return []
@@ -58,7 +58,7 @@ function otherNodeJudge(facts: Facts, { node, firewall }: Server, source: string
   return { refusals, isOpenToday: (port) => refusals(port).length === 0 }
 }
 
-const ofControl = ({ address, control }: Exit): Blame =>
+const ofControl = ({ address, control }: Egress): Blame =>
   isReached(control)
     ? { on: 'control', reason: `${address} answers the nodes, and not the pod`, remedy: whyPodsOnly }
     : { on: 'unknown', reason: `${address} does not answer the nodes either`, remedy: 'check whether it is down' }
@@ -84,14 +84,14 @@ export function causeFinder(
     const isOwn = flow.node === node.name
     const source = isOwn ? range : flow.ipv6 ? client?.internalIp6 : client?.internalIp
     if (!source) return null
-    const judgeOf = (then: Server): OwnNodeJudge =>
+    const rulesOf = (then: Server): OwnNodeRules =>
       isOwn
-        ? ownNodeJudge(facts, then.node, then.firewall, { range: source, ranges })
-        : otherNodeJudge(facts, then, source)
-    const [judge, before] = [judgeOf({ node, firewall }), planned.get(node.name)]
+        ? ownNodeRules(facts, then.node, then.firewall, { range: source, ranges })
+        : otherNodeRules(facts, then, source)
+    const [judge, before] = [rulesOf({ node, firewall }), planned.get(node.name)]
     const [refusal] = judge.refusals(port)
     // `nodes` stands for all of them, and this one may never have let the client in.
-    if (refusal === undefined || (before && !judgeOf(before).isOpenToday(port))) return null
+    if (refusal === undefined || (before && !rulesOf(before).isOpenToday(port))) return null
     return {
       on: 'rule',
       reason: `${node.name} refuses the flow by the rule "${refusal.rule.text.slice(0, 200)}"`,
@@ -120,7 +120,7 @@ export function causeFinder(
     if (read === undefined) {
       if (reason === reset) return null
       const probe = exits.find((one) => one.flow === flowName(flow))
-      const result = probe && exitPath(probe).result
+      const result = probe && egressPath(probe).result
       if (result === 'answers' && protocol === 'tcp') return null
       if (probe && result === 'silent') return ofControl(probe)
       const what =

@@ -7,8 +7,8 @@ import type { Operation } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { together } from '../../model/steps/shared-reads.ts'
 import { readKube, type World } from '../../model/steps/world.ts'
-import { readExits } from '../probes/egress.ts'
-import { exitsOfFlows } from './egress.ts'
+import { readEgress } from '../probes/egress.ts'
+import { egressOfFlows } from './egress.ts'
 import type { SeenFlow, Traffic } from './facts.ts'
 import { gapsOf, seenFlows } from './flows.ts'
 import { flowName } from './names.ts'
@@ -115,7 +115,7 @@ async function tryUnanswered(cluster: Cluster, facts: Facts, flows: readonly See
   const { done } = await onEach([...new Set(unanswered.map(({ node }) => node))], readNode)
   const fresh = { ...facts, nodes: { ...facts.nodes, ...Object.fromEntries(done.map((node) => [node.name, node])) } }
   try {
-    return await readExits(cluster.nodes, fresh, exitsOfFlows(fresh, unanswered, facts.flows))
+    return await readEgress(cluster.nodes, fresh, egressOfFlows(fresh, unanswered, facts.flows))
   } catch (error) {
     if (error instanceof MigrateError) return []
     throw error

@@ -4,7 +4,7 @@ import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { nodeAt, podOf } from '../probes/pairs.ts'
 import { type AnyPath, destinationOf, hopsOf } from '../probes/path-ends.ts'
-import { type Tried, wayPath } from './paths.ts'
+import { northSouthPath, type Tried } from './paths.ts'
 import type { Edit } from './verdict.ts'
 
 type Service = Facts['kube']['services'][number]
@@ -54,11 +54,11 @@ const moveAt = (moves: readonly Move[], path: AnyPath): Move | undefined => {
 }
 
 /** Each client that reached a Service's former address must reach its new one. These paths are as if they had been recorded. */
-export function toNewAddresses(recorded: readonly Tried[], moves: readonly Move[]): Tried<'way'>[] {
+export function toNewAddresses(recorded: readonly Tried[], moves: readonly Move[]): Tried<'north-south'>[] {
   const paths = recorded.flatMap((path) => {
-    if (path.sort !== 'way' || path.result !== 'answers') return []
+    if (path.sort !== 'north-south' || path.result !== 'answers') return []
     const addresses = moveAt(moves, path)?.to.filter((one) => one.includes(':') === path.address?.includes(':')) ?? []
-    return addresses.map((address) => wayPath({ ...path, to: `load-balancer:${address}`, address }))
+    return addresses.map((address) => northSouthPath({ ...path, to: `load-balancer:${address}`, address }))
   })
   return [...new Map(paths.map((one) => [one.key, one])).values()]
 }
@@ -83,7 +83,7 @@ export function clientMovedAway({ from }: AnyPath, moves: readonly Move[], befor
 const editOf = ({ service, to }: Move): Edit => ({ reason: 'moved', why: `${service} has moved to ${to.join(', ')}` })
 
 /** A load balancer withdraws an address when its pods fail. That is no Service that its owner removed. */
-export function isWithdrawn(path: Tried<'way'>, moves: readonly Move[], now: Facts): boolean {
+export function isWithdrawn(path: Tried<'north-south'>, moves: readonly Move[], now: Facts): boolean {
   const { kind, service: name, address, port } = path
   const service = kind === 'load-balancer' ? balanced(now).get(name ?? '') : undefined
   if (service === undefined || moveAt(moves, path)) return false

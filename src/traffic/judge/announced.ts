@@ -8,7 +8,7 @@ import { servesBalancersBesideKubeProxy } from '../../cluster/cilium/release-tab
 import { isServiceLbGoing } from '../../cluster/k3s/service-flags.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { ciliumOf } from '../../cluster/policies/enforcers.ts'
-import { guardedDoors } from '../../cluster/policies/node-ports.ts'
+import { guardedPorts } from '../../cluster/policies/node-ports.ts'
 import { policyVerdict } from '../../cluster/policies/verdict.ts'
 import { hasPoliciesOff, policiesOff } from '../../cluster/values/policies-off.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
@@ -74,7 +74,7 @@ function localOf(path: Tried, now: Facts) {
 /** Cilium refuses what has no backend, and for such an address it counts only those of the pod's node. */
 const isLocalAddress: Covers = (path, now) => {
   const local = localOf(path, now)
-  if (!local?.isElsewhere || path.sort !== 'way' || path.outcome !== 'refused') return false
+  if (!local?.isElsewhere || path.sort !== 'north-south' || path.outcome !== 'refused') return false
   const { addresses = [], externalIps = [] } = local.service
   // A HelmChart object with a packed chart names no version.
   const version = now.kube.cilium.chart?.version
@@ -96,7 +96,7 @@ const leavesForNetwork: Covers = (path, now) => {
 
 /** Beside kube-proxy, Cilium judges a sender by the node's address that it calls, and not by the pod behind the port. */
 const isClosedByEgress: Covers = (path, now) => {
-  if (path.sort !== 'way' || path.outcome !== 'timeout' || !isAtNodePort(path)) return false
+  if (path.sort !== 'north-south' || path.outcome !== 'timeout' || !isAtNodePort(path)) return false
   if (now.kube.cilium.config === null || replacesKubeProxy(now)) return false
   const [pod, name] = [podOf(now, path.from), nodeAt(now, path.address)]
   if (pod === undefined || name === undefined || path.address === null) return false
@@ -107,19 +107,19 @@ const isClosedByEgress: Covers = (path, now) => {
 
 /** The pod's own node masquerades it, and in the trial no mark carries its identity past that. */
 const isMasqueradedInTrial: Covers = (path, now) =>
-  path.sort === 'way' &&
+  path.sort === 'north-south' &&
   path.outcome === 'timeout' &&
   path.from.includes('/') &&
   configOf(now)['enable-identity-mark'] === 'false' &&
   path.address === nodeAddress(path.fromNode ?? '', now) &&
-  guardedDoors(now).some((name) => name === (path.service ?? path.pod))
+  guardedPorts(now).some((name) => name === (path.service ?? path.pod))
 
 const isOfServiceLbs = (path: Tried, facts: Facts): boolean =>
   ['load-balancer', 'ingress'].includes(destinationOf(path).scheme) || podsOn(path, facts).some(isOfServiceLb)
 
 const edits: Record<Announcement, { closes: Covers } | { opens: Covers } | { closes: Covers; opens: Covers }> = {
   // A port that a firewall closed stays closed.
-  'policies-open': { opens: (path, now, before) => path.sort !== 'door' && arePoliciesOpen(before, now) },
+  'policies-open': { opens: (path, now, before) => path.sort !== 'firewalled' && arePoliciesOpen(before, now) },
   'flannel-pods-open': {
     opens: (path, now) => isMixed(now) && podsOn(path, now).some((pod) => !isOnCilium(pod, now)),
   },
@@ -155,7 +155,7 @@ const edits: Record<Announcement, { closes: Covers } | { opens: Covers } | { clo
   'egress-to-node-ports': { closes: isClosedByEgress },
   'other-source': {
     closes: isMasqueradedInTrial,
-    opens: (path) => path.from !== 'outside' && path.sort === 'way' && isAtNodePort(path),
+    opens: (path) => path.from !== 'outside' && path.sort === 'north-south' && isAtNodePort(path),
   },
 }
 

@@ -20,7 +20,7 @@ const isLeaving = (pod: KubePod): boolean =>
  */
 export function podsAwaited(judged: readonly Judged[], before: Facts, now: Facts): Finding[] {
   const { whyClosed } = intentionsOf(before, now)
-  const missing = judged.filter((one) => (one.sort === 'pair' || one.sort === 'way') && isMissing(one))
+  const missing = judged.filter((one) => (one.sort === 'pair' || one.sort === 'north-south') && isMissing(one))
   const paths = missing.filter((one) => whyClosed(one) === null)
   const endsOf = (one: Path) => [podOf(before, one.from), ...podsOf(before, one)]
   const ends = paths.flatMap(endsOf)

@@ -25,7 +25,7 @@ declare module '../../model/facts/facts.ts' {
 
 /** @param now with `ways` and `entrances`, and no other probe */
 export function sinceBaseline(baseline: Facts, now: Facts): NonNullable<Facts['baseline']> {
-  const meant = judge(baseline, now).filter(({ should, sort }) => should === 'answer' && sort === 'way')
+  const meant = judge(baseline, now).filter(({ should, sort }) => should === 'answer' && sort === 'north-south')
   return {
     answered: meant.filter(({ edit }) => edit === null).map(({ key }) => key),
     lost: pathLines(meant.filter(isBroken)).flatMap(({ line, paths }) =>

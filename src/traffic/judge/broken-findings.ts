@@ -8,15 +8,15 @@ import { hopsOf, podsOn } from '../probes/path-ends.ts'
 import { selecting } from '../probes/representatives.ts'
 import { type Group, groupsOf } from './causes.ts'
 import { datagramsArrive, whereToLook } from './datagram-findings.ts'
-import { waysOut, whyPodsOnly } from './egress-findings.ts'
+import { egressKept, whyPodsOnly } from './egress-findings.ts'
 import { flowsHold, repairOf } from './flow-findings.ts'
 import { type Judged, ofSort } from './judge.ts'
 import type { Explain } from './known-causes.ts'
 import { largePackets, newPods } from './node-findings.ts'
+import { subjects } from './north-south-findings.ts'
 import { pairsKept } from './pair-findings.ts'
 import { countOf, pathLines, pathsText } from './path-text.ts'
 import { allowedWork, dnsAnswers, hostPorts } from './policy-findings.ts'
-import { subjects } from './traffic-path-findings.ts'
 import { orAccept } from './wording.ts'
 
 export const tunnelOpen = about('tunnel-open', "the nodes receive each other's packets at the port of Cilium's tunnel")
@@ -37,7 +37,7 @@ function subjectOf(path: Judged, all: readonly Judged[], now: Facts): [Check, st
     ? 'look for policies whose ipBlock is meant for pods, nodes or the API (docs/policies.md#ipblock)'
     : seeDrops(now, "the destination's node")
   switch (path.sort) {
-    case 'way': {
+    case 'north-south': {
       const { check, look } = subjects[path.kind]
       if (hopsOf(path, now).at(-1)?.service?.localOnly && !path.isWithdrawn)
         return [check, 'the Service has externalTrafficPolicy: Local: docs/traffic.md']
@@ -45,8 +45,8 @@ function subjectOf(path: Judged, all: readonly Judged[], now: Facts): [Check, st
     }
     case 'datagram':
       return [datagramsArrive, whereToLook(ofSort(all, 'datagram'))]
-    case 'exit':
-      return [waysOut, whyPodsOnly]
+    case 'egress':
+      return [egressKept, whyPodsOnly]
     case 'host-port':
       return [hostPorts, "on the port's node, look at its rules: iptables -t nat -S CNI-HOSTPORT-DNAT"]
     case 'large':
@@ -71,9 +71,9 @@ const order: readonly Judged['sort'][] = [
   'flow',
   'new-pod',
   'large',
-  'way',
+  'north-south',
   'host-port',
-  'exit',
+  'egress',
   'dns',
   'pair',
   'policy',
@@ -133,7 +133,7 @@ function findingOf({ what, names, cause, paths: all }: Group, now: Facts): Findi
       return [nodeCarries.blocks(`The pods of several nodes are cut off. ${lost}`, agentLog)]
     default:
       if (name === 'new-pod') return [check.blocks(pathsText(paths), look)]
-      return says(name === 'exit' ? 'Pods no longer reach these machines, although the nodes do. ' : '')
+      return says(name === 'egress' ? 'Pods no longer reach these machines, although the nodes do. ' : '')
   }
 }
 

@@ -74,12 +74,12 @@ function endsFinder(now: Facts): (path: Judged) => Ends {
       )
       .toReversed()
     const { scheme, name } = destinationOf(path)
-    const entrance = scheme === 'load-balancer' ? nodeAt(now, name) : scheme.endsWith('-port') ? name : null
+    const exposed = scheme === 'load-balancer' ? nodeAt(now, name) : scheme.endsWith('-port') ? name : null
     const [last] = ends.at(-1) ?? []
     const service = hops.at(-1)?.service
     const behind = last?.kind === 'pod' ? flowNameOf(last.pod) : service && namespacedName(service)
     const server: Suspect | undefined =
-      path.sort === 'exit'
+      path.sort === 'egress'
         ? { what: 'machine', names: [path.address] }
         : behind
           ? { what: 'server', names: [behind] }
@@ -91,7 +91,7 @@ function endsFinder(now: Facts): (path: Judged) => Ends {
       server,
       from,
       to,
-      via: unique([entrance, ...earlier.flat()]),
+      via: unique([exposed, ...earlier.flat()]),
       ofPods,
     }
   }
@@ -100,8 +100,8 @@ function endsFinder(now: Facts): (path: Judged) => Ends {
 /** What must work for all paths of a kind, wherever they are. */
 function kindOf(path: Judged): string | null {
   if (path.sort === 'datagram') return path.arrivedBytes?.length ? 'large' : 'datagram'
-  if (path.sort === 'way') return path.isWithdrawn ? 'withdrawn' : path.kind
-  return ['large', 'exit', 'new-pod', 'host-port', 'pair'].includes(path.sort) ? path.sort : null
+  if (path.sort === 'north-south') return path.isWithdrawn ? 'withdrawn' : path.kind
+  return ['large', 'egress', 'new-pod', 'host-port', 'pair'].includes(path.sort) ? path.sort : null
 }
 
 const directionsOf = (nodes: readonly string[]): Suspect[] =>

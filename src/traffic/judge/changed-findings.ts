@@ -19,7 +19,7 @@ const listed = (paths: readonly Judged[]): string => firstFew([...new Set(paths.
 
 /** Those that answer although policies forbid them. A port that has opened to the outside is one of them only beside others. */
 export function openedByPolicies(judged: readonly Judged[], now: Facts): Judged[] {
-  const opened = judged.filter((one) => isBroken(one) && one.should === 'stay closed' && one.sort !== 'door')
+  const opened = judged.filter((one) => isBroken(one) && one.should === 'stay closed' && one.sort !== 'firewalled')
   if (opened.every(({ from }) => from === outside) && !hasPoliciesOff(now)) return []
   return opened.filter((one) => one.from !== outside || whyForbidden(one, now) !== null)
 }

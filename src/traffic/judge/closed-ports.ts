@@ -8,13 +8,13 @@ import { type ServedPort, servedPorts } from '../../cluster/firewall/served-port
 import { sidesOf } from '../../cluster/firewall/sides.ts'
 import { policiesOf } from '../../cluster/policies/verdict.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { isAnswering } from '../probes/closed-ports.ts'
+import { isAnswering } from '../probes/firewalled-ports.ts'
 import { nodeAt } from '../probes/pairs.ts'
 import type { Tried } from './paths.ts'
 import type { Edit } from './verdict.ts'
 
 /** Whether the rules of a node close a port to somebody. Each node's are read once. */
-function ruleJudge(facts: Facts): (served: ServedPort, node: NodeFacts) => boolean {
+function ruleFinder(facts: Facts): (served: ServedPort, node: NodeFacts) => boolean {
   const datapath = flannelDatapath(facts)
   const firewalls = new Map<NodeFacts, Firewall>()
   return (served, node) => {
@@ -35,13 +35,16 @@ const wasInReach = ({ doors = [], entrances = [], nodes }: Facts): boolean =>
   Object.values(nodes).some((node) => closesAnything(firewallOf(node)))
 
 /**
- * Judges an entrance that was silent in the record. It was not meant to be closed if it had no ready pod, or policies that the owner
+ * Judges an exposed port that was silent in the record. It was not meant to be closed if it had no ready pod, or policies that the owner
  * has changed since. One that failed from inside too, without a rule for it, was broken, and a run may repair it.
  * @returns null: it need not stay closed. `doubt`: why the record does not prove that it was closed
  */
-export function closureFinder(before: Facts, now: Facts): (path: Tried<'way'>) => { doubt: Edit | null } | null {
+export function closureFinder(
+  before: Facts,
+  now: Facts,
+): (path: Tried<'north-south'>) => { doubt: Edit | null } | null {
   let served: ServedPort[] | undefined
-  const hasRule = ruleJudge(before)
+  const hasRule = ruleFinder(before)
   return ({ address, port, hasRepeated }) => {
     served ??= servedPorts(before).filter(({ protocol }) => protocol === 'tcp')
     const node = nodeAt(before, address)

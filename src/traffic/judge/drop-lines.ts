@@ -11,7 +11,7 @@ import { nodeAddress, type Path, socketText } from '../probes/pairs.ts'
 import { protocolOf } from '../probes/path-ends.ts'
 import { isBroken, type Judged } from './judge.ts'
 
-type LostPath = Judged<'pair' | 'way' | 'datagram' | 'exit'> & Path
+type LostPath = Judged<'pair' | 'north-south' | 'datagram' | 'egress'> & Path
 
 /** The Services that a path leads to, each with its port. */
 const servicesOf = (path: LostPath, { kube }: Facts) =>
@@ -71,7 +71,7 @@ const dropsText = (drops: readonly Drop[]): string[] =>
 export function dropLines(judged: readonly Judged[], { drops, unwatched }: Drops, now: Facts): string[] {
   const lost = judged.filter(
     (one): one is LostPath =>
-      isBroken(one) && one.should === 'answer' && ['pair', 'way', 'datagram', 'exit'].includes(one.sort),
+      isBroken(one) && one.should === 'answer' && ['pair', 'north-south', 'datagram', 'egress'].includes(one.sort),
   )
   if (lost.length === 0) return []
   const own = new Set(lost.flatMap((path) => dropsOn(path, drops, inFamilyOf(now, path))))

@@ -7,7 +7,7 @@ import { hasEnded } from '../../cluster/pods/readiness.ts'
 import { kubeRouterEnforces } from '../../cluster/policies/checks.ts'
 import { sidesOf } from '../../cluster/policies/cilium-rules.ts'
 import { ciliumOf, kubeRouter } from '../../cluster/policies/enforcers.ts'
-import { judgeOf, policyVerdict } from '../../cluster/policies/verdict.ts'
+import { evaluatorOf, policyVerdict } from '../../cluster/policies/verdict.ts'
 import { isAccepted } from '../../model/facts/accepted.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf } from '../../model/facts/ipv6.ts'
@@ -27,7 +27,7 @@ const enforcerOf = (now: Facts) => (now.kube.cilium.config === null ? kubeRouter
 
 /** `NetworkPolicies forbid it: shop/closed`. null: they allow each leg of the path. */
 export function whyForbidden(path: AnyPath, now: Facts): string | null {
-  const judge = judgeOf(now.kube, enforcerOf(now))
+  const judge = evaluatorOf(now.kube, enforcerOf(now))
   const denied = legsOf(path, now).find(
     (flows) => flows.length > 0 && flows.every((flow) => judge.verdict(flow).allowed === false),
   )
@@ -57,7 +57,7 @@ function ofPair(pair: Tried<'pair'>, before: Facts, now: Facts): Edit | null {
   return serversIn(before).length > 0 && serversIn(now).length === 0 ? { reason: 'gone' } : null
 }
 
-function ofWay(path: Tried<'way'>, now: Facts): Edit | null {
+function ofNorthSouth(path: Tried<'north-south'>, now: Facts): Edit | null {
   // Policies may forbid what only we try. Clients and the API server need the rest.
   const isOnlyOurs = !['aggregated-api', 'webhook', 'ingress'].includes(path.kind) && path.from !== outside
   const why = isOnlyOurs ? whyForbidden(path, now) : null
@@ -73,12 +73,12 @@ function ofDatagram(path: Tried<'datagram'>, both: Facts): Edit | null {
   return isForbidden ? { reason: 'forbidden' } : null
 }
 
-function ofExit(path: Tried<'exit'>, before: Facts, now: Facts): Edit | null {
+function ofEgress(path: Tried<'egress'>, before: Facts, now: Facts): Edit | null {
   if (!isReached(path.control)) return { reason: 'server-down' }
   // A flow may be older than the record, and than a policy in it.
   const inCharge = enforcerInCharge(before)
   const wasEnforced = inCharge !== kubeRouter || Object.values(before.nodes).some(kubeRouterEnforces)
-  const { verdict } = judgeOf(before.kube, inCharge)
+  const { verdict } = evaluatorOf(before.kube, inCharge)
   const wasForbidden = legsOf(path, now).some((flows) => flows.some((flow) => verdict(flow).allowed === false))
   return wasEnforced && wasForbidden && whyForbidden(path, now) !== null ? { reason: 'forbidden' } : null
 }
@@ -97,17 +97,17 @@ export function editorOf(before: Facts, now: Facts): Editor {
     path.sort === 'pair' && !(isWitness(before, path) && isWitness(now, path)) ? { reason: 'no-witness' } : null
 
   const nameOf: Editor['nameOf'] = (path, should) =>
-    should === 'stay closed' && (path.sort === 'door' || path.sort === 'way') && path.from === outside
+    should === 'stay closed' && (path.sort === 'firewalled' || path.sort === 'north-south') && path.from === outside
       ? openingName(now, { address: path.address ?? '', port: path.port, protocol: 'tcp' })
       : intentions.nameOf(path)
 
   function ofOpened(path: Tried): Edit | null {
-    const isDoor = path.sort === 'door' || path.from === outside
-    if (isDoor && isAccepted(nameOf(path, 'stay closed'), now.accepted ?? [])) return { reason: 'owner' }
+    const isFirewalled = path.sort === 'firewalled' || path.from === outside
+    if (isFirewalled && isAccepted(nameOf(path, 'stay closed'), now.accepted ?? [])) return { reason: 'owner' }
     // Only a port that policies alone have closed opens with them.
-    const isOfPolicies = !isDoor || (path.sort === 'way' && whyForbidden(path, now) !== null)
+    const isOfPolicies = !isFirewalled || (path.sort === 'north-south' && whyForbidden(path, now) !== null)
     const foretold = isOfPolicies ? announced(path, before, now) : null
-    if (foretold || isDoor || path.sort === 'policy') return foretold
+    if (foretold || isFirewalled || path.sort === 'policy') return foretold
     if (intentions.mayBeOpened(path)) return { reason: 'policy-unknown' }
     const allowed = path.sort === 'pair' ? pairAllowed(now, path, enforcerOf(now)) : whyForbidden(path, now) === null
     return allowed === false ? null : { reason: allowed ? 'allowed' : 'policy-unknown' }
@@ -123,13 +123,13 @@ export function editorOf(before: Facts, now: Facts): Editor {
     switch (path.sort) {
       case 'pair':
         return ofPair(path, before, now)
-      case 'way':
+      case 'north-south':
         // An application that is new may have routes of its own.
-        return ofWay(path, now) ?? (intentions.hasNewClient(path) ? { reason: 'other-client' } : null)
+        return ofNorthSouth(path, now) ?? (intentions.hasNewClient(path) ? { reason: 'other-client' } : null)
       case 'datagram':
         return ofDatagram(path, now)
-      case 'exit':
-        return ofExit(path, before, now)
+      case 'egress':
+        return ofEgress(path, before, now)
       default:
         return null
     }

@@ -6,21 +6,21 @@ import { socketText } from '../probes/pairs.ts'
 import { isBroken, type Judged } from './judge.ts'
 import { ifAny } from './wording.ts'
 
-type Door = Judged<'door' | 'way'>
+type FirewalledPort = Judged<'firewalled' | 'north-south'>
 
 const check = about('doors-closed', 'ports that were closed are still closed')
 
-const listed = (doors: readonly Door[]): string =>
+const listed = (doors: readonly FirewalledPort[]): string =>
   firstFew(doors.map(({ what, address, port }) => `${what} at ${socketText(address ?? '', port)}`))
 
-const openNow = (doors: readonly Door[]): string =>
+const openNow = (doors: readonly FirewalledPort[]): string =>
   `these ports were closed to your machine before, and are open now: ${listed(doors)}`
 
-const closeAgain = (doors: readonly Door[]): string =>
+const closeAgain = (doors: readonly FirewalledPort[]): string =>
   `close these ports again (docs/firewalls.md#keep-it-closed). If you opened them, or your machine is in another network now, ${howToAccept(doors.map(({ name }) => name))}`
 
 /** Says nothing where no port was closed. */
-export function doorFindings(paths: readonly Door[]): Finding[] {
+export function firewallFindings(paths: readonly FirewalledPort[]): Finding[] {
   const doors = paths.filter(({ should }) => should === 'stay closed')
   const opened = (reason: string) => doors.filter(({ result, edit }) => result === 'answers' && edit?.reason === reason)
   const isAllShut = doors.every(({ result, verdict }) => result !== 'answers' || verdict === 'as-planned')

@@ -18,7 +18,9 @@ export function flowFindings(judged: readonly Judged[], all: JudgedFlows, waits:
   const { leftOut, crowded = [] } = all
   const flows = ofSort(judged, 'flow')
   // A flow whose probe has failed too is named there.
-  const named = new Set(ofSort(judged, 'exit').flatMap(({ flow, result }) => (result === 'silent' && flow ? flow : [])))
+  const named = new Set(
+    ofSort(judged, 'egress').flatMap(({ flow, result }) => (result === 'silent' && flow ? flow : [])),
+  )
   const open = (state: JudgedFlow['state']) =>
     flows.filter(({ seen, verdict }) => seen.state === state && verdict !== 'as-planned')
   const dropped = [

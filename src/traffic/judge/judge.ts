@@ -33,12 +33,16 @@ function hasOtherEnds(was: Tried, is: Tried, before: Facts, now: Facts): boolean
     return one !== undefined && other !== undefined && !isAlike(now.kube, one, other, direction)
   }
   // A recorded flow chooses its client by that rule itself.
-  return !(is.sort === 'exit' && is.flow) && (differs('from', 'Egress') || differs('to', 'Ingress'))
+  return !(is.sort === 'egress' && is.flow) && (differs('from', 'Egress') || differs('to', 'Ingress'))
 }
 
 /** A controller that drops a route without pods answers 404. */
 const hasLostRoute = (was: Tried, is: Tried): boolean =>
-  was.sort === 'way' && is.sort === 'way' && is.kind === 'ingress' && is.status === 404 && was.status !== 404
+  was.sort === 'north-south' &&
+  is.sort === 'north-south' &&
+  is.kind === 'ingress' &&
+  is.status === 404 &&
+  was.status !== 404
 
 function flowPaths(before: Facts, { judgedFlows }: Facts): Judged<'flow'>[] {
   // A switch that was taken back has left its drops in the nodes' tables.
@@ -64,7 +68,7 @@ export function judge(record: Facts, now: Facts): Judged[] {
   function seenOf({ path: was }: Listed): Tried & Pick<Judged, 'isWithdrawn'> {
     const is = tried.get(was.key)
     if (is && !hasOtherEnds(was, is, before, now)) return hasLostRoute(was, is) ? { ...is, result: 'silent' } : is
-    const isLost = was.sort === 'way' && was.result === 'answers' && isWithdrawn(was, moves, now)
+    const isLost = was.sort === 'north-south' && was.result === 'answers' && isWithdrawn(was, moves, now)
     return isLost ? { ...was, result: 'silent', isWithdrawn: true } : { ...was, result: 'untried' }
   }
 

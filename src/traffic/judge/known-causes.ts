@@ -20,14 +20,14 @@ export interface Cause {
 }
 export type Explain = (lost: Tried) => Cause | null
 
-type Way = Pick<TrafficPath, 'kind' | 'from' | 'fromNode' | 'address' | 'port'>
-type Finder<Of = Way> = (path: Of, now: Facts, before: Facts) => Cause | null
+type NorthSouth = Pick<TrafficPath, 'kind' | 'from' | 'fromNode' | 'address' | 'port'>
+type Finder<Of = NorthSouth> = (path: Of, now: Facts, before: Facts) => Cause | null
 
 /**
  * Whether a pod sends to a node whose address a load balancer has, at a port that is not the load balancer's. A pod
  * behind a host port does so when it answers that node.
  */
-function isAtTakenAddress({ kind, from, fromNode, address, port }: Way, now: Facts): boolean {
+function isAtTakenAddress({ kind, from, fromNode, address, port }: NorthSouth, now: Facts): boolean {
   const isAnswer = kind === 'host-port' && from.startsWith('node:')
   const node = isAnswer ? fromNode : podOf(now, from) && nodeAt(now, address)
   if (!node) return false
@@ -111,9 +111,9 @@ const policies: Finder<Tried> = (path, now) => {
   return says === null ? null : { says, fix }
 }
 
-function wayOf(path: Tried, now: Facts): Way | null {
+function northSouthOf(path: Tried, now: Facts): NorthSouth | null {
   if (path.sort === 'host-port') return { ...path, kind: 'host-port', address: nodeAddress(path.toNode ?? '', now) }
-  return path.sort === 'way' ? path : null
+  return path.sort === 'north-south' ? path : null
 }
 
 /** @param version Cilium's, in the inventory */
@@ -124,6 +124,6 @@ export function causesIn(version: string, before: Facts, now: Facts): Explain {
   const first = <Of>(finders: readonly Finder<Of>[], path: Of | null) =>
     path && finders.reduce<Cause | null>((found, finder) => found ?? finder(path, now, before), null)
   return (path) =>
-    first([knownFault, lostPortmap, staleRules, firewall], wayOf(path, now)) ??
+    first([knownFault, lostPortmap, staleRules, firewall], northSouthOf(path, now)) ??
     first([noReadyPod, dnsDenied, policies], ['large', 'tunnel', 'new-pod', 'flow'].includes(path.sort) ? null : path)
 }

@@ -3,7 +3,7 @@ import { podsBehind } from '../../access/kube/services.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isUnderRules } from '../../cluster/policies/cilium-rules.ts'
 import { kubeRouter } from '../../cluster/policies/enforcers.ts'
-import { judgeOf } from '../../cluster/policies/verdict.ts'
+import { evaluatorOf } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { isConclusive } from '../probes/attempts.ts'
 import { enforcerOf } from '../probes/candidates.ts'
@@ -36,11 +36,11 @@ function recordedPaths(before: Facts, now: Facts, families: readonly PathFamily[
 }
 
 /** What the nodes and their pods must try again. A client that is gone is replaced by a pod of its node that is alike. */
-export function waysToTry(before: Facts, now: Facts): TrafficPath[] {
+export function northSouthToTry(before: Facts, now: Facts): TrafficPath[] {
   const sources = sourcesOf(now)
   const [running, byNode] = [new Set(sources.map(namespacedName)), Map.groupBy(sources, ({ node }) => node)]
   return recordedPaths(before, now, ['ways']).flatMap((path) => {
-    if (path.sort !== 'way') return []
+    if (path.sort !== 'north-south') return []
     const gone = running.has(path.from) ? undefined : podOf(before, path.from)
     const standIn = gone && standInFor(now.kube, gone, byNode.get(path.fromNode) ?? [])
     return standIn ? { ...path, from: namespacedName(standIn) } : path
@@ -56,7 +56,7 @@ const workedOf = (before: Facts, now: Facts): Set<string> =>
  * selects a pod on the way, or no pod is behind the port, its silence is no riddle, and its opening proves no fault.
  */
 function unanswered(path: Tried, facts: Facts): Listed {
-  if (path.sort !== 'way') return { path, should: 'unknown' }
+  if (path.sort !== 'north-south') return { path, should: 'unknown' }
   const isDirect = path.kind === 'pod-to-node' || path.kind === 'node-to-pod'
   if (isDirect) return { path, should: whyForbidden(path, facts) === null ? 'unknown' : 'stay closed' }
   const { service, backends = [] } = hopsOf(path, facts).at(-1) ?? {}
@@ -71,12 +71,12 @@ function unanswered(path: Tried, facts: Facts): Listed {
  * policies refuse that node elsewhere, an attempt gets through only if the Service chooses the pod on that node.
  */
 function isLottery(path: Tried, facts: Facts): boolean {
-  if (path.sort !== 'way' || !['node-port', 'host-port', 'load-balancer'].includes(path.kind)) return false
+  if (path.sort !== 'north-south' || !['node-port', 'host-port', 'load-balancer'].includes(path.kind)) return false
   const isUnmasked = facts.kube.cilium.config?.['kube-proxy-replacement'] === 'true' && path.from.includes('/')
   const node = facts.kube.policies.length > 0 && !isUnmasked ? nodeAt(facts, path.address) : undefined
   const { service, backends = [] } = (node && hopsOf(path, facts).at(-1)) || {}
   if (node === undefined || service === undefined || service.localOnly) return false
-  const [{ verdict }, from] = [judgeOf(facts.kube, enforcerOf(facts)), nodeEnd(node, facts)]
+  const [{ verdict }, from] = [evaluatorOf(facts.kube, enforcerOf(facts)), nodeEnd(node, facts)]
   const refused = backends.filter(
     ({ end, port }) => verdict({ from, to: end, port, protocol: 'TCP' }).allowed === false,
   )
@@ -91,12 +91,12 @@ export function listOfRecord(before: Facts, now: Facts, families: readonly PathF
   return recordedPaths(before, now, compared).flatMap((path): Listed | [] => {
     if (path.result === 'untried') return []
     const mustAnswer = (): Listed => ({ path, should: isLottery(path, before) ? 'either' : 'answer' })
-    if (path.result === 'answers' || inBaseline.has(path.key)) return path.sort === 'door' ? [] : mustAnswer()
-    if (path.sort === 'door') return { path, should: 'stay closed' }
+    if (path.result === 'answers' || inBaseline.has(path.key)) return path.sort === 'firewalled' ? [] : mustAnswer()
+    if (path.sort === 'firewalled') return { path, should: 'stay closed' }
     if (path.sort === 'pair') return { path, should: isConclusive(path.outcome) ? 'stay closed' : 'unknown' }
     // The record shows nothing of a server that was down.
-    if (path.sort === 'exit' && !isReached(path.control)) return []
-    const closure = path.sort === 'way' && path.from === outside ? closureOf(path) : null
+    if (path.sort === 'egress' && !isReached(path.control)) return []
+    const closure = path.sort === 'north-south' && path.from === outside ? closureOf(path) : null
     // A port that was meant to be closed has not begun to work when it opens.
     if (closure) return { path, should: 'stay closed', ...closure }
     return worked.has(path.key) ? mustAnswer() : unanswered(path, before)
@@ -148,7 +148,7 @@ export function unrecordedFinder(before: Facts, now: Facts, tried: readonly Trie
       case 'host-port':
         // Without a record of host ports, their pods show which ones should answer.
         return before.ways ? null : answerIf(now.probed?.direct[path.direct.id])
-      case 'exit':
+      case 'egress':
         return answerIf(path.flow !== undefined || worked.has(path.key))
       case 'large':
       case 'tunnel':
@@ -156,7 +156,7 @@ export function unrecordedFinder(before: Facts, now: Facts, tried: readonly Trie
       case 'new-pod':
         // The other pods are its control. Their own paths tell if its server is lost for all.
         return path.flow === undefined && isLost(path.to) ? null : answerIf(true)
-      case 'way':
+      case 'north-south':
         if (!worked.has(path.key) || isLottery(path, now)) return unanswered(path, now)
         // The record lacks its application, so no edit knows that the owner has stopped that.
         return {
@@ -172,7 +172,7 @@ export function unrecordedFinder(before: Facts, now: Facts, tried: readonly Trie
         const isWithinNode = path.kind.endsWith('-to-pod') && path.receivers.every(({ node }) => node === path.fromNode)
         return answerIf(worked.has(path.key) || (isWithinNode && Boolean(path.arrivedBytes?.length)))
       }
-      case 'door':
+      case 'firewalled':
         return null
       default:
         return answerIf(false)

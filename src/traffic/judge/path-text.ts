@@ -28,17 +28,17 @@ const at = (what: string, address: string | null, port: number): string =>
 function partsOf(path: Judged): [string, string, string] {
   const client = sourceText(path)
   switch (path.sort) {
-    case 'way':
+    case 'north-south':
       return [
         at(path.what, path.address, path.port),
         path.isWithdrawn ? 'address withdrawn' : outcomeText(path),
         client,
       ]
-    case 'door':
+    case 'firewalled':
       return [at(path.what, path.address, path.port), path.outcome, client]
     case 'datagram':
       return [`UDP to ${at(path.what, path.address, path.port)}`, lostSizes(path), client]
-    case 'exit':
+    case 'egress':
       return [path.flow ? `${path.flow} at ${path.address}` : socketText(path.address, path.port), path.outcome, client]
     case 'pair':
       return [destinationText(path), path.outcome, client]

@@ -3,11 +3,11 @@
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { type AttemptClass, isConclusive } from '../probes/attempts.ts'
-import type { TriedDoor } from '../probes/closed-ports.ts'
 import { hasPassed, type LargePath } from '../probes/directions.ts'
-import { exitAnswers } from '../probes/egress.ts'
+import { egressAnswers } from '../probes/egress.ts'
 import { outside, pathsFromInside, pathsFromOutside } from '../probes/exposed-ports.ts'
-import type { Datagrams, Exit, NewPod, ProbedState, ReachabilityFacts, TrafficPath } from '../probes/facts.ts'
+import type { Datagrams, Egress, NewPod, ProbedState, ReachabilityFacts, TrafficPath } from '../probes/facts.ts'
+import type { TriedFirewalledPort } from '../probes/firewalled-ports.ts'
 import { type Path, pairText, socketText } from '../probes/pairs.ts'
 import { type AnyPath, hopsOf } from '../probes/path-ends.ts'
 import { keyOf } from '../probes/traffic-paths.ts'
@@ -28,11 +28,11 @@ export const changedIn = (families: readonly string[]): string[] =>
 /** What each sort of path has besides. */
 interface Sorts {
   pair: Omit<ReachabilityFacts[number], 'durationMs'>
-  way: TrafficPath & Pick<TriedDoor, 'hasRepeated'>
-  door: TriedDoor & { from: string }
+  'north-south': TrafficPath & Pick<TriedFirewalledPort, 'hasRepeated'>
+  firewalled: TriedFirewalledPort & { from: string }
   /** One of its sizes. */
   datagram: Datagrams & { bytes: number }
-  exit: Exit
+  egress: Egress
   policy: ProbedState['policies'][number]
   dns: ProbedState['dns'][number]
   'host-port': ProbedState['hostPorts'][number]
@@ -59,17 +59,17 @@ export const pairPath = (one: Sorts['pair']): Tried<'pair'> => ({
   result: resultOf(one.outcome),
 })
 
-export const wayPath = (one: Sorts['way']): Tried<'way'> => ({
+export const northSouthPath = (one: Sorts['north-south']): Tried<'north-south'> => ({
   ...one,
-  sort: 'way',
+  sort: 'north-south',
   key: keyOf(one),
   result: one.from === outside && one.outcome === 'other' ? 'untried' : resultOf(one.outcome),
 })
 
-const doorPath = (one: TriedDoor): Tried<'door'> => ({
+const firewalledPath = (one: TriedFirewalledPort): Tried<'firewalled'> => ({
   ...one,
   from: outside,
-  sort: 'door',
+  sort: 'firewalled',
   key: `door ${socketText(one.address, one.port)}`,
   result: one.outcome === 'open' ? 'answers' : one.outcome === 'other' ? 'untried' : 'silent',
 })
@@ -83,11 +83,11 @@ const datagramPaths = (one: Datagrams): Tried<'datagram'>[] =>
     result: one.arrivedBytes === null ? 'untried' : one.arrivedBytes.includes(bytes) ? 'answers' : 'silent',
   }))
 
-export const exitPath = (one: Exit): Tried<'exit'> => ({
+export const egressPath = (one: Egress): Tried<'egress'> => ({
   ...one,
-  sort: 'exit',
+  sort: 'egress',
   key: `exit ${one.flow ?? `pod on ${one.fromNode}`} ${socketText(one.address, one.port)}`,
-  result: exitAnswers(one) ? 'answers' : isConclusive(one.outcome) ? 'silent' : 'untried',
+  result: egressAnswers(one) ? 'answers' : isConclusive(one.outcome) ? 'silent' : 'untried',
 })
 
 type Repeated = Pick<ProbedState['policies'][number], 'id' | 'outcomes'>
@@ -133,11 +133,11 @@ function newPodPaths({ node, untried, failure, paths }: NewPod): Tried<'new-pod'
 
 const readers: Record<ProbeFamily | 'newPods', (facts: Facts) => Tried[]> = {
   reachability: ({ reachability }) => (reachability ?? []).map(pairPath),
-  ways: (facts) => pathsFromInside(facts).map(wayPath),
-  entrances: (facts) => pathsFromOutside(facts).map(wayPath),
-  doors: ({ doors = [] }) => doors.map(doorPath),
+  ways: (facts) => pathsFromInside(facts).map(northSouthPath),
+  entrances: (facts) => pathsFromOutside(facts).map(northSouthPath),
+  doors: ({ doors = [] }) => doors.map(firewalledPath),
   datagrams: ({ datagrams = [] }) => datagrams.flatMap(datagramPaths),
-  exits: ({ exits = [] }) => exits.map(exitPath),
+  exits: ({ exits = [] }) => exits.map(egressPath),
   probed: ({ probed }) => [
     ...(probed?.policies ?? []).map((one) => repeatedPath('policy', one)),
     ...(probed?.dns ?? []).map((one) => repeatedPath('dns', one)),

@@ -7,7 +7,7 @@ import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../../cluster/policies/enforcers.ts'
-import { type End, type Flow, judgeOf, type Verdict } from '../../cluster/policies/verdict.ts'
+import { type End, evaluatorOf, type Flow, type Verdict } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
 import { type Backend, backendsOf, commonVerdict, hostEnd, nodeEnd } from './pair-policies.ts'
@@ -110,7 +110,7 @@ function viewOf(both: Facts, known: Known, family: Pick<Pair, 'ipv6'>): View {
     sources: representativePods(sourcesOf(facts), facts, recordedAs('from')),
     servers: known.servers ?? representativePods(listenersOf(facts), facts, recordedAs('to')),
     answerAt: (pod, port) => answering?.get(destinationText({ to: namespacedName(pod), port, ...family })),
-    verdictOf: judgeOf(facts.kube, enforcer).verdict,
+    verdictOf: evaluatorOf(facts.kube, enforcer).verdict,
   }
 }
 

@@ -5,7 +5,7 @@ import { virtualApiAddresses } from '../../cluster/k3s/virtual-address.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { withPathFields } from '../../model/earlier-releases/paths.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import type { EntrancesFacts, TrafficPath } from './facts.ts'
+import type { ExposedPortsFacts, TrafficPath } from './facts.ts'
 import { nodeAddress, nodeAt } from './pairs.ts'
 import { pickVaried } from './pick.ts'
 import { untilSettled } from './repeats.ts'
@@ -15,7 +15,7 @@ import { isExcluded, isWary } from './spared.ts'
 const names = { 'load-balancer': 'external address', 'node-port': 'NodePort', 'host-port': 'host port' } as const
 type Kind = keyof typeof names
 
-export interface Entrance extends Omit<EntrancesFacts[number], 'outcome'> {
+export interface ExposedPort extends Omit<ExposedPortsFacts[number], 'outcome'> {
   kind: Kind
   /** As in a pair. */
   to: string
@@ -26,26 +26,26 @@ export interface Entrance extends Omit<EntrancesFacts[number], 'outcome'> {
 }
 
 /** With `Local`, a node without a pod of the Service serves its NodePort only to itself and its own pods. */
-export const isClosedToOthers = ({ kind, node, localPods = [] }: Entrance): boolean =>
+export const isClosedToOthers = ({ kind, node, localPods = [] }: ExposedPort): boolean =>
   kind === 'node-port' && localPods.length > 0 && !localPods.some((pod) => pod.node === node)
 
 /** At most this many are tried, all at once. */
-export const mostEntrances = 128
+export const mostExposedPorts = 128
 /** `from` of a path that the operator's machine tried. */
 export const outside = 'outside'
 
-function entranceAt(facts: Facts, kind: Kind, what: string, address: string, port: number): Entrance {
+function exposedPortAt(facts: Facts, kind: Kind, what: string, address: string, port: number): ExposedPort {
   const node = nodeAt(facts, address) ?? null
   return { kind, what, address, port, node, to: `${kind}:${kind === 'load-balancer' ? address : node}` }
 }
 
 /** Where clients outside the cluster connect over TCP: NodePorts on every node, host ports, external and load balancer addresses, and the API's virtual one. */
-export function entrancesOf(facts: Facts): Entrance[] {
+export function exposedPortsOf(facts: Facts): ExposedPort[] {
   const nodes = facts.kube.nodes.flatMap(({ name }) => nodeAddress(name, facts) ?? [])
-  const of = (kind: Kind, owner: Parameters<typeof namespacedName>[0], address: string, port: number): Entrance => {
+  const of = (kind: Kind, owner: Parameters<typeof namespacedName>[0], address: string, port: number): ExposedPort => {
     const name = namespacedName(owner)
-    const entrance = entranceAt(facts, kind, `${names[kind]} of ${name}`, address, port)
-    return kind === 'host-port' ? { ...entrance, pod: name } : { ...entrance, service: name }
+    const exposed = exposedPortAt(facts, kind, `${names[kind]} of ${name}`, address, port)
+    return kind === 'host-port' ? { ...exposed, pod: name } : { ...exposed, service: name }
   }
   const ofServices = facts.kube.services.flatMap((service) => {
     const local = service.localOnly && { localPods: podsBehind(facts.kube.pods, service).filter(({ ready }) => ready) }
@@ -64,15 +64,15 @@ export function entrancesOf(facts: Facts): Entrance[] {
     return address === null ? [] : pod.hostPorts.map((port) => of('host-port', pod, address, port))
   })
   const ofApi = virtualApiAddresses(facts).map(({ address }) =>
-    entranceAt(facts, 'load-balancer', 'virtual address of the API', address, 6443),
+    exposedPortAt(facts, 'load-balancer', 'virtual address of the API', address, 6443),
   )
   return [...ofServices, ...ofPods, ...ofApi].filter((one) => !isExcluded(facts, one))
 }
 
 /** All of them, or on a large cluster some of each kind, port and address. */
-export function chooseEntrances(facts: Facts): Entrance[] {
-  const all = entrancesOf(facts)
-  if (all.length <= mostEntrances) return all
+export function chooseExposedPorts(facts: Facts): ExposedPort[] {
+  const all = exposedPortsOf(facts)
+  if (all.length <= mostExposedPorts) return all
   const candidates = all.map((one) => ({
     one,
     id: `${one.to}:${one.port}`,
@@ -83,10 +83,10 @@ export function chooseEntrances(facts: Facts): Entrance[] {
       `${one.kind} ${one.localPods !== undefined} ${isClosedToOthers(one)}`,
     ],
   }))
-  return pickVaried(candidates, mostEntrances).map(({ one }) => one)
+  return pickVaried(candidates, mostExposedPorts).map(({ one }) => one)
 }
 
-type TriedAddress = Pick<EntrancesFacts[number], 'outcome' | 'hasRepeated'>
+type TriedAddress = Pick<ExposedPortsFacts[number], 'outcome' | 'hasRepeated'>
 
 export const isShut = ({ outcome }: TriedAddress): boolean => outcome !== 'open' && outcome !== 'other'
 
@@ -99,9 +99,9 @@ export async function tryAddress(tryTo: Connect, ...given: Parameters<Connect>):
   return isShut(tried) ? { ...tried, hasRepeated: true } : tried
 }
 
-export const readEntrances = (facts: Facts, tryTo: Connect): Promise<EntrancesFacts> =>
+export const readExposedPorts = (facts: Facts, tryTo: Connect): Promise<ExposedPortsFacts> =>
   Promise.all(
-    chooseEntrances(facts)
+    chooseExposedPorts(facts)
       .filter((one) => !isClosedToOthers(one))
       .map(async ({ to, node: _, localPods: __, ...stored }) => ({
         ...stored,
@@ -113,7 +113,7 @@ export const readEntrances = (facts: Facts, tryTo: Connect): Promise<EntrancesFa
 export const pathsFromOutside = (facts: Facts): (TrafficPath & Pick<TriedAddress, 'hasRepeated'>)[] =>
   (facts.entrances ?? []).map(withPathFields).map(({ outcome, ...stored }) => ({
     ...stored,
-    to: entranceAt(facts, stored.kind, stored.what, stored.address, stored.port).to,
+    to: exposedPortAt(facts, stored.kind, stored.what, stored.address, stored.port).to,
     from: outside,
     fromNode: null,
     outcome: outcome === 'open' ? 'ok' : outcome,

@@ -70,14 +70,14 @@ export const triedAddressSchema = z.object({
 })
 
 /** Addresses at which clients outside the cluster reach Services and host ports. */
-export const entrancesSchema = z.array(
+export const exposedPortsSchema = z.array(
   triedAddressSchema.extend({
     /** Absent in facts of an earlier release. */
     kind: z.enum(['load-balancer', 'node-port', 'host-port']).exactOptional(),
     ...behind,
   }),
 )
-export type EntrancesFacts = z.infer<typeof entrancesSchema>
+export type ExposedPortsFacts = z.infer<typeof exposedPortsSchema>
 
 export const pathKinds = [
   'pod-to-node',
@@ -133,7 +133,7 @@ export const datagramsSchema = pathSchema.extend({
 export type Datagrams = z.infer<typeof datagramsSchema>
 
 /** From a pod to a machine outside the cluster. */
-export const exitSchema = pathSchema.extend({
+export const egressSchema = pathSchema.extend({
   fromNode: z.string(),
   address: z.string(),
   /** The name of the recorded flow that it stands for. Absent: the machine is the node's gateway or DNS server. */
@@ -142,7 +142,7 @@ export const exitSchema = pathSchema.extend({
   /** The best answer that a node itself got. Absent: the pod's connection was accepted. */
   control: z.enum(attemptClasses).exactOptional(),
 })
-export type Exit = z.infer<typeof exitSchema>
+export type Egress = z.infer<typeof egressSchema>
 
 /** A pair of which the cluster's objects say whether it must connect. */
 const triedSchema = pairSchema.extend({
@@ -204,13 +204,13 @@ declare module '../../model/facts/facts.ts' {
     reachability: ReachabilityFacts | null
     /** Absent until they are read. */
     paths?: PathsFacts
-    entrances?: EntrancesFacts
+    entrances?: ExposedPortsFacts
     /** The traffic paths, under the key that stored facts have. Present only if they were asked for when these facts were read. */
     ways?: TrafficPath[]
     /** The same. */
     datagrams?: Datagrams[]
     /** The same. */
-    exits?: Exit[]
+    exits?: Egress[]
     /** The pods that were deleted before the probes of this reading had ended, as `namespace/pod`. Absent: none. */
     ended?: string[]
     /** As `ways`. null: the cluster is not migrated. */

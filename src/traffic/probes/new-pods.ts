@@ -8,7 +8,7 @@ import { probePaceOf } from '../../cluster/host/pace.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isUnderRules } from '../../cluster/policies/cilium-rules.ts'
 import { ciliumOf } from '../../cluster/policies/enforcers.ts'
-import { judgeOf } from '../../cluster/policies/verdict.ts'
+import { evaluatorOf } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { NewPod } from './facts.ts'
 import { nextNode } from './node-paths.ts'
@@ -25,7 +25,7 @@ const attemptMs = 1_000
 function pairsFrom(model: KubePod, node: string, facts: Facts, listeners: ReadonlyMap<string, KubePod>): Pair[] {
   const from = `node:${node}`
   const other = listeners.get(nextNode(Object.keys(facts.nodes), node))
-  const { verdict } = judgeOf(facts.kube, ciliumOf(facts))
+  const { verdict } = evaluatorOf(facts.kube, ciliumOf(facts))
   const isAllowed = (one: Pair): boolean => {
     const flows = (hopsOf(one, facts)[0]?.backends ?? []).map(({ end, port }) => ({
       from: { kind: 'pod', pod: { ...model, hostNetwork: false } } as const,

@@ -5,7 +5,7 @@ import { isFlannelTunnel } from '../../cluster/flannel/names.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { decidersOf } from '../../cluster/policies/compare.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../../cluster/policies/enforcers.ts'
-import { type End, type Flow, judgeOf, policyVerdict, type Verdict } from '../../cluster/policies/verdict.ts'
+import { type End, evaluatorOf, type Flow, policyVerdict, type Verdict } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf } from '../../model/facts/ipv6.ts'
 import { type Judged, nodeAddress, type Pair, type Path, podOf, withoutQuestion } from './pairs.ts'
@@ -41,7 +41,7 @@ export function isWitness(facts: Facts, pair: Path): boolean {
   const flows = flowsOf(facts, pair)
   if (flows.some(({ from, to }) => from.kind === 'pod' && to.kind === 'pod' && from.pod === to.pod)) return false
   return [kubeRouter, ciliumOf(facts)].every((enforcer) => {
-    const { verdict } = judgeOf(facts.kube, enforcer)
+    const { verdict } = evaluatorOf(facts.kube, enforcer)
     return new Set(flows.map((flow) => verdict(flow).allowed)).size < 2
   })
 }
@@ -58,7 +58,7 @@ function flowsToApi(facts: Facts, { from, to }: Path): Flow[] {
 
 /** Policies that allow a pair under kube-router, and not under Cilium. Empty: both decide alike. */
 export function policiesThatDiffer(facts: Facts, pair: Path, later: Enforcer): string[] {
-  const judges = { today: judgeOf(facts.kube, kubeRouter), later: judgeOf(facts.kube, later) }
+  const judges = { today: evaluatorOf(facts.kube, kubeRouter), later: evaluatorOf(facts.kube, later) }
   const policies = [...flowsOf(facts, pair), ...flowsToApi(facts, pair)].flatMap((flow) => {
     const differ = judges.today.verdict(flow).allowed !== false && judges.later.verdict(flow).allowed === false
     return differ ? [...decidersOf(judges, flow)] : []

@@ -1,4 +1,4 @@
-/** The paths into and out of the cluster, tried from its nodes and pods. From the operator's machine: entrances.ts */
+/** The north-south paths, into and out of the cluster, tried from its nodes and pods. From the operator's machine: exposed-ports.ts */
 
 import type { KubeApi } from '../../access/kube/api.ts'
 import type { KubePod } from '../../access/kube/facts.ts'
@@ -7,7 +7,7 @@ import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { askExtension, readExtensions } from './api-extensions.ts'
-import { chooseEntrances, type Entrance, entrancesOf, isClosedToOthers } from './exposed-ports.ts'
+import { chooseExposedPorts, type ExposedPort, exposedPortsOf, isClosedToOthers } from './exposed-ports.ts'
 import type { TrafficPath } from './facts.ts'
 import { tryIngresses } from './ingresses.ts'
 import { nextNode, peersOf } from './node-paths.ts'
@@ -33,11 +33,11 @@ export function keyOf({ kind, from, fromNode, to, port, what }: Omit<TrafficPath
   return [kind, source, to, port, from === 'api-server' ? what : ''].join(' ')
 }
 
-/** An entrance's own node and the next one, because the rules differ. With `Local`, also one node with a pod of it and one without. */
-function nodesThatTry(entrance: Entrance, names: readonly string[]): string[] {
-  const { node, localPods = [] } = entrance
+/** An exposed port's own node and the next one, because the rules differ. With `Local`, also one node with a pod of it and one without. */
+function nodesThatTry(exposed: ExposedPort, names: readonly string[]): string[] {
+  const { node, localPods = [] } = exposed
   const isOfNode = node !== null && names.includes(node)
-  if (isOfNode && isClosedToOthers(entrance)) return [node]
+  if (isOfNode && isClosedToOthers(exposed)) return [node]
   const hasPod = (name: string) => localPods.some((pod) => pod.node === name)
   const ofLocal = localPods.length === 0 ? [] : [names.find(hasPod), names.find((name) => !hasPod(name))]
   const near = isOfNode ? [node, nextNode(names, node)] : names.slice(0, 2)
@@ -57,20 +57,14 @@ function stillThere(facts: Facts, recorded: readonly TrafficPath[]): PathPair[] 
   const listening = new Set(
     listenersOf(facts).flatMap((pod) => pod.ports.map((port) => `${namespacedName(pod)} ${port}`)),
   )
-  const entrances = new Map(entrancesOf(facts).map((one) => [`${one.to} ${one.port}`, one]))
+  const entrances = new Map(exposedPortsOf(facts).map((one) => [`${one.to} ${one.port}`, one]))
   return recorded.flatMap(({ kind, from, fromNode, to, what, port }) => {
-    const entrance = entrances.get(`${to} ${port}`)
-    const isOffered = entrance && (entrance.node === fromNode || !isClosedToOthers(entrance))
+    const exposed = entrances.get(`${to} ${port}`)
+    const isOffered = exposed && (exposed.node === fromNode || !isClosedToOthers(exposed))
     const isThere = isOffered || listening.has(`${to} ${port}`) || kind === 'pod-to-node'
     if (!isThere || fromNode === null || facts.nodes[fromNode] === undefined) return []
     const pod = own.get(from)?.node === fromNode ? own.get(from) : undefined
-    return pathsFrom(fromNode, from.startsWith('node:') ? 'host' : pod)(
-      kind,
-      entrance?.what ?? what,
-      to,
-      port,
-      entrance,
-    )
+    return pathsFrom(fromNode, from.startsWith('node:') ? 'host' : pod)(kind, exposed?.what ?? what, to, port, exposed)
   })
 }
 
@@ -98,14 +92,14 @@ export function chooseTrafficPaths(facts: Facts, recorded: readonly TrafficPath[
       }),
     ]
   })
-  const entering = chooseEntrances(facts).flatMap((entrance) => {
-    const { kind, what, to, port, localPods = [] } = entrance
+  const entering = chooseExposedPorts(facts).flatMap((exposed) => {
+    const { kind, what, to, port, localPods = [] } = exposed
     // A pod that reaches itself takes another path than its neighbours.
     const others = localPods.length === 0 ? [] : sourcesOf(facts).filter((pod) => !localPods.includes(pod))
     const clients = podOfEachNode(facts, others, 'Egress')
-    return nodesThatTry(entrance, names).flatMap((name) => [
-      ...pathsFrom(name, 'host')(kind, what, to, port, entrance),
-      ...pathsFrom(name, clients.get(name) ?? sources.get(name))(kind, what, to, port, entrance),
+    return nodesThatTry(exposed, names).flatMap((name) => [
+      ...pathsFrom(name, 'host')(kind, what, to, port, exposed),
+      ...pathsFrom(name, clients.get(name) ?? sources.get(name))(kind, what, to, port, exposed),
     ])
   })
   const all = [...between, ...entering, ...stillThere(facts, recorded)]

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { z } from 'zod'
 import { effectiveFlags, type FlagSources } from '../../../src/cluster/k3s/effective-flags.ts'
-import { judged, useOf } from '../../../src/cluster/k3s/known-flags.ts'
+import { supported, useOf } from '../../../src/cluster/k3s/known-flags.ts'
 
 const unit = '/etc/systemd/system/k3s.service'
 const config = '/etc/rancher/k3s/config.yaml'
@@ -133,7 +133,7 @@ test('300 configurations are read as K3s reads them, or refused with the place',
       expect(read, line).toThrow(/^(config\.yaml|\/etc\/systemd).*: [a-z-]+ must be true or false/)
     if (known === undefined) continue
     const { flags: found, others } = read()
-    for (const [name, flag] of Object.entries(judged)) {
+    for (const [name, flag] of Object.entries(supported)) {
       const value = found[name]?.from === 'default' ? undefined : found[name]?.value
       // For K3s, these are the same as no value.
       const isNone = known[name] === '' && (flag.default === null || name === 'data-dir')

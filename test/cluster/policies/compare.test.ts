@@ -11,7 +11,7 @@ import { corrected } from '../../../src/cluster/policies/corrections.ts'
 import { cilium, ciliumOn, ciliumWith, kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
 import { senderAddress } from '../../../src/cluster/policies/node-addresses.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
-import { type End, type Flow, judgeOf } from '../../../src/cluster/policies/verdict.ts'
+import { type End, evaluatorOf, type Flow } from '../../../src/cluster/policies/verdict.ts'
 import { withPodCidr } from '../../../src/inventory/move.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
 import { runningOn } from '../../support/on-network.ts'
@@ -340,8 +340,8 @@ describe('corrections', () => {
       fc.property(fc.array(spec, { minLength: 1, maxLength: 2 }), (specs) => {
         const facts = shop(...specs)
         const { facts: after, comparison } = corrected(facts, asDefault)
-        const [today, todayCorrected] = [judgeOf(facts.kube, kubeRouter), judgeOf(after.kube, kubeRouter)]
-        const [plain, later] = [judgeOf(facts.kube, cilium), judgeOf(after.kube, ciliumOn(after, asDefault))]
+        const [today, todayCorrected] = [evaluatorOf(facts.kube, kubeRouter), evaluatorOf(after.kube, kubeRouter)]
+        const [plain, later] = [evaluatorOf(facts.kube, cilium), evaluatorOf(after.kube, ciliumOn(after, asDefault))]
         const wrong = allFlows(facts).filter((flow) => {
           const [was, is] = [today.verdict(flow).allowed, later.verdict(flow).allowed]
           const isOpened = is && !was && !plain.verdict(flow).allowed

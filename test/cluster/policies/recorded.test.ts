@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { z } from 'zod'
 import { cilium, type Enforcer, kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
-import { type End, judgeOf } from '../../../src/cluster/policies/verdict.ts'
+import { type End, evaluatorOf } from '../../../src/cluster/policies/verdict.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
 
 /*
@@ -28,7 +28,7 @@ describe.each<[string, Enforcer]>([
 ])('%s', (name, enforcer) => {
   const file = new URL(`../../fixtures/policies/${name}.json`, import.meta.url)
   const { nodes, targets, tried, ...kube } = recording.parse(JSON.parse(readFileSync(file, 'utf8')))
-  const judge = judgeOf(kube as unknown as Facts['kube'], enforcer)
+  const judge = evaluatorOf(kube as unknown as Facts['kube'], enforcer)
 
   const endOf = (place: string): End => {
     const [namespace, name = ''] = place.split('/')

@@ -6,7 +6,7 @@ import { foldState } from '../../../src/engine/state.ts'
 import type { NodeFacts } from '../../../src/model/facts/facts.ts'
 import { decide, survey } from '../../../src/rollback/rounds/decide.ts'
 import { goalOf } from '../../../src/rollback/rounds/goal.ts'
-import type { Sight } from '../../../src/rollback/rounds/observed.ts'
+import type { Observed } from '../../../src/rollback/rounds/observed.ts'
 import { openQuestion } from '../../../src/rollback/rounds/questions.ts'
 import { someFacts, someNode } from '../../support/some-facts.ts'
 
@@ -100,7 +100,7 @@ function next({
     }
   const state = foldState(records.map((record, seq) => ({ ...record, seq }) as JournalEntry))
   const { kube } = someFacts()
-  const sight: Sight = {
+  const observed: Observed = {
     nowMs: 0,
     pace: 1,
     nodes: names.filter((name) => !silent.includes(name)).map((name) => nodeIn(name, conditionOf(name))),
@@ -112,7 +112,7 @@ function next({
     allStartPods: true,
     noRestart: new Map(),
   }
-  const work = [...survey(goalOf(plan, to), sight, state, { mayTry: (stepId) => !failed.includes(stepId) })]
+  const work = [...survey(goalOf(plan, to), observed, state, { mayTry: (stepId) => !failed.includes(stepId) })]
   const decision = decide(work, (one) => (isAgreed ? undefined : openQuestion(one, [], [])))
   if (decision === null) return 'nothing'
   if (decision.kind !== 'act') return `${decision.kind}: ${Object(decision).text}`

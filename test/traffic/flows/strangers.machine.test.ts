@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from 'vitest'
 import { valueSets } from '../../../src/moves/stages/value-sets.ts'
-import { judgeFlows } from '../../../src/traffic/flows/judge.ts'
+import { judgeFlows } from '../../../src/traffic/flows/states.ts'
 import { readTraffic, startWatcher } from '../../../src/traffic/flows/watcher.ts'
 import { isDropped } from '../../../src/traffic/judge/flows.ts'
 import { wanting } from '../../support/hosts.ts'

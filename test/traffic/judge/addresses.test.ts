@@ -3,7 +3,7 @@ import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { meantSilences } from '../../../src/report/outages.ts'
 import { judge } from '../../../src/traffic/judge/judge.ts'
-import { readEntrances } from '../../../src/traffic/probes/exposed-ports.ts'
+import { readExposedPorts } from '../../../src/traffic/probes/exposed-ports.ts'
 import { addPod, defaultK3s, withPaths } from '../probes/some-paths.ts'
 import { waysKept } from './kept.ts'
 
@@ -25,7 +25,7 @@ function withServiceLb() {
 }
 
 async function tried(facts, blocked?: string, record?) {
-  const entrances = await readEntrances(facts, async (address) => (address === blocked ? 'timeout' : 'open'))
+  const entrances = await readExposedPorts(facts, async (address) => (address === blocked ? 'timeout' : 'open'))
   const fails = ({ from, address }) => from === 'shop/caged' || address === blocked
   return { ...withPaths(facts, fails, record), entrances }
 }

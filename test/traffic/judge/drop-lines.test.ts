@@ -4,7 +4,7 @@ import type { Facts } from '../../../src/model/facts/facts.ts'
 import { dropLines } from '../../../src/traffic/judge/drop-lines.ts'
 import { chooseDatagrams } from '../../../src/traffic/probes/choose-datagrams.ts'
 import { parseDrops } from '../../../src/traffic/probes/drops.ts'
-import { readEntrances } from '../../../src/traffic/probes/exposed-ports.ts'
+import { readExposedPorts } from '../../../src/traffic/probes/exposed-ports.ts'
 import { chooseTrafficPaths } from '../../../src/traffic/probes/traffic-paths.ts'
 import { defaultK3s, twoNodesWithUdp, withPaths } from '../probes/some-paths.ts'
 import { datagramsKept, lostIn } from './kept.ts'
@@ -29,7 +29,7 @@ test('a Service with Local is tried from nodes with and without its pod, and nev
   ])
   expect(sourcesOf('node-port:a1')).toEqual(['node:a1', 'shop/web-a1'])
   expect(sourcesOf('load-balancer:192.168.77.240')).toEqual(['node:s1', 'shop/web-s1', 'node:s2', 'shop/web-s2'])
-  const outside = await readEntrances(withLocal(), async () => 'open')
+  const outside = await readExposedPorts(withLocal(), async () => 'open')
   expect(outside.filter(({ port }) => port === 30080).map(({ address }) => address)).toEqual(['192.168.77.12'])
 })
 
@@ -62,7 +62,7 @@ test("only the drops of a lost path's own packets are named for it", () => {
 test('a refusal without a drop may be that of Cilium, which reports none for a Service without a pod', () => {
   const address = '192.168.77.240'
   const path = {
-    sort: 'way',
+    sort: 'north-south',
     should: 'answer',
     verdict: 'broken',
     from: 'shop/web-s1',

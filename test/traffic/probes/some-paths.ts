@@ -1,6 +1,6 @@
 import type { KubePod } from '../../../src/access/kube/facts.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
-import { waysToTry } from '../../../src/traffic/judge/list.ts'
+import { northSouthToTry } from '../../../src/traffic/judge/list.ts'
 import type { TrafficPath } from '../../../src/traffic/probes/facts.ts'
 import { nodeAddress } from '../../../src/traffic/probes/pairs.ts'
 import { chooseTrafficPaths } from '../../../src/traffic/probes/traffic-paths.ts'
@@ -57,7 +57,7 @@ export function defaultK3s(): Facts {
 
 /** The facts after each of their paths was tried. */
 export function withPaths(facts: Facts, fails: (path: TrafficPath) => boolean = () => false, before?: Facts): Facts {
-  const ways = chooseTrafficPaths(facts, before && waysToTry(before, facts)).map(
+  const ways = chooseTrafficPaths(facts, before && northSouthToTry(before, facts)).map(
     ({ pathKind: kind, from, fromNode, to, what, port, service }): TrafficPath => {
       const name = to.split(':')[1] ?? ''
       const address = kind === 'load-balancer' ? name : (nodeAddress(name, facts) ?? '10.42.9.2')

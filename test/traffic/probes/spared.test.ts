@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { choosePairs } from '../../../src/traffic/probes/choose-pairs.ts'
-import { entrancesOf, readEntrances } from '../../../src/traffic/probes/exposed-ports.ts'
+import { exposedPortsOf, readExposedPorts } from '../../../src/traffic/probes/exposed-ports.ts'
 import { locate, pair } from '../../../src/traffic/probes/pairs.ts'
 import { looksLikeHttp } from '../../../src/traffic/probes/spared.ts'
 import { entrancesKept } from '../judge/kept.ts'
@@ -44,7 +44,7 @@ const targets = (facts) => locate([...toForge, toWeb, fromForge], facts).get('n1
 
 test('every way to an SSH server is wary, and no other', async () => {
   expect(targets(cluster()).map(({ kind }) => kind)).toEqual([...toForge.map(() => 'wary'), 'tcp', 'tcp'])
-  const entrances = await readEntrances(cluster(), async (_address, _port, isWary) => (isWary ? 'other' : 'open'))
+  const entrances = await readExposedPorts(cluster(), async (_address, _port, isWary) => (isWary ? 'other' : 'open'))
   expect(entrances.map(({ outcome }) => outcome)).toEqual(['other', 'other', 'other'])
 })
 
@@ -59,7 +59,7 @@ test('a server is taken for a web server by the name of its port, on every way t
 test("a pod's port that is excluded is probed by no way", () => {
   const facts = cluster({ ports: [7000] })
   expect(targets(facts).map(({ id }) => id)).toEqual([toWeb.id, fromForge.id])
-  expect(entrancesOf(facts)).toEqual([])
+  expect(exposedPortsOf(facts)).toEqual([])
 })
 
 test('a namespace that is excluded is neither client nor server, and takes no place among the pairs', () => {
@@ -71,7 +71,7 @@ test('a namespace that is excluded is neither client nor server, and takes no pl
 test('what is excluded is not called fine', async () => {
   const facts = cluster({ namespaces: ['git'], ports: [3306] })
   facts.kube.cilium = { ...facts.kube.cilium, chart: null, config: null }
-  const tried = { ...facts, entrances: await readEntrances(facts, async () => 'open') }
+  const tried = { ...facts, entrances: await readExposedPorts(facts, async () => 'open') }
   expect(entrancesKept(tried, tried)).toMatchObject([
     { level: 'unknown', detail: 'probes.exclude of the inventory leaves out the namespace git, port 3306' },
   ])

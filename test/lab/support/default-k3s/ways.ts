@@ -9,7 +9,7 @@ export const kubectl = (lab: Lab, words: string): Promise<string> => onNode(lab,
 const tryKubectl = (lab: Lab, ...words: string[]) => lab.exec(serverOf(lab), ['k3s', 'kubectl', '-n', 'web', ...words])
 
 /** ServiceLB gives a LoadBalancer the address of every node. */
-const doorsOf = (nodes: readonly PlannedNode[]) =>
+const firewalledPortsOf = (nodes: readonly PlannedNode[]) =>
   nodes.flatMap(({ name, address }) => [
     { name: `LoadBalancer on ${name}`, url: `http://${address}:${ports.loadBalancer}/`, says: 'shop' },
     { name: `host port on ${name}`, url: `http://${address}:${ports.host}/`, says: 'hello' },
@@ -18,7 +18,7 @@ const doorsOf = (nodes: readonly PlannedNode[]) =>
 
 /** The longest time for which each door did not answer a client outside, while `work` went on. */
 export async function gapsDuring(lab: Lab, work: () => Promise<unknown>): Promise<Record<string, number>> {
-  const doors = doorsOf(lab.nodes)
+  const doors = firewalledPortsOf(lab.nodes)
   const gapsMs = await urlGapsDuring(
     lab,
     doors.map(({ url }) => url),
@@ -59,7 +59,7 @@ async function brokenFromPods(lab: Lab, nodes: readonly PlannedNode[]): Promise<
 
 /** The ways into and out of the cluster that do not work now. Tried without the product's probes. */
 export async function brokenWays(lab: Lab, nodes: readonly PlannedNode[] = lab.nodes): Promise<string[]> {
-  const doors = doorsOf(nodes).map(async ({ name, url, says }) => {
+  const doors = firewalledPortsOf(nodes).map(async ({ name, url, says }) => {
     const { stdout } = await lab.run(['curl', '--silent', '--noproxy', '*', '--max-time', '2', url])
     return stdout === `${says}\n` ? [] : [name]
   })

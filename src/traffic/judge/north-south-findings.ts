@@ -4,7 +4,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, type Check, firstFew } from '../../model/steps/finding.ts'
 import { mostExtensions } from '../probes/api-extensions.ts'
-import { entrancesOf, mostEntrances, outside } from '../probes/exposed-ports.ts'
+import { exposedPortsOf, mostExposedPorts, outside } from '../probes/exposed-ports.ts'
 import { pathKinds, type TrafficPath } from '../probes/facts.ts'
 import { mostIngressRequests } from '../probes/ingresses.ts'
 import { isBroken, type Judged } from './judge.ts'
@@ -12,7 +12,7 @@ import type { Explain } from './known-causes.ts'
 import { countOf, pathsText } from './path-text.ts'
 import { edited, forEachWhy, ifAny, intendedFindings } from './wording.ts'
 
-type Way = Judged<'way'>
+type NorthSouth = Judged<'north-south'>
 
 /** `look`: where to begin if the cause is not known. */
 export const subjects: Record<TrafficPath['kind'], { check: Check; look: string }> = {
@@ -47,9 +47,9 @@ export const subjects: Record<TrafficPath['kind'], { check: Check; look: string 
   },
 }
 
-const checkOf = ([first]: readonly Way[]): Check => subjects[first?.kind ?? 'load-balancer'].check
+const checkOf = ([first]: readonly NorthSouth[]): Check => subjects[first?.kind ?? 'load-balancer'].check
 
-const plannedFindings = (ways: readonly Way[]): Finding[] => [
+const plannedFindings = (ways: readonly NorthSouth[]): Finding[] => [
   ...[...Map.groupBy(edited(ways, 'owner'), ({ edit }) => edit?.why).values()].flatMap((some) =>
     intendedFindings(checkOf(some), some),
   ),
@@ -65,9 +65,9 @@ const plannedFindings = (ways: readonly Way[]): Finding[] => [
 export const addressesMoved = about('addresses-moved', 'Services have moved to their new addresses')
 
 /** They fail, and no record shows that this client ever got an answer. */
-const neverWorked = ({ verdict, result }: Way): boolean => verdict === 'unknown' && result === 'silent'
+const neverWorked = ({ verdict, result }: NorthSouth): boolean => verdict === 'unknown' && result === 'silent'
 
-function findingsOfKind(kind: TrafficPath['kind'], ways: readonly Way[], explain: Explain): Finding[] {
+function findingsOfKind(kind: TrafficPath['kind'], ways: readonly NorthSouth[], explain: Explain): Finding[] {
   const { check, look } = subjects[kind]
   const kept = ways.filter(({ should, verdict }) => should === 'answer' && verdict === 'as-expected')
   // A machine that reaches nothing there says nothing about what the nodes reach.
@@ -84,8 +84,8 @@ function findingsOfKind(kind: TrafficPath['kind'], ways: readonly Way[], explain
   ]
 }
 
-/** What did not work before blocks nothing, and is not called fine. Ports that must stay closed: door-findings.ts */
-export function wayFindings(all: readonly Way[], explain: Explain): Finding[] {
+/** What did not work before blocks nothing, and is not called fine. Ports that must stay closed: firewall-findings.ts */
+export function northSouthFindings(all: readonly NorthSouth[], explain: Explain): Finding[] {
   const ways = all.filter(({ should }) => should !== 'stay closed')
   const gone = ways.filter(
     ({ should, verdict, result }) => should === 'answer' && verdict === 'unknown' && result === 'untried',
@@ -125,14 +125,14 @@ const tryYourself = 'test these addresses from where your clients are'
 export function beyondLimits(now: Facts): Finding[] {
   const count = (kind: TrafficPath['kind'], from?: string) =>
     (now.ways ?? []).filter((one) => one.kind === kind && (from === undefined || one.from === from)).length
-  const more = entrancesOf(now).length - mostEntrances
+  const more = exposedPortsOf(now).length - mostExposedPorts
   const excluded = [
     ...(now.unprobed?.namespaces ?? []).map((name) => `the namespace ${name}`),
     ...(now.unprobed?.ports ?? []).map((port) => `port ${port}`),
   ]
   const limits = [
     ...(excluded.length > 0 ? [`probes.exclude of the inventory leaves out ${firstFew(excluded)}`] : []),
-    ...(more > 0 ? [`${more} more addresses were not tested, because migrate tests at most ${mostEntrances}`] : []),
+    ...(more > 0 ? [`${more} more addresses were not tested, because migrate tests at most ${mostExposedPorts}`] : []),
     ...(count('ingress') < mostIngressRequests
       ? []
       : [`migrate tests at most ${mostIngressRequests} rules of ingresses`]),
@@ -147,7 +147,7 @@ export function beyondLimits(now: Facts): Finding[] {
 }
 
 /** Says what can't be compared, if an earlier release made the record. */
-export const unrecordedWays = (before: Facts): Finding =>
+export const unrecordedNorthSouth = (before: Facts): Finding =>
   about('ways-compared', 'every traffic path into and out of the cluster was compared').unsure(
     `an earlier release of migrate recorded the state before the move. That record lacks traffic from pods to nodes, ingresses, aggregated APIs, webhooks, and ports ${before.entrances ? 'from inside the cluster' : 'on nodes and load balancers'}`,
     'read the findings about what fails now, and test your applications',

@@ -2,8 +2,8 @@ import { describe, expect, test } from 'vitest'
 import { verification, verified } from '../../../src/evidence/diagnosis/verification.ts'
 import { verdictOf } from '../../../src/report/verify-text.ts'
 import { newlyWorking } from '../../../src/traffic/judge/newly-working.ts'
-import { readDoors } from '../../../src/traffic/probes/closed-ports.ts'
-import { readEntrances } from '../../../src/traffic/probes/exposed-ports.ts'
+import { readExposedPorts } from '../../../src/traffic/probes/exposed-ports.ts'
+import { readFirewalledPorts } from '../../../src/traffic/probes/firewalled-ports.ts'
 import { chooseTrafficPaths } from '../../../src/traffic/probes/traffic-paths.ts'
 import { closedNodePort, cluster, namesIn, withRules } from '../../cluster/firewall/cluster.ts'
 import { policy } from '../../runbooks/spoiled.ts'
@@ -22,8 +22,8 @@ async function tried(facts, shut: number[], before?) {
   return {
     ways: [],
     ...facts,
-    entrances: await readEntrances(facts, knock),
-    doors: await readDoors(facts, knock, before),
+    entrances: await readExposedPorts(facts, knock),
+    doors: await readFirewalledPorts(facts, knock, before),
   }
 }
 
@@ -89,7 +89,7 @@ test.each([
 })
 
 test('a record from a machine that reached nothing only warns', async () => {
-  const before = { ...cluster(), ways: [], entrances: await readEntrances(cluster(), async () => 'unreachable') }
+  const before = { ...cluster(), ways: [], entrances: await readExposedPorts(cluster(), async () => 'unreachable') }
   expect(compared(before, await tried(cluster(), []))).toMatchObject([{ level: 'warns' }])
 })
 
@@ -98,7 +98,7 @@ describe('a NodePort that no rule closes', () => {
     let attempts = 0
     const knock = async (address, port) =>
       address === '192.168.77.11' && port === 30080 && attempts++ < losesAttempts ? 'timeout' : 'open'
-    return { ...cluster(), ways: [], entrances: await readEntrances(cluster(), knock) }
+    return { ...cluster(), ways: [], entrances: await readExposedPorts(cluster(), knock) }
   }
 
   test('is not closed after six lost attempts, and is after seven', async () => {

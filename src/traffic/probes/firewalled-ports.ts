@@ -1,4 +1,4 @@
-/** Closed doors: ports that listen, and that a node's own rules close to somebody. Tried from the operator's machine. */
+/** Firewalled ports: ports that listen, and that a node's own rules close to somebody. Tried from the operator's machine. */
 import { isIP } from 'node:net'
 import { z } from 'zod'
 import type { Connect } from '../../access/tcp.ts'
@@ -8,32 +8,32 @@ import { type Passage, toListener, toServedPort } from '../../cluster/firewall/p
 import { type ServedPort, servedAt, servedPorts } from '../../cluster/firewall/served-ports.ts'
 import { sidesOf } from '../../cluster/firewall/sides.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { chooseEntrances, isShut, tryAddress } from './exposed-ports.ts'
+import { chooseExposedPorts, isShut, tryAddress } from './exposed-ports.ts'
 import { triedAddressSchema } from './facts.ts'
 import { nodeAddress } from './pairs.ts'
 import { isExcluded, isWary } from './spared.ts'
 
 /** `to` as in a pair. */
-export const doorsSchema = z.array(triedAddressSchema.extend({ to: z.string() }))
-export type TriedDoor = z.infer<typeof doorsSchema>[number]
-type Door = Omit<TriedDoor, 'outcome'>
+export const firewalledPortsSchema = z.array(triedAddressSchema.extend({ to: z.string() }))
+export type TriedFirewalledPort = z.infer<typeof firewalledPortsSchema>[number]
+type FirewalledPort = Omit<TriedFirewalledPort, 'outcome'>
 
 declare module '../../model/facts/facts.ts' {
   interface Facts {
     /** Present only if they were asked for when these facts were read. */
-    doors?: TriedDoor[]
+    doors?: TriedFirewalledPort[]
   }
 }
 
 /** On each node. A host may ban who knocks at many ports, and a firewall that is off shows at any of them. */
 const most = { ofHost: 2, ofPods: 1 }
 
-function doorsOf(
+function firewalledPortsOf(
   facts: Facts,
   node: NodeFacts,
   served: readonly ServedPort[],
-  isTried: (door: Door) => boolean,
-): Door[] {
+  isTried: (firewalled: FirewalledPort) => boolean,
+): FirewalledPort[] {
   const firewall = firewallOf(node)
   if (!closesAnything(firewall)) return []
   // What the owner meant to close, whichever network runs by now.
@@ -45,20 +45,23 @@ function doorsOf(
   // The operator's machine is known to reach the inventory's address, also through NAT.
   const address = isIP(node.address) === 0 ? side.address : node.address
   /** First those that are closed to most: the operator may be among the neighbours. */
-  const best = (count: number, doors: readonly (Door & { passage: Passage })[]): Door[] =>
+  const best = (count: number, doors: readonly (FirewalledPort & { passage: Passage })[]): FirewalledPort[] =>
     doors
-      .map(({ passage, ...door }) => {
+      .map(({ passage, ...firewalled }) => {
         const certain = closuresOf(firewall, passage, datapath).filter(({ choice }) => !choice.assumed?.length)
         const sources = certain.map(({ choice }) => choice.source ?? '')
         return {
-          door,
+          firewalled,
           rank: Math.sign(sources.length) + side.strangers.usual.filter((one) => sources.includes(one)).length,
         }
       })
-      .filter(({ door, rank }) => rank > 0 && !isExcluded(facts, door) && !isWary(facts, door) && !isTried(door))
+      .filter(
+        ({ firewalled, rank }) =>
+          rank > 0 && !isExcluded(facts, firewalled) && !isWary(facts, firewalled) && !isTried(firewalled),
+      )
       .toSorted((a, b) => b.rank - a.rank)
       .slice(0, count)
-      .map(({ door }) => door)
+      .map(({ firewalled }) => firewalled)
   const listening = (node.network.tcpListeners ?? []).filter((one) => ['*', side.address].includes(one.address))
   const ofHost = [...new Set(listening.map(({ port }) => port))].map((port) => {
     const passage = toListener(side, { protocol: 'tcp', port })
@@ -77,21 +80,23 @@ function doorsOf(
 export const isAnswering = ({ pods, isLocal }: ServedPort, node: string | undefined): boolean =>
   pods.some((pod) => pod.ready && (!isLocal || node === undefined || pod.node === node))
 
-/** None on a node without such rules, and none that is tried as an entrance anyway. */
-function chooseDoors(facts: Facts): Door[] {
+/** None on a node without such rules, and none that is tried as an exposed port anyway. */
+function chooseFirewalledPorts(facts: Facts): FirewalledPort[] {
   const served = servedPorts(facts)
-  let entrances: ReturnType<typeof chooseEntrances> | undefined
-  function isTried({ address, port }: Door): boolean {
-    entrances ??= chooseEntrances(facts)
+  let entrances: ReturnType<typeof chooseExposedPorts> | undefined
+  function isTried({ address, port }: FirewalledPort): boolean {
+    entrances ??= chooseExposedPorts(facts)
     return entrances.some((one) => one.address === address && one.port === port)
   }
-  return Object.values(facts.nodes).flatMap((node) => doorsOf(facts, node, served, isTried))
+  return Object.values(facts.nodes).flatMap((node) => firewalledPortsOf(facts, node, served, isTried))
 }
 
-/** @param before its closed doors are tried again, whatever has become of their rules, unless their node has left */
-export function readDoors(facts: Facts, tryTo: Connect, before?: Facts): Promise<TriedDoor[]> {
-  const isStillMeant = (door: Door) => door.to.replace(/^[^:]*:/, '') in facts.nodes && !isExcluded(facts, door)
-  const doors = before === undefined ? chooseDoors(facts) : (before.doors ?? []).filter(isShut).filter(isStillMeant)
+/** @param before its firewalled ports are tried again, whatever has become of their rules, unless their node has left */
+export function readFirewalledPorts(facts: Facts, tryTo: Connect, before?: Facts): Promise<TriedFirewalledPort[]> {
+  const isStillMeant = (firewalled: FirewalledPort) =>
+    firewalled.to.replace(/^[^:]*:/, '') in facts.nodes && !isExcluded(facts, firewalled)
+  const doors =
+    before === undefined ? chooseFirewalledPorts(facts) : (before.doors ?? []).filter(isShut).filter(isStillMeant)
   return Promise.all(
     doors.map(async ({ what, to, address, port }) => ({
       what,

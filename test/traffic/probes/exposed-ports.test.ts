@@ -2,8 +2,8 @@ import { createServer } from 'node:net'
 import { describe, expect, test } from 'vitest'
 import { connectTcp } from '../../../src/access/tcp.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
-import { entrancesOf, pathsFromOutside, readEntrances } from '../../../src/traffic/probes/exposed-ports.ts'
-import { entrancesSchema } from '../../../src/traffic/probes/facts.ts'
+import { exposedPortsOf, pathsFromOutside, readExposedPorts } from '../../../src/traffic/probes/exposed-ports.ts'
+import { exposedPortsSchema } from '../../../src/traffic/probes/facts.ts'
 import { chooseTrafficPaths } from '../../../src/traffic/probes/traffic-paths.ts'
 import { someFacts } from '../../support/some-facts.ts'
 import { entrancesKept } from '../judge/kept.ts'
@@ -33,7 +33,7 @@ function exposed() {
 test('a NodePort is tried on every node, a host port on its own, an external address once', () => {
   const facts = exposed()
   const addresses = facts.kube.nodes.map(({ internalIp }) => internalIp)
-  expect(entrancesOf(facts)).toMatchObject([
+  expect(exposedPortsOf(facts)).toMatchObject([
     { what: 'external address of shop/web', address: '192.0.2.7', port: 80 },
     ...addresses.map((address) => ({ what: 'NodePort of shop/web', address, port: 30080 })),
     {
@@ -48,7 +48,7 @@ test('an address that answered before and does not now blocks; one that never an
   const facts = exposed()
   const tried = (...outcomes: ('open' | 'timeout' | 'refused')[]) => ({
     ...facts,
-    entrances: entrancesOf(facts).map((one, index) => ({ ...one, outcome: outcomes[index] ?? 'timeout' })),
+    entrances: exposedPortsOf(facts).map((one, index) => ({ ...one, outcome: outcomes[index] ?? 'timeout' })),
   })
   // No pod is behind the Service, which explains its NodePorts. The host port has a ready pod.
   const neverReached = { level: 'unknown', atWorst: 'warns', detail: expect.stringContaining('not reach 1 addresses') }
@@ -75,7 +75,7 @@ describe.each([
 ])('stored paths %s', (_form, asStored) => {
   const storedOf = async (facts: Facts) => ({
     ...facts,
-    entrances: entrancesSchema.parse((await readEntrances(facts, async () => 'open')).map(asStored)),
+    entrances: exposedPortsSchema.parse((await readExposedPorts(facts, async () => 'open')).map(asStored)),
   })
 
   test('keep their kind, and their Service or pod', async () => {
@@ -111,13 +111,13 @@ test('addresses beyond the limit are not called fine', async () => {
   const [service] = facts.kube.services
   if (!service) throw new Error('fixture')
   facts.kube.services = Array.from({ length: 70 }, (_, index) => ({ ...service, name: `web-${index}` }))
-  const tried = { ...facts, entrances: await readEntrances(facts, async () => 'open') }
+  const tried = { ...facts, entrances: await readExposedPorts(facts, async () => 'open') }
   expect(tried.entrances).toHaveLength(128)
   expect(tried.entrances.map(({ what }) => what)).toContain('host port of edge/gate')
   expect(entrancesKept(tried, tried).at(-1)).toMatchObject({
     level: 'unknown',
     atWorst: 'warns',
-    detail: `${entrancesOf(facts).length - 128} more addresses were not tested, because migrate tests at most 128`,
+    detail: `${exposedPortsOf(facts).length - 128} more addresses were not tested, because migrate tests at most 128`,
   })
 })
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import { exitsOfFlows } from '../../../src/traffic/flows/egress.ts'
+import { egressOfFlows } from '../../../src/traffic/flows/egress.ts'
 import { judge } from '../../../src/traffic/judge/judge.ts'
-import { exitsOfNodes, readExits } from '../../../src/traffic/probes/egress.ts'
+import { egressOfNodes, readEgress } from '../../../src/traffic/probes/egress.ts'
 import { addPod, defaultK3s } from '../probes/some-paths.ts'
 
 const cage = (facts, app: string, namespace = 'shop') =>
@@ -20,7 +20,7 @@ describe('without a baseline', () => {
       `default via ${gateway} dev eth0 proto dhcp`,
     ]
     facts.nodes.a1.host.nameServers = nameServers
-    return exitsOfNodes(facts).flatMap(({ fromNode, address }) => (fromNode === 'a1' ? address : []))
+    return egressOfNodes(facts).flatMap(({ fromNode, address }) => (fromNode === 'a1' ? address : []))
   }
 
   test("a pod knocks at its node's gateway and DNS server", () =>
@@ -40,7 +40,7 @@ describe('a recorded flow', () => {
     ...more,
   })
   const clientsOf = (facts, ...flows) =>
-    exitsOfFlows(facts, flows, { cronJobs: { 'shop/backup': { app: 'backup' } } }).map(({ from }) => from)
+    egressOfFlows(facts, flows, { cronJobs: { 'shop/backup': { app: 'backup' } } }).map(({ from }) => from)
 
   test.each([
     [flow('10.77.0.1'), 1],
@@ -73,7 +73,7 @@ describe('a recorded flow', () => {
     cage(facts, 'web')
     for (const pod of facts.kube.pods) pod.labels = { app: 'web' }
     for (const { netfilter } of Object.values(facts.nodes)) netfilter.rulesets = { 'ip-nft': rules }
-    const exits = exitsOfFlows(facts, [flow('10.77.0.1')], undefined)
+    const exits = egressOfFlows(facts, [flow('10.77.0.1')], undefined)
     const silent = exits.map((one) => ({ ...one, outcome: 'timeout', control: 'ok' }))
     expect(judge(facts, { ...facts, exits: silent })).toMatchObject([{ verdict }])
   })
@@ -92,7 +92,11 @@ describe('a recorded flow', () => {
       code: 0,
       stdout: JSON.stringify({ attempts: JSON.parse(stdin).targets.map(attempt) }),
     })
-    const exits = await readExits({ get: () => ({ run }) }, facts, exitsOfFlows(facts, [flow('10.77.0.1')], undefined))
+    const exits = await readEgress(
+      { get: () => ({ run }) },
+      facts,
+      egressOfFlows(facts, [flow('10.77.0.1')], undefined),
+    )
     return [judge(facts, { ...facts, exits })[0].verdict, asked.includes('-')]
   }
 

@@ -3,7 +3,7 @@ import { ciliumPolicy, ciliumRulesOf } from '../../../src/access/kube/cilium-pol
 import { valueSets } from '../../../src/moves/stages/value-sets.ts'
 import { flowsText } from '../../../src/report/flows-text.ts'
 import { seenFlows } from '../../../src/traffic/flows/flows.ts'
-import { judgeFlows } from '../../../src/traffic/flows/judge.ts'
+import { judgeFlows } from '../../../src/traffic/flows/states.ts'
 import { isDropped } from '../../../src/traffic/judge/flows.ts'
 import { wanting } from '../../support/hosts.ts'
 import { flowFindings } from '../judge/kept.ts'
