@@ -92,8 +92,7 @@ export const flannelToCilium = defineRunbook({
   startsFrom: ['flannel', 'restarting'],
   options: z.object({
     order: z
-      // Scripts, plans and runs from before 0.3.0 say seed.
-      .preprocess((word) => (word === 'seed' ? 'flannel-first' : word), z.enum(['staged', 'flannel-first']))
+      .enum(['staged', 'flannel-first'])
       .default('staged')
       .describe(
         'staged: Cilium first starts beside flannel. flannel-first: for clusters without a free tunnel port or pod range',

@@ -1,4 +1,4 @@
-/** `cni-migrate` as a library: docs/library.md. Every name here keeps working in every later release. */
+/** `cni-migrate` as a library: docs/library.md. */
 export { runbooks } from '../runbooks/runbooks.ts'
 export { type Cluster, openCluster, type RunResult, type SavedPlan } from './api/cluster.ts'
 export { isConnectionError, mask } from './api/errors.ts'

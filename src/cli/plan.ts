@@ -70,9 +70,7 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
     )
     const podCidrs = moves.map((move) => move.inventory.cilium.podCidr)
     const outlines = plans.map((one, at) => ({ ...outlineOf(one), podCidr: podCidrs[at] }))
-    // Scripts know the three moves that restart pods by their places in the list.
-    const inJson = [...outlines.slice(1), ...outlines.slice(0, 1)]
-    process.stdout.write(json ? printedJson(inJson, 2) : comparisonText(plans, podCidrs, terminal))
+    process.stdout.write(json ? printedJson(outlines, 2) : comparisonText(plans, podCidrs, terminal))
     return
   }
   const plan = planFrom(facts, inventory, choice)

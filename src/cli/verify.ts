@@ -19,7 +19,7 @@ import { systemClock } from '../run/connections.ts'
 import { flowsLacking } from '../run/flows.ts'
 import { storeOf } from '../run/jobs.ts'
 import { openRollback, readRollback } from '../run/rollback-unfinished.ts'
-import { endVisit, notVerified, verifyRead, verifyRun } from '../run/verify.ts'
+import { endVisit, notVerified, verifyRead, verifyRun, withWorked } from '../run/verify.ts'
 import { type CommonOptions, commonOptions, inventoryOf, printResult } from './call.ts'
 import { printLast } from './failure.ts'
 import type { WatchFlags } from './options.ts'
@@ -128,7 +128,13 @@ export async function verifyAfterWatching(
   // The watch has tried the pairs.
   const families = verifiedFamilies().filter((family) => family !== 'reachability')
   try {
-    return await verifyRead(inventory, store, reader, before, await reader.read(families, 'all', known, { before }))
+    return await verifyRead(
+      inventory,
+      store,
+      reader,
+      before,
+      await reader.read(families, 'all', known, { before: await withWorked(store, before) }),
+    )
   } catch (error) {
     if (!(error instanceof FailedError)) throw error
     const notTested = about('state-tested', 'the cluster works at the end of the measurement').unknown(

@@ -27,8 +27,8 @@ export interface FactsSources {
   reachability(facts: Facts, before?: Facts): Promise<NonNullable<Facts['reachability']>>
   /** Tries the ports between the nodes. Gets all other facts. */
   paths(facts: Facts): Promise<NonNullable<Facts['paths']>>
-  /** Tries Services from the operator's machine, as clients outside the cluster do. Gets all other facts. */
-  entrances(facts: Facts): Promise<NonNullable<Facts['entrances']>>
+  /** Tries Services from the operator's machine, as clients outside the cluster do. Gets the same as `reachability`. */
+  entrances(facts: Facts, before?: Facts): Promise<NonNullable<Facts['entrances']>>
   /** Knocks at a few ports that the nodes' rules close. Gets the same as `reachability`. */
   doors(facts: Facts, before?: Facts): Promise<NonNullable<Facts['doors']>>
   /** Tries the paths into and out of the cluster from inside. Gets all other facts. */
@@ -176,6 +176,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         ...(needed === undefined ? {} : { needed }),
         ...(previous?.flows === undefined ? {} : { flows: previous.flows }),
         ...(previous?.baseline === undefined ? {} : { baseline: previous.baseline }),
+        ...(records?.before?.worked && { worked: records.before.worked }),
         ...(previous?.paths === undefined ? {} : { paths: previous.paths }),
         ...(previous?.entrances === undefined ? {} : { entrances: previous.entrances }),
       }

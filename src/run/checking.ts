@@ -47,10 +47,13 @@ export const checking = (reader: FactsReader<Facts>, run: Run): FactsReader<Fact
     const state = foldState(entries)
     if (state.direction === 'rollback') return await reader.read(families, targets, previous, records)
     const hasFlows = watchesFlows(run) && isWatched(state)
-    const read = await reader.read(hasFlows ? [...families, 'traffic'] : families, targets, previous, records)
-    const [judgedFlows, worked] = [judgedNow(run, withLastChange(entries, read)), await workedIn(run.backups, entries)]
+    const worked = await workedIn(run.backups, entries)
+    const knowing =
+      records?.before && worked.length > 0 ? { ...records, before: { ...records.before, worked } } : records
+    const read = await reader.read(hasFlows ? [...families, 'traffic'] : families, targets, previous, knowing)
+    const judgedFlows = judgedNow(run, withLastChange(entries, read))
     if (judgedFlows !== null) await run.keepFlows?.(judgedFlows)
-    const now = { ...read, ...(judgedFlows && { judgedFlows }), ...(worked.length > 0 && { worked }) }
+    const now = { ...read, ...(judgedFlows && { judgedFlows }) }
     const gained = records?.before ? newlyWorking(records.before, now) : []
     if (gained.length > 0) {
       const saved = { rollbacks: rollbacksIn(entries), keys: [...worked, ...gained] }

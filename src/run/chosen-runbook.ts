@@ -15,6 +15,7 @@ import { isRunbookFile } from '../inventory/runbook-name.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { type EngineRunbook, forEngine } from '../library/for-engine.ts'
 import type { Runbook } from '../library/runbook.ts'
+import { readingFormerOrder } from './earlier-releases/order.ts'
 import { defaultRunbookOf, refuseOtherRange } from './moves.ts'
 import {
   isUnchanged,
@@ -63,7 +64,7 @@ export function runbookOfPlan(
   begun?: Plan,
 ): EngineRunbook {
   if (own !== undefined) return forEngine(own.runbook, inventory, begun)
-  if (plan.source === undefined) return runbookOf(plan.runbook, inventory, begun)
+  if (plan.source === undefined) return readingFormerOrder(plan, runbookOf(plan.runbook, inventory, begun))
   throw unnamedFile(plan)
 }
 

@@ -30,10 +30,9 @@ import { egressOfFlows } from '../traffic/flows/egress.ts'
 import type { Flows } from '../traffic/flows/facts.ts'
 import { sinceBaseline } from '../traffic/judge/baseline.ts'
 import type { JudgedFlows } from '../traffic/judge/flows.ts'
-import { northSouthToTry } from '../traffic/judge/list.ts'
+import { expectedSilences, northSouthToTry } from '../traffic/judge/list.ts'
 import { probeFamilies } from '../traffic/judge/paths.ts'
 import { followed } from '../traffic/judge/successors.ts'
-import { lastCheck } from '../traffic/judge/waiting.ts'
 import { choosePairs } from '../traffic/probes/choose-pairs.ts'
 import { readDatagrams } from '../traffic/probes/datagrams.ts'
 import { egressOfNodes, readEgress } from '../traffic/probes/egress.ts'
@@ -44,6 +43,7 @@ import { readPaths } from '../traffic/probes/node-paths.ts'
 import { probeState } from '../traffic/probes/probe-state.ts'
 import { readPairs } from '../traffic/probes/read-pairs.ts'
 import { readTrafficPaths } from '../traffic/probes/traffic-paths.ts'
+import { lastCheck } from '../traffic/waiting.ts'
 import { checking } from './checking.ts'
 import { runbookOfRun } from './chosen-runbook.ts'
 import { checkRollback, checkWayForward } from './look-first.ts'
@@ -81,9 +81,16 @@ export function clusterReader(
       return readPairs(nodes, facts, choosePairs(facts, externalTargets, 1, first))
     },
     paths: (facts) => readPaths(nodes, facts, inventory.cilium),
-    entrances: (facts) => readExposedPorts(facts, connect),
+    entrances: (facts, before) => readExposedPorts(facts, connect, expectedSilences(before, facts, 'entrances')),
     doors: (facts, before) => readFirewalledPorts(facts, connect, before),
-    ways: (facts, before) => readTrafficPaths(nodes, kube, facts, before && northSouthToTry(before, facts)),
+    ways: (facts, before) =>
+      readTrafficPaths(
+        nodes,
+        kube,
+        facts,
+        before && northSouthToTry(before, facts),
+        expectedSilences(before, facts, 'ways'),
+      ),
     async exits(facts, before) {
       const flows = facts.flows ?? before?.flows ?? (await access.storedFlows?.())
       const worked = flows?.flows.filter(({ answered }) => answered) ?? []

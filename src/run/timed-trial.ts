@@ -6,15 +6,14 @@ import { StoppedError } from '../engine/operator.ts'
 import type { RunStore } from '../engine/run-store.ts'
 import type { RunState } from '../engine/state.ts'
 import type { Facts } from '../model/facts/facts.ts'
-import { restsInTrial, safeWayBack } from '../moves/in-place/checkpoints.ts'
+import { restsInTrial, safeWayBack, stepNamed } from '../moves/in-place/checkpoints.ts'
 import { newcomers } from '../moves/in-place/newcomers.ts'
-import { stepNamed } from '../moves/stages/step-named.ts'
 import { brokenKeys, checkReads, checkTraffic } from '../traffic/check.ts'
 import { isDropped, type JudgedFlows } from '../traffic/judge/flows.ts'
 import { connect, type Person, systemClock } from './connections.ts'
 import { readFlows } from './flows.ts'
 import { type Job, storeOf } from './jobs.ts'
-import { recordIn, workedSince } from './verify.ts'
+import { recordIn, withWorked } from './verify.ts'
 
 export const trialStep = 'trial'
 /** Nodes add to their tables this often. */
@@ -74,8 +73,8 @@ function lookout(
   return async (judgedFlows: JudgedFlows | null): Promise<readonly Finding[]> => {
     const isLost = judgedFlows?.flows.some(isDropped) === true
     if (!isLost && systemClock.nowMs() < dueMs) return []
-    const read = await reader.read(checkReads(), 'all', known, before && { before })
-    const now = { ...read, worked: before ? await workedSince(store, before) : [], ...(judgedFlows && { judgedFlows }) }
+    const read = await reader.read(checkReads(), 'all', known, before && { before: await withWorked(store, before) })
+    const now = { ...read, ...(judgedFlows && { judgedFlows }) }
     const broken = checkTraffic(inventory, before, now, { waits: false }).filter(({ level }) => level === 'blocks')
     const keys = brokenKeys(before, now)
     const lasts = keys.some((key) => earlier.includes(key))

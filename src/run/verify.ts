@@ -35,18 +35,18 @@ export async function verifyRun(
   const { runId, facts: before } = await recordOf(store)
   await using cluster = connect(inventory, person, 'read')
   await endVisit(cluster, store)
-  const now = await cluster.reader.read(verifiedFamilies(), 'all', null, { before })
+  const now = await cluster.reader.read(verifiedFamilies(), 'all', null, { before: await withWorked(store, before) })
   return { runId, before, now, ...(await verifyRead(inventory, store, cluster.reader, before, now)) }
 }
 
-/** What a run has seen to work since `before` was recorded, which its own checks expect too. */
-export async function workedSince(store: RunStore, before: Facts): Promise<string[]> {
+/** A record for the reader, with what a run has seen to work since, which its own checks expect too. */
+export async function withWorked(store: RunStore, before: Facts): Promise<Facts> {
   const [last] = (await store.runs()).filter(({ state }) => state.records.has(recordName))
-  if (last === undefined) return []
+  if (last === undefined) return before
   const run = await store.openRun(last.runId)
   const entries = await readJournal(run.journal)
   const isLater = Date.parse(entries.at(-1)?.time ?? '') > Date.parse(before.readAt)
-  return isLater ? await workedIn(fileBackups(run.backupsDir), entries) : []
+  return isLater ? { ...before, worked: await workedIn(fileBackups(run.backupsDir), entries) } : before
 }
 
 /** @param read with `verifiedFamilies` */
@@ -58,7 +58,7 @@ export async function verifyRead(
   read: Facts,
 ): Promise<{ findings: Finding[]; flows: JudgedFlows | null }> {
   const { flows, findings } = await verifyFlows(inventory, store, reader, read)
-  const now = { ...read, worked: await workedSince(store, before), ...(flows && { judgedFlows: flows }) }
+  const now = { ...read, ...(flows && { judgedFlows: flows }) }
   const found = await withPolicyMapsConfirmed(verification(inventory, before, now), reader, now)
   return { flows, findings: [...found, ...findings] }
 }

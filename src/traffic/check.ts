@@ -8,6 +8,7 @@ import { podsAwaited } from './judge/awaited-pods.ts'
 import { brokenFindings } from './judge/broken-findings.ts'
 import { changedFindings, openedByPolicies, openedFindings } from './judge/changed-findings.ts'
 import { datagramFindings } from './judge/datagram-findings.ts'
+import { dropLines } from './judge/drop-lines.ts'
 import { egressFindings } from './judge/egress-findings.ts'
 import { firewallFindings } from './judge/firewall-findings.ts'
 import { flowFindings } from './judge/flow-findings.ts'
@@ -105,3 +106,7 @@ export const brokenKeys = (record: Facts | undefined, now: Facts): string[] =>
   judge(record ?? withoutProbes(now), now)
     .filter(isBroken)
     .map(({ key }) => key)
+
+/** What Cilium's agents have dropped on the broken paths, in words. */
+export const dropsOnBrokenPaths = (before: Facts, now: Facts, drops: Parameters<typeof dropLines>[1]): string[] =>
+  dropLines(judge(before, now), drops, now)

@@ -58,8 +58,8 @@ describe('planning offline, from a facts file', () => {
 
   test('the two orders are two plans; text and Markdown name every step', () => {
     const staged: Plan = JSON.parse(plan('--json'))
-    const seed: Plan = JSON.parse(plan('--json', '--order', 'seed'))
-    expect(seed.changesDigest).not.toBe(staged.changesDigest)
+    const other: Plan = JSON.parse(plan('--json', '--order', 'flannel-first'))
+    expect(other.changesDigest).not.toBe(staged.changesDigest)
     const text = plan('--verbose')
     const markdown = plan('--format', 'markdown')
     for (const step of listedSteps(staged)) {
@@ -74,7 +74,7 @@ describe('planning offline, from a facts file', () => {
     // On these facts the controller runs.
     expect(blocked.status).toBe(3)
     expect(JSON.parse(blocked.stdout)).toMatchObject({ runbook: 'kube-router-purge', params: {} })
-    const { status, stderr } = spawnSync(process.execPath, [...purge, '--order', 'seed'], { encoding: 'utf8' })
+    const { status, stderr } = spawnSync(process.execPath, [...purge, '--order', 'flannel-first'], { encoding: 'utf8' })
     expect(status).toBe(2)
     expect(stderr).toContain('kube-router-purge does not take --order')
     const change = [main, 'plan', '-i', lab, '--facts', facts, '--runbook', 'routing-mode-change']
@@ -90,6 +90,7 @@ describe('planning offline, from a facts file', () => {
       /^ +k3s-flannel-to-cilium-in-place$.* k3s-flannel-to-cilium staged$.*-live open$.*-live closed$/ms,
     )
     expect(JSON.parse(plan('--compare', '--json'))).toMatchObject([
+      { runbook: 'k3s-flannel-to-cilium-in-place', open: [], pointsOfNoReturn: [{ from: 'commit' }] },
       {
         runbook: 'k3s-flannel-to-cilium',
         open: [{ from: 'kube-router-rules', to: 'policies-on' }],
@@ -97,9 +98,8 @@ describe('planning offline, from a facts file', () => {
       },
       { params: { policies: 'open' }, pointsOfNoReturn: [{ from: 'flannel-off-flags' }] },
       { params: { policies: 'closed' }, open: [{ from: 'policies-off-servers', to: 'policies-on' }] },
-      { runbook: 'k3s-flannel-to-cilium-in-place', open: [], pointsOfNoReturn: [{ from: 'commit' }] },
     ])
-    const both = [main, 'plan', '-i', lab, '--facts', facts, '--compare', '--order', 'seed', '-o', 'x']
+    const both = [main, 'plan', '-i', lab, '--facts', facts, '--compare', '--order', 'flannel-first', '-o', 'x']
     const { status, stderr } = spawnSync(process.execPath, both, { encoding: 'utf8' })
     expect([status, stderr]).toEqual([2, expect.stringContaining("option '--compare' cannot be used with option")])
   })

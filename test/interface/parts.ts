@@ -1,4 +1,4 @@
-/** Everything that people's scripts and stored runs depend on, one line for each part. As a program: adds new parts to held.txt. */
+/** The interface that the manual and `--help` show, and the operations that journals name, one line for each part. As a program: adds new parts to held.txt. */
 
 import { globSync, readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
@@ -16,8 +16,6 @@ import { inventorySchema } from '../../src/inventory/schema.ts'
 import { tables } from '../../src/library/builtin.ts'
 import { fromAnyState } from '../../src/library/for-engine.ts'
 import * as steps from '../../src/library/steps.ts'
-import { titlesById } from '../../src/model/earlier-releases/findings.ts'
-import { stepNamed } from '../../src/moves/stages/step-named.ts'
 import { eventKinds, eventLineSchema } from '../../src/report/json-renderer.ts'
 import { unpack } from '../stored/samples.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
@@ -26,24 +24,10 @@ const root = fileURLToPath(new URL('../..', import.meta.url))
 const heldFile = new URL('./held.txt', import.meta.url)
 export const held = (): string[] => readFileSync(heldFile, 'utf8').split('\n').filter(Boolean)
 
-/** Former words, which the help no longer shows. */
-const unlistedChoices = { '--order': ['seed'] }
-
-function isTaken(word: string, parse?: (word: string) => unknown): boolean {
-  try {
-    parse?.(word)
-    return true
-  } catch {
-    return false
-  }
-}
-
 function commandParts(command: Command, name: string): string[] {
-  const options = command.options.flatMap(({ short, long, argChoices = [], parseArg }) => [
+  const options = command.options.flatMap(({ short, long, argChoices = [] }) => [
     ...[short, long].flatMap((flag) => flag ?? []),
-    ...[...argChoices, ...(unlistedChoices[long] ?? []).filter((word) => isTaken(word, parseArg))].map(
-      (choice) => `${long} ${choice}`,
-    ),
+    ...argChoices.map((choice) => `${long} ${choice}`),
   ])
   return [
     `command ${name}`,
@@ -77,13 +61,14 @@ function valueKeys(value: unknown, path = ''): string[] {
 
 const allParams = [
   {},
-  { order: 'seed' },
   { order: 'flannel-first' },
   { policies: 'open' },
   { policies: 'closed' },
   { to: 'native' },
   { to: 'tunnel' },
 ]
+
+const manual = ['steps', 'values'].map((page) => readFileSync(`${root}/docs/${page}.md`, 'utf8')).join('')
 
 function stepParts(name: string): string[] {
   const cilium = { ...someInventory.cilium, auditPolicies: true, correctPolicies: true }
@@ -92,15 +77,12 @@ function stepParts(name: string): string[] {
   return allParams.flatMap((params) => {
     try {
       const steps = runbook.phases(runbook.parseParams(params), someFacts()).flatMap((phase) => phase.steps)
-      const way = [name, ...Object.values(params)].join(':')
-      const planned = steps.map(({ id }) => ({ stepId: id }))
-      const former = held().flatMap((line) => (line.startsWith(`step ${way} `) ? line.split(' ')[2] : []))
-      return [...steps.map(({ id }) => id), ...former].flatMap((id) => {
-        const meant = stepNamed(planned, id)
-        return steps
-          .filter((step) => step.id === meant)
-          .map((step) => `step ${way} ${id} ${step.kind === 'change' ? step.operation.name : step.kind}`)
-      })
+      // The manual names a stage, and not each of its steps. A wave's number depends on the cluster.
+      const shown = steps.map(({ id }) => id.replace(/-\d+$/, '')).filter((id) => manual.includes(`\`${id}\``))
+      return [
+        ...shown.map((id) => `step ${name} ${id}`),
+        ...steps.flatMap((step) => (step.kind === 'change' ? `operation ${step.operation.name}` : [])),
+      ]
     } catch (error) {
       // The runbook does not take these parameters.
       if (error instanceof InputError) return []
@@ -179,7 +161,6 @@ export async function parts(): Promise<string[]> {
     ),
     ...keysOf(planSchema).map((key) => `json plan ${key}`),
     ...eventKinds.flatMap((kind) => keysOf(eventLineSchema(kind)).map((key) => `json ${kind} ${key}`)),
-    ...Object.entries(titlesById).flatMap(([id, titles]) => titles.map((title) => `finding ${id} ${title}`)),
     ...findingsInSource().map(({ id }) => `finding ${id}`),
     ...shortAnswers(),
     ...(await printedParts()),

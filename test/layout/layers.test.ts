@@ -48,6 +48,12 @@ test.each([
   expect(brokenRules(`src/${folder}/b.ts`, `import '../${used}/a.ts'`)).toHaveLength(isAllowed ? 0 : 1)
 })
 
+test('a move gets its verdicts from the check alone', () => {
+  expect(brokenRules('src/moves/b.ts', "import '../traffic/check.ts'\nimport '../traffic/judge/judge.ts'")).toEqual([
+    'src/moves/b.ts:2: src/traffic/judge/judge.ts is behind the check: use src/traffic/check.ts',
+  ])
+})
+
 test('each folder for earlier releases says which stored form each of its files serves', () => {
   const earlier = globSync('src/*/earlier-releases')
   expect(earlier).toContain('src/model/earlier-releases')

@@ -64,6 +64,8 @@ function problemOf(file: string, used: string): string | null {
     return forFleet.some((start) => used.startsWith(start)) ? null : 'is not the public library'
   if (used === executable || data.some((start) => used.startsWith(start))) return null
   if (layerOf(used) < 0) return 'is no part of the product'
+  if (/^src\/(moves|rollback)\//.test(file) && used.startsWith('src/traffic/judge/'))
+    return 'is behind the check: use src/traffic/check.ts'
   return layerOf(used) < layerOf(file) ? 'is in a higher layer' : null
 }
 

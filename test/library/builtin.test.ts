@@ -5,7 +5,7 @@ import { InputError } from '../../src/base/errors.ts'
 import { plan } from '../../src/engine/planner.ts'
 import { tables } from '../../src/library/builtin.ts'
 import { builtin, isDone, onRollback } from '../../src/library/steps.ts'
-import { runbookOf } from '../../src/run/chosen-runbook.ts'
+import { runbookOf, runbookOfRun } from '../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const context = { inventory: someInventory, facts: someFacts() }
@@ -45,8 +45,9 @@ test('steps are done when none of them has anything to change', () => {
   expect(isDone(context, [builtin('flags', { flannel: 'on' }), builtin('flags')])).toBe(false)
 })
 
-test('the order seed, as scripts and stored runs say, is flannel-first', () => {
-  const planned = (order) => plan(runbookOf('k3s-flannel-to-cilium', someInventory), { order }, context.facts, {})
-  expect(planned('seed')).toEqual(planned('flannel-first'))
-  expect(planned('seed').changesDigest).not.toBe(planned('staged').changesDigest)
+test('the order seed is flannel-first in a stored plan, and is refused in a new one', () => {
+  const runbook = runbookOf('k3s-flannel-to-cilium', someInventory)
+  const stored = { ...plan(runbook, { order: 'flannel-first' }, context.facts, {}), params: { order: 'seed' } }
+  expect(runbookOfRun(stored, someInventory, undefined).parseParams(stored.params)).toEqual({ order: 'flannel-first' })
+  expect(() => runbook.parseParams(stored.params)).toThrow(/flannel-first/)
 })

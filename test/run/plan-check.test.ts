@@ -73,10 +73,12 @@ describe('a plan of another release', () => {
   })
 
   test('is refused if not, with the command that plans the same again', () => {
-    expect(() => read(({ plan }) => Object.assign(plan, { toolVersion: '0.0.9', params: { order: 'seed' } }))).toThrow(
+    expect(() =>
+      read(({ plan }) => Object.assign(plan, { toolVersion: '0.0.9', params: { order: 'flannel-first' } })),
+    ).toThrow(
       expect.objectContaining({
         message: expect.stringContaining('plan.json was made by migrate 0.0.9, and this is migrate 0.1.0'),
-        context: { next: 'Make a new plan: migrate plan --order seed -o plan.json' },
+        context: { next: 'Make a new plan: migrate plan --order flannel-first -o plan.json' },
       }),
     )
   })

@@ -159,7 +159,7 @@ describe('a saved plan', () => {
   test('is not run with other options, or up to a step that it lacks', async () => {
     await plan('-o', path('plan.json'))
     const run = (...args: string[]) => migrate('run', path('plan.json'), '--yes', ...args)
-    expect((await run('--order', 'seed')).stderr).toContain('was made with other options')
+    expect((await run('--order', 'flannel-first')).stderr).toContain('was made with other options')
     expect((await run('--until', 'flag')).stderr).toContain('--until flag: the plan has no step with this id')
     const refused = openCluster(path('inventory.yaml')).run(path('plan.json'), { until: 'flag' })
     await expect(refused).rejects.toMatchObject({ exitCode: 2, context: { next: expect.stringContaining('flags') } })

@@ -29,7 +29,7 @@ it('moves the pods of a wave node after node, unless closed policies cut the two
 })
 
 it('says which parameter it does not know', () => {
-  expect(() => plan(runbook, { ...params, order: 'seed' }, someFacts(), meta)).toThrow(/does not take --order/)
+  expect(() => plan(runbook, { ...params, order: 'flannel-first' }, someFacts(), meta)).toThrow(/does not take --order/)
 })
 
 const flagsSet = (flags: Record<string, string>) => {

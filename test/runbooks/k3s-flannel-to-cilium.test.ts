@@ -90,7 +90,7 @@ it('going back, pods are moved only after K3s runs with flannel, and Cilium goes
   expect(placeOf(back, 'cilium-beside')).toBeLessThan(placeOf(back, 'cilium-way-back'))
 })
 
-it('seed, going back: the tunnel is gone before flannel starts', () => {
+it('flannel-first, going back: the tunnel is gone before flannel starts', () => {
   const back = planned('flannel-first')
     .steps.map((step) => step.stepId)
     .toReversed()

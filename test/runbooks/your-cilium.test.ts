@@ -12,7 +12,6 @@ import type { Facts } from '../../src/model/facts/facts.ts'
 import { valuesReachable } from '../../src/moves/stages/checks.ts'
 import { type Stage, withOwnRestart } from '../../src/moves/stages/stage.ts'
 import { stagesOf } from '../../src/moves/stages/stages.ts'
-import { stepNamed } from '../../src/moves/stages/step-named.ts'
 import { decisionsOf } from '../../src/report/decisions.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { defaultRunbookOf } from '../../src/run/moves.ts'
@@ -116,8 +115,6 @@ test('the rule that masquerades meanwhile stands around the restart that brings 
     planned(wanting(values)).steps.flatMap(({ stepId }) => (/-rule-|^settings-agents-1$/.test(stepId) ? stepId : []))
   expect(around({ ...usual, ...inPackets })).toEqual(['settings-rule-added', 'settings-agents-1', 'settings-rule-gone'])
   expect(around(usual)).toEqual(['settings-agents-1', 'masquerading-rule-added', 'masquerading-rule-gone'])
-  const { steps } = planned(wanting({ ...usual, ...inPackets }))
-  expect(stepNamed(steps, 'masquerading-rule-added')).toBe('settings-rule-added')
 })
 
 test("the last stage has the person's values and those for K3s, and nothing of the move", () => {
@@ -318,5 +315,5 @@ test.each([
   const shown = stages.flatMap(({ id, sharesWith, takesOver }) => (takesOver ? `(${id})` : sharesWith ? [] : id))
   expect(shown.join(' ')).toBe(expected)
   const before = stages.find(({ takesOver }) => takesOver).sharesWith
-  expect(stepNamed(planned(context).steps, 'addresses-strategy')).toBe(`${before}-strategy`)
+  expect(planned(context).steps.map(({ stepId }) => stepId)).toContain(`${before}-strategy`)
 })

@@ -14,8 +14,8 @@ import { Simulation } from './simulation.ts'
 /** One kind of cluster with one order of steps: planned once, and run many times. */
 export interface Scenario extends Shape {
   /** Of the cut-over; live and live-closed: node by node, with policies open or closed meanwhile; in-place: pods keep running. */
-  order: 'staged' | 'seed' | 'live' | 'live-closed' | 'in-place'
-  /** 8472 is flannel's: only the seed's order can use it. */
+  order: 'staged' | 'flannel-first' | 'live' | 'live-closed' | 'in-place'
+  /** 8472 is flannel's: only the order flannel-first can use it. */
   tunnelPort: 8472 | 8473
 }
 
@@ -88,7 +88,7 @@ export async function planNow(
 
 function runbookFor({ order }: Scenario): [string, Json] {
   if (order === 'in-place') return ['k3s-flannel-to-cilium-in-place', {}]
-  if (order === 'staged' || order === 'seed') return ['k3s-flannel-to-cilium', { order }]
+  if (order === 'staged' || order === 'flannel-first') return ['k3s-flannel-to-cilium', { order }]
   return ['k3s-flannel-to-cilium-live', { policies: order === 'live' ? 'open' : 'closed' }]
 }
 

@@ -9,8 +9,8 @@ import type { Simulation } from './simulation.ts'
 export const scenarios: readonly [Scenario, ...Scenario[]] = [
   { servers: 3, agents: 2, hostPort: true, flags: 'mixed', order: 'staged', tunnelPort: 8473 },
   { servers: 3, agents: 1, hostPort: false, flags: 'nowhere', order: 'staged', tunnelPort: 8473 },
-  { servers: 3, agents: 2, hostPort: true, flags: 'config', order: 'seed', tunnelPort: 8473 },
-  { servers: 3, agents: 0, hostPort: false, flags: 'unit', order: 'seed', tunnelPort: 8472 },
+  { servers: 3, agents: 2, hostPort: true, flags: 'config', order: 'flannel-first', tunnelPort: 8473 },
+  { servers: 3, agents: 0, hostPort: false, flags: 'unit', order: 'flannel-first', tunnelPort: 8472 },
   { servers: 3, agents: 2, hostPort: true, flags: 'mixed', order: 'live', tunnelPort: 8473 },
   { servers: 3, agents: 1, hostPort: false, flags: 'nowhere', order: 'live', tunnelPort: 8473 },
 ]

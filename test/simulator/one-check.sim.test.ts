@@ -112,3 +112,21 @@ test('a path of the baseline that is broken before the run blocks pre-flight', a
   site.state.lan.cuts = [cut]
   expect(await blockers()).toMatchObject([{ id: 'baseline-holds', detail: expect.stringContaining(cut.to) }])
 })
+
+test('a port that the record shows closed is tried once, and one that should answer seven times', async () => {
+  const site = shopOnFlannel()
+  const [closed, open] = [site.state.nodes.s1.address, site.state.nodes.s2.address]
+  const socket = (address) => ({ from: 'outside', to: `${address}:${nodePort}` })
+  const read = (before?) =>
+    site.simulation.drive(() =>
+      site.simulation.process('alice', (one) =>
+        readerOf(one, site.inventory).read(['ways', 'entrances'], 'all', null, before && { before }),
+      ),
+    )
+  site.state.lan.cuts = [socket(closed)]
+  const before = await read()
+  site.state.lan.cuts = [socket(closed), socket(open)]
+  const repeated = ({ entrances }) =>
+    entrances.filter(({ port, hasRepeated }) => port === nodePort && hasRepeated).map(({ address }) => address)
+  expect([repeated(before), repeated(await read(before))]).toEqual([[closed], [open]])
+})

@@ -1,3 +1,7 @@
+/**
+ * The client's informer can't serve here. It stops at the first lost connection, skips lines that it can't parse, reads answers of
+ * any size, and does not tell what a modified object was before.
+ */
 import { z } from 'zod'
 import { FailedError } from '../../base/errors.ts'
 import type { KindRef, KubeApi, KubeObject } from './api.ts'

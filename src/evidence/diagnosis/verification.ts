@@ -26,7 +26,7 @@ import { everyPodHasEndpoint, trialFinding } from '../../moves/in-place/trial.ts
 import { chartPodsReady } from '../../moves/stages/checks.ts'
 import { type Stage, stage } from '../../moves/stages/stage.ts'
 import { checkReads, checkTraffic } from '../../traffic/check.ts'
-import { isHopeless } from '../../traffic/judge/waiting.ts'
+import { isHopeless } from '../../traffic/waiting.ts'
 
 /** What `verification` needs of the cluster as it is now. */
 export const verifiedFamilies = (changed: readonly string[] = []): FamilyName[] => [

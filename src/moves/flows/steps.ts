@@ -3,7 +3,7 @@ import type { StepTable } from '../../model/steps/declare.ts'
 import { minutes, onEveryNode, preflightGate } from '../../model/steps/step.ts'
 import { recordingEnded } from '../../traffic/flows/recorder.ts'
 import { unwatched, watched } from '../../traffic/flows/watcher.ts'
-import { trafficGate } from '../../traffic/judge/waiting.ts'
+import { trafficGate } from '../../traffic/waiting.ts'
 import { flowsKept } from './checks.ts'
 import { watchesFlows } from './held.ts'
 

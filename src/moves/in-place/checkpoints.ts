@@ -1,9 +1,16 @@
 /** The two checkpoints of a move in place that people name. Pure. */
 import { checkpointName } from '../../engine/checkpoint-name.ts'
+import type { PlannedStep } from '../../engine/model.ts'
 import { isInForce, notUndone, type RunState } from '../../engine/state.ts'
 
 /** The checkpoint of the switch back. People type its name, and plans and journals have the id of its step. */
 export const beforeSwitch = { name: checkpointName('proved'), stepId: 'proved' } as const
+
+/** The step that `--until` and `rollback --to` mean. A runbook's own step `before-switch` keeps its name. */
+export function stepNamed(steps: readonly Pick<PlannedStep, 'stepId'>[], id: string): string {
+  const isPlanned = (wanted: string) => steps.some(({ stepId }) => stepId === wanted)
+  return id === beforeSwitch.name && !isPlanned(id) && isPlanned(beforeSwitch.stepId) ? beforeSwitch.stepId : id
+}
 
 /** Whether a move in place has switched, and its commit has not begun. */
 export function restsInTrial({ direction, finished, checkpoints, steps }: RunState): boolean {

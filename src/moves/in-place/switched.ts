@@ -5,9 +5,7 @@ import { isBlocking, type Operation, type TaskContext } from '../../engine/model
 import type { Facts } from '../../model/facts/facts.ts'
 import { waitFor } from '../../model/steps/wait-for.ts'
 import { mustAnswer, type World } from '../../model/steps/world.ts'
-import { checkReads, checkTraffic } from '../../traffic/check.ts'
-import { dropLines } from '../../traffic/judge/drop-lines.ts'
-import { judge } from '../../traffic/judge/judge.ts'
+import { checkReads, checkTraffic, dropsOnBrokenPaths } from '../../traffic/check.ts'
 import { watchingDrops } from '../../traffic/probes/drops.ts'
 import { adoptAll } from './adopted.ts'
 import { handoverOf, withChangedHandover } from './facts.ts'
@@ -38,7 +36,7 @@ async function pathsKept(world: World, before: Facts, task: TaskContext): Promis
   const lines = [
     'the check of the traffic on Cilium failed:',
     ...linesOf(broken),
-    ...dropLines(judge(before, now), drops, now),
+    ...dropsOnBrokenPaths(before, now, drops),
   ]
   throw new FailedError(lines.join('\n'))
 }

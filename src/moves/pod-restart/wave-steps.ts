@@ -19,7 +19,7 @@ import {
 } from '../../model/steps/declare.ts'
 import { minutes, onEveryNode, onNodes } from '../../model/steps/step.ts'
 import { waves } from '../../model/steps/waves.ts'
-import { trafficGate } from '../../traffic/judge/waiting.ts'
+import { trafficGate } from '../../traffic/waiting.ts'
 import { egressFromFlannelClosed } from './egress-closed.ts'
 import { nodeOnCilium } from './node-on-cilium.ts'
 

@@ -20,7 +20,7 @@ import {
 } from '../../model/steps/declare.ts'
 import { about } from '../../model/steps/finding.ts'
 import { all, type ChangeBody, type GateBody, isDone, minutes, onEveryNode } from '../../model/steps/step.ts'
-import { isHopeless, trafficGate } from '../../traffic/judge/waiting.ts'
+import { isHopeless, trafficGate } from '../../traffic/waiting.ts'
 
 /** From here on nothing reads these rules. */
 const kubeProxyRules: ChangeBody = guardedRules({

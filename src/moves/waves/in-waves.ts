@@ -6,7 +6,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { minutes } from '../../model/steps/step.ts'
 import { allWaves, nextWave, serviceHosts, waveRule } from '../../model/steps/waves.ts'
 import type { World } from '../../model/steps/world.ts'
-import { trafficBlockers, untilNothingBlocks } from '../../traffic/judge/waiting.ts'
+import { trafficBlockers, untilNothingBlocks } from '../../traffic/waiting.ts'
 
 type Kube = Facts['kube']
 

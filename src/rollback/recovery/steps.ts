@@ -16,7 +16,7 @@ import {
 } from '../../model/steps/declare.ts'
 import { about } from '../../model/steps/finding.ts'
 import { minutes, onCluster, onNodes, preflightGate } from '../../model/steps/step.ts'
-import { trafficGate } from '../../traffic/judge/waiting.ts'
+import { trafficGate } from '../../traffic/waiting.ts'
 import { ciliumAgentsRemoved, ciliumReleaseDeleted } from './forced-removal.ts'
 
 /** Long enough to walk to a power switch, or to be let into the server room. */

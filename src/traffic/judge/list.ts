@@ -11,7 +11,7 @@ import { isReached } from '../probes/egress.ts'
 import { outside } from '../probes/exposed-ports.ts'
 import type { TrafficPath } from '../probes/facts.ts'
 import { flowsOf, nodeEnd, pairAllowed } from '../probes/pair-policies.ts'
-import { nodeAt, podOf } from '../probes/pairs.ts'
+import { nodeAt, podOf, socketText } from '../probes/pairs.ts'
 import { hopsOf, podsOn } from '../probes/path-ends.ts'
 import { selecting, sourcesOf } from '../probes/representatives.ts'
 import { movesOf, toNewAddresses } from './addresses.ts'
@@ -101,6 +101,17 @@ export function listOfRecord(before: Facts, now: Facts, families: readonly PathF
     if (closure) return { path, should: 'stay closed', ...closure }
     return worked.has(path.key) ? mustAnswer() : unanswered(path, before)
   })
+}
+
+/** The paths whose silence can be no finding, so that it needs no repetition: by their keys, or from outside by their sockets. */
+export function expectedSilences(before: Facts | undefined, now: Facts, family: 'ways' | 'entrances'): Set<string> {
+  const listed = before === undefined ? [] : listOfRecord(before, now, [family])
+  return new Set(
+    listed.flatMap(({ path, should }) => {
+      if (path.sort !== 'north-south' || (should !== 'either' && should !== 'stay closed')) return []
+      return path.from === outside && path.address !== null ? socketText(path.address, path.port) : path.key
+    }),
+  )
 }
 
 /** What a path should do that the record lacks. null: nothing follows from it. */

@@ -6,7 +6,7 @@ import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { withPathFields } from '../../model/earlier-releases/paths.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { ExposedPortsFacts, TrafficPath } from './facts.ts'
-import { nodeAddress, nodeAt } from './pairs.ts'
+import { nodeAddress, nodeAt, socketText } from './pairs.ts'
 import { pickVaried } from './pick.ts'
 import { untilSettled } from './repeats.ts'
 import { isExcluded, isWary } from './spared.ts'
@@ -99,14 +99,23 @@ export async function tryAddress(tryTo: Connect, ...given: Parameters<Connect>):
   return isShut(tried) ? { ...tried, hasRepeated: true } : tried
 }
 
-export const readExposedPorts = (facts: Facts, tryTo: Connect): Promise<ExposedPortsFacts> =>
+/** @param once the sockets whose silence is not repeated */
+export const readExposedPorts = (
+  facts: Facts,
+  tryTo: Connect,
+  once: ReadonlySet<string> = new Set(),
+): Promise<ExposedPortsFacts> =>
   Promise.all(
     chooseExposedPorts(facts)
       .filter((one) => !isClosedToOthers(one))
-      .map(async ({ to, node: _, localPods: __, ...stored }) => ({
-        ...stored,
-        ...(await tryAddress(tryTo, stored.address, stored.port, isWary(facts, { to, port: stored.port }))),
-      })),
+      .map(async ({ to, node: _, localPods: __, ...stored }) => {
+        const { address, port } = stored
+        const given = [address, port, isWary(facts, { to, port })] as const
+        const tried = once.has(socketText(address, port))
+          ? { outcome: await tryTo(...given) }
+          : await tryAddress(tryTo, ...given)
+        return { ...stored, ...tried }
+      }),
   )
 
 /** What the operator's machine tried, in the form of the other paths. */

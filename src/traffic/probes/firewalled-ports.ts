@@ -103,7 +103,8 @@ export function readFirewalledPorts(facts: Facts, tryTo: Connect, before?: Facts
       to,
       address,
       port,
-      ...(await tryAddress(tryTo, address, port, false)),
+      // Only a record must prove its silence.
+      ...(before ? { outcome: await tryTo(address, port, false) } : await tryAddress(tryTo, address, port, false)),
     })),
   )
 }

@@ -50,7 +50,7 @@ export async function measure(
   return results.flat().toSorted((a, b) => place(a) - place(b))
 }
 
-/** `isForbidden`: policies predict its silence, so one attempt confirms that. */
+/** `isForbidden`: policies or a record predict its silence, so one attempt confirms that. */
 export type Asked = Judged & { isForbidden?: boolean }
 
 interface Repeating {

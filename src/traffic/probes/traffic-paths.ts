@@ -125,8 +125,14 @@ export function pathsToProbeDuringRun(facts: Facts): Pair[] {
   })
 }
 
-async function tryPairs(nodes: Nodes, facts: Facts, pairs: readonly PathPair[]): Promise<TrafficPath[]> {
-  const tries = await measureRepeatedly(nodes, pairs, facts, { attemptMs })
+async function tryPairs(
+  nodes: Nodes,
+  facts: Facts,
+  pairs: readonly PathPair[],
+  once: ReadonlySet<string>,
+): Promise<TrafficPath[]> {
+  const asked = pairs.map((one) => ({ ...one, isForbidden: once.has(keyOf({ ...one, kind: one.pathKind })) }))
+  const tries = await measureRepeatedly(nodes, asked, facts, { attemptMs })
   return pairs.flatMap(({ id, pathKind: kind, from, fromNode, to, what, port, ...rest }) => {
     const result = tries.get(id)?.at(-1)
     return result
@@ -137,6 +143,7 @@ async function tryPairs(nodes: Nodes, facts: Facts, pairs: readonly PathPair[]):
 
 /**
  * Tries all paths at the same time. Changes nothing.
+ * @param once the keys of the paths whose silence is not repeated
  * @throws FailedError if a node or the API does not answer
  */
 export async function readTrafficPaths(
@@ -144,6 +151,7 @@ export async function readTrafficPaths(
   kube: KubeApi,
   facts: Facts,
   recorded: readonly TrafficPath[] = [],
+  once: ReadonlySet<string> = new Set(),
 ): Promise<TrafficPath[]> {
   const servers = serversOf(facts).map(({ name }) => name)
   const extensions = (await readExtensions(kube)).filter((one) => !isExcluded(facts, one))
@@ -152,7 +160,7 @@ export async function readTrafficPaths(
     extensions.flatMap(({ kind, what, to, port }) => pathsFrom(fromNode, 'host')(kind, what, to, port)),
   )
   const found = await Promise.all([
-    tryPairs(nodes, facts, uniquePairs([...chooseTrafficPaths(facts, recorded), ...fromServers])),
+    tryPairs(nodes, facts, uniquePairs([...chooseTrafficPaths(facts, recorded), ...fromServers]), once),
     tryIngresses(nodes.get(servers[0] ?? ''), kube, facts),
     Promise.all(extensions.map((one) => askExtension(kube, one))),
   ])

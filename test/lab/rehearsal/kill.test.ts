@@ -14,7 +14,7 @@ const only = (made: Plan, ...ids: string[]) => ({
 
 test.each([
   ['k3s-flannel-to-cilium', {}, 'pods'],
-  ['k3s-flannel-to-cilium', { order: 'seed' }, 'pods'],
+  ['k3s-flannel-to-cilium', { order: 'flannel-first' }, 'pods'],
   ['k3s-flannel-to-cilium-live', { policies: 'open' }, 'flannel-off-servers'],
 ])('%s %j is killed in its last step with an outage', (runbook, params, stepId) => {
   expect(stepToKill(planOf(runbook, params))?.stepId).toBe(stepId)

@@ -1,3 +1,3 @@
 import { keepsItsPromises } from './keeps.ts'
 
-keepsItsPromises('seed')
+keepsItsPromises('flannel-first')

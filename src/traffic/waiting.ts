@@ -1,18 +1,18 @@
 /** The check for callers that can wait. They wait only for what can still recover. */
 
-import { isInTrial, isMigrated } from '../../cluster/cilium/standing.ts'
-import { FindingsError } from '../../engine/gate-step.ts'
-import { type Finding, isBlocking, type TaskContext } from '../../engine/model.ts'
-import type { Inventory } from '../../inventory/schema.ts'
-import type { Facts } from '../../model/facts/facts.ts'
-import { type GateBody, minutes } from '../../model/steps/step.ts'
-import { waitFor } from '../../model/steps/wait-for.ts'
-import type { World } from '../../model/steps/world.ts'
-import { checkReads, checkTraffic } from '../check.ts'
-import { nodeCarries, tunnelOpen } from './broken-findings.ts'
-import { isDropped } from './flows.ts'
-import { newPods } from './node-findings.ts'
-import { stillClosed } from './pair-findings.ts'
+import { isInTrial, isMigrated } from '../cluster/cilium/standing.ts'
+import { FindingsError } from '../engine/gate-step.ts'
+import { type Finding, isBlocking, type TaskContext } from '../engine/model.ts'
+import type { Inventory } from '../inventory/schema.ts'
+import type { Facts } from '../model/facts/facts.ts'
+import { type GateBody, minutes } from '../model/steps/step.ts'
+import { waitFor } from '../model/steps/wait-for.ts'
+import type { World } from '../model/steps/world.ts'
+import { checkReads, checkTraffic } from './check.ts'
+import { nodeCarries, tunnelOpen } from './judge/broken-findings.ts'
+import { isDropped } from './judge/flows.ts'
+import { newPods } from './judge/node-findings.ts'
+import { stillClosed } from './judge/pair-findings.ts'
 
 const idOf = (check: { fine(detail: string): Finding }) => check.fine('').id
 
