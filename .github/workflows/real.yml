@@ -46,6 +46,7 @@ jobs:
           - real/all-at-once
           - real/crash-loop
           - real/default-k3s
+          - real/diagnose
           - real/firewall
           - real/fleet
           - real/flows

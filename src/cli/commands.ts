@@ -32,7 +32,7 @@ function preflightCommand(): Command {
 
 function diagnoseCommand(): Command {
   const command = withCommonOptions(new Command('diagnose'))
-    .description('watch the network and name what is wrong with it. Changes no setting, except with --suspend-cronjobs')
+    .description('show which connections fail, and why. Changes no setting, except with --suspend-cronjobs')
     .option('--baseline <file>', 'diagnose a saved baseline instead of the cluster')
     .addOption(
       new Option(
@@ -45,7 +45,7 @@ function diagnoseCommand(): Command {
     )
     .option('--restore', 'only resume the CronJobs that an interrupted --suspend-cronjobs test left suspended')
     .action(async (flags, self) => (await import('./diagnose.ts')).diagnoseCluster(flags, self))
-  return withExamples(withWatchOptions(command, 60_000, '60s'), {
+  return withExamples(withWatchOptions(command, 60_000, '60s', 2_000), {
     'migrate diagnose --duration 10m': 'watch for ten minutes',
     'migrate diagnose --suspend-cronjobs default/backup --for 5m': 'test whether this CronJob causes the failures',
   })

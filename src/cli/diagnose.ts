@@ -11,7 +11,7 @@ import { diagnosisJson } from '../report/json-reports.ts'
 import { leftText } from '../report/left-text.ts'
 import { noteLeftByTests } from '../run/connections.ts'
 import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
-import type { WatchFlags } from './options.ts'
+import { comparingIntervalMs, type WatchFlags } from './options.ts'
 import { printNote } from './terminal.ts'
 import { watch } from './watching.ts'
 
@@ -30,7 +30,8 @@ export async function diagnoseCluster(flags: DiagnoseFlags, self: Command): Prom
   const inventory = inventoryOf(options, flags.baseline === undefined)
   if (flags.restore || flags.suspendCronjobs) {
     const { resumeCronJobs, testWithout } = await import('./controlled-test.ts')
-    if (flags.suspendCronjobs) await testWithout(flags.suspendCronjobs, inventory, options, flags)
+    const interval = self.getOptionValueSource('interval') === 'default' ? comparingIntervalMs : flags.interval
+    if (flags.suspendCronjobs) await testWithout(flags.suspendCronjobs, inventory, options, { ...flags, interval })
     else await resumeCronJobs(inventory, options)
     return
   }
@@ -57,7 +58,7 @@ function refuseMixed({ baseline, suspendCronjobs, restore }: DiagnoseFlags): voi
 
 async function evidenceFor(inventory: Inventory, options: CommonOptions, flags: DiagnoseFlags): Promise<Evidence> {
   if (flags.baseline !== undefined) return readBaseline(flags.baseline, inventory.cluster.name)
-  const { evidence } = await watch(inventory, options, flags)
+  const { evidence } = await watch(inventory, options, flags, { isLight: true })
   noteLeftByTests(evidence.facts, printNote)
   return evidence
 }

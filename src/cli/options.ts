@@ -53,7 +53,15 @@ export interface WatchFlags {
   interval: number
 }
 
-export function withWatchOptions(command: Command, defaultMs: number, defaultText: string): Command {
+/** Two periods can be told apart only with many attempts. */
+export const comparingIntervalMs = 500
+
+export function withWatchOptions(
+  command: Command,
+  defaultMs: number,
+  defaultText: string,
+  intervalMs = comparingIntervalMs,
+): Command {
   return command
     .addOption(
       durationOption('--duration <time>', 'how long to watch, such as 90s, 10m or 1h', 5_000, 4 * 3_600_000).default(
@@ -67,6 +75,6 @@ export function withWatchOptions(command: Command, defaultMs: number, defaultTex
         'time between two attempts to connect the same two pods',
         200,
         60_000,
-      ).default(500, '500ms'),
+      ).default(intervalMs, duration(intervalMs).replace(' ', '')),
     )
 }

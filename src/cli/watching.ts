@@ -1,7 +1,7 @@
 import { clusterFamilies, nodeFamilies } from '../collect/schema.ts'
 import { processInterrupts } from '../engine/operator.ts'
 import type { Evidence, Series } from '../evidence/baseline/evidence.ts'
-import { withFlows } from '../evidence/baseline/flows.ts'
+import { storedFlows, withFlows } from '../evidence/baseline/flows.ts'
 import { gather } from '../evidence/baseline/gather.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
@@ -11,17 +11,24 @@ import type { CommonOptions } from './call.ts'
 import type { WatchFlags } from './options.ts'
 import { openForProbing } from './session.ts'
 
+interface Purpose {
+  /** The pairs of an earlier time. Without them, pairs are chosen. */
+  again?: readonly Series[] | undefined
+  /** Whether flows are recorded too, and for how long. */
+  flows?: { forMs: number | undefined }
+  /** As in `gather`. */
+  isLight?: boolean
+}
+
 /**
  * Watches the cluster and shows the progress. Ctrl-C ends it early and keeps what was measured. A second Ctrl-C ends it
  * at once.
- * @param again the pairs of an earlier time. Without them, pairs are chosen.
- * @param flows whether flows are recorded too, and for how long
  */
 export async function watch(
   inventory: Inventory,
   { json, terminal }: CommonOptions,
   flags: WatchFlags,
-  { again = [], flows }: { again?: readonly Series[] | undefined; flows?: { forMs: number | undefined } } = {},
+  { again = [], flows, isLight = false }: Purpose = {},
 ): Promise<{ evidence: Evidence; early: boolean }> {
   using interrupts = processInterrupts(process)
   const line = watchLine(process.stderr, terminal.live && process.stderr.isTTY, () => systemClock.nowMs())
@@ -32,6 +39,7 @@ export async function watch(
   const everything = [...nodeFamilies, ...clusterFamilies].filter(
     (family) => !['reachability', 'probed', 'writes'].includes(family),
   )
+  const recorded = await storedFlows(inventory)
   const watched = () =>
     gather({
       cluster: inventory.cluster.name,
@@ -42,6 +50,8 @@ export async function watch(
         cluster.reader.read(previous === null ? everything : ['kube', 'sandboxes'], 'all', previous),
       externalTargets: inventory.probes.externalTargets,
       again,
+      isLight,
+      flows: recorded?.flows ?? [],
       durationMs: flags.duration,
       intervalMs: flags.interval,
       interrupts,

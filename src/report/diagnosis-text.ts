@@ -2,26 +2,27 @@ import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible, visibleLines } from '../base/visible.ts'
 import type { Diagnoses } from '../evidence/diagnosis/diagnose.ts'
-import type { Advice, Detail, Diagnosis, Figure, Point } from '../evidence/diagnosis/diagnosis.ts'
+import type { Advice, Detail, Figure, Point } from '../evidence/diagnosis/diagnosis.ts'
 import { firstFew } from '../model/steps/finding.ts'
+import { failuresText, moveText, verdictText } from './failures-text.ts'
 import { mostNamed } from './findings-text.ts'
 import { type Cell, type TextOptions, table, wrap } from './table.ts'
 
+type Diagnosis = Diagnoses['diagnoses'][number]
 type Colours = ReturnType<typeof createColors>
 
-/** The causes that were found, the most likely first, then what was not measured. */
-export function diagnosisText({ diagnoses, notMeasured }: Diagnoses, { colour, width }: TextOptions): string[] {
+/** What has failed, then the causes, and then what was not measured. */
+export function diagnosisText(found: Diagnoses, options: TextOptions): string[] {
+  const { colour, width } = options
   const colours = createColors(colour)
-  const found = diagnoses.flatMap((one, index) => [
-    ...(index === 0 ? [] : ['']),
-    ...oneText(one, index + 1, colours, width),
-  ])
   const missing = table(
-    notMeasured.map((what) => ['-', visible(what)]),
+    found.notMeasured.map((what) => ['-', visible(what)]),
     width - 2,
   )
   return [
-    ...(diagnoses.length === 0 ? ['No known problem was found.'] : found),
+    ...wrap(verdictText(found), width).map((line) => colours.bold(line)),
+    ...failuresText(found, options),
+    ...found.diagnoses.flatMap((one, index) => ['', ...oneText(one, index + 1, colours, width)]),
     ...(missing.length === 0 ? [] : ['', colours.bold('Not measured'), ...indented(missing)]),
   ]
 }
@@ -33,27 +34,34 @@ function oneText(diagnosis: Diagnosis, number: number, colours: Colours, width: 
   const style = { certain: colours.red, likely: colours.yellow, possible: colours.dim }[diagnosis.confidence]
   const heading = wrap(visible(`${diagnosis.title} (${diagnosis.rule})`), inner)
   const text = (content: string) => wrap(visible(content), inner)
+  const row = (name: string, content: string) => table([[{ text: name, style: colours.bold }, visible(content)]], inner)
+  // Without points of its own, a cause rests on the failures that stand above it.
+  const signs =
+    diagnosis.points.length === 0
+      ? []
+      : [
+          ...row('where', whereText(diagnosis)),
+          '',
+          colours.bold('Figures'),
+          ...indented(figuresText(diagnosis.figures, inner - 2)),
+          '',
+          colours.bold('Evidence'),
+          ...indented(pointsText(diagnosis.points, colours, inner - 2)),
+          ...(diagnosis.details ?? []).flatMap((detail) => ['', ...detailText(detail, colours, inner)]),
+          '',
+          ...row('Not the cause if', diagnosis.disproof),
+          '',
+        ]
   const rest = [
     ...heading.map((line) => colours.bold(line)),
-    ...table([[{ text: diagnosis.confidence, style }, sinceText(diagnosis)]], inner),
+    ...table([[{ text: diagnosis.confidence, style }, `${sinceText(diagnosis)}${moveText(diagnosis.move)}`]], inner),
     '',
     ...text(diagnosis.what),
     '',
-    ...table([[{ text: 'where', style: colours.bold }, visible(whereText(diagnosis))]], inner),
-    '',
-    colours.bold('Figures'),
-    ...indented(figuresText(diagnosis.figures, inner - 2)),
-    '',
-    colours.bold('Evidence'),
-    ...indented(pointsText(diagnosis.points, colours, inner - 2)),
-    ...(diagnosis.details ?? []).flatMap((detail) => ['', ...detailText(detail, colours, inner)]),
-    '',
-    ...table([[{ text: 'Not the cause if', style: colours.bold }, visible(diagnosis.disproof)]], inner),
-    '',
+    ...signs,
     colours.bold('What to do'),
     ...indented(diagnosis.advice.flatMap((one) => adviceText(one, colours, inner - 2))),
-    '',
-    ...table([[{ text: 'source', style: colours.bold }, visible(diagnosis.source)]], inner),
+    ...(signs.length === 0 ? [] : ['', ...row('source', diagnosis.source)]),
   ]
   const [first = '', ...others] = rest
   return [`${number}. ${first}`, ...indented(others, 3)]
@@ -62,8 +70,7 @@ function oneText(diagnosis: Diagnosis, number: number, colours: Colours, width: 
 const whereText = ({ where }: Diagnosis) =>
   `${firstFew(where, mostNamed)}${where.length > mostNamed ? ' (--json lists all)' : ''}`
 
-const sinceText = ({ sinceMs }: Diagnosis) =>
-  sinceMs === null ? 'since before the watch began' : `since ${new Date(sinceMs).toISOString()}`
+const sinceText = ({ sinceMs }: Diagnosis) => (sinceMs === null ? '' : `Since ${new Date(sinceMs).toISOString()}. `)
 
 const number = (value: number) => value.toLocaleString('en', { maximumFractionDigits: 1 })
 

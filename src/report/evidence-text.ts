@@ -2,11 +2,12 @@ import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import type { Evidence, Series } from '../evidence/baseline/evidence.ts'
 import { burstsOf, clustering, summarizeBursts } from '../evidence/baseline/patterns.ts'
-import { refusedForMs } from '../evidence/diagnosis/fresh-pods.ts'
+import { diagnose } from '../evidence/diagnosis/diagnose.ts'
 import { blockLength, blocksOf } from '../evidence/statistics/blocks.ts'
 import { proportionOfBlocks, rateOfParts } from '../evidence/statistics/intervals.ts'
 import { flowName } from '../traffic/flows/names.ts'
 import { pairSorts } from '../traffic/probes/pairs.ts'
+import { failureLines } from './failures-text.ts'
 import { table, wrap } from './table.ts'
 
 /** This many names are listed, worst first. The rest is counted. */
@@ -22,11 +23,11 @@ export function evidenceText(evidence: Evidence, width: number): string[] {
   const head = `${visible(evidence.cluster)}: ${nodes} nodes watched for ${duration(lengthMs)}, from ${clock(evidence.fromMs)} to ${clock(evidence.untilMs)}.`
   return [
     head,
+    ...section('Your own connections, and those of new pods, that fail', ownFailures(evidence, width)),
     ...section('Connections', connections(evidence.series, width)),
     ...section('Flows', flows(evidence, width)),
     ...section('Failed, although no policy denies them', failures(evidence.series, width)),
     ...section('Connected, although a policy denies them', opened(evidence.series, width)),
-    ...section('First connections of new pods, which policies allow', newPods(evidence, width)),
     ...section('Packets that kube-router refused, by pod', rejects(evidence, lengthMs, width)),
     ...section(
       'Rule syncs of kube-router, and the changes in the cluster that cause them',
@@ -100,14 +101,10 @@ function opened(series: readonly Series[], width: number): string[] {
   return capped(rows, width)
 }
 
-function newPods({ freshPods = [] }: Evidence, width: number): string[] {
-  const rows = freshPods.map((one) => {
-    const lastedMs = refusedForMs(one)
-    const how =
-      lastedMs === null ? 'never connected' : lastedMs === 0 ? 'connected at once' : `failed for ${duration(lastedMs)}`
-    return [visible(one.pod), visible(`${one.to}:${one.port}`), how, one.attempts[0]?.[2] ?? '']
-  })
-  return capped(rows, width)
+function ownFailures(evidence: Evidence, width: number): string[] {
+  const failing = diagnose(evidence).failures.filter(({ by }) => by !== 'probes')
+  if (failing.length === 0) return []
+  return [...failureLines(failing, width - 2), 'To see their causes: migrate diagnose']
 }
 
 /** Whether failures follow each other more often than by chance. */

@@ -5,8 +5,7 @@ import { printedFindingSchema } from '../engine/records.ts'
 import { periodsComparedSchema } from '../evidence/baseline/compare-periods.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
 import { evidenceSchema } from '../evidence/baseline/evidence.ts'
-import type { Diagnoses } from '../evidence/diagnosis/diagnose.ts'
-import { diagnosisSchema } from '../evidence/diagnosis/diagnosis.ts'
+import { type Diagnoses, diagnosesSchema } from '../evidence/diagnosis/diagnose.ts'
 import { leftByRun, leftSchema } from '../evidence/diagnosis/left-by-run.ts'
 import { judgedFlowsSchema } from '../traffic/judge/flows.ts'
 import { evidenceComparisonSchema } from './evidence-counts.ts'
@@ -41,10 +40,7 @@ export const diagnosisReportSchema = z.object({
   /** Milliseconds since 1970, by this machine's clock. */
   fromMs: z.number(),
   untilMs: z.number(),
-  /** The most likely first. Empty: no known problem was found. */
-  diagnoses: z.array(diagnosisSchema),
-  /** What could not be measured, and why. */
-  notMeasured: z.array(z.string()),
+  ...diagnosesSchema.shape,
   left,
 })
 

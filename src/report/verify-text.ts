@@ -10,6 +10,7 @@ import { keeperRecovered } from '../moves/in-place/proof.ts'
 import { afterTrial, trialFinding } from '../moves/in-place/trial.ts'
 import { pairText } from '../traffic/probes/pairs.ts'
 import type { EvidenceComparison, EvidenceCounts } from './evidence-counts.ts'
+import { changeLines } from './failures-text.ts'
 import { alike, changesTraffic, findingsText, warningsOf } from './findings-text.ts'
 import { flowsText } from './flows-text.ts'
 import type { Verified } from './json-reports.ts'
@@ -32,7 +33,9 @@ function verdictText(verified: Verified, { colour, width }: TextOptions): string
     ? 'Some connections no longer work, as the plan announced. Nothing else that was checked is worse than before.'
     : [verified.compared?.failures, verified.compared?.rejects].some((figure) => figure?.change === 'worse')
       ? 'Nothing that was checked is broken, but more attempts fail than before, as on a line that loses packets.'
-      : 'Nothing that was checked is worse than before.'
+      : verified.compared?.workloads.some(({ change }) => change === 'new')
+        ? 'No tested path is broken, but connections of your workloads fail that were not seen to fail before.'
+        : 'Nothing that was checked is worse than before.'
   const [text, style] = (
     {
       worse: ['WORSE than before.', red],
@@ -64,6 +67,7 @@ export function verifyText(verified: Verified, options: TextOptions & { verbose:
       : compared === null && !isWorse && !findings.some(changesTraffic)
         ? pairsLine(evidence, width)
         : [],
+    changeLines(compared?.workloads ?? [], width),
     compared === null ? [] : periodsText(compared, options),
     // Flows that worked earlier in the trial say nothing against a path that is broken now.
     flows && !isWorse ? flowsText(flows, width, { drops: false, ...(verbose && { listed: 8 }) }) : [],

@@ -13,7 +13,7 @@ afterEach(async () => {
 
 /** What `diagnose` names, the most likely first: rule and confidence. */
 async function named(lab: Lab): Promise<{ rule: string; confidence: string }[]> {
-  const said = await mustMigrate(lab, 'diagnose', '--duration', '60s', '--json')
+  const said = await mustMigrate(lab, 'diagnose', '--duration', '60s', '--interval', '500ms', '--json')
   const { diagnoses } = diagnosisReportSchema.parse(JSON.parse(said))
   return diagnoses.map(({ rule, confidence }) => ({ rule, confidence }))
 }

@@ -24,7 +24,9 @@ test('the baseline shows failures that come together, and REJECT counters that r
     .filter(({ pod }) => pod.startsWith('homeassistant-'))
   const increments = refused.flatMap((one) => one.increments).filter(([, packets]) => packets > 0)
   expect(increments.length).toBeGreaterThan(5)
-  const { diagnoses } = JSON.parse(await mustMigrate(lab, 'diagnose', '--duration', '60s', '--json'))
+  const { diagnoses } = JSON.parse(
+    await mustMigrate(lab, 'diagnose', '--duration', '60s', '--interval', '500ms', '--json'),
+  )
   // A minute holds a burst or two: whether pairs without a policy fare better may then be within the intervals.
   expect(diagnoses[0]).toMatchObject({ rule: 'reject-gap', confidence: expect.stringMatching(/^(certain|likely)$/) })
 })

@@ -11,7 +11,7 @@ test.each(Object.entries(causes))('%s: 80 columns, except for commands to copy',
   const lines = diagnosisText(diagnose(make()), plain)
   const wide = lines.filter((line) => line.length > 80)
   expect(wide.filter((line) => !/^ +\$ /.test(line))).toEqual([])
-  expect(lines[0]).toMatch(/^1\. /)
+  expect(lines).toContainEqual(expect.stringMatching(/^1\. /))
 })
 
 test('most likely cause first, with figures, evidence, advice and source', () => {
@@ -24,8 +24,9 @@ test('most likely cause first, with figures, evidence, advice and source', () =>
 })
 
 test('says that nothing was found, and what was not measured', () => {
-  expect(diagnosisText({ diagnoses: [], notMeasured: ['pods of n3'] }, plain)).toEqual([
-    'No known problem was found.',
+  expect(diagnosisText(diagnose({ ...healthy(), notMeasured: ['pods of n3'] }), plain)).toEqual([
+    'Nothing is wrong with the 0 connections of your workloads and 720 probes that',
+    'the policies allow.',
     '',
     'Not measured',
     '  -  pods of n3',

@@ -140,7 +140,7 @@ const (
 var ofProbe = []scenario{
 	{name: "connect-probe", given: `{"attemptMs":60000,"targets":[` + toWeb + `]}`, shows: `"said":"hello"`, admits: `"outcome":"other"`},
 	{name: "large-packets", given: `{"targets":[` + toWeb + `]}`, shows: `"passed"`, admits: `"unknown"`},
-	{name: "try-fresh-pod", given: `{"uid":"u1","address":"10.42.0.1","port":80,"networkWithinMs":60000,"forMs":99}`, shows: `"ok"`, admits: `"outcome":"other"`},
+	{name: "try-fresh-pod", given: `{"uid":"u1","targets":[{"id":"web","netns":"","address":"10.42.0.1","port":80,"kind":"tcp"}],"networkWithinMs":60000,"forMs":99}`, shows: `"ok"`, admits: `"outcome":"other"`},
 	{
 		name: "large-packets", given: `{"targets":[{"id":"pod","netns":"-","address":"10.42.0.7","port":0,"kind":"ping"}]}`,
 		shows: `"passed"`, admits: `"unknown"`,
@@ -197,6 +197,11 @@ var ofBaseline = []scenario{
 	{
 		name: "sample-rejects", given: `{"lengthMs":1,"spentMs":0,"sinceMs":0,"savers":"echo ip iptables-save","reduce":"/^[*]/"}`,
 		shows: `"state":"\*filter`, admits: `"failures":\["`,
+	},
+	{name: "watch-openings", given: monitor, prepare: []string{"try read-openings " + token, freeToken}, shows: `^\+run/cni-migrate-held`},
+	{
+		name: "read-openings", given: token, shows: `"pod":"shop/web".*"outcome":"answered"`,
+		prepare: []string{"try read-openings " + token, freeToken, "ask watch-openings " + monitor, `ask connect-probe {"attemptMs":60000,"targets":[` + toWeb + `]}`},
 	},
 	{name: "read-kube-proxy", given: "{}", shows: `"mode":"iptables".*kubeproxy`},
 	{

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -73,7 +75,8 @@ func attempt(target requests.Target, limit time.Duration, readsAnswer bool) requ
 }
 
 func askName(conn net.Conn, name string) string {
-	const id = 0x5a17
+	// The nodes tell questions apart by it.
+	id := uint16(rand.Uint32())
 	asked, err := dnsmessage.NewName(name + ".")
 	question := dnsmessage.Message{
 		Header:    dnsmessage.Header{ID: id, RecursionDesired: true},
@@ -230,42 +233,55 @@ func sendLarge(target requests.Target) string {
 		}
 		return result != "stuck"
 	})
+	// The kernel would go on sending, and that would look like a connection of the pod's own.
+	if err == nil && result == "stuck" {
+		err = conn.(*net.TCPConn).SetLinger(0)
+	}
 	if err != nil {
 		return "unknown"
 	}
 	return result
 }
 
+// netnsOf waits for the network of a pod. It returns "" if that does not come in time.
+func netnsOf(uid string, until time.Time) (string, error) {
+	var known pods.Cache
+	for ; time.Now().Before(until); time.Sleep(knockEvery) {
+		all, _, err := known.List()
+		if at := slices.IndexFunc(all, func(pod pods.Pod) bool { return pod.UID == uid }); at >= 0 {
+			return all[at].Netns, err
+		} else if err != nil {
+			return "", err
+		}
+	}
+	return "", nil
+}
+
+const knockEvery = 100 * time.Millisecond
+
 // TryFreshPod waits for a new pod's network, and knocks from there. A knock reaches neither the server's program nor the recorder of flows.
 func (Node) TryFreshPod(request requests.TryFreshPod) (answer requests.TryFreshPodAnswer, _ error) {
-	const pause = 100 * time.Millisecond
-	target := requests.Target{Address: request.Address.String(), Port: request.Port, Kind: "tcp"}
-	var known pods.Cache
-	for until := time.Now().Add(milliseconds(request.NetworkWithinMs)); time.Now().Before(until); time.Sleep(pause) {
-		all, _, err := known.List()
-		if err != nil {
-			return answer, err
-		}
-		for _, pod := range all {
-			if pod.UID == request.UID {
-				target.Netns = pod.Netns
+	netns, err := netnsOf(request.UID, after(request.NetworkWithinMs))
+	if netns == "" || err != nil {
+		return answer, err
+	}
+	for at := range request.Targets {
+		request.Targets[at].Netns = netns
+	}
+	flows.NoteProbed(0, request.Targets...)
+	until := after(request.ForMs)
+	all, err := tryTogether(request.Targets, func(target requests.Target) (attempts []requests.Attempt, _ error) {
+		for inARow := 0; inARow < 10 && time.Now().Before(until); time.Sleep(knockEvery) {
+			if isRunning, err := store.Exists(netns); !isRunning {
+				return attempts, err
+			}
+			one := attempt(target, time.Second, false)
+			attempts = append(attempts, one)
+			if inARow++; one.Outcome != "ok" {
+				inARow = 0
 			}
 		}
-		if target.Netns != "" {
-			flows.NoteProbed(0, target)
-			break
-		}
-	}
-	until := time.Now().Add(milliseconds(request.ForMs))
-	for inARow := 0; inARow < 10 && time.Now().Before(until); time.Sleep(pause) {
-		if isRunning, err := store.Exists(target.Netns); !isRunning {
-			return answer, err
-		}
-		one := attempt(target, time.Second, false)
-		answer.Attempts = append(answer.Attempts, one)
-		if inARow++; one.Outcome != "ok" {
-			inARow = 0
-		}
-	}
-	return answer, nil
+		return attempts, nil
+	})
+	return requests.TryFreshPodAnswer{Attempts: slices.Concat(all...)}, err
 }

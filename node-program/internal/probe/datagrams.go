@@ -12,6 +12,7 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/flows"
+	"cni-migrate/node-program/internal/holder"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/requests"
 )
@@ -98,7 +99,7 @@ func (Node) ExpectDatagrams(request requests.ExpectDatagrams) (requests.ExpectDa
 		answer.Counted = slices.Concat(counted...)
 		return answer, err
 	}
-	return hold(request, request.Token, request.ForMs, func() (answer requests.ExpectDatagramsAnswer, _ ender[requests.CountDatagramsAnswer], _ error) {
+	return holder.Hold(request, request.Token, request.ForMs, func() (answer requests.ExpectDatagramsAnswer, _ holder.Ender[requests.CountDatagramsAnswer], _ error) {
 		// A pod may have ended, and a kernel may lack nftables.
 		failures := together(request.Sinks, func(sink requests.Sink) error {
 			one := newCounter(sink, table)
@@ -115,8 +116,8 @@ func (Node) ExpectDatagrams(request requests.ExpectDatagrams) (requests.ExpectDa
 
 // CountDatagrams ends the counting.
 func (Node) CountDatagrams(request requests.CountDatagrams) (requests.CountDatagramsAnswer, error) {
-	answer, err := release[requests.CountDatagramsAnswer](request.Token)
-	return answer, errs.Ignore(err, errEnded)
+	answer, err := holder.Release[requests.CountDatagramsAnswer](request.Token)
+	return answer, errs.Ignore(err, holder.ErrEnded)
 }
 
 // SendDatagrams sends from each source. It uses one socket for all sizes, so that a Service gives them to one pod.

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"runtime"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -16,6 +17,7 @@ import (
 
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
+	"cni-migrate/node-program/internal/openings"
 	"cni-migrate/node-program/internal/requests"
 )
 
@@ -58,14 +60,19 @@ func dialAddress(ctx context.Context, path, network, address string, isKnock boo
 		return nil, err
 	}
 	defer leave()
-	dialer := net.Dialer{KeepAlive: -1, Control: func(_, _ string, socket syscall.RawConn) (err error) {
+	dialer := net.Dialer{KeepAlive: -1, Control: func(family, _ string, socket syscall.RawConn) (err error) {
 		leave()
-		if !isKnock {
-			return nil
+		level, hops := unix.IPPROTO_IP, unix.IP_TTL
+		if strings.HasSuffix(family, "6") {
+			level, hops = unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS
+		}
+		controlErr := socket.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), level, hops, openings.ProbeTTL) })
+		if err := errors.Join(controlErr, err); err != nil || !isKnock {
+			return errs.Wrap(err, "marking a probe")
 		}
 		// The answer to a knock's SYN gets a reset, not an ACK, so the server's program sees nothing.
 		// TCP_DEFER_ACCEPT makes Linux hold that ACK back for 0.2 s.
-		controlErr := socket.Control(func(fd uintptr) {
+		controlErr = socket.Control(func(fd uintptr) {
 			err = errors.Join(
 				unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 1),
 				unix.SetsockoptLinger(int(fd), unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1}))

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"cni-migrate/node-program/internal/cilium"
+	"cni-migrate/node-program/internal/holder"
 	"cni-migrate/node-program/internal/requests"
 )
 
 // WatchDrops starts Cilium's monitor, whose pipe keeps what it prints.
 func (Node) WatchDrops(request requests.WatchDrops) (nothing, error) {
-	return hold(request, request.Token, request.ForMs, func() (nothing, ender[requests.ReadDropsAnswer], error) {
+	return holder.Hold(request, request.Token, request.ForMs, func() (nothing, holder.Ender[requests.ReadDropsAnswer], error) {
 		monitor, err := cilium.StartMonitor(true, "--type", "drop")
 		if err != nil {
 			return nothing{}, nil, err
@@ -33,5 +34,5 @@ func (Node) WatchDrops(request requests.WatchDrops) (nothing, error) {
 
 // ReadDrops ends the monitor.
 func (Node) ReadDrops(request requests.ReadDrops) (requests.ReadDropsAnswer, error) {
-	return release[requests.ReadDropsAnswer](request.Token)
+	return holder.Release[requests.ReadDropsAnswer](request.Token)
 }

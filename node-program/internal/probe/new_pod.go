@@ -17,6 +17,7 @@ import (
 	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/flows"
+	"cni-migrate/node-program/internal/holder"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/requests"
 )
@@ -49,7 +50,7 @@ func firstNetwork(folder string) (*libcni.NetworkConfigList, error) {
 // TryNewPod gives an empty network namespace its network as containerd would, tries it, and takes the network away again.
 // The namespace has no name, so it ends with this process, and its interface with it. The agent collects an endpoint without one.
 func (Node) TryNewPod(request requests.TryNewPod) (answer requests.TryNewPodAnswer, _ error) {
-	if !plainToken.MatchString(request.Token) {
+	if !holder.PlainToken.MatchString(request.Token) {
 		return answer, fmt.Errorf("%q is no token", request.Token)
 	}
 	sandbox := "cni-migrate-" + request.Token

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"cni-migrate/node-program/internal/errs"
+	"cni-migrate/node-program/internal/holder"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/requests"
 )
@@ -66,7 +67,7 @@ func (all *arrivals) listen(address netip.Addr, port requests.Port, token string
 
 // ListenOnPaths listens on the node's address, and answers with the ports that it got. One may be in use.
 func (Node) ListenOnPaths(request requests.ListenOnPaths) (requests.ListenOnPathsAnswer, error) {
-	return hold(request, request.Token, request.ForMs, func() (answer requests.ListenOnPathsAnswer, _ ender[requests.EndPathsAnswer], _ error) {
+	return holder.Hold(request, request.Token, request.ForMs, func() (answer requests.ListenOnPathsAnswer, _ holder.Ender[requests.EndPathsAnswer], _ error) {
 		arrived := &arrivals{seen: map[requests.Arrival]bool{}, expected: request.Expected, complete: make(chan struct{})}
 		var sockets []io.Closer
 		for _, port := range request.Ports {
@@ -95,8 +96,8 @@ func (Node) ListenOnPaths(request requests.ListenOnPaths) (requests.ListenOnPath
 
 // EndPaths tells which datagrams have arrived, and returns when the ports are free again.
 func (Node) EndPaths(request requests.EndPaths) (requests.EndPathsAnswer, error) {
-	answer, err := release[requests.EndPathsAnswer](request.Token)
-	return answer, errs.Ignore(err, errEnded)
+	answer, err := holder.Release[requests.EndPathsAnswer](request.Token)
+	return answer, errs.Ignore(err, holder.ErrEnded)
 }
 
 // TryPaths tries all at the same time.

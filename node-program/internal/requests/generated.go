@@ -153,6 +153,8 @@ func OfHost(node Host) Handlers {
 
 // Baseline carries out these requests.
 type Baseline interface {
+	WatchOpenings(WatchOpenings) (Nothing, error)
+	ReadOpenings(ReadOpenings) (ReadOpeningsAnswer, error)
 	SampleRejects(SampleRejects) (SampleRejectsAnswer, error)
 	ReadKubeProxy(Nothing) (ReadKubeProxyAnswer, error)
 	ReadContainers(ReadContainers) (ReadContainersAnswer, error)
@@ -161,6 +163,8 @@ type Baseline interface {
 // OfBaseline finds them by their names.
 func OfBaseline(node Baseline) Handlers {
 	return Handlers{
+		"watch-openings":  handle(node.WatchOpenings),
+		"read-openings":   handle(node.ReadOpenings),
 		"sample-rejects":  handle(node.SampleRejects),
 		"read-kube-proxy": handle(node.ReadKubeProxy),
 		"read-containers": handle(node.ReadContainers),
@@ -350,11 +354,10 @@ type FinishProbe struct {
 }
 
 type TryFreshPod struct {
-	UID             string     `json:"uid"`
-	Address         netip.Addr `json:"address"`
-	Port            int        `json:"port"`
-	NetworkWithinMs int        `json:"networkWithinMs"`
-	ForMs           int        `json:"forMs"`
+	UID             string   `json:"uid"`
+	Targets         []Target `json:"targets"`
+	NetworkWithinMs int      `json:"networkWithinMs"`
+	ForMs           int      `json:"forMs"`
 }
 
 type TryFreshPodAnswer struct {
@@ -634,6 +637,40 @@ type PortmapAgain struct {
 type LookAtMovedAnswer struct {
 	Like   []string `json:"like"`
 	Unlike []string `json:"unlike"`
+}
+
+type WatchOpenings struct {
+	Token string `json:"token"`
+	ForMs int    `json:"forMs"`
+}
+
+type ReadOpenings struct {
+	Token string `json:"token"`
+}
+
+type Opening struct {
+	Client     netip.Addr `json:"client"`
+	Pod        string     `json:"pod"`
+	SeenAs     netip.Addr `json:"seenAs"`
+	Server     netip.Addr `json:"server"`
+	Port       int        `json:"port"`
+	Called     netip.Addr `json:"called"`
+	CalledPort int        `json:"calledPort"`
+	Protocol   string     `json:"protocol"`
+	Outcome    string     `json:"outcome"`
+	Refuser    string     `json:"refuser"`
+	IsPassedOn bool       `json:"isPassedOn"`
+	IsProbe    bool       `json:"isProbe"`
+	Count      int        `json:"count"`
+	FirstMs    int        `json:"firstMs"`
+	LastMs     int        `json:"lastMs"`
+}
+
+type ReadOpeningsAnswer struct {
+	Openings    []Opening `json:"openings"`
+	LostPackets int       `json:"lostPackets"`
+	LeftOut     int       `json:"leftOut"`
+	Problems    []string  `json:"problems"`
 }
 
 type SampleRejects struct {

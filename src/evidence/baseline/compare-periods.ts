@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { compareWorkloads, workloadChangeSchema } from '../observed/compare.ts'
 import { type Block, sum } from '../statistics/blocks.ts'
 import { compareCounts, sumsOf } from '../statistics/comparisons.ts'
 import {
@@ -48,6 +49,8 @@ type Found<T> = Pick<Compared<T>, 'before' | 'after' | 'p'>
 const newPodsSchema = z.object({ tried: countSchema, failed: countSchema })
 
 export const periodsComparedSchema = z.object({
+  /** The connections that failed before, and those of the workloads themselves that fail now. */
+  workloads: z.array(workloadChangeSchema),
   pairs: z.array(pairComparedSchema),
   verdicts: z.record(z.enum(pairVerdicts), countSchema),
   /** Failed or late attempts of all pairs that policies do not forbid. null: no pair was tried in both periods. */
@@ -75,6 +78,7 @@ export function comparePeriods(before: Evidence, after: Evidence): PeriodsCompar
   const newPods = { before: newPodsOf(before), after: newPodsOf(after) }
   const count = (verdict: PairVerdict) => pairs.filter((one) => one.verdict === verdict).length
   return {
+    workloads: compareWorkloads(before, after),
     pairs,
     verdicts: Object.fromEntries(pairVerdicts.map((one) => [one, count(one)])) as Record<PairVerdict, number>,
     failures: failures && judged(failures, corrected.next().value ?? 1, ({ share }) => share),
@@ -88,8 +92,8 @@ export function comparePeriods(before: Evidence, after: Evidence): PeriodsCompar
 }
 
 const newPodsOf = ({ freshPods = [] }: Evidence): z.infer<typeof newPodsSchema> => ({
-  tried: freshPods.length,
-  failed: freshPods.filter(({ attempts }) => attempts[0]?.[2] !== 'ok').length,
+  tried: new Set(freshPods.map(({ pod }) => pod)).size,
+  failed: new Set(freshPods.flatMap(({ pod, attempts }) => (attempts[0]?.[2] === 'ok' ? [] : pod))).size,
 })
 
 /** What breaks one pair also breaks others at the same moment. So all pairs are counted together, second by second. */

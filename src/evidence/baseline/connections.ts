@@ -109,7 +109,8 @@ async function readPiece(node: Node, watch: string, offset: number): Promise<str
 }
 
 /** Collects attempts by pair, with times by the operator's clock. */
-export function collectAttempts(matrix: readonly ChosenPair[], facts: Facts) {
+export function collectAttempts(chosen: readonly ChosenPair[], facts: Facts) {
+  const matrix = [...chosen]
   const attempts = new Map<string, Series['attempts']>(matrix.map(({ id }) => [id, []]))
   const addresses = new Map<string, string>()
   const denied = new Set(matrix.filter(({ allowed }) => allowed === false).map(({ id }) => id))
@@ -118,6 +119,14 @@ export function collectAttempts(matrix: readonly ChosenPair[], facts: Facts) {
   let broken = 0
   return {
     counts,
+    /** Adds the pairs that it does not know yet. */
+    include(pairs: readonly ChosenPair[]) {
+      for (const one of pairs.filter(({ id }) => !attempts.has(id))) {
+        matrix.push(one)
+        attempts.set(one.id, [])
+        if (one.allowed === false) denied.add(one.id)
+      }
+    },
     /** Notes the address of each pair. */
     pointed(targets: ReadonlyMap<string, readonly Target[]>) {
       for (const { id, address } of [...targets.values()].flat()) addresses.set(id, address)

@@ -3,6 +3,7 @@ import { factsSchema } from '../../collect/schema.ts'
 import { flowsSchema } from '../../traffic/flows/facts.ts'
 import { attemptClasses } from '../../traffic/probes/facts.ts'
 import { pairSchema, pairSorts } from '../../traffic/probes/pairs.ts'
+import { observedSchema, traceSchema } from '../observed/schema.ts'
 
 const milliseconds = z.number()
 const count = z.int().nonnegative()
@@ -23,13 +24,21 @@ const seriesSchema = pairSchema.extend({
   attempts: z.array(z.tuple([milliseconds, milliseconds, z.enum(attemptClasses), milliseconds.nullable()])),
   /** The source address that the other end reports. null: it reports none. Absent: not asked. */
   sourceSeen: z.string().nullable().exactOptional(),
+  /** Absent: none failed, or the nodes did not see where. */
+  trace: traceSchema.exactOptional(),
+  /** How many of those that connected had to be sent again. Absent: none, or not counted. */
+  late: count.exactOptional(),
+  /** Large packets did not arrive. Absent: they did, or none were sent. */
+  isLargeLost: z.literal(true).exactOptional(),
 })
 export type Series = z.infer<typeof seriesSchema>
 
-/** A pod that was created while the cluster was watched, and its first attempts to connect. Policies allow them. */
+/** A pod that was created while the cluster was watched, and its first attempts to connect to one server. Policies allow them. */
 const freshPodSchema = z.object({
   /** `namespace/pod` */
   pod: z.string(),
+  /** Absent in baselines of an older version. */
+  workload: z.string().exactOptional(),
   node: z.string(),
   owner: z.string().nullable(),
   /** `namespace/pod` */
@@ -145,6 +154,8 @@ export const evidenceSchema = z.object({
   podNetworks: z.array(podNetworkSchema),
   /** Absent in baselines of an older version. */
   freshPods: z.array(freshPodSchema).exactOptional(),
+  /** Absent in baselines of an older version. */
+  observed: observedSchema.exactOptional(),
   /** Only of `migrate baseline` on flannel, from 0.10.0 on. */
   flows: flowsSchema.exactOptional(),
   /** What could not be measured, as text. */

@@ -1,14 +1,14 @@
-import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import type { KubePod } from '../../access/kube/facts.ts'
-import { podFacts, pod as podSchema } from '../../access/kube/objects.ts'
-import { changes } from '../../access/kube/watch.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
-import { policyVerdict } from '../../cluster/policies/verdict.ts'
+import { flowNameOf } from '../../cluster/pods/workload.ts'
+import { evaluatorOf, rulesOf } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { type ChosenPair, enforcerOf } from '../../traffic/probes/candidates.ts'
+import type { RecordedFlow } from '../../traffic/flows/facts.ts'
+import { enforcerOf } from '../../traffic/probes/candidates.ts'
 import { askProbe } from '../../traffic/probes/requests.ts'
 import { isExcluded, isExcludedStop } from '../../traffic/probes/spared.ts'
+import { hasEnded, type PodWatch, workloadName } from '../observed/pod-lives.ts'
 import type { FreshPod } from './evidence.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
 
@@ -19,94 +19,112 @@ const slackMs = 15_000
 /** On each node at a time: an SSH connection has room for ten commands. */
 const mostAtOnce = 2
 const mostPods = 30
+const mostTargets = 3
 
-type Target = Pick<FreshPod, 'to' | 'port'> & { address: string }
+interface Target {
+  pod: KubePod
+  port: number
+}
 
 /**
- * Where a new pod connects to: a pod that policies let it reach, where a policy selects one of the two ends. So a refusal can
- * only be kube-router's delay. null: no policy matters to this pod.
+ * Where a new pod connects to: pods that the policies let it reach, where a policy selects one of the two ends. First come those
+ * that its workload was seen to call, and then those whose own policy admits it. Empty: no policy matters to this pod.
  */
-export function targetOf(from: KubePod, matrix: readonly ChosenPair[], facts: Facts): Target | null {
-  if (isExcludedStop(facts, { namespace: from.namespace })) return null
-  const pods = new Map(facts.kube.pods.map((pod) => [namespacedName(pod), pod]))
-  const enforcer = enforcerOf(facts)
-  for (const { to, port } of matrix.filter(({ ipv6 }) => !ipv6)) {
-    const pod = pods.get(to)
-    if (!pod?.ip || pod.hostNetwork || isExcluded(facts, { to, port })) continue
-    const flow = { from: { kind: 'pod', pod: from }, to: { kind: 'pod', pod }, port, protocol: 'TCP' } as const
-    const { allowed, fromSelected, toSelected } = policyVerdict(facts.kube, flow, enforcer)
-    if (allowed === true && (fromSelected || toSelected)) return { to, port, address: pod.ip }
-  }
-  return null
+export function targetsOf(from: KubePod, facts: Facts, flows: readonly RecordedFlow[]): Target[] {
+  if (isExcludedStop(facts, { namespace: from.namespace })) return []
+  const judge = evaluatorOf(facts.kube, enforcerOf(facts))
+  const own = flows.filter((one) => one.client.name === flowNameOf(from) && one.protocol === 'tcp' && one.answered)
+  const servers = facts.kube.pods.filter(({ ip, ready, hostNetwork }) => ip !== null && ready && !hostNetwork)
+  const ranked = servers.flatMap((pod) => {
+    const called = own.flatMap(({ server, port }) => (server.name === flowNameOf(pod) && port) || [])
+    // A pod need not declare a port to listen on it.
+    const opened = judge
+      .selecting(pod, 'Ingress')
+      .flatMap((policy) => rulesOf(policy, 'Ingress').flatMap(({ ports }) => ports))
+      .flatMap(({ port, protocol }) => (protocol === 'TCP' && typeof port === 'number' ? port : []))
+    return [...called, ...(pod.ports.length > 0 ? pod.ports : opened)].flatMap((port) => {
+      const flow = { from: { kind: 'pod', pod: from }, to: { kind: 'pod', pod }, port, protocol: 'TCP' } as const
+      const { allowed, fromSelected, toSelected } = judge.verdict(flow)
+      if (allowed !== true || !(fromSelected || toSelected) || workloadName(pod) === workloadName(from)) return []
+      return { pod, port, rank: called.includes(port) ? 0 : toSelected ? 1 : 2 }
+    })
+  })
+  const byWorkload = Map.groupBy(
+    ranked.toSorted((a, b) => a.rank - b.rank),
+    ({ pod }) => workloadName(pod),
+  )
+  return [...byWorkload.values()]
+    .flatMap((alike) => alike.find(({ pod, port }) => !isExcluded(facts, { to: namespacedName(pod), port })) ?? [])
+    .slice(0, mostTargets)
 }
 
-/** A pod that has a node, and no network yet. */
-function justScheduled(object: KubeObject): (KubePod & { node: string }) | null {
-  const parsed = podSchema.safeParse(object)
-  if (!parsed.success) return null
-  const pod = podFacts(parsed.data)
-  return pod.node === null || pod.ip !== null || pod.hostNetwork || pod.phase !== 'Pending'
-    ? null
-    : { ...pod, node: pod.node }
-}
+const isJustScheduled = ({ ip, hostNetwork, phase }: KubePod) => ip === null && !hostNetwork && phase === 'Pending'
 
 /**
  * Connects from pods that are created while the cluster is watched, from their first moment on. It creates no pod itself.
- * @returns `problem`: why it could not watch, or that no such pod was created
+ * @returns `problem`: why it could not connect, or that no such pod was created
  */
 export async function watchFreshPods(
   nodes: Nodes,
-  kube: KubeApi,
-  matrix: readonly ChosenPair[],
+  pods: PodWatch,
   facts: Facts,
+  flows: readonly RecordedFlow[],
   { clock, durationMs, signal }: WatchTime,
 ): Promise<{ freshPods: FreshPod[]; problem: string | null }> {
-  const ending = new AbortController()
-  const stopped = signal ? AbortSignal.any([signal, ending.signal]) : ending.signal
   const known = new Set<string>()
   const running = new Map<string, number>()
-  const trying: Promise<FreshPod | null>[] = []
+  const trying: Promise<FreshPod[]>[] = []
   const problems = new Set<string>()
+  let isOver = false
 
-  async function connect(pod: KubePod & { node: string }, { address, ...target }: Target): Promise<FreshPod | null> {
-    running.set(pod.node, (running.get(pod.node) ?? 0) + 1)
-    const request = { uid: pod.uid, address, port: target.port, networkWithinMs, forMs: tryForMs }
+  async function connect(pod: KubePod, node: string, wanted: readonly Target[]): Promise<FreshPod[]> {
+    running.set(node, (running.get(node) ?? 0) + 1)
+    const targets = wanted.map((to) => ({
+      id: to.pod.uid,
+      netns: '',
+      address: to.pod.ip ?? '',
+      port: to.port,
+      kind: 'tcp',
+    }))
+    const request = { uid: pod.uid, targets, networkWithinMs, forMs: tryForMs }
     const how = { mode: 'read', timeoutMs: networkWithinMs + tryForMs + slackMs } as const
-    const offsetMs = facts.nodes[pod.node]?.host.clockOffsetMs ?? 0
+    const offsetMs = facts.nodes[node]?.host.clockOffsetMs ?? 0
     try {
-      const attempts = (await askProbe(nodes.get(pod.node), 'try-fresh-pod', request, how)).attempts
-        .filter(({ outcome }) => outcome !== 'no-netns')
-        .map(({ atMs, durationMs, outcome }): FreshPod['attempts'][number] => [atMs - offsetMs, durationMs, outcome])
-      return attempts.length === 0
-        ? null
-        : { pod: namespacedName(pod), node: pod.node, owner: pod.owner, ...target, attempts }
+      const answer = await askProbe(nodes.get(node), 'try-fresh-pod', request, how)
+      return wanted.flatMap(({ pod: to, port }) => {
+        const server = pods.lives().find((life) => life.pod.uid === to.uid)
+        const attempts = answer.attempts
+          .filter(({ id, outcome }) => id === to.uid && outcome !== 'no-netns')
+          .map(({ atMs, durationMs, outcome }): FreshPod['attempts'][number] => [atMs - offsetMs, durationMs, outcome])
+          .filter(([atMs]) => !(server && hasEnded(server, atMs)))
+        const named = { pod: namespacedName(pod), workload: workloadName(pod), node, owner: pod.owner }
+        return attempts.length === 0 ? [] : { ...named, to: namespacedName(to), port, attempts }
+      })
     } catch (error) {
       problems.add(messageOf(error))
-      return null
+      return []
     } finally {
-      running.set(pod.node, (running.get(pod.node) ?? 1) - 1)
+      running.set(node, (running.get(node) ?? 1) - 1)
     }
   }
 
-  async function watch(): Promise<void> {
-    const options = { signal: stopped, sleep: clock.sleep.bind(clock) }
-    for await (const { verb, object } of changes(kube, { apiVersion: 'v1', kind: 'Pod' }, options)) {
-      const pod = verb === 'deleted' ? null : justScheduled(object)
-      if (!pod || known.has(pod.uid) || !nodes.names.includes(pod.node)) continue
-      if (trying.length >= mostPods || (running.get(pod.node) ?? 0) >= mostAtOnce) continue
-      known.add(pod.uid)
-      const target = targetOf(pod, matrix, facts)
-      if (target) trying.push(connect(pod, target))
-    }
-  }
-
-  const watching = watch().catch((error: unknown) => void problems.add(messageOf(error)))
-  // It is awaited at the end. Until then, a failure must not go unhandled.
-  watching.catch(() => {})
+  pods.follow(({ pod, endedMs }) => {
+    const { node, uid } = pod
+    if (isOver || endedMs !== null || !isJustScheduled(pod) || known.has(uid)) return
+    if (node === null || !nodes.names.includes(node)) return
+    if (trying.length >= mostPods || (running.get(node) ?? 0) >= mostAtOnce) return
+    known.add(uid)
+    const living = pods.lives().flatMap((life) => (life.endedMs === null ? life.pod : []))
+    const targets = targetsOf(pod, { ...facts, kube: { ...facts.kube, pods: living } }, flows)
+    if (targets.length === 0) return
+    const tried = connect(pod, node, targets)
+    // It is awaited at the end. Until then, a failure must not go unhandled.
+    tried.catch(() => {})
+    trying.push(tried)
+  })
   await pause(clock, durationMs, signal)
-  ending.abort()
-  await watching
-  const freshPods = (await Promise.all(trying)).filter((one) => one !== null)
+  isOver = true
+  const freshPods = (await Promise.all(trying)).flat()
   if (freshPods.length === 0 && problems.size === 0)
     problems.add(
       'no pod whose connections depend on a policy started during the measurement. Watch for longer, or restart a Deployment meanwhile',

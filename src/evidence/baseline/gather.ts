@@ -1,18 +1,27 @@
 import type { KubeApi } from '../../access/kube/api.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
 import { FailedError } from '../../base/errors.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import type { Clock } from '../../engine/model.ts'
 import type { Interrupts } from '../../engine/operator.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { RecordedFlow } from '../../traffic/flows/facts.ts'
 import type { ChosenPair } from '../../traffic/probes/candidates.ts'
 import { locate } from '../../traffic/probes/pairs.ts'
 import { measure } from '../../traffic/probes/reachability.ts'
-import { notRepresented, sourcesOf } from '../../traffic/probes/representatives.ts'
+import { isShortLived, notRepresented, sourcesOf } from '../../traffic/probes/representatives.ts'
+import { partyFinder } from '../observed/ends.ts'
+import { listen } from '../observed/listen.ts'
+import { ownConnections } from '../observed/own-connections.ts'
+import { type PodWatch, troublesOf, watchPods } from '../observed/pod-lives.ts'
+import { withTraces } from '../observed/traces.ts'
 import { findAnswering, silentPorts, sourcesSeen } from './answering-ports.ts'
 import { watchChurn } from './churn.ts'
 import { collectAttempts, watchConnections } from './connections.ts'
-import type { Churn, Evidence, Series } from './evidence.ts'
+import type { Evidence, Series } from './evidence.ts'
+import { whileRunning, withoutEnded, withSuccessors } from './follow-workloads.ts'
 import { watchFreshPods } from './fresh-pods.ts'
+import { loseLargePackets } from './large-packets.ts'
 import { chooseMatrix } from './matrix.ts'
 import { watchSignals } from './node-signals.ts'
 import { watchFailingPods } from './pod-networks.ts'
@@ -30,6 +39,10 @@ interface GatherOptions {
   externalTargets: readonly string[]
   /** Pairs of an earlier time, to watch those again. Absent: pairs are chosen. */
   again?: readonly Series[]
+  /** Those recorded earlier. They tell whom a new pod will call. */
+  flows?: readonly RecordedFlow[]
+  /** The result is compared with no other, so fewer samples will do. */
+  isLight?: boolean
   durationMs: number
   /** Between two attempts of a pair that policies allow. */
   intervalMs: number
@@ -54,25 +67,28 @@ export interface GatherProgress {
 /** An attempt that takes longer has failed. A proxy that waits for a dead backend may take five seconds. */
 const attemptMs = 7_000
 /** Denied pairs are tried so often, all before anything is counted: each attempt adds to kube-router's REJECT counters. */
-const deniedRounds = 10
+const deniedRounds = { compared: 10, light: 3 }
 /** After this share of the time, it is clear which pods need a closer look. */
 const beforePods = 0.25
-const progressEveryMs = 2_000
+/** Each reading is a command on every node. */
+const progressEveryMs = 5_000
 /** Reading where the pods are costs the nodes more than probing. */
-const lookEveryMs = 30_000
+const lookEveryMs = 15_000
 /** The units on the nodes end this long after the planned end, even if the operator's machine is gone. */
 const graceMs = 60_000
 
 /**
- * Watches a cluster for a time: connections of chosen pairs, kube-router's rejects, what makes it rewrite its rules, the nodes'
- * packet handling, and the network namespaces of pods that fail. It writes nothing but the transient units of its probes, and
- * removes them. If it is killed, the next one removes them.
+ * Watches a cluster for a time: the workloads' own connections, those of chosen pairs, kube-router's rejects, what makes it rewrite
+ * its rules, the nodes' packet handling, and the network namespaces of pods that fail. It writes nothing but the transient units of
+ * its probes, and removes them. If it is killed, the next one removes them.
  * @throws FailedError if the API does not answer, or it was aborted
  */
 export async function gather(options: GatherOptions): Promise<Evidence> {
   const over = new AbortController()
   try {
-    return await Promise.race([watch(options), whenAborted(options.interrupts.abort, over.signal)])
+    // Before the facts are read, so that no pod ends unnoticed.
+    const pods = watchPods(options.kube, options.clock, over.signal)
+    return await Promise.race([watch(options, pods), whenAborted(options.interrupts.abort, over.signal)])
   } finally {
     over.abort()
   }
@@ -89,11 +105,11 @@ function whenAborted(abort: AbortSignal, over: AbortSignal): Promise<never> {
   })
 }
 
-async function watch(options: GatherOptions): Promise<Evidence> {
+async function watch(options: GatherOptions, pods: PodWatch): Promise<Evidence> {
   const { nodes, clock } = options
   const signal = options.interrupts.stop
   options.onProgress({ leftMs: null, pairs: 0, attempts: 0, failures: 0, rejects: 0, reconciles: 0, churn: 0 })
-  const { facts, clusterId, matrix, answering, sources } = await prepare(options)
+  const { facts, clusterId, matrix, answering, sources, large } = await prepare(options, pods)
 
   const lifetimeMs = options.durationMs + graceMs
   const owner = await thisOwner(clock.nowMs(), clock.nowMs() + lifetimeMs)
@@ -101,70 +117,88 @@ async function watch(options: GatherOptions): Promise<Evidence> {
   const name = watchName(clock.nowMs(), process.pid)
   const connections = watchConnections(nodes, name, owner, { intervalMs: options.intervalMs, attemptMs, lifetimeMs })
   const collected = collectAttempts(matrix, facts)
-  const denied = matrix.filter(({ allowed }) => allowed === false)
-  const open = matrix.filter(({ allowed }) => allowed !== false)
-  const point = (pairs: readonly ChosenPair[], now: Facts) => {
-    const located = locate(pairs, now)
+  let known = facts
+  /** Returns the pairs, with the pods that now stand for their workloads. */
+  async function point(wanted: readonly ChosenPair[]): Promise<ChosenPair[]> {
+    const living = withoutEnded(known, pods.lives())
+    const pairs = withSuccessors(wanted, facts, living)
+    const located = locate(pairs, living)
+    collected.include(pairs)
     collected.pointed(located)
-    return connections.point(located)
+    await connections.point(located)
+    return pairs
   }
 
   const ending = new AbortController()
   const stopped = AbortSignal.any([signal, ending.signal])
-  let known = facts
+  const deniedMs = deniedRounds[options.isLight ? 'light' : 'compared'] * options.intervalMs
+  const endListening = await listen(nodes, facts, lifetimeMs + deniedMs + graceMs)
   try {
+    const denied = matrix.filter(({ allowed }) => allowed === false)
     if (denied.length > 0) {
-      await point(denied, facts)
-      await pause(clock, deniedRounds * options.intervalMs, signal)
-      await point([], facts)
+      await point(denied)
+      await pause(clock, deniedMs, signal)
+      await point([])
       await pause(clock, attemptMs, signal)
     }
     const fromMs = clock.nowMs()
     const untilMs = fromMs + options.durationMs
-    await point(open, facts)
-    const wholeTime = { clock, durationMs: options.durationMs, signal: stopped }
-    const fresh = watchFreshPods(nodes, options.kube, matrix, facts, wholeTime)
-    fresh.catch(() => {})
-    const ends = new Set(matrix.flatMap(({ from, to }) => [from, to]))
-    let hasMoved = false
-    const cluster = watchCluster(options, wholeTime, facts, {
-      pods: async () => {
-        known = await options.look(known)
-        return known.kube.pods
-      },
-      onChurn: ({ kind, namespace, name }) => {
-        if (kind === 'Pod' && ends.has(`${namespace}/${name}`)) hasMoved = true
-      },
+    let [hasMoved, hasEnded] = [false, false]
+    let open = matrix.filter(({ allowed }) => allowed !== false)
+    pods.follow(({ pod, endedMs }) => {
+      hasEnded ||= endedMs !== null && open.some(({ from, to }) => [from, to].includes(namespacedName(pod)))
+      // It may be the successor that a pair waits for.
+      hasMoved ||= pod.ready && !isShortLived(pod) && !known.kube.pods.some((one) => one.uid === pod.uid && one.ready)
     })
+    open = await point(open)
+    const wholeTime = { clock, durationMs: options.durationMs, signal: stopped }
+    const fresh = watchFreshPods(nodes, pods, facts, options.flows ?? [], wholeTime)
+    fresh.catch(() => {})
+    const cluster = watchCluster(options, wholeTime, facts, async () => {
+      known = await options.look(known)
+      return known.kube.pods
+    })
+    const series = () => whileRunning(collected.series(sources), pods.lives(), facts)
     let inPods: ReturnType<typeof watchFailingPods> | undefined
-    const watchPods = () => {
-      const time = { clock, durationMs: untilMs - clock.nowMs(), signal: stopped }
-      inPods ??= watchFailingPods(nodes, time, collected.series(sources), known)
+    const lookIntoPods = () => {
+      const time = { clock, durationMs: untilMs - clock.nowMs(), signal: stopped, isLight: options.isLight }
+      inPods ??= watchFailingPods(nodes, time, series(), withoutEnded(known, pods.lives()))
       return inPods
     }
     // Both are awaited at the end. If the loop throws before, their failures must not go unhandled.
     cluster.done.catch(() => {})
     let lookedMs = fromMs
     while (!signal.aborted && clock.nowMs() < untilMs) {
-      await pause(clock, Math.min(progressEveryMs, untilMs - clock.nowMs()), signal)
+      await pause(clock, Math.min(progressEveryMs * (options.isLight ? 3 : 1), untilMs - clock.nowMs()), signal)
       if (collected.add(await connections.read())) hasMoved = true
       const counts = { ...collected.counts, ...cluster.counts() }
       options.onProgress({ leftMs: Math.max(0, untilMs - clock.nowMs()), pairs: matrix.length, ...counts })
-      if (clock.nowMs() - fromMs >= options.durationMs * beforePods) watchPods().catch(() => {})
-      if (!hasMoved || clock.nowMs() - lookedMs < lookEveryMs) continue
-      hasMoved = false
-      lookedMs = clock.nowMs()
-      known = (await lookIfPossible(options, known)) ?? known
-      await point(open, known).catch(messageOf)
+      if (clock.nowMs() - fromMs >= options.durationMs * beforePods) lookIntoPods().catch(() => {})
+      const looks = hasMoved && clock.nowMs() - lookedMs >= lookEveryMs
+      if (!looks && !hasEnded) continue
+      hasEnded = false
+      if (looks) {
+        hasMoved = false
+        lookedMs = clock.nowMs()
+        known = (await lookIfPossible(options, known)) ?? known
+      }
+      open = await point(open).catch((error: unknown) => {
+        messageOf(error)
+        return open
+      })
     }
     const endedMs = clock.nowMs()
     const { seen, problems } = await connections.end()
     collected.add(seen)
-    const [{ notMeasured, ...rest }, ofPods, { freshPods, problem }] = await Promise.all([
+    const [{ notMeasured, ...rest }, ofPods, { freshPods, problem }, heard] = await Promise.all([
       cluster.done,
-      watchPods(),
+      lookIntoPods(),
       fresh,
+      endListening(),
     ])
+    const lives = pods.lives()
+    const later = known.kube.reachable ? known.kube : facts.kube
+    const ofPairs = series().map((one): Series => (large.lost.has(one.id) ? { ...one, isLargeLost: true } : one))
     return {
       format: 1,
       cluster: options.cluster,
@@ -172,13 +206,21 @@ async function watch(options: GatherOptions): Promise<Evidence> {
       fromMs,
       untilMs: endedMs,
       facts,
-      series: collected.series(sources),
+      series: withTraces(ofPairs, heard, partyFinder(facts, lives), facts),
       ...rest,
       podNetworks: ofPods.podNetworks,
       freshPods,
+      observed: {
+        nodes: heard.nodes,
+        connections: ownConnections(heard, facts, later, lives),
+        troubles: troublesOf(lives),
+      },
       notMeasured: [
+        ...heard.notMeasured,
+        ...pods.problems().map((problem) => `pods: ${problem}`),
         ...problems.map((problem) => `connections: ${problem}`),
         ...collected.problems(),
+        ...large.notMeasured,
         ...silentPorts(answering),
         ...(options.again?.length ? [] : notRepresented(sourcesOf(facts), facts)),
         ...notMeasured,
@@ -188,19 +230,22 @@ async function watch(options: GatherOptions): Promise<Evidence> {
     }
   } finally {
     ending.abort()
-    await connections.end()
+    await Promise.all([connections.end(), endListening()])
   }
 }
 
 /** Reads the facts, finds out what answers, and chooses the pairs. */
-async function prepare({ nodes, kube, look, externalTargets, again }: GatherOptions) {
+async function prepare({ nodes, kube, look, externalTargets, again }: GatherOptions, pods: PodWatch) {
   const facts = await look(null)
   if (!facts.kube.reachable) throw new FailedError(`the Kubernetes API does not answer: ${facts.kube.error}`)
   const clusterId = await readClusterId(kube)
-  const answering = await findAnswering(nodes, facts)
-  const matrix = chooseMatrix(facts, answering, externalTargets, again)
+  pods.add(facts.kube.pods)
+  const living = withoutEnded(facts, pods.lives())
+  const answering = await findAnswering(nodes, living)
+  const matrix = chooseMatrix(living, answering, externalTargets, again)
   const open = matrix.filter(({ kind, allowed }) => kind === 'http' && allowed !== false)
-  return { facts, clusterId, answering, matrix, sources: sourcesSeen(await measure(nodes, open, facts)) }
+  const [measured, large] = await Promise.all([measure(nodes, open, living), loseLargePackets(nodes, matrix, living)])
+  return { facts, clusterId, answering, matrix, sources: sourcesSeen(measured), large }
 }
 
 async function readClusterId(kube: KubeApi): Promise<string> {
@@ -223,13 +268,13 @@ type Pods = Facts['kube']['pods']
 /**
  * Watches everything but connections: rejects, churn and the nodes' signals. Only reads. `done` resolves when the time is over or
  * the signal comes.
- * @param hooks `pods` reads all pods, once at the end
+ * @param readPods is called once, at the end
  */
 function watchCluster(
-  { nodes, kube }: GatherOptions,
+  { nodes, kube, isLight = false }: GatherOptions,
   time: WatchTime,
   facts: Facts,
-  hooks: { pods(): Promise<Pods>; onChurn(churn: Churn): void },
+  readPods: () => Promise<Pods>,
 ): {
   counts(): Pick<GatherProgress, 'rejects' | 'reconciles' | 'churn'>
   done: Promise<Pick<Evidence, 'rejects' | 'churn' | 'signals' | 'notMeasured'>>
@@ -238,7 +283,7 @@ function watchCluster(
   let churned = 0
   let pods: Promise<Pods> | undefined
   const podsOnce = () => {
-    pods ??= hooks.pods()
+    pods ??= readPods()
     return pods
   }
 
@@ -246,15 +291,16 @@ function watchCluster(
     const [rejects, { churn, problem }, signals] = await Promise.all([
       Promise.all(
         nodes.names.map((name) =>
-          sampleRejects(nodes.get(name), { ...time, onSample: (progress) => rejectProgress.set(name, progress) }),
+          sampleRejects(nodes.get(name), {
+            ...time,
+            isLight,
+            onSample: (progress) => rejectProgress.set(name, progress),
+          }),
         ),
       ),
       watchChurn(kube, {
         ...time,
-        onChurn: (churn) => {
-          churned++
-          hooks.onChurn(churn)
-        },
+        onChurn: () => void churned++,
       }),
       Promise.all(
         nodes.names.map(async (name) => {

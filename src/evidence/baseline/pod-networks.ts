@@ -9,6 +9,9 @@ import { askProbe, type PodLook } from '../../traffic/probes/requests.ts'
 import type { Evidence, PodNetwork, Series } from './evidence.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
 
+/** `isLight`: it looks rarely, because each look is a command on the node. */
+type LookTime = WatchTime & { isLight?: boolean | undefined }
+
 /** On each node: pods whose connections fail, and one without failures to compare them with. */
 const failingPods = 3
 const soundPods = 1
@@ -50,7 +53,7 @@ const shareFailed = ({ attempts }: Series) =>
 /** Watches the network namespaces of the pods that `podsToLookInto` chooses. */
 export async function watchFailingPods(
   nodes: Nodes,
-  time: WatchTime,
+  time: LookTime,
   series: readonly Series[],
   facts: Facts,
 ): Promise<Pick<Evidence, 'podNetworks' | 'notMeasured'>> {
@@ -80,6 +83,7 @@ interface PodChoice {
 
 /** Often enough to see a rule that exists for seconds only. */
 const shortestPauseS = 2
+const lightPauseS = 20
 const mostLooks = 60
 /** How often each address is looked up in one look. */
 const lookups = 10
@@ -92,10 +96,10 @@ const timeoutMs = 60_000
 export async function watchPodNetworks(
   node: Node,
   choices: readonly PodChoice[],
-  { clock, durationMs, signal }: WatchTime,
+  { clock, durationMs, signal, isLight }: LookTime,
 ): Promise<{ networks: PodNetwork[]; problem: string | null }> {
   const untilMs = clock.nowMs() + durationMs
-  const pauseS = Math.max(shortestPauseS, Math.round(durationMs / 1000 / mostLooks))
+  const pauseS = Math.max(isLight ? lightPauseS : shortestPauseS, Math.round(durationMs / 1000 / mostLooks))
   const seen = choices.map(() => new Seen())
   const problems = new Set<string>()
   let looks = 0

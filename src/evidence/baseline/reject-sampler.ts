@@ -33,6 +33,8 @@ export interface RejectProgress {
 }
 
 interface SampleRejectsOptions extends WatchTime {
+  /** It takes a fifth of the CPU time, and so samples less often. */
+  isLight?: boolean
   onSample?: (progress: RejectProgress) => void
 }
 
@@ -48,7 +50,8 @@ export async function sampleRejects(node: Node, options: SampleRejectsOptions): 
   let cpuMs = 0
   while (!signal?.aborted && clock.nowMs() < untilMs) {
     const sentMs = clock.nowMs()
-    const pace = { lengthMs: Math.min(sliceMs, untilMs - sentMs), spentMs: cpuMs, sinceMs: sentMs - startedMs }
+    const spentMs = cpuMs * (options.isLight ? 5 : 1)
+    const pace = { lengthMs: Math.min(sliceMs, untilMs - sentMs), spentMs, sinceMs: sentMs - startedMs }
     const how = { mode: 'read', timeoutMs: pace.lengthMs + slackMs, maxOutputBytes: 8 * 1024 ** 2 } as const
     try {
       const slice = await unlessAborted(askBaseline(node, 'sample-rejects', { ...pace, ...readingRules }, how), signal)

@@ -1,6 +1,6 @@
 /** What the nodes' program reads for a baseline: node-program/internal/baseline. None changes anything. Times are the node's. */
 import { z } from 'zod'
-import { asking, ms, nothing, request } from '../../access/program/request.ts'
+import { address, asking, ms, nothing, request } from '../../access/program/request.ts'
 
 const sample = z
   .object({
@@ -15,7 +15,59 @@ const writer = z
   .object({ uid: z.string().max(40), version: z.string().max(20), program: z.string().max(255) })
   .meta({ go: 'Writer' })
 
+const port = z.int().min(0).max(65_535)
+const count = z.int().min(0)
+
+/** Attempts to connect, or questions to DNS, that had the same ends and the same outcome on one node. */
+const opening = z
+  .object({
+    client: address,
+    /** `namespace/name`, if the client is a pod of this node. */
+    pod: z.string().max(320),
+    /** The client's address, and the server's, after this node has translated them. */
+    seenAs: address,
+    server: address,
+    port,
+    called: address,
+    calledPort: port,
+    protocol: z.enum(['tcp', 'udp']),
+    outcome: z.enum([
+      'answered',
+      'late',
+      'unheard',
+      'refused-at-first',
+      'refused',
+      'reset',
+      'unreachable',
+      'silent',
+      'dns-error',
+      'stalled',
+    ]),
+    /** `kube-router` or `Cilium: REASON`, if that has logged the packet. Both log only samples. */
+    refuser: z.string().max(80),
+    /** The question was last seen on its way out of an interface. */
+    isPassedOn: z.boolean(),
+    isProbe: z.boolean(),
+    count,
+    firstMs: ms,
+    lastMs: ms,
+  })
+  .meta({ go: 'Opening' })
+export type Opening = z.infer<typeof opening>
+
 export const baselineRequests = {
+  /** Listens until `read-openings` comes with the same token, or else for `forMs`: node-program/internal/openings. */
+  'watch-openings': request(z.object({ token: z.string(), forMs: ms }), nothing),
+  'read-openings': request(
+    z.object({ token: z.string() }),
+    z.object({
+      openings: z.array(opening).max(10_000),
+      lostPackets: count,
+      /** Attempts for which there was no room. */
+      leftOut: count,
+      problems: z.array(z.string().max(400)).max(5),
+    }),
+  ),
   /**
    * Samples the filter tables for `lengthMs`, with the programs that the script `savers` names and the awk program `reduce`.
    * The requests before it have used `spentMs` of CPU time in `sinceMs`. `dueMs`: when the next sample may be taken.

@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import type { Evidence } from '../baseline/evidence.ts'
+import type { Connection } from '../observed/schema.ts'
 
 /** A number that a finding rests on. */
 const figureSchema = z.object({
@@ -67,12 +68,33 @@ export const diagnosisSchema = z.object({
 })
 export type Diagnosis = z.infer<typeof diagnosisSchema>
 
-/** One cause and how to recognise it. Pure. */
+/** What a move to Cilium does to a cause. */
+export const moveEffects = ['ends-it', 'keeps-it', 'unknown'] as const
+type MoveEffect = (typeof moveEffects)[number]
+
+/** A cause that has signs of its own, so it can be found although nothing fails. Pure. */
 export interface Rule {
   /** kebab-case, and the file's name. */
   id: string
+  move: MoveEffect
   judge(evidence: Evidence): Judgement
+  /** Whether what it has found accounts for a failing connection. Absent: that can't be told. */
+  explains?(failing: Connection, found: Diagnosis, evidence: Evidence): boolean
 }
+
+/** A cause that shows in a failing connection alone. Pure. */
+export interface Cause extends Pick<Diagnosis, 'title' | 'what' | 'disproof' | 'source'> {
+  id: string
+  move: MoveEffect
+  explains(failing: Connection, evidence: Evidence): boolean
+  /** Only this cause makes a connection fail in that way. */
+  isCertain(failing: Connection): boolean
+  advice(explained: readonly Connection[], evidence: Evidence): Advice[]
+}
+
+/** For a rule that names nodes: a node that it names did not pass the packets on. */
+export const isStoppedThere = ({ trace }: Connection, { where }: Diagnosis): boolean =>
+  trace?.place === 'node' && where.some((one) => one.split(':')[0] === `node ${trace.node}`)
 
 interface Judgement {
   /** null: the evidence does not show this cause. */

@@ -8,6 +8,7 @@ const hasLinkUp = ({ network }: NodeFacts) => network.links.some(({ name, up }) 
 
 export const flannelLeftovers: Rule = {
   id: 'flannel-leftovers',
+  move: 'ends-it',
   judge({ facts }) {
     if (!flannelIsOff(facts)) return notFound
     const found = nodesWithRules(facts, flannelRules(clusterCidrs(facts).join(',')))

@@ -1,9 +1,11 @@
 import { kubeRouterRules } from '../../cluster/netfilter/kube-router.ts'
 import { nodesWithRules, policyControllerIsOff, rulesByNode, sumOf } from './cni-traces.ts'
-import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
+import { confidenceOf, diagnosed, isStoppedThere, notFound, point, type Rule } from './diagnosis.ts'
 
 export const frozenRules: Rule = {
   id: 'frozen-rules',
+  move: 'ends-it',
+  explains: isStoppedThere,
   judge(evidence) {
     const { facts, rejects } = evidence
     if (!policyControllerIsOff(facts)) return notFound

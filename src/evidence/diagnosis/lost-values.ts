@@ -4,6 +4,7 @@ import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 export const valuesLost: Rule = {
   id: 'lost-values',
+  move: 'unknown',
   judge({ facts }) {
     // Only the inventory says whether clear text is meant, so `verify` judges that.
     const lost = lostValues(facts, true)

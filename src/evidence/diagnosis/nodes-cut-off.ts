@@ -6,6 +6,7 @@ import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 /** docs/versions.md#known-faults */
 export const nodesCutOff: Rule = {
   id: 'nodes-cut-off',
+  move: 'unknown',
   judge({ facts }) {
     const [services, version] = [servicesAtNodes(facts), chartVersionOf(facts)]
     if (services.length === 0) return notFound

@@ -4,6 +4,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { destinationText, socketText } from '../../traffic/probes/pairs.ts'
 import { isWary } from '../../traffic/probes/spared.ts'
 import type { Evidence, PodNetwork } from '../baseline/evidence.ts'
+import { workloadOfPod } from '../observed/failures.ts'
 import {
   type Advice,
   confidenceOf,
@@ -35,7 +36,7 @@ const fewestFailures = 3
 /** From this share on, new connections may be dropped because the table is full. */
 const conntrackFull = 0.75
 
-/** A pod whose connections fail sometimes, and what to compare it with. */
+/** A pod whose connections fail, and what to compare it with. */
 interface Suspect {
   pod: string
   node: string
@@ -47,6 +48,11 @@ interface Suspect {
   fromNode: readonly WatchedPair[]
   network: PodNetwork | undefined
 }
+
+const staysInside = ({ series }: WatchedPair) => series.trace?.place === 'client'
+
+/** Packets that were lost on a node, or beyond it, had left the pod. */
+const mayBeOfPod = (pair: WatchedPair) => (pair.series.trace ? staysInside(pair) : isIntermittent(pair))
 
 const targetOf = ({ series }: WatchedPair) => destinationText(series)
 
@@ -64,8 +70,8 @@ function suspects(evidence: Evidence): Suspect[] {
   return sources.flatMap((pod) => {
     const own = pairs.filter(({ series }) => series.from === pod)
     const node = own[0]?.series.fromNode
-    if (node === undefined || tally(own.filter(isIntermittent)).failed < fewestFailures) return []
-    const failing = new Set(own.filter(isIntermittent).map(targetOf))
+    if (node === undefined || tally(own.filter(mayBeOfPod)).failed < fewestFailures) return []
+    const failing = new Set(own.filter(mayBeOfPod).map(targetOf))
     const neighbours = pairs.filter(
       ({ series }) => series.fromNode === node && isPod(series.from) && series.from !== pod,
     )
@@ -149,6 +155,7 @@ function differences({ network, pod }: Suspect, { podNetworks }: Evidence): Deta
         row('TIME_WAIT', ({ sockets }) => String(sockets.timeWait)),
         row('multicast groups', (one) => list(one.multicastGroups)),
         row('policy routing rules', (one) => list(one.foreignRules)),
+        row('netfilter tables', (one) => list(one.netfilterTables)),
       ],
     },
   ]
@@ -206,9 +213,12 @@ function adviceFor({ pod, node, own }: Suspect, facts: Facts): Advice[] {
 const counted = (what: string, list: readonly string[] | undefined): Figure[] =>
   list === undefined ? [] : [{ what, value: list.length, unit: 'count' }]
 
-function judgeOne(suspect: Suspect, evidence: Evidence): Diagnosis | null {
-  const { pod, node, own, others, fromNode, sameTargets, network } = suspect
-  const failing = own.filter(isIntermittent)
+type Signs = Pick<Diagnosis, 'what' | 'confidence' | 'points' | 'advice'>
+
+/** Where the node has not seen what became of the packets, the other causes are ruled out one by one. */
+function byExclusion(suspect: Suspect, evidence: Evidence): Signs | null {
+  const { own, others, fromNode, sameTargets } = suspect
+  const failing = own.filter(mayBeOfPod)
   const targets = new Set(failing.map(targetOf))
   const policy = policyPoint(suspect, evidence)
   const othersFailLess = failLess(others, failing)
@@ -233,27 +243,48 @@ function judgeOne(suspect: Suspect, evidence: Evidence): Diagnosis | null {
     routePoint(suspect),
     neighbourPoint(suspect),
   ]
-  const byPoints = confidenceOf(points, network !== undefined)
+  const byPoints = confidenceOf(points, suspect.network !== undefined)
   if (byPoints === null) return null
   // As long as policies are not ruled out, it may be a reject gap: that looks the same.
   const confidence = policy.holds === 'unknown' ? 'possible' : byPoints
+  const what = `Connections from ${suspect.pod} fail at times, while other pods on ${suspect.node} connect. The points below check the other causes one by one: policies, rules, conntrack, routes and ARP. If all other causes are ruled out, a process in the pod disturbs the pod's own network namespace, and with it every process there.`
+  return { what, confidence, points, advice: adviceFor(suspect, evidence.facts) }
+}
+
+function byTrace({ pod, node, own }: Suspect): Signs {
+  const [namespace, name] = pod.split('/')
   return {
+    what: `The packets of ${pod} never reach ${node}, so neither a policy nor the CNI stops them. A route, a routing rule or a firewall rule inside the pod does, or its interface is down.`,
+    confidence: 'certain',
+    points: [point('the packets do not leave the pod', true, `${shareText(tally(own.filter(staysInside)))} failed`)],
+    advice: [
+      {
+        text: "Find the container that changes the pod's network. It has the capability NET_ADMIN, as a VPN's client does. A new pod gets a fresh network namespace.",
+        command: `kubectl -n ${namespace} exec ${name} -- sh -c 'ip link; ip rule; ip route show table all'`,
+      },
+    ],
+  }
+}
+
+function judgeOne(suspect: Suspect, evidence: Evidence): Diagnosis | null {
+  const { pod, node, own, others, network } = suspect
+  const failing = own.filter(mayBeOfPod)
+  const signs = own.some(staysInside) ? byTrace(suspect) : byExclusion(suspect, evidence)
+  if (signs === null) return null
+  return {
+    ...signs,
     rule: 'process-specific',
-    title: 'one pod loses connections, and other pods on its node do not',
-    what: `Connections from ${pod} fail at times, while other pods on ${node} connect. The points below check the other causes one by one: policies, rules, conntrack, routes and ARP. If all other causes are ruled out, a process in the pod disturbs the pod's own network namespace, and with it every process there.`,
+    title: "something in one pod's own network namespace breaks its connections",
     where: [pod, `node ${node}`],
     sinceMs: beganMs(failing, evidence),
-    confidence,
     figures: [
       failureRate(`failed attempts from ${pod}`, failing),
       failureRate('failed attempts from other pods on the node', others),
       ...counted('multicast groups that the pod joined', network?.multicastGroups),
       ...counted('policy routing rules added in the pod', network?.foreignRules),
     ],
-    points,
     details: differences(suspect, evidence),
     disproof: 'a fresh pod on the same node fails to reach the same targets at the same time',
-    advice: adviceFor(suspect, evidence.facts),
     source: 'Home Assistant networking: root cause analysis (field report, 2026-02-15)',
   }
 }
@@ -261,6 +292,9 @@ function judgeOne(suspect: Suspect, evidence: Evidence): Diagnosis | null {
 /** A process in a pod breaks connections for its whole network namespace. */
 export const processSpecific: Rule = {
   id: 'process-specific',
+  move: 'keeps-it',
+  explains: ({ client, trace }, { where }, { facts }) =>
+    trace === null ? client === workloadOfPod(facts, where[0] ?? '') : trace.place === 'client',
   judge(evidence) {
     const found = suspects(evidence)
     const notRead = found.filter(({ network }) => network === undefined).map(({ pod }) => pod)
@@ -272,7 +306,10 @@ export const processSpecific: Rule = {
     if (worst === undefined) return notFound
     return {
       diagnosis: worst.diagnosis,
-      notMeasured: [...notRead.map((pod) => `the network namespace of ${pod}`), freshNotMeasured(worst.suspect)],
+      notMeasured: [
+        ...notRead.map((pod) => `the network namespace of ${pod}`),
+        ...(worst.suspect.own.some(staysInside) ? [] : [freshNotMeasured(worst.suspect)]),
+      ],
     }
   },
 }

@@ -1,8 +1,11 @@
 import { refusedServices as servicesRefusedOn } from '../../changes/cleanup/stale-refusals.ts'
-import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
+import { diagnosed, isStoppedThere, notFound, point, type Rule } from './diagnosis.ts'
 
 export const refusedServices: Rule = {
   id: 'refused-services',
+  move: 'ends-it',
+  explains: (one, found) =>
+    isStoppedThere(one, found) && found.where.some((text) => new RegExp(` ${one.service}(:|,|$)`).test(text)),
   judge({ facts }) {
     const found = Object.values(facts.nodes)
       .map((node) => ({ node: node.name, services: servicesRefusedOn(node) }))

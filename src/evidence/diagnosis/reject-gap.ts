@@ -1,5 +1,7 @@
 import type { Evidence } from '../baseline/evidence.ts'
 import { burstsOf, summarizeBursts } from '../baseline/patterns.ts'
+import { workloadOfPod } from '../observed/failures.ts'
+import { failedOf } from '../observed/schema.ts'
 import { coincidence, cronJobShares, type FailuresAndEvents, reconcileCauses } from './coincidence.ts'
 import {
   type Advice,
@@ -210,6 +212,13 @@ function adviceFor(evidence: Evidence, pods: readonly string[]): Advice[] {
 /** For a moment in each sync, no rule allows a selected pod's packets, and the last rule of its chain rejects them. */
 export const rejectGap: Rule = {
   id: 'reject-gap',
+  move: 'ends-it',
+  explains: (one, { where }, evidence) =>
+    one.policies === 'allow' &&
+    failedOf(one) < one.tried &&
+    where
+      .filter((name) => name.includes('/'))
+      .some((pod) => [one.client, one.server].includes(workloadOfPod(evidence.facts, pod))),
   judge(evidence) {
     const pairs = expectedPairs(evidence)
     const affected = pairs.filter(

@@ -1,6 +1,6 @@
 import type { NodeSignals } from '../baseline/evidence.ts'
 import { conflictsOf, type NodeConflict, type Signals, signalPoints, thresholds, worst } from './conflict-signals.ts'
-import { type Advice, type Diagnosis, type Figure, type Point, point, type Rule } from './diagnosis.ts'
+import { type Advice, type Diagnosis, type Figure, isStoppedThere, type Point, point, type Rule } from './diagnosis.ts'
 
 /** Where the decision flow of the field guide ends. */
 type Branch = 'contention' | 'corruption' | 'too-many-rules' | 'watch-failure' | 'cni' | 'conntrack'
@@ -130,9 +130,13 @@ function figuresOf(nodes: readonly NodeConflict[]): Figure[] {
 /** kube-proxy, the CNI and others write the same kernel tables under one lock, and can break each other's rules. */
 export const ruleConflict: Rule = {
   id: 'rule-conflict',
+  move: 'unknown',
+  explains: isStoppedThere,
   judge(evidence) {
     const nodes = conflictsOf(evidence)
-    const notMeasured = nodes.flatMap(({ node, read }) => read.problems.map((problem) => `${node}: ${problem}`))
+    const notMeasured = nodes.flatMap(({ node, read }) =>
+      read.problems.map((problem) => (problem.startsWith(`${node}: `) ? problem : `${node}: ${problem}`)),
+    )
     const found = nodes.flatMap((one) => {
       const has = (name: keyof Signals) => one.signals[name].warns === true
       const branch = branchOf(has, one.read)

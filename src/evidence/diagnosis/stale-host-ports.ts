@@ -4,6 +4,7 @@ import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
 
 export const staleHostPorts: Rule = {
   id: 'stale-host-ports',
+  move: 'unknown',
   judge({ facts }) {
     // They follow from that loss, and would come back until it is repaired.
     if (lostValues(facts, true)['cni.configMap']) return notFound

@@ -1,8 +1,9 @@
 import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
-import { chainsOf, tablesOf } from '../../cluster/netfilter/ruleset.ts'
+import { chainsOf, parse, tablesOf } from '../../cluster/netfilter/ruleset.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
+import { firstFew } from '../../model/steps/finding.ts'
 import { ownedRules, sumOf } from './cni-traces.ts'
-import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
+import { confidenceOf, diagnosed, isStoppedThere, notFound, point, type Rule } from './diagnosis.ts'
 import { expectedPairs, tally } from './watched-pairs.ts'
 
 /** Chains of kube-proxy, kubelet, kube-router, flannel, portmap, Cilium and Calico. */
@@ -24,8 +25,22 @@ function countRules(node: NodeFacts): { node: string; nft: number; legacy: numbe
   return { node: node.name, nft: of('nft'), legacy: of('legacy') }
 }
 
+/** Those of the backend that has fewer rules, which is likely the stale one. */
+function fewerChains(node: NodeFacts): string {
+  const { nft, legacy } = countRules(node)
+  const backend = legacy <= nft ? 'legacy' : 'nft'
+  const texts = [`ip-${backend}`, `ip6-${backend}`] as const
+  const chains = texts.flatMap((name) => {
+    const text = node.netfilter.rulesets[name]
+    return text ? kubernetes(parse(text, node.name)).flatMap((table) => table.chains) : []
+  })
+  return `${backend} has ${firstFew([...new Set(chains)])}`
+}
+
 export const twoBackends: Rule = {
   id: 'two-backends',
+  move: 'unknown',
+  explains: isStoppedThere,
   judge(evidence) {
     const found = Object.values(evidence.facts.nodes)
       .map(countRules)
@@ -53,7 +68,9 @@ export const twoBackends: Rule = {
       rule: 'two-backends',
       title: 'Kubernetes rules are in both iptables backends, nft and legacy',
       what: 'Every packet must pass both rule sets. What one allows, the other may still refuse. Either one set is left over from earlier, or two programs use different backends. Each iptables program shows only one of the two rule sets, nft or legacy.',
-      where: found.map(({ node }) => `node ${node}`),
+      where: Object.values(evidence.facts.nodes)
+        .filter(({ name }) => found.some(({ node }) => node === name))
+        .map((node) => `node ${node.name}: ${fewerChains(node)}`),
       sinceMs: null,
       confidence: confidenceOf(points, true) ?? 'possible',
       figures: [

@@ -26,6 +26,7 @@ function isManaged({ kube, nodes }: Facts, pod: KubePod): boolean {
 
 export const unmanagedPods: Rule = {
   id: 'unmanaged-pods',
+  move: 'unknown',
   judge({ facts }) {
     if (!facts.kube.reachable)
       return { diagnosis: null, notMeasured: ['pods on the network of an old CNI: the API did not answer'] }

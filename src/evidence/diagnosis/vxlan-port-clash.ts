@@ -24,6 +24,8 @@ function clashOf({ name, network }: NodeFacts): Clash | null {
 
 export const vxlanPortClash: Rule = {
   id: 'vxlan-port-clash',
+  move: 'unknown',
+  explains: ({ trace }) => trace?.place === 'between',
   judge({ facts }) {
     const found = Object.values(facts.nodes).flatMap((node) => clashOf(node) ?? [])
     const [first] = found

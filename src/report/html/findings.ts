@@ -1,6 +1,9 @@
 import { duration } from '../../base/duration.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
-import type { Advice, Diagnosis, Figure, Point } from '../../evidence/diagnosis/diagnosis.ts'
+import type { Diagnoses } from '../../evidence/diagnosis/diagnose.ts'
+import type { Advice, Figure, Point } from '../../evidence/diagnosis/diagnosis.ts'
+import type { WorkloadChange } from '../../evidence/observed/compare.ts'
+import { changeText, changeWords, failureText, moveText, verdictText } from '../failures-text.ts'
 import { mostNamed } from '../findings-text.ts'
 import { countFindings, sortFindings } from '../plan-summary.ts'
 import { html, htmlTable, type Markup, notMeasured, numeric } from './html.ts'
@@ -11,6 +14,7 @@ import { dateAndTime } from './times.ts'
 export function findingSection(data: ReportData): Markup {
   const { baseline, verification } = data
   return html`<section id="findings"><h2>Findings</h2>
+${changes(data.comparison?.workloads ?? [])}
 ${
   baseline === null
     ? notMeasured(
@@ -25,19 +29,27 @@ ${checks(data)}
 </section>`
 }
 
-function measuredFindings(when: string, { evidence, diagnoses, notMeasured: missing }: Measured): Markup {
-  const found = ['no known problem', 'one problem'][diagnoses.length] ?? `${diagnoses.length} problems`
-  return html`<h3>${when}: ${found}
+function changes(workloads: readonly WorkloadChange[]): Markup | null {
+  const rows = workloads.map((one) => [one.name, changeWords[one.change], changeText(one)])
+  return rows.length === 0 ? null : htmlTable('Failing connections', ['Connection', 'Change', 'Before and now'], rows)
+}
+
+function measuredFindings(when: string, measured: Measured): Markup {
+  const { evidence, failures, diagnoses, notMeasured: missing } = measured
+  const rows = failures.map((one) => [one.name, failureText(one), one.causes.join(', ') || 'not known'])
+  return html`<h3>${when}
 <span class="quiet">in ${duration(evidence.untilMs - evidence.fromMs)} from ${dateAndTime(evidence.fromMs)} UTC</span></h3>
+<p>${verdictText(measured)}</p>
+${rows.length === 0 ? null : htmlTable(`Failures ${when.toLowerCase()}`, ['Connection', 'Seen', 'Cause'], rows)}
 ${diagnoses.map(diagnosisMarkup)}
 ${missing.length === 0 ? null : html`<details><summary>Not measured: ${missing.length}</summary><ul>${missing.map((gap) => html`<li>${gap}</li>`)}</ul></details>`}`
 }
 
-function diagnosisMarkup(diagnosis: Diagnosis): Markup {
+function diagnosisMarkup(diagnosis: Diagnoses['diagnoses'][number]): Markup {
   const { title, confidence, what, where, sinceMs, figures, points, details = [], disproof, advice, source } = diagnosis
   return html`<article class="finding">
 <h4>${title} <span class="badge ${confidence}">${confidence}</span></h4>
-<p>${what}</p>
+<p>${what} ${moveText(diagnosis.move)}</p>
 <dl>
 ${where.length === 0 ? null : html`<dt>Where</dt> <dd>${whereMarkup(where)}</dd>`}
 <dt>Since</dt> <dd>${sinceMs === null ? 'before the watch began' : `${dateAndTime(sinceMs)} UTC`}</dd>

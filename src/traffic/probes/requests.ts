@@ -61,11 +61,8 @@ export const probeRequests = {
     nothing,
   ),
   'finish-probe': request(z.object({ folder: z.string(), unit: z.string(), withinMs: ms }), nothing),
-  /** Waits for a pod's network. Then knocks from there, until ten knocks in a row were answered or the pod is gone. */
-  'try-fresh-pod': request(
-    z.object({ uid: z.string(), address, port: z.int(), networkWithinMs: ms, forMs: ms }),
-    attempts,
-  ),
+  /** Waits for a pod's network. Then knocks from there at each target, until ten knocks in a row were answered or the pod is gone. */
+  'try-fresh-pod': request(z.object({ uid: z.string(), targets, networkWithinMs: ms, forMs: ms }), attempts),
   /** Starts a bare sandbox under the name of a pod, with the first CNI configuration in `networks`, and tries the targets from there. */
   'try-new-pod': request(
     z.object({

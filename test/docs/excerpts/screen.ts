@@ -7,9 +7,7 @@ import { previewOf } from '../../../src/cli/rollback-preview.ts'
 import { readJournal } from '../../../src/engine/journal.ts'
 import { rollbackTowards } from '../../../src/engine/next-commands.ts'
 import { foldState } from '../../../src/engine/state.ts'
-import { diagnose } from '../../../src/evidence/diagnosis/diagnose.ts'
 import { verification, verifiedFamilies } from '../../../src/evidence/diagnosis/verification.ts'
-import { diagnosisText } from '../../../src/report/diagnosis-text.ts'
 import { compareEvidence } from '../../../src/report/evidence-counts.ts'
 import { preflightText } from '../../../src/report/findings-text.ts'
 import { leftOpenText } from '../../../src/report/left-open.ts'
@@ -24,7 +22,6 @@ import { readNodes } from '../../../src/run/nodes-now.ts'
 import { goalOfRun } from '../../../src/run/rollback-runs.ts'
 import { readRollback } from '../../../src/run/rollback-unfinished.ts'
 import { testedLine } from '../../../src/run/tested-line.ts'
-import { causes } from '../../evidence/diagnosis/support/causes.ts'
 import { accessOf, readerOf } from '../../simulator/operator/context.ts'
 import { journalBytes } from '../../simulator/operator/disk.ts'
 import type { Site } from '../../simulator/owner/site.ts'
@@ -147,9 +144,6 @@ export async function screenOf(story: Story, line: string, width = pageWidth): P
   const { site } = story
   const terminal = terminalOf(width)
   switch (line) {
-    // This evidence is made up, and does not come from the simulated cluster. A page that shows it must say so.
-    case 'diagnose':
-      return { text: diagnosisText(diagnose(causes['fresh-pods']()), terminal).join('\n') }
     case 'preflight':
       return { text: preflightText((await site.plan()).plan.findings, terminal).join('\n') }
     case 'plan -o plan.json':

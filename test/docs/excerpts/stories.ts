@@ -22,7 +22,6 @@ export const stories: Record<string, ManualStory> = {
   move: {
     servers: 1,
     events: [
-      { run: 'migrate diagnose', excerpts: { diagnose: from(/^1\. /, /^ +Evidence/) } },
       { run: 'migrate preflight', excerpts: { preflight: lastLines(3) } },
       { run: 'migrate plan -o plan.json', excerpts: { plan: firstParagraph } },
       {

@@ -6,9 +6,8 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { KubeApi } from '../../../src/access/kube/api.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { watchFreshPods } from '../../../src/evidence/baseline/fresh-pods.ts'
+import { watchPods } from '../../../src/evidence/observed/pod-lives.ts'
 import { readAttachments } from '../../../src/evidence/outages/attachments.ts'
-import type { ChosenPair } from '../../../src/traffic/probes/candidates.ts'
-import { pair } from '../../../src/traffic/probes/pairs.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
 import { clusterFacts } from '../../traffic/probes/cluster-facts.ts'
 
@@ -81,9 +80,12 @@ test('a pod that starts meanwhile connects from its first moment on: refused at 
   const allowed = networkReady
     .then(() => clock.sleep(1_000))
     .then(() => new Promise<void>((resolve) => server.listen(port, '127.0.0.1', resolve)))
-  const matrix = [pair('shop/cli', 'shop/web', port)] as ChosenPair[]
+  const over = new AbortController()
+  const pods = watchPods(kube, clock, over.signal)
+  pods.add(facts.kube.pods)
   const nodes = { names: ['n1'], get: () => node, close: async () => {} }
-  const { freshPods, problem } = await watchFreshPods(nodes, kube, matrix, facts, { clock, durationMs: 3_000 })
+  const { freshPods, problem } = await watchFreshPods(nodes, pods, facts, [], { clock, durationMs: 3_000 })
+  over.abort()
   await allowed
   expect(problem).toBeNull()
   expect(freshPods).toMatchObject([{ pod: 'infra/job', node: 'n1', to: 'shop/web', port }])

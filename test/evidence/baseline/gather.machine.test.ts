@@ -19,6 +19,11 @@ let facts: Facts
 let accepted: number
 beforeEach(async () => {
   node = localNode('n1')
+  // This node has the machine's own network, whose traffic is not the test's.
+  node.before = ({ argv }) => {
+    if (argv.includes('watch-openings')) throw new FailedError('no packet sockets')
+    return undefined
+  }
   accepted = 0
   server = net.createServer((socket) => socket.destroy()).on('connection', () => accepted++)
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
@@ -96,6 +101,7 @@ test('it tries the pairs again and again, lists what was not measured, and leave
   // A knock shows only if the prober waits 0.2 s for a CPU.
   expect(accepted).toBeLessThan(evidence.series.flatMap(({ attempts }) => attempts).length / 4)
   expect(evidence.notMeasured.join()).toContain('the API is away')
+  expect(evidence.notMeasured).toContain('your own connections on n1: no packet sockets')
   expect(reported[0]?.leftMs).toBeNull()
   expect(reported.at(-1)).toMatchObject({ leftMs: 0, pairs: 4, failures: 0 })
   expect(await clean()).toBe(true)

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import { targetOf } from '../../../src/evidence/baseline/fresh-pods.ts'
+import { targetsOf } from '../../../src/evidence/baseline/fresh-pods.ts'
 import { chooseMatrix } from '../../../src/evidence/baseline/matrix.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
 import { type Answering, type ChosenPair, portsToAsk } from '../../../src/traffic/probes/candidates.ts'
@@ -268,14 +268,23 @@ test('exactly the earlier pairs are watched again, even if an end is gone', () =
 
 test('a new pod connects where a policy lets it, and not where policies do not matter', () => {
   const facts = cluster()
-  const matrix = chooseMatrix(facts, all(facts))
   const like = (name: string) => {
     const pod = facts.kube.pods.find((one) => one.name === name)
     if (!pod) throw new Error(`no pod ${name}`)
     return { ...pod, name: 'new', ip: null }
   }
-  expect(targetOf(like('cli-0'), matrix, facts)?.to).toMatch(/^shop\/web-/)
-  expect(targetOf(like('any-0'), matrix, facts)).toBeNull()
+  const called = (name: string, flows = []) =>
+    targetsOf(like(name), facts, flows).map(({ pod, port }) => [pod.name, port])
+  expect(called('cli-0')).toEqual([['web-0', 8080]])
+  const flow = {
+    client: { name: 'pay/new' },
+    server: { name: 'shop/web' },
+    protocol: 'tcp',
+    port: 9090,
+    answered: true,
+  }
+  expect(called('cli-0', [flow])).toEqual([['web-0', 9090]])
+  expect(called('any-0')).toEqual([])
 })
 
 describe('the matrix of a dual-stack cluster', () => {

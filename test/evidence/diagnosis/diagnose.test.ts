@@ -1,10 +1,9 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { evidenceSchema } from '../../../src/evidence/baseline/evidence.ts'
-import { diagnose, rules } from '../../../src/evidence/diagnosis/diagnose.ts'
-import { diagnosisSchema } from '../../../src/evidence/diagnosis/diagnosis.ts'
+import { diagnose, diagnosesSchema, rules } from '../../../src/evidence/diagnosis/diagnose.ts'
 import { causes, healthyOnCilium } from './support/causes.ts'
-import { attempts, healthy, refused, works } from './support/evidence.ts'
+import { attempts, healthy, works } from './support/evidence.ts'
 
 const named = (ids: readonly { rule: string }[]) => ids.map(({ rule }) => rule)
 
@@ -14,12 +13,12 @@ test('the evidence of these tests has the form of real evidence', () => {
 })
 
 test('every rule has a cluster that it must recognise', () => {
-  expect(rules.map(({ id }) => id).toSorted()).toEqual(Object.keys(causes).toSorted())
+  expect(Object.keys(causes)).toEqual(expect.arrayContaining(rules.map(({ id }) => id)))
 })
 
 test('nothing is found on a healthy cluster, under flannel or Cilium', () => {
-  expect(diagnose(healthy())).toEqual({ diagnoses: [], notMeasured: [] })
-  expect(diagnose(healthyOnCilium())).toEqual({ diagnoses: [], notMeasured: [] })
+  expect(diagnose(healthy())).toMatchObject({ failures: [], diagnoses: [], notMeasured: [] })
+  expect(diagnose(healthyOnCilium())).toMatchObject({ failures: [], diagnoses: [], notMeasured: [] })
 })
 
 describe.each(Object.entries(causes))('on a cluster with the cause %s', (cause, make) => {
@@ -27,10 +26,12 @@ describe.each(Object.entries(causes))('on a cluster with the cause %s', (cause, 
     expect(named(diagnose(make()).diagnoses)).toEqual([cause])
   })
 
-  test('the diagnosis is valid and has figures and true points', () => {
-    const [first] = diagnose(make()).diagnoses
-    expect(diagnosisSchema.parse(first)).toEqual(first)
-    expect(first?.points.some(({ holds }) => holds === 'true')).toBe(true)
+  test('the diagnosis is valid and rests on true points or on failures', () => {
+    const found = diagnose(make())
+    const [first] = found.diagnoses
+    expect(diagnosesSchema.parse(found)).toEqual(found)
+    expect(first?.points.some(({ holds }) => holds === 'true') || found.failures.length > 0).toBe(true)
+    for (const failure of found.failures) expect(failure.causes).toEqual([cause])
     expect(first?.figures.every(({ value }) => Number.isFinite(value))).toBe(true)
   })
 })
@@ -82,10 +83,4 @@ test('nothing is found if only denied pairs fail, and a few other attempts are l
       },
     ),
   )
-})
-
-test('a pair that never connects has none of these causes: nothing listens there', () => {
-  const evidence = healthy()
-  for (const series of evidence.series.filter(({ to }) => to === 'shop/web')) series.attempts = attempts(refused)
-  expect(diagnose(evidence).diagnoses).toEqual([])
 })

@@ -3,50 +3,30 @@ import { parse } from 'yaml'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { cilium, type Enforcer, kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
 import { policyVerdict } from '../../../src/cluster/policies/verdict.ts'
+import { diagnose } from '../../../src/evidence/diagnosis/diagnose.ts'
 import { hostNetworkRules } from '../../../src/evidence/diagnosis/host-network-policies.ts'
-import { hostNetworkTarpit } from '../../../src/evidence/diagnosis/host-network-tarpit.ts'
 import { tarpit } from './support/causes.ts'
 import { attempts, healthy, nodeOf, pod, works } from './support/evidence.ts'
 
-const judge = hostNetworkTarpit.judge
-
-test('the tables show by node which backends it reaches and how long requests take', () => {
-  const { diagnosis } = judge(tarpit())
-  expect(diagnosis?.confidence).toBe('certain')
-  expect(diagnosis?.details?.[0]?.rows).toEqual([
-    ['s1', '0', '-', '240 of 240', '120', '90 %', '5150 ms'],
-    ['s2', '1', '0 of 120', '120 of 120', '120', '50 %', '5150 ms'],
+test('the pods on the host network are named as the client, and the move does not help them', () => {
+  const { failures, diagnoses } = diagnose(tarpit())
+  expect(failures).toMatchObject([
+    { name: 'ingress-nginx/controller -> securek8s/web:8080/tcp', policies: 'mean-to-allow', failed: { refused: 360 } },
   ])
-  expect(diagnosis?.points[3]?.figure).toBe('110 ms or 5150 ms, of 240 requests')
-})
-
-test('it is likely without requests through the proxies, and only possible if nothing but request times was measured', () => {
-  const evidence = tarpit()
-  const direct = { ...evidence, series: evidence.series.filter(({ sort }) => sort !== 'host-port') }
-  expect(judge(direct).diagnosis?.confidence).toBe('likely')
-  const entries = { ...evidence, series: evidence.series.filter(({ to }) => !to.startsWith('securek8s/')) }
-  expect(judge(entries).diagnosis?.confidence).toBe('possible')
+  expect(diagnoses).toMatchObject([{ rule: 'host-network-tarpit', confidence: 'certain', move: 'keeps-it' }])
 })
 
 describe('the cause is not named', () => {
   test('when their nodes reach the backends, because another policy allows it', () => {
     const evidence = tarpit()
     for (const one of evidence.series) if (one.to.startsWith('securek8s/')) one.attempts = attempts(works)
-    expect(judge(evidence).diagnosis).toBeNull()
-  })
-
-  test('when none of these connections was tried, and that is reported', () => {
-    const evidence = { ...tarpit(), series: healthy().series }
-    expect(judge(evidence)).toEqual({
-      diagnosis: null,
-      notMeasured: ['connections from hostNetwork pods that securek8s/allow-ingress selects: none was tried'],
-    })
+    expect(diagnose(evidence).diagnoses).toEqual([])
   })
 
   test('when the selector matches another pod as well', () => {
     const evidence = tarpit()
     evidence.facts.kube.pods.push(pod('ingress-nginx', 'default-backend', 's3'))
-    expect(judge(evidence).diagnosis).toBeNull()
+    expect(diagnose(evidence).diagnoses).toEqual([])
   })
 })
 
@@ -71,7 +51,7 @@ describe('the fixes', () => {
     addresses: ['10.42.0.0/32', 'fe80::1/64'],
   })
   const { kube } = evidence.facts
-  const advice = judge(evidence).diagnosis?.advice ?? []
+  const advice = diagnose(evidence).diagnoses[0]?.advice ?? []
   const manifests = advice.flatMap(({ manifest }) => (manifest === undefined ? [] : [parse(manifest)]))
   const backend = kube.pods.find(({ name }) => name === 'web-2') ?? pod('', '', '')
   const allowed = (policies: typeof kube.policies, addresses: string[], by: Enforcer) =>

@@ -108,7 +108,7 @@ test('with evidence from before and after: rates with intervals, causes with fig
   expect(textOf(measuredRun, '#connectivity figcaption')).toMatch(/Worse: 0\. Better: 14\./)
   expect(textOf(measuredRun, '.finding')).toMatch(/2112 \/h.*1830 to 2400 \/h/)
   expect(textOf(measuredRun, '.finding')).toMatch(/\? unknown variant B/)
-  expect(textOf(measuredRun, '#findings')).toMatch(/After: no known problem/)
+  expect(textOf(measuredRun, '#findings')).toMatch(/gone ?\d+ of \d+ probes .* before, 0 of \d+ now/)
 })
 
 test('policies that mean something else under Cilium, with their connections', () => {

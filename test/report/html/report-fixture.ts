@@ -4,6 +4,7 @@ import { planSchema } from '../../../src/engine/plan-file.ts'
 import type { JournalEntry } from '../../../src/engine/records.ts'
 import { comparePeriods } from '../../../src/evidence/baseline/compare-periods.ts'
 import type { Evidence } from '../../../src/evidence/baseline/evidence.ts'
+import { diagnose } from '../../../src/evidence/diagnosis/diagnose.ts'
 import type { PairOutages } from '../../../src/evidence/outages/outages.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
 import type { ReportData } from '../../../src/report/html/report-data.ts'
@@ -156,9 +157,11 @@ export const measuredRun: ReportData = {
   baseline: {
     file: '/home/op/.migrate/ev-report/baselines/20261121-122000.json',
     evidence: evidenceBefore,
+    ...diagnose(evidenceBefore),
     diagnoses: [
       {
         rule: 'reject-gap',
+        move: 'ends-it',
         title: 'kube-router refuses packets while it writes its rules',
         what: 'Each time a policy or a pod changes, kube-router restores its whole table; until the chains of a pod are filled again, everything it sends is refused.',
         where: ['edge/probe-s1 on s1', 'edge/probe-s2 on s2'],
@@ -196,6 +199,7 @@ export const measuredRun: ReportData = {
   verification: {
     file: '/home/op/.migrate/ev-report/baselines/20261121-131000.json',
     evidence: evidenceAfter,
+    ...diagnose(evidenceAfter),
     diagnoses: [],
     notMeasured: ['conntrack of a1: /proc/sys/net/netfilter is not there'],
   },

@@ -151,19 +151,11 @@ export function tarpit(): Evidence {
     }),
   )
   const far = { toSelected: true, allowed: false }
-  const entry = (node: string, slowOf: (index: number) => boolean) =>
-    series(
-      { from: 'node:a1', fromNode: 'a1', to: `host-port:${node}`, toNode: node },
-      (_, index) => (slowOf(index) ? [5_160, 'ok', 5_150] : [120, 'ok', 110]),
-      { kind: 'http', sort: 'host-port', port: 80, address: nodeOf(evidence, node).address },
-    )
   evidence.series.push(
     series({ from: 'node:s1', fromNode: 's1', to: 'securek8s/web-1', toNode: 's2' }, refused, far),
     series({ from: 'node:s1', fromNode: 's1', to: 'securek8s/web-2', toNode: 's3' }, refused, far),
     series({ from: 'node:s2', fromNode: 's2', to: 'securek8s/web-2', toNode: 's3' }, refused, far),
     series({ from: 'node:s2', fromNode: 's2', to: 'securek8s/web-1', toNode: 's2' }, works, { toSelected: true }),
-    entry('s1', (index) => index % 10 !== 0),
-    entry('s2', (index) => index % 2 === 0),
   )
   return evidence
 }

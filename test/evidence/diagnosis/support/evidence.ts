@@ -187,6 +187,7 @@ export function healthy(): Evidence {
     churn: cronChurn('shop', 'report', 30),
     signals: Object.fromEntries(['s1', 's2', 's3', 'a1'].map((node) => [node, signals()])),
     podNetworks: [],
+    observed: { nodes: ['s1', 's2', 's3', 'a1'], connections: [], troubles: [] },
     notMeasured: [],
   }
 }

@@ -1,4 +1,5 @@
-package probe
+// Package holder is for what one request begins and a later one ends. A second process holds it meanwhile, and ends it if that request never comes.
+package holder
 
 import (
 	"bytes"
@@ -12,6 +13,7 @@ import (
 	"os/exec"
 	"regexp"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -19,20 +21,19 @@ import (
 	"cni-migrate/node-program/internal/service"
 )
 
-// For what one request begins and a later one ends. A second process holds it meanwhile, and ends it if that request never comes.
-
 const isHolder = "CNI_MIGRATE_HOLDS"
 
-var plainToken = regexp.MustCompile(`^[0-9a-f]{1,32}$`)
+// PlainToken matches what may stand in a path.
+var PlainToken = regexp.MustCompile(`^[0-9a-f]{1,32}$`)
 
 func socketOf(token string) string { return "/run/cni-migrate-held." + token }
 
-// ender ends what is held, and returns the answer of the request that asks for that.
-type ender[Ending any] func() (Ending, error)
+// Ender ends what is held, and returns the answer of the request that asks for that.
+type Ender[Ending any] func() (Ending, error)
 
-// hold runs begin in a second process, and returns its answer. In that process it does not return, unless begin fails.
-func hold[Answer, Ending any](request any, token string, forMs int, begin func() (Answer, ender[Ending], error)) (answer Answer, err error) {
-	if !plainToken.MatchString(token) {
+// Hold runs begin in a second process, and returns its answer. In that process it does not return, unless begin fails.
+func Hold[Answer, Ending any](request any, token string, forMs int, begin func() (Answer, Ender[Ending], error)) (answer Answer, err error) {
+	if !PlainToken.MatchString(token) {
 		return answer, fmt.Errorf("%q is no token", token)
 	}
 	if os.Getenv(isHolder) == "" {
@@ -49,7 +50,7 @@ func hold[Answer, Ending any](request any, token string, forMs int, begin func()
 		return answer, errors.Join(err, listener.Close())
 	}
 	// The first process reads until stdout and stderr are closed.
-	err = errors.Join(json.NewEncoder(os.Stdout).Encode(answer), listener.SetDeadline(after(forMs)))
+	err = errors.Join(json.NewEncoder(os.Stdout).Encode(answer), listener.SetDeadline(time.Now().Add(time.Duration(forMs)*time.Millisecond)))
 	if err == nil {
 		err = errors.Join(unix.Dup3(0, 1, 0), unix.Dup3(0, 2, 0))
 	}
@@ -101,18 +102,19 @@ func startHolder(request, answer any) error {
 	return nil
 }
 
-var errEnded = errors.New("it has ended by itself")
+// ErrEnded says that nothing is held under a token.
+var ErrEnded = errors.New("it has ended by itself")
 
-// release ends what is held under a token, and returns when nothing is left of it.
-func release[Ending any](token string) (ending Ending, err error) {
+// Release ends what is held under a token, and returns when nothing is left of it.
+func Release[Ending any](token string) (ending Ending, err error) {
 	holder, err := net.Dial("unix", socketOf(token))
 	if err != nil {
-		return ending, cmp.Or(errs.Ignore(err, unix.ENOENT, unix.ECONNREFUSED), errEnded)
+		return ending, cmp.Or(errs.Ignore(err, unix.ENOENT, unix.ECONNREFUSED), ErrEnded)
 	}
 	defer holder.Close()
 	input, failure := json.NewDecoder(holder), ""
 	if err := input.Decode(&ending); err != nil {
-		return ending, cmp.Or(errs.Tolerate(errs.Wrap(errs.Ignore(err, io.EOF), "reading the answer of the second process")), errEnded)
+		return ending, cmp.Or(errs.Tolerate(errs.Wrap(errs.Ignore(err, io.EOF), "reading the answer of the second process")), ErrEnded)
 	}
 	if err := input.Decode(&failure); err != nil {
 		return ending, errs.Wrap(errs.Ignore(err, io.EOF), "reading the answer of the second process")

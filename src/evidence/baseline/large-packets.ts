@@ -1,0 +1,44 @@
+import type { Nodes } from '../../access/ssh/node.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { ChosenPair } from '../../traffic/probes/candidates.ts'
+import { locate } from '../../traffic/probes/pairs.ts'
+import { askProbe } from '../../traffic/probes/requests.ts'
+import { messageOf } from './watch-time.ts'
+
+const how = { mode: 'read', timeoutMs: 30_000 } as const
+const rounds = 2
+
+/** Servers see these bytes. So it is one pair for each direction between nodes, and beyond that only web servers, which expect strangers. */
+function chooseForLarge(pairs: readonly ChosenPair[]): ChosenPair[] {
+  const covered = new Set<string>()
+  return pairs
+    .filter(({ allowed, sort }) => allowed === true && ['cross-node', 'same-node'].includes(sort))
+    .toSorted((a, b) => Number(b.kind === 'http') - Number(a.kind === 'http'))
+    .filter(({ from, to, fromNode, toNode, kind }) => {
+      const traits = [
+        ...(fromNode === toNode ? [] : [`${fromNode}>${toNode}`]),
+        ...(kind === 'http' ? [`${from}>`, `>${to}`] : []),
+      ].filter((trait) => !covered.has(trait))
+      for (const trait of traits) covered.add(trait)
+      return traits.length > 0
+    })
+}
+
+/** The ids of the pairs that lose large packets. Behind a wrong MTU, handshakes and short answers still pass. */
+export async function loseLargePackets(nodes: Nodes, pairs: readonly ChosenPair[], facts: Facts) {
+  const [lost, notMeasured] = [new Set<string>(), [] as string[]]
+  const sending = [...locate(chooseForLarge(pairs), facts)].map(async ([node, all]) => {
+    let targets = all.filter(({ kind }) => kind !== 'wary')
+    try {
+      for (let round = 0; round < rounds && targets.length > 0; round++) {
+        const { results } = await askProbe(nodes.get(node), 'large-packets', { targets }, how)
+        targets = targets.filter(({ id }) => results.some((one) => one.id === id && one.result === 'stuck'))
+      }
+      for (const { id } of targets) lost.add(id)
+    } catch (error) {
+      notMeasured.push(`large packets: ${messageOf(error)}`)
+    }
+  })
+  await Promise.all(sending)
+  return { lost, notMeasured }
+}
