@@ -52,10 +52,14 @@ try {
   const before = await read()
   await sleep(measuredS * 1000)
   for (const [at, after] of (await read()).entries()) {
-    const [seconds = 0, ssh = 0, users = 0, probes = 0, listener = 0] = after.map((value, index) => value - (before[at]?.[index] ?? 0))
+    const [seconds = 0, ssh = 0, users = 0, probes = 0, listener = 0] = after.map(
+      (value, index) => value - (before[at]?.[index] ?? 0),
+    )
     const share = (microseconds: number) => `${(microseconds / seconds / 1e4).toFixed(2)} %`
     const parts = `listening ${share(listener)}, probes ${share(probes)}, the rest ${share(ssh + users - listener)}`
-    console.log(`${lab.nodes[at]?.name}: ${share(ssh + users + probes)} of a core in ${Math.round(seconds)} s: ${parts}`)
+    console.log(
+      `${lab.nodes[at]?.name}: ${share(ssh + users + probes)} of a core in ${Math.round(seconds)} s: ${parts}`,
+    )
   }
   console.log(await diagnosing)
 } finally {

@@ -53,7 +53,12 @@ test('a line that loses packets is no reason for WORSE, and the first line says 
 test('counts the new pods whose first connection failed, if pods started in both periods', () => {
   const withPods = (...firsts: string[]) => ({
     ...someEvidence([someSeries('shop/cli>shop/web', ok)]),
-    freshPods: firsts.map((first) => ({ attempts: [first, 'ok'].map((outcome, at) => [at * 500, 1, outcome]) })),
+    freshPods: firsts.map((first, number) => ({
+      pod: `shop/job-${number}`,
+      to: 'shop/web',
+      port: 80,
+      attempts: [first, 'ok'].map((outcome, at) => [at * 500, 1, outcome]),
+    })),
   })
   const row = (before, after) =>
     verifyText(
