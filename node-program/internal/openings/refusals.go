@@ -73,7 +73,7 @@ func (log *refusalLog) drain() (packets []packet, _ error) {
 				continue
 			}
 			if code := -int32(binary.NativeEndian.Uint32(message.Data)); message.Header.Type == unix.NLMSG_ERROR && code != 0 {
-				return packets, unix.Errno(code)
+				return packets, fmt.Errorf("the kernel answers: %w", unix.Errno(code))
 			}
 			attributes := message.Data[nl.SizeofNfgenmsg:]
 			// Each policy logs what it does not allow as "DROP by policy", although the next policy may allow it.
