@@ -62,7 +62,11 @@ async function besideRollouts<Result>(work: Promise<Result>): Promise<Result> {
   const ending = work.finally(() => {
     isRunning = false
   })
-  return (await Promise.all([ending, roll()]))[0]
+  const rolling = roll()
+  // Also after a failure, so that the next test finds no rollout.
+  await Promise.allSettled([ending, rolling])
+  await rolling
+  return ending
 }
 
 test('on a healthy cluster, with rollouts and a pod that keeps trying a forbidden port, ten runs name no problem', async () => {
@@ -81,7 +85,7 @@ test('stale rules in the other backend of iptables are named, with the connectio
     "-n shop get endpointslices -l kubernetes.io/service-name=web -o 'jsonpath={..addresses[0]}'",
   )
   const jumps = web.split(' ').map((address) => `-A FORWARD -d ${address} -j ${chain}\n`)
-  const rules = `*filter\n:${chain} - [0:0]\n${jumps.join('')}-A ${chain} -j REJECT\nCOMMIT\n`
+  const rules = `*filter\n:${chain} - [0:0]\n${jumps.join('')}-A ${chain} -m mark ! --mark 0x10000/0x10000 -j REJECT\nCOMMIT\n`
   await onNode(lab, 's1', `iptables-legacy-restore <<'END'\n${rules}END`)
   const { failures, diagnoses } = await diagnosed(...briefly)
   await onNode(lab, 's1', 'iptables-legacy -F && iptables-legacy -X')
