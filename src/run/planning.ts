@@ -20,6 +20,7 @@ import type { Access } from '../library/target.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { type Chosen, chooseRunbook, fileOfPlan, runbookOf } from './chosen-runbook.ts'
 import type { Connections, Person } from './connections.ts'
+import { refuseGuessableInstalled, refuseGuessableWritten } from './guessable.ts'
 import { inventoryDigest, planAgain } from './plan-check.ts'
 import { type RunbookFile, sourceOf } from './runbook-file.ts'
 
@@ -39,8 +40,10 @@ export interface Planned extends PlanFile {
 /**
  * @param named a built-in runbook or a file. Without it: the inventory's, or the default
  * @throws InputError for a wrong runbook or wrong options, before the cluster is read
+ * @throws BlockedError if a plan would give away a password
  */
 export async function choose(inventory: Inventory, named: string | undefined, given: object): Promise<Choice> {
+  refuseGuessableWritten(inventory)
   const chosen = await chooseRunbook(named, inventory)
   const { name, parseParams } = chosen.runbook
   const options: unknown = JSON.parse(JSON.stringify(parseParams(given)))
@@ -107,6 +110,7 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
   await using cluster = connect(inventory, person, 'read')
   const required = choice.runbook.unsettled === undefined ? 'all' : 'answering'
   const read = await withChart(await readForPlan(cluster.reader, required), inventory, choice, cluster)
+  await refuseGuessableInstalled(read, inventory, cluster.kube)
   const { newestFlows } = await import('../evidence/baseline/flows.ts')
   const isJudged = stepsOf(choice, read).some(({ id }) => id === 'flows-kept')
   const flows = isJudged ? await newestFlows(inventory, { ...cluster, clock: systemClock }, read.kube) : undefined

@@ -4,7 +4,7 @@ import { FailedError, messageOf } from '../../base/errors.ts'
 import { visibleLines } from '../../base/visible.ts'
 import type { Node, Outcome } from './node.ts'
 import { describeCommand } from './run.ts'
-import type { Redactor } from './secrets.ts'
+import { type Redactor, withoutDigests } from './secrets.ts'
 
 const headLines = 40
 const headChars = 4_000
@@ -65,7 +65,7 @@ export class CommandLog {
   head(text: string): string {
     // Cut between two lines, so that no secret is cut.
     const beginning = text.length > mostChars ? text.slice(0, text.lastIndexOf('\n', mostChars) + 1) : text
-    const masked = this.redactor.mask(withoutBase64(beginning)).trimEnd()
+    const masked = withoutDigests(this.redactor.mask(withoutBase64(beginning))).trimEnd()
     const lines = masked.slice(0, headChars).split('\n')
     const shown = lines.slice(0, headLines)
     const isCut = shown.length < lines.length || masked.length > headChars || beginning.length < text.length

@@ -1,7 +1,7 @@
 import { readableCommand } from '../../base/quote.ts'
 import { CommandFailedError, ReconnectedError, UnknownOutcomeError } from './errors.ts'
 import type { Awaited, Command, Node, Outcome } from './node.ts'
-import { maskKnownPatterns } from './secrets.ts'
+import { maskKnownPatterns, withoutDigests } from './secrets.ts'
 
 /** How commands are run on a node. Programs of this machine: src/base/program.ts. */
 
@@ -50,7 +50,7 @@ export function outcomeError(
       context,
     )
   const how = outcome.kind === 'exited' ? `exit code ${outcome.code}` : `killed by ${outcome.signal}`
-  const said = lastLines(maskKnownPatterns(outcome.stderr.trim() || outcome.stdout.trim()))
+  const said = lastLines(maskKnownPatterns(outcome.stderr.trim() || withoutDigests(outcome.stdout.trim())))
   const code = outcome.kind === 'exited' ? outcome.code : null
   return new CommandFailedError(
     `${host}: ${shown}: ${how}${said === '' ? '' : `: ${said}`}`,
@@ -93,14 +93,17 @@ export function scriptWithInput(
 export const awaitedText = ({ node, what, waitedMs }: Awaited): string =>
   `waiting for ${node}, ${Math.round(waitedMs / 1000)} s so far: ${what}`
 
-/** A command for people to read: scripts by their name, secrets masked. Never run it. */
+const ofScript = (name: string, args: readonly string[]): string =>
+  maskKnownPatterns(`[${name}] ${readableCommand(args.map(withoutDigests))}`.trimEnd())
+
+/** A command for people to read: scripts by their name and without digests, secrets masked. Never run it. */
 export function describeCommand(command: Pick<Command, 'argv' | 'stdin'>): string {
   const [shell, option, text, ...rest] = command.argv
   if ((shell === 'sh' || shell === 'bash') && option === '-s') {
     const name = /^# (.+)\n/.exec(String(command.stdin).slice(0, 1000))?.[1] ?? 'script'
-    return maskKnownPatterns(`[${name}] ${readableCommand(rest)}`.trimEnd())
+    return ofScript(name, rest)
   }
   if ((shell === 'sh' || shell === 'bash') && option === '-c' && text?.includes('\n'))
-    return maskKnownPatterns(`[${rest[0] ?? 'script'}] ${readableCommand(rest.slice(1))}`.trimEnd())
+    return ofScript(rest[0] ?? 'script', rest.slice(1))
   return maskKnownPatterns(readableCommand(command.argv))
 }

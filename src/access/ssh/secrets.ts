@@ -42,6 +42,10 @@ export function maskKnownPatterns(text: string): string {
   return patterns.reduce((masked, [pattern, replacement]) => masked.replace(pattern, replacement), text)
 }
 
+/** The digest of a file with a secret lets its reader test a guess at that secret. Those of images stay. */
+export const withoutDigests = (text: string): string =>
+  text.replace(/(?<![0-9a-f]|sha256:)[0-9a-f]{64}(?![0-9a-f])/g, '[digest]')
+
 /** Masks secrets in logs and messages. It may miss one, so text that needs no logging is not logged. */
 export interface Redactor {
   /** Call it before the secret is first used. Its base64, JSON and shell-quoted forms are masked too. */

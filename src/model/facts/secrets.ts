@@ -11,7 +11,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 /*
  * Facts, plans, journals and reports have marks in place of secrets. A mark is `***`, and says nothing of its secret. Only in
  * Cilium's settings it also has the beginning of the secret's digest, `*** 1a2b3c`: a run must notice that such a secret has
- * changed, and put the right one back.
+ * changed, and put the right one back. So no plan is made of settings with a password that can be guessed: `guessablePasswords`.
  */
 
 type Leaf = string | number
@@ -141,6 +141,33 @@ function isSecretSetting(settings: unknown, leaf: Leaf, isSecret: boolean, path:
 /** Settings with marks in place of secrets. */
 export const settingsWithoutSecrets = <T>(settings: T, mark: (leaf: Leaf) => string = markOf): T =>
   mapped(settings, (leaf, isSecret, path) => (isSecretSetting(settings, leaf, isSecret, path) ? mark(leaf) : leaf)) as T
+
+/** Not `key` and `secret`: in Cilium's chart, those are private keys, or the names of Secrets and their entries. */
+const passwordKey = /(password|passwd|passphrase|token|clientSecret|^pass|^pwd|psk|dsn|authorization|^cookie)s?$/i
+
+const hasRandomWord = (text: string): boolean =>
+  /(?<![0-9a-f-])([0-9a-f]{32}|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})/.test(text) ||
+  text
+    .split(/[\s:@="',]/)
+    .some((word) => word.length >= 20 && [/[a-z]/, /[A-Z]/, /\d/].every((kind) => kind.test(word)))
+
+/** The keys whose values are credentials, or hold one, and have no long random part. Their marks would confirm a guess. */
+export function guessablePasswords(settings: unknown): string[] {
+  const found: string[] = []
+  mapped(settings, (leaf, _isSecret, path) => {
+    const [text, key, holder] = [String(leaf), path.at(-1), valueAt(settings, path.slice(0, -1))]
+    const before = Array.isArray(holder) ? holder.slice(Math.max(0, Number(key) - mostArguments), Number(key)) : []
+    const isPassword =
+      passwordKey.test(String(key)) ||
+      (key === 'value' && isSecretName(String(Object(holder).name))) ||
+      isSecretFlag(before.at(-1)) ||
+      maskKnownPatterns(text) !== text ||
+      isInCommand(leaf, before)
+    if (isPassword && !/^(true|false|)$/.test(text) && !hasRandomWord(text)) found.push(path.join('.'))
+    return leaf
+  })
+  return found
+}
 
 /** The inventory as plans are made from it. */
 export function inventoryWithoutSecrets(inventory: Inventory): Inventory {

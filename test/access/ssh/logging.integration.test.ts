@@ -4,11 +4,13 @@ import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { readOnly } from '../../../src/access/nodes.ts'
+import { writeFileAtomic } from '../../../src/access/ssh/files.ts'
 import { CommandLog, logged } from '../../../src/access/ssh/logging.ts'
 import type { Command, Node, Outcome } from '../../../src/access/ssh/node.ts'
 import { script } from '../../../src/access/ssh/run.ts'
 import { createRedactor, maskKnownPatterns } from '../../../src/access/ssh/secrets.ts'
 import { textOf } from '../../../src/access/ssh/text.ts'
+import { sha256 } from '../../../src/engine/json.ts'
 
 let folder: string
 beforeEach(() => {
@@ -72,6 +74,22 @@ describe('the log', () => {
     expect(text.match(/\[\d+ characters in base64\]/g)).toHaveLength(3)
     expect(text).toContain('600 0 0 99')
     expect(text).not.toMatch(/[A-Za-z0-9+/]{8}=*$/m)
+  })
+
+  test('has no digest of a file, and neither has the error of a command that writes one', async () => {
+    const [before, after] = ['token: one\n', 'token: two\n'].map((text) => sha256(text))
+    const log = new CommandLog(folder, createRedactor())
+    const image = `cilium@sha256:${'ab'.repeat(32)}`
+    await logged(answering(ended(`/etc/config.yaml\x00600 0 0 ${before}\x00\n${image}\n`)), log).run(read)
+    const failing = logged(answering({ ...ended(`${before}  -`), code: 1 }), log)
+    const options = { mode: 0o600, uid: 0, gid: 0, expectedSha256Before: before }
+    const error = await writeFileAtomic(failing, '/etc/config.yaml', Buffer.from('token: two\n'), options).catch(
+      (one) => one,
+    )
+    expect(error.message).toContain('[write-file] /etc/config.yaml')
+    const text = readFileSync(join(folder, 'n1.log'), 'utf8') + error.message + JSON.stringify(error.context)
+    expect(text).toContain(image)
+    for (const digest of [before, after]) expect(text).not.toContain(digest.slice(0, 8))
   })
 
   test('takes outputs of many megabytes, such as an etcd snapshot', async () => {
