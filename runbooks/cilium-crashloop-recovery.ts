@@ -29,7 +29,7 @@ export const ciliumCrashloopRecovery = defineRunbook({
         builtin['nodes-back'](),
         builtin['control-plane-back'](),
         builtin['inventory-complete']({ goal }),
-        builtin['k3s-as-expected']({ goal }),
+        builtin['k3s-as-expected']({ goal, restart: flannelRuns ? 'none' : 'plain' }),
         builtin['rule-sets']({ goal }),
       ]),
       phase('safety', 'Safety', [builtin.backup(everyNode), datastoreBackup]),

@@ -1,9 +1,12 @@
 /** Two shorter gates, whose values are those that most people want. Both end with a pool of addresses that Cilium announces. */
+
 import { exitCodes } from '../../src/base/errors.ts'
 import type { Values } from '../../src/cluster/values/paths.ts'
 import type { Lab } from '../../src/lab/lab.ts'
+import type { Manifest } from '../../src/lab/scenarios/manifests.ts'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
 import { kubectl } from '../../test/lab/support/default-k3s/ways.ts'
+import { accept } from '../../test/lab/support/edit-inventory.ts'
 import { isOfServiceLb, listPods } from '../in-place/api.ts'
 import { publishedAddresses } from '../in-place/balancer.ts'
 import { noticed } from '../in-place/judge.ts'
@@ -78,6 +81,13 @@ const loadBalancerPool = '192.168.77.240-192.168.77.250'
 
 const addProbedPods = (lab: Lab): Promise<void> => addWorkload(lab, fewestPods, fewestPolicies)
 
+/** Each Service leaves ServiceLB's addresses, as the inventory asks. */
+async function acceptNewAddresses(lab: Lab, operator: Operator): Promise<void> {
+  const { items } = JSON.parse(await kubectl(lab, 'get services -A --field-selector spec.type=LoadBalancer -o json'))
+  const names = items.map(({ metadata }: Manifest) => `address-moves:${metadata.namespace}/${metadata.name}`)
+  accept(operator, ...names)
+}
+
 /** The probe has followed the Service, so this shows that it has tried the address that the plan named. */
 async function poolAsPlanned({ lab, plan }: Way): Promise<Judged> {
   const named = new RegExp(`${space}/balancer moves from .*? to ([\\d.]*\\d)`).exec(plan.replaceAll(/\s+/g, ' '))?.[1]
@@ -104,6 +114,7 @@ export async function partsTo(name: DestinationName, lab: Lab, operator: Operato
   const addServices = () => addMatrix(lab, { isForPool: true, hasServiceLb })
   await initWith(operator, values, { loadBalancerPool })
   await Promise.all([addProbedPods(lab), addServices()])
+  await acceptNewAddresses(lab, operator)
   const way = await planWay(lab, operator)
 
   const unnoticed = (work: () => Promise<unknown>) => () => probed(lab, work, noticed, { balancer: 'followed' })

@@ -113,6 +113,7 @@ describe('planning offline, from a facts file', () => {
     const { planned, refused, stateDir } = await planAndRun({ ...broken, nodes })
     expect(planned.stdout).toMatch(/^FAILED, and blocks a run \(1\)$/m)
     expect(planned.status).toBe(3)
+    expect(planned.stdout + planned.stderr).not.toContain('migrate run')
     expect([refused.status, refused.stdout]).toEqual([3, ''])
     expect(refused.stderr).toMatch(/is blocked\. Nothing was changed:\n {2}Expected.*\n +Found: .*learner/)
     expect(existsSync(stateDir)).toBe(false)

@@ -69,7 +69,7 @@ beforeAll(async () => {
     inventory.delete('flows')
   })
   // The owner believes that the LAN has a route to the pods.
-  accept(operator, 'unmasqueraded:10.77.0.0/24')
+  accept(operator, 'unmasqueraded:10.77.0.0/24', 'address-moves:shop/web')
   await operator.must('baseline', '--duration', '30s')
 })
 afterAll(async () => {

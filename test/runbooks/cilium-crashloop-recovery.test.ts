@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest'
+import { withoutFlannel } from '../../src/cluster/flannel/flags.ts'
+import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
@@ -59,6 +61,20 @@ test('two of three servers silent: the agents first, then whoever answers, and n
     })
   expect(steps.find(({ stepId }) => stepId === 'cilium-leftovers')?.guard?.targets).toEqual(['s1', 's2', 's3', 'a1'])
   expect(steps.find(({ stepId }) => stepId === 'cilium-agents')?.undo).toHaveProperty('impossible')
+})
+
+test('a restart of K3s that would rename a node blocks until that is accepted, and only if the run restarts K3s', () => {
+  const facts = onFlannel()
+  facts.nodes.a1.host.hostname = 'web'
+  const names = () => {
+    const steps = runbook.phases({}, facts).flatMap(({ steps }) => steps)
+    const found = steps.find(({ id }) => id === 'k3s-as-expected').check(facts, {}, {})
+    return found.filter(isBlocking).flatMap(({ accept, detail }) => accept ?? detail)
+  }
+  expect(names()).toEqual([])
+  for (const name of ['s1', 's2', 's3'])
+    Object.assign(facts, k3sFlags.predict(facts, name, k3sFlags.diff(facts, name, { flags: withoutFlannel })))
+  expect(names()).toEqual(['node-renamed:a1'])
 })
 
 test('the plan can be read: who is silent and why, what is looked at then, and how long is waited', () => {

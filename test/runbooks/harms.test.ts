@@ -1,4 +1,5 @@
 /** With default settings, a known harm does not happen, or the run is refused before its first change. */
+
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { destinations } from '../../bench/gate/destinations.ts'
@@ -15,6 +16,7 @@ import { alike, warningsOf } from '../../src/report/findings-text.ts'
 import { admit } from '../../src/run/jobs.ts'
 import { cluster } from '../cluster/firewall/cluster.ts'
 import { homePlan } from '../support/home-plan.ts'
+import { onNetwork } from '../support/on-network.ts'
 import { someInventory } from '../support/some-facts.ts'
 
 type More = Parameters<typeof homePlan>[2]
@@ -127,14 +129,69 @@ describe('a restart of K3s', () => {
   })
 })
 
-test('a bandwidth limit ends, unless the values have the bandwidth manager', async () => {
+test('a bandwidth limit ends, or with the bandwidth manager gets weaker', async () => {
   const spoil = ({ kube }) =>
     void Object.assign(
       kube.pods.find(({ name }) => name.startsWith('traefik-')),
       { ownNetwork: bandwidthLimit },
     )
   await blocksUntilAccepted(['bandwidth-limit:kube-system/traefik'], undefined, { spoil })
-  expect(await blockers({ bandwidthManager: { enabled: true } }, { spoil })).toEqual([])
+  const managed = { bandwidthManager: { enabled: true } }
+  await blocksUntilAccepted(['bandwidth-limit-weaker:kube-system/traefik'], managed, { spoil })
+  const inContainers = ({ nodes }) => {
+    for (const { kernel } of Object.values(nodes)) {
+      kernel.config.options.NET_SCHED = 'y'
+      delete kernel.sysctls['net.core.default_qdisc']
+    }
+  }
+  await blocksUntilAccepted(['bandwidth-limit:kube-system/traefik'], managed, { spoil: both(spoil, inContainers) })
+})
+
+describe("a rule of a host's firewall that stops working", () => {
+  const withRule = (table: string, chain: string, rule: string) => (facts) => {
+    const { rulesets } = facts.nodes.a1.netfilter
+    const name = Object.keys(rulesets).find((one) => one.startsWith('ip-') && rulesets[one]?.includes('KUBE-'))
+    const start = new RegExp(`^\\*${table}\\n(:.*\\n)+`, 'm')
+    expect(rulesets[name]).toMatch(start)
+    rulesets[name] = rulesets[name].replace(start, `$&-A ${chain} ${rule}\n`)
+  }
+  const logs = withRule('filter', 'FORWARD', '-s 10.42.0.0/16 -j LOG')
+
+  test('in FORWARD, unless the table mangle has it too', async () => {
+    const name = 'firewall-rule:iptables-nft_-t_filter_-A_FORWARD_-s_10.42.0.0/16_-j_LOG'
+    await blocksUntilAccepted([name], undefined, { spoil: logs })
+    const spoil = both(logs, withRule('mangle', 'FORWARD', '-s 10.42.0.0/16 -j LOG'))
+    expect(await blockers(undefined, { spoil })).toEqual([])
+  })
+
+  test("for flannel's bridge, unless it only accepts", async () => {
+    await blocksUntilAccepted(['firewall-rule:iptables-nft_-t_nat_-A_PREROUTING_-i_cni0_-j_REDIRECT'], undefined, {
+      spoil: withRule('nat', 'PREROUTING', '-i cni0 -j REDIRECT'),
+    })
+    expect(await blockers(undefined, { spoil: withRule('filter', 'INPUT', '-i cni0 -j ACCEPT') })).toEqual([])
+  })
+
+  test('in nftables', async () => {
+    const listing =
+      'table inet mine {\n\tchain out {\n\t\ttype filter hook forward priority 0; policy accept;\n\t\tiifname "cni0" log\n\t}\n}\n'
+    const spoil = ({ nodes }) =>
+      void Object.assign(nodes.a1.netfilter, { nftTables: ['inet mine'], nftListings: { 'inet mine': listing } })
+    const { findings } = await homePlan(undefined, [], { spoil })
+    const names = findings.flatMap(({ accept = [] }) => accept)
+    expect(names).toEqual([expect.stringMatching(/^firewall-rule:\S+cni0_log$/)])
+    await blocksUntilAccepted(names, undefined, { spoil })
+  })
+})
+
+test('with DSR, a Service loses large datagrams', async () => {
+  const spoil = (facts) => void Object.assign(traefik(facts).ports[0], { protocol: 'UDP' })
+  const direct = { kubeProxyReplacement: true, routingMode: 'native', autoDirectNodeRoutes: true }
+  await blocksUntilAccepted(
+    ['large-datagrams:kube-system/traefik'],
+    { ...direct, loadBalancer: { mode: 'dsr' } },
+    { spoil },
+  )
+  expect(await blockers({ ...direct, loadBalancer: { mode: 'hybrid' } }, { spoil })).toEqual([])
 })
 
 test('pods lose the address of a Service with Local, unless the release leaves it to kube-proxy', async () => {
@@ -182,6 +239,27 @@ test("values end masquerading for the nodes' network", async () => {
   await blocksUntilAccepted(['unmasqueraded:192.168.77.0/24'], { enableIPv4Masquerade: false })
 })
 
+test('values end masquerading for a recorded flow', async () => {
+  const flow = {
+    client: { kind: 'workload', name: 'kube-system/traefik' },
+    server: { kind: 'network', name: '10.77.0.0/24' },
+    ...{ protocol: 'tcp', port: 8080, via: 'direct', service: null, masqueraded: true, answered: true },
+  }
+  const flows = { fromMs: 0, untilMs: 1, goesOnUntilMs: null, flows: [flow], cronJobs: {}, leftOut: [] }
+  const spoil = (facts) => void Object.assign(facts, { flows })
+  await blocksUntilAccepted(['unmasqueraded:10.77.0.0/24'], { ipv4NativeRoutingCIDR: '10.0.0.0/8' }, { spoil })
+})
+
+test("after flannel's WireGuard, Cilium's tunnel would take anybody's packets", async () => {
+  const spoil = (facts) => {
+    onNetwork('wireguard-native', {}, facts)
+    const server = facts.kube.nodes.find(({ name }) => name === 's1')
+    server.annotations['k3s.io/node-args'] = '["server","--flannel-backend","wireguard-native"]'
+    facts.paths.push(...facts.paths.filter(({ port }) => port === 8473).map((path) => ({ ...path, port: 51_871 })))
+  }
+  await blocksUntilAccepted(['outside -> open:nodes:8473/udp'], undefined, { spoil })
+})
+
 test("the server can't reach the chart's repository", async () => {
   const repository = { url: 'https://helm.cilium.io', servers: [{ name: 's1', curlExitCode: 6 }] }
   await blocksUntilAccepted(['chart-unreachable'], undefined, {
@@ -220,10 +298,16 @@ describe('a pool', () => {
     const poolAnswers = await askPool({ get: () => ({ run }) }, facts, cilium)
     return { cilium, spoil: both(withBalancers, (read) => Object.assign(read, { poolAnswers })) }
   }
+  const moves = 'address-moves:kube-system/traefik'
+  const agreed = async () => ({ ...(await answered('done\n')), inventory: `accept: ["${moves}"]\n` })
+
+  test('takes its present addresses from a Service', async () => {
+    await blocksUntilAccepted([moves], values, await answered('done\n'))
+  })
 
   test('with an address that a machine has', async () => {
     await blocksUntilAccepted(
-      ['address-taken:192.168.77.241'],
+      [moves, 'address-taken:192.168.77.241'],
       values,
       await answered('192.168.77.241\n10.0.0.1\ndone\n'),
     )
@@ -235,7 +319,7 @@ describe('a pool', () => {
   })
 
   test('needs the API of the only server', async () => {
-    const { findings } = await homePlan(values, [], await answered('done\n'))
+    const { findings } = await homePlan(values, [], await agreed())
     expect(findings.filter(isBlocking)).toEqual([])
     expect(warningsOf(findings).map(({ finding }) => finding.id)).toContain('addresses-need-api')
   })
@@ -245,7 +329,7 @@ describe('a pool', () => {
     expect(await blockers({ ...withIngress, l2announcements: undefined })).toEqual([
       expect.stringMatching(/cilium-ingress needs the ports 80 and 443 .* kube-system\/traefik/),
     ])
-    expect(await blockers(withIngress, await answered('done\n'))).toEqual([])
+    expect(await blockers(withIngress, await agreed())).toEqual([])
   })
 })
 
@@ -290,6 +374,7 @@ describe('an ordinary cluster', () => {
     const cilium = { loadBalancerPool: '192.168.77.240-192.168.77.250' }
     const all = toRead(await homePlan(destinations.usual.values, [], { cilium, spoil: withBalancers }))
     expect(all.length, all.join()).toBeLessThanOrEqual(4)
-    expect(all.filter((one) => !one.startsWith('warns'))).toEqual([])
+    // Traefik leaves ServiceLB's addresses.
+    expect(all.filter((one) => !one.startsWith('warns'))).toEqual(['blocks addresses-kept'])
   })
 })

@@ -122,12 +122,20 @@ test("a values file names the owner's values that it would drop", async () => {
     {},
     { encryption: { enabled: true, type: 'wireguard' }, bgpControlPlane: { enabled: true }, pprof: { enabled: true } },
   )
-  const { blockers, warnings } = await planned(facts, file({ hubble: { enabled: true } }))
+  const { blockers } = await planned(facts, file({ hubble: { enabled: true } }))
   expect(blockers).toMatch(/unencrypted.*BGP sessions would end/s)
-  expect(warnings).toMatch(/values.yaml lacks these installed values.*pprof.enabled: true/)
-  expect(warnings).not.toMatch(/lacks these.*(podAnnotations|updateStrategy)/)
-  const meant = file({ encryption: { enabled: false }, bgpControlPlane: { enabled: false } })
-  expect((await planned(facts, meant)).blockers).toBe('')
+  expect(blockers).toMatch(/values.yaml lacks these installed values.*pprof.enabled: true/)
+  expect(blockers).toContain('"value-dropped:pprof.enabled"')
+  expect(blockers).not.toMatch(/lacks these.*(podAnnotations|updateStrategy)/)
+  const meant = file({
+    encryption: { enabled: false, type: 'wireguard' },
+    bgpControlPlane: { enabled: false },
+    pprof: { enabled: true },
+  })
+  // The sample was moved with values for a practice cluster.
+  const { image, operator, securityContext, clustermesh } = parseYaml(facts.kube.cilium.chart.values)
+  const copied = { ...meant, values: { image, operator, securityContext, ...(clustermesh && { clustermesh }) } }
+  expect((await planned(facts, copied)).blockers).toBe('')
 })
 
 test('a node that disagrees is named, and decides for no other', async () => {

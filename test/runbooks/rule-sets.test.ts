@@ -44,7 +44,7 @@ eachIsTold([
     'warns',
     /flannel's interfaces, which will not apply to Cilium's pods: -A FORWARD -i cni0/,
   ],
-  ['rules for one node', on('s1', rules(filter('-A FORWARD -s 10.42.1.0/24 -j LOG\n'))), 'warns', /-s 10\.42\.1\.0/],
+  ['rules for one node', on('s1', rules(filter('-A FORWARD -s 10.42.1.0/24 -j LOG\n'))), 'blocks', /-s 10\.42\.1\.0/],
   [
     'FORWARD ends with a catch-all, as on Oracle Cloud',
     on('s1', rules(input('-A FORWARD -j REJECT --reject-with icmp-host-prohibited\n'))),

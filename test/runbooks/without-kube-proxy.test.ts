@@ -193,18 +193,23 @@ const volume = (kind: string, mode = 'ReadWriteOnce') =>
 const sctp = (targetPort: number) => service([{ protocol: 'SCTP', port: 9, nodePort: null, targetPort }])
 const nothing = () => {}
 
+const onLoopback = pod({
+  containerPorts: [{ name: null, port: 80, protocol: 'TCP', hostPort: 80, hostIp: '127.0.0.1' }],
+})
+
 test.each<[string, object, Change, (facts: Facts) => void, RegExp | null]>([
   ['values that keep all', {}, nothing, nothing, null],
   ['SCTP', {}, nothing, sctp(9), /^blocks: .*SCTP.*shop\/it/],
   ['SCTP, enabled', { sctp: { enabled: true } }, nothing, sctp(9), null],
   ['SCTP to another port', { sctp: { enabled: true } }, nothing, sctp(10), /^blocks: .*SCTP/],
   [
-    'a host port on loopback',
+    'a host port on loopback, on Linux 5.10',
     {},
-    nothing,
-    pod({ containerPorts: [{ name: null, port: 80, protocol: 'TCP', hostPort: 80, hostIp: '127.0.0.1' }] }),
-    /^warns: .*loopback/,
+    ({ host }) => Object.assign(host, { kernel: '5.10.0-30-amd64' }),
+    onLoopback,
+    /^blocks: .*loopback/,
   ],
+  ['a host port on loopback', {}, nothing, onLoopback, null],
   ['Ceph', {}, nothing, volume('rook-ceph.rbd.csi.ceph.com'), null],
   [
     'Ceph on Linux 5.4',

@@ -68,3 +68,16 @@ test('a policy that selects by a label that Cilium ignores stops the run before 
   expect(await site.type('run')).toContain('policy-opens:shop/by-address')
   expect(site.state.cilium.release).toBeNull()
 })
+
+test('a forbidden packet that passes in the dry run stops the run before the switch, until that is accepted', async () => {
+  const site = siteWith({ podSelector: { matchLabels: { app: 'nightly' } }, policyTypes: ['Ingress'] })
+  expect(await site.type('run --until release-tried')).toBeNull()
+  const nodes = Object.values(site.state.nodes)
+  for (const { files } of nodes)
+    files['/var/lib/cni-migrate/handover/tried'].text += '\nforbidden dropped\nto-itself passed\nafter-itself passed'
+  expect(await site.type('resume')).toContain('"policy-skipped-once"')
+  expect(nodes.map(({ handover }) => handover.network)).not.toContain('cilium')
+  site.inventory = { ...site.inventory, accept: [...site.inventory.accept, 'policy-skipped-once'] }
+  expect(await site.type('resume --until switch')).toBeNull()
+  expect(nodes.map(({ handover }) => handover.network)).toEqual(nodes.map(() => 'cilium'))
+})

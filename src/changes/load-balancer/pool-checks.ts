@@ -45,13 +45,16 @@ export function poolFits(facts: Facts, layout: Layout): Finding[] {
           `give each Service its own spec.loadBalancerIP or ${marks.ips.key}`,
         ),
     ),
-    ...services.flatMap(({ service, addresses: [address] }) =>
-      address === undefined || service.addresses.includes(address)
-        ? []
-        : kept.warns(
-            `${titleOf(service)} moves from ${firstFew(service.addresses) || 'no address'} to ${address}`,
-            `point DNS, port forwards and clients to ${address}`,
-          ),
-    ),
+    ...services.flatMap(({ service, addresses: [address] }) => {
+      if (address === undefined || service.addresses.includes(address)) return []
+      const moves = `${titleOf(service)} moves from ${firstFew(service.addresses) || 'no address'} to ${address}`
+      return service.addresses.length === 0
+        ? kept.notes(moves)
+        : kept.harms(
+            [`address-moves:${titleOf(service)}`],
+            `${moves}. Its clients get no answer until you point their DNS records and port forwards there`,
+            'to keep the addresses, remove cilium.loadBalancerPool from the inventory, and l2announcements from your values',
+          )
+    }),
   ]
 }

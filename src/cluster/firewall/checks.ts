@@ -10,7 +10,7 @@ import { usesWireguard } from '../values/chart/agent-flags.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { ciliumDatapath, flannelDatapath } from './datapath.ts'
 import { closesAnything, type Firewall, firewallOf, isClosed, unjudgedRules } from './firewall.ts'
-import { idleRules } from './idle-rules.ts'
+import { idleRules, ruleName } from './idle-rules.ts'
 import { type Cause, type Opening, openingsOn, type Transition } from './openings.ts'
 import { toListener } from './passages.ts'
 import { openingName, servedPorts } from './served-ports.ts'
@@ -146,7 +146,8 @@ export function firewallKept(facts: Facts, inventory: Inventory, before: Values 
   const found = [
     ...openingFindings(openings, inventory.accept, ranges),
     ...byCause(idle, (cause, some) =>
-      check.warns(
+      check.harms(
+        some.map(({ rule }) => ruleName(rule)),
         `rules on ${nodesOf(some)} will stop working: ${causes[cause].why}. Your rules: ${rulesOf(some)}`,
         `if you need these rules, ${causes[cause].keep}`,
       ),

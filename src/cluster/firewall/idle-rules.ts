@@ -1,4 +1,5 @@
 /** Rules that lose their effect although nothing opens today, such as a mark, a log or a translation. Pure. */
+import { sha256 } from '../../engine/json.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { flannelInterfaces } from '../flannel/names.ts'
@@ -8,6 +9,17 @@ import { type Firewall, nftChainsOf } from './firewall.ts'
 import type { Cause, Transition } from './openings.ts'
 import { isBeforeTranslation } from './passages.ts'
 import { type BaseChain, type Condition, type Field, portRange, type Reached, reachedFrom } from './rules.ts'
+
+const longestName = 160
+
+/**
+ * In `accept`. It is one word, so that it can be copied from any terminal.
+ * @param rule with its table, as `Rule.text` has it
+ */
+export function ruleName(rule: string): string {
+  const word = rule.replace(/[^\w.:/!+*=,-]+/g, '_')
+  return `firewall-rule:${word.length > longestName ? `${word.slice(0, longestName)}_${sha256(rule).slice(0, 8)}` : word}`
+}
 
 const valuesOf = (conditions: readonly Condition[], ...fields: Field[]): string[] =>
   conditions.flatMap(({ field, values, isNegated }) => (fields.includes(field) && !isNegated ? values : []))
@@ -48,21 +60,29 @@ function forFormerPort({ from, to }: Transition, reached: readonly Reached[]): s
   return naming(former).map(({ rule }) => rule.text)
 }
 
-export const idleRules = (transition: Transition, { chains }: Firewall): { rule: string; cause: Cause }[] =>
-  chains.flatMap((base) => {
+/** The same for two rules that do the same to the same packets, in any table. */
+const effectOf = ({ rule, conditions }: Reached): string => JSON.stringify([conditions, rule.text.split(' -j ')[1]])
+
+export function idleRules(transition: Transition, { chains }: Firewall): { rule: string; cause: Cause }[] {
+  const elsewhere = chains.filter(({ hook, isSharedForward }) => hook === 'forward' && !isSharedForward)
+  const repeated = new Set(elsewhere.flatMap(({ reached }) => reached.map(effectOf)))
+  return chains.flatMap((base) => {
     const ofKind = (...kinds: string[]) => base.reached.filter(({ rule }) => kinds.includes(rule.action.kind))
     return [
       ...ofKind('other', 'drop').flatMap((one) => {
         const cause = causeOf(transition, base, one)
-        return cause === null ? [] : [{ rule: one.rule.text, cause }]
+        return cause === null || (cause === 'forward' && repeated.has(effectOf(one)))
+          ? []
+          : [{ rule: one.rule.text, cause }]
       }),
       ...forFormerPort(transition, ofKind('other')).map((rule) => ({ rule, cause: 'tunnel' as const })),
     ]
   })
+}
 
 /**
  * Rules of nftables for flannel's interfaces or a range that goes, in chains that have no rule of that kind for Cilium's pods.
- * Those that drop are judged by what opens.
+ * Those that drop are judged by what opens. One that accepts has no effect in a chain that drops nothing.
  */
 export function nftRulesForFlannel(node: NodeFacts, gone: readonly string[], podRanges: readonly string[]): string[] {
   const isOfFlannel = (name: string) =>
@@ -71,7 +91,9 @@ export function nftRulesForFlannel(node: NodeFacts, gone: readonly string[], pod
     const rules = reachedFrom(base).map(({ rule }) => rule)
     const forCilium = rules.filter(({ conditions }) => namesCilium(conditions) || namesRange(conditions, podRanges))
     const covered = new Set(forCilium.map(({ action }) => JSON.stringify(action)))
+    const drops = rules.some(({ action }) => action.kind === 'drop')
     return rules
+      .filter(({ action }) => drops || action.kind !== 'accept')
       .filter(({ action }) => action.kind !== 'drop' && !covered.has(JSON.stringify(action)))
       .filter(({ conditions }) => valuesOf(conditions, 'in', 'out').some(isOfFlannel) || namesRange(conditions, gone))
   })

@@ -1,11 +1,15 @@
 /** Whether a restarted K3s is still the same node of the same cluster. */
 import type { Finding } from '../../engine/model.ts'
-import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { type About, about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 import { serversOf } from './flag-checks.ts'
 import { defaultConfig } from './flag-edits.ts'
 
-type Level = 'blocks' | 'warns'
+/** `harms` in an incident that only a restart of K3s ends. There, the owner may accept what otherwise must be repaired first. */
+export type Level = 'blocks' | 'harms'
+
+export const stops = (check: About, level: Level, names: readonly string[], detail: string, fix: string): Finding =>
+  level === 'harms' ? check.harms(names, detail, fix) : check.blocks(detail, fix)
 
 /** K3s adds it with `with-node-id`: pkg/agent/config/config.go. */
 const nodeId = /-[0-9a-f]{8}$/
@@ -21,22 +25,19 @@ export function sameNodeNames({ nodes, kube }: Facts, level: Level): Finding[] {
   const renamed = known.flatMap(({ name, host, k3s: { flags, config = defaultConfig } }) => {
     const [given, withId] = [flags['node-name'], flags['with-node-id']]
     const hasId = withId?.value === 'true'
+    const renames = (detail: string, fix: string) => stops(check.on(name), level, [`node-renamed:${name}`], detail, fix)
     if (hasId && !nodeId.test(name))
-      return check
-        .on(name)
-        [level](
-          `with-node-id is set in ${withId.from}, so a restart of K3s would register ${name} as a new Node`,
-          'remove with-node-id from that file',
-        )
+      return renames(
+        `with-node-id is set in ${withId.from}, so a restart of K3s would register ${name} as a new Node`,
+        'remove with-node-id from that file',
+      )
     const [former, next] = [hasId ? name.replace(nodeId, '') : name, (given?.value ?? host.hostname).toLowerCase()]
     if (former === next) return []
     const cause = given ? `node-name is ${given.value} in ${given.from}` : `the host is now called ${host.hostname}`
-    return check
-      .on(name)
-      [level](
-        `${cause}, so a restart of K3s would register ${name} as a new Node, and its pods would end`,
-        given ? `change that value to ${former} on ${name}` : `on ${name}, set "node-name: ${former}" in ${config}`,
-      )
+    return renames(
+      `${cause}, so a restart of K3s would register ${name} as a new Node, and its pods would end`,
+      given ? `change that value to ${former} on ${name}` : `on ${name}, set "node-name: ${former}" in ${config}`,
+    )
   })
   return orFine(renamed, check, 'yes')
 }
@@ -48,23 +49,27 @@ export function sameTokens(facts: Facts, level: Level): Finding[] {
   const servers = serversOf(facts)
   if (servers.some(({ logins }) => !logins))
     return [check.unsure("the saved facts do not say whether K3s' tokens have changed", readAgain)]
-  const named = (has: (node: NodeFacts) => boolean) => firstFew(servers.filter(has).map(({ name }) => name))
   const found = (['server', 'agent'] as const).flatMap((role) => {
-    const [changed, unknown] = ['changed', 'unknown'].map((state) => named(({ logins }) => logins?.[role] === state))
+    const [changed = [], unknown = []] = ['changed', 'unknown'].map((state) =>
+      servers.filter(({ logins }) => logins?.[role] === state).map(({ name }) => name),
+    )
     const [flag, file] = [tokenFiles[role], `/var/lib/rancher/k3s/server/${tokenFiles[role]}`]
     // Without an agent token, that file is a link to the server's token, which K3s would take as a new password.
     const fix =
       role === 'server'
         ? `set token there to the content of ${file}. If you have run k3s token rotate, instead give every node the new token, and restart K3s on the servers one at a time`
         : `if ${file} is a symlink there, remove agent-token from the configuration. If it is a regular file, set agent-token to its content`
-    if (changed)
-      return check[level](
-        `the ${flag} in K3s' configuration on ${changed} is not the one that K3s runs with. After a restart, K3s may refuse to start there`,
+    if (changed.length > 0)
+      return stops(
+        check,
+        level,
+        namesOf('token-changed', changed),
+        `the ${flag} in K3s' configuration on ${firstFew(changed)} is not the one that K3s runs with. After a restart, K3s may refuse to start there`,
         fix,
       )
-    return unknown
+    return unknown.length > 0
       ? check.unsure(
-          `it is not known whether the ${flag} in K3s' configuration on ${unknown} is the one that K3s runs with. With another one, K3s may refuse to start again`,
+          `it is not known whether the ${flag} in K3s' configuration on ${firstFew(unknown)} is the one that K3s runs with. With another one, K3s may refuse to start again`,
           `compare it with the end of ${file} yourself`,
         )
       : []

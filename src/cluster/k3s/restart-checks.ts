@@ -1,10 +1,10 @@
 /** A restart of K3s applies all that has piled up since its last start. A trial can't show that, and no rollback undoes it. */
 import { basename } from 'node:path'
-import { type Finding, isBlocking } from '../../engine/model.ts'
+import type { Finding } from '../../engine/model.ts'
 import type { Facts, FamilyName, NodeFacts } from '../../model/facts/facts.ts'
-import { about, firstFew, namesOf, onlyWarning, orFine, readAgain } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 import { serversOf } from './flag-checks.ts'
-import { sameNodeNames, sameTokens } from './identity-checks.ts'
+import { type Level, sameNodeNames, sameTokens, stops } from './identity-checks.ts'
 import { addonOf, mostManifests, packaged, skipOf } from './manifests.ts'
 import {
   appliedBy,
@@ -23,15 +23,19 @@ const folder = '/var/lib/rancher/k3s/server/manifests'
 export const runningVersion = ({ kube }: Facts, { name, k3s }: NodeFacts): string =>
   kube.nodes.find((node) => node.name === name)?.kubeletVersion ?? k3s.version
 
-export function sameProgram(facts: Facts, level: 'blocks' | 'warns'): Finding[] {
+export function sameProgram(facts: Facts, level: Level): Finding[] {
   const check = about('k3s-program-on-disk', 'a restart of K3s starts the release that runs now')
   const others = Object.values(facts.nodes).filter((node) => runningVersion(facts, node) !== node.k3s.version)
   const [first] = others
   if (first === undefined) return [check.fine('yes')]
   const running = runningVersion(facts, first)
+  const names = others.map(({ name }) => name)
   return [
-    check[level](
-      `a restart would change the release of K3s on ${firstFew(others.map(({ name }) => name))}, and no rollback undoes that. ${first.name} runs ${running}, but has ${first.k3s.version} on disk`,
+    stops(
+      check,
+      level,
+      namesOf('k3s-release-changes', names),
+      `a restart would change the release of K3s on ${firstFew(names)}, and no rollback undoes that. ${first.name} runs ${running}, but has ${first.k3s.version} on disk`,
       `finish that upgrade first: restart K3s on those nodes one at a time, servers first. Or put the program of ${running} back`,
     ),
   ]
@@ -157,17 +161,17 @@ export const restartReads: readonly FamilyName[] = [
   'obstacles',
 ]
 
-/** @param level `warns` in an incident that only a restart of K3s ends */
 export function restartChangesNothingElse(
   facts: Facts,
   restart: Restart = 'plain',
-  level: 'blocks' | 'warns' = 'blocks',
+  level: Level = 'blocks',
 ): Finding[] {
-  const ofStart = restart === 'none' ? [] : [...nothingOverwritten(facts, restart), ...nothingImported(facts, restart)]
   return [
     ...sameProgram(facts, level),
     ...sameNodeNames(facts, level),
     ...sameTokens(facts, level),
-    ...ofStart.map((finding) => (level === 'warns' && isBlocking(finding) ? onlyWarning(finding) : finding)),
+    ...(restart === 'none' ? [] : nothingOverwritten(facts, restart)),
+    // In an incident, the pods are down already.
+    ...(restart === 'none' || level === 'harms' ? [] : nothingImported(facts, restart)),
   ]
 }

@@ -83,14 +83,19 @@ function losesAddresses({ kube }: Facts, { addresses }: Link, values: Values): b
     .some((family) => family.length > 1)
 }
 
+const nodePortNames = ({ nodes }: Facts, linksOf: (node: NodeFacts) => string[]): string[] =>
+  Object.values(nodes).flatMap((node) => linksOf(node).map((link) => `node-ports:${node.name}/${link}`))
+
+const hasPortsOnNodes = ({ kube: { services, pods } }: Facts): boolean =>
+  services.some(({ ports }) => ports.some(({ nodePort }) => nodePort !== null)) ||
+  pods.some(({ hostNetwork, hostPorts }) => !hostNetwork && hostPorts.length > 0)
+
 function nodePortsOnAll(facts: Facts, values: Values, here: About): Finding | false {
   const linksOf = (node: NodeFacts) =>
     namesOf(
       outerLinks(node).filter((link) => devicesOf(node, values).includes(link) && losesAddresses(facts, link, values)),
     )
-  const names = Object.values(facts.nodes).flatMap((node) =>
-    linksOf(node).map((link) => `node-ports:${node.name}/${link}`),
-  )
+  const names = nodePortNames(facts, linksOf)
   if (names.length === 0) return false
   const serves =
     wordsAt(values, 'nodePort.addresses').length > 0
@@ -99,26 +104,24 @@ function nodePortsOnAll(facts: Facts, values: Values, here: About): Finding | fa
   const detail = `Cilium serves NodePorts and host ports ${serves}: ${where(facts, linksOf)}`
   const all = isOn(values, 'ipv6.enabled') ? '[0.0.0.0/0, "::/0"]' : '[0.0.0.0/0]'
   const fix = `write nodePort.addresses: ${all} in Cilium's values`
-  const { services, pods } = facts.kube
-  const isUsed =
-    services.some(({ ports }) => ports.some(({ nodePort }) => nodePort !== null)) ||
-    pods.some(({ hostNetwork, hostPorts }) => !hostNetwork && hostPorts.length > 0)
-  return isUsed ? here.harms(names, detail, fix) : here.notes(detail, fix)
+  return hasPortsOnNodes(facts) ? here.harms(names, detail, fix) : here.notes(detail, fix)
 }
 
 function servedEverywhere(facts: Facts, values: Values): Finding[] {
   if (!isOn(values, 'kubeProxyReplacement')) return []
   const here = about('services-on-all-addresses', "Services answer on all of a node's addresses")
   const ports = where(facts, (node) => portsAmongDevices(node, values).map((one) => `${one.name} of ${one.master}`))
-  const left = where(facts, (node) =>
-    namesOf(outerLinks(node).filter((link) => isInUse(node, link) && !devicesOf(node, values).includes(link))),
-  )
+  const leftOut = (node: NodeFacts) =>
+    namesOf(outerLinks(node).filter((link) => isInUse(node, link) && !devicesOf(node, values).includes(link)))
+  const left = where(facts, leftOut)
   const noUplink = where(facts, (node) => {
     const uplink = clusterDevice(facts, node.name)?.name
     return uplink === undefined || namesOf(devicesOf(node, values)).includes(uplink) ? [] : [uplink]
   })
   const add = "add these interfaces to devices in Cilium's values, or to cilium.devices in the inventory"
   const masquerades = isOn(values, 'bpf.masquerade') ? ', and does not masquerade what pods send there' : ''
+  const unserved = `Cilium serves no NodePort, host port or LoadBalancer address to clients behind ${left}${masquerades}`
+  const serve = `if clients there need these Services, ${add}`
   const found = [
     ports &&
       here.blocks(
@@ -128,10 +131,9 @@ function servedEverywhere(facts: Facts, values: Values): Finding[] {
     noUplink && here.blocks(`Cilium's devices lack the interfaces with the nodes' addresses: ${noUplink}`, add),
     left &&
       !noUplink &&
-      here.warns(
-        `Cilium serves no NodePort, host port or LoadBalancer address to clients behind ${left}${masquerades}`,
-        `if clients there need these Services, ${add}`,
-      ),
+      (hasPortsOnNodes(facts)
+        ? here.harms(nodePortNames(facts, leftOut), unserved, serve)
+        : here.warns(unserved, serve)),
     nodePortsOnAll(facts, values, here),
   ].filter((one) => typeof one === 'object')
   return found.length > 0 ? found : [here.fine(where(facts, (node) => namesOf(devicesOf(node, values))))]

@@ -71,7 +71,7 @@ function movedPodsForward({ kube }: Facts): Finding {
   const here = about('moved-pods-forward', 'pods that moved to Cilium can forward packets of the full size')
   const routers = kube.pods.filter((pod) => pod.managesNetwork && !pod.hostNetwork && !isOfServiceLb(pod))
   return here[routers.length > 0 ? 'warns' : 'notes'](
-    `without the tunnel, a moved pod with routes of its own, such as ${firstFew(routers.map(namespacedName)) || 'a VPN gateway'}, loses large packets that it forwards to pods or its node`,
+    `migrate can't see whether a moved pod has routes of its own, as ${firstFew(routers.map(namespacedName)) || 'a VPN gateway'} may. Without the tunnel, such a pod loses large packets that it forwards to pods or its node`,
     'after the run, recreate the pods that have routes of their own. If an earlier release of migrate moved this cluster, first: migrate run --runbook after-update',
   )
 }

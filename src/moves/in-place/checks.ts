@@ -26,7 +26,7 @@ export function releaseProved({ cilium: { version, values } }: Inventory, facts:
   const tested = testedRelease('move', version, facts)
   if (tested === undefined)
     return here.untried(
-      `the move is not tested with ${setUpOf(version, facts)}. Before the switch to Cilium, the run tests the features that it needs of this release, and stops if one fails. If only the format of Cilium's connection table differs, the run continues, and the switch may reset open connections`,
+      `the move is not tested with ${setUpOf(version, facts)}. Before the switch to Cilium, the run tests the features that it needs of this release, and stops if one fails`,
       rehearseFirst,
     )
   if (isOn(values, 'envoy.enabled'))

@@ -6,6 +6,7 @@ import { policiesOf } from '../../cluster/policies/verdict.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about, firstFew, orFine } from '../../model/steps/finding.ts'
+import { flowName } from '../../traffic/flows/names.ts'
 import { isVpnClient, networkedPods } from './network-needs.ts'
 
 const check = about('commit-changes', 'what works in the trial works after the commit')
@@ -39,15 +40,20 @@ function ofNodesStillUsingFlannel(facts: Facts): Finding[] {
     ({ client, server, answered }) => answered && server.kind === 'group' && workloads.has(client.name),
   )
   const clients = pods.filter(isVpnClient).map(flowNameOf)
-  const changes = [
+  const cause = 'an earlier release of migrate began this trial, so'
+  return [
     groups.length > 0 &&
-      `these multicast or broadcast flows work now, and will stop at the commit (flannel's removal): ${pairsOf(groups)}`,
+      check.harms(
+        groups.map(flowName),
+        `${cause} these multicast or broadcast flows work now, and will stop at the commit (flannel's removal): ${pairsOf(groups)}`,
+        'give these pods hostNetwork',
+      ),
     clients.length > 0 &&
-      `these VPN clients still have flannel's subnet. After the commit, a new pod has a /32, which may break them: ${named(clients)}`,
-  ]
-  return changes.flatMap((change) =>
-    change ? check.warns(`an earlier release of migrate began this trial, so ${change}`, tryFirst) : [],
-  )
+      check.warns(
+        `${cause} these VPN clients still have flannel's subnet. After the commit, a new pod has a /32, which may break them: ${named(clients)}`,
+        tryFirst,
+      ),
+  ].filter((one) => one !== false)
 }
 
 /** In the trial such a packet loses its sender's identity on its way through iptables: kube-router uses the same bits of the mark. */

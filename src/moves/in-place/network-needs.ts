@@ -38,33 +38,46 @@ const whereToWrite = ({ cilium }: Inventory): string =>
     ? 'in a values file, and name that file as cilium.valuesFile'
     : 'under cilium.values in the inventory'
 
-function bandwidthLimits(pods: readonly Pod[], inventory: Inventory): Finding[] {
-  if (pods.length === 0) return []
+/** An agent that can't read this setting, as in a container, runs without the bandwidth manager. */
+const lacksManager = ({ nodes }: Facts, { node }: Pod): boolean => {
+  const kernel = nodes[node ?? '']?.kernel
+  // Facts of earlier releases have neither this option nor the setting.
+  return kernel?.config?.options.NET_SCHED !== undefined && kernel.sysctls['net.core.default_qdisc'] === undefined
+}
+
+function bandwidthLimits(facts: Facts, pods: readonly Pod[], inventory: Inventory): Finding[] {
   const here = about('bandwidth-limits', 'the bandwidth limits of pods stay enforced')
   const { values, wanted, version, move } = inventory.cilium
-  const limits = `the bandwidth limits of ${named(pods)}`
   const which = limitsIngressBandwidth(version)
     ? 'traffic that leaves or enters the node'
     : 'traffic that leaves the node'
   const isManaged = (those: unknown) => String(valueAt(those, 'bandwidthManager.enabled')) === 'true'
   const between = `Cilium ${version} limits only ${which}, and nothing between pods of one node`
-  if (isManaged(values))
-    return [here.warns(`${limits} change with the move. ${between}`, 'make sure that these weaker limits are enough')]
   const from = move.kind === 'in-place' ? 'from the step adopt' : 'from the moment at which each pod moves'
   const back =
     move.kind === 'in-place' ? '. A rollback restores the bandwidth limits, except for pods that started on Cilium' : ''
-  return [
-    isManaged(wanted?.values)
-      ? here.warns(
-          `${limits} are not enforced ${from} until the stage bandwidth, so not in the trial either. After the bandwidth stage, ${between}${back}`,
-          "if your network can't take the unlimited traffic, scale these workloads to 0 for that time",
-        )
-      : here.harms(
-          namesOf('bandwidth-limit', pods.map(flowNameOf)),
-          `${limits} are not enforced ${from} on: Cilium ignores them by default${back}`,
-          `to limit ${which}, write bandwidthManager.enabled: true ${whereToWrite(inventory)}`,
-        ),
-  ]
+  const remove = 'if these pods need no limit, remove their bandwidth annotations'
+  const harm = (name: string, some: readonly Pod[], what: string, fix: string) =>
+    here.harms(namesOf(name, some.map(flowNameOf)), `the bandwidth limits of ${named(some)} ${what}`, fix)
+  if (pods.length === 0) return []
+  if (!isManaged(values) && !isManaged(wanted?.values))
+    return [
+      harm(
+        'bandwidth-limit',
+        pods,
+        `are not enforced ${from} on: Cilium ignores them by default${back}`,
+        `to limit ${which}, write bandwidthManager.enabled: true ${whereToWrite(inventory)}. The next plan then asks you to accept those weaker limits`,
+      ),
+    ]
+  const weaker = isManaged(values)
+    ? `change with the move. ${between}`
+    : `are not enforced ${from} until the stage bandwidth, so not in the trial either. After the bandwidth stage, ${between}${back}`
+  const never = `are not enforced ${from} on: Cilium's bandwidth manager does not run on a node that is a container${back}`
+  return [...Map.groupBy(pods, (pod) => lacksManager(facts, pod))].map(([isLost, some]) =>
+    isLost
+      ? harm('bandwidth-limit', some, never, `${remove}. Or run them on other nodes`)
+      : harm('bandwidth-limit-weaker', some, weaker, remove),
+  )
 }
 
 const whenSubnetGoes = ({ cilium }: Inventory): string =>
@@ -134,7 +147,7 @@ export function networkNeedsMet(facts: Facts, inventory: Inventory): Finding[] {
   const pods = networkedPods(facts)
   const routers = pods.filter((pod) => pod.managesNetwork === 'may-route' && !isVpnClient(pod) && !isOfServiceLb(pod))
   return [
-    ...bandwidthLimits(pods.filter(hasBandwidthLimit), inventory),
+    ...bandwidthLimits(facts, pods.filter(hasBandwidthLimit), inventory),
     ...directRouting(facts),
     ...subnetFirewalls(pods.filter(isVpnClient), inventory),
     ...foreignSources(routers, inventory),

@@ -117,8 +117,7 @@ const k3sFor = (inventory: Inventory, restart: Restart) =>
         ...dataDirDefault(facts),
         ...serverFlagsAgree(facts),
         ...agentFlags(facts),
-        // The pods have no network until this runbook has restarted K3s.
-        ...restartChangesNothingElse(facts, restart, 'warns'),
+        ...(restart === 'none' ? [] : restartChangesNothingElse(facts, restart, 'harms')),
       ],
     },
   }) satisfies Partial<Record<Goal, Pick<Gate, 'reads' | 'check'>>>

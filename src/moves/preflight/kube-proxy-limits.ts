@@ -8,6 +8,7 @@ import { balancesNodePortsAtClient } from '../../cluster/cilium/release-table.ts
 import { serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { needsPacketServices, packetServiceUsers } from '../../cluster/pods/packet-services.ts'
+import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { blocksOf } from '../../cluster/policies/ends.ts'
 import { guardedPorts } from '../../cluster/policies/node-ports.ts'
 import { balancesInPods } from '../../cluster/values/datapath.ts'
@@ -54,15 +55,19 @@ const sctp: Limit = ({ kube }, values) => {
   )
 }
 
-const loopbackHostPorts: Limit = ({ kube }) => {
+/** Cilium ignores them unless the kernel has SO_NETNS_COOKIE: pkg/loadbalancer/reflectors/k8s.go. */
+const loopbackHostPorts: Limit = ({ kube, nodes }) => {
+  const hasCookies = (node: string | null) =>
+    semver.satisfies(semver.coerce(nodes[node ?? '']?.host.kernel) ?? '', '>=5.14')
   const pods = kube.pods.filter(
-    ({ hostNetwork, containerPorts = [] }) =>
-      !hostNetwork && containerPorts.some(({ hostIp }) => hostIp?.startsWith('127.')),
+    ({ node, hostNetwork, containerPorts = [] }) =>
+      !hostNetwork && containerPorts.some(({ hostIp }) => hostIp?.startsWith('127.')) && !hasCookies(node),
   )
   if (pods.length === 0) return null
-  return check.warns(
-    `Cilium does not support host ports with a hostIP on loopback: ${named(pods)}`,
-    'test these host ports after the run. If they fail, let their clients on the node use a Service',
+  return check.harms(
+    namesOf('loopback-port', pods.map(flowNameOf)),
+    `before Linux 5.14, Cilium ignores host ports with a hostIP on loopback: ${named(pods)}`,
+    'update the kernel of their nodes, or let their clients on the node use a Service. Or keep kube-proxy',
   )
 }
 
@@ -175,7 +180,7 @@ const podsAtNodePorts: Limit = (facts, values, version) => {
     guardedPorts(facts).length > 0 ||
     kube.policies.some(({ spec }) => spec.policyTypes?.includes('Egress'))
   return check[mayRefuse ? 'warns' : 'notes'](
-    `pods will reach the NodePorts of other nodes as they reach the Service itself, although externalTrafficPolicy: Local or a policy refuses that today: ${named(doors)}`,
+    `pods will reach the NodePorts of other nodes as they reach the Service itself, also where externalTrafficPolicy: Local or a policy refuses that today. No pod gains a server that it can't reach at the ClusterIP: ${named(doors)}`,
     "check that you do not rely on that refusal. Policies must then allow the client pod and the Service's pod, not a node's address",
   )
 }
@@ -197,7 +202,8 @@ const largeDatagrams: Limit = ({ kube }, values) => {
       ports.some(({ protocol, nodePort }) => protocol === 'UDP' && (nodePort !== null || addresses.length > 0)),
   )
   if (valueAt(values, 'loadBalancer.mode') !== 'dsr' || doors.length === 0) return null
-  return check.warns(
+  return check.harms(
+    namesOf('large-datagrams', doors.map(namespacedName)),
     `with direct server return (DSR), UDP packets from outside that fill the MTU or are fragmented get lost on their way to another node: ${named(doors)}`,
     'write loadBalancer.mode: hybrid, or set externalTrafficPolicy: Local',
   )

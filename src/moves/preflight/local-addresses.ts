@@ -9,6 +9,7 @@ import {
 import { kubeProxyRuns, serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { guardedPorts } from '../../cluster/policies/node-ports.ts'
+import { admitsByAddress, outsideClientsOf } from '../../cluster/policies/outside-clients.ts'
 import { servicesAtNodes } from '../../cluster/values/node-addresses.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
@@ -97,12 +98,17 @@ export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings, isReplac
   if (harmed.length === 0) return []
   const here = about('servicelb-bypassed', 'clients of ServiceLB reach their Service directly')
   const detail = `without kube-proxy, Cilium ${version} may send clients through ServiceLB's pod, after any restart of an agent (cilium#44730). Then policies, and Services with externalTrafficPolicy: Local, see that pod as the client, and large UDP packets are lost: ${named(harmed)}`
+  if (isReplaced) return [here.notes(`${detail}. That ends with the stage addresses, which replaces ServiceLB`)]
+  const fix = `keep kube-proxy until you have Cilium ${tellsHostPortFromBalancer.first}, or let Cilium take the addresses over: docs/load-balancer.md`
+  // Without kube-proxy, the fault is there already.
+  const cut = kubeProxyRuns(facts) ? harmed.filter((one) => admitsByAddress(facts, one)) : []
   return [
-    isReplaced
-      ? here.notes(`${detail}. That ends with the stage addresses, which replaces ServiceLB`)
-      : here.warns(
-          detail,
-          `keep kube-proxy until you have Cilium ${tellsHostPortFromBalancer.first}, or let Cilium take the addresses over: docs/load-balancer.md`,
+    cut.length === 0
+      ? here.warns(detail, fix)
+      : here.harms(
+          cut.map(outsideClientsOf),
+          `${detail}. A policy admits the clients of ${named(cut)} by ipBlock`,
+          fix,
         ),
   ]
 }

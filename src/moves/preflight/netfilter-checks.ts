@@ -1,5 +1,5 @@
 import { ciliumPodRange, ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
-import { nftRulesForFlannel } from '../../cluster/firewall/idle-rules.ts'
+import { nftRulesForFlannel, ruleName } from '../../cluster/firewall/idle-rules.ts'
 import { isFor, type Packet } from '../../cluster/firewall/managers.ts'
 import { flannelBridge, isFlannelTunnel } from '../../cluster/flannel/names.ts'
 import { backendOf, backends } from '../../cluster/flannel/network.ts'
@@ -50,12 +50,22 @@ function forAnyPod(rule: Rule, ranges: readonly string[]): string {
   const rest = wordsOf(rule)
     .join(' ')
     .replace(/(! )?-([iosd]) (\S+) /g, (match, not = '', option, value) => {
-      if (!ranges.includes(value) && !/^(cni0$|flannel[.-]|lxc|cilium(?!_wg))/.test(value)) return match
+      if (!ranges.some((range) => isInCidr(value, range)) && !/^(cni0$|flannel[.-]|lxc|cilium(?!_wg))/.test(value))
+        return match
       sides.add(`${not}${'is'.includes(option) ? 'from' : 'to'}`)
       return ''
     })
   return `${rule.chain} ${[...sides].sort()} ${rest}`
 }
+
+/**
+ * Whether nothing is lost with a rule that only accepts. Cilium accepts its pods in FORWARD itself, and `own-rules-accept` says what
+ * they would lose in INPUT.
+ */
+const isSpare = (table: Table, rule: Rule): boolean =>
+  table.name === 'filter' &&
+  targetOf(rule) === 'ACCEPT' &&
+  !(deniesOthers(table, 'OUTPUT') && rulesFrom(table, 'OUTPUT').some(({ text }) => text === rule.text))
 
 /**
  * Rules that someone wrote for flannel's interfaces or today's pod range have no effect on Cilium's. And if FORWARD drops by default, packets may depend on
@@ -86,17 +96,27 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
           const ofCilium = new Set(foreign.filter((rule) => !ofFlannel(rule)).map((rule) => forAnyPod(rule, podRanges)))
           return foreign
             .filter((rule) => ofFlannel(rule) && !ofCilium.has(forAnyPod(rule, clusterCidrs)))
-            .map((rule) => rule.text)
+            .map((rule) => ({
+              text: rule.text,
+              name: ruleName(`${ruleset.replace('-', 'tables-')} -t ${table.name} ${rule.text}`),
+              isSpare: isSpare(table, rule),
+            }))
         })
+        const { spare = [], lost = [] } = Object.groupBy(named, (rule) => (rule.isSpare ? 'spare' : 'lost'))
+        const detail = (some: typeof named) =>
+          `${ruleset} has rules for ${isKept ? '' : `today's pod range ${ranges} or `}flannel's interfaces, which will not apply to Cilium's pods: ${firstFew(some.map((rule) => rule.text))}`
+        const fix = isKept
+          ? `add the same rules for the pod range ${clusterCidrs[Number(ruleset.startsWith('ip6'))] ?? ranges}, or for Cilium's interfaces: ${interfaces}`
+          : `add the same rules for Cilium's pod range ${podCidr}`
+        const names = lost.map((rule) => rule.name)
         return [
-          ...(named.length === 0
+          ...(lost.length === 0 ? [] : [here.harms(names, detail(lost), fix)]),
+          ...(spare.length === 0
             ? []
             : [
-                here.warns(
-                  `${ruleset} has rules for ${isKept ? '' : `today's pod range ${ranges} or `}flannel's interfaces, which will not apply to Cilium's pods: ${firstFew(named)}`,
-                  isKept
-                    ? `add the same rules for the pod range ${clusterCidrs[Number(ruleset.startsWith('ip6'))] ?? ranges}, or for Cilium's interfaces: ${interfaces}`
-                    : `add the same rules for Cilium's pod range ${podCidr}`,
+                here.notes(
+                  `${detail(spare)}. They only accept, and a port that pods would lose has a finding of its own`,
+                  fix,
                 ),
               ]),
           ...(filterOf(parsed).some((table) => deniesOthers(table, 'FORWARD'))
@@ -112,7 +132,8 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
       ...(native.length === 0
         ? []
         : [
-            here.warns(
+            here.harms(
+              native.map(ruleName),
               `nftables has rules for flannel's pods, which will not apply to Cilium's: ${firstFew(native)}`,
               `add the same rules for ${podRanges.join(' and ')}`,
             ),

@@ -2,7 +2,7 @@ import { podsBehind } from '../../access/kube/services.ts'
 import { standingOf } from '../../cluster/cilium/standing.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import type { Pod } from '../../cluster/pods/turns.ts'
-import { workloadForKubectl } from '../../cluster/pods/workload.ts'
+import { flowNameOf, workloadForKubectl } from '../../cluster/pods/workload.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -61,6 +61,9 @@ export function podsEndSoon(facts: Facts): Finding[] {
       ]
 }
 
+/** Pods restart some minutes into a run, and CronJobs are suspended from its start. */
+const shortJobMs = 60_000
+
 /**
  * Pods are recreated by stopping their sandboxes. The kubelet makes no new one for a pod that must never restart.
  */
@@ -70,11 +73,20 @@ export function podsStartAgain(facts: Facts): Finding[] {
     (pod) => !pod.hostNetwork && /^(Running|Pending)$/.test(pod.phase) && !isLonghorns(pod),
   )
   if (pods.some(({ restartPolicy }) => restartPolicy === undefined)) return [notSaved(check, 'restartPolicy of pods')]
-  const [ofJobs = [], others = []] = [true, false].map((isOfJob) =>
-    pods.filter(
-      ({ restartPolicy, owner }) => restartPolicy === 'Never' && (owner ?? '').startsWith('Job/') === isOfJob,
-    ),
+  const { askedMs, cronJobs } = facts.kube
+  const isScheduled = ({ namespace, owner }: Pod) =>
+    cronJobs.some((one) => one.namespace === namespace && `Job/${one.name}` === owner?.replace(/-\d+$/, ''))
+  const isNew = ({ startedMs }: Pod) =>
+    startedMs === null || (askedMs !== undefined && askedMs - startedMs < shortJobMs)
+  const {
+    others = [],
+    ofJobs = [],
+    justBegun = [],
+  } = Object.groupBy(
+    pods.filter(({ restartPolicy }) => restartPolicy === 'Never'),
+    (pod) => (!pod.owner?.startsWith('Job/') ? 'others' : isScheduled(pod) && isNew(pod) ? 'justBegun' : 'ofJobs'),
   )
+  const wait = 'wait until these Jobs are done. The run suspends CronJobs, but not Jobs that run already'
   const found = [
     ...(others.length === 0
       ? []
@@ -88,9 +100,18 @@ export function podsStartAgain(facts: Facts): Finding[] {
     ...(ofJobs.length === 0
       ? []
       : [
-          check.warns(
+          check.harms(
+            namesOf('pod-ends', ofJobs.map(flowNameOf)),
             `restartPolicy is Never, so these pods of Jobs will fail, and their Jobs start over or give up: ${firstFew(ofJobs.map(namespacedName))}`,
-            'wait until these Jobs are done. The run suspends CronJobs, but not Jobs that run already',
+            wait,
+          ),
+        ]),
+    ...(justBegun.length === 0
+      ? []
+      : [
+          check.warns(
+            `these pods of CronJobs have just begun. If one still runs when the pods restart, some minutes into the run, it fails: ${firstFew(justBegun.map(namespacedName))}`,
+            `if they take that long, ${wait}`,
           ),
         ]),
   ]
@@ -243,21 +264,23 @@ export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
   const unread = volumesUnread(check, facts)
   if (unread !== null) return [unread]
   const volumes = facts.obstacles?.volumes ?? []
+  const hasRook = facts.kube.pods.some(({ name, hostNetwork }) => !hostNetwork && /^rook-ceph-(mon|osd)-/.test(name))
   const found = [...Map.groupBy(volumes, ({ kind }) => kind)].flatMap(([kind, those]) => {
     const claims = claimsOf(those)
     const scaleDown = 'take a backup, and scale the workloads that use these volumes to 0 before the move'
-    if (isCeph(kind))
+    const served = isCeph(kind) && hasRook ? 'Ceph: its monitors and OSDs are pods of Rook' : servedByPods[kind]
+    if (served === undefined && isCeph(kind))
       return check.warns(
-        `Ceph: if it runs in this cluster, its monitors and OSDs are pods. Volumes: ${claims}`,
+        `Ceph: no pod of Rook serves it. If other pods of this cluster do, its volumes can fail while they restart. Volumes: ${claims}`,
         scaleDown,
       )
-    if (servedByPods[kind] !== undefined)
+    if (served !== undefined)
       return check.harms(
         namesOf(
           'volume-fails',
           those.map(({ claim, name }) => claim ?? name),
         ),
-        `${servedByPods[kind]}. Volumes: ${claims}`,
+        `${served}. Volumes: ${claims}`,
         `${scaleDown}${kind === longhorn ? untilDetached : ''}. migrate can't see whether a volume is in use, so then accept its name`,
       )
     if (isNfs(kind))

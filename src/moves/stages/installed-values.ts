@@ -12,7 +12,7 @@ import { writtenValues } from '../../cluster/values/written.ts'
 import type { Finding } from '../../engine/model.ts'
 import { inYaml } from '../../inventory/problems.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 
 /** Features that are off by default, and what the cluster loses without each. */
 const features: Readonly<Record<string, string>> = {
@@ -52,7 +52,7 @@ export function ownersValuesKept(context: PlanningContext): Finding[] {
           isSameValue(one, valueAt(start, path)),
         ),
     )
-    .map((path) => `${path}: ${inYaml(valueAt(start, path)).replace(/^(.{30}).+/s, '$1…')}`)
+  const shown = others.map((path) => `${path}: ${inYaml(valueAt(start, path)).replace(/^(.{30}).+/s, '$1…')}`)
   const toKeep = 'from the values.yaml that migrate export writes'
   const found = lost.map(({ feature, effect }) =>
     here.blocks(
@@ -61,8 +61,8 @@ export function ownersValuesKept(context: PlanningContext): Finding[] {
     ),
   )
   if (others.length === 0) return found
-  const detail = `${file} lacks these installed values, so the chart's defaults replace them: ${firstFew(others)}`
-  return [...found, here.warns(detail, `copy the values that you need, ${toKeep}`)]
+  const detail = `${file} lacks these installed values, so the chart's defaults replace them: ${firstFew(shown)}`
+  return [...found, here.harms(namesOf('value-dropped', others), detail, `copy the values that you need, ${toKeep}`)]
 }
 
 /** The chart stays as it is, but values can name another image. */

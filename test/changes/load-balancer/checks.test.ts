@@ -180,8 +180,7 @@ const atNodes = [
 
 test('with a pool, the plan shows the old and new address of each Service', async () => {
   const [facts, cilium] = [await factsWith(...atNodes), { loadBalancerPool: '192.168.77.240/29' }]
-  expect(blockers(facts, cilium)).toBe('')
-  expect(warnings(facts, cilium).match(/shop\/. moves from \S+ to [\d.]+\d/g)).toEqual([
+  expect(blockers(facts, cilium).match(/shop\/. moves from \S+ to [\d.]+\d/g)).toEqual([
     'shop/a moves from 192.168.77.11 to 192.168.77.241',
     'shop/b moves from 192.168.77.11 to 192.168.77.242',
     'shop/c moves from 192.168.77.11 to 192.168.77.240',

@@ -41,10 +41,12 @@ test.each([
   ['raw', '-A PREROUTING -p tcp -m tcp --dport 31000:32767 -j DROP', moved, withoutKubeProxy],
   ['nat', '-A POSTROUTING -s 10.42.0.0/16 -j SNAT --to-source 192.0.2.1', withoutKubeProxy, hostRouting],
   ['mangle', '-A OUTPUT -p udp -m udp --dport 8472 -j MARK --set-xmark 0x0/0xffffffff', { tunnelPort: 8472 }, moved],
-])('a rule that opens nothing today warns: -t %s %s', (table, rule, harmless, values) => {
+])('a rule that opens nothing today blocks until it is accepted: -t %s %s', (table, rule, harmless, values) => {
   const facts = withRules(cluster(), table, rule)
   expect(told(facts, harmless)).toEqual([])
-  expect(told(facts, values)).toMatchObject([{ level: 'warns', detail: expect.stringContaining(rule) }])
+  expect(told(facts, values)).toMatchObject([
+    { level: 'blocks', detail: expect.stringContaining(rule), accept: [expect.stringMatching(/^firewall-rule:\S+$/)] },
+  ])
 })
 
 test("a rule behind flannel's own closes nothing today", () => {

@@ -3,6 +3,14 @@ import { podsEndSoon } from '../../../src/moves/preflight/pod-checks.ts'
 import { both, cilium, eachIsTold, found, obstacles, on, pod, policy } from '../../runbooks/spoiled.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
+const scheduled = (ageMs: number) => (facts) => {
+  const { kube } = facts
+  kube.askedMs = 1_000_000
+  kube.cronJobs.push({ namespace: 'shop', name: 'report', schedule: '@hourly', suspended: false, ours: false })
+  const startedMs = kube.askedMs - ageMs
+  pod({ name: 'report-29000000-x7k2b', owner: 'Job/report-29000000', restartPolicy: 'Never', startedMs })(facts)
+}
+
 eachIsTold([
   [
     'a pod that never restarts',
@@ -13,9 +21,11 @@ eachIsTold([
   [
     "a Job's pod that never restarts",
     pod({ name: 'report-x', owner: 'Job/report', restartPolicy: 'Never' }),
-    'warns',
+    'blocks',
     /their Jobs start over or give up: shop\/report-x/,
   ],
+  ["a CronJob's pod that has run for long", scheduled(600_000), 'blocks', /start over or give up: shop\/report-29/],
+  ["a CronJob's pod that has just begun", scheduled(5_000), 'warns', /have just begun.*: shop\/report-29/],
   [
     'facts of an older version, without restartPolicy',
     (facts) => {
@@ -24,7 +34,17 @@ eachIsTold([
     'unknown',
     /no restartPolicy of pods plan again/,
   ],
-  ['Argo CD', obstacles({ argo: [{ namespace: 'argocd', name: 'apps' }] }), 'warns', /argocd\/apps/],
+  [
+    'Argo CD',
+    both(
+      obstacles({ argo: [{ namespace: 'argocd', name: 'apps' }] }),
+      ...['application-controller', 'repo-server'].map((part) =>
+        pod({ namespace: 'argocd', name: `argocd-${part}-0`, owner: `StatefulSet/argocd-${part}` }),
+      ),
+    ),
+    'warns',
+    /argocd\/apps/,
+  ],
   [
     'Flux with its own Cilium',
     (facts) => {

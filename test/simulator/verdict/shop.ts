@@ -37,7 +37,11 @@ export function shopOnFlannel(more: object = {}): Site {
   const inventory = inventoryOf(scenario)
   const wanted = { file: 'values.yaml', values: { ...usualValues, ...more }, lines: {}, release: {} }
   const cilium = { ...inventory.cilium, wanted, loadBalancerPool: `${newAddress}-192.168.77.250` }
-  return new Site(new Simulation(state), { ...inventory, cilium })
+  return new Site(new Simulation(state), {
+    ...inventory,
+    cilium,
+    accept: [...inventory.accept, 'address-moves:shop/front'],
+  })
 }
 
 /** Runs to the end of the move. From there on, the stages need Cilium's operator as an object. */
