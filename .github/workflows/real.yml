@@ -50,6 +50,7 @@ jobs:
           - real/fleet
           - real/flows
           - real/gateway-api
+          - real/harms
           - real/hosts
           - real/hosts-wireguard
           - real/in-place-faults
