@@ -5,7 +5,7 @@ import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import type { Finding } from '../../src/engine/model.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../src/model/facts/facts.ts'
-import { follow } from '../support/advice.ts'
+import { follow, isNoEdit } from '../support/advice.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 /** What all gates find that is not fine, when the cluster is as it should be but for this. Without the one that needs helm's answer. */
@@ -67,16 +67,16 @@ export const filter = (lines: string) => `*filter\n:FORWARD DROP [0:0]\n:KUBE-FO
 
 export type Trap = [name: string, spoil: (facts: Facts, inventory: Inventory) => void, level: string, said: RegExp]
 
-const editsInventory = ({ fix = '', kind }: Finding): boolean =>
-  kind === undefined && /\bcilium\.\w/.test(fix) && /\bthe inventory\b/.test(fix)
+const advisesEdit = ({ level, kind, fix = '' }: Finding): boolean =>
+  (level === 'blocks' || level === 'warns') && kind === undefined && !isNoEdit(fix)
 
-/** Each trap by itself: what is wrong, and how it is told. If the advice is to edit `cilium` in the inventory, that edit must help. */
+/** Each trap by itself: what is wrong, and how it is told. If the advice is an edit, that edit must help. */
 export function eachIsTold(traps: Trap[]): void {
   test.each(traps)('%s', (_, spoil, level, said) => {
     const told = found(spoil).filter(({ detail, fix }) => said.test(`${detail} ${fix ?? ''}`))
     expect(told.map((finding) => finding.level)).toContain(level)
     for (const finding of told) if (finding.level !== 'fine') expect(finding.fix).toMatch(/\w/)
-    for (const finding of told.filter(editsInventory)) {
+    for (const finding of told.filter(advisesEdit)) {
       const known = found(spoil).map(({ id }) => id)
       const after = found(both(spoil, (facts, inventory) => follow(finding, facts, inventory)))
       expect(

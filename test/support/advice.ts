@@ -283,15 +283,91 @@ const commands: Action[] = [
   ],
 ]
 
+/** The CNI configuration that a finding names. */
+const cniFileOf = ({ node, finding }: Scene): string =>
+  Object.keys(node.cni.files).find((path) => finding.detail.includes(path)) ?? ''
+
+const uplinksOf = ({ facts }: Scene) =>
+  Object.values(facts.nodes).flatMap(({ network }) => network.links.filter(({ name }) => name === 'eth0'))
+
+const hosts: Action[] = [
+  [
+    /move that file to another folder|^remove the plugin before the run/g,
+    (scene) => delete scene.node.cni.files[cniFileOf(scene)],
+  ],
+  [/add them to \/etc\/hosts/g, ({ node }) => Object.assign(node.host, { resolves: {} })],
+  [/rename the file so that it sorts before/g, ({ node }) => Object.assign(node.kernel, { lateRpFilter: [] })],
+  [/^remove the template/g, ({ node }) => Object.assign(node.k3s, { containerdTemplate: false })],
+  [/do the same for cilium_\w+ in that file/g, ({ node }) => Object.assign(node.upkeep, { flannelTuning: [] })],
+  [/make that file remove Cilium's interfaces/g, ({ node }) => Object.assign(node.upkeep, { killing: [] })],
+  [/give that program another port/g, ({ node }) => node.network.udpPorts.pop()],
+  [
+    /give their interfaces the same MTU/g,
+    (scene) => uplinksOf(scene).map((link) => Object.assign(link, { mtu: 1500 })),
+  ],
+  [
+    /^raise the MTU to (\d+)/g,
+    (scene, mtu) => uplinksOf(scene).map((link) => Object.assign(link, { mtu: Number(mtu) })),
+  ],
+  [
+    /set one value on all servers/g,
+    ({ facts: { nodes }, finding }) => {
+      const [key = ''] = finding.detail.split(' ')
+      for (const { k3s, unit } of Object.values(nodes))
+        if (unit.role === 'server') Object.assign(k3s.flags, { [key]: nodes.s1?.k3s.flags[key] })
+    },
+  ],
+  [
+    /add the same rules for Cilium's pod range (\S+)/g,
+    (scene, range) =>
+      editRules(scene, scene.finding.detail.split(' ')[0] ?? '', (text) =>
+        text.replace(/^(-A .*)-s 10\.42\S+(.*\n)/gm, `$&$1-s ${range}$2`),
+      ),
+  ],
+]
+
+const workloads: Action[] = [
+  [
+    /flux suspend helmrelease (\S+)/g,
+    ({ facts }, name) => Object.assign(facts.kube.flux.find((one) => one.name === name) ?? {}, { suspended: true }),
+  ],
+  [
+    /add a replica on another node first/g,
+    ({ facts }) => facts.obstacles?.disruptionBudgets.map((one) => Object.assign(one, { allowed: 1, healthy: 2 })),
+  ],
+  // The facts list only webhooks that fail.
+  [/set the webhook's failurePolicy to Ignore/g, ({ facts }) => facts.obstacles?.webhooks.splice(0)],
+  [
+    /kubectl label namespace (\S+) (\S+)=(\w+)/g,
+    ({ facts }, name, key, value) =>
+      Object.assign(facts.kube.namespaces.find((one) => one.name === name)?.labels ?? {}, { [key]: value }),
+  ],
+  [
+    /give these pods other host ports/g,
+    ({ facts }) => facts.kube.pods.map((pod) => Object.assign(pod, { hostPorts: pod.hostPorts.map(() => 8080) })),
+  ],
+  [/^use an IP address instead/g, (scene) => writeValue(scene, 'k8sServiceHost', scene.facts.nodes.s1?.address)],
+]
+
+/** Advice to wait, to look, to repair or replace something, or to stay. No file or object says that it was followed. */
+const noEdits = [
+  /^(wait until|stay with|find out why|read |start K3s|synchronise them|free some space|take a backup)/,
+  /^(stop other programs that write|update the kernel$|use a kernel|this node cannot run|on \w+: apt-get install|first upgrade|upgrade K3s)/,
+  /^(after the (run|move), test|check that|if they take that long|if that (address )?is a|if TCP hangs|if this node also forwards)/,
+  /reboot the node after the run$|in every firewall between them$|^list only the nodes of one cluster|linux-modules-extra/,
+]
+export const isNoEdit = (fix: string): boolean => noEdits.some((words) => words.test(fix))
+
 /** Changes its arguments. @throws if it understands nothing of the advice */
 export function follow(finding: Finding, facts: Facts, inventory: Inventory): void {
   const scene = { facts, inventory, finding, node: facts.nodes[finding.target ?? ''] as Scene['node'] }
-  const steps = [...firewalls, ...files, ...k3s, ...objects, ...commands].flatMap(([words, act]) =>
-    [...(finding.fix ?? '').matchAll(words)].map(
-      ([, ...groups]) =>
-        () =>
-          act(scene, ...groups),
-    ),
+  const steps = [...firewalls, ...files, ...k3s, ...objects, ...commands, ...hosts, ...workloads].flatMap(
+    ([words, act]) =>
+      [...(finding.fix ?? '').matchAll(words)].map(
+        ([, ...groups]) =>
+          () =>
+            act(scene, ...groups),
+      ),
   )
   if (steps.length === 0) throw new Error(`no pattern of test/support/advice.ts matches this advice: ${finding.fix}`)
   for (const step of steps) step()
