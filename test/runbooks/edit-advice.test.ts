@@ -91,6 +91,10 @@ const servers = ['s1', 's2', 's3']
 const corefile = { what: 'ConfigMap kube-system/coredns', addon: 'coredns', fields: ['data.Corefile'] }
 const archives = (sizeBytes: number) =>
   hosts(only('a1', (node) => Object.assign(node, { archives: { sizeBytes, isCached: false, isHeld: false } })))
+const oldK3s = has(({ nodes, kube }) => {
+  for (const { k3s } of Object.values(nodes)) k3s.version = 'v1.32.0+k3s1'
+  for (const node of kube.nodes) node.kubeletVersion = 'v1.32.0+k3s1'
+})
 const restarting = set(withPodCidr('10.52.0.0/16'))
 
 /** The last column: the findings that the advice announces. */
@@ -168,7 +172,7 @@ const ofServices: Case[] = [
   ],
   [
     'values-ports',
-    'write another prometheus.port',
+    'write another port',
     [write('prometheus.enabled', true), has(pod({ hostPorts: [9962] }))],
     [write('prometheus.port', 9990)],
   ],
@@ -212,7 +216,7 @@ const ofAddresses: Case[] = [
   [
     'addresses-kept',
     'change cilium.loadBalancerPool',
-    [...announcing, atNodes('a', 'b'), pool('192.168.77.240/31')],
+    [...announcing, atNodes('a', 'b', 'c'), pool('192.168.77.240/31')],
     [pool('192.168.77.240/29')],
   ],
   [
@@ -317,7 +321,7 @@ const ofRestarts: Case[] = [
       ...servers.map((name) => manifests(name, ['coredns.yaml'])),
       has(({ obstacles }) => obstacles.editedObjects.found.push(corefile)),
     ],
-    servers.map((name) => manifests(name, ['coredns.yaml'], ['coredns.yaml.skip', name])),
+    servers.map((name) => manifests(name, ['coredns.yaml.skip', name])),
   ],
   [
     'k3s-manifests',
@@ -325,7 +329,7 @@ const ofRestarts: Case[] = [
     [manifests('s1', ['apps.yaml']), manifests('s2', ['apps.yaml', 'other'])],
     [manifests('s2', ['apps.yaml'])],
   ],
-  ['k3s-image-imports', 'move the archives out', [archives(200e6)], [archives(0)]],
+  ['k3s-image-imports', 'move the archives out', [archives(200e6), oldK3s], [archives(0)]],
 ]
 
 /** The blockers and warnings. */

@@ -76,12 +76,14 @@ export function eachIsTold(traps: Trap[]): void {
     const told = found(spoil).filter(({ detail, fix }) => said.test(`${detail} ${fix ?? ''}`))
     expect(told.map((finding) => finding.level)).toContain(level)
     for (const finding of told) if (finding.level !== 'fine') expect(finding.fix).toMatch(/\w/)
-    for (const finding of told.filter(advisesEdit)) {
-      const known = found(spoil).map(({ id }) => id)
-      const after = found(both(spoil, (facts, inventory) => follow(finding, facts, inventory)))
-      expect(
-        after.filter((one) => one.detail === finding.detail || (one.level === 'blocks' && !known.includes(one.id))),
-      ).toEqual([])
-    }
+    const advised = told.filter(advisesEdit)
+    if (advised.length === 0) return
+    const known = found(spoil).map(({ id }) => id)
+    const after = found((facts, inventory) => {
+      spoil(facts, inventory)
+      for (const finding of advised) follow(finding, facts, inventory)
+    })
+    const stays = (one: Finding) => advised.some(({ detail }) => detail === one.detail)
+    expect(after.filter((one) => stays(one) || (one.level === 'blocks' && !known.includes(one.id)))).toEqual([])
   })
 }

@@ -318,10 +318,20 @@ const hosts: Action[] = [
     },
   ],
   [
-    /add the same rules for Cilium's pod range (\S+)/g,
+    /add the same rules for Cilium's pod range (\S+)\. Add those of FORWARD to the table mangle/g,
     (scene, range) =>
-      editRules(scene, scene.finding.detail.split(' ')[0] ?? '', (text) =>
-        text.replace(/^(-A .*)-s 10\.42\S+(.*\n)/gm, `$&$1-s ${range}$2`),
+      editRules(scene, scene.finding.detail.split(' ')[0] ?? '', (text) => {
+        const copies = (text.match(/^-A FORWARD .*\n/gm) ?? []).map((rule) => rule.replace(/-s \S+/, `-s ${range}`))
+        return `${text}*mangle\n:FORWARD ACCEPT [0:0]\n${copies.join('')}COMMIT\n`
+      }),
+  ],
+  [
+    /^restart K3s on (\w+), or undo the edit/g,
+    (scene) =>
+      setFlag(
+        scene,
+        scene.finding.detail.split(' ')[0] ?? '',
+        /K3s runs with (\S+)/.exec(scene.finding.detail)?.[1] ?? '',
       ),
   ],
 ]
@@ -352,7 +362,7 @@ const workloads: Action[] = [
 /** Advice to wait, to look, to repair or replace something, or to stay. No file or object says that it was followed. */
 const noEdits = [
   /^(wait until|stay with|find out why|read |start K3s|synchronise them|free some space|take a backup)/,
-  /^(stop other programs that write|update the kernel$|use a kernel|this node cannot run|on \w+: apt-get install|first upgrade|upgrade K3s)/,
+  /^(stop other programs that write|update the kernel$|use a kernel|this node cannot run|on \w+: \S+ install|before you upgrade Cilium|first upgrade|upgrade K3s)/,
   /^(after the (run|move), test|check that|if they take that long|if that (address )?is a|if TCP hangs|if this node also forwards)/,
   /reboot the node after the run$|in every firewall between them$|^list only the nodes of one cluster|linux-modules-extra/,
 ]

@@ -86,13 +86,8 @@ export function nodePortsSame(facts: Facts): Finding[] {
   const cut = facts.kube.cilium.config === null ? hiding.filter(({ addresses }) => addresses !== undefined) : []
   const local = (services: typeof hiding) => `set externalTrafficPolicy: Local on ${services.map(nameOf).join(', ')}`
   const others = hiding.filter((service) => !cut.includes(service))
-  const found = [
-    cut.length > 0 &&
-      check.harms(
-        cut.map(outsideClientsOf),
-        `clients outside the cluster would lose ${firstFew(cut.map(nameOf))}: a policy admits them by ipBlock, and Cilium will see the node that masquerades them`,
-        local(cut),
-      ),
+  const lost = `clients outside the cluster would lose ${firstFew(cut.map(nameOf))}: a policy admits them by ipBlock, and Cilium will see the node that masquerades them`
+  const risks = [
     guarded.length > 0 &&
       unlessUnused(
         facts,
@@ -111,9 +106,15 @@ export function nodePortsSame(facts: Facts): Finding[] {
           "let these pods use the Service's own name",
         ),
       ),
-  ]
+  ].filter((one) => one !== false)
+  // Both have the same remedy, so they are one thing to decide.
+  const [first, second] = risks
+  const isOne = first !== undefined && second !== undefined && first.kind === second.kind
   return orFine(
-    found.filter((one) => one !== false),
+    [
+      ...(cut.length > 0 ? [check.harms(cut.map(outsideClientsOf), lost, local(cut))] : []),
+      ...(isOne ? [{ ...first, detail: `${first.detail}. Also, ${second.detail}` }] : risks),
+    ],
     check,
     'no policy behind a NodePort or host port filters by source',
   )

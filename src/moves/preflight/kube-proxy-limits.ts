@@ -125,10 +125,14 @@ const twoTranslators: Limit = (_facts, values) =>
       )
 
 /** Such a client keeps its source, and so the identity of the ipBlock. That does not fit into the tunnel's header. */
-const routedClients: Limit = ({ kube }, values) => {
+const routedClients: Limit = ({ kube, flows }, values) => {
   const ranged = kube.policies.filter((policy) => blocksOf(policy).length > 0)
   if (!isOn(values, 'bpf.masquerade') || isNative(values) || kube.nodes.length === 1 || ranged.length === 0) return null
-  return check.warns(
+  const isRouted =
+    flows?.flows.some(
+      ({ client, server, via }) => client.kind === 'network' && server.kind === 'workload' && via === 'direct',
+    ) ?? true
+  return check[isRouted ? 'warns' : 'notes'](
     `with eBPF masquerading, an external client that an ipBlock allows may fail to reach a pod's address through another node: ${named(ranged)}`,
     "if your network has a route to the pods' range, route each node's range to that node. Or leave bpf.masquerade off",
   )
@@ -175,13 +179,9 @@ const podsAtNodePorts: Limit = (facts, values, version) => {
   const doors = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort !== null))
   const isOnClientsNode = returnsDirectly(values) || balancesInPods(values) || balancesNodePortsAtClient(version)
   if (!isOnClientsNode || doors.length === 0) return null
-  const mayRefuse =
-    doors.some(({ localOnly }) => localOnly) ||
-    guardedPorts(facts).length > 0 ||
-    kube.policies.some(({ spec }) => spec.policyTypes?.includes('Egress'))
-  return check[mayRefuse ? 'warns' : 'notes'](
-    `pods will reach the NodePorts of other nodes as they reach the Service itself, also where externalTrafficPolicy: Local or a policy refuses that today. No pod gains a server that it can't reach at the ClusterIP: ${named(doors)}`,
-    "check that you do not rely on that refusal. Policies must then allow the client pod and the Service's pod, not a node's address",
+  return check.notes(
+    `pods will reach the NodePorts of other nodes as they reach the Service itself, also where externalTrafficPolicy: Local or a policy refuses that today: ${named(doors)}`,
+    "nothing to do: no pod gains a server that it can't reach at the ClusterIP. In new policies, allow the client pod and the Service's pod, not a node's address",
   )
 }
 

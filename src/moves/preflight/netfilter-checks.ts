@@ -93,13 +93,21 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
         const named = tablesOf(parsed).flatMap((table) => {
           const foreign = rulesOf(table).filter(isForeign)
           const ofFlannel = (rule: Rule) => namesFlannel(rule, isKept ? [] : clusterCidrs, podCidr)
-          const ofCilium = new Set(foreign.filter((rule) => !ofFlannel(rule)).map((rule) => forAnyPod(rule, podRanges)))
+          // Cilium accepts its pods' packets before the owner's rules in filter's FORWARD, so their copies stand in mangle.
+          const copies = tablesOf(parsed)
+            .filter((other) => table.name === 'filter' && other.name === 'mangle')
+            .flatMap(rulesOf)
+            .filter(({ chain }) => chain === 'FORWARD')
+          const ofCilium = new Set(
+            [...foreign, ...copies].filter((rule) => !ofFlannel(rule)).map((rule) => forAnyPod(rule, podRanges)),
+          )
           return foreign
             .filter((rule) => ofFlannel(rule) && !ofCilium.has(forAnyPod(rule, clusterCidrs)))
             .map((rule) => ({
               text: rule.text,
               name: ruleName(`${ruleset.replace('-', 'tables-')} -t ${table.name} ${rule.text}`),
               isSpare: isSpare(table, rule),
+              isBypassed: table.name === 'filter' && rule.chain === 'FORWARD',
             }))
         })
         const { spare = [], lost = [] } = Object.groupBy(named, (rule) => (rule.isSpare ? 'spare' : 'lost'))
@@ -109,8 +117,9 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
           ? `add the same rules for the pod range ${clusterCidrs[Number(ruleset.startsWith('ip6'))] ?? ranges}, or for Cilium's interfaces: ${interfaces}`
           : `add the same rules for Cilium's pod range ${podCidr}`
         const names = lost.map((rule) => rule.name)
+        const place = lost.some((rule) => rule.isBypassed) ? '. Add those of FORWARD to the table mangle' : ''
         return [
-          ...(lost.length === 0 ? [] : [here.harms(names, detail(lost), fix)]),
+          ...(lost.length === 0 ? [] : [here.harms(names, detail(lost), fix + place)]),
           ...(spare.length === 0
             ? []
             : [
