@@ -12,7 +12,7 @@ import { alike, warningsOf } from '../../src/report/findings-text.ts'
 import { editInventory } from './support/edit-inventory.ts'
 import { avoidIpBlockFault, realK3s, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
-import { migrate, mustMigrate } from './support/migrate.ts'
+import { migrate } from './support/migrate.ts'
 import { busybox } from './support/own-images.ts'
 
 const name = process.env.REAL_LAB ?? 'real-harms'
@@ -177,9 +177,11 @@ describe('a healthy practice cluster', () => {
       ].toSorted(),
     )
 
-    const said = await mustMigrate(lab, 'run', '--yes')
+    const { code, stdout, stderr } = await migrate(lab, ['run', '--yes'])
+    const said = stdout + stderr
     console.log(`${before.length} connections were allowed\n${said}`)
 
+    expect(code).toBe(0)
     for (const step of ['policies-corrected', 'policies-allow-nodes', 'start-held', 'start-released'])
       expect(said).toContain(step)
     expect(await onServer('ip -o link')).not.toContain('flannel.1')
