@@ -85,7 +85,7 @@ const addProbedPods = (lab: Lab): Promise<void> => addWorkload(lab, fewestPods, 
 async function acceptNewAddresses(lab: Lab, operator: Operator): Promise<void> {
   const { items } = JSON.parse(await kubectl(lab, 'get services -A --field-selector spec.type=LoadBalancer -o json'))
   const names = items.map(({ metadata }: Manifest) => `address-moves:${metadata.namespace}/${metadata.name}`)
-  accept(operator, ...names)
+  accept(operator, 'addresses-need-api', ...names)
 }
 
 /** The probe has followed the Service, so this shows that it has tried the address that the plan named. */

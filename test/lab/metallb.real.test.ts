@@ -8,6 +8,7 @@ import { find, type Lab, list, up } from '../../src/lab/lab.ts'
 import { longestGapMs } from './support/default-k3s/gaps.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
+import { accept } from './support/edit-inventory.ts'
 import { realK3s, takeDown } from './support/fresh-lab.ts'
 import { addressesOf, doors, installMetalLb, startWithCilium, withoutNetwork } from './support/metallb/site.ts'
 import { seenFromOutside, urlGapsDuring } from './support/outside-client.ts'
@@ -91,6 +92,7 @@ describe.skipIf(REAL_METALLB === undefined)('from MetalLB to Cilium', () => {
     if (!operator.hasInventory()) {
       await installMetalLb(lab, REAL_METALLB ?? '')
       await operator.init({ podCidr: 'keep', valuesFile: 'values.yaml' })
+      accept(operator, 'addresses-need-api')
     }
     const values = { ...valuesBefore(), l2announcements: { enabled: true } }
     writeFileSync(join(operator.home, 'values.yaml'), stringify(values))

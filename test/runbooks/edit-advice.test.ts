@@ -178,6 +178,25 @@ const ofServices: Case[] = [
   ],
 ]
 
+const office = { podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '203.0.113.0/24' } }] }] }
+const admitsOffice = [has(pod({ name: 'it', labels: { app: 'it' } })), has(policy(office))]
+
+test.each([
+  [
+    'outside-clients:shop/it',
+    [...admitsOffice, service({}, { selector: { app: 'it' } })],
+    itsService({ localOnly: true }),
+  ],
+  ['loopback-port:shop/it', [replacing, service({}), write('nodePort.range', '31000,32767')], remove('nodePort')],
+])('a NodePort is the harm %s, until the advice is followed', (name, cluster, edit) => {
+  const scene = { facts: onFlannel(), values: {}, cilium: {} }
+  const names = () => found(scene).flatMap(({ accept = [] }) => accept)
+  for (const one of cluster) one(scene)
+  expect(names()).toContain(name)
+  edit(scene)
+  expect(names()).toEqual([])
+})
+
 const ofInterfaces: Case[] = [
   [
     'vlans-reachable',

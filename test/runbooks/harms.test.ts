@@ -299,15 +299,18 @@ describe('a pool', () => {
     return { cilium, spoil: both(withBalancers, (read) => Object.assign(read, { poolAnswers })) }
   }
   const moves = 'address-moves:kube-system/traefik'
-  const agreed = async () => ({ ...(await answered('done\n')), inventory: `accept: ["${moves}"]\n` })
+  const agreed = async () => ({
+    ...(await answered('done\n')),
+    inventory: `accept: ["${moves}", addresses-need-api]\n`,
+  })
 
-  test('takes its present addresses from a Service', async () => {
-    await blocksUntilAccepted([moves], values, await answered('done\n'))
+  test('takes its present addresses from a Service, and needs the API of the only server', async () => {
+    await blocksUntilAccepted([moves, 'addresses-need-api'], values, await answered('done\n'))
   })
 
   test('with an address that a machine has', async () => {
     await blocksUntilAccepted(
-      [moves, 'address-taken:192.168.77.241'],
+      [moves, 'address-taken:192.168.77.241', 'addresses-need-api'],
       values,
       await answered('192.168.77.241\n10.0.0.1\ndone\n'),
     )
@@ -316,12 +319,6 @@ describe('a pool', () => {
   test('is not called free if the node could not ask', async () => {
     const { findings } = await homePlan(values, [], await answered(''))
     expect(findings).toContainEqual(expect.objectContaining({ id: 'pool-free', level: 'unknown' }))
-  })
-
-  test('needs the API of the only server', async () => {
-    const { findings } = await homePlan(values, [], await agreed())
-    expect(findings.filter(isBlocking)).toEqual([])
-    expect(warningsOf(findings).map(({ finding }) => finding.id)).toContain('addresses-need-api')
   })
 
   test("gives Cilium's ingress the ports that ServiceLB has given to Traefik", async () => {
@@ -374,7 +371,10 @@ describe('an ordinary cluster', () => {
     const cilium = { loadBalancerPool: '192.168.77.240-192.168.77.250' }
     const all = toRead(await homePlan(destinations.usual.values, [], { cilium, spoil: withBalancers }))
     expect(all.length, all.join()).toBeLessThanOrEqual(4)
-    // Traefik leaves ServiceLB's addresses.
-    expect(all.filter((one) => !one.startsWith('warns'))).toEqual(['blocks addresses-kept'])
+    // Traefik leaves ServiceLB's addresses, for one that needs the only server.
+    expect(all.filter((one) => !one.startsWith('warns'))).toEqual([
+      'blocks addresses-kept',
+      'blocks addresses-need-api',
+    ])
   })
 })

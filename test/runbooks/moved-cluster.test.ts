@@ -117,6 +117,19 @@ test('Argo CD blocks while it syncs by itself, and warns afterwards', async () =
     expect((await planned(facts, metrics, runbook)).blockers).toEqual(words)
 })
 
+test('a manifest of K3s that manages Cilium blocks, until K3s skips it', async () => {
+  const facts = moved({ manager: { kind: 'Addon', namespace: 'kube-system', name: 'cilium' } })
+  const servers = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server')
+  for (const server of servers) server.manifests = [{ path: 'cilium.yaml', sha256: 'same', modifiedMs: 0 }]
+  for (const runbook of [undefined, 'cilium-to-flannel'])
+    expect((await planned(facts, metrics, runbook)).blockers).toMatch(
+      /cilium.yaml.skip.*"manifest-applied:cilium.yaml"/,
+    )
+  // The facts leave out a file that K3s skips.
+  for (const server of servers) server.manifests = []
+  expect((await planned(facts, metrics)).blockers).toBe('')
+})
+
 test("a values file names the owner's values that it would drop", async () => {
   const facts = moved(
     {},

@@ -12,12 +12,11 @@ import { poolFree } from './pool-answers.ts'
 function answerWithoutApi({ facts }: PlanningContext): Finding[] {
   const isAlone = nodesOfRole(facts, 'server').length === 1
   if (!isAlone && !needsEveryMember(facts)) return []
-  return [
-    about('addresses-need-api', 'LoadBalancer addresses answer while one server is down').warns(
-      `Cilium announces LoadBalancer addresses only while the API answers. So they will stop answering whenever K3s restarts or is down on ${isAlone ? 'the only server' : 'one of the two servers'}, even if their pods run elsewhere`,
-      `if they must answer then, use three servers, or keep ${facts.balancers?.metalLb ? 'MetalLB' : 'ServiceLB'}`,
-    ),
-  ]
+  const check = about('addresses-need-api', 'LoadBalancer addresses answer while one server is down')
+  const detail = `Cilium announces LoadBalancer addresses only while the API answers. So they will stop answering whenever K3s restarts or is down on ${isAlone ? 'the only server' : 'one of the two servers'}, even if their pods run elsewhere`
+  const fix = `if they must answer then, use three servers, or keep ${facts.balancers?.metalLb ? 'MetalLB' : 'ServiceLB'}`
+  const isInUse = facts.balancers?.services.some(({ addresses }) => addresses.length > 0) ?? true
+  return [isInUse ? check.harms(['addresses-need-api'], detail, fix) : check.warns(detail, fix)]
 }
 
 /** From the plan's facts: only a plan asks the network. */

@@ -10,7 +10,7 @@ import { type About, about, firstFew, namesOf, readAgain } from '../../model/ste
 import { failureKeepsCilium } from './failure-policy.ts'
 import type { InstalledBy } from './installers.ts'
 import { jobImageKnown } from './job-image.ts'
-import { managerPaused, noChartConfig, valuesAsDeclared, versionAsDeclared } from './ownership.ts'
+import { managerKeptAway, noChartConfig, valuesAsDeclared, versionAsDeclared } from './ownership.ts'
 import { repositoryReached } from './repository.ts'
 
 /** Whether the inventory's installer works, and is the one that installed Cilium: two installers would fight. */
@@ -133,7 +133,7 @@ export function releaseChangeable(facts: Facts, cilium: CiliumSettings): Finding
         )
       : here.fine(`version ${chartVersionOf(facts) ?? 'unknown'}, installed by ${chart.by}`),
     agentsUnderstood(chartVersionOf(facts) ?? version),
-    ...managerPaused(facts, 'change'),
+    ...managerKeptAway(facts, 'change'),
     ...versionAsDeclared(facts),
     ...valuesAsDeclared(facts),
     ...failureKeepsCilium(facts, 'blocks'),
@@ -160,7 +160,7 @@ export function ciliumRemovable(facts: Facts, install: InstalledBy): Finding[] {
   const { chart, daemonSet } = facts.kube.cilium
   const here = about('cilium-uninstallable', 'Cilium can be uninstalled')
   if (chart) {
-    return [...managerPaused(facts, 'remove'), ...installerReady(facts, install), ownPoliciesEnd(facts, here)]
+    return [...managerKeptAway(facts, 'remove'), ...installerReady(facts, install), ownPoliciesEnd(facts, here)]
   }
   if (!daemonSet) return [here.fine('Cilium is already uninstalled')]
   return [

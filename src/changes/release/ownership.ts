@@ -1,22 +1,30 @@
 /** Whether somebody else writes Cilium's release, so that a change of ours would fight theirs or undo it. Pure. */
+
 import { isApplicationOf } from '../../access/kube/managed-by.ts'
 import { parseYaml } from '../../base/yaml-text.ts'
 import { isSetBy, theChartConfig } from '../../cluster/cilium/chart-config.ts'
 import { standingOf } from '../../cluster/cilium/standing.ts'
 import { managerText } from '../../cluster/cilium/standing-checks.ts'
+import { serversOf } from '../../cluster/k3s/flag-checks.ts'
+import { addonOf, skipOf } from '../../cluster/k3s/manifests.ts'
+import { appliedBy } from '../../cluster/k3s/start-effects.ts'
 import { differences, isUnder } from '../../cluster/values/paths.ts'
 import { markOf } from '../../cluster/values/routing-values.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 
+const managed = about('cilium-managed', 'no other tool changes Cilium during the run')
+
 /** Needs the facts `installation` and `obstacles`. */
 export function managerPaused(facts: Facts, what: 'change' | 'remove'): Finding[] {
-  const here = about('cilium-managed', 'no other tool changes Cilium during the run')
   const { kube, obstacles, installation } = facts
   if (kube.reachable && installation?.error)
     return [
-      here.unknown(`migrate could not read which tool manages Cilium: ${installation.error}`, 'run the command again'),
+      managed.unknown(
+        `migrate could not read which tool manages Cilium: ${installation.error}`,
+        'run the command again',
+      ),
     ]
   const manager = standingOf(facts).cilium?.manager
   if (!manager) return []
@@ -26,8 +34,10 @@ export function managerPaused(facts: Facts, what: 'change' | 'remove'): Finding[
     what === 'change'
       ? "put the new values, which migrate export writes, into that tool's source"
       : "remove Cilium from that tool's source"
-  const paused = [here.warns(`${undoes} when it is applied next`, `before that, ${inSource}`)]
-  const active = (pause: string) => [here.blocks(undoes, `${pause}. Before you let that tool sync again, ${inSource}`)]
+  const paused = [managed.warns(`${undoes} when it is applied next`, `before that, ${inSource}`)]
+  const active = (pause: string) => [
+    managed.blocks(undoes, `${pause}. Before you let that tool sync again, ${inSource}`),
+  ]
   if (kind === 'Addon') return paused
   if (kind === 'Application') {
     // An incident's facts lack the Applications.
@@ -42,6 +52,22 @@ export function managerPaused(facts: Facts, what: 'change' | 'remove'): Finding[
   // Its labels stay when the object is deleted.
   if (object === undefined) return []
   return object.suspended ? paused : active(`pause it: flux suspend ${kind.toLowerCase()} ${name} -n ${namespace}`)
+}
+
+/** For a plan. Nobody has to apply a manifest of K3s: each start of K3s does. A rollback or a recovery must not wait for that. */
+export function managerKeptAway(facts: Facts, what: 'change' | 'remove'): Finding[] {
+  const manager = standingOf(facts).cilium?.manager
+  const path = serversOf(facts)
+    .flatMap(appliedBy)
+    .find((one) => manager?.kind === 'Addon' && addonOf(one) === manager.name)
+  if (path === undefined) return managerPaused(facts, what)
+  return [
+    managed.harms(
+      [`manifest-applied:${path}`],
+      `K3s' manifest ${path} manages Cilium. The next start of K3s after the run would ${what === 'change' ? 'undo this change' : 'install it again'}`,
+      `make K3s ignore that manifest. On every server, run: touch /var/lib/rancher/k3s/server/manifests/${skipOf(path)}`,
+    ),
+  ]
 }
 
 const asDeclared = about('cilium-as-declared', 'the running Cilium matches its Helm release')

@@ -82,8 +82,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
   const hiding = facts.kube.services.filter(
     (service) => !service.localOnly && guarded.includes(nameOf(service)) && admitsByAddress(facts, service),
   )
-  // A NodePort alone shows no client outside. If one was recorded, the check of the flows blocks.
-  const cut = facts.kube.cilium.config === null ? hiding.filter(({ addresses }) => addresses !== undefined) : []
+  const cut = facts.kube.cilium.config === null ? hiding : []
   const local = (services: typeof hiding) => `set externalTrafficPolicy: Local on ${services.map(nameOf).join(', ')}`
   const others = hiding.filter((service) => !cut.includes(service))
   const lost = `clients outside the cluster would lose ${firstFew(cut.map(nameOf))}: a policy admits them by ipBlock, and Cilium will see the node that masquerades them`

@@ -57,12 +57,8 @@ const namespaceAdmitted: Fault = {
     )
     if (policies.length === 0) return { level: 'fine', here: 'No policy has an ipBlock' }
     const which = firstFew(policies.map(named))
-    return isDefault
-      ? { level: 'blocks', here: `These policies would allow more than they say: ${which}` }
-      : {
-          level: 'warns',
-          here: `With clustermesh.policyDefaultLocalCluster, these policies may not mean what they say: ${which}`,
-        }
+    const these = isDefault ? 'These' : 'With clustermesh.policyDefaultLocalCluster, these'
+    return { level: 'blocks', here: `${these} policies would allow more than they say: ${which}` }
   },
 }
 

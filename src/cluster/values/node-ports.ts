@@ -1,8 +1,15 @@
 /** What Cilium's range of NodePorts takes from a node. Pure. */
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
-import { defaultNodePorts, nodePortsOf, type PortRange, portRangeOf, rangeText } from '../k3s/service-flags.ts'
+import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
+import {
+  defaultNodePorts,
+  kubeProxyRuns,
+  nodePortsOf,
+  type PortRange,
+  portRangeOf,
+  rangeText,
+} from '../k3s/service-flags.ts'
 import { wordsAt } from './devices.ts'
 import type { Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
@@ -73,10 +80,12 @@ const translationTrouble = ({ last }: PortRange): Trouble | null =>
     ? ['blocks', "no port is left above the NodePort range for NAT, so Cilium's agent can't build its programs"]
     : ifFew(lastPort - last, `only ${lastPort - last} ports are left above the NodePort range for NAT`)
 
-function servicesOutside({ kube }: Facts, range: PortRange): string {
+function namesOutside({ kube }: Facts, range: PortRange): string[] {
   const outside = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort && !has(range, nodePort)))
-  return firstFew(outside.map(({ namespace, name }) => `${namespace}/${name}`))
+  return outside.map(({ namespace, name }) => `${namespace}/${name}`)
 }
+
+const servicesOutside = (facts: Facts, range: PortRange): string => firstFew(namesOutside(facts, range))
 
 function narrowing(facts: Facts, range: PortRange): string {
   const { first, last } = defaultNodePorts
@@ -110,12 +119,10 @@ export function nodePortsFit(facts: Facts, values: Values): Finding[] {
   if (translation) found.push(told(translation, 'In Cilium, '))
   if (!covers(range, ofK3s)) {
     const outside = servicesOutside(facts, range)
-    found.push(
-      check.warns(
-        `K3s gives NodePorts from ${rangeText(ofK3s)}, and Cilium expects ${rangeText(range)}. NodePorts outside Cilium's range do not answer on 127.0.0.1, and can clash with a node's own connections${outside && `: ${outside}`}`,
-        "give both the same range: service-node-port-range in K3s, nodePort.range in Cilium's values",
-      ),
-    )
+    const detail = `K3s gives NodePorts from ${rangeText(ofK3s)}, and Cilium expects ${rangeText(range)}. NodePorts outside Cilium's range do not answer on 127.0.0.1, and can clash with a node's own connections${outside && `: ${outside}`}`
+    const fix = "give both the same range: service-node-port-range in K3s, nodePort.range in Cilium's values"
+    const lost = kubeProxyRuns(facts) ? namesOutside(facts, range) : []
+    found.push(lost.length > 0 ? check.harms(namesOf('loopback-port', lost), detail, fix) : check.warns(detail, fix))
   }
   if (found.length === 0 && range.last > defaultNodePorts.last && nodes.some((node) => ephemeralOf(node) === null))
     return [check.unsure("the saved facts do not have the nodes' ephemeral ports", readAgain)]

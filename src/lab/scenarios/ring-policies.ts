@@ -58,7 +58,8 @@ export function policiesOf(neighbour: string, namespace: string, closed: boolean
     ),
     'allow-office': ingress(app('web'), {
       from: [{ ipBlock: { cidr: '203.0.113.0/24', except: ['203.0.113.128/25'] } }],
-      ports: [tcp(8080)],
+      // Not the port behind the NodePort, which the office would lose in a move.
+      ports: [tcp(8443)],
     }),
     'port-only': ingress(app('web'), { ports: [tcp(9191)] }),
     'selects-nothing': ingress(app('ghost'), {}),

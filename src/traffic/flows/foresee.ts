@@ -112,6 +112,11 @@ const ownersOf = ({ client, server }: RecordedFlow): string[] =>
 export const mayHaveWorked = ({ answered, protocol, server }: RecordedFlow): boolean =>
   answered || !(['tcp', 'icmp'].includes(protocol) || (server.kind === 'group' && protocol === 'udp'))
 
+const declares =
+  ({ port }: RecordedFlow) =>
+  ({ containerPorts = [] }: Pick<KubePod, 'containerPorts'>): boolean =>
+    containerPorts.some((one) => one.protocol === 'UDP' && one.port === port)
+
 /** @param stages in the order of the run */
 export function lossesOf(context: PlanningContext, stages: readonly StageValues[], recorded: Flows): Loss[] {
   const settings = context.inventory.cilium
@@ -135,7 +140,10 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
   function doubtOf(flow: RecordedFlow): Pick<Loss, 'doubt'> {
     const gone = ownersOf(flow).find((workload) => !pods.has(workload))
     if (gone !== undefined) return { doubt: `${gone} has no pod on the pod network now` }
-    return flow.answered ? {} : { doubt: 'the flow got no answer on flannel' }
+    // Syslog and StatsD never answer.
+    const isListenedFor =
+      flow.protocol === 'udp' && (flow.service !== null || podsOf(flow.server.name).some(declares(flow)))
+    return flow.answered || isListenedFor ? {} : { doubt: 'the flow got no answer on flannel' }
   }
 
   // Several remedies say so. Cilium does not see what such pods send and get.

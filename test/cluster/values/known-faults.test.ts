@@ -116,7 +116,7 @@ test('the fault with ipBlocks blocks only a cluster that has one', () => {
   expect(notFine(facts, { values: { clustermesh: { policyDefaultLocalCluster: false } } })).toEqual([])
   expect(notFine(facts, { version: '1.18.10' })).toEqual([])
   const values = { clustermesh: { policyDefaultLocalCluster: true } }
-  expect(notFine(facts, { version: '1.18.10', values })).toMatchObject([{ level: 'warns' }])
+  expect(notFine(facts, { version: '1.18.10', values })).toMatchObject([{ level: 'blocks' }])
 })
 
 test('a crash that is only reported warns, and names the nodes', () => {
