@@ -40,10 +40,8 @@ export interface Planned extends PlanFile {
 /**
  * @param named a built-in runbook or a file. Without it: the inventory's, or the default
  * @throws InputError for a wrong runbook or wrong options, before the cluster is read
- * @throws BlockedError if a plan would give away a password
  */
 export async function choose(inventory: Inventory, named: string | undefined, given: object): Promise<Choice> {
-  refuseGuessableWritten(inventory)
   const chosen = await chooseRunbook(named, inventory)
   const { name, parseParams } = chosen.runbook
   const options: unknown = JSON.parse(JSON.stringify(parseParams(given)))
@@ -103,8 +101,12 @@ export async function withChart(
   return cluster ? await withNeeded(rendered, inventory, cluster.kube) : rendered
 }
 
-/** Reads the facts that this runbook is planned from. Some runbooks are made for nodes that do not answer. */
+/**
+ * Reads the facts that this runbook is planned from. Some runbooks are made for nodes that do not answer.
+ * @throws BlockedError if they would give away a password
+ */
 export async function readFacts(inventory: Inventory, person: Person, choice: Choice): Promise<Facts> {
+  refuseGuessableWritten(inventory)
   const { connect, systemClock } = await import('./connections.ts')
   const { readForPlan } = await import('./open-run.ts')
   await using cluster = connect(inventory, person, 'read')

@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest'
 import { yamlText } from '../../src/base/yaml-text.ts'
 import { factsWithoutSecrets, guessablePasswords } from '../../src/model/facts/secrets.ts'
-import { refuseGuessableInstalled } from '../../src/run/guessable.ts'
-import { homePlan } from '../support/home-plan.ts'
+import { refuseGuessableInstalled, refuseGuessableWritten } from '../../src/run/guessable.ts'
+import { planNow } from '../../src/run/planning.ts'
+import { wanting } from '../support/hosts.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const withPassword = (password: string) => ({
@@ -45,14 +46,13 @@ const name = 'password-guessable:extraEnv.0.value'
 const refusal = { exitCode: 3, context: { next: expect.stringContaining(`"${name}"`) } }
 
 test('no plan is made of values with such a password, until it is random or accepted', async () => {
-  await expect(homePlan(proxied('hunter2'))).rejects.toMatchObject(refusal)
-  const inInventory = { cilium: { values: proxied('hunter2') } }
-  await expect(homePlan(undefined, [], inInventory)).rejects.toMatchObject(refusal)
-  for (const plan of [
-    await homePlan(proxied('q8Zk3vNw1Lr7Xc5TbYh2')),
-    await homePlan(proxied('hunter2'), [], { inventory: `accept: ["${name}"]\n` }),
-  ])
-    expect(plan.steps).not.toEqual([])
+  const inFile = (password: string) => wanting(proxied(password), someFacts()).inventory
+  const inInventory = wanting(null, someFacts(), { values: proxied('hunter2') }).inventory
+  // It has no nodes, so a test that fails reaches nobody.
+  for (const inventory of [inFile('hunter2'), inInventory])
+    await expect(planNow({ ...inventory, nodes: [] }, {}, {})).rejects.toMatchObject(refusal)
+  expect(() => refuseGuessableWritten(inFile('q8Zk3vNw1Lr7Xc5TbYh2'))).not.toThrow()
+  expect(() => refuseGuessableWritten({ ...inInventory, accept: [name] })).not.toThrow()
 })
 
 test('nor of installed values with one', async () => {

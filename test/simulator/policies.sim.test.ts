@@ -77,7 +77,8 @@ test('a forbidden packet that passes in the dry run stops the run before the swi
     files['/var/lib/cni-migrate/handover/tried'].text += '\nforbidden dropped\nto-itself passed\nafter-itself passed'
   expect(await site.type('resume')).toContain('"policy-skipped-once"')
   expect(nodes.map(({ handover }) => handover.network)).not.toContain('cilium')
-  site.inventory = { ...site.inventory, accept: [...site.inventory.accept, 'policy-skipped-once'] }
+  const [run] = site.runs
+  run.of = { ...run.of, inventory: { ...run.of.inventory, accept: [...site.inventory.accept, 'policy-skipped-once'] } }
   expect(await site.type('resume --until switch')).toBeNull()
   expect(nodes.map(({ handover }) => handover.network)).toEqual(nodes.map(() => 'cilium'))
 })

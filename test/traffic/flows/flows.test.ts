@@ -114,7 +114,7 @@ describe('the plan', () => {
       /^warns: .*vrrp.*This may not matter, because the flow got no answer on flannel/,
     ],
     ['net:10.8.0.0/24:shop/vpn pod:shop/web 17 514 - 0 0', /^warns: .*got no answer on flannel/],
-    ['net:10.8.0.0/24:shop/vpn at:10.42.1.5 17 514 10.43.0.9:514 0 0', /^blocks: .*shop\/db:514\/udp/],
+    ['net:10.8.0.0/24:shop/vpn at:10.42.1.5 17 5432 10.43.0.9:5432 0 0', /^blocks: .*shop\/db:5432\/udp/],
     ['pod:shop/gone at:10.42.1.5 47 0 - 1 0', /^warns: .*This may not matter, because shop\/gone has no pod/],
   ])('names %s', (row, finding) => expect(told([row])).toEqual([expect.stringMatching(finding)]))
 
