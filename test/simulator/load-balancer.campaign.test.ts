@@ -17,7 +17,8 @@ const start = move.simulation.fork()
 async function planFor(simulation: Simulation, more: object, runId: string) {
   const values = { kubeProxyReplacement: true, envoy: { enabled: false }, hubble: { enabled: false }, ...more }
   const wanted = { file: 'values.yaml', values, lines: {}, release: {} }
-  const inventory = { ...move.run.inventory, cilium: { ...move.run.inventory.cilium, wanted } }
+  const accept = [...move.run.inventory.accept, 'addresses-need-api']
+  const inventory = { ...move.run.inventory, accept, cilium: { ...move.run.inventory.cilium, wanted } }
   simulation.disk = emptyDisk()
   const planned = await planNow(simulation, inventory, 'your-cilium', {})
   expect(planned.plan.findings.filter(isBlocking)).toEqual([])
