@@ -20,6 +20,7 @@ import type { Access } from '../library/target.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { type Chosen, chooseRunbook, fileOfPlan, runbookOf } from './chosen-runbook.ts'
 import type { Connections, Person } from './connections.ts'
+import { refuseGuessableInstalled, refuseGuessableWritten } from './guessable.ts'
 import { inventoryDigest, planAgain } from './plan-check.ts'
 import { type RunbookFile, sourceOf } from './runbook-file.ts'
 
@@ -100,13 +101,18 @@ export async function withChart(
   return cluster ? await withNeeded(rendered, inventory, cluster.kube) : rendered
 }
 
-/** Reads the facts that this runbook is planned from. Some runbooks are made for nodes that do not answer. */
+/**
+ * Reads the facts that this runbook is planned from. Some runbooks are made for nodes that do not answer.
+ * @throws BlockedError if they would give away a password
+ */
 export async function readFacts(inventory: Inventory, person: Person, choice: Choice): Promise<Facts> {
+  refuseGuessableWritten(inventory)
   const { connect, systemClock } = await import('./connections.ts')
   const { readForPlan } = await import('./open-run.ts')
   await using cluster = connect(inventory, person, 'read')
   const required = choice.runbook.unsettled === undefined ? 'all' : 'answering'
   const read = await withChart(await readForPlan(cluster.reader, required), inventory, choice, cluster)
+  await refuseGuessableInstalled(read, inventory, cluster.kube)
   const { newestFlows } = await import('../evidence/baseline/flows.ts')
   const isJudged = stepsOf(choice, read).some(({ id }) => id === 'flows-kept')
   const flows = isJudged ? await newestFlows(inventory, { ...cluster, clock: systemClock }, read.kube) : undefined
