@@ -6,6 +6,7 @@ import type { Lab } from '../../src/lab/lab.ts'
 import { network } from '../../src/lab/layout.ts'
 import { diagnosisReportSchema } from '../../src/report/json-reports.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
+import { accept } from './support/edit-inventory.ts'
 import * as workloads from './support/failing-workloads.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
@@ -47,8 +48,8 @@ const kubectl = (words: string) => onNode(lab, 's1', `k3s kubectl ${words}`)
 const unwrapped = (text: string) => text.replaceAll(/\s+/g, ' ')
 
 async function diagnosed(...args: string[]) {
-  const { stdout, said } = await operator.migrate(['diagnose', '--json', ...args])
-  if (stdout === '') throw new Error(said)
+  const { code, stdout, said } = await operator.migrate(['diagnose', '--json', ...args])
+  if (code !== 0) throw new Error(said)
   return diagnosisReportSchema.parse(JSON.parse(stdout))
 }
 
@@ -123,6 +124,8 @@ test('within three minutes, it names client, server and cause of four faults', a
 test('after the move, verify shows the Jobs as mended, and neither the ingress nor the pod', async () => {
   // As diagnose has advised. The move would be blocked without it.
   await kubectl(`-n home patch service hub -p '{"spec":{"externalTrafficPolicy":"Local"}}'`)
+  // Some releases of Cilium keep the pods of other nodes from such a Service's address.
+  accept(operator, 'local-address:home/hub')
   lanClient?.kill()
   console.log(await operator.must('baseline', '--duration', '60s'))
   await operator.must('run', '--yes')
