@@ -144,6 +144,28 @@ test('with a runbook file, a stage that fails on the first node is undone too, a
   await must(withValues(site, twoStages), 'run')
 })
 
+test.each([
+  ['0.28.0', { values: installed(origin), agents: ['cilium-1-a1'] }],
+  ['0.7.0', { agents: ['cilium-1-a1'] }],
+])('a change of the routing is undone from the note that %s has made', async (_release, remember) => {
+  const site = origin.fork()
+  const asThen = (step) =>
+    step.id === 'agents-way-back' ? { ...step, operation: { ...step.operation, diff: () => ({ remember }) } } : step
+  site.mistake = {
+    context: ({ runbook, ...context }) => ({
+      ...context,
+      runbook: {
+        ...runbook,
+        phases: (...given) => runbook.phases(...given).map((one) => ({ ...one, steps: one.steps.map(asThen) })),
+      },
+    }),
+  }
+  await must(site, 'run --runbook routing-mode-change --to native')
+  expect(nodesWithOther(site.state, installed(origin))).toHaveLength(3)
+  await must(site, 'rollback')
+  expectEverywhere(site, installed(origin))
+})
+
 test('values that no agent reads restart no agent, after a move or with it', async () => {
   const values = { ...plain, operator: { replicas: 1 } }
   const later = wanting(values)
