@@ -74,7 +74,8 @@ export function newcomerLookout(cluster: Cluster): (known: Facts, state: RunStat
 export async function joinedBeforeK3sChanges(
   cluster: Cluster,
   plan: Plan,
-  state: RunState, stepId: string,
+  state: RunState,
+  stepId: string,
 ): Promise<BlockedError | null> {
   const ofK3s = changeOfK3sAhead(plan, state, stepId)
   if (ofK3s === null) return null

@@ -15,7 +15,9 @@ test('whenever a command ends with 0, every node that answers runs the values th
 const blindToJoined: Alter = (context) => {
   const { kube, nodes } = context.world
   const list: typeof kube.list = async (kind, options) =>
-    (await kube.list(kind, options)).filter(({ metadata }) => kind.kind !== 'Node' || nodes.names.includes(metadata.name))
+    (await kube.list(kind, options)).filter(
+      ({ metadata }) => kind.kind !== 'Node' || nodes.names.includes(metadata.name),
+    )
   return { ...context, world: { ...context.world, kube: { ...kube, list } } }
 }
 

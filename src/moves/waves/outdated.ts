@@ -130,8 +130,9 @@ export async function readOutdated(
     const needsEnvoy = hasEnvoy && of(envoy).some((pod) => !hasTemplate(pod) || !isNewerThan(pod, envoyConfig))
     return needsAgent || needsEnvoy ? [{ node, needsAgent, needsEnvoy, isDown: !running }] : []
   }
-  const names = [...world.nodes.names.filter((name) => existing.has(name)), ...[...existing].filter((name) => !listed.has(name))].filter(
-    isWanted,
-  )
+  const names = [
+    ...world.nodes.names.filter((name) => existing.has(name)),
+    ...[...existing].filter((name) => !listed.has(name)),
+  ].filter(isWanted)
   return (await Promise.all(names.map(look))).flat()
 }

@@ -16,6 +16,8 @@ for (let seed = from; seed < from + count; seed++) {
   if (played.wrong.length > 0) failed.push(seed)
   if (played.wrong.length > 0 || count === 1) say(`\nseed ${seed}: ${[...played.told, ...played.wrong].join('\n')}`)
 }
-say(`\n${count} seeds. ${judged} commands ended with 0. ${[...befell].map(([event, times]) => `${event}: ${times}`).join(', ')}`)
+say(
+  `\n${count} seeds. ${judged} commands ended with 0. ${[...befell].map(([event, times]) => `${event}: ${times}`).join(', ')}`,
+)
 say(failed.length === 0 ? 'Every claim held.' : `Wrong: ${failed.join(' ')}`)
 if (failed.length > 0) process.exitCode = 1

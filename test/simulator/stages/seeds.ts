@@ -49,7 +49,11 @@ const valuesAfter = ({ steps }: Plan, stage: string): string =>
   Object(steps.find(({ stepId }) => stepId === `${stage}-strategy`).tasks[0].change).after.values
 
 /** @param mistake a mistake that a test plants */
-export async function playSeed(starts: Record<Kind, Site>, seed: number, mistake: Site['mistake'] = {}): Promise<Played> {
+export async function playSeed(
+  starts: Record<Kind, Site>,
+  seed: number,
+  mistake: Site['mistake'] = {},
+): Promise<Played> {
   const random: RandomState = { random: seed }
   const kind = oneOf(random, kinds)
   const site = Object.assign(starts[kind].fork(), { mistake })
@@ -89,7 +93,8 @@ export async function playSeed(starts: Record<Kind, Site>, seed: number, mistake
       return process !== undefined && 'migrate'
     },
   }
-  const draw = () => any(['reboots', 'reboots', 'reboots', 'reboots', 'joins', 'joins', 'joins', 'dies', 'leaves', 'is killed'])
+  const draw = () =>
+    any(['reboots', 'reboots', 'reboots', 'reboots', 'joins', 'joins', 'joins', 'dies', 'leaves', 'is killed'])
   const befall = (event: string, process?: OperatorProcess) => {
     const name = events[event](process)
     if (name) tell(`  ${name} ${event}`)
@@ -141,7 +146,8 @@ export async function playSeed(starts: Record<Kind, Site>, seed: number, mistake
     simulation.onInstant = () => undefined
     tell(`  exit code ${code}${error === null ? '' : `: ${error}`}`)
     // A resume continues a rollback that is not finished.
-    const meant = line === 'resume' && direction === 'rollback' ? `rollback${rollbackTo ? ` --to ${rollbackTo}` : ''}` : line
+    const meant =
+      line === 'resume' && direction === 'rollback' ? `rollback${rollbackTo ? ` --to ${rollbackTo}` : ''}` : line
     if (code === 0) await judge(line, claimOf(meant))
     return code
   }
