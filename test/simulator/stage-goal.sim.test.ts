@@ -103,7 +103,7 @@ test('a stage that restarts K3s does not begin without a node that has joined, a
   })
   expect([installed(site), site.state.objects['CronJob shop/report'].spec.suspend]).toEqual([before, false])
   await must(listNodes(site), 'run')
-  expect(Object.values(site.state.nodes).map(({ runs }) => runs.kubeProxy)).toEqual([false, false, false, false])
+  expect(Object.values(site.state.nodes).map(({ runs }) => runs.proxy)).toEqual([false, false, false, false])
   expectEverywhere(site, installed(site))
 
   await joined(site, 'a4')
