@@ -1,5 +1,6 @@
 /** The steps of one stage: new values while the agents are held back, a restart wave by wave, and the former strategy. */
 
+import { sameValues } from '../../base/yaml-text.ts'
 import { guardedRules } from '../../changes/cleanup/guarded-steps.ts'
 import { purgedForGood } from '../../changes/cleanup/purge.ts'
 import { sysctlsRollback } from '../../changes/cleanup/sysctls.ts'
@@ -8,6 +9,7 @@ import { releaseOf } from '../../changes/release/release-change.ts'
 import { ciliumValuesSet } from '../../changes/release/values-set.ts'
 import { k3sValues, valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
 import { differences } from '../../cluster/values/paths.ts'
+import { heldBack } from '../../cluster/values/routing-values.ts'
 import { valuesText } from '../../cluster/values/values.ts'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { inYaml } from '../../inventory/problems.ts'
@@ -35,6 +37,7 @@ import { agentRestartMs } from '../waves/agents.ts'
 import { inWaves, oneThenAll } from '../waves/in-waves.ts'
 import { agentRestarted, agentsRollback, operatorRestarted } from './agents.ts'
 import { bandwidthSteps } from './bandwidth.ts'
+import { valuesSetBy } from './begun.ts'
 import { stagesFit } from './checks.ts'
 import { envoySteps } from './envoy.ts'
 import { fileSafeAlone } from './file-alone.ts'
@@ -63,6 +66,13 @@ function addedValues(context: PlanningContext): string {
 }
 
 const textOf = ({ text, values }: Stage): string => text ?? valuesText(values)
+
+/** Up to 0.28.0, a stage held only the agents back. A run sets the values that its plan has shown. */
+function valuesMeanwhile({ begun, stage }: PlanningContext & { stage: Stage }): string {
+  const planned = begun && valuesSetBy(begun.steps, `${stage.id}-values`)
+  const agentsOnly = heldBack(textOf(stage), stage.id)
+  return planned && sameValues(planned, agentsOnly) ? agentsOnly : heldValues(stage.before, textOf(stage), stage.id)
+}
 
 export function strategyRestored(given: PlanningContext & { stage: Stage }): ChangeBody {
   const values = textOf(given.stage)
@@ -143,7 +153,7 @@ export const stageSteps = {
       : "This change of values is not tested on a real cluster. Cilium's agents restart in the next steps, and a timer on each node restores its network if the restart cuts the node off.",
     operation: bind(ciliumValuesSet, ({ kube }: Facts) => ({
       ...releaseOf(given),
-      values: heldValues(given.stage.before, textOf(given.stage), given.stage.id),
+      values: valuesMeanwhile(given),
       back: heldValues(given.stage.values, kube.cilium.chart?.values ?? '', `before-${given.stage.id}`),
     })),
     risk: given.stage.isAtOnce
