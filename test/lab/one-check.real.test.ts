@@ -50,6 +50,9 @@ const write = (values: object) =>
 beforeAll(async () => {
   ;({ lab, operator } = await threeServers())
   await applyAndWait(lab, objects())
+  // The move applies these, so that a later run has only its bad value to apply.
+  editInventory(operator, (inventory) => inventory.setIn(['cilium', 'valuesFile'], './cilium-values.yaml'))
+  write({})
   await operator.must('baseline', '--duration', '15s')
   await operator.ends(exitCodes.stopped, ['run', '--until', 'trial-holds', '--yes'])
 })
@@ -101,7 +104,6 @@ test.each([
   await kubectl(
     `-n kube-system create configmap own-cni --from-literal=cni-config='${missingPlugin}' --dry-run=client -o yaml | k3s kubectl apply -f -`,
   )
-  editInventory(operator, (inventory) => inventory.setIn(['cilium', 'valuesFile'], './cilium-values.yaml'))
   write(values)
   const before = await agentsOfServers()
   const far = await kubectl('-n shop get pods -l app=far -o jsonpath={.items[0].status.podIP}')

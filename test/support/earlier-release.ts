@@ -4,12 +4,9 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { onTestFinished } from 'vitest'
-import { mustRun, run } from '../../src/base/program.ts'
+import { mustRun } from '../../src/base/program.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
-
-export const isInHistory = async (commit: string): Promise<boolean> =>
-  (await run(['git', 'cat-file', '-e', commit], { cwd: root })).code === 0
 
 /** With today's dependencies, which include those of each release so far. */
 export async function checkOut(commit: string): Promise<string> {
