@@ -12,7 +12,7 @@ import { alike, warningsOf } from '../../src/report/findings-text.ts'
 import { editInventory } from './support/edit-inventory.ts'
 import { avoidIpBlockFault, realK3s, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
-import { migrate } from './support/migrate.ts'
+import { migrate, mustMigrate } from './support/migrate.ts'
 import { busybox } from './support/own-images.ts'
 
 const name = process.env.REAL_LAB ?? 'real-harms'
@@ -123,7 +123,11 @@ async function allowed(): Promise<string[]> {
 }
 
 describe('a healthy practice cluster', () => {
-  beforeAll(() => start({ agents: 1 }))
+  beforeAll(async () => {
+    await start({ agents: 1 })
+    // As the manual says. Without it, each plan also says that no baseline has recorded flows.
+    await mustMigrate(lab, 'baseline', '--duration', '15s')
+  })
 
   test('has no blocker, and at most two warnings', async () => {
     const all = await findings()
