@@ -6,6 +6,7 @@ import type { Lab } from '../../src/lab/lab.ts'
 import { network } from '../../src/lab/layout.ts'
 import { diagnosisReportSchema } from '../../src/report/json-reports.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
+import { accept } from './support/edit-inventory.ts'
 import * as workloads from './support/failing-workloads.ts'
 import { freshLab, takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
@@ -47,8 +48,8 @@ const kubectl = (words: string) => onNode(lab, 's1', `k3s kubectl ${words}`)
 const unwrapped = (text: string) => text.replaceAll(/\s+/g, ' ')
 
 async function diagnosed(...args: string[]) {
-  const { stdout, said } = await operator.migrate(['diagnose', '--json', ...args])
-  if (stdout === '') throw new Error(said)
+  const { code, stdout, said } = await operator.migrate(['diagnose', '--json', ...args])
+  if (code !== 0) throw new Error(said)
   return diagnosisReportSchema.parse(JSON.parse(stdout))
 }
 
@@ -62,7 +63,11 @@ async function besideRollouts<Result>(work: Promise<Result>): Promise<Result> {
   const ending = work.finally(() => {
     isRunning = false
   })
-  return (await Promise.all([ending, roll()]))[0]
+  const rolling = roll()
+  // Also after a failure, so that the next test finds no rollout.
+  await Promise.allSettled([ending, rolling])
+  await rolling
+  return ending
 }
 
 test('on a healthy cluster, with rollouts and a pod that keeps trying a forbidden port, ten runs name no problem', async () => {
@@ -81,7 +86,7 @@ test('stale rules in the other backend of iptables are named, with the connectio
     "-n shop get endpointslices -l kubernetes.io/service-name=web -o 'jsonpath={..addresses[0]}'",
   )
   const jumps = web.split(' ').map((address) => `-A FORWARD -d ${address} -j ${chain}\n`)
-  const rules = `*filter\n:${chain} - [0:0]\n${jumps.join('')}-A ${chain} -j REJECT\nCOMMIT\n`
+  const rules = `*filter\n:${chain} - [0:0]\n${jumps.join('')}-A ${chain} -m mark ! --mark 0x10000/0x10000 -j REJECT\nCOMMIT\n`
   await onNode(lab, 's1', `iptables-legacy-restore <<'END'\n${rules}END`)
   const { failures, diagnoses } = await diagnosed(...briefly)
   await onNode(lab, 's1', 'iptables-legacy -F && iptables-legacy -X')
@@ -119,6 +124,8 @@ test('within three minutes, it names client, server and cause of four faults', a
 test('after the move, verify shows the Jobs as mended, and neither the ingress nor the pod', async () => {
   // As diagnose has advised. The move would be blocked without it.
   await kubectl(`-n home patch service hub -p '{"spec":{"externalTrafficPolicy":"Local"}}'`)
+  // Some releases of Cilium keep the pods of other nodes from such a Service's address.
+  accept(operator, 'local-address:home/hub')
   lanClient?.kill()
   console.log(await operator.must('baseline', '--duration', '60s'))
   await operator.must('run', '--yes')
