@@ -9,7 +9,7 @@ export async function cutOffSeconds(
   work: () => Promise<void>,
 ): Promise<number> {
   const loop = `while :; do timeout 1 bash -c "</dev/tcp/${address.trim()}/8080" || date +%s >>/run/cut; sleep 0.5; done`
-  await onNode(lab, from, `: >/run/cut; systemd-run --unit cut --collect bash -c '${loop.replace('%', '%%')}'`)
+  await onNode(lab, from, `: >/run/cut; systemd-run --unit cut --collect bash -c '${loop}'`)
   await work()
   const times = (await onNode(lab, from, 'systemctl stop cut; cat /run/cut')).split('\n').filter(Boolean).map(Number)
   return times.length === 0 ? 0 : Math.max(...times) - Math.min(...times) + 1
