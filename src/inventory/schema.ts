@@ -377,7 +377,7 @@ export const inventorySchema = z.strictObject({
   runbook: text
     .optional()
     .describe(
-      'The runbook to use if --runbook is not given: a built-in one, or a file of your own. Default: your-cilium if `cilium.valuesFile` is set. Otherwise the default is the move without pod restarts if `cilium.podCidr` is `keep`, or else the move that restarts all pods at once.',
+      'The runbook to use if --runbook is not given: a built-in one, or a file of your own. Default: your-cilium if `cilium.valuesFile` is set, or if the cluster has moved. Otherwise the default is the move without pod restarts if `cilium.podCidr` is `keep`, or else the move that restarts all pods at once.',
     )
     .meta({ examples: ['./ours.ts'] }),
   stateDir: text
