@@ -147,7 +147,9 @@ export async function playSeed(
     tell(`  exit code ${code}${error === null ? '' : `: ${error}`}`)
     // A resume continues a rollback that is not finished.
     const meant =
-      line.startsWith('resume') && direction === 'rollback' ? `rollback${rollbackTo ? ` --to ${rollbackTo}` : ''}` : line
+      line.startsWith('resume') && direction === 'rollback'
+        ? `rollback${rollbackTo ? ` --to ${rollbackTo}` : ''}`
+        : line
     if (code === 0) await judge(line, claimOf(meant))
     return code
   }
