@@ -24,7 +24,6 @@ const harmless = [
   'podLabels',
   'commonLabels',
   'updateStrategy',
-  'envoy.updateStrategy',
   'rollOutCiliumPods',
   'operator',
   'prometheus',
