@@ -18,7 +18,7 @@ import { staleHostPorts } from './stale-host-ports.ts'
 import { twoBackends } from './two-backends.ts'
 import { unmanagedPods } from './unmanaged-pods.ts'
 import { vxlanPortClash } from './vxlan-port-clash.ts'
-import { byPlace, largePackets, serverDown, serviceWithoutPods, wrongPort } from './where-lost.ts'
+import { byPlace, dnsForbidden, largePackets, serverDown, serviceWithoutPods, wrongPort } from './where-lost.ts'
 
 /** First the causes of failures that were measured, then states that can cause failures. */
 export const rules: readonly Rule[] = [
@@ -38,6 +38,7 @@ export const rules: readonly Rule[] = [
 
 /** The first that fits explains a connection. */
 const closeCauses: readonly Cause[] = [
+  dnsForbidden,
   serviceWithoutPods,
   hostNetworkTarpit,
   maskedClient,

@@ -1,5 +1,6 @@
 /** Causes that follow from where the packets were last seen. They explain only what no closer cause does. */
 import type { Evidence } from '../baseline/evidence.ts'
+import { isToClusterDns } from '../observed/failures.ts'
 import { type Connection, failedOf } from '../observed/schema.ts'
 import type { Advice, Cause } from './diagnosis.ts'
 import { isRefusedByKubeRouter } from './fresh-pods.ts'
@@ -60,6 +61,20 @@ export const wrongPort: Cause = {
   advice: (explained) => [
     { text: "Look in the server's log for the port on which it listens." },
     ...forServices(explained, 'Compare it with the ports', 'describe service'),
+  ],
+  source,
+}
+
+export const dnsForbidden: Cause = {
+  id: 'dns-forbidden',
+  title: "a NetworkPolicy forbids a pod's questions to the cluster's DNS",
+  what: 'A policy for egress forbids all that it does not name, DNS included. The pod then resolves no name, not even those of the Services that it may call.',
+  move: 'keeps-it',
+  explains: (one) => one.policies === 'forbid' && isToClusterDns(one),
+  isCertain: () => true,
+  disproof: 'the pod is meant to do without DNS',
+  advice: () => [
+    { text: "In the client's policy, allow egress to the namespace kube-system on port 53, for UDP and for TCP." },
   ],
   source,
 }

@@ -126,10 +126,14 @@ function isSingleLoss(one: Connection): boolean {
   return lost === failedOf(one) && silent + unheard < one.tried && (lost < 3 || lost * 50 < one.tried)
 }
 
+/** A policy for egress forbids DNS unless it names it, and its author rarely means that. */
+export const isToClusterDns = ({ service, port }: Connection): boolean =>
+  service === 'kube-system/kube-dns' && port === 53
+
 export type Standing = 'works' | 'fails' | 'forbidden' | 'single-loss'
 
 export function standingOf(one: Connection): Standing {
   if (failedOf(one) === 0) return 'works'
-  if (one.policies === 'forbid') return 'forbidden'
+  if (one.policies === 'forbid' && !isToClusterDns(one)) return 'forbidden'
   return isSingleLoss(one) ? 'single-loss' : 'fails'
 }

@@ -77,6 +77,19 @@ test('what a policy means to refuse is one line, and nothing is wrong', () => {
   )
 })
 
+test('a policy that forbids DNS to a pod that asks is a problem', () => {
+  const evidence = shop()
+  const { policies, services } = evidence.facts.kube
+  policies.push(policy('shop', 'closed', { podSelector: {}, policyTypes: ['Egress'] }))
+  const ports = [{ protocol: 'UDP', port: 53, nodePort: null }]
+  const dns = { namespace: 'kube-system', name: 'kube-dns', clusterIp: '10.43.0.10', selector: { app: 'coredns' } }
+  services.push({ ...dns, type: 'ClusterIP', ports })
+  const asked = { called: dns.clusterIp, calledPort: 53, server: '10.42.2.2', port: 53, protocol: 'udp' } as const
+  expect(found(having([opening('refused', asked)], evidence))).toEqual([
+    'shop/cli -> kube-system/coredns:53/udp dns-forbidden',
+  ])
+})
+
 test('a single lost packet is no problem, but it is not nothing', () => {
   expect(text(having([opening('answered'), opening('late', { count: 1 })]))).toMatch(
     /none keeps failing\.\n\nLost single packets: shop\/cli/,
