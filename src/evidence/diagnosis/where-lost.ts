@@ -169,8 +169,10 @@ export const largePackets: Cause = {
   title: 'small packets pass, and large ones are lost',
   what: 'Connections open, and hang as soon as they carry much data. An interface or a firewall on the way takes only packets that are smaller than the MTU of the pods.',
   move: 'unknown',
-  explains: ({ failed }, { series }) =>
-    failed['too-large'] !== undefined || (failed.stalled !== undefined && series.some((one) => one.isLargeLost)),
+  explains: ({ failed, trace }, { series }) =>
+    failed['too-large'] !== undefined ||
+    // With a trace, its small packets were lost too.
+    (failed.stalled !== undefined && trace === null && series.some((one) => one.isLargeLost)),
   isCertain: ({ failed }) => failed['too-large'] !== undefined,
   disproof: "a ping that fills the pods' MTU passes between these pods",
   advice: () => [
