@@ -117,7 +117,8 @@ describeOnNodes('the recorder of flows', () => {
   test("leaves out what we try from a new pod, but not that pod's own connection to the same port", async () => {
     const { access, web, near, db, read } = await recordedCluster()
     async function tried({ uid }: Pod, port: number) {
-      const request = { uid, address: db.address, port, networkWithinMs: 5000, forMs: 3000 }
+      const targets = [{ id: 'db', netns: '', address: db.address, port, kind: 'tcp' }]
+      const request = { uid, targets, networkWithinMs: 5000, forMs: 3000 }
       return (await askProbe(access.nodes.get('n0'), 'try-fresh-pod', request, reading)).attempts.map(
         (one) => one.outcome,
       )
