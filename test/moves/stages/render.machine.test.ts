@@ -22,7 +22,7 @@ import { someFacts } from '../../support/some-facts.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'chart-'))
 const path = join(folder, 'cilium.tgz')
-execFileSync('tar', ['-czf', path, '-C', `${import.meta.dirname}/../values/chart`, 'cilium'])
+execFileSync('tar', ['-czf', path, '-C', `${import.meta.dirname}/../../cluster/values/chart`, 'cilium'])
 const chart = { path, sha256: sha256(readFileSync(path)) }
 const withHelm = `${dirname(helm)}:${process.env.PATH}`
 afterAll(() => rmSync(folder, { recursive: true }))
