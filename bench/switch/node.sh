@@ -3,7 +3,7 @@
 # node.sh NAME ADDRESS RANGE LAN_ADDRESS KEYS_FOLDER. Prints a line when it listens.
 set -eu
 for folder in /run /var/lib /usr/local/sbin /etc/systemd/system; do mount -t tmpfs none $folder; done
-install "${0%/*}/../../test/cluster/in-place/support/systemctl.sh" /usr/local/sbin/systemctl
+install "${0%/*}/../../test/moves/in-place/support/systemctl.sh" /usr/local/sbin/systemctl
 mount -t tmpfs none /root
 mount -t sysfs none /sys
 agent=/var/lib/rancher/k3s/agent

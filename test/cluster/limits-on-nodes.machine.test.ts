@@ -11,7 +11,7 @@ describe('what is repeated on a node does not pile up', () => {
     const lines = `sum=$(echo whole | sha256sum | cut -c -64)
       for cut in 0 10 15; do echo whole | gzip | head -c $cut | sh -c "$0" put $sum || echo refused; done
       ls -A /var/lib/rancher/k3s/data`
-    expect(await onNode(lines, '../access/program/put.sh')).toBe('refused\n'.repeat(3))
+    expect(await onNode(lines, 'access/program/put.sh')).toBe('refused\n'.repeat(3))
   })
 
   test("a guard's receipt, while each boot holds the agent down", async () => {
