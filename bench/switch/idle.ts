@@ -1,5 +1,5 @@
 /**
- * Measures what a keeper takes in a quiet trial, beside that of an earlier commit (docs/measurements.md#what-it-costs).
+ * Measures what a keeper takes in a quiet trial, beside that of an earlier commit of 0.29 or later (docs/measurements.md#what-it-costs).
  * Run it as root: npx node bench/switch/idle.ts [COMMIT]. It exits with 1 over 0.2 % of a core, or over 20 MB.
  */
 import { readFileSync } from 'node:fs'
