@@ -184,7 +184,7 @@ const cilium = z.strictObject({
     .boolean()
     .default(false)
     .describe(
-      'Whether Cilium replaces kube-proxy. Leave it `false` for the move. To replace kube-proxy after the move, use `valuesFile`.',
+      'Whether Cilium replaces kube-proxy. Leave it `false` for the move. To replace kube-proxy after the move, use `valuesFile`, or set this key then.',
     ),
   hubble: z.boolean().default(false).describe('Enables Hubble.'),
   auditPolicies: z

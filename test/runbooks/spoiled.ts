@@ -70,7 +70,7 @@ export type Trap = [name: string, spoil: (facts: Facts, inventory: Inventory) =>
 const advisesEdit = ({ level, kind, fix = '' }: Finding): boolean =>
   (level === 'blocks' || level === 'warns') && kind === undefined && !isNoEdit(fix)
 
-/** Each trap by itself: what is wrong, and how it is told. If the advice is an edit, that edit must help. */
+/** Tests each fault alone, and the finding that reports it. If its advice is an edit, the edit must remove the finding. */
 export function eachIsTold(traps: Trap[]): void {
   test.each(traps)('%s', (_, spoil, level, said) => {
     const told = found(spoil).filter(({ detail, fix }) => said.test(`${detail} ${fix ?? ''}`))

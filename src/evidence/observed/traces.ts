@@ -21,7 +21,7 @@ export function tracer({ nodes, openings }: Heard, parties: Parties) {
   }
   const { first = [], later = [] } = Object.groupBy(openings, (one) => (isContinued(one) ? 'later' : 'first'))
   const arrivals = Map.groupBy(
-    // An answer that has left the server's node was lost on its way back.
+    // Not those that the server has answered: there the answer was lost, and not the client's packet.
     later.filter((one) => hasFailed(one) && one.outcome !== 'unheard'),
     (one) => `${one.client} ${one.called} ${one.calledPort} ${one.protocol} ${one.isProbe}`,
   )
