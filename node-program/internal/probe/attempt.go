@@ -271,7 +271,8 @@ func (Node) TryFreshPod(request requests.TryFreshPod) (answer requests.TryFreshP
 	flows.NoteProbed(0, request.Targets...)
 	until := after(request.ForMs)
 	all, err := tryTogether(request.Targets, func(target requests.Target) (attempts []requests.Attempt, _ error) {
-		for inARow := 0; inARow < 10 && time.Now().Before(until); time.Sleep(knockEvery) {
+		// A busy node may use up the time before the first knock.
+		for inARow := 0; len(attempts) == 0 || inARow < 10 && time.Now().Before(until); time.Sleep(knockEvery) {
 			if isRunning, err := store.Exists(netns); !isRunning {
 				return attempts, err
 			}
