@@ -12,7 +12,7 @@ import { hasNoChanges, type IntentState, isInForce, type RunState } from '../eng
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
-import { about, firstFew } from '../model/steps/finding.ts'
+import { about, firstFew, withAccepted } from '../model/steps/finding.ts'
 import {
   flagsSetBy,
   plannedChanges,
@@ -78,7 +78,7 @@ export async function checkWayForward(
   if (isFresh && writes) refuseOtherValues(plan, facts, now)
   const found = writes ? releaseStillOurs(knownRun(run, state), now) : removes ? managerPaused(now, 'remove') : []
   refuseBlocking(
-    found,
+    found.map((one) => withAccepted(one, run.inventory.accept)),
     'the run',
     `Fix these findings, and then run: migrate resume${isFresh ? '. Or make a new plan: migrate plan' : ''}`,
   )
@@ -215,7 +215,8 @@ export async function checkRollback(
   const removes = all.some(undoRemovesCilium) || !isInForce(state, 'cilium-beside')
   const isRemoving = removes && state.steps.has('switch') && !isInForce(state, 'switch')
   const undone = isRemoving ? all.filter((one) => !undoWritesValues(one)) : all
-  const findings = await rollbackFindings(run, state, undone, down)
+  const found = await rollbackFindings(run, state, undone, down)
+  const findings = found.map((one) => withAccepted(one, run.inventory.accept))
   const isLate = state.finished !== null && undone.some(undoRemovesCilium)
   const next = [
     'Fix these findings, and then repeat the command',

@@ -4,7 +4,7 @@ import { runbooks } from '../../runbooks/runbooks.ts'
 import { fromAnyState } from '../../src/library/for-engine.ts'
 import { standingBy } from '../../src/moves/in-place/standby.ts'
 import { differences, endStateOf } from './end-state.ts'
-import { deeds, deployed, rest } from './owner/deeds.ts'
+import { deeds, deployed, rest, setValues } from './owner/deeds.ts'
 import { beginnings, movedFormerly, playScenario, scenarioOf } from './owner/scenarios.ts'
 import { sight } from './sighting.ts'
 
@@ -33,6 +33,21 @@ test('after the move, a new value in the inventory changes only that value', asy
   const site = await playScenario(secondRun.toSpliced(1, 0, 'writes another version'))
   expect(deployed(site.state)).toEqual({ version, values: { ...values, prometheus: { enabled: true } } })
   expect((await site.plan()).plan.steps).toEqual([])
+})
+
+test("a rollback that keeps Cilium overwrites the owner's later value only if the inventory accepts that", async () => {
+  const site = await playScenario(secondRun)
+  const resources = { requests: { memory: '300Mi' } }
+  await setValues(site, { resources })
+  const [, name] = /add to accept in the inventory: "(.*?)"/s.exec(await site.type('rollback'))
+  expect([name, deployed(site.state).values.resources]).toEqual([
+    expect.stringMatching(/^value-dropped:res/),
+    resources,
+  ])
+  const run = site.runs.at(-1)
+  run.of = { ...run.of, inventory: { ...run.of.inventory, accept: [name] } }
+  expect(await site.type('rollback')).toBeNull()
+  expect(deployed(site.state).values).not.toHaveProperty('resources')
 })
 
 test('a saved plan that has run is refused before its first change', async () => {

@@ -85,3 +85,13 @@ test('where nobody is asked, etcd loses its quorum only if the inventory accepts
   site.runs[0].of = { ...of, inventory: { ...of.inventory, accept: [name] } }
   expect(await site.type('rollback')).toContain('4 of 5 nodes are on flannel')
 })
+
+test('where nobody is asked, a working node without SSH is cut off only if the inventory accepts that', async () => {
+  const story = await play(new Story(moved.fork()), 'no-ssh:a2')
+  const { code, error } = await story.site.exit('rollback')
+  expect([code, [...new Set(networks(story))]], error).toEqual([stopped, ['cilium']])
+  const [, name] = /repair SSH.*add to accept in the inventory: "(.*?)"/s.exec(error)
+  const [{ of }] = story.site.runs
+  story.site.runs[0].of = { ...of, inventory: { ...of.inventory, accept: [name] } }
+  expect(await story.site.type('rollback')).toContain('4 of 5 nodes are on flannel')
+})

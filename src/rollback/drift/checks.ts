@@ -9,7 +9,7 @@ import { hasRunFlannel } from '../../cluster/flannel/network.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { parsedYaml } from '../../model/facts/secrets.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { about, firstFew, onlyWarning } from '../../model/steps/finding.ts'
 import { servesServices } from '../../moves/stages/stage.ts'
 import { flagsSetBy, type RunChange, releasesIn, undoRemovesCilium, undoWritesValues } from './changes.ts'
 import { flagsComeBack, networkFlags } from './flags.ts'
@@ -87,7 +87,8 @@ function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[
   if (!removes && !writes) return endsCommit(undone) ? noCiliumPolicies(run, now) : []
   return [
     ...managerPaused(now, removes ? 'remove' : 'change'),
-    ...releaseSameSinceMoveBegan(run, now, writes),
+    // Whoever removes Cilium means to lose its values.
+    ...releaseSameSinceMoveBegan(run, now, writes).map((one) => (removes && one.accept ? onlyWarning(one) : one)),
     // On the way to flannel, a rollback can do without its changes of values.
     ...(removes || endsCommit(undone) ? [] : failureKeepsCilium(now, 'blocks')),
     ...(removes || endsCommit(undone) ? noCiliumPolicies(run, now) : []),

@@ -10,7 +10,7 @@ import type { ChartSource } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { parsedYaml, valuesWithoutSecrets } from '../../model/facts/secrets.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { featuresLost } from '../../moves/stages/installed-values.ts'
 import { beyondSettings } from '../../moves/stages/settings.ts'
 import { type RunChange, releasesIn } from './changes.ts'
@@ -119,20 +119,25 @@ function ownersValues(
   })
 }
 
+/** No acceptance lifts it. */
+const isRefusal = (finding: Finding): boolean => isBlocking(finding) && finding.accept === undefined
+
 /** @param writes the run still writes Cilium's values. Otherwise it only uninstalls Cilium, so no agent restarts with other values */
 function valuesSame(run: KnownRun, now: Facts, changes: readonly OwnersValues[], writes: boolean): Finding[] {
   const found = changes.map(({ paths, present, former }) => {
     const effects = featuresLost(present, former).map(({ feature, effect }) => `. Without ${feature}, ${effect}`)
     const changesTraffic = writes && beyondSettings(run, present, former).some((path) => !isUnder(path, ['hubble']))
-    const what = paths.every((path) => isSetBy(now.installation?.chartConfig, path))
+    const isKept = paths.every((path) => isSetBy(now.installation?.chartConfig, path))
+    const what = isKept
       ? `${theChartConfig} has set these values of Cilium since the run was planned`
       : 'these values of Cilium were changed outside the run, and the change would be lost'
     const detail = `${what}: ${firstFew(paths, 10)}${effects.join('')}`
-    return effects.length > 0 || changesTraffic
-      ? here.blocks(detail, 'restore the former values first, with the tool that changed them')
-      : here.warns(detail, 'if you will need these values again, save them: helm get values cilium -n kube-system')
+    if (effects.length > 0 || changesTraffic)
+      return here.blocks(detail, 'restore the former values first, with the tool that changed them')
+    const toSave = 'if you will need these values again, save them: helm get values cilium -n kube-system'
+    return isKept ? here.notes(detail) : here.harms(namesOf('value-dropped', paths), detail, toSave)
   })
-  return found.toSorted((a, b) => Number(b.level === 'blocks') - Number(a.level === 'blocks')).slice(0, 1)
+  return [found.find(isRefusal) ?? found.find(isBlocking) ?? found.slice(0, 1)].flat()
 }
 
 /**
@@ -182,11 +187,11 @@ export function releaseSameSinceMoveBegan(run: KnownRun, now: Facts, writes: boo
     ...(hadOtherVersion ? versionSame(ofMove, now) : []),
     ...valuesSame(run, now, ownersValues(ofMove, run.facts, now, foundPaths), restarts),
   ]
-  if (stillThere.some(isBlocking)) return stillThere
+  if (stillThere.some(isRefusal)) return stillThere
   const wasRefused =
-    hadOtherInstaller || hadOtherVersion || valuesSame(run, run.facts, foundValues, restarts).some(isBlocking)
+    hadOtherInstaller || hadOtherVersion || valuesSame(run, run.facts, foundValues, restarts).some(isRefusal)
   // The owner has done as the refusal said. This run's plan still has their change, and would bring it back.
-  if (wasRefused && since.some(isBlocking))
+  if (wasRefused && since.some(isRefusal))
     return [
       here.blocks(
         "this run took the move over from another run while Cilium's release had a change that has been undone since. The run's plan still has the undone change of Cilium's release, so its rollback no longer fits the release",

@@ -3,10 +3,10 @@
 import { belowQuorum, deadMember } from '../../cluster/datastore/quorum.ts'
 import type { Question } from '../../engine/rounds-model.ts'
 import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
-import { firstFew } from '../../model/steps/finding.ts'
+import { firstFew, namesOf } from '../../model/steps/finding.ts'
 import type { Work } from './decide.ts'
 import { isRestart, named } from './kinds.ts'
-import { canGetFlannel, deadMembers, etcdIn, hasSwitched, isHealthy, isServer } from './observed.ts'
+import { canGetFlannel, deadMembers, etcdIn, hasSwitched, isHealthy, isReady, isServer } from './observed.ts'
 import { isOwn } from './order.ts'
 import type { Round, Task } from './round.ts'
 
@@ -60,8 +60,16 @@ function skippedOwnStep({ goal, stuck }: Round, { step }: Task): string | null {
 
 const questions = [lostQuorum, nodesLeftBehind, skippedStages, skippedOwnStep]
 
-/** To wait for the missing server, or to remove a dead member, would avoid this harm. So `--yes` does not accept it. */
-const quorumLost = 'quorum-lost-in-rollback'
+/** The harms that a repair would avoid, so that `--yes` does not accept them. */
+function avoidable(round: Round, task: Task, text: string): { names: string[]; repair: string } | null {
+  if (text === lostQuorum(round, task))
+    return { names: ['quorum-lost-in-rollback'], repair: "If you can, bring back etcd's missing members first" }
+  if (text !== nodesLeftBehind(round, task)) return null
+  // Their pods work, and Services would go on sending them clients.
+  const working = [...round.silent.keys()].filter((name) => isReady(round, name))
+  const repair = `Kubernetes counts ${firstFew(working)} as Ready, so repair SSH there first`
+  return { names: namesOf('node-left-behind', working), repair }
+}
 
 /**
  * undefined: the operator has agreed to all that this work does.
@@ -70,10 +78,10 @@ const quorumLost = 'quorum-lost-in-rollback'
 export function openQuestion(work: Work, agreed: readonly string[], accepted: readonly string[]): Question | undefined {
   const text = questionsAbout(work, work.ready).find((one) => !agreed.includes(one))
   if (text === undefined) return undefined
-  if (isAccepted(quorumLost, accepted) || !work.ready.some((task) => lostQuorum(work.round, task) === text))
-    return { text }
-  const toAccept = `If you can, bring back etcd's missing members first. Otherwise leave out --yes, or ${howToAccept([quorumLost])}`
-  return { text, toAccept }
+  const [harm] = work.ready.flatMap((task) => avoidable(work.round, task, text) ?? [])
+  const missing = harm?.names.filter((name) => !isAccepted(name, accepted)) ?? []
+  if (harm === undefined || missing.length === 0) return { text }
+  return { text, toAccept: `${harm.repair}. Otherwise leave out --yes, or ${howToAccept(missing)}` }
 }
 
 export const questionsAbout = ({ round }: Work, tasks: readonly Task[]): string[] =>

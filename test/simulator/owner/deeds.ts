@@ -40,7 +40,7 @@ function setChart({ state }: Site, { version, values } = deployed(state)) {
 }
 
 /** `undefined` removes a value. */
-async function setValues(site: Site, changed: object) {
+export async function setValues(site: Site, changed: object) {
   const { version, values } = deployed(site.state)
   site.valuesLeft ??= values
   setChart(site, { version, values: JSON.parse(JSON.stringify({ ...values, ...changed })) })
