@@ -9,9 +9,9 @@ import type { Finding } from '../../src/engine/model.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
-import { factsWith, usual } from '../changes/load-balancer/cluster.ts'
+import { factsWith, lan, programs, usual } from '../changes/load-balancer/cluster.ts'
 import { type Change, link, noKubeProxy, onCilium, onFlannel, only, vlan, wanting } from '../support/hosts.ts'
-import { balanced } from '../support/metallb-objects.ts'
+import { addressPool, advertisement, balanced, metalLbProgram } from '../support/metallb-objects.ts'
 import { obstacles, pod, policy } from './spoiled.ts'
 
 interface Scene {
@@ -264,6 +264,65 @@ const ofAddresses: Case[] = [
   ],
 ]
 
+const ofMetalLb = (kind: string) => ({ ...addressPool('it', ''), kind, spec: {} })
+const web = (address: string, more = {}) => balanced('shop/web', address, more)
+const inPool = web('192.168.77.241')
+const withClass = (['speaker', 'controller'] as const).map((one) => metalLbProgram(one, {}, ['--lb-class=metal']))
+const longPool = (name: string) => [
+  ...usual,
+  addressPool(name, '192.168.77.200/30', { autoAssign: false }),
+  web('192.168.77.201', { annotations: { 'metallb.io/address-pool': name } }),
+]
+/** The objects that the finding names, and those after the edit. */
+const metalLbEdits: [id: string, advice: string, before: object[], after: object[]][] = [
+  ['addresses-movable', 'delete its BGPPeers', [...usual, ofMetalLb('BGPPeer')], usual],
+  ['addresses-movable', 'create them', [...programs, lan], usual],
+  ['addresses-movable', 'install the controller there', [programs[0], lan, advertisement('all')], usual],
+  [
+    'addresses-movable',
+    'create them again without a class',
+    [...withClass, lan, advertisement('all'), web('192.168.77.241', { spec: { loadBalancerClass: 'metal' } })],
+    [...usual, inPool],
+  ],
+  ['addresses-movable', 'give it a name of at most 63', longPool('p'.repeat(64)), longPool('p')],
+  ['addresses-kept', 'give them an address of a pool', [...usual, web('192.168.77.100')], [...usual, inPool]],
+  [
+    'addresses-kept',
+    'correct or remove their spec.loadBalancerIP',
+    [...usual, web('192.168.77.241', { spec: { loadBalancerIP: '192.168.77.242' } })],
+    [...usual, inPool],
+  ],
+  [
+    'addresses-reached',
+    'correct the nodeSelectors',
+    [...programs, lan, advertisement('all', { nodeSelectors: [{ matchLabels: { no: 'node' } }] }), inPool],
+    [...usual, inPool],
+  ],
+]
+const besideMetalLb: Case[] = [
+  ...metalLbEdits.map(
+    ([id, advice, before, after]): Case => [id, advice, [...announcing, balancers(...before)], [balancers(...after)]],
+  ),
+  [
+    'addresses-movable',
+    'remove l2announcements from your values, and MetalLB stays',
+    [...announcing, balancers(...usual, ofMetalLb('BGPPeer'))],
+    [remove('l2announcements')],
+  ],
+  [
+    'addresses-movable',
+    'remove cilium.loadBalancerPool from the inventory',
+    [...announcing, balancers(...usual), pool('192.168.77.240/29')],
+    [set({ loadBalancerPool: undefined })],
+  ],
+]
+
+const proxied = (exempt: string) =>
+  hosts(({ k3s }) => {
+    const text = `HTTPS_PROXY=http://proxy:3128\nNO_PROXY=${exempt}\n`
+    k3s.files['/etc/systemd/system/k3s.service.env'] = { sha256: 'a'.repeat(64), mode: 0o600, uid: 0, gid: 0, text }
+  })
+
 const ofInstalled: Case[] = [
   [
     'values-dropped',
@@ -348,6 +407,12 @@ const ofRestarts: Case[] = [
     [manifests('s1', ['apps.yaml']), manifests('s2', ['apps.yaml', 'other'])],
     [manifests('s2', ['apps.yaml'])],
   ],
+  [
+    'old-pod-range',
+    'add 10.52.0.0/16 to NO_PROXY',
+    [restarting, proxied('10.42.0.0/16')],
+    [proxied('10.42.0.0/16,10.52.0.0/16')],
+  ],
   ['k3s-image-imports', 'move the archives out', [archives(200e6), oldK3s], [archives(0)]],
 ]
 
@@ -364,7 +429,15 @@ function found({ facts, values, cilium }: Scene): Finding[] {
     .filter(({ level, kind }) => (level === 'blocks' || level === 'warns') && kind === undefined)
 }
 
-const cases = [...ofServices, ...ofInterfaces, ...ofAddresses, ...ofInstalled, ...ofPods, ...ofRestarts]
+const cases = [
+  ...ofServices,
+  ...ofInterfaces,
+  ...ofAddresses,
+  ...besideMetalLb,
+  ...ofInstalled,
+  ...ofPods,
+  ...ofRestarts,
+]
 
 test.each(cases)('%s: %s', async (...[id, advice, cluster, edits, announced = []]) => {
   const scene = { facts: onFlannel(), values: {}, cilium: {} }
