@@ -41,7 +41,8 @@ export async function diagnoseCluster(flags: DiagnoseFlags, self: Command): Prom
     process.stdout.write(diagnosisJson(evidence, found))
     return
   }
-  const watched = `Watched for ${duration(evidence.untilMs - evidence.fromMs)}, from ${new Date(evidence.fromMs).toISOString()}.`
+  const { fromMs, untilMs } = evidence.observed?.listened ?? evidence
+  const watched = `Watched for ${duration(untilMs - fromMs)}, from ${new Date(fromMs).toISOString()}.`
   const left = leftText(leftByRun(evidence.facts), options.terminal)
   process.stdout.write(`${[...left, watched, '', ...diagnosisText(found, options.terminal)].join('\n')}\n`)
 }

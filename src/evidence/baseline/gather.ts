@@ -132,6 +132,7 @@ async function watch(options: GatherOptions, pods: PodWatch): Promise<Evidence> 
   const ending = new AbortController()
   const stopped = AbortSignal.any([signal, ending.signal])
   const deniedMs = deniedRounds[options.isLight ? 'light' : 'compared'] * options.intervalMs
+  const listenedFromMs = clock.nowMs()
   const endListening = await listen(nodes, facts, lifetimeMs + deniedMs + graceMs)
   try {
     const denied = matrix.filter(({ allowed }) => allowed === false)
@@ -190,6 +191,7 @@ async function watch(options: GatherOptions, pods: PodWatch): Promise<Evidence> 
     const endedMs = clock.nowMs()
     const { seen, problems } = await connections.end()
     collected.add(seen)
+    const listened = { fromMs: listenedFromMs, untilMs: clock.nowMs() }
     const [{ notMeasured, ...rest }, ofPods, { freshPods, problem }, heard] = await Promise.all([
       cluster.done,
       lookIntoPods(),
@@ -212,6 +214,7 @@ async function watch(options: GatherOptions, pods: PodWatch): Promise<Evidence> 
       freshPods,
       observed: {
         nodes: heard.nodes,
+        listened,
         connections: ownConnections(heard, facts, later, lives),
         troubles: troublesOf(lives),
       },

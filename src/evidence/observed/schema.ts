@@ -79,6 +79,8 @@ export type Trouble = z.infer<typeof troubleSchema>
 export const observedSchema = z.object({
   /** The nodes that listened. */
   nodes: z.array(z.string()),
+  /** They begin before the probes, and end after them. */
+  listened: z.object({ fromMs: z.number(), untilMs: z.number() }).optional(),
   connections: z.array(connectionSchema),
   troubles: z.array(troubleSchema),
 })
