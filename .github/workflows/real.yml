@@ -71,6 +71,7 @@ jobs:
           - real/sick
           - real/sick-servers
           - real/slow-boot
+          - real/stage-goal
           - real/verdict
           - real/bad-values
           - real/dead-member

@@ -152,7 +152,7 @@ async function readFacts<Facts, World>(
       error,
     )
   }
-  await refuseObstacle(session)
+  await refuseObstacle(session, step.id)
 }
 
 /**

@@ -36,7 +36,7 @@ export async function runGate<Facts, World>(
   for (let isFirst = true; ; isFirst = false) {
     const reading = () => read(session, step, isFirst ? together : step.reads, records)
     const unread = isFirst && isRead ? null : await untilStopped(interrupts.stop, reading).catch(ifStopped)
-    if (unread === null && step.preflight !== true) await refuseObstacle(session)
+    if (unread === null && step.preflight !== true) await refuseObstacle(session, step.id)
     const findings = unread === null ? step.check(session.facts, records, notesOf(session)) : [unread]
     const blockers = findings.filter(isBlocking)
     if (blockers.length === 0) {

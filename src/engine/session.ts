@@ -77,7 +77,7 @@ export interface RunContext<Facts, World> {
   /** What to do first when a check has failed, as a sentence. null: nothing is safer than to stay. */
   safeWayBack?(state: RunState): string | null
   /** What stops the way forward at once, whichever step has read these facts. */
-  obstacle?(facts: Facts, state: RunState): Promise<BlockedError | null>
+  obstacle?(facts: Facts, state: RunState, stepId: string): Promise<BlockedError | null>
   /** null: the step's own error says all. */
   aboutFailure?(state: RunState, stepId: string): AboutFailure | null
   /** The time so far that counts against no task's limit. It only grows. */
@@ -182,10 +182,11 @@ export async function deletion<Facts, World>(
 }
 
 /** Call it on the way forward, when facts were read. */
-export async function refuseObstacle<Facts, World>(session: Session<Facts, World>): Promise<void> {
-  const obstacle = await session.context.obstacle?.(session.facts, session.state())
+export async function refuseObstacle<Facts, World>(session: Session<Facts, World>, stepId: string): Promise<void> {
+  const obstacle = await session.context.obstacle?.(session.facts, session.state(), stepId)
   if (!obstacle) return
   await session.journal.append({ kind: 'stopped', reason: `blocked: ${obstacle.message}` })
+  obstacle.context.step ??= stepId
   throw obstacle
 }
 

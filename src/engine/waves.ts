@@ -33,7 +33,7 @@ export async function* wavesOf<Facts, World>(
   }
 }
 
-export function afterWave(progress: WaveProgress, targets: readonly Target[]): WaveProgress {
+function afterWave(progress: WaveProgress, targets: readonly Target[]): WaveProgress {
   const gone = new Set(targets)
   const without = (some: readonly Target[]) => some.filter((target) => !gone.has(target))
   const left = without(progress.left)

@@ -21,7 +21,7 @@ import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import type { World } from '../model/steps/world.ts'
 import { stepNamed } from '../moves/in-place/checkpoints.ts'
-import { appliesValues, stageAtRest } from '../moves/stages/failed.ts'
+import { stageAtRest } from '../moves/stages/failed.ts'
 import { keepCopy } from './chosen-runbook.ts'
 import { connectRun, type Driving, type Person } from './connections.ts'
 import { helmsOf, keepDownload } from './kept-download.ts'
@@ -120,18 +120,18 @@ export function lastStep({ steps }: Plan, until: string | undefined): string | u
 export async function makeWayJob(inventory: OpenedInventory, person: Person, next: Plan): Promise<Job | null> {
   const store = await storeOf(inventory)
   // An older one has lost its locks.
-  const [found] = appliesValues(next) ? await store.runs() : []
+  const [found] = await store.runs()
   if (!found?.state.next.includes('resume')) return null
   const { plan } = await (await store.openRun(found.runId)).plan()
   const stage = stageAtRest(plan, found.state)
-  if (stage === undefined || plan.inventoryDigest === next.inventoryDigest) return null
+  if (stage === undefined || plan.runbook !== next.runbook || plan.inventoryDigest === next.inventoryDigest) return null
   // As a rollback, it needs the settings that the run began with. That they have changed is no news.
   const {
     begin: _,
     state: __,
     ...job
   } = await runToGoOn(inventory, { ...person, note() {} }, found, 'rollback', undefined)
-  const why = `the values have changed, so run ${found.runId} ends after the stage ${stage}, and a new run applies them`
+  const why = `the values or the nodes have changed, so run ${found.runId} ends after the stage ${stage}, and a new run applies them`
   return { ...job, work: (context) => finishAfter(context, stage, why) }
 }
 

@@ -1,12 +1,15 @@
-/** Notices nodes that come or go during a move in place. Waiting would neither bring one along nor back. */
+/** Notices nodes that come or go during a run. Waiting would neither bring one along nor back. */
 import type { KubeApi, KubeObject } from '../access/kube/api.ts'
 import { BlockedError, MigrateError } from '../base/errors.ts'
 import { within } from '../base/within.ts'
-import { type Clock, type FactsReader, isBlocking } from '../engine/model.ts'
+import { type Clock, type FactsReader, isBlocking, type Plan } from '../engine/model.ts'
 import { isInForce, type RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
+import { firstFew } from '../model/steps/finding.ts'
 import { newcomers } from '../moves/in-place/newcomers.ts'
+import { stageAtRest } from '../moves/stages/failed.ts'
+import { changeOfK3sAhead } from '../moves/stages/joined.ts'
 
 interface Cluster {
   inventory: Inventory
@@ -65,4 +68,29 @@ export function newcomerLookout(cluster: Cluster): (known: Facts, state: RunStat
     const [{ fix = '' } = {}] = found
     return found.length === 0 ? null : new BlockedError(found.map(({ detail }) => detail).join('\n'), { next: fix })
   }
+}
+
+/** In any runbook. Without SSH to a node that has joined, the run would leave it with K3s' former flags. */
+export async function joinedBeforeK3sChanges(
+  cluster: Cluster,
+  plan: Plan,
+  state: RunState,
+  stepId: string,
+): Promise<BlockedError | null> {
+  const ofK3s = changeOfK3sAhead(plan, state, stepId)
+  if (ofK3s === null) return null
+  const onlyServers = ofK3s.stepId === 'servicelb-off-flags'
+  const joined = ((await listNodes(cluster)) ?? [])
+    .filter(({ labels }) => !onlyServers || labels?.['node-role.kubernetes.io/control-plane'] !== undefined)
+    .map(({ name }) => name)
+    .filter((name) => !cluster.inventory.nodes.some((node) => node.name === name))
+  if (joined.length === 0) return null
+  const without = `Or drain it and delete it (kubectl delete node ${joined[0]}), run migrate resume, and let it join again afterwards`
+  const first = stageAtRest(plan, state) === undefined ? 'Roll this run back, add' : 'Add'
+  return new BlockedError(
+    `${firstFew(joined)} joined the cluster after the plan was made. The run has to restart K3s there too, and has stopped before: ${ofK3s.title}`,
+    {
+      next: `${first} the node under "nodes" in the inventory, and run: migrate run. ${without}`,
+    },
+  )
 }

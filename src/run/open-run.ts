@@ -47,7 +47,7 @@ import { lastCheck } from '../traffic/waiting.ts'
 import { checking } from './checking.ts'
 import { runbookOfRun } from './chosen-runbook.ts'
 import { checkRollback, checkWayForward } from './look-first.ts'
-import { deletionLookout, newcomerLookout } from './node-changes.ts'
+import { deletionLookout, joinedBeforeK3sChanges, newcomerLookout } from './node-changes.ts'
 import { goalOfRun, toFlannel } from './rollback-runs.ts'
 import type { RunbookFile } from './runbook-file.ts'
 
@@ -262,6 +262,7 @@ export function openRun(parts: RunParts): Context {
   const { local, ...lockOptions } = locks
   const cluster = { inventory, kube, clock, reader }
   const deletedNodes = deletionLookout(cluster)
+  const newcomers = isInPlace(parts.plan) ? newcomerLookout(cluster) : undefined
   const records = loadedOnce(parts.records)
   const run = { ...cluster, plan: parts.plan, facts: parts.initialFacts }
   const world: World = {
@@ -301,9 +302,12 @@ export function openRun(parts: RunParts): Context {
       const goal = goalOfRun(onWorld, to)
       return goal && roundsOf(onWorld, goal, state, emit, offersFlannel ? rollbackTowards(toFlannel) : undefined)
     },
+    // A runbook for an incident waits for nobody.
+    obstacle: async (facts, state, stepId) =>
+      (await newcomers?.(facts, state)) ??
+      (runbook.unsettled ? null : await joinedBeforeK3sChanges(cluster, parts.plan, state, stepId)),
     ...(isInPlace(parts.plan) && {
       canBeTakenOver: isUnderWay,
-      obstacle: newcomerLookout(cluster),
       // A run of one's own runbook can't be planned again with other nodes.
       deletedTargets: async (state) => (isUnderWay(state) && own === undefined ? await deletedNodes() : []),
     }),

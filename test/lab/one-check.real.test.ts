@@ -7,6 +7,7 @@ import { exitCodes } from '../../src/base/errors.ts'
 import { yamlText } from '../../src/base/yaml-text.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { app, daemonSet, deployment, namespace, policy, server } from '../../src/lab/scenarios/manifests.ts'
+import { cutOffSeconds } from './support/cut-off.ts'
 import type { Operator } from './support/default-k3s/operator.ts'
 import { editInventory } from './support/edit-inventory.ts'
 import { onNode } from './support/lab-access.ts'
@@ -90,16 +91,6 @@ const agentsOfServers = async () =>
     .filter((line) => servers.some((name) => line.includes(` ${name} `)))
     .map((line) => line.split(' ')[0])
 
-/** From the first to the last second in which s2 did not reach the pod `far` of a1. */
-async function cutOffSeconds(work: () => Promise<void>): Promise<number> {
-  const address = await kubectl('-n shop get pods -l app=far -o jsonpath={.items[0].status.podIP}')
-  const loop = `while :; do timeout 1 bash -c "</dev/tcp/${address.trim()}/8080" || date +%s >>/run/cut; sleep 0.5; done`
-  await onNode(lab, 's2', `: >/run/cut; systemd-run --unit cut --collect bash -c '${loop}'`)
-  await work()
-  const times = (await onNode(lab, 's2', 'systemctl stop cut; cat /run/cut')).split('\n').filter(Boolean).map(Number)
-  return times.length === 0 ? 0 : Math.max(...times) - Math.min(...times) + 1
-}
-
 const missingPlugin = JSON.stringify({
   cniVersion: '0.3.1',
   name: 'cilium',
@@ -115,7 +106,8 @@ test.each([
   )
   write(values)
   const before = await agentsOfServers()
-  const seconds = await cutOffSeconds(async () => {
+  const far = await kubectl('-n shop get pods -l app=far -o jsonpath={.items[0].status.podIP}')
+  const seconds = await cutOffSeconds(lab, 's2', far, async () => {
     const error = errorOf(await operator.ends(exitCodes.blocked, ['run', '--yes']))
     console.log(error)
     expect(error.match(/Found: .*/g)).toEqual([expect.stringContaining(found)])

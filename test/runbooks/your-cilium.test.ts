@@ -84,7 +84,8 @@ test.each([
     { ...usual, ...inPackets, l7Proxy: false },
     'services settings +masquerading host-routing native-routing tunnel-off +hubble +envoy',
   ],
-  [plain, 'settings'],
+  [plain, ''],
+  [{ ...plain, operator: { replicas: 1 } }, 'settings'],
   [{ ...plain, externalIPs: { enabled: true }, nodePort: { enabled: true } }, 'settings'],
   [{ ...plain, loadBalancer: { algorithm: 'random' } }, 'settings'],
   [
@@ -98,7 +99,7 @@ test.each([
   [{ bgpControlPlane: { enabled: true } }, 'settings +hubble envoy unproved'],
   [{ ...plain, encryption: { enabled: true, type: 'wireguard' } }, 'settings unproved at once'],
 ])('only the stages that %j needs', (values, ids) => {
-  expect(idsOf(wanting(values)).join(' ')).toBe(`move ${ids}`)
+  expect(idsOf(wanting(values)).join(' ')).toBe(`move ${ids}`.trim())
 })
 
 test('a restart names the open connections that end with each stage that shares it', () => {
@@ -107,7 +108,8 @@ test('a restart names the open connections that end with each stage that shares 
   for (const id of ['settings', 'host-routing', 'native-routing', 'tunnel-off'])
     expect(ending(id)).toContain("host ports and ServiceLB's addresses")
   expect(ending('tunnel-off')).toContain('open connections between pods of different nodes')
-  expect(planned(wanting(plain)).steps.filter(({ phaseId, outage }) => phaseId === 'settings' && outage)).toEqual([])
+  const debugging = wanting({ ...plain, debug: { enabled: true } })
+  expect(planned(debugging).steps.filter(({ phaseId, outage }) => phaseId === 'settings' && outage)).toEqual([])
 })
 
 test('the rule that masquerades meanwhile stands around the restart that brings masquerading, and no other', () => {
@@ -131,6 +133,8 @@ test("the last stage has the person's values and those for K3s, and nothing of t
 
 test('beside kube-proxy, portmap stays under the name that running pods have', () => {
   expect(k3sValues(wanting({ hubble: { enabled: false } })).map(({ path }) => path)).toEqual([
+    'k8sServiceHost',
+    'k8sServicePort',
     'ipam.mode',
     'tunnelPort',
     'defaultLBServiceIPAM',

@@ -58,7 +58,7 @@ export async function deleteAgents(world: World, names: readonly string[]): Prom
 }
 
 /** Waits until the old agents are gone, new ones are ready, and every node routes in the new mode. */
-export const agentsReplaced = (
+const agentsReplaced = (
   world: World,
   { mode, tunnelPort, agents: old }: RestartChange,
   task: TaskContext,

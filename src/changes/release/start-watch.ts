@@ -18,6 +18,9 @@ const lookEveryMs = 4_000
 export const isOperator = ({ namespace, labels }: KubePod): boolean =>
   namespace === 'kube-system' && labels['io.cilium/app'] === 'operator'
 
+export const isEnvoy = ({ namespace, labels }: KubePod): boolean =>
+  namespace === 'kube-system' && labels['k8s-app'] === 'cilium-envoy'
+
 type Placed = KubePod & { node: string }
 const isPlaced = (pod: KubePod): pod is Placed => pod.node !== null && !pod.terminating && pod.phase !== 'Succeeded'
 
@@ -70,7 +73,7 @@ export async function cannotStart(
   { because, log }: Hopeless,
 ): Promise<HopelessError> {
   const { name, node } = pod
-  const isOfAgent = log !== undefined && !name.startsWith('cilium-operator-')
+  const isOfAgent = log !== undefined && !/^cilium-(operator|envoy)-./.test(name)
   const kept = (isOfAgent && (await keepAgentLog(world, node).catch(nullIfFailed))) || []
   const lines = kept.length > 0 ? kept : (log ?? [])
   const said = lines.length === 0 ? '' : `. Its log says: ${lines.join(' | ')}`

@@ -112,7 +112,7 @@ export const ciliumValuesSet: Operation<Facts, World, ValuesWanted, ValuesChange
   },
   fingerprint: ({ before, after }) => ({
     // The stage before may still hold the agents back.
-    before: parseYaml(released(heldBack(before, 'any'), undefined)) as Json,
+    before: parseYaml(released(heldBack(before, 'any'), {})) as Json,
     after: parseYaml(after.values) as Json,
     // The helm program installs this version with the values.
     version: after.version,

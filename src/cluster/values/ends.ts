@@ -45,8 +45,9 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
     isNeeded && value !== undefined && valueAt(own, path) === undefined ? [needed(path, value)] : []
 
   const servesServices = isOn(own, 'kubeProxyReplacement') || !kubeProxyRuns(facts)
+  // Beside kube-proxy, the address stays if the agents have it: see ordinary.ts.
   const needsApi =
-    servesServices &&
+    (servesServices || (start.k8sServiceHost === '127.0.0.1' && Number(start.k8sServicePort) === 6444)) &&
     !['k8sServiceHost', 'k8sServiceHostRef.name', 'k8s.apiServerURLs'].some((path) => valueAt(own, path))
   const hasPortmap = !servesServices && valueAt(start, 'cni.chainingMode') === 'portmap'
   const hasOwnName = hasPortmap && valueAt(start, 'extraConfig.cni-config') !== undefined

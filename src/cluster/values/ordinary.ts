@@ -1,4 +1,4 @@
-/** The values with which a move ends if no stage follows it: those of an ordinary Cilium on this cluster. Pure. */
+/** The values with which a move ends if no stage restarts the agents after it: those of an ordinary Cilium on this cluster. Pure. */
 import { z } from 'zod'
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { Plan } from '../../engine/model.ts'
@@ -8,10 +8,11 @@ import { stageOf } from '../cilium/health.ts'
 import { deviceValues } from './device-values.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
 import { noEnvoyCheck, relayDomain } from './of-parts.ts'
-import { isOn, taken, type Values, withValue } from './paths.ts'
+import { differences, isOn, isUnder, taken, type Values, withValue } from './paths.ts'
 import { withLastingLink } from './portmap-link.ts'
 import { valueAt } from './value-checks.ts'
 import { ciliumValues, mergeValues, usesPortmap } from './values.ts'
+import { writtenValues } from './written.ts'
 
 /*
  * k8sServiceHost stays beside kube-proxy too. The agents have used it since the canary, and nothing has tried their way
@@ -88,9 +89,22 @@ function plansOrdinaryEnd(plan: Plan): boolean {
   return values !== undefined && stageOf(values) === undefined
 }
 
-/** With a values file, the stage `settings` removes what only the move needs. A run ends as its plan says. */
-export const endsOrdinary = ({ inventory, begun }: Pick<PlanningContext, 'inventory' | 'begun'>): boolean =>
-  begun === undefined ? inventory.cilium.wanted === undefined : plansOrdinaryEnd(begun)
+/** Whether a values file asks the agents for nothing that an ordinary Cilium lacks. The chart has Hubble and Envoy on. */
+function isOrdinaryForAgents(context: PlanningContext): boolean {
+  const ordinary = ordinaryValues(context)
+  const ofChart = { hubble: { enabled: true }, envoy: { enabled: true } }
+  const end = [ofChart, writtenValues(context.inventory.cilium)].reduce(mergeValues, ordinary)
+  return differences(ordinary, end).every((path) => isUnder(path, ['operator', 'dashboards']))
+}
+
+/**
+ * If a stage must restart the agents anyway, `settings` removes what only the move needs. The user's values never come with the
+ * move's last restart, because only a stage can be undone and corrected. A run ends as its plan says.
+ */
+const endsOrdinary = (context: PlanningContext): boolean =>
+  context.begun === undefined
+    ? context.inventory.cilium.wanted === undefined || isOrdinaryForAgents(context)
+    : plansOrdinaryEnd(context.begun)
 
 /** What the last step of the move installs. */
 export function valuesAfterMove(context: PlanningContext): Values {

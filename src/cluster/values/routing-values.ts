@@ -4,6 +4,7 @@ import { z } from 'zod'
 import { FailedError } from '../../base/errors.ts'
 import { parseYaml, rewritten } from '../../base/yaml-text.ts'
 import { type RoutingMode, stageOf } from '../cilium/health.ts'
+import { taken } from './paths.ts'
 
 const valuesSchema = z.looseObject({
   routingMode: z.string().nullish(),
@@ -103,9 +104,14 @@ export const markOf = (values: string): unknown => read(values).annotations?.[he
 
 export const heldBack = (values: string, what: string): string => markedFor(withoutRollout(values), what)
 
-/** Takes back what `heldBack` has added, if it has. @param updateStrategy the one from before */
-export const released = (values: string, updateStrategy: unknown): string =>
-  markOf(values) === undefined ? values : markedFor(edited(values, { updateStrategy }), undefined)
+/** What a stage may set only while its nodes restart. */
+const heldPaths = ['updateStrategy', 'envoy.updateStrategy', 'operator.extraArgs']
+
+/** Takes back what a stage has added for that time, if one has. @param before the values without it */
+export const released = (values: string, before: Record<string, unknown>): string =>
+  markOf(values) === undefined
+    ? values
+    : markedFor(rewritten(values, taken(parseYaml(values), before, heldPaths)), undefined)
 
 export const restartingOneByOne = (values: string): string =>
   markedFor(edited(values, { updateStrategy: { rollingUpdate: { maxUnavailable: 1 } } }), 'restart')

@@ -1,35 +1,47 @@
-/** Cilium's programs read their settings only when they start. */
+/** Cilium's programs read their settings only when they start. ../waves/roll-out.ts restarts those that need it. */
 import { readPods } from '../../access/kube/read.ts'
-import { sameValues } from '../../base/yaml-text.ts'
-import { undoUnderGuard } from '../../changes/guard/under-guard.ts'
-import { agentsReplaced, deleteAgents, recreateAgent, recreateAgents } from '../../changes/release/agents-restarted.ts'
+import { parseYaml, sameValues } from '../../base/yaml-text.ts'
+import { underGuardsLeft, undoUnderGuard } from '../../changes/guard/under-guard.ts'
 import { releaseOf } from '../../changes/release/release-change.ts'
 import { isOperator, startWatch } from '../../changes/release/start-watch.ts'
 import { setValues, valuesInForce } from '../../changes/release/values-set.ts'
+import { routingProblem } from '../../cluster/cilium/health.ts'
 import { released, routingOf } from '../../cluster/values/routing-values.ts'
-import type { Operation, TaskContext } from '../../engine/model.ts'
+import { type Operation, type TaskContext, toDo } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
 import { watchFor } from '../../model/steps/wait-for.ts'
-import { readKube, type World } from '../../model/steps/world.ts'
-import { restartAgents } from '../waves/agents.ts'
-import type { Stage } from './stage.ts'
+import { mustAnswer, readKube, type World } from '../../model/steps/world.ts'
+import { inWaves } from '../waves/in-waves.ts'
+import { agentScope, rollOut } from '../waves/roll-out.ts'
+import { hasSlices } from './held.ts'
+import { joinedNodes, withoutKubeProxyText } from './joined.ts'
+import { type Stage, servesServices } from './stage.ts'
 
-/** A pod does not tell which settings it has read. So this is always a change, and a resume repeats it. */
+/** No plan can know which values a pod will run by then. So this is always a change, and the task looks. */
 const always = { reads: [], diff: () => ({}), predict: (facts: Facts) => facts, fingerprint: () => 'restart' }
 const restartedLater = {
   notNeeded: "the rollback restarts Cilium's agent later, after it has restored the former values",
 }
 
-export const agentRestarted: Operation<Facts, World, undefined, object> = {
+const wavesOf = ({ inventory }: World, { isAtOnce }: Stage, isChecked: boolean) =>
+  isAtOnce ? null : inWaves(inventory, { isChecked })
+
+/** The lifeboat is the last of the inventory's nodes, so the nodes that have joined follow it. */
+export const agentRestarted = (stage: Stage): Operation<Facts, World, undefined, object> => ({
   ...always,
   name: 'stage.agent-restarted',
-  render: () => ({ summary: "delete the agent's pod; its DaemonSet creates another, which reads the new values" }),
-  apply: (world, target, _change, task) => recreateAgent(world, target, task),
+  render: () => ({
+    summary: 'unless the agent runs the new values already, delete its pod; its DaemonSet creates another',
+  }),
+  async apply(world, target, _change, task) {
+    const withJoined = target === world.inventory.lifeboat
+    await rollOut(world, task, { nodes: [target], withJoined, waves: wavesOf(world, stage, true) })
+  },
   verify: async () => {},
   undo: restartedLater,
-}
+})
 
 const pod = { apiVersion: 'v1', kind: 'Pod' }
 const namespace = 'kube-system'
@@ -61,56 +73,48 @@ export const operatorRestarted: Operation<Facts, World, undefined, object> = {
   undo: restartedLater,
 }
 
-/** How a rollback gives the agents their former values. */
-interface Restart {
-  how: string
-  /** @param touched nodes whose agent is not the one from before the stage */
-  run(world: World, touched: readonly string[], values: string, task: TaskContext): Promise<void>
+function routedAsIn(world: World, values: string, task: TaskContext): Promise<void> {
+  const { mode, tunnelPort } = routingOf(values)
+  return watchFor(world, task, "the nodes' routes", async () => {
+    const facts = await world.look(['kube', 'network'])
+    mustAnswer(facts.kube)
+    return routingProblem(facts, mode, tunnelPort)
+  })
 }
 
-export const restartAsIn = ({ isAtOnce }: Stage): Restart => ({
-  how: "restart Cilium's operator. Then restart the agents that this change of values has restarted; a timer on each node restores its network if that cuts the node off",
-  async run(world, touched, _values, task) {
-    await restartOperator(world, task)
-    if (!isAtOnce) await restartAgents(world, touched, task)
-    else if (touched.length > 0) await recreateAgents(world, touched, task)
-  },
-})
-
-/** Also for an emergency, so it needs no operator, and waits for the nodes' routes. */
-export const restartInFormerMode: Restart = {
-  how: 'if this run has restarted any Cilium agent, restart all agents at once; a timer on each node restores its network if that cuts the node off',
-  async run(world, touched, values, task) {
-    if (touched.length === 0) return
-    const agents = (await readKube(world)).cilium.agents.map(({ name }) => name)
-    await deleteAgents(world, agents)
-    await agentsReplaced(world, { ...routingOf(values), agents }, task)
-  },
+/** The agents go back in the reverse order of the stage, before the operator. But they can't read slices that nobody writes yet. */
+async function restartWithFormerValues(world: World, stage: Stage, values: string, task: TaskContext): Promise<void> {
+  const isOperatorFirst = hasSlices(parseYaml(values) ?? {}) && !hasSlices(stage.values)
+  if (isOperatorFirst) await restartOperator(world, task)
+  const restarted = await rollOut(world, task, { waves: wavesOf(world, stage, false), under: undoUnderGuard })
+  // A change of the routing alone is also for an emergency, so it needs no operator. The routes show whether it is undone.
+  if (stage.id !== 'routing') {
+    if (!isOperatorFirst) await restartOperator(world, task)
+  } else if (restarted.length > 0) await routedAsIn(world, values, task)
 }
 
 /** It stands before a stage, so a rollback does this when the former values are back, with the strategy `OnDelete`. */
-export const agentsRollback = (context: PlanningContext & { stage?: Stage }, restart: Restart) =>
-  onRollback<{ values?: string; agents: string[] }>({
+export const agentsRollback = ({ stage, ...context }: PlanningContext & { stage: Stage }) =>
+  onRollback<{ values?: string }>({
     name: 'stage.agents-way-back',
     reads: ['kube'],
-    note: ({ kube: { cilium } }) => ({
-      // The stage before may still hold the agents back.
-      values: released(cilium.chart?.values ?? '', context.stage?.before.updateStrategy),
-      agents: cilium.agents.map(({ name }) => name),
-    }),
-    how: `${restart.how}; then restore their DaemonSet's update strategy`,
-    run: (world, _target, note, task) =>
-      undoUnderGuard(world, world.nodes.names, { agent: true, tables: [] }, task, async (own) => {
-        // Up to 0.7.0, a run with a single stage noted no values.
-        const values = note.values ?? context.facts.kube.cilium.chart?.values ?? ''
-        const { chart, agents } = (await readKube(world)).cilium
-        const untouched = agents.filter(({ name }) => note.agents.includes(name)).map(({ node }) => node)
-        const touched = world.nodes.names.filter((node) => !untouched.includes(node))
-        const isRestored = chart !== null && sameValues(chart.values, values)
-        if (isRestored && touched.length === 0) return
-        // The strategy is restored last. So it shows that the agents are done, unless it was OnDelete all along.
-        if (!isRestored || routingOf(values).strategy === 'OnDelete') await restart.run(world, touched, values, own)
-        await setValues(world, { ...releaseOf(context), values }, own)
-        await valuesInForce(world, values, own)
-      }),
+    // The stage before may still hold the agents back.
+    note: ({ kube }) => ({ values: released(kube.cilium.chart?.values ?? '', stage.before) }),
+    how: `restart each Cilium agent that does not run the former values${stage.isAtOnce ? ', all at once' : ''}; a timer on its node restores the network if that cuts the node off. Then restore the update strategy of their DaemonSet`,
+    async run(world, _target, note, task) {
+      // Up to 0.7.0, a run with a single stage noted no values.
+      const values = note.values ?? context.facts.kube.cilium.chart?.values ?? ''
+      await underGuardsLeft(world, world.nodes.names, agentScope, task, async () => {}, undoUnderGuard)
+      const kube = await readKube(world)
+      const isRestored = kube.cilium.chart !== null && sameValues(kube.cilium.chart.values, values)
+      // The strategy is restored last. So it shows that the agents are done, unless it was OnDelete all along.
+      if (!isRestored || routingOf(values).strategy === 'OnDelete') {
+        await restartWithFormerValues(world, stage, values, task)
+        if (servesServices(stage.values) && !servesServices(stage.before))
+          for (const node of joinedNodes(world.inventory, kube))
+            await task.note(`${toDo}kube-proxy of ${node}`, withoutKubeProxyText(node))
+      }
+      await setValues(world, { ...releaseOf(context), values }, task)
+      await valuesInForce(world, values, task)
+    },
   })

@@ -11,10 +11,14 @@ import type { Stage } from './stage.ts'
 
 const valuesSet = z.object({ after: z.object({ values: z.string() }) })
 
+/** The values that a step of a plan sets. */
+export const valuesSetBy = (steps: readonly PlannedStep[], stepId: string): string | undefined =>
+  valuesSet.safeParse(steps.find((one) => one.stepId === stepId)?.tasks[0]?.change).data?.after.values
+
 function stageIn(id: string, steps: readonly PlannedStep[], before: Values, restarted: string | undefined): Stage {
   const step = (stepId: string) => steps.find((one) => one.stepId === stepId)
   const { title = id, isTested = false, isAtOnce } = stageOf(steps) ?? {}
-  const text = valuesSet.safeParse(step(`${id}-strategy`)?.tasks[0]?.change).data?.after.values
+  const text = valuesSetBy(steps, `${id}-strategy`)
   const firstWave = step(`${id}-agents-1`)
   return {
     id,

@@ -1,5 +1,6 @@
 /** Envoy carries nothing until an HTTP policy, an ingress or a gateway uses it. */
 
+import { isEnvoy } from '../../changes/release/start-watch.ts'
 import { valuesAtEnd } from '../../cluster/values/ends.ts'
 import { isOn, taken, type Values } from '../../cluster/values/paths.ts'
 import { inForce } from '../../cluster/values/usual-defaults.ts'
@@ -20,7 +21,7 @@ import { type StageDefinition, stage } from './stage.ts'
 /** Not `ingressController`: it creates a LoadBalancer Service, and can take the Ingresses of another controller. */
 const paths = ['envoy', 'envoyConfig', 'l7Proxy', 'gatewayAPI']
 
-const hasEnvoyPods = (values: Values): boolean =>
+export const hasEnvoyPods = (values: Values): boolean =>
   ['envoy.enabled', 'l7Proxy'].every((path) => String(inForce(values, path)) !== 'false')
 
 const hasProxy = (values: Values): boolean => String(inForce(values, 'l7Proxy')) !== 'false'
@@ -30,9 +31,6 @@ const podConnectionsMayEnd: Outage = {
   what: 'open connections between pods of different nodes. A few of them may break',
   expectedMs: 1_000,
 }
-
-const isEnvoy = ({ namespace, labels }: Facts['kube']['pods'][number]) =>
-  namespace === 'kube-system' && labels['k8s-app'] === 'cilium-envoy'
 
 /** Cilium sends packets to Envoy with these, unless it has `bpf.tproxy`. */
 const redirecting = ['NETFILTER_XT_TARGET_TPROXY', 'NETFILTER_XT_MATCH_SOCKET']

@@ -1,6 +1,6 @@
 /** How a run goes on if the user's values make a stage fail. A run never changes its plan, so corrected values need a new one. */
 import { nullIfFailed } from '../../base/errors.ts'
-import { isOperator } from '../../changes/release/start-watch.ts'
+import { isEnvoy, isOperator } from '../../changes/release/start-watch.ts'
 import { k3sProblem } from '../../cluster/k3s/cluster-health.ts'
 import { changesRead } from '../../cluster/values/ignored-keys.ts'
 import type { AboutFailure, FailedCanary } from '../../engine/failure-model.ts'
@@ -13,9 +13,6 @@ import { firstFew } from '../../model/steps/finding.ts'
 import type { World } from '../../model/steps/world.ts'
 import { stagesOf } from './stages.ts'
 
-/** Whether its stages lead to the user's values, so that `migrate run` plans what is left of them. */
-export const appliesValues = ({ runbook, source }: Plan): boolean => runbook === 'your-cilium' && source === undefined
-
 /** The targets that a step has changed, or may have. */
 const changedBy = ({ steps }: RunState, stepId: string): string[] =>
   [...(steps.get(stepId)?.tasks.values() ?? [])]
@@ -24,7 +21,7 @@ const changedBy = ({ steps }: RunState, stepId: string): string[] =>
 
 /** The stage at whose end an unfinished run stands, with no change of a later one in force. undefined: it stands elsewhere. */
 export function stageAtRest(plan: Plan, state: RunState): string | undefined {
-  if (!appliesValues(plan) || !state.next.includes('resume') || state.direction !== 'forward') return undefined
+  if (!state.next.includes('resume') || state.direction !== 'forward') return undefined
   const steps = plan.steps.filter(({ stage }) => stage !== undefined)
   const at = steps.findLastIndex(({ stepId, phaseId }) => stepId === phaseId && state.checkpoints.includes(stepId))
   return steps.slice(at + 1).some(({ stepId }) => changedBy(state, stepId).length > 0) ? undefined : steps[at]?.stepId
@@ -50,7 +47,10 @@ function isOfValues({ id, stepId, restarted }: FailedStage, { notes }: RunState,
   if (stepId === `${id}-operator`) return !pods.some((pod) => isOperator(pod) && pod.ready && !pod.terminating)
   if (stepId === `${id}-served-1`) return true
   const wasCutOff = notes.some((note) => note.stepId === stepId && note.key.startsWith('guard '))
-  return wasCutOff || restarted.some((node) => !cilium.agents.some((agent) => agent.node === node && agent.ready))
+  const isDown = (node: string) =>
+    !cilium.agents.some((agent) => agent.node === node && agent.ready) ||
+    pods.some((pod) => isEnvoy(pod) && pod.node === node && !pod.ready)
+  return wasCutOff || restarted.some(isDown)
 }
 
 function canaryOf({ id, to, restarted }: FailedStage, others: readonly string[]): FailedCanary {
@@ -79,7 +79,7 @@ export function aboutFailedStage(
 ): AboutFailure | null {
   const { begun: plan, inventory } = context
   const step = plan.steps.find((one) => one.stepId === stepId)
-  if (!appliesValues(plan) || step?.stage === undefined) return null
+  if (step?.stage === undefined) return null
   const stages = stagesOf(context)
   const { sharesWith = step.phaseId, takesOver } = stages.find((one) => one.id === step.phaseId) ?? {}
   const id = takesOver ? step.phaseId : sharesWith

@@ -21,6 +21,7 @@ import {
 import { about } from '../../model/steps/finding.ts'
 import { all, type ChangeBody, type GateBody, isDone, minutes, onEveryNode } from '../../model/steps/step.ts'
 import { isHopeless, trafficGate } from '../../traffic/waiting.ts'
+import { joinedNodes } from './joined.ts'
 
 /** From here on nothing reads these rules. */
 const kubeProxyRules: ChangeBody = guardedRules({
@@ -67,6 +68,12 @@ export const kubeProxySteps = {
       about('kube-proxy-gone', "no node has kube-proxy's rules").blocksIf(
         isDone(facts, [kubeProxyRules]) ? null : "kube-proxy's rules are there again, so a kube-proxy still runs",
         'look for a kube-proxy outside K3s: kubectl get daemonsets -A',
+      ),
+      ...joinedNodes({ nodes: Object.values(facts.nodes) }, facts.kube).map((node) =>
+        about('kube-proxy-gone', "no node has kube-proxy's rules").unsure(
+          `${node} joined the cluster while K3s restarted, and may still run kube-proxy`,
+          `restart ${node}`,
+        ),
       ),
     ],
     timeoutMs: minutes(2),

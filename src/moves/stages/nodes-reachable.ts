@@ -13,8 +13,9 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { StepTable } from '../../model/steps/declare.ts'
 import { minutes, onCluster } from '../../model/steps/step.ts'
 import { readKube, type World } from '../../model/steps/world.ts'
-import { agentRestartMs, restartAgents } from '../waves/agents.ts'
+import { agentRestartMs } from '../waves/agents.ts'
 import { inWaves, wavesTakeMs } from '../waves/in-waves.ts'
+import { rollOut } from '../waves/roll-out.ts'
 
 interface Change {
   release: ReleaseRef
@@ -24,10 +25,10 @@ interface Change {
 
 const mark = 'nodes-reachable'
 
-/** An agent does not tell which values it has read. So the release has a mark until the last agent has restarted. */
-async function rollOut(world: World, release: ReleaseRef, values: string, task: TaskContext): Promise<void> {
+/** The release has a mark until the last agent has restarted, so that a plan sees what is left to do. */
+async function giveValues(world: World, release: ReleaseRef, values: string, task: TaskContext): Promise<void> {
   await setValues(world, { ...release, values: markedFor(values, mark) }, task)
-  await restartAgents(world, world.nodes.names, task)
+  await rollOut(world, task, { waves: inWaves(world.inventory, { isChecked: false }) })
   await setValues(world, { ...release, values }, task)
 }
 
@@ -49,13 +50,13 @@ const nodesReachable: Operation<Facts, World, ReleaseRef, Change> = {
     summary: `change the values of Cilium ${release.version}, and restart its agents a few nodes at a time`,
     diffs: [{ subject: 'values of the chart kube-system/cilium', before, after }],
   }),
-  apply: (world, _target, { release, after }, task) => rollOut(world, release, after, task),
+  apply: (world, _target, { release, after }, task) => giveValues(world, release, after, task),
   verify: (world, _target, { after }, task) => valuesInForce(world, after, task),
   undo: {
     how: 'restore the old values, and restart the agents a few nodes at a time',
     async run(world, _target, { release, before }, task) {
       const { chart } = (await readKube(world)).cilium
-      if (!chart || !sameValues(chart.values, before)) await rollOut(world, release, before, task)
+      if (!chart || !sameValues(chart.values, before)) await giveValues(world, release, before, task)
     },
   },
 }

@@ -24,6 +24,7 @@ const harmless = [
   'podLabels',
   'commonLabels',
   'updateStrategy',
+  'envoy.updateStrategy',
   'rollOutCiliumPods',
   'operator',
   'prometheus',

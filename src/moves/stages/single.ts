@@ -18,7 +18,7 @@ import { type PlanningContext, rollbackOnly, type StepTable, wave, withOptions }
 import { type ChangeBody, minutes, onCluster, preflightGate } from '../../model/steps/step.ts'
 import { apiPaths } from '../preflight/goal.ts'
 import { apiWithoutServices, servicesSafe } from '../preflight/kube-proxy-checks.ts'
-import { agentsRollback, restartInFormerMode } from './agents.ts'
+import { agentsRollback } from './agents.ts'
 import { chartConfigFits } from './chart-config-checks.ts'
 import { servedAsBefore } from './kube-proxy-steps.ts'
 import { outsideConnectionsEnd, servedWithoutKubeProxy } from './services.ts'
@@ -112,7 +112,7 @@ export const singleStageSteps = {
             ...onCluster,
             title: "restart Cilium's agents in their former routing mode",
             why: 'The agents read their routing mode only when they start, so the former values must be back first.',
-            operation: agentsRollback(given, restartInFormerMode),
+            operation: agentsRollback(inStage(given, given.values)),
             timeoutMs: minutes(10),
           }),
     ),

@@ -1,5 +1,6 @@
 /** The steps of one stage: new values while the agents are held back, a restart wave by wave, and the former strategy. */
 
+import { sameValues } from '../../base/yaml-text.ts'
 import { guardedRules } from '../../changes/cleanup/guarded-steps.ts'
 import { purgedForGood } from '../../changes/cleanup/purge.ts'
 import { sysctlsRollback } from '../../changes/cleanup/sysctls.ts'
@@ -34,11 +35,13 @@ import {
 import { apiPaths } from '../preflight/goal.ts'
 import { agentRestartMs } from '../waves/agents.ts'
 import { inWaves, oneThenAll } from '../waves/in-waves.ts'
-import { agentRestarted, agentsRollback, operatorRestarted, restartAsIn } from './agents.ts'
+import { agentRestarted, agentsRollback, operatorRestarted } from './agents.ts'
 import { bandwidthSteps } from './bandwidth.ts'
+import { valuesSetBy } from './begun.ts'
 import { stagesFit } from './checks.ts'
 import { envoySteps } from './envoy.ts'
 import { fileSafeAlone } from './file-alone.ts'
+import { heldValues } from './held.ts'
 import { hasPortmap, portmapRollback } from './host-ports.ts'
 import { servedAsBefore } from './kube-proxy-steps.ts'
 import { masqueradingSteps } from './masquerading.ts'
@@ -63,6 +66,13 @@ function addedValues(context: PlanningContext): string {
 }
 
 const textOf = ({ text, values }: Stage): string => text ?? valuesText(values)
+
+/** Up to 0.28.0, a stage held only the agents back. A run sets the values that its plan has shown. */
+function valuesMeanwhile({ begun, stage }: PlanningContext & { stage: Stage }): string {
+  const planned = begun && valuesSetBy(begun.steps, `${stage.id}-values`)
+  const agentsOnly = heldBack(textOf(stage), stage.id)
+  return planned && sameValues(planned, agentsOnly) ? agentsOnly : heldValues(stage.before, textOf(stage), stage.id)
+}
 
 export function strategyRestored(given: PlanningContext & { stage: Stage }): ChangeBody {
   const values = textOf(given.stage)
@@ -128,7 +138,7 @@ export const stageSteps = {
     rollbackOnly({
       title: "restart Cilium's operator and agents with their former values",
       why: 'The operator and the agents read their values only when they start, so the former values must be back first.',
-      operation: agentsRollback(given, restartAsIn(given.stage)),
+      operation: agentsRollback(given),
       targets: () => [CLUSTER],
       order: 'serial',
       timeoutMs: minutes(10) + given.inventory.nodes.length * 30_000,
@@ -143,8 +153,8 @@ export const stageSteps = {
       : "This change of values is not tested on a real cluster. Cilium's agents restart in the next steps, and a timer on each node restores its network if the restart cuts the node off.",
     operation: bind(ciliumValuesSet, ({ kube }: Facts) => ({
       ...releaseOf(given),
-      values: heldBack(textOf(given.stage), given.stage.id),
-      back: heldBack(kube.cilium.chart?.values ?? '', `before-${given.stage.id}`),
+      values: valuesMeanwhile(given),
+      back: heldValues(given.stage.values, kube.cilium.chart?.values ?? '', `before-${given.stage.id}`),
     })),
     risk: given.stage.isAtOnce
       ? 'if a Cilium agent restarts before the others, after a crash or a reboot, the pods on its node reach no pod of another node'
@@ -172,8 +182,8 @@ export const stageSteps = {
           : `Restart Cilium's agent on ${firstFew(given.wave.nodes)}`,
         why: given.stage.isAtOnce
           ? 'The first agent shows that it can start with the new values. Nodes with the old and the new values exchange no pod packets, so the others change together.'
-          : 'The agent reads the new values when it starts. Pods stay connected, and policies stay enforced.',
-        operation: bind(agentRestarted, () => undefined),
+          : 'The agent reads the new values when it starts, and so does its Envoy. Pods stay connected, and policies stay enforced.',
+        operation: bind(agentRestarted(given.stage), () => undefined),
         risk: 'a Cilium agent that crashes could cut its node off the network. While an agent is down, policies on its node refuse pods that start on other nodes',
         timeoutMs: minutes(10),
         takesMs: agentRestartMs,

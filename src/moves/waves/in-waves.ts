@@ -1,6 +1,5 @@
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
 import { isBlocking, type TaskContext, type WaveProgress, type Waves } from '../../engine/model.ts'
-import { afterWave } from '../../engine/waves.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { minutes } from '../../model/steps/step.ts'
@@ -73,23 +72,7 @@ function untilFit(world: World, { left, doneCount, last }: WaveProgress, task: T
   })
 }
 
-/** The same waves within one task, for a step whose target is the cluster. */
-export async function eachWave(
-  world: World,
-  waves: Waves<Facts, World>,
-  start: WaveProgress,
-  task: TaskContext,
-  restart: (nodes: readonly string[]) => Promise<void>,
-): Promise<void> {
-  for (let progress = start; progress.left.length > 0; ) {
-    const nodes = await waves.next(world, progress, task)
-    task.signal.throwIfAborted()
-    await restart(nodes)
-    progress = afterWave(progress, nodes)
-  }
-}
-
-/** For the plan's estimate of such a step. */
+/** For the plan's estimate of a step that has all its waves in one task. */
 export function wavesTakeMs(waves: Waves<Facts, World>, facts: Facts, eachMs: number): number {
   const { length } = waves.sizes(facts, Object.keys(facts.nodes))
   return length * eachMs + (length - 1) * waves.betweenMs

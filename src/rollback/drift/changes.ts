@@ -30,6 +30,8 @@ const text = z.string().nullish()
 const described = z.object({
   version: text,
   values: text,
+  /** What the undo of a stage sets first. */
+  back: text,
   install: z.enum(['helm-chart-object', 'helm']).optional().catch(undefined),
 })
 const release = z.union([z.string().transform((values) => ({ values })), described]).nullish()

@@ -2,6 +2,7 @@
 
 import { failureKeepsCilium } from '../../changes/release/failure-policy.ts'
 import { managerPaused } from '../../changes/release/ownership.ts'
+import { ciliumUninstalled } from '../../changes/release/uninstalled.ts'
 import { iptablesFitsRollback } from '../../cluster/cilium/old-iptables.ts'
 import { isMigrated, standingOf } from '../../cluster/cilium/standing.ts'
 import { standingText } from '../../cluster/cilium/standing-checks.ts'
@@ -10,6 +11,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { parsedYaml } from '../../model/facts/secrets.ts'
 import { about, firstFew, onlyWarning } from '../../model/steps/finding.ts'
+import { joinedNodes, withoutKubeProxyText } from '../../moves/stages/joined.ts'
 import { servesServices } from '../../moves/stages/stage.ts'
 import { flagsSetBy, type RunChange, releasesIn, undoRemovesCilium, undoWritesValues } from './changes.ts'
 import { flagsComeBack, networkFlags } from './flags.ts'
@@ -29,31 +31,38 @@ export const needsLook = (undone: readonly RunChange[]): boolean =>
   flagsSetBy(undone).length > 0 ||
   endsCommit(undone)
 
-/** A node that is not in the inventory would be left behind. One that joined with flannel, and has no agent, needs nothing. */
-function noNewNodes({ inventory, facts }: KnownRun, { kube }: Facts): Finding[] {
-  const here = about('nodes-of-run', 'the run knows every node')
-  const hasAgent = (name: string) => kube.cilium.agents.some(({ node }) => node === name)
-  const unlisted = kube.nodes.filter(({ name }) => !inventory.nodes.some((node) => node.name === name))
-  const missing = unlisted.map(({ name }) => name).filter((name) => Object.hasOwn(facts.nodes, name))
-  const joined = unlisted
-    .filter((node) => !missing.includes(node.name) && (!hasRunFlannel(node) || hasAgent(node.name)))
-    .map(({ name }) => name)
-  return [
-    ...missing.map((name) =>
-      here.blocks(
+const nodesOfRun = about('nodes-of-run', 'the run knows every node')
+
+/** A node that is not in the inventory would be left behind. */
+const noMissingNodes = ({ inventory, facts }: KnownRun, { kube }: Facts): Finding[] =>
+  joinedNodes(inventory, kube)
+    .filter((name) => Object.hasOwn(facts.nodes, name))
+    .map((name) =>
+      nodesOfRun.blocks(
         `${name} is missing from the inventory, but it is part of this run and still a node of the cluster. The rollback cannot restore a node that the inventory does not list`,
         `put ${name} back into the inventory. If ${name} is gone for good, delete it from the cluster instead: kubectl delete node ${name}`,
       ),
-    ),
-    ...joined
-      .slice(0, 1)
-      .map((first) =>
-        here.blocks(
-          `${firstFew(joined)} joined the cluster after this run began. The rollback does not change a node that joined later, so its pods would be on another network than all others`,
-          `take each such node out of the cluster first: run kubectl drain ${first} --ignore-daemonsets, remove K3s from it (docs/after-the-move.md#stop-or-remove-a-node), then run kubectl delete node ${first}. After the rollback, install K3s on it again`,
-        ),
+    )
+
+const newNodes = ({ inventory, facts }: KnownRun, { kube }: Facts): string[] =>
+  joinedNodes(inventory, kube).filter((name) => !Object.hasOwn(facts.nodes, name))
+
+/** For a rollback that changes the pods' network. A node that joined with flannel, and has no agent, needs nothing. */
+function noNewNodes(run: KnownRun, now: Facts): Finding[] {
+  const { nodes, cilium } = now.kube
+  const joined = newNodes(run, now).filter(
+    (name) =>
+      !nodes.some((node) => node.name === name && hasRunFlannel(node)) ||
+      cilium.agents.some(({ node }) => node === name),
+  )
+  return joined
+    .slice(0, 1)
+    .map((first) =>
+      nodesOfRun.blocks(
+        `${firstFew(joined)} joined the cluster after this run began. The rollback does not change a node that joined later, so its pods would be on another network than all others`,
+        `take each such node out of the cluster first: run kubectl drain ${first} --ignore-daemonsets, remove K3s from it (docs/after-the-move.md#stop-or-remove-a-node), then run kubectl delete node ${first}. After the rollback, install K3s on it again`,
       ),
-  ]
+    )
 }
 
 /** Those that were there before the run were not enforced then either. */
@@ -106,9 +115,19 @@ export function rollbackFits(run: KnownRun, now: Facts, undone: readonly RunChan
   const meetsKubeRouter =
     flags.some(({ key, value }) => key === 'disable-network-policy' && value === 'true') &&
     run.begun?.steps.some(({ stepId }) => stepId === 'cilium-beside')
+  // An undo that keeps the pods on Cilium gives the nodes that have joined their values too.
+  const keepsCilium =
+    !removes &&
+    !endsCommit(undone) &&
+    !flags.some(({ key }) => key === 'flannel-backend') &&
+    !undone.some(({ operation }) => operation === ciliumUninstalled.name)
+  const withoutProxy = flags.some(({ key }) => key === 'disable-kube-proxy') ? newNodes(run, now) : []
+  const ofJoined = keepsCilium
+    ? withoutProxy.map((name) => nodesOfRun.warns(`after the rollback: ${withoutKubeProxyText(name)}`))
+    : noNewNodes(run, now)
   return [
     ...flagsComeBack(run.facts, now, flags, keys),
     ...(meetsKubeRouter ? iptablesFitsRollback(now) : []),
-    ...(now.kube.reachable ? [...releaseComesBack(run, now, undone), ...noNewNodes(run, now)] : []),
+    ...(now.kube.reachable ? [...releaseComesBack(run, now, undone), ...noMissingNodes(run, now), ...ofJoined] : []),
   ]
 }

@@ -31,12 +31,12 @@ export const versionOfChartFile = (chart: ChartSource): string | null =>
 /** All that the run has found or set. The last version is the one that it installs. */
 function releaseOfRun({ inventory: { cilium }, facts, changes }: KnownRun): MoveRelease {
   const found = [facts.kube.cilium.chart, facts.installation?.declared, facts.installation?.deployed]
-  const releases = [...found.flatMap((one) => one ?? []), ...releasesIn(changes)]
+  const releases: ReturnType<typeof releasesIn> = [...found.flatMap((one) => one ?? []), ...releasesIn(changes)]
   const versions = releases.flatMap(({ version }) => version || [])
   return {
     install: cilium.install,
     versions: [versionOfChartFile(cilium.chart) ?? [], versions.length > 0 ? versions : cilium.version].flat(),
-    valueSets: [...new Set(releases.flatMap(({ values }) => values ?? []))],
+    valueSets: [...new Set(releases.flatMap(({ values, back }) => [values ?? [], back ?? []].flat()))],
   }
 }
 
@@ -83,7 +83,7 @@ function versionSame(known: MoveRelease, now: Facts): Finding[] {
 }
 
 /** A run sets these for a moment, and K3s may add `global`. */
-const transient = ['annotations', 'updateStrategy', 'global']
+const transient = ['annotations', 'updateStrategy', 'envoy.updateStrategy', 'global']
 
 interface OwnersValues {
   /** Where the present values differ from the nearest known ones. */

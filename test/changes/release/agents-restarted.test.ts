@@ -1,16 +1,11 @@
-import { beforeEach, describe, expect, test } from 'vitest'
-import type { KindRef } from '../../../src/access/kube/api.ts'
+import { describe, expect, test } from 'vitest'
 import { ciliumAgentsRestarted } from '../../../src/changes/release/agents-restarted.ts'
-import { withoutRollout } from '../../../src/cluster/values/routing-values.ts'
 import { CLUSTER } from '../../../src/engine/model.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
 import type { World } from '../../../src/model/steps/world.ts'
-import { agentsRollback, restartInFormerMode } from '../../../src/moves/stages/agents.ts'
 import { ToyClock } from '../../engine/toy/clock.ts'
-import { releaseRecord } from '../../simulator/cluster/cilium.ts'
-import { FakeGuards, noting } from '../../support/fake-guards.ts'
-import { memoryBackups } from '../../support/memory-backups.ts'
-import { route, routedFacts, someValues } from '../../support/routed-facts.ts'
+import { noting } from '../../support/fake-guards.ts'
+import { route, routedFacts } from '../../support/routed-facts.ts'
 import { someInventory } from '../../support/some-facts.ts'
 
 describe('ciliumAgentsRestarted', () => {
@@ -66,107 +61,5 @@ describe('ciliumAgentsRestarted', () => {
       expect.stringContaining('3 of 4 agents are ready'),
       expect.stringContaining('a1: the interface cilium_vxlan still exists'),
     ])
-  })
-})
-
-describe.each([
-  ['as noted today', {}],
-  ['as 0.7.0 noted it', { values: undefined }],
-])('the rollback of the agents, %s', (_, over) => {
-  const former = someValues('tunnel')
-  const operation = agentsRollback({ inventory: someInventory, facts: routedFacts('tunnel') }, restartInFormerMode)
-  const note = () => ({ remember: { ...operation.diff(routedFacts('tunnel'), CLUSTER, undefined).remember, ...over } })
-
-  let facts: Facts
-  let done: string[]
-  let guards: FakeGuards
-  beforeEach(() => {
-    facts = routedFacts('tunnel')
-    done = []
-    guards = new FakeGuards()
-  })
-
-  /** The old values are restored, except the update strategy, and all agents were replaced during the run. */
-  function allReplaced(): void {
-    const { cilium } = facts.kube
-    if (cilium.chart) cilium.chart.values = withoutRollout(former)
-    if (cilium.daemonSet) cilium.daemonSet.strategy = 'OnDelete'
-    for (const agent of cilium.agents) agent.name = `native-${agent.node}`
-    for (const { node } of cilium.agents) route(facts, node, 'native')
-  }
-
-  /** Answers as if the kubelets and helm worked at once. */
-  const kube = {
-    get: async () => null,
-    list: async () => [releaseRecord('1.17.6', facts.kube.cilium.chart?.values ?? '')],
-    delete: async (_kind: KindRef, name: string) => {
-      done.push(`${name} under ${[...guards.armed.keys()].length} guards`)
-      const { agents } = facts.kube.cilium
-      const agent = agents.find((one) => one.name === name)
-      if (!agent) return
-      agent.name = `tunnel-${agent.node}`
-      route(facts, agent.node, 'tunnel')
-    },
-    patch: async ({ kind }: KindRef, _name: string, _namespace: string, patch: { spec: { valuesContent: string } }) => {
-      done.push(`${kind} ${patch.spec.valuesContent === former ? 'with the old values' : 'with others'}`)
-      const { chart, daemonSet } = facts.kube.cilium
-      if (chart) chart.values = patch.spec.valuesContent
-      if (daemonSet) daemonSet.strategy = 'RollingUpdate'
-    },
-  }
-
-  async function goBack(): Promise<void> {
-    const change = note()
-    if (change === null || !('run' in operation.undo)) throw new Error('no undo')
-    const world = {
-      inventory: someInventory,
-      backups: memoryBackups(),
-      kube,
-      guards,
-      clock: guards.clock,
-      nodes: { names: Object.keys(facts.nodes) },
-      look: async () => facts,
-    }
-    await operation.undo.run(world as unknown as World, CLUSTER, change, noting(new Map()))
-  }
-
-  test('does nothing if nothing has changed', async () => {
-    await goBack()
-    expect(done).toEqual([])
-  })
-
-  test('restarts the agents under guards, then restores the update strategy', async () => {
-    allReplaced()
-    await goBack()
-    expect(done).toEqual([
-      ...['s1', 's2', 's3', 'a1'].map((node) => `native-${node} under 4 guards`),
-      'HelmChart with the old values',
-    ])
-    expect(guards.armed.size).toBe(0)
-  })
-
-  test('does not restart agents that still run since before the run', async () => {
-    const { chart, daemonSet } = facts.kube.cilium
-    if (chart) chart.values = withoutRollout(former)
-    if (daemonSet) daemonSet.strategy = 'OnDelete'
-    await goBack()
-    expect(done).toEqual(['HelmChart with the old values'])
-  })
-
-  test('after an interruption with all agents deleted, waits for the new ones', async () => {
-    allReplaced()
-    const { agents } = facts.kube.cilium
-    facts.kube.cilium.agents = []
-    const sleep = guards.clock.sleep.bind(guards.clock)
-    let slept = 0
-    guards.clock.sleep = async (ms, signal) => {
-      await sleep(ms, signal)
-      if (ms !== 1_000 || ++slept < 3) return
-      facts.kube.cilium.agents = agents
-      for (const { node } of agents) route(facts, node, 'tunnel')
-    }
-    await goBack()
-    expect(slept).toBe(3)
-    expect(done).toEqual(['HelmChart with the old values'])
   })
 })

@@ -37,6 +37,7 @@ const served = new Set([
   'ClusterRoleBinding',
   'Lease',
   'DaemonSet',
+  'ControllerRevision',
   'Deployment',
   'HelmChart',
   'HelmChartConfig',
@@ -88,6 +89,8 @@ function remove(state: ClusterState, kind: string, name: string, namespace?: str
     else agent.terminating = true
     return
   }
+  const [, serial, node = ''] = (kind === 'Pod' && /^cilium-envoy-(\d+)-(.+)$/.exec(name)) || []
+  if (serial && `${state.cilium.envoys?.[node]?.serial}` === serial) delete state.cilium.envoys[node]
   const pod = kind === 'Pod' && state.pods.find((one) => one.name === name && one.namespace === namespace)
   if (pod) deletePod(state, pod, isForced)
   if (kind === 'DaemonSet' && name === 'cilium') state.cilium.withoutAgents = true

@@ -1,5 +1,5 @@
 import type { KubeObject } from '../../../src/access/kube/api.ts'
-import { ciliumKinds, hasAgent, helmJob } from '../cluster/cilium.ts'
+import { ciliumKinds, hasAgent, helmJob, shortDigest } from '../cluster/cilium.ts'
 import { type ClusterState, hexId, isHeard, type NodeState, type PodState, podKey, storedOf } from '../cluster/state.ts'
 
 const iso = (ms: number) => new Date(ms).toISOString()
@@ -149,15 +149,52 @@ export const warningEvents = (state: ClusterState) =>
     }
   })
 
+const labelsOf = (app: string, template: string) => ({
+  'k8s-app': app,
+  'app.kubernetes.io/part-of': 'cilium',
+  'controller-revision-hash': shortDigest(template),
+})
+
+/** Only the newest of each DaemonSet. */
+function revisions({ cilium: { release, withoutAgents } }: ClusterState): KubeObject[] {
+  const templates = { cilium: release?.settings.template, 'cilium-envoy': release?.settings.envoy?.template }
+  return Object.entries(withoutAgents ? {} : templates)
+    .filter(([, template]) => template !== undefined)
+    .map(([app, template]) => ({
+      apiVersion: 'apps/v1',
+      kind: 'ControllerRevision',
+      metadata: { name: `${app}-${shortDigest(template)}`, namespace: 'kube-system', labels: labelsOf(app, template) },
+      revision: 1,
+    }))
+}
+
+function envoyPods(state: ClusterState): KubeObject[] {
+  const { envoys = {}, agents, badValues } = state.cilium
+  return Object.entries(envoys).map(([node, { serial, template, sinceMs }]) => {
+    const [name, isBad] = [`cilium-envoy-${serial}-${node}`, badValues && template.includes(badValues.word)]
+    return {
+      apiVersion: 'v1',
+      kind: 'Pod',
+      metadata: { name, namespace: 'kube-system', uid: `uid-of-${name}`, labels: labelsOf('cilium-envoy', template) },
+      spec: { nodeName: node, hostNetwork: true, containers: [{ ports: [] }] },
+      status: {
+        phase: 'Running',
+        conditions: [condition('Ready', !isBad && agents[node]?.ready === true && !isUnheard(state, node))],
+        ...(isBad && stuckStatus(state, { how: 'crash', sinceMs })),
+      },
+    }
+  })
+}
+
 function agentPods(state: ClusterState): KubeObject[] {
-  return Object.entries(state.cilium.agents).map(([node, { serial, stage, ready, terminating, stuck }]) => ({
+  return Object.entries(state.cilium.agents).map(([node, { serial, stage, template, ready, terminating, stuck }]) => ({
     apiVersion: 'v1',
     kind: 'Pod',
     metadata: {
       name: `cilium-${serial}-${node}`,
       namespace: 'kube-system',
       uid: `uid-of-cilium-${serial}-${node}`,
-      labels: { 'k8s-app': 'cilium', 'app.kubernetes.io/part-of': 'cilium' },
+      labels: labelsOf('cilium', template),
       annotations: stage === '' ? {} : { 'cni-migrate.io/stage': stage },
       ...((terminating || state.cilium.withoutAgents) && { deletionTimestamp: iso(state.nowMs) }),
     },
@@ -172,6 +209,13 @@ function agentPods(state: ClusterState): KubeObject[] {
   }))
 }
 
+const envoySet: KubeObject = {
+  apiVersion: 'apps/v1',
+  kind: 'DaemonSet',
+  metadata: { name: 'cilium-envoy', namespace: 'kube-system', labels: { 'k8s-app': 'cilium-envoy' } },
+  spec: { template: { spec: { containers: [] } } },
+}
+
 function daemonSets(state: ClusterState): KubeObject[] {
   const { release, withoutAgents, generation, observed, agents } = state.cilium
   if (release === null || withoutAgents) return []
@@ -181,7 +225,12 @@ function daemonSets(state: ClusterState): KubeObject[] {
     {
       apiVersion: 'apps/v1',
       kind: 'DaemonSet',
-      metadata: { name: 'cilium', namespace: 'kube-system', generation } as KubeObject['metadata'],
+      metadata: {
+        name: 'cilium',
+        namespace: 'kube-system',
+        labels: { 'k8s-app': 'cilium' },
+        generation,
+      } as KubeObject['metadata'],
       spec: { updateStrategy: { type: settings.strategy } },
       status: {
         desiredNumberScheduled: Object.values(state.nodes).filter((node) => hasAgent(state, node)).length,
@@ -190,6 +239,7 @@ function daemonSets(state: ClusterState): KubeObject[] {
         observedGeneration: observed,
       },
     },
+    ...(settings.envoy ? [envoySet] : []),
   ]
 }
 
@@ -241,12 +291,20 @@ export function objectsOf(state: ClusterState, kind: string): KubeObject[] {
       return Object.values(state.nodes).map((node) => nodeObject(state, node))
     case 'Pod': {
       const known = state.pods.filter(({ deleted }) => deleted !== 'forced')
-      return [...known.map((pod) => podObject(state, pod)), ...agentPods(state), ...helmPods(state), ...stored]
+      return [
+        ...known.map((pod) => podObject(state, pod)),
+        ...agentPods(state),
+        ...envoyPods(state),
+        ...helmPods(state),
+        ...stored,
+      ]
     }
     case 'Lease':
       return [...stored, ...leases(state)]
     case 'DaemonSet':
       return [...daemonSets(state), ...stored]
+    case 'ControllerRevision':
+      return revisions(state)
     case 'Deployment':
       return [
         ...deployments(state).filter(({ metadata }) => !stored.some((one) => one.metadata.name === metadata.name)),

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto'
 import { gzipSync } from 'node:zlib'
 import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { parseYaml } from '../../../src/base/yaml-text.ts'
@@ -6,6 +7,33 @@ import { defaultConfDir, putFile, putLink, removeLink } from './k3s.ts'
 import { ensureRule, freshChain, tableOf } from './netfilter.ts'
 import { replaceEach, replaceRoute, routeTo } from './routes.ts'
 import { type AgentSettings, type ClusterState, isHeard, kubeletLives, type NodeState, reachesApi } from './state.ts'
+
+/** What the chart writes into the template of the agents' pods. */
+const ofTemplate = ['image', 'resources', 'podLabels', 'extraArgs', 'extraInitContainers', 'k8sServiceHost', 'daemon']
+/** What no agent gets. */
+const ofOthers = ['annotations', 'updateStrategy', 'operator', 'envoy', 'dashboards', 'secretsNamespaceAnnotations']
+
+function optionsOf(values: string): string {
+  const all = parseYaml(values)
+  const left = [...ofTemplate, ...ofOthers, 'podAnnotations', 'nodeSelector']
+  return digestible({
+    ...Object.fromEntries(Object.entries(all).filter(([key]) => !left.includes(key))),
+    envoy: all.envoy?.enabled,
+  })
+}
+
+/** The order of keys means nothing. */
+const digestible = (value: unknown): string =>
+  JSON.stringify(value, (_key, one) =>
+    one?.constructor === Object ? Object.fromEntries(Object.entries(one).sort(([a], [b]) => (a < b ? -1 : 1))) : one,
+  )
+
+export const shortDigest = (text: string): string => hash('sha256', text).slice(0, 10)
+
+function envoyOf(values: string): AgentSettings['envoy'] {
+  const { l7Proxy = true, envoy: { enabled = true, updateStrategy = {}, ...rest } = {} } = parseYaml(values)
+  return enabled && l7Proxy ? { template: digestible(rest), strategy: updateStrategy.type ?? 'RollingUpdate' } : null
+}
 
 export function agentSettings(values: string): AgentSettings {
   const read = parseYaml(values) as {
@@ -23,7 +51,9 @@ export function agentSettings(values: string): AgentSettings {
   const { confPath: confDir = defaultConfDir, binPath: binDir = '/opt/cni/bin' } = cni
   return {
     stage: podAnnotations['cni-migrate.io/stage'] ?? '',
-    template: JSON.stringify([podAnnotations, nodeSelector, confDir, binDir]),
+    template: digestible([podAnnotations, nodeSelector, confDir, binDir, ofTemplate.map((key) => read[key])]),
+    options: optionsOf(values),
+    envoy: envoyOf(values),
     strategy: read.updateStrategy?.type ?? 'RollingUpdate',
     customConf: cni.customConf ?? false,
     exclusive: cni.exclusive ?? true,
@@ -119,7 +149,7 @@ export function taintUnready(state: ClusterState, node: NodeState): void {
 
 export const configKey = 'ConfigMap kube-system/cilium-config'
 
-/** cilium-config as the chart makes it, as far as routing and policies go. */
+/** cilium-config as the chart makes it, as far as routing and policies go. One key stands for all others. */
 export function configOf(values: string): KubeObject {
   const {
     routingMode = 'tunnel',
@@ -132,6 +162,7 @@ export function configOf(values: string): KubeObject {
     policyEnforcementMode = 'default',
     policyAuditMode,
     ipam,
+    ciliumEndpointSlice,
   } = parseYaml(values) as {
     routingMode?: string
     tunnelPort?: number
@@ -142,6 +173,7 @@ export function configOf(values: string): KubeObject {
     kubeProxyReplacement?: boolean
     policyEnforcementMode?: string
     policyAuditMode?: boolean
+    ciliumEndpointSlice?: { enabled?: boolean }
     ipam?: { mode?: string; operator?: { clusterPoolIPv4PodCIDRList?: string[] } }
   }
   const pool = ipam?.mode !== 'kubernetes' && ipam?.operator?.clusterPoolIPv4PodCIDRList?.join(' ')
@@ -154,6 +186,8 @@ export function configOf(values: string): KubeObject {
       ...(ipv4NativeRoutingCIDR === undefined ? {} : { 'ipv4-native-routing-cidr': ipv4NativeRoutingCIDR }),
       'kube-proxy-replacement': `${kubeProxyReplacement}`,
       'routing-mode': routingMode,
+      'other-options': shortDigest(optionsOf(values)),
+      ...(ciliumEndpointSlice?.enabled && { 'enable-cilium-endpoint-slice': 'true' }),
       'enable-policy': policyEnforcementMode,
       ...(policyAuditMode && { 'policy-audit-mode': 'true' }),
       ...(pool && { 'cluster-pool-ipv4-cidr': pool }),
@@ -331,4 +365,17 @@ export function removeLeftovers(node: NodeState, kept: readonly string[]): void 
     const isEmpty = !Object.keys(node.files).some((path) => path.startsWith(`${folder}/`))
     if (isEmpty && !kept.includes(folder)) delete node.files[folder]
   }
+}
+
+/** Envoy's DaemonSet. Its pods start at once, and with the strategy RollingUpdate they are all replaced at once. */
+export function reconcileEnvoy(state: ClusterState, { name }: NodeState): void {
+  const { cilium } = state
+  const wanted = cilium.release?.settings.envoy
+  const pod = cilium.envoys?.[name]
+  if (!wanted) delete cilium.envoys?.[name]
+  else if (!pod || (pod.template !== wanted.template && wanted.strategy === 'RollingUpdate'))
+    cilium.envoys = {
+      ...cilium.envoys,
+      [name]: { serial: ++state.lastId, template: wanted.template, sinceMs: state.nowMs },
+    }
 }

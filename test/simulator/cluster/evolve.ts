@@ -7,6 +7,7 @@ import {
   hasAgent,
   helmJob,
   putOthersAside,
+  reconcileEnvoy,
   recordKey,
   releaseRecord,
   removeKind,
@@ -106,6 +107,7 @@ function reconcileNode(state: ClusterState, node: NodeState, pods: readonly PodS
   const agent = agents[node.name]
   const isWanted = hasAgent(state, node)
   if (isApiUp) {
+    reconcileEnvoy(state, node)
     if (agent && (!isWanted || agent.terminating)) due(state, `agent-gone:${node.name}`, 500, 2_000)
     if (isWanted && release !== null && observed === generation) {
       const { template, strategy } = release.settings
@@ -224,37 +226,40 @@ function runAgent(state: ClusterState, node: NodeState): void {
   const { release, agents } = state.cilium
   if (release === null || !hasAgent(state, node)) return
   if (node.agentHeld || !reachesApi(node) || apiServers(state).length === 0) return
+  const former = agents[node.name]
+  // After a boot, a pod that nobody has replaced keeps its template, and reads cilium-config again.
+  const { stage, template } = former && release.settings.strategy === 'OnDelete' ? former : release.settings
+  const isNew = former?.template !== template
+  const config = state.objects[configKey]?.data as Record<string, string>
   const { badValues } = state.cilium
-  const stuck = badValues && release.values.includes(badValues.word) && { how: badValues.how, sinceMs: state.nowMs }
-  if (node.agentCrashes || stuck) {
+  const isBad = badValues && `${template}${release.settings.options}`.includes(badValues.word)
+  if (node.agentCrashes || isBad) {
     // Its pod is there. It makes nothing on the node, and what an earlier agent made stays.
-    const { stage, template } = release.settings
     const serial = ++state.lastId
     agents[node.name] = { stage, template, serial, ready: false, native: false, carries: false, exclusiveIn: null }
-    if (stuck) agents[node.name].stuck = stuck
+    if (isBad) agents[node.name].stuck = { how: badValues.how, sinceMs: state.nowMs }
     return
   }
   const routing = routingNow(state)
   if (routing === null) return
-  const former = agents[node.name]
   // While a deleted pod is replaced, Cilium's programs stay on the node.
   if (!(node.name in state.cilium.enforcing))
     state.cilium.arrivals.push({ node: node.name, after: Object.keys(agents) })
   const settings = settingsOn(state, node, release.settings)
-  const isNew = former?.template !== settings.template
   startAgent(state, node, settings, routing)
   if (node.agentCuts && isNew) {
     node.agentCuts = false
     beginCut(state, node)
     return
   }
-  const { stage, template, customConf, enforces, exclusive, confDir } = settings
+  const { customConf, enforces, exclusive, confDir } = settings
   if (isNew) state.lastId += 1
   agents[node.name] = {
     native: routing.native,
     unmasqueraded: routing.unmasqueraded,
     stage,
     template,
+    config,
     ready: true,
     carries: !customConf,
     serial: isNew ? state.lastId : former.serial,
@@ -357,6 +362,7 @@ export function powerOff(state: ClusterState, node: NodeState, forMs: number): v
   for (const pod of state.pods) if (pod.node === node.name) pod.ready = false
   const agent = state.cilium.agents[node.name]
   if (agent) agent.ready = false
+  delete agent?.stuck
 }
 
 export function powerOn(state: ClusterState, node: NodeState): void {

@@ -316,7 +316,11 @@ export interface AgentSettings {
   nodeSelector: Record<string, string>
   /** What of these stands in the DaemonSet's template, as one text: agents of another one are rolled. */
   template: string
+  /** The other values that an agent reads, as one text. cilium-config has its digest. */
+  options: string
   strategy: string
+  /** Envoy's DaemonSet. null: the chart has none. */
+  envoy: { template: string; strategy: string } | null
   customConf: boolean
   exclusive: boolean
   portmap: boolean
@@ -334,6 +338,8 @@ export interface AgentSettings {
 export interface AgentState extends Pick<AgentSettings, 'stage' | 'template'> {
   /** Of its pod: another one after it was deleted. */
   serial: number
+  /** cilium-config, as its pod has copied it at its creation or at the last boot. */
+  config?: Record<string, string>
   /** As cilium-config said when it started. */
   unmasqueraded?: string | undefined
   native: boolean
@@ -369,6 +375,8 @@ export interface CiliumState {
   observed: number
   /** By node: the agent that runs there. */
   agents: Record<string, AgentState>
+  /** By node. One whose template has the word of `badValues` crashes. */
+  envoys?: Record<string, { serial: number; template: string; sinceMs: number }>
   /** By node: whether its pods' programs enforce policies. They go on doing so when its agent was ended. */
   enforcing: Record<string, boolean>
   /**

@@ -55,6 +55,7 @@ export function deleteNode(state: ClusterState, name: string): void {
     delete cilium.endpoints[podKey(pod)]
   }
   state.pods = state.pods.filter(({ node }) => node !== name)
-  for (const part of [state.nodes, cilium.agents, cilium.enforcing, cilium.opened, cilium.ranges]) delete part[name]
+  for (const part of [state.nodes, cilium.agents, cilium.envoys ?? {}, cilium.enforcing, cilium.opened, cilium.ranges])
+    delete part[name]
   for (const node of Object.values(state.nodes)) node.kubeRouter.dirty = true
 }

@@ -1,4 +1,5 @@
 import { hostRequests } from '../../../src/cluster/host/requests.ts'
+import { configDigest } from '../../../src/moves/waves/outdated.ts'
 import { removeLeftovers } from '../cluster/cilium.ts'
 import { end, start } from '../cluster/evolve.ts'
 import { execWords, removeLink, unitFile } from '../cluster/k3s.ts'
@@ -179,6 +180,10 @@ export const changeScripts: Readonly<Record<string, Handler>> = {
   },
   'stop-sandboxes': stopEach,
   // The simulated agents write no log.
+  'agent-config'({ cilium }, { name }) {
+    const { ready, config } = cilium.agents[name] ?? {}
+    return said(ready && config ? `${configDigest(config)}  -\n` : '')
+  },
   'agent-logs': () => said(''),
   'ask-repository': () => said('0\n'),
   'hold-start'(_state, { manifest }, { args }) {

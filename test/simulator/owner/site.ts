@@ -128,7 +128,7 @@ export class Site {
   /** As makeWayJob, which needs real files. */
   async #makeWay(next) {
     const [run] = this.runs
-    const stage = run && next.runbook === 'your-cilium' && stageAtRest(run.of.plan, await runState(run))
+    const stage = run && next.runbook === run.of.plan.runbook && stageAtRest(run.of.plan, await runState(run))
     if (stage && run.of.plan.inventoryDigest !== next.inventoryDigest)
       await this.#work(run, (context) => finishAfter(context, stage, 'the values have changed'))
   }
