@@ -72,6 +72,7 @@ export async function issueNodeCertificates(nodeName: string, nodeIp: string, fo
   for (const ca of ['server-ca.crt', 'client-ca.crt']) copyFileSync(`${tls}/${ca}`, `${folder}/${ca}`)
   const node = { name: `system:node:${nodeName}`, organization: 'system:nodes' }
   await issue(`${tls}/client-ca`, `${folder}/client-kubelet`, node)
+  await issue(`${tls}/client-ca`, `${folder}/client-k3s-controller`, { name: 'system:k3s-controller' })
   await issue(`${tls}/server-ca`, `${folder}/serving-kubelet`, {
     ...node,
     dns: [nodeName, 'localhost'],

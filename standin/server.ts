@@ -187,7 +187,10 @@ function servingOf(config: Config, password: string, etcd: EtcdClient, nodeName:
     nodeCertificates: async (name, ip) => {
       const folder = `${tls}/nodes/${name}`
       await issueNodeCertificates(name, ip, folder)
-      const names = ['client-kubelet.crt', 'client-kubelet.key', 'serving-kubelet.crt', 'serving-kubelet.key']
+      const names = ['client-kubelet', 'client-k3s-controller', 'serving-kubelet'].flatMap((one) => [
+        `${one}.crt`,
+        `${one}.key`,
+      ])
       const files = Object.fromEntries(names.map((file) => [file, read(`nodes/${name}/${file}`)]))
       return { ...files, 'client-ca.crt': read('client-ca.crt') }
     },

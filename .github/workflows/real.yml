@@ -72,6 +72,7 @@ jobs:
           - real/sick-servers
           - real/slow-boot
           - real/stage-goal
+          - real/ten-rollbacks
           - real/verdict
           - real/bad-values
           - real/dead-member

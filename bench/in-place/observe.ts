@@ -33,7 +33,7 @@ export const newPodEveryMs = ({ nodes }: Pick<Lab, 'nodes'>): number =>
   nodes.filter(({ role }) => role === 'server').length > 1 ? 15_000 : 5_000
 const lastPodsMs = 60_000
 
-async function serviceAddresses(lab: Lab): Promise<ServiceAddresses> {
+export async function serviceAddresses(lab: Lab): Promise<ServiceAddresses> {
   const addressOf = async (namespace: string, name: string) => {
     const answer = await ask(lab, 'GET', `/api/v1/namespaces/${namespace}/services/${name}`)
     if (answer === undefined)
@@ -222,7 +222,7 @@ export async function observe(lab: Lab, work: () => Promise<unknown>, allowed: A
   }
 }
 
-async function every(ms: number, act: () => Promise<void>, signal: AbortSignal): Promise<void> {
+export async function every(ms: number, act: () => Promise<void>, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) await Promise.all([act(), pause(ms, undefined, { signal }).catch(() => {})])
 }
 

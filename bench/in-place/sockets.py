@@ -299,8 +299,10 @@ def arrange(wanted):
         if name not in places:
             try:
                 places[name] = Place(file)
-            except FileNotFoundError:
-                pass  # Its process has just ended. The paths to it fail.
+            except OSError as error:
+                # Its process has just ended, or its file was unmounted. The paths to it fail.
+                if error.errno not in (errno.ENOENT, errno.EINVAL):
+                    raise
     for id, spec in wanted['paths'].items():
         if spec.get('member') in places:
             places[spec['member']].join_group()

@@ -45,6 +45,19 @@ export function undoneAt(operator: Operator, atMs: number): string | undefined {
   return last?.kind === 'undo-intent' ? last.stepId : undefined
 }
 
+/** When a rollback that began at `sinceMs` first and last worked on the undo of this step. null: it has not. */
+export function undoSpan(
+  operator: Operator,
+  stepId: string,
+  sinceMs: number,
+): [fromMs: number, untilMs: number] | null {
+  const times = entriesOf(operator)
+    .filter((entry) => entry.kind.startsWith('undo') && entry.stepId === stepId)
+    .map(({ time }) => Date.parse(time))
+    .filter((ms) => ms >= sinceMs)
+  return times.length === 0 ? null : [Math.min(...times), Math.max(...times)]
+}
+
 /** From the run's last resume before this checkpoint until that checkpoint. null: it has not passed it. */
 export function workedMs(operator: Operator, stepId: string): number | null {
   const entries = entriesOf(operator)

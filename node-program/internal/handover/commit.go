@@ -64,6 +64,7 @@ func (node *Node) Uncommit(nothing) (nothing, error) {
 	}
 	return node.withKeeper(
 		node.requireFlannel,
+		node.protectRunning,
 		node.restoreHostPorts,
 		node.prepareFlannel,
 		pods.PutAllBehind,

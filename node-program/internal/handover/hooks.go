@@ -34,6 +34,14 @@ func (one hook) put() error {
 	return kernel.UnlessGone(one.name(), one.bypass.Put(one.link))
 }
 
+// holdFront leaves out the hook with the fence, because the program in front accepts the tunnel's packets too.
+func (one hook) holdFront() error {
+	if !slices.Equal(one.bypass.Program, pods.Bypass.Program) {
+		return nil
+	}
+	return pods.HoldFront(one.link, one.bypass.Parent)
+}
+
 func (one hook) remove() error { return one.bypass.Remove(one.link) }
 
 func (node *Node) bypassAt(link netlink.Link, parent uint32) kernel.Filter {
@@ -102,10 +110,12 @@ func dropPodRoutes() error {
 	})))
 }
 
-// bypassHooks takes back what an agent has attached since the switch to flannel.
+// bypassHooks takes back what an agent has attached since the switch to flannel, and keeps what it attaches next from the packets.
 func (node *Node) bypassHooks() error {
 	open, err := node.prepareHooks()
-	return errors.Join(err, errs.Each(open, hook.put), dropPodRoutes())
+	err = errors.Join(err, errs.Each(open, hook.put), dropPodRoutes())
+	bypassed, listErr := node.bypassedHooks()
+	return errors.Join(err, listErr, errs.Each(bypassed, hook.holdFront))
 }
 
 func (node *Node) openHooks() error {

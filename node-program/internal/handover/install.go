@@ -167,6 +167,7 @@ func (node *Node) StandDown(request requests.StandDown) (nothing, error) {
 			node.restoreWeights(),
 			errs.Each(slices.Concat(node.rules(), node.strictRules(), node.withoutIdentityMark(), node.withoutMasquerading(), node.withTracking()), kernel.Rule.Remove),
 			connections.LowerShield(node.state, node.settings),
+			node.openUnprotected(),
 			kernel.RemoveRule(pingRule()),
 		)
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/fsnotify/fsnotify"
@@ -53,9 +54,9 @@ func (b bell) ring() {
 // Keep follows the cluster, ends a lease that nobody renews, and repairs what others take away.
 // It sleeps until something changes, and ends only if it can't hear of changes any more.
 func (node *Node) Keep() error {
-	changed, told, decided, deaf := make(bell, 1), make(bell, 1), make(bell, 1), make(chan error, 3)
+	changed, told, decided, noted, deaf := make(bell, 1), make(bell, 1), make(bell, 1), make(bell, 1), make(chan error, 3)
 	failed := func(err error) { deaf <- err }
-	if err := errors.Join(kernel.WatchNetwork(changed.ring, failed), node.watchFiles(changed, told, decided, failed)); err != nil {
+	if err := errors.Join(kernel.WatchNetwork(changed.ring, failed), node.watchFiles(changed, told, decided, noted, failed)); err != nil {
 		return err
 	}
 	// A kernel may lack nftables. Then the keeper polls its rules.
@@ -63,6 +64,7 @@ func (node *Node) Keep() error {
 	cluster := node.follow(told, changed)
 	go node.repairAdopted()
 	go taintJoiners(decided)
+	go node.followKubeRouter(noted)
 
 	last := node.readLastError()
 	for wasOnFlannel := false; ; {
@@ -120,8 +122,8 @@ func (node *Node) repair(hearsRules bool) (network requests.Network, isPolled bo
 }
 
 // watchFiles rings when the node's files change. Requests and the CNI plugin are other processes, and speak through those.
-// told: the API must be asked again.
-func (node *Node) watchFiles(changed, told, decided bell, failed func(error)) error {
+// told: the API must be asked again. noted: a pod may be unprotected.
+func (node *Node) watchFiles(changed, told, decided, noted bell, failed func(error)) error {
 	watcher, err := fsnotify.NewWatcher()
 	if err != nil {
 		return fmt.Errorf("watching the node's files: %w", err)
@@ -132,6 +134,9 @@ func (node *Node) watchFiles(changed, told, decided bell, failed func(error)) er
 			case event := <-watcher.Events:
 				if event.Name == node.state.Decision {
 					decided.ring()
+				}
+				if strings.HasPrefix(event.Name, node.state.Unprotected) || event.Name == node.state.Closing || event.Name == node.state.Committed {
+					noted.ring()
 				}
 				switch {
 				case event.Name == node.state.Proposal || event.Name == node.state.Decision || event.Name == node.state.Committed:

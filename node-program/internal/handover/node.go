@@ -92,7 +92,8 @@ func (node *Node) Release(nothing) (nothing, error) {
 	if err := store.Remove(node.state.Conflist); err != nil {
 		return nothing{}, err
 	}
-	return nothing{}, node.state.Releasing.During(func() error {
+	err := node.state.Releasing.During(func() error {
 		return pods.Each(func(pod pods.Pod) error { return pod.Release(node.settings) })
 	})
+	return nothing{}, errors.Join(err, node.awaitProtected(releasePatience))
 }

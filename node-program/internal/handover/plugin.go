@@ -130,6 +130,9 @@ func (node *Node) addPod(call *skel.CmdArgs) error {
 		if isAdopting {
 			pod, err := podOf(call, result)
 			if err == nil {
+				err = node.protectNew(pod)
+			}
+			if err == nil {
 				err = node.join(pod)
 				errs.Warn(node.keepCompiling(err))
 			}

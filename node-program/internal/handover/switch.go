@@ -180,9 +180,12 @@ func (node *Node) prepareSwitch(wanted lease.Switch) (*switching, error) {
 	if wanted.To == requests.Cilium {
 		one.filtersErr = errors.Join(one.filtersErr, pods.LeaveFronts())
 	}
-	// After a boot there are no connections.
+	// After a boot there are no pods and no connections.
 	if before, err := node.state.Network(); err != nil || before != "" && before != wanted.To {
 		errs.Warn(err)
+		if wanted.To == requests.Flannel {
+			one.filtersErr = errors.Join(one.filtersErr, node.closeUnprotected())
+		}
 		one.plan, err = connections.Prepare(node.state, node.settings, wanted.To, node.handOverBy(wanted))
 		errs.Warn(err)
 	}
@@ -231,6 +234,9 @@ func (node *Node) finishSwitch(one *switching, noteErr error) error {
 		return errors.Join(one.routesErr, noteErr, one.filtersErr)
 	}
 	noteErr = errors.Join(noteErr, node.state.Note(node.state.Carrier, one.To))
+	if one.To == requests.Cilium {
+		noteErr = errors.Join(noteErr, node.openUnprotected())
+	}
 	if noteErr == nil && one.routesErr != nil && kernel.IgnoreUnready(one.routesErr) == nil {
 		return unreadyError{one.routesErr}
 	}

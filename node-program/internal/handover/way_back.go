@@ -2,10 +2,8 @@ package handover
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -127,11 +125,7 @@ func (node *Node) requireFormerK3s() error {
 		return errors.New("K3s has not started with flannel yet")
 	}
 	// Without the note, policies are on the safe side.
-	origin := struct{ HadKubeRouter bool }{true}
-	if text, err := os.ReadFile(filepath.Join(filepath.Dir(node.state.Folder), "origin.json")); err == nil {
-		errs.Warn(errs.Wrap(json.Unmarshal(text, &origin), "reading origin.json"))
-	}
-	if !origin.HadKubeRouter {
+	if !node.hadKubeRouter(true) {
 		return nil
 	}
 	forward, err := kernel.Run("iptables", "-w", "2", "-S", "FORWARD")

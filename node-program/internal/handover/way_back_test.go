@@ -111,21 +111,30 @@ func TestAPodGoesBackFromAnAgentWithItsFinalValues(t *testing.T) {
 
 func TestAnAgentThatAttachesAgainGetsNoPacketOfFlannel(t *testing.T) {
 	onCommittedNode(t, func(node testNode) {
-		attachments["tcx"](t, lxc, "ingress")
+		nettest.Sh(t, "ip link add uplink0 up type bridge")
+		hooks := [][2]string{{lxc, "ingress"}, {"uplink0", "ingress"}, {"uplink0", "egress"}}
+		for _, one := range hooks {
+			attachments["tcx"](t, one[0], one[1])
+		}
 		if len(node.tcxPrograms(lxc, "ingress")) == 0 {
 			t.Skip("this kernel has no tcx")
 		}
 		_, err := node.Uncommit(nothing{})
 		nettest.Must(t, errors.Join(err, node.propose(requests.Flannel, 0, longMs), node.converge()))
 
-		attachments["tcx"](t, lxc, "ingress")
-		if order := node.tcxPrograms(lxc, "ingress"); !slices.Equal(order, []string{"cni_migrate", "cil_from_contai"}) {
-			t.Fatalf("the programs run in this order: %v", order)
+		hooks = append(hooks, [2]string{"flannel.1", "ingress"})
+		for _, one := range hooks {
+			attachments["tcx"](t, one[0], one[1])
+			if order := node.tcxPrograms(one[0], one[1]); !slices.Equal(order, []string{"cni_migrate", "cil_from_contai"}) {
+				t.Fatalf("%s: the programs run in this order: %v", one, order)
+			}
 		}
 		nettest.Must(t, errors.Join(node.converge(), node.propose(requests.Cilium, 0, longMs)))
 		node.expectOn("cilium")
-		if left := node.tcxPrograms(lxc, "ingress"); len(left) > 0 {
-			t.Fatalf("on Cilium, the pod still has %v", left)
+		for _, one := range hooks {
+			if left := node.tcxPrograms(one[0], one[1]); len(left) > 0 {
+				t.Fatalf("on Cilium, %s still has %v", one, left)
+			}
 		}
 	})
 }
@@ -175,7 +184,7 @@ func TestABypassOfTheUplinkKeepsTheTunnelOffTheWire(t *testing.T) {
 			ip neigh add 192.0.2.2 lladdr 02:00:00:00:00:02 dev uplink0; echo 1 > /proc/sys/net/ipv6/conf/uplink0/disable_ipv6`)
 		attachments["tcx"](t, "uplink0", "egress")
 		_, err := node.Uncommit(nothing{})
-		nettest.Must(t, errors.Join(err, node.propose(requests.Flannel, 0, longMs)))
+		nettest.Must(t, errors.Join(err, node.propose(requests.Flannel, 0, longMs), node.converge()))
 		sent := func() uint64 {
 			link, err := kernel.Link("uplink0")
 			nettest.Must(t, err)

@@ -27,13 +27,12 @@ type Rule struct {
 	Match, Target string
 }
 
+func (rule Rule) command(verb string) string {
+	return strings.Join([]string{verb, rule.Chain, rule.Match, "-m comment --comment", comment, "-j", rule.Target}, " ")
+}
+
 func (rule Rule) run(verb string) error {
-	program := "iptables"
-	if rule.IsIPv6 {
-		program = "ip6tables"
-	}
-	words := fmt.Sprintln("-w 2 -t", rule.Table, verb, rule.Chain, rule.Match, "-m comment --comment", comment, "-j", rule.Target)
-	_, err := Run(program, strings.Fields(words)...)
+	_, err := Run(iptables(rule.IsIPv6), strings.Fields("-w 2 -t "+rule.Table+" "+rule.command(verb))...)
 	return errs.Wrap(err, "%s our rule in %s of %s", map[string]string{"-C": "looking for", "-I": "inserting", "-A": "adding", "-D": "removing"}[verb], rule.Chain, rule.Table)
 }
 

@@ -9,9 +9,13 @@ import (
 
 // Run runs a program of the host, and returns all that it printed. Its error has that too.
 func Run(program string, arguments ...string) (string, error) {
-	said, err := exec.Command(program, arguments...).CombinedOutput()
+	return run(exec.Command(program, arguments...))
+}
+
+func run(program *exec.Cmd) (string, error) {
+	said, err := program.CombinedOutput()
 	if said = bytes.TrimSpace(said); err != nil {
-		return string(said), fmt.Errorf("running %s: %w: %s", program, err, said)
+		return string(said), fmt.Errorf("running %s: %w: %s", program.Args[0], err, said)
 	}
 	return string(said), nil
 }

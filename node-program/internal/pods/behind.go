@@ -27,11 +27,7 @@ func IsCiliums(filter *netlink.BpfFilter) bool { return strings.HasPrefix(filter
 // PutBehind gives Cilium's program the place that it has in the trial, and tells whether it had another. No packet misses the program.
 // parent is the direction.
 func PutBehind(link netlink.Link, parent uint32) (hasMoved bool, err error) {
-	direction := ebpf.AttachTCXIngress
-	if parent == netlink.HANDLE_MIN_EGRESS {
-		direction = ebpf.AttachTCXEgress
-	}
-	attached, err := bpflink.QueryPrograms(bpflink.QueryOptions{Target: link.Attrs().Index, Attach: direction})
+	attached, err := bpflink.QueryPrograms(bpflink.QueryOptions{Target: link.Attrs().Index, Attach: tcxOf(parent)})
 	// A kernel without tcx does not know the question.
 	if err := errs.Ignore(err, unix.EINVAL, unix.ENODEV, ebpf.ErrNotSupported); err != nil {
 		return false, fmt.Errorf("listing the tcx programs of %s: %w", link.Attrs().Name, err)
@@ -98,7 +94,7 @@ func detach(program bpflink.AttachedProgram) error {
 func KeepBypassed() error {
 	ends, err := Ends()
 	return errors.Join(err, errs.Each(ends, func(link netlink.Link) error {
-		frontErr := holdFront(link)
+		frontErr := HoldFront(link, Bypass.Parent)
 		if hasMoved, err := PutBehind(link, Bypass.Parent); !hasMoved || err != nil {
 			return errors.Join(frontErr, err)
 		}

@@ -53,6 +53,10 @@ type State struct {
 	Holder string
 	// LongestWait has the longest wait of a pod, in ms, that has ended since migrate last asked.
 	LongestWait string
+	// Unprotected begins the paths of the notes of pods whose policies kube-router may not enforce yet.
+	Unprotected string
+	// Closing exists while those pods must be closed. It has the time of the last switch from Cilium to flannel.
+	Closing string
 
 	// Conflist exists while pods that start are adopted. containerd takes the first configuration by name.
 	Conflist string
@@ -63,6 +67,8 @@ type State struct {
 	Deciding Lock
 	// Holding is held while it is read or written which new pods wait.
 	Holding Lock
+	// Protecting is held while the notes of Unprotected and their rules change. Switching may be held already.
+	Protecting Lock
 	// Starting is held by all who work on a pod that starts, and Releasing waits for them.
 	Starting, Releasing Lock
 }
@@ -89,10 +95,13 @@ func Under(root string) State {
 		HoldsUntil:  live + "/holds-until",
 		Holder:      live + "/holder",
 		LongestWait: live + "/longest-wait",
+		Unprotected: live + "/unprotected-",
+		Closing:     live + "/closing",
 		Conflist:    root + "/var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist",
 		Switching:   Lock{live + "/lock", unix.LOCK_EX},
 		Deciding:    Lock{live + "/deciding", unix.LOCK_EX},
 		Holding:     Lock{live + "/holding", unix.LOCK_EX},
+		Protecting:  Lock{live + "/protecting", unix.LOCK_EX},
 		Starting:    Lock{live + "/starting", unix.LOCK_SH},
 		Releasing:   Lock{live + "/starting", unix.LOCK_EX},
 	}

@@ -9,7 +9,6 @@ import { checkReads, checkTraffic, dropsOnBrokenPaths } from '../../traffic/chec
 import { watchingDrops } from '../../traffic/probes/drops.ts'
 import { adoptAll } from './adopted.ts'
 import { handoverOf, withChangedHandover } from './facts.ts'
-import { untilNewPodsProtected } from './new-pods-protected.ts'
 import { holdMs } from './pace.ts'
 import { switchToCilium, switchToFlannel } from './switch-together.ts'
 
@@ -88,9 +87,6 @@ export const switched: Operation<Facts, World, undefined, Record<never, never>> 
   },
   undo: {
     how: 'switch all nodes back to flannel at one moment. Until its next boot, a node keeps nf_conntrack_tcp_be_liberal=1',
-    async run(world, _target, _change, task) {
-      await untilNewPodsProtected(world, task)
-      await switchToFlannel(world, task)
-    },
+    run: (world, _target, _change, task) => switchToFlannel(world, task),
   },
 }

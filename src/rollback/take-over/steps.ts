@@ -2,6 +2,7 @@ import { bind } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext, StepTable } from '../../model/steps/declare.ts'
 import { minutes, onEveryNode } from '../../model/steps/step.ts'
+import { kubeRouterWorks } from '../../moves/in-place/kube-router-works.ts'
 import { imagesToPull } from '../../moves/stages/value-sets.ts'
 import { moveStartToKeep } from './move-start.ts'
 import { type Origin, originGone, originKept, originOf, withMoveStart } from './origin.ts'
@@ -9,7 +10,10 @@ import { type Origin, originGone, originKept, originOf, withMoveStart } from './
 const planned = (context: PlanningContext) => (_facts: Facts, name: string) => {
   const node = context.facts.nodes[name]
   if (!node) return null
-  const origin = originOf(node, imagesToPull(context, 'move'))
+  const origin = {
+    ...originOf(node, imagesToPull(context, 'move')),
+    hadKubeRouter: kubeRouterWorks(context.facts, name),
+  }
   // A server can read Cilium's values from the API anyway. An agent can't, and its word must not decide for the cluster.
   return node.unit.role === 'server' ? withMoveStart(origin, moveStartToKeep(context, node)) : origin
 }

@@ -1,0 +1,274 @@
+package handover
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"cni-migrate/node-program/internal/decision"
+	"cni-migrate/node-program/internal/errs"
+	"cni-migrate/node-program/internal/kernel"
+	"cni-migrate/node-program/internal/logs"
+	"cni-migrate/node-program/internal/pods"
+	"cni-migrate/node-program/internal/store"
+)
+
+/*
+ * When the notes of unprotected.go end. A pod's chain alone proves nothing: a sync lists the pods of each policy when it begins, and the
+ * node's pods near its end. A pod whose address arrives in between gets a chain that allows everything, until the next sync
+ * (kube-router 2.6.3, fullPolicySync). So a note ends when the chain leads to a policy, or the API has no policy for that direction.
+ */
+
+const (
+	apiPatience = 2 * time.Second
+	// nextSync is how long a chain that allows everything must last to be believed while the API can't be asked.
+	// The sync that corrects a wrong one needs no API, and begins at once.
+	nextSync = 15 * time.Second
+	// releasePatience is how long a rollback waits for kube-router before it reports the pods that are still closed.
+	releasePatience = 30 * time.Second
+)
+
+// hadKubeRouter tells whether kube-router worked before the move. It returns ifUnknown for a move that has not noted that.
+func (node *Node) hadKubeRouter(ifUnknown bool) bool {
+	origin := struct{ HadKubeRouter bool }{ifUnknown}
+	if text, err := os.ReadFile(filepath.Join(filepath.Dir(node.state.Folder), "origin.json")); err == nil {
+		errs.Warn(errs.Wrap(json.Unmarshal(text, &origin), "reading origin.json"))
+	}
+	return origin.HadKubeRouter
+}
+
+// readRouterRules returns them by whether they are those of IPv6.
+func (node *Node) readRouterRules() (map[bool]routerRules, error) {
+	all := map[bool]routerRules{}
+	for _, family := range node.settings.Families {
+		text, err := kernel.FilterRules(family.Router.Is6())
+		if err != nil {
+			return nil, fmt.Errorf("reading kube-router's rules: %w", err)
+		}
+		all[family.Router.Is6()] = parseRouterRules(text)
+	}
+	return all, nil
+}
+
+// catchUp follows kube-router while it catches up with the pods.
+type catchUp struct {
+	*Node
+	// allowsAllSince has the time at which a chain without a policy was first seen.
+	allowsAllSince map[exposure]time.Time
+}
+
+func (node *Node) catchUp() catchUp { return catchUp{node, map[exposure]time.Time{}} }
+
+// waiting is an exposure that lasts.
+type waiting struct {
+	exposure
+	pod pods.Pod
+	// isUnborn: its containers have not started, as far as the API knows.
+	isUnborn bool
+}
+
+// judge ends the exposures that it can, and returns the others. running may lack pods that are just starting.
+func (up catchUp) judge(all []exposure, running []pods.Pod) (left []waiting, err error) {
+	rules, err := up.readRouterRules()
+	if err != nil {
+		return nil, err
+	}
+	isEnforcing := up.hadKubeRouter(rules[false].hasStarted)
+	ctx, cancel := context.WithTimeout(context.Background(), apiPatience)
+	defer cancel()
+	api := up.policyReader(ctx)
+	defer api.close()
+	var ended []exposure
+	err = errs.Each(all, func(one exposure) (err error) {
+		lasts, entry := false, waiting{exposure: one}
+		switch at := slices.IndexFunc(running, func(pod pods.Pod) bool { return pod.ID == one.sandbox }); {
+		case !isEnforcing:
+		case at < 0:
+			entry.isUnborn = true
+			lasts, err = up.isStarting(one.sandbox)
+		default:
+			entry.pod = running[at]
+			lasts, entry.isUnborn = up.lasts(one, entry.pod, rules[one.address.Is6()], api)
+		}
+		if lasts || err != nil {
+			left = append(left, entry)
+		} else {
+			ended = append(ended, one)
+			delete(up.allowsAllSince, one)
+		}
+		return err
+	})
+	return left, errors.Join(err, up.forget(ended))
+}
+
+// isStarting is for a pod that containerd has not noted. Our plugin hears of a pod's end only while it is in the configuration.
+func (node *Node) isStarting(sandbox string) (bool, error) {
+	hasStarted, startedErr := store.Exists(filepath.Join(node.state.Started, sandbox))
+	isAdopting, err := store.Exists(node.state.Conflist)
+	return hasStarted && isAdopting, errors.Join(startedErr, err)
+}
+
+func (up catchUp) lasts(one exposure, pod pods.Pod, rules routerRules, api *policyReader) (lasts, isUnborn bool) {
+	hasChain, isRestricted := rules.of(pod, one)
+	if isRestricted {
+		return false, false
+	}
+	if hasChain && up.allowsAllSince[one].IsZero() {
+		up.allowsAllSince[one] = time.Now()
+	}
+	hasPolicy, isUnborn, err := api.ask(pod, one.direction)
+	if err != nil {
+		return !hasChain || time.Since(up.allowsAllSince[one]) < nextSync, false
+	}
+	return hasPolicy, isUnborn
+}
+
+// policyReader asks the API for one round, and for nothing twice.
+type policyReader struct {
+	ctx      context.Context
+	api      decision.API
+	openErr  error
+	policies map[string][]decision.Policy
+	pods     map[string]decision.Pod
+}
+
+func (node *Node) policyReader(ctx context.Context) *policyReader {
+	api, err := node.keys.OpenAsKubeRouter()
+	return &policyReader{ctx, api, err, map[string][]decision.Policy{}, map[string]decision.Pod{}}
+}
+
+func (reader *policyReader) close() {
+	if reader.openErr == nil {
+		reader.api.Close()
+	}
+}
+
+func (reader *policyReader) ask(pod pods.Pod, direction decision.Direction) (hasPolicy, isUnborn bool, err error) {
+	if reader.openErr != nil {
+		return false, false, reader.openErr
+	}
+	policies, isKnown := reader.policies[pod.Namespace]
+	if !isKnown {
+		if policies, err = reader.api.Policies(reader.ctx, pod.Namespace); err != nil {
+			return false, false, err
+		}
+		reader.policies[pod.Namespace] = policies
+	}
+	if len(policies) == 0 {
+		return false, false, nil
+	}
+	object, isKnown := reader.pods[pod.ID]
+	if !isKnown {
+		if object, err = reader.api.Pod(reader.ctx, pod.Namespace, pod.Name); err != nil {
+			return false, false, err
+		}
+		reader.pods[pod.ID] = object
+	}
+	restricts := func(policy decision.Policy) bool { return policy.Restricts(object, direction) }
+	return slices.ContainsFunc(policies, restricts), object.Status.PodIP == "", nil
+}
+
+// round judges all notes.
+func (up catchUp) round() ([]waiting, error) {
+	// The notes come first: a pod is noted before containerd knows it.
+	all, err := up.exposures()
+	if err != nil {
+		return nil, err
+	}
+	if len(all) == 0 {
+		return nil, up.forget(nil)
+	}
+	running, err := pods.List()
+	if err != nil {
+		return nil, err
+	}
+	return up.judge(all, running)
+}
+
+// followKubeRouter is the keeper's part. It sleeps while no pod is noted, and in the commit.
+func (node *Node) followKubeRouter(noted bell) {
+	for up, logged := node.catchUp(), ""; ; {
+		began := time.Now()
+		var left []waiting
+		isCommitted, err := store.Exists(node.state.Committed)
+		if isCommitted {
+			err = node.forget(nil)
+		} else if err == nil {
+			left, err = up.round()
+		}
+		if len(left) == 0 && err == nil {
+			<-noted
+			continue
+		}
+		if err != nil && err.Error() != logged {
+			logged = err.Error()
+			logs.Warning.Printf("%s", logged)
+		}
+		// Only a pod that is closed waits for this. kube-router needs the CPU too.
+		pause := time.Second
+		if closed, closedErr := node.closed(); len(closed) > 0 && cmp.Or(err, closedErr) == nil {
+			pause = 100 * time.Millisecond
+		}
+		time.Sleep(min(max(pause, 2*time.Since(began)), 3*time.Second))
+	}
+}
+
+// protectNew notes a pod that is starting. One that is closed, and has no policy, is open again before its containers run.
+func (node *Node) protectNew(pod pods.Pod) error {
+	isClosed, err := node.noteUnprotected(pod)
+	if isClosed && err == nil {
+		// The keeper tries again.
+		_, judgeErr := node.catchUp().judge(exposuresOf(pod), []pods.Pod{pod})
+		errs.Warn(judgeErr)
+	}
+	return err
+}
+
+// protectRunning notes all pods when kube-router has returned. Before its first sync, a switch would close every pod with a policy.
+func (node *Node) protectRunning() error {
+	rules, rulesErr := node.readRouterRules()
+	running, listErr := pods.List()
+	if err := errors.Join(rulesErr, listErr); err != nil {
+		return err
+	}
+	if !rules[false].hasSynced && node.hadKubeRouter(rules[false].hasStarted) {
+		return errors.New("kube-router has not finished its first sync")
+	}
+	if _, err := node.noteUnprotected(running...); err != nil {
+		return err
+	}
+	_, err := node.catchUp().round()
+	return err
+}
+
+// awaitProtected waits until no pod is closed, because the keeper goes next. A pod that is still pulling its image needs no wait:
+// it starts on flannel as any pod does.
+func (node *Node) awaitProtected(patience time.Duration) error {
+	for up, limit := node.catchUp(), time.Now().Add(patience); ; time.Sleep(250 * time.Millisecond) {
+		if closed, err := node.closed(); len(closed) == 0 {
+			return err
+		}
+		left, err := up.round()
+		if time.Now().Before(limit) {
+			continue
+		}
+		var names []string
+		for _, one := range left {
+			if !one.isUnborn {
+				names = append(names, one.pod.String())
+			}
+		}
+		if names = slices.Compact(names); len(names) > 0 {
+			return fmt.Errorf("kube-router does not enforce the policies of these pods yet, so their new connections are dropped: %s. "+
+				"Restart K3s on this node, or delete these pods", strings.Join(names[:min(len(names), 5)], ", "))
+		}
+		return errors.Join(err, node.openUnprotected())
+	}
+}
