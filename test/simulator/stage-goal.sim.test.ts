@@ -132,6 +132,7 @@ test('another machine finishes a stage, and restarts only the agents that lack i
   await must(site, 'run')
   expectEverywhere(site, installed(site))
   expect([installed(site).includes('OnDelete'), agentsOf(site).a1]).toEqual([false, before.a1])
+  back.inventory = { ...back.inventory, accept: ['value-dropped:extraConfig.some-option'] }
   await must(withValues(back, { ...twoStages, extraConfig: {} }), 'run')
   expectEverywhere(back, installed(afterSettings))
 })
@@ -207,6 +208,6 @@ test('the operator writes CiliumEndpointSlices for as long as an agent reads the
       if (config?.[key]) (wouldWrite() ? readers : starved).add(node)
   }
   await must(site, 'run', 'rollback', 'run')
-  await must(withValues(site, plain), 'run')
+  await must(withValues(site, { ...plain, ciliumEndpointSlice: { enabled: false } }), 'run')
   expect([readers.size, [...starved], wouldWrite()]).toEqual([3, [], false])
 })

@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { YAMLError } from 'yaml'
 import { z } from 'zod'
 import { FailedError } from '../../base/errors.ts'
-import { parseYaml, rewritten } from '../../base/yaml-text.ts'
+import { parseYaml, rewritten, yamlText } from '../../base/yaml-text.ts'
 import { type RoutingMode, stageOf } from '../cilium/health.ts'
 import { taken } from './paths.ts'
 
@@ -107,9 +107,12 @@ export const heldBack = (values: string, what: string): string => markedFor(with
 /** What a stage may set only while its nodes restart. */
 const heldPaths = ['updateStrategy', 'envoy.updateStrategy', 'operator.extraArgs']
 
-/** Takes back what a stage has added for that time, if one has. @param before the values without it */
+/**
+ * Takes back what a stage has added for that time, if one has.
+ * @param before the values without it. If they have it too, it is another run's, and stays
+ */
 export const released = (values: string, before: Record<string, unknown>): string =>
-  markOf(values) === undefined
+  markOf(values) === undefined || markOf(values) === markOf(yamlText(before))
     ? values
     : markedFor(rewritten(values, taken(parseYaml(values), before, heldPaths)), undefined)
 

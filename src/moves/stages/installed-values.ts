@@ -1,4 +1,6 @@
 /** What the wanted values would take from a Cilium that runs. Pure. */
+import { parseYaml, yamlText } from '../../base/yaml-text.ts'
+import { released } from '../../cluster/values/routing-values.ts'
 import semver from 'semver'
 import { chartVersionOf, standingOf } from '../../cluster/cilium/standing.ts'
 import { valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
@@ -38,7 +40,9 @@ export function ownersValuesKept(context: PlanningContext): Finding[] {
   const file = inventory.cilium.wanted?.file
   if (file === undefined) return []
   const here = about('values-dropped', 'the installed values stay, unless your file changes them')
-  const [start, end] = [valuesAtStart(context), valuesAtEnd(context)]
+  const end = valuesAtEnd(context)
+  // What an unfinished stage has added is none of the owner's.
+  const start: Values = parseYaml(released(yamlText(valuesAtStart(context)), end))
   const written = writtenValues(inventory.cilium)
   const lost = featuresLost(start, end).filter(({ feature }) => valueAt(written, `${feature}.enabled`) === undefined)
   const named = lost.map(({ feature }) => feature)
