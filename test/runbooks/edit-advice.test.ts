@@ -103,6 +103,12 @@ type Case = [id: string, advice: string, cluster: Edit[], edits: Edit[], announc
 const withoutKubeProxy = 'limits-without-kube-proxy'
 const ofServices: Case[] = [
   [
+    'policies-sctp',
+    'set sctp.enabled: true',
+    [service({ protocol: 'SCTP', nodePort: null })],
+    [set({ values: { sctp: { enabled: true } } }), write('sctp.enabled', true)],
+  ],
+  [
     withoutKubeProxy,
     'write socketLB.hostNamespaceOnly: true',
     [replacing, has(pod({ managesNetwork: 'may-route' })), write('socketLB.hostNamespaceOnly', false)],

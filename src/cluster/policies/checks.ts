@@ -165,7 +165,10 @@ export function sctpGetsThrough({ kube }: Facts, { cilium }: Inventory): Finding
     firstFew(those.map(({ namespace, name }) => `${namespace}/${name}`))
   const fix = 'set sctp.enabled: true (beta) under cilium.values in the inventory'
   const pods = kube.pods.filter(({ containerPorts = [] }) => containerPorts.some(({ protocol }) => protocol === 'SCTP'))
-  if (pods.length > 0) return [here.blocks(`${names(pods)} would lose SCTP: Cilium drops it by default`, fix)]
+  // A pod need not declare its ports.
+  const services = kube.services.filter(({ ports }) => ports.some(({ protocol }) => protocol === 'SCTP'))
+  const users = pods.length > 0 ? pods : services
+  if (users.length > 0) return [here.blocks(`${names(users)} would lose SCTP: Cilium drops it by default`, fix)]
   const policies = kube.policies.filter(({ spec }) =>
     [...spec.ingress, ...spec.egress].some(({ ports }) => ports.some(({ protocol }) => protocol === 'SCTP')),
   )
@@ -173,7 +176,7 @@ export function sctpGetsThrough({ kube }: Facts, { cilium }: Inventory): Finding
   if (policies.length > 0) return [here.notes(`${names(policies)} allow SCTP, which Cilium drops by default`, fix)]
   return kube.pods.some(({ containerPorts }) => containerPorts === undefined)
     ? [here.unsure("the saved facts do not have the pods' ports", readAgain)]
-    : [here.fine('no pod or policy names an SCTP port')]
+    : [here.fine('no pod, Service or policy names an SCTP port')]
 }
 
 /**
