@@ -1,5 +1,7 @@
 /** What the nodes' tables show of each recorded flow on Cilium. ../judge/flows.ts makes paths of them. Pure. */
 
+import type { KubePod } from '../../access/kube/facts.ts'
+import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { closedSince } from '../../cluster/policies/changed-since.ts'
 import { kubeRouterEnforces } from '../../cluster/policies/checks.ts'
 import { isAccepted } from '../../model/facts/accepted.ts'
@@ -38,7 +40,9 @@ const keysOf = (flow: RecordedFlow): string[] => [
 const latest = <T extends RecordedFlow>(flows: readonly T[]): T | undefined =>
   flows.toSorted((a, b) => a.lastMs - b.lastMs).at(-1)
 
-type Seen = Pick<JudgedFlow, 'state' | 'answeredMs' | 'droppedMs' | 'reason' | 'intended'> & { remedy?: string }
+type Seen = Pick<JudgedFlow, 'state' | 'answeredMs' | 'droppedMs' | 'reason' | 'intended' | 'isLasting'> & {
+  remedy?: string
+}
 
 function seenOf(seen: Traffic['flows'], nowMs: number): Seen {
   const answeredMs = latest(seen.filter(({ answered }) => answered))?.lastMs ?? null
@@ -190,6 +194,10 @@ export function judgeFlows(
       ? null
       : blame
   }
+  const isNew = ({ owner, startedMs }: KubePod) =>
+    owner?.startsWith('Job/') || untilMs - (startedMs ?? untilMs) < 2 * lastingMs
+  const starting = new Set([...Object.keys(before.cronJobs), ...kube.pods.filter(isNew).map(flowNameOf)])
+  const isSettled = (flow: RecordedFlow) => !workloadsOf(flow).some((name) => starting.has(name))
   const known = [...Map.groupBy(worked, flowName).values()].flatMap((ways) => {
     const flow = latest(ways)
     if (flow === undefined) return []
@@ -205,7 +213,8 @@ export function judgeFlows(
     const ofOthers = doubtful.filter((one) => !isOurs(one))
     const [sure, all] = [seenOf(counts, untilMs), seenOf([...counts, ...ofOthers], untilMs)]
     const isInDoubt = !sure.state.endsWith('dropped') && ['dropped', 'partly-dropped'].includes(all.state)
-    const unmeant: Seen = isInDoubt ? { ...all, state: 'partly-dropped' } : sure
+    const isLasting = sure.state === 'partly-dropped' && untilMs - Number(sure.droppedMs) < settleMs && isSettled(flow)
+    const unmeant: Seen = isInDoubt ? { ...all, state: 'partly-dropped' } : { ...sure, ...(isLasting && { isLasting }) }
     const [closed, intended] = [seenOf([...counts, ...meant], untilMs), meant[0] && whyMeant(meant[0])]
     const isClosed = intended && closed.state.endsWith('dropped') && !unmeant.state.endsWith('dropped')
     const ofCilium = isClosed ? { ...closed, intended } : unmeant

@@ -31,7 +31,7 @@ export function flowFindings(judged: readonly Judged[], all: JudgedFlows, waits:
       ),
     ),
     ...[...open('partly-dropped'), ...open('unanswered').filter(({ name }) => !named.has(name))].map(({ text, seen }) =>
-      flowsHold.warns(text, repairOf(seen)),
+      (waits && seen.isLasting ? flowsHold.blocks : flowsHold.warns)(text, repairOf(seen)),
     ),
     ...flows
       .filter(

@@ -16,6 +16,8 @@ export const judgedFlowSchema = z.object({
    * `unanswered`: it is not known whose fault that is. `not-seen`: not since the run's last change.
    */
   state: z.enum(['dropped', 'just-dropped', 'partly-dropped', 'unanswered', 'new-drop', 'not-seen', 'works']),
+  /** With `partly-dropped`: the drops are its own and go on, and no pod that starts explains them. */
+  isLasting: z.literal(true).exactOptional(),
   accepted: z.boolean(),
   /** Which change of the owner's policies explains its drops. Absent: none. */
   intended: z.string().exactOptional(),

@@ -55,6 +55,16 @@ test('a drop blocks, with the pods that suffer, unless it was accepted', () => {
   ])
 })
 
+test('drops beside answers block while they last, unless new pods explain them', () => {
+  const levels = (lastS: number, startedMs: number) => {
+    const facts = cluster()
+    for (const pod of facts.kube.pods) pod.startedMs = startedMs
+    return said([worked], [answer(1000), drop(700, lastS)], { facts }).map((line) => line.split(':')[0])
+  }
+  const [old, recent] = [nowMs - 3_600_000, nowMs - 30_000]
+  expect([levels(990, old), levels(960, old), levels(990, recent)]).toEqual([['blocks'], ['warns'], ['warns']])
+})
+
 test('what was refused before, or would be, is no finding. What the baseline missed only warns', () => {
   expect(states([`${toDb} - 0 0`], [drop(500, 990)])).toEqual([])
   expect(states([], [drop(500, 990)], { facts: cluster([{ policyTypes: ['Ingress'] }]) })).toEqual([])
