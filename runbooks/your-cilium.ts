@@ -55,6 +55,7 @@ const withoutMove = (stages: Stage[]): Phase[] => [
     builtin['writes-allowed'](),
     builtin['agents-can-start'](),
     builtin['values-fit'](),
+    builtin['flows-kept'](),
     builtin['baseline-holds'](),
   ]),
   restartsK3s(stages) ? quietBeforeRestart : quiet,

@@ -122,6 +122,7 @@ export const factsSchema = z.object({
   jobImages: jobImagesSchema.exactOptional(),
   writes: writesSchema.exactOptional(),
   flows: flowsSchema.exactOptional(),
+  formerFlows: flowsSchema.exactOptional(),
   baseline: sinceBaselineSchema.exactOptional(),
   moveStart: z.record(z.string(), moveStartSchema).exactOptional(),
 }) satisfies z.ZodType<Facts>
@@ -146,6 +147,7 @@ export const clusterFamilies: readonly ClusterFamily[] = factsSchema
     'poolAnswers',
     'jobImages',
     'flows',
+    'formerFlows',
     'baseline',
     'moveStart',
   ]).options

@@ -21,7 +21,7 @@ import {
   undoWritesValues,
   writesRelease,
 } from '../rollback/drift/changes.ts'
-import { needsLook, releaseStillOurs, rollbackFits } from '../rollback/drift/checks.ts'
+import { needsLook, releaseStillOurs, restartsHarmNothing, rollbackFits } from '../rollback/drift/checks.ts'
 import { type KnownRun, valuesChangedSince } from '../rollback/drift/release.ts'
 import { isSecondMove } from './earlier-releases/second-move.ts'
 
@@ -166,7 +166,14 @@ async function rollbackFindings(
   if (!needsLook(undone)) return []
   const restartsK3s = flagsSetBy(undone).length > 0
   const asked = inventory.nodes.filter(({ name, role }) => !down?.includes(name) && (restartsK3s || role === 'server'))
-  const families = ['k3s', 'unit', ...(restartsK3s ? ['netfilter'] : [])]
+  // In an unfinished run, its own pre-flight has just looked, and the way back is urgent.
+  const restartsPods = state.finished !== null && undone.some(({ operation }) => operation === 'pods.way-back')
+  const families = [
+    'k3s',
+    'unit',
+    ...(restartsK3s ? ['netfilter', 'manifests'] : []),
+    ...(restartsPods ? ['host', 'logins'] : []),
+  ]
   const reading = readWhatAnswers(
     reader,
     families,
@@ -181,7 +188,7 @@ async function rollbackFindings(
       ),
     ]
   const found = rollbackFits(knownRun(run, state), now, undone)
-  if (now.kube.reachable) return found
+  if (now.kube.reachable) return restartsPods ? [...found, ...restartsHarmNothing(knownRun(run, state), now)] : found
   const unread = `somebody may have changed Cilium, and migrate could not read the API: ${now.kube.error}`
   const stopped = Object.values(now.nodes).filter(({ unit }) => unit.role === 'server' && unit.mainPid === 0)
   const starts = stopped.map(

@@ -18,6 +18,7 @@ import { askingSteps } from '../library/for-engine.ts'
 import { flagOf } from '../library/options.ts'
 import type { Access } from '../library/target.ts'
 import type { Facts } from '../model/facts/facts.ts'
+import { isMoved } from '../moves/stages/as-run.ts'
 import { type Chosen, chooseRunbook, fileOfPlan, runbookOf } from './chosen-runbook.ts'
 import type { Connections, Person } from './connections.ts'
 import { refuseGuessableInstalled, refuseGuessableWritten } from './guessable.ts'
@@ -113,14 +114,16 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
   const required = choice.runbook.unsettled === undefined ? 'all' : 'answering'
   const read = await withChart(await readForPlan(cluster.reader, required), inventory, choice, cluster)
   await refuseGuessableInstalled(read, inventory, cluster.kube)
-  const { newestFlows } = await import('../evidence/baseline/flows.ts')
-  const isJudged = stepsOf(choice, read).some(({ id }) => id === 'flows-kept')
+  const { newestFlows, storedFlows } = await import('../evidence/baseline/flows.ts')
+  const isOnCilium = isMoved(read)
+  const isJudged = !isOnCilium && stepsOf(choice, read).some(({ id }) => id === 'flows-kept')
   const flows = isJudged ? await newestFlows(inventory, { ...cluster, clock: systemClock }, read.kube) : undefined
   const stepIds = stepsOf(fitting(choice, read, inventory), read).map(({ id }) => id)
   const isTried = stepIds.includes('writes-allowed')
   const asked = [...(isTried ? ['writes'] : []), ...(stepIds.includes('baseline-holds') ? ['baseline'] : [])]
   const { writes, baseline } = await cluster.reader.read(asked, [], read)
   const changesRelease = isTried || stepIds.includes('release-fits')
+  const formerFlows = isOnCilium && changesRelease ? await storedFlows(inventory) : undefined
   const repository = changesRelease ? await askRepository(cluster.nodes, read, inventory.cilium) : undefined
   const poolAnswers = stepIds.includes('address-pools')
     ? await askPool(cluster.nodes, read, inventory.cilium)
@@ -130,6 +133,7 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
   const facts = {
     ...read,
     ...(flows && { flows }),
+    ...(formerFlows && { formerFlows }),
     ...(writes && { writes }),
     ...(baseline && { baseline }),
     ...(repository && { repository }),

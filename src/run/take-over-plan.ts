@@ -8,6 +8,8 @@ import { BlockedError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { admittedLabel, hasLabels, labelsOf } from '../cluster/cilium/labels.ts'
 import { hasLastValues, keepsLastValues } from '../cluster/cilium/standing.ts'
+import { firewallKept } from '../cluster/firewall/checks.ts'
+import { ciliumValues } from '../cluster/values/values.ts'
 import { type RunEnd, resume } from '../engine/execute.ts'
 import type { Plan } from '../engine/model.ts'
 import { plan as makePlan, planStep } from '../engine/planner.ts'
@@ -19,6 +21,7 @@ import { inPlaceRunbook } from '../inventory/runbook-name.ts'
 import type { ChartSource, Inventory } from '../inventory/schema.ts'
 import { fromAnyState } from '../library/for-engine.ts'
 import type { Facts } from '../model/facts/facts.ts'
+import { withAccepted } from '../model/steps/finding.ts'
 import { nodesOfRole } from '../model/steps/step.ts'
 import { podsAdoptable } from '../moves/in-place/checks.ts'
 import { canOnlyGoBack, hasRollbackBegun, progressOfRollback } from '../rollback/take-over/begun-rollback.ts'
@@ -145,7 +148,13 @@ export async function planTakeOver(
   // The checks were made for a cluster without Cilium, and only a new node is still like that.
   const isNew = (node: string | null | undefined) => move.newNodes.includes(node ?? '')
   const pods = facts.kube.pods.filter(({ node }) => isNew(node))
+  const joined = Object.values(facts.nodes).filter(({ name }) => isNew(name))
+  const ofFirewalls =
+    joined.length === 0
+      ? []
+      : firewallKept(facts, inventory, 'flannel', ciliumValues(inventory, facts, 'enforcing'), joined)
   const findings = [
+    ...ofFirewalls.map((one) => withAccepted(one, inventory.accept)),
     ...planned.findings.filter(({ target }) => isNew(target)),
     ...(pods.length > 0 ? [podsAdoptable({ ...facts, kube: { ...facts.kube, pods } })] : []),
   ]

@@ -3,7 +3,10 @@ import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
+import { factsWith } from '../changes/load-balancer/cluster.ts'
+import { balanced } from '../support/metallb-objects.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
+import { policy } from './spoiled.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-22T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
 const planned = (facts: Facts) => plan(runbookOf('cilium-to-flannel', someInventory), {}, facts, meta)
@@ -117,4 +120,30 @@ test('where flannel runs and nothing of Cilium is left there is nothing to do', 
       cni.files[path] = { path, type: 'file', sizeBytes: 900, mode: 0o600, text: null, sha256: null }
     }
   expect(planned(facts).steps).toEqual([])
+})
+
+const ofPods = { podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '10.42.0.0/16' } }] }] }
+const withPool = async (facts: Facts) => {
+  const { balancers } = await factsWith(balanced('shop/web', '192.168.77.240'))
+  facts.balancers = { ...balancers, pools: [{ name: 'lan', ours: true }] }
+}
+function closingCiliumsPort({ kube, nodes }: Facts) {
+  kube.cilium.chart.values += 'tunnelPort: 8473\n'
+  nodes.s1.network.links[0].addresses = ['192.168.77.11/24']
+  nodes.s1.netfilter.rulesets['ip-nft'] +=
+    '*filter\n:INPUT ACCEPT [0:0]\n-A INPUT -p udp -m udp --dport 8473 -j DROP\nCOMMIT\n'
+}
+
+test.each([
+  ['address-ends:shop/web', withPool],
+  ['encryption-ends', ({ kube }) => Object.assign(kube.cilium, { config: { 'enable-wireguard': 'true' } })],
+  ['outside -> open:nodes:8472/udp', closingCiliumsPort],
+  ['policy-opens:shop/p', (facts) => policy(ofPods)(facts)],
+])('what ends with Cilium blocks by name, also in a recovery: %s', async (name, spoil) => {
+  const facts = onCilium()
+  await spoil(facts)
+  const names = (findings) => [...new Set(findings.filter(isBlocking).flatMap(({ accept }) => accept))]
+  const recovery = runbookOf('cilium-crashloop-recovery', someInventory).phases({}, facts)
+  const gate = recovery.flatMap(({ steps }) => steps).find(({ id }) => id === 'nothing-ends')
+  expect([planned(facts).findings, gate.check(facts, {}, {})].map(names)).toEqual([[name], [name]])
 })

@@ -7,17 +7,19 @@ import { bandwidthLimit } from '../../src/access/kube/facts.ts'
 import { askPool } from '../../src/changes/load-balancer/pool-answers.ts'
 import { skipsPolicyAfterItself } from '../../src/cluster/cilium/release-table.ts'
 import { bestRelease } from '../../src/cluster/cilium/releases.ts'
+import { withoutFlannel } from '../../src/cluster/flannel/flags.ts'
 import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import { withoutServiceLb as serviceLbOff } from '../../src/cluster/k3s/service-flags.ts'
 import { devicesFit } from '../../src/cluster/values/device-checks.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { alike, warningsOf } from '../../src/report/findings-text.ts'
+import { rollbackFits } from '../../src/rollback/drift/checks.ts'
 import { admit } from '../../src/run/jobs.ts'
 import { cluster } from '../cluster/firewall/cluster.ts'
 import { homePlan } from '../support/home-plan.ts'
 import { onNetwork } from '../support/on-network.ts'
-import { someInventory } from '../support/some-facts.ts'
+import { someFacts, someInventory } from '../support/some-facts.ts'
 
 type More = Parameters<typeof homePlan>[2]
 
@@ -112,6 +114,24 @@ describe('a restart of K3s', () => {
     expect(plan.findings.filter(isBlocking)).toEqual([])
     expect(held(plan)).toEqual(['start-held s1', 'commit-servers s1', 'start-released s1'])
     expect(held(await homePlan(undefined, [], { spoil: listed }))).toEqual(['commit-servers s1'])
+  })
+
+  test('in a rollback undoes no edit that was made since the run', () => {
+    const edited = () => {
+      const facts = someFacts()
+      for (const node of Object.values(facts.nodes)) node.manifests = []
+      const found = [{ what: 'ConfigMap kube-system/coredns', addon: 'coredns', fields: ['data.Corefile'] }]
+      facts.obstacles.editedObjects = { found, incomplete: [] }
+      return facts
+    }
+    const undone = [
+      { operation: k3sFlags.name, target: 's1', change: k3sFlags.diff(someFacts(), 's1', { flags: withoutFlannel }) },
+    ]
+    const names = (facts: Facts) =>
+      rollbackFits({ inventory: someInventory, facts, changes: [] }, edited(), undone).flatMap(
+        ({ accept = [] }) => accept,
+      )
+    expect([names(someFacts()), names(edited())]).toEqual([['manifest-applied:coredns.yaml'], []])
   })
 
   test('imports no archives', async () => {

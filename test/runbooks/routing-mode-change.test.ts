@@ -47,10 +47,10 @@ test('values first, with the agents held back; then all agents at once, under gu
   expect(changes.every(({ undo }) => undo !== undefined && !('impossible' in undo))).toBe(true)
 })
 
-test('back to the tunnel, what native routing needed goes, and no segment is asked for', () => {
+test('back to the tunnel, what native routing needed goes, and only its open port blocks', () => {
   const facts = routedFacts('native')
-  const { steps, findings } = planned(facts, { to: 'tunnel' })
-  expect(findings.filter(isBlocking)).toEqual([])
+  const { steps, findings } = planned(withAddresses(facts), { to: 'tunnel' })
+  expect(findings.filter(isBlocking)).toMatchObject([{ accept: [expect.stringMatching(/^outside -> open:.*\/udp$/)] }])
   const strategy = steps.find(({ stepId }) => stepId === 'strategy')
   expect(parse(strategy?.tasks[0]?.rendering.diffs?.[0]?.after ?? '')).toEqual(parse(someValues('tunnel')))
 })
@@ -76,4 +76,11 @@ test('nodes in different segments cannot route natively: refused', () => {
   if (far) far.internalIp = '172.16.0.14'
   const blockers = planned(facts, { to: 'native' }).findings.filter(({ level }) => level === 'blocks')
   expect(blockers.map(({ title }) => title)).toContain('all nodes are in the same network segment')
+})
+
+test("a range of the owner's that lacks the pods is not replaced unasked", () => {
+  const facts = withAddresses(routedFacts('tunnel'))
+  facts.kube.cilium.chart.values += 'ipv4NativeRoutingCIDR: 192.168.0.0/16\n'
+  const { findings } = planned(facts, { to: 'native' })
+  expect(findings.filter(isBlocking)).toMatchObject([{ accept: ['value-dropped:ipv4NativeRoutingCIDR'] }])
 })

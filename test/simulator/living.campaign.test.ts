@@ -7,7 +7,7 @@ import { inPlace } from './campaign.ts'
 import { end, reconcile } from './cluster/evolve.ts'
 import { hostMark } from './cluster/handover.ts'
 import { makeCluster, pod } from './cluster/make.ts'
-import { chainOf, tableOf } from './cluster/netfilter.ts'
+import { chainOf, ensureRule, tableOf } from './cluster/netfilter.ts'
 import { sandboxOf, stopSandbox } from './cluster/pods.ts'
 import { kubeletLives } from './cluster/state.ts'
 import { endStateOf } from './end-state.ts'
@@ -93,6 +93,22 @@ test.each([
   const { go, planned } = await takeOver(simulation, first, inventoryOf(large))
   expect([planned.move.newNodes, planned.plan.findings.filter(isBlocking)]).toEqual([['a2'], []])
   await expectEnds(simulation, first, go)
+})
+
+test('the firewall of one that joins is checked before it is brought along', async () => {
+  const { simulation, first, join } = await moveTo('trial', small)
+  join()
+  ensureRule(
+    tableOf(simulation.state.nodes.a2, 'filter'),
+    'INPUT',
+    '-s 11.0.0.0/8 -p udp -m udp --dport 8472 -j DROP',
+    'last',
+  )
+  await simulation.idle(20_000)
+  const { planned } = await takeOver(simulation, first, inventoryOf(large))
+  expect(planned.plan.findings.find(isBlocking)?.detail).toContain(
+    "8473/udp (Cilium's tunnel) would become reachable on a2",
+  )
 })
 
 test('the taint of one that joins in the trial goes with a switch back, and when it is brought along', async () => {

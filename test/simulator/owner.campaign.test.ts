@@ -44,7 +44,7 @@ test("a rollback that keeps Cilium overwrites the owner's later value only if th
     expect.stringMatching(/^value-dropped:res/),
     resources,
   ])
-  const run = site.runs.at(-1)
+  const run = site.runs[0]
   run.of = { ...run.of, inventory: { ...run.of.inventory, accept: [name] } }
   expect(await site.type('rollback')).toBeNull()
   expect(deployed(site.state).values).not.toHaveProperty('resources')

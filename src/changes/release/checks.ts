@@ -6,7 +6,7 @@ import { chartVersionOf } from '../../cluster/cilium/standing.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { type About, about, firstFew, namesOf, readAgain } from '../../model/steps/finding.ts'
+import { about, readAgain } from '../../model/steps/finding.ts'
 import { failureKeepsCilium } from './failure-policy.ts'
 import type { InstalledBy } from './installers.ts'
 import { jobImageKnown } from './job-image.ts'
@@ -143,25 +143,12 @@ export function releaseChangeable(facts: Facts, cilium: CiliumSettings): Finding
   ]
 }
 
-function ownPoliciesEnd({ kube }: Facts, here: About): Finding {
-  const { policies, rules = [] } = kube.cilium
-  if (policies === undefined) return here.unsure("the saved facts lack Cilium's own policies", readAgain)
-  const names = [...new Set(rules.map(({ namespace, name }) => (namespace === null ? name : `${namespace}/${name}`)))]
-  if (names.length === 0) return here.fine("there is no policy of Cilium's own kinds")
-  return here.harms(
-    namesOf('cilium-policy-ends', names),
-    `Cilium's own policies stay as objects, but nothing will enforce them: ${firstFew(names)}`,
-    'write a NetworkPolicy for each one that you need, and then delete it',
-  )
-}
-
 /** Whether Cilium can be uninstalled with what installed it. Otherwise it would come back, or stay in part. */
 export function ciliumRemovable(facts: Facts, install: InstalledBy): Finding[] {
   const { chart, daemonSet } = facts.kube.cilium
   const here = about('cilium-uninstallable', 'Cilium can be uninstalled')
-  if (chart) {
-    return [...managerKeptAway(facts, 'remove'), ...installerReady(facts, install), ownPoliciesEnd(facts, here)]
-  }
+  if (chart)
+    return [...managerKeptAway(facts, 'remove'), ...installerReady(facts, install), here.fine(`by ${chart.by}`)]
   if (!daemonSet) return [here.fine('Cilium is already uninstalled')]
   return [
     here.blocks(

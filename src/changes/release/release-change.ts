@@ -59,7 +59,12 @@ function changed(before: string, { inventory, facts }: PlanningContext, wanted: 
     return kubeProxyRuns(facts) ? rewritten(after, withServingDevices(inventory, facts, parseYaml(after))) : after
   }
   if (wanted === 'repaired')
-    return withRouting(before, { mode: 'tunnel', ...range, kubeProxyReplacement: runsWithoutKubeProxy(facts) })
+    return withRouting(before, {
+      mode: 'tunnel',
+      ...range,
+      isVxlan: true,
+      kubeProxyReplacement: runsWithoutKubeProxy(facts),
+    })
   return withRouting(before, { mode: wanted, ...range })
 }
 

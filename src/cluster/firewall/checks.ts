@@ -8,8 +8,8 @@ import { ciliumPodRanges } from '../cilium/kept-range.ts'
 import { ciliumWith } from '../policies/enforcers.ts'
 import { usesWireguard } from '../values/chart/agent-flags.ts'
 import { isOn, type Values } from '../values/paths.ts'
-import { ciliumDatapath, flannelDatapath } from './datapath.ts'
-import { closesAnything, type Firewall, firewallOf, isClosed, unjudgedRules } from './firewall.ts'
+import { ciliumDatapath, type Datapath, flannelDatapath, type Listener } from './datapath.ts'
+import { closesAnything, firewallOf, isClosed, unjudgedRules } from './firewall.ts'
 import { idleRules, ruleName } from './idle-rules.ts'
 import { type Cause, type Opening, openingsOn, type Transition } from './openings.ts'
 import { toListener } from './passages.ts'
@@ -87,26 +87,47 @@ function openingFindings(
   ]
 }
 
-/** WireGuard and host-gw had no port that takes a stranger's packets for pods. */
-function firstTunnel(
-  { facts, from, to }: Transition,
-  nodes: readonly { node: NodeFacts; firewall: Firewall }[],
-): Finding[] {
-  const [former, next] = [from, to].map(({ listeners }) => listeners.find(({ isTunnel }) => isTunnel))
-  if (former !== undefined || next === undefined) return []
-  const here = about('tunnel-new', 'no new port leads to the pods')
-  const open = nodes.filter(({ node, firewall }) =>
-    // The tunnel runs over the nodes' IPv4 addresses.
-    sidesOf(facts, node, to.podRanges.slice(0, 1)).some((side) =>
-      side.strangers.usual.some((source) => !isClosed(firewall, toListener(side, next), to, { source })),
-    ),
+const tunnelOf = ({ listeners }: Datapath): Listener | undefined => listeners.find(({ isTunnel }) => isTunnel)
+const tunnelNew = about('tunnel-new', 'no new port leads to the pods')
+
+/** Whether a stranger reaches this port of the node. The tunnel runs over the nodes' IPv4 addresses. */
+function isOpen(facts: Facts, node: NodeFacts, datapath: Datapath, port: Listener): boolean {
+  const firewall = firewallOf(node)
+  return sidesOf(facts, node, datapath.podRanges.slice(0, 1)).some((side) =>
+    side.strangers.usual.some((source) => !isClosed(firewall, toListener(side, port), datapath, { source })),
   )
-  if (open.length === 0) return [here.fine(`the nodes' firewalls close ${next.port}/udp to strangers`)]
+}
+
+/** For the way from a Cilium with these values to flannel. */
+export function flannelPortClosed(facts: Facts, values: Values): Finding[] {
+  const to = flannelDatapath(facts)
+  const from = ciliumDatapath(values, to.podRanges)
+  const [former, next] = [tunnelOf(from), tunnelOf(to)]
+  if (next === undefined) return []
+  const opened = Object.values(facts.nodes).filter(
+    (node) => isOpen(facts, node, to, next) && !(former && isOpen(facts, node, from, former)),
+  )
+  if (opened.length === 0) return []
+  return [
+    tunnelNew.harms(
+      [openingName(facts, { ...next, address: null })],
+      `flannel's tunnel listens at ${next.port}/udp on ${firstFew(opened.map(({ name }) => name))}, and anyone who reaches it can send packets to pods. Today no port allows that`,
+      `on each of these nodes, now and at every boot: close ${next.port}/udp to all but the nodes`,
+    ),
+  ]
+}
+
+/** WireGuard and host-gw had no port that takes a stranger's packets for pods. */
+function firstTunnel({ facts, from, to }: Transition, nodes: readonly { node: NodeFacts }[]): Finding[] {
+  const next = tunnelOf(to)
+  if (tunnelOf(from) !== undefined || next === undefined) return []
+  const open = nodes.filter(({ node }) => isOpen(facts, node, to, next))
+  if (open.length === 0) return [tunnelNew.fine(`the nodes' firewalls close ${next.port}/udp to strangers`)]
   const rule = usesWireguard(to.values)
     ? `iptables -I INPUT -p udp --dport ${next.port} ! -i cilium_wg0 -j DROP`
     : `close ${next.port}/udp to all but the nodes`
   return [
-    here.harms(
+    tunnelNew.harms(
       [openingName(facts, { ...next, address: null })],
       `Cilium's tunnel listens at ${next.port}/udp on ${firstFew(open.map(({ node }) => node.name))}, and anyone who reaches it can send packets to pods. Today no port allows that`,
       `on each of these nodes, now and at every boot: ${rule}`,
@@ -115,7 +136,13 @@ function firstTunnel(
 }
 
 /** @param before Cilium's values, or flannel */
-export function firewallKept(facts: Facts, inventory: Inventory, before: Values | 'flannel', after: Values): Finding[] {
+export function firewallKept(
+  facts: Facts,
+  inventory: Inventory,
+  before: Values | 'flannel',
+  after: Values,
+  judged: readonly NodeFacts[] = Object.values(facts.nodes),
+): Finding[] {
   const { cilium } = inventory
   const ranges = ciliumPodRanges(facts, cilium.move)
   const staysEnforced =
@@ -129,7 +156,7 @@ export function firewallKept(facts: Facts, inventory: Inventory, before: Values 
     served: servedPorts(facts),
     enforcer: staysEnforced ? ciliumWith({ ...cilium, values: after as typeof cilium.values }) : null,
   }
-  const nodes = Object.values(facts.nodes).map((node) => ({ node, firewall: firewallOf(node) }))
+  const nodes = judged.map((node) => ({ node, firewall: firewallOf(node) }))
   const openings = nodes.flatMap(({ node, firewall }) =>
     closesAnything(firewall) ? openingsOn(transition, node, firewall) : [],
   )

@@ -12,6 +12,7 @@ import {
   differingCopies,
   editedFiles,
   heldBy,
+  holdNeeded,
   importsAtStart,
   manifestFiles,
   type OnServer,
@@ -88,6 +89,22 @@ function editsOf(facts: Facts): Map<string, string[]> {
   return new Map([...byPath].map(([path, edits]) => [path, edits.map(({ what }) => what)]))
 }
 
+const editLost = (path: string, edited: readonly string[]): Finding =>
+  manifestsKept.harms(
+    namesOf('manifest-applied', [path]),
+    `somebody has edited ${firstFew(edited)}. A restart of K3s applies the manifest ${path} again, which undoes that edit`,
+    howToKeep(path),
+  )
+
+/** For a rollback, which holds the same manifests as its run. @param planned the facts of that run's plan */
+export function editsSinceKept(planned: Facts, now: Facts): Finding[] {
+  const held = [
+    ...serversOf(planned).flatMap((node) => holdNeeded(planned, node)?.manifests ?? []),
+    ...serversOf(now).flatMap(heldBy),
+  ]
+  return [...editsOf(now)].flatMap(([path, edited]) => (held.includes(basename(path)) ? [] : editLost(path, edited)))
+}
+
 function nothingOverwritten(facts: Facts, restart: Restart): Finding[] {
   const servers = serversOf(facts)
   if (facts.obstacles?.editedObjects === undefined || servers.some(({ manifests }) => manifests === undefined))
@@ -97,19 +114,14 @@ function nothingOverwritten(facts: Facts, restart: Restart): Finding[] {
     servers.every((node) => !appliedBy(node).includes(path) || heldBy(node).includes(basename(path)))
   const isKept = (path: string) =>
     !differing.some(([one]) => addonOf(one.path) === addonOf(path)) && (restart === 'held' || isHeldNow(path))
-  const ofEdits = [...edits].map(([path, edited]) => {
-    const undoes = `applies the manifest ${path} again, which undoes that edit`
-    return isKept(path)
+  const ofEdits = [...edits].map(([path, edited]) =>
+    isKept(path)
       ? manifestsKept.warns(
-          `somebody has edited ${firstFew(edited)}. This run keeps that edit. As before, any other restart of K3s ${undoes}`,
+          `somebody has edited ${firstFew(edited)}. This run keeps that edit. As before, any other restart of K3s applies the manifest ${path} again, which undoes that edit`,
           howToKeep(path),
         )
-      : manifestsKept.harms(
-          namesOf('manifest-applied', [path]),
-          `somebody has edited ${firstFew(edited)}. A restart of K3s ${undoes}`,
-          howToKeep(path),
-        )
-  })
+      : editLost(path, edited),
+  )
   const { incomplete } = facts.obstacles.editedObjects
   const unlisted = servers.filter(({ manifests }) => manifests === null).map(({ name }) => name)
   const found = [

@@ -3,6 +3,7 @@ import { YAMLError } from 'yaml'
 import { z } from 'zod'
 import { FailedError } from '../../base/errors.ts'
 import { parseYaml, rewritten, yamlText } from '../../base/yaml-text.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
 import { type RoutingMode, stageOf } from '../cilium/health.ts'
 import { taken } from './paths.ts'
 
@@ -47,6 +48,8 @@ export interface RoutingWanted {
   isKept?: boolean
   /** For a release that gets a tunnel, and names no port. */
   tunnelPort?: number
+  /** Otherwise the tunnel keeps the protocol that the release names. */
+  isVxlan?: boolean
   /** Absent: stays as it is in the release. */
   kubeProxyReplacement?: boolean
 }
@@ -57,19 +60,21 @@ export interface RoutingWanted {
  */
 export function withRouting(
   values: string,
-  { mode, podCidr, podCidr6, isKept, tunnelPort, kubeProxyReplacement }: RoutingWanted,
+  { mode, podCidr, podCidr6, isKept, tunnelPort, isVxlan, kubeProxyReplacement }: RoutingWanted,
 ): string {
   const now = read(values)
   const isOther = kubeProxyReplacement !== undefined && kubeProxyReplacement !== replacesKubeProxy(now)
   // Values that leave the tunnel to the chart's default go back to that.
   const isDefault = mode === 'tunnel' && !now.tunnelProtocol
   const lacksPort = mode === 'tunnel' && now.routingMode === 'native' && !now.tunnelPort
+  const own = now.ipv4NativeRoutingCIDR ?? undefined
+  const nativeRange = own !== undefined && isInCidr(podCidr, own) ? own : podCidr
   return edited(values, {
     routingMode: !isDefault ? mode : now.routingMode === 'native' ? undefined : now.routingMode,
     autoDirectNodeRoutes: mode === 'native' ? true : undefined,
-    ipv4NativeRoutingCIDR: mode === 'native' ? podCidr : isKept ? now.ipv4NativeRoutingCIDR : undefined,
+    ipv4NativeRoutingCIDR: mode === 'native' ? nativeRange : isKept || own !== podCidr ? own : undefined,
     ...(mode === 'native' && podCidr6 && { ipv6NativeRoutingCIDR: podCidr6 }),
-    ...(mode === 'tunnel' && !isDefault && { tunnelProtocol: 'vxlan' }),
+    ...(mode === 'tunnel' && !isDefault && isVxlan && { tunnelProtocol: 'vxlan' }),
     ...(lacksPort && { tunnelPort }),
     ...(isOther && { kubeProxyReplacement }),
   })

@@ -52,6 +52,7 @@ export type ClusterFamily = Exclude<
   | 'chart'
   | 'repository'
   | 'poolAnswers'
+  | 'formerFlows'
   | 'jobImages'
   | 'flows'
   | 'traffic'

@@ -1,11 +1,13 @@
 import { duration } from '../../base/duration.ts'
+import { valuesAtStart } from '../../cluster/values/ends.ts'
 import type { Finding } from '../../engine/model.ts'
 import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import type { Flows } from '../../traffic/flows/facts.ts'
-import { type Loss, lossesOf } from '../../traffic/flows/foresee.ts'
+import { type Loss, lossesOf, type StageValues } from '../../traffic/flows/foresee.ts'
 import { flowName, serverName } from '../../traffic/flows/names.ts'
+import { checkedValues } from '../stages/as-run.ts'
 import { valueSets } from '../stages/value-sets.ts'
 
 /** Of more clients, the finding suggests accepting all. */
@@ -33,9 +35,22 @@ function findingOf(alike: readonly Loss[]): Finding[] {
   ]
 }
 
-export function flowsKept(context: PlanningContext, recorded: Flows): Finding[] {
-  const accepted = context.inventory.accept
-  const losses = lossesOf(context, valueSets(context), recorded)
+export const flowsKept = (context: PlanningContext, recorded: Flows): Finding[] =>
+  findingsOf(context, recorded, lossesOf(context, valueSets(context), recorded))
+
+/** For new values of a Cilium that runs. What its present values stop is not this run's doing. */
+export function formerFlowsKept(context: PlanningContext, stages: readonly StageValues[]): Finding[] {
+  const recorded = context.facts.formerFlows
+  if (recorded === undefined) return []
+  const installed = { stage: 'move', ...checkedValues(context, valuesAtStart(context)) }
+  const lost = new Set(lossesOf(context, [installed], recorded).map(({ flow }) => flow))
+  const losses = lossesOf(context, stages, recorded).filter(({ flow }) => !lost.has(flow))
+  // Its gaps were named before the move.
+  return findingsOf(context, { ...recorded, leftOut: [] }, losses)
+}
+
+function findingsOf({ inventory }: PlanningContext, recorded: Flows, losses: readonly Loss[]): Finding[] {
+  const accepted = inventory.accept
   const open = losses.filter(({ flow }) => !isAccepted(flowName(flow), accepted))
   const groups = Map.groupBy(open, ({ flow, ...cause }) => JSON.stringify([serverName(flow), cause]))
   const found = [...groups.values()].flatMap(findingOf).toSorted((a, b) => a.level.localeCompare(b.level))

@@ -4,21 +4,23 @@ import { minutes, onEveryNode, preflightGate } from '../../model/steps/step.ts'
 import { recordingEnded } from '../../traffic/flows/recorder.ts'
 import { unwatched, watched } from '../../traffic/flows/watcher.ts'
 import { trafficGate } from '../../traffic/waiting.ts'
-import { flowsKept } from './checks.ts'
+import { valueSets } from '../stages/value-sets.ts'
+import { flowsKept, formerFlowsKept } from './checks.ts'
 import { watchesFlows } from './held.ts'
 
 export const flowSteps = {
   /** Only with facts that have flows. */
   'flows-kept': (context) => {
-    const { flows } = context.facts
+    const { flows, formerFlows } = context.facts
     return {
       ...preflightGate({
         title: "The cluster's own traffic would work on Cilium",
         why: "migrate's probes test only chosen pairs of pods. The recorded flows show which connections your pods really make.",
         reads: ['kube'],
-        check: (facts) => (flows === undefined ? [] : flowsKept({ ...context, facts }, flows)),
+        check: (facts) =>
+          flows ? flowsKept({ ...context, facts }, flows) : formerFlowsKept(context, valueSets(context)),
       }),
-      when: () => flows !== undefined,
+      when: () => (flows ?? formerFlows) !== undefined,
     }
   },
 

@@ -16,6 +16,7 @@ import type { StepTable } from '../../model/steps/declare.ts'
 import { preflightGate } from '../../model/steps/step.ts'
 import { cniDirsAgree } from './cni-checks.ts'
 import { webhooksReachable } from './pod-checks.ts'
+import { nothingEndsWithCilium, withoutCiliumReads } from './without-cilium.ts'
 
 export const ciliumChecks = {
   'installer-ready': ({ inventory }) =>
@@ -43,9 +44,10 @@ export const ciliumChecks = {
     preflightGate({
       title: 'Cilium can be uninstalled',
       why: 'Only the tool that installed Cilium can uninstall it.',
-      reads: ['kube', 'operator', 'k3s'],
+      reads: ['operator', ...withoutCiliumReads],
       check: (facts) => [
         ...ciliumRemovable(facts, inventory.cilium.install),
+        ...nothingEndsWithCilium(facts),
         ...routedByTunnel(facts, "migrate can't tell the routes that Cilium leaves behind from your own routes"),
       ],
     }),

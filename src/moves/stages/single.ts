@@ -12,13 +12,15 @@ import { devicesFit } from '../../cluster/values/device-checks.ts'
 import { routingInForce, routingValuesSafe } from '../../cluster/values/routing-checks.ts'
 import { routingOf } from '../../cluster/values/routing-values.ts'
 import { bind, type Finding } from '../../engine/model.ts'
-import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { type PlanningContext, rollbackOnly, type StepTable, wave, withOptions } from '../../model/steps/declare.ts'
+import { about, namesOf } from '../../model/steps/finding.ts'
 import { type ChangeBody, minutes, onCluster, preflightGate } from '../../model/steps/step.ts'
+import { formerFlowsKept } from '../flows/checks.ts'
 import { apiPaths } from '../preflight/goal.ts'
 import { apiWithoutServices, servicesSafe } from '../preflight/kube-proxy-checks.ts'
 import { agentsRollback } from './agents.ts'
+import { checkedValues } from './as-run.ts'
 import { chartConfigFits } from './chart-config-checks.ts'
 import { servedAsBefore } from './kube-proxy-steps.ts'
 import { outsideConnectionsEnd, servedWithoutKubeProxy } from './services.ts'
@@ -45,24 +47,44 @@ const withOperationName = <Body extends ChangeBody>(name: string, body: Body): B
   operation: { ...body.operation, name },
 })
 
-function releaseFitsNodes(facts: Facts, inventory: Inventory, wanted: z.output<typeof values>): Finding[] {
+/** Native routing needs the pod range there. */
+function ownRangeKept({ before, values }: Stage): Finding[] {
+  const key = 'ipv4NativeRoutingCIDR'
+  if ([before[key], values[key]].includes(undefined) || before[key] === values[key]) return []
+  return [
+    about('values-dropped', 'the installed values stay, unless your file changes them').harms(
+      namesOf('value-dropped', [key]),
+      `${key} is ${before[key]}, and the run would replace it by the pod range ${values[key]}. That network would then see the nodes' addresses`,
+      `first give ${key} a range that also contains ${values[key]}`,
+    ),
+  ]
+}
+
+function releaseFitsNodes(
+  facts: Facts,
+  { inventory, facts: planned }: PlanningContext,
+  wanted: z.output<typeof values>,
+): Finding[] {
   if (facts.kube.cilium.chart === null) return []
   const stage = singleStage({ inventory, facts }, wanted)
-  const found = [
+  // After a change that stopped half-way, the tunnel's port is no news.
+  const hasTunnel = Object.values(facts.nodes).some(({ network }) =>
+    network.links.some(({ name }) => name === 'cilium_vxlan'),
+  )
+  const context = { inventory, facts: planned }
+  return [
     ...chartConfigFits({ inventory, facts }, stage.before, stage.values),
     ...devicesFit(facts, stage.values, stage.before),
+    ...(wanted === 'services' ? servedWithoutKubeProxy(facts, inventory, stage.values) : ownRangeKept(stage)),
+    ...(wanted === 'repaired' && hasTunnel ? [] : firewallKept(facts, inventory, stage.before, stage.values)),
+    ...(wanted === 'services'
+      ? formerFlowsKept(context, [{ stage: stage.id, ...checkedValues(context, stage.values) }])
+      : []),
   ]
-  return wanted === 'services'
-    ? [
-        ...found,
-        ...servedWithoutKubeProxy(facts, inventory, stage.values),
-        ...firewallKept(facts, inventory, stage.before, stage.values),
-      ]
-    : found
 }
 
 export const singleStageSteps = {
-  'release-fits': withOptions({ values }, ({ inventory, values }) =>
+  'release-fits': withOptions({ values }, ({ inventory, facts: planned, values }) =>
     values === 'services'
       ? preflightGate({
           title: "Cilium's release can be changed, and its agents need no kube-proxy",
@@ -83,18 +105,18 @@ export const singleStageSteps = {
             ...agentsEverywhere(facts),
             ...servicesSafe(facts),
             ...apiWithoutServices(facts, inventory),
-            ...releaseFitsNodes(facts, inventory, values),
+            ...releaseFitsNodes(facts, { inventory, facts: planned }, values),
           ],
         })
       : preflightGate({
           title: "Cilium's release can be changed, and its values fit the new mode",
           why: 'With values that do not fit, no Cilium agent would start again on any node.',
-          reads: ['kube', 'operator', 'k3s', 'host', 'network'],
+          reads: ['kube', 'operator', 'k3s', 'host', 'network', 'netfilter'],
           check: (facts) => [
             ...releaseChangeable(facts, inventory.cilium),
             ...agentsEverywhere(facts),
             ...routingValuesSafe(facts, inventory, values === 'native' ? 'native' : 'tunnel'),
-            ...releaseFitsNodes(facts, inventory, values),
+            ...releaseFitsNodes(facts, { inventory, facts: planned }, values),
           ],
         }),
   ),

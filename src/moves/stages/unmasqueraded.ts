@@ -79,7 +79,7 @@ export function masqueradingKept(context: PlanningContext, end: Values): Finding
   const check = about('masquerading-kept', "networks outside the cluster go on seeing the nodes' addresses")
   const start = isMoved(facts) ? runAtStart(context) : { enableIPv6Masquerade: masqueradesIpv6(facts) }
   // A network behind a pod is reached through that pod, and never saw a node's address.
-  const outbound = (facts.flows?.flows ?? []).filter(
+  const outbound = ((facts.flows ?? facts.formerFlows)?.flows ?? []).filter(
     ({ client, server }) => client.kind === 'workload' && server.kind === 'network' && server.behind === undefined,
   )
   const findings = ciliumPodRanges(facts, inventory.cilium.move).flatMap((podRange) => {

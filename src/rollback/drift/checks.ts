@@ -7,10 +7,13 @@ import { iptablesFitsRollback } from '../../cluster/cilium/old-iptables.ts'
 import { isMigrated, standingOf } from '../../cluster/cilium/standing.ts'
 import { standingText } from '../../cluster/cilium/standing-checks.ts'
 import { hasRunFlannel } from '../../cluster/flannel/network.ts'
-import type { Finding } from '../../engine/model.ts'
+import { sameNodeNames, sameTokens } from '../../cluster/k3s/identity-checks.ts'
+import { editsSinceKept, sameProgram } from '../../cluster/k3s/restart-checks.ts'
+import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { parsedYaml } from '../../model/facts/secrets.ts'
 import { about, firstFew, onlyWarning } from '../../model/steps/finding.ts'
+import { podsStartAgain, volumesSafe } from '../../moves/preflight/pod-checks.ts'
 import { joinedNodes, withoutKubeProxyText } from '../../moves/stages/joined.ts'
 import { servesServices } from '../../moves/stages/stage.ts'
 import { flagsSetBy, type RunChange, releasesIn, undoRemovesCilium, undoWritesValues } from './changes.ts'
@@ -104,6 +107,14 @@ function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[
   ]
 }
 
+/** The rounds look at each node before they restart it. This is for a finished move that has restarted pods, which has no rounds. */
+export const restartsHarmNothing = ({ inventory }: KnownRun, now: Facts): Finding[] =>
+  [
+    ...[sameProgram, sameNodeNames, sameTokens].flatMap((check) => check(now, 'harms')),
+    ...podsStartAgain(now),
+    ...volumesSafe(now, inventory),
+  ].filter(isBlocking)
+
 export function rollbackFits(run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
   const flags = flagsSetBy(undone)
   const removes = undone.some(undoRemovesCilium)
@@ -127,6 +138,7 @@ export function rollbackFits(run: KnownRun, now: Facts, undone: readonly RunChan
     : noNewNodes(run, now)
   return [
     ...flagsComeBack(run.facts, now, flags, keys),
+    ...(flags.length > 0 && now.kube.reachable ? editsSinceKept(run.facts, now) : []),
     ...(meetsKubeRouter ? iptablesFitsRollback(now) : []),
     ...(now.kube.reachable ? [...releaseComesBack(run, now, undone), ...noMissingNodes(run, now), ...ofJoined] : []),
   ]

@@ -16,6 +16,8 @@ import {
 } from '../../model/steps/declare.ts'
 import { about } from '../../model/steps/finding.ts'
 import { minutes, onCluster, onNodes, preflightGate } from '../../model/steps/step.ts'
+import { podsStartAgain, volumesSafe } from '../../moves/preflight/pod-checks.ts'
+import { nothingEndsWithCilium, withoutCiliumReads } from '../../moves/preflight/without-cilium.ts'
 import { trafficGate } from '../../traffic/waiting.ts'
 import { ciliumAgentsRemoved, ciliumReleaseDeleted } from './forced-removal.ts'
 
@@ -73,6 +75,16 @@ export const recoverySteps = {
     check: (facts) => [...k3sRunning(facts), ...clusterHealthy(facts, { nodesReady: false })],
     timeoutMs: minutes(15),
   },
+
+  'nothing-ends': ({ inventory }) => ({
+    kind: 'gate',
+    title: 'Nothing of yours ends with Cilium, or when the pods restart',
+    why: "The next steps remove Cilium's programs from the nodes, and recreate every pod.",
+    reads: ['obstacles', ...withoutCiliumReads],
+    check: (facts) => [...nothingEndsWithCilium(facts), ...podsStartAgain(facts), ...volumesSafe(facts, inventory)],
+    isHopeless: () => true,
+    timeoutMs: minutes(1),
+  }),
 
   'cilium-release': {
     ...onCluster,

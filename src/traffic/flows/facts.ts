@@ -89,6 +89,8 @@ declare module '../../model/facts/facts.ts' {
   interface Facts {
     /** Those known when the plan was made. Absent: flannel was not alone, or an earlier release made it. */
     flows?: Flows
+    /** In a plan that begins on Cilium: those that were recorded before the move. */
+    formerFlows?: Flows
     /** Only just after it was read, and never saved. */
     traffic?: Traffic
   }

@@ -84,3 +84,10 @@ test('invalid values are an error that names the release and the key', () => {
   expect(() => routingOf('a: [1')).toThrow(FailedError)
   expect(() => routingOf('updateStrategy: often')).toThrow(/kube-system\/cilium.*updateStrategy/s)
 })
+
+test("keeps the owner's wider range and Geneve, in both directions", () => {
+  const own = 'routingMode: tunnel\ntunnelProtocol: geneve\nipv4NativeRoutingCIDR: 10.0.0.0/8\n'
+  const native = withRouting(own, { mode: 'native', podCidr })
+  expect(parse(native)).toMatchObject({ routingMode: 'native', ipv4NativeRoutingCIDR: '10.0.0.0/8' })
+  expect(withRouting(native, { mode: 'tunnel', podCidr })).toBe(own)
+})

@@ -5,7 +5,7 @@ import { continued, flowsOf } from '../../../src/traffic/flows/flows.ts'
 import { flowName } from '../../../src/traffic/flows/names.ts'
 import { parseTable } from '../../../src/traffic/flows/table.ts'
 import { rangesOf } from '../../../src/traffic/flows/watch-list.ts'
-import { noKubeProxy, wanting } from '../../support/hosts.ts'
+import { noKubeProxy, onCilium, told as toldInPreflight, wanting } from '../../support/hosts.ts'
 import { cluster, nowMs, recorded, table } from './shop.ts'
 
 test.each([
@@ -196,4 +196,13 @@ describe('the plan', () => {
     ])
     expect(told(rows, { accept: ['* -> broadcast:9/udp'] })).toEqual(isFine)
   })
+})
+
+test.each(['your-cilium', 'kube-proxy-replacement'])('%s on Cilium names only what its own values stop', (runbook) => {
+  const rows = ['net:192.168.1.0/24 at:10.42.1.5 6 5432 10.43.0.9:5432 1 1', 'pod:shop/web at:10.42.1.5 50 0 - 1 0']
+  const facts = { ...onCilium({}), formerFlows: recorded(rows) }
+  facts.kube.pods = cluster().kube.pods
+  expect(toldInPreflight(/^recorded flows/, wanting(noKubeProxy, facts), runbook)).toEqual([
+    expect.stringMatching(/^blocks: 192.168.1.0\/24 -> .* would stop in the stage services/),
+  ])
 })
