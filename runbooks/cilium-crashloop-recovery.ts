@@ -31,7 +31,7 @@ export const ciliumCrashloopRecovery = defineRunbook({
         builtin['inventory-complete']({ goal }),
         builtin['k3s-as-expected']({ goal, restart: flannelRuns ? 'none' : 'plain' }),
         builtin['rule-sets']({ goal }),
-        flannelRuns ? [] : builtin['nothing-ends'](),
+        builtin['nothing-ends'](),
       ]),
       phase('safety', 'Safety', [builtin.backup(everyNode), datastoreBackup]),
       quiet,

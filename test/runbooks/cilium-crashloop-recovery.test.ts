@@ -155,3 +155,15 @@ test('beside flannel on the same port every agent is ready, and Cilium fails all
 test('where flannel runs and nothing of Cilium is left there is nothing to do', () => {
   expect(planned(onFlannel()).steps).toEqual([])
 })
+
+test('beside flannel, a pod that can not restart blocks only if it is on Cilium', () => {
+  const names = (facts: Facts) => {
+    facts.kube.pods.find(({ name }) => name === 'web-0').restartPolicy = 'Never'
+    const gate = runbook
+      .phases({}, facts)
+      .flatMap(({ steps }) => steps)
+      .find(({ id }) => id === 'nothing-ends')
+    return gate.check(facts, {}, {}).flatMap(({ accept = [] }) => accept)
+  }
+  expect([names(onFlannel()), names(someFacts())]).toEqual([[], ['pod-ends:shop/web-0']])
+})

@@ -45,7 +45,12 @@ export function policiesStayOn(
   if (path === undefined || keysThatOpen(start).length > 0) return []
   const check = about('policies-stay-on', 'your values leave NetworkPolicies enforced')
   const cause = `${whereIs(path)}: with ${path}: ${JSON.stringify(valueAt(end, path))}, Cilium enforces no NetworkPolicy`
-  const names = kube.policies.map(({ namespace, name }) => `${namespace}/${name}`)
+  const ofCilium = path === 'k8sNetworkPolicy.enabled' ? [] : (kube.cilium.rules ?? [])
+  const names = [
+    ...new Set(
+      [...kube.policies, ...ofCilium].map(({ namespace, name }) => (namespace ? `${namespace}/${name}` : name)),
+    ),
+  ]
   if (names.length === 0) return [check.notes(`${cause}. The cluster has none today`)]
   return [
     check.harms(

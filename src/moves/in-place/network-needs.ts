@@ -3,6 +3,7 @@
 import { bandwidthLimit } from '../../access/kube/facts.ts'
 import { limitsIngressBandwidth } from '../../cluster/cilium/release-table.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
@@ -11,6 +12,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { announcements } from '../../model/steps/announcements.ts'
 import { about, firstFew, namesOf, unlessUnused } from '../../model/steps/finding.ts'
+import { localAddressNames } from '../preflight/local-addresses.ts'
 
 // Read in Cilium 1.19.4 and in reports, not tried: cilium#15824 and #36351 for limits, sini/nix-config#108 for gluetun.
 
@@ -125,18 +127,25 @@ function directRouting(facts: Facts): Finding[] {
   const local = facts.kube.services.filter(
     ({ localOnly, ports }) => localOnly && ports.some(({ nodePort }) => nodePort),
   )
+  const isCalled = (service: string) =>
+    facts.flows?.flows.some((one) => one.client.kind === 'workload' && one.via === 'node' && one.service === service)
+  const { called = [], others = [] } = Object.groupBy(local, (one) =>
+    isCalled(namespacedName(one)) ? 'called' : 'others',
+  )
+  const [lost, fix] = [announcements['local-node-ports'], "let pods use the Service's own name"]
   return [
+    ...(called.length === 0 ? [] : [here.harms(localAddressNames(called), `${lost}: ${named(called)}`, fix)]),
     here.warns(
       "Cilium masquerades nothing between nodes. So firewalls and policies will see the address of the original client or pod, where they see a node's address today",
       "allow the pod range in the nodes' firewalls",
     ),
-    ...(local.length === 0
+    ...(others.length === 0
       ? []
       : [
           unlessUnused(
             facts,
             ({ client, via }) => client.kind === 'workload' && via === 'node',
-            here.warns(`${announcements['local-node-ports']}: ${named(local)}`, "let pods use the Service's own name"),
+            here.warns(`${lost}: ${named(others)}`, fix),
           ),
         ]),
   ]

@@ -17,7 +17,7 @@ const isOnFlannel = (facts: Facts, target: string, { id }: Sandbox): boolean =>
   facts.nodes[target]?.cni.files[flannelDelegate(id)] !== undefined
 
 /** Ready sandboxes that are on another pod network than flannel's. */
-const sandboxesElsewhere = (facts: Facts, target: string): Sandbox[] =>
+export const sandboxesElsewhere = (facts: Facts, target: string): Sandbox[] =>
   (facts.nodes[target]?.sandboxes ?? []).filter(
     (one) => one.ready && one.netns !== null && !isOnFlannel(facts, target, one),
   )

@@ -7,14 +7,23 @@ import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 
-export function policiesNeverPause(facts: Facts, { cilium }: Inventory): Finding[] {
-  const { policies } = facts.kube
-  if (cilium.move.kind === 'in-place' || policies.length === 0 || !runsKubeRouter(facts)) return []
-  return [
-    about('policies-throughout', 'NetworkPolicies are enforced throughout the move').harms(
-      ['policies-paused'],
-      `a move that restarts the pods leaves them unprotected for minutes, or for as long as the run is stopped. Connections open that these policies forbid: ${firstFew(policies.map(namespacedName))}`,
-      'set cilium.podCidr in the inventory to keep: that move enforces the policies at all times',
-    ),
-  ]
+const check = about('policies-throughout', 'NetworkPolicies are enforced throughout the move')
+
+function paused({ kube: { policies } }: Facts, what: string, fix: string): Finding[] {
+  if (policies.length === 0) return []
+  const detail = `${what} leaves them unprotected for minutes, or for as long as the run is stopped. Connections open that these policies forbid: ${firstFew(policies.map(namespacedName))}`
+  return [check.harms(['policies-paused'], detail, fix)]
 }
+
+export const policiesNeverPause = (facts: Facts, { cilium }: Inventory): Finding[] =>
+  cilium.move.kind === 'in-place' || !runsKubeRouter(facts)
+    ? []
+    : paused(
+        facts,
+        'a move that restarts the pods',
+        'set cilium.podCidr in the inventory to keep: that move enforces the policies at all times',
+      )
+
+/** For the rollback of such a move. */
+export const policiesPause = (facts: Facts): Finding[] =>
+  paused(facts, 'a rollback that restarts the pods', 'stop the workloads that must never be reached')

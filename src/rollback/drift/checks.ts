@@ -7,13 +7,16 @@ import { iptablesFitsRollback } from '../../cluster/cilium/old-iptables.ts'
 import { isMigrated, standingOf } from '../../cluster/cilium/standing.ts'
 import { standingText } from '../../cluster/cilium/standing-checks.ts'
 import { hasRunFlannel } from '../../cluster/flannel/network.ts'
+import { isOwnDropIn } from '../../cluster/k3s/flag-edits.ts'
 import { sameNodeNames, sameTokens } from '../../cluster/k3s/identity-checks.ts'
 import { editsSinceKept, sameProgram } from '../../cluster/k3s/restart-checks.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { parsedYaml } from '../../model/facts/secrets.ts'
-import { about, firstFew, onlyWarning } from '../../model/steps/finding.ts'
-import { podsStartAgain, volumesSafe } from '../../moves/preflight/pod-checks.ts'
+import { about, firstFew, namesOf, onlyWarning } from '../../model/steps/finding.ts'
+import { budgetsAllow, podsStartAgain, volumesSafe } from '../../moves/preflight/pod-checks.ts'
+import { policiesPause } from '../../moves/preflight/policies-paused.ts'
 import { joinedNodes, withoutKubeProxyText } from '../../moves/stages/joined.ts'
 import { servesServices } from '../../moves/stages/stage.ts'
 import { flagsSetBy, type RunChange, releasesIn, undoRemovesCilium, undoWritesValues } from './changes.ts'
@@ -112,8 +115,26 @@ export const restartsHarmNothing = ({ inventory }: KnownRun, now: Facts): Findin
   [
     ...[sameProgram, sameNodeNames, sameTokens].flatMap((check) => check(now, 'harms')),
     ...podsStartAgain(now),
+    ...budgetsAllow(now),
+    ...policiesPause(now),
     ...volumesSafe(now, inventory),
   ].filter(isBlocking)
+
+/** Only the journal of the run that has switched ServiceLB off can switch it on again. */
+function serviceLbComesBack({ nodes, kube }: Facts, undone: readonly RunChange[]): Finding[] {
+  const [file] = Object.values(nodes)
+    .flatMap(({ k3s }) => k3s.flags['disable+']?.from ?? [])
+    .filter((from) => isOwnDropIn(from) && !flagsSetBy(undone).some(({ path }) => path === from))
+  const names = kube.services.filter(({ type }) => type === 'LoadBalancer').map(namespacedName)
+  if (file === undefined || names.length === 0) return []
+  return [
+    about('servicelb-back', 'LoadBalancer Services keep an address').harms(
+      namesOf('address-ends', names),
+      `another machine's run has switched ServiceLB off. Without Cilium, these Services have no working address until you delete ${file} on the servers, and restart K3s there: ${firstFew(names)}`,
+      'roll back from the machine that has that run',
+    ),
+  ]
+}
 
 export function rollbackFits(run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
   const flags = flagsSetBy(undone)
@@ -139,6 +160,7 @@ export function rollbackFits(run: KnownRun, now: Facts, undone: readonly RunChan
   return [
     ...flagsComeBack(run.facts, now, flags, keys),
     ...(flags.length > 0 && now.kube.reachable ? editsSinceKept(run.facts, now) : []),
+    ...(removes ? serviceLbComesBack(now, undone) : []),
     ...(meetsKubeRouter ? iptablesFitsRollback(now) : []),
     ...(now.kube.reachable ? [...releaseComesBack(run, now, undone), ...noMissingNodes(run, now), ...ofJoined] : []),
   ]

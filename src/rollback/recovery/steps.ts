@@ -3,9 +3,11 @@ import { formerGuardsEnded } from '../../changes/guard/former-guards.ts'
 import { managerPaused } from '../../changes/release/ownership.ts'
 import { ciliumFails } from '../../cluster/cilium/agent-checks.ts'
 import { agentErrors } from '../../cluster/cilium/agent-logs.ts'
+import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { noMoveInPlace } from '../../cluster/cilium/standing-checks.ts'
 import { k3sRunning } from '../../cluster/k3s/checks.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import {
   includeUnreachable,
@@ -16,6 +18,7 @@ import {
 } from '../../model/steps/declare.ts'
 import { about } from '../../model/steps/finding.ts'
 import { minutes, onCluster, onNodes, preflightGate } from '../../model/steps/step.ts'
+import { sandboxesElsewhere } from '../../moves/pod-restart/to-flannel.ts'
 import { podsStartAgain, volumesSafe } from '../../moves/preflight/pod-checks.ts'
 import { nothingEndsWithCilium, withoutCiliumReads } from '../../moves/preflight/without-cilium.ts'
 import { trafficGate } from '../../traffic/waiting.ts'
@@ -79,9 +82,20 @@ export const recoverySteps = {
   'nothing-ends': ({ inventory }) => ({
     kind: 'gate',
     title: 'Nothing of yours ends with Cilium, or when the pods restart',
-    why: "The next steps remove Cilium's programs from the nodes, and recreate every pod.",
-    reads: ['obstacles', ...withoutCiliumReads],
-    check: (facts) => [...nothingEndsWithCilium(facts), ...podsStartAgain(facts), ...volumesSafe(facts, inventory)],
+    why: "The next steps remove Cilium's programs from the nodes, and recreate the pods that were on Cilium.",
+    reads: ['obstacles', 'sandboxes', 'cni', ...withoutCiliumReads],
+    check(facts) {
+      const moving = new Set(
+        Object.keys(facts.nodes).flatMap((name) => sandboxesElsewhere(facts, name).map(namespacedName)),
+      )
+      const pods = facts.kube.pods.filter((pod) => moving.has(namespacedName(pod)))
+      const ofPods = { ...facts, kube: { ...facts.kube, pods } }
+      return [
+        ...(isMigrated(facts) ? nothingEndsWithCilium(facts) : []),
+        ...podsStartAgain(ofPods),
+        ...(pods.length > 0 ? volumesSafe(ofPods, inventory) : []),
+      ]
+    },
     isHopeless: () => true,
     timeoutMs: minutes(1),
   }),

@@ -2,6 +2,7 @@
 
 import type { KubePod } from '../../access/kube/facts.ts'
 import { hasExtendedProtocols } from '../../cluster/cilium/release-table.ts'
+import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { afterMove } from '../../cluster/policies/corrections.ts'
@@ -13,7 +14,7 @@ import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { firstFew } from '../../model/steps/finding.ts'
-import { type Cause, nodePortLossFinder, policyLossFinder, recordAgain } from './by-policies.ts'
+import { type Cause, nodePortLossFinder, policyLossFinder, recordAgain, trialLossFinder } from './by-policies.ts'
 import type { FlowEnd, Flows, RecordedFlow } from './facts.ts'
 
 /** What Cilium runs with after one stage. */
@@ -127,7 +128,9 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
     const cilium = ciliumOn(facts, { version: set.version, move: settings.move, values: set.values })
     const direct = policyLossFinder(facts, cilium, podsOf, settings.correctPolicies)
     const throughNode = servesServices(set.values) ? null : nodePortLossFinder(facts, cilium, podsOf)
-    return { set, byPolicies: (flow: RecordedFlow) => direct(flow) ?? throughNode?.(flow) }
+    const hasTrial = set.stage === 'move' && settings.move.kind === 'in-place' && !isMigrated(facts)
+    const inTrial = hasTrial ? trialLossFinder(facts, cilium, podsOf) : null
+    return { set, byPolicies: (flow: RecordedFlow) => direct(flow) ?? throughNode?.(flow) ?? inTrial?.(flow) }
   })
   const suspectsOf = suspectFinder(facts.kube, pods)
 

@@ -142,6 +142,14 @@ describe('the plan', () => {
     expect(told(rows, { values: { ...noKubeProxy, bpf: { lbExternalClusterIP: true } } })).toEqual(isFine)
   })
 
+  test("names a pod's call of its own node's NodePort, which the trial drops behind a policy", () => {
+    const toNodePort = ['pod:shop/web at:10.42.1.5 6 5432 192.168.77.11:30432 1 0']
+    const facts = cluster([{ ingress: [{ from: [{ podSelector: { matchLabels: { app: 'web' } } }] }] }])
+    expect(told(toNodePort, { facts })).toEqual(isFine)
+    const alone = { ...facts, kube: { ...facts.kube, nodes: facts.kube.nodes.slice(0, 1) } }
+    expect(told(toNodePort, { facts: alone })).toEqual([expect.stringMatching(/^blocks: .*until the commit/)])
+  })
+
   test('takes the remedy for other protocols', () => {
     const values = { extraConfig: { 'enable-extended-ip-protocols': 'true' } }
     expect(told(['pod:shop/web at:10.42.1.5 50 0 - 1 0'], { cilium: { values } })).toEqual(isFine)
