@@ -72,6 +72,8 @@ type waiting struct {
 	pod pods.Pod
 	// isUnborn: its containers have not started, as far as the API knows.
 	isUnborn bool
+	// isUnasked: its chain allows everything, and the API has not said whether that is right.
+	isUnasked bool
 }
 
 // judge ends the exposures that it can, and returns the others. running may lack pods that are just starting.
@@ -95,7 +97,7 @@ func (up catchUp) judge(all []exposure, running []pods.Pod) (left []waiting, err
 			lasts, err = up.isStarting(one.sandbox)
 		default:
 			entry.pod = running[at]
-			lasts, entry.isUnborn = up.lasts(one, entry.pod, rules[one.address.Is6()], api)
+			lasts = up.lasts(&entry, rules[one.address.Is6()], api)
 		}
 		if lasts || err != nil {
 			left = append(left, entry)
@@ -115,19 +117,23 @@ func (node *Node) isStarting(sandbox string) (bool, error) {
 	return hasStarted && isAdopting, errors.Join(startedErr, err)
 }
 
-func (up catchUp) lasts(one exposure, pod pods.Pod, rules routerRules, api *policyReader) (lasts, isUnborn bool) {
-	hasChain, isRestricted := rules.of(pod, one)
+// lasts also notes in the entry why.
+func (up catchUp) lasts(entry *waiting, rules routerRules, api *policyReader) bool {
+	one := entry.exposure
+	hasChain, isRestricted := rules.of(entry.pod, one)
 	if isRestricted {
-		return false, false
+		return false
 	}
 	if hasChain && up.allowsAllSince[one].IsZero() {
 		up.allowsAllSince[one] = time.Now()
 	}
-	hasPolicy, isUnborn, err := api.ask(pod, one.direction)
+	hasPolicy, isUnborn, err := api.ask(entry.pod, one.direction)
 	if err != nil {
-		return !hasChain || time.Since(up.allowsAllSince[one]) < nextSync, false
+		entry.isUnasked = hasChain
+		return !hasChain || time.Since(up.allowsAllSince[one]) < nextSync
 	}
-	return hasPolicy, isUnborn
+	entry.isUnborn = isUnborn
+	return hasPolicy
 }
 
 // policyReader asks the API for one round, and for nothing twice.
@@ -244,8 +250,13 @@ func (node *Node) protectRunning() error {
 	if _, err := node.noteUnprotected(running...); err != nil {
 		return err
 	}
-	_, err := node.catchUp().round()
-	return err
+	// A slow API must not get a pod closed that has no policy.
+	for up, limit := node.catchUp(), time.Now().Add(nextSync+2*apiPatience); ; time.Sleep(250 * time.Millisecond) {
+		left, err := up.round()
+		if err != nil || time.Now().After(limit) || !slices.ContainsFunc(left, func(one waiting) bool { return one.isUnasked }) {
+			return err
+		}
+	}
 }
 
 // awaitProtected waits until no pod is closed, because the keeper goes next. A pod that is still pulling its image needs no wait:

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -179,6 +180,27 @@ func TestAfterACommitEveryPodWaitsForKubeRouter(t *testing.T) {
 		nettest.Must(t, errors.Join(os.Remove("/var/lib/cni/results/cbr0-a1-eth0"), node.awaitProtected(0)))
 		if node.isClosed() {
 			t.Fatal("the chain has outlasted its pod")
+		}
+	})
+}
+
+func TestASlowAPIClosesNoRunningPodWithoutAPolicy(t *testing.T) {
+	withPolicy(t, `"Ingress"`, func(node testNode, api *httptest.Server) {
+		var asked atomic.Int32
+		answer := api.Config.Handler
+		api.Config.Handler = http.HandlerFunc(func(response http.ResponseWriter, request *http.Request) {
+			if asked.Add(1) <= 2 {
+				response.WriteHeader(http.StatusServiceUnavailable)
+			} else {
+				answer.ServeHTTP(response, request)
+			}
+		})
+		nettest.Must(t, store.Put(node.state.Committed, "", 0o600))
+		node.sync("web", byPolicy)
+		_, err := node.Uncommit(nothing{})
+		nettest.Must(t, errors.Join(err, node.propose(requests.Flannel, 0, longMs)))
+		if node.isClosed() {
+			t.Fatal("the pod is closed for egress, for which it has no policy")
 		}
 	})
 }
