@@ -74,7 +74,8 @@ export function ownConnections(
     const said = policiesSay(client.end, server.backends, protocol)
     const [meant] = server.backends.flatMap(({ end, port }) => meantBy({ from: client.end, to: end, port }) ?? [])
     const isMeant = said === 'forbid' && meant !== undefined
-    const inRollout = hasFailed(one) && isOfRollout(one, client, server.lives, server.isKnown)
+    // What the policies forbid would fail without a rollout too.
+    const inRollout = hasFailed(one) && said !== 'forbid' && isOfRollout(one, client, server.lives, server.isKnown)
     const isFailure = outcome !== 'answered' && !inRollout
     const mask = parties.at(last.seenAs, last.firstMs).end
     const isMasked = said === 'allow' && last.seenAs !== one.client
