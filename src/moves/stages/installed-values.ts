@@ -1,12 +1,13 @@
 /** What the wanted values would take from a Cilium that runs. Pure. */
-import { parseYaml, yamlText } from '../../base/yaml-text.ts'
-import { released } from '../../cluster/values/routing-values.ts'
+
 import semver from 'semver'
+import { parseYaml, yamlText } from '../../base/yaml-text.ts'
 import { chartVersionOf, standingOf } from '../../cluster/cilium/standing.ts'
 import { valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
 import { changesRead } from '../../cluster/values/ignored-keys.ts'
 import { ordinaryValues } from '../../cluster/values/ordinary.ts'
 import { differences, isOn, isSameValue, isUnder, type Values } from '../../cluster/values/paths.ts'
+import { released } from '../../cluster/values/routing-values.ts'
 import { inForce } from '../../cluster/values/usual-defaults.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import { ciliumValues } from '../../cluster/values/values.ts'
