@@ -137,6 +137,12 @@ describe('in a rollout', () => {
     expect(withWeb(started, [opening('reset')])).toEqual([])
   })
 
+  test('a connection that the policies forbid is still listed', () => {
+    const lives = livesOf(shop()).map((one) => (one.pod.name === 'web' ? { ...one, ...deleted } : one))
+    const evidence = having([opening('refused', { client: at.stranger })], shop(), lives)
+    expect(diagnose(evidence).forbidden).toMatchObject([{ by: 'client', failed: { refused: 5 } }])
+  })
+
   test('what goes on failing is shown, and so is what kube-router refuses', () => {
     expect(withWeb(deleted, [{ ...silent, lastMs: fromMs + 55_000 }])).toHaveLength(1)
     expect(withWeb(started, [opening('reset', { lastMs: fromMs + 55_000 })])).toHaveLength(1)
