@@ -114,6 +114,18 @@ export function expectedSilences(before: Facts | undefined, now: Facts, family: 
   )
 }
 
+/** The pods that have reached nothing in the record, although policies allow it: such as one whose VPN is down. */
+function cutOffIn(before: Facts): Set<string> {
+  // The record of a take-over may show what the move has broken.
+  if (Object.values(before.nodes).some(({ handover }) => handover?.network === 'cilium')) return new Set()
+  const byClient = Map.groupBy(pathsOf(before, ['reachability']), ({ from }) => from)
+  const isCutOff = (from: string, tried: readonly Tried[]) =>
+    podOf(before, from) !== undefined &&
+    tried.every(({ result }) => result === 'silent') &&
+    tried.some((path) => pairAllowed(before, path, enforcerOf(before)) === true)
+  return new Set([...byClient].flatMap(([from, tried]) => (isCutOff(from, tried) ? from : [])))
+}
+
 /** What a path should do that the record lacks. null: nothing follows from it. */
 export function unrecordedFinder(before: Facts, now: Facts, tried: readonly Tried[]): (path: Tried) => Listed | null {
   const namespaceOf = ({ from }: { from: string }) => from.split('/')[0]
@@ -190,9 +202,12 @@ export function unrecordedFinder(before: Facts, now: Facts, tried: readonly Trie
     }
   }
 
+  const cutOff = cutOffIn(before)
+  const wasSo = (path: Tried) => earlier.has(faultOf(path)) || (path.result === 'silent' && cutOff.has(path.from))
+
   return (path) => {
     const found = listed(path)
-    const isOld = found && found.should !== 'unknown' && !found.doubt && earlier.has(faultOf(path))
+    const isOld = found && found.should !== 'unknown' && !found.doubt && wasSo(path)
     return isOld ? { ...found, doubt: { reason: 'as-before' } } : found
   }
 }

@@ -106,6 +106,23 @@ describe('the cluster DNS', () => {
     })
   })
 
+  test('only warns for a pod that reached nothing before the run either', () => {
+    const levels = (outcomes: AttemptClass[]) => {
+      const before = structuredClone(someFacts())
+      addPod(before, 'pay', 'cli', 's1')
+      before.reachability = outcomes.map((outcome, at) => ({
+        from: 'pay/cli',
+        to: `shop/web-${at}`,
+        port: 80,
+        outcome,
+      }))
+      const probed = { policies: [], otherPolicies: 0, hostPorts: [], direct: {}, large: [] }
+      const now = { ...only(before), probed: { ...probed, dns: [tried('pay/cli', dns, true, ['unreachable'])] } }
+      return checked(before, now).flatMap(({ level, detail }) => (detail.includes('pay/cli') ? level : []))
+    }
+    expect([levels(['unreachable', 'unreachable']), levels(['unreachable', 'ok'])]).toEqual([['warns'], ['blocks']])
+  })
+
   test('blocks if a policy denies it but it worked before, and otherwise warns', () => {
     const denied = [tried('pay/cli', dns, false, ['timeout'])]
     expect(dnsAnswered(denied, new Set(['pay/cli']))[0]).toMatchObject({
