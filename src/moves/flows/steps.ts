@@ -17,8 +17,10 @@ export const flowSteps = {
         title: "The cluster's own traffic would work on Cilium",
         why: "migrate's probes test only chosen pairs of pods. The recorded flows show which connections your pods really make.",
         reads: ['kube'],
-        check: (facts) =>
-          flows ? flowsKept({ ...context, facts }, flows) : formerFlowsKept(context, valueSets(context)),
+        check(facts) {
+          if (flows) return flowsKept({ ...context, facts }, flows)
+          return formerFlows ? formerFlowsKept(context, valueSets(context)) : []
+        },
       }),
       when: () => (flows ?? formerFlows) !== undefined,
     }
