@@ -17,6 +17,8 @@ export interface Question {
   text: string
   /** How to accept this harm where nobody can be asked. Absent: the rollback then continues. */
   toAccept?: string
+  /** What may show that the harm is unavoidable, and so end the need to accept it. */
+  mayPass?: { what: string; withinMs: number }
 }
 
 export type Decision =

@@ -55,10 +55,19 @@ export async function inRounds<Facts, World>(
     return troubles.length === 0 && !interrupts.stop.aborted
   }
 
+  const unacceptedSince = new Map<string, number>()
   let decision = rounds.urgent(session.locks.unlocked) ?? (await next())
   for (; decision.kind !== 'end'; decision = await next()) {
     const answer = decision.kind === 'ask' ? await operator.goOnWithout?.(decision.text) : true
     if (answer === undefined && decision.kind === 'ask' && decision.toAccept !== undefined) {
+      const { what = '', withinMs = 0 } = decision.mayPass ?? {}
+      const sinceMs = unacceptedSince.get(decision.text) ?? clock.nowMs()
+      unacceptedSince.set(decision.text, sinceMs)
+      if (clock.nowMs() - sinceMs < withinMs && !interrupts.stop.aborted) {
+        emit({ kind: 'round-waiting', what })
+        await clock.sleep(1_000)
+        continue
+      }
       const reason = `the rollback is not finished, because nobody has accepted this harm: ${decision.text}`
       await stopRun(session, reason, undefined, `${decision.toAccept}. Then run: ${nextCommand}`)
     }

@@ -60,15 +60,25 @@ function skippedOwnStep({ goal, stuck }: Round, { step }: Task): string | null {
 
 const questions = [lostQuorum, nodesLeftBehind, skippedStages, skippedOwnStep]
 
+/** Kubernetes counts a node that has lost its power as Ready for 50 s. */
+const notReadyWithinMs = 60_000
+
+type Avoidable = { names: string[]; repair: string } & Pick<Question, 'mayPass'>
+
 /** The harms that a repair would avoid, so that `--yes` does not accept them. */
-function avoidable(round: Round, task: Task, text: string): { names: string[]; repair: string } | null {
+function avoidable(round: Round, task: Task, text: string): Avoidable | null {
   if (text === lostQuorum(round, task))
     return { names: ['quorum-lost-in-rollback'], repair: "If you can, bring back etcd's missing members first" }
   if (text !== nodesLeftBehind(round, task)) return null
   // Their pods work, and Services would go on sending them clients.
   const working = [...round.silent.keys()].filter((name) => isReady(round, name))
   const repair = `Kubernetes counts ${firstFew(working)} as Ready, so repair SSH there first`
-  return { names: namesOf('node-left-behind', working), repair }
+  const what = `${firstFew(working)} to answer, or Kubernetes to notice that it is down`
+  return {
+    names: namesOf('node-left-behind', working),
+    repair,
+    mayPass: { what, withinMs: round.pace * notReadyWithinMs },
+  }
 }
 
 /**
@@ -81,7 +91,12 @@ export function openQuestion(work: Work, agreed: readonly string[], accepted: re
   const [harm] = work.ready.flatMap((task) => avoidable(work.round, task, text) ?? [])
   const missing = harm?.names.filter((name) => !isAccepted(name, accepted)) ?? []
   if (harm === undefined || missing.length === 0) return { text }
-  return { text, toAccept: `${harm.repair}. Otherwise leave out --yes, or ${howToAccept(missing)}` }
+  const { repair, mayPass } = harm
+  return {
+    text,
+    toAccept: `${repair}. Otherwise leave out --yes, or ${howToAccept(missing)}`,
+    ...(mayPass && { mayPass }),
+  }
 }
 
 export const questionsAbout = ({ round }: Work, tasks: readonly Task[]): string[] =>
