@@ -2,6 +2,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { outagesOf } from '../../src/evidence/outages/outages.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { type ClusterState, differences, settledState } from './support/cluster-state.ts'
+import { accept } from './support/edit-inventory.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
 import { onNode, serverOf } from './support/lab-access.ts'
 import { attemptsOfNewestRun, migrateUntil, mustMigrate } from './support/migrate.ts'
@@ -81,6 +82,7 @@ test('routing-mode-change is killed and resumed, and cilium-revert-to-vxlan take
   await mustMigrate(lab, 'resume', '--yes')
   expect(await reach()).toEqual(onCilium)
   expect(await mustMigrate(lab, 'plan', ...native)).toMatch(/Nothing to do/)
+  accept(lab, 'outside -> open:nodes:8473/udp')
   await mustMigrate(lab, 'run', '--yes', '--runbook', 'cilium-revert-to-vxlan')
   expect(await reach()).toEqual(onCilium)
 })

@@ -103,3 +103,10 @@ export async function prepare(scenario: Scenario): Promise<Base> {
     throw new Error(`the simulated cluster is not fit:\n${blockers.map((one) => JSON.stringify(one)).join('\n')}`)
   return { scenario, simulation, run: { inventory, plan, facts, runId: 'run' } }
 }
+
+/** The simulated nodes have no firewall, so a first tunnel opens its port. */
+export function acceptingTunnelPort(base: Base): Base {
+  const { inventory } = base.run
+  const accept = [...inventory.accept, `outside -> open:nodes:${inventory.cilium.tunnelPort}/udp`]
+  return { ...base, run: { ...base.run, inventory: { ...inventory, accept } } }
+}

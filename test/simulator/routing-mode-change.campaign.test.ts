@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { Json } from '../../src/engine/json.ts'
-import { type Base, planNow, prepare } from './base.ts'
+import { acceptingTunnelPort, type Base, planNow, prepare } from './base.ts'
 import { scenarios } from './campaign.ts'
 import { differences, endStateOf } from './end-state.ts'
 import { expectKilledAnywhere } from './killed-anywhere.ts'
@@ -72,7 +72,7 @@ test('to native routing and back: every node changes, the same pairs connect, an
   const again = await planNow(there.simulation, there.base.run.inventory, 'routing-mode-change', { to: 'native' })
   expect(again.plan.steps).toEqual([])
 
-  const back = await planned(there.simulation, there.base, 'routing-mode-change', { to: 'tunnel' })
+  const back = await planned(there.simulation, acceptingTunnelPort(there.base), 'routing-mode-change', { to: 'tunnel' })
   await played(back)
   expect(differences(origin, endStateOf(back.simulation.state))).toEqual([])
 })

@@ -16,7 +16,7 @@ import { planMarkdown } from '../../src/report/plan-markdown.ts'
 import { changesText, planText } from '../../src/report/plan-text.ts'
 import { plainRenderer } from '../../src/report/renderer.ts'
 import { statusText } from '../../src/report/status-text.ts'
-import { type Base, planNow, prepare } from './base.ts'
+import { acceptingTunnelPort, type Base, planNow, prepare } from './base.ts'
 import { expectKilledAnywhere } from './killed-anywhere.ts'
 import { emptyDisk, journalBytes } from './operator/disk.ts'
 import { currentProcess, OperatorProcess } from './operator/process.ts'
@@ -161,7 +161,7 @@ test('secrets that only the cluster has survive a change of values, and a rollba
 test('a secret that changed since the plan was made stops the run, and stays', async () => {
   const { simulation, base } = moved
   simulation.disk = emptyDisk()
-  const tunnel = await planned(simulation, base, 'routing-mode-change', { to: 'tunnel' })
+  const tunnel = await planned(simulation, acceptingTunnelPort(base), 'routing-mode-change', { to: 'tunnel' })
   const chart = chartOf(simulation)
   chart.valuesContent = chart.valuesContent.replace(/clientSecret: .*/, `clientSecret: ${planted.at('a new secret')}`)
   const changed = chart.valuesContent
