@@ -26,8 +26,10 @@ const (
 
 var ofHandover = []scenario{
 	{
-		name: "stand-by", given: standBy, shows: `^\+10.42.1.0/25 dev flannel.1`, mayDiffer: forConnections,
+		name: "stand-by", given: standBy, shows: `^\+10.42.1.0/25 dev flannel.1`,
 		prepare: []string{"ask stand-down " + standDown, "remove /run/sysctl.d " + folder + " " + live, "ip route flush 10.42.1.0/24"},
+		// A node that can't read its former network takes that for Cilium, so that no pod opens.
+		mayDiffer: forConnections + `|handover/(closing|protecting)`,
 	},
 	{
 		name: "stand-down", given: standDown, shows: `^\+10.42.1.0/24 dev flannel.1`,
