@@ -146,6 +146,6 @@ test('the revert also works after a patch of the mode alone, with which native a
   simulation.state.cilium.agents = {}
   await simulation.idle(60_000)
   expect(Object.values(simulation.state.cilium.agents).filter(({ ready }) => ready)).toEqual([])
-  await played(await planned(simulation, base, 'cilium-revert-to-vxlan', {}))
+  await played(await planned(simulation, acceptingTunnelPort(base), 'cilium-revert-to-vxlan', {}))
   expect(differences(origin, endStateOf(simulation.state))).toEqual([])
 })
