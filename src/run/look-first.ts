@@ -166,7 +166,7 @@ async function rollbackFindings(
   if (!needsLook(undone)) return []
   const restartsK3s = flagsSetBy(undone).length > 0
   const asked = inventory.nodes.filter(({ name, role }) => !down?.includes(name) && (restartsK3s || role === 'server'))
-  // In an unfinished run, its own pre-flight has just looked, and the way back is urgent.
+  // The rollback of an unfinished move is urgent, so it skips the checks of these restarts.
   const restartsPods = state.finished !== null && undone.some(({ operation }) => operation === 'pods.way-back')
   const families = [
     'k3s',

@@ -76,7 +76,7 @@ test('a node that joins in a stage does not keep the run from undoing it', async
   expectEverywhere(site, installed(afterSettings))
 })
 
-test('a node that has joined and is down stops the way forward, but no way back', async () => {
+test('a new node that is down stops the run, but not its rollback', async () => {
   const site = afterSettings.fork()
   await must(site, 'resume --until unproved-operator')
   await joined(site)

@@ -110,7 +110,7 @@ async function deleteOnJoined(world: World, wave: readonly Outdated[]): Promise<
   return old
 }
 
-/** A rollback goes on without a node that has joined and does not come back. */
+/** If the agent of a new node does not get ready, a run stops. A rollback notes that, and continues. */
 async function joinedAreBack(world: World, nodes: readonly string[], old: readonly string[], task: TaskContext) {
   if (nodes.length === 0) return
   let late = nodes
