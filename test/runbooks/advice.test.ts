@@ -9,7 +9,7 @@ import { choosePaths } from '../../src/traffic/probes/node-paths.ts'
 import { follow, zone } from '../support/advice.ts'
 import { addFile, keepInventory } from '../support/kept-facts.ts'
 import { runningOn } from '../support/on-network.ts'
-import { both, cilium, flag, foundInPlace, obstacles, on, onServers, pod, policy, values } from './spoiled.ts'
+import { both, cilium, flag, foundInPlace, on, onServers, pod, policy, values } from './spoiled.ts'
 
 type Spoil = (facts: Facts, inventory: Inventory) => void
 
@@ -52,16 +52,6 @@ const running = (namespace: string, name: string, kind = 'StatefulSet'): Spoil =
       ? { owner: `${kind}/${name}-5d9c`, labels: { 'pod-template-hash': '5d9c' } }
       : { owner: `${kind}/${name}` }),
   })
-
-/** The run edits it, and a GitOps tool would undo that. */
-const editedPolicy = policy({
-  ingress: [
-    {
-      from: [{ ipBlock: { cidr: '172.16.0.0/12', except: ['172.16.1.0/24'] } }, { ipBlock: { cidr: '172.16.0.0/20' } }],
-    },
-  ],
-  podSelector: { matchLabels: { app: 'none' } },
-})
 
 const [tunnel, dual] = [/^(vxlan|wireguard)/, /dual-stack/]
 
@@ -273,17 +263,6 @@ const ofTheHosts: Case[] = [
     running('system-upgrade', 'system-upgrade-controller', 'ReplicaSet'),
   ],
   ['the autoscaler', 'automatic-upgrades', running('kube-system', 'cluster-autoscaler', 'ReplicaSet')],
-  ['Fleet', 'gitops', both(editedPolicy, running('cattle-fleet-system', 'fleet-agent'))],
-  [
-    'Argo CD',
-    'gitops',
-    both(
-      editedPolicy,
-      obstacles({ argo: [{ namespace: 'cd', name: 'apps' }] }),
-      running('cd', 'argocd-application-controller'),
-      running('cd', 'argocd-repo-server', 'ReplicaSet'),
-    ),
-  ],
 ]
 
 /** No command ends these: they tell what differs, or what to leave alone during the run. */

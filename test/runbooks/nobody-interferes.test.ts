@@ -1,7 +1,7 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { keepInventory } from '../support/kept-facts.ts'
 import { runningOn } from '../support/on-network.ts'
-import { both, cilium, eachIsTold, foundInPlace, on, pod, type Trap } from './spoiled.ts'
+import { both, cilium, eachIsTold, foundInPlace, on, pod, policy, type Trap } from './spoiled.ts'
 
 eachIsTold([
   [
@@ -86,4 +86,33 @@ test('a move in place says that it pauses nothing, and lets Fleet go on', () => 
     { level: 'fine' },
     { level: 'fine', detail: expect.stringMatching(/^nothing is paused/) },
   ])
+})
+
+describe('a policy that the run must edit', () => {
+  const blocks = (except) => [
+    { cidr: '172.16.0.0/12', except: ['172.16.1.0/24'] },
+    { cidr: '172.16.0.0/20', except },
+  ]
+  function told(manager, except = []) {
+    const facts = runningOn('vxlan', { dualStack: false })
+    pod({ namespace: 'shop', name: 'door', labels: { app: 'door' }, hostNetwork: false })(facts)
+    const from = blocks(except).map((ipBlock) => ({ ipBlock }))
+    policy({ podSelector: { matchLabels: { app: 'door' } }, ingress: [{ from }] })(facts)
+    Object.assign(facts.kube.policies.at(-1), manager && { manager })
+    return foundInPlace(facts, keepInventory).filter(({ id, level }) => id === 'policies-same' && level !== 'fine')
+  }
+
+  test.each([
+    'Application',
+    'Kustomization',
+    'Helm',
+  ])('blocks if a %s deploys it, until its source has the edit', (kind) => {
+    const manager = { kind, namespace: 'cd', name: 'apps' }
+    expect(told(manager)).toMatchObject([
+      { level: 'blocks', accept: ['policy-opens:shop/p'], detail: expect.stringMatching(/apps would undo that/) },
+    ])
+    expect(told(manager, ['172.16.1.0/24'])).toEqual([])
+  })
+
+  test('is edited if no tool deploys it', () => expect(told(undefined)).toEqual([]))
 })

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { ciliumRuleSchema } from './cilium-policy.ts'
 import { nodePolicySchema } from './correction.ts'
+import { managerSchema } from './managed-by.ts'
 import { policySpecSchema } from './policy-spec.ts'
 
 /** Marks what this run suspended, so that only that is resumed, also by another operator. */
@@ -109,6 +110,8 @@ export const kubeSchema = z.object({
       spec: policySpecSchema,
       /** A move has added it. */
       isCorrection: z.literal(true).exactOptional(),
+      /** The tool that deploys it. Absent: none has marked it, or facts of an older version. */
+      manager: managerSchema.exactOptional(),
     }),
   ),
   services: z.array(

@@ -11,7 +11,7 @@ export const managerSchema = z.object({
 export type Manager = z.infer<typeof managerSchema>
 
 /** The tools that have marked an object as theirs, the most certain first. */
-export function managersOf({ metadata }: KubeObject): Manager[] {
+export function managersOf({ metadata }: Pick<KubeObject, 'metadata'>): Manager[] {
   const all = { ...metadata.labels, ...metadata.annotations }
   const named = (kind: Manager['kind'], name?: string, namespace = '') => (name ? [{ kind, namespace, name }] : [])
   const by = (kind: Manager['kind'], prefix: string) => named(kind, all[`${prefix}name`], all[`${prefix}namespace`])

@@ -7,6 +7,7 @@ import { ciliumCorrection, correctionLabel } from './correction.ts'
 import { KubeError, KubeUnreachableError } from './errors.ts'
 import { type KubeFacts, type KubePod, suspendedAnnotation, suspendedByTest } from './facts.ts'
 import { helmChart, readHelmRelease } from './helm-release.ts'
+import { managersOf } from './managed-by.ts'
 import * as objects from './objects.ts'
 
 /** The API versions of Flux's kinds, newest first. Each version that the API serves has the same objects. */
@@ -195,12 +196,12 @@ async function readAll(api: KubeApi): Promise<KubeFacts> {
     }),
     pods: pods.map(objects.podFacts),
     namespaces: namespaces.map(({ metadata: { name, labels } }) => ({ name, labels })),
-    policies: policies.map(({ metadata: { namespace, name, labels }, spec }) => ({
-      namespace,
-      name,
-      spec,
-      ...(labels[correctionLabel] === 'added' && { isCorrection: true as const }),
-    })),
+    policies: policies.map(({ metadata, spec }) => {
+      const { namespace, name, labels, annotations } = metadata
+      const [manager] = managersOf({ metadata: { name, labels, annotations } })
+      const isCorrection = labels[correctionLabel] === 'added'
+      return { namespace, name, spec, ...(isCorrection && { isCorrection }), ...(manager && { manager }) }
+    }),
     services: services.map(objects.serviceFacts),
     cronJobs: cronJobs.map((job) => ({
       ...suspension(job),

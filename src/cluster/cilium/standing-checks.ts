@@ -7,6 +7,7 @@ import { type ClusterState, isMovingInPlace, type Standing, standingOf } from '.
 
 export function managerText({ kind, namespace, name }: Manager): string {
   if (kind === 'Application') return `Argo CD's Application ${name}`
+  if (kind === 'Helm') return `the Helm release ${namespace}/${name}`
   return kind === 'Addon' ? `K3s' manifest ${name}` : `Flux's ${kind} ${namespace}/${name}`
 }
 

@@ -4,11 +4,13 @@ import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
+import { type About, about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
+import { managerText } from '../cilium/standing-checks.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { workloadTitle } from '../pods/workload.ts'
 import type { Reason } from './compare.ts'
+import type { Correction } from './correction.ts'
 import { afterMove, corrected } from './corrections.ts'
 import { isAlive, selectorKeys } from './ends.ts'
 import { ciliumWith, type Enforcer } from './enforcers.ts'
@@ -71,6 +73,21 @@ function waitingPolicies(facts: Facts, later: Enforcer): string[] {
     .map(namespacedName)
 }
 
+/** A tool leaves an added policy alone, but puts its own back as its source has it. */
+function editsUndone({ kube }: Facts, corrections: readonly Correction[], check: About): Finding[] {
+  const edited = new Set(corrections.flatMap(({ policy, replaces }) => (replaces === null ? [] : policy)))
+  const { why, fix } = reasons.narrowestDecides
+  return kube.policies.flatMap((one) => {
+    const policy = namespacedName(one)
+    if (one.manager === undefined || !edited.has(policy)) return []
+    return check.harms(
+      [`policy-opens:${policy}`],
+      `${policy}: ${why}. The run would edit the policy, but ${managerText(one.manager)} would undo that`,
+      `in that tool's source, ${fix}`,
+    )
+  })
+}
+
 /** Each policy that means something else under Cilium even with the run's corrections, with the connections that open or close. */
 export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
   const check = about('policies-same', 'policies allow the same connections under Cilium')
@@ -93,6 +110,7 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
   return orFine(
     [
       ...found,
+      ...editsUndone(facts, corrections, check),
       ...incomplete.map((namespace) =>
         check.harms(
           [`policies-not-compared:${namespace}`],

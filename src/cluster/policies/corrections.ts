@@ -54,10 +54,6 @@ export const afterMove = (facts: Facts, settings: CiliumSettings & { correctPoli
     ? corrected(facts, settings)
     : { corrections: [], facts, comparison: comparePolicies(facts, ciliumOn(facts, settings)) }
 
-/** A GitOps tool would undo an edit. It leaves added policies alone. */
-export const mayEditPolicies = ({ kube }: Facts): boolean =>
-  kube.policies.some((policy) => exceptionsEverywhere(policy).length > 0)
-
 function ofDifferences(facts: Facts, { differences }: PolicyComparison): Correction[] {
   const byPolicy = Map.groupBy(differences, ({ policy }) => policy)
   return facts.kube.policies.flatMap((policy) => {

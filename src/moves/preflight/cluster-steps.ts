@@ -30,7 +30,6 @@ import { controllerOff } from '../../cluster/k3s/kube-router-checks.ts'
 import { type Restart, restartChangesNothingElse, restartReads } from '../../cluster/k3s/restart-checks.ts'
 import { withoutKubeProxy } from '../../cluster/k3s/service-flags.ts'
 import { needsHold } from '../../cluster/k3s/start-effects.ts'
-import { mayEditPolicies } from '../../cluster/policies/corrections.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { type PlanningContext, type StepTable, withOptions } from '../../model/steps/declare.ts'
@@ -217,7 +216,6 @@ export const clusterChecks = {
         ...gitopsPaused(
           facts,
           goal !== 'cilium' || cilium.move.kind !== 'in-place' ? 'the start' : cilium.wanted ? 'the stages' : 'never',
-          cilium.correctPolicies && mayEditPolicies(facts),
         ),
       ],
     }),

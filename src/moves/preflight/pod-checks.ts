@@ -327,12 +327,9 @@ function ciliumReleasesSuspended(facts: Facts, check: Check): Finding[] {
  * A run suspends Flux and CronJobs itself. It cannot suspend Argo CD and Fleet. A move in place lets all go on.
  * @param from where the run suspends them
  */
-export function gitopsPaused(
-  facts: Facts,
-  from: 'the start' | 'the stages' | 'never',
-  editsPolicies: boolean,
-): Finding[] {
-  const mayUndo = from !== 'never' || editsPolicies
+export function gitopsPaused(facts: Facts, from: 'the start' | 'the stages' | 'never'): Finding[] {
+  // A move in place changes only fields of the owner's objects that their manifests leave out.
+  const mayUndo = from === 'the start'
   const check = about('gitops', 'no GitOps tool undoes changes during the run')
   const found: Finding[] = []
   if (facts.obstacles === undefined) found.push(notSaved(check, 'Applications of Argo CD'))
