@@ -8,6 +8,7 @@ import { textOf } from '../base/files/text.ts'
 import { printedJson, visible } from '../base/visible.ts'
 import { parseYaml } from '../base/yaml-text.ts'
 import {
+  applicationOfCilium,
   type ExportedFile,
   exportedRelease,
   hasSecrets,
@@ -19,6 +20,7 @@ import {
 import { ownFile } from '../changes/release/own-file.ts'
 import { dropsOtherPorts } from '../cluster/cilium/release-table.ts'
 import { exportedCorrections } from '../cluster/policies/exported.ts'
+import { expiry, relayWillExpire } from '../cluster/values/certificates.ts'
 import { claimsAddresses, servicesAtNodes } from '../cluster/values/node-addresses.ts'
 import { makeFolder, writeDurably } from '../engine/durable-file.ts'
 import { refuseOthers } from '../engine/own-file.ts'
@@ -98,7 +100,12 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
   const { json, terminal } = options
   const inventory = inventoryOf(options, true)
   await using cluster = openForReading(inventory, terminal)
-  const release = await readInstalled(cluster.kube)
+  const [release, application] = await Promise.all([readInstalled(cluster.kube), applicationOfCilium(cluster.kube)])
+  if (application !== undefined)
+    throw new InputError(
+      "Argo CD manages Cilium, and does not update helm's record, from which the export takes the values. Nothing was written",
+      { next: `To see the values: kubectl -n ${application.namespace} get application ${application.name} -o yaml. To export those from before Argo CD, first delete the Application, without its finalizer` },
+    )
   if (release === null)
     throw new InputError('Cilium has no Helm release in this cluster, so there is nothing to export', {
       next: 'To see what a move would do: migrate plan',
@@ -144,6 +151,15 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
           '',
           `ServiceLB publishes the nodes' addresses. Cilium ${dropsOtherPorts.first} and later can cut pods off from the nodes whose addresses it publishes.`,
           'Add defaultLBServiceIPAM: none to the values: docs/after-the-move.md#upgrade-cilium',
+        ]
+      : []),
+    ...(relayWillExpire(parseYaml(release.values) ?? {})
+      ? [
+          '',
+          ...paragraph(
+            `${expiry.what}. argocd.yaml renews them. In the other files, ${expiry.instead}.`,
+            terminal.width,
+          ),
         ]
       : []),
     ...(hasSecrets(release)

@@ -7,6 +7,7 @@ import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
 import { someInventory } from '../support/some-facts.ts'
 
 const release = { version: '1.19.4', values: 'a: 1\ntunnelPort: 8473\n' }
+const renewed = { hubble: { tls: { auto: { method: 'cronJob' } } } }
 
 /** For a person whose values file has this name and text. */
 function exported(name: string, text: string, folder: string) {
@@ -47,7 +48,8 @@ test.each([
   'kind: HelmChart\nmetadata: {name: cilium}\nspec:\n  chart: cilium\n',
 ])('the copy asks for exactly the installed chart: %j', (text) => {
   const copy = parseValuesFile(Buffer.from(exported('own.yaml', text, 'out').at(-1).text), 'own.yaml')
-  expect([copy.release.version.text, copy.values]).toEqual(['1.19.4', { a: 1, tunnelPort: 8473 }])
+  const forArgo = text.includes('Application') && renewed
+  expect([copy.release.version.text, copy.values]).toEqual(['1.19.4', { a: 1, tunnelPort: 8473, ...forArgo }])
 })
 
 test.each([

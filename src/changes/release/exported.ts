@@ -1,8 +1,13 @@
 import { isDeepStrictEqual } from 'node:util'
+import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import { helmChart, readHelmRelease } from '../../access/kube/helm-release.ts'
+import { isApplicationOf, managersOf } from '../../access/kube/managed-by.ts'
+import { listOf } from '../../access/kube/read.ts'
 import { parseYaml, rewritten, yamlText } from '../../base/yaml-text.ts'
 import { declaredBy } from '../../cluster/cilium/installation.ts'
+import { steadyForArgo } from '../../cluster/values/certificates.ts'
+import { type Values, withValue } from '../../cluster/values/paths.ts'
 import { parsedYaml, valuesWithoutSecrets } from '../../model/facts/secrets.ts'
 import { helmChartObject } from './installers.ts'
 
@@ -42,6 +47,18 @@ export async function readInstalled(kube: KubeApi): Promise<Installed | null> {
   }
 }
 
+/** Argo CD applies a chart without helm, whose record then gets out of date. undefined: no Application has Cilium. */
+export async function applicationOfCilium(kube: KubeApi): Promise<{ namespace: string; name: string } | undefined> {
+  const agents = await kube.get({ apiVersion: 'apps/v1', kind: 'DaemonSet' }, metadata.name, metadata.namespace)
+  const trackers = (agents ? managersOf(agents) : []).filter(({ kind }) => kind === 'Application')
+  if (trackers.length === 0) return undefined
+  const named = z.object({ metadata: z.object({ namespace: z.string(), name: z.string() }) })
+  const applications = await listOf(kube, { apiVersion: 'argoproj.io/v1alpha1', kind: 'Application' }, named)
+  return applications
+    .map((one) => one.metadata)
+    .find((one) => trackers.some((tracker) => isApplicationOf(tracker, one)))
+}
+
 export interface ExportedFile {
   name: string
   text: string
@@ -56,6 +73,36 @@ const yaml = (...documents: object[]) => documents.map(yamlText).join('---\n')
 export const withVersionComment = (text: string, version: string): string =>
   `# For Cilium's chart ${version}\n${text.replace(/^# For Cilium's chart \S+\r?\n/, '')}`
 
+export const argoReason = 'Argo CD would replace the certificates that helm makes at each sync'
+
+/** The installed values, as Argo CD needs them. */
+export const valuesForArgo = (values: Values): Values =>
+  steadyForArgo(values).reduce((result, [path, value]) => withValue(result, path, value), values)
+
+/** It has no finalizer, so that deleting it leaves Cilium running. */
+function argoApplication({ version, values }: Release, repo: string): string {
+  const installed: Values = parseYaml(values) ?? {}
+  const changed = steadyForArgo(installed).map(([path]) => `# Changed by migrate: ${path}. ${argoReason}\n`)
+  const application = {
+    apiVersion: 'argoproj.io/v1alpha1',
+    kind: 'Application',
+    metadata: { name: metadata.name, namespace: 'argocd' },
+    spec: {
+      project: 'default',
+      source: {
+        repoURL: repo.replace(/^oci:\/\//, ''),
+        chart: 'cilium',
+        targetRevision: version,
+        helm: { releaseName: metadata.name, valuesObject: valuesForArgo(installed) },
+      },
+      destination: { server: 'https://kubernetes.default.svc', namespace: metadata.namespace },
+      // The chart's dashboards are too large for the annotation that an apply by the client writes.
+      syncPolicy: { automated: { prune: true, selfHeal: true }, syncOptions: ['ServerSideApply=true'] },
+    },
+  }
+  return [...changed, yaml(application)].join('')
+}
+
 /**
  * Cilium's release as files for Flux, Argo CD, helm or K3s. They have the names and values of the installed release, so nothing
  * restarts when one of these takes over.
@@ -69,8 +116,9 @@ export function exportedRelease({ version, values, isPastChartObject }: Release,
     {
       name: 'values.yaml',
       text: withVersionComment(values.endsWith('\n') ? values : `${values}\n`, version),
-      reader: 'helm, or Argo CD',
+      reader: 'helm',
     },
+    { name: 'argocd.yaml', text: argoApplication({ version, values }, repo), reader: 'Argo CD' },
     {
       name: 'flux.yaml',
       text: yaml(

@@ -14,6 +14,7 @@ import type { ChartSource, Inventory } from '../../inventory/schema.ts'
 import { messageWithoutSecrets } from '../../model/facts/secrets.ts'
 import { waitFor } from '../../model/steps/wait-for.ts'
 import type { World } from '../../model/steps/world.ts'
+import { deleteCertificates, giveCertificatesToHelm } from './certgen-secrets.ts'
 import { failurePolicy, refuseReinstall } from './failure-policy.ts'
 import { retryAfterFailure, returnConfigToHelm } from './helm-conflicts.ts'
 import { letHelmJobStart } from './helm-job.ts'
@@ -82,7 +83,7 @@ export function installerOf(world: World, by: InstalledBy): ChartInstaller {
     (act: ChartInstaller['apply']): ChartInstaller['apply'] =>
     async (release, task) => {
       const values = await realValues(world, release.values)
-      await returnConfigToHelm(world.kube)
+      await Promise.all([returnConfigToHelm(world.kube), giveCertificatesToHelm(world.kube, values)])
       try {
         await act({ ...release, values }, task)
       } catch (error) {
@@ -106,7 +107,7 @@ export function installerOf(world: World, by: InstalledBy): ChartInstaller {
     async remove(task) {
       await keepValues(world)
       await installer.remove(task)
-      await deleteSecretsNamespace(world.kube)
+      await Promise.all([deleteSecretsNamespace(world.kube), deleteCertificates(world.kube)])
     },
   }
 }

@@ -8,10 +8,10 @@ import { needAt } from '../../cluster/values/needs.ts'
 import { differences, type Values } from '../../cluster/values/paths.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
-import { completedFile } from '../../inventory/values-file/completed.ts'
+import { completedFile, isApplication } from '../../inventory/values-file/completed.ts'
 import type { Wanted } from '../../inventory/values-file/wanted.ts'
 import { firstFew } from '../../model/steps/finding.ts'
-import type { Release } from './exported.ts'
+import { argoReason, type Release, valuesForArgo } from './exported.ts'
 
 interface OwnFile {
   /** null: the values could not be written into it. */
@@ -60,10 +60,13 @@ export function ownFile(
   release: Release,
 ): OwnFile {
   const installed: Values = parseYaml(release.values) ?? {}
-  const entries = entriesFor(wanted.values, installed).map((entry) => ({
-    ...entry,
-    comment: reasonFor(entry.path.join('.'), wanted, cilium),
-  }))
+  const values = isApplication(text, wanted.file) ? valuesForArgo(installed) : installed
+  const forArgo = differences(installed, values)
+  const entries = entriesFor(wanted.values, values).map((entry) => {
+    const path = entry.path.join('.')
+    const comment = forArgo.includes(path) ? `Changed by migrate: ${argoReason}` : reasonFor(path, wanted, cilium)
+    return { ...entry, comment }
+  })
   const completed = completedFile(text, wanted, entries)
   const paths = entries.map(({ path }) => path.join('.')).join(', ')
   return {

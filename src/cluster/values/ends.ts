@@ -7,12 +7,13 @@ import { chartVersionOf, isMigrated } from '../cilium/standing.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { packetServiceUsers } from '../pods/packet-services.ts'
+import { renewingValues } from './certificates.ts'
 import { deviceValues } from './device-values.ts'
-import { type K3sValue, type NeededPath, needed } from './needs.ts'
+import { type K3sValue, type NeededPath, needed, withNeeded } from './needs.ts'
 import { protectingValues, publishesNodes } from './node-addresses.ts'
 import { partValues, withPartsFitted } from './of-parts.ts'
 import { isEveryNodeTainted, valuesAfterMove } from './ordinary.ts'
-import { isOn, type Values, withValue } from './paths.ts'
+import { isOn, type Values } from './paths.ts'
 import { keepingPortmapLink, linkOf, withLastingLink } from './portmap-link.ts'
 import { valueAt } from './value-checks.ts'
 import { mergeValues, servicesByCilium, withServingDevices } from './values.ts'
@@ -96,6 +97,7 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
         : { ...one, why: "if a Service ever gets a node's address, Cilium would drop other packets to that node" },
     ),
     ...partValues(facts, own, start),
+    ...renewingValues(own, start),
     ...need(hasPortmap, 'cni.chainingMode'),
     ...need(hasOwnName, 'cni.configMap'),
     ...need(hasOwnName, 'extraConfig.cni-config'),
@@ -120,11 +122,12 @@ function withInventorySettings(context: PlanningContext): Values {
     ...(devices && { devices }),
     ...(mtu && { MTU: mtu }),
   }
-  return withPartsFitted(facts, keepingPortmapLink(start, [settings, own].reduce(mergeValues, base)), start)
+  const values = withPartsFitted(facts, keepingPortmapLink(start, [settings, own].reduce(mergeValues, base)), start)
+  return withNeeded(values, renewingValues(values, start))
 }
 
 /** What is installed when the last stage is done. */
 export const valuesAtEnd = (context: PlanningContext): Values =>
   context.inventory.cilium.wanted === undefined
     ? withInventorySettings(context)
-    : k3sValues(context).reduce((values, { path, value }) => withValue(values, path, value), ownValues(context))
+    : withNeeded(ownValues(context), k3sValues(context))

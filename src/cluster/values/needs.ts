@@ -1,4 +1,5 @@
 /** The values that a cluster may need beyond its owner's: the fact that asks for each, and what breaks without it. */
+import { type Values, withValue } from './paths.ts'
 
 interface Need {
   why: string
@@ -64,6 +65,10 @@ export const needs = {
   'envoy.enabled': { why: 'no Envoy runs in this cluster, and the chart would start one on every node' },
   disableEnvoyVersionCheck: { why: 'the agent would start Envoy every two minutes, which crashes on some ARM kernels' },
   'hubble.peerService.clusterDomain': { why: "K3s' cluster-domain", without: "Hubble's relay finds no agent" },
+  'hubble.tls.auto.method': {
+    why: "a CronJob renews Hubble's certificates",
+    without: "helm refuses the upgrade, because it has not made Hubble's certificates",
+  },
   'hubble.enabled': { why: 'the inventory decides whether Hubble runs' },
 } satisfies Record<string, Need>
 
@@ -77,6 +82,9 @@ export interface K3sValue {
 }
 
 export const needed = (path: NeededPath, value: unknown): K3sValue => ({ path, value, why: needs[path].why })
+
+export const withNeeded = (values: Values, more: readonly K3sValue[]): Values =>
+  more.reduce((result, { path, value }) => withValue(result, path, value), values)
 
 export const needAt = (path: string): Need | undefined =>
   Object.hasOwn(needs, path) ? needs[path as NeededPath] : undefined

@@ -1,14 +1,12 @@
 /** The values that Cilium's Envoy and Hubble's relay need on this cluster. Pure. */
 import type { Facts } from '../../model/facts/facts.ts'
 import { clusterDomain } from '../k3s/service-flags.ts'
-import { type K3sValue, type NeededPath, needed } from './needs.ts'
-import { isOn, type Values, withValue } from './paths.ts'
+import { type K3sValue, type NeededPath, needed, withNeeded } from './needs.ts'
+import { isOff, isOn, type Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
 
 export const noEnvoyCheck = 'disableEnvoyVersionCheck'
 export const relayDomain = 'hubble.peerService.clusterDomain'
-
-const isOff = (values: Values, path: string): boolean => String(valueAt(values, path)) === 'false'
 
 /** Without Envoy's pods, the agent runs `cilium-envoy --version` every two minutes: Cilium's pkg/envoy/cell.go */
 export const checksOwnEnvoy = (values: Values): boolean => isOff(values, 'envoy.enabled') && !isOff(values, 'l7Proxy')
@@ -35,4 +33,4 @@ export function partValues(facts: Facts, values: Values, installed: Values = {})
 }
 
 export const withPartsFitted = (facts: Facts, values: Values, installed?: Values): Values =>
-  partValues(facts, values, installed).reduce((result, { path, value }) => withValue(result, path, value), values)
+  withNeeded(values, partValues(facts, values, installed))

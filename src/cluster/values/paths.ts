@@ -73,3 +73,6 @@ export const unquoted = (values: Values): Values =>
 export const isSameValue = (a: unknown, b: unknown): boolean =>
   isDeepStrictEqual(a, b) ||
   ([a, b].every((one) => /^(string|number|boolean)$/.test(typeof one)) && `${a}`.trimEnd() === `${b}`.trimEnd())
+
+/** For a key that the chart has on. */
+export const isOff = (values: Values, path: string): boolean => String(valueAt(values, path)) === 'false'

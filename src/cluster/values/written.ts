@@ -72,6 +72,7 @@ const decisions = [
   'encryption.enabled',
   'encryption.type',
   'enableIPv6Masquerade',
+  'hubble.tls.auto.method',
 ]
 
 const without = (values: Values, paths: readonly string[]): Values => taken(values, {}, paths)

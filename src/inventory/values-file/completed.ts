@@ -86,3 +86,9 @@ export function completedFile(text: string, { file, values }: Wanted, entries: r
   const expected = entries.reduce<unknown>((tree, { path, value }) => withValueIn(tree, path, value), values)
   return drafts(text, file, entries).find((draft) => gives(draft, file, expected)) ?? null
 }
+
+/** Whether the file has Cilium's values in an Application of Argo CD. */
+export const isApplication = (text: string, file: string): boolean =>
+  parseYamlFiles(text, file, '', 'last wins')
+    .map((yaml) => yaml.helmValue())
+    .some((document) => valueAt(document, ['kind']) === 'Application' && holdersOfCilium(document).length > 0)

@@ -1,6 +1,7 @@
 import type { KindRef, KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { MigrateError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
+import { deleteCertificates } from '../../changes/release/certgen-secrets.ts'
 import { deleteChartObject, installerOf } from '../../changes/release/installers.ts'
 import { deleteOwnKinds, isOwnKind, keptKinds, releaseGone, stopOperator } from '../../changes/release/uninstalled.ts'
 import { agentErrors, keepAgentLog } from '../../cluster/cilium/agent-logs.ts'
@@ -136,6 +137,7 @@ const rbac = 'rbac.authorization.k8s.io/v1'
 const chartKinds: readonly KindRef[] = [
   ...['ConfigMap', 'Service', 'ServiceAccount', 'Secret'].map((kind) => ({ apiVersion: 'v1', kind })),
   ...['DaemonSet', 'Deployment'].map((kind) => ({ apiVersion: 'apps/v1', kind })),
+  ...['CronJob', 'Job'].map((kind) => ({ apiVersion: 'batch/v1', kind })),
   ...['Role', 'RoleBinding', 'ClusterRole', 'ClusterRoleBinding'].map((kind) => ({ apiVersion: rbac, kind })),
 ]
 
@@ -149,6 +151,7 @@ async function deleteReleaseObjects(world: World): Promise<void> {
   for (const kind of chartKinds)
     for (const { metadata } of (await kube.list(kind)).filter(isOfRelease))
       await kube.delete(kind, metadata.name, metadata.namespace)
+  await deleteCertificates(kube)
   for (const { metadata } of await kube.list(secret, { namespace, labelSelector: 'owner=helm,name=cilium' })) {
     await backUpObject(world, CLUSTER, { apiVersion: 'v1', plural: 'secrets', namespace, name: metadata.name })
     await kube.delete(secret, metadata.name, namespace)

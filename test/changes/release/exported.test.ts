@@ -1,6 +1,11 @@
 import { expect, test } from 'vitest'
 import { parse, parseAllDocuments } from 'yaml'
-import { exportedRelease, hasSecrets, readInstalled } from '../../../src/changes/release/exported.ts'
+import {
+  applicationOfCilium,
+  exportedRelease,
+  hasSecrets,
+  readInstalled,
+} from '../../../src/changes/release/exported.ts'
 import { releaseRecord } from '../../simulator/cluster/cilium.ts'
 
 const values = '# why\nkubeProxyReplacement: false\ntls: {ca: {key: c2VjcmV0LXNlY3JldC1zZWNyZXQ=}}\n'
@@ -58,4 +63,37 @@ test('a chart from a file or from an OCI repository has its version, and a faile
   })
   expect(await readInstalled(cluster(null, releaseRecord('1.20.0+0a1b2c', '')))).toMatchObject({ version: '1.20.0' })
   expect(await readInstalled(cluster(object))).toBeNull()
+})
+
+const applicationFor = (values, repo = 'https://helm.cilium.io') =>
+  parse(exportedRelease({ version: '1.19.4', values }, repo).find(({ name }) => name === 'argocd.yaml').text)
+
+test('the Application has the installed release, and deleting it leaves Cilium', () => {
+  const { metadata, spec } = applicationFor('a: 1\nhubble: {enabled: false}', 'oci://quay.io/cilium/charts')
+  expect(metadata).not.toHaveProperty('finalizers')
+  expect(spec.destination.namespace).toBe('kube-system')
+  expect(spec.source).toEqual({
+    repoURL: 'quay.io/cilium/charts',
+    chart: 'cilium',
+    targetRevision: '1.19.4',
+    helm: { releaseName: 'cilium', valuesObject: { a: 1, hubble: { enabled: false } } },
+  })
+})
+
+test.each([
+  ['a: 1', { hubble: { tls: { auto: { method: 'cronJob' } } } }],
+  ['hubble: {tls: {auto: {method: certmanager}}}', { hubble: { tls: { auto: { method: 'certmanager' } } } }],
+  ['clustermesh: {useAPIServer: true}', { clustermesh: { apiserver: { tls: { auto: { method: 'cronJob' } } } } }],
+])('under Argo CD, helm makes no certificate for %j', (values, wanted) => {
+  expect(applicationFor(values).spec.source.helm.valuesObject).toMatchObject(wanted)
+})
+
+test("Cilium is Argo CD's only while the Application that has marked it exists", async () => {
+  const annotations = { 'argocd.argoproj.io/tracking-id': 'net:apps/DaemonSet:kube-system/cilium' }
+  const having = (name) => ({
+    get: async () => ({ metadata: { name: 'cilium', annotations } }),
+    list: async () => [{ metadata: { namespace: 'argocd', name } }],
+  })
+  expect(await applicationOfCilium(having('net'))).toEqual({ namespace: 'argocd', name: 'net' })
+  expect(await applicationOfCilium(having('shop'))).toBeUndefined()
 })

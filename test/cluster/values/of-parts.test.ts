@@ -68,6 +68,27 @@ describe.each([
     expect(stagesOf({ inventory, facts }).at(-1).values).toMatchObject(fitted)
   })
 
+  const methodAtEnd = (values, facts = someFacts()) =>
+    valuesAtEnd({ inventory: holding(values), facts }).hubble?.tls?.auto?.method
+  const relayFrom = (image) => ({ hubble: { relay: { enabled: true, image } } })
+
+  test("a CronJob renews a new relay's certificates, also once the relay is off again", () => {
+    const facts = movedWith(valuesAfterMove({ inventory: keepInventory, facts: unusual() }))
+    expect(methodAtEnd(withRelay, facts)).toBe('cronJob')
+    expect(methodAtEnd({ hubble: { enabled: true } }, facts)).toBeUndefined()
+    expect(methodAtEnd({ hubble: { enabled: true } }, movedWith(valuesAtEnd({ inventory, facts })))).toBe('cronJob')
+  })
+
+  test('where the CronJob is not added, the plan says when the certificates end', () => {
+    const facts = movedWith(valuesAfterMove({ inventory: keepInventory, facts: unusual() }))
+    const told = (values) =>
+      nodeProblems({ facts, inventory }, valuesAtEnd({ inventory: holding(values), facts })).map(({ what }) => what)
+    const image = { repository: 'mirror.example/relay' }
+    const chosen = { hubble: { relay: { enabled: true }, tls: { auto: { method: 'helm' } } } }
+    for (const values of [relayFrom(image), chosen]) expect(told(values)).toEqual([expect.stringMatching(/365 days/)])
+    expect(told({ ...relayFrom(image), certgen: { image } })).toEqual([])
+  })
+
   test('a run that was planned without them goes on without drift', async () => {
     const begun = await planFrom(someFacts(), inventory, await choose(inventory, undefined, {}))
     const again = plan(runbookOfRun(begun, inventory, undefined), {}, unusual(), begun)

@@ -8,6 +8,7 @@ import { firstFew } from '../../../model/steps/finding.ts'
 import { ciliumPodRanges } from '../../cilium/kept-range.ts'
 import { ipv6PodRange } from '../../flannel/network.ts'
 import { clusterDevice } from '../../host/cluster-device.ts'
+import { expiry, relayWillExpire } from '../certificates.ts'
 import { isNamed, wordsAt } from '../devices.ts'
 import { checksOwnEnvoy, noEnvoyCheck } from '../of-parts.ts'
 import { isOn, type Values } from '../paths.ts'
@@ -50,6 +51,8 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
     if (older)
       add(level, path, `needs Linux ${kernel}, which is newer than on ${older}`, `update the kernel, or remove ${path}`)
   }
+
+  if (relayWillExpire(values)) add('warns', 'hubble.relay.enabled', `is on. ${expiry.what}`, expiry.instead)
 
   const patterns = wordsAt(values, 'devices')
   const leftOut = those((node) => !isNamed(deviceOf(node)?.name ?? '', patterns) && deviceOf(node)?.name)
