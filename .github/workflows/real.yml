@@ -26,7 +26,7 @@ jobs:
           - { test: gate/vxlan, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/three-servers, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/three-servers-seed-1, k3s: v1.36, cilium: 1.20.5 }
-          - { test: gate/three-servers-stages, k3s: v1.36, cilium: 1.20.5 }
+          - { test: gate/from-servicelb, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/vxlan-dual-stack, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/host-gw, k3s: v1.36, cilium: 1.20.5 }
           - { test: gate/host-gw-dual-stack, k3s: v1.36, cilium: 1.20.5 }
@@ -47,6 +47,7 @@ jobs:
           - real/crash-loop
           - real/default-k3s
           - real/diagnose
+          - real/earlier-release
           - real/firewall
           - real/fleet
           - real/flows

@@ -47,6 +47,19 @@ jobs:
             docker pull --quiet "quay.io/metallb/$part:$METALLB"
             docker save --output "metallb-$part.tar" "quay.io/metallb/$part:$METALLB"
           done
+      - if: inputs.test == 'gate/usual'
+        run: |
+          mkdir "$RUNNER_TEMP/add-ons" && cd "$RUNNER_TEMP/add-ons"
+          get() { curl --fail --silent --show-error --location --output "$1" "$2"; }
+          get metallb-native.yaml "https://raw.githubusercontent.com/metallb/metallb/$METALLB/config/manifests/metallb-native.yaml"
+          get argocd-core-install.yaml https://raw.githubusercontent.com/argoproj/argo-cd/v3.5.1/manifests/core-install.yaml
+          sed -i 's/imagePullPolicy: Always/imagePullPolicy: IfNotPresent/' argocd-core-install.yaml
+          docker run --rm ghcr.io/fluxcd/flux-cli:v2.9.0 install --export --components source-controller,helm-controller > flux-install.yaml
+          images="$(sed -n 's/^[ -]*image: \(.*:.*\)/\1/p' ./*.yaml | sort -u) postgres:15 ghcr.io/kube-vip/kube-vip:KUBEVIP
+            quay.io/cilium/hubble-relay:v$CILIUM quay.io/cilium/certgen:v0.4.3 cr.yandex/crp9ftr22d26age3hulg/csi-s3:0.43.7
+            registry.k8s.io/sig-storage/csi-node-driver-registrar:v2.17.0"
+          for image in $images; do docker pull --quiet "$image"; done
+          docker save --output add-ons.tar $images
       - if: inputs.test == 'real/gateway-api'
         run: |
           for release in v1.0.0 v1.4.1 v1.5.1; do
@@ -64,7 +77,7 @@ jobs:
           sudo env "PATH=$PATH" CI=true ALL_RELEASES=1 "REAL_K3S=$K3S" "REAL_CILIUM=$CILIUM" \
             "REAL_INSTALL_SH=$PWD/install-k3s.sh" REAL_SSHD=/opt/openssh/bin/sshd "REAL_GATEWAY_API=$RUNNER_TEMP/gateway-api" \
             "REAL_METALLB=$PWD/metallb.yaml" "REAL_METALLB_IMAGES=$PWD/metallb-controller.tar:$PWD/metallb-speaker.tar" \
-            npm run test:slow -- --yes "$TEST"
+            "REAL_ADD_ONS=$RUNNER_TEMP/add-ons" npm run test:slow -- --yes "$TEST"
       - if: always()
         id: record
         run: |

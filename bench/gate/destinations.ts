@@ -1,6 +1,5 @@
-/** Two shorter gates, whose values are those that most people want. Both end with a pool of addresses that Cilium announces. */
+/** The values that most people want, and a shorter gate that goes from ServiceLB to a pool of addresses that Cilium announces. */
 
-import { exitCodes } from '../../src/base/errors.ts'
 import type { Values } from '../../src/cluster/values/paths.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import type { Manifest } from '../../src/lab/scenarios/manifests.ts'
@@ -15,9 +14,9 @@ import { addWorkload, fewestPods, fewestPolicies, space } from '../in-place/work
 import { addWorkload as addMatrix } from '../matrix/workload.ts'
 import { leftovers, ofFlannel, probed } from './judges.ts'
 import type { Judged, PlannedPart } from './report.ts'
-import type { DestinationName } from './result.ts'
 import {
   agentsSay,
+  backAndForth,
   type Check,
   initWith,
   planWay,
@@ -25,23 +24,15 @@ import {
   rollbackPart,
   stageParts,
   timeUntil,
+  toTrialKilled,
   type Way,
 } from './way.ts'
-
-interface Destination {
-  hasServiceLb: boolean
-  hasRelay: boolean
-  values: Values
-  /** In the status of Cilium's agent at the end. */
-  routing: RegExp
-}
 
 const common = {
   kubeProxyReplacement: true,
   k8sServiceHost: '127.0.0.1',
   k8sServicePort: 6444,
-  // The matrix calls ClusterIPs from outside, so the plan asks for the second.
-  bpf: { masquerade: true, lbExternalClusterIP: true },
+  bpf: { masquerade: true },
   l2announcements: { enabled: true },
   hubble: { enabled: true },
   envoy: { enabled: false },
@@ -49,26 +40,25 @@ const common = {
   operator: { replicas: 1 },
 }
 
-export const destinations: Readonly<Record<DestinationName, Destination>> = {
-  usual: {
-    hasServiceLb: false,
-    hasRelay: true,
-    // An archive need not have the digest that the chart names.
-    values: { ...common, hubble: { enabled: true, relay: { enabled: true, image: { useDigest: false } } } },
-    routing: /Network: Tunnel.*Host: BPF/,
-  },
-  'from-servicelb': {
-    hasServiceLb: true,
-    hasRelay: false,
-    values: { ...common, routingMode: 'native', autoDirectNodeRoutes: true },
-    routing: /Network: Native.*Host: BPF/,
-  },
+/** An archive need not have the digest that the chart names. */
+const image = { useDigest: false }
+
+export const usualValues: Values = {
+  ...common,
+  hubble: { enabled: true, relay: { enabled: true, image } },
+  certgen: { image },
+}
+
+const nativeValues: Values = {
+  ...common,
+  // The matrix calls ClusterIPs from outside, so the plan asks for the second.
+  bpf: { masquerade: true, lbExternalClusterIP: true },
+  routingMode: 'native',
+  autoDirectNodeRoutes: true,
 }
 
 /** Of what the other gates with stages do. */
 export const leftOut: readonly string[] = [
-  'the kill of `migrate`',
-  'the switch back in the trial',
   'the matrix in the trial and after the commit',
   "the matrix's LoadBalancer Services with `externalTrafficPolicy: Local`",
   'the second and the third probe',
@@ -103,16 +93,9 @@ async function poolAsPlanned({ lab, plan }: Way): Promise<Judged> {
   }
 }
 
-/** The relay is ready as soon as it reaches one agent. */
-async function relayServes({ lab }: Way): Promise<Judged> {
-  await kubectl(lab, '-n kube-system rollout status deployment hubble-relay --timeout=10s')
-  return { problems: [] }
-}
-
-export async function partsTo(name: DestinationName, lab: Lab, operator: Operator): Promise<PlannedPart[]> {
-  const { hasServiceLb, hasRelay, values, routing } = destinations[name]
-  const addServices = () => addMatrix(lab, { isForPool: true, hasServiceLb })
-  await initWith(operator, values, { loadBalancerPool })
+export async function fromServiceLbParts(lab: Lab, operator: Operator): Promise<PlannedPart[]> {
+  const addServices = () => addMatrix(lab, { isForPool: true })
+  await initWith(operator, nativeValues, { loadBalancerPool })
   await Promise.all([addProbedPods(lab), addServices()])
   await acceptNewAddresses(lab, operator)
   const way = await planWay(lab, operator)
@@ -120,18 +103,23 @@ export async function partsTo(name: DestinationName, lab: Lab, operator: Operato
   const unnoticed = (work: () => Promise<unknown>) => () => probed(lab, work, noticed, { balancer: 'followed' })
   const inStages: Allowed = { balancer: 'followed', mayBalanceInPods: true }
   const atEnd: Check[] = [
-    () => agentsSay(way, [routing, /Hubble:\s+Ok/]),
+    () => agentsSay(way, [/Network: Native.*Host: BPF/, /Hubble:\s+Ok/]),
     () => poolAsPlanned(way),
-    ...(hasRelay ? [() => relayServes(way)] : []),
   ]
   // The matrix needs ServiceLB's pods on every node.
   const servedAgain: Check = () => addServices().then(() => ({ problems: [] }))
   return [
     {
       id: 'trial',
-      title: 'to the trial',
+      title: 'to the trial, killed and resumed',
       stages: ['move'],
-      checks: [unnoticed(() => operator.ends(exitCodes.stopped, ['run', '--until', 'trial', '--yes']))],
+      checks: [unnoticed(() => toTrialKilled(way))],
+    },
+    {
+      id: 'switch',
+      title: 'the switch back and forth',
+      stages: ['move'],
+      checks: [unnoticed(() => backAndForth(way))],
     },
     {
       id: 'commit',
@@ -140,9 +128,6 @@ export async function partsTo(name: DestinationName, lab: Lab, operator: Operato
       checks: [unnoticed(() => resumeUntil(way, 'move')), timeUntil(way, 'move'), leftovers(lab, ofFlannel)],
     },
     ...stageParts(way, atEnd, inStages),
-    hasServiceLb
-      ? rollbackPart(way, () => addProbedPods(lab), [servedAgain], inStages)
-      : // The Service had no address on flannel, and has none that answers afterwards.
-        rollbackPart(way, () => addProbedPods(lab), [], { ...inStages, balancer: 'left out' }),
+    rollbackPart(way, () => addProbedPods(lab), [servedAgain], inStages),
   ]
 }

@@ -2,6 +2,7 @@
  * `npm run gate`: the gate of a release, on one real cluster. docs/testing.md#the-gate has its options.
  * It exits with 1 if a part failed, and then leaves the cluster for a look.
  */
+
 import { createHash } from 'node:crypto'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { availableParallelism, release } from 'node:os'
@@ -10,13 +11,13 @@ import { Command, InvalidArgumentError, Option } from 'commander'
 import { duration } from '../../src/base/duration.ts'
 import { InputError, MigrateError } from '../../src/base/errors.ts'
 import { toolVersion } from '../../src/base/version.ts'
-import { archiveOf, download, localK3s } from '../../src/cli/lab-k3s.ts'
+import { download, localK3s } from '../../src/cli/lab-k3s.ts'
 import { type Backend, backendNames } from '../../src/cluster/flannel/network.ts'
 import { components } from '../../src/lab/components.ts'
 import type { Chart } from '../../src/lab/download/chart.ts'
 import { isKit } from '../../src/lab/kit.ts'
 import { up } from '../../src/lab/lab.ts'
-import type { RealK3s } from '../../src/lab/real-k3s.ts'
+import { checkRealK3s, type RealK3s } from '../../src/lab/real-k3s.ts'
 import { namespace } from '../../src/lab/scenarios/manifests.ts'
 import { defaultCilium } from '../../src/lab/state.ts'
 import { operatorOf } from '../../test/lab/support/default-k3s/operator.ts'
@@ -27,7 +28,7 @@ import { ciliumToolsPart } from './cilium-tools.ts'
 import { startWithoutJoiner } from './day-after/new-node.ts'
 import { nextCilium } from './day-after/next-cilium.ts'
 import { dayParts, prepareDay } from './day-after/parts.ts'
-import { destinations, leftOut, partsTo } from './destinations.ts'
+import { fromServiceLbParts, leftOut } from './destinations.ts'
 import { livingPart } from './living.ts'
 import { partsFrom, prepare } from './parts.ts'
 import { type PlannedPart, runPart, verdictLine, verdictText } from './report.ts'
@@ -44,6 +45,8 @@ import {
   serviceChoices,
   stagesSummed,
 } from './result.ts'
+import { startDatastore } from './usual/datastore.ts'
+import { planUsual, startUsual, usualParts } from './usual/parts.ts'
 import { countWorkload } from './workload.ts'
 
 interface Options {
@@ -62,6 +65,7 @@ interface Options {
   nextChart?: string
   ciliumCli?: string
   flux?: string
+  addOns?: string
 }
 
 function seedOf(text: string): number {
@@ -89,7 +93,7 @@ const options = new Command('npm run gate --')
       .conflicts(['seed', 'servers', 'oldIptables', 'dualStack', 'flannelBackend']),
   )
   .addOption(
-    new Option('--destination <name>', 'a shorter gate with an agent, whose values end with a pool of addresses')
+    new Option('--destination <name>', 'a gate whose values end with a pool of addresses')
       .choices(destinationNames)
       .conflicts(['seed', 'dayAfter', 'oldIptables', 'dualStack', 'flannelBackend']),
   )
@@ -97,21 +101,26 @@ const options = new Command('npm run gate --')
   .option('--next-chart <file>', 'without a network, for --day-after: its packed chart')
   .option('--cilium-cli <file>', "Cilium's command line, which judges the commit of a whole gate. Needs --images")
   .option('--flux <file>', "for --day-after: the manifests of Flux, which then takes helm's place. Needs --images")
+  .option('--add-ons <dir>', 'for --destination usual: image archives and manifests of its add-ons')
   .parse()
   .opts<Options>()
 const { destination } = options
+const isUsual = destination === 'usual'
 const name = options.dayAfter ? `day-after-${options.dayAfter}` : destination ? `gate-${destination}` : 'gate'
 
 async function chosenK3s(): Promise<RealK3s & { chart: Chart }> {
   if ((options.ciliumCli || options.flux) && !options.images)
     throw new InputError('the gate downloads no images for --cilium-cli and --flux', { next: 'Use --images DIR' })
+  if (isUsual && options.addOns === undefined)
+    throw new InputError('the usual cluster needs its add-ons', {
+      next: 'Use --add-ons DIR: docs/testing.md#the-usual-cluster',
+    })
   const given =
     (await localK3s(options)) ?? (await download(options.k3s, { ...defaultCilium, version: options.cilium }))
   if (isKit(given) || given.chart === undefined)
     throw new InputError('the gate needs a real K3s, and a chart', { next: 'Use --k3s FILE --images DIR --chart FILE' })
-  const needsRelay = destination && destinations[destination].hasRelay && !options.images
-  const relay = { repository: 'quay.io/cilium/hubble-relay', tag: `v${given.chart.version}` }
-  const archives = [...given.archives, ...(needsRelay ? [await archiveOf(relay)] : [])]
+  const addOns = isUsual ? checkRealK3s(given.binary, options.addOns ?? '').archives : []
+  const archives = [...given.archives, ...addOns]
   return { ...given, archives, chart: given.chart }
 }
 
@@ -130,7 +139,9 @@ async function gate(): Promise<Result> {
   const { flannelBackend, dualStack = false, seed } = options
   const oldIptables = options.oldIptables && [...new Set(options.oldIptables)]
   const servers = Number(options.servers)
-  const shape = { servers, agents: (servers === 1 || destination ? 1 : 0) + (seed !== undefined || day ? 1 : 0) }
+  const agents = (servers === 1 || destination ? 1 : 0) + (seed !== undefined || day ? 1 : 0)
+  // With an external database, two servers can each do without the other.
+  const shape = isUsual ? { servers: 2, agents: 0 } : { servers, agents }
 
   const parts: Part[] = []
   async function judge(planned: PlannedPart): Promise<void> {
@@ -145,11 +156,23 @@ async function gate(): Promise<Result> {
   async function setUp() {
     await takeDown(name)
     const twin = { summary: 'the gate', minNodes: 2, workload: () => ({ pods: 0, objects: [namespace('empty')] }) }
-    const hasServiceLb = destination === undefined || destinations[destination].hasServiceLb
-    const disabled = components.filter((one) => one !== 'servicelb' || !hasServiceLb)
+    const disabled = components.filter((one) => (one === 'servicelb') === isUsual)
     const network = { flannelBackend, dualStack }
-    const lab = await up({ name, ...shape, ...network, disabled, twin, k3s, cluster: !day, say: console.log })
+    const lab = await up({
+      name,
+      ...shape,
+      ...network,
+      disabled,
+      twin,
+      k3s,
+      cluster: !day && !isUsual,
+      say: console.log,
+    })
     if (day) await startWithoutJoiner(lab, twin)
+    if (isUsual) {
+      probes.use(await startDatastore(lab))
+      await startUsual(lab, twin, options.addOns ?? '', k3s.chart)
+    }
     builds.k3s = /^k3s version (.*)/.exec(await onNode(lab, 's1', 'k3s --version'))?.[1] ?? builds.k3s
     const operator = await operatorOf(lab)
     builds.cilium = operator.ciliumVersion
@@ -164,8 +187,11 @@ async function gate(): Promise<Result> {
       }
       later = dayParts(owners, await prepareDay(owners))
     } else if (seed !== undefined) later = [await livingPart(lab, operator, seed)]
-    else if (destination) {
-      later = await partsTo(destination, lab, operator)
+    else if (isUsual) {
+      await planUsual(lab, operator)
+      later = await usualParts(lab, operator)
+    } else if (destination) {
+      later = await fromServiceLbParts(lab, operator)
       workload = await countWorkload(lab)
     } else {
       const afterCommit = ciliumCli ? [await ciliumToolsPart(lab, operator, resolve(ciliumCli))] : []
@@ -195,7 +221,7 @@ async function gate(): Promise<Result> {
     ...(day && {
       dayAfter: { services: day.services, nextCilium: day.next.chart.version, hasFlux: Boolean(options.flux) },
     }),
-    ...(destination && { destination: { name: destination, leftOut: [...leftOut] } }),
+    ...(destination && { destination: { name: destination, leftOut: isUsual ? [] : [...leftOut] } }),
     ...stagesSummed(parts),
     parts,
   }

@@ -17,6 +17,7 @@ import type { Preparation } from './result.ts'
 import { trialBesideEnd } from './trial-and-end.ts'
 import {
   agentsSay,
+  backAndForth,
   initWith,
   matrixAt,
   planWay,
@@ -24,6 +25,7 @@ import {
   rollbackPart,
   stageParts,
   timeUntil,
+  toTrialKilled,
   type Way,
 } from './way.ts'
 import { type EndTap, tapWire } from './wiretap.ts'
@@ -102,27 +104,18 @@ export function partsFrom(start: Start, afterCommit: readonly PlannedPart[]): Pl
 
   const crashesOfK3s = (node: string) => onNode(lab, node, "journalctl -q -u 'k3s*' | grep 'Main process exited' || :")
 
-  const toTrial = async () => {
-    await operator.killedAt('task.afterApply:adopt', 'run', '--yes')
-    await until('trial')
-  }
-  const backAndForth = async () => {
-    await operator.must('rollback', '--to', 'before-switch', '--yes')
-    await until('trial')
-  }
-
   return [
     {
       id: 'trial',
       title: 'to the trial, killed and resumed',
       stages: ['move'],
-      checks: [unnoticed(toTrial), stillHeld, matrix('trial'), trialAndEnd.inTrial, allClosed],
+      checks: [unnoticed(() => toTrialKilled(start)), stillHeld, matrix('trial'), trialAndEnd.inTrial, allClosed],
     },
     {
       id: 'switch',
       title: 'the switch back and forth',
       stages: ['move'],
-      checks: [unnoticed(backAndForth), stillHeld, () => nothingOnNodes(lab, crashesOfK3s), allClosed],
+      checks: [unnoticed(() => backAndForth(start)), stillHeld, () => nothingOnNodes(lab, crashesOfK3s), allClosed],
     },
     {
       id: 'commit',

@@ -12,7 +12,7 @@ export type Preparation = (typeof preparations)[number]
 export const serviceChoices = ['kube-proxy', 'cilium'] as const
 export type Services = (typeof serviceChoices)[number]
 
-/** Both end with a pool of addresses. `usual` never has ServiceLB. */
+/** Both end with a pool of addresses. `usual` begins with MetalLB, and has its own cluster and judges: see usual/. */
 export const destinationNames = ['usual', 'from-servicelb'] as const
 export type DestinationName = (typeof destinationNames)[number]
 
@@ -59,6 +59,8 @@ const figuresSchema = z
     movedPods: z.int(),
     /** From the power cut until all pods were ready again. */
     backAfterMs: z.int(),
+    /** Of the usual cluster's application: the longest times without a success, and how often its open connection ended. */
+    shop: z.object({ httpMs: z.int(), sqlMs: z.int(), pooledMs: z.int(), volumeMs: z.int(), pooledEnded: z.int() }),
     /** Of `cilium connectivity test`. `leftOut` has tests and single scenarios, by the reason. */
     connectivity: z.object({
       ran: z.array(z.string()),
@@ -121,7 +123,12 @@ export type Result = z.infer<typeof resultSchema>
 export function stagesSummed(parts: readonly Part[]): Pick<Result, 'stages'> {
   const commitMs = parts.find(({ id }) => id === 'commit')?.figures.stepsMs
   const all = parts.filter(({ id }) => id.startsWith('stage-')).map(({ figures }) => figures)
-  if (commitMs === undefined || all.length === 0 || all.some(({ stepsMs }) => stepsMs === undefined)) return {}
+  if (
+    commitMs === undefined ||
+    all.length === 0 ||
+    all.some((one) => one.stepsMs === undefined || one.restartsOfAllAgents === undefined)
+  )
+    return {}
   const sum = (key: 'restartsOfAllAgents' | 'stepsMs') => all.reduce((total, one) => total + (one[key] ?? 0), 0)
   return {
     stages: {

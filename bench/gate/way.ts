@@ -61,8 +61,18 @@ export async function planWay(lab: Lab, operator: Operator): Promise<Way> {
   return { lab, operator, plan, steps, flannel, routes: await routesOf(lab) }
 }
 
-export const resumeUntil = ({ operator }: Way, step: string): Promise<string> =>
+export const resumeUntil = ({ operator }: Pick<Way, 'operator'>, step: string): Promise<string> =>
   operator.ends(exitCodes.stopped, ['resume', '--until', step, '--yes'])
+
+export async function toTrialKilled(way: Way): Promise<void> {
+  await way.operator.killedAt('task.afterApply:adopt', 'run', '--yes')
+  await resumeUntil(way, 'trial')
+}
+
+export async function backAndForth(way: Way): Promise<void> {
+  await way.operator.must('rollback', '--to', 'before-switch', '--yes')
+  await resumeUntil(way, 'trial')
+}
 
 /** @param words must name each cell that differs from flannel's */
 export const matrixAt =
@@ -74,13 +84,13 @@ export const matrixAt =
   }
 
 export const timeUntil =
-  ({ operator }: Way, step: string): Check =>
+  ({ operator }: Pick<Way, 'operator'>, step: string): Check =>
   async () => {
     const stepsMs = workedMs(operator, step)
     return stepsMs === null ? { problems: [`the run has not passed ${step}`] } : { problems: [], figures: { stepsMs } }
   }
 
-export async function agentsSay({ lab }: Way, wanted: readonly RegExp[]): Promise<Judged> {
+export async function agentsSay({ lab }: Pick<Way, 'lab'>, wanted: readonly RegExp[]): Promise<Judged> {
   const status = await kubectl(lab, '-n kube-system exec daemonset/cilium -c cilium-agent -- cilium-dbg status')
   const lacking = [/KubeProxyReplacement:\s+True/, /Masquerading:\s+BPF/, ...wanted].filter((one) => !one.test(status))
   return { problems: lacking.map(({ source }) => `the agent's status lacks ${source}`) }

@@ -41,12 +41,6 @@ export function longestGap(attempts: readonly Attempt[], endMs: number): Gap {
   return { ms: worst.ms, at: Number.isNaN(worst.startMs) ? null : iso(worst.startMs) }
 }
 
-/** All of them, if none was answered. */
-export function sinceFirstAnswer(attempts: readonly Attempt[]): Attempt[] {
-  const inOrder = attempts.toSorted((a, b) => a.startMs - b.startMs)
-  return inOrder.slice(Math.max(0, inOrder.findIndex(isAnswered)))
-}
-
 /** One entry for each name of a path. */
 export function pathFigures(paths: Record<string, Path>, recorded: Recorded, sinceMs: number, endMs: number) {
   const rows = (...kinds: Path['kind'][]) => {

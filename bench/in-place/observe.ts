@@ -20,9 +20,8 @@ import {
   pathFigures,
   podLedger,
   type Recorded,
-  sinceFirstAnswer,
 } from './figures.ts'
-import { followedPath, inCgroups, lastingPaths, newcomerPaths, type Path, type ServiceAddresses } from './paths.ts'
+import { inCgroups, lastingPaths, newcomerPaths, type Path, type ServiceAddresses } from './paths.ts'
 import { addressesOfNode, namespaceOfNode, namespaceOfPod } from './places.ts'
 import { startProbe } from './probe.ts'
 import { show } from './show.ts'
@@ -59,7 +58,7 @@ export interface Allowed {
   /** Whether a new pod that does not work yet still has time. It must work afterwards. */
   mayNewPodsWait?: () => boolean
   /** By default, the LoadBalancer Service is tried at two nodes. `followed`: at the address that it publishes. */
-  balancer?: 'followed' | 'left out'
+  balancer?: 'followed'
   /** Whether Cilium may translate Services at the sockets of pods. The pods that call Services must then last. */
   mayBalanceInPods?: boolean
 }
@@ -171,12 +170,10 @@ export async function observe(lab: Lab, work: () => Promise<unknown>, allowed: A
   const [watching, replacing] = [new AbortController(), new AbortController()]
   const followed = followPods(lab, stage.see, watching.signal)
   let [replaced, moved] = [Promise.resolve(), Promise.resolve()]
-  let hadAddress = true
   let [startedMs, tookMs, cpuBeforeMs, endMs] = [0, 0, 0, 0]
   try {
     if (allowed.balancer === 'followed') {
       await stage.followBalancer()
-      hadAddress = services.balancer !== null
       moved = every(1_000, stage.followBalancer, watching.signal)
     }
     let waiting = ['the list of pods']
@@ -208,8 +205,7 @@ export async function observe(lab: Lab, work: () => Promise<unknown>, allowed: A
   const { attempts } = probe.recorded
   for (const [id, path] of Object.entries(stage.paths())) {
     const counted = attempts.get(id)?.filter((attempt) => !isExcused(path, attempt)) ?? []
-    // Nobody misses a Service's first address before it has answered.
-    attempts.set(id, path.name === followedPath && !hadAddress ? sinceFirstAnswer(counted) : counted)
+    attempts.set(id, counted)
   }
   return {
     startedAt: new Date(startedMs).toISOString(),

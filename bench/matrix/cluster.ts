@@ -121,11 +121,6 @@ export async function readCluster(lab: Lab, ipv6 = false) {
     isForPool: all.some(({ metadata, spec }) => metadata.name === 'open-local' && spec.type === 'NodePort'),
     lacksServiceLb: !pods.some(isOfServiceLb),
   }
-  // On flannel, nothing gives these Services an address. kube-proxy would serve one as it serves their external IP.
-  const standIns =
-    cluster.lacksServiceLb && !cluster.hasCilium
-      ? services.map(({ name, externalIp, externalIp6 }) => [name, ipv6 ? externalIp6 : externalIp])
-      : []
   const places = placesOf(lab, pods, inFamily)
   const addresses: Addresses = {
     ipv6,
@@ -140,7 +135,7 @@ export async function readCluster(lab: Lab, ipv6 = false) {
         }) => [metadata.name, (ipv6 && second) || first],
       ),
     ),
-    pooled: Object.fromEntries([...standIns, ...pooled]),
+    pooled: Object.fromEntries(pooled),
     roles: await rolesOf(lab, pods),
   }
   return { places, addresses, cluster, tunnelPort }

@@ -61,7 +61,6 @@ function pods(lab: Lab): Manifest[] {
 /** `isForPool`: the Services with `Local` are of the type NodePort. cells.ts says why. */
 interface Balancers {
   isForPool: boolean
-  hasServiceLb: boolean
 }
 
 const isBalancer = ({ kind }: (typeof services)[number], { isForPool }: Balancers): boolean =>
@@ -129,10 +128,7 @@ export async function recreatePods(lab: Lab, apps: readonly string[]): Promise<v
 }
 
 /** Resolves when the pods are ready, and ServiceLB serves. Safe to repeat. */
-export async function addWorkload(
-  lab: Lab,
-  wanted: Balancers = { isForPool: false, hasServiceLb: true },
-): Promise<void> {
+export async function addWorkload(lab: Lab, wanted: Balancers = { isForPool: false }): Promise<void> {
   const typeOf = (one: (typeof services)[number]) => (isBalancer(one, wanted) ? 'LoadBalancer' : 'NodePort')
   const headless = servers.map((server) =>
     service({ ...named(headlessOf(server)), app: server, headless: true }, [
@@ -145,7 +141,6 @@ export async function addWorkload(
     ...[...services.map((one) => serviceOf(one, lab, typeOf(one))), ...headless].map(inBothFamilies),
     ...pods(lab),
   ])
-  if (!wanted.hasServiceLb) return
   const balancers = services.filter((one) => isBalancer(one, wanted)).map(({ name }) => `service/${name}`)
   const wait = 'k3s kubectl wait --timeout=300s'
   await onNode(

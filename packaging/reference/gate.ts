@@ -1,4 +1,5 @@
 /** What follows from the gate's results: the manual's tables, and the product's word "tested". */
+import semver from 'semver'
 import type { Part, PartFigures, Result } from '../../bench/gate/result.ts'
 import type { Form, Proof } from '../../src/cluster/cilium/tested.ts'
 import { counted } from '../../src/report/table.ts'
@@ -15,6 +16,13 @@ const networkOf = ({ cluster: { backend, isDualStack } }: Result): string[] => [
 /** The others have no rollback, and prove no stage: a move with events, or the day after one. */
 export const isWhole = ({ seed, dayAfter }: Result): boolean => seed === undefined && dayAfter === undefined
 
+/** Its judges are applications, and not the probe. */
+export const isUsual = ({ destination }: Result): boolean => destination?.name === 'usual'
+
+/** The README and the plan call tested only what the present minor release has passed. */
+export const ofMinor = (version: string, results: readonly Result[]): Result[] =>
+  results.filter(({ release }) => semver.satisfies(release, `${semver.major(version)}.${semver.minor(version)}.x`))
+
 export const hasEvents = ({ seed }: Result): boolean => seed !== undefined
 
 /** A stage is tested if each part that ran it has passed, and the rollback. */
@@ -29,7 +37,7 @@ const k3sOf = ({ builds }: Result): string => builds.k3s.replace(/^v|[+ ].*/g, '
 
 const formsOf = ({ destination, parts }: Result): Form[] => [
   ...(parts.some(({ figures }) => figures.balancesInPods) ? (['balances-in-pods'] as const) : []),
-  ...(destination?.name === 'from-servicelb' ? (['from-servicelb'] as const) : []),
+  ...(destination ? ([destination.name === 'usual' ? 'from-metallb' : 'from-servicelb'] as const) : []),
 ]
 
 export const proofsOf = (results: readonly Result[]): Proof[] =>
@@ -60,7 +68,10 @@ const machinesOf = (results: readonly Result[]): string =>
     ', or ',
   )
 
-const destinationWords = { usual: 'without ServiceLB, to a pool', 'from-servicelb': 'from ServiceLB to a pool' }
+const destinationWords = {
+  usual: 'the usual add-ons, from MetalLB to a pool',
+  'from-servicelb': 'from ServiceLB to a pool',
+}
 
 export function clusterOf({ cluster: { backend, isDualStack, servers }, oldIptables, destination }: Result): string {
   const end = destination ? [destinationWords[destination.name]] : []
@@ -221,16 +232,32 @@ function destinationTable(results: readonly Result[]): string {
   return `${table(head, rows)}\nThese runs left out ${new Intl.ListFormat('en').format(leftOut)}.\n`
 }
 
-/** One text for each kind of run: the whole ones, those of them that end with a pool, those with events, and the day after. */
+function usualTable(results: readonly Result[]): string {
+  const head = ['part', 'took, min', 'HTTP, s', 'SQL, new connections, s', 'SQL, open connection, s', 'volume, s']
+  const rows = results.flatMap(({ parts }) =>
+    parts.flatMap((part) => {
+      const { shop, forbiddenThrough, forbiddenAttempts } = part.figures
+      if (shop === undefined && hasPassed(part)) return []
+      const gaps = [shop?.httpMs, shop?.sqlMs, shop?.pooledMs, shop?.volumeMs].map((ms) => seconds(ms, 1))
+      const counts = [`${shop?.pooledEnded ?? ''}`, outOf(forbiddenThrough, forbiddenAttempts)]
+      return [[...probeCells(part).slice(0, 2), ...gaps, ...counts]]
+    }),
+  )
+  return table([...head, 'open connection ended', 'forbidden attempts that got through'], rows)
+}
+
+/** One text for each kind of run: the whole ones, those from ServiceLB, the usual cluster, those with events, and the day after. */
 export function figureTables(results: readonly Result[]): string[] {
+  const probed = results.filter((one) => isWhole(one) && !isUsual(one))
   const daysAfter = results.filter(({ dayAfter }) => dayAfter !== undefined)
   return [
-    results.some(isWhole) ? figuresOf(results.filter(isWhole)) : '',
+    probed.length > 0 ? figuresOf(probed) : '',
     byReleases(
       'On',
-      results.filter(({ destination }) => destination !== undefined),
+      probed.filter(({ destination }) => destination !== undefined),
       destinationTable,
     ).join('\n'),
+    byReleases('On', results.filter(isUsual), usualTable).join('\n'),
     byReleases('On', results.filter(hasEvents), eventsTable).join('\n'),
     byReleases('On', daysAfter, dayAfterTable).join('\n'),
   ]

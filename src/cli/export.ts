@@ -104,7 +104,9 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
   if (application !== undefined)
     throw new InputError(
       "Argo CD manages Cilium, and does not update helm's record, from which the export takes the values. Nothing was written",
-      { next: `To see the values: kubectl -n ${application.namespace} get application ${application.name} -o yaml. To export those from before Argo CD, first delete the Application, without its finalizer` },
+      {
+        next: `To see the values: kubectl -n ${application.namespace} get application ${application.name} -o yaml. To export those from before Argo CD, first delete the Application, without its finalizer`,
+      },
     )
   if (release === null)
     throw new InputError('Cilium has no Helm release in this cluster, so there is nothing to export', {

@@ -9,7 +9,7 @@ import { runPart } from '../../bench/gate/report.ts'
 import { addressGapInPreviewMs, addressGapMs, restartsOf } from '../../bench/gate/restarts.ts'
 import { stagesSummed } from '../../bench/gate/result.ts'
 import { addressToTry } from '../../bench/in-place/balancer.ts'
-import { agentLedger, sinceFirstAnswer } from '../../bench/in-place/figures.ts'
+import { agentLedger } from '../../bench/in-place/figures.ts'
 import { noticed, unannounced } from '../../bench/in-place/judge.ts'
 import { followedPath } from '../../bench/in-place/paths.ts'
 import { workedMs } from '../../bench/in-place/steps.ts'
@@ -105,12 +105,6 @@ describe('a LoadBalancer Service that gets another address', () => {
     ['LoadBalancer addresses, while an agent restarts: 20 s\n  the API: 3 min', 20_000],
     ['LoadBalancer addresses answer: 20 s', 0],
   ])('is away for as long as a rollback says: %s', (said, ms) => expect(addressGapInPreviewMs(said)).toBe(ms))
-
-  test('is missed at its first address only once that has answered, or if it never does', () => {
-    const attempts = [null, 2, null].map((answerMs, startMs) => ({ startMs, answerMs }))
-    expect(sinceFirstAnswer(attempts.toReversed())).toEqual(attempts.slice(1))
-    expect(sinceFirstAnswer([attempts[0], attempts[2]])).toHaveLength(2)
-  })
 })
 
 describe('the figures of the stages', () => {

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { destinations } from '../../bench/gate/destinations.ts'
+import { usualValues } from '../../bench/gate/destinations.ts'
 import { bandwidthLimit } from '../../src/access/kube/facts.ts'
 import { askPool } from '../../src/changes/load-balancer/pool-answers.ts'
 import { skipsPolicyAfterItself } from '../../src/cluster/cilium/release-table.ts'
@@ -389,7 +389,7 @@ describe('an ordinary cluster', () => {
 
   test('has at most four things to read with the values that most people want', async () => {
     const cilium = { loadBalancerPool: '192.168.77.240-192.168.77.250' }
-    const all = toRead(await homePlan(destinations.usual.values, [], { cilium, spoil: withBalancers }))
+    const all = toRead(await homePlan(usualValues, [], { cilium, spoil: withBalancers }))
     expect(all.length, all.join()).toBeLessThanOrEqual(4)
     // Traefik leaves ServiceLB's addresses, for one that needs the only server.
     expect(all.filter((one) => !one.startsWith('warns'))).toEqual([

@@ -30,7 +30,6 @@ export const slowTests: readonly SlowTest[] = [
   gate('wireguard', '--flannel-backend', 'wireguard-native'),
   gate('three-servers', '--servers', '3', '--seed', '3'),
   gate('three-servers-seed-1', '--servers', '3', '--seed', '1'),
-  gate('three-servers-stages', '--servers', '3'),
   gate('usual', '--destination', 'usual'),
   gate('from-servicelb', '--destination', 'from-servicelb', '--servers', '3'),
   gate('old-iptables', '--old-iptables', 'legacy', 'bundled'),
@@ -39,9 +38,20 @@ export const slowTests: readonly SlowTest[] = [
   ...['1', '2', '3'].map((seed) => gate(`seed-${seed}`, '--seed', seed)),
 ]
 
-/** The tests with these names or of these kinds, in the order given. No word chooses all. */
+/** What each release must pass: docs/testing.md#the-core */
+export const core: readonly string[] = [
+  'gate/usual',
+  'gate/from-servicelb',
+  'real/earlier-release',
+  'real/in-place-faults',
+  'real/sick-servers',
+  'real/all-at-once',
+]
+
+/** The tests with these names or of these kinds, or the `core`, in the order given. No word chooses all. */
 export function choose(words: readonly string[]): SlowTest[] {
-  const chosen = words.flatMap((word) => {
+  const named = words.flatMap((word) => (word === 'core' ? core : word))
+  const chosen = named.flatMap((word) => {
     const found = slowTests.filter(({ name, kind }) => word === name || word === kind)
     if (found.length > 0) return found
     throw new InputError(`there is no slow test ${word}`, { next: 'For their names: npm run test:slow -- --list' })
@@ -54,6 +64,7 @@ const ownPackages: Record<string, Packages> = {
   'real/vm': vmPackages,
   'real/hosts': vmPackages,
   'real/hosts-wireguard': vmPackages,
+  'gate/usual': [['postgresql', '/usr/lib/postgresql']],
   'real/moved-pods': [['ethtool', '/usr/sbin/ethtool|/sbin/ethtool']],
 }
 /** K3s publishes its images in this format. */

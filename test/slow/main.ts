@@ -80,7 +80,7 @@ async function main(words: string[], { since, cannotRun, ...options }: Options):
 }
 
 const command = new Command('npm run test:slow --')
-  .argument('[tests...]', 'names, such as drill/guard, or kinds: drill, real, gate (default: all)')
+  .argument('[tests...]', 'names, such as drill/guard, kinds (drill, real, gate), or core (default: all)')
   .option('--list', 'show the last results, and exit with 1 if a test is due')
   .option('--due', 'only the tests that have not passed in this release')
   .addOption(new Option('--since <commit>', 'only the tests that have not passed since then').implies({ due: true }))

@@ -35,12 +35,20 @@ async function runFile({ kind, file, env }: Extract<SlowTest, { file: string }>)
 }
 
 async function runGate(options: readonly string[]): Promise<Outcome> {
-  const builds = ['k3s', 'cilium', 'images', 'chart', 'next-images', 'next-chart', 'cilium-cli', 'flux'].flatMap(
-    (option) => {
-      const value = process.env[`REAL_${option.toUpperCase().replace('-', '_')}`]
-      return value ? [`--${option}`, value] : []
-    },
-  )
+  const builds = [
+    'k3s',
+    'cilium',
+    'images',
+    'chart',
+    'next-images',
+    'next-chart',
+    'cilium-cli',
+    'flux',
+    'add-ons',
+  ].flatMap((option) => {
+    const value = process.env[`REAL_${option.toUpperCase().replace('-', '_')}`]
+    return value ? [`--${option}`, value] : []
+  })
   const code = await runInTerminal([process.execPath, join(root, 'bench/gate/main.ts'), ...builds, ...options])
   return code === 0 ? { result: 'passed' } : { result: 'failed', reason: `the gate exited with ${code}` }
 }

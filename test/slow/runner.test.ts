@@ -2,7 +2,7 @@ import { mkdtempDisposableSync, readdirSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { choose, slowTests } from './catalog.ts'
+import { choose, core, slowTests } from './catalog.ts'
 import { readRecord, recordFile, runsOf, whyDue, writeEntry } from './record.ts'
 import { outcomeOf } from './run.ts'
 
@@ -17,6 +17,7 @@ test('a name chooses one test, a kind all of its tests, and a mistake none', () 
   expect(namesOf(choose(['drill/guard']))).toEqual(['drill/guard'])
   expect(choose(['gate/vxlan', 'gate'])).toEqual(slowTests.filter(({ kind }) => kind === 'gate'))
   expect(choose([])).toEqual(slowTests)
+  expect(namesOf(choose(['core', 'gate/usual']))).toEqual(core)
   expect(() => choose(['drill/guard', 'guard'])).toThrow('there is no slow test guard')
 })
 

@@ -1,4 +1,4 @@
-/** Flux's own controllers, and a pod that serves them Cilium's charts. */
+/** Flux's own controllers, and a pod that serves charts. */
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { parseAllDocuments } from 'yaml'
@@ -11,22 +11,29 @@ import { applyText, exportedText, ownFile, type PackedChart, type Tool } from '.
 
 const repository = { namespace: 'charts', name: 'charts' }
 
-function serveCharts(lab: Lab, charts: readonly PackedChart[]): Promise<void> {
-  const files = charts.map(({ path, version }) => ({
+export const chartsUrl = 'http://charts.charts.svc.cluster.local.'
+
+export interface ServedChart extends PackedChart {
+  name: string
+}
+
+export function serveCharts(lab: Lab, charts: readonly ServedChart[]): Promise<void> {
+  const files = charts.map(({ name, path, version }) => ({
+    name,
     version,
-    name: `cilium-${version}.tgz`,
+    file: `${name}-${version}.tgz`,
     content: readFileSync(path),
   }))
-  const entries = files.map(({ version, name, content }) => {
+  const versions = files.map(({ name, version, file, content }) => {
     const digest = createHash('sha256').update(content).digest('hex')
-    return { apiVersion: 'v2', name: 'cilium', version, digest, urls: [name] }
+    return { apiVersion: 'v2', name, version, digest, urls: [file] }
   })
   const configMap = {
     apiVersion: 'v1',
     kind: 'ConfigMap',
     metadata: repository,
-    data: { 'index.yaml': yamlText({ apiVersion: 'v1', entries: { cilium: entries } }) },
-    binaryData: Object.fromEntries(files.map(({ name, content }) => [name, content.toString('base64')])),
+    data: { 'index.yaml': yamlText({ apiVersion: 'v1', entries: Object.groupBy(versions, ({ name }) => name) }) },
+    binaryData: Object.fromEntries(files.map(({ file, content }) => [file, content.toString('base64')])),
   }
   const mounted = { workingDir: '/charts', volumeMounts: [{ name: 'charts', mountPath: '/charts' }] }
   const server = deployment(
@@ -41,7 +48,10 @@ function serveCharts(lab: Lab, charts: readonly PackedChart[]): Promise<void> {
 /** @param manifests what `flux install --export` prints */
 export async function installFlux(lab: Lab, manifests: string, charts: readonly PackedChart[]): Promise<void> {
   await applyText(lab, readFileSync(manifests, 'utf8'))
-  await serveCharts(lab, charts)
+  await serveCharts(
+    lab,
+    charts.map((chart) => ({ name: 'cilium', ...chart })),
+  )
   await kubectl(lab, '-n flux-system wait --for=condition=Available deployment --all --timeout=300s')
 }
 
@@ -50,7 +60,7 @@ export const withFlux: Tool = async (lab, operator, { version }) => {
   const [source, release] = ['flux.yaml', ownFile].map((name) =>
     parseAllDocuments(exportedText(operator, name))[0]?.toJS(),
   )
-  source.spec.url = 'http://charts.charts.svc.cluster.local.'
+  source.spec.url = chartsUrl
   if (version !== operator.ciliumVersion) release.spec.chart.spec.version = version
   await applyText(lab, [source, release].map(yamlText).join('---\n'))
   for (const wanted of [`'jsonpath={.status.history[0].chartVersion}=${version}'`, 'condition=Ready'])

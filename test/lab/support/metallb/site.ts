@@ -32,7 +32,7 @@ export const withoutNetwork: Scenario = {
 export async function startWithCilium(lab: Lab, values: object): Promise<void> {
   await onNode(lab, 's1', 'systemctl start --no-block k3s')
   await onNode(lab, 'a1', 'systemctl start --no-block k3s-agent')
-  await apply(lab, JSON.stringify(ciliumByHand(lab, values)), 'create')
+  await applyOnceTaken(lab, JSON.stringify(ciliumByHand(lab, values)), ['create'])
   // kubectl fails at once if more than one of them is missing.
   for (const { name } of lab.nodes) await kubectl(lab, `wait --for=create node/${name} --timeout=600s`)
   await kubectl(lab, 'wait --for=condition=Ready nodes --all --timeout=900s')
@@ -62,10 +62,10 @@ export const addressesOf = async (lab: Lab): Promise<string[]> =>
     .split(' ')
 
 /** Tries until the API takes it: K3s and MetalLB's webhook answer some time after their start. */
-async function apply(lab: Lab, stdin: string, verb = 'apply'): Promise<void> {
+export async function applyOnceTaken(lab: Lab, stdin: string, verb = ['apply']): Promise<void> {
   let refusal = ''
   await waitUntil({ waitingFor: () => refusal, timeoutMs: 300_000, everyMs: 2_000 }, async () => {
-    const { code, stderr } = await lab.exec(serverOf(lab), ['k3s', 'kubectl', verb, '-f', '-'], { stdin })
+    const { code, stderr } = await lab.exec(serverOf(lab), ['k3s', 'kubectl', ...verb, '-f', '-'], { stdin })
     refusal = stderr
     return code === 0 ? true : undefined
   })
@@ -73,7 +73,7 @@ async function apply(lab: Lab, stdin: string, verb = 'apply'): Promise<void> {
 
 /** MetalLB with two pools, one of them only on request, and three Services at two addresses. */
 export async function installMetalLb(lab: Lab, manifest: string): Promise<void> {
-  await apply(lab, readFileSync(manifest, 'utf8'))
+  await applyOnceTaken(lab, readFileSync(manifest, 'utf8'))
   await kubectl(lab, `-n ${metalLbNamespace} rollout status daemonset speaker --timeout=300s`)
   const services = doors.map(({ name, port, annotations }) => {
     const made = service(shop, [{ port, targetPort: 8080 }])
@@ -85,7 +85,10 @@ export async function installMetalLb(lab: Lab, manifest: string): Promise<void> 
     addressPool('lan', '192.168.77.240-192.168.77.250', { serviceAllocation: { namespaces: ['web'] } }),
     addressPool('reserved', '192.168.77.200/29', { autoAssign: false }),
   ]
-  await apply(lab, JSON.stringify({ apiVersion: 'v1', kind: 'List', items: [...pools, announcing, ...services] }))
+  await applyOnceTaken(
+    lab,
+    JSON.stringify({ apiVersion: 'v1', kind: 'List', items: [...pools, announcing, ...services] }),
+  )
   await kubectl(lab, "-n web wait services --all --for='jsonpath={.status.loadBalancer.ingress}' --timeout=120s")
   await kubectl(lab, '-n web annotate service plain metallb.io/loadBalancerIPs-')
 }
