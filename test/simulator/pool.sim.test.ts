@@ -15,3 +15,25 @@ test("from ServiceLB to a pool, no probe uses ServiceLB's pods, and the rollback
   const { text } = await screenOf(new Story(site), 'rollback', 80)
   expect(addressGapInPreviewMs(text), text).toBeGreaterThanOrEqual(60_000)
 })
+
+test('a take-over whose rollback would leave ServiceLB off is refused until that is accepted', async () => {
+  const first = await moved(shopOnFlannel())
+  expect(await first.type('resume')).toBeNull()
+  const dies = async (point: string) =>
+    expect(await new Story(first).play(`rollback, kill at task.${point}`)).toMatchObject({ code: 'killed' })
+  const elsewhere = (...names: string[]) => {
+    const inventory = { ...first.inventory, accept: [...first.inventory.accept, ...names] }
+    return Object.assign(first.fork(), { runs: [], inventory }).exit('rollback')
+  }
+
+  await dies('beforeUndo:servicelb-off-flags')
+  expect(await elsewhere()).toEqual({
+    code: 3,
+    error: expect.stringMatching(/has switched ServiceLB off.*"address-ends:shop\/front"/s),
+  })
+  expect(await elsewhere('address-ends:shop/front')).toEqual({ code: 0, error: null })
+
+  // The first machine is not refused, and switches ServiceLB on again. After that, nobody is.
+  await dies('afterUndo:servicelb-off-servers-back')
+  expect(await elsewhere()).toEqual({ code: 0, error: null })
+})
