@@ -220,6 +220,34 @@ test('pods lose the address of a Service with Local, unless the release leaves i
   expect(await blockers(undefined, { spoil, cilium: { version: '1.19.7' } })).toEqual([])
 })
 
+test("with host-gw, a pod's recorded call to a NodePort with Local may get no answer", async () => {
+  const calling = ({ backend = 'host-gw', localOnly = true, ...flow } = {}) => ({
+    // Earlier releases lose the Service's own address too, under the same name.
+    cilium: { version: '1.19.7' },
+    spoil(facts) {
+      onNetwork(backend, {}, facts)
+      const server = facts.kube.nodes.find(({ name }) => name === 's1')
+      server.annotations['k3s.io/node-args'] = JSON.stringify(['server', '--flannel-backend', backend])
+      const [{ nodePort }] = Object.assign(traefik(facts), { localOnly }).ports
+      const call = {
+        client: { kind: 'workload', name: 'kube-system/coredns' },
+        server: { kind: 'workload', name: 'kube-system/traefik' },
+        ...{ protocol: 'tcp', port: nodePort, via: 'node', service: 'kube-system/traefik', answered: true, ...flow },
+      }
+      facts.flows = { fromMs: 0, untilMs: 1, goesOnUntilMs: null, flows: [call], cronJobs: {}, leftOut: [] }
+    },
+  })
+  await blocksUntilAccepted(['local-address:kube-system/traefik'], undefined, calling())
+  for (const harmless of [
+    { backend: 'vxlan' },
+    { localOnly: false },
+    { via: 'cluster-ip' },
+    { service: 'kube-system/kube-dns' },
+    { client: { kind: 'network', name: '10.77.0.0/24' } },
+  ])
+    expect(await blockers(undefined, calling(harmless)), JSON.stringify(harmless)).toEqual([])
+})
+
 test("a webhook must admit Cilium's pods", async () => {
   const every = { matchLabels: {}, matchExpressions: [] }
   const newPods = { namespaces: every, pods: every, hasConditions: false }
