@@ -1,7 +1,9 @@
 import { expect, test } from 'vitest'
 import { prepare } from './base.ts'
 import { scenarios } from './campaign.ts'
-import { play, runState, unaltered } from './play.ts'
+import { configFile } from './cluster/k3s.ts'
+import { namespaced } from './cluster/make.ts'
+import { arrive, play, runState, unaltered } from './play.ts'
 
 test('a rollback keeps what people have changed since the run', async () => {
   const [staged] = scenarios
@@ -50,4 +52,54 @@ test('a rollback keeps what people have changed since the run', async () => {
   expect(notes).toContain(
     '1 objects of the kind CiliumNetworkPolicy were created after Cilium was installed. They stay',
   )
+})
+
+test('the rollback of a finished move names what its restarts would harm, and that of an unfinished move does not wait', async () => {
+  const base = await prepare({ ...scenarios[0], servers: 1, agents: 1, flags: 'config' })
+  const unfinished = base.simulation.fork()
+  expect(await arrive(unfinished, base, 'forward', base.run.plan.steps.at(-2).stepId)).toBe('arrived')
+  const finished = unfinished.fork()
+  expect(await arrive(finished, base, 'forward')).toBe('arrived')
+  for (const { state } of [unfinished, finished]) {
+    const { objects, nodes } = state
+    nodes.s1.onDisk = { version: 'v1.32.1+k3s1', token: 'changed' }
+    nodes.s1.files[configFile].text += 'with-node-id: true\n'
+    const status = { disruptionsAllowed: 0, expectedPods: 1 }
+    objects['PodDisruptionBudget shop/db'] = {
+      ...namespaced('policy/v1', 'PodDisruptionBudget', 'shop', 'db', {}),
+      status,
+    }
+    const spec = { nodeName: 'a1', restartPolicy: 'Never', containers: [] }
+    objects['Pod shop/once'] = {
+      apiVersion: 'v1',
+      kind: 'Pod',
+      metadata: { namespace: 'shop', name: 'once', uid: 'once' },
+      spec,
+      status: { phase: 'Pending' },
+    }
+    const volume = { csi: { driver: 'driver.longhorn.io' } }
+    objects['PersistentVolume data'] = {
+      apiVersion: 'v1',
+      kind: 'PersistentVolume',
+      metadata: { name: 'data' },
+      spec: volume,
+    }
+  }
+  const rollBack = (simulation, accept: string[]) =>
+    arrive(simulation, { ...base, run: { ...base.run, inventory: { ...base.run.inventory, accept } } }, 'back')
+
+  const refusal = await rollBack(finished, [])
+  const names = [...refusal.matchAll(/add to accept in the inventory: "(.*)"/g)].map(([, name]) => name)
+  expect(names, refusal).toEqual([
+    'k3s-release-changes:s1',
+    'node-renamed:s1',
+    'token-changed:s1',
+    'pod-ends:shop/once',
+    'budget-ignored:shop/db',
+    'policies-paused',
+    'volume-fails:data',
+  ])
+  expect((await runState(finished)).finished).toBe('done')
+  expect(await rollBack(finished, names)).toBe('arrived')
+  expect(await rollBack(unfinished, [])).toBe('arrived')
 })

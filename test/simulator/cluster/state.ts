@@ -290,6 +290,8 @@ export interface NodeState {
   guard: GuardOfNode | null
   /** A guard that fired keeps Cilium's agent from starting. */
   agentHeld: boolean
+  /** What K3s would start with, if the owner has changed that since its last start. */
+  onDisk?: { version: string; token: 'changed' }
   handover?: HandoverState
 }
 

@@ -61,7 +61,7 @@ export const k3sSections: SectionsOf = (state, node) => {
     ['k3s.show', shown(node)],
     ['k3s.files', files.join('')],
     ['k3s.config', configFile],
-    ['k3s.version', 'k3s version v1.31.4+k3s1 (a562d090)\n'],
+    ['k3s.version', `k3s version ${node.onDisk?.version ?? 'v1.31.4+k3s1'} (a562d090)\n`],
     ['k3s.cni', node.files[containerdConfig]?.text.split(/(?=\[plugins\.cri\.cni\])/)[1] ?? ''],
     ['k3s.template', ''],
     ['k3s.cnitemplate', ''],

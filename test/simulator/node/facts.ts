@@ -57,7 +57,8 @@ const sectionsOf: Readonly<Record<NodeFamily, SectionsOf>> = {
   interfaces: () => [['interfaces.changed', '']],
   manifests: (_state, node) => [['manifests.files', manifestFiles(node)]],
   archives: () => [['archives.files', '']],
-  logins: (_state, { role }) => (role === 'server' ? [['logins.compared', 'same\nsame\n']] : []),
+  logins: (_state, { role, onDisk }) =>
+    role === 'server' ? [['logins.compared', `${onDisk?.token ?? 'same'}\nsame\n`]] : [],
 }
 
 const known = new Map<string, readonly NodeFamily[]>()
