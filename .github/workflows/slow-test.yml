@@ -55,7 +55,7 @@ jobs:
           get argocd-core-install.yaml https://raw.githubusercontent.com/argoproj/argo-cd/v3.5.1/manifests/core-install.yaml
           sed -i 's/imagePullPolicy: Always/imagePullPolicy: IfNotPresent/' argocd-core-install.yaml
           docker run --rm ghcr.io/fluxcd/flux-cli:v2.9.0 install --export --components source-controller,helm-controller > flux-install.yaml
-          images="$(sed -n 's/^[ -]*image: \(.*:.*\)/\1/p' ./*.yaml | sort -u) postgres:15 ghcr.io/kube-vip/kube-vip:KUBEVIP
+          images="$(sed -n 's/^[ -]*image: \(.*:.*\)/\1/p' ./*.yaml | sort -u) postgres:15 ghcr.io/kube-vip/kube-vip:v1.2.2
             quay.io/cilium/hubble-relay:v$CILIUM quay.io/cilium/certgen:v0.4.3 cr.yandex/crp9ftr22d26age3hulg/csi-s3:0.43.7
             registry.k8s.io/sig-storage/csi-node-driver-registrar:v2.17.0"
           for image in $images; do docker pull --quiet "$image"; done
