@@ -193,6 +193,16 @@ test.each([
     [...admitsOffice, service({}, { selector: { app: 'it' } })],
     itsService({ localOnly: true }),
   ],
+  [
+    'outside-clients:shop/it',
+    [
+      has(pod({ name: 'it', labels: { app: 'it' } })),
+      has(policy({ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '10.0.0.0/8' } }] }] })),
+      has(({ kube }) => kube.nodes.map((node, at) => Object.assign(node, { internalIp: `10.0.0.${at + 1}` }))),
+      service({}, { selector: { app: 'it' } }),
+    ],
+    itsService({ localOnly: true }),
+  ],
   ['loopback-port:shop/it', [replacing, service({}), write('nodePort.range', '31000,32767')], remove('nodePort')],
 ])('a NodePort is the harm %s, until the advice is followed', (name, cluster, edit) => {
   const scene = { facts: onFlannel(), values: {}, cilium: {} }

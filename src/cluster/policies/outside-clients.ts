@@ -25,13 +25,14 @@ export function admitsByAddress({ kube }: Facts, service: Service): boolean {
       ({ podCidr, internalIp }) =>
         isInCidr(podCidr, cidr) || isInCidr(cidr, podCidr ?? '') || isInCidr(cidr, `${internalIp}/32`),
     )
+  const neighbours = kube.nodes.flatMap(({ internalIp }) =>
+    internalIp === '' ? [] : ['253', '254'].map((last) => internalIp.replace(/[^.:]*$/, last)),
+  )
+  // They stand for the clients of a range that has the pods too. So does the Service's own address.
+  const nearby = [...new Set([...neighbours, ...(service.addresses ?? [])])].filter((address) => !isOfCluster(address))
   return podsBehind(kube.pods, service).some((pod) => {
     const ranges = evaluator.selecting(pod, 'Ingress').flatMap(blocksOf)
-    // The Service's own address stands for its neighbours, also where a range has the pods too.
-    const clients = [
-      ...ranges.flatMap(({ cidr }) => (isOfCluster(cidr) ? [] : cidr.replace(/\/.*/, ''))),
-      ...(service.addresses ?? []).filter((address) => !isOfCluster(address)),
-    ]
+    const clients = [...ranges.flatMap(({ cidr }) => (isOfCluster(cidr) ? [] : cidr.replace(/\/.*/, ''))), ...nearby]
     return service.ports.some(({ protocol, port: own, targetPort = own }) => {
       const port =
         typeof targetPort === 'number' ? targetPort : pod.containerPorts?.find(({ name }) => name === targetPort)?.port
