@@ -12,10 +12,11 @@ import { workloadTitle } from '../pods/workload.ts'
 import type { Reason } from './compare.ts'
 import type { Correction } from './correction.ts'
 import { afterMove, corrected } from './corrections.ts'
-import { isAlive, selectorKeys } from './ends.ts'
+import { selectorKeys } from './ends.ts'
 import { ciliumWith, type Enforcer } from './enforcers.ts'
 import { namesSome, placedRules } from './ranges.ts'
-import { matches, policiesOf } from './verdict.ts'
+import { matches, type Policy, policiesOf } from './verdict.ts'
+import { onceSelecting, withoutPods } from './waiting.ts'
 
 /** Why kube-router and Cilium differ, and what to do where the run has no correction. docs/policies.md#differences */
 const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
@@ -58,20 +59,12 @@ export const whyDifferent = (reason: Reason): { why: string; fix: string } => re
 export const letRunCorrect = 'remove correctPolicies: false from the inventory, so that the run corrects the policy'
 
 /** Policies that select no pod yet, and may mean something else when they do, although the run corrects what it can. */
-function waitingPolicies(facts: Facts, later: Enforcer): string[] {
-  const pods = facts.kube.pods.filter(isAlive)
-  return facts.kube.policies
-    .filter(
-      (policy) =>
-        placedRules(policy).some((placed) => namesSome(facts, placed)) ||
-        selectorKeys(policy.spec.podSelector).some((key) => !later.seesLabel(key)),
-    )
-    .filter(
-      ({ namespace, spec }) =>
-        !pods.some((pod) => pod.namespace === namespace && matches(spec.podSelector, pod.labels)),
-    )
-    .map(namespacedName)
-}
+const waitingPolicies = (facts: Facts, later: Enforcer): Policy[] =>
+  withoutPods(facts, facts.kube.policies).filter(
+    (policy) =>
+      placedRules(policy).some((placed) => namesSome(facts, placed)) ||
+      selectorKeys(policy.spec.podSelector).some((key) => !later.seesLabel(key)),
+  )
 
 /** A tool leaves an added policy alone, but puts its own back as its source has it. */
 function editsUndone({ kube }: Facts, corrections: readonly Correction[], check: About): Finding[] {
@@ -92,8 +85,11 @@ function editsUndone({ kube }: Facts, corrections: readonly Correction[], check:
 export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
   const check = about('policies-same', 'policies allow the same connections under Cilium')
   const { comparison, corrections } = afterMove(facts, cilium)
-  const { differences, unchanged, incomplete } = comparison
-  const lasting = cilium.correctPolicies ? differences : corrected(facts, cilium).comparison.differences
+  const { unchanged, incomplete } = comparison
+  const idle = waitingPolicies(facts, ciliumWith(cilium))
+  const coming = onceSelecting(facts, idle, (then) => corrected(then, cilium).comparison)
+  const differences = [...comparison.differences, ...coming]
+  const lasting = cilium.correctPolicies ? differences : [...corrected(facts, cilium).comparison.differences, ...coming]
   const found = differences.map(({ policy, effect, reason, connections }) => {
     const { why, fix } = reasons[reason]
     const what =
@@ -105,7 +101,7 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
       lasting.some((one) => one.policy === policy && one.reason === reason) ? fix : letRunCorrect,
     )
   })
-  const waiting = waitingPolicies(facts, ciliumWith(cilium))
+  const waiting = idle.map(namespacedName).filter((name) => !coming.some(({ policy }) => policy === name))
   const { size } = new Set(corrections.map(({ policy }) => policy))
   return orFine(
     [

@@ -180,10 +180,27 @@ describe('pre-flight', () => {
     expect(told(shop(spec))).toMatchObject([{ level: 'blocks', accept: [name], fix: expect.stringMatching(fix) }])
   })
 
+  const later = { podSelector: { matchLabels: { app: 'later' } } }
+  const scaledDown = { matchLabels: { 'statefulset.kubernetes.io/pod-name': 'db-0' } }
+  const anyOf = { matchExpressions: [{ key: 'app', operator: 'In', values: ['later'] }] }
+  test.each<[string, object, string]>([
+    ['one node', { ...to([block('192.168.77.14/32')], { port: 22 }), ...later }, 'policy-closes:shop/p0'],
+    ['some pods', { ...from(block('10.42.0.0/24')), podSelector: anyOf }, 'policy-closes:shop/p0'],
+    ['a label that Cilium ignores', { podSelector: scaledDown }, 'policy-opens:shop/p0'],
+  ])('blocks a policy for %s also while it selects no pod', (_what, spec, name) => {
+    expect(told(shop(spec))).toMatchObject([{ level: 'blocks', accept: [name] }])
+  })
+
+  test('passes it once the advice is followed', () => {
+    const clients = { podSelector: {}, namespaceSelector: {} }
+    const findings = told(shop({ ...from(block('10.42.0.0/24'), clients), ...later }))
+    expect(findings.filter(({ level }) => level === 'blocks')).toEqual([])
+  })
+
   test('warns of a policy without pods only if the run cannot correct it', () => {
     const waiting = (cidr: string) => shop({ podSelector: { matchLabels: { app: 'later' } }, ...from(block(cidr)) })
     expect(told(waiting('10.42.0.0/16'))).toMatchObject([{ level: 'fine' }])
-    expect(told(waiting('10.42.0.0/24'))[0]?.detail).toContain('no pod is selected now by shop/p0')
+    expect(told(waiting('10.42.0.200/32'))[0]?.detail).toContain('no pod is selected now by shop/p0')
   })
 })
 
