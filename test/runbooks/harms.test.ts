@@ -15,9 +15,11 @@ import { isBlocking } from '../../src/engine/model.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { alike, warningsOf } from '../../src/report/findings-text.ts'
 import { rollbackFits } from '../../src/rollback/drift/checks.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { admit } from '../../src/run/jobs.ts'
 import { cluster } from '../cluster/firewall/cluster.ts'
 import { homePlan } from '../support/home-plan.ts'
+import { onCilium } from '../support/hosts.ts'
 import { onNetwork } from '../support/on-network.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
@@ -218,6 +220,47 @@ test('pods lose the address of a Service with Local, unless the release leaves i
   const spoil = (facts) => void Object.assign(traefik(facts), { localOnly: true })
   await blocksUntilAccepted(['local-address:kube-system/traefik'], undefined, { spoil, cilium: { version: '1.19.6' } })
   expect(await blockers(undefined, { spoil, cilium: { version: '1.19.7' } })).toEqual([])
+})
+
+describe('native routing beside kube-proxy', () => {
+  const flow = {
+    client: { kind: 'workload', name: 'kube-system/coredns' },
+    server: { kind: 'workload', name: 'kube-system/traefik' },
+    ...{ protocol: 'tcp', port: 8000, via: 'node', service: 'kube-system/traefik', masqueraded: false, answered: true },
+  }
+  const flows = { fromMs: 0, untilMs: 1, goesOnUntilMs: null, flows: [flow], cronJobs: {}, leftOut: [] }
+  const name = 'local-address:kube-system/traefik'
+
+  test('cuts a recorded call to the NodePort of a Service with Local', async () => {
+    const native = { routingMode: 'native', autoDirectNodeRoutes: true }
+    const calling = (localOnly: boolean) => ({
+      cilium: { version: '1.19.7' },
+      spoil(facts) {
+        Object.assign(traefik(facts), { localOnly })
+        facts.kube.policies = []
+        facts.flows = flows
+      },
+    })
+    await blocksUntilAccepted([name], native, calling(true))
+    expect(await blockers(native, calling(false))).toEqual([])
+    expect((await blockers({ ...native, kubeProxyReplacement: true }, calling(true))).join()).not.toContain(name)
+  })
+
+  test.each([
+    ['native', 'false', [name]],
+    ['native', 'true', []],
+    ['tunnel', 'false', []],
+  ])('routing-mode-change to %s, with kube-proxy-replacement %s', (to, replacement, names) => {
+    const facts = Object.assign(onCilium({}), { formerFlows: flows })
+    facts.kube.cilium.config = { ...facts.kube.cilium.config, 'kube-proxy-replacement': replacement }
+    const ports = [{ protocol: 'TCP', port: 80, nodePort: 30_080 }]
+    facts.kube.services.push({ namespace: 'kube-system', name: 'traefik', selector: {}, localOnly: true, ports })
+    const steps = runbookOf('routing-mode-change', someInventory)
+      .phases({ to }, facts)
+      .flatMap(({ steps }) => steps)
+    const found = steps.find(({ id }) => id === 'release-fits').check(facts, {}, {})
+    expect(found.flatMap(({ accept = [] }) => accept)).toEqual(names)
+  })
 })
 
 test("a webhook must admit Cilium's pods", async () => {

@@ -3,16 +3,14 @@
 import { bandwidthLimit } from '../../access/kube/facts.ts'
 import { limitsIngressBandwidth } from '../../cluster/cilium/release-table.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
-import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { announcements } from '../../model/steps/announcements.ts'
-import { about, firstFew, namesOf, unlessUnused } from '../../model/steps/finding.ts'
-import { localAddressNames } from '../preflight/local-addresses.ts'
+import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { localNodePortsLost } from '../preflight/local-addresses.ts'
 
 // Read in Cilium 1.19.4 and in reports, not tried: cilium#15824 and #36351 for limits, sini/nix-config#108 for gluetun.
 
@@ -124,30 +122,12 @@ function foreignSources(pods: readonly Pod[], { cilium }: Inventory): Finding[] 
 function directRouting(facts: Facts): Finding[] {
   if (backendOf(facts) !== 'host-gw' || facts.kube.nodes.length < 2) return []
   const here = about('native-like-host-gw', "Cilium's native routing behaves like flannel's host-gw")
-  const local = facts.kube.services.filter(
-    ({ localOnly, ports }) => localOnly && ports.some(({ nodePort }) => nodePort),
-  )
-  const isCalled = (service: string) =>
-    facts.flows?.flows.some((one) => one.client.kind === 'workload' && one.via === 'node' && one.service === service)
-  const { called = [], others = [] } = Object.groupBy(local, (one) =>
-    isCalled(namespacedName(one)) ? 'called' : 'others',
-  )
-  const [lost, fix] = [announcements['local-node-ports'], "let pods use the Service's own name"]
   return [
-    ...(called.length === 0 ? [] : [here.harms(localAddressNames(called), `${lost}: ${named(called)}`, fix)]),
+    ...localNodePortsLost(facts, facts.flows, here),
     here.warns(
       "Cilium masquerades nothing between nodes. So firewalls and policies will see the address of the original client or pod, where they see a node's address today",
       "allow the pod range in the nodes' firewalls",
     ),
-    ...(others.length === 0
-      ? []
-      : [
-          unlessUnused(
-            facts,
-            ({ client, via }) => client.kind === 'workload' && via === 'node',
-            here.warns(`${lost}: ${named(others)}`, fix),
-          ),
-        ]),
   ]
 }
 

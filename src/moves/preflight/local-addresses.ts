@@ -15,7 +15,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { announcements } from '../../model/steps/announcements.ts'
-import { about, firstFew, namesOf, orFine, readAgain, unlessUnused } from '../../model/steps/finding.ts'
+import { type About, about, firstFew, namesOf, orFine, readAgain, unlessUnused } from '../../model/steps/finding.ts'
 
 type Service = Facts['kube']['services'][number]
 
@@ -75,6 +75,36 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
     check,
     `Services with externalTrafficPolicy: Local: ${services.filter(({ localOnly }) => localOnly).length}`,
   )
+}
+
+/** For native routing beside kube-proxy: docs/traffic.md#with-native-routing */
+export function localNodePortsLost(
+  facts: Facts,
+  recorded: Facts['flows'],
+  here: About = about('local-node-ports', "pods reach other nodes' NodePorts"),
+): Finding[] {
+  const { services, nodes } = facts.kube
+  if (nodes.length < 2) return []
+  const local = services.filter(({ localOnly, ports }) => localOnly && ports.some(({ nodePort }) => nodePort))
+  const isCalled = (service: string) =>
+    recorded?.flows.some((one) => one.client.kind === 'workload' && one.via === 'node' && one.service === service)
+  const { called = [], others = [] } = Object.groupBy(local, (one) =>
+    isCalled(namespacedName(one)) ? 'called' : 'others',
+  )
+  const [lost, fix] = [announcements['local-node-ports'], "let pods use the Service's own name"]
+  const fixOfRecorded = `set externalTrafficPolicy: Cluster. Or ${fix}, and then accept the name, because the recording keeps the call`
+  return [
+    ...(called.length === 0 ? [] : [here.harms(localAddressNames(called), `${lost}: ${named(called)}`, fixOfRecorded)]),
+    ...(others.length === 0
+      ? []
+      : [
+          unlessUnused(
+            facts,
+            ({ client, via }) => client.kind === 'workload' && via === 'node',
+            here.warns(`${lost}: ${named(others)}`, fix),
+          ),
+        ]),
+  ]
 }
 
 /**

@@ -1,16 +1,25 @@
 /** From the tunnel to native routing. */
 
 import { askHost } from '../../cluster/host/requests.ts'
-import { isNative } from '../../cluster/values/ends.ts'
+import { isNative, valuesAtEnd } from '../../cluster/values/ends.ts'
 import { isOn, taken, withValue } from '../../cluster/values/paths.ts'
 import { nativeRoutingWarnings } from '../../cluster/values/routing-checks.ts'
 import type { Outage } from '../../engine/model.ts'
 import { type PlanningContext, rollbackOnly, type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
 import { all, minutes } from '../../model/steps/step.ts'
+import { localNodePortsLost } from '../preflight/local-addresses.ts'
 import { oneSegment } from '../preflight/network-checks.ts'
 import { rangePaths } from './settings.ts'
-import { atOnce, routesDirectly, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
+import {
+  atOnce,
+  routesDirectly,
+  routesInBpf,
+  type Stage,
+  type StageDefinition,
+  servesServices,
+  stage,
+} from './stage.ts'
 
 /*
  * A node with a tunnel accepts native packets, but one that routes natively deletes its tunnel. With
@@ -44,7 +53,13 @@ export const nativeRouting: StageDefinition = {
       ? { ...stage, values: withValue(stage.values, keepsTunnel, true), isTested: true, outage: forwardedEnd }
       : { ...stage, isTested: false, ...atOnce }
   },
-  check: ({ inventory }, facts) => [...oneSegment(facts), ...nativeRoutingWarnings(facts, inventory)],
+  check: (context, facts) => [
+    ...oneSegment(facts),
+    ...nativeRoutingWarnings(facts, context.inventory),
+    ...(servesServices(valuesAtEnd(context))
+      ? []
+      : localNodePortsLost(facts, context.facts.flows ?? context.facts.formerFlows)),
+  ],
   changesSourceIps: true,
 }
 

@@ -19,6 +19,7 @@ import { type ChangeBody, minutes, onCluster, preflightGate } from '../../model/
 import { formerFlowsKept } from '../flows/checks.ts'
 import { apiPaths } from '../preflight/goal.ts'
 import { apiWithoutServices, servicesSafe } from '../preflight/kube-proxy-checks.ts'
+import { localNodePortsLost } from '../preflight/local-addresses.ts'
 import { agentsRollback } from './agents.ts'
 import { checkedValues } from './as-run.ts'
 import { chartConfigFits } from './chart-config-checks.ts'
@@ -116,6 +117,9 @@ export const singleStageSteps = {
             ...releaseChangeable(facts, inventory.cilium),
             ...agentsEverywhere(facts),
             ...routingValuesSafe(facts, inventory, values === 'native' ? 'native' : 'tunnel'),
+            ...(values === 'native' && facts.kube.cilium.config?.['kube-proxy-replacement'] !== 'true'
+              ? localNodePortsLost(facts, planned.formerFlows)
+              : []),
             ...releaseFitsNodes(facts, { inventory, facts: planned }, values),
           ],
         }),
