@@ -75,6 +75,19 @@ export function editUnit(text: string, { key, value }: FlagEdit, path: string): 
   })
 }
 
+/** The value of an argument that `editUnit` can set. Of several, K3s takes the last. */
+export function argumentIn(unit: string, key: string): string {
+  const written = new RegExp(
+    `[\\s'"]--${key}(?![\\w-])(?:(?:=|['"]?[ \\t]+(?:\\\\\\r?\\n\\s*)?['"]?)([^\\s'"\\\\-][^\\s'"\\\\]*))?`,
+    'g',
+  )
+  return [...unit.replace(/^\s*[#;].*$/gm, '').matchAll(written)].at(-1)?.[1] ?? 'true'
+}
+
+/** The value of a key that `editYaml` can set, as it is written. */
+export const settingIn = (yaml: string, key: string): string =>
+  [...yaml.matchAll(new RegExp(`^['"]?${key}['"]?[ \\t]*:[ \\t]*(\\S+)`, 'gm'))].at(-1)?.[1] ?? ''
+
 const heading = '# Written by cni-migrate. Its rollback deletes this file.\n'
 
 /** Whether a run may have written this line of our drop-in. */

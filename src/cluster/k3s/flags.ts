@@ -14,6 +14,7 @@ import { backupName } from '../../model/steps/backups.ts'
 import type { World } from '../../model/steps/world.ts'
 import { effectiveFlags } from './effective-flags.ts'
 import {
+  argumentIn,
   asArguments,
   defaultConfig,
   dropInPath,
@@ -23,6 +24,7 @@ import {
   type FlagEdit,
   isOwnDropIn,
   isOwnLine,
+  settingIn,
   uneditDropIn,
 } from './flag-edits.ts'
 
@@ -218,10 +220,20 @@ async function keepingLaterChanges(
   // Taken back before, by a rollback that was interrupted.
   if (!isEdited(present, file)) return now.bytes
   const back = structuredPatch(file.path, file.path, written, former, undefined, undefined, { context: 0 })
-  const merged = applyPatch(present, back)
+  const merged = applyPatch(present, back) || withFormerValues(file, former, present)
   const kept = merged !== false && merged.trim() !== ''
   await keepChanged(world, target, file.path, now, kept, task)
   return kept ? bytesOf(merged) : null
+}
+
+/** For a file in which somebody has changed the very lines that the run edited, such as an ExecStart of one line. */
+function withFormerValues(file: FileEdit, former: string, present: string): string | false {
+  if (file.kind === 'drop-in') return false
+  const valueIn = file.kind === 'unit' ? argumentIn : settingIn
+  const edits = file.edits
+    .filter((edit) => isEdited(present, { ...file, edits: [edit] }))
+    .map(({ key }) => ({ key, value: valueIn(former, key) }))
+  return edited({ ...file, edits }, present)
 }
 
 const newFile = { mode: 0o600, uid: 0, gid: 0 }

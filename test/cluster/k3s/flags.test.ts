@@ -4,7 +4,7 @@ import { describeCommand } from '../../../src/access/ssh/run.ts'
 import { textOf } from '../../../src/access/ssh/text.ts'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { flagsEditable } from '../../../src/cluster/k3s/flag-checks.ts'
-import { dropInPath as ownDropIn } from '../../../src/cluster/k3s/flag-edits.ts'
+import { editUnit, editYaml, dropInPath as ownDropIn } from '../../../src/cluster/k3s/flag-edits.ts'
 import { k3sFlags } from '../../../src/cluster/k3s/flags.ts'
 import { sha256 } from '../../../src/engine/json.ts'
 import type { TaskContext } from '../../../src/engine/model.ts'
@@ -91,6 +91,33 @@ it("an earlier release's edit of config.yaml changes no other byte, in any encod
   } as unknown as World
   await k3sFlags.apply(world, 's1', change, {} as TaskContext)
   expect(written).toEqual([file('none')])
+})
+
+it.each([
+  ['unit', 'ExecStart=k3s server --flannel-backend=host-gw\n', ' --secrets-encryption'],
+  ['unit', "ExecStart=k3s server '--flannel-backend' \\\n\t'host-gw'\n", ' --tls-san=a'],
+  ['yaml', 'flannel-backend: host-gw\n', ' # ours'],
+])("a rollback keeps the owner's later edit of the line that the run edited: %s %j", async (kind, former, added) => {
+  const path = '/etc/systemd/system/k3s.service'
+  const edit = { key: 'flannel-backend', value: 'none' }
+  const after = (kind === 'unit' ? editUnit : editYaml)(former, edit, path)
+  const withAdded = (text: string) => text.replace(/\n$/, `${added}\n`)
+  const present = Buffer.from(withAdded(after))
+  const written: string[] = []
+  async function run({ stdin }: Command) {
+    if (typeof stdin === 'object') written.push(textOf(stdin))
+    const isRead = String(stdin).startsWith('# read-file')
+    const stdout = isRead ? `644 0 0 ${present.length}\n${present.toString('base64')}\n` : ''
+    return { kind: 'exited', code: 0, stdout, stderr: '', durationMs: 1 }
+  }
+  const backups = {
+    get: async (_, name) => (name.endsWith('.sha256') ? null : Buffer.from(former)),
+    put: async () => {},
+  }
+  const before = { mode: 0o644, uid: 0, gid: 0, sha256: sha256(former) }
+  const change = { files: [{ path, kind, edits: [edit], before, masked: { before: former, after } }] }
+  await k3sFlags.undo.run({ nodes: { get: () => ({ name: 's1', run }) }, backups }, 's1', change, { note() {} })
+  expect(written).toEqual([withAdded(former)])
 })
 
 /** A server's disk, as far as the drop-in is concerned. */
