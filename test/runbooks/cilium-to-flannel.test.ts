@@ -147,3 +147,29 @@ test.each([
   const gate = recovery.flatMap(({ steps }) => steps).find(({ id }) => id === 'nothing-ends')
   expect([planned(facts).findings, gate.check(facts, {}, {})].map(names)).toEqual([[name], [name]])
 })
+
+const blocking = (facts: Facts) => [
+  ...new Set(
+    planned(facts)
+      .findings.filter(isBlocking)
+      .flatMap(({ accept, detail }) => accept ?? detail),
+  ),
+]
+
+function onOwnRange(): Facts {
+  const facts = onCilium()
+  facts.kube.cilium.chart.values = 'ipam:\n  mode: cluster-pool\n'
+  facts.kube.cilium.config = { ipam: 'cluster-pool', 'cluster-pool-ipv4-cidr': '10.52.0.0/16' }
+  for (const pod of facts.kube.pods) pod.ip = pod.ip?.replace('10.42.', '10.52.') ?? null
+  return facts
+}
+
+test.each([
+  ['10.42.0.0/16', {}, ['policy-opens:shop/p']],
+  ['10.42.0.0/16', { matchLabels: { app: 'nightly' } }, ['policy-opens:shop/p']],
+  ['10.52.0.0/16', {}, []],
+])('an ipBlock for %s is judged by the addresses that pods get from flannel, selecting %j', (cidr, podSelector, names) => {
+  const facts = onOwnRange()
+  policy({ podSelector, policyTypes: ['Egress'], egress: [{ to: [{ ipBlock: { cidr } }] }] })(facts)
+  expect(blocking(facts)).toEqual(names)
+})

@@ -5,9 +5,12 @@ import { flannelPortClosed } from '../../cluster/firewall/checks.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
-import { comparePolicies } from '../../cluster/policies/compare.ts'
+import { comparePolicies, type PolicyDifference } from '../../cluster/policies/compare.ts'
+import { isAlive } from '../../cluster/policies/ends.ts'
 import { ciliumOf } from '../../cluster/policies/enforcers.ts'
+import { onceSelecting, withoutPods } from '../../cluster/policies/waiting.ts'
 import type { Finding } from '../../engine/model.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, FamilyName } from '../../model/facts/facts.ts'
 import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 
@@ -27,9 +30,26 @@ function ownPoliciesEnd({ kube }: Facts): Finding[] {
   ]
 }
 
+/** Each pod gets an address of its node's range, unless it has one. */
+function withFlannelsAddresses(facts: Facts): Facts {
+  const ranges = new Map(facts.kube.nodes.map(({ name, podCidr }) => [name, podCidr]))
+  const pods = facts.kube.pods.map((pod) => {
+    const range = ranges.get(pod.node ?? '')
+    if (!range || !isAlive(pod) || isInCidr(pod.ip, range)) return pod
+    return { ...pod, ip: range.replace(/(\d*)\/\d+$/, (_, first) => `${Number(first) + 2}`) }
+  })
+  return { ...facts, kube: { ...facts.kube, pods } }
+}
+
+function differencesOnFlannel(given: Facts): PolicyDifference[] {
+  const facts = withFlannelsAddresses(given)
+  const compare = (then: Facts) => comparePolicies(then, ciliumOf(given))
+  return [...compare(facts).differences, ...onceSelecting(facts, withoutPods(facts, facts.kube.policies), compare)]
+}
+
 /** The comparison is that of a move, so what would close there opens here. */
-const policiesDiffer = (facts: Facts): Finding[] =>
-  comparePolicies(facts, ciliumOf(facts)).differences.map(({ policy, effect, connections }) =>
+const policiesDiffer = (differences: readonly PolicyDifference[]): Finding[] =>
+  differences.map(({ policy, effect, connections }) =>
     check.harms(
       [`policy-${effect === 'closes' ? 'opens' : 'closes'}:${policy}`],
       `kube-router reads ${policy} differently, and will ${effect === 'closes' ? 'allow' : 'refuse'} these connections: ${firstFew(connections)}`,
@@ -73,7 +93,7 @@ export const nothingEndsWithCilium = (facts: Facts): Finding[] =>
     : orFine(
         [
           ...ownPoliciesEnd(facts),
-          ...policiesDiffer(facts),
+          ...policiesDiffer(differencesOnFlannel(facts)),
           ...addressesEnd(facts),
           ...encryptionEnds(facts),
           ...flannelPortClosed(facts, installedValues(facts)),
