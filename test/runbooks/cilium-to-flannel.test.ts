@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
@@ -172,4 +172,33 @@ test.each([
   const facts = onOwnRange()
   policy({ podSelector, policyTypes: ['Egress'], egress: [{ to: [{ ipBlock: { cidr } }] }] })(facts)
   expect(blocking(facts)).toEqual(names)
+})
+
+describe("a rule of a host's firewall for Cilium's pods", () => {
+  function withRules(table: string, chain: string, ...rules: string[]): string[] {
+    const facts = onOwnRange()
+    const lines = rules.map((rule) => `-A ${chain.split(' ')[0]} ${rule}\n`).join('')
+    facts.nodes.a1.netfilter.rulesets['ip-nft'] += `*${table}\n:${chain} [0:0]\n${lines}COMMIT\n`
+    return blocking(facts)
+  }
+  const toNas = (pods: string) => `${pods} -d 192.168.77.9/32 -j DROP`
+
+  test.each(['-s 10.52.0.0/16', '-i lxc+', '-i cilium_host'])('%s blocks, until flannel has the same', (pods) => {
+    const blockers = (...more: string[]) => withRules('mangle', 'FORWARD ACCEPT', toNas(pods), ...more)
+    const name = `firewall-rule:iptables-nft_-t_mangle_-A_FORWARD_${toNas(pods).replaceAll(' ', '_')}`
+    expect([blockers(), blockers('-s 10.42.0.0/16 -j LOG')]).toEqual([[name], [name]])
+    expect([blockers(toNas('-s 10.42.0.0/16')), blockers(toNas('-i cni0'))]).toEqual([[], []])
+  })
+
+  test('that has no effect today does not', () => {
+    expect(withRules('filter', 'FORWARD ACCEPT', toNas('-i lxc+'))).toEqual([])
+    expect(withRules('filter', 'INPUT ACCEPT', '-i lxc+ -j ACCEPT')).toEqual([])
+  })
+
+  test('that lets pods reach their node does, unless a wider one lets those of flannel', () => {
+    const kubelet = '-i lxc+ -p tcp -m tcp --dport 10250 -j ACCEPT'
+    expect(withRules('filter', 'INPUT DROP', kubelet)).toEqual([expect.stringContaining('10250')])
+    expect(withRules('filter', 'INPUT DROP', kubelet, '-s 10.0.0.0/8 -j ACCEPT')).toEqual([])
+    expect(withRules('filter', 'INPUT DROP', kubelet, '-j ACCEPT')).toEqual([])
+  })
 })

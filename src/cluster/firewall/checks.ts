@@ -4,13 +4,13 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about, firstFew, orFine } from '../../model/steps/finding.ts'
-import { ciliumPodRanges } from '../cilium/kept-range.ts'
+import { ciliumPodRanges, installedPool } from '../cilium/kept-range.ts'
 import { ciliumWith } from '../policies/enforcers.ts'
 import { usesWireguard } from '../values/chart/agent-flags.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { ciliumDatapath, type Datapath, flannelDatapath, type Listener } from './datapath.ts'
 import { closesAnything, firewallOf, isClosed, unjudgedRules } from './firewall.ts'
-import { idleRules, ruleName } from './idle-rules.ts'
+import { idleRules, ruleName, rulesForCilium } from './idle-rules.ts'
 import { type Cause, type Opening, openingsOn, type Transition } from './openings.ts'
 import { toListener } from './passages.ts'
 import { openingName, servedPorts } from './served-ports.ts'
@@ -113,6 +113,22 @@ export function flannelPortClosed(facts: Facts, values: Values): Finding[] {
       [openingName(facts, { ...next, address: null })],
       `flannel's tunnel listens at ${next.port}/udp on ${firstFew(opened.map(({ name }) => name))}, and anyone who reaches it can send packets to pods. Today no port allows that`,
       `on each of these nodes, now and at every boot: close ${next.port}/udp to all but the nodes`,
+    ),
+  ]
+}
+
+/** For the way from Cilium to flannel. */
+export function rulesOutliveCilium(facts: Facts): Finding[] {
+  const { podRanges } = flannelDatapath(facts)
+  const lost = Object.values(facts.nodes).flatMap((node) =>
+    rulesForCilium(firewallOf(node), installedPool(facts), podRanges).map((rule) => ({ node: node.name, rule })),
+  )
+  if (lost.length === 0) return []
+  return [
+    check.harms(
+      lost.map(({ rule }) => ruleName(rule)),
+      `rules on ${nodesOf(lost)} will stop working: flannel's pods have other interfaces or addresses. Your rules: ${rulesOf(lost)}`,
+      `if you need these rules, add the same rules for flannel's pod range ${podRanges.join(' or ')}`,
     ),
   ]
 }

@@ -30,6 +30,9 @@ const namesRange = (conditions: readonly Condition[], ranges: readonly string[])
 const namesCilium = (conditions: readonly Condition[]): boolean =>
   valuesOf(conditions, 'in', 'out').some((name) => /^(lxc|cilium)/.test(name))
 
+const isOfFlannel = (name: string): boolean =>
+  flannelInterfaces.some((link) => link === name || (/.\*$/.test(name) && link.startsWith(name.slice(0, -1))))
+
 function causeOf(
   { facts, from, to, served }: Transition,
   base: BaseChain,
@@ -85,8 +88,6 @@ export function idleRules(transition: Transition, { chains }: Firewall): { rule:
  * Those that drop are judged by what opens. One that accepts has no effect in a chain that drops nothing.
  */
 export function nftRulesForFlannel(node: NodeFacts, gone: readonly string[], podRanges: readonly string[]): string[] {
-  const isOfFlannel = (name: string) =>
-    flannelInterfaces.some((link) => link === name || (/.\*$/.test(name) && link.startsWith(name.slice(0, -1))))
   const found = nftChainsOf(node).chains.flatMap((base) => {
     const rules = reachedFrom(base).map(({ rule }) => rule)
     const forCilium = rules.filter(({ conditions }) => namesCilium(conditions) || namesRange(conditions, podRanges))
@@ -98,4 +99,40 @@ export function nftRulesForFlannel(node: NodeFacts, gone: readonly string[], pod
       .filter(({ conditions }) => valuesOf(conditions, 'in', 'out').some(isOfFlannel) || namesRange(conditions, gone))
   })
   return [...new Set(found.map(({ text }) => text))]
+}
+
+const podSides: Partial<Record<Field, string>> = { source: 'from', in: 'from', destination: 'to', out: 'to' }
+
+/**
+ * Rules for Cilium's interfaces or its own range, unless a rule at the same hook does the same to flannel's pods. Those in the
+ * FORWARD that Kubernetes uses have no effect today, and neither has one that accepts in a chain that drops nothing.
+ * @param gone Cilium's pod range, if it has its own
+ */
+export function rulesForCilium({ chains }: Firewall, gone: string | undefined, podRanges: readonly string[]): string[] {
+  const isKept = (value: string) =>
+    isOfFlannel(value) || podRanges.some((range) => isInCidr(value, range) || isInCidr(range, value))
+  const goes = (value: string) => /^(lxc|cilium(?!_wg))/.test(value) || (gone !== undefined && isInCidr(value, gone))
+  const names = (pods: typeof goes, { field, values }: Condition) => field in podSides && values.some(pods)
+  const isLost = (one: Condition) => names(goes, one) && !names(isKept, one)
+  const forAnyPod = (one: Condition) =>
+    JSON.stringify(names(goes, one) || names(isKept, one) ? [podSides[one.field], one.isNegated] : one)
+  const deedOf = ({ action, text }: Reached['rule']) => (action.kind === 'other' ? text.split(' -j ')[1] : action.kind)
+  const all = chains.flatMap((base) => base.reached.map((one) => ({ ...one, base })))
+  const staying = all.filter(({ conditions }) => !conditions.some(isLost))
+  const lost = all.filter(({ base, rule, conditions }) => {
+    const isAccepting = rule.action.kind === 'accept'
+    if (!rule.conditions.some(isLost) || base.isSharedForward) return false
+    if (isAccepting && !base.reached.some((one) => one.rule.action.kind === 'drop')) return false
+    const own = new Set(conditions.map(forAnyPod))
+    return !staying.some(
+      (other) =>
+        // An accepting rule counts only in its own chain. Any other must name the pods, or a rule before it may accept them.
+        (isAccepting
+          ? other.base === base
+          : other.base.hook === base.hook && other.conditions.some((one) => names(isKept, one))) &&
+        deedOf(other.rule) === deedOf(rule) &&
+        other.conditions.every((one) => own.has(forAnyPod(one))),
+    )
+  })
+  return [...new Set(lost.map(({ rule }) => rule.text))]
 }

@@ -1,7 +1,7 @@
 /** What ends when a runbook replaces Cilium by flannel, and has no former state to restore. Pure. */
 
 import { installedValues } from '../../cluster/cilium/standing.ts'
-import { flannelPortClosed } from '../../cluster/firewall/checks.ts'
+import { flannelPortClosed, rulesOutliveCilium } from '../../cluster/firewall/checks.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
@@ -97,6 +97,7 @@ export const nothingEndsWithCilium = (facts: Facts): Finding[] =>
           ...addressesEnd(facts),
           ...encryptionEnds(facts),
           ...flannelPortClosed(facts, installedValues(facts)),
+          ...rulesOutliveCilium(facts),
         ],
         check,
         'no policy, address or encryption depends on it',
