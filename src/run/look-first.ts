@@ -4,7 +4,7 @@ import { BlockedError, FailedError } from '../base/errors.ts'
 import { within } from '../base/within.ts'
 import { managerPaused } from '../changes/release/ownership.ts'
 import { ciliumUninstalled } from '../changes/release/uninstalled.ts'
-import { type ClusterState, standingFamilies, standingOf } from '../cluster/cilium/standing.ts'
+import { type ClusterState, isMigrated, standingFamilies, standingOf } from '../cluster/cilium/standing.ts'
 import { standingText } from '../cluster/cilium/standing-checks.ts'
 import { linesOf } from '../engine/gate-step.ts'
 import { type Clock, type FactsReader, type Finding, isBlocking, type Plan } from '../engine/model.ts'
@@ -13,6 +13,7 @@ import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { about, firstFew, withAccepted } from '../model/steps/finding.ts'
+import { addedSinceKept } from '../rollback/drift/added-since.ts'
 import {
   flagsSetBy,
   plannedChanges,
@@ -21,7 +22,7 @@ import {
   undoWritesValues,
   writesRelease,
 } from '../rollback/drift/changes.ts'
-import { needsLook, releaseStillOurs, restartsHarmNothing, rollbackFits } from '../rollback/drift/checks.ts'
+import { endsCommit, needsLook, releaseStillOurs, restartsHarmNothing, rollbackFits } from '../rollback/drift/checks.ts'
 import { type KnownRun, valuesChangedSince } from '../rollback/drift/release.ts'
 import { isSecondMove } from './earlier-releases/second-move.ts'
 
@@ -129,6 +130,7 @@ const looked = about('rollback-checked', 'the rollback still fits the cluster')
 async function readWhatAnswers(
   reader: FactsReader<Facts>,
   families: readonly string[],
+  ofApi: readonly string[],
   names: readonly string[],
   { facts, inventory, clock }: RunOnCluster,
 ): Promise<Facts> {
@@ -138,7 +140,7 @@ async function readWhatAnswers(
   const readApi = async (tries: number): Promise<Facts> => {
     // The other families take many requests in a row, and each would wait for an API that hangs.
     const read = await reader.read(['kube'], [], facts)
-    if (read.kube.reachable) return await reader.read(besideKube, [], read)
+    if (read.kube.reachable) return await reader.read([...besideKube, ...ofApi], [], read)
     return tries === 0 || clock.nowMs() > untilMs ? read : await readApi(tries - 1)
   }
   const servers = inventory.nodes.filter(({ role }) => role === 'server').length
@@ -165,18 +167,23 @@ async function rollbackFindings(
     ]
   if (!needsLook(undone)) return []
   const restartsK3s = flagsSetBy(undone).length > 0
-  const asked = inventory.nodes.filter(({ name, role }) => !down?.includes(name) && (restartsK3s || role === 'server'))
+  const isLate = state.finished !== null && (undone.some(undoRemovesCilium) || endsCommit(undone))
+  const asked = inventory.nodes.filter(
+    ({ name, role }) => !down?.includes(name) && (restartsK3s || isLate || role === 'server'),
+  )
   // The rollback of an unfinished move is urgent, so it skips the checks of these restarts.
   const restartsPods = state.finished !== null && undone.some(({ operation }) => operation === 'pods.way-back')
   const families = [
     'k3s',
     'unit',
-    ...(restartsK3s ? ['netfilter', 'manifests'] : []),
+    ...(restartsK3s || isLate ? ['netfilter'] : []),
+    ...(restartsK3s ? ['manifests'] : []),
     ...(restartsPods ? ['host', 'logins'] : []),
   ]
   const reading = readWhatAnswers(
     reader,
     families,
+    isLate ? ['balancers'] : [],
     asked.map(({ name }) => name),
     run,
   )
@@ -188,7 +195,12 @@ async function rollbackFindings(
       ),
     ]
   const found = rollbackFits(knownRun(run, state), now, undone)
-  if (now.kube.reachable) return restartsPods ? [...found, ...restartsHarmNothing(knownRun(run, state), now)] : found
+  if (now.kube.reachable)
+    return [
+      ...found,
+      ...(restartsPods ? restartsHarmNothing(knownRun(run, state), now) : []),
+      ...(isLate && isMigrated(now) ? addedSinceKept(knownRun(run, state), now, undone) : []),
+    ]
   const unread = `somebody may have changed Cilium, and migrate could not read the API: ${now.kube.error}`
   const stopped = Object.values(now.nodes).filter(({ unit }) => unit.role === 'server' && unit.mainPid === 0)
   const starts = stopped.map(

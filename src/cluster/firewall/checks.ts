@@ -98,14 +98,23 @@ function isOpen(facts: Facts, node: NodeFacts, datapath: Datapath, port: Listene
   )
 }
 
-/** For the way from a Cilium with these values to flannel. */
-export function flannelPortClosed(facts: Facts, values: Values): Finding[] {
-  const to = flannelDatapath(facts)
+/**
+ * For the way from a Cilium with these values to flannel.
+ * @param before the move. Then only nodes count that closed the port then, and whose rules are all known now
+ */
+export function flannelPortClosed(facts: Facts, values: Values, before?: Facts): Finding[] {
+  const to = flannelDatapath(before ?? facts)
   const from = ciliumDatapath(values, to.podRanges)
   const [former, next] = [tunnelOf(from), tunnelOf(to)]
   if (next === undefined) return []
+  const counts = (node: NodeFacts) => {
+    if (before === undefined) return true
+    const was = before.nodes[node.name]
+    const isKnown = Object.values(node.netfilter.rulesets).some(Boolean) && firewallOf(node).unread.length === 0
+    return was !== undefined && isKnown && !isOpen(before, was, to, next)
+  }
   const opened = Object.values(facts.nodes).filter(
-    (node) => isOpen(facts, node, to, next) && !(former && isOpen(facts, node, from, former)),
+    (node) => counts(node) && isOpen(facts, node, to, next) && !(former && isOpen(facts, node, from, former)),
   )
   if (opened.length === 0) return []
   return [
@@ -117,12 +126,17 @@ export function flannelPortClosed(facts: Facts, values: Values): Finding[] {
   ]
 }
 
-/** For the way from Cilium to flannel. */
-export function rulesOutliveCilium(facts: Facts): Finding[] {
-  const { podRanges } = flannelDatapath(facts)
-  const lost = Object.values(facts.nodes).flatMap((node) =>
-    rulesForCilium(firewallOf(node), installedPool(facts), podRanges).map((rule) => ({ node: node.name, rule })),
-  )
+/**
+ * For the way from Cilium to flannel.
+ * @param before the move. A rule that did nothing for flannel's pods then does not count
+ */
+export function rulesOutliveCilium(facts: Facts, before?: Facts): Finding[] {
+  const { podRanges } = flannelDatapath(before ?? facts)
+  const lostOn = (node?: NodeFacts) => (node ? rulesForCilium(firewallOf(node), installedPool(facts), podRanges) : [])
+  const lost = Object.values(facts.nodes).flatMap((node) => {
+    const known = lostOn(before?.nodes[node.name])
+    return lostOn(node).flatMap((rule) => (known.includes(rule) ? [] : { node: node.name, rule }))
+  })
   if (lost.length === 0) return []
   return [
     check.harms(

@@ -41,14 +41,14 @@ function withFlannelsAddresses(facts: Facts): Facts {
   return { ...facts, kube: { ...facts.kube, pods } }
 }
 
-function differencesOnFlannel(given: Facts): PolicyDifference[] {
+export function differencesOnFlannel(given: Facts): PolicyDifference[] {
   const facts = withFlannelsAddresses(given)
   const compare = (then: Facts) => comparePolicies(then, ciliumOf(given))
   return [...compare(facts).differences, ...onceSelecting(facts, withoutPods(facts, facts.kube.policies), compare)]
 }
 
 /** The comparison is that of a move, so what would close there opens here. */
-const policiesDiffer = (differences: readonly PolicyDifference[]): Finding[] =>
+export const policiesDiffer = (differences: readonly PolicyDifference[]): Finding[] =>
   differences.map(({ policy, effect, connections }) =>
     check.harms(
       [`policy-${effect === 'closes' ? 'opens' : 'closes'}:${policy}`],
@@ -57,9 +57,10 @@ const policiesDiffer = (differences: readonly PolicyDifference[]): Finding[] =>
     ),
   )
 
-function addressesEnd({ balancers, kube }: Facts): Finding[] {
+/** @param comesBack a former load balancer is switched on again */
+export function addressesEnd({ balancers, kube }: Facts, comesBack = false): Finding[] {
   if (balancers === undefined || balancers.pools.length === 0) return []
-  const hasOther = kube.pods.some(isOfServiceLb) || balancers.metalLb?.speaker.isOff === false
+  const hasOther = comesBack || kube.pods.some(isOfServiceLb) || balancers.metalLb?.speaker.isOff === false
   const names = balancers.services
     .filter((one) => one.addresses.length > 0 && (one.class === null ? !hasOther : one.class.startsWith('io.cilium/')))
     .map(namespacedName)

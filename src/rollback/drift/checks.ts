@@ -85,7 +85,7 @@ function noCiliumPolicies({ facts }: KnownRun, { installation }: Facts): Finding
 }
 
 /** flannel takes the pods back from a Cilium that they were committed to. Only the switch back in the trial is too urgent for a refusal. */
-const endsCommit = (undone: readonly RunChange[]): boolean =>
+export const endsCommit = (undone: readonly RunChange[]): boolean =>
   ['handover.committed', 'handover.switched'].every((name) => undone.some(({ operation }) => operation === name))
 
 function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {

@@ -1,0 +1,64 @@
+/** What the owner has added since a finished move, and flannel would open or cut. What was so before the move only comes back. Pure. */
+import { isDeepStrictEqual } from 'node:util'
+import { MigrateError } from '../../base/errors.ts'
+import { metalLbOff } from '../../changes/load-balancer/metallb-off.ts'
+import { installedValues } from '../../cluster/cilium/standing.ts'
+import { flannelPortClosed, rulesOutliveCilium } from '../../cluster/firewall/checks.ts'
+import { serviceLbRuns, withoutServiceLb } from '../../cluster/k3s/service-flags.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { afterMove } from '../../cluster/policies/corrections.ts'
+import type { Policy } from '../../cluster/policies/verdict.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about } from '../../model/steps/finding.ts'
+import { addressesEnd, differencesOnFlannel, policiesDiffer } from '../../moves/preflight/without-cilium.ts'
+import { flagsSetBy, type RunChange } from './changes.ts'
+import type { KnownRun } from './release.ts'
+
+function notAmong(policies: readonly Policy[], known: readonly Policy[]): Policy[] {
+  const specs = new Map(known.map((one) => [namespacedName(one), one.spec]))
+  return policies.filter((one) => !isDeepStrictEqual(one.spec, specs.get(namespacedName(one))))
+}
+
+function newPoliciesDiffer({ facts, inventory }: KnownRun, now: Facts): Finding[] {
+  const changed = notAmong(
+    now.kube.policies.filter(({ isCorrection }) => !isCorrection),
+    facts.kube.policies,
+  )
+  if (changed.length === 0) return []
+  // The run may have edited some itself.
+  const names = notAmong(changed, afterMove(facts, inventory.cilium).facts.kube.policies).map(namespacedName)
+  return policiesDiffer(differencesOnFlannel(now).filter(({ policy }) => names.includes(policy)))
+}
+
+function newAddressesEnd({ facts }: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
+  if (now.balancers === undefined) return []
+  const comesBack =
+    serviceLbRuns(now) ||
+    flagsSetBy(undone).some(({ key }) => key in withoutServiceLb) ||
+    undone.some(({ operation }) => operation === metalLbOff.name)
+  const hadNone = facts.kube.services
+    .filter(({ type, addresses }) => type === 'LoadBalancer' && !addresses?.length)
+    .map(namespacedName)
+  // The chart's own Services go with it.
+  const services = now.balancers.services.filter(
+    (one) => !hadNone.includes(namespacedName(one)) && one.labels['app.kubernetes.io/part-of'] !== 'cilium',
+  )
+  return addressesEnd({ ...now, balancers: { ...now.balancers, services } }, comesBack)
+}
+
+function firewallsHold({ facts }: KnownRun, now: Facts): Finding[] {
+  try {
+    return [...flannelPortClosed(now, installedValues(now), facts), ...rulesOutliveCilium(now, facts)]
+  } catch (error) {
+    if (!(error instanceof MigrateError)) throw error
+    const here = about('rollback-checked', 'the rollback still fits the cluster')
+    return [here.unsure(`migrate can't tell whether the nodes' firewalls will work on flannel: ${error.message}`)]
+  }
+}
+
+export const addedSinceKept = (run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] => [
+  ...newPoliciesDiffer(run, now),
+  ...newAddressesEnd(run, now, undone),
+  ...firewallsHold(run, now),
+]

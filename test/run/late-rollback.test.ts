@@ -1,0 +1,95 @@
+/** What the owner has added since a finished move stops its rollback to flannel, until they accept its loss. */
+import { describe, expect, test } from 'vitest'
+import type { Facts } from '../../src/model/facts/facts.ts'
+import { checkRollback } from '../../src/run/look-first.ts'
+import { policy } from '../runbooks/spoiled.ts'
+import { onCilium, onFlannel } from '../support/hosts.ts'
+import { someInventory } from '../support/some-facts.ts'
+
+type Edit = (facts: Facts) => unknown
+const nothing: Edit = () => {}
+
+/** The refusal. Empty: there is none. */
+async function refusal(before: Edit, since: Edit, { finished = 'done', accept = [], more = [] } = {}): Promise<string> {
+  const [facts, now] = [onFlannel(), onCilium({ tunnelPort: 8473 })]
+  before(facts)
+  since(now)
+  const steps = ['handover.switched', 'handover.committed', ...more].map((operation) => ({
+    stepId: operation,
+    operation,
+    tasks: [],
+  }))
+  const reader = {
+    read: async (families, _, known) => ({
+      ...known,
+      kube: now.kube,
+      ...(families.includes('netfilter') && { nodes: now.nodes }),
+      ...(families.includes('balancers') && { balancers: now.balancers }),
+    }),
+  }
+  const run = { inventory: { ...someInventory, accept }, plan: { steps }, facts, reader, clock: { nowMs: () => 0 } }
+  const intents = steps.map(({ stepId }) => ({ stepId, target: 'cluster', change: {} }))
+  return await checkRollback(run, { finished, steps: new Map() }, intents, []).then(() => '', String)
+}
+
+const toAnywhere = policy({
+  podSelector: {},
+  policyTypes: ['Egress'],
+  egress: [{ to: [{ ipBlock: { cidr: '0.0.0.0/0' } }] }],
+})
+const rules =
+  (...lines: string[]): Edit =>
+  ({ nodes: { s1 } }) => {
+    s1.network.links[0].addresses = ['192.168.77.11/24']
+    const text = lines.map((line) => `-A INPUT ${line} -j DROP\n`).join('')
+    s1.netfilter.rulesets['ip-nft'] = `*filter\n:INPUT ACCEPT [0:0]\n${text}COMMIT\n`
+  }
+const closing = (...ports: number[]) => rules(...ports.map((port) => `-p udp -m udp --dport ${port}`))
+const pooled =
+  (ofClass: string | null): Edit =>
+  (facts) => {
+    const web = { namespace: 'shop', name: 'new', labels: {}, class: ofClass, addresses: ['192.168.77.240'] }
+    facts.balancers = { error: null, services: [web], metalLb: null, pools: [{ name: 'lan', ours: false }] }
+    for (const { k3s } of Object.values(facts.nodes))
+      k3s.flags['disable+'] = { value: 'servicelb', from: '/etc/rancher/k3s/config.yaml' }
+  }
+
+describe.each<[string, Edit, Edit]>([
+  ['policy-opens:shop/p', nothing, toAnywhere],
+  ['outside -> open:nodes:8472/udp', closing(8472, 8473), closing(8473)],
+  ['firewall-rule:iptables-nft_-t_filter_-A_INPUT_-i_lxc+_-j_DROP', nothing, rules('-i lxc+')],
+  ['address-ends:shop/new', nothing, pooled(null)],
+])('%s', (name, before, since) => {
+  test('blocks until it is accepted', async () => {
+    expect(await refusal(before, since)).toContain(name)
+    expect(await refusal(before, since, { accept: [name] })).toBe('')
+  })
+
+  test('does not block the rollback of an unfinished move', async () => {
+    expect(await refusal(before, since, { finished: null })).toBe('')
+  })
+})
+
+test.each([
+  nothing,
+  toAnywhere,
+  closing(8473),
+  rules('-i lxc+'),
+])('what was so before does not block: %#', async (edit) => {
+  expect(await refusal(edit, edit)).toBe('')
+})
+
+test("a load balancer that comes back serves all Services but those of Cilium's class", async () => {
+  const more = ['balancer.metallb-off']
+  expect(await refusal(nothing, pooled(null), { more })).toBe('')
+  expect(await refusal(nothing, pooled('io.cilium/l2-announcer'), { more })).toContain('address-ends:shop/new')
+})
+
+test.each([null, 'not rules'])('rules that cannot be read do not block: %s', async (text) => {
+  const unread: Edit = (facts) => {
+    rules()(facts)
+    facts.kube.cilium.chart.values += '\nroutingMode: native\n'
+    facts.nodes.s1.netfilter.rulesets['ip-nft'] = text
+  }
+  expect(await refusal(closing(8472), unread)).toBe('')
+})
