@@ -4,13 +4,13 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about, firstFew, orFine } from '../../model/steps/finding.ts'
-import { ciliumPodRanges } from '../cilium/kept-range.ts'
+import { ciliumPodRanges, installedPool } from '../cilium/kept-range.ts'
 import { ciliumWith } from '../policies/enforcers.ts'
 import { usesWireguard } from '../values/chart/agent-flags.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { ciliumDatapath, type Datapath, flannelDatapath, type Listener } from './datapath.ts'
 import { closesAnything, firewallOf, isClosed, unjudgedRules } from './firewall.ts'
-import { idleRules, ruleName } from './idle-rules.ts'
+import { idleRules, ruleName, rulesForCilium } from './idle-rules.ts'
 import { type Cause, type Opening, openingsOn, type Transition } from './openings.ts'
 import { toListener } from './passages.ts'
 import { openingName, servedPorts } from './served-ports.ts'
@@ -98,14 +98,23 @@ function isOpen(facts: Facts, node: NodeFacts, datapath: Datapath, port: Listene
   )
 }
 
-/** For the way from a Cilium with these values to flannel. */
-export function flannelPortClosed(facts: Facts, values: Values): Finding[] {
-  const to = flannelDatapath(facts)
+/**
+ * For the way from a Cilium with these values to flannel.
+ * @param before the move. Then only nodes count that closed the port then, and whose rules are all known now
+ */
+export function flannelPortClosed(facts: Facts, values: Values, before?: Facts): Finding[] {
+  const to = flannelDatapath(before ?? facts)
   const from = ciliumDatapath(values, to.podRanges)
   const [former, next] = [tunnelOf(from), tunnelOf(to)]
   if (next === undefined) return []
+  const counts = (node: NodeFacts) => {
+    if (before === undefined) return true
+    const was = before.nodes[node.name]
+    const isKnown = Object.values(node.netfilter.rulesets).some(Boolean) && firewallOf(node).unread.length === 0
+    return was !== undefined && isKnown && !isOpen(before, was, to, next)
+  }
   const opened = Object.values(facts.nodes).filter(
-    (node) => isOpen(facts, node, to, next) && !(former && isOpen(facts, node, from, former)),
+    (node) => counts(node) && isOpen(facts, node, to, next) && !(former && isOpen(facts, node, from, former)),
   )
   if (opened.length === 0) return []
   return [
@@ -113,6 +122,27 @@ export function flannelPortClosed(facts: Facts, values: Values): Finding[] {
       [openingName(facts, { ...next, address: null })],
       `flannel's tunnel listens at ${next.port}/udp on ${firstFew(opened.map(({ name }) => name))}, and anyone who reaches it can send packets to pods. Today no port allows that`,
       `on each of these nodes, now and at every boot: close ${next.port}/udp to all but the nodes`,
+    ),
+  ]
+}
+
+/**
+ * For the way from Cilium to flannel.
+ * @param before the move. A rule that did nothing for flannel's pods then does not count
+ */
+export function rulesOutliveCilium(facts: Facts, before?: Facts): Finding[] {
+  const { podRanges } = flannelDatapath(before ?? facts)
+  const lostOn = (node?: NodeFacts) => (node ? rulesForCilium(firewallOf(node), installedPool(facts), podRanges) : [])
+  const lost = Object.values(facts.nodes).flatMap((node) => {
+    const known = lostOn(before?.nodes[node.name])
+    return lostOn(node).flatMap((rule) => (known.includes(rule) ? [] : { node: node.name, rule }))
+  })
+  if (lost.length === 0) return []
+  return [
+    check.harms(
+      lost.map(({ rule }) => ruleName(rule)),
+      `rules on ${nodesOf(lost)} will stop working: flannel's pods have other interfaces or addresses. Your rules: ${rulesOf(lost)}`,
+      `if you need these rules, add the same rules for flannel's pod range ${podRanges.join(' or ')}`,
     ),
   ]
 }
