@@ -10,8 +10,12 @@ import { bestRelease } from '../../src/cluster/cilium/releases.ts'
 import { withoutFlannel } from '../../src/cluster/flannel/flags.ts'
 import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import { withoutServiceLb as serviceLbOff } from '../../src/cluster/k3s/service-flags.ts'
+import { nodePortsSame } from '../../src/cluster/policies/node-ports.ts'
 import { devicesFit } from '../../src/cluster/values/device-checks.ts'
+import { valuesAtEnd } from '../../src/cluster/values/ends.ts'
+import type { Finding } from '../../src/engine/model.ts'
 import { isBlocking } from '../../src/engine/model.ts'
+import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { alike, warningsOf } from '../../src/report/findings-text.ts'
 import { rollbackFits } from '../../src/rollback/drift/checks.ts'
@@ -20,8 +24,10 @@ import { admit } from '../../src/run/jobs.ts'
 import { cluster } from '../cluster/firewall/cluster.ts'
 import { homePlan } from '../support/home-plan.ts'
 import { onCilium } from '../support/hosts.ts'
+import { keepInventory, keptFacts } from '../support/kept-facts.ts'
 import { onNetwork } from '../support/on-network.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
+import { policy } from './spoiled.ts'
 
 type More = Parameters<typeof homePlan>[2]
 
@@ -368,6 +374,39 @@ test('NodePorts leave a global IPv6 address, and the advice keeps both families'
   expect(lost()).toMatchObject([{ accept: ['node-ports:s1/eth0'] }])
   expect(lost(['0.0.0.0/0'])).toHaveLength(1)
   expect(lost(parse(/\[.*\]/.exec(lost()[0].fix)[0]))).toEqual([])
+})
+
+test("NodePorts stay on kube-vip's address, also once it has moved away", () => {
+  const wanted = parseValuesFile(Buffer.from('kubeProxyReplacement: true'), 'v.yaml')
+  const inventory = { ...keepInventory, cilium: { ...keepInventory.cilium, wanted } }
+  const facts = structuredClone(someFacts())
+  expect(valuesAtEnd({ inventory, facts })).not.toHaveProperty('nodePort.addresses')
+  facts.nodes.s1.network.links.find(({ name }) => name === 'eth0').addresses.push('192.168.77.10/32')
+  const values = valuesAtEnd({ inventory, facts })
+  expect(values).toHaveProperty('nodePort.addresses', ['0.0.0.0/0'])
+  expect(devicesFit(facts, values).filter(isBlocking)).toEqual([])
+
+  const later = keptFacts()
+  later.kube.cilium.chart.values = JSON.stringify(values)
+  for (const { k3s } of Object.values(later.nodes)) k3s.flags['disable-kube-proxy'] = { value: 'true', from: '/c' }
+  expect(valuesAtEnd({ inventory, facts: later })).toHaveProperty('nodePort.addresses', ['0.0.0.0/0'])
+})
+
+test.each([
+  [53, false],
+  [8000, true],
+])("an egress rule for kube-system's port %i allows Traefik's NodePort: %s", async (port, isWarned) => {
+  const egress = [{ to: [{ namespaceSelector: {} }], ports: [{ port, protocol: 'TCP' }] }]
+  let found: Finding[] = []
+  await homePlan(undefined, [], {
+    spoil(facts) {
+      facts.kube.policies = []
+      policy({ podSelector: {}, policyTypes: ['Egress'], egress })(facts)
+      for (const one of traefik(facts).ports) one.targetPort = 8000
+      found = nodePortsSame(facts)
+    },
+  })
+  expect(found.some(({ detail }) => detail.includes('an egress policy'))).toBe(isWarned)
 })
 
 describe('a pool', () => {

@@ -20,6 +20,9 @@ const sh = (script: string): string[] => ['sh', '-c', script]
 const password = 'of-the-shop'
 const login = env({ PGHOST: 'db', PGUSER: 'postgres', PGPASSWORD: password, PGCONNECT_TIMEOUT: '2' })
 const psql = 'psql --no-psqlrc --quiet --tuples-only --no-align'
+// Each line begins with its time. containerd's own would be late while K3s restarts.
+const sqlOk = "extract(epoch from clock_timestamp()) || ' ok'"
+const say = 'echo $EPOCHREALTIME'
 const mayUseDb = { role: 'db-client' }
 
 export const claim = (name: string, more: object = { accessModes: ['ReadWriteOnce'] }): Manifest => ({
@@ -63,16 +66,16 @@ function website(): Manifest[] {
 function clients(): Manifest[] {
   const sql = (name: string, script: string) => ({ name, image: images.postgres, env: login, command: sh(script) })
   const shell = (name: string, script: string) => ({ name, image: images.busybox, command: sh(script) })
-  const session = `create table if not exists orders (id serial); insert into orders default values returning 'ok ' || pg_backend_pid() \\watch 0.5`
-  const fresh = sql('fresh', `while :; do timeout 3 ${psql} -c "select 'ok'"; sleep 0.5; done`)
+  const session = `create table if not exists orders (id serial); insert into orders default values returning ${sqlOk} || ' ' || pg_backend_pid() \\watch 0.5`
+  const fresh = sql('fresh', `while :; do timeout 3 ${psql} -c "select ${sqlOk}"; sleep 0.5; done`)
   const pooled = sql('pooled', `while :; do ${psql} <<'END'\n${session}\nEND\nsleep 0.5; done`)
   const writer = shell(
     'writer',
-    'n=0; while :; do n=$((n+1)); echo $n | dd of=/data/$n status=none && echo ok $n; sleep 1; done',
+    `n=0; while :; do n=$((n+1)); echo $n | dd of=/data/$n status=none && ${say} ok $n; sleep 1; done`,
   )
   const stranger = shell(
     'stranger',
-    'while :; do nc -w 1 $DB_SERVICE_HOST 5432 -e true && echo through || echo ok; sleep 0.5; done',
+    `while :; do nc -w 1 $DB_SERVICE_HOST 5432 -e true && ${say} through || ${say} ok; sleep 0.5; done`,
   )
   const dump = `until pg_isready; do sleep 1; done; ${psql} -c 'select count(*) from orders'`
   const backup = cronJob({ ...named('backup'), schedule: '0 3 1 1 *' }, sql('backup', dump), undefined, {

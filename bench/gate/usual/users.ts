@@ -19,9 +19,9 @@ const curl = async (lab: Lab, url: string): Promise<string> =>
 async function logOf(lab: Lab, client: (typeof clientNames)[number], fromMs: number): Promise<Line[]> {
   const pod = ['fresh', 'pooled'].includes(client) ? 'worker' : client
   const since = new Date(fromMs).toISOString()
-  const text = await inShop(lab, `logs deploy/${pod} -c ${client} --timestamps --since-time=${since}`)
-  const lines = [...text.matchAll(/^(\S+) (.*)$/gm)].map(([, time = '', text = '']) => ({
-    atMs: Date.parse(time),
+  const text = await inShop(lab, `logs deploy/${pod} -c ${client} --since-time=${since}`)
+  const lines = [...text.matchAll(/^(\d+\.\d+) (.*)$/gm)].map(([, time = '', text = '']) => ({
+    atMs: Math.round(Number(time) * 1_000),
     text,
   }))
   return lines.filter(({ atMs }) => atMs >= fromMs)
@@ -101,7 +101,9 @@ async function newVolumeWorks(lab: Lab, name: string): Promise<void> {
   const pod = { apiVersion: 'v1', kind: 'Pod', metadata: { namespace: shop, name }, spec }
   await applyOnceTaken(lab, await tagged(lab, [claim(name), pod]))
   await inShop(lab, `wait pod/${name} --for=jsonpath={.status.phase}=Succeeded --timeout=120s`)
+  const volume = await inShop(lab, `get pvc/${name} -o jsonpath={.spec.volumeName}`)
   await inShop(lab, `delete pod/${name} pvc/${name}`)
+  await kubectl(lab, `wait pv/${volume} --for=delete --timeout=120s`)
 }
 
 /** metrics-server needs two readings of a kubelet that has restarted. */

@@ -358,7 +358,7 @@ export function virtualAddresses(facts: Facts): Finding[] {
     .map(([address, [holder]]) =>
       check
         .on(holder)
-        .warns(
+        .notes(
           `${holder} has the additional address ${address}, which may be a virtual address for the API`,
           'if that is a virtual address, it may move or be down while K3s restarts. Afterwards, check that one server has the address',
         ),
@@ -377,7 +377,7 @@ export function virtualAddresses(facts: Facts): Finding[] {
     pods.length === 0
       ? []
       : [
-          check.warns(
+          check.notes(
             `${firstFew([...new Set(pods.map((pod) => pod.owner ?? pod.name))])} announces addresses from inside the cluster`,
             'after the move, test every LoadBalancer address from outside',
           ),

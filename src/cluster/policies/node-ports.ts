@@ -42,17 +42,19 @@ const firewalledPortsOf = ({ kube }: Facts): Entry[] => [
     })),
 ]
 
+function opens(rule: Rule, pod: KubePod, { protocol, port: given }: Entry['ports'][number]): boolean {
+  const port = typeof given === 'string' ? pod.containerPorts?.find(({ name }) => name === given)?.port : given
+  const isMeant = (one: Rule['ports'][number]) =>
+    port !== undefined &&
+    isPort(one, { to: { kind: 'pod', pod }, port, protocol: protocol as Flow['protocol'] }, kubeRouter)
+  return rule.ports.length === 0 || rule.ports.some(isMeant)
+}
+
 /** Policies add up: where one rule admits everybody, no other asks who connects. */
 function asksWho({ kube }: Facts, pod: KubePod, { ports }: Entry): boolean {
   const rules = policiesOf(kube.policies, pod, 'Ingress').flatMap((policy) => rulesOf(policy, 'Ingress'))
   const forEverybody = rules.filter(({ peers }) => peers.length === 0)
-  function isOpen({ protocol, port: given }: Entry['ports'][number]): boolean {
-    const port = typeof given === 'string' ? pod.containerPorts?.find(({ name }) => name === given)?.port : given
-    const isMeant = (one: Rule['ports'][number]) =>
-      port !== undefined &&
-      isPort(one, { to: { kind: 'pod', pod }, port, protocol: protocol as Flow['protocol'] }, kubeRouter)
-    return forEverybody.some((rule) => rule.ports.length === 0 || rule.ports.some(isMeant))
-  }
+  const isOpen = (port: Entry['ports'][number]) => forEverybody.some((rule) => opens(rule, pod, port))
   return forEverybody.length < rules.length && !ports.every(isOpen)
 }
 
@@ -60,14 +62,18 @@ function asksWho({ kube }: Facts, pod: KubePod, { ports }: Entry): boolean {
 export const guardedPorts = (facts: Facts): string[] =>
   firewalledPortsOf(facts).flatMap((entry) => (entry.pods.some((pod) => asksWho(facts, pod, entry)) ? entry.name : []))
 
-/** The egress policies that allow a pod behind such a port by its labels. */
+/** The egress policies that allow such a port of a pod by the pod's labels. A rule for DNS selects Traefik too, but not its ports. */
 function allowingByLabel(facts: Facts): string[] {
-  const behind = firewalledPortsOf(facts).flatMap(({ pods }) => pods)
-  const among = { ...facts, kube: { ...facts.kube, pods: [...new Set(behind)] } }
+  const portsOf = new Map<KubePod, Entry['ports']>()
+  for (const { pods, ports } of firewalledPortsOf(facts))
+    for (const pod of pods) portsOf.set(pod, [...(portsOf.get(pod) ?? []), ...ports])
+  const among = { ...facts, kube: { ...facts.kube, pods: [...portsOf.keys()] } }
+  const allows = (rule: Rule, pod: KubePod) =>
+    portsOf.get(pod)?.some((one) => one.port === undefined || opens(rule, pod, one))
   return facts.kube.policies
     .filter((policy) =>
-      rulesOf(policy, 'Egress').some(({ peers }) =>
-        peers.some((peer) => labelled(among, policy.namespace, peer).length > 0),
+      rulesOf(policy, 'Egress').some((rule) =>
+        rule.peers.some((peer) => labelled(among, policy.namespace, peer).some((pod) => allows(rule, pod))),
       ),
     )
     .map(nameOf)

@@ -1,13 +1,11 @@
 /** What the devices of a set of values cut off on these nodes. Pure. */
 import type { Finding } from '../../engine/model.ts'
-import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { type About, about, firstFew, onlyWarning } from '../../model/steps/finding.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
-import { outerLinks } from './device-values.ts'
+import { linksLosingAddresses, outerLinks } from './device-values.ts'
 import {
   devicesOf,
-  isGlobal,
   type Link,
   mostVlans,
   mtuOf,
@@ -65,24 +63,6 @@ function mtuIsTheNetworks(facts: Facts, values: Values): Finding[] {
 const isInUse = ({ network }: NodeFacts, { name, kind }: Link): boolean =>
   kind !== 'bridge' || network.links.some(({ master }) => master === name)
 
-/** As `getAddressesFromDevice` in Cilium's pkg/datapath/tables/node_address.go: one address of each family, unless ranges are named. */
-function losesAddresses({ kube }: Facts, { addresses }: Link, values: Values): boolean {
-  const ranges = wordsAt(values, 'nodePort.addresses')
-  // Cilium serves a Service's own address by itself.
-  const ofServices = kube.services.flatMap(({ addresses = [] }) => addresses)
-  const isOfNode = (address: string) => kube.nodes.some((node) => [node.internalIp, node.internalIp6].includes(address))
-  const own = addresses
-    .filter(isGlobal)
-    .map((one) => one.split('/')[0] ?? '')
-    .filter(
-      (one) => (isOfNode(one) || !ofServices.includes(one)) && (!one.includes(':') || isOn(values, 'ipv6.enabled')),
-    )
-  if (ranges.length > 0) return own.some((one) => !ranges.some((range) => isInCidr(one, range)))
-  return Map.groupBy(own, (one) => one.includes(':'))
-    .values()
-    .some((family) => family.length > 1)
-}
-
 const nodePortNames = ({ nodes }: Facts, linksOf: (node: NodeFacts) => string[]): string[] =>
   Object.values(nodes).flatMap((node) => linksOf(node).map((link) => `node-ports:${node.name}/${link}`))
 
@@ -91,10 +71,7 @@ const hasPortsOnNodes = ({ kube: { services, pods } }: Facts): boolean =>
   pods.some(({ hostNetwork, hostPorts }) => !hostNetwork && hostPorts.length > 0)
 
 function nodePortsOnAll(facts: Facts, values: Values, here: About): Finding | false {
-  const linksOf = (node: NodeFacts) =>
-    namesOf(
-      outerLinks(node).filter((link) => devicesOf(node, values).includes(link) && losesAddresses(facts, link, values)),
-    )
+  const linksOf = (node: NodeFacts) => namesOf(linksLosingAddresses(facts, node, values))
   const names = nodePortNames(facts, linksOf)
   if (names.length === 0) return false
   const serves =

@@ -1,7 +1,9 @@
-/** The values `devices`, `MTU` and `bpf.vlanBypass` that these nodes need. Pure. */
+/** The values `devices`, `MTU`, `bpf.vlanBypass` and `nodePort.addresses` that these nodes need. Pure. */
+
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { ipv6PodRange } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import {
@@ -14,9 +16,10 @@ import {
   needsDevices,
   portsAmongDevices,
   vlanFilterOf,
+  wordsAt,
 } from './devices.ts'
 import { type K3sValue, type NeededPath, needs } from './needs.ts'
-import { type Values, withValue } from './paths.ts'
+import { isOn, type Values, withValue } from './paths.ts'
 import { valueAt } from './value-checks.ts'
 
 const nodesOf = (facts: Facts): NodeFacts[] => Object.values(facts.nodes)
@@ -86,6 +89,35 @@ export function mtuToKeep(facts: Facts, before: Values, after: Values): number |
   return Math.min(...nodes.flatMap((node) => [mtuOf(node, before), clusterDevice(facts, node.name)?.mtu ?? []].flat()))
 }
 
+/** As `getAddressesFromDevice` in Cilium's pkg/datapath/tables/node_address.go: one address of each family, unless ranges are named. */
+function losesAddresses({ kube }: Facts, { addresses }: Link, values: Values): boolean {
+  const ranges = wordsAt(values, 'nodePort.addresses')
+  // Cilium serves a Service's own address by itself.
+  const ofServices = kube.services.flatMap(({ addresses = [] }) => addresses)
+  const isOfNode = (address: string) => kube.nodes.some((node) => [node.internalIp, node.internalIp6].includes(address))
+  const own = addresses
+    .filter(isGlobal)
+    .map((one) => one.split('/')[0] ?? '')
+    .filter(
+      (one) => (isOfNode(one) || !ofServices.includes(one)) && (!one.includes(':') || isOn(values, 'ipv6.enabled')),
+    )
+  if (ranges.length > 0) return own.some((one) => !ranges.some((range) => isInCidr(one, range)))
+  return Map.groupBy(own, (one) => one.includes(':'))
+    .values()
+    .some((family) => family.length > 1)
+}
+
+export const linksLosingAddresses = (facts: Facts, node: NodeFacts, values: Values): Link[] =>
+  outerLinks(node).filter((link) => devicesOf(node, values).includes(link) && losesAddresses(facts, link, values))
+
+/** kube-proxy serves every address of a node, also one that kube-vip or keepalived moves there. */
+function nodePortAddresses(facts: Facts, start: Values, end: Values): unknown {
+  if (!isOn(end, 'kubeProxyReplacement')) return undefined
+  if (isOn(start, 'kubeProxyReplacement') && !kubeProxyRuns(facts)) return valueAt(start, 'nodePort.addresses')
+  const losesSome = nodesOf(facts).some((node) => linksLosingAddresses(facts, node, end).length > 0)
+  return losesSome ? ['0.0.0.0/0', ...(ipv6PodRange(facts) === undefined ? [] : ['::/0'])] : undefined
+}
+
 /** The devices to name, if the agents would not find those that are needed. */
 function devicesNotFound(facts: Facts, start: Values, own: Values): unknown {
   if (!needsDevices(own)) return findsUplinks(facts) ? undefined : start.devices
@@ -99,6 +131,7 @@ function devicesNotFound(facts: Facts, start: Values, own: Values): unknown {
  */
 export function deviceValues(facts: Facts, { devices, mtu }: CiliumSettings, start: Values, own: Values): K3sValue[] {
   const needed: K3sValue[] = []
+  const ipv6 = ipv6PodRange(facts) !== undefined
   const end = () => needed.reduce((values, { path, value }) => withValue(values, path, value), own)
   const need = (path: NeededPath, value: unknown, why = needs[path].why) => {
     if (value !== undefined && valueAt(end(), path) === undefined) needed.push({ path, value, why })
@@ -110,5 +143,6 @@ export function deviceValues(facts: Facts, { devices, mtu }: CiliumSettings, sta
   need('MTU', mtu, 'cilium.mtu in the inventory')
   need('MTU', mtuToKeep(facts, start, end()))
   need('bpf.vlanBypass', cutsVlans(facts, end()) ? everyVlan : undefined)
+  need('nodePort.addresses', nodePortAddresses(facts, start, ipv6 ? withValue(end(), 'ipv6.enabled', true) : end()))
   return needed
 }

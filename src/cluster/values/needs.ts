@@ -50,6 +50,10 @@ export const needs = {
     why: "K3s' service-node-port-range",
     without: 'NodePorts outside the usual range stop answering',
   },
+  'nodePort.addresses': {
+    why: 'an interface has several addresses',
+    without: 'NodePorts and host ports answer at only one address of an interface',
+  },
   'socketLB.hostNamespaceOnly': {
     why: 'pods need their packets to keep the addresses of Services',
     without: 'some connections of pods to Services fail',

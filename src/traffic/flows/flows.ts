@@ -142,7 +142,9 @@ export function flowsOf(
       ...problems,
       ...tables.flatMap((table) => gapsOf(table, 0.01)),
       ...(unknown > 0
-        ? [`${unknown} flows belong to pods that ended before migrate could tell which pod had the address`]
+        ? [
+            `${unknown === 1 ? '1 flow belongs to a pod' : `${unknown} flows belong to pods`} that ended before migrate could tell which pod had the address`,
+          ]
         : []),
       ...(flows.length > mostFlows
         ? [`${flows.length - mostFlows} flows were left out, because migrate keeps at most ${mostFlows}`]

@@ -45,7 +45,7 @@ describe("a node's table", () => {
       'pod 10.42.2.7 a/b 950 id ns\n',
     )
     expect(flows).toEqual([])
-    expect(leftOut).toEqual([expect.stringMatching(/^1 flows belong to pods that ended/)])
+    expect(leftOut).toEqual([expect.stringMatching(/^1 flow belongs to a pod that ended/)])
   })
 
   test.each([
