@@ -1,8 +1,8 @@
-/** The README's figures. They cover every recorded run of the gate that watched a move, and a failure has a row of its own. */
+/** The README's figures. They cover every given run of the gate whose probe watched a move, and a failure has a row of its own. */
 import type { Part, Result } from '../../bench/gate/result.ts'
 import { counted } from '../../src/report/table.ts'
 import { combinedParts } from './combined-parts.ts'
-import { clusterOf, hasEvents, hasPassed, isWhole, outOf, seconds } from './gate.ts'
+import { clusterOf, hasEvents, hasPassed, isUsual, isWhole, outOf, seconds } from './gate.ts'
 import { table } from './markdown.ts'
 
 interface Subject {
@@ -52,7 +52,8 @@ function rowsOf({ title, isOf, has }: Subject, results: readonly Result[]): stri
 }
 
 export function headline(results: readonly Result[]): string {
-  const runs = results.filter((one) => isWhole(one) || hasEvents(one))
+  const runs = results.filter((one) => (isWhole(one) && !isUsual(one)) || hasEvents(one))
+  if (runs.length === 0) return '[The gate](docs/measurements.md#the-gate) has not run with this minor release.\n'
   const head = [
     'what',
     'last runs',
@@ -61,7 +62,7 @@ export function headline(results: readonly Result[]): string {
     'open connections ended',
   ]
   return [
-    `[The gate](docs/measurements.md#the-gate), the test of each release, moves a cluster while it tries connections five times a second. The table covers the last run on each kind of cluster, [${counted(runs.length, 'run')}](bench/gate/results) in all.\n`,
+    `[The gate](docs/measurements.md#the-gate), the test of each release, moves a cluster while it tries connections five times a second. The table covers this minor release's last run on each kind of cluster, [${counted(runs.length, 'run')}](bench/gate/results) in all.\n`,
     table(
       head,
       subjects.flatMap((subject) => rowsOf(subject, runs)),

@@ -1,10 +1,11 @@
 /** `npm run schema`: writes every file and every table of the manual that follows from the source, or from a record of runs. */
 
+import { toolVersion } from '../../src/base/version.ts'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { readResults } from '../../bench/gate/result.ts'
 import { commandTables } from './commands.ts'
 import { findingTable } from './findings.ts'
-import { figureTables, proofsOf, triedTable } from './gate.ts'
+import { figureTables, ofMinor, proofsOf, triedTable } from './gate.ts'
 import { goRequests } from './go-requests.ts'
 import { headline } from './headline.ts'
 import { jsonSchemaText, keyTables } from './inventory.ts'
@@ -24,6 +25,8 @@ const page = (path: string, ...texts: string[]): Generated => [
   withGenerated(readFileSync(inRepository(path), 'utf8'), texts),
 ]
 
+const currentResults = () => ofMinor(toolVersion(), readResults())
+
 export const generatedFiles = async (): Promise<Generated[]> => [
   ['src/cli/runbooks.json', `${JSON.stringify(describedRunbooks(), null, 2)}\n`],
   ['node-program/internal/requests/generated.go', goRequests()],
@@ -34,10 +37,10 @@ export const generatedFiles = async (): Promise<Generated[]> => [
   page('docs/steps.md', stepTables()),
   page('docs/findings.md', findingTable()),
   page('docs/versions.md', releaseTable()),
-  ['src/cluster/cilium/tested.json', `${JSON.stringify(proofsOf(readResults()), null, 2)}\n`],
+  ['src/cluster/cilium/tested.json', `${JSON.stringify(proofsOf(currentResults()), null, 2)}\n`],
   page('docs/status.md', triedTable(readResults()), slowTestTables(slowResults())),
   page('docs/measurements.md', ...figureTables(readResults())),
-  page('README.md', headline(readResults()), pictureWithCaption(readPictured())),
+  page('README.md', headline(currentResults()), pictureWithCaption(readPictured())),
 ]
 
 if (import.meta.main) for (const [path, text] of await generatedFiles()) writeFileSync(inRepository(path), text)

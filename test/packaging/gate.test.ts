@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { figureTables as eachTable, proofsOf, triedTable } from '../../packaging/reference/gate.ts'
+import { figureTables as eachTable, ofMinor, proofsOf, triedTable } from '../../packaging/reference/gate.ts'
 import { headline } from '../../packaging/reference/headline.ts'
 import { closestTestText, testedRelease } from '../../src/cluster/cilium/tested.ts'
 import { someFacts } from '../support/some-facts.ts'
@@ -153,4 +153,10 @@ test('several runs share one table, with the longest gap and its control path, t
   expect(figureTables(runs)).toContain('| trial | 1.0 | 0.40 | 0.05 | 1 of 50 |')
   expect(figureTables(runs)).toContain('| stage: **failed** |')
   expect(headline(runs)).toContain('| the move | 2 passed | 0.40 | 0.05 | 1 of 50 |')
+})
+
+test('only runs of the present minor release count as tested', () => {
+  const runs = ['0.8.3', '0.9.0', '0.9.4', '0.10.0'].map((release) => ({ ...result(), release }))
+  expect(ofMinor('0.9.1', runs).map(({ release }) => release)).toEqual(['0.9.0', '0.9.4'])
+  expect(headline([])).toContain('has not run')
 })

@@ -128,11 +128,10 @@ test.each<[string, Partial<Pod>]>([
   expect(saidOf(limits, { socketLB: { hostNamespaceOnly: false } }, facts)[0]).toMatch(new RegExp(`^blocks: .*${name}`))
 })
 
-test('a pod that may route keeps Services in packets too, but a file against that only warns', () => {
+test('a file that takes Services out of the packets of a pod that may route only warns', () => {
   const having = (hostNetwork: boolean) => spoiled(onFlannel(), pod({ managesNetwork: 'may-route', hostNetwork }))
-  const socketLb = (facts: Facts) => stagesOf(wanting(noKubeProxy, facts)).at(-1)?.values.socketLB
-  expect([having(false), having(true)].map(socketLb)).toEqual([{ hostNamespaceOnly: true }, undefined])
   expect(saidOf(limits, { socketLB: { hostNamespaceOnly: false } }, having(false))[0]).toMatch(/^warns: .*NET_ADMIN/)
+  expect(saidOf(limits, { socketLB: { hostNamespaceOnly: false } }, having(true)).join()).not.toContain('NET_ADMIN')
 })
 
 test('the warning of a stage names the key that is not tested, and hides none', () => {

@@ -30,7 +30,7 @@ const usual = {
 }
 
 const plain = { envoy: { enabled: false }, hubble: { enabled: false } }
-const inPackets = { socketLB: { hostNamespaceOnly: true } }
+const atSockets = { socketLB: { hostNamespaceOnly: false } }
 
 function wanting(values: object, facts = someFacts(), cilium = {}) {
   const wanted = parseValuesFile(Buffer.from(stringify(values)), 'values.yaml')
@@ -79,9 +79,10 @@ test('quotes where the chart takes both forms restart no agent', () => {
 
 // A stage with + shares the restart of the one before.
 test.each([
-  [usual, 'services settings masquerading host-routing native-routing tunnel-off +hubble'],
+  [usual, 'services settings +masquerading host-routing native-routing tunnel-off +hubble'],
+  [{ ...usual, ...atSockets }, 'services settings masquerading host-routing native-routing tunnel-off +hubble'],
   [
-    { ...usual, ...inPackets, l7Proxy: false },
+    { ...usual, l7Proxy: false },
     'services settings +masquerading host-routing native-routing tunnel-off +hubble +envoy',
   ],
   [plain, ''],
@@ -89,7 +90,7 @@ test.each([
   [{ ...plain, externalIPs: { enabled: true }, nodePort: { enabled: true } }, 'settings'],
   [{ ...plain, loadBalancer: { algorithm: 'random' } }, 'settings'],
   [
-    { ...usual, ...inPackets, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } },
+    { ...usual, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } },
     'services settings +maglev +masquerading host-routing native-routing tunnel-off +dsr-ready dsr +hubble',
   ],
   [{ ...usual, bpf: {} }, 'services settings native-routing at once +hubble'],
@@ -103,7 +104,7 @@ test.each([
 })
 
 test('a restart names the open connections that end with each stage that shares it', () => {
-  const { steps } = planned(wanting({ ...usual, ...inPackets, l7Proxy: false }))
+  const { steps } = planned(wanting({ ...usual, l7Proxy: false }))
   const ending = (id: string) => steps.find(({ stepId }) => stepId === `${id}-agents-1`)?.outage?.what
   for (const id of ['settings', 'host-routing', 'native-routing', 'tunnel-off'])
     expect(ending(id)).toContain("host ports and ServiceLB's addresses")
@@ -115,20 +116,40 @@ test('a restart names the open connections that end with each stage that shares 
 test('the rule that masquerades meanwhile stands around the restart that brings masquerading, and no other', () => {
   const around = (values: object) =>
     planned(wanting(values)).steps.flatMap(({ stepId }) => (/-rule-|^settings-agents-1$/.test(stepId) ? stepId : []))
-  expect(around({ ...usual, ...inPackets })).toEqual(['settings-rule-added', 'settings-agents-1', 'settings-rule-gone'])
-  expect(around(usual)).toEqual(['settings-agents-1', 'masquerading-rule-added', 'masquerading-rule-gone'])
+  expect(around(usual)).toEqual(['settings-rule-added', 'settings-agents-1', 'settings-rule-gone'])
+  expect(around({ ...usual, ...atSockets })).toEqual(['settings-agents-1', 'masquerading-rule-added', 'masquerading-rule-gone'])
 })
 
 test("the last stage has the person's values and those for K3s, and nothing of the move", () => {
   const context = wanting(usual)
   const added = { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444, ipam: { mode: 'kubernetes' } }
-  expect(stagesOf(context).at(-1)?.values).toEqual({ ...usual, ...added, defaultLBServiceIPAM: 'none' })
+  expect(stagesOf(context).at(-1)?.values).toEqual({
+    ...usual,
+    ...added,
+    socketLB: { hostNamespaceOnly: true },
+    defaultLBServiceIPAM: 'none',
+    hubble: { ...usual.hubble, tls: { auto: { method: 'cronJob' } } },
+  })
   expect(k3sValues(context).map(({ path }) => path)).toEqual([
     'k8sServiceHost',
     'k8sServicePort',
     'ipam.mode',
+    'socketLB.hostNamespaceOnly',
     'defaultLBServiceIPAM',
+    'hubble.tls.auto.method',
   ])
+})
+
+test("no stage lets the pods' open connections to Services hang, unless the values ask for that", () => {
+  const hanging = (values: object, facts = someFacts()) =>
+    planned(wanting(values, facts)).steps.flatMap(({ stepId, outage }) =>
+      outage?.what.includes('of pods to Services. These connections hang') ? stepId : [],
+    )
+  expect(hanging(usual)).toEqual([])
+  expect(hanging({ ...usual, ...atSockets })).toContain('settings-agents-1')
+  // An earlier release has removed the value.
+  const { socketLB: _, ...installed } = stagesOf(wanting(usual)).at(-1)?.values ?? {}
+  expect(planned(wanting(usual, having(installed))).steps).toEqual([])
 })
 
 test('beside kube-proxy, portmap stays under the name that running pods have', () => {
@@ -162,20 +183,15 @@ test('from the end of each stage, a new plan has the stages that are left', () =
   expect(planned(wanting(wanted, having(stages.at(-1)?.values ?? {}))).steps).toEqual([])
 })
 
-test('the gates with ServiceLB do not test the stage that lets Cilium translate Services at the sockets of pods', () => {
-  const settings = (values: object, version: string) =>
-    stagesOf(wanting(values, someFacts(), { version })).find(({ id }) => id === 'settings')
-  expect(settings({ ...usual, ...inPackets }, '1.20.0')).toMatchObject({ isTested: true })
-  const forms = ['balances-in-pods'] as const
-  for (const version of ['1.19.4', '1.20.0']) {
-    const { isTested, lacksReleaseTest = false } = settings(usual, version) ?? {}
-    const hasPassed = testedRelease('settings', version, someFacts(), { forms }) !== undefined
-    expect([isTested, lacksReleaseTest], version).toEqual([hasPassed, !hasPassed])
-  }
+test('no gate tests the stage that lets Cilium translate Services at the sockets of pods', () => {
+  const settings = (values: object) =>
+    stagesOf(wanting(values, someFacts(), { version: '1.19.4' })).find(({ id }) => id === 'settings')
+  expect(settings(usual)).toMatchObject({ isTested: true })
+  expect(settings({ ...usual, ...atSockets })).toMatchObject({ isTested: false, lacksReleaseTest: true })
 })
 
 test('a stage is tested only by the gate. One warning names all usual stages that it has not passed with', () => {
-  const values = { ...usual, ...inPackets, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } }
+  const values = { ...usual, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } }
   const later = (version: string) => stagesOf(wanting(values, someFacts(), { version })).slice(1)
   for (const { id, isTested } of later('1.19.4'))
     expect(isTested, id).toBe(testedRelease(id, '1.19.4', someFacts()) !== undefined)
@@ -198,7 +214,7 @@ test.each([
     }),
   ],
 ])('a run has the stages of its plan, %s', (_how, stored) => {
-  const context = wanting({ ...usual, bpf: {}, ...inPackets, loadBalancer: { algorithm: 'maglev' }, envoy: {} })
+  const context = wanting({ ...usual, bpf: {}, loadBalancer: { algorithm: 'maglev' }, envoy: {} })
   const shown = (stages: Stage[]) =>
     stages.map(({ lacksReleaseTest: _, ...one }) => (one.sharesWith ? [one.id, one.sharesWith] : one))
   const made = planned(context)
@@ -313,7 +329,7 @@ test.each([
   const facts = someFacts()
   const service = { namespace: 'kube-system', name: 'traefik', type: 'LoadBalancer', clusterIp: '10.43.0.9' }
   facts.kube.services.push({ ...service, ports: [], selector: {}, addresses: ['192.168.77.11'] })
-  const values = { ...usual, ...inPackets, l2announcements: { enabled: true }, ...more }
+  const values = { ...usual, l2announcements: { enabled: true }, ...more }
   const context = wanting(values, facts, { loadBalancerPool: '192.168.77.240/29' })
   const stages = stagesOf(context).slice(1)
   const shown = stages.flatMap(({ id, sharesWith, takesOver }) => (takesOver ? `(${id})` : sharesWith ? [] : id))

@@ -64,6 +64,8 @@ export async function deployShop(lab: Lab): Promise<void> {
     syncPolicy: { automated: { prune: true, selfHeal: true } },
   }
   const metadata = { namespace: 'argocd', name: shop }
+  // After a failed rendering, Argo CD waits for minutes.
+  await kubectl(lab, '-n argocd rollout status deployment argocd-repo-server --timeout=300s')
   await applyText(lab, yamlText({ apiVersion: 'argoproj.io/v1alpha1', kind: 'Application', metadata, spec }))
   await lastSync(lab, shop)
   await kubectl(lab, `-n ${shop} delete networkpolicy web`)

@@ -61,6 +61,7 @@ export async function toK3s(lab: Lab, operator: Operator): Promise<void> {
   const object = parse(exportedText(operator, 'helmchart.yaml'))
   // The Job runs on the host's network, without the cluster's DNS.
   object.spec.repo = `http://${await kubectl(lab, '-n charts get service charts -o jsonpath={.spec.clusterIP}')}`
+  await inSystem(lab, 'delete job helm-install-cilium --ignore-not-found')
   await applyText(lab, yamlText(object))
   for (const wanted of ['create', 'condition=Complete'])
     await inSystem(lab, `wait job/helm-install-cilium --for=${wanted} --timeout=180s`)

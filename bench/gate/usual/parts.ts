@@ -78,9 +78,7 @@ export async function usualParts(lab: Lab, operator: Operator): Promise<PlannedP
   async function asAtTheEnd(): Promise<Judged> {
     await kubectl(lab, '-n kube-system rollout status deployment hubble-relay --timeout=10s')
     const left = await found('-n metallb-system pods')
-    const config = await kubectl(lab, '-n kube-system get configmap cilium-config -o json')
-    const balancesInPods = JSON.parse(config).data['bpf-lb-sock-hostns-only'] !== 'true'
-    return { problems: left.map((pod) => `MetalLB still has ${pod}`), figures: { balancesInPods } }
+    return { problems: left.map((pod) => `MetalLB still has ${pod}`) }
   }
   async function rollBack(): Promise<Announced> {
     const words = await operator.must('rollback', '--to', 'flannel', '--yes')

@@ -45,7 +45,7 @@ export function judged(seen: Seen, { words, addressGapMs }: Announced): Judged {
     pooledEnded: Math.max(0, new Set(successes(pooled).map(({ text }) => text)).size - 1),
   }
   const through = stranger.filter(({ text }) => text === 'through').length
-  const mayEnd = /open connections (of pods to Services|between pods)/.test(words.replaceAll(/\s+/g, ' '))
+  const mayEnd = words.replaceAll(/\s+/g, ' ').includes('open connections between pods')
   const gaps = [
     ['HTTP through the ingress', shop.httpMs, Math.max(addressGapMs, longestGapMs)],
     ['SQL on new connections', shop.sqlMs, longestGapMs],

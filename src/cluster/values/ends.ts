@@ -1,5 +1,6 @@
 /** Where the way begins, and where it ends: at the person's values, and the few that K3s needs. */
 
+import { balancesInPods } from './datapath.ts'
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
@@ -53,8 +54,8 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
   const hasPortmap = !servesServices && valueAt(start, 'cni.chainingMode') === 'portmap'
   const hasOwnName = hasPortmap && valueAt(start, 'extraConfig.cni-config') !== undefined
   const packetUsers = packetServiceUsers(facts)
-  // The pods for which a run has kept it may go, as ServiceLB's do. Beside portmap, it is only the move's temporary setting.
-  const keepsPackets = isOn(start, 'socketLB.hostNamespaceOnly') && valueAt(start, 'cni.chainingMode') !== 'portmap'
+  // Only a Cilium that translates at the pods' sockets already has no open connection that depends on it.
+  const keepsPackets = !balancesInPods(start)
   const version = chartVersionOf(facts) ?? cilium.version
   const [backend, ipv6] = [backendOf(facts), ipv6PodRange(facts)]
   const staysNative = backend === 'host-gw' && isNative(start) && own.routingMode !== 'tunnel'
@@ -88,7 +89,7 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
         why:
           packetUsers.length > 0
             ? `${one.why}: ${packetUsers.join(', ')}`
-            : 'to remove it would end open connections of pods to Services',
+            : 'without it, the open connections of pods to Services would hang',
       }),
     ),
     ...need('defaultLBServiceIPAM' in protecting, 'defaultLBServiceIPAM', protecting.defaultLBServiceIPAM).map((one) =>

@@ -56,7 +56,7 @@ export const needs = {
   },
   'socketLB.hostNamespaceOnly': {
     why: 'pods need their packets to keep the addresses of Services',
-    without: 'some connections of pods to Services fail',
+    without: 'open connections of pods to Services hang, and some new ones may fail',
   },
   defaultLBServiceIPAM: {
     why: "Cilium would drop packets to the nodes' addresses, which ServiceLB uses",

@@ -30,9 +30,9 @@ import { type StageDefinition, servesServices, stage } from './stage.ts'
  * pkg/loadbalancer/reflectors/conversions.go.
  */
 
-const notInReleaseTest = ['nodePort.addresses', 'loadBalancer.serviceTopology', 'sctp.enabled']
+const notInReleaseTest = ['loadBalancer.serviceTopology', 'sctp.enabled']
 /** With these, Cilium serves more of what kube-proxy serves. So they can't wait for a later stage. */
-const likeKubeProxy = ['bpf.lbExternalClusterIP', ...notInReleaseTest]
+const likeKubeProxy = ['bpf.lbExternalClusterIP', 'nodePort.addresses', ...notInReleaseTest]
 
 export const outsideConnectionsEnd: Outage = {
   what: 'open connections from outside the cluster to Services and host ports. These connections break',
