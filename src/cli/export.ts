@@ -134,8 +134,9 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
     claimsAddresses(parseYaml(release.values)) &&
     servicesAtNodes({ kube: await readKube(cluster.kube), nodes: {} }).length > 0
   const lines = [
+    `Wrote into ${visible(folder)}:`,
     ...table(
-      files.map(({ name, reader }) => [join(folder, name), `for ${reader}`]),
+      files.map(({ name, reader }) => [name, `for ${reader}`]),
       terminal.width,
     ),
     ...remarks.flatMap((remark) => ['', ...paragraph(visible(remark), terminal.width)]),
@@ -145,7 +146,7 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
     ...('path' in chart
       ? [
           '',
-          `The inventory takes the chart from a file. The exported files name the repository ${repo} instead. If you use another repository, edit them.`,
+          ...paragraph(`The inventory takes the chart from a file. The exported files name the repository ${repo} instead. If you use another repository, edit them.`, terminal.width),
         ]
       : []),
     ...(isExposed

@@ -10,7 +10,7 @@ const release = { version: '1.19.4', values: 'a: 1\ntunnelPort: 8473\n' }
 const renewed = { hubble: { tls: { auto: { method: 'cronJob' } } } }
 
 /** For a person whose values file has this name and text. */
-function exported(name: string, text: string, folder: string) {
+function exportOf(name: string, text: string, folder: string) {
   const home = mkdtempSync(join(tmpdir(), 'export-'))
   onTestFinished(() => rmSync(home, { recursive: true }))
   writeFileSync(join(home, name), text, { mode: 0o600 })
@@ -20,8 +20,9 @@ function exported(name: string, text: string, folder: string) {
     file: join(home, 'inventory.yaml'),
     cilium: { ...someInventory.cilium, wanted },
   }
-  return filesFor(join(home, folder), inventory, release, 'https://helm.cilium.io').changing
+  return filesFor(join(home, folder), inventory, release, 'https://helm.cilium.io')
 }
+const exported = (name: string, text: string, folder: string) => exportOf(name, text, folder).changing
 
 test.each([
   ['cilium.yaml', 'out', 'cilium.yaml'],
@@ -59,4 +60,10 @@ test.each([
   const copy = exported('own.yaml', text, 'out').at(-1).text
   expect(copy).toMatch(/^# For Cilium's chart 1.19.4\n/)
   expect(copy).not.toContain('version:')
+})
+
+test("a value that the release lacks is named, unless it is the chart's default", () => {
+  const remarks = (isOn: boolean) => exportOf('own.yaml', `a: 1\nhubble: {enabled: ${isOn}}\n`, 'out').remarks
+  expect(remarks(true)).toEqual([])
+  expect(remarks(false)).toEqual([expect.stringContaining('lacks these values of own.yaml: hubble.enabled')])
 })

@@ -1,4 +1,5 @@
 /** The person's values file, with what the installed release has beyond it. Pure. */
+import { inForce } from '../../cluster/values/usual-defaults.ts'
 import { isDeepStrictEqual } from 'node:util'
 import semver from 'semver'
 import { isMembers } from '../../base/files/yaml-value.ts'
@@ -38,7 +39,9 @@ function reasonFor(path: string, wanted: Wanted, cilium: Pick<CiliumSettings, 'v
 
 function remarksOn({ file, values, release }: Wanted, installed: Values, version: string): string[] {
   const own = differences(values, installed).filter(
-    (path) => valueAt(installed, path) === undefined && !isDeepStrictEqual(valueAt(values, path), {}),
+    (path) =>
+      valueAt(installed, path) === undefined &&
+      ![{}, inForce({}, path)].some((same) => isDeepStrictEqual(valueAt(values, path), same)),
   )
   const stated = release.version
   const isOther = stated && semver.validRange(stated.text) && !semver.satisfies(version, stated.text)
