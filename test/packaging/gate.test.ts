@@ -74,7 +74,7 @@ test('a form of a stage is tested only by a run that had it', () => {
       testedRelease('settings', '1.19.4', someFacts(), { forms: [form], proofs: proofsOf([one]) }),
     )
   expect(formsTestedBy(result())).toEqual([])
-  expect(formsTestedBy(toPool('usual', { balancesInPods: true }))).toEqual(['balances-in-pods'])
+  expect(formsTestedBy(toPool('usual', { balancesInPods: true }))).toEqual(['balances-in-pods', 'from-metallb'])
   expect(formsTestedBy(toPool('from-servicelb', { balancesInPods: false }))).toEqual(['from-servicelb'])
 })
 

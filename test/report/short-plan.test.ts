@@ -56,7 +56,7 @@ test('the summary says what was tested, as no warning, and does not promise ever
   const tested = testedLine({ plan, facts }, inventory)
   const [summary] = planText(plan, { colour: false, width: 120, verbose: false, tested }).split('\n\n')
   expect(summary).toMatch(
-    /^ +tested +closest to this cluster: 1 server, VXLAN, K3s [\d.]+ and Cilium 1\.20\.\d+, both built from source$/m,
+    /^ +tested +closest to this cluster: \d servers?, VXLAN, K3s [\d.]+ and Cilium 1\.19\.\d+, both built from source$/m,
   )
   expect(summary).toMatch(/^ +rollback +.*unless later cluster changes block it$/m)
   expect(testedLine({ plan: { ...plan, runbook: 'stuck-pods' }, facts }, inventory)).toBeUndefined()

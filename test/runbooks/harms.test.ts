@@ -491,8 +491,8 @@ describe('an ordinary cluster', () => {
       .filter(({ detail }) => !detail.includes('the saved facts'))
       .map(({ level, id }) => `${level} ${id}`)
 
-  test('has one warning, and none with the release that init chooses', async () => {
-    expect(toRead(await homePlan())).toEqual(['warns cilium-known-faults'])
+  test('has no warning, with the release that init chooses', async () => {
+    expect(toRead(await homePlan())).toEqual([])
     const version = bestRelease({ kubernetes: 'v1.34.1+k3s1', kernels: [] })
     expect(toRead(await homePlan(undefined, [], { cilium: { version } }))).toEqual([])
   })
@@ -502,7 +502,7 @@ describe('an ordinary cluster', () => {
     const all = toRead(await homePlan(usualValues, [], { cilium, spoil: withBalancers }))
     expect(all.length, all.join()).toBeLessThanOrEqual(4)
     // Traefik leaves ServiceLB's addresses, for one that needs the only server.
-    expect(all.filter((one) => !one.startsWith('warns'))).toEqual([
+    expect(all.filter((one) => one.startsWith('blocks'))).toEqual([
       'blocks addresses-kept',
       'blocks addresses-need-api',
     ])

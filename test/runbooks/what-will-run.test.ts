@@ -79,8 +79,8 @@ describe("an absent key, an empty one and the chart's default", () => {
 
 test("a copy of the chart's file: keys that look like secrets add no stage, and another release's image is named", async () => {
   const copy = (tag: string) => home(`cni: {configMapKey: cni-config}\ntls: {ca: {key: ""}}\nimage: {tag: ${tag}}`)
-  expect(await problems(copy('v1.20.5'), 'stages-proved')).toEqual(await problems(home('{}'), 'stages-proved'))
-  expect(await problems(copy('v1.20.5'), 'values-images')).toEqual([])
+  expect(await problems(copy('v1.19.11'), 'stages-proved')).toEqual(await problems(home('{}'), 'stages-proved'))
+  expect(await problems(copy('v1.19.11'), 'values-images')).toEqual([])
   expect(await problems(copy('v1.20.0'), 'values-images')).toEqual([
     expect.stringMatching(/^warns .* v.yaml:3: image.tag is v1.20.0/),
   ])

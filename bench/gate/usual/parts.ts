@@ -52,7 +52,7 @@ export async function planUsual(lab: Lab, operator: Operator): Promise<void> {
 }
 
 const nothing: Announced = { words: '', addressGapMs: 0 }
-const ofCilium = /^kube-system\/(cilium|hubble)-/
+const ofCilium = /^kube-system\/(cilium|hubble|helm-install-cilium)-/
 const ofBalancers = new RegExp(`${ofCilium.source}|^metallb-system/`)
 
 export async function usualParts(lab: Lab, operator: Operator): Promise<PlannedPart[]> {

@@ -12,7 +12,7 @@ import {
   tcpPort,
   toDns,
 } from '../../../src/lab/scenarios/manifests.ts'
-import { env, images, sharedVolume, withPodSpec } from './add-ons.ts'
+import { env, images, requesting, sharedVolume, withPodSpec } from './add-ons.ts'
 
 export const shop = 'shop'
 const named = (name: string) => ({ namespace: shop, name })
@@ -45,7 +45,7 @@ function database(): Manifest[] {
   }
   return [
     claim('db'),
-    withPodSpec(deployment(named('db'), [container], { nodes: ['s1'] }), volumeOf('db')),
+    withPodSpec(deployment(named('db'), [requesting(container)], { nodes: ['s1'] }), volumeOf('db')),
     service(named('db'), [{ name: 'sql', port: 5432, targetPort: 5432 }]),
   ]
 }
@@ -83,10 +83,10 @@ function clients(): Manifest[] {
   })
   Object.assign(Object(backup.spec?.jobTemplate).spec.template.metadata.labels, mayUseDb)
   return [
-    deployment({ ...named('worker'), labels: mayUseDb }, [fresh, pooled], { nodes: ['s2'] }),
+    deployment({ ...named('worker'), labels: mayUseDb }, [fresh, pooled].map(requesting), { nodes: ['s2'] }),
     deployment(named('stranger'), [stranger], { nodes: ['s2'] }),
     claim('shared', sharedVolume),
-    withPodSpec(deployment(named('writer'), [{ ...writer, ...mounted }], { nodes: ['s1'] }), volumeOf('shared')),
+    withPodSpec(deployment(named('writer'), [requesting({ ...writer, ...mounted })], { nodes: ['s1'] }), volumeOf('shared')),
     backup,
   ]
 }

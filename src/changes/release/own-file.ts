@@ -31,10 +31,9 @@ function entriesFor(written: unknown, installed: unknown, path: string[] = []): 
   return Object.entries(installed).flatMap(([key, value]) => entriesFor(members[key], value, [...path, key]))
 }
 
-function reasonFor(path: string, wanted: Wanted, cilium: Pick<CiliumSettings, 'values'>): string {
+function reasonFor(path: string, cilium: Pick<CiliumSettings, 'values'>): string {
   const isOfInventory = valueAt(cilium.values, path) !== undefined
-  const why = isOfInventory ? 'cilium.values in the inventory' : (needAt(path)?.why ?? 'the installed release has it')
-  return `${valueAt(wanted.values, path) === undefined ? 'Added' : 'Changed'} by migrate: ${why}`
+  return isOfInventory ? 'cilium.values in the inventory' : (needAt(path)?.why ?? 'the installed release has it')
 }
 
 function remarksOn({ file, values, release }: Wanted, installed: Values, version: string): string[] {
@@ -67,8 +66,8 @@ export function ownFile(
   const forArgo = differences(installed, values)
   const entries = entriesFor(wanted.values, values).map((entry) => {
     const path = entry.path.join('.')
-    const comment = forArgo.includes(path) ? `Changed by migrate: ${argoReason}` : reasonFor(path, wanted, cilium)
-    return { ...entry, comment }
+    const why = forArgo.includes(path) ? argoReason : reasonFor(path, cilium)
+    return { ...entry, comment: `${valueAt(wanted.values, path) === undefined ? 'Added' : 'Changed'} by migrate: ${why}` }
   })
   const completed = completedFile(text, wanted, entries)
   const paths = entries.map(({ path }) => path.join('.')).join(', ')
@@ -78,7 +77,7 @@ export function ownFile(
     remarks:
       completed === null
         ? [
-            `migrate wrote no copy of ${wanted.file}, because it can't edit a parameter or a YAML alias there. Before you apply that file, copy these values into it from values.yaml: ${paths}`,
+            `migrate wrote no copy of ${wanted.file}, because it can't edit a parameter or a YAML alias there. Before you apply that file, copy these values into it from ${forArgo.length > 0 ? 'argocd' : 'values'}.yaml: ${paths}`,
           ]
         : remarksOn(wanted, installed, release.version),
   }

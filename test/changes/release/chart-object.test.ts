@@ -22,6 +22,7 @@ test("K3s' helm controller is reminded of the HelmChart object when its Job has 
   const kube: Partial<KubeApi> = {
     async get({ kind }, name) {
       if (kind === 'HelmChart') return chart
+      if (kind === 'Secret') return null
       if (kind === 'Namespace') return { apiVersion: 'v1', kind, metadata: { name, annotations: keptByHelm } }
       expect(`${kind} ${name}`).toBe('Job helm-delete-cilium')
       const status = hasSucceeded() ? { succeeded: 1 } : {}

@@ -51,7 +51,8 @@ const kinds = {
 test.each(Object.entries(kinds))('%s comes back with the installed values, and all its lines', (_, text) => {
   const installed = valuesAtEnd(contextOf(text))
   const { text: result, added, remarks } = completed(text, installed)
-  expect([read(result).values, remarks]).toEqual([installed, []])
+  const forArgo = text.startsWith(argo) && { hubble: { tls: { auto: { method: 'cronJob' } } } }
+  expect([read(result).values, remarks]).toEqual([{ ...installed, ...forArgo }, []])
   expect(result.match(/# Added by migrate: /g)).toHaveLength(added)
   expect(result).not.toContain('the installed release has it')
   const lines = result.split('\n').values()
@@ -60,8 +61,8 @@ test.each(Object.entries(kinds))('%s comes back with the installed values, and a
 })
 
 test('Argo CD gets a text where it takes no map', () => {
-  const [application] = parseAllDocuments(completed(argo, { tunnelPort: 8473 }).text)
-  expect(application.toJS().spec.source.helm.values).toMatch(/^# Added .*\ntunnelPort: 8473\n$/)
+  const [application] = parseAllDocuments(completed(argo, { hubble: { enabled: false } }).text)
+  expect(application.toJS().spec.source.helm.values).toMatch(/^hubble:\n {2}# Added .*\n {2}enabled: false\n$/)
 })
 
 const why = "# Added by migrate: the pods have addresses of K3s' range"
@@ -109,7 +110,7 @@ test.each([
 ])('no file is better than a wrong one: %j', (text) => {
   expect(completed(text, { tunnelPort: 8473 })).toMatchObject({
     text: null,
-    remarks: [expect.stringMatching(/from values.yaml: tunnelPort$/)],
+    remarks: [expect.stringMatching(/from (values.yaml: tunnelPort|argocd.yaml: tunnelPort, hubble.tls.auto.method)$/)],
   })
 })
 

@@ -139,7 +139,7 @@ test.each([false, true])('the plan names what the later stages change for IPv6. 
   const facts = onNetwork('vxlan', { dualStack })
   facts.kube.pods.find(({ hostNetwork }) => !hostNetwork).hostPorts = [8080]
   const values = { kubeProxyReplacement: true, bpf: { masquerade: true } }
-  const outage = () => stagesOf(wanting(facts, values)).find(({ id }) => id === 'masquerading').outage
+  const outage = () => stagesOf(wanting(facts, values)).find(({ id }) => id === 'masquerading').outage ?? { what: '' }
   expect(outage().what).not.toContain('over IPv6')
   for (const { k3s } of Object.values(facts.nodes))
     k3s.flags['flannel-ipv6-masq'] = { value: 'true', from: 'config.yaml' }

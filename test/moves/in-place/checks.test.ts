@@ -11,14 +11,14 @@ test.each([
   ['1.19.0', 'fine'],
   ['1.19.11', 'fine'],
   ['1.18.6', 'warns'],
-  ['1.20.5', 'fine'],
+  ['1.20.5', 'warns'],
   ['1.23.1', 'warns'],
 ])('Cilium %s: %s', (version, level) => {
   expect(releaseProved(inventoryWith({ version }), someFacts()).level).toBe(level)
 })
 
 test("the gate's pass does not count for a move that installs Envoy", () => {
-  const inventory = inventoryWith({ version: '1.20.5', values: { envoy: { enabled: true } } })
+  const inventory = inventoryWith({ version: '1.19.11', values: { envoy: { enabled: true } } })
   expect(releaseProved(inventory, someFacts())).toMatchObject({
     level: 'warns',
     detail: expect.stringContaining('Envoy'),
