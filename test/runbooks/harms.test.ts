@@ -256,6 +256,32 @@ test("with host-gw, a pod's recorded call to a NodePort with Local may get no an
     expect(await blockers(undefined, calling(harmless)), JSON.stringify(harmless)).toEqual([])
 })
 
+test("a pod's recorded call to a load balancer's address is cut if its policy allows only the pods behind it", async () => {
+  const calling = ({ version = '1.19.7', to = [], ...service } = {}) => ({
+    cilium: { version },
+    spoil(facts) {
+      Object.assign(traefik(facts), { addresses: ['192.168.77.240'], ...service })
+      facts.kube.policies = []
+      policy({ podSelector: {}, policyTypes: ['Egress'], egress: [{ to: [{ namespaceSelector: {} }, ...to] }] })(facts)
+      facts.kube.policies[0].namespace = 'kube-system'
+      const call = {
+        client: { kind: 'workload', name: 'kube-system/coredns' },
+        server: { kind: 'workload', name: 'kube-system/traefik' },
+        ...{ protocol: 'tcp', port: 8000, via: 'external-address', service: 'kube-system/traefik', answered: true },
+      }
+      facts.flows = { fromMs: 0, untilMs: 1, goesOnUntilMs: null, flows: [call], cronJobs: {}, leftOut: [] }
+    },
+  })
+  const cut = /calls a load balancer's address.*"kube-system\/coredns -> kube-system\/traefik:8000\/tcp"/
+  expect((await blockers(undefined, calling())).join()).toMatch(cut)
+  for (const harmless of [
+    { version: '1.19.4' },
+    { to: [{ ipBlock: { cidr: '192.168.77.240/32' } }] },
+    { externalIps: ['192.168.77.240'] },
+  ])
+    expect((await blockers(undefined, calling(harmless))).join(), JSON.stringify(harmless)).not.toMatch(cut)
+})
+
 describe('native routing beside kube-proxy', () => {
   const flow = {
     client: { kind: 'workload', name: 'kube-system/coredns' },

@@ -105,7 +105,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
     allowing.length > 0 &&
       unlessUnused(
         facts,
-        ({ client, via }) => client.kind === 'workload' && via === 'node',
+        ({ client, via }) => client.kind === 'workload' && (via === 'node' || via === 'external-address'),
         check.warns(
           `on Cilium, ${announcements['egress-to-node-ports']}: ${firstFew(allowing)}`,
           "let these pods use the Service's own name",

@@ -138,6 +138,39 @@ export function nodePortLossFinder({ kube }: Facts, cilium: Enforcer, podsOf: Po
   }
 }
 
+/** Where Cilium leaves a load balancer's address to kube-proxy, it judges a pod that calls it by that address too. */
+export function balancerLossFinder({ kube, nodes }: Facts, cilium: Enforcer, podsOf: PodsOf) {
+  const [today, later, connectionsOf] = [evaluatorOf(kube), evaluatorOf(kube, cilium), connectionFinder(kube, podsOf)]
+  const ofNodes = new Set([
+    ...kube.nodes.flatMap(({ internalIp, internalIp6 }) => [internalIp, internalIp6]),
+    ...Object.values(nodes).flatMap(({ k3s }) => k3s.flags['node-external-ip']?.value.split(',') ?? []),
+  ])
+  const endAt = (address: string): End =>
+    ofNodes.has(address) ? { kind: 'node', name: '', addresses: [address] } : { kind: 'address', address }
+
+  return (recorded: RecordedFlow): Cause | null => {
+    if (recorded.via !== 'external-address' || recorded.client.kind !== 'workload') return null
+    const service = kube.services.find((one) => namespacedName(one) === recorded.service)
+    // Cilium translates `externalIPs` itself, and a flow does not say which address was called.
+    if (service === undefined || service.externalIps !== undefined) return null
+    const called = (service.addresses ?? []).filter((one) => one.includes(':') === Boolean(recorded.ipv6)).map(endAt)
+    const from = connectionsOf(recorded).find((flow) => {
+      const declared = flow.to.kind === 'pod' ? (flow.to.pod.containerPorts ?? []) : []
+      const leading = service.ports.filter(
+        ({ targetPort }) => (declared.find(({ name }) => name === targetPort)?.port ?? targetPort) === flow.port,
+      )
+      const ports = leading.length > 0 ? leading : service.ports
+      const calls = ports.flatMap(({ port }) => called.map((to) => ({ ...flow, to, port })))
+      return today.verdict(flow).allowed && calls.length > 0 && calls.every((one) => !later.verdict(one).allowed)
+    })?.from
+    if (from?.kind !== 'pod') return null
+    return {
+      why: `the client calls a load balancer's address, and ${named(later.selecting(from.pod, 'Egress'))} allows only the pod behind that address`,
+      fix: `let the client use a Service's name. ${recordAgain}`,
+    }
+  }
+}
+
 /** In the trial, a pod's packet to a port of its own node loses its sender's identity: ../../moves/in-place/commit-changes.ts */
 export function trialLossFinder({ kube }: Facts, cilium: Enforcer, podsOf: PodsOf) {
   const [later, connectionsOf] = [evaluatorOf(kube, cilium), connectionFinder(kube, podsOf)]

@@ -1,7 +1,7 @@
 /** What Cilium would do with each recorded flow, with the values of every stage. Pure. */
 
 import type { KubePod } from '../../access/kube/facts.ts'
-import { hasExtendedProtocols } from '../../cluster/cilium/release-table.ts'
+import { hasExtendedProtocols, servesBalancersBesideKubeProxy } from '../../cluster/cilium/release-table.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
@@ -14,7 +14,14 @@ import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { firstFew } from '../../model/steps/finding.ts'
-import { type Cause, nodePortLossFinder, policyLossFinder, recordAgain, trialLossFinder } from './by-policies.ts'
+import {
+  balancerLossFinder,
+  type Cause,
+  nodePortLossFinder,
+  policyLossFinder,
+  recordAgain,
+  trialLossFinder,
+} from './by-policies.ts'
 import type { FlowEnd, Flows, RecordedFlow } from './facts.ts'
 
 /** What Cilium runs with after one stage. */
@@ -128,9 +135,13 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
     const cilium = ciliumOn(facts, { version: set.version, move: settings.move, values: set.values })
     const direct = policyLossFinder(facts, cilium, podsOf, settings.correctPolicies)
     const throughNode = servesServices(set.values) ? null : nodePortLossFinder(facts, cilium, podsOf)
+    const servesBalancers = servesServices(set.values) || servesBalancersBesideKubeProxy(set.version)
+    const throughBalancer = servesBalancers ? null : balancerLossFinder(facts, cilium, podsOf)
     const hasTrial = set.stage === 'move' && settings.move.kind === 'in-place' && !isMigrated(facts)
     const inTrial = hasTrial ? trialLossFinder(facts, cilium, podsOf) : null
-    return { set, byPolicies: (flow: RecordedFlow) => direct(flow) ?? throughNode?.(flow) ?? inTrial?.(flow) }
+    const byPolicies = (flow: RecordedFlow) =>
+      direct(flow) ?? throughNode?.(flow) ?? throughBalancer?.(flow) ?? inTrial?.(flow)
+    return { set, byPolicies }
   })
   const suspectsOf = suspectFinder(facts.kube, pods)
 
