@@ -3,6 +3,11 @@ import { standingOf } from '../../cluster/cilium/standing.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import type { Pod } from '../../cluster/pods/turns.ts'
 import { flowNameOf, workloadForKubectl } from '../../cluster/pods/workload.ts'
+import { decidersOf } from '../../cluster/policies/compare.ts'
+import { afterMove } from '../../cluster/policies/corrections.ts'
+import { isAlive } from '../../cluster/policies/ends.ts'
+import { ciliumOn } from '../../cluster/policies/enforcers.ts'
+import { evaluatorOf, type Flow } from '../../cluster/policies/verdict.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -381,13 +386,43 @@ export function gitopsPaused(facts: Facts, from: 'the start' | 'the stages' | 'n
   ]
 }
 
+/** Cilium takes the addresses of a dummy link for the node's own, even while it is down: pkg/datapath/tables/node_address.go */
+function policiesClosingCache(facts: Facts, { cilium }: Inventory): string[] {
+  const { facts: then } = afterMove(facts, cilium)
+  const judges = { today: evaluatorOf(facts.kube), later: evaluatorOf(then.kube, ciliumOn(then, cilium)) }
+  // The cache may also hold the ClusterIP of the cluster's DNS, which Cilium translates.
+  const clusterIps = facts.kube.services.flatMap(({ clusterIp, clusterIp6 }) => [clusterIp, clusterIp6])
+  const queries = facts.kube.pods.filter(isAlive).flatMap((pod) =>
+    (facts.nodes[pod.node ?? '']?.network.links.find(({ name }) => name === 'nodelocaldns')?.addresses ?? [])
+      .map((one) => one.replace(/\/.*/, ''))
+      .filter((address) => !clusterIps.includes(address) && !address.startsWith('fe80:'))
+      .map(
+        (address): Flow => ({
+          from: { kind: 'pod', pod },
+          to: { kind: 'node', name: '', addresses: [address] },
+          port: 53,
+          protocol: 'UDP',
+        }),
+      ),
+  )
+  const lost = queries.filter((one) => judges.today.verdict(one).allowed && !judges.later.verdict(one).allowed)
+  return [...new Set(lost.flatMap((one) => [...decidersOf(judges, one)].map(namespacedName)))]
+}
+
 /** NodeLocal DNSCache answers on a link of its own, on the node. */
-export function dnsCaches(facts: Facts): Finding {
+export function dnsCaches(facts: Facts, inventory: Inventory): Finding {
   const check = about('node-local-dns', 'pods query the cluster DNS directly')
   const caching = Object.values(facts.nodes).filter(({ network }) =>
     network.links.some((link) => link.name === 'nodelocaldns'),
   )
   if (caching.length === 0) return check.fine('no node has the interface of a NodeLocal DNSCache')
+  const closing = policiesClosingCache(facts, inventory)
+  if (closing.length > 0)
+    return check.harms(
+      namesOf('policy-closes', closing),
+      `the pods of ${firstFew(closing)} would lose NodeLocal DNSCache: under Cilium, no ipBlock matches the address of the cache`,
+      'add an egress rule to these policies that has port 53 for UDP and TCP, and no "to"',
+    )
   return check.unsure(
     `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tested with NodeLocal DNSCache`,
     'allow DNS to the nodes in your policies: under Cilium, no ipBlock matches the address of the cache. Test DNS after the run',

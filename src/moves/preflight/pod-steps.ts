@@ -32,7 +32,7 @@ export const podChecks = {
               ...policiesNeverPause(facts, inventory),
               ...ciliumPodsAdmitted(facts),
               ...networkNeedsMet(facts, inventory),
-              dnsCaches(facts),
+              dnsCaches(facts, inventory),
               ...oldRangeUnused(facts, inventory),
             ]
           : []),

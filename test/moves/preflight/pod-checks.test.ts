@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { podsEndSoon } from '../../../src/moves/preflight/pod-checks.ts'
+import { dnsCaches, podsEndSoon } from '../../../src/moves/preflight/pod-checks.ts'
 import { both, cilium, eachIsTold, found, obstacles, on, pod, policy } from '../../runbooks/spoiled.ts'
-import { someFacts } from '../../support/some-facts.ts'
+import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 const scheduled = (ageMs: number) => (facts) => {
   const { kube } = facts
@@ -133,4 +133,17 @@ test('names pods that may take long to end', () => {
   expect(podsEndSoon(facts)).toMatchObject([{ level: 'fine' }])
   for (const pod of facts.kube.pods) pod.graceSeconds = 300
   expect(podsEndSoon(facts)).toMatchObject([{ level: 'warns', detail: expect.stringContaining('shop/web-1 (300 s)') }])
+})
+
+test.each([
+  ['its address', [{ ipBlock: { cidr: '169.254.20.10/32' } }], ['policy-closes:shop/p']],
+  ['a range of all nodes, which the run corrects', [{ ipBlock: { cidr: '0.0.0.0/0' } }], undefined],
+  ['the port alone, as advised', [], undefined],
+  ['no rule', [{ namespaceSelector: {} }], undefined],
+])('a policy that allows NodeLocal DNSCache by %s', (_, to, names) => {
+  const facts = structuredClone(someFacts())
+  for (const { network } of Object.values(facts.nodes))
+    network.links.push({ name: 'nodelocaldns', kind: 'dummy', up: false, addresses: ['169.254.20.10/32'] })
+  policy({ podSelector: {}, policyTypes: ['Egress'], egress: [{ to, ports: [{ port: 53, protocol: 'UDP' }] }] })(facts)
+  expect(dnsCaches(facts, someInventory).accept).toEqual(names)
 })
