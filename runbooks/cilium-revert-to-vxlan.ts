@@ -5,7 +5,7 @@
  *
  * The usual advice is to patch two keys of the ConfigMap and delete the agents. This runbook does more, because an agent with a
  * tunnel exits when auto-direct-node-routes is left in the ConfigMap, and because the next upgrade of the release would undo the
- * patch. It also lets Cilium replace kube-proxy exactly when K3s runs with disable-kube-proxy: otherwise Services would stop.
+ * patch. It also lets Cilium replace kube-proxy if K3s runs with disable-kube-proxy: otherwise Services would stop.
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'
 import { builtin, isRouted } from '../src/library/steps.ts'

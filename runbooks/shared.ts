@@ -130,7 +130,7 @@ export const kubeProxyOff = ({ again }: { again: boolean }) => [
 
 // From one routing mode to another
 
-/** `values` is the new routing mode. `repaired` is a tunnel, with Cilium replacing kube-proxy only if K3s runs without it. */
+/** `values` is the new routing mode. `repaired` is a tunnel, and lets Cilium replace kube-proxy if K3s runs without it. */
 export const changeRouting = (values: 'native' | 'tunnel' | 'repaired') => [
   phase('routing', 'Change the routing', [
     onRollback['agents-way-back']({ values }), // restart Cilium's agents in their former mode

@@ -64,7 +64,7 @@ test('only a patched ConfigMap: release and agents are left to agree with it', (
   expect(planned(routedFacts('tunnel')).steps).toEqual([])
 })
 
-test('kube-proxy: replaced by Cilium exactly where K3s has none, whatever the ConfigMap was patched to', () => {
+test('kube-proxy: replaced by Cilium where K3s has none or the release says so, whatever the ConfigMap was patched to', () => {
   expect(valuesIn(halfway())).toEqual(parse(someValues('tunnel')))
   const none = halfway()
   withoutKubeProxy(none)
@@ -75,5 +75,5 @@ test('kube-proxy: replaced by Cilium exactly where K3s has none, whatever the Co
     version: '1.17.6',
     values: someValues('native', { kubeProxyReplacement: true }),
   }
-  expect(valuesIn(replaced)).toMatchObject({ kubeProxyReplacement: false })
+  expect(valuesIn(replaced)).toMatchObject({ routingMode: 'tunnel', kubeProxyReplacement: true })
 })

@@ -27,14 +27,14 @@ import type { ReleaseRef } from './values-set.ts'
 export const routing = z
   .enum(['native', 'tunnel', 'repaired'])
   .describe(
-    'The routing mode that Cilium gets. `repaired` is a tunnel, with Cilium replacing kube-proxy only if K3s runs without kube-proxy.',
+    'The routing mode that Cilium gets. `repaired` is a tunnel, and also lets Cilium replace kube-proxy if K3s runs without kube-proxy.',
   )
 export type Routing = z.output<typeof routing>
 
 export const values = z
   .enum([...routing.options, 'services'])
   .describe(
-    "The change to Cilium's Helm values. `native` and `tunnel` set that routing mode. `repaired` sets a tunnel, with Cilium replacing kube-proxy only if K3s runs without kube-proxy. `services` lets Cilium serve all Services.",
+    "The change to Cilium's Helm values. `native` and `tunnel` set that routing mode. `repaired` sets a tunnel, and also lets Cilium replace kube-proxy if K3s runs without kube-proxy. `services` lets Cilium serve all Services.",
   )
 type Values = z.output<typeof values>
 
@@ -63,7 +63,8 @@ function changed(before: string, { inventory, facts }: PlanningContext, wanted: 
       mode: 'tunnel',
       ...range,
       isVxlan: true,
-      kubeProxyReplacement: runsWithoutKubeProxy(facts),
+      // Beside kube-proxy, the owner's value stays: host ports, L2 announcements and bpf.masquerade may depend on it.
+      ...(runsWithoutKubeProxy(facts) && { kubeProxyReplacement: true }),
     })
   return withRouting(before, { mode: wanted, ...range })
 }

@@ -184,7 +184,7 @@ export const clusterChecks = {
 
   'flags-known': preflightGate({
     title: 'It is clear whether K3s runs kube-proxy',
-    why: 'Cilium replaces kube-proxy only if K3s runs without it.',
+    why: 'Cilium must replace kube-proxy if K3s runs without it.',
     reads: ['k3s', 'kube'],
     check: (facts) => [...serverFlagsAgree(facts), ...flagsInForce(facts)],
   }),

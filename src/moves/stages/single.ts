@@ -8,9 +8,10 @@ import { guardedAgents } from '../../changes/release/guarded-steps.ts'
 import { releaseChange, routing, values } from '../../changes/release/release-change.ts'
 import { agentsEverywhere } from '../../cluster/cilium/agent-checks.ts'
 import { firewallKept } from '../../cluster/firewall/checks.ts'
+import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
 import { devicesFit } from '../../cluster/values/device-checks.ts'
 import { routingInForce, routingValuesSafe } from '../../cluster/values/routing-checks.ts'
-import { routingOf } from '../../cluster/values/routing-values.ts'
+import { edited, routingOf } from '../../cluster/values/routing-values.ts'
 import { bind, type Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { type PlanningContext, rollbackOnly, type StepTable, wave, withOptions } from '../../model/steps/declare.ts'
@@ -178,12 +179,17 @@ export const singleStageSteps = {
 
   'routing-in-force': withOptions({ values: routing }, (given) => {
     const { after } = releaseChange(given, given.values)
+    // A repair that an earlier release planned switches the replacement off beside kube-proxy.
+    const wanted = ({ kube }: Facts) =>
+      given.values === 'repaired' && kubeProxyRuns(given.facts)
+        ? edited(after, { kubeProxyReplacement: parseYaml(kube.cilium.chart?.values ?? '')?.kubeProxyReplacement })
+        : after
     return {
       kind: 'gate',
       title: 'Every node routes in the new mode, and the release says so too',
       why: "The run reads each node's interfaces and routes.",
       reads: ['kube', 'network'],
-      check: (now) => routingInForce(now, routingOf(after), after),
+      check: (now) => routingInForce(now, routingOf(after), wanted(now)),
       timeoutMs: minutes(2),
     }
   }),
