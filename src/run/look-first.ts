@@ -6,6 +6,7 @@ import { managerPaused } from '../changes/release/ownership.ts'
 import { ciliumUninstalled } from '../changes/release/uninstalled.ts'
 import { type ClusterState, isMigrated, standingFamilies, standingOf } from '../cluster/cilium/standing.ts'
 import { standingText } from '../cluster/cilium/standing-checks.ts'
+import { copiesAgree } from '../cluster/k3s/restart-checks.ts'
 import { linesOf } from '../engine/gate-step.ts'
 import { type Clock, type FactsReader, type Finding, isBlocking, type Plan } from '../engine/model.ts'
 import { hasNoChanges, type IntentState, isInForce, type RunState } from '../engine/state.ts'
@@ -126,14 +127,19 @@ const apiRetriesMs = 15_000
 
 const looked = about('rollback-checked', 'the rollback still fits the cluster')
 
-/** A node that does not answer keeps the facts of the plan. The API gets a try for each server, because one of them may be sick. */
+/**
+ * A node that does not answer keeps the facts of the plan, except for its manifests, which would pass for other copies. The API
+ * gets a try for each server, because one of them may be sick.
+ */
 async function readWhatAnswers(
   reader: FactsReader<Facts>,
   families: readonly string[],
   ofApi: readonly string[],
   names: readonly string[],
-  { facts, inventory, clock }: RunOnCluster,
+  { facts: planned, inventory, clock }: RunOnCluster,
 ): Promise<Facts> {
+  const known = Object.values(planned.nodes).map(({ manifests: _, ...node }) => [node.name, node] as const)
+  const facts: Facts = { ...planned, nodes: Object.fromEntries(known) }
   const untilMs = clock.nowMs() + apiRetriesMs
   const unlessSilent = (error: unknown) => (error instanceof FailedError ? null : Promise.reject(error))
   const readNode = async (name: string) => (await reader.read(families, [name], facts).catch(unlessSilent))?.nodes[name]
@@ -198,6 +204,7 @@ async function rollbackFindings(
   if (now.kube.reachable)
     return [
       ...found,
+      ...(restartsK3s && state.finished !== null ? copiesAgree(now) : []),
       ...(restartsPods ? restartsHarmNothing(knownRun(run, state), now) : []),
       ...(isLate && isMigrated(now) ? addedSinceKept(knownRun(run, state), now, undone) : []),
     ]

@@ -1,5 +1,6 @@
 /** What the owner has added since a finished move stops its rollback to flannel, until they accept its loss. */
 import { describe, expect, test } from 'vitest'
+import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { checkRollback } from '../../src/run/look-first.ts'
 import { policy } from '../runbooks/spoiled.ts'
@@ -10,7 +11,7 @@ type Edit = (facts: Facts) => unknown
 const nothing: Edit = () => {}
 
 /** The refusal. Empty: there is none. */
-async function refusal(before: Edit, since: Edit, { finished = 'done', accept = [], more = [] } = {}): Promise<string> {
+async function refusal(before: Edit, since: Edit, { finished = 'done', accept = [], more = [], change = {}, down = [] } = {}): Promise<string> {
   const [facts, now] = [onFlannel(), onCilium({ tunnelPort: 8473 })]
   before(facts)
   since(now)
@@ -28,8 +29,8 @@ async function refusal(before: Edit, since: Edit, { finished = 'done', accept = 
     }),
   }
   const run = { inventory: { ...someInventory, accept }, plan: { steps }, facts, reader, clock: { nowMs: () => 0 } }
-  const intents = steps.map(({ stepId }) => ({ stepId, target: 'cluster', change: {} }))
-  return await checkRollback(run, { finished, steps: new Map() }, intents, []).then(() => '', String)
+  const intents = steps.map(({ stepId }) => ({ stepId, target: 'cluster', change }))
+  return await checkRollback(run, { finished, steps: new Map() }, intents, down).then(() => '', String)
 }
 
 const toAnywhere = policy({
@@ -92,4 +93,22 @@ test.each([null, 'not rules'])('rules that cannot be read do not block: %s', asy
     facts.nodes.s1.netfilter.rulesets['ip-nft'] = text
   }
   expect(await refusal(closing(8472), unread)).toBe('')
+})
+
+const manifest =
+  (path: string, ...copies: string[]): Edit =>
+  ({ nodes }) => {
+    for (const [at, sha256] of copies.entries()) nodes[`s${at + 1}`].manifests = [{ path, sha256, modifiedMs: 0 }]
+  }
+
+test('different copies of a manifest block a late restart of K3s, if both were read', async () => {
+  const name = 'manifest-applied:app.yaml'
+  const change = { files: [{ path: '/etc/rancher/k3s/config.yaml', edits: [{ key: 'flannel-backend', value: 'none' }] }] }
+  const told = (since: Edit, more = {}) =>
+    refusal(manifest('app.yaml', 'old', 'old', 'old'), since, { more: [k3sFlags.name], change, ...more })
+  const differing = manifest('app.yaml', 'new', 'new', 'old')
+  expect(await told(differing)).toContain(name)
+  for (const more of [{ accept: [name] }, { finished: null }, { down: ['s3'] }])
+    expect(await told(differing, more)).not.toContain(name)
+  expect(await told(manifest('app.yaml', 'new', 'new', 'new'))).not.toContain(name)
 })

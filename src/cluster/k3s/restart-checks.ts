@@ -105,6 +105,8 @@ export function editsSinceKept(planned: Facts, now: Facts): Finding[] {
   return [...editsOf(now)].flatMap(([path, edited]) => (held.includes(basename(path)) ? [] : editLost(path, edited)))
 }
 
+export const copiesAgree = (facts: Facts): Finding[] => copiesDiffer(differingCopies(manifestFiles(facts)))
+
 function nothingOverwritten(facts: Facts, restart: Restart): Finding[] {
   const servers = serversOf(facts)
   if (facts.obstacles?.editedObjects === undefined || servers.some(({ manifests }) => manifests === undefined))
