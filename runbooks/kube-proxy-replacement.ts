@@ -21,7 +21,7 @@ export const kubeProxyReplacement = defineRunbook({
       builtin['release-fits']({ values }),
       builtin['kernels-fit']({ goal }),
       builtin['nobody-interferes']({ goal }),
-      builtin['writes-allowed'](),
+      builtin['writes-allowed']({ restartsK3s: true }),
       builtin['pods-unharmed'](),
       builtin['baseline-holds'](),
     ]),

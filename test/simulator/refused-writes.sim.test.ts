@@ -46,7 +46,7 @@ test('a denied write blocks if the move needs it, and else warns of what follows
     expect.stringMatching(/^blocks: .* the label .* Node a1, Node s1 /),
     expect.stringMatching(/^blocks: .* ConfigMap kube-system\/cni-migrate-handover, Role /),
     expect.stringMatching(/^warns: .* taint .* A node that joins/),
-    expect.stringMatching(/^warns: .* publishNotReadyAddresses on Service .* Clients may then be refused/),
+    expect.stringMatching(/^blocks: .* publishNotReadyAddresses on Service .* refuse all clients/),
   ])
 })
 
