@@ -26,6 +26,10 @@ const causes: Record<Cause, { why: string; keep: string; close?: string }> = {
     close:
       'give the pods behind that port a NetworkPolicy that admits only their real clients (docs/firewalls.md#keep-it-closed), or keep kube-proxy',
   },
+  'cluster-ip': {
+    why: 'Cilium translates a ClusterIP that a pod calls before any firewall rule sees the packet',
+    keep: 'write a NetworkPolicy that does what the rule did, and then delete the rule or exclude the pod range from it',
+  },
   'host-routing': {
     why: "with eBPF host routing, pods' packets to and from outside bypass the firewall's rules",
     keep: "write bpf.hostLegacyRouting: true in Cilium's values",

@@ -1,14 +1,23 @@
 /** Rules that lose their effect although nothing opens today, such as a mark, a log or a translation. Pure. */
 import { sha256 } from '../../engine/json.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
-import type { NodeFacts } from '../../model/facts/facts.ts'
-import { flannelInterfaces } from '../flannel/names.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { flannelBridge, flannelInterfaces } from '../flannel/names.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
 import { routesInBpf, servesServices } from '../values/datapath.ts'
 import { type Firewall, nftChainsOf } from './firewall.ts'
 import type { Cause, Transition } from './openings.ts'
 import { isBeforeTranslation } from './passages.ts'
-import { type BaseChain, type Condition, type Field, portRange, type Reached, reachedFrom } from './rules.ts'
+import {
+  type BaseChain,
+  type Condition,
+  dropperOf,
+  type Field,
+  type Packet,
+  portRange,
+  type Reached,
+  reachedFrom,
+} from './rules.ts'
 
 const longestName = 160
 
@@ -33,11 +42,50 @@ const namesCilium = (conditions: readonly Condition[]): boolean =>
 const isOfFlannel = (name: string): boolean =>
   flannelInterfaces.some((link) => link === name || (/.\*$/.test(name) && link.startsWith(name.slice(0, -1))))
 
-function causeOf(
-  { facts, from, to, served }: Transition,
-  base: BaseChain,
-  { rule, conditions }: Reached,
-): Cause | null {
+/** So many pods stand for all that a rule names. */
+const mostClients = 8
+
+/** Whether a rule stops a pod on its way to a ClusterIP. Cilium translates that address before netfilter: bpf/bpf_lxc.c */
+function closesClusterIp({ kube }: Facts, base: BaseChain, { rule, conditions }: Reached): boolean {
+  const isEarly = isBeforeTranslation(base)
+  const named = valuesOf(conditions, isEarly ? 'destination' : 'originalDestination')
+  const sources = valuesOf(conditions, 'source')
+  const isAmong = (ranges: readonly string[], address: string) => ranges.some((range) => isInCidr(address, range))
+  if (named.length === 0) return false
+  const clientsOf = (isIpv6: boolean) =>
+    kube.pods
+      .flatMap(({ hostNetwork, ip, ip6 }) => (hostNetwork ? [] : ((isIpv6 ? ip6 : ip) ?? [])))
+      .filter((address) => sources.length === 0 || isAmong(sources, address))
+      .slice(0, mostClients)
+  const packetsTo = (address: string, protocol: string, port: string): Packet[] =>
+    clientsOf(address.includes(':')).map((source) => ({
+      family: address.includes(':') ? 'ipv6' : 'ipv4',
+      protocol,
+      source,
+      // After the translation, any pod stands for the server.
+      destination: isEarly ? address : source,
+      port,
+      originalDestination: address,
+      originalPort: port,
+      in: flannelBridge,
+      out: isEarly ? '' : flannelBridge,
+      state: isEarly ? ['new'] : ['new', 'dnat'],
+      destinationType: 'unicast',
+      traits: ['of-pod'],
+      assumed: [],
+    }))
+  return kube.services.some(({ clusterIp, clusterIp6, ports }) =>
+    [clusterIp, clusterIp6]
+      .flatMap((address) => (address && isAmong(named, address) ? address : []))
+      .flatMap((address) =>
+        ports.flatMap(({ protocol, port }) => packetsTo(address, protocol.toLowerCase(), `${port}`)),
+      )
+      .some((packet) => dropperOf(base, packet) === rule),
+  )
+}
+
+function causeOf({ facts, from, to, served }: Transition, base: BaseChain, reached: Reached): Cause | null {
+  const { rule, conditions } = reached
   const begins = (does: typeof routesInBpf) => does(to.values) && !does(from.values)
   const ranges = valuesOf(conditions, isBeforeTranslation(base) ? 'port' : 'originalPort').map(portRange)
   const isForwarding = base.hook !== 'input' && base.hook !== 'output'
@@ -49,7 +97,8 @@ function causeOf(
       first <= nodePorts.last && last >= nodePorts.first && (first < last || !isServed([first, last]))
     if (ranges.some(rule.action.kind === 'drop' ? isForLater : isServed)) return 'services'
   }
-  if (rule.action.kind === 'drop' || !isForwarding) return null
+  if (!isForwarding) return null
+  if (rule.action.kind === 'drop') return !from.isCilium && closesClusterIp(facts, base, reached) ? 'cluster-ip' : null
   if (!namesRange(conditions, to.podRanges) && !namesCilium(conditions)) return null
   if (base.isSharedForward) return from.isCilium ? null : 'forward'
   return begins(routesInBpf) ? 'host-routing' : null

@@ -16,7 +16,15 @@ import { type End, type Passage, toListener, toServedPort, withPods } from './pa
 import { openingName, type ServedPort, servedAt } from './served-ports.ts'
 import { addressesIn, type Side, sidesOf } from './sides.ts'
 
-export type Cause = 'services' | 'host-routing' | 'forward' | 'between-pods' | 'names' | 'tunnel' | 'listener'
+export type Cause =
+  | 'services'
+  | 'cluster-ip'
+  | 'host-routing'
+  | 'forward'
+  | 'between-pods'
+  | 'names'
+  | 'tunnel'
+  | 'listener'
 
 export interface Opening {
   node: string

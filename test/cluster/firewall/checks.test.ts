@@ -110,3 +110,16 @@ test('firewalld, with 8472 open to the neighbours and 8473 to all', () => {
   expect(told(facts, { ...withoutKubeProxy, tunnelPort: 8472 })).toEqual([])
   expect(namesIn(told(facts, hostRouting))).toContain('outside -> open:pods/any')
 })
+
+test.each([
+  [true, ['-A PREROUTING -s 10.42.0.0/16 -d 10.43.0.80/32 -j DROP']],
+  [true, ['-A PREROUTING -d 10.43.0.64/26 -p tcp -m tcp --dport 80 -j DROP']],
+  [true, ['-A FORWARD -m conntrack --ctorigdst 10.43.0.80 -j DROP']],
+  [false, ['-A PREROUTING -d 10.43.0.81/32 -j DROP']],
+  [false, ['-A PREROUTING -i eth0 -d 10.43.0.0/16 -j DROP']],
+  [false, ['-A PREROUTING ! -s 10.42.0.0/16 -d 10.43.0.0/16 -j DROP']],
+  [false, ['-A PREROUTING -s 10.42.0.0/16 -j ACCEPT', '-A PREROUTING -d 10.43.0.0/16 -j DROP']],
+])('a rule for a ClusterIP blocks only if it stops pods: %s, %j', (stops, rules) => {
+  const found = told(withRules(cluster(), 'mangle', ...rules), moved).filter(({ detail }) => /ClusterIP/.test(detail))
+  expect(found).toMatchObject(stops ? [{ level: 'blocks', accept: [expect.stringMatching(/^firewall-rule:/)] }] : [])
+})
