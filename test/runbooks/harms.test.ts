@@ -534,3 +534,21 @@ describe('an ordinary cluster', () => {
     ])
   })
 })
+
+test('an interface outside devices blocks without any NodePort, if a Service or a recorded server is in its network', () => {
+  const names = (addresses: string[], called: string, devices = ['eth0']) => {
+    const facts = cluster()
+    const { links } = facts.nodes.s1.network
+    links.push({ ...links[0], name: 'eth1', addresses: ['10.9.0.11/24'] })
+    facts.kube.pods = []
+    facts.kube.services = [{ namespace: 'shop', name: 'web', ports: [], addresses }]
+    const server = { kind: 'network', name: called }
+    facts.flows = { flows: [{ client: { kind: 'workload', name: 'shop/web' }, server, answered: true }] }
+    const values = { kubeProxyReplacement: true, bpf: { masquerade: true }, devices }
+    return devicesFit(facts, values).flatMap(({ accept = [] }) => accept)
+  }
+  expect(names(['10.8.0.240'], '10.8.0.0/24')).toEqual([])
+  expect(names(['10.9.0.240'], '10.8.0.0/24')).toEqual(['node-ports:s1/eth1'])
+  expect(names([], '10.9.0.0/24')).toEqual(['unmasqueraded:10.9.0.0/24'])
+  expect(names(['10.9.0.240'], '10.9.0.0/24', ['eth0', 'eth1'])).toEqual([])
+})

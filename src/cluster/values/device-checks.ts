@@ -1,5 +1,6 @@
 /** What the devices of a set of values cut off on these nodes. Pure. */
 import type { Finding } from '../../engine/model.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { type About, about, firstFew, onlyWarning } from '../../model/steps/finding.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
@@ -70,6 +71,21 @@ const hasPortsOnNodes = ({ kube: { services, pods } }: Facts): boolean =>
   services.some(({ ports }) => ports.some(({ nodePort }) => nodePort !== null)) ||
   pods.some(({ hostNetwork, hostPorts }) => !hostNetwork && hostPorts.length > 0)
 
+const hasServiceAddress = ({ kube }: Facts, link: Link): boolean =>
+  kube.services.some(({ addresses = [] }) =>
+    addresses.some((address) => link.addresses.some((network) => isInCidr(address, network))),
+  )
+
+/** The networks on these interfaces that pods were seen to call. Docker's containers answer through the node anyway. */
+function calledOn({ flows, formerFlows }: Facts, links: readonly Link[]): string[] {
+  const networks = links.flatMap(({ name, addresses }) => (/^(docker|br-[0-9a-f]{12}$)/.test(name) ? [] : addresses))
+  return ((flows ?? formerFlows)?.flows ?? [])
+    .filter(({ client, server }) => client.kind === 'workload' && server.kind === 'network' && !server.behind)
+    .filter(({ answered }) => answered)
+    .map(({ server }) => server.name)
+    .filter((called) => networks.some((network) => isInCidr(called, network) || isInCidr(network, called)))
+}
+
 function nodePortsOnAll(facts: Facts, values: Values, here: About): Finding | false {
   const linksOf = (node: NodeFacts) => namesOf(linksLosingAddresses(facts, node, values))
   const names = nodePortNames(facts, linksOf)
@@ -89,8 +105,17 @@ function servedEverywhere(facts: Facts, values: Values): Finding[] {
   const here = about('services-on-all-addresses', "Services answer on all of a node's addresses")
   const ports = where(facts, (node) => portsAmongDevices(node, values).map((one) => `${one.name} of ${one.master}`))
   const leftOut = (node: NodeFacts) =>
-    namesOf(outerLinks(node).filter((link) => isInUse(node, link) && !devicesOf(node, values).includes(link)))
-  const left = where(facts, leftOut)
+    outerLinks(node).filter((link) => isInUse(node, link) && !devicesOf(node, values).includes(link))
+  const left = where(facts, (node) => namesOf(leftOut(node)))
+  const hasPorts = hasPortsOnNodes(facts)
+  const called = isOn(values, 'bpf.masquerade') ? calledOn(facts, Object.values(facts.nodes).flatMap(leftOut)) : []
+  const harmed = [
+    ...nodePortNames(facts, (node) =>
+      namesOf(leftOut(node).filter((one) => hasPorts || hasServiceAddress(facts, one))),
+    ),
+    // Whoever has accepted an interface has read what it means for masquerading.
+    ...(hasPorts ? [] : called.map((network) => `unmasqueraded:${network}`)),
+  ]
   const noUplink = where(facts, (node) => {
     const uplink = clusterDevice(facts, node.name)?.name
     return uplink === undefined || namesOf(devicesOf(node, values)).includes(uplink) ? [] : [uplink]
@@ -106,11 +131,7 @@ function servedEverywhere(facts: Facts, values: Values): Finding[] {
         'give the interfaces names that mean the same on every node. Or keep kube-proxy',
       ),
     noUplink && here.blocks(`Cilium's devices lack the interfaces with the nodes' addresses: ${noUplink}`, add),
-    left &&
-      !noUplink &&
-      (hasPortsOnNodes(facts)
-        ? here.harms(nodePortNames(facts, leftOut), unserved, serve)
-        : here.warns(unserved, serve)),
+    left && !noUplink && (harmed.length > 0 ? here.harms(harmed, unserved, serve) : here.warns(unserved, serve)),
     nodePortsOnAll(facts, values, here),
   ].filter((one) => typeof one === 'object')
   return found.length > 0 ? found : [here.fine(where(facts, (node) => namesOf(devicesOf(node, values))))]
