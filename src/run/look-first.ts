@@ -182,8 +182,7 @@ async function rollbackFindings(
   const families = [
     'k3s',
     'unit',
-    ...(restartsK3s || isLate ? ['netfilter'] : []),
-    ...(restartsK3s ? ['manifests'] : []),
+    ...(restartsK3s || isLate ? ['netfilter', 'manifests'] : []),
     ...(restartsPods ? ['host', 'logins'] : []),
   ]
   const reading = readWhatAnswers(

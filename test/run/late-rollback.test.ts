@@ -1,5 +1,6 @@
 /** What the owner has added since a finished move stops its rollback to flannel, until they accept its loss. */
 import { describe, expect, test } from 'vitest'
+import { ciliumInstalled } from '../../src/changes/release/installed.ts'
 import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { checkRollback } from '../../src/run/look-first.ts'
@@ -11,7 +12,11 @@ type Edit = (facts: Facts) => unknown
 const nothing: Edit = () => {}
 
 /** The refusal. Empty: there is none. */
-async function refusal(before: Edit, since: Edit, { finished = 'done', accept = [], more = [], change = {}, down = [] } = {}): Promise<string> {
+async function refusal(
+  before: Edit,
+  since: Edit,
+  { finished = 'done', accept = [], more = [], change = {}, down = [] } = {},
+): Promise<string> {
   const [facts, now] = [onFlannel(), onCilium({ tunnelPort: 8473 })]
   before(facts)
   since(now)
@@ -24,6 +29,7 @@ async function refusal(before: Edit, since: Edit, { finished = 'done', accept = 
     read: async (families, _, known) => ({
       ...known,
       kube: now.kube,
+      installation: now.installation,
       ...(families.includes('netfilter') && { nodes: now.nodes }),
       ...(families.includes('balancers') && { balancers: now.balancers }),
     }),
@@ -103,7 +109,9 @@ const manifest =
 
 test('different copies of a manifest block a late restart of K3s, if both were read', async () => {
   const name = 'manifest-applied:app.yaml'
-  const change = { files: [{ path: '/etc/rancher/k3s/config.yaml', edits: [{ key: 'flannel-backend', value: 'none' }] }] }
+  const change = {
+    files: [{ path: '/etc/rancher/k3s/config.yaml', edits: [{ key: 'flannel-backend', value: 'none' }] }],
+  }
   const told = (since: Edit, more = {}) =>
     refusal(manifest('app.yaml', 'old', 'old', 'old'), since, { more: [k3sFlags.name], change, ...more })
   const differing = manifest('app.yaml', 'new', 'new', 'old')
@@ -111,4 +119,17 @@ test('different copies of a manifest block a late restart of K3s, if both were r
   for (const more of [{ accept: [name] }, { finished: null }, { down: ['s3'] }])
     expect(await told(differing, more)).not.toContain(name)
   expect(await told(manifest('app.yaml', 'new', 'new', 'new'))).not.toContain(name)
+})
+
+test('a manifest that would install Cilium again blocks only the rollback of a finished move', async () => {
+  const name = 'manifest-applied:cilium.yaml'
+  const managed: Edit = (facts) => {
+    manifest('cilium.yaml', 'same', 'same', 'same')(facts)
+    const manager = { kind: 'Addon', namespace: 'kube-system', name: 'cilium' }
+    facts.installation = { error: null, policies: [], ...facts.installation, manager }
+  }
+  const told = (more = {}) =>
+    refusal(nothing, managed, { more: [ciliumInstalled.name], change: { before: null }, ...more })
+  expect(await told()).toContain(name)
+  for (const more of [{ accept: [name] }, { finished: null }]) expect(await told(more)).not.toContain(name)
 })

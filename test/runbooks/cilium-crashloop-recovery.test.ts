@@ -4,6 +4,7 @@ import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
+import { ciliumsAddon } from '../../src/rollback/recovery/forced-removal.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { wholeText } from '../report/plan-fixture.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
@@ -166,4 +167,16 @@ test('beside flannel, a pod that can not restart blocks only if it is on Cilium'
     return gate.check(facts, {}, {}).flatMap(({ accept = [] }) => accept)
   }
   expect([names(onFlannel()), names(someFacts())]).toEqual([[], ['pod-ends:shop/web-0']])
+})
+
+test('once the agents are gone, a manifest that would install Cilium again blocks, until K3s skips it', () => {
+  const names = (...paths: string[]) => {
+    const facts = onFlannel()
+    facts.nodes.s1.manifests = paths.map((path) => ({ path, sha256: 'same', modifiedMs: 0 }))
+    const steps = runbook.phases({}, facts).flatMap(({ steps }) => steps)
+    const found = steps.find(({ id }) => id === 'nothing-ends').check(facts, {}, { [`${ciliumsAddon}cni`]: '' })
+    return found.flatMap(({ accept = [] }) => accept)
+  }
+  // The facts leave out a file that K3s skips.
+  expect([names('app.yaml', 'cni.yaml'), names('app.yaml')]).toEqual([['manifest-applied:cni.yaml'], []])
 })

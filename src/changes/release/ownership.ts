@@ -54,17 +54,27 @@ export function managerPaused(facts: Facts, what: 'change' | 'remove'): Finding[
   return object.suspended ? paused : active(`pause it: flux suspend ${kind.toLowerCase()} ${name} -n ${namespace}`)
 }
 
-/** For a plan. Nobody has to apply a manifest of K3s: each start of K3s does. A rollback or a recovery must not wait for that. */
+/** For a plan. */
 export function managerKeptAway(facts: Facts, what: 'change' | 'remove'): Finding[] {
+  const found = manifestKeptAway(facts, what)
+  return found.length > 0 ? found : managerPaused(facts, what)
+}
+
+/**
+ * Nobody has to apply a manifest of K3s: each start of K3s does. Nothing urgent may wait for this check.
+ * @param former an Addon that managed Cilium before its objects were deleted
+ */
+export function manifestKeptAway(facts: Facts, what: 'change' | 'remove', former?: string): Finding[] {
   const manager = standingOf(facts).cilium?.manager
+  const addon = manager?.kind === 'Addon' ? manager.name : former
   const path = serversOf(facts)
     .flatMap(appliedBy)
-    .find((one) => manager?.kind === 'Addon' && addonOf(one) === manager.name)
-  if (path === undefined) return managerPaused(facts, what)
+    .find((one) => addonOf(one) === addon)
+  if (path === undefined) return []
   return [
     managed.harms(
       [`manifest-applied:${path}`],
-      `K3s' manifest ${path} manages Cilium. The next start of K3s after the run would ${what === 'change' ? 'undo this change' : 'install it again'}`,
+      `K3s' manifest ${path} manages Cilium. The next start of K3s would ${what === 'change' ? 'undo this change' : 'install it again'}`,
       `make K3s ignore that manifest. On every server, run: touch /var/lib/rancher/k3s/server/manifests/${skipOf(path)}`,
     ),
   ]

@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { MigrateError } from '../../base/errors.ts'
 import { metalLbOff } from '../../changes/load-balancer/metallb-off.ts'
+import { manifestKeptAway } from '../../changes/release/ownership.ts'
 import { installedValues } from '../../cluster/cilium/standing.ts'
 import { flannelPortClosed, rulesOutliveCilium } from '../../cluster/firewall/checks.ts'
 import { serviceLbRuns, withoutServiceLb } from '../../cluster/k3s/service-flags.ts'
@@ -12,7 +13,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about } from '../../model/steps/finding.ts'
 import { addressesEnd, differencesOnFlannel, policiesDiffer } from '../../moves/preflight/without-cilium.ts'
-import { flagsSetBy, type RunChange } from './changes.ts'
+import { flagsSetBy, type RunChange, undoRemovesCilium } from './changes.ts'
 import type { KnownRun } from './release.ts'
 
 function notAmong(policies: readonly Policy[], known: readonly Policy[]): Policy[] {
@@ -61,4 +62,5 @@ export const addedSinceKept = (run: KnownRun, now: Facts, undone: readonly RunCh
   ...newPoliciesDiffer(run, now),
   ...newAddressesEnd(run, now, undone),
   ...firewallsHold(run, now),
+  ...(undone.some(undoRemovesCilium) ? manifestKeptAway(now, 'remove') : []),
 ]

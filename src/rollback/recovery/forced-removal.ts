@@ -1,4 +1,5 @@
 import type { KindRef, KubeApi, KubeObject } from '../../access/kube/api.ts'
+import { managersOf } from '../../access/kube/managed-by.ts'
 import { MigrateError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import { deleteCertificates } from '../../changes/release/certgen-secrets.ts'
@@ -35,13 +36,24 @@ const everyMs = 2_000
 
 const chartPlace = { apiVersion: 'helm.cattle.io/v1', plural: 'helmcharts', namespace, name: 'cilium' }
 
+/** The key of a note, before the name of the Addon. */
+export const ciliumsAddon = 'Addon of Cilium: '
+
+/** Only the objects that are about to go say which manifest made them, and the plan may have been made without the API. */
+async function noteAddon({ kube }: World, task: TaskContext): Promise<void> {
+  const kinds = [daemonSet, { apiVersion: chartPlace.apiVersion, kind: 'HelmChart' }]
+  const objects = await Promise.all(kinds.map((kind) => kube.get(kind, 'cilium', namespace)))
+  const addon = objects.flatMap((one) => (one ? managersOf(one) : [])).find(({ kind }) => kind === 'Addon')
+  if (addon) await task.note(`${ciliumsAddon}${addon.name}`, `K3s has installed Cilium from its manifest ${addon.name}`)
+}
+
 /**
  * Deletes what would create agents again, then the agents. Does not wait for pods to end: on silent nodes they never do.
  * Keeps the HelmChart object: nothing else may have the secrets in its values.
  */
-async function deleteAgents(world: World): Promise<void> {
+async function deleteAgents(world: World, task: TaskContext): Promise<void> {
   const { kube } = world
-  await backUpObject(world, CLUSTER, chartPlace)
+  await Promise.all([backUpObject(world, CLUSTER, chartPlace), noteAddon(world, task)])
   await deleteChartObject(kube)
   for (const name of daemonSets) await kube.delete(daemonSet, name, namespace)
   await kube.delete({ apiVersion: 'apps/v1', kind: 'Deployment' }, 'cilium-operator', namespace)
@@ -108,7 +120,7 @@ export const ciliumAgentsRemoved: Operation<Facts, World, { limitMinutes: number
     const say = (message: string) => task.say(`${message}${powerCycleHint(silent)}`)
     await keepLogs(world, silent, task)
     const remove = async () => {
-      await deleteAgents(world)
+      await deleteAgents(world, task)
       await stopOperator(world, task)
       return null
     }

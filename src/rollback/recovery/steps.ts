@@ -1,6 +1,6 @@
 import { lifeboatAnswers, nodesAnswer, silentNodes } from '../../changes/guard/checks.ts'
 import { formerGuardsEnded } from '../../changes/guard/former-guards.ts'
-import { managerPaused } from '../../changes/release/ownership.ts'
+import { managerPaused, manifestKeptAway } from '../../changes/release/ownership.ts'
 import { ciliumFails } from '../../cluster/cilium/agent-checks.ts'
 import { agentErrors } from '../../cluster/cilium/agent-logs.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
@@ -22,7 +22,7 @@ import { sandboxesElsewhere } from '../../moves/pod-restart/to-flannel.ts'
 import { podsStartAgain, volumesSafe } from '../../moves/preflight/pod-checks.ts'
 import { nothingEndsWithCilium, withoutCiliumReads } from '../../moves/preflight/without-cilium.ts'
 import { trafficGate } from '../../traffic/waiting.ts'
-import { ciliumAgentsRemoved, ciliumReleaseDeleted } from './forced-removal.ts'
+import { ciliumAgentsRemoved, ciliumReleaseDeleted, ciliumsAddon } from './forced-removal.ts'
 
 /** Long enough to walk to a power switch, or to be let into the server room. */
 const patienceMinutes = 60
@@ -83,8 +83,9 @@ export const recoverySteps = {
     kind: 'gate',
     title: 'Nothing of yours ends with Cilium, or when the pods restart',
     why: "The next steps remove Cilium's programs from the nodes, and recreate the pods that were on Cilium.",
-    reads: ['obstacles', 'sandboxes', 'cni', ...withoutCiliumReads],
-    check(facts) {
+    reads: ['obstacles', 'sandboxes', 'cni', 'manifests', ...withoutCiliumReads],
+    check(facts, _records, notes) {
+      const noted = Object.keys(notes).find((key) => key.startsWith(ciliumsAddon))
       const moving = new Set(
         Object.keys(facts.nodes).flatMap((name) => sandboxesElsewhere(facts, name).map(namespacedName)),
       )
@@ -92,6 +93,7 @@ export const recoverySteps = {
       const ofPods = { ...facts, kube: { ...facts.kube, pods } }
       return [
         ...(isMigrated(facts) ? nothingEndsWithCilium(facts) : []),
+        ...manifestKeptAway(facts, 'remove', noted?.slice(ciliumsAddon.length)),
         ...podsStartAgain(ofPods),
         ...(pods.length > 0 ? volumesSafe(ofPods, inventory) : []),
       ]

@@ -3,7 +3,11 @@ import type { KubeApi, KubeObject } from '../../../src/access/kube/api.ts'
 import { KubeUnreachableError } from '../../../src/access/kube/errors.ts'
 import type { TaskContext } from '../../../src/engine/model.ts'
 import type { World } from '../../../src/model/steps/world.ts'
-import { ciliumAgentsRemoved, ciliumReleaseDeleted } from '../../../src/rollback/recovery/forced-removal.ts'
+import {
+  ciliumAgentsRemoved,
+  ciliumReleaseDeleted,
+  ciliumsAddon,
+} from '../../../src/rollback/recovery/forced-removal.ts'
 import { ToyClock } from '../../engine/toy/clock.ts'
 import { noting } from '../../support/fake-guards.ts'
 import { memoryBackups } from '../../support/memory-backups.ts'
@@ -87,6 +91,15 @@ describe('ciliumAgentsRemoved', () => {
     expect(said[0]).toBe(
       'waiting for the API (at most 60 min): no server answers. The API needs more than half of the servers. These nodes were unreachable when the plan was made: s1. Power-cycle one of them',
     )
+  })
+
+  test('notes the manifest that has made the HelmChart object', async () => {
+    const chart = object('HelmChart', 'cilium')
+    chart.metadata.annotations = { 'objectset.rio.cattle.io/owner-name': 'cni' }
+    const notes = new Map<string, string>()
+    const { world } = anApi(1, byName(chart))
+    await ciliumAgentsRemoved.apply(world, 'cluster', { limitMinutes: 1, silent: [] }, noting(notes))
+    expect([...notes.keys()]).toEqual([`${ciliumsAddon}cni`])
   })
 
   test('works without a HelmChart object, and does not change one that already has bootstrap', async () => {
