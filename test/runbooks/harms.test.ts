@@ -256,6 +256,32 @@ test("with host-gw, a pod's recorded call to a NodePort with Local may get no an
     expect(await blockers(undefined, calling(harmless)), JSON.stringify(harmless)).toEqual([])
 })
 
+test("a pod's recorded call to a load balancer's address is cut if its policy allows only the pods behind it", async () => {
+  const calling = ({ version = '1.19.7', to = [], ...service } = {}) => ({
+    cilium: { version },
+    spoil(facts) {
+      Object.assign(traefik(facts), { addresses: ['192.168.77.240'], ...service })
+      facts.kube.policies = []
+      policy({ podSelector: {}, policyTypes: ['Egress'], egress: [{ to: [{ namespaceSelector: {} }, ...to] }] })(facts)
+      facts.kube.policies[0].namespace = 'kube-system'
+      const call = {
+        client: { kind: 'workload', name: 'kube-system/coredns' },
+        server: { kind: 'workload', name: 'kube-system/traefik' },
+        ...{ protocol: 'tcp', port: 8000, via: 'external-address', service: 'kube-system/traefik', answered: true },
+      }
+      facts.flows = { fromMs: 0, untilMs: 1, goesOnUntilMs: null, flows: [call], cronJobs: {}, leftOut: [] }
+    },
+  })
+  const cut = /calls a load balancer's address.*"kube-system\/coredns -> kube-system\/traefik:8000\/tcp"/
+  expect((await blockers(undefined, calling())).join()).toMatch(cut)
+  for (const harmless of [
+    { version: '1.19.4' },
+    { to: [{ ipBlock: { cidr: '192.168.77.240/32' } }] },
+    { externalIps: ['192.168.77.240'] },
+  ])
+    expect((await blockers(undefined, calling(harmless))).join(), JSON.stringify(harmless)).not.toMatch(cut)
+})
+
 describe('native routing beside kube-proxy', () => {
   const flow = {
     client: { kind: 'workload', name: 'kube-system/coredns' },
@@ -507,4 +533,22 @@ describe('an ordinary cluster', () => {
       'blocks addresses-need-api',
     ])
   })
+})
+
+test('an interface outside devices blocks without any NodePort, if a Service or a recorded server is in its network', () => {
+  const names = (addresses: string[], called: string, devices = ['eth0']) => {
+    const facts = cluster()
+    const { links } = facts.nodes.s1.network
+    links.push({ ...links[0], name: 'eth1', addresses: ['10.9.0.11/24'] })
+    facts.kube.pods = []
+    facts.kube.services = [{ namespace: 'shop', name: 'web', ports: [], addresses }]
+    const server = { kind: 'network', name: called }
+    facts.flows = { flows: [{ client: { kind: 'workload', name: 'shop/web' }, server, answered: true }] }
+    const values = { kubeProxyReplacement: true, bpf: { masquerade: true }, devices }
+    return devicesFit(facts, values).flatMap(({ accept = [] }) => accept)
+  }
+  expect(names(['10.8.0.240'], '10.8.0.0/24')).toEqual([])
+  expect(names(['10.9.0.240'], '10.8.0.0/24')).toEqual(['node-ports:s1/eth1'])
+  expect(names([], '10.9.0.0/24')).toEqual(['unmasqueraded:10.9.0.0/24'])
+  expect(names(['10.9.0.240'], '10.9.0.0/24', ['eth0', 'eth1'])).toEqual([])
 })
