@@ -1,8 +1,8 @@
 /** `npm run schema`: writes every file and every table of the manual that follows from the source, or from a record of runs. */
 
-import { toolVersion } from '../../src/base/version.ts'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { readResults } from '../../bench/gate/result.ts'
+import { toolVersion } from '../../src/base/version.ts'
 import { commandTables } from './commands.ts'
 import { findingTable } from './findings.ts'
 import { figureTables, ofMinor, proofsOf, triedTable } from './gate.ts'

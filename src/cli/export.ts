@@ -146,7 +146,10 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
     ...('path' in chart
       ? [
           '',
-          ...paragraph(`The inventory takes the chart from a file. The exported files name the repository ${repo} instead. If you use another repository, edit them.`, terminal.width),
+          ...paragraph(
+            `The inventory takes the chart from a file. The exported files name the repository ${repo} instead. If you use another repository, edit them.`,
+            terminal.width,
+          ),
         ]
       : []),
     ...(isExposed

@@ -18,7 +18,9 @@ test('a client that stops, or logs only errors, has a gap until the end', () => 
 test('only what migrate has announced may happen', () => {
   const seen = { httpMs: 9_000, pooled: [...steady('ok 7', 0, 10_000), ...steady('ok 8', 10_000)] }
   expect(problems(seen)).toHaveLength(2)
-  expect(problems(seen, { words: 'open connections\n between pods of different nodes', addressGapMs: 10_000 })).toEqual([])
+  expect(problems(seen, { words: 'open connections\n between pods of different nodes', addressGapMs: 10_000 })).toEqual(
+    [],
+  )
 })
 
 test('the stranger must try, and never get through', () => {

@@ -90,7 +90,7 @@ describe('a hole in the policies of a release', () => {
 
   test('a move that restarts pods has no dry run to find it, and pauses the policies too', async () => {
     await blocksUntilAccepted(['policy-skipped-once', 'policies-paused'], undefined, {
-      cilium: { podCidr: '10.52.0.0/16' },
+      cilium: { version: '1.20.5', podCidr: '10.52.0.0/16' },
     })
   })
 })

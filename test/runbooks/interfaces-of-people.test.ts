@@ -144,7 +144,11 @@ test.each<[object, Change[], RegExp]>([
   [{ devices: ['eth0'] }, [tailscale], /^warns: .*no NodePort.* behind tailscale0 on s1, s2, s3 and 1 more/],
   [{ devices: ['eth+', 'bond0'] }, oneNameTwoThings, /^blocks: .*eth1 of bond0 on a1/],
   [{ devices: ['eth1'] }, publicCard('eth1'), /^blocks: .*lack .* eth0 on s1/],
-  [{ nodePort: { addresses: ['192.168.77.0/24'] } }, [twoAddresses], /^warns: .*have others: eth0 on s1 \|.*nodePort.addresses/],
+  [
+    { nodePort: { addresses: ['192.168.77.0/24'] } },
+    [twoAddresses],
+    /^warns: .*have others: eth0 on s1 \|.*nodePort.addresses/,
+  ],
   [{}, [docker, link('veth1', { kind: 'veth', master: 'docker0' })], /^warns: .*behind docker0/],
 ])('what %j cuts off is named', (file, changes, said) => {
   expect(told(titles, wanting({ ...noKubeProxy, ...file }, onFlannel(...changes)))).toEqual([

@@ -117,7 +117,11 @@ test('the rule that masquerades meanwhile stands around the restart that brings 
   const around = (values: object) =>
     planned(wanting(values)).steps.flatMap(({ stepId }) => (/-rule-|^settings-agents-1$/.test(stepId) ? stepId : []))
   expect(around(usual)).toEqual(['settings-rule-added', 'settings-agents-1', 'settings-rule-gone'])
-  expect(around({ ...usual, ...atSockets })).toEqual(['settings-agents-1', 'masquerading-rule-added', 'masquerading-rule-gone'])
+  expect(around({ ...usual, ...atSockets })).toEqual([
+    'settings-agents-1',
+    'masquerading-rule-added',
+    'masquerading-rule-gone',
+  ])
 })
 
 test("the last stage has the person's values and those for K3s, and nothing of the move", () => {

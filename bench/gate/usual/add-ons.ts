@@ -2,7 +2,14 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Lab } from '../../../src/lab/lab.ts'
-import { type Container, daemonSet, deployment, namespace, service, toYaml } from '../../../src/lab/scenarios/manifests.ts'
+import {
+  type Container,
+  daemonSet,
+  deployment,
+  namespace,
+  service,
+  toYaml,
+} from '../../../src/lab/scenarios/manifests.ts'
 import { kubectl } from '../../../test/lab/support/default-k3s/ways.ts'
 import { onNode } from '../../../test/lab/support/lab-access.ts'
 import { applyOnceTaken } from '../../../test/lab/support/metallb/site.ts'
@@ -28,7 +35,10 @@ export const tagged = (lab: Lab, objects: Objects): Promise<string> => manifests
 export const env = (values: Record<string, string>) => Object.entries(values).map(([name, value]) => ({ name, value }))
 
 /** A pod without requests gets almost no CPU while K3s or Cilium starts, which would look like a gap in the network. */
-export const requesting = <T extends Container>(container: T) => ({ ...container, resources: { requests: { cpu: '150m' } } })
+export const requesting = <T extends Container>(container: T) => ({
+  ...container,
+  resources: { requests: { cpu: '150m' } },
+})
 
 /** The workload, with more keys in the spec of its pods. */
 export function withPodSpec<T extends Objects[number]>(workload: T, more: object): T {
@@ -107,7 +117,9 @@ function csiDriver(): Objects {
     deployment(store, [requesting({ name: 's3', image: images.csi, command })], { nodes: ['s2'] }),
     service(store, [{ port: 9000, targetPort: 9000 }]),
     { apiVersion: 'storage.k8s.io/v1', kind: 'CSIDriver', metadata: { name: driver }, spec: { attachRequired: false } },
-    withPodSpec(daemonSet({ ...store, name: 'csi-s3' }, [registrar, requesting(plugin)], { nodes: ['s1'] }), { volumes }),
+    withPodSpec(daemonSet({ ...store, name: 'csi-s3' }, [registrar, requesting(plugin)], { nodes: ['s1'] }), {
+      volumes,
+    }),
     {
       apiVersion: 'v1',
       kind: 'PersistentVolume',

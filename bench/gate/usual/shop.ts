@@ -86,7 +86,10 @@ function clients(): Manifest[] {
     deployment({ ...named('worker'), labels: mayUseDb }, [fresh, pooled].map(requesting), { nodes: ['s2'] }),
     deployment(named('stranger'), [stranger], { nodes: ['s2'] }),
     claim('shared', sharedVolume),
-    withPodSpec(deployment(named('writer'), [requesting({ ...writer, ...mounted })], { nodes: ['s1'] }), volumeOf('shared')),
+    withPodSpec(
+      deployment(named('writer'), [requesting({ ...writer, ...mounted })], { nodes: ['s1'] }),
+      volumeOf('shared'),
+    ),
     backup,
   ]
 }

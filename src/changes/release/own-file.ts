@@ -1,5 +1,5 @@
 /** The person's values file, with what the installed release has beyond it. Pure. */
-import { inForce } from '../../cluster/values/usual-defaults.ts'
+
 import { isDeepStrictEqual } from 'node:util'
 import semver from 'semver'
 import { isMembers } from '../../base/files/yaml-value.ts'
@@ -7,6 +7,7 @@ import type { Entry } from '../../base/yaml-entries.ts'
 import { parseYaml } from '../../base/yaml-text.ts'
 import { needAt } from '../../cluster/values/needs.ts'
 import { differences, type Values } from '../../cluster/values/paths.ts'
+import { inForce } from '../../cluster/values/usual-defaults.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import { completedFile, isApplication } from '../../inventory/values-file/completed.ts'
@@ -67,7 +68,10 @@ export function ownFile(
   const entries = entriesFor(wanted.values, values).map((entry) => {
     const path = entry.path.join('.')
     const why = forArgo.includes(path) ? argoReason : reasonFor(path, cilium)
-    return { ...entry, comment: `${valueAt(wanted.values, path) === undefined ? 'Added' : 'Changed'} by migrate: ${why}` }
+    return {
+      ...entry,
+      comment: `${valueAt(wanted.values, path) === undefined ? 'Added' : 'Changed'} by migrate: ${why}`,
+    }
   })
   const completed = completedFile(text, wanted, entries)
   const paths = entries.map(({ path }) => path.join('.')).join(', ')

@@ -1,6 +1,5 @@
 /** Where the way begins, and where it ends: at the person's values, and the few that K3s needs. */
 
-import { balancesInPods } from './datapath.ts'
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { ciliumPodRange } from '../cilium/kept-range.ts'
@@ -9,6 +8,7 @@ import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { packetServiceUsers } from '../pods/packet-services.ts'
 import { renewingValues } from './certificates.ts'
+import { balancesInPods } from './datapath.ts'
 import { deviceValues } from './device-values.ts'
 import { type K3sValue, type NeededPath, needed, withNeeded } from './needs.ts'
 import { protectingValues, publishesNodes } from './node-addresses.ts'

@@ -157,7 +157,10 @@ export const settings: StageDefinition = {
       values,
       isTested: true,
       ...(isAtConnect && {
-        outage: { what: 'open connections of pods to Services. These connections hang until their programs give up', expectedMs: 1_000 },
+        outage: {
+          what: 'open connections of pods to Services. These connections hang until their programs give up',
+          expectedMs: 1_000,
+        },
       }),
     }
   },
