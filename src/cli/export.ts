@@ -101,11 +101,11 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
   const inventory = inventoryOf(options, true)
   await using cluster = openForReading(inventory, terminal)
   const [release, application] = await Promise.all([readInstalled(cluster.kube), applicationOfCilium(cluster.kube)])
-  if (application !== undefined)
+  if (application?.syncs)
     throw new InputError(
       "Argo CD manages Cilium, and does not update helm's record, from which the export takes the values. Nothing was written",
       {
-        next: `To see the values: kubectl -n ${application.namespace} get application ${application.name} -o yaml. To export those from before Argo CD, first delete the Application, without its finalizer`,
+        next: `To see the values: kubectl -n ${application.namespace} get application ${application.name} -o yaml. To export what helm has applied last, first remove the Application's syncPolicy.automated`,
       },
     )
   if (release === null)
@@ -140,6 +140,9 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
       terminal.width,
     ),
     ...remarks.flatMap((remark) => ['', ...paragraph(visible(remark), terminal.width)]),
+    ...(application
+      ? ['', 'These files have what helm has applied last. They lack what Argo CD has changed since.']
+      : []),
     ...(release.chartObject?.isAsInstalled === false
       ? ['', "These files describe the installed release. K3s' HelmChart object has other values, or another version."]
       : []),

@@ -193,6 +193,7 @@ describe("a rule of a host's firewall for Cilium's pods", () => {
   test('that has no effect today does not', () => {
     expect(withRules('filter', 'FORWARD ACCEPT', toNas('-i lxc+'))).toEqual([])
     expect(withRules('filter', 'INPUT ACCEPT', '-i lxc+ -j ACCEPT')).toEqual([])
+    expect(withRules('filter', 'FORWARD ACCEPT', '-i lxcbr0 -j DROP')).toEqual([])
   })
 
   test('that lets pods reach their node does, unless a wider one lets those of flannel', () => {

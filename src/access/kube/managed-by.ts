@@ -10,8 +10,11 @@ export const managerSchema = z.object({
 })
 export type Manager = z.infer<typeof managerSchema>
 
-/** The tools that have marked an object as theirs, the most certain first. */
-export function managersOf({ metadata }: Pick<KubeObject, 'metadata'>): Manager[] {
+/**
+ * The tools that have marked an object as theirs, the most certain first.
+ * @param mayBeOldArgo false: a label that others set too is no sign of Argo CD
+ */
+export function managersOf({ metadata }: Pick<KubeObject, 'metadata'>, mayBeOldArgo = true): Manager[] {
   const all = { ...metadata.labels, ...metadata.annotations }
   const named = (kind: Manager['kind'], name?: string, namespace = '') => (name ? [{ kind, namespace, name }] : [])
   const by = (kind: Manager['kind'], prefix: string) => named(kind, all[`${prefix}name`], all[`${prefix}namespace`])
@@ -22,7 +25,7 @@ export function managersOf({ metadata }: Pick<KubeObject, 'metadata'>): Manager[
     ...by('Addon', 'objectset.rio.cattle.io/owner-'),
     ...by('Helm', 'meta.helm.sh/release-'),
     // Argo CD before 3.0 marks with the label that many of Helm's charts have too.
-    ...named('Application', all['app.kubernetes.io/instance']),
+    ...(mayBeOldArgo ? named('Application', all['app.kubernetes.io/instance']) : []),
   ]
 }
 

@@ -184,6 +184,7 @@ async function readAll(api: KubeApi): Promise<KubeFacts> {
     readFlux(api),
     readCilium(api, listing),
   ])
+  const mayBeOldArgo = pods.some(({ metadata }) => /argo-?cd-/.test(metadata.name))
   return {
     reachable: true,
     error: null,
@@ -198,7 +199,7 @@ async function readAll(api: KubeApi): Promise<KubeFacts> {
     namespaces: namespaces.map(({ metadata: { name, labels } }) => ({ name, labels })),
     policies: policies.map(({ metadata, spec }) => {
       const { namespace, name, labels, annotations } = metadata
-      const [manager] = managersOf({ metadata: { name, labels, annotations } })
+      const [manager] = managersOf({ metadata: { name, labels, annotations } }, mayBeOldArgo)
       const isCorrection = labels[correctionLabel] === 'added'
       return { namespace, name, spec, ...(isCorrection && { isCorrection }), ...(manager && { manager }) }
     }),

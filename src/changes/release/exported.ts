@@ -1,11 +1,11 @@
 import { isDeepStrictEqual } from 'node:util'
-import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import { helmChart, readHelmRelease } from '../../access/kube/helm-release.ts'
 import { isApplicationOf, managersOf } from '../../access/kube/managed-by.ts'
 import { listOf } from '../../access/kube/read.ts'
 import { parseYaml, rewritten, yamlText } from '../../base/yaml-text.ts'
 import { declaredBy } from '../../cluster/cilium/installation.ts'
+import { application, syncsByItself } from '../../cluster/pods/obstacles.ts'
 import { steadyForArgo } from '../../cluster/values/certificates.ts'
 import { type Values, withValue } from '../../cluster/values/paths.ts'
 import { parsedYaml, valuesWithoutSecrets } from '../../model/facts/secrets.ts'
@@ -48,14 +48,15 @@ export async function readInstalled(kube: KubeApi): Promise<Installed | null> {
 }
 
 /** Argo CD applies a chart without helm, whose record then gets out of date. undefined: no Application has Cilium. */
-export async function applicationOfCilium(kube: KubeApi): Promise<{ namespace: string; name: string } | undefined> {
+export async function applicationOfCilium(
+  kube: KubeApi,
+): Promise<{ namespace: string; name: string; syncs: boolean } | undefined> {
   const agents = await kube.get({ apiVersion: 'apps/v1', kind: 'DaemonSet' }, metadata.name, metadata.namespace)
   const trackers = (agents ? managersOf(agents) : []).filter(({ kind }) => kind === 'Application')
   if (trackers.length === 0) return undefined
-  const named = z.object({ metadata: z.object({ namespace: z.string(), name: z.string() }) })
-  const applications = await listOf(kube, { apiVersion: 'argoproj.io/v1alpha1', kind: 'Application' }, named)
+  const applications = await listOf(kube, { apiVersion: 'argoproj.io/v1alpha1', kind: 'Application' }, application)
   return applications
-    .map((one) => one.metadata)
+    .map((one) => ({ namespace: one.metadata.namespace ?? '', name: one.metadata.name, syncs: syncsByItself(one) }))
     .find((one) => trackers.some((tracker) => isApplicationOf(tracker, one)))
 }
 
@@ -83,7 +84,7 @@ export const valuesForArgo = (values: Values): Values =>
 function argoApplication({ version, values }: Release, repo: string): string {
   const installed: Values = parseYaml(values) ?? {}
   const changed = steadyForArgo(installed).map(([path]) => `# Changed by migrate: ${path}. ${argoReason}\n`)
-  const application = {
+  const object = {
     apiVersion: 'argoproj.io/v1alpha1',
     kind: 'Application',
     metadata: { name: metadata.name, namespace: 'argocd' },
@@ -100,7 +101,7 @@ function argoApplication({ version, values }: Release, repo: string): string {
       syncPolicy: { automated: { prune: true, selfHeal: true }, syncOptions: ['ServerSideApply=true'] },
     },
   }
-  return [...changed, yaml(application)].join('')
+  return [...changed, yaml(object)].join('')
 }
 
 /**

@@ -160,7 +160,9 @@ const podSides: Partial<Record<Field, string>> = { source: 'from', in: 'from', d
 export function rulesForCilium({ chains }: Firewall, gone: string | undefined, podRanges: readonly string[]): string[] {
   const isKept = (value: string) =>
     isOfFlannel(value) || podRanges.some((range) => isInCidr(value, range) || isInCidr(range, value))
-  const goes = (value: string) => /^(lxc|cilium(?!_wg))/.test(value) || (gone !== undefined && isInCidr(value, gone))
+  // lxcbr0 is LXC's.
+  const goes = (value: string) =>
+    /^(lxc(?!br)|cilium(?!_wg))/.test(value) || (gone !== undefined && isInCidr(value, gone))
   const names = (pods: typeof goes, { field, values }: Condition) => field in podSides && values.some(pods)
   const isLost = (one: Condition) => names(goes, one) && !names(isKept, one)
   const forAnyPod = (one: Condition) =>

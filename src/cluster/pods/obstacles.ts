@@ -91,14 +91,14 @@ function newPodsOf({ rules, namespaceSelector, objectSelector, matchConditions }
     : null
 }
 
-const application = z.object({
+export const application = z.object({
   metadata,
   spec: z
     .object({ syncPolicy: z.object({ automated: z.object({ enabled: z.boolean().nullish() }).nullish() }).nullish() })
     .nullish(),
 })
 
-function syncsByItself({ spec }: z.infer<typeof application>): boolean {
+export function syncsByItself({ spec }: z.infer<typeof application>): boolean {
   const automated = spec?.syncPolicy?.automated
   return automated ? automated.enabled !== false : false
 }

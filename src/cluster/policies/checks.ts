@@ -87,9 +87,14 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
   const { comparison, corrections } = afterMove(facts, cilium)
   const { unchanged, incomplete } = comparison
   const idle = waitingPolicies(facts, ciliumWith(cilium))
-  const coming = onceSelecting(facts, idle, (then) => corrected(then, cilium).comparison)
+  const uncorrectable = onceSelecting(facts, idle, (then) => corrected(then, cilium).comparison)
+  const coming = cilium.correctPolicies
+    ? uncorrectable
+    : onceSelecting(facts, withoutPods(facts, facts.kube.policies), (then) => afterMove(then, cilium).comparison)
   const differences = [...comparison.differences, ...coming]
-  const lasting = cilium.correctPolicies ? differences : [...corrected(facts, cilium).comparison.differences, ...coming]
+  const lasting = cilium.correctPolicies
+    ? differences
+    : [...corrected(facts, cilium).comparison.differences, ...uncorrectable]
   const found = differences.map(({ policy, effect, reason, connections }) => {
     const { why, fix } = reasons[reason]
     const what =

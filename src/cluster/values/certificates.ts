@@ -3,7 +3,7 @@ import { type K3sValue, needed } from './needs.ts'
 import { isOff, isOn, type Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
 
-export const hubbleMethod = 'hubble.tls.auto.method'
+const hubbleMethod = 'hubble.tls.auto.method'
 const mesh = 'clustermesh.apiserver.tls.auto'
 
 const isByHelm = (values: Values, path: string): boolean => (valueAt(values, path) ?? 'helm') === 'helm'
@@ -31,7 +31,12 @@ export function renewingValues(values: Values, installed: Values): K3sValue[] {
   // Nodes that get the relay from a mirror or an archive may not reach the CronJob's image.
   const mayPull = valueAt(values, 'hubble.relay.image') === undefined || valueAt(values, 'certgen.image') !== undefined
   const isDue = relayWillExpire(values) && !isOn(installed, 'hubble.relay.enabled') && mayPull
-  return isDue || valueAt(installed, hubbleMethod) === 'cronJob' ? [needed(hubbleMethod, 'cronJob')] : []
+  const hasCronJob = valueAt(installed, hubbleMethod) === 'cronJob'
+  if (!isDue && !hasCronJob) return []
+  const path = 'certgen.tolerations'
+  const tolerations = hasCronJob ? valueAt(installed, path) : valueAt(values, 'hubble.relay.tolerations')
+  const lacksThem = tolerations !== undefined && valueAt(values, path) === undefined
+  return [needed(hubbleMethod, 'cronJob'), ...(lacksThem ? [needed(path, tolerations)] : [])]
 }
 
 /** Argo CD renders the chart without the cluster. Each of its syncs would replace the certificates that helm makes. */

@@ -73,6 +73,7 @@ export const needs = {
     why: "a CronJob renews Hubble's certificates",
     without: "helm refuses the upgrade, because it has not made Hubble's certificates",
   },
+  'certgen.tolerations': { why: "the Job that makes Hubble's certificates must run where the relay does" },
   'hubble.enabled': { why: 'the inventory decides whether Hubble runs' },
 } satisfies Record<string, Need>
 

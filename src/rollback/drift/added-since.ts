@@ -21,6 +21,8 @@ function notAmong(policies: readonly Policy[], known: readonly Policy[]): Policy
   return policies.filter((one) => !isDeepStrictEqual(one.spec, specs.get(namespacedName(one))))
 }
 
+const checked = about('rollback-checked', 'the rollback still fits the cluster')
+
 function newPoliciesDiffer({ facts, inventory }: KnownRun, now: Facts): Finding[] {
   const changed = notAmong(
     now.kube.policies.filter(({ isCorrection }) => !isCorrection),
@@ -34,6 +36,8 @@ function newPoliciesDiffer({ facts, inventory }: KnownRun, now: Facts): Finding[
 
 function newAddressesEnd({ facts }: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
   if (now.balancers === undefined) return []
+  if (now.balancers.error !== null)
+    return [checked.unsure(`migrate can't tell whether a Service loses a pool's address: ${now.balancers.error}`)]
   const comesBack =
     serviceLbRuns(now) ||
     flagsSetBy(undone).some(({ key }) => key in withoutServiceLb) ||
@@ -53,8 +57,7 @@ function firewallsHold({ facts }: KnownRun, now: Facts): Finding[] {
     return [...flannelPortClosed(now, installedValues(now), facts), ...rulesOutliveCilium(now, facts)]
   } catch (error) {
     if (!(error instanceof MigrateError)) throw error
-    const here = about('rollback-checked', 'the rollback still fits the cluster')
-    return [here.unsure(`migrate can't tell whether the nodes' firewalls will work on flannel: ${error.message}`)]
+    return [checked.unsure(`migrate can't tell whether the nodes' firewalls will work on flannel: ${error.message}`)]
   }
 }
 

@@ -90,10 +90,11 @@ test.each([
 
 test("Cilium is Argo CD's only while the Application that has marked it exists", async () => {
   const annotations = { 'argocd.argoproj.io/tracking-id': 'net:apps/DaemonSet:kube-system/cilium' }
-  const having = (name) => ({
+  const having = (name, spec = {}) => ({
     get: async () => ({ metadata: { name: 'cilium', annotations } }),
-    list: async () => [{ metadata: { namespace: 'argocd', name } }],
+    list: async () => [{ metadata: { namespace: 'argocd', name }, spec }],
   })
-  expect(await applicationOfCilium(having('net'))).toEqual({ namespace: 'argocd', name: 'net' })
+  expect(await applicationOfCilium(having('net'))).toEqual({ namespace: 'argocd', name: 'net', syncs: false })
+  expect(await applicationOfCilium(having('net', { syncPolicy: { automated: {} } }))).toMatchObject({ syncs: true })
   expect(await applicationOfCilium(having('shop'))).toBeUndefined()
 })

@@ -191,6 +191,12 @@ describe('pre-flight', () => {
     expect(told(shop(spec))).toMatchObject([{ level: 'blocks', accept: [name] }])
   })
 
+  test('blocks a policy without pods that the run may not correct', () => {
+    expect(told(shop({ ...from(block('10.42.0.0/16')), ...later }), false)).toMatchObject([
+      { level: 'blocks', fix: expect.stringContaining('correctPolicies: false') },
+    ])
+  })
+
   test('passes it once the advice is followed', () => {
     const clients = { podSelector: {}, namespaceSelector: {} }
     const findings = told(shop({ ...from(block('10.42.0.0/24'), clients), ...later }))

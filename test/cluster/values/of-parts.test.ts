@@ -79,6 +79,13 @@ describe.each([
     expect(methodAtEnd({ hubble: { enabled: true } }, movedWith(valuesAtEnd({ inventory, facts })))).toBe('cronJob')
   })
 
+  test("its Job tolerates the relay's taints", () => {
+    const tolerations = [{ operator: 'Exists' }]
+    const facts = movedWith(valuesAfterMove({ inventory: keepInventory, facts: unusual() }))
+    const values = { hubble: { relay: { enabled: true, tolerations } } }
+    expect(valuesAtEnd({ inventory: holding(values), facts }).certgen).toEqual({ tolerations })
+  })
+
   test('where the CronJob is not added, the plan says when the certificates end', () => {
     const facts = movedWith(valuesAfterMove({ inventory: keepInventory, facts: unusual() }))
     const told = (values) =>
