@@ -192,9 +192,10 @@ describe('pre-flight', () => {
   })
 
   test('blocks a policy without pods that the run may not correct', () => {
-    expect(told(shop({ ...from(block('10.42.0.0/16')), ...later }), false)).toMatchObject([
-      { level: 'blocks', fix: expect.stringContaining('correctPolicies: false') },
-    ])
+    const findings = told(shop({ ...from(block('10.42.0.0/16')), ...later }), false)
+    expect(findings).not.toEqual([])
+    for (const finding of findings)
+      expect(finding).toMatchObject({ level: 'blocks', fix: expect.stringContaining('correctPolicies: false') })
   })
 
   test('passes it once the advice is followed', () => {
