@@ -3,6 +3,7 @@
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { usualValues } from '../../bench/gate/destinations.ts'
+import { ciliumPolicy, ciliumRulesOf } from '../../src/access/kube/cilium-policy.ts'
 import { bandwidthLimit } from '../../src/access/kube/facts.ts'
 import { askPool } from '../../src/changes/load-balancer/pool-answers.ts'
 import { skipsPolicyAfterItself } from '../../src/cluster/cilium/release-table.ts'
@@ -551,4 +552,11 @@ test('an interface outside devices blocks without any NodePort, if a Service or 
   expect(names(['10.9.0.240'], '10.8.0.0/24')).toEqual(['node-ports:s1/eth1'])
   expect(names([], '10.9.0.0/24')).toEqual(['unmasqueraded:10.9.0.0/24'])
   expect(names(['10.9.0.240'], '10.9.0.0/24', ['eth0', 'eth1'])).toEqual([])
+})
+
+test('a move would enforce the policies that an earlier Cilium left', async () => {
+  const left = { metadata: { namespace: 'shop', name: 'old' }, spec: { endpointSelector: {}, ingress: [{}] } }
+  await blocksUntilAccepted(['cilium-policy-begins:shop/old'], undefined, {
+    spoil: ({ kube }) => void Object.assign(kube.cilium, { rules: ciliumRulesOf(ciliumPolicy.parse(left)) }),
+  })
 })

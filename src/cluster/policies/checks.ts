@@ -4,11 +4,12 @@ import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { type About, about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
+import { type About, about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 import { managerText } from '../cilium/standing-checks.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { workloadTitle } from '../pods/workload.ts'
+import { ruleName } from './cilium-rules.ts'
 import type { Reason } from './compare.ts'
 import type { Correction } from './correction.ts'
 import { afterMove, corrected } from './corrections.ts'
@@ -242,4 +243,17 @@ export function policiesEnforcedNow(facts: Facts): Finding[] {
         )
       : here.fine('there are no policies')
   })
+}
+
+/** Policies of Cilium's own kinds outlive Cilium, and the next one enforces them. */
+export function noIdleCiliumPolicies({ kube: { cilium } }: Facts): Finding[] {
+  const names = [...new Set(cilium.rules?.map(ruleName))]
+  if (names.length === 0 || cilium.config !== null) return []
+  return [
+    about('cilium-policies', 'no policy needs Cilium').harms(
+      namesOf('cilium-policy-begins', names),
+      `nothing enforces these policies of Cilium's own kinds today, and Cilium will refuse what they forbid: ${firstFew(names)}`,
+      'save a copy of the policies that you do not want enforced, and delete them. To list them: kubectl get cnp,ccnp -A',
+    ),
+  ]
 }

@@ -5,7 +5,7 @@ import { backendOf } from '../../cluster/flannel/network.ts'
 import { bpfMounted, cgroupV2, kernelOptions, rpFilter } from '../../cluster/host/kernel-checks.ts'
 import { programsInstalled } from '../../cluster/host/programs.ts'
 import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
-import { policiesEnforcedNow } from '../../cluster/policies/checks.ts'
+import { noIdleCiliumPolicies, policiesEnforcedNow } from '../../cluster/policies/checks.ts'
 import { btfNeed } from '../../cluster/values/btf.ts'
 import { devicesFit } from '../../cluster/values/device-checks.ts'
 import { mtuFits } from '../../cluster/values/mtu-checks.ts'
@@ -66,6 +66,7 @@ export const nodeChecks = {
           ...(goal === 'cilium'
             ? [
                 ...policiesEnforcedNow(facts),
+                ...noIdleCiliumPolicies(facts),
                 ...foreignRules(facts, inventory.cilium.move),
                 ...firewallKeptInMove(facts, inventory),
               ]
