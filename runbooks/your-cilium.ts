@@ -52,7 +52,7 @@ const withoutMove = (stages: Stage[]): Phase[] => [
     builtin['cluster-whole']({ goal }),
     builtin['k3s-as-expected']({ goal, restart: restartsK3s(stages) ? 'held' : 'none' }),
     builtin['nobody-interferes']({ goal }),
-    builtin['writes-allowed'](),
+    builtin['writes-allowed']({ restartsK3s: restartsK3s(stages) }),
     builtin['agents-can-start'](),
     builtin['values-fit'](),
     builtin['flows-kept'](),
