@@ -3,8 +3,10 @@
 import { expect, test } from 'vitest'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
+import { nodesAcceptRoutedPods } from '../../src/moves/preflight/pods-accepted.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
-import { cluster } from '../cluster/firewall/cluster.ts'
+import { cluster, withRules } from '../cluster/firewall/cluster.ts'
+import { follow } from '../support/advice.ts'
 import { onCilium, wanting } from '../support/hosts.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
@@ -27,4 +29,42 @@ test('a Service that cannot be kept through a restart of K3s blocks without a va
   for (const pod of facts.kube.pods) pod.probed = true
   const found = blockers('your-cilium', wanting(null, facts, { kubeProxyReplacement: true }))
   expect(namesIn(found)).toContain('service-interrupted:shop/web')
+})
+
+function withFirewall(facts, port: number, rule = '! -s 192.168.77.0/24') {
+  facts.nodes.s1.network.links.find(({ name }) => name === 'eth0').addresses = ['192.168.77.11/24']
+  facts.nodes.s1.network.tcpListeners = [{ address: '*', port }]
+  return withRules(facts, 'filter', `-A INPUT ${rule} -p tcp --dport ${port} -j DROP`)
+}
+const native = { routingMode: 'native', autoDirectNodeRoutes: true, ipv4NativeRoutingCIDR: '10.42.0.0/16' }
+const ofFirewall = (...given: Parameters<typeof blockers>) =>
+  blockers(...given).filter(({ id }) => id === 'own-rules-accept')
+
+test.each([
+  ['routing-mode-change', null, { to: 'native' }],
+  ['your-cilium', native, {}],
+])('%s blocks if a port admits nodes and no pods, and the command ends that', (runbook, values, options) => {
+  const context = wanting(values, withFirewall(serving(), 9100))
+  const found = ofFirewall(runbook, context, options)
+  expect(namesIn(found)).toEqual(['* -> nodes:9100/tcp'])
+  follow({ ...found[0], fix: found[0].fix.split('. Or, if you accept')[0] }, context.facts, context.inventory)
+  expect(ofFirewall(runbook, context, options)).toEqual([])
+})
+
+test('so does a move from host-gw, but not one from a tunnel', () => {
+  const from = (backend: string) =>
+    namesIn(ofFirewall('k3s-flannel-to-cilium-in-place', wanting(null, withFirewall(cluster(backend), 9100))))
+  expect(from('host-gw')).toEqual(['* -> nodes:9100/tcp'])
+  expect(from('vxlan')).toEqual([])
+})
+
+test('native routing takes nothing from a port that is closed to nodes too, or from SSH that no pod calls', () => {
+  const lost = (facts) => namesIn(ofFirewall('routing-mode-change', wanting(null, facts), { to: 'native' }))
+  expect(lost(withFirewall(serving(), 9100, '-i eth0'))).toEqual([])
+  const facts = withFirewall(serving(), 22)
+  expect(lost(facts)).toEqual([])
+  const server = { kind: 'node', name: 'nodes', address: '192.168.77.11' }
+  const flows = [{ client: { kind: 'workload', name: 'shop/web' }, server, protocol: 'tcp', port: 22, answered: true }]
+  const found = nodesAcceptRoutedPods(facts, { kind: 'in-place' }, { ...facts, formerFlows: { flows } })
+  expect(namesIn(found)).toEqual(['* -> nodes:22/tcp'])
 })

@@ -1,13 +1,14 @@
-/** What a node's rules do with the connections of its own pods to its own ports, today and with Cilium. Pure. */
+/** What a node's rules do with the connections of pods to its own ports, today and with Cilium. Pure. */
+import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { flannelBridge } from '../flannel/names.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
 import { workloadTitle } from '../pods/workload.ts'
 import { ciliumDatapath, type Datapath, flannelDatapath } from './datapath.ts'
 import type { Firewall } from './firewall.ts'
-import { withPods } from './passages.ts'
+import { toListener, withPods } from './passages.ts'
 import { type BaseChain, dropperOf, type Rule } from './rules.ts'
-import { addressesIn, type Side } from './sides.ts'
+import { addressesIn, type Side, sidesOf } from './sides.ts'
 
 export interface OwnPort {
   protocol: string
@@ -97,5 +98,37 @@ export function ownNodeRules(
   return {
     refusals: (port) => refusalsWith(cilium, port),
     isOpenToday: (port) => refusalsWith(today, port).length === 0,
+  }
+}
+
+/** The same for the pods of other nodes. Today they arrive with their node's address, and with native routing with their own. */
+export function otherNodeRules(facts: Facts, node: NodeFacts, { chains }: Firewall, range: string): OwnNodeRules {
+  const isIpv6 = range.includes(':')
+  const nodes = facts.kube.nodes.map((one) => ({
+    name: one.name,
+    address: isIpv6 ? one.internalIp6 : one.internalIp,
+    pods: isIpv6 ? one.podCidr6 : one.podCidr,
+  }))
+  const own = nodes.find(({ name }) => name === node.name)
+  const side = sidesOf(facts, node, [range]).find(({ address }) => address === own?.address)
+  const clients = nodes.flatMap(({ name, address, pods }) =>
+    name !== node.name && address ? { address, pod: addressesIn(pods && isInCidr(pods, range) ? pods : range)[0] } : [],
+  )
+  const cilium = ciliumDatapath({}, [range])
+
+  function refusalsOf(source: string, { protocol, port, address }: OwnPort): Refusal[] {
+    if (side === undefined || (address ?? side.address) !== side.address) return []
+    if (protocol !== 'tcp' && protocol !== 'udp') return []
+    const passage = toListener(side, { protocol, port })
+    return chains.flatMap((base) => {
+      const packet = base.closers.length > 0 && passage.seenBy(base, cilium, { source })
+      const rule = packet ? dropperOf(base, packet) : null
+      return rule === null ? [] : { base, rule }
+    })
+  }
+  const admitted = (port: OwnPort) => clients.filter(({ address }) => refusalsOf(address, port).length === 0)
+  return {
+    refusals: (port) => admitted(port).flatMap(({ pod = '' }) => refusalsOf(pod, port)),
+    isOpenToday: (port) => admitted(port).length > 0,
   }
 }

@@ -26,7 +26,7 @@ import { limitsWithoutKubeProxy } from './kube-proxy-limits.ts'
 import { localAddressesReached, serviceLbBypassed } from './local-addresses.ts'
 import { foreignRules, oneIptablesBackend, rulesOfIptablesOnly } from './netfilter-checks.ts'
 import { firewallOpen, oneSegment, portsOpen, tunnelOpenInWireguard, tunnelStaysInTailscale } from './network-checks.ts'
-import { nodesAcceptPods } from './pods-accepted.ts'
+import { nodesAcceptPods, nodesAcceptRoutedPods } from './pods-accepted.ts'
 import { sameUplink } from './uplink.ts'
 
 function valuesFitNodes(facts: Facts, inventory: Inventory): Finding[] {
@@ -133,7 +133,7 @@ export const nodeChecks = {
         }),
   ),
 
-  'network-open': ({ inventory }) =>
+  'network-open': ({ inventory, facts: planned }) =>
     preflightGate({
       title: "The network between the nodes lets Cilium's traffic through",
       why: "If a firewall blocks one of Cilium's ports, Cilium seems broken.",
@@ -145,6 +145,7 @@ export const nodeChecks = {
         ...tunnelOpenInWireguard(facts, inventory),
         ...firewallOpen(facts, inventory),
         ...nodesAcceptPods(facts, inventory.cilium.move, inventory.accept),
+        ...(backendOf(facts) === 'host-gw' ? nodesAcceptRoutedPods(facts, inventory.cilium.move, planned) : []),
       ],
     }),
 

@@ -1,9 +1,9 @@
-/** Whether pods still reach the ports of their own node when the rules of kube-router and flannel are gone. */
+/** Whether pods still reach the nodes' ports when the rules of kube-router and flannel are gone, or the tunnel is. */
 
 import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
 import { firewallOf } from '../../cluster/firewall/firewall.ts'
 import { howToOpen } from '../../cluster/firewall/how-to-open.ts'
-import { type OwnNodeRules, type OwnPort, ownNodeRules, ownPorts } from '../../cluster/firewall/own-node.ts'
+import { type OwnNodeRules, type OwnPort, otherNodeRules, ownNodeRules, ownPorts } from '../../cluster/firewall/own-node.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
 import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
@@ -27,13 +27,14 @@ const lossName = ({ protocol, port }: OwnPort, range: string): string =>
 const portsText = (ports: readonly OwnPort[]): string =>
   firstFew(unique(ports.map(({ port, protocol, owner }) => `${port}/${protocol}${owner ? ` (${owner})` : ''}`)))
 
+const refusingRules = (ports: readonly OwnPort[], rules: OwnNodeRules): string =>
+  firstFew(unique(ports.flatMap(rules.refusals).map(({ rule }) => `"${rule.text.slice(0, 200)}"`)))
+
 function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNodeRules, accepted: readonly string[]) {
   const here = check.on(node.name)
   const isRefused = (port: OwnPort) => rules.refusals(port).length > 0
   const isLost = (port: OwnPort) => isRefused(port) && rules.isOpenToday(port)
   const fix = (ports: readonly OwnPort[]) => howToOpen(node, range, ports, rules)
-  const byRules = (ports: readonly OwnPort[]) =>
-    firstFew(unique(ports.flatMap(rules.refusals).map(({ rule }) => `"${rule.text.slice(0, 200)}"`)))
 
   const needed = (node.unit.role === 'server' ? [api, kubelet] : [kubelet]).filter(isRefused)
   const [denying] = needed.length === 0 ? [] : denyingInputs(node, range)
@@ -47,7 +48,7 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNode
     isAccepted(lossName(port, range), accepted) ? 'given' : 'lost',
   )
   const loss = (what: string, ports: readonly OwnPort[]) =>
-    `pods on ${node.name} would lose access to ${what}. Only a rule of kube-router, or one for flannel's pods, lets them in today. These rules of yours will refuse them: ${byRules(ports)}`
+    `pods on ${node.name} would lose access to ${what}. Only a rule of kube-router, or one for flannel's pods, lets them in today. These rules of yours will refuse them: ${refusingRules(ports, rules)}`
   if (lost.length > 0)
     return here.blocks(
       loss(`${portsText(lost)} of their own node`, lost),
@@ -71,4 +72,34 @@ export function nodesAcceptPods(facts: Facts, move: Move, accepted: readonly str
     )
   })
   return orFine(found, check, 'no rule was found that would newly refuse the pods')
+}
+
+const sshPort = 22
+
+/**
+ * For a run after which Cilium routes natively. Most firewalls admit SSH only from the nodes' network, and pods hardly use it,
+ * so that port counts only if a pod was seen to call it.
+ * @param planned the facts of the plan, which have the recorded flows
+ */
+export function nodesAcceptRoutedPods(now: Facts, move: Move, planned: Facts): Finding[] {
+  const flows = planned.flows ?? planned.formerFlows
+  const facts = flows === undefined ? now : { ...now, flows }
+  const isSshCalled = flows?.flows.some(
+    ({ client, server, port, answered }) =>
+      client.kind === 'workload' && server.kind === 'node' && port === sshPort && answered,
+  )
+  return Object.values(facts.nodes).flatMap((node) => {
+    const firewall = firewallOf(node)
+    const ports = ownPorts(facts, node).filter(({ port }) => port !== sshPort || isSshCalled)
+    return ciliumPodRanges(facts, move).flatMap((range) => {
+      const rules = otherNodeRules(facts, node, firewall, range)
+      const lost = ports.filter((port) => rules.refusals(port).length > 0)
+      if (lost.length === 0) return []
+      return check.on(node.name).harms(
+        lost.map((port) => lossName(port, range)),
+        `pods of other nodes would lose access to ${portsText(lost)} of ${node.name}. Today they arrive with their node's address. With native routing they arrive with their own, which these rules of yours refuse: ${refusingRules(lost, rules)}`,
+        howToOpen(node, range, lost, rules),
+      )
+    })
+  })
 }

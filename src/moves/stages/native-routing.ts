@@ -10,6 +10,7 @@ import { onRollback } from '../../model/steps/on-rollback.ts'
 import { all, minutes } from '../../model/steps/step.ts'
 import { localNodePortsLost } from '../preflight/local-addresses.ts'
 import { oneSegment } from '../preflight/network-checks.ts'
+import { nodesAcceptRoutedPods } from '../preflight/pods-accepted.ts'
 import { rangePaths } from './settings.ts'
 import {
   atOnce,
@@ -55,6 +56,7 @@ export const nativeRouting: StageDefinition = {
   },
   check: (context, facts) => [
     ...oneSegment(facts),
+    ...nodesAcceptRoutedPods(facts, context.inventory.cilium.move, context.facts),
     ...nativeRoutingWarnings(facts, context.inventory),
     ...(servesServices(valuesAtEnd(context))
       ? []

@@ -21,6 +21,7 @@ import { formerFlowsKept } from '../flows/checks.ts'
 import { apiPaths } from '../preflight/goal.ts'
 import { apiWithoutServices, servicesSafe } from '../preflight/kube-proxy-checks.ts'
 import { localNodePortsLost } from '../preflight/local-addresses.ts'
+import { nodesAcceptRoutedPods } from '../preflight/pods-accepted.ts'
 import { agentsRollback } from './agents.ts'
 import { checkedValues } from './as-run.ts'
 import { chartConfigFits } from './chart-config-checks.ts'
@@ -120,6 +121,9 @@ export const singleStageSteps = {
             ...routingValuesSafe(facts, inventory, values === 'native' ? 'native' : 'tunnel'),
             ...(values === 'native' && facts.kube.cilium.config?.['kube-proxy-replacement'] !== 'true'
               ? localNodePortsLost(facts, planned.formerFlows)
+              : []),
+            ...(values === 'native' && facts.kube.cilium.config?.['routing-mode'] !== 'native'
+              ? nodesAcceptRoutedPods(facts, inventory.cilium.move, planned)
               : []),
             ...releaseFitsNodes(facts, { inventory, facts: planned }, values),
           ],
