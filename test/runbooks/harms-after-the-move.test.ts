@@ -1,6 +1,7 @@
 /** A run on a cluster that has Cilium already names its harms too. */
 
 import { expect, test } from 'vitest'
+import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import { nodesAcceptRoutedPods } from '../../src/moves/preflight/pods-accepted.ts'
@@ -67,4 +68,18 @@ test('native routing takes nothing from a port that is closed to nodes too, or f
   const flows = [{ client: { kind: 'workload', name: 'shop/web' }, server, protocol: 'tcp', port: 22, answered: true }]
   const found = nodesAcceptRoutedPods(facts, { kind: 'in-place' }, { ...facts, formerFlows: { flows } })
   expect(namesIn(found)).toEqual(['* -> nodes:22/tcp'])
+})
+
+test.each([
+  ['routing-mode-change', null, { to: 'tunnel' }],
+  ['your-cilium', { routingMode: 'tunnel' }, {}],
+])('%s to a tunnel cuts the clients that an ipBlock admits, unless the Service is Local', (runbook, values, options) => {
+  const facts = serving(native)
+  facts.kube.cilium.config = { ...facts.kube.cilium.config, 'routing-mode': 'native' }
+  const spec = policySpecSchema.parse({ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '172.20.0.0/16' } }] }] })
+  facts.kube.policies = [{ namespace: 'shop', name: 'lan', spec }]
+  const names = (then) => namesIn(blockers(runbook, wanting(values, structuredClone(then)), options))
+  expect(names(facts)).toContain('outside-clients:shop/web')
+  facts.kube.services.at(-1).localOnly = true
+  expect(names(facts)).not.toContain('outside-clients:shop/web')
 })

@@ -79,19 +79,37 @@ function allowingByLabel(facts: Facts): string[] {
     .map(nameOf)
 }
 
+const check = about('policies-node-ports', 'policies see the same clients behind NodePorts')
+
+type Services = Facts['kube']['services']
+
+const hidingClients = (facts: Facts, guarded: readonly string[]): Services =>
+  facts.kube.services.filter(
+    (service) => !service.localOnly && guarded.includes(nameOf(service)) && admitsByAddress(facts, service),
+  )
+
+const local = (services: Services) => `set externalTrafficPolicy: Local on ${services.map(nameOf).join(', ')}`
+
+function clientsCut(cut: Services): Finding[] {
+  const lost = `clients outside the cluster would lose ${firstFew(cut.map(nameOf))}: a policy admits them by ipBlock, and Cilium will see the node that masquerades them`
+  return cut.length > 0 ? [check.harms(cut.map(outsideClientsOf), lost, local(cut))] : []
+}
+
+/** For a change to a tunnel. With native routing beside kube-proxy, policies see the clients outside (docs/traffic.md). */
+export function clientsKeptInTunnel(facts: Facts): Finding[] {
+  const { config } = facts.kube.cilium
+  const areSeen = config?.['routing-mode'] === 'native' && config['kube-proxy-replacement'] !== 'true'
+  return areSeen ? clientsCut(hidingClients(facts, guardedPorts(facts))) : []
+}
+
 /** For a move, and for a change of the routing or of who serves Services. */
 export function nodePortsSame(facts: Facts): Finding[] {
-  const check = about('policies-node-ports', 'policies see the same clients behind NodePorts')
   if (facts.kube.cilium.config?.['kube-proxy-replacement'] === 'true')
     return [check.fine('Cilium serves Services: policies see the IP of the client pod')]
   const [guarded, allowing] = [guardedPorts(facts), facts.kube.cilium.config === null ? allowingByLabel(facts) : []]
-  const hiding = facts.kube.services.filter(
-    (service) => !service.localOnly && guarded.includes(nameOf(service)) && admitsByAddress(facts, service),
-  )
+  const hiding = hidingClients(facts, guarded)
   const cut = facts.kube.cilium.config === null ? hiding : []
-  const local = (services: typeof hiding) => `set externalTrafficPolicy: Local on ${services.map(nameOf).join(', ')}`
   const others = hiding.filter((service) => !cut.includes(service))
-  const lost = `clients outside the cluster would lose ${firstFew(cut.map(nameOf))}: a policy admits them by ipBlock, and Cilium will see the node that masquerades them`
   const risks = [
     guarded.length > 0 &&
       unlessUnused(
@@ -117,7 +135,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
   const isOne = first !== undefined && second !== undefined && first.kind === second.kind
   return orFine(
     [
-      ...(cut.length > 0 ? [check.harms(cut.map(outsideClientsOf), lost, local(cut))] : []),
+      ...clientsCut(cut),
       ...(isOne ? [{ ...first, detail: `${first.detail}. Also, ${second.detail}` }] : risks),
     ],
     check,

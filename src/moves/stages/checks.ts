@@ -15,7 +15,7 @@ import { backendOf } from '../../cluster/flannel/network.ts'
 import { localApi } from '../../cluster/k3s/checks.ts'
 import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
 import { virtualAddressMoves } from '../../cluster/k3s/virtual-address.ts'
-import { nodePortsSame } from '../../cluster/policies/node-ports.ts'
+import { clientsKeptInTunnel, nodePortsSame } from '../../cluster/policies/node-ports.ts'
 import { btfNeededFor } from '../../cluster/values/btf.ts'
 import { usesWireguard } from '../../cluster/values/chart/agent-flags.ts'
 import { devicesFit } from '../../cluster/values/device-checks.ts'
@@ -282,6 +282,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
           ...ownersValuesKept(context),
           ...newPortsOpen(context, now, start),
           ...btfKept(context, now, start, end),
+          ...(isNative(end) ? [] : clientsKeptInTunnel(now)),
           ...agentsEverywhere(now),
           ...podsInRange(now, inventory.cilium.move),
         ]

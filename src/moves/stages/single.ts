@@ -9,6 +9,7 @@ import { releaseChange, routing, values } from '../../changes/release/release-ch
 import { agentsEverywhere } from '../../cluster/cilium/agent-checks.ts'
 import { firewallKept } from '../../cluster/firewall/checks.ts'
 import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
+import { clientsKeptInTunnel } from '../../cluster/policies/node-ports.ts'
 import { devicesFit } from '../../cluster/values/device-checks.ts'
 import { routingInForce, routingValuesSafe } from '../../cluster/values/routing-checks.ts'
 import { edited, routingOf } from '../../cluster/values/routing-values.ts'
@@ -125,6 +126,7 @@ export const singleStageSteps = {
             ...(values === 'native' && facts.kube.cilium.config?.['routing-mode'] !== 'native'
               ? nodesAcceptRoutedPods(facts, inventory.cilium.move, planned)
               : []),
+            ...(values === 'tunnel' ? clientsKeptInTunnel(facts) : []),
             ...releaseFitsNodes(facts, { inventory, facts: planned }, values),
           ],
         }),
