@@ -83,3 +83,12 @@ test.each([
   facts.kube.services.at(-1).localOnly = true
   expect(names(facts)).not.toContain('outside-clients:shop/web')
 })
+
+test.each(['kube-proxy-replacement', 'your-cilium'])('%s cuts an interface that only kube-proxy serves', (runbook) => {
+  const values = { kubeProxyReplacement: true, devices: ['eth0', 'wg0'] }
+  const facts = serving(values)
+  const { links } = facts.nodes.s1.network
+  links.push({ ...links.find(({ name }) => name === 'eth0'), name: 'eth1', addresses: ['172.20.0.11/24'] })
+  const context = wanting(runbook === 'your-cilium' ? values : null, facts)
+  expect(namesIn(blockers(runbook, context))).toContain('node-ports:s1/eth1')
+})

@@ -140,9 +140,14 @@ function servedEverywhere(facts: Facts, values: Values): Finding[] {
 const judged = (facts: Facts, values: Values): Finding[] =>
   [vlansPass, mtuIsTheNetworks, servedEverywhere].flatMap((check) => check(facts, values))
 
-/** @param installed the values of the Cilium that runs, if any. What they cut off already only warns. */
-export function devicesFit(facts: Facts, values: Values, installed?: Values): Finding[] {
-  const known = installed === undefined ? [] : judged(facts, installed).map(({ detail }) => detail)
+/**
+ * @param installed the values of the Cilium that runs, if any. What they cut off already only warns.
+ * @param endsKubeProxy the run removes kube-proxy, which until then serves what the installed values leave out
+ */
+export function devicesFit(facts: Facts, values: Values, installed?: Values, endsKubeProxy = false): Finding[] {
+  const known = (installed === undefined ? [] : judged(facts, installed))
+    .filter(({ id }) => !endsKubeProxy || id !== 'services-on-all-addresses')
+    .map(({ detail }) => detail)
   return judged(facts, values).map((finding) =>
     finding.level === 'blocks' && known.includes(finding.detail) ? onlyWarning(finding) : finding,
   )

@@ -259,9 +259,10 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
   const [stages, start, end] = [stagesOf(context), runAtStart(context), runAtEnd(context)]
   const has = (id: string) => stages.some((one) => one.id === id)
   const needed = stageOrder.filter(({ id }) => has(id))
+  const endsKubeProxy = has('services') && kubeProxyRuns(facts)
   const restarts = [
     ...(has('move') ? ['the move'] : []),
-    ...(has('services') && kubeProxyRuns(facts) ? ['the step kube-proxy-off-servers'] : []),
+    ...(endsKubeProxy ? ['the step kube-proxy-off-servers'] : []),
   ]
   return [
     ...valuesReachable(context),
@@ -272,7 +273,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
     ...stagesTested(context, stages),
     ...apiAtEnd(context, now),
     ...virtualAddressMoves(now, restarts),
-    ...devicesFit(now, end, isMigrated(facts) ? start : undefined),
+    ...devicesFit(now, end, isMigrated(facts) ? start : undefined, endsKubeProxy),
     ...nodesSparedAtEnd(now, inventory.cilium, end),
     ...(isMigrated(facts)
       ? [

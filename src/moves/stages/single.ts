@@ -78,7 +78,7 @@ function releaseFitsNodes(
   const context = { inventory, facts: planned }
   return [
     ...chartConfigFits({ inventory, facts }, stage.before, stage.values),
-    ...devicesFit(facts, stage.values, stage.before),
+    ...devicesFit(facts, stage.values, stage.before, wanted === 'services' && kubeProxyRuns(planned)),
     ...(wanted === 'services' ? servedWithoutKubeProxy(facts, inventory, stage.values) : ownRangeKept(stage)),
     ...(wanted === 'repaired' && hasTunnel ? [] : firewallKept(facts, inventory, stage.before, stage.values)),
     ...(wanted === 'services'
