@@ -76,7 +76,10 @@ test.each([
 ])('%s to a tunnel cuts the clients that an ipBlock admits, unless the Service is Local', (runbook, values, options) => {
   const facts = serving(native)
   facts.kube.cilium.config = { ...facts.kube.cilium.config, 'routing-mode': 'native' }
-  const spec = policySpecSchema.parse({ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '172.20.0.0/16' } }] }] })
+  const spec = policySpecSchema.parse({
+    podSelector: {},
+    ingress: [{ from: [{ ipBlock: { cidr: '172.20.0.0/16' } }] }],
+  })
   facts.kube.policies = [{ namespace: 'shop', name: 'lan', spec }]
   const names = (then) => namesIn(blockers(runbook, wanting(values, structuredClone(then)), options))
   expect(names(facts)).toContain('outside-clients:shop/web')

@@ -134,10 +134,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
   const [first, second] = risks
   const isOne = first !== undefined && second !== undefined && first.kind === second.kind
   return orFine(
-    [
-      ...clientsCut(cut),
-      ...(isOne ? [{ ...first, detail: `${first.detail}. Also, ${second.detail}` }] : risks),
-    ],
+    [...clientsCut(cut), ...(isOne ? [{ ...first, detail: `${first.detail}. Also, ${second.detail}` }] : risks)],
     check,
     'no policy behind a NodePort or host port filters by source',
   )

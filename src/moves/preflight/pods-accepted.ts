@@ -3,7 +3,13 @@
 import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
 import { firewallOf } from '../../cluster/firewall/firewall.ts'
 import { howToOpen } from '../../cluster/firewall/how-to-open.ts'
-import { type OwnNodeRules, type OwnPort, otherNodeRules, ownNodeRules, ownPorts } from '../../cluster/firewall/own-node.ts'
+import {
+  type OwnNodeRules,
+  type OwnPort,
+  otherNodeRules,
+  ownNodeRules,
+  ownPorts,
+} from '../../cluster/firewall/own-node.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
 import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'

@@ -260,10 +260,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
   const has = (id: string) => stages.some((one) => one.id === id)
   const needed = stageOrder.filter(({ id }) => has(id))
   const endsKubeProxy = has('services') && kubeProxyRuns(facts)
-  const restarts = [
-    ...(has('move') ? ['the move'] : []),
-    ...(endsKubeProxy ? ['the step kube-proxy-off-servers'] : []),
-  ]
+  const restarts = [...(has('move') ? ['the move'] : []), ...(endsKubeProxy ? ['the step kube-proxy-off-servers'] : [])]
   return [
     ...valuesReachable(context),
     ...encryptionKept(context, start, end, (path) => whereIs(context, path)),
