@@ -5,7 +5,7 @@ import { backendOf } from '../../cluster/flannel/network.ts'
 import { bpfMounted, cgroupV2, kernelOptions, rpFilter } from '../../cluster/host/kernel-checks.ts'
 import { programsInstalled } from '../../cluster/host/programs.ts'
 import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
-import { policiesEnforcedNow } from '../../cluster/policies/checks.ts'
+import { noIdleCiliumPolicies, policiesEnforcedNow } from '../../cluster/policies/checks.ts'
 import { btfNeed } from '../../cluster/values/btf.ts'
 import { devicesFit } from '../../cluster/values/device-checks.ts'
 import { mtuFits } from '../../cluster/values/mtu-checks.ts'
@@ -26,7 +26,7 @@ import { limitsWithoutKubeProxy } from './kube-proxy-limits.ts'
 import { localAddressesReached, serviceLbBypassed } from './local-addresses.ts'
 import { foreignRules, oneIptablesBackend, rulesOfIptablesOnly } from './netfilter-checks.ts'
 import { firewallOpen, oneSegment, portsOpen, tunnelOpenInWireguard, tunnelStaysInTailscale } from './network-checks.ts'
-import { nodesAcceptPods } from './pods-accepted.ts'
+import { nodesAcceptPods, nodesAcceptRoutedPods } from './pods-accepted.ts'
 import { sameUplink } from './uplink.ts'
 
 function valuesFitNodes(facts: Facts, inventory: Inventory): Finding[] {
@@ -66,6 +66,7 @@ export const nodeChecks = {
           ...(goal === 'cilium'
             ? [
                 ...policiesEnforcedNow(facts),
+                ...noIdleCiliumPolicies(facts),
                 ...foreignRules(facts, inventory.cilium.move),
                 ...firewallKeptInMove(facts, inventory),
               ]
@@ -132,7 +133,7 @@ export const nodeChecks = {
         }),
   ),
 
-  'network-open': ({ inventory }) =>
+  'network-open': ({ inventory, facts: planned }) =>
     preflightGate({
       title: "The network between the nodes lets Cilium's traffic through",
       why: "If a firewall blocks one of Cilium's ports, Cilium seems broken.",
@@ -144,6 +145,7 @@ export const nodeChecks = {
         ...tunnelOpenInWireguard(facts, inventory),
         ...firewallOpen(facts, inventory),
         ...nodesAcceptPods(facts, inventory.cilium.move, inventory.accept),
+        ...(backendOf(facts) === 'host-gw' ? nodesAcceptRoutedPods(facts, inventory.cilium.move, planned) : []),
       ],
     }),
 

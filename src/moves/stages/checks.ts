@@ -15,7 +15,7 @@ import { backendOf } from '../../cluster/flannel/network.ts'
 import { localApi } from '../../cluster/k3s/checks.ts'
 import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
 import { virtualAddressMoves } from '../../cluster/k3s/virtual-address.ts'
-import { nodePortsSame } from '../../cluster/policies/node-ports.ts'
+import { clientsKeptInTunnel, nodePortsSame } from '../../cluster/policies/node-ports.ts'
 import { btfNeededFor } from '../../cluster/values/btf.ts'
 import { usesWireguard } from '../../cluster/values/chart/agent-flags.ts'
 import { devicesFit } from '../../cluster/values/device-checks.ts'
@@ -259,10 +259,8 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
   const [stages, start, end] = [stagesOf(context), runAtStart(context), runAtEnd(context)]
   const has = (id: string) => stages.some((one) => one.id === id)
   const needed = stageOrder.filter(({ id }) => has(id))
-  const restarts = [
-    ...(has('move') ? ['the move'] : []),
-    ...(has('services') && kubeProxyRuns(facts) ? ['the step kube-proxy-off-servers'] : []),
-  ]
+  const endsKubeProxy = has('services') && kubeProxyRuns(facts)
+  const restarts = [...(has('move') ? ['the move'] : []), ...(endsKubeProxy ? ['the step kube-proxy-off-servers'] : [])]
   return [
     ...valuesReachable(context),
     ...encryptionKept(context, start, end, (path) => whereIs(context, path)),
@@ -272,7 +270,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
     ...stagesTested(context, stages),
     ...apiAtEnd(context, now),
     ...virtualAddressMoves(now, restarts),
-    ...devicesFit(now, end, isMigrated(facts) ? start : undefined),
+    ...devicesFit(now, end, isMigrated(facts) ? start : undefined, endsKubeProxy),
     ...nodesSparedAtEnd(now, inventory.cilium, end),
     ...(isMigrated(facts)
       ? [
@@ -282,6 +280,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
           ...ownersValuesKept(context),
           ...newPortsOpen(context, now, start),
           ...btfKept(context, now, start, end),
+          ...(isNative(end) ? [] : clientsKeptInTunnel(now)),
           ...agentsEverywhere(now),
           ...podsInRange(now, inventory.cilium.move),
         ]

@@ -9,6 +9,7 @@ import { releaseChange, routing, values } from '../../changes/release/release-ch
 import { agentsEverywhere } from '../../cluster/cilium/agent-checks.ts'
 import { firewallKept } from '../../cluster/firewall/checks.ts'
 import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
+import { clientsKeptInTunnel } from '../../cluster/policies/node-ports.ts'
 import { devicesFit } from '../../cluster/values/device-checks.ts'
 import { routingInForce, routingValuesSafe } from '../../cluster/values/routing-checks.ts'
 import { edited, routingOf } from '../../cluster/values/routing-values.ts'
@@ -21,6 +22,7 @@ import { formerFlowsKept } from '../flows/checks.ts'
 import { apiPaths } from '../preflight/goal.ts'
 import { apiWithoutServices, servicesSafe } from '../preflight/kube-proxy-checks.ts'
 import { localNodePortsLost } from '../preflight/local-addresses.ts'
+import { nodesAcceptRoutedPods } from '../preflight/pods-accepted.ts'
 import { agentsRollback } from './agents.ts'
 import { checkedValues } from './as-run.ts'
 import { chartConfigFits } from './chart-config-checks.ts'
@@ -76,7 +78,7 @@ function releaseFitsNodes(
   const context = { inventory, facts: planned }
   return [
     ...chartConfigFits({ inventory, facts }, stage.before, stage.values),
-    ...devicesFit(facts, stage.values, stage.before),
+    ...devicesFit(facts, stage.values, stage.before, wanted === 'services' && kubeProxyRuns(planned)),
     ...(wanted === 'services' ? servedWithoutKubeProxy(facts, inventory, stage.values) : ownRangeKept(stage)),
     ...(wanted === 'repaired' && hasTunnel ? [] : firewallKept(facts, inventory, stage.before, stage.values)),
     ...(wanted === 'services'
@@ -121,6 +123,10 @@ export const singleStageSteps = {
             ...(values === 'native' && facts.kube.cilium.config?.['kube-proxy-replacement'] !== 'true'
               ? localNodePortsLost(facts, planned.formerFlows)
               : []),
+            ...(values === 'native' && facts.kube.cilium.config?.['routing-mode'] !== 'native'
+              ? nodesAcceptRoutedPods(facts, inventory.cilium.move, planned)
+              : []),
+            ...(values === 'tunnel' ? clientsKeptInTunnel(facts) : []),
             ...releaseFitsNodes(facts, { inventory, facts: planned }, values),
           ],
         }),

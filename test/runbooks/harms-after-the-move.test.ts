@@ -1,0 +1,97 @@
+/** A run on a cluster that has Cilium already names its harms too. */
+
+import { expect, test } from 'vitest'
+import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
+import { isBlocking } from '../../src/engine/model.ts'
+import { plan } from '../../src/engine/planner.ts'
+import { nodesAcceptRoutedPods } from '../../src/moves/preflight/pods-accepted.ts'
+import { runbookOf } from '../../src/run/chosen-runbook.ts'
+import { cluster, withRules } from '../cluster/firewall/cluster.ts'
+import { follow } from '../support/advice.ts'
+import { onCilium, wanting } from '../support/hosts.ts'
+
+const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
+
+const blockers = (runbook: string, { inventory, facts }, options = {}) =>
+  plan(runbookOf(runbook, inventory), options, facts, meta).findings.filter(isBlocking)
+const namesIn = (findings) => findings.flatMap(({ accept = [] }) => accept)
+
+/** With the Service shop/web, which has a NodePort. */
+function serving(values: object = {}) {
+  const facts = structuredClone(onCilium(values))
+  facts.kube.services.push(cluster().kube.services.at(-1))
+  for (const pod of facts.kube.pods) if (pod.namespace === 'shop') pod.labels = { app: 'web' }
+  return facts
+}
+
+test('a Service that cannot be kept through a restart of K3s blocks without a values file too', () => {
+  const facts = serving()
+  facts.writes = [{ purpose: 'service', object: 'Service shop/web', refusal: 'denied' }]
+  for (const pod of facts.kube.pods) pod.probed = true
+  const found = blockers('your-cilium', wanting(null, facts, { kubeProxyReplacement: true }))
+  expect(namesIn(found)).toContain('service-interrupted:shop/web')
+})
+
+function withFirewall(facts, port: number, rule = '! -s 192.168.77.0/24') {
+  facts.nodes.s1.network.links.find(({ name }) => name === 'eth0').addresses = ['192.168.77.11/24']
+  facts.nodes.s1.network.tcpListeners = [{ address: '*', port }]
+  return withRules(facts, 'filter', `-A INPUT ${rule} -p tcp --dport ${port} -j DROP`)
+}
+const native = { routingMode: 'native', autoDirectNodeRoutes: true, ipv4NativeRoutingCIDR: '10.42.0.0/16' }
+const ofFirewall = (...given: Parameters<typeof blockers>) =>
+  blockers(...given).filter(({ id }) => id === 'own-rules-accept')
+
+test.each([
+  ['routing-mode-change', null, { to: 'native' }],
+  ['your-cilium', native, {}],
+])('%s blocks if a port admits nodes and no pods, and the command ends that', (runbook, values, options) => {
+  const context = wanting(values, withFirewall(serving(), 9100))
+  const found = ofFirewall(runbook, context, options)
+  expect(namesIn(found)).toEqual(['* -> nodes:9100/tcp'])
+  follow({ ...found[0], fix: found[0].fix.split('. Or, if you accept')[0] }, context.facts, context.inventory)
+  expect(ofFirewall(runbook, context, options)).toEqual([])
+})
+
+test('so does a move from host-gw, but not one from a tunnel', () => {
+  const from = (backend: string) =>
+    namesIn(ofFirewall('k3s-flannel-to-cilium-in-place', wanting(null, withFirewall(cluster(backend), 9100))))
+  expect(from('host-gw')).toEqual(['* -> nodes:9100/tcp'])
+  expect(from('vxlan')).toEqual([])
+})
+
+test('native routing takes nothing from a port that is closed to nodes too, or from SSH that no pod calls', () => {
+  const lost = (facts) => namesIn(ofFirewall('routing-mode-change', wanting(null, facts), { to: 'native' }))
+  expect(lost(withFirewall(serving(), 9100, '-i eth0'))).toEqual([])
+  const facts = withFirewall(serving(), 22)
+  expect(lost(facts)).toEqual([])
+  const server = { kind: 'node', name: 'nodes', address: '192.168.77.11' }
+  const flows = [{ client: { kind: 'workload', name: 'shop/web' }, server, protocol: 'tcp', port: 22, answered: true }]
+  const found = nodesAcceptRoutedPods(facts, { kind: 'in-place' }, { ...facts, formerFlows: { flows } })
+  expect(namesIn(found)).toEqual(['* -> nodes:22/tcp'])
+})
+
+test.each([
+  ['routing-mode-change', null, { to: 'tunnel' }],
+  ['your-cilium', { routingMode: 'tunnel' }, {}],
+])('%s to a tunnel cuts the clients that an ipBlock admits, unless the Service is Local', (runbook, values, options) => {
+  const facts = serving(native)
+  facts.kube.cilium.config = { ...facts.kube.cilium.config, 'routing-mode': 'native' }
+  const spec = policySpecSchema.parse({
+    podSelector: {},
+    ingress: [{ from: [{ ipBlock: { cidr: '172.20.0.0/16' } }] }],
+  })
+  facts.kube.policies = [{ namespace: 'shop', name: 'lan', spec }]
+  const names = (then) => namesIn(blockers(runbook, wanting(values, structuredClone(then)), options))
+  expect(names(facts)).toContain('outside-clients:shop/web')
+  facts.kube.services.at(-1).localOnly = true
+  expect(names(facts)).not.toContain('outside-clients:shop/web')
+})
+
+test.each(['kube-proxy-replacement', 'your-cilium'])('%s cuts an interface that only kube-proxy serves', (runbook) => {
+  const values = { kubeProxyReplacement: true, devices: ['eth0', 'wg0'] }
+  const facts = serving(values)
+  const { links } = facts.nodes.s1.network
+  links.push({ ...links.find(({ name }) => name === 'eth0'), name: 'eth1', addresses: ['172.20.0.11/24'] })
+  const context = wanting(runbook === 'your-cilium' ? values : null, facts)
+  expect(namesIn(blockers(runbook, context))).toContain('node-ports:s1/eth1')
+})
