@@ -17,7 +17,8 @@ const values = {
   autoDirectNodeRoutes: true,
   envoy: { enabled: false },
 }
-const stages = ['services', 'settings', 'masquerading', 'host-routing', 'native-routing', 'tunnel-off']
+/** Those with a restart of their own. `masquerading` shares that of `settings`. */
+const stages = ['services', 'settings', 'host-routing', 'native-routing', 'tunnel-off']
 
 const move = await prepare({ ...inPlace, servers: 1 })
 const wanted = { file: 'values.yaml', values, lines: {}, release: {} }
@@ -47,6 +48,7 @@ test("one run ends with the person's values, no stage cuts pods off, and a rollb
     k8sServiceHost: '127.0.0.1',
     k8sServicePort: 6444,
     defaultLBServiceIPAM: 'none',
+    socketLB: { hostNamespaceOnly: true },
     ipam: { mode: 'kubernetes' },
     ipv4NativeRoutingCIDR: '10.42.0.0/16',
   })
