@@ -1,4 +1,4 @@
-/** The README's figures. They cover every given run of the gate whose probe watched a move, and a failure has a row of its own. */
+/** The README's figures. They cover every given run of the gate that watched a move, and a failure has a row of its own. */
 import type { Part, Result } from '../../bench/gate/result.ts'
 import { counted } from '../../src/report/table.ts'
 import { combinedParts } from './combined-parts.ts'
@@ -51,9 +51,7 @@ function rowsOf({ title, isOf, has }: Subject, results: readonly Result[]): stri
   ]
 }
 
-export function headline(results: readonly Result[]): string {
-  const runs = results.filter((one) => (isWhole(one) && !isUsual(one)) || hasEvents(one))
-  if (runs.length === 0) return '[The gate](docs/measurements.md#the-gate) has not run with this minor release.\n'
+function ofProbe(runs: readonly Result[]): string {
   const head = [
     'what',
     'last runs',
@@ -62,10 +60,35 @@ export function headline(results: readonly Result[]): string {
     'open connections ended',
   ]
   return [
-    `[The gate](docs/measurements.md#the-gate), the test of each release, moves a cluster while it tries connections five times a second. The table covers this minor release's last run on each kind of cluster, [${counted(runs.length, 'run')}](bench/gate/results) in all.\n`,
+    `[The gate](docs/measurements.md#the-gate), the test of each release, moves a cluster while it tries connections five times a second. The table covers this minor release's last run on each kind of cluster, [${counted(runs.length, 'run')}](bench/gate/results) in all. The gaps leave out [a LoadBalancer address that moves to or from a pool](docs/measurements.md#to-a-pool).\n`,
     table(
       head,
       subjects.flatMap((subject) => rowsOf(subject, runs)),
     ),
   ].join('\n')
+}
+
+function ofShop(runs: readonly Result[]): string {
+  const rows = subjects.flatMap(({ title, isOf, has }) => {
+    const parts = runs.filter(isOf).flatMap((run) => run.parts.filter(has))
+    const seen = parts.flatMap(({ figures }) => figures.shop ?? [])
+    if (parts.length === 0) return []
+    const longest = (['httpMs', 'sqlMs', 'volumeMs'] as const).map((key) =>
+      seen.length === 0 ? '' : seconds(Math.max(...seen.map((one) => one[key])), 1),
+    )
+    const ended = seen.reduce((sum, { pooledEnded }) => sum + pooledEnded, 0)
+    return [[title, parts.every(hasPassed) ? 'passed' : '**failed**', ...longest, `${ended}`]]
+  })
+  const head = ['what', 'last run', 'HTTP, s', 'new SQL connections, s', 'volume, s', 'open SQL connections ended']
+  return [
+    'These are the longest times without a success for the clients of an application on [the usual cluster](docs/measurements.md#the-usual-cluster). They include the pause between two tries: half a second for SQL, and a second for the volume.\n',
+    table(head, rows),
+  ].join('\n')
+}
+
+export function headline(results: readonly Result[]): string {
+  const probed = results.filter((one) => (isWhole(one) && !isUsual(one)) || hasEvents(one))
+  const usual = results.filter(isUsual)
+  const texts = [...(probed.length > 0 ? [ofProbe(probed)] : []), ...(usual.length > 0 ? [ofShop(usual)] : [])]
+  return texts.join('\n') || '[The gate](docs/measurements.md#the-gate) has not run with this minor release.\n'
 }

@@ -160,3 +160,12 @@ test('only runs of the present minor release count as tested', () => {
   expect(ofMinor('0.9.1', runs).map(({ release }) => release)).toEqual(['0.9.0', '0.9.4'])
   expect(headline([])).toContain('has not run')
 })
+
+test("the README has the usual cluster's longest gaps, and says if a part failed", () => {
+  const { parts, ...rest } = result('commit')
+  const shop = (httpMs: number) => ({ httpMs, sqlMs: 800, pooledMs: 500, volumeMs: 1_200, pooledEnded: 1 })
+  const seen = parts.map((part, at) => ({ ...part, figures: { shop: shop(at * 1_000) } }))
+  const text = headline([{ ...rest, destination: { name: 'usual', leftOut: [] }, parts: seen }])
+  expect(text).toContain('| the move | **failed** | 1.0 | 0.8 | 1.2 | 2 |')
+  expect(text).not.toContain('five times a second')
+})
