@@ -80,7 +80,8 @@ describe('with helm', () => {
   test("cilium.values may ask for Hubble's relay alone, and its image is pulled", async () => {
     vi.stubEnv('PATH', withHelm)
     const { context, said } = await judged(null, { values: { hubble: { relay: { enabled: true } } } })
-    expect(said).toEqual([])
+    // The move itself installs this relay, so its certificates are helm's.
+    expect(said).toEqual([expect.stringMatching(/365 days.* => write hubble.tls.auto.method: cronJob/)])
     expect(imagesToPull(context, 'move')).toEqual(['docker.io/library/relay:latest', 'quay.io/cilium/cilium:v1.19.6'])
   })
 
