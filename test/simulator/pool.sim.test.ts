@@ -37,3 +37,14 @@ test('a take-over whose rollback would leave ServiceLB off is refused until that
   await dies('afterUndo:servicelb-off-servers-back')
   expect(await elsewhere()).toEqual({ code: 0, error: null })
 })
+
+test("another machine finishes a rollback that has died while Cilium still had the stages' values", async () => {
+  const first = await moved(shopOnFlannel())
+  expect(await first.type('resume')).toBeNull()
+  const killed = await new Story(first).play('rollback, kill at task.beforeUndo:kube-proxy-off-flags')
+  expect(killed).toMatchObject({ code: 'killed' })
+  const inventory = { ...first.inventory, accept: [...first.inventory.accept, 'address-ends:shop/front'] }
+  const other = Object.assign(first.fork(), { runs: [], inventory })
+  expect(await other.exit('rollback')).toEqual({ code: 0, error: null })
+  for (const { runs } of Object.values(other.state.nodes)) expect(runs).toMatchObject({ flannel: true, proxy: true })
+})

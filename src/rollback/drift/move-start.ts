@@ -12,7 +12,7 @@ const releaseSchema = z.object({
     .array(z.string().refine((version) => semver.valid(version) === version))
     .min(1)
     .max(100),
-  /** Each set of values that the move installs, in YAML, with marks in place of secrets. */
+  /** Each set of values that the move and its stages install, in YAML, with marks in place of secrets. */
   valueSets: z.array(z.string()).min(1).max(100),
 })
 export type MoveRelease = z.infer<typeof releaseSchema>

@@ -14,9 +14,8 @@ import type { Origin } from './origin.ts'
 
 function releaseOf(context: PlanningContext): MoveRelease {
   const { install, version, chart } = context.inventory.cilium
-  const ofMove = valueSets(context).filter(({ stage }) => stage === 'move')
-  // A take-over ends with the ordinary values, also if this run has a values file.
-  const sets = [...ofMove.map(({ values }) => values), ordinaryValues(context)]
+  // A take-over of the move ends with the ordinary values. One of the rollback finds those of the last stage.
+  const sets = [...valueSets(context).map(({ values }) => values), ordinaryValues(context)]
   return {
     install,
     versions: [...new Set([versionOfChartFile(chart) ?? version, version])],
