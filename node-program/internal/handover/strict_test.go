@@ -121,7 +121,9 @@ func TestASwitchBackDoesNotOverflowTheSocketOfAK3sThatReadsNothing(t *testing.T)
 			mount -t tmpfs none /sys/fs/cgroup; mkdir -p /sys/fs/cgroup/system.slice/k3s.service
 			echo 1 > /sys/fs/cgroup/system.slice/k3s.service/cgroup.procs`)
 		// The kernel announces the state of new interfaces up to seconds later, a hundred at once. These alone would fill the socket.
-		nettest.Await(func() bool { return !strings.Contains(nettest.Sh(t, "cat /sys/class/net/lxc000000000*/operstate"), "unknown") })
+		nettest.Await(func() bool {
+			return !strings.Contains(nettest.Sh(t, "cat /sys/class/net/lxc000000000*/operstate"), "unknown")
+		})
 		socket, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
 		nettest.Must(t, errors.Join(err, unix.Bind(socket, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: unix.RTMGRP_LINK})))
 		defer unix.Close(socket)
