@@ -173,7 +173,8 @@ async function rollbackFindings(
     ]
   if (!needsLook(undone)) return []
   const restartsK3s = flagsSetBy(undone).length > 0
-  const isLate = state.finished !== null && (undone.some(undoRemovesCilium) || endsCommit(undone))
+  // Before the commit, flannel has never stopped, and the way back to it is urgent.
+  const isLate = endsCommit(undone) || (undone.some(undoRemovesCilium) && (restartsK3s || state.finished !== null))
   const asked = inventory.nodes.filter(
     ({ name, role }) => !down?.includes(name) && (restartsK3s || isLate || role === 'server'),
   )
@@ -203,7 +204,7 @@ async function rollbackFindings(
   if (now.kube.reachable)
     return [
       ...found,
-      ...(restartsK3s && state.finished !== null ? copiesAgree(now) : []),
+      ...(restartsK3s ? copiesAgree(now) : []),
       ...(restartsPods ? restartsHarmNothing(knownRun(run, state), now) : []),
       ...(isLate && isMigrated(now) ? addedSinceKept(knownRun(run, state), now, undone) : []),
     ]

@@ -8,6 +8,7 @@ import { quietLab, takeDown } from './support/fresh-lab.ts'
 import { kubeconfigOf, onNode } from './support/lab-access.ts'
 import { migrate, mustMigrate } from './support/migrate.ts'
 import { everyNodeReady } from './support/nodes-ready.ts'
+import { acceptOpenPolicies } from './support/open-policies.ts'
 import { expectPlanted, plant } from './support/planted.ts'
 
 /** k3s#7244: the policy controller is switched off, and its rules stay. */
@@ -99,6 +100,9 @@ test('removes the frozen rules, and changes nothing else', async () => {
   frozen = await settledState(lab)
   for (const { name: node } of lab.nodes) expect(Number(await leftOn(node)), node).toBeGreaterThan(10)
 
+  const refused = await migrate(lab, ['run', '--yes', ...runbook])
+  expect(refused).toMatchObject({ code: 3, stderr: expect.stringContaining('policy-opens:') })
+  await acceptOpenPolicies(lab)
   await mustMigrate(lab, 'run', '--yes', ...runbook)
   for (const { name: node } of lab.nodes) expect((await leftOn(node)).trim(), node).toBe('0')
   await expectPlanted(lab, planted)

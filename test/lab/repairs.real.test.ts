@@ -9,6 +9,7 @@ import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { mustMigrate } from './support/migrate.ts'
 import { everyNodeReady } from './support/nodes-ready.ts'
+import { acceptOpenPolicies } from './support/open-policies.ts'
 import { expectPlanted, plant } from './support/planted.ts'
 import { smallLab } from './support/small-lab.ts'
 
@@ -69,6 +70,7 @@ test('kube-router-purge removes the frozen rules that refuse a new pod, and no o
   expect(await connects()).toEqual([false, false, false])
   const frozen = await ofKubeRouter()
 
+  await acceptOpenPolicies(lab)
   console.log(await mustMigrate(lab, 'run', '--yes', '--runbook', 'kube-router-purge'))
   expect(await connects()).toEqual([true, true, true])
   expect(await ofKubeRouter()).toEqual(['0\n', '0\n'])

@@ -1,4 +1,4 @@
-/** What the owner has added since a finished move stops its rollback to flannel, until they accept its loss. */
+/** What the owner has added since a move began stops its rollback after the commit, until they accept its loss. */
 import { describe, expect, test } from 'vitest'
 import { ciliumInstalled } from '../../src/changes/release/installed.ts'
 import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
@@ -15,12 +15,12 @@ const nothing: Edit = () => {}
 async function refusal(
   before: Edit,
   since: Edit,
-  { finished = 'done', accept = [], more = [], change = {}, down = [] } = {},
+  { finished = 'done', isCommitted = true, accept = [], more = [], change = {}, down = [] } = {},
 ): Promise<string> {
   const [facts, now] = [onFlannel(), onCilium({ tunnelPort: 8473 })]
   before(facts)
   since(now)
-  const steps = ['handover.switched', 'handover.committed', ...more].map((operation) => ({
+  const steps = ['handover.switched', ...(isCommitted ? ['handover.committed'] : []), ...more].map((operation) => ({
     stepId: operation,
     operation,
     tasks: [],
@@ -72,8 +72,10 @@ describe.each<[string, Edit, Edit]>([
     expect(await refusal(before, since, { accept: [name] })).toBe('')
   })
 
-  test('does not block the rollback of an unfinished move', async () => {
-    expect(await refusal(before, since, { finished: null })).toBe('')
+  test('blocks the rollback of an unfinished move only after the commit', async () => {
+    expect(await refusal(before, since, { finished: null })).toContain(name)
+    const inTrial = { finished: null, isCommitted: false, more: [ciliumInstalled.name], change: { before: null } }
+    expect(await refusal(before, since, inTrial)).toBe('')
   })
 })
 
@@ -115,13 +117,12 @@ test('different copies of a manifest block a late restart of K3s, if both were r
   const told = (since: Edit, more = {}) =>
     refusal(manifest('app.yaml', 'old', 'old', 'old'), since, { more: [k3sFlags.name], change, ...more })
   const differing = manifest('app.yaml', 'new', 'new', 'old')
-  expect(await told(differing)).toContain(name)
-  for (const more of [{ accept: [name] }, { finished: null }, { down: ['s3'] }])
-    expect(await told(differing, more)).not.toContain(name)
+  for (const finished of ['done', null]) expect(await told(differing, { finished })).toContain(name)
+  for (const more of [{ accept: [name] }, { down: ['s3'] }]) expect(await told(differing, more)).not.toContain(name)
   expect(await told(manifest('app.yaml', 'new', 'new', 'new'))).not.toContain(name)
 })
 
-test('a manifest that would install Cilium again blocks only the rollback of a finished move', async () => {
+test('a manifest that would install Cilium again blocks a rollback after the commit', async () => {
   const name = 'manifest-applied:cilium.yaml'
   const managed: Edit = (facts) => {
     manifest('cilium.yaml', 'same', 'same', 'same')(facts)
@@ -130,6 +131,7 @@ test('a manifest that would install Cilium again blocks only the rollback of a f
   }
   const told = (more = {}) =>
     refusal(nothing, managed, { more: [ciliumInstalled.name], change: { before: null }, ...more })
-  expect(await told()).toContain(name)
-  for (const more of [{ accept: [name] }, { finished: null }]) expect(await told(more)).not.toContain(name)
+  for (const finished of ['done', null]) expect(await told({ finished })).toContain(name)
+  for (const more of [{ accept: [name] }, { finished: null, isCommitted: false }])
+    expect(await told(more)).not.toContain(name)
 })

@@ -4,6 +4,7 @@ import { plan } from '../../src/engine/planner.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
+import { policy } from './spoiled.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
 const planned = (facts: Facts) => plan(runbookOf('kube-router-purge', someInventory), {}, facts, meta)
@@ -35,6 +36,19 @@ test('frozen rules: nothing but those is changed, on every node, and all that un
   expect(purge?.undo).toEqual({ how: "restore the rules and ipsets from the run's backup" })
   expect(purge?.guard?.does).toMatch(/restores the iptables tables/)
   expect(JSON.stringify(purge?.tasks)).not.toContain('FLANNEL')
+})
+
+test('a policy that the frozen rules still enforce blocks the purge, and one without pods does not', () => {
+  const toAccept = (podSelector: object) => {
+    const facts = frozen()
+    policy({ podSelector, policyTypes: ['Ingress'] })(facts)
+    facts.kube.pods.push({ ...facts.kube.pods[0], namespace: 'shop', name: 'web', node: 'a1', hostNetwork: false })
+    return planned(facts)
+      .findings.filter(isBlocking)
+      .flatMap(({ accept }) => accept)
+  }
+  expect(toAccept({})).toEqual(['policy-opens:shop/p'])
+  expect(toAccept({ matchLabels: { app: 'absent' } })).toEqual([])
 })
 
 test('while K3s runs the controller its rules are in use: refused, with what to do instead', () => {

@@ -151,6 +151,10 @@ test("no stage lets the pods' open connections to Services hang, unless the valu
     )
   expect(hanging(usual)).toEqual([])
   expect(hanging({ ...usual, ...atSockets })).toContain('settings-agents-1')
+  const toAccept = (values: object) => planned(wanting(values)).findings.flatMap(({ accept = [] }) => accept)
+  expect(toAccept({ ...usual, ...atSockets })).toContain('connections-hang')
+  for (const socketLB of [{}, { hostNamespaceOnly: true }])
+    expect(toAccept({ ...usual, socketLB })).not.toContain('connections-hang')
   // An earlier release has removed the value.
   const { socketLB: _, ...installed } = stagesOf(wanting(usual)).at(-1)?.values ?? {}
   expect(planned(wanting(usual, having(installed))).steps).toEqual([])

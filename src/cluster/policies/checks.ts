@@ -250,6 +250,24 @@ export function policiesEnforcedNow(facts: Facts): Finding[] {
   })
 }
 
+/** For a purge without a move. The rules that kube-router has left still protect the pods that are older than they are. */
+export function noPolicyOpensWithRules({ nodes, kube }: Facts): Finding[] {
+  if (kube.cilium.config !== null) return []
+  const withRules = Object.values(nodes).flatMap((node) => (kubeRouterEnforces(node) ? node.name : []))
+  const policies = kube.pods
+    .filter(({ node }) => node !== null && withRules.includes(node))
+    .flatMap((pod) => (['Ingress', 'Egress'] as const).flatMap((way) => policiesOf(kube.policies, pod, way)))
+  const names = [...new Set(policies.map(namespacedName))].sort()
+  if (names.length === 0) return []
+  return [
+    about('policies-stay-enforced', 'no NetworkPolicy depends on the old rules').harms(
+      namesOf('policy-opens', names),
+      `the old rules still refuse connections that these NetworkPolicies forbid, and afterwards K3s enforces none of them: ${firstFew(names)}`,
+      'to have them enforced, move to Cilium, which also removes the rules: migrate plan. Or delete the policies that you no longer need',
+    ),
+  ]
+}
+
 /** Policies of Cilium's own kinds outlive Cilium, and the next one enforces them. */
 export function noIdleCiliumPolicies({ kube: { cilium } }: Facts): Finding[] {
   const names = [...new Set(cilium.rules?.map(ruleName))]

@@ -30,6 +30,8 @@ import { controllerOff } from '../../cluster/k3s/kube-router-checks.ts'
 import { type Restart, restartChangesNothingElse, restartReads } from '../../cluster/k3s/restart-checks.ts'
 import { withoutKubeProxy } from '../../cluster/k3s/service-flags.ts'
 import { needsHold } from '../../cluster/k3s/start-effects.ts'
+import { noPolicyOpensWithRules } from '../../cluster/policies/checks.ts'
+import { isBlocking } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { type PlanningContext, type StepTable, withOptions } from '../../model/steps/declare.ts'
@@ -192,8 +194,11 @@ export const clusterChecks = {
   'controller-off': preflightGate({
     title: "Nothing writes kube-router's rules now",
     why: 'If kube-router still runs, its rules enforce your policies, and must stay.',
-    reads: ['k3s', 'kube'],
-    check: (facts) => [...controllerOff(facts), ...flagsInForce(facts)],
+    reads: ['k3s', 'kube', 'netfilter'],
+    check(facts) {
+      const found = [...controllerOff(facts), ...flagsInForce(facts)]
+      return found.some(isBlocking) ? found : [...found, ...noPolicyOpensWithRules(facts)]
+    },
   }),
 
   'api-found': ({ inventory }) =>

@@ -40,7 +40,7 @@ import { runAtEnd, runAtStart } from './as-run.ts'
 import { balancersGetPorts } from './chart-balancers.ts'
 import { chartConfigFits } from './chart-config-checks.ts'
 import { ownersValuesKept, versionKept } from './installed-values.ts'
-import { beyondSettings } from './settings.ts'
+import { beyondSettings, connectionsKept } from './settings.ts'
 import type { Stage } from './stage.ts'
 import { stageOrder, stagesOf } from './stages.ts'
 
@@ -267,6 +267,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
     ...policiesStayOn(now, start, end, (path) => whereIs(context, path)),
     ...balancersGetPorts(context, now, end, (path) => whereIs(context, path)),
     ...firewallKept(now, inventory, start, end),
+    ...connectionsKept(stages),
     ...stagesTested(context, stages),
     ...apiAtEnd(context, now),
     ...virtualAddressMoves(now, restarts),

@@ -1,4 +1,4 @@
-/** What the owner has added since a finished move, and flannel would open or cut. What was so before the move only comes back. Pure. */
+/** What the owner has added since a move began, and flannel would open or cut. What was so before the move only comes back. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import { MigrateError } from '../../base/errors.ts'
 import { metalLbOff } from '../../changes/load-balancer/metallb-off.ts'
