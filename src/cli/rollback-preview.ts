@@ -47,7 +47,7 @@ export async function previewOf(
   const down = outlook && [...outlook.observed.silent.keys()]
   // If no node answers, the rollback says why when it tries to lock them.
   const isChecked = !beginsWithSwitch(state) && outlook?.observed.nodes.length !== 0
-  const findings = (isChecked && (await checkRollback?.(state, undone, down))) || []
+  const findings = (isChecked && (await checkRollback?.(state, undone, down, to))) || []
   if (goal === null) return { text: rollbackText({ runId, plan, state, steps, to, findings }, options), costs: [] }
   return {
     text: previewText({ runId, plan, state, goal, to, outlook, findings, offersFlannel }, options),

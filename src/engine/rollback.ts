@@ -109,7 +109,7 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
     const down = await awaitLocks(session)
     await renew(session, (target) => slow.includes(target) && !locks.unlocked.includes(target), 'note')
     await noteUnrenewed(session, [...down.keys()])
-    await context.checkRollback?.(stateOfAll(session), undone, [...down.keys()])
+    await context.checkRollback?.(stateOfAll(session), undone, [...down.keys()], to)
     return new Map([...down].map(([name, error]) => [name, messageOf(error.cause ?? error)]))
   }
   const begin = async (): Promise<void> => {
@@ -129,7 +129,7 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
   if (rounds) {
     const down = rounds.urgent(slow) === null ? await lookAround() : undefined
     // What is urgent has waited for a slow node once already.
-    if (down === undefined && slow.length === 0) await context.checkRollback?.(stateOfAll(session), undone, null)
+    if (down === undefined && slow.length === 0) await context.checkRollback?.(stateOfAll(session), undone, null, to)
     await begin()
     await inRounds(session, rounds, command, async () => down ?? (await lookAround()))
     // The rounds have seen their goal. What is left needs no undo, or has gone with the undo of another step.

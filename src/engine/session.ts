@@ -69,6 +69,7 @@ export interface RunContext<Facts, World> {
     state: RunState,
     undone: readonly IntentState[],
     down: readonly Target[] | null,
+    to: string | null,
   ): Promise<readonly Finding[]>
   /** For a rollback that has a goal. null: it undoes the steps in reverse order, and a failure ends it. */
   rounds?(plan: Plan, state: RunState, to: string | null, emit: Emit): Rounds | null

@@ -2,11 +2,11 @@
 
 import { BlockedError, FailedError } from '../base/errors.ts'
 import { within } from '../base/within.ts'
+import { poolsCreated } from '../changes/load-balancer/pools.ts'
 import { managerPaused } from '../changes/release/ownership.ts'
 import { ciliumUninstalled } from '../changes/release/uninstalled.ts'
 import { type ClusterState, isMigrated, standingFamilies, standingOf } from '../cluster/cilium/standing.ts'
 import { standingText } from '../cluster/cilium/standing-checks.ts'
-import { copiesAgree } from '../cluster/k3s/restart-checks.ts'
 import { linesOf } from '../engine/gate-step.ts'
 import { type Clock, type FactsReader, type Finding, isBlocking, type Plan } from '../engine/model.ts'
 import { hasNoChanges, type IntentState, isInForce, type RunState } from '../engine/state.ts'
@@ -14,7 +14,7 @@ import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { about, firstFew, withAccepted } from '../model/steps/finding.ts'
-import { addedSinceKept } from '../rollback/drift/added-since.ts'
+import { addedSinceKept, newAddressesEnd } from '../rollback/drift/added-since.ts'
 import {
   flagsSetBy,
   plannedChanges,
@@ -23,9 +23,17 @@ import {
   undoWritesValues,
   writesRelease,
 } from '../rollback/drift/changes.ts'
-import { endsCommit, needsLook, releaseStillOurs, restartsHarmNothing, rollbackFits } from '../rollback/drift/checks.ts'
+import {
+  endsCommit,
+  k3sStaysTheSame,
+  needsLook,
+  releaseStillOurs,
+  restartsHarmNothing,
+  rollbackFits,
+} from '../rollback/drift/checks.ts'
 import { type KnownRun, valuesChangedSince } from '../rollback/drift/release.ts'
 import { isSecondMove } from './earlier-releases/second-move.ts'
+import { goalOfRun } from './rollback-runs.ts'
 
 export interface RunOnCluster {
   inventory: Inventory
@@ -163,6 +171,7 @@ async function rollbackFindings(
   state: RunState,
   undone: readonly RunChange[],
   down: readonly string[] | null,
+  to: string | null,
 ): Promise<Finding[]> {
   const { inventory, reader, clock } = run
   if (isSecondMove(run))
@@ -171,25 +180,27 @@ async function rollbackFindings(
         "the cluster was already on Cilium when this run began, so it stays on Cilium. The rollback removes the service cni-migrate-handover and flannel's bridge, and restarts Cilium's agents",
       ),
     ]
-  if (!needsLook(undone)) return []
+  const deletesPools = undone.some(({ operation }) => operation === poolsCreated.name)
+  if (!needsLook(undone) && !deletesPools) return []
   const restartsK3s = flagsSetBy(undone).length > 0
   // Before the commit, flannel has never stopped, and the way back to it is urgent.
   const isLate = endsCommit(undone) || (undone.some(undoRemovesCilium) && (restartsK3s || state.finished !== null))
   const asked = inventory.nodes.filter(
     ({ name, role }) => !down?.includes(name) && (restartsK3s || isLate || role === 'server'),
   )
-  // The rollback of an unfinished move is urgent, so it skips the checks of these restarts.
+  // The pods of an unfinished move must restart in either direction, and its run has checked that.
   const restartsPods = state.finished !== null && undone.some(({ operation }) => operation === 'pods.way-back')
+  const checksK3s = restartsK3s && goalOfRun(run, to) === null
   const families = [
     'k3s',
     'unit',
     ...(restartsK3s || isLate ? ['netfilter', 'manifests'] : []),
-    ...(restartsPods ? ['host', 'logins'] : []),
+    ...(restartsPods || checksK3s ? ['host', 'logins'] : []),
   ]
   const reading = readWhatAnswers(
     reader,
     families,
-    isLate ? ['balancers'] : [],
+    isLate || deletesPools ? ['balancers'] : [],
     asked.map(({ name }) => name),
     run,
   )
@@ -204,9 +215,10 @@ async function rollbackFindings(
   if (now.kube.reachable)
     return [
       ...found,
-      ...(restartsK3s ? copiesAgree(now) : []),
+      ...(checksK3s ? k3sStaysTheSame(now) : []),
       ...(restartsPods ? restartsHarmNothing(knownRun(run, state), now) : []),
       ...(isLate && isMigrated(now) ? addedSinceKept(knownRun(run, state), now, undone) : []),
+      ...(deletesPools && !isLate ? newAddressesEnd(knownRun(run, state), now, undone) : []),
     ]
   const unread = `somebody may have changed Cilium, and migrate could not read the API: ${now.kube.error}`
   const stopped = Object.values(now.nodes).filter(({ unit }) => unit.role === 'server' && unit.mainPid === 0)
@@ -235,13 +247,14 @@ export async function checkRollback(
   state: RunState,
   intents: readonly IntentState[],
   down: readonly string[] | null,
+  to: string | null,
 ): Promise<Finding[]> {
   const all = changesOf(run.plan, intents)
   // Once the pods are on flannel, a rollback that removes Cilium writes no values any more.
   const removes = all.some(undoRemovesCilium) || !isInForce(state, 'cilium-beside')
   const isRemoving = removes && state.steps.has('switch') && !isInForce(state, 'switch')
   const undone = isRemoving ? all.filter((one) => !undoWritesValues(one)) : all
-  const found = await rollbackFindings(run, state, undone, down)
+  const found = await rollbackFindings(run, state, undone, down, to)
   const findings = found.map((one) => withAccepted(one, run.inventory.accept))
   const isLate = state.finished !== null && undone.some(undoRemovesCilium)
   const next = [

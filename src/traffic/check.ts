@@ -3,7 +3,7 @@
 import type { Finding } from '../engine/model.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts, FamilyName } from '../model/facts/facts.ts'
-import { about } from '../model/steps/finding.ts'
+import { about, withAccepted } from '../model/steps/finding.ts'
 import { podsAwaited } from './judge/awaited-pods.ts'
 import { brokenFindings } from './judge/broken-findings.ts'
 import { changedFindings, openedByPolicies, openedFindings } from './judge/changed-findings.ts'
@@ -98,7 +98,7 @@ export function checkTraffic(
     ...(now.judgedFlows ? flowFindings(judged, now.judgedFlows, waits) : []),
     // With a broken path, they may be its victims.
     ...(waits && !judged.some(isBroken) ? podsAwaited(judged, before, now) : []),
-  ]
+  ].map((one) => withAccepted(one, now.accepted ?? []))
 }
 
 /** What is broken, by names that are the same at the next check. */

@@ -1,5 +1,6 @@
 /** What the owner has added since a move began stops its rollback after the commit, until they accept its loss. */
 import { describe, expect, test } from 'vitest'
+import { poolsCreated } from '../../src/changes/load-balancer/pools.ts'
 import { ciliumInstalled } from '../../src/changes/release/installed.ts'
 import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
@@ -10,18 +11,20 @@ import { someInventory } from '../support/some-facts.ts'
 
 type Edit = (facts: Facts) => unknown
 const nothing: Edit = () => {}
+const inTrial = ['handover.switched']
+const committed = [...inTrial, 'handover.committed']
 
 /** The refusal. Empty: there is none. */
 async function refusal(
   before: Edit,
   since: Edit,
-  { finished = 'done', isCommitted = true, accept = [], more = [], change = {}, down = [] } = {},
+  { finished = 'done', move = committed, to = null, accept = [], more = [], change = {}, down = [] } = {},
 ): Promise<string> {
   const [facts, now] = [onFlannel(), onCilium({ tunnelPort: 8473 })]
   before(facts)
   since(now)
-  const steps = ['handover.switched', ...(isCommitted ? ['handover.committed'] : []), ...more].map((operation) => ({
-    stepId: operation,
+  const steps = [...move, ...more].map((operation) => ({
+    stepId: operation === 'handover.switched' ? 'switch' : operation,
     operation,
     tasks: [],
   }))
@@ -36,7 +39,7 @@ async function refusal(
   }
   const run = { inventory: { ...someInventory, accept }, plan: { steps }, facts, reader, clock: { nowMs: () => 0 } }
   const intents = steps.map(({ stepId }) => ({ stepId, target: 'cluster', change }))
-  return await checkRollback(run, { finished, steps: new Map() }, intents, down).then(() => '', String)
+  return await checkRollback(run, { finished, steps: new Map() }, intents, down, to).then(() => '', String)
 }
 
 const toAnywhere = policy({
@@ -52,13 +55,16 @@ const rules =
     s1.netfilter.rulesets['ip-nft'] = `*filter\n:INPUT ACCEPT [0:0]\n${text}COMMIT\n`
   }
 const closing = (...ports: number[]) => rules(...ports.map((port) => `-p udp -m udp --dport ${port}`))
+const withoutServiceLb: Edit = ({ nodes }) => {
+  for (const { k3s } of Object.values(nodes))
+    k3s.flags['disable+'] = { value: 'servicelb', from: '/etc/rancher/k3s/config.yaml' }
+}
 const pooled =
   (ofClass: string | null): Edit =>
   (facts) => {
     const web = { namespace: 'shop', name: 'new', labels: {}, class: ofClass, addresses: ['192.168.77.240'] }
     facts.balancers = { error: null, services: [web], metalLb: null, pools: [{ name: 'lan', ours: false }] }
-    for (const { k3s } of Object.values(facts.nodes))
-      k3s.flags['disable+'] = { value: 'servicelb', from: '/etc/rancher/k3s/config.yaml' }
+    withoutServiceLb(facts)
   }
 
 describe.each<[string, Edit, Edit]>([
@@ -74,8 +80,8 @@ describe.each<[string, Edit, Edit]>([
 
   test('blocks the rollback of an unfinished move only after the commit', async () => {
     expect(await refusal(before, since, { finished: null })).toContain(name)
-    const inTrial = { finished: null, isCommitted: false, more: [ciliumInstalled.name], change: { before: null } }
-    expect(await refusal(before, since, inTrial)).toBe('')
+    const early = { finished: null, move: inTrial, more: [ciliumInstalled.name], change: { before: null } }
+    expect(await refusal(before, since, early)).toBe('')
   })
 })
 
@@ -109,16 +115,39 @@ const manifest =
     for (const [at, sha256] of copies.entries()) nodes[`s${at + 1}`].manifests = [{ path, sha256, modifiedMs: 0 }]
   }
 
+const restarting = {
+  more: [k3sFlags.name],
+  change: { files: [{ path: '/etc/rancher/k3s/config.yaml', edits: [{ key: 'flannel-backend', value: 'none' }] }] },
+}
+
+test('a restart into another release of K3s blocks a rollback in reverse order. The rounds spare that node', async () => {
+  const name = 'k3s-release-changes:s1'
+  const upgraded: Edit = ({ nodes }) => {
+    nodes.s1.k3s.version = 'v1.99.0+k3s1'
+  }
+  for (const finished of ['done', null])
+    expect(await refusal(nothing, upgraded, { ...restarting, move: [], finished })).toContain(name)
+  expect(await refusal(nothing, upgraded, restarting)).not.toContain(name)
+})
+
+test("the undo of a pool blocks for a Service that has got the pool's address since, also if Cilium stays", async () => {
+  const stage = { move: [], more: [poolsCreated.name] }
+  expect(await refusal(withoutServiceLb, pooled(null), stage)).toContain('address-ends:shop/new')
+  expect(await refusal(withoutServiceLb, pooled(null), { ...stage, accept: ['address-ends:shop/new'] })).toBe('')
+})
+
 test('different copies of a manifest block a late restart of K3s, if both were read', async () => {
   const name = 'manifest-applied:app.yaml'
-  const change = {
-    files: [{ path: '/etc/rancher/k3s/config.yaml', edits: [{ key: 'flannel-backend', value: 'none' }] }],
-  }
   const told = (since: Edit, more = {}) =>
-    refusal(manifest('app.yaml', 'old', 'old', 'old'), since, { more: [k3sFlags.name], change, ...more })
+    refusal(manifest('app.yaml', 'old', 'old', 'old'), since, { ...restarting, ...more })
   const differing = manifest('app.yaml', 'new', 'new', 'old')
   for (const finished of ['done', null]) expect(await told(differing, { finished })).toContain(name)
   for (const more of [{ accept: [name] }, { down: ['s3'] }]) expect(await told(differing, more)).not.toContain(name)
+  const withoutApi: Edit = (facts) => {
+    differing(facts)
+    Object.assign(facts.kube, { reachable: false, error: 'no answer' })
+  }
+  expect(await told(withoutApi, { finished: null })).toContain(name)
   expect(await told(manifest('app.yaml', 'new', 'new', 'new'))).not.toContain(name)
 })
 
@@ -132,6 +161,6 @@ test('a manifest that would install Cilium again blocks a rollback after the com
   const told = (more = {}) =>
     refusal(nothing, managed, { more: [ciliumInstalled.name], change: { before: null }, ...more })
   for (const finished of ['done', null]) expect(await told({ finished })).toContain(name)
-  for (const more of [{ accept: [name] }, { finished: null, isCommitted: false }])
+  for (const more of [{ accept: [name] }, { finished: null, move: inTrial }])
     expect(await told(more)).not.toContain(name)
 })

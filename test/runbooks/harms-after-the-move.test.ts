@@ -72,6 +72,7 @@ test('native routing takes nothing from a port that is closed to nodes too, or f
 
 test.each([
   ['routing-mode-change', null, { to: 'tunnel' }],
+  ['cilium-revert-to-vxlan', null, {}],
   ['your-cilium', { routingMode: 'tunnel' }, {}],
 ])('%s to a tunnel cuts the clients that an ipBlock admits, unless the Service is Local', (runbook, values, options) => {
   const facts = serving(native)

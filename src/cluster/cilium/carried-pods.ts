@@ -3,7 +3,7 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { type About, about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import type { Sandbox } from '../pods/containerd.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { hasEnded, unreadProblem, waitingProblem } from '../pods/readiness.ts'
@@ -67,6 +67,23 @@ export function withoutEndpoint({ kube: { pods, cilium } }: Facts, target: strin
   )
 }
 
+/** An agent lists a new pod within seconds. */
+const listedWithinMs = 60_000
+
+function endpointsListed(here: About, facts: Facts, name: string): Finding {
+  const unlisted = withoutEndpoint(facts, name)
+  if (unlisted.length === 0) return here.fine('yes')
+  const detail = `Cilium has no CiliumEndpoint for ${firstFew(unlisted.map(namespacedName))}: policies do not recognise these pods on other nodes`
+  const fix = 'look for a ResourceQuota in their namespaces that forbids the objects: kubectl get resourcequotas -A'
+  const { nodes, policies } = facts.kube
+  const old = unlisted.filter(
+    ({ startedMs }) => startedMs !== null && startedMs + listedWithinMs < Date.parse(facts.readAt),
+  )
+  return old.length > 0 && nodes.length > 1 && policies.length > 0
+    ? here.harms(namesOf('pods-unknown', [...new Set(old.map(({ namespace }) => namespace))]), detail, fix)
+    : here.warns(detail, fix)
+}
+
 /** Whether every pod of these nodes is on Cilium's network, and the nodes reach each other's pods. */
 export function podsOnCilium(
   facts: Facts,
@@ -77,14 +94,7 @@ export function podsOnCilium(
   const pods = names.map((name) => {
     const here = about('pods-on-cilium', 'every pod is on Cilium').on(name)
     const problem = podsProblem(facts, name, 'cilium', move, [])
-    if (problem !== null) return here.blocks(problem, seeEvents)
-    const unlisted = withoutEndpoint(facts, name)
-    return unlisted.length === 0
-      ? here.fine('yes')
-      : here.warns(
-          `Cilium has no CiliumEndpoint for ${firstFew(unlisted.map(namespacedName))}: policies do not recognise these pods on other nodes`,
-          'look for a ResourceQuota in their namespaces that forbids the objects: kubectl get resourcequotas -A',
-        )
+    return problem === null ? endpointsListed(here, facts, name) : here.blocks(problem, seeEvents)
   })
   const connected = nodesConnected(facts, tunnelPort)
   // A node that the inventory lacks was not read. Another check names it.

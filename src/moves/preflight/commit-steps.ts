@@ -1,4 +1,5 @@
 /** The last check before flannel goes. */
+
 import { agentsHealthy } from '../../cluster/cilium/agent-checks.ts'
 import { firewallsNotBypassed } from '../../cluster/cilium/old-iptables.ts'
 import { noStrayMembers } from '../../cluster/datastore/checks.ts'
@@ -9,6 +10,7 @@ import type { StepTable } from '../../model/steps/declare.ts'
 import { minutes } from '../../model/steps/step.ts'
 import { commitChanges, stillUsesFlannelInTrial } from '../in-place/commit-changes.ts'
 import { allOnCilium, keepersWork } from '../in-place/proof.ts'
+import { servicesStillKept } from '../writes/steps.ts'
 import { nodesAcceptPods } from './pods-accepted.ts'
 
 export const commitChecks = {
@@ -16,7 +18,7 @@ export const commitChecks = {
     kind: 'gate',
     title: 'The cluster is still on Cilium, and healthy',
     why: 'The trial of Cilium may have lasted for days.',
-    reads: [...restartReads, 'etcd', 'network', 'netfilter', 'firewall', 'handover'],
+    reads: [...restartReads, 'etcd', 'network', 'netfilter', 'firewall', 'handover', 'writes'],
     check(now) {
       const facts = { ...now, ...(flows && { flows }) }
       // On the other nodes, the owner's rules judge the pods already.
@@ -34,6 +36,7 @@ export const commitChecks = {
           : []),
         ...commitChanges(facts),
         ...restartChangesNothingElse(facts),
+        ...servicesStillKept(facts),
       ]
     },
     timeoutMs: minutes(5),

@@ -126,7 +126,7 @@ export const singleStageSteps = {
             ...(values === 'native' && facts.kube.cilium.config?.['routing-mode'] !== 'native'
               ? nodesAcceptRoutedPods(facts, inventory.cilium.move, planned)
               : []),
-            ...(values === 'tunnel' ? clientsKeptInTunnel(facts) : []),
+            ...(values === 'native' ? [] : clientsKeptInTunnel(facts)),
             ...releaseFitsNodes(facts, { inventory, facts: planned }, values),
           ],
         }),

@@ -41,6 +41,14 @@ function interrupted({ kube, writes = [] }: Facts): string[] {
     .map(namespacedName)
 }
 
+/** For the commit. Policies and Services may have changed in the trial. */
+export const servicesStillKept = (facts: Facts): Finding[] =>
+  writesAllowed(
+    facts,
+    (purpose) => purpose === 'service',
+    () => true,
+  ).filter(({ accept }) => accept !== undefined)
+
 function writesAllowed(facts: Facts, counts: (purpose: Purpose) => boolean, restarts: () => boolean): Finding[] {
   const { kube, writes = [] } = facts
   const here = about('writes-allowed', 'the API accepts the writes of the run')

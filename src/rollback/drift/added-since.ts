@@ -34,7 +34,7 @@ function newPoliciesDiffer({ facts, inventory }: KnownRun, now: Facts): Finding[
   return policiesDiffer(differencesOnFlannel(now).filter(({ policy }) => names.includes(policy)))
 }
 
-function newAddressesEnd({ facts }: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
+export function newAddressesEnd({ facts }: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
   if (now.balancers === undefined) return []
   if (now.balancers.error !== null)
     return [checked.unsure(`migrate can't tell whether a Service loses a pool's address: ${now.balancers.error}`)]

@@ -9,7 +9,7 @@ import { standingText } from '../../cluster/cilium/standing-checks.ts'
 import { hasRunFlannel } from '../../cluster/flannel/network.ts'
 import { isOwnDropIn } from '../../cluster/k3s/flag-edits.ts'
 import { sameNodeNames, sameTokens } from '../../cluster/k3s/identity-checks.ts'
-import { editsSinceKept, sameProgram } from '../../cluster/k3s/restart-checks.ts'
+import { copiesAgree, editsSinceKept, sameProgram } from '../../cluster/k3s/restart-checks.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -110,15 +110,15 @@ function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[
   ]
 }
 
-/** The rounds look at each node before they restart it. This is for a finished move that has restarted pods, which has no rounds. */
+/** For a rollback in reverse order. One in rounds looks at each node before it restarts it. */
+export const k3sStaysTheSame = (now: Facts): Finding[] =>
+  [sameProgram, sameNodeNames, sameTokens].flatMap((check) => check(now, 'harms')).filter(isBlocking)
+
+/** For a finished move that has restarted pods. */
 export const restartsHarmNothing = ({ inventory }: KnownRun, now: Facts): Finding[] =>
-  [
-    ...[sameProgram, sameNodeNames, sameTokens].flatMap((check) => check(now, 'harms')),
-    ...podsStartAgain(now),
-    ...budgetsAllow(now),
-    ...policiesPause(now),
-    ...volumesSafe(now, inventory),
-  ].filter(isBlocking)
+  [...podsStartAgain(now), ...budgetsAllow(now), ...policiesPause(now), ...volumesSafe(now, inventory)].filter(
+    isBlocking,
+  )
 
 /** Only the journal of the run that has switched ServiceLB off can switch it on again. */
 function serviceLbComesBack({ nodes, kube }: Facts, undone: readonly RunChange[]): Finding[] {
@@ -159,7 +159,7 @@ export function rollbackFits(run: KnownRun, now: Facts, undone: readonly RunChan
     : noNewNodes(run, now)
   return [
     ...flagsComeBack(run.facts, now, flags, keys),
-    ...(flags.length > 0 && now.kube.reachable ? editsSinceKept(run.facts, now) : []),
+    ...(flags.length > 0 ? [...editsSinceKept(run.facts, now), ...copiesAgree(now)] : []),
     ...(removes ? serviceLbComesBack(now, undone) : []),
     ...(meetsKubeRouter ? iptablesFitsRollback(now) : []),
     ...(now.kube.reachable ? [...releaseComesBack(run, now, undone), ...noMissingNodes(run, now), ...ofJoined] : []),

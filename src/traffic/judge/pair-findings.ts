@@ -1,6 +1,7 @@
 /** The findings about the pairs of pods, Services and DNS that a run records. Pure. */
 
 import { faultAfterItself } from '../../cluster/policies/release-faults.ts'
+import { policySkippedOnce } from '../../cluster/values/known-faults.ts'
 import type { Finding } from '../../engine/model.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import { type Path, pairText } from '../probes/pairs.ts'
@@ -72,7 +73,8 @@ function openedPairs(opened: readonly Pair[]): Finding[] {
 
 export const halfOpenPairs = (pairs: readonly Path[]): Finding[] =>
   ifAny(pairs, (some) =>
-    about('pairs-half-open', 'forbidden connections get no answer').warns(
+    about('pairs-half-open', 'forbidden connections get no answer').harms(
+      [policySkippedOnce],
       `${some.length} forbidden connections got a TCP handshake, and nothing more: ${listed(some)}. ${faultAfterItself.what}`,
       faultAfterItself.fix,
     ),

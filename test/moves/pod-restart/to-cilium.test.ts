@@ -2,6 +2,7 @@ import { expect, it } from 'vitest'
 import { podsOnCilium, podsProblem } from '../../../src/cluster/cilium/carried-pods.ts'
 import { parseMove } from '../../../src/inventory/move.ts'
 import { failingPods, podsRecreated, sandboxesToMove } from '../../../src/moves/pod-restart/to-cilium.ts'
+import { policy } from '../../runbooks/spoiled.ts'
 import { podCidr, someFacts } from '../../support/some-facts.ts'
 
 /** The same facts with the pod of a node on Cilium's network. */
@@ -67,6 +68,16 @@ it('an endpoint that the owner of a namespace keeps out is a warning', () => {
     level: 'warns',
     detail: expect.stringContaining('no CiliumEndpoint for shop/web-0'),
   })
+})
+
+it('with policies, such a pod blocks once it is no longer new', () => {
+  const toAccept = (ageMs: number) => {
+    const { facts } = moved('s1')
+    policy({ podSelector: {} })(facts)
+    for (const pod of facts.kube.pods) pod.startedMs = Date.parse(facts.readAt) - ageMs
+    return podsOnCilium(facts, parseMove(podCidr), 8473, ['s1'])[0].accept
+  }
+  expect([toAccept(5_000), toAccept(300_000)]).toEqual([undefined, ['pods-unknown:shop']])
 })
 
 it('nobody waits for a pod that never starts', () => {

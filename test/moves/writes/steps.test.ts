@@ -21,3 +21,14 @@ test.each([
   const [found] = step.check(facts, {}, {})
   expect([found.level, found.accept]).toEqual([accept ? 'blocks' : 'warns', accept])
 })
+
+test('a denial that has begun in the trial stops the commit', () => {
+  const toAccept = (refusal: string | null) => {
+    const facts = { ...cluster(), writes: [{ purpose: 'service', object: 'Service shop/web', refusal }] }
+    for (const pod of facts.kube.pods) pod.probed = true
+    const step = builtin['trial-holds']()({ inventory: keepInventory, facts: cluster() })
+    expect(step.reads).toContain('writes')
+    return step.check(facts, {}, {}).find(({ id }) => id === 'writes-allowed')?.accept
+  }
+  expect([toAccept(denied), toAccept(null)]).toEqual([names, undefined])
+})

@@ -59,10 +59,11 @@ describe('NetworkPolicies', () => {
     expect(levels([tried('shop/cli', 'shop/web', true, ['timeout', 'ok'])], 0)).toEqual(['fine'])
   })
 
-  test('block if a forbidden pair connected once, and only warn of a handshake', () => {
+  test('block if a forbidden pair connected once, or got a handshake that is not accepted', () => {
     expect(levels([tried('pay/cli', 'shop/web', false, ['ok', 'timeout'])], 0)).toEqual(['blocks'])
     const found = policiesEnforced([tried('pay/cli', 'shop/web', false, ['half-open'])], 0)
-    expect(found.map(({ level }) => level)).toEqual(['fine', 'warns'])
+    expect(found.map(({ level }) => level)).toEqual(['fine', 'blocks'])
+    expect(found[1].accept).toEqual(['policy-skipped-once'])
     expect(found[1].fix).toContain('cilium#48521')
   })
 
