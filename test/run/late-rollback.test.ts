@@ -60,10 +60,10 @@ const withoutServiceLb: Edit = ({ nodes }) => {
     k3s.flags['disable+'] = { value: 'servicelb', from: '/etc/rancher/k3s/config.yaml' }
 }
 const pooled =
-  (ofClass: string | null): Edit =>
+  (ofClass: string | null, metalLb = null): Edit =>
   (facts) => {
     const web = { namespace: 'shop', name: 'new', labels: {}, class: ofClass, addresses: ['192.168.77.240'] }
-    facts.balancers = { error: null, services: [web], metalLb: null, pools: [{ name: 'lan', ours: false }] }
+    facts.balancers = { error: null, services: [web], metalLb, pools: [{ name: 'lan', ours: false }] }
     withoutServiceLb(facts)
   }
 
@@ -96,8 +96,15 @@ test.each([
 
 test("a load balancer that comes back serves all Services but those of Cilium's class", async () => {
   const more = ['balancer.metallb-off']
-  expect(await refusal(nothing, pooled(null), { more })).toBe('')
-  expect(await refusal(nothing, pooled('io.cilium/l2-announcer'), { more })).toContain('address-ends:shop/new')
+  const switchedOff = { speaker: { isOff: true } }
+  expect(await refusal(nothing, pooled(null, switchedOff), { more })).toBe('')
+  expect(await refusal(nothing, pooled('io.cilium/l2-announcer', switchedOff), { more })).toContain(
+    'address-ends:shop/new',
+  )
+})
+
+test('a MetalLB that was uninstalled does not come back', async () => {
+  expect(await refusal(nothing, pooled(null), { more: ['balancer.metallb-off'] })).toContain('address-ends:shop/new')
 })
 
 test.each([null, 'not rules'])('rules that cannot be read do not block: %s', async (text) => {

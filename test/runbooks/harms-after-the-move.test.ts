@@ -2,6 +2,7 @@
 
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
+import { clientsKeptInTunnel, nodePortsSame } from '../../src/cluster/policies/node-ports.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import { nodesAcceptRoutedPods } from '../../src/moves/preflight/pods-accepted.ts'
@@ -86,6 +87,23 @@ test.each([
   expect(names(facts)).toContain('outside-clients:shop/web')
   facts.kube.services.at(-1).localOnly = true
   expect(names(facts)).not.toContain('outside-clients:shop/web')
+})
+
+test.each([
+  ['the move', nodePortsSame, () => cluster()],
+  ['a tunnel', clientsKeptInTunnel, () => serving(native)],
+])('%s lets in the clients that an except refuses, unless the Service is Local', (what, check, make) => {
+  const names = (except: string, localOnly = false) => {
+    const facts = make()
+    if (what === 'a tunnel') facts.kube.cilium.config = { ...facts.kube.cilium.config, 'routing-mode': 'native' }
+    const ingress = [{ from: [{ ipBlock: { cidr: '0.0.0.0/0', except: [except] } }] }]
+    facts.kube.policies = [{ namespace: 'shop', name: 'p', spec: policySpecSchema.parse({ podSelector: {}, ingress }) }]
+    facts.kube.services.at(-1).localOnly = localOnly
+    return namesIn(check(facts))
+  }
+  for (const except of ['203.0.113.0/24', '10.0.0.0/8']) expect(names(except), except).toEqual(['policy-opens:shop/p'])
+  expect(names('203.0.113.0/24', true)).toEqual([])
+  expect(names('10.42.0.0/16')).toEqual([])
 })
 
 test.each(['kube-proxy-replacement', 'your-cilium'])('%s cuts an interface that only kube-proxy serves', (runbook) => {

@@ -54,7 +54,7 @@ test('a rollback keeps what people have changed since the run', async () => {
   )
 })
 
-test('the rollback of a finished move names what its restarts would harm, and that of an unfinished move does not wait', async () => {
+test('the rollback of a finished move names what its restarts would harm, and that of an unfinished move only what K3s would change', async () => {
   const base = await prepare({ ...scenarios[0], servers: 1, agents: 1, flags: 'config' })
   const unfinished = base.simulation.fork()
   expect(await arrive(unfinished, base, 'forward', base.run.plan.steps.at(-2).stepId)).toBe('arrived')
@@ -101,5 +101,6 @@ test('the rollback of a finished move names what its restarts would harm, and th
   ])
   expect((await runState(finished)).finished).toBe('done')
   expect(await rollBack(finished, names)).toBe('arrived')
-  expect(await rollBack(unfinished, [])).toBe('arrived')
+  expect(await rollBack(unfinished, [])).toContain('k3s-release-changes:s1')
+  expect(await rollBack(unfinished, names.slice(0, 3))).toBe('arrived')
 })

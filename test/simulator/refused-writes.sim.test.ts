@@ -54,8 +54,12 @@ const marked = ({ state }: Simulation) =>
   Object.values(state.objects).filter(({ metadata }) => metadata.annotations?.[publishedAnnotation])
 const noted = async (simulation: Simulation) => (await runState(simulation)).notes.map(({ key }) => key)
 
-test('denied patches of Services stop neither the commit nor its rollback', async () => {
+test('denied patches of Services stop a run before the commit, and neither the commit nor its rollback', async () => {
   const simulation = base.simulation.fork()
+  simulation.state.denies = 'Services'
+  expect(await arrive(simulation, base, 'forward')).toContain('service-interrupted:kube-system/kube-dns')
+  delete simulation.state.denies
+  expect(await arrive(simulation, base, 'forward', 'commit')).toBe('arrived')
   simulation.state.denies = 'Services'
   expect(await arrive(simulation, base, 'forward')).toBe('arrived')
   expect(await noted(simulation)).toContainEqual(expect.stringMatching(/^Services not kept: ./))

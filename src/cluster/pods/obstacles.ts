@@ -11,7 +11,15 @@ export const obstaclesSchema = z.object({
   /** Kinds that could not be read, with the reason. Their lists are empty. */
   unread: z.record(z.string(), z.string()),
   disruptionBudgets: z.array(
-    z.object({ namespace: z.string(), name: z.string(), allowed: z.number(), healthy: z.number(), wanted: z.number() }),
+    z.object({
+      namespace: z.string(),
+      name: z.string(),
+      allowed: z.number(),
+      healthy: z.number(),
+      wanted: z.number(),
+      /** Absent in facts of an older version. */
+      selector: selectorSchema.exactOptional(),
+    }),
   ),
   /** Admission webhooks with failurePolicy `Fail`. `service` is null when the webhook is outside the cluster. */
   webhooks: z.array(
@@ -62,6 +70,7 @@ const count = z
 
 const budget = z.object({
   metadata,
+  spec: z.object({ selector: selectorSchema.nullish() }).nullish(),
   status: z
     .object({ disruptionsAllowed: count, currentHealthy: count, desiredHealthy: count, expectedPods: count })
     .nullish(),
@@ -154,9 +163,10 @@ export async function readObstacles(api: KubeApi): Promise<ObstaclesFacts> {
     editedObjects: await readEditedObjects(api),
     disruptionBudgets: budgets
       .filter(({ status }) => (status?.expectedPods ?? 0) > 0)
-      .map(({ metadata: { name, namespace }, status }) => ({
+      .map(({ metadata: { name, namespace }, spec, status }) => ({
         namespace: namespace ?? '',
         name,
+        ...(spec?.selector && { selector: spec.selector }),
         allowed: status?.disruptionsAllowed ?? 0,
         healthy: status?.currentHealthy ?? 0,
         wanted: status?.desiredHealthy ?? 0,

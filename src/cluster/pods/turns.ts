@@ -51,6 +51,13 @@ export function turnsOf(pods: readonly Pod[], sandboxes: readonly Sandbox[]): Tu
     })
 }
 
+/** How many of these pods are down at once, while the nodes restart their pods one after the other. */
+export function mostAtOnce(pods: readonly Pod[]): number {
+  const replicas = pods.filter((pod) => pod.ready && isReplica(pod))
+  const onNodes = [...Map.groupBy(replicas, ({ node }) => node).values()]
+  return Math.max(0, ...onNodes.map((own) => own.length - secondHalves(own).size))
+}
+
 function secondHalves(replicas: readonly Pod[]): Set<string> {
   const workloads = [...Map.groupBy(replicas.toSorted(byName), replicaKey).values()]
   return new Set(workloads.flatMap((own) => own.slice(Math.ceil(own.length / 2))).map(namespacedName))

@@ -9,10 +9,10 @@ import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { announcements } from '../../model/steps/announcements.ts'
-import { about, firstFew, orFine, unlessUnused } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf, orFine, unlessUnused } from '../../model/steps/finding.ts'
 import { labelled } from './checks.ts'
 import { kubeRouter } from './enforcers.ts'
-import { admitsByAddress, outsideClientsOf } from './outside-clients.ts'
+import { admitsByAddress, exceptingByAddress, outsideClientsOf } from './outside-clients.ts'
 import { type Flow, isPort, policiesOf, type Rule, rulesOf } from './verdict.ts'
 
 const nameOf = ({ namespace, name }: { namespace: string; name: string }) => `${namespace}/${name}`
@@ -95,11 +95,28 @@ function clientsCut(cut: Services): Finding[] {
   return cut.length > 0 ? [check.harms(cut.map(outsideClientsOf), lost, local(cut))] : []
 }
 
+function clientsLetIn(facts: Facts): Finding[] {
+  const exposed = new Set(firewalledPortsOf(facts).map(({ name }) => name))
+  const opening = facts.kube.services
+    .filter((service) => !service.localOnly && exposed.has(nameOf(service)))
+    .map((service) => ({ service, policies: exceptingByAddress(facts, service) }))
+    .filter(({ policies }) => policies.length > 0)
+  if (opening.length === 0) return []
+  const [services, policies] = [opening.map((one) => one.service), [...new Set(opening.flatMap((one) => one.policies))]]
+  return [
+    check.harms(
+      namesOf('policy-opens', policies),
+      `the clients that the except of ${firstFew(policies)} refuses would reach ${firstFew(services.map(nameOf))}, because Cilium will see the node that masquerades them`,
+      local(services),
+    ),
+  ]
+}
+
 /** For a change to a tunnel. With native routing beside kube-proxy, policies see the clients outside (docs/traffic.md). */
 export function clientsKeptInTunnel(facts: Facts): Finding[] {
   const { config } = facts.kube.cilium
   const areSeen = config?.['routing-mode'] === 'native' && config['kube-proxy-replacement'] !== 'true'
-  return areSeen ? clientsCut(hidingClients(facts, guardedPorts(facts))) : []
+  return areSeen ? [...clientsCut(hidingClients(facts, guardedPorts(facts))), ...clientsLetIn(facts)] : []
 }
 
 /** For a move, and for a change of the routing or of who serves Services. */
@@ -134,7 +151,11 @@ export function nodePortsSame(facts: Facts): Finding[] {
   const [first, second] = risks
   const isOne = first !== undefined && second !== undefined && first.kind === second.kind
   return orFine(
-    [...clientsCut(cut), ...(isOne ? [{ ...first, detail: `${first.detail}. Also, ${second.detail}` }] : risks)],
+    [
+      ...clientsCut(cut),
+      ...(facts.kube.cilium.config === null ? clientsLetIn(facts) : []),
+      ...(isOne ? [{ ...first, detail: `${first.detail}. Also, ${second.detail}` }] : risks),
+    ],
     check,
     'no policy behind a NodePort or host port filters by source',
   )

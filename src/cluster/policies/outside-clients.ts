@@ -1,5 +1,5 @@
 /**
- * Services whose policies admit clients outside the cluster only by their address. A node that masquerades such a client hides that
+ * Services whose policies admit or refuse clients outside the cluster by their address. A node that masquerades such a client hides that
  * address from Cilium (docs/load-balancer.md#a-policy-that-admits-clients-by-ipblock). Pure.
  */
 import { podsBehind } from '../../access/kube/services.ts'
@@ -7,7 +7,7 @@ import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { blocksOf } from './ends.ts'
-import { type End, evaluatorOf, type Flow } from './verdict.ts'
+import { type End, evaluatorOf, type Flow, type Policy } from './verdict.ts'
 
 type Service = Facts['kube']['services'][number]
 
@@ -18,28 +18,53 @@ export const stranger: End = { kind: 'address', address: '240.0.0.1' }
 export const outsideClientsOf = (service: Pick<Service, 'namespace' | 'name'>): string =>
   `outside-clients:${namespacedName(service)}`
 
-export function admitsByAddress({ kube }: Facts, service: Service): boolean {
+const isOfCluster = ({ nodes }: Facts['kube'], cidr: string): boolean =>
+  nodes.some(
+    ({ podCidr, internalIp }) =>
+      isInCidr(podCidr, cidr) || isInCidr(cidr, podCidr ?? '') || isInCidr(cidr, `${internalIp}/32`),
+  )
+
+const firstOf = (cidr: string): string => cidr.replace(/\/.*/, '')
+
+/** A port of a pod behind a Service. */
+interface Target {
+  policies: Policy[]
+  admits(from: End): boolean
+}
+
+function targetsOf({ kube }: Facts, service: Service): Target[] {
   const evaluator = evaluatorOf(kube)
-  const isOfCluster = (cidr: string) =>
-    kube.nodes.some(
-      ({ podCidr, internalIp }) =>
-        isInCidr(podCidr, cidr) || isInCidr(cidr, podCidr ?? '') || isInCidr(cidr, `${internalIp}/32`),
-    )
+  return podsBehind(kube.pods, service).flatMap((pod) =>
+    service.ports.flatMap(({ protocol, port: own, targetPort = own }) => {
+      const port =
+        typeof targetPort === 'number' ? targetPort : pod.containerPorts?.find(({ name }) => name === targetPort)?.port
+      if (port === undefined) return []
+      const flow = { to: { kind: 'pod', pod }, port, protocol: protocol as Flow['protocol'] } as const
+      const admits = (from: End) => evaluator.verdict({ ...flow, from }).allowed === true
+      return { policies: evaluator.selecting(pod, 'Ingress'), admits }
+    }),
+  )
+}
+
+export function admitsByAddress(facts: Facts, service: Service): boolean {
+  const { kube } = facts
   const neighbours = kube.nodes.flatMap(({ internalIp }) =>
     internalIp === '' ? [] : ['253', '254'].map((last) => internalIp.replace(/[^.:]*$/, last)),
   )
   // They stand for the clients of a range that has the pods too. So does the Service's own address.
-  const nearby = [...new Set([...neighbours, ...(service.addresses ?? [])])].filter((address) => !isOfCluster(address))
-  return podsBehind(kube.pods, service).some((pod) => {
-    const ranges = evaluator.selecting(pod, 'Ingress').flatMap(blocksOf)
-    const clients = [...ranges.flatMap(({ cidr }) => (isOfCluster(cidr) ? [] : cidr.replace(/\/.*/, ''))), ...nearby]
-    return service.ports.some(({ protocol, port: own, targetPort = own }) => {
-      const port =
-        typeof targetPort === 'number' ? targetPort : pod.containerPorts?.find(({ name }) => name === targetPort)?.port
-      const admits = (from: End) =>
-        port !== undefined &&
-        evaluator.verdict({ from, to: { kind: 'pod', pod }, port, protocol: protocol as Flow['protocol'] }).allowed
-      return !admits(stranger) && clients.some((address) => admits({ kind: 'address', address }))
-    })
+  const nearby = [...new Set([...neighbours, ...(service.addresses ?? [])])].filter((one) => !isOfCluster(kube, one))
+  return targetsOf(facts, service).some(({ policies, admits }) => {
+    const ranges = policies.flatMap(blocksOf).filter(({ cidr }) => !isOfCluster(kube, cidr))
+    const clients = [...ranges.map(({ cidr }) => firstOf(cidr)), ...nearby]
+    return !admits(stranger) && clients.some((address) => admits({ kind: 'address', address }))
+  })
+}
+
+/** The policies that admit everybody to this Service, except some addresses outside the cluster. */
+export function exceptingByAddress(facts: Facts, service: Service): string[] {
+  return targetsOf(facts, service).flatMap(({ policies, admits }) => {
+    const isRefused = (address: string) => !isOfCluster(facts.kube, address) && !admits({ kind: 'address', address })
+    const excepts = (policy: Policy) => blocksOf(policy).some(({ except }) => except.map(firstOf).some(isRefused))
+    return admits(stranger) ? policies.filter(excepts).map(namespacedName) : []
   })
 }

@@ -1,13 +1,13 @@
 import { podsBehind } from '../../access/kube/services.ts'
 import { standingOf } from '../../cluster/cilium/standing.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
-import type { Pod } from '../../cluster/pods/turns.ts'
+import { mostAtOnce, type Pod } from '../../cluster/pods/turns.ts'
 import { flowNameOf, workloadForKubectl } from '../../cluster/pods/workload.ts'
 import { decidersOf } from '../../cluster/policies/compare.ts'
 import { afterMove } from '../../cluster/policies/corrections.ts'
 import { isAlive } from '../../cluster/policies/ends.ts'
 import { ciliumOn } from '../../cluster/policies/enforcers.ts'
-import { evaluatorOf, type Flow } from '../../cluster/policies/verdict.ts'
+import { evaluatorOf, type Flow, matches } from '../../cluster/policies/verdict.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -36,14 +36,27 @@ export function budgetsAllow(facts: Facts): Finding[] {
   // Longhorn names each budget as its pod.
   const longhorns = new Set(facts.kube.pods.filter(isLonghorns).map(namespacedName))
   const found = disruptionBudgets
-    .filter((budget) => budget.allowed === 0 && !longhorns.has(namespacedName(budget)))
-    .map((budget) =>
-      check.harms(
-        namesOf('budget-ignored', [namespacedName(budget)]),
-        `${namespacedName(budget)} allows no disruption now (${budget.healthy} healthy, ${budget.wanted} wanted), but the run restarts pods regardless of that budget`,
-        `${isOneNode(facts) ? '' : 'add a replica on another node first, or '}announce that these pods will be down for a few seconds`,
-      ),
-    )
+    .filter((budget) => !longhorns.has(namespacedName(budget)))
+    .flatMap(({ selector, allowed, healthy, wanted, ...budget }) => {
+      const name = namespacedName(budget)
+      const ignored = (detail: string, fix: string) => check.harms(namesOf('budget-ignored', [name]), detail, fix)
+      if (allowed === 0)
+        return ignored(
+          `${name} allows no disruption now (${healthy} healthy, ${wanted} wanted), but the run restarts pods regardless of that budget`,
+          `${isOneNode(facts) ? '' : 'add a replica on another node first, or '}announce that these pods will be down for a few seconds`,
+        )
+      const down = mostAtOnce(
+        facts.kube.pods.filter(
+          (pod) => selector && pod.namespace === budget.namespace && matches(selector, pod.labels),
+        ),
+      )
+      return down <= allowed
+        ? []
+        : ignored(
+            `the run restarts ${down} pods of ${name} on one node at once, and that budget allows ${allowed}`,
+            `${isOneNode(facts) ? '' : 'spread these pods over more nodes first, or '}announce that they will be down for a few seconds`,
+          )
+    })
   return orFine(found, check, `${disruptionBudgets.length} budgets`)
 }
 

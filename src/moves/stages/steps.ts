@@ -208,7 +208,7 @@ export const stageSteps = {
         'portmap',
         "the rollback writes portmap's rules in a later step, once portmap is in use again",
       ),
-      risk: 'a host port on 127.0.0.1 stops answering: Cilium serves no host ports on that address',
+      risk: 'before Linux 5.14, a host port on 127.0.0.1 stops answering',
       timeoutMs: minutes(2),
       when: () => dropsPortmap(given.stage),
     }),

@@ -105,7 +105,7 @@ export const writeChecks = {
         writesAllowed(
           facts,
           (purpose) => isMade(purpose, given, given.nodeByNode),
-          () => given.restartsK3s || restartsUnderPods(given),
+          () => given.restartsK3s || given.nodeByNode || restartsUnderPods(given),
         ),
     }),
     // Facts of an earlier release lack them.

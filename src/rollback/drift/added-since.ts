@@ -41,7 +41,7 @@ export function newAddressesEnd({ facts }: KnownRun, now: Facts, undone: readonl
   const comesBack =
     serviceLbRuns(now) ||
     flagsSetBy(undone).some(({ key }) => key in withoutServiceLb) ||
-    undone.some(({ operation }) => operation === metalLbOff.name)
+    (now.balancers.metalLb !== null && undone.some(({ operation }) => operation === metalLbOff.name))
   const hadNone = facts.kube.services
     .filter(({ type, addresses }) => type === 'LoadBalancer' && !addresses?.length)
     .map(namespacedName)

@@ -11,6 +11,7 @@ import { servesServices } from '../../cluster/values/datapath.ts'
 import type { Values } from '../../cluster/values/paths.ts'
 import { isOn } from '../../cluster/values/paths.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { firstFew } from '../../model/steps/finding.ts'
@@ -82,6 +83,21 @@ function byDatapath(flow: RecordedFlow, set: StageValues): Cause | null {
       fix: write('bpf.lbExternalClusterIP: true', set),
     }
   return byProtocol(flow, set)
+}
+
+/** Nodes route the new range to their pods, whoever has had these addresses before. */
+function byPodRange({ client, server }: RecordedFlow, { facts, inventory }: PlanningContext): Cause | null {
+  const { move } = inventory.cilium
+  if (move.kind !== 'restart' || isMigrated(facts)) return null
+  const taken = [client, server].find(
+    ({ kind, name }) => kind === 'network' && (isInCidr(name, move.podCidr) || isInCidr(move.podCidr, name)),
+  )
+  return taken === undefined
+    ? null
+    : {
+        why: `Cilium's pod range ${move.podCidr} overlaps ${taken.name}`,
+        fix: 'set another cilium.podCidr in the inventory',
+      }
 }
 
 /** A CronJob between two runs gets a pod as it would make one. */
@@ -171,7 +187,7 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
     .filter((flow) => mayHaveWorked(flow) && !hasLeft(flow))
     .flatMap((flow) => {
       for (const { set, byPolicies } of sets) {
-        const cause = byDatapath(flow, set) ?? byPolicies(flow) ?? throughRouter(flow, set)
+        const cause = byPodRange(flow, context) ?? byDatapath(flow, set) ?? byPolicies(flow) ?? throughRouter(flow, set)
         if (cause !== null) return [{ flow, stage: set.stage, ...doubtOf(flow), ...cause }]
       }
       return []

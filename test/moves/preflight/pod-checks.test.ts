@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { dnsCaches, podsEndSoon } from '../../../src/moves/preflight/pod-checks.ts'
+import { budgetsAllow, dnsCaches, podsEndSoon } from '../../../src/moves/preflight/pod-checks.ts'
 import { both, cilium, eachIsTold, found, obstacles, on, pod, policy } from '../../runbooks/spoiled.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
@@ -146,4 +146,17 @@ test.each([
     network.links.push({ name: 'nodelocaldns', kind: 'dummy', up: false, addresses: ['169.254.20.10/32'] })
   policy({ podSelector: {}, policyTypes: ['Egress'], egress: [{ to, ports: [{ port: 53, protocol: 'UDP' }] }] })(facts)
   expect(dnsCaches(facts, someInventory).accept).toEqual(names)
+})
+
+test.each([
+  [['s1', 's1', 's1'], ['budget-ignored:shop/db']],
+  [['s1', 's1', 's2'], []],
+])('a budget that allows one disruption, with replicas on %j', (nodes, names) => {
+  const facts = someFacts()
+  const [sample] = facts.kube.pods
+  const replica = { ...sample, namespace: 'shop', owner: 'StatefulSet/db', labels: { app: 'db' } }
+  facts.kube.pods.push(...nodes.map((node, at) => ({ ...replica, node, name: `db-${at}` })))
+  const selector = { matchLabels: { app: 'db' }, matchExpressions: [] }
+  facts.obstacles.disruptionBudgets = [{ namespace: 'shop', name: 'db', allowed: 1, healthy: 3, wanted: 2, selector }]
+  expect(budgetsAllow(facts).flatMap(({ accept = [] }) => accept)).toEqual(names)
 })

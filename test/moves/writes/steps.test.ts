@@ -12,12 +12,13 @@ test.each([
   ['no answer', { refusal: 'no answer in 35 s' }, undefined],
   ['pods without probes', { probed: false }, undefined],
   ['a run that does not restart K3s', { planned: onCilium({}) }, undefined],
+  ['the move node by node', { planned: onCilium({}), nodeByNode: true }, names],
   ['a runbook that does', { planned: onCilium({}), restartsK3s: true }, names],
 ])('a Service that cannot be kept through a restart: %s', (_, given, accept) => {
-  const { refusal = denied, probed = true, planned = cluster(), restartsK3s = false } = given
+  const { refusal = denied, probed = true, planned = cluster(), restartsK3s = false, nodeByNode = false } = given
   const facts = { ...cluster(), writes: [{ purpose: 'service', object: 'Service shop/web', refusal }] }
   for (const pod of facts.kube.pods) pod.probed = probed
-  const step = builtin['writes-allowed']({ restartsK3s })({ inventory: keepInventory, facts: planned })
+  const step = builtin['writes-allowed']({ restartsK3s, nodeByNode })({ inventory: keepInventory, facts: planned })
   const [found] = step.check(facts, {}, {})
   expect([found.level, found.accept]).toEqual([accept ? 'blocks' : 'warns', accept])
 })

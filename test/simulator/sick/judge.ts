@@ -209,7 +209,8 @@ class Judge implements Verdict {
     } else if (
       this.#history.during([startMs - recoveryMs, command.span[1]]).every(({ sick }) => sick === 'services-denied')
     )
-      this.#require('not stopped', [exit.error !== null && `exit ${exit.code}`])
+      // Before the commit, a denial is a harm that the owner must accept.
+      this.#require('not stopped', [exit.error?.includes('service-interrupted:') === false && `exit ${exit.code}`])
     return exit
   }
 

@@ -100,7 +100,7 @@ export const mistakes: { what: string; alter: Alter; shownBy: Case; breaks: Prop
   {
     what: 'a restart of K3s needs a patch of a Service',
     alter: needsServicePatch,
-    shownBy: { cluster, from: 'trial', events: ['services-denied', 'resume'] },
+    shownBy: { cluster, from: 'commit', events: ['services-denied', 'resume'] },
     breaks: 'not stopped',
   },
   {

@@ -6,6 +6,7 @@ import { flowName } from '../../../src/traffic/flows/names.ts'
 import { parseTable } from '../../../src/traffic/flows/table.ts'
 import { rangesOf } from '../../../src/traffic/flows/watch-list.ts'
 import { noKubeProxy, onCilium, told as toldInPreflight, wanting } from '../../support/hosts.ts'
+import { someInventory } from '../../support/some-facts.ts'
 import { cluster, nowMs, recorded, table } from './shop.ts'
 
 test.each([
@@ -213,4 +214,17 @@ test.each(['your-cilium', 'kube-proxy-replacement'])('%s on Cilium names only wh
   expect(toldInPreflight(/^recorded flows/, wanting(noKubeProxy, facts), runbook)).toEqual([
     expect.stringMatching(/^blocks: 192.168.1.0\/24 -> .* would stop in the stage services/),
   ])
+})
+
+test('a new pod range must not take a network that pods have called', () => {
+  const levels = (move: object, network: string) => {
+    const facts = cluster()
+    const inventory = { ...someInventory, cilium: { ...someInventory.cilium, move } }
+    const flows = recorded([`pod:shop/web net:${network} 6 5432 - 1 0`], facts)
+    return flowsKept({ facts, inventory }, flows).map(({ level }) => level)
+  }
+  const restart = { kind: 'restart', podCidr: '10.52.0.0/16' }
+  expect(levels(restart, '10.52.3.0/24')).toEqual(['blocks'])
+  expect(levels(restart, '10.53.3.0/24')).toEqual(['fine'])
+  expect(levels({ kind: 'in-place' }, '10.52.3.0/24')).toEqual(['fine'])
 })
