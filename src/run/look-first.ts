@@ -3,7 +3,7 @@
 import { BlockedError, FailedError } from '../base/errors.ts'
 import { within } from '../base/within.ts'
 import { poolsCreated } from '../changes/load-balancer/pools.ts'
-import { managerPaused } from '../changes/release/ownership.ts'
+import { managerKeptAway } from '../changes/release/ownership.ts'
 import { ciliumUninstalled } from '../changes/release/uninstalled.ts'
 import { type ClusterState, isMigrated, standingFamilies, standingOf } from '../cluster/cilium/standing.ts'
 import { standingText } from '../cluster/cilium/standing-checks.ts'
@@ -14,7 +14,7 @@ import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { about, firstFew, withAccepted } from '../model/steps/finding.ts'
-import { addedSinceKept, newAddressesEnd } from '../rollback/drift/added-since.ts'
+import { addedSinceKept, newAddressesEnd, newPoliciesFitCilium } from '../rollback/drift/added-since.ts'
 import {
   flagsSetBy,
   plannedChanges,
@@ -81,14 +81,20 @@ export async function checkWayForward(
   // From its first change on, its locks keep other runs away.
   const isFresh = hasNoChanges(state)
   if (!isFresh && !writes && !removes) return
-  const now = await reader.read([...ofRelease, ...(isFresh ? standingFamilies : [])], 'all', facts)
+  const now = await reader.read([...ofRelease, 'manifests', ...(isFresh ? standingFamilies : [])], 'all', facts)
   if (isFresh) refuseOtherState(plan, facts, now)
   // The run itself may have stopped K3s. Each step still compares what it finds with the plan.
   if (!now.kube.reachable) return
   if (isFresh && writes) refuseOtherValues(plan, facts, now)
-  const found = writes ? releaseStillOurs(knownRun(run, state), now) : removes ? managerPaused(now, 'remove') : []
+  const found = writes ? releaseStillOurs(knownRun(run, state), now) : removes ? managerKeptAway(now, 'remove') : []
+  const awaitsSwitch =
+    plan.steps.some(({ stepId }) => stepId === 'switch') &&
+    isInForce(state, 'cilium-beside') &&
+    !isInForce(state, 'switch')
   refuseBlocking(
-    found.map((one) => withAccepted(one, run.inventory.accept)),
+    [...found, ...(awaitsSwitch ? newPoliciesFitCilium(knownRun(run, state), now) : [])].map((one) =>
+      withAccepted(one, run.inventory.accept),
+    ),
     'the run',
     `Fix these findings, and then run: migrate resume${isFresh ? '. Or make a new plan: migrate plan' : ''}`,
   )
@@ -194,7 +200,8 @@ async function rollbackFindings(
   const families = [
     'k3s',
     'unit',
-    ...(restartsK3s || isLate ? ['netfilter', 'manifests'] : []),
+    ...(restartsK3s || isLate ? ['netfilter'] : []),
+    ...(beginsWithSwitch(state) ? [] : ['manifests']),
     ...(restartsPods || checksK3s ? ['host', 'logins'] : []),
   ]
   const reading = readWhatAnswers(

@@ -88,6 +88,7 @@ const noFlows: Flows = {
   flows: [],
   cronJobs: {},
   leftOut: ['only the machine that began the move has the flows that were recorded on flannel'],
+  isElsewhere: true,
 }
 
 /** Changes nothing. null: no move in place is under way. */

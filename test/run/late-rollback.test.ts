@@ -2,8 +2,10 @@
 import { describe, expect, test } from 'vitest'
 import { poolsCreated } from '../../src/changes/load-balancer/pools.ts'
 import { ciliumInstalled } from '../../src/changes/release/installed.ts'
+import { ciliumValuesSet } from '../../src/changes/release/values-set.ts'
 import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
+import { releaseStillOurs } from '../../src/rollback/drift/checks.ts'
 import { checkRollback } from '../../src/run/look-first.ts'
 import { policy } from '../runbooks/spoiled.ts'
 import { onCilium, onFlannel } from '../support/hosts.ts'
@@ -33,13 +35,15 @@ async function refusal(
       ...known,
       kube: now.kube,
       installation: now.installation,
-      ...(families.includes('netfilter') && { nodes: now.nodes }),
+      ...(families.some((one) => ['netfilter', 'manifests'].includes(one)) && { nodes: now.nodes }),
       ...(families.includes('balancers') && { balancers: now.balancers }),
     }),
   }
   const run = { inventory: { ...someInventory, accept }, plan: { steps }, facts, reader, clock: { nowMs: () => 0 } }
+  const switched = { tasks: new Map([['cluster', { intents: [{ stepId: 'switch' }] }]]) }
+  const inForce = move === inTrial ? [['switch', switched]] : []
   const intents = steps.map(({ stepId }) => ({ stepId, target: 'cluster', change }))
-  return await checkRollback(run, { finished, steps: new Map() }, intents, down, to).then(() => '', String)
+  return await checkRollback(run, { finished, steps: new Map(inForce) }, intents, down, to).then(() => '', String)
 }
 
 const toAnywhere = policy({
@@ -158,16 +162,26 @@ test('different copies of a manifest block a late restart of K3s, if both were r
   expect(await told(manifest('app.yaml', 'new', 'new', 'new'))).not.toContain(name)
 })
 
-test('a manifest that would install Cilium again blocks a rollback after the commit', async () => {
+const managed: Edit = (facts) => {
+  manifest('cilium.yaml', 'same', 'same', 'same')(facts)
+  const manager = { kind: 'Addon', namespace: 'kube-system', name: 'cilium' }
+  facts.installation = { error: null, policies: [], ...facts.installation, manager }
+}
+
+test('a manifest that would install Cilium again blocks a rollback, but not one that begins with the switch back', async () => {
   const name = 'manifest-applied:cilium.yaml'
-  const managed: Edit = (facts) => {
-    manifest('cilium.yaml', 'same', 'same', 'same')(facts)
-    const manager = { kind: 'Addon', namespace: 'kube-system', name: 'cilium' }
-    facts.installation = { error: null, policies: [], ...facts.installation, manager }
-  }
   const told = (more = {}) =>
     refusal(nothing, managed, { more: [ciliumInstalled.name], change: { before: null }, ...more })
   for (const finished of ['done', null]) expect(await told({ finished })).toContain(name)
   for (const more of [{ accept: [name] }, { finished: null, move: inTrial }])
     expect(await told(more)).not.toContain(name)
+})
+
+test('a manifest that manages Cilium blocks a run that has values to set, and the undo of a stage', async () => {
+  const now = onCilium({})
+  managed(now)
+  const run = { inventory: someInventory, facts: now, changes: [] }
+  expect(releaseStillOurs(run, now).flatMap(({ accept = [] }) => accept)).toEqual(['manifest-applied:cilium.yaml'])
+  const stage = { move: [], more: [ciliumValuesSet.name] }
+  expect(await refusal(nothing, managed, stage)).toContain('manifest-applied:cilium.yaml')
 })

@@ -5,7 +5,10 @@ import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import { clientsKeptInTunnel, nodePortsSame } from '../../src/cluster/policies/node-ports.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
+import { builtin } from '../../src/library/steps.ts'
 import { nodesAcceptRoutedPods } from '../../src/moves/preflight/pods-accepted.ts'
+import { nothingEndsWithCilium } from '../../src/moves/preflight/without-cilium.ts'
+import { restartHarm } from '../../src/rollback/rounds/restart-harm.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { cluster, withRules } from '../cluster/firewall/cluster.ts'
 import { follow } from '../support/advice.ts'
@@ -113,4 +116,30 @@ test.each(['kube-proxy-replacement', 'your-cilium'])('%s cuts an interface that 
   links.push({ ...links.find(({ name }) => name === 'eth0'), name: 'eth1', addresses: ['172.20.0.11/24'] })
   const context = wanting(runbook === 'your-cilium' ? values : null, facts)
   expect(namesIn(blockers(runbook, context))).toContain('node-ports:s1/eth1')
+})
+
+test('native routing blocks if it would end a part of the encryption that the owner has added', () => {
+  const facts = serving({ encryption: { enabled: true, type: 'wireguard' } })
+  facts.kube.cilium.config = { ...facts.kube.cilium.config, 'enable-wireguard': 'true' }
+  const found = blockers('routing-mode-change', wanting(null, facts), { to: 'native' })
+  expect(found.map(({ id }) => id)).toContain('encryption-kept')
+})
+
+test('a runbook that removes Cilium names the features that end with it', () => {
+  const names = (values: object) => namesIn(nothingEndsWithCilium(serving(values)))
+  expect(names({ gatewayAPI: { enabled: true } })).toContain('value-dropped:gatewayAPI.enabled')
+  expect(names({}).join()).not.toContain('value-dropped')
+})
+
+test('a unit that would kill the containers stops the commit, and a rollback spares its node', () => {
+  const facts = cluster()
+  facts.nodes.s1.unit.killMode = 'control-group'
+  const step = builtin['trial-holds']()(wanting(null, facts))
+  expect(
+    step
+      .check(facts, {}, {})
+      .filter(isBlocking)
+      .map(({ id }) => id),
+  ).toContain('k3s-stop-keeps-containers')
+  expect(restartHarm(facts.nodes.s1, facts.kube)?.id).toBe('k3s-stop-keeps-containers')
 })

@@ -1,10 +1,11 @@
 import { describe, expect, test } from 'vitest'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
+import { serviceLbBypassed } from '../../src/moves/preflight/local-addresses.ts'
 import { services } from '../../src/moves/stages/services.ts'
 import { stagesOf } from '../../src/moves/stages/stages.ts'
 import { type Change, noKubeProxy, onCilium, onFlannel, only, tailscale, told, wanting } from '../support/hosts.ts'
-import { flag, obstacles, type Pod, pod } from './spoiled.ts'
+import { flag, obstacles, type Pod, pod, policy } from './spoiled.ts'
 
 const nodePorts = (range: string): Change => flag('service-node-port-range', range)
 const sysctl =
@@ -173,6 +174,22 @@ test('a plan that replaces ServiceLB does not advise to replace it', () => {
   }
   expect(found({})).toEqual([expect.stringContaining('let Cilium take the addresses over')])
   expect(found({ loadBalancerPool: '192.168.77.240/29' })).toEqual(['note'])
+
+  const toAccept = (from: object) => {
+    const guarded = structuredClone(facts)
+    guarded.kube.services.at(-1).selector = { app: 'it' }
+    pod({ name: 'it', namespace: 'shop', labels: { app: 'it' } })(guarded)
+    pod({
+      name: 'svclb',
+      namespace: 'kube-system',
+      node: 'a1',
+      labels: { 'svccontroller.k3s.cattle.io/svcname': 'it' },
+    })(guarded)
+    policy({ podSelector: {}, policyTypes: ['Ingress'], ingress: [{ from: [from] }] })(guarded)
+    return serviceLbBypassed(guarded, { version: '1.19.11' }).flatMap(({ accept = [] }) => accept)
+  }
+  expect(toAccept({ namespaceSelector: {} })).toEqual(['service-opens:shop/it'])
+  expect(toAccept({ podSelector: {} })).toEqual([])
 })
 
 test('what the file has for clients of kube-proxy comes before kube-proxy goes', () => {

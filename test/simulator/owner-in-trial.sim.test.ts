@@ -82,3 +82,18 @@ test('the report does not take a take-over for a kill', async () => {
   expect(await go(simulation, 'back', 'proved')).toBe('arrived')
   expect(runHistory(planned.plan, journalOf(simulation)).pauses).toMatchObject([{ reason: 'the move was taken over' }])
 })
+
+test('a policy that was written before the switch, and that Cilium reads differently, stops the run', async () => {
+  const simulation = base.simulation.fork()
+  expect(await arrive(simulation, base, 'forward', 'proved')).toBe('arrived')
+  const egress = [{ to: [{ ipBlock: { cidr: '0.0.0.0/0' } }] }]
+  apply(simulation.state, 'networking.k8s.io/v1', 'NetworkPolicy', {
+    podSelector: { matchLabels: { app: 'web' } },
+    policyTypes: ['Egress'],
+    ingress: [],
+    egress,
+  })
+  expect(await arrive(simulation, base, 'forward')).toMatch(/newer than the run.*"policy-closes:shop\/own"/s)
+  delete simulation.state.objects['NetworkPolicy shop/own']
+  expect(await arrive(simulation, base, 'forward')).toBe('arrived')
+})

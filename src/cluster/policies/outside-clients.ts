@@ -2,6 +2,7 @@
  * Services whose policies admit or refuse clients outside the cluster by their address. A node that masquerades such a client hides that
  * address from Cilium (docs/load-balancer.md#a-policy-that-admits-clients-by-ipblock). Pure.
  */
+import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -28,7 +29,7 @@ const firstOf = (cidr: string): string => cidr.replace(/\/.*/, '')
 
 /** A port of a pod behind a Service. */
 interface Target {
-  policies: Policy[]
+  policies: readonly Policy[]
   admits(from: End): boolean
 }
 
@@ -68,3 +69,9 @@ export function exceptingByAddress(facts: Facts, service: Service): string[] {
     return admits(stranger) ? policies.filter(excepts).map(namespacedName) : []
   })
 }
+
+/** Whether its policies refuse the clients outside, and would admit them as one of these pods. */
+export const admitsOnlyAs = (facts: Facts, service: Service, proxies: readonly KubePod[]): boolean =>
+  targetsOf(facts, service).some(
+    ({ admits }) => !admits(stranger) && proxies.some((pod) => admits({ kind: 'pod', pod })),
+  )

@@ -58,15 +58,17 @@ function inClearText(values: Values): { path: string; what: string } | null {
     : { path, what: 'it overrides enable-wireguard or routing-mode, so packets may travel between nodes unencrypted' }
 }
 
-/** Says nothing unless flannel had WireGuard, and Cilium has it at the start. @param placeOf where a key was set */
+/** Says nothing unless packets are encrypted today, and Cilium has WireGuard at the start. @param placeOf where a key was set */
 export function encryptionKept(
   { facts, inventory }: { facts: Facts; inventory: Inventory },
   start: Values,
   end: Values,
   placeOf: (path: string) => string,
 ): Finding[] {
-  if (backendOf(facts) !== 'wireguard-native' || inClearText(start) !== null) return []
-  const here = about('encryption-kept', 'what flannel encrypted stays encrypted')
+  const isEncrypted =
+    backendOf(facts) === 'wireguard-native' || facts.kube.cilium.config?.['enable-wireguard'] === 'true'
+  if (!isEncrypted || inClearText(start) !== null) return []
+  const here = about('encryption-kept', 'what is encrypted stays encrypted')
   const cause = inClearText(end)
   if (cause === null) return [here.fine("Cilium's tunnel goes through its WireGuard")]
   const detail = `${placeOf(cause.path)}: ${cause.path}: ${cause.what}`

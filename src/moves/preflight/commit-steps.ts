@@ -3,9 +3,10 @@
 import { agentsHealthy } from '../../cluster/cilium/agent-checks.ts'
 import { firewallsNotBypassed } from '../../cluster/cilium/old-iptables.ts'
 import { noStrayMembers } from '../../cluster/datastore/checks.ts'
-import { inventoryComplete } from '../../cluster/k3s/checks.ts'
+import { containersSurviveStop, inventoryComplete } from '../../cluster/k3s/checks.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
 import { restartChangesNothingElse, restartReads } from '../../cluster/k3s/restart-checks.ts'
+import { isBlocking } from '../../engine/model.ts'
 import type { StepTable } from '../../model/steps/declare.ts'
 import { minutes } from '../../model/steps/step.ts'
 import { commitChanges, stillUsesFlannelInTrial } from '../in-place/commit-changes.ts'
@@ -36,6 +37,7 @@ export const commitChecks = {
           : []),
         ...commitChanges(facts),
         ...restartChangesNothingElse(facts),
+        ...containersSurviveStop(facts).filter(isBlocking),
         ...servicesStillKept(facts),
       ]
     },

@@ -8,8 +8,9 @@ import {
 } from '../../cluster/cilium/release-table.ts'
 import { kubeProxyRuns, serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { guardedPorts } from '../../cluster/policies/node-ports.ts'
-import { admitsByAddress, outsideClientsOf } from '../../cluster/policies/outside-clients.ts'
+import { admitsByAddress, admitsOnlyAs, outsideClientsOf } from '../../cluster/policies/outside-clients.ts'
 import { servicesAtNodes } from '../../cluster/values/node-addresses.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
@@ -131,14 +132,15 @@ export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings, isReplac
   if (isReplaced) return [here.notes(`${detail}. That ends with the stage addresses, which replaces ServiceLB`)]
   const fix = `keep kube-proxy until you have Cilium ${tellsHostPortFromBalancer.first}, or let Cilium take the addresses over: docs/load-balancer.md`
   // Without kube-proxy, the fault is there already.
-  const cut = kubeProxyRuns(facts) ? harmed.filter((one) => admitsByAddress(facts, one)) : []
-  return [
-    cut.length === 0
-      ? here.warns(detail, fix)
-      : here.harms(
-          cut.map(outsideClientsOf),
-          `${detail}. A policy admits the clients of ${named(cut)} by ipBlock`,
-          fix,
-        ),
-  ]
+  const changing = kubeProxyRuns(facts) ? harmed : []
+  const proxies = facts.kube.pods.filter((pod) => pod.namespace === 'kube-system' && isOfServiceLb(pod))
+  const cut = changing.filter((one) => admitsByAddress(facts, one))
+  const opened = changing.filter((one) => admitsOnlyAs(facts, one, proxies))
+  if (cut.length + opened.length === 0) return [here.warns(detail, fix)]
+  const effects = [
+    cut.length > 0 && `A policy admits the clients of ${named(cut)} by ipBlock`,
+    opened.length > 0 && `The policies of ${named(opened)} refuse clients outside the cluster, but admit that pod`,
+  ].filter(Boolean)
+  const names = [...cut.map(outsideClientsOf), ...namesOf('service-opens', opened.map(namespacedName))]
+  return [here.harms(names, [detail, ...effects].join('. '), fix)]
 }

@@ -13,6 +13,7 @@ import type { Finding } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, FamilyName } from '../../model/facts/facts.ts'
 import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
+import { featuresLost } from '../stages/installed-values.ts'
 
 const check = about('without-cilium', 'nothing of yours ends with Cilium')
 
@@ -86,6 +87,20 @@ function encryptionEnds(facts: Facts): Finding[] {
   ]
 }
 
+/** These have checks of their own here. */
+const judgedApart = ['encryption', 'l2announcements', 'hostFirewall']
+
+const featuresEnd = (facts: Facts): Finding[] =>
+  featuresLost(installedValues(facts), {})
+    .filter(({ feature }) => !judgedApart.includes(feature))
+    .map(({ feature, effect }) =>
+      check.harms(
+        namesOf('value-dropped', [`${feature}.enabled`]),
+        `Cilium runs with ${feature}.enabled. Without Cilium, ${effect}`,
+        'replace that feature first, and switch it off',
+      ),
+    )
+
 export const withoutCiliumReads: readonly FamilyName[] = ['kube', 'k3s', 'network', 'netfilter', 'balancers']
 
 export const nothingEndsWithCilium = (facts: Facts): Finding[] =>
@@ -97,6 +112,7 @@ export const nothingEndsWithCilium = (facts: Facts): Finding[] =>
           ...policiesDiffer(differencesOnFlannel(facts)),
           ...addressesEnd(facts),
           ...encryptionEnds(facts),
+          ...featuresEnd(facts),
           ...flannelPortClosed(facts, installedValues(facts)),
           ...rulesOutliveCilium(facts),
         ],

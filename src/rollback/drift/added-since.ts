@@ -1,19 +1,20 @@
-/** What the owner has added since a move began, and flannel would open or cut. What was so before the move only comes back. Pure. */
+/** What the owner has added since a move began, and the other network would open or cut. What was so before the move only comes back. Pure. */
+
 import { isDeepStrictEqual } from 'node:util'
 import { MigrateError } from '../../base/errors.ts'
 import { metalLbOff } from '../../changes/load-balancer/metallb-off.ts'
-import { manifestKeptAway } from '../../changes/release/ownership.ts'
 import { installedValues } from '../../cluster/cilium/standing.ts'
 import { flannelPortClosed, rulesOutliveCilium } from '../../cluster/firewall/checks.ts'
 import { serviceLbRuns, withoutServiceLb } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { policiesSame } from '../../cluster/policies/checks.ts'
 import { afterMove } from '../../cluster/policies/corrections.ts'
 import type { Policy } from '../../cluster/policies/verdict.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about } from '../../model/steps/finding.ts'
 import { addressesEnd, differencesOnFlannel, policiesDiffer } from '../../moves/preflight/without-cilium.ts'
-import { flagsSetBy, type RunChange, undoRemovesCilium } from './changes.ts'
+import { flagsSetBy, type RunChange } from './changes.ts'
 import type { KnownRun } from './release.ts'
 
 function notAmong(policies: readonly Policy[], known: readonly Policy[]): Policy[] {
@@ -23,15 +24,31 @@ function notAmong(policies: readonly Policy[], known: readonly Policy[]): Policy
 
 const checked = about('rollback-checked', 'the rollback still fits the cluster')
 
-function newPoliciesDiffer({ facts, inventory }: KnownRun, now: Facts): Finding[] {
+/** The names of the policies that the owner has written or edited since the run was planned. */
+function policiesAdded({ facts, inventory }: KnownRun, now: Facts): string[] {
   const changed = notAmong(
     now.kube.policies.filter(({ isCorrection }) => !isCorrection),
     facts.kube.policies,
   )
   if (changed.length === 0) return []
   // The run may have edited some itself.
-  const names = notAmong(changed, afterMove(facts, inventory.cilium).facts.kube.policies).map(namespacedName)
+  return notAmong(changed, afterMove(facts, inventory.cilium).facts.kube.policies).map(namespacedName)
+}
+
+function newPoliciesDiffer(run: KnownRun, now: Facts): Finding[] {
+  const names = policiesAdded(run, now)
+  if (names.length === 0) return []
   return policiesDiffer(differencesOnFlannel(now).filter(({ policy }) => names.includes(policy)))
+}
+
+/** For a run that has rested before its switch. It has made its corrections, and makes no more. */
+export function newPoliciesFitCilium(run: KnownRun, now: Facts): Finding[] {
+  const names = policiesAdded(run, now).flatMap((name) => [`policy-opens:${name}`, `policy-closes:${name}`])
+  if (names.length === 0) return []
+  const fix = 'this policy is newer than the run. To have it corrected, run migrate rollback, and make a new plan'
+  return policiesSame(now, { ...run.inventory, cilium: { ...run.inventory.cilium, correctPolicies: false } })
+    .filter(({ accept }) => accept?.some((name) => names.includes(name)))
+    .map((one) => ({ ...one, fix }))
 }
 
 export function newAddressesEnd({ facts }: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
@@ -65,5 +82,4 @@ export const addedSinceKept = (run: KnownRun, now: Facts, undone: readonly RunCh
   ...newPoliciesDiffer(run, now),
   ...newAddressesEnd(run, now, undone),
   ...firewallsHold(run, now),
-  ...(undone.some(undoRemovesCilium) ? manifestKeptAway(now, 'remove') : []),
 ]

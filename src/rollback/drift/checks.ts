@@ -1,7 +1,7 @@
 /** A journal says what a run did, not what is true today. These checks come before it continues, in either direction. Pure. */
 
 import { failureKeepsCilium } from '../../changes/release/failure-policy.ts'
-import { managerPaused } from '../../changes/release/ownership.ts'
+import { managerKeptAway } from '../../changes/release/ownership.ts'
 import { ciliumUninstalled } from '../../changes/release/uninstalled.ts'
 import { iptablesFitsRollback } from '../../cluster/cilium/old-iptables.ts'
 import { isMigrated, standingOf } from '../../cluster/cilium/standing.ts'
@@ -26,7 +26,7 @@ import { type KnownRun, releaseSame, releaseSameSinceMoveBegan } from './release
 
 /** For a run that has still to change Cilium's values. */
 export const releaseStillOurs = (run: KnownRun, now: Facts): Finding[] => [
-  ...managerPaused(now, 'change'),
+  ...managerKeptAway(now, 'change'),
   ...releaseSame(run, now, true),
   ...failureKeepsCilium(now, 'blocks'),
 ]
@@ -101,7 +101,7 @@ function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[
     ]
   if (!removes && !writes) return endsCommit(undone) ? noCiliumPolicies(run, now) : []
   return [
-    ...managerPaused(now, removes ? 'remove' : 'change'),
+    ...managerKeptAway(now, removes ? 'remove' : 'change'),
     // Whoever removes Cilium means to lose its values.
     ...releaseSameSinceMoveBegan(run, now, writes).map((one) => (removes && one.accept ? onlyWarning(one) : one)),
     // On the way to flannel, a rollback can do without its changes of values.

@@ -49,6 +49,8 @@ export const flowsSchema = z.object({
   cronJobs: z.record(z.string(), z.record(z.string(), z.string())),
   /** What is missing, and why. */
   leftOut: z.array(z.string()),
+  /** Another machine has the recording. */
+  isElsewhere: z.literal(true).exactOptional(),
 })
 export type Flows = z.infer<typeof flowsSchema>
 

@@ -244,5 +244,6 @@ export function judgeFlows(
     flows: [...known, ...others].toSorted((a, b) => rankOf(a) - rankOf(b) || (a.name < b.name ? -1 : 1)),
     leftOut: [...traffic.leftOut, ...(isDeaf ? ["Cilium's monitor has reported no answer at all"] : [])],
     ...(traffic.crowded.length > 0 && { crowded: traffic.crowded }),
+    ...(before.isElsewhere && { lacksRecording: true }),
   }
 }

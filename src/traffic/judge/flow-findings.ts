@@ -39,11 +39,17 @@ export function flowFindings(judged: readonly Judged[], all: JudgedFlows, waits:
           verdict === 'as-planned' && should === 'answer' && result === 'silent' && !named.has(name),
       )
       .map(({ text, seen }) => flowsHold.warns(`${text}. ${seen.intended ?? 'You accepted this loss'}`)),
-    ...open('new-drop').map(({ text }) =>
-      flowsHold.warns(
-        `${text}. The baseline does not show that this flow worked on flannel`,
-        'find out whether you need this flow',
-      ),
+    ...open('new-drop').map(({ name, text }) =>
+      waits && all.lacksRecording
+        ? flowsHold.harms(
+            [name],
+            `${text}. Only the machine that began the move knows whether this flow worked on flannel`,
+            'find out whether you need this flow. If you do: migrate rollback --to before-switch',
+          )
+        : flowsHold.warns(
+            `${text}. The baseline does not show that this flow worked on flannel`,
+            'find out whether you need this flow',
+          ),
     ),
   ]
   const unwell = [...new Set(all.flows.flatMap((flow) => (isFailing(flow) ? [] : flow.unwell)))]

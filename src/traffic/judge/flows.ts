@@ -44,6 +44,8 @@ export const judgedFlowsSchema = z.object({
   leftOut: z.array(z.string()),
   /** Nodes on which a `new-drop` may be missing. Absent: none. */
   crowded: z.array(z.string()).exactOptional(),
+  /** In a take-over. A new drop may then be of a flow that worked. */
+  lacksRecording: z.literal(true).exactOptional(),
 })
 export type JudgedFlows = z.infer<typeof judgedFlowsSchema>
 

@@ -18,13 +18,13 @@ const drop = (firstS: number, lastS: number, flow = toDb) => `flow ${flow} !Poli
 function judged(
   before: string[],
   seen: string[],
-  { facts = cluster(), now = facts, accept = [], unwell = [], probed = [] } = {},
+  { facts = cluster(), now = facts, accept = [], unwell = [], probed = [], recording = {} } = {},
 ) {
   const tables = [table('s1', [], seen.join('')), table('s2', [], 'pod 10.42.1.5 shop/db-0 400 id ns\n')]
   const flows = seenFlows(tables, facts.kube)
   const inventory = { ...wanting(null, facts).inventory, accept }
   const traffic = { fromMs: nowMs - 600_000, untilMs: nowMs, flows, unwell, probed, crowded: [], leftOut: [] }
-  return judgeFlows({ inventory, facts }, valueSets, recorded(before, facts), now.kube, traffic)
+  return judgeFlows({ inventory, facts }, valueSets, { ...recorded(before, facts), ...recording }, now.kube, traffic)
 }
 const states = (...given: Parameters<typeof judged>) => judged(...given).flows.map(({ state }) => state)
 const said = (...given: Parameters<typeof judged>) =>
@@ -71,6 +71,14 @@ test('what was refused before, or would be, is no finding. What the baseline mis
   expect(said([], [drop(500, 990)])).toEqual([
     expect.stringMatching(/^warns: .*baseline does not show that this flow worked/),
   ])
+})
+
+test('a new drop blocks a run whose recording is on another machine, until it is accepted', () => {
+  const levels = (options: object) => flowFindings(judged([], [drop(500, 990)], options)).map(({ level }) => level)
+  const recording = { isElsewhere: true }
+  expect(levels({})).toEqual(['warns'])
+  expect(levels({ recording })).toEqual(['blocks'])
+  expect(levels({ recording, accept: ['shop/web -> shop/db:5432/tcp'] })).not.toContain('blocks')
 })
 
 test('the rest of a datagram whose first fragment was lost is no new drop', () => {
