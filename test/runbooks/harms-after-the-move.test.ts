@@ -143,3 +143,14 @@ test('a unit that would kill the containers stops the commit, and a rollback spa
   ).toContain('k3s-stop-keeps-containers')
   expect(restartHarm(facts.nodes.s1, facts.kube)?.id).toBe('k3s-stop-keeps-containers')
 })
+
+test.each([
+  ['1.18.2', {}, true],
+  ['1.18.2', { sessionAffinity: true }, false],
+  ['1.19.11', {}, false],
+])('a move to Cilium %s with %j ends a sessionAffinity: %s', (version, values, ends) => {
+  const facts = cluster()
+  facts.kube.services.at(-1).sticky = true
+  const found = blockers('k3s-flannel-to-cilium-in-place', wanting(null, facts, { version, values }))
+  expect(namesIn(found).includes('affinity-ends:shop/web')).toBe(ends)
+})

@@ -134,6 +134,9 @@ export const changesMtuOfRunningPods = releases('>=1.17.0')
 export const limitsIngressBandwidth = releases('>=1.18.0')
 /** The agent has the flag enable-extended-ip-protocols. */
 export const hasExtendedProtocols = releases('>=1.19.0')
+
+/** Before, only with the value `sessionAffinity` or without kube-proxy (cilium#35254). */
+export const alwaysKeepsSessions = releases('>=1.19.0')
 /** Also without DSR, a pod's own node chooses the pod behind another node's NodePort: the upgrade notes of 1.20. */
 export const balancesNodePortsAtClient = releases('>=1.20.0')
 

@@ -7,7 +7,7 @@ import { ciliumPodsAdmitted } from './cilium-webhooks.ts'
 import { cniFolderReady, noOtherPlugins } from './cni-checks.ts'
 import { goalAmong } from './goal.ts'
 import { hostPorts } from './host-ports.ts'
-import { stickyServices } from './kube-proxy-checks.ts'
+import { affinityKept, stickyServices } from './kube-proxy-checks.ts'
 import { podsCanRestart, podsKeepRunning } from './move-checks.ts'
 import { oldRangeUnused } from './old-range.ts'
 import { dnsCaches, nfsThroughServices, webhooksStayReachable } from './pod-checks.ts'
@@ -62,6 +62,7 @@ export const podChecks = {
         ...hostNetworkPeers(facts),
         ...nodePortsSame(facts),
         ...sctpGetsThrough(facts, inventory),
+        ...affinityKept(facts, inventory),
         pingUnderPolicies(facts),
       ],
     }),
