@@ -194,8 +194,9 @@ async function rollbackFindings(
   const asked = inventory.nodes.filter(
     ({ name, role }) => !down?.includes(name) && (restartsK3s || isLate || role === 'server'),
   )
-  // The pods of an unfinished move must restart in either direction, and its run has checked that.
-  const restartsPods = state.finished !== null && undone.some(({ operation }) => operation === 'pods.way-back')
+  // Until a move has passed its check of the traffic, it may have broken the pods, and they must restart in any case.
+  const hasWorked = state.finished !== null || state.checkpoints.includes('connectivity-kept')
+  const restartsPods = hasWorked && undone.some(({ operation }) => operation === 'pods.way-back')
   const checksK3s = restartsK3s && goalOfRun(run, to) === null
   const families = [
     'k3s',

@@ -7,7 +7,7 @@ import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { releaseStillOurs } from '../../src/rollback/drift/checks.ts'
 import { checkRollback } from '../../src/run/look-first.ts'
-import { policy } from '../runbooks/spoiled.ts'
+import { pod, policy } from '../runbooks/spoiled.ts'
 import { onCilium, onFlannel } from '../support/hosts.ts'
 import { someInventory } from '../support/some-facts.ts'
 
@@ -20,7 +20,16 @@ const committed = [...inTrial, 'handover.committed']
 async function refusal(
   before: Edit,
   since: Edit,
-  { finished = 'done', move = committed, to = null, accept = [], more = [], change = {}, down = [] } = {},
+  {
+    finished = 'done',
+    move = committed,
+    to = null,
+    checkpoints = [],
+    accept = [],
+    more = [],
+    change = {},
+    down = [],
+  } = {},
 ): Promise<string> {
   const [facts, now] = [onFlannel(), onCilium({ tunnelPort: 8473 })]
   before(facts)
@@ -43,7 +52,10 @@ async function refusal(
   const switched = { tasks: new Map([['cluster', { intents: [{ stepId: 'switch' }] }]]) }
   const inForce = move === inTrial ? [['switch', switched]] : []
   const intents = steps.map(({ stepId }) => ({ stepId, target: 'cluster', change }))
-  return await checkRollback(run, { finished, steps: new Map(inForce) }, intents, down, to).then(() => '', String)
+  return await checkRollback(run, { finished, checkpoints, steps: new Map(inForce) }, intents, down, to).then(
+    () => '',
+    String,
+  )
 }
 
 const toAnywhere = policy({
@@ -184,4 +196,18 @@ test('a manifest that manages Cilium blocks a run that has values to set, and th
   expect(releaseStillOurs(run, now).flatMap(({ accept = [] }) => accept)).toEqual(['manifest-applied:cilium.yaml'])
   const stage = { move: [], more: [ciliumValuesSet.name] }
   expect(await refusal(nothing, managed, stage)).toContain('manifest-applied:cilium.yaml')
+})
+
+test('a unit that would kill the containers blocks a rollback in reverse order', async () => {
+  const killing: Edit = ({ nodes }) => {
+    nodes.s1.unit.killMode = 'control-group'
+  }
+  expect(await refusal(nothing, killing, { ...restarting, move: [] })).toContain('KillMode=control-group')
+})
+
+test('the rollback of a move that restarts pods checks them once the move has worked', async () => {
+  const once = pod({ name: 'once', owner: null, restartPolicy: 'Never' })
+  const unfinished = { move: ['pods.way-back'], ...restarting, finished: null }
+  expect(await refusal(nothing, once, unfinished)).not.toContain('pod-ends:')
+  expect(await refusal(nothing, once, { ...unfinished, checkpoints: ['connectivity-kept'] })).toContain('pod-ends:')
 })

@@ -175,7 +175,7 @@ test('a plan that replaces ServiceLB does not advise to replace it', () => {
   expect(found({})).toEqual([expect.stringContaining('let Cilium take the addresses over')])
   expect(found({ loadBalancerPool: '192.168.77.240/29' })).toEqual(['note'])
 
-  const toAccept = (from: object) => {
+  const toAccept = (from: object, isReplaced = false) => {
     const guarded = structuredClone(facts)
     guarded.kube.services.at(-1).selector = { app: 'it' }
     pod({ name: 'it', namespace: 'shop', labels: { app: 'it' } })(guarded)
@@ -186,9 +186,10 @@ test('a plan that replaces ServiceLB does not advise to replace it', () => {
       labels: { 'svccontroller.k3s.cattle.io/svcname': 'it' },
     })(guarded)
     policy({ podSelector: {}, policyTypes: ['Ingress'], ingress: [{ from: [from] }] })(guarded)
-    return serviceLbBypassed(guarded, { version: '1.19.11' }).flatMap(({ accept = [] }) => accept)
+    return serviceLbBypassed(guarded, { version: '1.19.11' }, isReplaced).flatMap(({ accept = [] }) => accept)
   }
-  expect(toAccept({ namespaceSelector: {} })).toEqual(['service-opens:shop/it'])
+  for (const isReplaced of [false, true])
+    expect(toAccept({ namespaceSelector: {} }, isReplaced)).toEqual(['service-opens:shop/it'])
   expect(toAccept({ podSelector: {} })).toEqual([])
 })
 

@@ -77,10 +77,17 @@ function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
     : here.fine(ofPods === mtu ? `${mtu}` : `${mtu}, and ${ofPods} for pods inside the tunnel`)
 }
 
-export function runningPodsFitTunnel(version: string | null): Finding {
+export function runningPodsFitTunnel({ kube: { cilium } }: Facts): Finding {
   const here = about('pod-mtu', 'the MTU of running pods fits the tunnel')
-  return version !== null && changesMtuOfRunningPods(version)
-    ? here.fine(`Cilium ${version} changes the MTU of running pods`)
+  const version = cilium.chart?.version ?? null
+  if (version !== null && changesMtuOfRunningPods(version))
+    return here.fine(`Cilium ${version} changes the MTU of running pods`)
+  return version !== null && cilium.config?.['routing-mode'] === 'native'
+    ? here.harms(
+        ['large-packets-lost'],
+        `Cilium ${version} does not change the MTU of running pods. Their largest packets will not fit into the tunnel until you recreate them`,
+        `upgrade Cilium to ${changesMtuOfRunningPods.first} or later first`,
+      )
     : here.warns(
         `Cilium ${version ?? 'of unknown version'} may not change the MTU of running pods. Their largest packets would then not fit into the tunnel`,
         'after the change, run migrate verify, which sends large packets. Recreate the pods that fail',

@@ -54,7 +54,7 @@ export function routingValuesSafe(facts: Facts, inventory: Inventory, mode: Rout
   return [
     ...orFine(found, check, 'no conflict found'),
     ...encryptionKept({ facts, inventory }, values, { ...values, routingMode: mode }, () => `--to ${mode}`),
-    ...(mode === 'tunnel' ? [runningPodsFitTunnel(chart?.version ?? null)] : nativeRoutingWarnings(facts, inventory)),
+    ...(mode === 'tunnel' ? [runningPodsFitTunnel(facts)] : nativeRoutingWarnings(facts, inventory)),
   ]
 }
 

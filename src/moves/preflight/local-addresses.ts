@@ -129,17 +129,19 @@ export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings, isReplac
   if (harmed.length === 0) return []
   const here = about('servicelb-bypassed', 'clients of ServiceLB reach their Service directly')
   const detail = `without kube-proxy, Cilium ${version} may send clients through ServiceLB's pod, after any restart of an agent (cilium#44730). Then policies, and Services with externalTrafficPolicy: Local, see that pod as the client, and large UDP packets are lost: ${named(harmed)}`
-  if (isReplaced) return [here.notes(`${detail}. That ends with the stage addresses, which replaces ServiceLB`)]
-  const fix = `keep kube-proxy until you have Cilium ${tellsHostPortFromBalancer.first}, or let Cilium take the addresses over: docs/load-balancer.md`
+  const untilAddresses = 'That ends with the stage addresses, which replaces ServiceLB'
+  const fix = `keep kube-proxy until you have Cilium ${tellsHostPortFromBalancer.first}${isReplaced ? '' : ', or let Cilium take the addresses over: docs/load-balancer.md'}`
   // Without kube-proxy, the fault is there already.
   const changing = kubeProxyRuns(facts) ? harmed : []
   const proxies = facts.kube.pods.filter((pod) => pod.namespace === 'kube-system' && isOfServiceLb(pod))
   const cut = changing.filter((one) => admitsByAddress(facts, one))
   const opened = changing.filter((one) => admitsOnlyAs(facts, one, proxies))
-  if (cut.length + opened.length === 0) return [here.warns(detail, fix)]
+  if (cut.length + opened.length === 0)
+    return [isReplaced ? here.notes(`${detail}. ${untilAddresses}`) : here.warns(detail, fix)]
   const effects = [
     cut.length > 0 && `A policy admits the clients of ${named(cut)} by ipBlock`,
     opened.length > 0 && `The policies of ${named(opened)} refuse clients outside the cluster, but admit that pod`,
+    isReplaced && untilAddresses,
   ].filter(Boolean)
   const names = [...cut.map(outsideClientsOf), ...namesOf('service-opens', opened.map(namespacedName))]
   return [here.harms(names, [detail, ...effects].join('. '), fix)]

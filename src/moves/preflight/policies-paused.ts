@@ -2,6 +2,7 @@
 
 import { runsKubeRouter } from '../../cluster/cilium/old-iptables.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { kubeRouterEnforces } from '../../cluster/policies/checks.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -16,7 +17,7 @@ function paused({ kube: { policies } }: Facts, what: string, fix: string): Findi
 }
 
 export const policiesNeverPause = (facts: Facts, { cilium }: Inventory): Finding[] =>
-  cilium.move.kind === 'in-place' || !runsKubeRouter(facts)
+  cilium.move.kind === 'in-place' || !(runsKubeRouter(facts) || Object.values(facts.nodes).some(kubeRouterEnforces))
     ? []
     : paused(
         facts,

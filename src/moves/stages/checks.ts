@@ -22,6 +22,7 @@ import { devicesFit } from '../../cluster/values/device-checks.ts'
 import { isNative, ownValues, valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
 import { changesRead } from '../../cluster/values/ignored-keys.ts'
 import { encryptionKept } from '../../cluster/values/like-flannel.ts'
+import { runningPodsFitTunnel } from '../../cluster/values/mtu-checks.ts'
 import { nodesSparedAtEnd } from '../../cluster/values/node-addresses.ts'
 import { isOn, isSameValue, type Values } from '../../cluster/values/paths.ts'
 import { podsInRange } from '../../cluster/values/pod-range-checks.ts'
@@ -282,6 +283,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
           ...newPortsOpen(context, now, start),
           ...btfKept(context, now, start, end),
           ...(isNative(end) ? [] : clientsKeptInTunnel(now)),
+          ...(isNative(start) && !isNative(end) ? [runningPodsFitTunnel(now)] : []),
           ...agentsEverywhere(now),
           ...podsInRange(now, inventory.cilium.move),
         ]

@@ -7,6 +7,7 @@ import { iptablesFitsRollback } from '../../cluster/cilium/old-iptables.ts'
 import { isMigrated, standingOf } from '../../cluster/cilium/standing.ts'
 import { standingText } from '../../cluster/cilium/standing-checks.ts'
 import { hasRunFlannel } from '../../cluster/flannel/network.ts'
+import { containersSurviveStop } from '../../cluster/k3s/checks.ts'
 import { isOwnDropIn } from '../../cluster/k3s/flag-edits.ts'
 import { sameNodeNames, sameTokens } from '../../cluster/k3s/identity-checks.ts'
 import { copiesAgree, editsSinceKept, sameProgram } from '../../cluster/k3s/restart-checks.ts'
@@ -112,9 +113,11 @@ function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[
 
 /** For a rollback in reverse order. One in rounds looks at each node before it restarts it. */
 export const k3sStaysTheSame = (now: Facts): Finding[] =>
-  [sameProgram, sameNodeNames, sameTokens].flatMap((check) => check(now, 'harms')).filter(isBlocking)
+  [sameProgram, sameNodeNames, sameTokens, containersSurviveStop]
+    .flatMap((check) => check(now, 'harms'))
+    .filter(isBlocking)
 
-/** For a finished move that has restarted pods. */
+/** For a move that has restarted pods, and has worked. */
 export const restartsHarmNothing = ({ inventory }: KnownRun, now: Facts): Finding[] =>
   [...podsStartAgain(now), ...budgetsAllow(now), ...policiesPause(now), ...volumesSafe(now, inventory)].filter(
     isBlocking,

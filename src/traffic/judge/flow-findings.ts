@@ -1,5 +1,5 @@
 /** The findings about the recorded flows. Pure. */
-import type { Finding } from '../../engine/model.ts'
+import { type Finding, isBlocking } from '../../engine/model.ts'
 import { howToAccept } from '../../model/facts/accepted.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import { flowCounts, isFailing, type JudgedFlow, type JudgedFlows } from './flows.ts'
@@ -56,7 +56,7 @@ export function flowFindings(judged: readonly Judged[], all: JudgedFlows, waits:
   const rest = dropped.length - mostFindings
   const isFine = dropped.length + leftOut.length + named.size === 0 && !judged.some(isBroken)
   return [
-    ...dropped.slice(0, mostFindings),
+    ...dropped.toSorted((a, b) => Number(isBlocking(b)) - Number(isBlocking(a))).slice(0, mostFindings),
     ...(rest > 0 ? [flowsHold.warns(`${rest} more flows are dropped`, 'to see all of them: migrate report')] : []),
     ...(unwell.length > 0
       ? [flowsHold.warns(`since the switch to Cilium, ${firstFew(unwell)}`, 'read the logs of these pods')]

@@ -56,10 +56,14 @@ describe('routingValuesSafe', () => {
     ])
   })
 
-  test('warns that agents before 1.17 do not change the MTU of running pods', () => {
+  test('blocks because agents before 1.17 do not change the MTU of running pods', () => {
     const facts = routedFacts('native')
     expect(problems(routingValuesSafe(facts, someInventory, 'tunnel'))).toEqual([])
     facts.kube.cilium.chart = { by: 'helm', version: '1.16.8', values: someValues('native') }
+    expect(problems(routingValuesSafe(facts, someInventory, 'tunnel'))).toMatchObject([
+      { accept: ['large-packets-lost'] },
+    ])
+    facts.kube.cilium.chart.version = null
     expect(levels(problems(routingValuesSafe(facts, someInventory, 'tunnel')))).toEqual(['warns'])
   })
 })

@@ -202,3 +202,10 @@ describe('a policy that the owner writes in the trial', () => {
     expect(said([worked], [drop(900, 990)], given)[0]).toMatch(/^blocks/)
   })
 })
+
+test('a flow that blocks is shown, however many others only warn', () => {
+  const all = judged([worked], [answer(500)])
+  const partly = { ...all.flows[0], state: 'partly-dropped', reason: 'Policy denied', droppedMs: nowMs }
+  const flows = Array.from({ length: 30 }, (_, at) => ({ ...partly, name: `flow-${at}`, isLasting: at === 29 }))
+  expect(flowFindings({ ...all, flows }).filter(({ level }) => level === 'blocks')).toHaveLength(1)
+})
