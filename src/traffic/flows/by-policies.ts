@@ -174,15 +174,10 @@ export function balancerLossFinder({ kube, nodes }: Facts, cilium: Enforcer, pod
 /** In the trial, a pod's packet to a port of its own node loses its sender's identity: ../../moves/in-place/commit-changes.ts */
 export function trialLossFinder({ kube }: Facts, cilium: Enforcer, podsOf: PodsOf) {
   const [later, connectionsOf] = [evaluatorOf(kube, cilium), connectionFinder(kube, podsOf)]
-  // A flow does not say which node was called. A host port is on its pod's node.
-  const callsOwnNode = ({ service }: RecordedFlow, { from, to }: Flow) =>
-    kube.nodes.length === 1 ||
-    (service === null && from.kind === 'pod' && to.kind === 'pod' && from.pod.node === to.pod.node)
   return (recorded: RecordedFlow): Cause | null => {
-    if (recorded.via !== 'node' || recorded.client.kind !== 'workload') return null
+    if (!recorded.callsOwnNode) return null
     const flows = connectionsOf(recorded)
-    const isLost = (flow: Flow) =>
-      callsOwnNode(recorded, flow) && later.verdict(flow).allowed && !later.verdict({ ...flow, from: stranger }).allowed
+    const isLost = (flow: Flow) => later.verdict(flow).allowed && !later.verdict({ ...flow, from: stranger }).allowed
     if (flows.length === 0 || !flows.every(isLost)) return null
     return {
       why: "the client calls a port of its own node, and until the commit Cilium can't tell that a policy allows this client",

@@ -80,12 +80,15 @@ export function namedRows(
     const [client, server] = [endOf(from, rest.lastMs), endOf(to, rest.lastMs)]
     if (client === null || server === null) return null
     const isOwn = client.kind === 'node' && ofNodes.get(client.address) === node && to.startsWith('pod:')
+    const called = viaOf(front)
+    const callsOwnNode = called.via === 'node' && from.startsWith('pod:') && ofNodes.get(front?.address ?? '') === node
     return {
       client: isOwn ? { ...client, name: 'own-node' } : client,
       server,
       protocol: protocols[protocol] ?? String(protocol),
       port: port === 0 ? null : port,
-      ...viaOf(front),
+      ...called,
+      ...(callsOwnNode && { callsOwnNode }),
       ...rest,
     }
   }
@@ -105,7 +108,8 @@ export function seenFlows(tables: readonly Table[], kube: KubeFacts): SeenFlow[]
 export function merged(all: readonly RecordedFlow[]): RecordedFlow[] {
   const flows = new Map<string, RecordedFlow>()
   for (const flow of all) {
-    const key = [Number(!flow.answered), flowName(flow), flow.via, flow.service, flow.masqueraded].join(' ')
+    const { answered, via, service, masqueraded, callsOwnNode } = flow
+    const key = [Number(!answered), flowName(flow), via, service, masqueraded, callsOwnNode].join(' ')
     const { firstMs, lastMs } = flows.get(key) ?? flow
     flows.set(key, { ...flow, firstMs: Math.min(firstMs, flow.firstMs), lastMs: Math.max(lastMs, flow.lastMs) })
   }

@@ -55,18 +55,15 @@ describe("a node's table", () => {
     'net:10.1.2.3/32 at:10.42.1.5 6 80 - 1 0',
   ])('is refused with %j', (row) => expect(() => table('s1', [row])).toThrow('s1: its table of flows is damaged'))
 
-  test.each([
-    '10.1.2.3/8',
-    '::/0',
-    '1:2:3:4:5:6:7::/128',
-    '::FFFF:1.2.3.4/128',
-    'FD00::/8',
-  ])("takes a policy's range %s as the node was told it", (cidr) => {
-    const [range] = rangesOf(cluster([{ ingress: [{ from: [{ ipBlock: { cidr } }] }] }]).kube)
-    expect(table('s1', [`net:10.1.2.0/24 pod:shop/web 6 80 !Policy_denied@${range} 0 0`]).rows).toMatchObject([
-      { range },
-    ])
-  })
+  test.each(['10.1.2.3/8', '::/0', '1:2:3:4:5:6:7::/128', '::FFFF:1.2.3.4/128', 'FD00::/8'])(
+    "takes a policy's range %s as the node was told it",
+    (cidr) => {
+      const [range] = rangesOf(cluster([{ ingress: [{ from: [{ ipBlock: { cidr } }] }] }]).kube)
+      expect(table('s1', [`net:10.1.2.0/24 pod:shop/web 6 80 !Policy_denied@${range} 0 0`]).rows).toMatchObject([
+        { range },
+      ])
+    },
+  )
 
   test('says when it was not read, and when it was full', () => {
     const full = parseTable('s1', 'clock 1000 2000 0\nrecord 400 1000 60 9\n', nowMs)
@@ -144,11 +141,11 @@ describe('the plan', () => {
   })
 
   test("names a pod's call of its own node's NodePort, which the trial drops behind a policy", () => {
-    const toNodePort = ['pod:shop/web at:10.42.1.5 6 5432 192.168.77.11:30432 1 0']
+    const [own, other] = [11, 12].map((last) => `pod:shop/web at:10.42.1.5 6 5432 192.168.77.${last}:30432 1 0`)
     const facts = cluster([{ ingress: [{ from: [{ podSelector: { matchLabels: { app: 'web' } } }] }] }])
-    expect(told(toNodePort, { facts })).toEqual(isFine)
-    const alone = { ...facts, kube: { ...facts.kube, nodes: facts.kube.nodes.slice(0, 1) } }
-    expect(told(toNodePort, { facts: alone })).toEqual([expect.stringMatching(/^blocks: .*until the commit/)])
+    expect(told([other], { facts })).toEqual(isFine)
+    expect(told([own])).toEqual(isFine)
+    expect(told([own, other], { facts })).toEqual([expect.stringMatching(/^blocks: .*until the commit/)])
   })
 
   test('takes the remedy for other protocols', () => {
