@@ -53,7 +53,7 @@ test('the table says flannel for a node that has booted with flannel while the o
   expect(await story.play('rollback')).toMatchObject({ code: done })
 })
 
-test('a node that a restart would rename keeps its K3s, and the others get flannel', async () => {
+test('a node that a restart would rename keeps its K3s, and is left behind only if the inventory accepts that', async () => {
   const story = new Story(moved.fork())
   const { a2 } = story.site.state.nodes
   const { starts } = a2.unit
@@ -63,6 +63,11 @@ test('a node that a restart would rename keeps its K3s, and the others get flann
     a2.unit.words = a2.unit.words.map((word) => (word === from ? to : word))
   }
   rename('a2', 'renamed')
+  const { code, error } = await story.site.exit('rollback')
+  expect([code, networks(story)], error).toEqual([stopped, Array(5).fill('cilium')])
+  expect(error).toMatch(/node-name is renamed.*change that value to a2.*"node-left-behind:a2"/s)
+  const [{ of }] = story.site.runs
+  story.site.runs[0].of = { ...of, inventory: { ...of.inventory, accept: ['node-left-behind:a2'] } }
   const text = await screen(story)
   expect(story.site.thrown, text).toMatchObject({ exitCode: stopped })
   const says = 'The rollback does not restart K3s on a2: node-name is renamed'

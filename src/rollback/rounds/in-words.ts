@@ -9,7 +9,16 @@ import { firstFew } from '../../model/steps/finding.ts'
 import { hasOurCordon } from './cordon.ts'
 import { targetOf, wouldHarm } from './decide.ts'
 import type { Outlook } from './look.ts'
-import { deadMembers, hasStrayPods, isReady, lacksQuorum, networkOf, type Observed, stillOnCilium } from './observed.ts'
+import {
+  deadMembers,
+  hasStrayPods,
+  isReady,
+  lacksQuorum,
+  networkOf,
+  type Observed,
+  stillOnCilium,
+  whyNotRestarted,
+} from './observed.ts'
 import { areText, problemOf } from './problems.ts'
 
 export const mostLines = 3
@@ -43,9 +52,7 @@ const notRestarted = ({ observed, work }: Outlook): Map<string, Finding> =>
   )
 
 export const notRestartedText = (outlook: Outlook): string[] =>
-  [...notRestarted(outlook)]
-    .slice(0, mostLines)
-    .map(([name, { detail, fix }]) => `The rollback does not restart K3s on ${name}: ${detail}. To repair that, ${fix}`)
+  [...notRestarted(outlook)].slice(0, mostLines).map(whyNotRestarted)
 
 export function nodeRows(
   names: readonly string[],

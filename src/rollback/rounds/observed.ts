@@ -37,6 +37,9 @@ export const isHealthy = (node: NodeFacts): boolean => isActive(node.unit) && (!
 export const canGetFlannel = ({ noRestart }: Observed, node: NodeFacts): boolean =>
   isHealthy(node) && (runsFlannel(node) || !noRestart.has(node.name))
 
+export const whyNotRestarted = ([name, { detail, fix }]: readonly [string, Finding]): string =>
+  `The rollback does not restart K3s on ${name}: ${detail}. To repair that, ${fix}`
+
 /** Only if the other members have a leader. Without a quorum, no member is to blame. */
 export const isCutOff = ({ nodes }: Observed, node: NodeFacts): boolean =>
   isMember(node) && node.unit.mainPid !== 0 && !votes(node) && nodes.some(votes)

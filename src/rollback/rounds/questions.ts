@@ -3,10 +3,20 @@
 import { belowQuorum, deadMember } from '../../cluster/datastore/quorum.ts'
 import type { Question } from '../../engine/rounds-model.ts'
 import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
+import type { NodeFacts } from '../../model/facts/facts.ts'
 import { firstFew, namesOf } from '../../model/steps/finding.ts'
 import type { Work } from './decide.ts'
 import { isRestart, named } from './kinds.ts'
-import { canGetFlannel, deadMembers, etcdIn, hasSwitched, isHealthy, isReady, isServer } from './observed.ts'
+import {
+  canGetFlannel,
+  deadMembers,
+  etcdIn,
+  hasSwitched,
+  isHealthy,
+  isReady,
+  isServer,
+  whyNotRestarted,
+} from './observed.ts'
 import { isOwn } from './order.ts'
 import type { Round, Task } from './round.ts'
 
@@ -25,14 +35,15 @@ function lostQuorum(round: Round, { step, node }: Task): string | null {
   return `${each} ${belowQuorum.says}. The API will be down for about a minute each time. Pods keep running.${remedy}`
 }
 
+/** The nodes that answer, and that the switch would not wait for. */
+const leftBehind = (round: Round): NodeFacts[] =>
+  round.nodes.filter((node) => !canGetFlannel(round, node) && !node.handover?.uncommitted)
+
 /** In the trial, a node that is left behind switches back by itself. */
 function nodesLeftBehind(round: Round, { step }: Task): string | null {
   const { nodes, silent, servers } = round
   const isInTrial = nodes.some(({ handover }) => handover && !handover.committed && !handover.uncommitted)
-  const unhealthy = nodes
-    .filter((node) => !canGetFlannel(round, node) && !node.handover?.uncommitted)
-    .map(({ name }) => name)
-  const sick = [...silent.keys(), ...unhealthy]
+  const sick = [...silent.keys(), ...leftBehind(round).map(({ name }) => name)]
   if (step.stepId !== 'switch' || sick.length === 0 || isInTrial || hasSwitched(round)) return null
   const [verb, its] = sick.length === 1 ? ['recovers', 'its'] : ['recover', 'their']
   const agents = servers.some((name) => silent.has(name))
@@ -71,13 +82,18 @@ function avoidable(round: Round, task: Task, text: string): Avoidable | null {
     return { names: ['quorum-lost-in-rollback'], repair: "If you can, bring back etcd's missing members first" }
   if (text !== nodesLeftBehind(round, task)) return null
   // Their pods work, and Services would go on sending them clients.
-  const working = [...round.silent.keys()].filter((name) => isReady(round, name))
-  const repair = `Kubernetes counts ${firstFew(working)} as Ready, so repair SSH there first`
-  const what = `${firstFew(working)} to answer, or Kubernetes to notice that it is down`
+  const silent = [...round.silent.keys()].filter((name) => isReady(round, name))
+  const working = leftBehind(round).filter((node) => isHealthy(node) && isReady(round, node.name))
+  const notRestarted = [...round.noRestart].filter(([name]) => working.some((node) => node.name === name))
+  const repairs = [
+    ...(silent.length > 0 ? [`Kubernetes counts ${firstFew(silent)} as Ready, so repair SSH there first`] : []),
+    ...notRestarted.slice(0, 1).map(whyNotRestarted),
+  ]
+  const what = `${firstFew(silent)} to answer, or Kubernetes to notice that it is down`
   return {
-    names: namesOf('node-left-behind', working),
-    repair,
-    mayPass: { what, withinMs: round.pace * notReadyWithinMs },
+    names: namesOf('node-left-behind', [...silent, ...working.map(({ name }) => name)]),
+    repair: repairs.join('. '),
+    ...(working.length === 0 && { mayPass: { what, withinMs: round.pace * notReadyWithinMs } }),
   }
 }
 
