@@ -78,19 +78,22 @@ test.each([
   ['routing-mode-change', null, { to: 'tunnel' }],
   ['cilium-revert-to-vxlan', null, {}],
   ['your-cilium', { routingMode: 'tunnel' }, {}],
-])('%s to a tunnel cuts the clients that an ipBlock admits, unless the Service is Local', (runbook, values, options) => {
-  const facts = serving(native)
-  facts.kube.cilium.config = { ...facts.kube.cilium.config, 'routing-mode': 'native' }
-  const spec = policySpecSchema.parse({
-    podSelector: {},
-    ingress: [{ from: [{ ipBlock: { cidr: '172.20.0.0/16' } }] }],
-  })
-  facts.kube.policies = [{ namespace: 'shop', name: 'lan', spec }]
-  const names = (then) => namesIn(blockers(runbook, wanting(values, structuredClone(then)), options))
-  expect(names(facts)).toContain('outside-clients:shop/web')
-  facts.kube.services.at(-1).localOnly = true
-  expect(names(facts)).not.toContain('outside-clients:shop/web')
-})
+])(
+  '%s to a tunnel cuts the clients that an ipBlock admits, unless the Service is Local',
+  (runbook, values, options) => {
+    const facts = serving(native)
+    facts.kube.cilium.config = { ...facts.kube.cilium.config, 'routing-mode': 'native' }
+    const spec = policySpecSchema.parse({
+      podSelector: {},
+      ingress: [{ from: [{ ipBlock: { cidr: '172.20.0.0/16' } }] }],
+    })
+    facts.kube.policies = [{ namespace: 'shop', name: 'lan', spec }]
+    const names = (then) => namesIn(blockers(runbook, wanting(values, structuredClone(then)), options))
+    expect(names(facts)).toContain('outside-clients:shop/web')
+    facts.kube.services.at(-1).localOnly = true
+    expect(names(facts)).not.toContain('outside-clients:shop/web')
+  },
+)
 
 test.each([
   ['the move', nodePortsSame, () => cluster()],
@@ -142,6 +145,18 @@ test('a unit that would kill the containers stops the commit, and a rollback spa
       .map(({ id }) => id),
   ).toContain('k3s-stop-keeps-containers')
   expect(restartHarm(facts.nodes.s1, facts.kube)?.id).toBe('k3s-stop-keeps-containers')
+})
+
+test('such a unit stops a recovery only if that restarts K3s', () => {
+  const facts = cluster()
+  facts.nodes.s1.unit.killMode = 'control-group'
+  const ids = (restart: string) =>
+    builtin['k3s-as-expected']({ goal: 'recovery', restart })(wanting(null, facts))
+      .check(facts, {}, {})
+      .filter(isBlocking)
+      .map(({ id }) => id)
+  expect(ids('plain')).toContain('k3s-stop-keeps-containers')
+  expect(ids('none')).not.toContain('k3s-stop-keeps-containers')
 })
 
 test.each([

@@ -118,7 +118,9 @@ const k3sFor = (inventory: Inventory, restart: Restart) =>
         ...dataDirDefault(facts),
         ...serverFlagsAgree(facts),
         ...agentFlags(facts),
-        ...(restart === 'none' ? [] : restartChangesNothingElse(facts, restart, 'harms')),
+        ...(restart === 'none'
+          ? []
+          : [...containersSurviveStop(facts), ...restartChangesNothingElse(facts, restart, 'harms')]),
       ],
     },
   }) satisfies Partial<Record<Goal, Pick<Gate, 'reads' | 'check'>>>
