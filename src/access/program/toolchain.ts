@@ -6,14 +6,14 @@ import { dirname, join } from 'node:path'
 import { FailedError } from '../../base/errors.ts'
 import { run } from '../../base/program.ts'
 
-export const goVersion = 'go1.27.3'
+export const goVersion = 'go1.27.5'
 
 /** As sum.golang.org has them. */
 const checksums: Readonly<Record<string, string>> = {
-  'linux-amd64': 'h1:r0ub+FnqzZxoWm/dSUOI9DcIqYWn/mNYGFJcv7PyBzs=',
-  'linux-arm64': 'h1:VY4gDzfxOrsM17J2qtgZgiAIsWhp7XWK1jMfE3kXV0s=',
-  'darwin-amd64': 'h1:lNZeEEL2d/WCVokXuF1aGUU66U7zkfcDLoxktzPJdQY=',
-  'darwin-arm64': 'h1:yCdfDZ+GhmDNz9efAMlsprJWmFX/baYtnSkwvgeWipA=',
+  'linux-amd64': 'h1:sPYjVmg/vHAi/rEghTfQ5CSKqd8QbAv6L5gH4KGPkms=',
+  'linux-arm64': 'h1:xqtd9UKflCdYzddKKf91/hK230lMTqlPHPimV/aLMlw=',
+  'darwin-amd64': 'h1:QBZ6w21NZxef3TkMfbB+vF799e3Rq0iI3twXV9Ui4Eo=',
+  'darwin-arm64': 'h1:lzJSUcInRHz3UJUZFGddVfUJn/VesQucC8a2Kn2gl8E=',
 }
 
 export const cacheFolder = (): string => join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'cni-migrate')
