@@ -3,7 +3,7 @@
  * This reads hostile answers at two lengths, and the largest that are allowed. Times are CPU time of this process.
  * It exits with 1 if a time grows with the square of the length, or takes over 5 % of a guard's time.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { MigrateError } from '../src/base/errors.ts'
 import { guardMs } from '../src/changes/guard/network-guards.ts'
 import { table } from '../src/report/table.ts'
@@ -30,7 +30,7 @@ function verdict(holds: boolean): string {
   return holds ? '' : 'too slow'
 }
 
-const drawn = fc.sample(anyLong, { numRuns: 20, seed: Number(process.env.CASES_SEED ?? 1) })
+const drawn = await fc.sample(anyLong, { numRuns: 20, seed: Number(process.env.CASES_SEED ?? 1) })
 const answersOf = (length: number): Reading[] => [
   ...longAnswers(length),
   ...drawn.map((one) => longAnswer(one, length)),

@@ -1,9 +1,9 @@
 /**
  * `npm run package`: one file for machines like this one, with Node.js in it. It uses Node's single executable applications:
- * https://nodejs.org/docs/latest-v24.x/api/single-executable-applications.html
+ * https://nodejs.org/docs/latest-v26.x/api/single-executable-applications.html
  */
 import { createHash } from 'node:crypto'
-import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
@@ -42,7 +42,7 @@ export async function buildExecutable(folder: string): Promise<string> {
       keepNames: true,
       platform: 'node',
       format: 'cjs',
-      target: 'node24',
+      target: 'node26',
       // ssh2 and pg do without their native parts, and DBOS without its telemetry.
       external: ['cpu-features', '*.node', 'pg-native', '@opentelemetry/*', 'winston*', '@dbos-inc/dbos-enterprise'],
       // What stands beside a clone's files does not stand beside this one.
@@ -55,19 +55,13 @@ export async function buildExecutable(folder: string): Promise<string> {
     const settings = {
       assets: Object.fromEntries(architectures.map((one) => [one, join(work, one)])),
       main: join(work, 'main.cjs'),
-      output: join(work, 'main.blob'),
+      output: program,
       disableExperimentalSEAWarning: true,
       useCodeCache: true,
     }
     writeFileSync(join(work, 'sea.json'), JSON.stringify(settings))
-    await mustRun([process.execPath, '--experimental-sea-config', join(work, 'sea.json')])
     mkdirSync(folder, { recursive: true })
-    copyFileSync(process.execPath, program)
-    if (process.platform === 'darwin') await mustRun(['codesign', '--remove-signature', program])
-    const postject = join(root, 'node_modules/postject/dist/cli.js')
-    const fuse = ['--sentinel-fuse', 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2']
-    const segment = process.platform === 'darwin' ? ['--macho-segment-name', 'NODE_SEA'] : []
-    await mustRun([process.execPath, postject, program, 'NODE_SEA_BLOB', settings.output, ...fuse, ...segment])
+    await mustRun([process.execPath, '--build-sea', join(work, 'sea.json')])
     if (process.platform === 'darwin') await mustRun(['codesign', '--sign', '-', program])
     chmodSync(program, 0o755)
     writeFileSync(`${program}.sha256`, `${createHash('sha256').update(readFileSync(program)).digest('hex')}  ${name}\n`)

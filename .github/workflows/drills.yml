@@ -46,7 +46,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci
       - run: sudo env "PATH=$PATH" CI=true npx vitest run --project standin
 
@@ -56,7 +56,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci
       - run: sudo apt-get update && sudo apt-get install --yes qemu-user
       - run: npx node test/node-program.ts arm64

@@ -17,7 +17,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - run: test "v$(node -p 'require("./package.json").version')" = "$GITHUB_REF_NAME"
 
   test:
@@ -43,7 +43,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci
       # Not through npm, which would take the Node.js of a package.
       - run: node packaging/executable.ts && node packaging/man.ts
@@ -85,7 +85,7 @@ jobs:
           merge-multiple: true
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci
       - run: npm pack --pack-destination release
       - uses: actions/attest-build-provenance@v3

@@ -33,7 +33,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci
       # A node that is a container can't load them.
       - run: sudo modprobe -a br_netfilter overlay vxlan wireguard ip_set xt_set xt_socket sch_ingress cls_bpf

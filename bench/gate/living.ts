@@ -43,7 +43,7 @@ async function moveThrough(
 ): Promise<number> {
   const has = (kind: Strike['kind']) => struck.some((one) => one.kind === kind)
   let command = 'run'
-  for (let stops = 0; ; ) {
+  for (let stops = 0; ;) {
     const before = struck.length
     let isRunning = true
     const running = operator.migrate([...command.split(' '), '--yes']).finally(() => {

@@ -77,6 +77,7 @@ export async function runInTerminal(argv: Argv, env?: NodeJS.ProcessEnv): Promis
  */
 export function commandAsConnection(command: string): Duplex {
   const child = spawn(process.env.SHELL ?? '/bin/sh', ['-c', `exec ${command}`], { stdio: ['pipe', 'pipe', 'inherit'] })
+  // @ts-expect-error Node.js documents a pair of its own streams here, which its types lack.
   const stream = Duplex.from({ readable: child.stdout, writable: child.stdin })
   child.on('error', (error) => stream.destroy(error))
   stream.on('close', () => child.kill())

@@ -6,17 +6,15 @@ import nodeModule from 'node:module'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 
-// The package is compiled for the `engines` of package.json. A clone runs its source, which needs more.
-const isClone = existsSync(new URL('start.ts', import.meta.url))
-const [neededMajor, neededMinor] = isClone ? [24, 0] : [22, 19]
-const [major = 0, minor = 0] = process.versions.node.split('.').map(Number)
+const needed = 26
 
-if (major < neededMajor || (major === neededMajor && minor < neededMinor)) {
+if (Number.parseInt(process.versions.node, 10) < needed) {
+  const isClone = existsSync(new URL('start.ts', import.meta.url))
   const next = isClone
     ? 'npm ci installs it. Then: npm run -s migrate -- --help'
     : 'Install a newer one from https://nodejs.org/en/download, and put it first on your PATH'
   process.stderr.write(
-    `error: migrate needs Node.js ${neededMajor}.${neededMinor} or later, and ${process.execPath} is ${process.versions.node}\n  next: ${next}\n`,
+    `error: migrate needs Node.js ${needed} or later, and ${process.execPath} is ${process.versions.node}\n  next: ${next}\n`,
   )
   process.exitCode = 2
 } else {

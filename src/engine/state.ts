@@ -3,14 +3,7 @@ import type { Target } from './model.ts'
 import type { JournalEntry } from './records.ts'
 
 export type TaskStatus =
-  | 'pending'
-  | 'in-doubt'
-  | 'done'
-  | 'failed'
-  | 'skipped'
-  | 'undo-in-doubt'
-  | 'undo-failed'
-  | 'undone'
+  'pending' | 'in-doubt' | 'done' | 'failed' | 'skipped' | 'undo-in-doubt' | 'undo-failed' | 'undone'
 
 /** One intent of the journal: a change that was made to a target, or may have been. A rollback undoes this change. */
 export interface IntentState {

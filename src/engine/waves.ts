@@ -23,7 +23,7 @@ export async function* wavesOf<Facts, World>(
   start: WaveProgress,
   rollback?: InRollback,
 ): AsyncGenerator<RunningWave> {
-  for (let progress = start; progress.left.length > 0; ) {
+  for (let progress = start; progress.left.length > 0;) {
     const { left } = progress
     const chosen = step.waves && (await choose(session, step, step.waves, progress, rollback))
     const targets = chosen ?? (step.order === 'parallel' ? left : left.slice(0, 1))

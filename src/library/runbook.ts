@@ -19,9 +19,7 @@ export interface RunbookContext<Options = unknown> {
 
 /** A step or a check, a list of them, or a function that makes them from the context. */
 export type Step<Options = unknown> =
-  | EngineStep<Facts, World>
-  | readonly Step<Options>[]
-  | ((context: RunbookContext<Options>) => Step<Options>)
+  EngineStep<Facts, World> | readonly Step<Options>[] | ((context: RunbookContext<Options>) => Step<Options>)
 
 export interface Phase<Options = unknown> {
   readonly id: string

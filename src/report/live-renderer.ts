@@ -171,10 +171,10 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, verb
     handle,
     async pause() {
       await queue
-      await display?.pause()
+      display?.pause()
     },
     async resume() {
-      await display?.continue()
+      display?.continue()
     },
     async close() {
       clearInterval(ticker)

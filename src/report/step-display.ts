@@ -14,25 +14,17 @@ class PausableRenderer extends DefaultRenderer {
   static override nonTTY = true
 
   #state: 'drawing' | 'paused' | 'ended' | 'ended while paused' = 'drawing'
-  #drawn: Promise<void> = Promise.resolve()
 
-  override render(): Promise<void> {
-    this.#drawn = super.render()
-    return this.#drawn
-  }
-
-  async pause(): Promise<void> {
-    // Before its first picture, listr2 has nothing to remove.
-    await this.#drawn
+  pause(): void {
     if (this.#state !== 'drawing') return
     super.end()
     this.#state = 'paused'
   }
 
-  async continue(): Promise<void> {
+  continue(): void {
     if (this.#state !== 'paused' && this.#state !== 'ended while paused') return
     const wasEnded = this.#state === 'ended while paused'
-    await this.render()
+    this.render()
     this.#state = 'drawing'
     if (wasEnded) this.end()
   }
@@ -177,12 +169,12 @@ export class StepDisplay {
     for (const row of this.#rows.values()) this.#draw(row)
   }
 
-  async pause(): Promise<void> {
-    for (const renderer of this.#renderers) await renderer.pause()
+  pause(): void {
+    for (const renderer of this.#renderers) renderer.pause()
   }
 
-  async continue(): Promise<void> {
-    for (const renderer of this.#renderers) await renderer.continue()
+  continue(): void {
+    for (const renderer of this.#renderers) renderer.continue()
   }
 
   /**

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { contains, freeAddress, freeBlock } from './addresses.ts'
 
@@ -19,8 +19,8 @@ describe('freeBlock', () => {
 })
 
 describe('freeAddress', () => {
-  it('stays inside the range, off its ends and off what is taken', () => {
-    fc.assert(
+  it('stays inside the range, off its ends and off what is taken', async () => {
+    await fc.assert(
       fc.property(fc.float({ min: 0, max: Math.fround(0.999), noNaN: true }), fc.nat(200), (seed, count) => {
         const taken = new Set<string>()
         for (let given = 0; given < count; given++) {

@@ -3,12 +3,7 @@ import { parseAllDocuments, stringify } from 'yaml'
 import { type ApiClient, ApiError, type ApiObject } from '../context.ts'
 
 export type ReleaseStatus =
-  | 'pending-install'
-  | 'pending-upgrade'
-  | 'deployed'
-  | 'superseded'
-  | 'failed'
-  | 'uninstalling'
+  'pending-install' | 'pending-upgrade' | 'deployed' | 'superseded' | 'failed' | 'uninstalling'
 
 export interface Release {
   name: string

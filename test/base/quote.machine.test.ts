@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { textOf } from '../../src/access/ssh/text.ts'
 import { commandLine, quote, readableCommand } from '../../src/base/quote.ts'
@@ -16,8 +16,8 @@ const words = fc.array(
 )
 
 describe.each(['sh', 'dash', 'bash'])('in %s', (shell) => {
-  test('every argument arrives unchanged', () => {
-    fc.assert(
+  test('every argument arrives unchanged', async () => {
+    await fc.assert(
       fc.property(words, (list) => {
         const line = `for word in ${commandLine(list)}; do printf '%s\\0' "$word"; done`
         const out = execFileSync(shell, ['-c', line], { encoding: 'utf8' })

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { printedJson, visible, visibleLines } from '../../src/base/visible.ts'
 
@@ -33,8 +33,8 @@ test('lines stay lines', () => {
   expect(visibleLines('a\tb\r\nc\u001b')).toBe('a    b\\r\nc\\x1b')
 })
 
-test('JSON for programs reads back as it was, and no terminal is driven by it', () => {
-  fc.assert(
+test('JSON for programs reads back as it was, and no terminal is driven by it', async () => {
+  await fc.assert(
     fc.property(fc.record({ text: anything, list: fc.array(anything) }), fc.constantFrom(0, 2), (value, indent) => {
       const text = printedJson(value, indent)
       expect(JSON.parse(text)).toEqual(value)

@@ -85,7 +85,8 @@ describe('a LoadBalancer Service that gets another address', () => {
     [[], pool, pool],
     [['192.168.77.11', '192.168.77.21'], pool, '192.168.77.21'],
   ])('publishes %j, and was tried at %s: it is tried at %s', (published, last, next) =>
-    expect(addressToTry(lab, published, last)).toBe(next))
+    expect(addressToTry(lab, published, last)).toBe(next),
+  )
 
   test('may be away only for as long as the plan says, and must come back', () => {
     const problems = (ms: number, announcedMs: number, worksAtEnd = true, name = followedPath) =>

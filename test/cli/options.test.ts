@@ -1,5 +1,5 @@
 import { Command } from 'commander'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseDuration } from '../../src/base/duration.ts'
 import { durationOption } from '../../src/cli/options.ts'
@@ -22,8 +22,8 @@ test.each([
   expect(parseDuration(text)).toBe(ms)
 })
 
-test('any number of whole seconds', () => {
-  fc.assert(
+test('any number of whole seconds', async () => {
+  await fc.assert(
     fc.property(fc.nat(10_000_000), (seconds) => {
       expect(parseDuration(`${seconds}s`)).toBe(seconds * 1000)
     }),

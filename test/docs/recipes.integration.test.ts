@@ -77,26 +77,29 @@ test("the manual's inventory is the example, and has the Cilium that init writes
   )
 })
 
-test.each(
-  blocks('yaml').filter(({ text }) => /^(cilium|ssh|k3s|probes):/.test(text)),
-)('$page: recipe %$ is planned', async ({ text }) => {
-  const recipe = parse(text)
-  const announces = recipe.cilium?.loadBalancerPool !== undefined
-  put('cilium-values.yaml', `kubeProxyReplacement: true\nl2announcements: { enabled: ${announces} }`)
-  put(`cilium-${written.cilium.version}.tgz`, '')
-  await expectPlanned(recipe)
-})
+test.each(blocks('yaml').filter(({ text }) => /^(cilium|ssh|k3s|probes):/.test(text)))(
+  '$page: recipe %$ is planned',
+  async ({ text }) => {
+    const recipe = parse(text)
+    const announces = recipe.cilium?.loadBalancerPool !== undefined
+    put('cilium-values.yaml', `kubeProxyReplacement: true\nl2announcements: { enabled: ${announces} }`)
+    put(`cilium-${written.cilium.version}.tgz`, '')
+    await expectPlanned(recipe)
+  },
+)
 
-test.each(
-  blocks('ts').filter(({ text }) => /^import .*^export default/ms.test(text)),
-)('$page: runbook %$ is planned', ({ text }) => expectPlanned({}, put('ours.ts', text)))
+test.each(blocks('ts').filter(({ text }) => /^import .*^export default/ms.test(text)))(
+  '$page: runbook %$ is planned',
+  ({ text }) => expectPlanned({}, put('ours.ts', text)),
+)
 
-test.each(
-  globSync('examples/*.ts').filter((file) => read(file).includes('export default')),
-)('%s is planned', (file) => {
-  const [, appUrl] = /--app-url (\S+)/.exec(read(file)) ?? []
-  return expectPlanned({}, resolve(file), appUrl ? { appUrl } : {})
-})
+test.each(globSync('examples/*.ts').filter((file) => read(file).includes('export default')))(
+  '%s is planned',
+  (file) => {
+    const [, appUrl] = /--app-url (\S+)/.exec(read(file)) ?? []
+    return expectPlanned({}, resolve(file), appUrl ? { appUrl } : {})
+  },
+)
 
 test('every command in the manual exists, with its options', async () => {
   const root = await rootCommand(['fleet', 'lab', 'rehearse'])

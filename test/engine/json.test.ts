@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Json } from '../../src/engine/json.ts'
 import { differences, digestOf, sha256 } from '../../src/engine/json.ts'
@@ -14,9 +14,9 @@ test('differences names the paths that differ', () => {
   ])
 })
 
-test('there are no differences exactly when the two values are the same JSON', () => {
+test('there are no differences exactly when the two values are the same JSON', async () => {
   const json = fc.jsonValue().map((value) => JSON.parse(JSON.stringify(value)) as Json)
-  fc.assert(
+  await fc.assert(
     fc.property(json, json, (a, b) => {
       expect(differences(a, a)).toEqual([])
       expect(differences(a, b).length === 0).toBe(
@@ -26,9 +26,9 @@ test('there are no differences exactly when the two values are the same JSON', (
   )
 })
 
-test('a digest covers every key and value, and no order of keys', () => {
+test('a digest covers every key and value, and no order of keys', async () => {
   const json = fc.jsonValue().map((value) => JSON.parse(JSON.stringify(value)) as Json)
-  fc.assert(
+  await fc.assert(
     fc.property(json, json, (a, b) => {
       expect(digestOf(a) === digestOf(b)).toBe(canonical(a) === canonical(b))
     }),

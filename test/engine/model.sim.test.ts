@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { MigrateError } from '../../src/base/errors.ts'
 import { execute, resume } from '../../src/engine/execute.ts'
@@ -157,7 +157,7 @@ test('any sequence of commands leaves the cluster in one of two states, or locke
     { maxCommands: 12 },
   )
   await fc.assert(
-    fc.asyncProperty(commands, async (sequence) => {
+    fc.property(commands, async (sequence) => {
       const machine = new ToyMachine()
       const real: Real = { machine, end: whole.world.snapshot() }
       const model: Model = { run: 'none' }

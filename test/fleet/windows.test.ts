@@ -16,13 +16,7 @@ test.each([
   expect(untilOpenMs({ timeZone, windows: [window] }, Date.parse(time))).toBe(minutes * 60_000)
 })
 
-test.each([
-  '',
-  'Mon',
-  '22:00',
-  '22:00-22:00',
-  '24:00-02:00',
-  '22:00-24:30',
-  'Monday 22:00-05:00',
-  '9:00-17:00',
-])('"%s" is no window', (window) => expect(openings(window)).toBe(null))
+test.each(['', 'Mon', '22:00', '22:00-22:00', '24:00-02:00', '22:00-24:30', 'Monday 22:00-05:00', '9:00-17:00'])(
+  '"%s" is no window',
+  (window) => expect(openings(window)).toBe(null),
+)

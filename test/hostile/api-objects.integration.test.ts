@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect } from 'vitest'
 import { parse } from 'yaml'
 import type { KubeApi } from '../../src/access/kube/api.ts'

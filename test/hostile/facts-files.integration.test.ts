@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, expect } from 'vitest'
 import { loadFacts } from '../../src/cli/files.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'

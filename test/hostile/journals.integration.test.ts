@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { readJournal } from '../../src/engine/journal.ts'
 import { foldState } from '../../src/engine/state.ts'

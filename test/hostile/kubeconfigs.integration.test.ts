@@ -1,5 +1,5 @@
 import { Duplex } from 'node:stream'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect } from 'vitest'
 import { stringify } from 'yaml'
 import { route } from '../../src/access/kube/tunnel.ts'

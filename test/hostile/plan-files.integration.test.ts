@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect } from 'vitest'
 import type { Json } from '../../src/engine/json.ts'
 import { digestOf, sha256 } from '../../src/engine/json.ts'

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect } from 'vitest'
 import { FailedError } from '../../src/base/errors.ts'
 import { failureOf, failureText } from '../../src/cli/failure.ts'

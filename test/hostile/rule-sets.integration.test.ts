@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { bytesOf, textOf } from '../../src/access/ssh/text.ts'
 import { InputError } from '../../src/base/errors.ts'

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { editDistance, suggest } from '../../src/inventory/problems.ts'
 
@@ -20,9 +20,9 @@ test.each([
   expect(suggest(key, known)).toBeNull()
 })
 
-test('the edit distance is symmetric, and zero only for equal words', () => {
+test('the edit distance is symmetric, and zero only for equal words', async () => {
   const word = fc.string({ maxLength: 12 })
-  fc.assert(
+  await fc.assert(
     fc.property(word, word, (a, b) => {
       expect(editDistance(a, b)).toBe(editDistance(b, a))
       expect(editDistance(a, b) === 0).toBe(a === b)

@@ -101,13 +101,12 @@ describe('where flags are', () => {
     })
   })
 
-  test.each([
-    'default',
-    'execstart',
-    'config.yaml',
-  ] as const)('%s: only the environment file has the token', (place) => {
-    for (const [path, file] of Object.entries(filesOf(s1, place))) {
-      expect(file.content.includes('secret')).toBe(path.endsWith('.env'))
-    }
-  })
+  test.each(['default', 'execstart', 'config.yaml'] as const)(
+    '%s: only the environment file has the token',
+    (place) => {
+      for (const [path, file] of Object.entries(filesOf(s1, place))) {
+        expect(file.content.includes('secret')).toBe(path.endsWith('.env'))
+      }
+    },
+  )
 })

@@ -121,7 +121,9 @@ test('without that node and without the folder, another machine switches back', 
 async function whileDeploying(work: () => Promise<unknown>): Promise<Record<string, number>> {
   const deploy = 'while :; do sleep 30; k3s kubectl -n living rollout restart deployment slow; done'
   await onNode(lab, 's1', `systemd-run -u deploying sh -c '${deploy}'`)
-  const answers = await answersDuring(lab, work).finally(() => onNode(lab, 's1', 'systemctl stop deploying'))
+  await using after = new AsyncDisposableStack()
+  after.defer(async () => void (await onNode(lab, 's1', 'systemctl stop deploying')))
+  const answers = await answersDuring(lab, work)
   return Object.fromEntries([...Map.groupBy(answers, ({ text }) => text)].map(([text, all]) => [text, all.length]))
 }
 

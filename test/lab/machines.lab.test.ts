@@ -225,29 +225,29 @@ test('two labs side by side have the same addresses and do not see each other', 
 })
 
 // Killed while it makes the network, and when its nodes already boot.
-test.each([
-  'id_ed25519',
-  'nodes/s2/pid',
-])('a lab whose creation was killed at %s is listed and can be removed', async (file) => {
-  const script = `import { up } from './src/lab/lab.ts'; await up({ name: '${killed}', servers: 2, agents: 1, cluster: false })`
-  const maker = spawn(process.execPath, ['--input-type=module', '--eval', script], {
-    cwd: new URL('../..', import.meta.url),
-    stdio: ['ignore', 'ignore', 'inherit'],
-  })
-  const ended = new Promise((resolve) => maker.on('exit', (_, signal) => resolve(signal)))
-  await waitUntil({ waitingFor: () => file, timeoutMs: 60_000, everyMs: 5 }, () =>
-    existsSync(`/var/lib/cni-migrate-lab/${killed}/${file}`) ? true : undefined,
-  )
-  maker.kill('SIGKILL')
-  expect(await ended).toBe('SIGKILL')
-  expect(list().find((one) => one.name === killed)).toMatchObject({ complete: false })
-  // Not even what the maker wrote down is needed.
-  writeFileSync(`/var/lib/cni-migrate-lab/${killed}/lab.json`, '{')
-  expect(list().find((one) => one.name === killed)).toMatchObject({ complete: false, createdAt: null })
-  await down(killed)
-  expect(list().map((one) => one.name)).not.toContain(killed)
-  expect(ownProcesses().filter((text) => text.includes(killed))).toEqual([])
-})
+test.each(['id_ed25519', 'nodes/s2/pid'])(
+  'a lab whose creation was killed at %s is listed and can be removed',
+  async (file) => {
+    const script = `import { up } from './src/lab/lab.ts'; await up({ name: '${killed}', servers: 2, agents: 1, cluster: false })`
+    const maker = spawn(process.execPath, ['--input-type=module', '--eval', script], {
+      cwd: new URL('../..', import.meta.url),
+      stdio: ['ignore', 'ignore', 'inherit'],
+    })
+    const ended = new Promise((resolve) => maker.on('exit', (_, signal) => resolve(signal)))
+    await waitUntil({ waitingFor: () => file, timeoutMs: 60_000, everyMs: 5 }, () =>
+      existsSync(`/var/lib/cni-migrate-lab/${killed}/${file}`) ? true : undefined,
+    )
+    maker.kill('SIGKILL')
+    expect(await ended).toBe('SIGKILL')
+    expect(list().find((one) => one.name === killed)).toMatchObject({ complete: false })
+    // Not even what the maker wrote down is needed.
+    writeFileSync(`/var/lib/cni-migrate-lab/${killed}/lab.json`, '{')
+    expect(list().find((one) => one.name === killed)).toMatchObject({ complete: false, createdAt: null })
+    await down(killed)
+    expect(list().map((one) => one.name)).not.toContain(killed)
+    expect(ownProcesses().filter((text) => text.includes(killed))).toEqual([])
+  },
+)
 
 test("a lab has no way out, so none is made while migrate's helper program for the nodes can't be built", async ({
   onTestFinished,

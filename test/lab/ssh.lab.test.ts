@@ -34,13 +34,12 @@ describe('becoming root', () => {
   })
 })
 
-test.each([
-  'root',
-  'operator',
-  'operatorpw',
-])('a command of %s whose connection is lost runs to its end on the node', async (user) => {
-  expect(await drill(`cut:${user}`)).toEqual({ kind: 'unknown', stdout: 'ended\nbegun\nended\n' })
-})
+test.each(['root', 'operator', 'operatorpw'])(
+  'a command of %s whose connection is lost runs to its end on the node',
+  async (user) => {
+    expect(await drill(`cut:${user}`)).toEqual({ kind: 'unknown', stdout: 'ended\nbegun\nended\n' })
+  },
+)
 
 test('after a power cut during a command, its outcome is unknown', async () => {
   const running = drill('power-cut', 's2')

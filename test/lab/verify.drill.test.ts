@@ -248,20 +248,18 @@ test('after the migration verify finds only what the plan said', async () => {
   expect(code).toBe(0)
 })
 
-test.each(plants)('$what: found, named, and no longer found after the repair', async ({
-  plant,
-  repair,
-  title,
-  detail,
-}) => {
-  await plant()
-  const { code, verified } = await verify()
-  const found = verified.findings.filter((one) => one.title === title && one.level === 'blocks')
-  expect(found.map((one) => one.detail).join('; '), shown(verified).join('\n')).toMatch(detail)
-  expect(code).toBe(5)
-  await repair()
-  await expectClean()
-})
+test.each(plants)(
+  '$what: found, named, and no longer found after the repair',
+  async ({ plant, repair, title, detail }) => {
+    await plant()
+    const { code, verified } = await verify()
+    const found = verified.findings.filter((one) => one.title === title && one.level === 'blocks')
+    expect(found.map((one) => one.detail).join('; '), shown(verified).join('\n')).toMatch(detail)
+    expect(code).toBe(5)
+    await repair()
+    await expectClean()
+  },
+)
 
 test('a policy that the owner has tightened is named, and is not worse', async () => {
   await kubectl('-n data get networkpolicy web-egress-dns -o json > /root/web-egress-dns.json')

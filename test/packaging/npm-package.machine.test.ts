@@ -43,8 +43,8 @@ test('the command of the npm package starts, and tells a Node that is too old wh
     return run([process.execPath, '--import', pretend, 'dist/src/cli/main.js', '--version'], { cwd })
   }
   const needed = manifest.engines.node.replace('>=', '')
-  expect(await asNode(`${needed}.0`)).toMatchObject({ code: 0 })
-  expect(await asNode('22.18.0')).toMatchObject({
+  expect(await asNode(`${needed}.0.0`)).toMatchObject({ code: 0 })
+  expect(await asNode('25.9.0')).toMatchObject({
     code: 2,
     stderr: expect.stringContaining(`needs Node.js ${needed} or later`),
   })

@@ -11,13 +11,14 @@ const root = fileURLToPath(new URL('../..', import.meta.url))
 const read = (file: string) => readFileSync(`${root}${file}`, 'utf8')
 const jobsOf = (name: string) => parse(read(`.github/workflows/${name}`)).jobs
 
-test.each(
-  readdirSync(`${root}.github/workflows`),
-)('%s is YAML, and each of its steps runs or uses something', (name) => {
-  const steps = Object.values<{ steps: Record<string, unknown>[] }>(jobsOf(name)).flatMap((job) => job.steps ?? [job])
-  expect(steps.length).toBeGreaterThan(0)
-  expect(steps.filter(({ run, uses }) => typeof (run ?? uses) !== 'string')).toEqual([])
-})
+test.each(readdirSync(`${root}.github/workflows`))(
+  '%s is YAML, and each of its steps runs or uses something',
+  (name) => {
+    const steps = Object.values<{ steps: Record<string, unknown>[] }>(jobsOf(name)).flatMap((job) => job.steps ?? [job])
+    expect(steps.length).toBeGreaterThan(0)
+    expect(steps.filter(({ run, uses }) => typeof (run ?? uses) !== 'string')).toEqual([])
+  },
+)
 
 test('each test file is run by .ci/run or by a workflow', () => {
   const { scripts } = JSON.parse(read('package.json'))

@@ -1,5 +1,5 @@
 import { applyPatch } from 'diff'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { unifiedDiff } from '../../src/report/file-diff.ts'
 
@@ -8,8 +8,8 @@ const text = fc
   .array(fc.string({ unit: fc.constantFrom('a', 'b', ' ', '-', '+', '@'), maxLength: 4 }), { maxLength: 12 })
   .map((lines) => lines.join('\n'))
 
-test('the diff, applied to what was, gives what will be', () => {
-  fc.assert(
+test('the diff, applied to what was, gives what will be', async () => {
+  await fc.assert(
     fc.property(text, text, (before, after) => {
       const { lines, added, removed } = unifiedDiff({ subject: 'x', before, after })
       if (added + removed === 0) expect(after).toBe(before)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { duration, timeLeft } from '../../src/base/duration.ts'
 import { paragraph, shorten, table, wrap } from '../../src/report/table.ts'
@@ -27,8 +27,8 @@ test('ends of lines in a cell stand', () => {
   ).toEqual(['a    one      x', '     two', '     three', 'bbb  y        z'])
 })
 
-test('wrapping loses no letter and keeps to the width', () => {
-  fc.assert(
+test('wrapping loses no letter and keeps to the width', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: fc.constantFrom('a', 'b', ' ') }), fc.integer({ min: 1, max: 20 }), (text, width) => {
       const lines = wrap(text, width)
       expect(lines.join('').replaceAll(' ', '')).toBe(text.replaceAll(' ', ''))

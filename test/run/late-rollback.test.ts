@@ -101,14 +101,12 @@ describe.each<[string, Edit, Edit]>([
   })
 })
 
-test.each([
-  nothing,
-  toAnywhere,
-  closing(8473),
-  rules('-i lxc+'),
-])('what was so before does not block: %#', async (edit) => {
-  expect(await refusal(edit, edit)).toBe('')
-})
+test.each([nothing, toAnywhere, closing(8473), rules('-i lxc+')])(
+  'what was so before does not block: %#',
+  async (edit) => {
+    expect(await refusal(edit, edit)).toBe('')
+  },
+)
 
 test("a load balancer that comes back serves all Services but those of Cilium's class", async () => {
   const more = ['balancer.metallb-off']

@@ -206,9 +206,12 @@ describe('a run', () => {
 test.each([
   ['sysctl.ts', {}, 'keepalive'],
   ['longhorn.ts', { appUrl: 'http://127.0.0.1/' }, 'longhorn-down'],
-])('the example %s loads from under node_modules, and is not planned from facts of another runbook', async (name, options, id) => {
-  cpSync(join(root, 'examples'), path('node_modules/examples'), { recursive: true })
-  cpSync(join(root, 'inventory/example.yaml'), path('inventory.yaml'))
-  const choice = await choose(inventory(), path(`node_modules/examples/${name}`), options)
-  expect(() => planFrom(someFacts(), inventory(), choice)).toThrow(`they lack what the step ${id} reads`)
-})
+])(
+  'the example %s loads from under node_modules, and is not planned from facts of another runbook',
+  async (name, options, id) => {
+    cpSync(join(root, 'examples'), path('node_modules/examples'), { recursive: true })
+    cpSync(join(root, 'inventory/example.yaml'), path('inventory.yaml'))
+    const choice = await choose(inventory(), path(`node_modules/examples/${name}`), options)
+    expect(() => planFrom(someFacts(), inventory(), choice)).toThrow(`they lack what the step ${id} reads`)
+  },
+)

@@ -168,11 +168,14 @@ test.each([
   ['10.42.0.0/16', {}, ['policy-opens:shop/p']],
   ['10.42.0.0/16', { matchLabels: { app: 'nightly' } }, ['policy-opens:shop/p']],
   ['10.52.0.0/16', {}, []],
-])('an ipBlock for %s is judged by the addresses that pods get from flannel, selecting %j', (cidr, podSelector, names) => {
-  const facts = onOwnRange()
-  policy({ podSelector, policyTypes: ['Egress'], egress: [{ to: [{ ipBlock: { cidr } }] }] })(facts)
-  expect(blocking(facts)).toEqual(names)
-})
+])(
+  'an ipBlock for %s is judged by the addresses that pods get from flannel, selecting %j',
+  (cidr, podSelector, names) => {
+    const facts = onOwnRange()
+    policy({ podSelector, policyTypes: ['Egress'], egress: [{ to: [{ ipBlock: { cidr } }] }] })(facts)
+    expect(blocking(facts)).toEqual(names)
+  },
+)
 
 describe("a rule of a host's firewall for Cilium's pods", () => {
   function withRules(table: string, chain: string, ...rules: string[]): string[] {

@@ -120,24 +120,31 @@ describe('guards', () => {
   })
 })
 
-it.each([
-  'staged',
-  'flannel-first',
-] as const)('%s: Cilium comes to the canary, then to the rest, to the lifeboat last', (order) => {
-  const { steps } = planned(order)
-  const admitting = steps.filter(({ operation }) => operation === 'cilium.admitted')
-  expect(admitting.map(({ stepId, tasks }) => [stepId, tasks.map(({ target }) => target)])).toEqual([
-    ['canary', ['a1']],
-    ['cilium-on-the-rest', ['s1', 's2']],
-    ['cilium-on-the-lifeboat', ['s3']],
-  ])
-  const ends = steps.find(({ operation }) => operation === 'node.labels-absent')
-  expect(ends?.tasks.map(({ target }) => target)).toEqual(['s1', 's2', 's3', 'a1'])
-  const ids = steps.map(({ stepId }) => stepId)
-  const install = order === 'staged' ? 'cilium-beside' : 'cilium-carrying'
-  const inOrder = ['canary', install, 'canary-healthy', 'cilium-on-the-rest', 'rest-healthy', 'cilium-on-the-lifeboat']
-  expect(ids.filter((id) => inOrder.includes(id))).toEqual(inOrder)
-})
+it.each(['staged', 'flannel-first'] as const)(
+  '%s: Cilium comes to the canary, then to the rest, to the lifeboat last',
+  (order) => {
+    const { steps } = planned(order)
+    const admitting = steps.filter(({ operation }) => operation === 'cilium.admitted')
+    expect(admitting.map(({ stepId, tasks }) => [stepId, tasks.map(({ target }) => target)])).toEqual([
+      ['canary', ['a1']],
+      ['cilium-on-the-rest', ['s1', 's2']],
+      ['cilium-on-the-lifeboat', ['s3']],
+    ])
+    const ends = steps.find(({ operation }) => operation === 'node.labels-absent')
+    expect(ends?.tasks.map(({ target }) => target)).toEqual(['s1', 's2', 's3', 'a1'])
+    const ids = steps.map(({ stepId }) => stepId)
+    const install = order === 'staged' ? 'cilium-beside' : 'cilium-carrying'
+    const inOrder = [
+      'canary',
+      install,
+      'canary-healthy',
+      'cilium-on-the-rest',
+      'rest-healthy',
+      'cilium-on-the-lifeboat',
+    ]
+    expect(ids.filter((id) => inOrder.includes(id))).toEqual(inOrder)
+  },
+)
 
 it('of a cluster of one node that one is the canary', () => {
   const facts = someFacts()

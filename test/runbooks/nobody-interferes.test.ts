@@ -102,17 +102,16 @@ describe('a policy that the run must edit', () => {
     return foundInPlace(facts, keepInventory).filter(({ id, level }) => id === 'policies-same' && level !== 'fine')
   }
 
-  test.each([
-    'Application',
-    'Kustomization',
-    'Helm',
-  ])('blocks if a %s deploys it, until its source has the edit', (kind) => {
-    const manager = { kind, namespace: 'cd', name: 'apps' }
-    expect(told(manager)).toMatchObject([
-      { level: 'blocks', accept: ['policy-opens:shop/p'], detail: expect.stringMatching(/apps would undo that/) },
-    ])
-    expect(told(manager, ['172.16.1.0/24'])).toEqual([])
-  })
+  test.each(['Application', 'Kustomization', 'Helm'])(
+    'blocks if a %s deploys it, until its source has the edit',
+    (kind) => {
+      const manager = { kind, namespace: 'cd', name: 'apps' }
+      expect(told(manager)).toMatchObject([
+        { level: 'blocks', accept: ['policy-opens:shop/p'], detail: expect.stringMatching(/apps would undo that/) },
+      ])
+      expect(told(manager, ['172.16.1.0/24'])).toEqual([])
+    },
+  )
 
   test('is edited if no tool deploys it', () => expect(told(undefined)).toEqual([]))
 })

@@ -12,7 +12,7 @@ const at = (value: Container, key: string) => (value as Record<string, Json>)[ke
 /** A place in a plan file, as keys from its top. */
 function somePlace(file: Container, random: RandomState): string[] {
   const path: string[] = []
-  for (let value: Json | undefined = file; isContainer(value) && keysOf(value).length > 0; ) {
+  for (let value: Json | undefined = file; isContainer(value) && keysOf(value).length > 0;) {
     // Large parts, such as the netfilter rules, do not take all the changes: each key is as likely as its neighbours.
     const key = oneOf(random, keysOf(value))
     path.push(key)

@@ -11,17 +11,15 @@ export function keepsItsPromises(order: Scenario['order']): void {
   const ofOrder = scenarios
     .map((scenario, index) => ({ scenario, index }))
     .filter((one) => one.scenario.order === order)
-  test.each(
-    ofOrder,
-  )('$scenario.servers servers, $scenario.agents agents, $scenario.order: every promise is kept, whatever goes wrong', async ({
-    scenario,
-    index,
-  }) => {
-    const prepared = await prepareScenario(scenario)
-    for (let count = 1; count <= seeds; count++) {
-      const seed = count * scenarios.length + index
-      const { faults, broken } = await runSeed(prepared, seed)
-      expect(broken, `npm run simulate -- --seed ${seed} --faults ${formatFaults(faults)}`).toEqual([])
-    }
-  })
+  test.each(ofOrder)(
+    '$scenario.servers servers, $scenario.agents agents, $scenario.order: every promise is kept, whatever goes wrong',
+    async ({ scenario, index }) => {
+      const prepared = await prepareScenario(scenario)
+      for (let count = 1; count <= seeds; count++) {
+        const seed = count * scenarios.length + index
+        const { faults, broken } = await runSeed(prepared, seed)
+        expect(broken, `npm run simulate -- --seed ${seed} --faults ${formatFaults(faults)}`).toEqual([])
+      }
+    },
+  )
 }

@@ -65,23 +65,29 @@ test.each([
   ['a mistake in the values', 'values.yaml', 'run'],
   ['a mistake in the inventory', 'inventory.yaml', 'run'],
   ['nothing to resume', null, 'resume'],
-])('after a command that was refused for %s, a rollback leaves the finished runs alone', async (_why, broken, command) => {
-  const [{ runId, dir }] = await store.runs()
-  const path = join(folder, broken ?? 'values.yaml')
-  const text = readFileSync(path, 'utf8')
-  onTestFinished(() => {
-    writeFileSync(path, text)
-    rmSync(join(dir, 'superseded'))
-  })
-  if (broken) writeFileSync(path, `${text}probes: [\n`)
-  expect(await typed([command, '--yes', '-i', file])).toMatchObject({ code: 2 })
-  const { code, stdout } = await typed(['rollback', '--yes', '-i', file])
-  expect([code, stdout]).toEqual([0, expect.stringMatching(/^Nothing to undo: the last run or resume changed nothing/)])
-  expect(stdout).toContain(
-    `migrate rollback --to before-${runId}\nTo go back to flannel: migrate rollback --to flannel\n`,
-  )
-  expect(statusOf('simulated', await store.runs(), null).runs[0].next).toEqual([`rollback --to before-${runId}`])
-})
+])(
+  'after a command that was refused for %s, a rollback leaves the finished runs alone',
+  async (_why, broken, command) => {
+    const [{ runId, dir }] = await store.runs()
+    const path = join(folder, broken ?? 'values.yaml')
+    const text = readFileSync(path, 'utf8')
+    onTestFinished(() => {
+      writeFileSync(path, text)
+      rmSync(join(dir, 'superseded'))
+    })
+    if (broken) writeFileSync(path, `${text}probes: [\n`)
+    expect(await typed([command, '--yes', '-i', file])).toMatchObject({ code: 2 })
+    const { code, stdout } = await typed(['rollback', '--yes', '-i', file])
+    expect([code, stdout]).toEqual([
+      0,
+      expect.stringMatching(/^Nothing to undo: the last run or resume changed nothing/),
+    ])
+    expect(stdout).toContain(
+      `migrate rollback --to before-${runId}\nTo go back to flannel: migrate rollback --to flannel\n`,
+    )
+    expect(statusOf('simulated', await store.runs(), null).runs[0].next).toEqual([`rollback --to before-${runId}`])
+  },
+)
 
 test('status offers flannel while the rollback of that run is not finished', async () => {
   const story = new Story(site)

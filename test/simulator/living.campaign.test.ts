@@ -79,21 +79,20 @@ async function expectEnds(simulation: Simulation, first: Base, go, scenario = ''
   }
 }
 
-test.each([
-  'adopt',
-  'trial',
-  'commit',
-])('one that joins after %s is named at once, and brought along', async (stepId) => {
-  const { simulation, first, join } = await moveTo(stepId, small)
-  join()
-  await simulation.idle(20_000)
-  const beganMs = simulation.state.nowMs
-  expect(await arrive(simulation, first, 'forward')).toMatch(/^a2 \(192.168.77.13\) has joined/)
-  expect(simulation.state.nowMs - beganMs).toBeLessThan(30_000)
-  const { go, planned } = await takeOver(simulation, first, inventoryOf(large))
-  expect([planned.move.newNodes, planned.plan.findings.filter(isBlocking)]).toEqual([['a2'], []])
-  await expectEnds(simulation, first, go)
-})
+test.each(['adopt', 'trial', 'commit'])(
+  'one that joins after %s is named at once, and brought along',
+  async (stepId) => {
+    const { simulation, first, join } = await moveTo(stepId, small)
+    join()
+    await simulation.idle(20_000)
+    const beganMs = simulation.state.nowMs
+    expect(await arrive(simulation, first, 'forward')).toMatch(/^a2 \(192.168.77.13\) has joined/)
+    expect(simulation.state.nowMs - beganMs).toBeLessThan(30_000)
+    const { go, planned } = await takeOver(simulation, first, inventoryOf(large))
+    expect([planned.move.newNodes, planned.plan.findings.filter(isBlocking)]).toEqual([['a2'], []])
+    await expectEnds(simulation, first, go)
+  },
+)
 
 test('the firewall of one that joins is checked before it is brought along', async () => {
   const { simulation, first, join } = await moveTo('trial', small)

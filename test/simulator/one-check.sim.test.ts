@@ -12,24 +12,24 @@ expect(await inTrial.type('run --until trial')).toBeNull()
 const isCommitted = (site) => Object.values(site.state.nodes).some(({ handover }) => handover?.committed)
 const findingsIn = (error: string) => error.match(/^ {4}Found: .*/gm)
 
-test.each([
-  'trial',
-  'trial-holds',
-])('a tunnel that closes after %s commits nothing, and is one finding', async (until) => {
-  const site = inTrial.fork()
-  expect(await site.type(`resume --until ${until}`)).toBeNull()
-  site.state.lan.cuts = [{ from: 's3', to: 'tunnel of s2' }]
-  const beganMs = site.state.nowMs
-  const { code, error } = await site.exit('resume')
-  expect([code, isCommitted(site)]).toEqual([exitCodes.blocked, false])
-  expect(findingsIn(error)).toEqual([
-    expect.stringContaining("UDP port 8473, Cilium's tunnel, is closed from s3 to s2"),
-  ])
-  expect(/migrate [\w -]+/.exec(error)[0]).toBe('migrate rollback --to before-switch')
-  expect(site.state.nowMs - beganMs).toBeLessThan(30_000)
-  site.state.lan.cuts = []
-  expect([await site.type('resume --until commit'), isCommitted(site)]).toEqual([null, true])
-})
+test.each(['trial', 'trial-holds'])(
+  'a tunnel that closes after %s commits nothing, and is one finding',
+  async (until) => {
+    const site = inTrial.fork()
+    expect(await site.type(`resume --until ${until}`)).toBeNull()
+    site.state.lan.cuts = [{ from: 's3', to: 'tunnel of s2' }]
+    const beganMs = site.state.nowMs
+    const { code, error } = await site.exit('resume')
+    expect([code, isCommitted(site)]).toEqual([exitCodes.blocked, false])
+    expect(findingsIn(error)).toEqual([
+      expect.stringContaining("UDP port 8473, Cilium's tunnel, is closed from s3 to s2"),
+    ])
+    expect(/migrate [\w -]+/.exec(error)[0]).toBe('migrate rollback --to before-switch')
+    expect(site.state.nowMs - beganMs).toBeLessThan(30_000)
+    site.state.lan.cuts = []
+    expect([await site.type('resume --until commit'), isCommitted(site)]).toEqual([null, true])
+  },
+)
 
 test('a take-over makes that check too', async () => {
   const site = inTrial.fork()

@@ -13,11 +13,12 @@ const seeds = Array.from(
   (_, at) => at + Number(process.env.OWNER_FROM ?? 1),
 )
 
-test.each(
-  seeds,
-)('scenario %d: each command refuses with nothing changed, or leaves a working cluster', async (seed) => {
-  await playScenario(scenarioOf(seed))
-})
+test.each(seeds)(
+  'scenario %d: each command refuses with nothing changed, or leaves a working cluster',
+  async (seed) => {
+    await playScenario(scenarioOf(seed))
+  },
+)
 
 const secondRun = ['moved', 'adds a value to the inventory', 'run']
 

@@ -77,16 +77,16 @@ test('to native routing and back: every node changes, the same pairs connect, an
   expect(differences(origin, endStateOf(back.simulation.state))).toEqual([])
 })
 
-test.each([
-  'routing-mode-change',
-  'cilium-revert-to-vxlan',
-])('%s: killed anywhere and resumed, it ends in the same state', async (runbook) => {
-  const start =
-    runbook === 'routing-mode-change'
-      ? await toNative(await moved())
-      : await halfway().then(({ simulation, base }) => planned(simulation, base, runbook, {}))
-  await expectKilledAnywhere(start.simulation, start.base)
-})
+test.each(['routing-mode-change', 'cilium-revert-to-vxlan'])(
+  '%s: killed anywhere and resumed, it ends in the same state',
+  async (runbook) => {
+    const start =
+      runbook === 'routing-mode-change'
+        ? await toNative(await moved())
+        : await halfway().then(({ simulation, base }) => planned(simulation, base, runbook, {}))
+    await expectKilledAnywhere(start.simulation, start.base)
+  },
+)
 
 test('a rollback from before any change restores the former mode, also if it is killed', async () => {
   const start = await moved()

@@ -80,14 +80,17 @@ test.each([
   for (const name of names) expect(exits[0].error).toContain(name)
 })
 
-test.each([
-  '5th',
-  '8th',
-  '11th',
-])('a rollback that is killed at its %s write, while it takes the locks, is not mistaken for a take-over', async (moment) => {
-  const events = [`rollback, kill at ${moment}`, 'down:s1', 'rollback']
-  expect(codesOf(await played({ cluster: 'three servers', from: 'trial', events }))).toEqual(['killed', stopped, done])
-})
+test.each(['5th', '8th', '11th'])(
+  'a rollback that is killed at its %s write, while it takes the locks, is not mistaken for a take-over',
+  async (moment) => {
+    const events = [`rollback, kill at ${moment}`, 'down:s1', 'rollback']
+    expect(codesOf(await played({ cluster: 'three servers', from: 'trial', events }))).toEqual([
+      'killed',
+      stopped,
+      done,
+    ])
+  },
+)
 
 test('Cilium without a tunnel keeps its routes if the rollback is killed just before the switch', async () => {
   const events = ['all-denied for 178s', 'rollback, kill at flannel:a1', 'wait 600s']
@@ -155,12 +158,12 @@ describe('after a finished move on three servers', () => {
     expect(codesOf(await played(finished(`rollback, ${trouble}`)))).toEqual([done])
   })
 
-  test.each([
-    [['down:s2', 'wait 60s', 'rollback']],
-    [['rollback, down:s3 at 10th']],
-  ])('with %j, a question names the quorum', async (events) => {
-    expect((await played(finished(...events))).questions.join('\n')).toContain('quorum')
-  })
+  test.each([[['down:s2', 'wait 60s', 'rollback']], [['rollback, down:s3 at 10th']]])(
+    'with %j, a question names the quorum',
+    async (events) => {
+      expect((await played(finished(...events))).questions.join('\n')).toContain('quorum')
+    },
+  )
 
   test('an API that hangs does not hold up the restarts', async () => {
     expect(codesOf(await played(finished('rollback, api-hangs at 18th, kill at 11s', 'rollback')))).toContain(stopped)

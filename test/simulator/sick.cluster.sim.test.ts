@@ -104,12 +104,12 @@ test('a deleted pod of a cordoned node runs elsewhere, and only the marks on the
   expect(leftovers(simulation)).toEqual([])
 })
 
-test.each([
-  's2',
-  'a1',
-])('when %s is gone for good, its pods run elsewhere, and nothing counts as left', async (name) => {
-  const { simulation, state } = await after(`down:${name}`, `gone:${name}`, 'wait 120s')
-  const moving = state.pods.filter((pod) => /^(coredns|db)-/.test(pod.name))
-  expect(moving.map(({ ready }) => ready)).toEqual([true, true])
-  expect(leftovers(simulation)).toEqual([])
-})
+test.each(['s2', 'a1'])(
+  'when %s is gone for good, its pods run elsewhere, and nothing counts as left',
+  async (name) => {
+    const { simulation, state } = await after(`down:${name}`, `gone:${name}`, 'wait 120s')
+    const moving = state.pods.filter((pod) => /^(coredns|db)-/.test(pod.name))
+    expect(moving.map(({ ready }) => ready)).toEqual([true, true])
+    expect(leftovers(simulation)).toEqual([])
+  },
+)

@@ -170,21 +170,21 @@ describe('the first machine returns', () => {
       .slice(from)
       .flatMap((entry) => (entry.kind === 'sent' && !/lock|"cni-migrate"/.test(entry.what) ? entry.what : []))
 
-  test.each([
-    'forward',
-    'back',
-  ] as const)('after the move has finished, and goes %s: it changes nothing', async (way) => {
-    const simulation = at('trial')
-    const { disk } = simulation
-    const { go } = await takeOver(simulation, base)
-    await expectEnd(simulation, go, 'forward')
-    simulation.disk = disk
-    const from = simulation.trace.length
-    expect(await arrive(simulation, base, way)).toMatch('was taken over from another machine')
-    expect(writes(simulation, from)).toEqual([])
-    expect((await runState(simulation)).next).toEqual([])
-    expect(differences(ends.forward, endStateOf(simulation.state))).toEqual([])
-  })
+  test.each(['forward', 'back'] as const)(
+    'after the move has finished, and goes %s: it changes nothing',
+    async (way) => {
+      const simulation = at('trial')
+      const { disk } = simulation
+      const { go } = await takeOver(simulation, base)
+      await expectEnd(simulation, go, 'forward')
+      simulation.disk = disk
+      const from = simulation.trace.length
+      expect(await arrive(simulation, base, way)).toMatch('was taken over from another machine')
+      expect(writes(simulation, from)).toEqual([])
+      expect((await runState(simulation)).next).toEqual([])
+      expect(differences(ends.forward, endStateOf(simulation.state))).toEqual([])
+    },
+  )
 
   test('to a question that has waited: it changes nothing', async () => {
     const simulation = at('trial-holds')

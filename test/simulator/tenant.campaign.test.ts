@@ -44,15 +44,16 @@ function interfere(state: ClusterState, moment: number): void {
   reconcile(state)
 }
 
-test.each(
-  scenarios.filter(({ hostPort }) => !hostPort),
-)('$servers servers, $agents agents, $order: tenants do not stop a run that nobody watches', async (scenario) => {
-  const base = await prepare(scenario)
-  const simulation = base.simulation.fork()
-  for (let moment = 0; ; moment++) {
-    interfere(simulation.state, moment)
-    const end = await play(simulation, base, 'forward', 'stop', oneChange())
-    if (end === 'finished') break
-    expect(end).toMatchObject({ error: expect.stringContaining('stopped before') })
-  }
-})
+test.each(scenarios.filter(({ hostPort }) => !hostPort))(
+  '$servers servers, $agents agents, $order: tenants do not stop a run that nobody watches',
+  async (scenario) => {
+    const base = await prepare(scenario)
+    const simulation = base.simulation.fork()
+    for (let moment = 0; ; moment++) {
+      interfere(simulation.state, moment)
+      const end = await play(simulation, base, 'forward', 'stop', oneChange())
+      if (end === 'finished') break
+      expect(end).toMatchObject({ error: expect.stringContaining('stopped before') })
+    }
+  },
+)

@@ -36,18 +36,21 @@ async function trialWithBreak(fromMs: number, toMs = 3_600_000) {
 test.each([
   ['at two checks in a row', 30_000, true],
   ['only at the end', trialMs - 10_000, false],
-])('a path that is broken %s switches the pods back to flannel, and nothing is committed', async (_when, fromMs, isEarly) => {
-  const { error, simulation, run, tookMs } = await trialWithBreak(fromMs)
-  expect(error).toMatchObject({
-    exitCode: exitCodes.worse,
-    message: expect.stringMatching(/^switched back to flannel, .*pods reach the nodes/s),
-  })
-  expect(networksOf(simulation)).toEqual({ s1: 'flannel', a1: 'flannel' })
-  expect(run.checkpoints.at(-1)).toBe('proved')
-  // The step `commit` begins with a check. Its first change would be a task.
-  expect([...(run.steps.get('commit')?.tasks.keys() ?? [])]).toEqual([])
-  expect(tookMs < trialMs).toBe(isEarly)
-})
+])(
+  'a path that is broken %s switches the pods back to flannel, and nothing is committed',
+  async (_when, fromMs, isEarly) => {
+    const { error, simulation, run, tookMs } = await trialWithBreak(fromMs)
+    expect(error).toMatchObject({
+      exitCode: exitCodes.worse,
+      message: expect.stringMatching(/^switched back to flannel, .*pods reach the nodes/s),
+    })
+    expect(networksOf(simulation)).toEqual({ s1: 'flannel', a1: 'flannel' })
+    expect(run.checkpoints.at(-1)).toBe('proved')
+    // The step `commit` begins with a check. Its first change would be a task.
+    expect([...(run.steps.get('commit')?.tasks.keys() ?? [])]).toEqual([])
+    expect(tookMs < trialMs).toBe(isEarly)
+  },
+)
 
 test('a path that is broken at one check and then recovers does not keep the run from its commit', async () => {
   const { error, run } = await trialWithBreak(30_000, 100_000)

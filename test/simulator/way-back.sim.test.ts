@@ -74,16 +74,16 @@ describe('after a later run has applied the values', () => {
     expect(leftovers(story.site.simulation)).toEqual([])
   })
 
-  test.each([
-    'rollback',
-    'resume',
-  ])('%s continues a rollback to flannel that was killed, with both runs', async (command) => {
-    const story = await storyOf('later values', 'services', 'rollback --to flannel, kill at flannel:s1')
-    expect(await story.play(command)).toMatchObject({ code: done })
-    expect(await states(story)).toEqual(['rolled-back', 'rolled-back'])
-    await story.site.simulation.idle(60_000)
-    expect(leftovers(story.site.simulation)).toEqual([])
-  })
+  test.each(['rollback', 'resume'])(
+    '%s continues a rollback to flannel that was killed, with both runs',
+    async (command) => {
+      const story = await storyOf('later values', 'services', 'rollback --to flannel, kill at flannel:s1')
+      expect(await story.play(command)).toMatchObject({ code: done })
+      expect(await states(story)).toEqual(['rolled-back', 'rolled-back'])
+      await story.site.simulation.idle(60_000)
+      expect(leftovers(story.site.simulation)).toEqual([])
+    },
+  )
 })
 
 describe('another machine', () => {
@@ -93,14 +93,17 @@ describe('another machine', () => {
     ['three servers', 'rollback'],
     ['three servers and stages', 'rollback'],
     ['three servers and later values', 'rollback --to flannel'],
-  ] as const)('%s: finishes a rollback that a server has missed, when the release is gone', async (cluster, command) => {
-    const story = await storyOf(cluster, 'finished', ...missed, command)
-    expect(story.site.state.cilium.release).toBeNull()
-    expect(await codesOf({ cluster, from: 'finished', events: [...missed, command], isTakenOver: true })).toEqual([
-      stopped,
-      done,
-    ])
-  })
+  ] as const)(
+    '%s: finishes a rollback that a server has missed, when the release is gone',
+    async (cluster, command) => {
+      const story = await storyOf(cluster, 'finished', ...missed, command)
+      expect(story.site.state.cilium.release).toBeNull()
+      expect(await codesOf({ cluster, from: 'finished', events: [...missed, command], isTakenOver: true })).toEqual([
+        stopped,
+        done,
+      ])
+    },
+  )
 
   test('does not resume a move whose rollback has begun', async () => {
     const story = await storyOf('three servers', 'finished', ...missed, 'rollback', 'heal', 'wait 120s', anotherMachine)

@@ -98,18 +98,18 @@ describe.each(releases)('a run of %s', (release) => {
     expect(hasNoChanges(await state())).toBe(true)
   })
 
-  test.each([
-    'unfinished',
-    'finished',
-  ] as const)('that is %s is rolled back as the preview says, in reverse order', async (name) => {
-    const { context, state, undone, preview } = await open(release, name)
-    const made = rollbackSteps(context.plan, await state(), null).map(({ stepId }) => stepId)
-    const shown = await preview()
-    await rollback(context, null)
-    expect(undone()).toEqual(shown)
-    expect(undone().filter((id) => made.includes(id))).toEqual(made)
-    expect(await state()).toMatchObject({ finished: 'rolled-back' })
-  })
+  test.each(['unfinished', 'finished'] as const)(
+    'that is %s is rolled back as the preview says, in reverse order',
+    async (name) => {
+      const { context, state, undone, preview } = await open(release, name)
+      const made = rollbackSteps(context.plan, await state(), null).map(({ stepId }) => stepId)
+      const shown = await preview()
+      await rollback(context, null)
+      expect(undone()).toEqual(shown)
+      expect(undone().filter((id) => made.includes(id))).toEqual(made)
+      expect(await state()).toMatchObject({ finished: 'rolled-back' })
+    },
+  )
 
   test('is not resumed after an edit of the inventory, and rolled back if it moves in place', async () => {
     using sample = unpack(release)
@@ -127,13 +127,14 @@ describe.each(releases)('a run of %s', (release) => {
   })
 })
 
-test.each(
-  releases.filter((release) => release.startsWith('0.1.0')),
-)('a move all at once of %s says what its rollback interrupts and leaves unprotected', async (release) => {
-  const { outages, open: span } = await (await open(release, 'finished')).effects()
-  expect(outages.map(({ what }) => what).join()).toMatch(/Kubernetes API.*each pod/)
-  expect(span).toMatchObject({ from: 'policies-on', to: 'policies-way-back' })
-})
+test.each(releases.filter((release) => release.startsWith('0.1.0')))(
+  'a move all at once of %s says what its rollback interrupts and leaves unprotected',
+  async (release) => {
+    const { outages, open: span } = await (await open(release, 'finished')).effects()
+    expect(outages.map(({ what }) => what).join()).toMatch(/Kubernetes API.*each pod/)
+    expect(span).toMatchObject({ from: 'policies-on', to: 'policies-way-back' })
+  },
+)
 
 test('the rollback of an old run has the steps that rollbacks have gained since', async () => {
   const { context, undone } = await open('0.1.0-35bf5ba', 'unfinished')

@@ -91,7 +91,7 @@ export async function fetchFile(
     // What a command takes on this node without any data: a slow node is no reason for small pieces.
     let leastMs = sum.durationMs
     let [pieceBytes, tookMs, toldAtMs] = [firstPieceBytes, 0, 0]
-    for (let offset = 0; offset < sizeBytes; ) {
+    for (let offset = 0; offset < sizeBytes;) {
       const args = [path, String(offset + 1), String(pieceBytes)]
       const piece = { ...script('read-piece', pieceScript, args), maxOutputBytes: encodedBytes(pieceBytes) }
       const { stdout, durationMs } = await timedRead(node, piece)

@@ -33,7 +33,7 @@ export class KeyRing {
   /** Reads a private key; null when there is no such file. */
   open(path: string): Promise<ParsedKey | null> {
     const known = this.opened.get(path)
-    if (known) return known
+    if (known !== undefined) return known
     const opening = this.load(path)
     this.opened.set(path, opening)
     // After three wrong passphrases, the next attempt asks again.

@@ -31,7 +31,7 @@ function read(path: string, limit: Limit, count: Count, check?: Check): Buffer {
     const isFile = found.isFile()
     const kept: Buffer[] = []
     const chunk = Buffer.allocUnsafe(chunkBytes)
-    for (let total = 0; ; ) {
+    for (let total = 0; ;) {
       const length = readSync(opened, chunk, 0, chunkBytes, isFile ? total : null)
       if (length === 0) return isFile ? readFileSync(opened) : Buffer.concat(kept)
       total += length

@@ -89,7 +89,7 @@ function logicalLines(text: string, what: string): Line[] {
     const number = at + 1
     let line = physical[at] ?? ''
     // Only in rules do quotes matter.
-    for (let open = isRule(line) && endsInQuotes(line); open; ) {
+    for (let open = isRule(line) && endsInQuotes(line); open;) {
       const next = physical[++at]
       if (next === undefined) fail(what, number, 'the end of a quoted text')
       open = endsInQuotes(next, true)

@@ -1,9 +1,7 @@
-import jstat from 'jstat'
+import { combinationln } from 'jstat'
 import { z } from 'zod'
 import { countSchema, proportion, proportionSchema } from '../statistics/intervals.ts'
 import type { Series } from './evidence.ts'
-
-const { combinationln } = jstat.jStat
 
 export type SeriesAttempt = Series['attempts'][number]
 

@@ -1,8 +1,6 @@
-import jstat from 'jstat'
+import { combinationln } from 'jstat'
 import { blockLength, blocksOf, equalBlocks, longestRun, sum } from './blocks.ts'
 import { bothProportions, type Proportion } from './intervals.ts'
-
-const { combinationln } = jstat.jStat
 
 /** More blocks take too long to compute. Longer blocks cost little precision. */
 const mostBlocks = 200

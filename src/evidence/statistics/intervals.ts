@@ -1,8 +1,6 @@
-import jstat from 'jstat'
+import { beta, gamma, studentt } from 'jstat'
 import { z } from 'zod'
 import { type Block, sum } from './blocks.ts'
-
-const { beta, gamma, studentt } = jstat.jStat
 
 export const countSchema = z.int().nonnegative()
 export const probabilitySchema = z.number().min(0).max(1)

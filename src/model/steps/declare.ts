@@ -25,9 +25,7 @@ export interface WithOptions<Shape extends z.ZodRawShape, Body> {
 }
 
 export type Declaration =
-  | StepBody
-  | ((context: PlanningContext) => StepBody)
-  | { options: z.ZodType<object>; body(given: never): StepBody }
+  StepBody | ((context: PlanningContext) => StepBody) | { options: z.ZodType<object>; body(given: never): StepBody }
 
 export type StepTable = Readonly<Record<string, Declaration>>
 

@@ -66,7 +66,7 @@ export function allWaves(
   hosts: readonly (readonly string[])[],
 ): string[][] {
   const found: string[][] = []
-  for (let left = names; left.length > 0; ) {
+  for (let left = names; left.length > 0;) {
     const wave = nextWave(rule, left, doneCount + names.length - left.length, hosts)
     found.push(wave)
     left = left.filter((name) => !wave.includes(name))

@@ -157,7 +157,7 @@ export class Hold {
 
   /** null: the node gave no answer, also not to a second try. A try that ends because a guard's step reconnects does not count. */
   private async answerOf<Answer>(node: string, ask: () => Promise<Answer>): Promise<Answer | null> {
-    for (let failures = 0; ; ) {
+    for (let failures = 0; ;) {
       try {
         return await ask()
       } catch (error) {

@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { fetchFile, readFile, removeFile, writeFileAtomic } from '../../../src/access/ssh/files.ts'
 import { sha256 } from '../../../src/engine/json.ts'
@@ -33,7 +33,7 @@ describe('reading', () => {
   test('gives any bytes unchanged, with mode and owner', async () => {
     const path = join(folder, '-f\n$(x)')
     await fc.assert(
-      fc.asyncProperty(fc.uint8Array({ maxLength: 500 }), async (bytes) => {
+      fc.property(fc.uint8Array({ maxLength: 500 }), async (bytes) => {
         writeFileSync(path, bytes, { mode: 0o640 })
         const file = await readFile(node, path)
         expect(Buffer.from(file?.bytes ?? []).equals(bytes)).toBe(true)

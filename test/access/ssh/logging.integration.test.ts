@@ -1,7 +1,7 @@
 import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { readOnly } from '../../../src/access/nodes.ts'
 import { writeFileAtomic } from '../../../src/access/ssh/files.ts'
@@ -55,7 +55,7 @@ describe('the log', () => {
   test('a secret where a long output is cut leaves no half behind', async () => {
     const secret = 'correct horse battery staple'
     await fc.assert(
-      fc.asyncProperty(fc.integer({ min: 3_950, max: 4_050 }), async (offset) => {
+      fc.property(fc.integer({ min: 3_950, max: 4_050 }), async (offset) => {
         const redactor = createRedactor()
         redactor.add(secret)
         const head = new CommandLog(folder, redactor).head(`${'x'.repeat(offset)}${secret} and more`)
@@ -127,8 +127,8 @@ describe('masking', () => {
     for (const form of forms) expect(redactor.mask(`<${form}>`)).not.toMatch(/secret|aXQncy/)
   })
 
-  test('covers any secret anywhere in a text', () => {
-    fc.assert(
+  test('covers any secret anywhere in a text', async () => {
+    await fc.assert(
       fc.property(fc.string({ minLength: 4 }), fc.string(), fc.string(), (secret, before, after) => {
         fc.pre(!'***'.includes(secret) && !secret.includes('*'))
         const redactor = createRedactor()

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { bytesOf, textOf } from '../../../src/access/ssh/text.ts'
 
@@ -12,8 +12,8 @@ const parts = fc.oneof(
 )
 const bytes = fc.array(parts, { maxLength: 12 }).map((list) => Buffer.concat(list))
 
-test('any bytes come back unchanged, also through JSON', () => {
-  fc.assert(
+test('any bytes come back unchanged, also through JSON', async () => {
+  await fc.assert(
     fc.property(bytes, (input) => {
       const text = textOf(input)
       expect(bytesOf(text)).toEqual(input)

@@ -21,7 +21,7 @@ export function thinLine(bitsPerSecond: number) {
     },
   }
   const timer = setInterval(() => {
-    for (let room = (bitsPerSecond / 8) * (tickMs / 1000); room > 0 && queue.length > 0; ) {
+    for (let room = (bitsPerSecond / 8) * (tickMs / 1000); room > 0 && queue.length > 0;) {
       const [first] = queue
       const part = first.bytes.subarray(0, room)
       first.to.write(part)

@@ -81,17 +81,13 @@ describe('an inventory', () => {
   test('in Latin-1 is refused at its line', () => {
     expect(() => load(Buffer.from(`\n${inventory}`, 'latin1'))).toThrow(/i\.yaml:2 the line is not UTF-8/)
   })
-  test.each([
-    '192.168.11',
-    '192.168.1.256',
-    '192.168.01.11',
-    '3232235787',
-    '0x7f.1',
-    '1.2.3.4.5',
-  ])('%s is no address', (text) => {
-    expect(() => load(inventory.replace('192.0.2.11', `"${text}"`))).toThrow(/:5:\d+ nodes\[0\]\.address/)
-    expect(() => readSource(text)).toThrow(/neither a file nor an address/)
-  })
+  test.each(['192.168.11', '192.168.1.256', '192.168.01.11', '3232235787', '0x7f.1', '1.2.3.4.5'])(
+    '%s is no address',
+    (text) => {
+      expect(() => load(inventory.replace('192.0.2.11', `"${text}"`))).toThrow(/:5:\d+ nodes\[0\]\.address/)
+      expect(() => readSource(text)).toThrow(/neither a file nor an address/)
+    },
+  )
   test.each(['$HOME/runs', '%USERPROFILE%/runs', '~alice/runs'])('%s is no folder', (text) => {
     expect(() => load(`${inventory}stateDir: "${text}"\n`)).toThrow(/:12:11 stateDir: .*not expanded/)
   })

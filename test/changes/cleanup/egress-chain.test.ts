@@ -21,18 +21,17 @@ test('new connections from these addresses to the pod range are dropped, with on
   expect(closingInput(parse(closedText(foreign, sources, cidr)), sources, cidr)).not.toContain('-I FORWARD')
 })
 
-test.each([
-  foreign,
-  foreign.slice(foreign.indexOf('*filter')),
-  '',
-])('the chain is found again, and can be removed completely', (text) => {
-  const closed = closedText(text, sources, cidr)
-  expect(closedSources(parse(closed))).toEqual(sources)
-  const rest = print(applyRemoval(parse(closed), planRemoval(parse(closed), [egressChainRules])))
-  expect(closedSources(parse(rest))).toEqual([])
-  expect(rest).not.toContain('CNI-MIGRATE')
-  if (text === foreign) expect(print(normalise(parse(rest)))).toBe(print(normalise(parse(foreign))))
-})
+test.each([foreign, foreign.slice(foreign.indexOf('*filter')), ''])(
+  'the chain is found again, and can be removed completely',
+  (text) => {
+    const closed = closedText(text, sources, cidr)
+    expect(closedSources(parse(closed))).toEqual(sources)
+    const rest = print(applyRemoval(parse(closed), planRemoval(parse(closed), [egressChainRules])))
+    expect(closedSources(parse(rest))).toEqual([])
+    expect(rest).not.toContain('CNI-MIGRATE')
+    if (text === foreign) expect(print(normalise(parse(rest)))).toBe(print(normalise(parse(foreign))))
+  },
+)
 
 test('without the jump, the rules have no effect', () => {
   const text = closedText(foreign, sources, cidr).replace(/^-A FORWARD -d .*\n/m, '')

@@ -6,18 +6,18 @@ import type { World } from '../../../src/model/steps/world.ts'
 import { noting } from '../../support/fake-guards.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
-it.each([
-  'kube-router',
-  'flannel',
-] as const)('after the predicted removal of %s, nothing is left to remove', (owner) => {
-  const facts = someFacts()
-  const change = netfilterPurged.diff(facts, 's1', { owner })
-  if (!change) throw new Error('no change')
-  const after = netfilterPurged.predict(facts, 's1', change)
-  expect(netfilterPurged.diff(after, 's1', { owner })).toBeNull()
-  expect(netfilterPurged.diff(after, 's2', { owner })).not.toBeNull()
-  expect(after.nodes.s1?.netfilter.rulesets['ip-nft']).not.toContain(owner === 'flannel' ? 'FLANNEL' : 'KUBE-ROUTER')
-})
+it.each(['kube-router', 'flannel'] as const)(
+  'after the predicted removal of %s, nothing is left to remove',
+  (owner) => {
+    const facts = someFacts()
+    const change = netfilterPurged.diff(facts, 's1', { owner })
+    if (!change) throw new Error('no change')
+    const after = netfilterPurged.predict(facts, 's1', change)
+    expect(netfilterPurged.diff(after, 's1', { owner })).toBeNull()
+    expect(netfilterPurged.diff(after, 's2', { owner })).not.toBeNull()
+    expect(after.nodes.s1?.netfilter.rulesets['ip-nft']).not.toContain(owner === 'flannel' ? 'FLANNEL' : 'KUBE-ROUTER')
+  },
+)
 
 it('the other owner keeps its rules', () => {
   const facts = someFacts()

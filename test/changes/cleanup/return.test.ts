@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { kubeRouterRules } from '../../../src/cluster/netfilter/kube-router.ts'
 import { applyRemoval, planRemoval, returnScript } from '../../../src/cluster/netfilter/removal.ts'
@@ -54,7 +54,7 @@ test('rules that exist are not added again', () => {
   expect(returnScript(parse(recorded), parse(recorded), removal)).toBe('')
 })
 
-test('rules that others added in the meantime stay in their order', () => {
+test('rules that others added in the meantime stay in their order', async () => {
   const added = fc.array(
     fc.record({
       chain: fc.constantFrom('INPUT', 'FORWARD', 'OUTPUT'),
@@ -63,7 +63,7 @@ test('rules that others added in the meantime stay in their order', () => {
     }),
     { maxLength: 6 },
   )
-  fc.assert(
+  await fc.assert(
     fc.property(added, fc.boolean(), (rules, isEmptied) => {
       const chains = restored(isEmptied ? '' : print(applyRemoval(parse(recorded), removal)), '')
       for (const { chain, at, port } of rules) {

@@ -273,13 +273,12 @@ ls -d ${runFolder('abandoned')}/guard`,
     expect(after).toBe(`${units('present').replace(' ', '\n')}\n${runFolder('abandoned')}/guard\n`)
   })
 
-  test.each([
-    'nft',
-    'legacy',
-  ])('%s: restores the tables that rules were removed from, with their ipsets, and no others', (backend) => {
-    const iptables = `iptables-${backend}`
-    const { said, after } = fired(['-', `ip-${backend} filter`], {
-      before: `
+  test.each(['nft', 'legacy'])(
+    '%s: restores the tables that rules were removed from, with their ipsets, and no others',
+    (backend) => {
+      const iptables = `iptables-${backend}`
+      const { said, after } = fired(['-', `ip-${backend} filter`], {
+        before: `
 ipset create KUBE-SRC-A hash:ip
 ipset add KUBE-SRC-A 192.0.2.33
 ipset create theirs hash:ip
@@ -290,24 +289,25 @@ ${iptables} -A INPUT -p tcp --dport 22 -j ACCEPT
 ${iptables} -A INPUT -j KUBE-ROUTER-INPUT
 ${iptables} -P INPUT DROP
 ${iptables}-save -t filter | sed '/^#/d; s/\\[.*\\]//' > /mnt/before`,
-      broken: `
+        broken: `
 ${iptables} -F INPUT
 ${iptables} -F KUBE-ROUTER-INPUT
 ${iptables} -X KUBE-ROUTER-INPUT
 ipset del theirs 192.0.2.44
 until ipset destroy KUBE-SRC-A 2>/dev/null; do sleep 0.05; done
 ${iptables} -t nat -A POSTROUTING -s 192.0.2.9 -j MASQUERADE`,
-      after: `
+        after: `
 ${iptables}-save -t filter | sed '/^#/d; s/\\[.*\\]//' > /mnt/after
 diff /mnt/before /mnt/after
 ${iptables}-save -t nat
 ipset save`,
-    })
-    expect(said).toEqual(['done: make 1 ipsets', `done: put the table filter of ip-${backend} back`])
-    expect(after).toContain('-A POSTROUTING -s 192.0.2.9/32 -j MASQUERADE')
-    expect(after).toContain('add KUBE-SRC-A 192.0.2.33')
-    expect(after, 'what somebody took from a set that stayed is not put back').not.toContain('192.0.2.44')
-  })
+      })
+      expect(said).toEqual(['done: make 1 ipsets', `done: put the table filter of ip-${backend} back`])
+      expect(after).toContain('-A POSTROUTING -s 192.0.2.9/32 -j MASQUERADE')
+      expect(after).toContain('add KUBE-SRC-A 192.0.2.33')
+      expect(after, 'what somebody took from a set that stayed is not put back').not.toContain('192.0.2.44')
+    },
+  )
 
   test.each(['nft', 'legacy'])("%s: nft's own tables, sets, maps and counters are the same afterwards", (backend) => {
     const iptables = `iptables-${backend}`

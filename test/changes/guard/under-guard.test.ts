@@ -42,45 +42,45 @@ test.each([
   { hangMs: 15_000, slowMs: 0, how: 'hangs' },
   { hangMs: 70_000, slowMs: 0, how: 'hangs longer than the patience' },
   { hangMs: 15_000, slowMs: 9_000, how: 'hangs, and every answer is slow' },
-])('a lost node where each try $how: the step is given up before the guard fires, and the run notes what it did', async ({
-  hangMs,
-  slowMs,
-}) => {
-  Object.assign(guards, { hangMs, slowMs })
-  let letGoMs = Number.POSITIVE_INFINITY
-  let cutMs = 0
-  const lost = under(async ({ signal }) => {
-    signal.addEventListener('abort', () => {
-      letGoMs = guards.clock.nowMs()
+])(
+  'a lost node where each try $how: the step is given up before the guard fires, and the run notes what it did',
+  async ({ hangMs, slowMs }) => {
+    Object.assign(guards, { hangMs, slowMs })
+    let letGoMs = Number.POSITIVE_INFINITY
+    let cutMs = 0
+    const lost = under(async ({ signal }) => {
+      signal.addEventListener('abort', () => {
+        letGoMs = guards.clock.nowMs()
+      })
+      await guards.clock.sleep(25_000)
+      cutMs = guards.clock.nowMs()
+      guards.cut.add('a')
+      await new Promise(() => {})
     })
-    await guards.clock.sleep(25_000)
-    cutMs = guards.clock.nowMs()
-    guards.cut.add('a')
-    await new Promise(() => {})
-  })
-  const passing = (async () => {
-    while (guards.receipts.size < nodes.length) {
-      guards.fireDue()
-      await guards.clock.sleep(1_000)
-    }
-  })()
-  const error: unknown = await lost.catch((thrown: unknown) => thrown)
-  await passing
-  expect(isInDoubt(error)).toBe(true)
-  expect(error).toMatchObject({
-    message: expect.stringMatching(
-      /^a has not answered for (55|60) s, so migrate stopped the step\. Guards have restored the network of a, b$/,
-    ),
-  })
-  const firedMs = guards.receipts.get('a')?.atMs ?? 0
-  // By then, the last command of the step has ended too.
-  expect(firedMs - letGoMs).toBeGreaterThanOrEqual(guardMs / 2)
-  expect(firedMs - cutMs, 'P6').toBeLessThanOrEqual(guardMs)
-  expect([...notes.keys()].map((key) => key.split(' ')[1]).sort()).toEqual(nodes)
-  expect([...notes.values()].sort()[0]).toMatch(
-    /^a: its guard timer fired at .* UTC; done: set eth0 up, hold Cilium's agent down; .*resume/,
-  )
-})
+    const passing = (async () => {
+      while (guards.receipts.size < nodes.length) {
+        guards.fireDue()
+        await guards.clock.sleep(1_000)
+      }
+    })()
+    const error: unknown = await lost.catch((thrown: unknown) => thrown)
+    await passing
+    expect(isInDoubt(error)).toBe(true)
+    expect(error).toMatchObject({
+      message: expect.stringMatching(
+        /^a has not answered for (55|60) s, so migrate stopped the step\. Guards have restored the network of a, b$/,
+      ),
+    })
+    const firedMs = guards.receipts.get('a')?.atMs ?? 0
+    // By then, the last command of the step has ended too.
+    expect(firedMs - letGoMs).toBeGreaterThanOrEqual(guardMs / 2)
+    expect(firedMs - cutMs, 'P6').toBeLessThanOrEqual(guardMs)
+    expect([...notes.keys()].map((key) => key.split(' ')[1]).sort()).toEqual(nodes)
+    expect([...notes.values()].sort()[0]).toMatch(
+      /^a: its guard timer fired at .* UTC; done: set eth0 up, hold Cilium's agent down; .*resume/,
+    )
+  },
+)
 
 test('a busy node that needs 25 s for each renewal is not lost', async () => {
   const answerMs = 25_000

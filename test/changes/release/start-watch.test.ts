@@ -97,11 +97,11 @@ test('pods that helm has yet to replace end no wait', async () => {
   await cluster(pods, { values: 'podAnnotations: { cni-migrate.io/stage: next }' }).waitForAgents(true)
 })
 
-test.each([
-  'waitForAgents',
-  'valuesInForce',
-])('%s ends within a minute if helm keeps failing, and quotes no log', async (wait) => {
-  const { [wait]: waiting, seconds } = cluster({ 'helm-install-cilium-a': true })
-  await expect(waiting()).rejects.toThrow(/^K3s' helm Job fails: helm-install-cilium-a on s1.*exit code 1\)$/)
-  expect(seconds()).toBeLessThan(60)
-})
+test.each(['waitForAgents', 'valuesInForce'])(
+  '%s ends within a minute if helm keeps failing, and quotes no log',
+  async (wait) => {
+    const { [wait]: waiting, seconds } = cluster({ 'helm-install-cilium-a': true })
+    await expect(waiting()).rejects.toThrow(/^K3s' helm Job fails: helm-install-cilium-a on s1.*exit code 1\)$/)
+    expect(seconds()).toBeLessThan(60)
+  },
+)

@@ -81,7 +81,8 @@ describe('forms of files', () => {
     ['flannel-backend: vxlan\nflannel-backend: none', 'flannel-backend', 'none'],
     ['{"flannel-backend": "none"}', 'flannel-backend', 'none'],
   ])('%j', (text, key, value) =>
-    expect(flags({ files: [{ path: config, text }] })[key]).toEqual({ value, from: config }))
+    expect(flags({ files: [{ path: config, text }] })[key]).toEqual({ value, from: config }),
+  )
 
   test('a later file replaces a list, and `+` adds to it', () => {
     const first = { path: config, text: 'cluster-dns: 10.43.0.10' }

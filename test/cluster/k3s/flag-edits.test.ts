@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
 import { editDropIn, editUnit, editYaml } from '../../../src/cluster/k3s/flag-edits.ts'
@@ -69,7 +69,7 @@ describe('editYaml', () => {
     expect(() => editYaml(text, { key: 'flannel-backend', value: 'none' }, 'c.yaml')).toThrow('c.yaml, line 1')
   })
 
-  it('changes that key and no other, with any lines around it', () => {
+  it('changes that key and no other, with any lines around it', async () => {
     const line = fc.constantFrom(
       'tls-san: a',
       '# flannel-backend: x',
@@ -78,7 +78,7 @@ describe('editYaml', () => {
       'write-kubeconfig-mode: "0644"',
       'token: a#b',
     )
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.uniqueArray(line),
         fc.uniqueArray(line),

@@ -12,16 +12,15 @@ import { fixture } from './fixtures.ts'
 
 const set = (name: string, type = 'hash:ip') => ({ name, type, lines: [`create ${name} ${type} family inet`] })
 
-test.each([
-  'k3s-1.21.3-hostport.ipset',
-  'k3s-1.21.3.legacy.ipset',
-  'kube-router-2.6.3.ipset',
-])('%s has only sets of kube-router', (name) => {
-  const sets = parseIpsets(fixture(name))
-  expect(printIpsets(sets)).toBe(fixture(name))
-  expect(sets.length).toBeGreaterThan(1)
-  expect(sets.every(isKubeRouterSet)).toBe(true)
-})
+test.each(['k3s-1.21.3-hostport.ipset', 'k3s-1.21.3.legacy.ipset', 'kube-router-2.6.3.ipset'])(
+  '%s has only sets of kube-router',
+  (name) => {
+    const sets = parseIpsets(fixture(name))
+    expect(printIpsets(sets)).toBe(fixture(name))
+    expect(sets.length).toBeGreaterThan(1)
+    expect(sets.every(isKubeRouterSet)).toBe(true)
+  },
+)
 
 test('sets are recognised by their exact names and types', () => {
   const own = ['KUBE-SRC-TAXIWH5GC465FEAO', 'inet6:KUBE-DST-TAXIWH5GC465FEAO', 'TMP-ABCDEFGHIJ234567']

@@ -17,15 +17,14 @@ async function nativeRules(setup: string, rules = ''): Promise<string[]> {
   return netfilter.nativeRules ?? []
 }
 
-test.each([
-  'k3s-1.21.3-hostport.nft.rules',
-  'kube-router-2.6.3.rules',
-  'cilium-1.13.9-beside-flannel.nft.rules',
-])('every rule of iptables is recognised: %s', async (rules) => {
-  const setup = `grep -oE 'match-set [^ ]+' /run/rules | sort -u | while read -r _ set; do ipset create "$set" hash:net; done
+test.each(['k3s-1.21.3-hostport.nft.rules', 'kube-router-2.6.3.rules', 'cilium-1.13.9-beside-flannel.nft.rules'])(
+  'every rule of iptables is recognised: %s',
+  async (rules) => {
+    const setup = `grep -oE 'match-set [^ ]+' /run/rules | sort -u | while read -r _ set; do ipset create "$set" hash:net; done
 iptables-nft-restore </run/rules`
-  expect(await nativeRules(setup, recorded(rules))).toEqual([])
-})
+    expect(await nativeRules(setup, recorded(rules))).toEqual([])
+  },
+)
 
 test('rules with sets, maps and counts of nft stop a run', async () => {
   const found = await nativeRules(`iptables-nft -A INPUT -p tcp --dport 22 -m comment --comment 'a @b' -j ACCEPT

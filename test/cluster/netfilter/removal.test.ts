@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { staleHostPortRules } from '../../../src/changes/cleanup/owners.ts'
 import { ciliumRules } from '../../../src/cluster/cilium/rules.ts'
@@ -57,8 +57,8 @@ describe('with any other rules between those that are removed', () => {
     return lines.join('\n')
   }
 
-  test('the others keep their text and order', () => {
-    fc.assert(
+  test('the others keep their text and order', async () => {
+    await fc.assert(
       fc.property(fc.array(foreignRule, { maxLength: 20 }), (planted) => {
         const text = insert(recorded, planted)
         const after = removed(text)
@@ -78,8 +78,8 @@ describe('with any other rules between those that are removed', () => {
     )
   })
 
-  test('all duplicates are removed', () => {
-    fc.assert(
+  test('all duplicates are removed', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 5 }), (times) => {
         const jump = '-A INPUT -m comment --comment "kube-router netpol - 4IA2OSFRMVNDXBVV" -j KUBE-ROUTER-INPUT'
         const text = insert(

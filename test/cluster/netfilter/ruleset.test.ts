@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import {
   chainsOf,
@@ -37,8 +37,8 @@ describe('recordings', () => {
   })
 })
 
-test('target and comment are found, whatever the comment says', () => {
-  fc.assert(
+test('target and comment are found, whatever the comment says', async () => {
+  await fc.assert(
     fc.property(
       fc.oneof(fc.string(), fc.constantFrom('-j', '-g', '-j KUBE-ROUTER-INPUT', '" -j X', "\\' \\", 'a\nCOMMIT\n')),
       fc.constantFrom('ACCEPT', 'KUBE-ROUTER-INPUT', 'x'),
@@ -52,8 +52,8 @@ test('target and comment are found, whatever the comment says', () => {
   )
 })
 
-test('any comment is printed unchanged', () => {
-  fc.assert(
+test('any comment is printed unchanged', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.string({ unit: fc.constantFrom(...'"\'\\ \n\t#*:-[]Aaäé\u0000') }), { maxLength: 5 }),
       (comments) => {

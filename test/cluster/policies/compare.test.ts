@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { z } from 'zod'
@@ -359,8 +359,8 @@ describe('corrections', () => {
     return pairs.flatMap(([from, to]) => [8080, 7000].map((port) => ({ from, to, port, protocol: 'TCP' as const })))
   }
 
-  test('change nothing under kube-router and open nothing under Cilium, and what still differs is reported', () => {
-    fc.assert(
+  test('change nothing under kube-router and open nothing under Cilium, and what still differs is reported', async () => {
+    await fc.assert(
       fc.property(fc.array(spec, { minLength: 1, maxLength: 2 }), (specs) => {
         const facts = shop(...specs)
         const { facts: after, comparison } = corrected(facts, asDefault)

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { z } from 'zod'
@@ -286,8 +286,8 @@ describe('for any policies', () => {
   const ends = fc.constantFrom(web, cli, payCli, address('8.8.8.8'), nodeEnd('n2', '192.0.2.2'))
   const anything = fc.tuple(fc.array(spec, { maxLength: 6 }), ends, ends)
 
-  test('their order does not matter', () => {
-    fc.assert(
+  test('their order does not matter', async () => {
+    await fc.assert(
       fc.property(anything, ([specs, from, to]) => {
         const [there, back] = [kubeWith(...specs), kubeWith(...specs.toReversed())]
         expect(policyVerdict(back, flow(from, to))).toEqual(policyVerdict(there, flow(from, to)))
@@ -295,8 +295,8 @@ describe('for any policies', () => {
     )
   })
 
-  test('only a selected end is denied', () => {
-    fc.assert(
+  test('only a selected end is denied', async () => {
+    await fc.assert(
       fc.property(anything, ([specs, from, to]) => {
         const { allowed, fromSelected, toSelected } = policyVerdict(kubeWith(...specs), flow(from, to))
         if (!fromSelected && !toSelected) expect(allowed).toBe(true)
@@ -304,8 +304,8 @@ describe('for any policies', () => {
     )
   })
 
-  test('another rule never denies more, and a policy without rules never allows more', () => {
-    fc.assert(
+  test('another rule never denies more, and a policy without rules never allows more', async () => {
+    await fc.assert(
       fc.property(anything, rule, ([specs, from, to], more) => {
         const of = (list: object[]) => policyVerdict(kubeWith(...list), flow(from, to)).allowed
         const open = specs.map((one) => ({

@@ -24,19 +24,16 @@ const notFine = (facts: Facts, more?: object) =>
 const ipam = (facts: Facts, more?: object) =>
   ciliumValues({ ...someInventory, cilium: cilium(more) }, facts, 'beside').defaultLBServiceIPAM
 
-test.each([
-  '1.19.0',
-  '1.19.4',
-  '1.19.5',
-  '1.19.11',
-  '1.20.5',
-])('%s beside ServiceLB gets the value in every stage', (version) => {
-  const inventory = { ...someInventory, cilium: cilium({ version }) }
-  for (const stage of ['beside', 'node-by-node', 'carrying', 'auditing', 'enforcing'] as const)
-    expect(ciliumValues(inventory, withLoadBalancer(), stage).defaultLBServiceIPAM).toBe('none')
-  expect(ipam(someFacts(), { version })).toBe('none')
-  expect(notFine(withLoadBalancer(), { version })).toEqual([])
-})
+test.each(['1.19.0', '1.19.4', '1.19.5', '1.19.11', '1.20.5'])(
+  '%s beside ServiceLB gets the value in every stage',
+  (version) => {
+    const inventory = { ...someInventory, cilium: cilium({ version }) }
+    for (const stage of ['beside', 'node-by-node', 'carrying', 'auditing', 'enforcing'] as const)
+      expect(ciliumValues(inventory, withLoadBalancer(), stage).defaultLBServiceIPAM).toBe('none')
+    expect(ipam(someFacts(), { version })).toBe('none')
+    expect(notFine(withLoadBalancer(), { version })).toEqual([])
+  },
+)
 
 test('1.18 does not need it, nor a later release without ServiceLB', () => {
   expect(ipam(withLoadBalancer(), { version: '1.18.12' })).toBeUndefined()

@@ -33,16 +33,19 @@ test.each([
   ['host-gw', false, { routingMode: 'native', autoDirectNodeRoutes: true, ipv4NativeRoutingCIDR: '10.42.0.0/16' }],
   ['wireguard-native', false, { encryption, tunnelPort: 8473 }],
   ['vxlan', true, { ipv6: { enabled: true }, enableIPv6Masquerade: false }],
-])('%s, dual-stack: %s. Every stage has its values, and so has the end if yours are silent', (backend, dualStack, values) => {
-  const context = wanting(onNetwork(backend, { dualStack }))
-  const { facts, inventory } = context
-  expect([...backendKnown(facts, inPlace), ...familiesKnown(facts, inPlace)]).toMatchObject([
-    { level: 'fine' },
-    { level: 'fine' },
-  ])
-  for (const stage of ['trial', 'enforcing']) expect(ciliumValues(inventory, facts, stage)).toMatchObject(values)
-  expect(valuesAtEnd(context)).toMatchObject(values)
-})
+])(
+  '%s, dual-stack: %s. Every stage has its values, and so has the end if yours are silent',
+  (backend, dualStack, values) => {
+    const context = wanting(onNetwork(backend, { dualStack }))
+    const { facts, inventory } = context
+    expect([...backendKnown(facts, inPlace), ...familiesKnown(facts, inPlace)]).toMatchObject([
+      { level: 'fine' },
+      { level: 'fine' },
+    ])
+    for (const stage of ['trial', 'enforcing']) expect(ciliumValues(inventory, facts, stage)).toMatchObject(values)
+    expect(valuesAtEnd(context)).toMatchObject(values)
+  },
+)
 
 test('with flannel off, its backend is still known, and is the one that comes back', () => {
   const facts = onNetwork('wireguard-native')

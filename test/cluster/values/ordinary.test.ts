@@ -81,15 +81,13 @@ test('the DaemonSet restarts no agent by itself, although the last values do not
   expect(after.meanwhile.values).toContain('type: OnDelete')
 })
 
-test.each([
-  undefined,
-  { type: 'OnDelete' },
-  { type: 'RollingUpdate' },
-  { rollingUpdate: { maxUnavailable: 3 } },
-])('values that are held for waves give their own strategy back: %j', (updateStrategy) => {
-  const values = { debug: { enabled: true }, ...(updateStrategy && { updateStrategy }) }
-  expect(parseYaml(withoutPace(heldForWaves(valuesText(values))))).toEqual(values)
-})
+test.each([undefined, { type: 'OnDelete' }, { type: 'RollingUpdate' }, { rollingUpdate: { maxUnavailable: 3 } }])(
+  'values that are held for waves give their own strategy back: %j',
+  (updateStrategy) => {
+    const values = { debug: { enabled: true }, ...(updateStrategy && { updateStrategy }) }
+    expect(parseYaml(withoutPace(heldForWaves(valuesText(values))))).toEqual(values)
+  },
+)
 
 test('another machine takes nothing of the move for a wish of the owner', () => {
   const { inventory, facts } = wanting(null, onFlannel())

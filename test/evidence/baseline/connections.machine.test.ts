@@ -35,7 +35,7 @@ describe('watching', () => {
     const watch = watchConnections(nodes(), watchName(now(), 1), await owner(), pace)
     await watch.point(new Map([['n1', [target]]]))
     const all = []
-    for (let pieces = 0; pieces < 3; ) {
+    for (let pieces = 0; pieces < 3;) {
       const piece = attemptsOf(await watch.read())
       if (piece.length > 0) pieces++
       all.push(...piece)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { targetsOf } from '../../../src/evidence/baseline/fresh-pods.ts'
@@ -235,8 +235,8 @@ describe('the matrix', () => {
     )
   })
 
-  test('does not depend on the order of pods and Services', () => {
-    fc.assert(
+  test('does not depend on the order of pods and Services', async () => {
+    await fc.assert(
       fc.property(fc.shuffledSubarray(pods, { minLength: pods.length }), (shuffled) => {
         const other = cluster(shuffled)
         other.kube.services.reverse()

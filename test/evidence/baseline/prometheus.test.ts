@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { between, bucketsOf, parseMetrics, quantile } from '../../../src/evidence/baseline/prometheus.ts'
 
@@ -81,9 +81,9 @@ test.each([
   expect(quantile(share, new Map(buckets.map(([bound, count]) => [bound, count])))).toBe(expected)
 })
 
-test('a quantile is in the same bucket as the exact one', () => {
+test('a quantile is in the same bucket as the exact one', async () => {
   const bounds = [1, 2, 4, 8, 16]
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.double({ min: 0.001, max: 15.9, noNaN: true }), { minLength: 1 }), (observed) => {
       const buckets = new Map(bounds.map((bound) => [bound, observed.filter((value) => value <= bound).length]))
       const found = quantile(0.99, buckets) ?? Number.NaN

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { difference, parseSamples, type RejectSample } from '../../../src/evidence/baseline/reject-samples.ts'
 
@@ -43,9 +43,9 @@ describe('parseSamples', () => {
     expect(parseSamples([sampled(...lines)])[0]?.counters.size).toBe(0)
   })
 
-  test('reads any text without an error', () => {
+  test('reads any text without an error', async () => {
     const word = fc.oneof(fc.constantFrom('G', 'R', 'E', 'ip-nft', chain('A'), '5', '\n', ' '), fc.string())
-    fc.assert(fc.property(fc.array(word), (words) => void parseSamples([sampled(words.join(' '))])))
+    await fc.assert(fc.property(fc.array(word), (words) => void parseSamples([sampled(words.join(' '))])))
   })
 })
 
@@ -97,7 +97,7 @@ describe('difference', () => {
     expect(difference(first, sample(1, {}, 'b', gap('B'))).gaps).toHaveLength(1)
   })
 
-  test('after any rejects, syncs and resets, the count is never too high and has all that can be known', () => {
+  test('after any rejects, syncs and resets, the count is never too high and has all that can be known', async () => {
     const event = fc.oneof(
       {
         weight: 6,
@@ -107,7 +107,7 @@ describe('difference', () => {
       { weight: 1, arbitrary: fc.constant({ kind: 'sync' as const }) },
       { weight: 1, arbitrary: fc.constant({ kind: 'zeroed' as const }) },
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(event, { maxLength: 60 }), (events) => {
         let [counter, version, truth, knowable, sum] = [0, 0, 0, 0, 0]
         // Since the last sample: rejected packets, those lost with a counter, and whether a counter was reset.

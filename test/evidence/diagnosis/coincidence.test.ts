@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { coincidence, cronJobShares } from '../../../src/evidence/diagnosis/coincidence.ts'
 import { joined, lengthMs, touches } from '../../../src/evidence/statistics/spans.ts'
@@ -45,9 +45,9 @@ test('with too few failures, or events all the time, the answer is unknown', () 
   expect(judge(failuresAt(1, 2, 3, 4, 5, 6), eventsAt(...always)).holds).toBeUndefined()
 })
 
-test('failures that are spread evenly never coincide with anything', () => {
+test('failures that are spread evenly never coincide with anything', async () => {
   const even = failuresAt(...Array.from({ length: 120 }, (_, index) => index / 2))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.nat(60_000), { maxLength: 30 }), (events) => {
       const eventsMs = events.map((after) => fromMs + after)
       expect(judge(even, eventsMs).holds).not.toBe(true)
@@ -75,8 +75,8 @@ const span = fc
   .tuple(fc.integer({ min: -200, max: 1_200 }), fc.nat(300))
   .map(([from, length]) => [from, from + length] as const)
 
-test('joined spans are in order, do not touch, and cover the same time as before', () => {
-  fc.assert(
+test('joined spans are in order, do not touch, and cover the same time as before', async () => {
+  await fc.assert(
     fc.property(
       fc.array(span, { maxLength: 20 }),
       fc.integer({ min: 0, max: 1_000 }),

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { evidenceSchema } from '../../../src/evidence/baseline/evidence.ts'
 import { diagnose, diagnosesSchema, rules } from '../../../src/evidence/diagnosis/diagnose.ts'
@@ -58,9 +58,9 @@ test('what was not measured is listed once', () => {
   expect(diagnose(evidence).notMeasured).toEqual(['pods of s3: no answer'])
 })
 
-test('nothing is found if only denied pairs fail, and a few other attempts are lost', () => {
+test('nothing is found if only denied pairs fail, and a few other attempts are lost', async () => {
   const outcome = fc.constantFrom('refused', 'timeout', 'unreachable', 'reset', 'ok')
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(outcome, { minLength: 120, maxLength: 120 }),
       fc.array(fc.nat(119), { maxLength: 2 }),

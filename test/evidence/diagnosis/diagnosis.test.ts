@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { confidenceOf, confidences, type Point } from '../../../src/evidence/diagnosis/diagnosis.ts'
 
@@ -17,11 +17,11 @@ test.each([
   expect(confidenceOf(given, measured)).toBe(expected)
 })
 
-test('an unknown point that turns out true never lowers the confidence, and one that turns out false never raises it', () => {
+test('an unknown point that turns out true never lowers the confidence, and one that turns out false never raises it', async () => {
   const rank = (one: (typeof confidences)[number] | null) =>
     one === null ? confidences.length : confidences.indexOf(one)
   const holds = fc.constantFrom('true' as const, 'false' as const, 'unknown' as const)
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(holds, { minLength: 1, maxLength: 9 }), fc.boolean(), (given, measured) => {
       const at = given.indexOf('unknown')
       fc.pre(at >= 0)

@@ -60,17 +60,17 @@ describe('stale host ports', () => {
     expect(staleHostPorts.judge(causes.staleHostPorts()).diagnosis?.where).toEqual(['node a1: 80, 443'])
   })
 
-  test.each([
-    'Pending',
-    'Succeeded',
-  ])('a port of a %s pod is left out, because the pod may be starting or ending', (phase) => {
-    const evidence = causes.staleHostPorts()
-    const job = pod('batch', 'import', 'a1', { hostPorts: [80], phase })
-    evidence.facts.kube.pods.push(job)
-    expect(staleHostPorts.judge(evidence).diagnosis).toBeNull()
-    job.node = 's1'
-    expect(staleHostPorts.judge(evidence).diagnosis?.rule).toBe('stale-host-ports')
-  })
+  test.each(['Pending', 'Succeeded'])(
+    'a port of a %s pod is left out, because the pod may be starting or ending',
+    (phase) => {
+      const evidence = causes.staleHostPorts()
+      const job = pod('batch', 'import', 'a1', { hostPorts: [80], phase })
+      evidence.facts.kube.pods.push(job)
+      expect(staleHostPorts.judge(evidence).diagnosis).toBeNull()
+      job.node = 's1'
+      expect(staleHostPorts.judge(evidence).diagnosis?.rule).toBe('stale-host-ports')
+    },
+  )
 
   test('it is certain if a running pod uses the same port', () => {
     const evidence = causes.staleHostPorts()

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parse, parseAllDocuments } from 'yaml'
 import { z } from 'zod'
@@ -50,8 +50,8 @@ test('a rule that allows everything stays different from no rule', () => {
 // No label has this key, and the facts' schema drops it.
 const key = fc.string().filter((text) => text !== '__proto__')
 
-test('labels and names with any characters come back unchanged from the YAML', () => {
-  fc.assert(
+test('labels and names with any characters come back unchanged from the YAML', async () => {
+  await fc.assert(
     fc.property(fc.dictionary(key, fc.string()), fc.string(), (matchLabels, name) => {
       const spec = policySpecSchema.parse({ podSelector: { matchLabels } })
       const { metadata, spec: back } = parse(additionTo({ namespace: 'a', name, spec }, 'test', {}).manifest)

@@ -32,20 +32,19 @@ describe('traffic paths', () => {
     expect(verify(before, withPaths(renamed)).filter(isBlocking)).toEqual([])
   })
 
-  test.each([
-    'pod-to-node',
-    'node-to-pod',
-    'host-port',
-    'node-port',
-    'load-balancer',
-  ] as const)('of the kind %s block when they are lost, and no cause is guessed', (kind) => {
-    expect(notFine(before, withPaths(defaultK3s(), is(kind)))).toMatchObject([
-      {
-        level: 'blocks',
-        detail: expect.stringMatching(/^(Paths to \S+ are broken\. )?\d+ worked before and do not work now: .*timeout/),
-      },
-    ])
-  })
+  test.each(['pod-to-node', 'node-to-pod', 'host-port', 'node-port', 'load-balancer'] as const)(
+    'of the kind %s block when they are lost, and no cause is guessed',
+    (kind) => {
+      expect(notFine(before, withPaths(defaultK3s(), is(kind)))).toMatchObject([
+        {
+          level: 'blocks',
+          detail: expect.stringMatching(
+            /^(Paths to \S+ are broken\. )?\d+ worked before and do not work now: .*timeout/,
+          ),
+        },
+      ])
+    },
+  )
 
   test('that failed before do not block, and are not fine', () => {
     const broken = withPaths(defaultK3s(), is('host-port'))

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { outagesOf, podOutages, summarize } from '../../../src/evidence/outages/outages.ts'
 import { type Attempt, type AttemptClass, parseAttempts } from '../../../src/traffic/probes/attempts.ts'
@@ -79,8 +79,8 @@ describe('outages of one pair', () => {
     expect(only('..ttttttnnnn').outages[0].endMs).toBeNull()
   })
 
-  test('outages of any series are in order, do not overlap, and add up', () => {
-    fc.assert(
+  test('outages of any series are in order, do not overlap, and add up', async () => {
+    await fc.assert(
       fc.property(
         fc.string({ unit: fc.constantFrom('.', 'r', 't', 'n', ' '), minLength: 1, maxLength: 60 }),
         (letters) => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { blockPermutation, compareShares, fisher, holm } from '../../../src/evidence/statistics/comparisons.ts'
 import { bursty, seeded } from './simulated.ts'
@@ -125,8 +125,8 @@ describe("Holm's correction", () => {
     expect(holm([0.5, 0.9])).toEqual([1, 1])
   })
 
-  test('is never below the p-value nor above Bonferroni, and keeps the order', () => {
-    fc.assert(
+  test('is never below the p-value nor above Bonferroni, and keeps the order', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.double({ min: 0, max: 1, noNaN: true }), { maxLength: 60 }), (ps) => {
         const corrected = holm(ps)
         for (const [index, p] of ps.entries()) {

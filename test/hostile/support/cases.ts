@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { test } from 'vitest'
 
 /** How many of a thousand cases each property gets: the more there is behind it, the more. */
@@ -34,7 +34,7 @@ export function hostile<T>(
   const limit = process.env.HOSTILE_CASES === undefined ? {} : { timeout: 0 }
   test(`${name} (${numRuns} cases)`, limit, () =>
     fc.assert(
-      fc.asyncProperty(input, async (one) => {
+      fc.property(input, async (one) => {
         await judge(one)
       }),
       { numRuns },

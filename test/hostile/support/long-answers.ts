@@ -1,5 +1,5 @@
 /** Answers of a node that would make a careless parser slow. Tests read them, and bench/long-answers.ts times that. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { bytesOf, textOf } from '../../../src/access/ssh/text.ts'
 import { mostValues } from '../../../src/base/nesting.ts'
 import { closedText } from '../../../src/changes/cleanup/egress-chain.ts'

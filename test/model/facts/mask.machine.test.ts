@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { shellFile } from '../../../src/base/shell-file.ts'
@@ -83,11 +83,11 @@ describe('configuration', () => {
   })
 })
 
-test('a secret of any characters is masked in every place', () => {
+test('a secret of any characters is masked in every place', async () => {
   const secret = fc
     .string({ unit: fc.constantFrom(...'abcXYZ019-_.:/+=@#$%!'), minLength: 6, maxLength: 20 })
     .map((text) => `Q${text}Q`)
-  fc.assert(
+  await fc.assert(
     fc.property(secret, (value) => {
       const text = [
         `ExecStart={ path=/k3s ; argv[]=/k3s server --token ${value} --agent-token=${value} ; ignore_errors=no ; }`,

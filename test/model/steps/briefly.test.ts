@@ -28,14 +28,13 @@ test('a refusal is not repeated, and its reason is cut to one short line', async
   expect(await tried([1], refuse)).toEqual({ whys: [`denied: ${'x'.repeat(292)}…`], tookMs: 0, sent: 1 })
 })
 
-test.each([
-  new KubeError(409, 'changed'),
-  new KubeError(500, 'no webhook'),
-  new KubeUnreachableError('down'),
-])('a failure that may pass is repeated, for 10 s: %s', async (error) => {
-  expect(await tried([1], async (count) => count > 1 || Promise.reject(error))).toMatchObject({ whys: [], sent: 3 })
-  expect(await tried([1], () => Promise.reject(error))).toMatchObject({ whys: [error.message], tookMs: 10_000 })
-})
+test.each([new KubeError(409, 'changed'), new KubeError(500, 'no webhook'), new KubeUnreachableError('down')])(
+  'a failure that may pass is repeated, for 10 s: %s',
+  async (error) => {
+    expect(await tried([1], async (count) => count > 1 || Promise.reject(error))).toMatchObject({ whys: [], sent: 3 })
+    expect(await tried([1], () => Promise.reject(error))).toMatchObject({ whys: [error.message], tookMs: 10_000 })
+  },
+)
 
 test.each([new TypeError('a bug'), new HostKeyError('another key')])('it does not swallow %s', async (error) => {
   await expect(tried([1], () => Promise.reject(error))).rejects.toBe(error)

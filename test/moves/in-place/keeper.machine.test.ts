@@ -115,25 +115,25 @@ describeOnNodes('the keeper', () => {
     expect(await n0.sh('ls /run/cni-migrate-handover')).not.toContain('error')
   })
 
-  test.each([
-    'nft',
-    'legacy',
-  ])('puts back routes, rules and interfaces that others take away, with iptables-%s', async (backend) => {
-    const { cluster, n0, here, there } = await twoPods()
-    await n0.sh(`iptables-save > /run/rules; iptables -F; iptables -t nat -F
+  test.each(['nft', 'legacy'])(
+    'puts back routes, rules and interfaces that others take away, with iptables-%s',
+    async (backend) => {
+      const { cluster, n0, here, there } = await twoPods()
+      await n0.sh(`iptables-save > /run/rules; iptables -F; iptables -t nat -F
       for name in iptables iptables-save iptables-restore; do ln -s /usr/sbin/xtables-${backend}-multi /usr/local/sbin/$name; done
       /usr/local/sbin/iptables-restore < /run/rules`)
-    await cluster.adopt()
-    await n0.sh(`ip link set ${here.lxc} down`)
-    await eventually(() => n0.sh(`cat /sys/class/net/${here.lxc}/operstate`)).toBe('up')
-    await open(here, there)
+      await cluster.adopt()
+      await n0.sh(`ip link set ${here.lxc} down`)
+      await eventually(() => n0.sh(`cat /sys/class/net/${here.lxc}/operstate`)).toBe('up')
+      await open(here, there)
 
-    await cluster.switchTo('cilium')
-    const before = await nodeState(n0)
-    await n0.sh('ip route flush proto 197; iptables-save | grep -v cni-migrate | iptables-restore')
-    await eventually(() => nodeState(n0)).toEqual(before)
-    await open(n0, here, here.address, 9090)
-  })
+      await cluster.switchTo('cilium')
+      const before = await nodeState(n0)
+      await n0.sh('ip route flush proto 197; iptables-save | grep -v cni-migrate | iptables-restore')
+      await eventually(() => nodeState(n0)).toEqual(before)
+      await open(n0, here, here.address, 9090)
+    },
+  )
 
   test('notes what fails, and when that is over', async () => {
     const { cluster, n0 } = await twoPods()

@@ -23,16 +23,15 @@ test("a node's layout lists the others from the next by name on, and leaves room
   })
 })
 
-test.each([
-  null,
-  'fd00::/64',
-  '10.42.0.0/24 dev eth0',
-])('a node with the range %s has none, and is in no route', (range) => {
-  const facts = someFacts()
-  facts.kube.nodes[0].podCidr = range
-  expect(layoutOf(facts, 's1', withMtu(1500))).toBeNull()
-  expect(layoutOf(facts, 's2', withMtu(1500))?.others).toEqual(['10.42.2.0/24', '10.42.3.0/24'])
-})
+test.each([null, 'fd00::/64', '10.42.0.0/24 dev eth0'])(
+  'a node with the range %s has none, and is in no route',
+  (range) => {
+    const facts = someFacts()
+    facts.kube.nodes[0].podCidr = range
+    expect(layoutOf(facts, 's1', withMtu(1500))).toBeNull()
+    expect(layoutOf(facts, 's2', withMtu(1500))?.others).toEqual(['10.42.2.0/24', '10.42.3.0/24'])
+  },
+)
 
 test('pinned routes are the two halves of each range, the same for both networks', () => {
   const parts = (network: 'flannel' | 'cilium') =>

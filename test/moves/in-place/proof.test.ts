@@ -43,14 +43,13 @@ test('a single node needs no tunnel', () => {
   expect(tunnelsPassLargePackets({ ...facts, nodes: { s1: facts.nodes.s1 } }, 8473)).toEqual([])
 })
 
-test.each([
-  { network: 'flannel' },
-  { network: null },
-  { decision: 'flannel' },
-] as const)('no commit with %j', (changed) => {
-  expect(allOnCilium(trialFacts()).level).toBe('fine')
-  expect(allOnCilium(withS1(changed))).toMatchObject({
-    level: 'blocks',
-    detail: expect.stringMatching(/ of s1 use flannel$/),
-  })
-})
+test.each([{ network: 'flannel' }, { network: null }, { decision: 'flannel' }] as const)(
+  'no commit with %j',
+  (changed) => {
+    expect(allOnCilium(trialFacts()).level).toBe('fine')
+    expect(allOnCilium(withS1(changed))).toMatchObject({
+      level: 'blocks',
+      detail: expect.stringMatching(/ of s1 use flannel$/),
+    })
+  },
+)

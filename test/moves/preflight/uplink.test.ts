@@ -18,20 +18,19 @@ function withNodeIp(facts: Facts, name: string, device: string): Facts {
   return facts
 }
 
-test.each([
-  'vxlan',
-  'host-gw',
-  'wireguard-native',
-])('%s: node-ip on a VPN that flannel does not use blocks', (backend) => {
-  expect(sameUplink(withNodeIp(onNetwork(backend), 'a1', 'wg0'))).toMatchObject([
-    {
-      level: 'blocks',
-      target: 'a1',
-      detail: expect.stringMatching(/to 192.168.77.14 on eth0, and Cilium would send it to 100.64.0.9 on wg0/),
-      fix: expect.stringContaining('"node-ip: 192.168.77.14"'),
-    },
-  ])
-})
+test.each(['vxlan', 'host-gw', 'wireguard-native'])(
+  '%s: node-ip on a VPN that flannel does not use blocks',
+  (backend) => {
+    expect(sameUplink(withNodeIp(onNetwork(backend), 'a1', 'wg0'))).toMatchObject([
+      {
+        level: 'blocks',
+        target: 'a1',
+        detail: expect.stringMatching(/to 192.168.77.14 on eth0, and Cilium would send it to 100.64.0.9 on wg0/),
+        fix: expect.stringContaining('"node-ip: 192.168.77.14"'),
+      },
+    ])
+  },
+)
 
 test("nobody is told to change an etcd member's address, or to route host-gw through a VPN", () => {
   const fix = (backend: string) => sameUplink(withNodeIp(onNetwork(backend), 's1', 'wg0'))[0]?.fix

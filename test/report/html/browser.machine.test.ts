@@ -74,26 +74,30 @@ describe('in Chromium', () => {
     return { page, asked, said }
   }
 
-  test.each(
-    looks,
-  )('$name at $width px, $colorScheme: nothing is wider than the page, and it asks for nothing', async (look) => {
-    const { page, asked, said } = await open(look)
-    const widths = await page.evaluate('[document.documentElement.scrollWidth, document.documentElement.clientWidth]')
-    expect(widths).toEqual([look.width, look.width])
-    expect(asked).toEqual([pathToFileURL(join(folder, `${look.name}.html`)).href])
-    expect(said).toEqual([])
-    await page.close()
-  })
+  test.each(looks)(
+    '$name at $width px, $colorScheme: nothing is wider than the page, and it asks for nothing',
+    async (look) => {
+      const { page, asked, said } = await open(look)
+      const widths = await page.evaluate('[document.documentElement.scrollWidth, document.documentElement.clientWidth]')
+      expect(widths).toEqual([look.width, look.width])
+      expect(asked).toEqual([pathToFileURL(join(folder, `${look.name}.html`)).href])
+      expect(said).toEqual([])
+      await page.close()
+    },
+  )
 
-  test.each(
-    looks.filter(({ name }) => name === 'measured'),
-  )('$name at $width px, $colorScheme: everything has a name and can be read', async (look) => {
-    const { page } = await open(look)
-    await page.evaluate(axeSource)
-    const { violations } = (await page.evaluate('axe.run()')) as axe.AxeResults
-    expect(violations.map(({ id, nodes }) => [id, nodes.slice(0, 3).map(({ html }) => html.slice(0, 200))])).toEqual([])
-    await page.close()
-  })
+  test.each(looks.filter(({ name }) => name === 'measured'))(
+    '$name at $width px, $colorScheme: everything has a name and can be read',
+    async (look) => {
+      const { page } = await open(look)
+      await page.evaluate(axeSource)
+      const { violations } = (await page.evaluate('axe.run()')) as axe.AxeResults
+      expect(violations.map(({ id, nodes }) => [id, nodes.slice(0, 3).map(({ html }) => html.slice(0, 200))])).toEqual(
+        [],
+      )
+      await page.close()
+    },
+  )
 
   test('the pictures are seen, one at a time, and their text is inside of them', async () => {
     for (const width of [1440, 390]) {

@@ -1,15 +1,15 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { parseHTML } from 'linkedom'
 import { expect, test } from 'vitest'
 import { visibleLines } from '../../../src/base/visible.ts'
 import { html } from '../../../src/report/html/html.ts'
 
-test('whatever a text holds, it is text: in an element and in an attribute', () => {
+test('whatever a text holds, it is text: in an element and in an attribute', async () => {
   const hostile = fc.oneof(
     fc.string({ unit: 'binary' }),
     fc.constantFrom('</p><script>x</script>', '" onload="x', "' x='", '<!--', '&lt;', ']]>', '\u202e', '\u0000'),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(hostile, hostile, (text, value) => {
       const { document } = parseHTML(`<html><body>${html`<p title="${value}">${text}</p>`.text}</body></html>`)
       expect(document.body.children.length).toBe(1)

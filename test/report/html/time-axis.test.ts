@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { timeAxis } from '../../../src/report/html/time-axis.ts'
 
@@ -29,9 +29,9 @@ test('a short pause is drawn as long as it was', () => {
   ])
 })
 
-test('later is never further left, and every tick lies on the axis', () => {
+test('later is never further left, and every tick lies on the axis', async () => {
   const parts = fc.array(fc.integer({ min: 1, max: minutes(3000) }), { minLength: 1, maxLength: 9 })
-  fc.assert(
+  await fc.assert(
     fc.property(parts, fc.array(fc.double({ min: -0.5, max: 1.5, noNaN: true })), (lengths, shares) => {
       const edges = [at22]
       for (const length of lengths) edges.push((edges.at(-1) ?? at22) + length)

@@ -27,7 +27,8 @@ describe('without a baseline', () => {
     expect(machinesOf('192.168.77.1', ['127.0.0.53', '1.1.1.1', '10.0.0.2'])).toEqual(['192.168.77.1', '10.0.0.2']))
 
   test.each(['8.8.8.8', '169.254.169.254', '192.168.77.11', '10.43.0.9'])('but never at %s', (address) =>
-    expect(machinesOf(address, [address])).toEqual([]))
+    expect(machinesOf(address, [address])).toEqual([]),
+  )
 })
 
 describe('a recorded flow', () => {
@@ -109,5 +110,6 @@ describe('a recorded flow', () => {
     ['is silent for everybody', ['timeout'], 'timeout', 'unknown', true],
     ['comes back while the nodes are asked', [...Array(7).fill('timeout'), 'ok'], 'ok', 'as-expected', true],
   ])('that %s', async (_, ofPod, ofNodes, verdict, asksNodes) =>
-    expect(await verdictWith([...ofPod], ofNodes)).toEqual([verdict, asksNodes]))
+    expect(await verdictWith([...ofPod], ofNodes)).toEqual([verdict, asksNodes]),
+  )
 })

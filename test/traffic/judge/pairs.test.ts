@@ -213,11 +213,8 @@ describe('a pod that was replaced', () => {
     expect(levels(pod('web-b-1', 'b'), 'timeout')).toEqual(['blocks'])
   })
 
-  test.each([
-    { owner: 'ReplicaSet/db-b' },
-    { startedMs: 90_000 },
-    { terminating: true },
-    { ready: false },
-  ])('is not compared with a pod that has %j', (more) =>
-    expect(levels(pod('web-b-1', 'b', more), 'timeout')).toEqual(['fine', 'warns']))
+  test.each([{ owner: 'ReplicaSet/db-b' }, { startedMs: 90_000 }, { terminating: true }, { ready: false }])(
+    'is not compared with a pod that has %j',
+    (more) => expect(levels(pod('web-b-1', 'b', more), 'timeout')).toEqual(['fine', 'warns']),
+  )
 })

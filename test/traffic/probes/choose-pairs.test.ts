@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
@@ -45,9 +45,9 @@ describe('the chosen pairs', () => {
     expect(ends).toContain('shop/web-0')
   })
 
-  test('do not depend on the order of the pods', () => {
+  test('do not depend on the order of the pods', async () => {
     const expected = choosePairs(facts)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.shuffledSubarray(pods, { minLength: pods.length }), (shuffled) => {
         expect(choosePairs(clusterFacts(shuffled, { policies: ['pay', 'shop'] }))).toEqual(expected)
       }),
