@@ -14,7 +14,12 @@ import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { about, firstFew, withAccepted } from '../model/steps/finding.ts'
-import { addedSinceKept, newAddressesEnd, newPoliciesFitCilium } from '../rollback/drift/added-since.ts'
+import {
+  addedSinceKept,
+  newAddressesEnd,
+  newPoliciesDiffer,
+  newPoliciesFitCilium,
+} from '../rollback/drift/added-since.ts'
 import {
   flagsSetBy,
   plannedChanges,
@@ -226,6 +231,7 @@ async function rollbackFindings(
       ...(checksK3s ? k3sStaysTheSame(now) : []),
       ...(restartsPods ? restartsHarmNothing(knownRun(run, state), now) : []),
       ...(isLate && isMigrated(now) ? addedSinceKept(knownRun(run, state), now, undone) : []),
+      ...(!isLate && beginsWithSwitch(state) ? newPoliciesDiffer(knownRun(run, state), now) : []),
       ...(deletesPools && !isLate ? newAddressesEnd(knownRun(run, state), now, undone) : []),
     ]
   const unread = `somebody may have changed Cilium, and migrate could not read the API: ${now.kube.error}`

@@ -94,10 +94,11 @@ describe.each<[string, Edit, Edit]>([
     expect(await refusal(before, since, { accept: [name] })).toBe('')
   })
 
-  test('blocks the rollback of an unfinished move only after the commit', async () => {
+  test('blocks the rollback of an unfinished move after the commit, and in the trial if it is a policy', async () => {
     expect(await refusal(before, since, { finished: null })).toContain(name)
     const early = { finished: null, move: inTrial, more: [ciliumInstalled.name], change: { before: null } }
-    expect(await refusal(before, since, early)).toBe('')
+    expect(await refusal(before, since, early)).toMatch(since === toAnywhere ? name : /^$/)
+    expect(await refusal(before, since, { ...early, accept: [name] })).toBe('')
   })
 })
 

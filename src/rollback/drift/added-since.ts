@@ -35,7 +35,7 @@ function policiesAdded({ facts, inventory }: KnownRun, now: Facts): string[] {
   return notAmong(changed, afterMove(facts, inventory.cilium).facts.kube.policies).map(namespacedName)
 }
 
-function newPoliciesDiffer(run: KnownRun, now: Facts): Finding[] {
+export function newPoliciesDiffer(run: KnownRun, now: Facts): Finding[] {
   const names = policiesAdded(run, now)
   if (names.length === 0) return []
   return policiesDiffer(differencesOnFlannel(now).filter(({ policy }) => names.includes(policy)))
