@@ -8,6 +8,7 @@ import { plan } from '../../src/engine/planner.ts'
 import { builtin } from '../../src/library/steps.ts'
 import { nodesAcceptRoutedPods } from '../../src/moves/preflight/pods-accepted.ts'
 import { nothingEndsWithCilium } from '../../src/moves/preflight/without-cilium.ts'
+import { valueSets } from '../../src/moves/stages/value-sets.ts'
 import { restartHarm } from '../../src/rollback/rounds/restart-harm.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { cluster, withRules } from '../cluster/firewall/cluster.ts'
@@ -168,4 +169,17 @@ test.each([
   facts.kube.services.at(-1).sticky = true
   const found = blockers('k3s-flannel-to-cilium-in-place', wanting(null, facts, { version, values }))
   expect(namesIn(found).includes('affinity-ends:shop/web')).toBe(ends)
+})
+
+test('a stage blocks before it overwrites what was set by hand in cilium-config', () => {
+  const facts = serving()
+  facts.kube.cilium.editedKeys = ['debug', 'routing-mode']
+  const context = wanting(null, facts, { kubeProxyReplacement: true })
+  const dropped = () => namesIn(blockers('your-cilium', context)).filter((name) => name.startsWith('value-dropped'))
+  expect(dropped()).toEqual(['value-dropped:cilium-config/debug'])
+
+  const rendering = { refusal: null, images: [], customKinds: [], unread: [], keptEdits: ['debug'] }
+  const renderings = Object.fromEntries(valueSets(context).map(({ digest }) => [digest, rendering]))
+  context.facts = { ...context.facts, chart: { problems: [], renderings } }
+  expect(dropped()).toEqual([])
 })

@@ -187,6 +187,8 @@ export const kubeSchema = z.object({
       .nullable(),
     /** ConfigMap kube-system/cilium-config. */
     config: labels.nullable(),
+    /** Its keys that somebody has set by hand. Absent: none, or an earlier release read them. */
+    editedKeys: z.array(z.string()).exactOptional(),
     daemonSet: z
       .object({
         desired: z.number(),

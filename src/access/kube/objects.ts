@@ -147,7 +147,25 @@ export const lease = z.object({
 export const helmChart = z.object({
   spec: z.object({ version: z.string().nullish(), valuesContent: z.string().nullish() }),
 })
-export const configMap = z.object({ data: texts })
+const writer = z.object({
+  manager: z.string().nullish(),
+  fieldsV1: z.object({ 'f:data': z.record(z.string(), z.unknown()).nullish() }).nullish(),
+})
+export const configMap = z.object({ metadata: z.object({ managedFields: list(writer) }), data: texts })
+
+/** The keys of a chart's ConfigMap that no installer of charts has written last. */
+export function editedKeys({ metadata: { managedFields }, data }: z.infer<typeof configMap>): string[] {
+  const writtenBy = (isInstaller: boolean) =>
+    new Set(
+      managedFields
+        .filter(({ manager }) => /^(helm|argocd)/.test(manager ?? '') === isInstaller)
+        .flatMap(({ fieldsV1 }) => Object.keys(fieldsV1?.['f:data'] ?? {})),
+    )
+  const installed = writtenBy(true)
+  const edited = writtenBy(false).difference(installed)
+  return installed.size === 0 ? [] : Object.keys(data).filter((key) => edited.has(`f:${key}`))
+}
+
 export const daemonSet = z.object({
   metadata: z.object({ generation: count }),
   spec: z.object({ updateStrategy: z.object({ type: z.string().nullish() }).nullish() }).nullish(),

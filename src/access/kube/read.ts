@@ -128,9 +128,11 @@ async function readCilium(api: KubeApi, listing: Promise<z.infer<typeof objects.
   const agents = pods.filter(
     (pod) => pod.metadata.namespace === 'kube-system' && pod.metadata.labels['k8s-app'] === 'cilium',
   )
+  const editedKeys = config ? objects.editedKeys(config) : []
   return {
     chart,
     config: config?.data ?? null,
+    ...(editedKeys.length > 0 && { editedKeys }),
     daemonSet: daemonSet && {
       desired: daemonSet.status.desiredNumberScheduled,
       ready: daemonSet.status.numberReady,

@@ -40,6 +40,7 @@ import { portsOpen, tunnelOpenInWireguard } from '../preflight/network-checks.ts
 import { runAtEnd, runAtStart } from './as-run.ts'
 import { balancersGetPorts } from './chart-balancers.ts'
 import { chartConfigFits } from './chart-config-checks.ts'
+import { configEditsKept } from './config-edits.ts'
 import { ownersValuesKept, versionKept } from './installed-values.ts'
 import { beyondSettings, connectionsKept } from './settings.ts'
 import type { Stage } from './stage.ts'
@@ -280,6 +281,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
           ...chartConfigFits(context, valuesAtStart(context), valuesAtEnd(context)),
           ...versionKept(context),
           ...ownersValuesKept(context),
+          ...configEditsKept(context, now),
           ...newPortsOpen(context, now, start),
           ...btfKept(context, now, start, end),
           ...(isNative(end) ? [] : clientsKeptInTunnel(now)),

@@ -69,6 +69,8 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
     ...(facts.kube.version === null ? [] : [`--kube-version=${facts.kube.version}`]),
     `--api-versions=${(apiVersions ?? assumedApis).join(',')}`,
   ]
+  const { config, editedKeys = [] } = facts.kube.cilium
+  const edits = Object.fromEntries(editedKeys.map((key) => [key, config?.[key]]))
   const onServer = cluster && helmOnServer(facts, cluster.nodes)
   const problems: string[] = []
   let read: Omit<ChartFacts, 'problems'> = known
@@ -79,7 +81,7 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
       // The stages depend on the chart's keys and defaults. A chart file tells them also without helm.
       read = { ...known, ...(keys && { keys: keysOnTheWay(context, keys) }) }
       const sets = valueSets({ ...context, facts: { ...facts, chart: { ...read, problems: [] } } })
-      const renderings = await rendered(helm, args, packed, sets, sets.map(textOf), keys)
+      const renderings = await rendered(helm, args, packed, sets, sets.map(textOf), { keys, edits })
       return { ...facts, chart: { ...read, problems: [], renderings, renderedOn: helm.where } }
     } catch (error) {
       if (!(error instanceof MigrateError)) throw error
@@ -125,26 +127,32 @@ async function packedChart(chart: ChartSource, version: string, helm: Helm): Pro
   return packed
 }
 
+interface Known {
+  keys: ChartKeys | undefined
+  /** What was set by hand in cilium-config. */
+  edits: Readonly<Record<string, string | undefined>>
+}
+
 async function rendered(
   helm: Helm,
   args: readonly string[],
   packed: Uint8Array,
   sets: readonly ValueSet[],
   values: readonly string[],
-  keys: ChartKeys | undefined,
+  known: Known,
 ): Promise<ChartFacts['renderings']> {
   const answers = await helm.each(args, packed, values)
   // A helm that fails without any values, because it is too old or the file is no chart, has not judged these.
   const [plain] = answers.some(({ code }) => code === 0) ? [] : await helm.each(args, packed, ['{}'])
   if (plain !== undefined && plain.code !== 0) throw new FailedError(wordsOf(plain))
   return Object.fromEntries(
-    answers.map((answer, at) => [sets[at]?.digest, renderingOf(answer, sets[at]?.values, values[at] ?? '', keys)]),
+    answers.map((answer, at) => [sets[at]?.digest, renderingOf(answer, sets[at]?.values, values[at] ?? '', known)]),
   )
 }
 
-function renderingOf(answer: Ended, masked: unknown, real: string, keys: ChartKeys | undefined): Rendering {
+function renderingOf(answer: Ended, masked: unknown, real: string, { keys, edits }: Known): Rendering {
   if (answer.code > 1) throw new FailedError(`helm exited with ${answer.code}`)
-  const { agent, references, ports, ...manifests } = readManifests(answer.stdout)
+  const { agent, references, ports, ...manifests } = readManifests(answer.stdout, edits)
   const values = parsedYaml(real)
   const flags = settingsWithoutSecrets(agent?.flags ?? {})
   return {

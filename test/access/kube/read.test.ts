@@ -248,3 +248,19 @@ test('a pod that was deleted is terminating', async () => {
   const { pods } = await readKube(api([...cluster, deleted]))
   expect(pods.filter(({ terminating }) => terminating).map(({ name }) => name)).toEqual(['deleted'])
 })
+
+test('the keys of cilium-config that no installer has written last count as edited', async () => {
+  const writer = (manager: string, ...keys: string[]) => ({
+    manager,
+    fieldsV1: { 'f:data': Object.fromEntries(keys.map((key) => [`f:${key}`, {}])) },
+  })
+  const edited = async (...managedFields: object[]) => {
+    const config = object('ConfigMap', 'v1', 'kube-system', 'cilium-config', { data: { a: '', b: '', c: '' } })
+    Object.assign(config.metadata, { managedFields })
+    return (await readKube(api([config]))).cilium.editedKeys
+  }
+  expect(await edited(writer('helm', 'a'), writer('kubectl-edit', 'a', 'b'), writer('helm-controller', 'c'))).toEqual([
+    'b',
+  ])
+  expect(await edited(writer('kubectl', 'a', 'b'))).toBeUndefined()
+})

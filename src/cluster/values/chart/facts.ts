@@ -23,6 +23,8 @@ const renderingSchema = z.object({
       alwaysPulled: z.array(imageName),
     })
     .exactOptional(),
+  /** The keys of cilium-config that were set by hand, and that these values leave as they are. Absent: none. */
+  keptEdits: z.array(z.string()).exactOptional(),
   /** Keys of the values that no template reads, each with the one that was probably meant. */
   unread: z.array(z.object({ path: z.string(), meant: z.string().nullable() })),
 })

@@ -70,9 +70,12 @@ function manifestOf(kind: string, document: string): Manifest {
   }
 }
 
+/** @param edits what was set by hand in cilium-config */
 export function readManifests(
   text: string,
-): Required<Pick<Rendering, 'images' | 'customKinds' | 'references' | 'ports'>> & Pick<Rendering, 'agent'> {
+  edits: Readonly<Record<string, string | undefined>> = {},
+): Required<Pick<Rendering, 'images' | 'customKinds' | 'references' | 'ports'>> &
+  Pick<Rendering, 'agent' | 'keptEdits'> {
   const objects = text.split(/^---$/m).map((document) => {
     const field = (name: string) => new RegExp(`^${name}: ["']?([\\w./-]{1,200})`, 'm').exec(document)?.[1] ?? ''
     return { apiVersion: field('apiVersion'), document, ...manifestOf(field('kind'), document) }
@@ -80,9 +83,12 @@ export function readManifests(
   const workloads = objects.filter(isWorkload).map(({ spec }) => ({ spec }))
   const config = objects.find(({ kind, name }) => kind === 'ConfigMap' && name === 'cilium-config')
   const custom = objects.filter(({ apiVersion }) => !isBuiltIn(apiVersion))
+  const data = Object(config && valueAt(parsedYaml(config.document), 'data'))
+  const keptEdits = Object.keys(edits).filter((key) => !Object.hasOwn(data, key) || String(data[key]) === edits[key])
   return {
     images: imagesOf(containersIn(workloads).filter(({ imagePullPolicy }) => imagePullPolicy !== 'Never')),
-    ...agentIn(workloads, config && valueAt(parsedYaml(config.document), 'data')),
+    ...agentIn(workloads, data),
+    ...(keptEdits.length > 0 && { keptEdits }),
     customKinds: [...new Map(custom.map(({ apiVersion, kind }) => [kind, { apiVersion, kind }])).values()],
     references: referencesIn(objects),
     ports: portsIn(objects),

@@ -75,3 +75,8 @@ test('the TCP ports on the nodes are listed', () => {
     { kind: 'NodePort', port: 32_379, by: 'Service mesh' },
   ])
 })
+
+test('an edit of cilium-config is kept if the chart writes the same value, or none', () => {
+  const config = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'cilium-config' }, data: { a: '1', b: '1' } }
+  expect(readManifests(yamlText(config), { a: '1', b: '2', c: '3' }).keptEdits).toEqual(['a', 'c'])
+})
