@@ -37,7 +37,7 @@ export const ciliumToFlannel = defineRunbook({
     evidenceBefore,
     safety,
     quietBeforeRestart,
-    phase('uninstall', 'Uninstall Cilium', [builtin['cilium-uninstalled']()]),
+    phase('uninstall', 'Uninstall Cilium', [builtin['jobs-done'](), builtin['cilium-uninstalled']()]),
     ...stopForFlannel,
     phase('clean', 'Clean', [ifInCommit(context, builtin['keeper-removed']()), builtin['cilium-leftovers']()]),
     startWithFlannel,

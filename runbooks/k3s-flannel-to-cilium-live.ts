@@ -55,6 +55,7 @@ export const flannelToCiliumLive = defineRunbook({
     ...waves({ inventory }).map((wave) =>
       phase(`move-${wave.number}`, `Move ${wave.nodes.join(', ')}`, [
         builtin.cordon({ wave }),
+        builtin['jobs-done']({ wave }),
         onRollback['pods-way-back']({ wave }),
         builtin['on-cilium']({ wave, policies }),
         builtin.pods({ wave, networks: policies === 'open' ? 'connected' : 'apart' }),

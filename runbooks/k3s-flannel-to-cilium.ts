@@ -33,6 +33,7 @@ export const staged = [
     builtin['cni-seed'](), // write its CNI configuration where K3s without flannel looks
   ]),
   phase('stop', 'Stop K3s', [
+    builtin['jobs-done'](),
     onRollback['policies-way-back'](),
     onRollback['pods-way-back'](),
     onRollback['reconnect-way-back'](),
@@ -57,6 +58,7 @@ const flannelFirst = [
   quietBeforeMove,
   phase('stage', 'Images', [builtin.images()]),
   phase('stop', 'Stop K3s', [
+    builtin['jobs-done'](),
     onRollback['pods-way-back'](),
     onRollback['cluster-way-back'](),
     builtin['stop-agents'](),

@@ -176,6 +176,16 @@ async function readWhatAnswers(
   }
 }
 
+/** Until moved pods have passed a check of the traffic, the move may have broken them, and they must restart in any case. */
+function hasWorked({ finished, checkpoints, steps }: RunState): boolean {
+  const waves = [...steps.keys()].flatMap((id) => /^pods-way-back-(\d+)$/.exec(id)?.[1] ?? [])
+  return (
+    finished !== null ||
+    checkpoints.includes('connectivity-kept') ||
+    (waves.length > 0 && waves.every((number) => checkpoints.includes(`moved-${number}`)))
+  )
+}
+
 /** @param down nodes that do not answer. null: that is not known yet */
 async function rollbackFindings(
   run: RunOnCluster,
@@ -199,9 +209,8 @@ async function rollbackFindings(
   const asked = inventory.nodes.filter(
     ({ name, role }) => !down?.includes(name) && (restartsK3s || isLate || role === 'server'),
   )
-  // Until a move has passed its check of the traffic, it may have broken the pods, and they must restart in any case.
-  const hasWorked = state.finished !== null || state.checkpoints.includes('connectivity-kept')
-  const restartsPods = hasWorked && undone.some(({ operation }) => operation === 'pods.way-back')
+  const restarted = undone.flatMap(({ operation, target }) => (operation === 'pods.way-back' ? target : []))
+  const restartsPods = restarted.length > 0 && hasWorked(state)
   const checksK3s = restartsK3s && goalOfRun(run, to) === null
   const families = [
     'k3s',
@@ -229,9 +238,12 @@ async function rollbackFindings(
     return [
       ...found,
       ...(checksK3s ? k3sStaysTheSame(now) : []),
-      ...(restartsPods ? restartsHarmNothing(knownRun(run, state), now) : []),
-      ...(isLate && isMigrated(now) ? addedSinceKept(knownRun(run, state), now, undone) : []),
-      ...(!isLate && beginsWithSwitch(state) ? newPoliciesDiffer(knownRun(run, state), now) : []),
+      ...(restartsPods ? restartsHarmNothing(knownRun(run, state), now, restarted) : []),
+      ...(isLate && isMigrated(now)
+        ? addedSinceKept(knownRun(run, state), now, undone)
+        : beginsWithSwitch(state) || endsCommit(undone)
+          ? newPoliciesDiffer(knownRun(run, state), now)
+          : []),
       ...(deletesPools && !isLate ? newAddressesEnd(knownRun(run, state), now, undone) : []),
     ]
   const unread = `somebody may have changed Cilium, and migrate could not read the API: ${now.kube.error}`

@@ -29,6 +29,7 @@ async function refusal(
     more = [],
     change = {},
     down = [],
+    begun = [],
   } = {},
 ): Promise<string> {
   const [facts, now] = [onFlannel(), onCilium({ tunnelPort: 8473 })]
@@ -50,8 +51,8 @@ async function refusal(
   }
   const run = { inventory: { ...someInventory, accept }, plan: { steps }, facts, reader, clock: { nowMs: () => 0 } }
   const switched = { tasks: new Map([['cluster', { intents: [{ stepId: 'switch' }] }]]) }
-  const inForce = move === inTrial ? [['switch', switched]] : []
-  const intents = steps.map(({ stepId }) => ({ stepId, target: 'cluster', change }))
+  const inForce = move === inTrial ? [['switch', switched]] : begun.map((id) => [id, { tasks: new Map() }])
+  const intents = steps.map(({ stepId }) => ({ stepId, target: stepId === 'pods.way-back' ? 's1' : 'cluster', change }))
   return await checkRollback(run, { finished, checkpoints, steps: new Map(inForce) }, intents, down, to).then(
     () => '',
     String,
@@ -205,8 +206,23 @@ test('a unit that would kill the containers blocks a rollback in reverse order',
 })
 
 test('the rollback of a move that restarts pods checks them once the move has worked', async () => {
-  const once = pod({ name: 'once', owner: null, restartPolicy: 'Never' })
+  const once = pod({ name: 'once', owner: null, restartPolicy: 'Never', node: 's1' })
   const unfinished = { move: ['pods.way-back'], ...restarting, finished: null }
   expect(await refusal(nothing, once, unfinished)).not.toContain('pod-ends:')
   expect(await refusal(nothing, once, { ...unfinished, checkpoints: ['connectivity-kept'] })).toContain('pod-ends:')
+  const resting = { ...unfinished, begun: ['pods-way-back-1'], checkpoints: ['moved-1'] }
+  expect(await refusal(nothing, once, resting)).toContain('pod-ends:')
+  expect(await refusal(nothing, once, { ...resting, begun: ['pods-way-back-1', 'pods-way-back-2'] })).not.toContain(
+    'pod-ends:',
+  )
+  const elsewhere = pod({ name: 'once', owner: null, restartPolicy: 'Never', node: 'a1' })
+  expect(await refusal(nothing, elsewhere, resting)).not.toContain('pod-ends:')
+})
+
+test('a new policy blocks also while the commit has not changed the flags of K3s', async () => {
+  const early: Edit = (facts) => {
+    facts.nodes = onFlannel().nodes
+    toAnywhere(facts)
+  }
+  expect(await refusal(nothing, early, { finished: null })).toContain('policy-opens:shop/p')
 })

@@ -6,6 +6,7 @@ import { clientsKeptInTunnel, nodePortsSame } from '../../src/cluster/policies/n
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import { builtin } from '../../src/library/steps.ts'
+import { podsStartAgain } from '../../src/moves/preflight/pod-checks.ts'
 import { nodesAcceptRoutedPods } from '../../src/moves/preflight/pods-accepted.ts'
 import { nothingEndsWithCilium } from '../../src/moves/preflight/without-cilium.ts'
 import { valueSets } from '../../src/moves/stages/value-sets.ts'
@@ -182,4 +183,21 @@ test('a stage blocks before it overwrites what was set by hand in cilium-config'
   const renderings = Object.fromEntries(valueSets(context).map(({ digest }) => [digest, rendering]))
   context.facts = { ...context.facts, chart: { problems: [], renderings } }
   expect(dropped()).toEqual([])
+})
+
+test("just before a node's pods restart, even a CronJob's new pod blocks", () => {
+  const facts = serving()
+  const [one] = facts.kube.pods.filter(({ namespace }) => namespace === 'shop')
+  Object.assign(one, {
+    name: 'report-29971230-b8zzq',
+    owner: 'Job/report-29971230',
+    restartPolicy: 'Never',
+    startedMs: null,
+  })
+  facts.kube.cronJobs = [{ namespace: 'shop', name: 'report' }]
+  const names = (...nodes: string[]) =>
+    namesIn(builtin['jobs-done']({ wave: { number: 1, nodes } })(wanting(null, facts)).check(facts, {}, {}))
+  expect(namesIn(podsStartAgain(facts))).toEqual([])
+  expect(names(one.node)).toEqual(['pod-ends:shop/report'])
+  expect(names('another')).toEqual([])
 })

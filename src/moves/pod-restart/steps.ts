@@ -11,7 +11,9 @@ import {
   wave,
   withOptions,
 } from '../../model/steps/declare.ts'
+import { about } from '../../model/steps/finding.ts'
 import { minutes } from '../../model/steps/step.ts'
+import { podsStartAgain } from '../preflight/pod-checks.ts'
 import { podsRecreated, podsRecreatedApart, podsToFlannelOnRollback } from './to-cilium.ts'
 import { podsOnFlannel } from './to-flannel.ts'
 
@@ -64,6 +66,25 @@ const toFlannel = {
 }
 
 export const podSteps = {
+  'jobs-done': withOptions({ wave: wave.optional() }, ({ inventory, facts, wave }) => ({
+    kind: 'gate',
+    title: 'No pod that runs now would fail at its restart',
+    why: "A pod whose restartPolicy is Never does not start again. It may have started since the run's first checks.",
+    reads: ['kube'],
+    check: (now) =>
+      now.kube.reachable
+        ? podsStartAgain(now, wave?.nodes ?? inventory.nodes.map(({ name }) => name))
+        : [
+            about('pods-restart', 'every pod starts again after its sandbox was stopped').unknown(
+              'the Kubernetes API does not answer',
+              'when it answers, run migrate resume',
+            ),
+          ],
+    timeoutMs: minutes(5),
+    // A plan that finds K3s stopped goes on with a move that has begun.
+    when: () => facts.kube.reachable,
+  })),
+
   pods: withOptions({ to, networks, wave: wave.optional(), includeUnreachable }, (given) => ({
     ...(given.to === 'flannel'
       ? toFlannel

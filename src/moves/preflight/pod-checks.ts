@@ -84,18 +84,23 @@ const shortJobMs = 60_000
 
 /**
  * Pods are recreated by stopping their sandboxes. The kubelet makes no new one for a pod that must never restart.
+ * @param due the nodes whose pods restart next. Absent: all, and only after some minutes
  */
-export function podsStartAgain(facts: Facts): Finding[] {
+export function podsStartAgain(facts: Facts, due?: readonly string[]): Finding[] {
   const check = about('pods-restart', 'every pod starts again after its sandbox was stopped')
   const pods = facts.kube.pods.filter(
-    (pod) => !pod.hostNetwork && /^(Running|Pending)$/.test(pod.phase) && !isLonghorns(pod),
+    (pod) =>
+      !pod.hostNetwork &&
+      /^(Running|Pending)$/.test(pod.phase) &&
+      !isLonghorns(pod) &&
+      (due?.includes(pod.node ?? '') ?? true),
   )
   if (pods.some(({ restartPolicy }) => restartPolicy === undefined)) return [notSaved(check, 'restartPolicy of pods')]
   const { askedMs, cronJobs } = facts.kube
   const isScheduled = ({ namespace, owner }: Pod) =>
     cronJobs.some((one) => one.namespace === namespace && `Job/${one.name}` === owner?.replace(/-\d+$/, ''))
   const isNew = ({ startedMs }: Pod) =>
-    startedMs === null || (askedMs !== undefined && askedMs - startedMs < shortJobMs)
+    due === undefined && (startedMs === null || (askedMs !== undefined && askedMs - startedMs < shortJobMs))
   const {
     others = [],
     ofJobs = [],
@@ -127,9 +132,8 @@ export function podsStartAgain(facts: Facts): Finding[] {
     ...(justBegun.length === 0
       ? []
       : [
-          check.warns(
-            `these pods of CronJobs have just begun. If one still runs when the pods restart, some minutes into the run, it fails: ${firstFew(justBegun.map(namespacedName))}`,
-            `if they take that long, ${wait}`,
+          check.notes(
+            `these pods of CronJobs have just begun, so the run may have to wait for them: ${firstFew(justBegun.map(namespacedName))}`,
           ),
         ]),
   ]

@@ -117,11 +117,12 @@ export const k3sStaysTheSame = (now: Facts): Finding[] =>
     .flatMap((check) => check(now, 'harms'))
     .filter(isBlocking)
 
-/** For a move that has restarted pods, and has worked. */
-export const restartsHarmNothing = ({ inventory }: KnownRun, now: Facts): Finding[] =>
-  [...podsStartAgain(now), ...budgetsAllow(now), ...policiesPause(now), ...volumesSafe(now, inventory)].filter(
-    isBlocking,
-  )
+/** For a move that has restarted the pods of these nodes, and has worked. */
+export function restartsHarmNothing({ inventory }: KnownRun, now: Facts, nodes: readonly string[]): Finding[] {
+  const pods = now.kube.pods.filter(({ node }) => nodes.includes(node ?? ''))
+  const ending = podsStartAgain({ ...now, kube: { ...now.kube, pods } })
+  return [...ending, ...budgetsAllow(now), ...policiesPause(now), ...volumesSafe(now, inventory)].filter(isBlocking)
+}
 
 /** Only the journal of the run that has switched ServiceLB off can switch it on again. */
 function serviceLbComesBack({ nodes, kube }: Facts, undone: readonly RunChange[]): Finding[] {
