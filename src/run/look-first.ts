@@ -13,7 +13,7 @@ import { hasNoChanges, type IntentState, isInForce, type RunState } from '../eng
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
-import { about, firstFew, withAccepted } from '../model/steps/finding.ts'
+import { about, firstFew, onlyWarning, withAccepted } from '../model/steps/finding.ts'
 import {
   addedSinceKept,
   newAddressesEnd,
@@ -32,6 +32,7 @@ import {
   endsCommit,
   k3sStaysTheSame,
   needsLook,
+  podsSurviveRestart,
   releaseStillOurs,
   restartsHarmNothing,
   rollbackFits,
@@ -176,14 +177,20 @@ async function readWhatAnswers(
   }
 }
 
-/** Until moved pods have passed a check of the traffic, the move may have broken them, and they must restart in any case. */
-function hasWorked({ finished, checkpoints, steps }: RunState): boolean {
-  const waves = [...steps.keys()].flatMap((id) => /^pods-way-back-(\d+)$/.exec(id)?.[1] ?? [])
-  return (
-    finished !== null ||
-    checkpoints.includes('connectivity-kept') ||
-    (waves.length > 0 && waves.every((number) => checkpoints.includes(`moved-${number}`)))
+/**
+ * The nodes whose pods the rollback restarts. Until those have passed a check of the traffic, the move may have broken them, and they
+ * must restart in any case.
+ */
+function restartedNodes(undone: readonly RunChange[], { finished, checkpoints, steps }: RunState) {
+  const nodes = undone.flatMap(({ operation, target }) => (operation === 'pods.way-back' ? target : []))
+  const hasEnded = finished !== null || checkpoints.includes('connectivity-kept')
+  const ofWaves = checkpoints
+    .filter((id) => /^moved-\d+$/.test(id))
+    .flatMap((id) => [...(steps.get(id.replace('moved', 'pods-way-back'))?.tasks.keys() ?? [])])
+  const { working = [], unproven = [] } = Object.groupBy(nodes, (node) =>
+    hasEnded || ofWaves.includes(node) ? 'working' : 'unproven',
   )
+  return { working, unproven }
 }
 
 /** @param down nodes that do not answer. null: that is not known yet */
@@ -209,8 +216,8 @@ async function rollbackFindings(
   const asked = inventory.nodes.filter(
     ({ name, role }) => !down?.includes(name) && (restartsK3s || isLate || role === 'server'),
   )
-  const restarted = undone.flatMap(({ operation, target }) => (operation === 'pods.way-back' ? target : []))
-  const restartsPods = restarted.length > 0 && hasWorked(state)
+  const { working, unproven } = restartedNodes(undone, state)
+  const restartsPods = working.length > 0 && unproven.length === 0
   const checksK3s = restartsK3s && goalOfRun(run, to) === null
   const families = [
     'k3s',
@@ -238,7 +245,9 @@ async function rollbackFindings(
     return [
       ...found,
       ...(checksK3s ? k3sStaysTheSame(now) : []),
-      ...(restartsPods ? restartsHarmNothing(knownRun(run, state), now, restarted) : []),
+      ...podsSurviveRestart(now, working),
+      ...podsSurviveRestart(now, unproven).map(onlyWarning),
+      ...(restartsPods ? restartsHarmNothing(knownRun(run, state), now) : []),
       ...(isLate && isMigrated(now)
         ? addedSinceKept(knownRun(run, state), now, undone)
         : beginsWithSwitch(state) || endsCommit(undone)

@@ -1,5 +1,6 @@
 /** What the owner has added since a move began stops its rollback after the commit, until they accept its loss. */
 import { describe, expect, test } from 'vitest'
+import { bandwidthLimit } from '../../src/access/kube/facts.ts'
 import { poolsCreated } from '../../src/changes/load-balancer/pools.ts'
 import { ciliumInstalled } from '../../src/changes/release/installed.ts'
 import { ciliumValuesSet } from '../../src/changes/release/values-set.ts'
@@ -51,7 +52,8 @@ async function refusal(
   }
   const run = { inventory: { ...someInventory, accept }, plan: { steps }, facts, reader, clock: { nowMs: () => 0 } }
   const switched = { tasks: new Map([['cluster', { intents: [{ stepId: 'switch' }] }]]) }
-  const inForce = move === inTrial ? [['switch', switched]] : begun.map((id) => [id, { tasks: new Map() }])
+  const inForce =
+    move === inTrial ? [['switch', switched]] : begun.map((id) => [id, { tasks: new Map([['s1', { intents: [] }]]) }])
   const intents = steps.map(({ stepId }) => ({ stepId, target: stepId === 'pods.way-back' ? 's1' : 'cluster', change }))
   return await checkRollback(run, { finished, checkpoints, steps: new Map(inForce) }, intents, down, to).then(
     () => '',
@@ -84,11 +86,17 @@ const pooled =
     withoutServiceLb(facts)
   }
 
+const limited: Edit = (facts) => {
+  pod({ name: 'upload', ownNetwork: [bandwidthLimit] })(facts)
+  facts.kube.cilium.chart.values += '\nbandwidthManager: { enabled: true }\n'
+}
+
 describe.each<[string, Edit, Edit]>([
   ['policy-opens:shop/p', nothing, toAnywhere],
   ['outside -> open:nodes:8472/udp', closing(8472, 8473), closing(8473)],
   ['firewall-rule:iptables-nft_-t_filter_-A_INPUT_-i_lxc+_-j_DROP', nothing, rules('-i lxc+')],
   ['address-ends:shop/new', nothing, pooled(null)],
+  ['bandwidth-limit:shop/upload', nothing, limited],
 ])('%s', (name, before, since) => {
   test('blocks until it is accepted', async () => {
     expect(await refusal(before, since)).toContain(name)
@@ -212,9 +220,7 @@ test('the rollback of a move that restarts pods checks them once the move has wo
   expect(await refusal(nothing, once, { ...unfinished, checkpoints: ['connectivity-kept'] })).toContain('pod-ends:')
   const resting = { ...unfinished, begun: ['pods-way-back-1'], checkpoints: ['moved-1'] }
   expect(await refusal(nothing, once, resting)).toContain('pod-ends:')
-  expect(await refusal(nothing, once, { ...resting, begun: ['pods-way-back-1', 'pods-way-back-2'] })).not.toContain(
-    'pod-ends:',
-  )
+  expect(await refusal(nothing, once, { ...resting, checkpoints: [] })).not.toContain('pod-ends:')
   const elsewhere = pod({ name: 'once', owner: null, restartPolicy: 'Never', node: 'a1' })
   expect(await refusal(nothing, elsewhere, resting)).not.toContain('pod-ends:')
 })
@@ -225,4 +231,10 @@ test('a new policy blocks also while the commit has not changed the flags of K3s
     toAnywhere(facts)
   }
   expect(await refusal(nothing, early, { finished: null })).toContain('policy-opens:shop/p')
+})
+
+test('the undo of values blocks before it overwrites a hand edit of cilium-config', async () => {
+  const edited: Edit = ({ kube }) => Object.assign(kube.cilium, { editedKeys: ['debug'] })
+  const change = { before: '', after: { values: '' } }
+  expect(await refusal(nothing, edited, { move: [ciliumValuesSet.name], change })).toContain('cilium-config/debug')
 })

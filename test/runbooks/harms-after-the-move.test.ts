@@ -178,6 +178,7 @@ test('a stage blocks before it overwrites what was set by hand in cilium-config'
   const context = wanting(null, facts, { kubeProxyReplacement: true })
   const dropped = () => namesIn(blockers('your-cilium', context)).filter((name) => name.startsWith('value-dropped'))
   expect(dropped()).toEqual(['value-dropped:cilium-config/debug'])
+  expect(namesIn(blockers('kube-proxy-replacement', wanting(null, facts)))).toContain(dropped()[0])
 
   const rendering = { refusal: null, images: [], customKinds: [], unread: [], keptEdits: ['debug'] }
   const renderings = Object.fromEntries(valueSets(context).map(({ digest }) => [digest, rendering]))

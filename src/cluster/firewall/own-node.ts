@@ -42,7 +42,11 @@ export function ownPorts(facts: Facts, { name, network }: NodeFacts): OwnPort[] 
   const isOwn = (address: string) =>
     network.links.some(({ addresses }) => addresses.some((one) => one.startsWith(`${address}/`)))
   const called = (facts.flows?.flows ?? []).flatMap(({ client, server, protocol, port, answered }) =>
-    client.kind === 'workload' && server.kind === 'node' && isOwn(server.address) && port !== null && answered
+    client.kind === 'workload' &&
+    server.kind === 'node' &&
+    isOwn(server.address) &&
+    port !== null &&
+    (answered || (protocol === 'udp' && network.udpPorts.includes(port)))
       ? { protocol, port, address: server.address }
       : [],
   )

@@ -20,7 +20,7 @@ type Pod = Facts['kube']['pods'][number]
 export const networkedPods = ({ kube }: Facts): Pod[] =>
   kube.pods.filter(({ hostNetwork, phase }) => !hostNetwork && phase !== 'Succeeded' && phase !== 'Failed')
 
-const hasBandwidthLimit = ({ ownNetwork }: Pod): boolean => ownNetwork?.includes(bandwidthLimit) ?? false
+export const hasBandwidthLimit = ({ ownNetwork }: Pod): boolean => ownNetwork?.includes(bandwidthLimit) ?? false
 
 /** What a pod has beyond a plain veth. A limit is no obstacle to a move: `bandwidth-limits` says what becomes of it. */
 export const needsBeyondLimit = ({ ownNetwork }: Pod): string | undefined =>

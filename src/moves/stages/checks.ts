@@ -45,6 +45,7 @@ import { ownersValuesKept, versionKept } from './installed-values.ts'
 import { beyondSettings, connectionsKept } from './settings.ts'
 import type { Stage } from './stage.ts'
 import { stageOrder, stagesOf } from './stages.ts'
+import { valueSets } from './value-sets.ts'
 
 /** `values.yaml:12`, or the inventory if the key is there. */
 export function whereIs({ inventory: { cilium } }: PlanningContext, path: string): string {
@@ -281,7 +282,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
           ...chartConfigFits(context, valuesAtStart(context), valuesAtEnd(context)),
           ...versionKept(context),
           ...ownersValuesKept(context),
-          ...configEditsKept(context, now),
+          ...(stages.length > 0 ? configEditsKept(now, valueSets(context).at(-1)?.rendering) : []),
           ...newPortsOpen(context, now, start),
           ...btfKept(context, now, start, end),
           ...(isNative(end) ? [] : clientsKeptInTunnel(now)),

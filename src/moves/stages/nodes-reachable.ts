@@ -11,11 +11,12 @@ import { edited, markedFor, markOf } from '../../cluster/values/routing-values.t
 import { bind, type Operation, type TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { StepTable } from '../../model/steps/declare.ts'
-import { minutes, onCluster } from '../../model/steps/step.ts'
+import { minutes, onCluster, preflightGate } from '../../model/steps/step.ts'
 import { readKube, type World } from '../../model/steps/world.ts'
 import { agentRestartMs } from '../waves/agents.ts'
 import { inWaves, wavesTakeMs } from '../waves/in-waves.ts'
 import { rollOut } from '../waves/roll-out.ts'
+import { configEditsKept } from './config-edits.ts'
 
 interface Change {
   release: ReleaseRef
@@ -62,6 +63,14 @@ const nodesReachable: Operation<Facts, World, ReleaseRef, Change> = {
 }
 
 export const nodesReachableSteps = {
+  'config-unedited': () =>
+    preflightGate({
+      title: 'Nobody has edited the ConfigMap cilium-config by hand',
+      why: 'helm writes that ConfigMap anew whenever the values change.',
+      reads: ['kube'],
+      check: (facts) => configEditsKept(facts),
+    }),
+
   'nodes-reachable': (context) =>
     guardedAgents({
       ...onCluster,

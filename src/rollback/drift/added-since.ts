@@ -7,12 +7,16 @@ import { installedValues } from '../../cluster/cilium/standing.ts'
 import { flannelPortClosed, rulesOutliveCilium } from '../../cluster/firewall/checks.ts'
 import { serviceLbRuns, withoutServiceLb } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { hasEnded } from '../../cluster/pods/readiness.ts'
+import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { policiesSame } from '../../cluster/policies/checks.ts'
 import { afterMove } from '../../cluster/policies/corrections.ts'
 import type { Policy } from '../../cluster/policies/verdict.ts'
+import { isOn } from '../../cluster/values/paths.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { hasBandwidthLimit } from '../../moves/in-place/network-needs.ts'
 import { addressesEnd, differencesOnFlannel, policiesDiffer } from '../../moves/preflight/without-cilium.ts'
 import { flagsSetBy, type RunChange } from './changes.ts'
 import type { KnownRun } from './release.ts'
@@ -78,8 +82,25 @@ function firewallsHold({ facts }: KnownRun, now: Facts): Finding[] {
   }
 }
 
+/** flannel's plugin limits a pod only from that pod's start. */
+function bandwidthLimitsEnd({ facts }: KnownRun, now: Facts): Finding[] {
+  const before = new Set(facts.kube.pods.map(namespacedName))
+  const pods = now.kube.pods.filter(
+    (pod) => hasBandwidthLimit(pod) && !hasEnded(pod) && !before.has(namespacedName(pod)),
+  )
+  if (pods.length === 0 || !isOn(installedValues(now), 'bandwidthManager.enabled')) return []
+  return [
+    checked.harms(
+      namesOf('bandwidth-limit', pods.map(flowNameOf)),
+      `these pods have started on Cilium, so nothing enforces their bandwidth limits on flannel: ${firstFew(pods.map(namespacedName))}`,
+      'delete these pods after the rollback, because new pods get their limits',
+    ),
+  ]
+}
+
 export const addedSinceKept = (run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] => [
   ...newPoliciesDiffer(run, now),
   ...newAddressesEnd(run, now, undone),
   ...firewallsHold(run, now),
+  ...bandwidthLimitsEnd(run, now),
 ]

@@ -18,6 +18,7 @@ import { parsedYaml } from '../../model/facts/secrets.ts'
 import { about, firstFew, namesOf, onlyWarning } from '../../model/steps/finding.ts'
 import { budgetsAllow, podsStartAgain, volumesSafe } from '../../moves/preflight/pod-checks.ts'
 import { policiesPause } from '../../moves/preflight/policies-paused.ts'
+import { configEditsKept } from '../../moves/stages/config-edits.ts'
 import { joinedNodes, withoutKubeProxyText } from '../../moves/stages/joined.ts'
 import { servesServices } from '../../moves/stages/stage.ts'
 import { flagsSetBy, type RunChange, releasesIn, undoRemovesCilium, undoWritesValues } from './changes.ts'
@@ -106,7 +107,7 @@ function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[
     // Whoever removes Cilium means to lose its values.
     ...releaseSameSinceMoveBegan(run, now, writes).map((one) => (removes && one.accept ? onlyWarning(one) : one)),
     // On the way to flannel, a rollback can do without its changes of values.
-    ...(removes || endsCommit(undone) ? [] : failureKeepsCilium(now, 'blocks')),
+    ...(removes || endsCommit(undone) ? [] : [...failureKeepsCilium(now, 'blocks'), ...configEditsKept(now)]),
     ...(removes || endsCommit(undone) ? noCiliumPolicies(run, now) : []),
   ]
 }
@@ -117,12 +118,15 @@ export const k3sStaysTheSame = (now: Facts): Finding[] =>
     .flatMap((check) => check(now, 'harms'))
     .filter(isBlocking)
 
-/** For a move that has restarted the pods of these nodes, and has worked. */
-export function restartsHarmNothing({ inventory }: KnownRun, now: Facts, nodes: readonly string[]): Finding[] {
+/** For a move that has restarted the pods of these nodes. */
+export function podsSurviveRestart(now: Facts, nodes: readonly string[]): Finding[] {
   const pods = now.kube.pods.filter(({ node }) => nodes.includes(node ?? ''))
-  const ending = podsStartAgain({ ...now, kube: { ...now.kube, pods } })
-  return [...ending, ...budgetsAllow(now), ...policiesPause(now), ...volumesSafe(now, inventory)].filter(isBlocking)
+  return podsStartAgain({ ...now, kube: { ...now.kube, pods } }).filter(isBlocking)
 }
+
+/** For a move that has restarted pods, and has worked. */
+export const restartsHarmNothing = ({ inventory }: KnownRun, now: Facts): Finding[] =>
+  [...budgetsAllow(now), ...policiesPause(now), ...volumesSafe(now, inventory)].filter(isBlocking)
 
 /** Only the journal of the run that has switched ServiceLB off can switch it on again. */
 function serviceLbComesBack({ nodes, kube }: Facts, undone: readonly RunChange[]): Finding[] {

@@ -120,3 +120,16 @@ test("a table of nftables that accepts only flannel's bridge gets a command for 
     'on s1: nft insert rule inet mine in ip6 saddr fd00:42::/56 accept',
   ])
 })
+
+test('one-way UDP from a pod blocks if a program of its node has that port', () => {
+  const facts = oracle(everywhere(22, 10_250))
+  const [address] = facts.nodes.s1.network.links.flatMap(({ addresses }) => addresses)[0].split('/')
+  const [client, server] = [
+    { kind: 'workload', name: 'shop/web' },
+    { kind: 'node', name: 'nodes', address },
+  ]
+  facts.flows = { flows: [{ client, server, protocol: 'udp', port: 514, answered: false }] }
+  expect(told(facts)).toMatchObject([{ level: 'warns' }])
+  facts.nodes.s1.network.udpPorts.push(514)
+  expect(told(facts)).toMatchObject([{ level: 'blocks', fix: expect.stringContaining('514/udp') }])
+})
