@@ -13,7 +13,7 @@ import { hasNoChanges, type IntentState, isInForce, type RunState } from '../eng
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
-import { about, firstFew, onlyWarning, withAccepted } from '../model/steps/finding.ts'
+import { about, firstFew, withAccepted } from '../model/steps/finding.ts'
 import {
   addedSinceKept,
   newAddressesEnd,
@@ -31,6 +31,7 @@ import {
 import {
   endsCommit,
   k3sStaysTheSame,
+  manifestsKept,
   needsLook,
   podsSurviveRestart,
   releaseStillOurs,
@@ -86,21 +87,24 @@ export async function checkWayForward(
   ]
   // From its first change on, its locks keep other runs away.
   const isFresh = hasNoChanges(state)
-  if (!isFresh && !writes && !removes) return
-  const now = await reader.read([...ofRelease, 'manifests', ...(isFresh ? standingFamilies : [])], 'all', facts)
+  const hasSwitch = plan.steps.some(({ stepId }) => stepId === 'switch')
+  // The first checks and those before the commit look at a restart themselves.
+  const restartsK3s = !isFresh && flagsSetBy(left).length > 0 && (!hasSwitch || isInForce(state, 'commit'))
+  if (!isFresh && !writes && !removes && !restartsK3s) return
+  const more = isFresh ? standingFamilies : restartsK3s ? ['k3s', 'unit', 'host', 'logins'] : []
+  const now = await reader.read([...ofRelease, 'manifests', ...more], 'all', facts)
   if (isFresh) refuseOtherState(plan, facts, now)
   // The run itself may have stopped K3s. Each step still compares what it finds with the plan.
   if (!now.kube.reachable) return
   if (isFresh && writes) refuseOtherValues(plan, facts, now)
   const found = writes ? releaseStillOurs(knownRun(run, state), now) : removes ? managerKeptAway(now, 'remove') : []
-  const awaitsSwitch =
-    plan.steps.some(({ stepId }) => stepId === 'switch') &&
-    isInForce(state, 'cilium-beside') &&
-    !isInForce(state, 'switch')
+  const awaitsSwitch = hasSwitch && isInForce(state, 'cilium-beside') && !isInForce(state, 'switch')
   refuseBlocking(
-    [...found, ...(awaitsSwitch ? newPoliciesFitCilium(knownRun(run, state), now) : [])].map((one) =>
-      withAccepted(one, run.inventory.accept),
-    ),
+    [
+      ...found,
+      ...(awaitsSwitch ? newPoliciesFitCilium(knownRun(run, state), now) : []),
+      ...(restartsK3s ? [...manifestsKept(facts, now), ...k3sStaysTheSame(now)] : []),
+    ].map((one) => withAccepted(one, run.inventory.accept)),
     'the run',
     `Fix these findings, and then run: migrate resume${isFresh ? '. Or make a new plan: migrate plan' : ''}`,
   )
@@ -177,20 +181,14 @@ async function readWhatAnswers(
   }
 }
 
-/**
- * The nodes whose pods the rollback restarts. Until those have passed a check of the traffic, the move may have broken them, and they
- * must restart in any case.
- */
-function restartedNodes(undone: readonly RunChange[], { finished, checkpoints, steps }: RunState) {
-  const nodes = undone.flatMap(({ operation, target }) => (operation === 'pods.way-back' ? target : []))
-  const hasEnded = finished !== null || checkpoints.includes('connectivity-kept')
-  const ofWaves = checkpoints
-    .filter((id) => /^moved-\d+$/.test(id))
-    .flatMap((id) => [...(steps.get(id.replace('moved', 'pods-way-back'))?.tasks.keys() ?? [])])
-  const { working = [], unproven = [] } = Object.groupBy(nodes, (node) =>
-    hasEnded || ofWaves.includes(node) ? 'working' : 'unproven',
+/** Until moved pods have passed a check of the traffic, the move may have broken them, and no budget or volume is safe. */
+function hasWorked({ finished, checkpoints, steps }: RunState): boolean {
+  const waves = [...steps.keys()].flatMap((id) => /^pods-way-back-(\d+)$/.exec(id)?.[1] ?? [])
+  return (
+    finished !== null ||
+    checkpoints.includes('connectivity-kept') ||
+    (waves.length > 0 && waves.every((number) => checkpoints.includes(`moved-${number}`)))
   )
-  return { working, unproven }
 }
 
 /** @param down nodes that do not answer. null: that is not known yet */
@@ -216,8 +214,8 @@ async function rollbackFindings(
   const asked = inventory.nodes.filter(
     ({ name, role }) => !down?.includes(name) && (restartsK3s || isLate || role === 'server'),
   )
-  const { working, unproven } = restartedNodes(undone, state)
-  const restartsPods = working.length > 0 && unproven.length === 0
+  const restarted = undone.flatMap(({ operation, target }) => (operation === 'pods.way-back' ? target : []))
+  const restartsPods = restarted.length > 0 && hasWorked(state)
   const checksK3s = restartsK3s && goalOfRun(run, to) === null
   const families = [
     'k3s',
@@ -245,8 +243,7 @@ async function rollbackFindings(
     return [
       ...found,
       ...(checksK3s ? k3sStaysTheSame(now) : []),
-      ...podsSurviveRestart(now, working),
-      ...podsSurviveRestart(now, unproven).map(onlyWarning),
+      ...podsSurviveRestart(now, restarted),
       ...(restartsPods ? restartsHarmNothing(knownRun(run, state), now) : []),
       ...(isLate && isMigrated(now)
         ? addedSinceKept(knownRun(run, state), now, undone)

@@ -7,7 +7,7 @@ import { ciliumValuesSet } from '../../src/changes/release/values-set.ts'
 import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { releaseStillOurs } from '../../src/rollback/drift/checks.ts'
-import { checkRollback } from '../../src/run/look-first.ts'
+import { checkRollback, checkWayForward } from '../../src/run/look-first.ts'
 import { pod, policy } from '../runbooks/spoiled.ts'
 import { onCilium, onFlannel } from '../support/hosts.ts'
 import { someInventory } from '../support/some-facts.ts'
@@ -52,8 +52,7 @@ async function refusal(
   }
   const run = { inventory: { ...someInventory, accept }, plan: { steps }, facts, reader, clock: { nowMs: () => 0 } }
   const switched = { tasks: new Map([['cluster', { intents: [{ stepId: 'switch' }] }]]) }
-  const inForce =
-    move === inTrial ? [['switch', switched]] : begun.map((id) => [id, { tasks: new Map([['s1', { intents: [] }]]) }])
+  const inForce = move === inTrial ? [['switch', switched]] : begun.map((id) => [id, { tasks: new Map() }])
   const intents = steps.map(({ stepId }) => ({ stepId, target: stepId === 'pods.way-back' ? 's1' : 'cluster', change }))
   return await checkRollback(run, { finished, checkpoints, steps: new Map(inForce) }, intents, down, to).then(
     () => '',
@@ -213,16 +212,22 @@ test('a unit that would kill the containers blocks a rollback in reverse order',
   expect(await refusal(nothing, killing, { ...restarting, move: [] })).toContain('KillMode=control-group')
 })
 
-test('the rollback of a move that restarts pods checks them once the move has worked', async () => {
-  const once = pod({ name: 'once', owner: null, restartPolicy: 'Never', node: 's1' })
+test('the rollback of a move that restarts pods blocks for a pod that would end', async () => {
+  const once = (more = {}) => pod({ name: 'once', owner: null, restartPolicy: 'Never', node: 's1', ...more })
   const unfinished = { move: ['pods.way-back'], ...restarting, finished: null }
-  expect(await refusal(nothing, once, unfinished)).not.toContain('pod-ends:')
-  expect(await refusal(nothing, once, { ...unfinished, checkpoints: ['connectivity-kept'] })).toContain('pod-ends:')
-  const resting = { ...unfinished, begun: ['pods-way-back-1'], checkpoints: ['moved-1'] }
-  expect(await refusal(nothing, once, resting)).toContain('pod-ends:')
-  expect(await refusal(nothing, once, { ...resting, checkpoints: [] })).not.toContain('pod-ends:')
-  const elsewhere = pod({ name: 'once', owner: null, restartPolicy: 'Never', node: 'a1' })
-  expect(await refusal(nothing, elsewhere, resting)).not.toContain('pod-ends:')
+  expect(await refusal(nothing, once(), unfinished)).toContain('pod-ends:')
+  expect(await refusal(nothing, once({ node: 'a1' }), unfinished)).not.toContain('pod-ends:')
+  expect(await refusal(nothing, once({ phase: 'Pending' }), unfinished)).not.toContain('pod-ends:')
+})
+
+test('it checks the pause of the policies once all moved pods have worked', async () => {
+  const said = (more: object) =>
+    refusal(nothing, toAnywhere, { move: ['pods.way-back'], ...restarting, finished: null, ...more })
+  const resting = { begun: ['pods-way-back-1'], checkpoints: ['moved-1'] }
+  expect(await said({})).not.toContain('policies-paused')
+  expect(await said({ checkpoints: ['connectivity-kept'] })).toContain('policies-paused')
+  expect(await said(resting)).toContain('policies-paused')
+  expect(await said({ ...resting, begun: ['pods-way-back-1', 'pods-way-back-2'] })).not.toContain('policies-paused')
 })
 
 test('a new policy blocks also while the commit has not changed the flags of K3s', async () => {
@@ -237,4 +242,26 @@ test('the undo of values blocks before it overwrites a hand edit of cilium-confi
   const edited: Edit = ({ kube }) => Object.assign(kube.cilium, { editedKeys: ['debug'] })
   const change = { before: '', after: { values: '' } }
   expect(await refusal(nothing, edited, { move: [ciliumValuesSet.name], change })).toContain('cilium-config/debug')
+})
+
+test('a resume blocks for an edit of cilium-config that is newer than the plan', () => {
+  const [facts, now] = [onCilium(), onCilium()]
+  const names = () =>
+    releaseStillOurs({ inventory: someInventory, facts, changes: [] }, now).flatMap(({ accept = [] }) => accept)
+  Object.assign(now.kube.cilium, { editedKeys: ['debug'], config: { ...now.kube.cilium.config, debug: 'true' } })
+  expect(names()).toEqual(['value-dropped:cilium-config/debug'])
+  facts.kube.cilium.config = now.kube.cilium.config
+  expect(names()).toEqual([])
+})
+
+test('a resume that will restart K3s after the commit checks the restart again', async () => {
+  const [facts, now] = [onCilium(), onCilium()]
+  now.nodes.s1.unit.killMode = 'control-group'
+  const { change } = restarting
+  const steps = [{ stepId: 'kube-proxy-off-flags', operation: k3sFlags.name, tasks: [{ target: 's1', change }] }]
+  const run = { inventory: someInventory, plan: { steps }, facts, reader: { read: async () => now } }
+  const begun = new Map([['backup', { tasks: new Map([['s1', { intents: [{ stepId: 'backup' }] }]]) }]])
+  const resume = (checkpoints: string[]) => checkWayForward(run, { checkpoints, steps: begun }, ['cilium'])
+  await expect(resume([])).rejects.toThrow('KillMode=control-group')
+  await expect(resume(['kube-proxy-off-flags'])).resolves.toBeUndefined()
 })

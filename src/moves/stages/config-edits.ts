@@ -23,3 +23,10 @@ export function configEditsKept({ kube }: Facts, rendering?: Rendering): Finding
     ),
   ]
 }
+
+/** The plan has judged the others. */
+export function newConfigEditsKept({ kube: planned }: Facts, now: Facts): Finding[] {
+  const { cilium } = now.kube
+  const editedKeys = cilium.editedKeys?.filter((key) => cilium.config?.[key] !== planned.cilium.config?.[key]) ?? []
+  return configEditsKept({ ...now, kube: { ...now.kube, cilium: { ...cilium, editedKeys } } })
+}

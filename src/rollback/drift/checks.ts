@@ -18,7 +18,7 @@ import { parsedYaml } from '../../model/facts/secrets.ts'
 import { about, firstFew, namesOf, onlyWarning } from '../../model/steps/finding.ts'
 import { budgetsAllow, podsStartAgain, volumesSafe } from '../../moves/preflight/pod-checks.ts'
 import { policiesPause } from '../../moves/preflight/policies-paused.ts'
-import { configEditsKept } from '../../moves/stages/config-edits.ts'
+import { configEditsKept, newConfigEditsKept } from '../../moves/stages/config-edits.ts'
 import { joinedNodes, withoutKubeProxyText } from '../../moves/stages/joined.ts'
 import { servesServices } from '../../moves/stages/stage.ts'
 import { flagsSetBy, type RunChange, releasesIn, undoRemovesCilium, undoWritesValues } from './changes.ts'
@@ -31,6 +31,7 @@ export const releaseStillOurs = (run: KnownRun, now: Facts): Finding[] => [
   ...managerKeptAway(now, 'change'),
   ...releaseSame(run, now, true),
   ...failureKeepsCilium(now, 'blocks'),
+  ...newConfigEditsKept(run.facts, now),
 ]
 
 /** Whether anything that an owner may have changed matters to the undo of these changes. Nothing does to a switch back. */
@@ -118,9 +119,15 @@ export const k3sStaysTheSame = (now: Facts): Finding[] =>
     .flatMap((check) => check(now, 'harms'))
     .filter(isBlocking)
 
-/** For a move that has restarted the pods of these nodes. */
+/** For a restart of K3s, which applies its manifests again. */
+export const manifestsKept = (planned: Facts, now: Facts): Finding[] => [
+  ...editsSinceKept(planned, now),
+  ...copiesAgree(now),
+]
+
+/** For a move that has restarted the pods of these nodes. A pod that is pending loses nothing. */
 export function podsSurviveRestart(now: Facts, nodes: readonly string[]): Finding[] {
-  const pods = now.kube.pods.filter(({ node }) => nodes.includes(node ?? ''))
+  const pods = now.kube.pods.filter(({ node, phase }) => phase === 'Running' && nodes.includes(node ?? ''))
   return podsStartAgain({ ...now, kube: { ...now.kube, pods } }).filter(isBlocking)
 }
 
@@ -167,7 +174,7 @@ export function rollbackFits(run: KnownRun, now: Facts, undone: readonly RunChan
     : noNewNodes(run, now)
   return [
     ...flagsComeBack(run.facts, now, flags, keys),
-    ...(flags.length > 0 ? [...editsSinceKept(run.facts, now), ...copiesAgree(now)] : []),
+    ...(flags.length > 0 ? manifestsKept(run.facts, now) : []),
     ...(removes ? serviceLbComesBack(now, undone) : []),
     ...(meetsKubeRouter ? iptablesFitsRollback(now) : []),
     ...(now.kube.reachable ? [...releaseComesBack(run, now, undone), ...noMissingNodes(run, now), ...ofJoined] : []),
