@@ -28,6 +28,8 @@ const packages = [
   'iputils-ping',
   'etcd-server',
   'etcd-client',
+  // For Node.js, which runs the stand-in.
+  'libatomic1',
 ]
 
 const recipe = shellFile(import.meta.url, './rootfs-recipe.sh')
