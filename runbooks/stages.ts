@@ -73,6 +73,7 @@ const fromServiceLb = [
 const stepsOf: Record<string, (stage: Stage) => Step> = {
   move: () => moved, // the move has its own phases, so this stage only checks the result
   services: (stage) => [
+    builtin['services-still-fit'](), // look again for what would stop working without kube-proxy
     restore(stage),
     onRollback['stage-devices-freed']({ stage }), // let kube-proxy serve outside clients before the agents restart
     rollOut(stage, { checksLastWave: true }), // check that Cilium serves on every node before kube-proxy is stopped

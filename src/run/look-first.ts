@@ -243,7 +243,7 @@ async function rollbackFindings(
     return [
       ...found,
       ...(checksK3s ? k3sStaysTheSame(now) : []),
-      ...podsSurviveRestart(now, restarted),
+      ...podsSurviveRestart(now, restarted, restartsPods),
       ...(restartsPods ? restartsHarmNothing(knownRun(run, state), now) : []),
       ...(isLate && isMigrated(now)
         ? addedSinceKept(knownRun(run, state), now, undone)

@@ -202,3 +202,11 @@ test("just before a node's pods restart, even a CronJob's new pod blocks", () =>
   expect(names(one.node)).toEqual(['pod-ends:shop/report'])
   expect(names('another')).toEqual([])
 })
+
+test('the stage services blocks for a Service that is newer than the plan', () => {
+  const [planned, now] = [serving(), serving()]
+  const step = builtin['services-still-fit']()(wanting(null, planned, { kubeProxyReplacement: true }))
+  expect(step.check(now, {}, {})).toEqual([])
+  now.kube.services.at(-1).externalIps = ['192.0.2.10']
+  expect(namesIn(step.check(now, {}, {}))).toEqual(['external-ip:shop/web'])
+})

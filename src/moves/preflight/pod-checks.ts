@@ -134,6 +134,7 @@ export function podsStartAgain(facts: Facts, due?: readonly string[]): Finding[]
       : [
           check.notes(
             `these pods of CronJobs have just begun, so the run may have to wait for them: ${firstFew(justBegun.map(namespacedName))}`,
+            `if they take more than a few minutes, ${wait}`,
           ),
         ]),
   ]

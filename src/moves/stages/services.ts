@@ -109,6 +109,18 @@ function canFreeDevices(values: Values): boolean {
 }
 
 export const servicesSteps = {
+  'services-still-fit': (context) => ({
+    kind: 'gate',
+    title: 'Nothing that you have added stops working without kube-proxy',
+    why: "The run's first checks may be days old by now.",
+    reads: ['kube', 'k3s', 'host', 'kernel', 'network'],
+    check: (now) =>
+      servedWithoutKubeProxy(now, context.inventory, runAtEnd(context), replacesServiceLb(context)).filter(
+        ({ accept }) => accept !== undefined,
+      ),
+    timeoutMs: 10_000,
+  }),
+
   'stage-devices-freed': withOptions({ stage }, (given) =>
     rollbackOnly({
       title: "let kube-proxy serve external clients before Cilium's agents restart",

@@ -125,9 +125,11 @@ export const manifestsKept = (planned: Facts, now: Facts): Finding[] => [
   ...copiesAgree(now),
 ]
 
-/** For a move that has restarted the pods of these nodes. A pod that is pending loses nothing. */
-export function podsSurviveRestart(now: Facts, nodes: readonly string[]): Finding[] {
-  const pods = now.kube.pods.filter(({ node, phase }) => phase === 'Running' && nodes.includes(node ?? ''))
+/** For a move that has restarted the pods of these nodes. Unless it has worked, a pod may be pending because of it. */
+export function podsSurviveRestart(now: Facts, nodes: readonly string[], hasWorked: boolean): Finding[] {
+  const pods = now.kube.pods.filter(
+    ({ node, phase }) => (hasWorked || phase === 'Running') && nodes.includes(node ?? ''),
+  )
   return podsStartAgain({ ...now, kube: { ...now.kube, pods } }).filter(isBlocking)
 }
 

@@ -68,7 +68,7 @@ export function policyLossFinder(facts: Facts, cilium: Enforcer, podsOf: PodsOf,
     (node): End => ({ kind: 'node', name: '', addresses: [senderAddress(facts, node)] }),
   )
 
-  function causeOf(flow: Flow, { masqueraded, client, service }: RecordedFlow): Cause | null {
+  function causeOf(flow: Flow, { masqueraded, client, service, via, callsOwnNode }: RecordedFlow): Cause | null {
     // The Service decides as it is now. A recording, and conntrack, keep connections from before an edit.
     const isHidden = masqueraded && client.kind === 'network' && !keepingClients.has(service ?? '')
     const local = `set externalTrafficPolicy: Local on ${service ?? "the server's Service"}`
@@ -87,8 +87,15 @@ export function policyLossFinder(facts: Facts, cilium: Enforcer, podsOf: PodsOf,
         fix: 'allow the flow in a policy rule without ports',
       }
     if (judges.today.verdict(flow).allowed === false) {
+      const isHiddenPod = masqueraded && client.kind === 'workload' && (via === 'external-address' || callsOwnNode)
       // Otherwise the policies have changed since.
-      if (!isHidden || !senders.some((from) => judges.today.verdict({ ...flow, from }).allowed)) return null
+      if (!(isHidden || isHiddenPod) || !senders.some((from) => judges.today.verdict({ ...flow, from }).allowed))
+        return null
+      if (isHiddenPod)
+        return {
+          why: `${named(selecting)} admits only the node that masquerades the client, and Cilium will see the pod`,
+          fix: allowIt,
+        }
       return {
         why: `${named(selecting)} admits only the node that masquerades the client, and Cilium will see a client from outside`,
         fix: `add an ipBlock for ${client.name} to the policy, and ${local}`,

@@ -148,6 +148,14 @@ describe('the plan', () => {
     expect(told([own, other], { facts })).toEqual([expect.stringMatching(/^blocks: .*until the commit/)])
   })
 
+  test('names a pod that a policy admits only as the node that masquerades it', () => {
+    const from = ['10.42.0.0/32', '10.42.1.0/32'].map((cidr) => ({ ipBlock: { cidr } }))
+    const facts = cluster([{ ingress: [{ from }] }])
+    const call = (masqueraded: number) => [`pod:shop/web at:10.42.1.5 6 5432 192.168.77.11:30432 1 ${masqueraded}`]
+    expect(told(call(1), { facts })).toEqual([expect.stringMatching(/^blocks: .*Cilium will see the pod/)])
+    expect(told(call(0), { facts })).toEqual(isFine)
+  })
+
   test('takes the remedy for other protocols', () => {
     const values = { extraConfig: { 'enable-extended-ip-protocols': 'true' } }
     expect(told(['pod:shop/web at:10.42.1.5 50 0 - 1 0'], { cilium: { values } })).toEqual(isFine)
