@@ -2,7 +2,9 @@
 
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
+import { effectiveFlags } from '../../src/cluster/k3s/effective-flags.ts'
 import { clientsKeptInTunnel, nodePortsSame } from '../../src/cluster/policies/node-ports.ts'
+import { hasPoliciesOff } from '../../src/cluster/values/policies-off.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import { builtin } from '../../src/library/steps.ts'
@@ -210,3 +212,30 @@ test('the stage services blocks for a Service that is newer than the plan', () =
   now.kube.services.at(-1).externalIps = ['192.0.2.10']
   expect(namesIn(step.check(now, {}, {}))).toEqual(['external-ip:shop/web'])
 })
+
+test('a restart that would apply a newer disable blocks', () => {
+  const facts = serving()
+  const names = () => namesIn(blockers('your-cilium', wanting(null, facts, { kubeProxyReplacement: true })))
+  const { disabled } = effectiveFlags({
+    role: 'server',
+    args: [{ text: '--disable=traefik', from: 'unit' }],
+    files: [],
+    env: [],
+  })
+  facts.nodes.s1.k3s.disabled = disabled
+  expect(names()).toContain('add-on-removed:traefik')
+  const { annotations } = facts.kube.nodes.find(({ name }) => name === 's1')
+  annotations['k3s.io/node-args'] = JSON.stringify([
+    ...JSON.parse(annotations['k3s.io/node-args']),
+    '--disable',
+    'traefik',
+  ])
+  expect(names()).not.toContain('add-on-removed:traefik')
+})
+
+test.each([
+  { extraEnv: [{ name: 'CILIUM_POLICY_AUDIT_MODE', value: 'true' }] },
+  { extraArgs: ['--enable-policy', 'never'] },
+])('policies are off with %j', (values) =>
+  expect([hasPoliciesOff(serving(values)), hasPoliciesOff(serving())]).toEqual([true, false]),
+)

@@ -42,6 +42,8 @@ interface Flags {
   flags: Record<string, Given>
   /** Flags that are set, and are neither judged nor harmless. */
   others: { name: string; from: string }[]
+  /** The add-ons that a server's `disable` names. Absent: none. */
+  disabled?: Given[]
 }
 
 /**
@@ -74,11 +76,12 @@ export function effectiveFlags(sources: FlagSources): Flags {
     if (found && !isNone) flags[name] = found
     else if (preset !== null) flags[name] = { value: preset, from: 'default' }
   }
-  // Of this list only one entry matters. It has the key with which a drop-in adds it.
-  const serviceLb = given
-    .get('disable')
-    ?.find(({ value }) => value.split(',').some((one) => one.trim() === 'servicelb'))
-  if (serviceLb && sources.role === 'server') flags['disable+'] = { value: 'servicelb', from: serviceLb.from }
+  const disabled = (sources.role === 'server' ? (given.get('disable') ?? []) : []).flatMap(({ value, from }) =>
+    value.split(',').flatMap((one) => (one.trim() === '' ? [] : { value: one.trim(), from })),
+  )
+  // A run edits only one entry of this list. It has the key with which a drop-in adds it.
+  const serviceLb = disabled.find(({ value }) => value === 'servicelb')
+  if (serviceLb) flags['disable+'] = serviceLb
   // What K3s passes on to the API server takes the place of its own flag.
   for (const { value, from } of sources.role === 'server' ? (given.get('kube-apiserver-arg') ?? []) : []) {
     const [, range] = /^(?:--)?service-node-port-range\+?=(.+)$/.exec(value) ?? []
@@ -108,7 +111,7 @@ export function effectiveFlags(sources: FlagSources): Flags {
     const variable = given.has(name) ? undefined : variableOf(env)
     return variable?.value ? [{ name, from: variable.from }] : []
   })
-  return { flags, others: [...others, ...byVariable] }
+  return { flags, others: [...others, ...byVariable], ...(disabled.length > 0 && { disabled }) }
 }
 
 /** The flags that pass arguments on to the programs that hold a lease. */

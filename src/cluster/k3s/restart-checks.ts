@@ -1,9 +1,10 @@
 /** A restart of K3s applies all that has piled up since its last start. A trial can't show that, and no rollback undoes it. */
+
 import { basename } from 'node:path'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, FamilyName, NodeFacts } from '../../model/facts/facts.ts'
 import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
-import { serversOf } from './flag-checks.ts'
+import { addOnsStay, serversOf } from './flag-checks.ts'
 import { type Level, sameNodeNames, sameTokens, stops } from './identity-checks.ts'
 import { addonOf, mostManifests, packaged, skipOf } from './manifests.ts'
 import {
@@ -184,7 +185,7 @@ export function restartChangesNothingElse(
     ...sameProgram(facts, level),
     ...sameNodeNames(facts, level),
     ...sameTokens(facts, level),
-    ...(restart === 'none' ? [] : nothingOverwritten(facts, restart)),
+    ...(restart === 'none' ? [] : [...nothingOverwritten(facts, restart), ...addOnsStay(facts)]),
     // In an incident, the pods are down already.
     ...(restart === 'none' || level === 'harms' ? [] : nothingImported(facts, restart)),
   ]

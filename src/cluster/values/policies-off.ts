@@ -3,6 +3,7 @@ import { parseYaml } from '../../base/yaml-text.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
+import { allFlagsIn } from './chart/agent-flags.ts'
 import type { Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
 
@@ -18,17 +19,23 @@ const switches = [
 
 /** The keys of these values that turn the policies off. */
 function keysThatOpen(values: Values): string[] {
-  const args = [values.extraArgs].flat().map(String)
+  const raw = {
+    extraArgs: allFlagsIn({ config: {}, env: [], args: values.extraArgs }),
+    extraEnv: allFlagsIn({ config: {}, env: values.extraEnv, args: [] }),
+  }
   return switches.flatMap(([key, flag, off]) => [
     ...[key, `extraConfig.${flag}`].filter((path) => String(valueAt(values, path)) === off),
-    ...(args.includes(`--${flag}=${off}`) || (off === 'true' && args.includes(`--${flag}`)) ? ['extraArgs'] : []),
+    ...Object.entries(raw).flatMap(([path, flags]) =>
+      flags.some(([name, value]) => name === flag && String(value) === off) ? path : [],
+    ),
   ])
 }
 
-/** Whether the installed Cilium enforces none. Its ConfigMap lacks what `extraArgs` say. */
+/** Whether the installed Cilium enforces none. Its ConfigMap lacks what `extraArgs` and `extraEnv` say. */
 export const hasPoliciesOff = ({ kube: { cilium } }: Facts): boolean =>
   switches.some(([, flag, off]) => cilium.config?.[flag] === off) ||
-  (cilium.chart?.values.includes('extraArgs') === true &&
+  (cilium.chart !== null &&
+    /extra(Args|Env)/.test(cilium.chart.values) &&
     keysThatOpen(Object(parseYaml(cilium.chart.values))).length > 0)
 
 /**

@@ -74,14 +74,18 @@ function flagsOfArguments(args: readonly string[]): [string, string][] {
   })
 }
 
+type Sources = { config: unknown; env: unknown; args: unknown }
+
+/** Each flag that is given to an agent, the weakest first. */
+export const allFlagsIn = ({ config, env, args }: Sources): [string, unknown][] => [
+  ...Object.entries(Object(config)),
+  ...listOf(env).map((one): [string, unknown] => [flagOfVariable(String(Object(one).name)), Object(one).value]),
+  ...flagsOfArguments(listOf(args).map(String)),
+]
+
 /** Only those that checks judge: others may hold a secret. */
-export function flagsIn({ config, env, args }: { config: unknown; env: unknown; args: unknown }): Flags {
-  const all: [string, unknown][] = [
-    ...Object.entries(Object(config)),
-    ...listOf(env).map((one): [string, unknown] => [flagOfVariable(String(Object(one).name)), Object(one).value]),
-    ...flagsOfArguments(listOf(args).map(String)),
-  ]
-  const judged = all.filter(
+export function flagsIn(sources: Sources): Flags {
+  const judged = allFlagsIn(sources).filter(
     ([name, value]) => (Object.hasOwn(keyOfFlag, name) || name === wireguard) && /^(str|num|bool)/.test(typeof value),
   )
   return Object.fromEntries(judged.map(([name, value]) => [name, String(value).slice(0, 1000)]))
