@@ -29,6 +29,7 @@ export const kubeProxyReplacement = defineRunbook({
     safety,
     quietBeforeRestart,
     phase('values', 'Prepare Cilium', [
+      builtin['services-still-fit'](),
       onRollback['sysctls-way-back']({ values }),
       onRollback['agents-way-back']({ values }),
       onRollback['stage-devices-freed']({ stage: singleStage(context, values) }),

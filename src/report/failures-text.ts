@@ -26,7 +26,7 @@ const kindWords: Record<FailureKind, string> = {
   unreachable: 'without a route',
   silent: 'unanswered',
   late: 'sent more than once',
-  unheard: 'answered without the client noticing',
+  unheard: 'sent again, because the client did not take the answer',
   'dns-error': 'answered with an error',
   stalled: 'stuck after the handshake',
   'too-large': 'lost with large packets',
