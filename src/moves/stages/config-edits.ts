@@ -1,4 +1,4 @@
-/** helm writes the ConfigMap cilium-config anew, over what `cilium config set` or kubectl has put there. Pure. */
+/** helm overwrites what `cilium config set` or kubectl has changed in the ConfigMap cilium-config. Pure. */
 
 import type { Rendering } from '../../cluster/values/chart/facts.ts'
 import { routingConfig } from '../../cluster/values/routing-values.ts'

@@ -66,7 +66,7 @@ export const nodesReachableSteps = {
   'config-unedited': () =>
     preflightGate({
       title: 'Nobody has edited the ConfigMap cilium-config by hand',
-      why: 'helm writes that ConfigMap anew whenever the values change.',
+      why: 'helm overwrites such edits whenever the values change.',
       reads: ['kube'],
       check: (facts) => configEditsKept(facts),
     }),
