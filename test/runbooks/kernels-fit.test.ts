@@ -79,6 +79,14 @@ eachIsTold([
     /zz\.conf sets rp_filter and is read after/,
   ],
   [
+    'a source filter that Cilium would switch off',
+    on('s1', (node) => {
+      node.kernel.sysctls['net.ipv4.conf.all.rp_filter'] = '1'
+    }),
+    'blocks',
+    /forged source/,
+  ],
+  [
     'vmxnet3',
     on('s1', (node) => {
       node.kernel.drivers = { eth0: 'vmxnet3' }

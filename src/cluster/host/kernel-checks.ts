@@ -117,7 +117,7 @@ export function rpFilter(facts: Facts, { cilium }: Inventory): Finding[] {
     facts,
     'kernel',
     about('reverse-path-filter', "reverse path filtering does not drop Cilium's packets"),
-    (kernel, here) => {
+    (kernel, here, node) => {
       if (kernel.lateRpFilter.length > 0)
         return here.blocks(
           `${firstFew(kernel.lateRpFilter)} sets rp_filter and is read after Cilium's 99-zzz-override_cilium.conf`,
@@ -135,8 +135,17 @@ export function rpFilter(facts: Facts, { cilium }: Inventory): Finding[] {
               '/etc/sysctl.d is read-only, so Cilium cannot keep systemd from setting rp_filter on new interfaces',
               'set net.ipv4.conf.*.rp_filter to 0 yourself, and sysctlfix.enabled to false under cilium.values in the inventory',
             )
+      // An interface filters by the higher of `all` and its own value, which it has from `default`. Cilium sets only `all`.
+      if (strict.includes('all') && kernel.sysctls['net.ipv4.conf.default.rp_filter'] === '0')
+        return here.harms(
+          [`source-filter-off:${node.name}`],
+          'only net.ipv4.conf.all.rp_filter makes this node drop packets with a forged source, and Cilium sets that to 0',
+          'set it for each interface instead: put net.ipv4.conf.default.rp_filter=1 and net.ipv4.conf.*.rp_filter=1 into a file in /etc/sysctl.d, and run: sysctl --system',
+        )
       return here.fine(
-        strict.length > 0 ? 'rp_filter is strict now, and Cilium turns it off' : 'rp_filter is not strict',
+        strict.length > 0
+          ? 'rp_filter is strict now, and Cilium turns it off for its own interfaces'
+          : 'rp_filter is not strict',
       )
     },
   )

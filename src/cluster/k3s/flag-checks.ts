@@ -2,9 +2,9 @@ import semver from 'semver'
 import { z } from 'zod'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, namesOf, orFine } from '../../model/steps/finding.ts'
+import { about, orFine } from '../../model/steps/finding.ts'
 import { effectiveFlags, isFromVariable } from './effective-flags.ts'
-import { asArguments, defaultConfig, isOwnDropIn } from './flag-edits.ts'
+import { asArguments, defaultConfig } from './flag-edits.ts'
 import { k3sFlags } from './flags.ts'
 import { unsupported } from './known-flags.ts'
 
@@ -92,29 +92,10 @@ const harmfulAtRestart = (key: string, value: string | undefined, runningBackend
   (key === 'disable-kube-proxy' ? value === 'true' : runningBackend === 'none' && value !== 'true') ||
   key.endsWith('-cidr')
 
-const atStart = ({ kube }: Facts, node: string) =>
+export const atStart = ({ kube }: Facts, node: string) =>
   startedWith(kube.nodes.find(({ name }) => name === node)?.annotations['k3s.io/node-args'])
 
 const flagsAtStart = (facts: Facts, node: string) => atStart(facts, node)?.flags ?? null
-
-/** K3s removes an add-on when it starts with that name under `disable`. A run's own drop-in is meant to do that. */
-export function addOnsStay(facts: Facts): Finding[] {
-  return Object.values(facts.nodes).flatMap(({ name, k3s: { disabled = [] } }) => {
-    const started = disabled.length > 0 ? atStart(facts, name) : null
-    if (started === null) return []
-    return disabled
-      .filter(({ value, from }) => !isOwnDropIn(from) && !started.disabled?.some((one) => one.value === value))
-      .map(({ value, from }) =>
-        about('k3s-flags-applied', 'K3s runs with the flags in its files')
-          .on(name)
-          .harms(
-            namesOf('add-on-removed', [value]),
-            `${from} disables ${value}, but K3s runs without that setting. A restart would remove that add-on`,
-            `restart K3s on ${name}, or undo the edit`,
-          ),
-      )
-  })
-}
 
 /** Whether a server's files have this value, and its K3s is known to run with another. */
 export const awaitsRestart = (facts: Facts, key: string, value: string): boolean =>

@@ -4,11 +4,13 @@ import { basename } from 'node:path'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, FamilyName, NodeFacts } from '../../model/facts/facts.ts'
 import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
-import { addOnsStay, serversOf } from './flag-checks.ts'
+import { serversOf } from './flag-checks.ts'
 import { type Level, sameNodeNames, sameTokens, stops } from './identity-checks.ts'
 import { addonOf, mostManifests, packaged, skipOf } from './manifests.ts'
+import { nothingPending } from './pending-flags.ts'
 import {
   appliedBy,
+  beyondHolding,
   canCacheImports,
   differingCopies,
   editedFiles,
@@ -75,26 +77,46 @@ function howToKeep(path: string): string {
     : `to keep the edit, move it into ${place}. Or make K3s ignore that manifest, also in upgrades: ${skip}`
 }
 
-/** Each manifest that would undo an edit, and what was edited. */
-function editsOf(facts: Facts): Map<string, string[]> {
-  const applied = serversOf(facts).flatMap(appliedBy)
-  const ofFiles = [...Map.groupBy(editedFiles(manifestFiles(facts)), ({ path }) => path)].map(([path, files]) => ({
-    path,
-    what: `K3s' own manifest ${path} on ${firstFew(files.map(({ server }) => server))}`,
-  }))
-  const ofObjects = (facts.obstacles?.editedObjects?.found ?? []).flatMap(({ addon, what, fields }) => {
-    const path = applied.find((one) => addonOf(one) === addon)
-    return path === undefined ? [] : { path, what: `${what} (${firstFew(fields)})` }
-  })
-  const byPath = Map.groupBy([...ofFiles, ...ofObjects], ({ path }) => path)
-  return new Map([...byPath].map(([path, edits]) => [path, edits.map(({ what }) => what)]))
+function howToKeepAway(path: string): string {
+  if (!packaged.includes(path))
+    return `to keep that, delete the same from ${folder}/${path}, on each server that has that file`
+  return `to keep that, make K3s ignore that manifest, also in upgrades: on every server, run: touch ${folder}/${skipOf(path)}`
 }
 
-const editLost = (path: string, edited: readonly string[]): Finding =>
+interface Edit {
+  /** Follows "somebody has". */
+  done: string
+  toKeep: string
+}
+
+/** Each manifest that would undo an edit, and what was edited or deleted. */
+function editsOf(facts: Facts): Map<string, Edit> {
+  const { found = [], deleted = [] } = facts.obstacles?.editedObjects ?? {}
+  const files = editedFiles(manifestFiles(facts))
+  const applied = serversOf(facts).flatMap(appliedBy)
+  const ofObjects = [...found, ...deleted].flatMap(({ addon }) => applied.find((one) => addonOf(one) === addon) ?? [])
+  const editOf = (path: string): Edit => {
+    const isIts = ({ addon }: { addon: string }) => addon === addonOf(path)
+    const servers = files.flatMap((file) => (file.path === path ? file.server : []))
+    const edited = [
+      ...(servers.length > 0 ? [`K3s' own manifest ${path} on ${firstFew(servers)}`] : []),
+      ...found.filter(isIts).map(({ what, fields }) => `${what} (${firstFew(fields)})`),
+    ]
+    const gone = deleted.filter(isIts).map(({ kind }) => kind)
+    const done = [
+      edited.length > 0 && `edited ${firstFew(edited)}`,
+      gone.length > 0 && `deleted the ${firstFew(gone)} of ${addonOf(path)}`,
+    ]
+    return { done: done.filter(Boolean).join(', and '), toKeep: (gone.length > 0 ? howToKeepAway : howToKeep)(path) }
+  }
+  return new Map([...files.map(({ path }) => path), ...ofObjects].map((path) => [path, editOf(path)]))
+}
+
+const editLost = (path: string, { done, toKeep }: Edit): Finding =>
   manifestsKept.harms(
     namesOf('manifest-applied', [path]),
-    `somebody has edited ${firstFew(edited)}. A restart of K3s applies the manifest ${path} again, which undoes that edit`,
-    howToKeep(path),
+    `somebody has ${done}. A restart of K3s applies the manifest ${path} again, which undoes that edit`,
+    toKeep,
   )
 
 /** For a rollback, which holds the same manifests as its run. @param planned the facts of that run's plan */
@@ -116,12 +138,12 @@ function nothingOverwritten(facts: Facts, restart: Restart): Finding[] {
   const isHeldNow = (path: string) =>
     servers.every((node) => !appliedBy(node).includes(path) || heldBy(node).includes(basename(path)))
   const isKept = (path: string) =>
-    !differing.some(([one]) => addonOf(one.path) === addonOf(path)) && (restart === 'held' || isHeldNow(path))
+    !beyondHolding(facts).includes(addonOf(path)) && (restart === 'held' || isHeldNow(path))
   const ofEdits = [...edits].map(([path, edited]) =>
     isKept(path)
       ? manifestsKept.warns(
-          `somebody has edited ${firstFew(edited)}. This run keeps that edit. As before, any other restart of K3s applies the manifest ${path} again, which undoes that edit`,
-          howToKeep(path),
+          `somebody has ${edited.done}. This run keeps that edit. As before, any other restart of K3s applies the manifest ${path} again, which undoes that edit`,
+          edited.toKeep,
         )
       : editLost(path, edited),
   )
@@ -185,7 +207,7 @@ export function restartChangesNothingElse(
     ...sameProgram(facts, level),
     ...sameNodeNames(facts, level),
     ...sameTokens(facts, level),
-    ...(restart === 'none' ? [] : [...nothingOverwritten(facts, restart), ...addOnsStay(facts)]),
+    ...(restart === 'none' ? [] : [...nothingOverwritten(facts, restart), ...nothingPending(facts)]),
     // In an incident, the pods are down already.
     ...(restart === 'none' || level === 'harms' ? [] : nothingImported(facts, restart)),
   ]

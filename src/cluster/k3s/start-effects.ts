@@ -26,12 +26,14 @@ export const editedFiles = (files: readonly OnServer[]): OnServer[] =>
       ),
   )
 
-/** The manifests that this server applies when it starts, unless a run holds them. It writes its own again if they are missing. */
-export function appliedBy({ manifests }: NodeFacts): string[] {
+/** The manifests that this server applies when it starts, unless a run holds them. It writes its own again, unless they are disabled. */
+export function appliedBy({ manifests, k3s }: NodeFacts): string[] {
   if (!manifests) return []
   const skips = manifests.filter((file) => !isOurSkip(file)).map(({ path }) => basename(path))
   const files = manifests.map(({ path }) => path).filter((path) => !path.endsWith('.skip'))
-  return [...new Set([...files, ...packaged.filter((own) => !skips.includes(skipOf(own)))])]
+  const isDisabled = (own: string) =>
+    k3s.disabled?.some(({ value }) => own === value || own === `${value}.yaml` || own.startsWith(`${value}/`))
+  return [...new Set([...files, ...packaged.filter((own) => !skips.includes(skipOf(own)) && !isDisabled(own))])]
 }
 
 /** The names of the manifests that a run has made this server skip. */
@@ -46,19 +48,21 @@ export function differingCopies(files: readonly OnServer[]): [OnServer, OnServer
   })
 }
 
-/**
- * The Addons whose edits a hold keeps. Not those whose copies differ: when the hold ends, each server would apply its own.
- * The run is about to edit Cilium's release, so an Addon that manages it counts as edited.
- */
+/** When a hold ends, K3s applies a file unless its Addon has that file's digest. So no hold helps where copies differ, or without the Addon. */
+export const beyondHolding = (facts: Facts): string[] => [
+  ...differingCopies(manifestFiles(facts)).map(([{ path }]) => addonOf(path)),
+  ...(facts.obstacles?.editedObjects?.deleted ?? []).flatMap(({ addon, kind }) => (kind === 'Addon' ? addon : [])),
+]
+
+/** The Addons whose edits a hold keeps. The run is about to edit Cilium's release, so an Addon that manages it counts as edited. */
 function addonsToHold(facts: Facts): string[] {
-  const files = manifestFiles(facts)
-  const differing = differingCopies(files).map(([{ path }]) => addonOf(path))
-  const manager = facts.installation?.manager
+  const { found = [], deleted = [] } = facts.obstacles?.editedObjects ?? {}
+  const [manager, beyond] = [facts.installation?.manager, beyondHolding(facts)]
   return [
-    ...editedFiles(files).map(({ path }) => addonOf(path)),
-    ...(facts.obstacles?.editedObjects?.found ?? []).map(({ addon }) => addon),
+    ...editedFiles(manifestFiles(facts)).map(({ path }) => addonOf(path)),
+    ...[...found, ...deleted].map(({ addon }) => addon),
     ...(manager?.kind === 'Addon' ? [manager.name] : []),
-  ].filter((addon) => !differing.includes(addon))
+  ].filter((addon) => !beyond.includes(addon))
 }
 
 /** A smaller archive is imported within seconds. A node counts as down after 40 s without its kubelet. */

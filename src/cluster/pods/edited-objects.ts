@@ -1,17 +1,21 @@
 /**
- * Finds objects that K3s has made from a manifest, and that somebody has edited since. Only names leave this file, because
- * such an object may be a Secret.
+ * Finds objects that K3s has made from a manifest, and that somebody has edited or deleted since. Only names leave this file,
+ * because such an object may be a Secret.
  */
+import { isDeepStrictEqual } from 'node:util'
 import { gunzipSync } from 'node:zlib'
 import { z } from 'zod'
 import type { KindRef, KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { KubeError, KubeUnreachableError } from '../../access/kube/errors.ts'
 import { unlessThrown } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
+import { addonOf, packaged } from '../k3s/manifests.ts'
 
 export const editedObjectsSchema = z.object({
   /** `what` is such as `ConfigMap kube-system/coredns`. `fields` are those that the manifest would set back. */
   found: z.array(z.object({ what: z.string(), addon: z.string(), fields: z.array(z.string()) })),
+  /** Kinds of which an Addon has no object left. `Addon`: nothing is left of it, or K3s never made it. Absent: none, or not read. */
+  deleted: z.array(z.object({ addon: z.string(), kind: z.string() })).exactOptional(),
   /** Kinds that could not be read, or have too many objects. */
   incomplete: z.array(z.string()),
 })
@@ -61,7 +65,40 @@ const writers = z.object({
   managedFields: z.array(z.object({ manager: z.string().nullish(), fieldsV1: z.unknown().optional() })),
 })
 
-/** The fields that are in the manifest, and that somebody else than K3s has written last, with another value. */
+const ownerOf = ({ metadata: { annotations = {} } }: KubeObject): string | undefined =>
+  annotations[`${mark}/owner-gvk`]?.endsWith('Kind=Addon') ? annotations[`${mark}/owner-name`] : undefined
+
+/** The paths of what was applied, is not empty, and is missing. The items of a list are known by their names. */
+function missingFrom(live: unknown, applied: unknown): string[][] {
+  if (live === undefined) return stillHas(live, applied) ? [] : [[]]
+  if (Array.isArray(applied) && Array.isArray(live))
+    return applied.flatMap((item) => {
+      const name = child(item, 'name')
+      return name === undefined
+        ? []
+        : missingFrom(
+            live.find((one) => child(one, 'name') === name),
+            item,
+          )
+    })
+  return Object.entries(isMap(applied) ? applied : {}).flatMap(([key, value]) =>
+    key.startsWith(mark) ? [] : missingFrom(child(live, key), value).map((path) => [key, ...path]),
+  )
+}
+
+/** The API drops a field that it does not know, which looks like a deletion. K3s' own manifests have none, and these maps take any key. */
+function deletedFields(object: KubeObject, applied: unknown): string[] {
+  const isPackaged = packaged.some((path) => addonOf(path) === ownerOf(object))
+  return missingFrom(object, applied)
+    .map((path) => path.join('.'))
+    .filter(
+      (field) =>
+        /^(metadata\.(labels|annotations)|data)(\.|$)/.test(field) ||
+        (isPackaged && !/^(metadata|status)\b/.test(field)),
+    )
+}
+
+/** The fields of the manifest that somebody else than K3s has written last, with another value, or has deleted. */
 export function editedFields(object: KubeObject): string[] {
   const packed = Buffer.from(object.metadata.annotations?.[`${mark}/applied`] ?? '', 'base64')
   const applied = unlessThrown(() => parseJson(gunzipSync(packed, { maxOutputLength: mostAppliedBytes }).toString()))
@@ -75,7 +112,7 @@ export function editedFields(object: KubeObject): string[] {
     return inManifest !== undefined && !stillHas(path.reduce<unknown>(stepInto, object), inManifest)
   })
   const named = (path: string[]) => path.flatMap((step) => (step.startsWith('f:') ? step.slice(2) : [])).join('.')
-  return [...new Set(edited.map(named))]
+  return [...new Set([...edited.map(named), ...deletedFields(object, applied)])]
 }
 
 /** An Addon lists the kinds of its objects like this: `/v1, Kind=ConfigMap;apps/v1, Kind=Deployment`. */
@@ -87,26 +124,44 @@ function kindsOf(addons: readonly KubeObject[]): KindRef[] {
   })
 }
 
+/** A Job or a Pod goes by itself. Several manifests often have the same Namespace, and only the last one owns it. */
+const goesUnasked = ['Job', 'Pod', 'Namespace']
+/** The add-ons that run something. K3s makes each that is not disabled or skipped, and always `rolebindings`. */
+const usualAddons = ['coredns', 'local-storage', 'metrics-server-deployment', 'traefik']
+
 export async function readEditedObjects(api: KubeApi): Promise<EditedObjects> {
-  const edited: EditedObjects = { found: [], incomplete: [] }
-  const list = async (kind: KindRef, only: { labelSelector?: string } = {}): Promise<KubeObject[]> => {
+  const [found, incomplete]: [EditedObjects['found'], string[]] = [[], []]
+  /** `isAll`: the API has this kind, and no further object of it. */
+  const list = async (kind: KindRef, only: { labelSelector?: string } = {}) => {
     try {
       const objects = await api.list(kind, { ...only, most: mostObjects })
-      if (objects.length >= mostObjects) edited.incomplete.push(kind.kind)
-      return objects
+      if (objects.length >= mostObjects) incomplete.push(kind.kind)
+      return { objects, isAll: objects.length < mostObjects }
     } catch (error) {
       if (!(error instanceof KubeError || error instanceof KubeUnreachableError)) throw error
-      if (!(error instanceof KubeError && error.status === 404)) edited.incomplete.push(kind.kind)
-      return []
+      if (!(error instanceof KubeError && error.status === 404)) incomplete.push(kind.kind)
+      return { objects: [], isAll: false }
     }
   }
-  for (const kind of kindsOf(await list({ apiVersion: 'k3s.cattle.io/v1', kind: 'Addon' })))
-    for (const object of await list(kind, { labelSelector: `${mark}/hash` })) {
-      const { name, namespace, annotations = {} } = object.metadata
-      const addon = annotations[`${mark}/owner-gvk`]?.endsWith('Kind=Addon') && annotations[`${mark}/owner-name`]
+  const { objects: addons, isAll } = await list({ apiVersion: 'k3s.cattle.io/v1', kind: 'Addon' })
+  const known = new Set<string | undefined>(addons.map(({ metadata }) => metadata.name))
+  const deleted: NonNullable<EditedObjects['deleted']> = []
+  for (const kind of kindsOf(addons)) {
+    const listed = await list(kind, { labelSelector: `${mark}/hash` })
+    for (const object of listed.objects) {
+      const [{ name, namespace }, addon] = [object.metadata, ownerOf(object)]
       const fields = addon ? editedFields(object) : []
       if (addon && fields.length > 0)
-        edited.found.push({ what: `${kind.kind} ${namespace ? `${namespace}/` : ''}${name}`, addon, fields })
+        found.push({ what: `${kind.kind} ${namespace ? `${namespace}/` : ''}${name}`, addon, fields })
+      known.add(addon)
     }
-  return edited
+    if (!listed.isAll || goesUnasked.includes(kind.kind)) continue
+    const owners = new Set(listed.objects.map(ownerOf))
+    for (const addon of addons)
+      if (!owners.has(addon.metadata.name) && kindsOf([addon]).some((one) => isDeepStrictEqual(one, kind)))
+        deleted.push({ addon: addon.metadata.name, kind: kind.kind })
+  }
+  if (isAll && known.has('rolebindings'))
+    deleted.push(...usualAddons.filter((addon) => !known.has(addon)).map((addon) => ({ addon, kind: 'Addon' })))
+  return { found, ...(deleted.length > 0 && { deleted }), incomplete }
 }

@@ -8,9 +8,9 @@ import { isMigrated, standingOf } from '../../cluster/cilium/standing.ts'
 import { standingText } from '../../cluster/cilium/standing-checks.ts'
 import { hasRunFlannel } from '../../cluster/flannel/network.ts'
 import { containersSurviveStop } from '../../cluster/k3s/checks.ts'
-import { addOnsStay } from '../../cluster/k3s/flag-checks.ts'
 import { isOwnDropIn } from '../../cluster/k3s/flag-edits.ts'
 import { sameNodeNames, sameTokens } from '../../cluster/k3s/identity-checks.ts'
+import { nothingPending } from '../../cluster/k3s/pending-flags.ts'
 import { copiesAgree, editsSinceKept, sameProgram } from '../../cluster/k3s/restart-checks.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
@@ -124,7 +124,11 @@ export const k3sStaysTheSame = (now: Facts): Finding[] =>
 export const manifestsKept = (planned: Facts, now: Facts): Finding[] => [
   ...editsSinceKept(planned, now),
   ...copiesAgree(now),
-  ...addOnsStay(now),
+  // If ServiceLB ran before the run, the rollback itself brings it back.
+  ...nothingPending(now).filter(
+    ({ accept, target = '' }) =>
+      !accept?.includes('flag-applied:disable') || planned.nodes[target]?.k3s.flags['disable+'],
+  ),
 ]
 
 /** For a move that has restarted the pods of these nodes. Unless it has worked, a pod may be pending because of it. */

@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { k3sVersion } from '../../../src/cluster/k3s/checks.ts'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { restartChangesNothingElse } from '../../../src/cluster/k3s/restart-checks.ts'
+import { holdNeeded } from '../../../src/cluster/k3s/start-effects.ts'
 import { commitChecks } from '../../../src/moves/preflight/commit-steps.ts'
 import { foundInPlace } from '../../runbooks/spoiled.ts'
 import { keepInventory, trialFacts } from '../../support/kept-facts.ts'
@@ -138,4 +139,31 @@ test('a hold keeps an edit, unless the servers would apply different copies when
   expect(lines(restartChangesNothingElse(facts, 'none'))).toEqual([])
   facts.nodes.s2.manifests[0].sha256 = 'other'
   expect(held(facts)).toEqual([expect.stringMatching(/^blocks: .*coredns/)])
+})
+
+describe('what somebody has deleted', () => {
+  const without = (addon, kind) => {
+    const facts = cluster()
+    facts.obstacles.editedObjects.deleted = [{ addon, kind }]
+    return facts
+  }
+  const held = (facts) => lines(restartChangesNothingElse(facts, 'held'))
+
+  test('stays away, also where its file is gone', () => {
+    const facts = without('traefik', 'HelmChart')
+    facts.nodes.s2.manifests.pop()
+    expect(holdNeeded(facts, facts.nodes.s2).manifests).toEqual(['traefik.yaml'])
+    expect(held(facts)).toEqual([expect.stringMatching(/^warns: .*deleted the HelmChart of traefik. This run keeps/)])
+    expect(said(facts)).toEqual([expect.stringMatching(/^blocks: .* => .*touch .*traefik.yaml.skip$/)])
+  })
+
+  test('blocks without its Addon, until every server skips or disables it', () => {
+    const facts = without('metrics-server-deployment', 'Addon')
+    expect(holdNeeded(facts, facts.nodes.s1)).toBeNull()
+    facts.nodes.s1.manifests.push(file('metrics-server-deployment.yaml.skip'))
+    facts.nodes.s2.k3s.disabled = [{ value: 'metrics-server', from: 'unit' }]
+    expect(held(facts)).toEqual([expect.stringMatching(/^blocks: /)])
+    facts.nodes.s3.k3s.disabled = facts.nodes.s2.k3s.disabled
+    expect(held(facts)).toEqual([])
+  })
 })

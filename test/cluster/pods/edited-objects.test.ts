@@ -1,6 +1,6 @@
 import { gzipSync } from 'node:zlib'
 import { expect, test } from 'vitest'
-import { editedFields } from '../../../src/cluster/pods/edited-objects.ts'
+import { editedFields, readEditedObjects } from '../../../src/cluster/pods/edited-objects.ts'
 
 /** An object that K3s has applied, with the fields that each manager has written last. */
 const object = (applied: object, live: object, writers: Record<string, object>) => ({
@@ -47,4 +47,50 @@ test('an empty list that a controller fills is no edit', () => {
   expect(
     editedFields(object({ rules: [] }, { rules: [{ verbs: ['get'] }] }, { controller: { 'f:rules': {} } })),
   ).toEqual([])
+})
+
+test('a deleted annotation is an edit, and a field that the API drops is none', () => {
+  const applied = { metadata: { annotations: { default: 'true' } }, spec: { misspelt: 1 }, data: { empty: '' } }
+  expect(editedFields(object(applied, {}, {}))).toEqual(['metadata.annotations.default'])
+})
+
+test("of K3s' own manifests, any deleted field is an edit", () => {
+  const withLimits = (limits) => ({ spec: { containers: [{ name: 'dns', resources: { limits } }] } })
+  const fieldsOf = (live) => {
+    const one = object(withLimits({ memory: '170Mi' }), live, {})
+    Object.assign(one.metadata.annotations, {
+      'objectset.rio.cattle.io/owner-gvk': 'k3s.cattle.io/v1, Kind=Addon',
+      'objectset.rio.cattle.io/owner-name': 'coredns',
+    })
+    return editedFields(one)
+  }
+  expect(fieldsOf(withLimits(undefined))).toEqual(['spec.containers.resources.limits'])
+  expect(fieldsOf(withLimits({ memory: '170Mi' }))).toEqual([])
+})
+
+test('a kind of which an Addon has no object left was deleted, and so was a usual add-on of which nothing is left', async () => {
+  const addon = (name, kinds) => ({ metadata: { name, annotations: { 'addon.k3s.cattle.io/gvks': kinds } } })
+  const ownedBy = (owner) => ({
+    metadata: {
+      name: 'one',
+      annotations: {
+        'objectset.rio.cattle.io/owner-gvk': 'k3s.cattle.io/v1, Kind=Addon',
+        'objectset.rio.cattle.io/owner-name': owner,
+      },
+    },
+  })
+  const objects = {
+    Addon: [
+      addon('rolebindings'),
+      addon('coredns', 'apps/v1, Kind=Deployment'),
+      addon('traefik', 'helm.cattle.io/v1, Kind=HelmChart'),
+      addon('apps', '/v1, Kind=Namespace;batch/v1, Kind=Job;helm.cattle.io/v1, Kind=HelmChart'),
+    ],
+    Deployment: [ownedBy('coredns'), ownedBy('local-storage')],
+    HelmChart: [ownedBy('apps')],
+  }
+  expect((await readEditedObjects({ list: async ({ kind }) => objects[kind] ?? [] })).deleted).toEqual([
+    { addon: 'traefik', kind: 'HelmChart' },
+    { addon: 'metrics-server-deployment', kind: 'Addon' },
+  ])
 })

@@ -1,0 +1,36 @@
+import { expect, test } from 'vitest'
+import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
+import { restartChangesNothingElse } from '../../../src/cluster/k3s/restart-checks.ts'
+import { manifestsKept } from '../../../src/rollback/drift/checks.ts'
+import { someFacts } from '../../support/some-facts.ts'
+
+/** A node that was started with these arguments, and has this text in its file now. ADDRESS stands for its own. */
+function edited(name, started, text) {
+  const facts = someFacts()
+  const [node, object] = [facts.nodes[name], facts.kube.nodes.find((one) => one.name === name)]
+  const files = [{ path: 'config.yaml', text: text.replace('ADDRESS', object.internalIp) }]
+  Object.assign(node.k3s, effectiveFlags({ role: node.unit.role, args: [], env: [], files }))
+  object.annotations['k3s.io/node-args'] = JSON.stringify([node.unit.role, ...started])
+  return facts
+}
+const names = (findings) => findings.flatMap(({ accept }) => accept ?? [])
+
+test.each([
+  ['s1', [], 'cluster-dns: 10.43.0.53', ['flag-applied:cluster-dns']],
+  ['s1', ['--cluster-dns', '10.43.0.53'], 'cluster-dns: 10.43.0.53', []],
+  ['s1', ['--cluster-domain', 'home'], '', ['flag-applied:cluster-domain']],
+  ['s1', ['--disable', 'servicelb'], '', ['flag-applied:disable']],
+  ['s1', ['--disable', 'servicelb'], 'disable: [servicelb]', []],
+  ['a1', ['--snapshotter', 'native'], '', ['flag-applied:snapshotter']],
+  ['a1', [], 'node-ip: 203.0.113.9', ['flag-applied:node-ip']],
+  ['a1', [], 'node-ip: "fd00::1,ADDRESS"', []],
+])('%s, started with %j, now has %j', (name, started, text, blockers) => {
+  expect(names(restartChangesNothingElse(edited(name, started, text)))).toEqual(blockers)
+})
+
+test('a rollback may bring ServiceLB back only if it ran before the run', () => {
+  const now = edited('s1', ['--disable', 'servicelb'], '')
+  expect(names(manifestsKept(edited('s1', [], ''), now))).toEqual([])
+  const planned = edited('s1', ['--disable', 'servicelb'], 'disable: [servicelb]')
+  expect(names(manifestsKept(planned, now))).toEqual(['flag-applied:disable'])
+})
