@@ -9,13 +9,14 @@ import { managerText } from '../cilium/standing-checks.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { workloadTitle } from '../pods/workload.ts'
+import { boundListeners } from './bound-listeners.ts'
 import { ruleName } from './cilium-rules.ts'
 import type { Reason } from './compare.ts'
 import type { Correction } from './correction.ts'
 import { afterMove, corrected } from './corrections.ts'
-import { selectorKeys } from './ends.ts'
+import { blocksOf, selectorKeys } from './ends.ts'
 import { ciliumWith, type Enforcer } from './enforcers.ts'
-import { namesSome, placedRules } from './ranges.ts'
+import { familiesOf, namesSome, placedRules } from './ranges.ts'
 import { matches, type Policy, policiesOf } from './verdict.ts'
 import { onceSelecting, withoutPods } from './waiting.ts'
 
@@ -32,6 +33,10 @@ const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
   fromNodes: {
     why: 'under Cilium, its ipBlock matches no node',
     fix: "let the rule's ipBlocks cover every node as a sender: by the first address of each of its pod ranges, or with host-gw by its InternalIP. Then the run allows the nodes in a CiliumNetworkPolicy",
+  },
+  wholeNode: {
+    why: 'under Cilium, a rule that allows a node also allows its further addresses',
+    fix: "if the pods may call these addresses, add them to the rule's ipBlocks. If not, limit the rule to other ports",
   },
   bothWays: {
     why: 'it selects both ends of a connection: kube-router applies each rule in both directions, Cilium does not',
@@ -67,6 +72,12 @@ const waitingPolicies = (facts: Facts, later: Enforcer): Policy[] =>
       selectorKeys(policy.spec.podSelector).some((key) => !later.seesLabel(key)),
   )
 
+/** Policies that select no pod yet, and whose ranges may tell a node's further addresses from its usual one. */
+const waitingForListeners = (facts: Facts, later: Enforcer): Policy[] =>
+  familiesOf(facts).some((family) => boundListeners(family, later).length > 0)
+    ? withoutPods(facts, facts.kube.policies).filter((one) => one.spec.egress.length > 0 && blocksOf(one).length > 0)
+    : []
+
 /** A tool leaves an added policy alone, but puts its own back as its source has it. */
 function editsUndone({ kube }: Facts, corrections: readonly Correction[], check: About): Finding[] {
   const edited = new Set(corrections.flatMap(({ policy, replaces }) => (replaces === null ? [] : policy)))
@@ -87,8 +98,10 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
   const check = about('policies-same', 'policies allow the same connections under Cilium')
   const { comparison, corrections } = afterMove(facts, cilium)
   const { unchanged, incomplete } = comparison
-  const idle = waitingPolicies(facts, ciliumWith(cilium))
-  const uncorrectable = onceSelecting(facts, idle, (then) => corrected(then, cilium).comparison)
+  const later = ciliumWith(cilium)
+  const idle = waitingPolicies(facts, later)
+  const doubtful = [...new Set([...idle, ...waitingForListeners(facts, later)])]
+  const uncorrectable = onceSelecting(facts, doubtful, (then) => corrected(then, cilium).comparison)
   const coming = cilium.correctPolicies
     ? uncorrectable
     : onceSelecting(facts, withoutPods(facts, facts.kube.policies), (then) => afterMove(then, cilium).comparison)

@@ -1,6 +1,7 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
+import { type BoundListener, boundListeners } from './bound-listeners.ts'
 import { blocksOf, endsOf, flowText, type Port, peersOf, portFinder, selectorKeys } from './ends.ts'
 import { type Enforcer, kubeRouter } from './enforcers.ts'
 import { apiServers } from './node-addresses.ts'
@@ -8,8 +9,11 @@ import { type Direction, type End, type Evaluator, evaluatorOf, type Flow, type 
 
 const habits = ['bothWays', 'narrowestDecides', 'unknownPortOpens', 'sctp', 'inRange', 'seesLabel'] as const
 
-/** The habit in which the two programs differ, or `several` together. `inRange` is of pods, and the two others are the same of nodes. */
-export type Reason = (typeof habits)[number] | 'toNodes' | 'fromNodes' | 'several'
+/**
+ * The habit in which the two programs differ, or `several` together. `inRange` is of pods, and `toNodes` and `fromNodes` are the
+ * same of nodes. `wholeNode`: Cilium can't tell the addresses of a pod's own node apart.
+ */
+export type Reason = (typeof habits)[number] | 'toNodes' | 'fromNodes' | 'wholeNode' | 'several'
 
 /** What one policy means under Cilium, and does not mean today. */
 export interface PolicyDifference {
@@ -89,10 +93,8 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
         evaluators.today.verdict({ ...flow, to: { kind: 'node', name, addresses: [address] }, port }).allowed,
     )
 
-  const note = (flow: Flow & Port, opens: boolean) => {
-    const reason = reasonOf(flow, opens)
-    const text = flowText(flow, isToApi(flow))
-    for (const policy of decidersOf(evaluators, flow)) {
+  const note = ({ text, opens, reason, deciders }: Differing) => {
+    for (const policy of deciders) {
       const effect = opens ? 'opens' : 'closes'
       const name = `${policy.namespace}/${policy.name}`
       const key = `${name} ${effect} ${reason}`
@@ -120,8 +122,25 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
       else {
         // To find the reason, each habit is tried.
         steps.set(policy.namespace, spent + 12 * selecting.length)
-        note(flow, then === true)
+        const opens = then === true
+        const text = flowText(flow, isToApi(flow))
+        note({ text, opens, reason: reasonOf(flow, opens), deciders: decidersOf(evaluators, flow) })
       }
+    }
+  }
+  const listeners = boundListeners(facts, later)
+  for (const from of ends.Egress) {
+    if (from.kind !== 'pod') continue
+    const selecting = evaluators.later.selecting(from.pod, 'Egress')
+    const withRanges = selecting.filter((policy) => blocksOf(policy).length > 0)
+    if (withRanges.length === 0) continue
+    for (const listener of listeners) {
+      const spent = (steps.get(from.pod.namespace) ?? 0) + 4 * selecting.length
+      steps.set(from.pod.namespace, spent)
+      if (spent > mostSteps) break
+      const differing = atListener(evaluators, from, listener, withRanges)
+      if (differing === null) unchanged++
+      else note(differing)
     }
   }
   return {
@@ -130,6 +149,44 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
       .sort((a, b) => (a.effect === b.effect ? (a.policy < b.policy ? -1 : 1) : a.effect === 'opens' ? -1 : 1)),
     unchanged,
     incomplete: [...steps].filter(([, spent]) => spent > mostSteps).map(([namespace]) => namespace),
+  }
+}
+
+/** One connection that the two decide differently. */
+interface Differing {
+  text: string
+  opens: boolean
+  reason: Reason
+  deciders: Iterable<Policy>
+}
+
+/**
+ * Judges a pod as if it ran on the listener's node, where it may start next. There, Cilium allows every address of the node if it
+ * allows one. null: both decide alike.
+ */
+function atListener(
+  { today, later }: Evaluators,
+  from: End,
+  { node, address, port, usual }: BoundListener,
+  policies: readonly Policy[],
+): Differing | null {
+  const at = (one: string): Flow => ({
+    from,
+    to: { kind: 'node', name: node, addresses: [one] },
+    port,
+    protocol: 'TCP',
+  })
+  const flows = [address, ...usual].map(at)
+  const opens = flows.some((flow) => later.verdict(flow).allowed)
+  if (opens === today.verdict(at(address)).allowed) return null
+  return {
+    text: flowText({ ...at(address), to: { kind: 'address', address } }, false),
+    opens,
+    reason: opens ? 'wholeNode' : 'toNodes',
+    // What opens it is the correction of a policy that allows the node's usual address.
+    deciders: policies.filter((policy) =>
+      (opens ? flows : [at(address)]).some((flow) => today.admits(policy, 'Egress', flow)),
+    ),
   }
 }
 

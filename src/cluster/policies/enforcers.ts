@@ -3,9 +3,10 @@ import type { NodePolicy } from '../../access/kube/correction.ts'
 import { type Move, parseMove } from '../../inventory/move.ts'
 import { defaultPodCidr } from '../../inventory/schema.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
-import type { Facts } from '../../model/facts/facts.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { isOnK3sRange } from '../cilium/kept-range.ts'
 import { assumedForPolicies, matchesPodsByCidr, takesEverythingForWorld } from '../cilium/release-table.ts'
+import { devicesOf, type Link } from '../values/devices.ts'
 import { apiServers } from './node-addresses.ts'
 
 /*
@@ -30,6 +31,8 @@ export interface Enforcer {
   inRange(what: 'pod' | 'node' | 'other', address: string, cidr: string): boolean
   /** Whether selectors see this label of a pod. */
   seesLabel(key: string): boolean
+  /** Cilium's devices. Their addresses are the node's, and no longer those of other machines. */
+  devicesOf?(node: NodeFacts): Link[]
   /** The corrections of Cilium's own kind, and the addresses of their entity `kube-apiserver`. */
   forNodes?: { policies: readonly NodePolicy[]; apiAddresses: readonly string[] }
 }
@@ -70,6 +73,7 @@ export function ciliumWith({ version, move, values }: CiliumSettings): Enforcer 
       return isInCidr(what === 'pod' && move.kind === 'restart' ? move.podCidr : address, cidr)
     },
     seesLabel: labelFilter(typeof values.labels === 'string' ? values.labels : ''),
+    devicesOf: (node) => devicesOf(node, values),
   }
 }
 
@@ -90,6 +94,8 @@ export function ciliumOf(facts: Facts): Enforcer {
     values: {
       policyCIDRMatchMode: (config['policy-cidr-match-mode'] ?? '').split(/[ ,]+/),
       labels: config.labels,
+      devices: config.devices,
+      forceDeviceDetection: config['force-device-detection'] === 'true',
       sctp: { enabled: config['enable-sctp'] === 'true' },
     },
   })

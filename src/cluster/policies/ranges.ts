@@ -28,7 +28,7 @@ const isOpen = (rule: Rule, address: string): boolean =>
   areOpen(blocksIn(rule), (cidr) => isInCidr(address, cidr), kubeRouter)
 
 /** Selectors and entities hold for IPv4 and IPv6 alike, so they say the same only if the ranges of both do. */
-const familiesOf = (facts: Facts): Facts[] =>
+export const familiesOf = (facts: Facts): Facts[] =>
   isDualStack(facts.kube) ? [facts, inFamilyOf(facts, { ipv6: true })] : [facts]
 
 const podRanges = (facts: Facts): string[] =>

@@ -23,7 +23,7 @@ function podOf({ namespace, name, spec: { podSelector } }: Policy, sample: KubeP
 }
 
 /** The other reasons depend on a pod's ports and further labels, which are not known. */
-const certain: readonly Reason[] = ['inRange', 'toNodes', 'fromNodes', 'seesLabel']
+const certain: readonly Reason[] = ['inRange', 'toNodes', 'fromNodes', 'wholeNode', 'seesLabel']
 
 /** What differs as soon as each of these policies selects a pod. */
 export function onceSelecting(

@@ -378,6 +378,90 @@ describe('corrections', () => {
   })
 })
 
+describe('a further address of a node', () => {
+  const further = '198.51.100.7'
+  const lan = to([block('192.168.77.0/24')])
+  const internet = to([block('0.0.0.0/0', ['10.0.0.0/8', '192.168.0.0/16'])])
+  const usual = { name: 'eth1', kind: '', address: further, bound: [further], port: 9000 }
+  function listening(spec: object, over: Partial<typeof usual> = {}): Facts {
+    const { name, kind, address, bound, port } = { ...usual, ...over }
+    const facts = shop(spec)
+    const network = facts.nodes.s1?.network
+    if (!network) throw new Error('no node')
+    network.links.push({ name, kind, up: true, mtu: 1500, master: null, vxlanPort: null, addresses: [`${address}/32`] })
+    network.tcpListeners = bound.map((one) => ({ address: one, port }))
+    return facts
+  }
+  const left = (facts: Facts, values = {}) =>
+    corrected(facts, { ...asDefault, values }).comparison.differences.map(({ effect, reason, connections }) => [
+      effect,
+      reason,
+      connections,
+    ])
+  const connections = [`shop/web -> ${further}:9000/tcp`]
+  const opens = [['opens', 'wholeNode', connections]]
+
+  test.each<[string, Partial<typeof usual>]>([
+    ['a second interface', {}],
+    ['a VPN', { name: 'tailscale0', kind: 'tun' }],
+    ['lo', { name: 'lo' }],
+    ['a socket of both families', { bound: [`::ffff:${further}`] }],
+  ])('opens with the correction for nodes: %s', (_what, over) => {
+    expect(left(listening(lan, over))).toEqual(opens)
+  })
+
+  test('opens with the correction for the servers', () => {
+    const facts = listening(to([block('192.168.77.0/24', ['192.168.77.14/32'])]))
+    expect(left(facts)).toEqual(opens)
+  })
+
+  test('closes where a range has only that address', () => {
+    expect(left(listening(internet))).toEqual([['closes', 'toNodes', connections]])
+  })
+
+  test('blocks the run, also while the policy selects no pod', () => {
+    const blockers = (spec: object) => JSON.stringify(policiesSame(listening(spec), someInventory))
+    expect(blockers(lan)).toContain('policy-opens:shop/p0')
+    expect(blockers(internet)).toContain('policy-closes:shop/p0')
+    expect(blockers({ ...lan, podSelector: { matchLabels: { app: 'job' } } })).toContain('policy-opens:shop/p0')
+  })
+
+  test("counts on a bridge only if that is one of Cilium's devices", () => {
+    const facts = listening(lan, { name: 'docker0', kind: 'bridge' })
+    expect(left(facts)).toEqual([])
+    expect(left(facts, { devices: ['eth0', 'docker0'] })).toEqual(opens)
+  })
+
+  test.each<[string, object]>([
+    ['has the address too', to([block('192.168.77.0/24'), block(`${further}/32`)])],
+    ['is for other ports', to([block('192.168.77.0/24')], { port: 6443 }, { port: 10_250 })],
+    ['allows everything', to([block('0.0.0.0/0')])],
+  ])('makes no difference if the rule %s', (_what, spec) => {
+    expect(left(listening(spec))).toEqual([])
+  })
+
+  const at = (address: string) => ({ address, bound: [address] })
+  test.each<[string, Partial<typeof usual>]>([
+    ['no listener', { bound: [] }],
+    ['a listener at every address', { bound: ['*'] }],
+    ['a listener at the InternalIP too', { bound: [further, '192.168.77.11'] }],
+    ['the API at a virtual address', { port: 6443 }],
+    ['a link-local address', { kind: 'dummy', ...at('169.254.20.10') }],
+    ['an address of the pod range', at('10.42.0.1')],
+    ['IPv6 in a cluster without it', at('2001:db8::7')],
+    ["Tailscale's own port", { name: 'tailscale0', kind: 'tun', port: 41_234 }],
+  ])('makes no difference with %s', (_what, over) => {
+    for (const spec of [lan, internet]) expect(left(listening(spec, over))).toEqual([])
+  })
+
+  test("makes no difference at a Service's address and port", () => {
+    const facts = listening(lan)
+    const service = { namespace: 'shop', name: 'web', clusterIp: '10.43.0.9', addresses: [further] }
+    Object.assign(facts.kube, { services: [{ ...service, ports: [{ port: 9000, protocol: 'TCP' }] }] })
+    expect(left(facts)).toEqual([])
+  })
+})
+
 describe('on a recorded cluster', () => {
   const text = (name: string) =>
     readFileSync(new URL(`../../fixtures/k3s-1.21.3/A-running/kube/${name}.yaml`, import.meta.url), 'utf8')

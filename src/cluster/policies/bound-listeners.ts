@@ -1,0 +1,65 @@
+/** Programs that listen only at a further address of a node, which Cilium takes for the node and kube-router does not. Pure. */
+import { isIP } from 'node:net'
+import { isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { isGlobal, type Link } from '../values/devices.ts'
+import type { Enforcer } from './enforcers.ts'
+import { apiServers, translatedPorts } from './node-addresses.ts'
+
+/*
+ * Source, read and not tried: Cilium 1.19.4 pkg/datapath/tables/node_address.go and daemon/cmd/hostips-sync.go for the
+ * addresses of `host`, pkg/ipcache/metadata.go for the one identity that they share.
+ */
+
+export interface BoundListener {
+  node: string
+  address: string
+  port: number
+  /** The node's InternalIP, and a server's address for the API. */
+  usual: string[]
+}
+
+/** NodeLocal DNSCache has a check of its own. */
+const linksOfHost = (node: NodeFacts, { devicesOf }: Enforcer): Link[] => {
+  const devices = devicesOf?.(node) ?? []
+  return node.network.links.filter(
+    (link) => link.name !== 'nodelocaldns' && (link.name === 'lo' || link.kind === 'dummy' || devices.includes(link)),
+  )
+}
+
+/** Every node with Tailscale has one, at a port that tailscaled picks, for other members of its network. */
+const isPeerApi = ({ name }: Link, port: number): boolean => name.startsWith('tailscale') && port >= 32_768
+
+export function boundListeners(facts: Facts, later: Enforcer): BoundListener[] {
+  const { kube, nodes } = facts
+  const [servers, translated] = [apiServers(facts), translatedPorts(kube)]
+  const isOfService = (address: string, port: number) =>
+    translated.some((one) => one.port === port && one.protocol === 'TCP') ||
+    kube.services.some(
+      ({ clusterIp, addresses = [], ports }) =>
+        [clusterIp, ...addresses].includes(address) && ports.some((one) => one.port === port),
+    )
+  return kube.nodes.flatMap(({ name, internalIp, podCidr }) => {
+    const node = nodes[name]
+    if (node === undefined) return []
+    const api = servers.filter((one) => one.name === name)
+    const isOfFamily = (address: string) => isIP(address) === isIP(internalIp)
+    const usual = [internalIp, ...api.map(({ address }) => address)].filter(isOfFamily)
+    const listeners = node.network.tcpListeners ?? []
+    const atUsual = listeners.filter(({ address }) => address === '*' || usual.some((one) => isInCidr(address, one)))
+    const tried = new Set([...atUsual, ...api].map(({ port }) => port))
+    const alone = listeners.filter(({ port }) => !tried.has(port))
+    return linksOfHost(node, later).flatMap((link) =>
+      link.addresses
+        .map((one) => one.replace(/\/.*/, ''))
+        .filter((address) => isOfFamily(address) && isGlobal(address) && !isInCidr(address, podCidr ?? ''))
+        .flatMap((address) =>
+          alone
+            // `ss` may write an IPv4 address as ::ffff:192.0.2.1.
+            .filter((one) => isInCidr(one.address, address))
+            .filter(({ port }) => !isPeerApi(link, port) && !isOfService(address, port))
+            .map(({ port }) => ({ node: name, address, port, usual })),
+        ),
+    )
+  })
+}
