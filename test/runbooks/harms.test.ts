@@ -14,6 +14,7 @@ import { withoutServiceLb as serviceLbOff } from '../../src/cluster/k3s/service-
 import { nodePortsSame } from '../../src/cluster/policies/node-ports.ts'
 import { devicesFit } from '../../src/cluster/values/device-checks.ts'
 import { valuesAtEnd } from '../../src/cluster/values/ends.ts'
+import { trafficNotCut } from '../../src/cluster/values/traffic-cut.ts'
 import type { Finding } from '../../src/engine/model.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
@@ -65,6 +66,27 @@ describe('values that turn the policies off', () => {
       spoil: ({ kube }) => void kube.policies.splice(0),
     })
     expect(plan.findings.filter(isBlocking)).toEqual([])
+  })
+})
+
+describe.each([
+  ['default-deny', { policyEnforcementMode: 'always' }],
+  ['default-deny', { extraArgs: ['--enable-policy=always'] }],
+  ['host-firewall', { hostFirewall: { enabled: true } }],
+  ['host-firewall', { extraConfig: { 'enable-host-firewall': 'true' } }],
+])('%s by %j', (name, values) => {
+  test('blocks a stage until it is accepted', async () => {
+    await blocksUntilAccepted([name], values)
+  })
+
+  test('blocks the move, whatever is accepted', async () => {
+    const inventory = `  values: ${JSON.stringify(values)}\naccept: [${name}]\n`
+    const { findings } = await homePlan(undefined, [], { inventory })
+    expect(findings.filter(isBlocking).map(({ id }) => id)).toEqual(['values-cut-nothing'])
+  })
+
+  test('is no harm if Cilium has it already, or loses it', () => {
+    for (const end of [values, {}]) expect(trafficNotCut(someFacts(), values, end, String)).toEqual([])
   })
 })
 

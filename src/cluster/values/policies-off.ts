@@ -3,8 +3,8 @@ import { parseYaml } from '../../base/yaml-text.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
-import { allFlagsIn } from './chart/agent-flags.ts'
 import type { Values } from './paths.ts'
+import { keysThatSet } from './switches.ts'
 import { valueAt } from './value-checks.ts'
 
 /** Accepts that forbidden connections open. */
@@ -18,18 +18,7 @@ const switches = [
 ] as const
 
 /** The keys of these values that turn the policies off. */
-function keysThatOpen(values: Values): string[] {
-  const raw = {
-    extraArgs: allFlagsIn({ config: {}, env: [], args: values.extraArgs }),
-    extraEnv: allFlagsIn({ config: {}, env: values.extraEnv, args: [] }),
-  }
-  return switches.flatMap(([key, flag, off]) => [
-    ...[key, `extraConfig.${flag}`].filter((path) => String(valueAt(values, path)) === off),
-    ...Object.entries(raw).flatMap(([path, flags]) =>
-      flags.some(([name, value]) => name === flag && String(value) === off) ? path : [],
-    ),
-  ])
-}
+const keysThatOpen = (values: Values): string[] => switches.flatMap((one) => keysThatSet(values, one))
 
 /** Whether the installed Cilium enforces none. Its ConfigMap lacks what `extraArgs` and `extraEnv` say. */
 export const hasPoliciesOff = ({ kube: { cilium } }: Facts): boolean =>

@@ -29,14 +29,9 @@ const dangerous: readonly Danger[] = [
   ['tunnelProtocol', 'blocks', (value) => value !== 'vxlan', 'this runbook checks the ports of vxlan only'],
   ['tunnelPort', 'blocks', always, 'set cilium.tunnelPort in the inventory instead, which is checked'],
   ['ipam', 'blocks', always, 'set cilium.podCidr in the inventory instead'],
-  ['policyEnforcementMode', 'blocks', always, 'the runbook changes this value during the move'],
+  // traffic-cut.ts refuses `always`.
+  ['policyEnforcementMode', 'blocks', (value) => value !== 'always', 'the runbook changes this value during the move'],
   ['cni', 'warns', isMoreThanExclusive, 'the runbook sets where and when the CNI configuration is written'],
-  [
-    'hostFirewall.enabled',
-    'blocks',
-    Boolean,
-    'when first enabled, it drops replies on open connections, also of SSH and etcd (cilium#25448)',
-  ],
   [
     'operator.unmanagedPodWatcher.restart',
     'blocks',

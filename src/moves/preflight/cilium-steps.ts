@@ -11,6 +11,7 @@ import { imagesUsable } from '../../cluster/values/images.ts'
 import { knownFaults } from '../../cluster/values/known-faults.ts'
 import { policiesStayOn } from '../../cluster/values/policies-off.ts'
 import { routedByTunnel } from '../../cluster/values/routing-checks.ts'
+import { trafficNotCutInMove } from '../../cluster/values/traffic-cut.ts'
 import { valuesSafe } from '../../cluster/values/value-checks.ts'
 import type { StepTable } from '../../model/steps/declare.ts'
 import { preflightGate } from '../../model/steps/step.ts'
@@ -33,6 +34,7 @@ export const ciliumChecks = {
         ...helmJobFitsMove(facts, inventory.cilium),
         agentsAdmitted(facts),
         ...valuesSafe(inventory, facts),
+        ...trafficNotCutInMove(facts, inventory.cilium.values),
         ...policiesStayOn(facts, {}, inventory.cilium.values, () => 'cilium.values in the inventory'),
         ...(backendOf(facts) === 'host-gw'
           ? []

@@ -27,6 +27,7 @@ import { nodesSparedAtEnd } from '../../cluster/values/node-addresses.ts'
 import { isOn, isSameValue, type Values } from '../../cluster/values/paths.ts'
 import { podsInRange } from '../../cluster/values/pod-range-checks.ts'
 import { policiesStayOn } from '../../cluster/values/policies-off.ts'
+import { trafficNotCut } from '../../cluster/values/traffic-cut.ts'
 import { inForce } from '../../cluster/values/usual-defaults.ts'
 import { alwaysDangerous, dangersIn, valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
@@ -268,6 +269,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
     ...valuesReachable(context),
     ...encryptionKept(context, start, end, (path) => whereIs(context, path)),
     ...policiesStayOn(now, start, end, (path) => whereIs(context, path)),
+    ...trafficNotCut(now, valuesAtStart(context), valuesAtEnd(context), (path) => whereIs(context, path)),
     ...balancersGetPorts(context, now, end, (path) => whereIs(context, path)),
     ...firewallKept(now, inventory, start, end),
     ...connectionsKept(stages),

@@ -1,0 +1,20 @@
+/** One setting of the agent, however the values give it. Pure. */
+import { allFlagsIn } from './chart/agent-flags.ts'
+import type { Values } from './paths.ts'
+import { valueAt } from './value-checks.ts'
+
+export type Switch = readonly [key: string, flag: string, value: string]
+
+/** The keys of these values that set it: the chart's own key, or one that passes the agent's flag on. */
+export function keysThatSet(values: Values, [key, flag, wanted]: Switch): string[] {
+  const raw = {
+    extraArgs: allFlagsIn({ config: {}, env: [], args: values.extraArgs }),
+    extraEnv: allFlagsIn({ config: {}, env: values.extraEnv, args: [] }),
+  }
+  return [
+    ...[key, `extraConfig.${flag}`].filter((path) => String(valueAt(values, path)) === wanted),
+    ...Object.entries(raw).flatMap(([path, flags]) =>
+      flags.some(([name, value]) => name === flag && String(value) === wanted) ? path : [],
+    ),
+  ]
+}
