@@ -124,6 +124,7 @@ export const service = z.object({
     externalIPs: list(z.string()),
     sessionAffinity: z.string().nullish(),
     externalTrafficPolicy: z.string().nullish(),
+    trafficDistribution: z.string().nullish(),
     publishNotReadyAddresses: z.boolean().nullish(),
     ports: list(
       z.object({
@@ -366,6 +367,8 @@ export function serviceFacts({ metadata: { namespace, name, annotations }, spec,
   const balanced = status?.loadBalancer?.ingress ?? []
   const addresses = [...new Set([...spec.externalIPs, ...balanced.flatMap(({ ip }) => reportedIp(ip) ?? [])])]
   const clusterIp6 = ipv6Among(spec.clusterIPs)
+  const hints =
+    annotations['service.kubernetes.io/topology-aware-hints'] ?? annotations['service.kubernetes.io/topology-mode']
   return {
     namespace,
     name,
@@ -384,6 +387,7 @@ export function serviceFacts({ metadata: { namespace, name, annotations }, spec,
     ...(spec.externalIPs.length > 0 && { externalIps: spec.externalIPs }),
     sticky: spec.sessionAffinity === 'ClientIP',
     localOnly: spec.externalTrafficPolicy === 'Local',
+    ...((spec.trafficDistribution || hints?.toLowerCase() === 'auto') && { prefersClose: true as const }),
     ...(spec.publishNotReadyAddresses && {
       publishesUnready: publishedAnnotation in annotations ? ('ours' as const) : ('theirs' as const),
     }),

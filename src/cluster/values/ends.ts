@@ -16,6 +16,7 @@ import { partValues, withPartsFitted } from './of-parts.ts'
 import { isEveryNodeTainted, valuesAfterMove } from './ordinary.ts'
 import { isOn, type Values } from './paths.ts'
 import { keepingPortmapLink, linkOf, withLastingLink } from './portmap-link.ts'
+import { serviceTopology, usesTopology } from './topology.ts'
 import { valueAt } from './value-checks.ts'
 import { mergeValues, servicesByCilium, withServingDevices } from './values.ts'
 import { keysKnown, withoutDefaults, withoutHarmfulBlanks, writtenValues } from './written.ts'
@@ -97,6 +98,7 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
         ? one
         : { ...one, why: "if a Service ever gets a node's address, Cilium would drop other packets to that node" },
     ),
+    ...need(usesTopology(facts) && isOn(start, serviceTopology), serviceTopology),
     ...partValues(facts, own, start),
     ...renewingValues(own, start),
     ...need(hasPortmap, 'cni.chainingMode'),

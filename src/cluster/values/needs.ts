@@ -58,6 +58,10 @@ export const needs = {
     why: 'pods need their packets to keep the addresses of Services',
     without: 'open connections of pods to Services hang, and some new ones may fail',
   },
+  'loadBalancer.serviceTopology': {
+    why: 'a Service has trafficDistribution or topology hints',
+    without: "Services no longer prefer pods in their client's zone",
+  },
   defaultLBServiceIPAM: {
     why: "Cilium would drop packets to the nodes' addresses, which ServiceLB uses",
     without: 'pods no longer reach the nodes',

@@ -8,8 +8,9 @@ import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { protectingValues } from './node-addresses.ts'
 import { noEnvoyCheck, relayDomain } from './of-parts.ts'
-import { withValue } from './paths.ts'
+import { isOn, withValue } from './paths.ts'
 import { linkOf, otherInitContainers } from './portmap-link.ts'
+import { serviceTopology, topologyValues } from './topology.ts'
 import { valueAt } from './value-checks.ts'
 
 /*
@@ -24,13 +25,19 @@ export const keptByHelm = { 'helm.sh/resource-policy': 'keep', 'cni-migrate.io/d
 
 const keys = ['defaultLBServiceIPAM', 'secretsNamespaceAnnotations', noEnvoyCheck, relayDomain]
 
-/** The safeguards that the inventory's own values leave to this program. */
-export const safeguardKeys = ({ values }: CiliumSettings): string[] =>
-  keys.filter((key) => valueAt(values, key) === undefined)
+/**
+ * The safeguards that the inventory's own values leave to this program.
+ * @param planned the release's values. Stored plans hold this list, so it grows only with them
+ */
+export const safeguardKeys = ({ values }: CiliumSettings, planned: Values): string[] =>
+  [...keys, ...(isOn(planned, serviceTopology) ? [serviceTopology] : [])].filter(
+    (key) => valueAt(values, key) === undefined,
+  )
 
 /** They go under the inventory's values, which win. of-parts.ts has the others. */
 export const safeguards = (facts: Facts, cilium: CiliumSettings): Values => ({
   ...protectingValues(facts, cilium),
+  ...topologyValues(facts),
   ...(!('secretsNamespaceAnnotations' in cilium.values) && { secretsNamespaceAnnotations: keptByHelm }),
 })
 

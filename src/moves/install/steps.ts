@@ -50,7 +50,7 @@ function releaseWith({ cilium }: Inventory, values: Values) {
     install,
     tunnelPort,
     values: valuesText(values),
-    safeguards: safeguardKeys(cilium),
+    safeguards: safeguardKeys(cilium, values),
   }
 }
 

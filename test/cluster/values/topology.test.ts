@@ -1,0 +1,45 @@
+import { expect, test } from 'vitest'
+import { service, serviceFacts } from '../../../src/access/kube/objects.ts'
+import { valuesAtEnd } from '../../../src/cluster/values/ends.ts'
+import { serviceTopology } from '../../../src/cluster/values/topology.ts'
+import { valueAt } from '../../../src/cluster/values/value-checks.ts'
+import { ciliumValues } from '../../../src/cluster/values/values.ts'
+import { isBlocking } from '../../../src/engine/model.ts'
+import { parseValuesFile } from '../../../src/inventory/values-file/parse.ts'
+import type { Facts } from '../../../src/model/facts/facts.ts'
+import { stagesOf } from '../../../src/moves/stages/stages.ts'
+import { homePlan } from '../../support/home-plan.ts'
+import { someFacts, someInventory } from '../../support/some-facts.ts'
+
+const read = (annotations: object, spec: object) =>
+  serviceFacts(service.parse({ metadata: { namespace: 'shop', name: 'near', annotations }, spec }))
+const addService = ({ kube }: Facts) => void kube.services.push(read({}, { trafficDistribution: 'PreferClose' }))
+
+test.each([
+  [{}, { trafficDistribution: 'PreferClose' }, true],
+  [{ 'service.kubernetes.io/topology-mode': 'Auto' }, {}, true],
+  [{ 'service.kubernetes.io/topology-aware-hints': 'auto' }, {}, true],
+  [{ 'service.kubernetes.io/topology-mode': 'Disabled' }, {}, undefined],
+  [{}, {}, undefined],
+])('a Service with %j and %j prefers close pods: %s', (annotations, spec, expected) => {
+  expect(read(annotations, spec).prefersClose).toBe(expected)
+})
+
+test.each([true, undefined])('from the trial to the last stage, serviceTopology is %s', (expected) => {
+  const facts = someFacts()
+  if (expected) addService(facts)
+  const wanted = parseValuesFile(Buffer.from('kubeProxyReplacement: true'), 'values.yaml')
+  const inventory = { ...someInventory, cilium: { ...someInventory.cilium, wanted } }
+  const all = [
+    ciliumValues(inventory, facts, 'trial'),
+    valuesAtEnd({ inventory: someInventory, facts }),
+    ...stagesOf({ inventory, facts }).map(({ values }) => values),
+  ]
+  expect(new Set(all.map((values) => valueAt(values, serviceTopology)))).toEqual(new Set([expected]))
+})
+
+test('the default move keeps the hints, and nothing blocks it', async () => {
+  const plan = await homePlan(undefined, [], { spoil: addService })
+  expect(plan.findings.filter(isBlocking)).toEqual([])
+  expect(JSON.stringify(plan.steps)).toContain('serviceTopology: true')
+})
