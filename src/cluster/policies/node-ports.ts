@@ -12,6 +12,7 @@ import { announcements } from '../../model/steps/announcements.ts'
 import { about, firstFew, namesOf, orFine, unlessUnused } from '../../model/steps/finding.ts'
 import { labelled } from './checks.ts'
 import { kubeRouter } from './enforcers.ts'
+import { callsPortOfNode } from './node-port-calls.ts'
 import { admitsByAddress, exceptingByAddress, outsideClientsOf } from './outside-clients.ts'
 import { type Flow, isPort, policiesOf, type Rule, rulesOf } from './verdict.ts'
 
@@ -131,7 +132,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
     guarded.length > 0 &&
       unlessUnused(
         facts,
-        ({ via }) => via === 'node' || via === 'external-address',
+        (flow) => flow.via === 'node' || flow.via === 'external-address' || callsPortOfNode(facts, flow),
         check.warns(
           `${announcements['other-source']}: ${firstFew(guarded)}`,
           `let pods use the Service's own name${others.length > 0 ? `. For clients outside, ${local(others)}` : ''}`,
@@ -140,7 +141,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
     allowing.length > 0 &&
       unlessUnused(
         facts,
-        ({ client, via }) => client.kind === 'workload' && (via === 'node' || via === 'external-address'),
+        (flow) => (flow.client.kind === 'workload' && flow.via === 'external-address') || callsPortOfNode(facts, flow),
         check.warns(
           `on Cilium, ${announcements['egress-to-node-ports']}: ${firstFew(allowing)}`,
           "let these pods use the Service's own name",

@@ -31,6 +31,8 @@ const firstOf = (cidr: string): string => cidr.replace(/\/.*/, '')
 interface Target {
   policies: readonly Policy[]
   admits(from: End): boolean
+  /** By its ingress policies alone. */
+  refuses(from: End): boolean
 }
 
 function targetsOf({ kube }: Facts, service: Service): Target[] {
@@ -42,7 +44,10 @@ function targetsOf({ kube }: Facts, service: Service): Target[] {
       if (port === undefined) return []
       const flow = { to: { kind: 'pod', pod }, port, protocol: protocol as Flow['protocol'] } as const
       const admits = (from: End) => evaluator.verdict({ ...flow, from }).allowed === true
-      return { policies: evaluator.selecting(pod, 'Ingress'), admits }
+      const policies = evaluator.selecting(pod, 'Ingress')
+      const refuses = (from: End) =>
+        policies.length > 0 && policies.every((one) => evaluator.admits(one, 'Ingress', { ...flow, from }) === false)
+      return { policies, admits, refuses }
     }),
   )
 }
@@ -69,6 +74,12 @@ export function exceptingByAddress(facts: Facts, service: Service): string[] {
     return admits(stranger) ? policies.filter(excepts).map(namespacedName) : []
   })
 }
+
+/** The ingress policies that keep this pod from the Service's pods. */
+export const refusingPolicies = (facts: Facts, service: Service, pod: KubePod): string[] =>
+  targetsOf(facts, service).flatMap(({ policies, refuses }) =>
+    refuses({ kind: 'pod', pod }) ? policies.map(namespacedName) : [],
+  )
 
 /** Whether its policies refuse the clients outside, and would admit them as one of these pods. */
 export const admitsOnlyAs = (facts: Facts, service: Service, proxies: readonly KubePod[]): boolean =>

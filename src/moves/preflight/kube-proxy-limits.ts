@@ -5,11 +5,12 @@
 
 import semver from 'semver'
 import { balancesNodePortsAtClient } from '../../cluster/cilium/release-table.ts'
-import { serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
+import { kubeProxyRuns, serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { needsPacketServices, packetServiceUsers } from '../../cluster/pods/packet-services.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { blocksOf } from '../../cluster/policies/ends.ts'
+import { policiesRefusingCallers } from '../../cluster/policies/node-port-calls.ts'
 import { guardedPorts } from '../../cluster/policies/node-ports.ts'
 import { balancesInPods } from '../../cluster/values/datapath.ts'
 import { devicesOf } from '../../cluster/values/devices.ts'
@@ -174,14 +175,30 @@ const nodePortsOfOthers: Limit = (facts) => {
 }
 
 /** With DSR, at a pod's socket, and always in newer releases, Cilium chooses the pod on the client's node. */
+const choosesAtClient = (values: Values, version: string): boolean =>
+  returnsDirectly(values) || balancesInPods(values) || balancesNodePortsAtClient(version)
+
 const podsAtNodePorts: Limit = (facts, values, version) => {
   const { kube } = facts
   const doors = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort !== null))
-  const isOnClientsNode = returnsDirectly(values) || balancesInPods(values) || balancesNodePortsAtClient(version)
-  if (!isOnClientsNode || doors.length === 0) return null
+  if (!choosesAtClient(values, version) || doors.length === 0) return null
   return check.notes(
     `pods will reach the NodePorts of other nodes as they reach the Service itself, also where externalTrafficPolicy: Local or a policy refuses that today: ${named(doors)}`,
-    "nothing to do: no pod gains a server that it can't reach at the ClusterIP. In new policies, allow the client pod and the Service's pod, not a node's address",
+    "no pod gains a server that it can't reach at the ClusterIP. In policies, allow the client pod and the Service's pod, not a node's address",
+  )
+}
+
+/** So the server's policy sees the pod that calls another node's NodePort. Without kube-proxy, that has happened already. */
+const callersRefused: Limit = (facts, values, version) => {
+  if (!choosesAtClient(values, version) || !kubeProxyRuns(facts)) return null
+  const refusing = (service: Facts['kube']['services'][number]) =>
+    policiesRefusingCallers(facts, facts.flows ?? facts.formerFlows, service)
+  const cut = facts.kube.services.filter((one) => refusing(one).length > 0)
+  if (cut.length === 0) return null
+  return check.harms(
+    namesOf('node-port-callers', cut.map(namespacedName)),
+    `pods were recorded calling another node's NodePort of ${named(cut)}. Without kube-proxy, ${firstFew([...new Set(cut.flatMap(refusing))])} will see the calling pod instead of a node, and refuse it`,
+    'allow the calling pods in the policy, by their labels. Or keep kube-proxy',
   )
 }
 
@@ -257,6 +274,7 @@ const limits = [
   externalIps,
   nodePortsOfOthers,
   podsAtNodePorts,
+  callersRefused,
   podsAtThemselves,
   largeDatagrams,
 ]

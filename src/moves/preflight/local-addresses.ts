@@ -9,6 +9,7 @@ import {
 import { kubeProxyRuns, serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
+import { callsNodePortOf, callsPortOfNode, policiesRefusingCallers } from '../../cluster/policies/node-port-calls.ts'
 import { guardedPorts } from '../../cluster/policies/node-ports.ts'
 import { admitsByAddress, admitsOnlyAs, outsideClientsOf } from '../../cluster/policies/outside-clients.ts'
 import { servicesAtNodes } from '../../cluster/values/node-addresses.ts'
@@ -87,24 +88,24 @@ export function localNodePortsLost(
   const { services, nodes } = facts.kube
   if (nodes.length < 2) return []
   const local = services.filter(({ localOnly, ports }) => localOnly && ports.some(({ nodePort }) => nodePort))
-  const isCalled = (service: string) =>
-    recorded?.flows.some((one) => one.client.kind === 'workload' && one.via === 'node' && one.service === service)
-  const { called = [], others = [] } = Object.groupBy(local, (one) =>
-    isCalled(namespacedName(one)) ? 'called' : 'others',
-  )
+  // A node without a pod of the Service does not answer today either.
+  const isCalled = (service: Service) =>
+    recorded?.flows.some((one) => (one.answered || one.via === 'node') && callsNodePortOf(one, service))
+  const { called = [], others = [] } = Object.groupBy(local, (one) => (isCalled(one) ? 'called' : 'others'))
   const [lost, fix] = [announcements['local-node-ports'], "let pods use the Service's own name"]
+  const refusing = [...new Set(called.flatMap((one) => policiesRefusingCallers(facts, recorded, one)))]
+  const refused =
+    refusing.length > 0
+      ? `. Also, ${firstFew(refusing)} will see the calling pod instead of its node, and refuse it`
+      : ''
   const fixOfRecorded = `set externalTrafficPolicy: Cluster. Or ${fix}, and then accept the name, because the recording keeps the call`
   return [
-    ...(called.length === 0 ? [] : [here.harms(localAddressNames(called), `${lost}: ${named(called)}`, fixOfRecorded)]),
+    ...(called.length === 0
+      ? []
+      : [here.harms(localAddressNames(called), `${lost}: ${named(called)}${refused}`, fixOfRecorded)]),
     ...(others.length === 0
       ? []
-      : [
-          unlessUnused(
-            facts,
-            ({ client, via }) => client.kind === 'workload' && via === 'node',
-            here.warns(`${lost}: ${named(others)}`, fix),
-          ),
-        ]),
+      : [unlessUnused(facts, (flow) => callsPortOfNode(facts, flow), here.warns(`${lost}: ${named(others)}`, fix))]),
   ]
 }
 

@@ -30,7 +30,7 @@ const lossesOfBenches = [
 
 /** The matrix has every kind of Service, to compare what Cilium changes with what the plan has said. */
 const harmsToMatrix = services.flatMap(({ name }) =>
-  ['local-address', 'external-ip', 'outside-clients', 'service-opens', 'large-datagrams'].map(
+  ['local-address', 'external-ip', 'outside-clients', 'service-opens', 'large-datagrams', 'node-port-callers'].map(
     (harm) => `${harm}:matrix/${name}`,
   ),
 )
