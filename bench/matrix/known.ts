@@ -250,7 +250,7 @@ const withNativeRouting: Known[] = [
  * the client's node, its answer bypasses kube-proxy and is lost. So only a loss is excused, also one of some connections.
  */
 const nativeBesideKubeProxy: Known = {
-  words: "pods may get no answer at another node's NodePort of these Services with externalTrafficPolicy: Local",
+  words: "pods may get no answer at another node's NodePort of a Service with externalTrafficPolicy: Local",
   of: 'fate',
   covers: (cell, before, after) =>
     arrives(before) &&

@@ -68,7 +68,7 @@ test('with native routing beside kube-proxy, only a loss at a Local NodePort is 
       before,
       after,
       { ...beside, routesNatively: true },
-      "pods may get no answer at another node's NodePort of these Services with externalTrafficPolicy: Local",
+      "pods may get no answer at another node's NodePort of a Service with externalTrafficPolicy: Local",
     )
   expect(excused(seen('the client'), lost)).not.toEqual([])
   expect(excused(lost, seen('the client'))).toEqual([])

@@ -300,6 +300,10 @@ const hosts: Action[] = [
   [/^remove the template/g, ({ node }) => Object.assign(node.k3s, { containerdTemplate: false })],
   [/do the same for cilium_\w+ in that file/g, ({ node }) => Object.assign(node.upkeep, { flannelTuning: [] })],
   [/make that file remove Cilium's interfaces/g, ({ node }) => Object.assign(node.upkeep, { killing: [] })],
+  [
+    /put (\S+)=1 and \S+ into a file in \/etc\/sysctl.d/g,
+    ({ node }, name) => Object.assign(node.kernel.sysctls, { [name]: '1' }),
+  ],
   [/give that program another port/g, ({ node }) => node.network.udpPorts.pop()],
   [
     /give their interfaces the same MTU/g,

@@ -139,8 +139,8 @@ export const kubeSchema = z.object({
       sticky: z.boolean().exactOptional(),
       /** From outside, only nodes with a pod of it answer (externalTrafficPolicy: Local). Absent in facts of an older version. */
       localOnly: z.boolean().exactOptional(),
-      /** It has trafficDistribution or topology hints. Absent: neither, or facts of an older version. */
-      prefersClose: z.literal(true).exactOptional(),
+      /** Its trafficDistribution, or `Auto` for topology hints. Absent: neither, or facts of an older version. */
+      distribution: z.string().exactOptional(),
       /** Who set publishNotReadyAddresses. Absent: nobody, or facts of an older version. */
       publishesUnready: z.enum(['ours', 'theirs']).exactOptional(),
     }),

@@ -369,6 +369,7 @@ export function serviceFacts({ metadata: { namespace, name, annotations }, spec,
   const clusterIp6 = ipv6Among(spec.clusterIPs)
   const hints =
     annotations['service.kubernetes.io/topology-aware-hints'] ?? annotations['service.kubernetes.io/topology-mode']
+  const distribution = hints?.toLowerCase() === 'auto' ? 'Auto' : spec.trafficDistribution
   return {
     namespace,
     name,
@@ -387,7 +388,7 @@ export function serviceFacts({ metadata: { namespace, name, annotations }, spec,
     ...(spec.externalIPs.length > 0 && { externalIps: spec.externalIPs }),
     sticky: spec.sessionAffinity === 'ClientIP',
     localOnly: spec.externalTrafficPolicy === 'Local',
-    ...((spec.trafficDistribution || hints?.toLowerCase() === 'auto') && { prefersClose: true as const }),
+    ...(distribution && { distribution }),
     ...(spec.publishNotReadyAddresses && {
       publishesUnready: publishedAnnotation in annotations ? ('ours' as const) : ('theirs' as const),
     }),

@@ -137,6 +137,8 @@ export const hasExtendedProtocols = releases('>=1.19.0')
 
 /** Before, only with the value `sessionAffinity` or without kube-proxy (cilium#35254). */
 export const alwaysKeepsSessions = releases('>=1.19.0')
+/** It follows `trafficDistribution: PreferSameNode` and `PreferSameZone`: cilium#44771 */
+export const prefersSameNode = releases('>=1.20.0')
 /** Also without DSR, a pod's own node chooses the pod behind another node's NodePort: the upgrade notes of 1.20. */
 export const balancesNodePortsAtClient = releases('>=1.20.0')
 

@@ -1,5 +1,6 @@
 import { hostNetworkPeers, pingUnderPolicies, policiesSame, sctpGetsThrough } from '../../cluster/policies/checks.ts'
 import { nodePortsSame } from '../../cluster/policies/node-ports.ts'
+import { distributionKept } from '../../cluster/values/topology.ts'
 import { type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { preflightGate } from '../../model/steps/step.ts'
 import { networkNeedsMet } from '../in-place/network-needs.ts'
@@ -63,6 +64,7 @@ export const podChecks = {
         ...nodePortsSame(facts),
         ...sctpGetsThrough(facts, inventory),
         ...affinityKept(facts, inventory),
+        ...distributionKept(facts, inventory),
         pingUnderPolicies(facts),
       ],
     }),

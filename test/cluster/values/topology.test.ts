@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { service, serviceFacts } from '../../../src/access/kube/objects.ts'
 import { valuesAtEnd } from '../../../src/cluster/values/ends.ts'
-import { serviceTopology } from '../../../src/cluster/values/topology.ts'
+import { distributionKept, serviceTopology } from '../../../src/cluster/values/topology.ts'
 import { valueAt } from '../../../src/cluster/values/value-checks.ts'
 import { ciliumValues } from '../../../src/cluster/values/values.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
@@ -16,13 +16,13 @@ const read = (annotations: object, spec: object) =>
 const addService = ({ kube }: Facts) => void kube.services.push(read({}, { trafficDistribution: 'PreferClose' }))
 
 test.each([
-  [{}, { trafficDistribution: 'PreferClose' }, true],
-  [{ 'service.kubernetes.io/topology-mode': 'Auto' }, {}, true],
-  [{ 'service.kubernetes.io/topology-aware-hints': 'auto' }, {}, true],
+  [{}, { trafficDistribution: 'PreferClose' }, 'PreferClose'],
+  [{ 'service.kubernetes.io/topology-mode': 'Auto' }, {}, 'Auto'],
+  [{ 'service.kubernetes.io/topology-aware-hints': 'auto' }, {}, 'Auto'],
   [{ 'service.kubernetes.io/topology-mode': 'Disabled' }, {}, undefined],
   [{}, {}, undefined],
 ])('a Service with %j and %j prefers close pods: %s', (annotations, spec, expected) => {
-  expect(read(annotations, spec).prefersClose).toBe(expected)
+  expect(read(annotations, spec).distribution).toBe(expected)
 })
 
 test.each([true, undefined])('from the trial to the last stage, serviceTopology is %s', (expected) => {
@@ -42,4 +42,13 @@ test('the default move keeps the hints, and nothing blocks it', async () => {
   const plan = await homePlan(undefined, [], { spoil: addService })
   expect(plan.findings.filter(isBlocking)).toEqual([])
   expect(JSON.stringify(plan.steps)).toContain('serviceTopology: true')
+})
+
+test('PreferSameNode blocks the move before Cilium 1.20', async () => {
+  const spoil = ({ kube }) => void kube.services.push(read({}, { trafficDistribution: 'PreferSameNode' }))
+  const { findings } = await homePlan(undefined, [], { spoil })
+  expect(findings.filter(isBlocking).map(({ accept }) => accept)).toEqual([['distribution-ends:shop/near']])
+  const facts = someFacts()
+  spoil(facts)
+  expect(distributionKept(facts, { cilium: { version: '1.20.0' } })).toEqual([])
 })
