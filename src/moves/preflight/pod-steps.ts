@@ -57,7 +57,7 @@ export const podChecks = {
     preflightGate({
       title: 'Policies will mean what they mean today',
       why: 'Cilium interprets ipBlock differently, and silently drops the connections that kube-router rejects.',
-      reads: ['kube', 'k3s'],
+      reads: ['kube', 'k3s', 'network'],
       check: (facts) => [
         ...policiesSame(facts, inventory),
         ...hostNetworkPeers(facts),
