@@ -156,7 +156,8 @@ export async function readEditedObjects(api: KubeApi): Promise<EditedObjects> {
       known.add(addon)
     }
     if (!listed.isAll || goesUnasked.includes(kind.kind)) continue
-    const owners = new Set(listed.objects.map(ownerOf))
+    // K3s' traefik.yaml has a second HelmChart, which people leave when they delete Traefik.
+    const owners = new Set(listed.objects.filter(({ metadata }) => metadata.name !== 'traefik-crd').map(ownerOf))
     for (const addon of addons)
       if (!owners.has(addon.metadata.name) && kindsOf([addon]).some((one) => isDeepStrictEqual(one, kind)))
         deleted.push({ addon: addon.metadata.name, kind: kind.kind })

@@ -1,4 +1,4 @@
-/** Programs that listen only at a further address of a node, which Cilium takes for the node and kube-router does not. Pure. */
+/** Programs that listen at a further address of a node, which Cilium takes for the node and kube-router does not. Pure. */
 import { isIP } from 'node:net'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
@@ -17,6 +17,8 @@ export interface BoundListener {
   port: number
   /** The node's InternalIP, and a server's address for the API. */
   usual: string[]
+  /** The same port answers at a usual address. So whoever may call it there gains nothing here. */
+  isShared: boolean
 }
 
 /** NodeLocal DNSCache has a check of its own. */
@@ -48,17 +50,20 @@ export function boundListeners(facts: Facts, later: Enforcer): BoundListener[] {
     const listeners = node.network.tcpListeners ?? []
     const atUsual = listeners.filter(({ address }) => address === '*' || usual.some((one) => isInCidr(address, one)))
     const tried = new Set([...atUsual, ...api].map(({ port }) => port))
-    const alone = listeners.filter(({ port }) => !tried.has(port))
+    // `ss` may write an IPv4 address as ::ffff:192.0.2.1.
+    const portsAt = (address: string) =>
+      new Set(listeners.flatMap((one) => (one.address === '*' || isInCidr(one.address, address) ? one.port : [])))
     return linksOfHost(node, later).flatMap((link) =>
       link.addresses
         .map((one) => one.replace(/\/.*/, ''))
-        .filter((address) => isOfFamily(address) && isGlobal(address) && !isInCidr(address, podCidr ?? ''))
+        .filter(
+          (address) =>
+            isOfFamily(address) && isGlobal(address) && !usual.includes(address) && !isInCidr(address, podCidr ?? ''),
+        )
         .flatMap((address) =>
-          alone
-            // `ss` may write an IPv4 address as ::ffff:192.0.2.1.
-            .filter((one) => isInCidr(one.address, address))
-            .filter(({ port }) => !isPeerApi(link, port) && !isOfService(address, port))
-            .map(({ port }) => ({ node: name, address, port, usual })),
+          [...portsAt(address)]
+            .filter((port) => !isPeerApi(link, port) && !isOfService(address, port))
+            .map((port) => ({ node: name, address, port, usual, isShared: tried.has(port) })),
         ),
     )
   })

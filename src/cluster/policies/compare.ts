@@ -167,7 +167,7 @@ interface Differing {
 function atListener(
   { today, later }: Evaluators,
   from: End,
-  { node, address, port, usual }: BoundListener,
+  { node, address, port, usual, isShared }: BoundListener,
   policies: readonly Policy[],
 ): Differing | null {
   const at = (one: string): Flow => ({
@@ -178,7 +178,7 @@ function atListener(
   })
   const flows = [address, ...usual].map(at)
   const opens = flows.some((flow) => later.verdict(flow).allowed)
-  if (opens === today.verdict(at(address)).allowed) return null
+  if (opens === today.verdict(at(address)).allowed || (opens && isShared)) return null
   return {
     text: flowText({ ...at(address), to: { kind: 'address', address } }, false),
     opens,

@@ -70,9 +70,9 @@ test("of K3s' own manifests, any deleted field is an edit", () => {
 
 test('a kind of which an Addon has no object left was deleted, and so was a usual add-on of which nothing is left', async () => {
   const addon = (name, kinds) => ({ metadata: { name, annotations: { 'addon.k3s.cattle.io/gvks': kinds } } })
-  const ownedBy = (owner) => ({
+  const ownedBy = (owner, name = 'one') => ({
     metadata: {
-      name: 'one',
+      name,
       annotations: {
         'objectset.rio.cattle.io/owner-gvk': 'k3s.cattle.io/v1, Kind=Addon',
         'objectset.rio.cattle.io/owner-name': owner,
@@ -87,7 +87,7 @@ test('a kind of which an Addon has no object left was deleted, and so was a usua
       addon('apps', '/v1, Kind=Namespace;batch/v1, Kind=Job;helm.cattle.io/v1, Kind=HelmChart'),
     ],
     Deployment: [ownedBy('coredns'), ownedBy('local-storage')],
-    HelmChart: [ownedBy('apps')],
+    HelmChart: [ownedBy('apps'), ownedBy('traefik', 'traefik-crd')],
   }
   expect((await readEditedObjects({ list: async ({ kind }) => objects[kind] ?? [] })).deleted).toEqual([
     { addon: 'traefik', kind: 'HelmChart' },

@@ -443,15 +443,21 @@ describe('a further address of a node', () => {
   const at = (address: string) => ({ address, bound: [address] })
   test.each<[string, Partial<typeof usual>]>([
     ['no listener', { bound: [] }],
-    ['a listener at every address', { bound: ['*'] }],
-    ['a listener at the InternalIP too', { bound: [further, '192.168.77.11'] }],
-    ['the API at a virtual address', { port: 6443 }],
     ['a link-local address', { kind: 'dummy', ...at('169.254.20.10') }],
     ['an address of the pod range', at('10.42.0.1')],
     ['IPv6 in a cluster without it', at('2001:db8::7')],
     ["Tailscale's own port", { name: 'tailscale0', kind: 'tun', port: 41_234 }],
   ])('makes no difference with %s', (_what, over) => {
     for (const spec of [lan, internet]) expect(left(listening(spec, over))).toEqual([])
+  })
+
+  test.each([
+    ['a listener at every address', { bound: ['*'] }],
+    ['a listener at the InternalIP too', { bound: [further, '192.168.77.11'] }],
+    ['the API at a virtual address', { port: 6443 }],
+  ])('can only close with %s', (_what, over) => {
+    expect(left(listening(lan, over))).toEqual([])
+    expect(left(listening(internet, over))).toEqual([['closes', 'toNodes', [expect.stringContaining('198.51.100.7')]]])
   })
 
   test("makes no difference at a Service's address and port", () => {
