@@ -50,10 +50,11 @@ const flagsChanged = ({ k3s: { flags } }: NodeFacts, started: Started): Pending[
     return next === running ? [] : { name: `flag-applied:${key}`, detail }
   })
 
-/** Not compared with the flags at the start: a new `node-ip` that names the node's address changes nothing. */
-function addressChanges({ kube }: Facts, { name, k3s }: NodeFacts): Pending[] {
+/** A new `node-ip` that names the node's address changes nothing. */
+function addressChanges({ kube }: Facts, { name, k3s }: NodeFacts, started: Started): Pending[] {
   const [set, known] = [k3s.flags['node-ip'], kube.nodes.find((node) => node.name === name)?.internalIp]
   if (set === undefined || known === undefined || set.value.split(',').some((one) => one.trim() === known)) return []
+  if (set.value === started.flags['node-ip']?.value) return []
   const detail = `node-ip is ${set.value} in ${set.from}, but the cluster knows ${name} as ${known}. A restart would change its address`
   return [{ name: 'flag-applied:node-ip', detail }]
 }
@@ -62,8 +63,9 @@ export const nothingPending = (facts: Facts): Finding[] =>
   Object.values(facts.nodes).flatMap((node) => {
     const here = about('k3s-flags-applied', 'K3s runs with the flags in its files').on(node.name)
     const started = atStart(facts, node.name)
-    const edits = started ? [addOnsRemoved, serviceLbStarts, flagsChanged].flatMap((find) => find(node, started)) : []
-    return [...edits, ...addressChanges(facts, node)].map(({ name, detail }) =>
+    if (started === null) return []
+    const edits = [addOnsRemoved, serviceLbStarts, flagsChanged].flatMap((find) => find(node, started))
+    return [...edits, ...addressChanges(facts, node, started)].map(({ name, detail }) =>
       here.harms([name], detail, `undo the edit. If you want it, first restart K3s on ${node.name} yourself`),
     )
   })

@@ -23,6 +23,7 @@ test.each([
   ['s1', ['--disable', 'servicelb'], 'disable: [servicelb]', []],
   ['a1', ['--snapshotter', 'native'], '', ['flag-applied:snapshotter']],
   ['a1', [], 'node-ip: 203.0.113.9', ['flag-applied:node-ip']],
+  ['a1', ['--node-ip', '0.0.0.0'], 'node-ip: 0.0.0.0', []],
   ['a1', [], 'node-ip: "fd00::1,ADDRESS"', []],
 ])('%s, started with %j, now has %j', (name, started, text, blockers) => {
   expect(names(restartChangesNothingElse(edited(name, started, text)))).toEqual(blockers)
