@@ -177,9 +177,11 @@ async function planFor(cluster: Cluster) {
     node.k3s.version = k3s.version
     // The fake node runs neither containerd nor the API.
     if (node.unit.role === 'server') Object.assign(node, { unit, k3s: { ...k3s, cni: node.k3s.cni, localApi: true } })
-    // Only s1 was read, and each server has its own name.
-    const { flags } = node.k3s
-    if (flags['node-name']) node.k3s.flags = { ...flags, 'node-name': { ...flags['node-name'], value: node.name } }
+    // Only s1 was read, and each server has its own name and address.
+    for (const [key, value] of Object.entries({ 'node-name': node.name, 'node-ip': node.address })) {
+      const { flags } = node.k3s
+      if (flags[key]) node.k3s.flags = { ...flags, [key]: { ...flags[key], value } }
+    }
   }
   facts.nodes = Object.fromEntries(nodes.map((node) => [node.name, node]))
   facts.kube.version = cluster.version ?? facts.kube.version
