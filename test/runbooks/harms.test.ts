@@ -215,6 +215,24 @@ describe("a rule of a host's firewall that stops working", () => {
     expect(await blockers(undefined, { spoil })).toEqual([])
   })
 
+  test('against forged addresses of pods', async () => {
+    const rule = '-s 10.42.0.0/16 -i eth0 -j DROP'
+    const drops = withRule('filter', 'FORWARD', rule)
+    const name = 'firewall-rule:iptables-nft_-t_filter_-A_FORWARD_-s_10.42.0.0/16_-i_eth0_-j_DROP'
+    await blocksUntilAccepted([name], undefined, { spoil: drops })
+    expect(await blockers(undefined, { spoil: both(drops, withRule('mangle', 'FORWARD', rule)) })).toEqual([])
+  })
+
+  test('in the middle of a block list', async () => {
+    const rules = Array.from({ length: 20 }, (_, at) => `-s 198.18.0.${at + 1}/32 -j DROP`)
+    const copying = (copied) => (facts) => {
+      for (const rule of rules) withRule('filter', 'FORWARD', rule)(facts)
+      for (const rule of copied) withRule('mangle', 'FORWARD', rule)(facts)
+    }
+    expect(await blockers(undefined, { spoil: copying(rules.toSpliced(5, 1)) })).not.toEqual([])
+    expect(await blockers(undefined, { spoil: copying(rules) })).toEqual([])
+  })
+
   test("for flannel's bridge, unless it only accepts", async () => {
     await blocksUntilAccepted(['firewall-rule:iptables-nft_-t_nat_-A_PREROUTING_-i_cni0_-j_REDIRECT'], undefined, {
       spoil: withRule('nat', 'PREROUTING', '-i cni0 -j REDIRECT'),

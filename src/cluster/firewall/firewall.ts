@@ -36,13 +36,27 @@ export const unjudgedRules = ({ chains }: Firewall): string[] =>
 /** A block list has thousands of rules that differ only in the source. These many stand for it. */
 const mostAlike = 8
 
-function closersOf(reached: readonly Reached[]): Reached[] {
+/** The same for two rules that do the same to the same packets, in any table. */
+const effectOf = ({ rule, conditions }: Reached): string => JSON.stringify([conditions, rule.text.split(' -j ')[1]])
+
+/** Whether a rule of the FORWARD that Kubernetes uses is in another chain of that hook too, where Cilium's rules do not come first. */
+export function copiesIn(chains: readonly (BaseChain & { reached: Reached[] })[]): (one: Reached) => boolean {
+  const elsewhere = chains.filter(({ hook, isSharedForward }) => hook === 'forward' && !isSharedForward)
+  const repeated = new Set(elsewhere.flatMap(({ reached }) => reached.map(effectOf)))
+  return (one) => repeated.has(effectOf(one))
+}
+
+/** @param isSafe such a rule keeps its effect, and so can't stand for the others of its list */
+function closersOf(reached: readonly Reached[], isSafe: (one: Reached) => boolean): Reached[] {
   const alike = Map.groupBy(
     reached.filter(({ rule }) => rule.action.kind === 'drop' && !isUnjudged(rule)),
     ({ conditions }) => JSON.stringify(conditions.filter(({ field, isNegated }) => field !== 'source' || isNegated)),
   )
   // The rule for all other sources comes last.
-  return [...alike.values()].flatMap((some) => some.filter((_, at) => at < mostAlike || at === some.length - 1))
+  return [...alike.values()].flatMap((some) => {
+    const first = some.length <= mostAlike ? some : [...some.filter((one) => !isSafe(one)), ...some].slice(0, mostAlike)
+    return some.filter((one, at) => first.includes(one) || at === some.length - 1)
+  })
 }
 
 export function nftChainsOf({ netfilter }: NodeFacts): { chains: BaseChain[]; unread: string[] } {
@@ -62,11 +76,13 @@ export function nftChainsOf({ netfilter }: NodeFacts): { chains: BaseChain[]; un
 export function firewallOf(node: NodeFacts): Firewall {
   const { chains, unread } = nftChainsOf(node)
   const saved = rulesetNames.flatMap((name) => chainsOfIptables(name, node.netfilter.rulesets[name] ?? '', node.name))
+  const all = [...saved, ...chains].map((base) => ({ ...base, reached: reachedFrom(base) }))
+  const isCopied = copiesIn(all)
   return {
-    chains: [...saved, ...chains].map((base) => {
-      const reached = reachedFrom(base)
-      return { ...base, reached, closers: closersOf(reached) }
-    }),
+    chains: all.map((base) => ({
+      ...base,
+      closers: closersOf(base.reached, (one) => base.isSharedForward && isCopied(one)),
+    })),
     unread,
   }
 }

@@ -5,7 +5,7 @@ import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { flannelBridge, flannelInterfaces } from '../flannel/names.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
 import { routesInBpf, servesServices } from '../values/datapath.ts'
-import { type Firewall, nftChainsOf } from './firewall.ts'
+import { copiesIn, type Firewall, nftChainsOf } from './firewall.ts'
 import type { Cause, Transition } from './openings.ts'
 import { isBeforeTranslation } from './passages.ts'
 import {
@@ -41,6 +41,11 @@ const namesCilium = (conditions: readonly Condition[]): boolean =>
 
 const isOfFlannel = (name: string): boolean =>
   flannelInterfaces.some((link) => link === name || (/.\*$/.test(name) && link.startsWith(name.slice(0, -1))))
+
+/** It is for packets that come from outside with a pod's address. No honest connection meets it, so none is seen to open. */
+const isAgainstForgery = (conditions: readonly Condition[], podRanges: readonly string[]): boolean =>
+  valuesOf(conditions, 'in').some((name) => !isOfFlannel(name)) &&
+  valuesOf(conditions, 'source').some((one) => podRanges.some((range) => isInCidr(one, range)))
 
 /** So many pods stand for all that a rule names. */
 const mostClients = 8
@@ -98,7 +103,11 @@ function causeOf({ facts, from, to, served }: Transition, base: BaseChain, reach
     if (ranges.some(rule.action.kind === 'drop' ? isForLater : isServed)) return 'services'
   }
   if (!isForwarding) return null
-  if (rule.action.kind === 'drop') return !from.isCilium && closesClusterIp(facts, base, reached) ? 'cluster-ip' : null
+  if (rule.action.kind === 'drop') {
+    if (from.isCilium) return null
+    if (closesClusterIp(facts, base, reached)) return 'cluster-ip'
+    return base.isSharedForward && isAgainstForgery(conditions, from.podRanges) ? 'forward' : null
+  }
   if (!namesRange(conditions, to.podRanges) && !namesCilium(conditions)) return null
   if (base.isSharedForward) return from.isCilium ? null : 'forward'
   return begins(routesInBpf) ? 'host-routing' : null
@@ -112,20 +121,14 @@ function forFormerPort({ from, to }: Transition, reached: readonly Reached[]): s
   return naming(former).map(({ rule }) => rule.text)
 }
 
-/** The same for two rules that do the same to the same packets, in any table. */
-const effectOf = ({ rule, conditions }: Reached): string => JSON.stringify([conditions, rule.text.split(' -j ')[1]])
-
 export function idleRules(transition: Transition, { chains }: Firewall): { rule: string; cause: Cause }[] {
-  const elsewhere = chains.filter(({ hook, isSharedForward }) => hook === 'forward' && !isSharedForward)
-  const repeated = new Set(elsewhere.flatMap(({ reached }) => reached.map(effectOf)))
+  const isCopied = copiesIn(chains)
   return chains.flatMap((base) => {
     const ofKind = (...kinds: string[]) => base.reached.filter(({ rule }) => kinds.includes(rule.action.kind))
     return [
       ...ofKind('other', 'drop').flatMap((one) => {
         const cause = causeOf(transition, base, one)
-        return cause === null || (cause === 'forward' && repeated.has(effectOf(one)))
-          ? []
-          : [{ rule: one.rule.text, cause }]
+        return cause === null || (cause === 'forward' && isCopied(one)) ? [] : [{ rule: one.rule.text, cause }]
       }),
       ...forFormerPort(transition, ofKind('other')).map((rule) => ({ rule, cause: 'tunnel' as const })),
     ]
