@@ -10,7 +10,15 @@ import type { Family } from '../../model/facts/family.ts'
  * `path` is relative to the folder. null: they could not be listed, or are too many.
  */
 export const manifestsSchema = z
-  .array(z.object({ path: z.string(), sha256: z.string(), modifiedMs: z.number() }))
+  .array(
+    z.object({
+      path: z.string(),
+      sha256: z.string(),
+      modifiedMs: z.number(),
+      /** The kinds of which the file has several objects. Absent: none, or not read. */
+      repeats: z.array(z.object({ kind: z.string(), count: z.number() })).exactOptional(),
+    }),
+  )
   .nullable()
 export type Manifest = NonNullable<z.infer<typeof manifestsSchema>>[number]
 
@@ -28,10 +36,17 @@ export const manifestsFamily: Family<Manifest[] | null> = {
   parse(sections) {
     const listed = sections.optional('manifests.files')
     if (listed === null) return null
+    const repeats = Map.groupBy(
+      (sections.optional('manifests.repeats') ?? '').matchAll(/^(\d{1,9}) (\w+) (.+)$/gm),
+      ([, , , path]) => path,
+    )
     const files = [...listed.matchAll(/^(\d+) ([0-9a-f]{64}) (.+)$/gm)].map(([, seconds, sha256 = '', path = '']) => ({
       path,
       sha256,
       modifiedMs: Number(seconds) * 1000,
+      ...(repeats.has(path) && {
+        repeats: (repeats.get(path) ?? []).map(([, count, kind = '']) => ({ kind, count: Number(count) })),
+      }),
     }))
     if (files.length > mostManifests) return null
     // A file NAME.skip makes K3s ignore NAME in every subfolder.

@@ -17,3 +17,14 @@ manifest_files() {
     done
 }
 emit manifests.files manifest_files
+# Prints `COUNT KIND PATH` for each kind of which a file has several objects.
+manifest_repeats() {
+  cd "$k3s_data/server/manifests" || return
+  find -L . -type f \( -iname '*.yaml' -o -iname '*.yml' \) -exec awk '
+    /^kind: *["\047]?[A-Za-z0-9]+["\047]? *(#.*)?\r?$/ {
+      kind = substr($0, 6); sub(/#.*/, "", kind); gsub(/[^A-Za-z0-9]/, "", kind)
+      count[kind " " substr(FILENAME, 3)]++
+    }
+    END { for (one in count) if (count[one] > 1) print count[one], one }' {} + | head -n 5000
+}
+emit manifests.repeats manifest_repeats

@@ -12,6 +12,7 @@ import {
   appliedBy,
   beyondHolding,
   canCacheImports,
+  deletedKinds,
   differingCopies,
   editedFiles,
   heldBy,
@@ -91,7 +92,7 @@ interface Edit {
 
 /** Each manifest that would undo an edit, and what was edited or deleted. */
 function editsOf(facts: Facts): Map<string, Edit> {
-  const { found = [], deleted = [] } = facts.obstacles?.editedObjects ?? {}
+  const [found, deleted] = [facts.obstacles?.editedObjects?.found ?? [], deletedKinds(facts)]
   const files = editedFiles(manifestFiles(facts))
   const applied = serversOf(facts).flatMap(appliedBy)
   const ofObjects = [...found, ...deleted].flatMap(({ addon }) => applied.find((one) => addonOf(one) === addon) ?? [])
@@ -105,7 +106,7 @@ function editsOf(facts: Facts): Map<string, Edit> {
     const gone = deleted.filter(isIts).map(({ kind }) => kind)
     const done = [
       edited.length > 0 && `edited ${firstFew(edited)}`,
-      gone.length > 0 && `deleted the ${firstFew(gone)} of ${addonOf(path)}`,
+      gone.length > 0 && `deleted objects of ${addonOf(path)} (${firstFew(gone)})`,
     ]
     return { done: done.filter(Boolean).join(', and '), toKeep: (gone.length > 0 ? howToKeepAway : howToKeep)(path) }
   }

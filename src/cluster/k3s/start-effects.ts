@@ -48,15 +48,33 @@ export function differingCopies(files: readonly OnServer[]): [OnServer, OnServer
   })
 }
 
+/** Kinds of which an Addon has fewer objects than its manifest. Kinds of two API groups can share a name, and a file counts them together. */
+export function deletedKinds(facts: Facts): { addon: string; kind: string }[] {
+  const files = manifestFiles(facts)
+  const owned = Map.groupBy(facts.obstacles?.editedObjects?.owned ?? [], ({ addon, kind }) => `${addon} ${kind}`)
+  return [...owned.values()].flatMap(([first, ...others]) => {
+    if (first === undefined) return []
+    const { addon, kind } = first
+    const inFiles = files.flatMap(({ path, repeats = [] }) =>
+      addonOf(path) === addon ? repeats.flatMap((one) => (one.kind === kind ? one.count : [])) : [],
+    )
+    // People delete traefik.yaml with the HelmChart traefik, and leave traefik-crd.
+    const least =
+      addon === 'traefik' && kind === 'HelmChart' && !files.some(({ path }) => addonOf(path) === addon) ? 2 : 1
+    const count = others.reduce((sum, one) => sum + one.count, first.count)
+    return count < Math.max(least, ...inFiles) ? { addon, kind } : []
+  })
+}
+
 /** When a hold ends, K3s applies a file unless its Addon has that file's digest. So no hold helps where copies differ, or without the Addon. */
 export const beyondHolding = (facts: Facts): string[] => [
   ...differingCopies(manifestFiles(facts)).map(([{ path }]) => addonOf(path)),
-  ...(facts.obstacles?.editedObjects?.deleted ?? []).flatMap(({ addon, kind }) => (kind === 'Addon' ? addon : [])),
+  ...deletedKinds(facts).flatMap(({ addon, kind }) => (kind === 'Addon' ? addon : [])),
 ]
 
 /** The Addons whose edits a hold keeps. The run is about to edit Cilium's release, so an Addon that manages it counts as edited. */
 function addonsToHold(facts: Facts): string[] {
-  const { found = [], deleted = [] } = facts.obstacles?.editedObjects ?? {}
+  const [found, deleted] = [facts.obstacles?.editedObjects?.found ?? [], deletedKinds(facts)]
   const [manager, beyond] = [facts.installation?.manager, beyondHolding(facts)]
   return [
     ...editedFiles(manifestFiles(facts)).map(({ path }) => addonOf(path)),

@@ -14,8 +14,11 @@ import { addonOf, packaged } from '../k3s/manifests.ts'
 export const editedObjectsSchema = z.object({
   /** `what` is such as `ConfigMap kube-system/coredns`. `fields` are those that the manifest would set back. */
   found: z.array(z.object({ what: z.string(), addon: z.string(), fields: z.array(z.string()) })),
-  /** Kinds of which an Addon has no object left. `Addon`: nothing is left of it, or K3s never made it. Absent: none, or not read. */
-  deleted: z.array(z.object({ addon: z.string(), kind: z.string() })).exactOptional(),
+  /**
+   * How many objects an Addon has of each kind that it has applied. The kind `Addon`, with 0: nothing is left of a usual add-on, or
+   * K3s never made it. Absent: no Addon, or not read.
+   */
+  owned: z.array(z.object({ addon: z.string(), kind: z.string(), count: z.number() })).exactOptional(),
   /** Kinds that could not be read, or have too many objects. */
   incomplete: z.array(z.string()),
 })
@@ -145,7 +148,7 @@ export async function readEditedObjects(api: KubeApi): Promise<EditedObjects> {
   }
   const { objects: addons, isAll } = await list({ apiVersion: 'k3s.cattle.io/v1', kind: 'Addon' })
   const known = new Set<string | undefined>(addons.map(({ metadata }) => metadata.name))
-  const deleted: NonNullable<EditedObjects['deleted']> = []
+  const owned: NonNullable<EditedObjects['owned']> = []
   for (const kind of kindsOf(addons)) {
     const listed = await list(kind, { labelSelector: `${mark}/hash` })
     for (const object of listed.objects) {
@@ -156,13 +159,13 @@ export async function readEditedObjects(api: KubeApi): Promise<EditedObjects> {
       known.add(addon)
     }
     if (!listed.isAll || goesUnasked.includes(kind.kind)) continue
-    // K3s' traefik.yaml has a second HelmChart, which people leave when they delete Traefik.
-    const owners = new Set(listed.objects.filter(({ metadata }) => metadata.name !== 'traefik-crd').map(ownerOf))
-    for (const addon of addons)
-      if (!owners.has(addon.metadata.name) && kindsOf([addon]).some((one) => isDeepStrictEqual(one, kind)))
-        deleted.push({ addon: addon.metadata.name, kind: kind.kind })
+    const byOwner = Map.groupBy(listed.objects, ownerOf)
+    for (const {
+      metadata: { name },
+    } of addons.filter((addon) => kindsOf([addon]).some((one) => isDeepStrictEqual(one, kind))))
+      owned.push({ addon: name, kind: kind.kind, count: byOwner.get(name)?.length ?? 0 })
   }
   if (isAll && known.has('rolebindings'))
-    deleted.push(...usualAddons.filter((addon) => !known.has(addon)).map((addon) => ({ addon, kind: 'Addon' })))
-  return { found, ...(deleted.length > 0 && { deleted }), incomplete }
+    owned.push(...usualAddons.filter((addon) => !known.has(addon)).map((addon) => ({ addon, kind: 'Addon', count: 0 })))
+  return { found, ...(owned.length > 0 && { owned }), incomplete }
 }

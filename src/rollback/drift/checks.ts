@@ -124,11 +124,11 @@ export const k3sStaysTheSame = (now: Facts): Finding[] =>
 export const manifestsKept = (planned: Facts, now: Facts): Finding[] => [
   ...editsSinceKept(planned, now),
   ...copiesAgree(now),
-  // If ServiceLB ran before the run, the rollback itself brings it back.
-  ...nothingPending(now).filter(
-    ({ accept, target = '' }) =>
-      !accept?.includes('flag-applied:disable') || planned.nodes[target]?.k3s.flags['disable+'],
-  ),
+  // Unless the owner's own file had disabled ServiceLB, the run or its rollback brings it back on purpose.
+  ...nothingPending(now).filter(({ accept, target = '' }) => {
+    const from = planned.nodes[target]?.k3s.flags['disable+']?.from
+    return !accept?.includes('flag-applied:disable') || (from !== undefined && !isOwnDropIn(from))
+  }),
 ]
 
 /** For a move that has restarted the pods of these nodes. Unless it has worked, a pod may be pending because of it. */

@@ -5,8 +5,8 @@ import { machine } from '../../collect/machine.ts'
 
 const clock = { nowMs: Date.now, sleep: async () => {} }
 
-async function manifestsOf(names: readonly string[]) {
-  const files = Object.fromEntries(names.map((name) => [`/var/lib/rancher/k3s/server/manifests/${name}`, 'a secret']))
+async function manifestsOf(names: readonly string[], text = 'a secret') {
+  const files = Object.fromEntries(names.map((name) => [`/var/lib/rancher/k3s/server/manifests/${name}`, text]))
   files['/var/lib/rancher/k3s/server/tls/server-ca.key'] = 'the key'
   const node = machine('s1', { files, programs: { systemctl: 'exit 0' } })
   return (await collect(node, ['manifests'], { address: '192.168.77.11', nodeNames: [], clock })).manifests
@@ -28,4 +28,9 @@ test('a node without the folder has no manifests', async () => {
 test("a file that makes K3s skip its own manifest is listed in that manifest's place", async () => {
   const listed = await manifestsOf(['coredns.yaml', 'coredns.yaml.skip', 'auth-reader.yaml.skip'])
   expect(listed?.map(({ path }) => path)).toEqual(['auth-reader.yaml.skip', 'coredns.yaml.skip'])
+})
+
+test('the kinds that a file has several times are counted', async () => {
+  const text = 'kind: Role\r\n---\nkind: "Role" # ours\n---\nkind: RoleBinding\nroleRef:\n  kind: RoleBinding\n'
+  expect(await manifestsOf(['my apps.yaml'], text)).toMatchObject([{ repeats: [{ kind: 'Role', count: 2 }] }])
 })

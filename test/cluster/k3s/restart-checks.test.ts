@@ -142,9 +142,9 @@ test('a hold keeps an edit, unless the servers would apply different copies when
 })
 
 describe('what somebody has deleted', () => {
-  const without = (addon, kind) => {
+  const without = (addon, kind, count = 0) => {
     const facts = cluster()
-    facts.obstacles.editedObjects.deleted = [{ addon, kind }]
+    facts.obstacles.editedObjects.owned = [{ addon, kind, count }]
     return facts
   }
   const held = (facts) => lines(restartChangesNothingElse(facts, 'held'))
@@ -153,8 +153,22 @@ describe('what somebody has deleted', () => {
     const facts = without('traefik', 'HelmChart')
     facts.nodes.s2.manifests.pop()
     expect(holdNeeded(facts, facts.nodes.s2).manifests).toEqual(['traefik.yaml'])
-    expect(held(facts)).toEqual([expect.stringMatching(/^warns: .*deleted the HelmChart of traefik. This run keeps/)])
+    expect(held(facts)).toEqual([
+      expect.stringMatching(/^warns: .*deleted objects of traefik .HelmChart.. This run keeps/),
+    ])
     expect(said(facts)).toEqual([expect.stringMatching(/^blocks: .* => .*touch .*traefik.yaml.skip$/)])
+  })
+
+  test('is found beside other objects of its kind', () => {
+    const named = (count) => {
+      const facts = without('apps', 'NetworkPolicy', count)
+      facts.nodes.s1.manifests.push({ ...file('apps.yaml'), repeats: [{ kind: 'NetworkPolicy', count: 3 }] })
+      return holdNeeded(facts, facts.nodes.s1)?.manifests
+    }
+    expect([named(2), named(3)]).toEqual([['apps.yaml'], undefined])
+    const facts = without('traefik', 'HelmChart', 1)
+    for (const name of ['s1', 's2', 's3']) facts.nodes[name].manifests.pop()
+    expect(holdNeeded(facts, facts.nodes.s1).manifests).toEqual(['traefik.yaml'])
   })
 
   test('blocks without its Addon, until every server skips or disables it', () => {

@@ -68,7 +68,7 @@ test("of K3s' own manifests, any deleted field is an edit", () => {
   expect(fieldsOf(withLimits({ memory: '170Mi' }))).toEqual([])
 })
 
-test('a kind of which an Addon has no object left was deleted, and so was a usual add-on of which nothing is left', async () => {
+test('the objects of each Addon are counted, and a usual add-on of which nothing is left is named', async () => {
   const addon = (name, kinds) => ({ metadata: { name, annotations: { 'addon.k3s.cattle.io/gvks': kinds } } })
   const ownedBy = (owner, name = 'one') => ({
     metadata: {
@@ -87,10 +87,12 @@ test('a kind of which an Addon has no object left was deleted, and so was a usua
       addon('apps', '/v1, Kind=Namespace;batch/v1, Kind=Job;helm.cattle.io/v1, Kind=HelmChart'),
     ],
     Deployment: [ownedBy('coredns'), ownedBy('local-storage')],
-    HelmChart: [ownedBy('apps'), ownedBy('traefik', 'traefik-crd')],
+    HelmChart: [ownedBy('apps'), ownedBy('apps', 'two')],
   }
-  expect((await readEditedObjects({ list: async ({ kind }) => objects[kind] ?? [] })).deleted).toEqual([
-    { addon: 'traefik', kind: 'HelmChart' },
-    { addon: 'metrics-server-deployment', kind: 'Addon' },
+  expect((await readEditedObjects({ list: async ({ kind }) => objects[kind] ?? [] })).owned).toEqual([
+    { addon: 'coredns', kind: 'Deployment', count: 1 },
+    { addon: 'traefik', kind: 'HelmChart', count: 0 },
+    { addon: 'apps', kind: 'HelmChart', count: 2 },
+    { addon: 'metrics-server-deployment', kind: 'Addon', count: 0 },
   ])
 })
