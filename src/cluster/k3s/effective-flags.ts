@@ -2,7 +2,7 @@ import { isMap, isNode, isSeq, parseDocument, visit } from 'yaml'
 import { FailedError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import { memoized } from '../../base/yaml-text.ts'
-import { type Flag, fullName, supported, takesValue, unsupported, useOf } from './known-flags.ts'
+import { compared, type Flag, fullName, supported, takesValue, unsupported, useOf } from './known-flags.ts'
 
 /*
  * Drop-ins end in .yaml or .yml, sort byte by byte, and are read also without config.yaml. --config and K3S_CONFIG_FILE
@@ -42,6 +42,8 @@ interface Flags {
   flags: Record<string, Given>
   /** Flags that are set, and are neither judged nor harmless. */
   others: { name: string; from: string }[]
+  /** Those of the `compared` flags that are set. */
+  settings: Record<string, string>
   /** The add-ons that a server's `disable` names. Absent: none. */
   disabled?: Given[]
 }
@@ -111,7 +113,18 @@ export function effectiveFlags(sources: FlagSources): Flags {
     const variable = given.has(name) ? undefined : variableOf(env)
     return variable?.value ? [{ name, from: variable.from }] : []
   })
-  return { flags, others: [...others, ...byVariable], ...(disabled.length > 0 && { disabled }) }
+  const settings = compared.flatMap((name): [string, string][] => {
+    const values = (given.get(name) ?? []).map(({ value }) => value)
+    const value = name === 'node-external-ip' ? values.join(',') : (values.at(-1) ?? '')
+    if (takesValue(name)) return value === '' ? [] : [[name, value]]
+    return truth(value) === 'true' ? [[name, 'true']] : []
+  })
+  return {
+    flags,
+    settings: Object.fromEntries(settings),
+    others: [...others, ...byVariable],
+    ...(disabled.length > 0 && { disabled }),
+  }
 }
 
 /** The flags that pass arguments on to the programs that hold a lease. */

@@ -34,6 +34,8 @@ export const k3sSchema = z.object({
   flags: z.record(z.string(), flagSchema),
   /** This and all that follow are absent in facts of an older version. Flags that are set and not supported, or not known. */
   otherFlags: z.array(z.object({ name: z.string(), from: z.string() })).exactOptional(),
+  /** Those of the `compared` flags that are set. */
+  settings: z.record(z.string(), z.string()).exactOptional(),
   /** The add-ons that a server's `disable` names. Also absent if there are none. */
   disabled: z.array(flagSchema).exactOptional(),
   /** The configuration file that K3s reads. Its drop-ins are in the folder of that name with `.d`. */
@@ -127,7 +129,7 @@ export const k3sFamily: Family<K3sFacts> = {
     const configs = Object.keys(files).filter((path) => path === config || path.startsWith(`${config}.d/`))
     const env = variables(show, files, unit.fragmentPath)
     const from = execStartFile(unit, dropIns, files)
-    const { flags, others, disabled } = effectiveFlags({
+    const { flags, settings, others, disabled } = effectiveFlags({
       role: unit.role,
       args: expandVariables(
         unit.execStart.slice(2).map((text) => ({ text, from })),
@@ -144,6 +146,7 @@ export const k3sFamily: Family<K3sFacts> = {
       files,
       flags,
       otherFlags: others,
+      settings,
       ...(disabled && { disabled }),
       config,
       readOnly,

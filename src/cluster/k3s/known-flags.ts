@@ -204,3 +204,16 @@ export function useOf(name: string): FlagUse {
 
 /** Whether the next word can be its value. Of an unknown flag, nobody knows. */
 export const takesValue = (name: string): boolean => !booleans.has(name)
+
+/** Harmless flags whose change is not: with it, K3s' next start changes addresses, names or where data is. None holds a secret. */
+export const compared: readonly string[] = [
+  'advertise-address',
+  'advertise-port',
+  'bind-address',
+  'cluster-init',
+  'default-local-storage-path',
+  'disable-cloud-controller',
+  'node-external-ip',
+  'resolv-conf',
+  'servicelb-namespace',
+]

@@ -2,9 +2,10 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about } from '../../model/steps/finding.ts'
+import { datastoreOf } from '../datastore/kind.ts'
 import { atStart } from './flag-checks.ts'
 import { isOwnDropIn } from './flag-edits.ts'
-import { supported } from './known-flags.ts'
+import { compared, supported } from './known-flags.ts'
 
 type Started = NonNullable<ReturnType<typeof atStart>>
 
@@ -34,29 +35,28 @@ const serviceLbStarts = ({ k3s }: NodeFacts, started: Started): Pending[] =>
         },
       ]
 
-const harmOfChange: Readonly<Record<string, string>> = {
-  'cluster-dns': 'running pods would keep the old address',
-  'cluster-domain': 'the names of Services would stop resolving',
-  'https-listen-port': "the API's clients would keep the old port",
-  snapshotter: 'containerd would no longer find the layers that it has unpacked',
+/** Judged flags that no run changes. */
+const steady = ['cluster-dns', 'cluster-domain', 'https-listen-port', 'snapshotter', 'node-ip']
+
+/** Some edits only write down what is so already. */
+function changesNothing(facts: Facts, name: string, key: string, next: string | undefined): boolean {
+  if (key === 'cluster-init') return next === undefined || datastoreOf(facts) !== 'sqlite'
+  const known = facts.kube.nodes.find((node) => node.name === name)?.internalIp
+  return key === 'node-ip' && next?.split(',').some((one) => one.trim() === known) === true
 }
 
-const flagsChanged = ({ k3s: { flags } }: NodeFacts, started: Started): Pending[] =>
-  Object.entries(harmOfChange).flatMap(([key, harm]) => {
-    // An agent lacks the servers' flags.
-    if (flags[key] === undefined && supported[key]?.default !== null) return []
-    const [next, running] = [flags[key]?.value ?? 'not set', started.flags[key]?.value ?? 'not set']
-    const detail = `${key} is ${next} in the files, but K3s runs with it ${started.flags[key] ? `as ${running}` : running}. After a restart, ${harm}`
-    return next === running ? [] : { name: `flag-applied:${key}`, detail }
-  })
-
-/** A new `node-ip` that names the node's address changes nothing. */
-function addressChanges({ kube }: Facts, { name, k3s }: NodeFacts, started: Started): Pending[] {
-  const [set, known] = [k3s.flags['node-ip'], kube.nodes.find((node) => node.name === name)?.internalIp]
-  if (set === undefined || known === undefined || set.value.split(',').some((one) => one.trim() === known)) return []
-  if (set.value === started.flags['node-ip']?.value) return []
-  const detail = `node-ip is ${set.value} in ${set.from}, but the cluster knows ${name} as ${known}. A restart would change its address`
-  return [{ name: 'flag-applied:node-ip', detail }]
+function flagsChanged({ name, k3s: { flags, settings } }: NodeFacts, started: Started, facts: Facts): Pending[] {
+  // An agent lacks the servers' flags, and facts of an older version lack some more.
+  const judged = steady.filter((key) => flags[key] !== undefined || supported[key]?.default === null)
+  return [
+    ...judged.map((key) => [key, flags[key]?.value, started.flags[key]?.value] as const),
+    ...(settings ? compared : []).map((key) => [key, settings?.[key], started.settings[key]] as const),
+  ]
+    .filter(([key, next, running]) => next !== running && !changesNothing(facts, name, key, next))
+    .map(([key, next = 'not set', running = 'not set']) => ({
+      name: `flag-applied:${key}`,
+      detail: `${key} is ${next} in K3s' files, but was ${running} when K3s started. The run's restart would apply that edit, and no rollback undoes it`,
+    }))
 }
 
 export const nothingPending = (facts: Facts): Finding[] =>
@@ -64,8 +64,11 @@ export const nothingPending = (facts: Facts): Finding[] =>
     const here = about('k3s-flags-applied', 'K3s runs with the flags in its files').on(node.name)
     const started = atStart(facts, node.name)
     if (started === null) return []
-    const edits = [addOnsRemoved, serviceLbStarts, flagsChanged].flatMap((find) => find(node, started))
-    return [...edits, ...addressChanges(facts, node, started)].map(({ name, detail }) =>
+    return [
+      ...addOnsRemoved(node, started),
+      ...serviceLbStarts(node, started),
+      ...flagsChanged(node, started, facts),
+    ].map(({ name, detail }) =>
       here.harms([name], detail, `undo the edit. If you want it, first restart K3s on ${node.name} yourself`),
     )
   })

@@ -72,12 +72,17 @@ export const beyondHolding = (facts: Facts): string[] => [
   ...deletedKinds(facts).flatMap(({ addon, kind }) => (kind === 'Addon' ? addon : [])),
 ]
 
-/** The Addons whose edits a hold keeps. The run is about to edit Cilium's release, so an Addon that manages it counts as edited. */
+/**
+ * The Addons that a run holds: those of K3s that were edited, and all of the owner's, whose edits can't all be seen. Plans from facts
+ * without `owned` held only what was edited, and the Addon that manages Cilium.
+ */
 function addonsToHold(facts: Facts): string[] {
   const [found, deleted] = [facts.obstacles?.editedObjects?.found ?? [], deletedKinds(facts)]
+  const files = manifestFiles(facts)
+  const ofOwner = facts.obstacles?.editedObjects?.owned ? files.filter(({ path }) => !packaged.includes(path)) : []
   const [manager, beyond] = [facts.installation?.manager, beyondHolding(facts)]
   return [
-    ...editedFiles(manifestFiles(facts)).map(({ path }) => addonOf(path)),
+    ...[...editedFiles(files), ...ofOwner].map(({ path }) => addonOf(path)),
     ...[...found, ...deleted].map(({ addon }) => addon),
     ...(manager?.kind === 'Addon' ? [manager.name] : []),
   ].filter((addon) => !beyond.includes(addon))

@@ -89,17 +89,11 @@ function missingFrom(live: unknown, applied: unknown): string[][] {
   )
 }
 
-/** The API drops a field that it does not know, which looks like a deletion. K3s' own manifests have none, and these maps take any key. */
-function deletedFields(object: KubeObject, applied: unknown): string[] {
-  const isPackaged = packaged.some((path) => addonOf(path) === ownerOf(object))
-  return missingFrom(object, applied)
+/** Only for K3s' own manifests. In others, the API may have dropped a field that it does not know, which looks the same. */
+const deletedFields = (object: KubeObject, applied: unknown): string[] =>
+  (packaged.some((path) => addonOf(path) === ownerOf(object)) ? missingFrom(object, applied) : [])
     .map((path) => path.join('.'))
-    .filter(
-      (field) =>
-        /^(metadata\.(labels|annotations)|data)(\.|$)/.test(field) ||
-        (isPackaged && !/^(metadata|status)\b/.test(field)),
-    )
-}
+    .filter((field) => !/^(status|metadata\.(?!labels|annotations))/.test(field))
 
 /** The fields of the manifest that somebody else than K3s has written last, with another value, or has deleted. */
 export function editedFields(object: KubeObject): string[] {

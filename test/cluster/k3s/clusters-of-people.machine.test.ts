@@ -189,10 +189,15 @@ async function planFor(cluster: Cluster) {
   facts.kube.pods = facts.kube.pods.filter(({ node }) => isThere({ name: node ?? '' }))
   const inventory = { ...someInventory, nodes: someInventory.nodes.filter(isThere), lifeboat: 's1' }
   const meta = { id: 'p', createdAt: facts.readAt, toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
-  // Each server has started with the add-ons disabled that its files name.
+  // Each server has started with the settings and the disabled add-ons of its files.
   for (const { name, annotations } of facts.kube.nodes) {
     const disabled = facts.nodes[name].k3s.disabled?.flatMap(({ value }) => ['--disable', value]) ?? []
-    annotations['k3s.io/node-args'] = JSON.stringify([...JSON.parse(annotations['k3s.io/node-args']), ...disabled])
+    const settings = Object.entries(facts.nodes[name].k3s.settings ?? {}).flatMap(([key, value]) => [`--${key}`, value])
+    annotations['k3s.io/node-args'] = JSON.stringify([
+      ...JSON.parse(annotations['k3s.io/node-args']),
+      ...settings,
+      ...disabled,
+    ])
   }
   return plan(runbookOf('k3s-flannel-to-cilium', inventory), {}, hasEtcd ? facts : onSqlite(facts), meta)
 }

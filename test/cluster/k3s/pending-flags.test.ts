@@ -24,6 +24,10 @@ test.each([
   ['a1', ['--snapshotter', 'native'], '', ['flag-applied:snapshotter']],
   ['a1', [], 'node-ip: 203.0.113.9', ['flag-applied:node-ip']],
   ['a1', ['--node-ip', '0.0.0.0'], 'node-ip: 0.0.0.0', []],
+  ['a1', ['--node-ip', '192.168.77.21'], '', ['flag-applied:node-ip']],
+  ['a1', [], 'node-external-ip: 203.0.113.9', ['flag-applied:node-external-ip']],
+  ['a1', ['--node-external-ip', '203.0.113.9,2001:db8::9'], 'node-external-ip: [203.0.113.9, "2001:db8::9"]', []],
+  ['s1', [], 'cluster-init: true', []],
   ['a1', [], 'node-ip: "fd00::1,ADDRESS"', []],
 ])('%s, started with %j, now has %j', (name, started, text, blockers) => {
   expect(names(restartChangesNothingElse(edited(name, started, text)))).toEqual(blockers)
@@ -34,4 +38,10 @@ test('a rollback may bring ServiceLB back only if it ran before the run', () => 
   expect(names(manifestsKept(edited('s1', [], ''), now))).toEqual([])
   const planned = edited('s1', ['--disable', 'servicelb'], 'disable: [servicelb]')
   expect(names(manifestsKept(planned, now))).toEqual(['flag-applied:disable'])
+})
+
+test('a new cluster-init would turn SQLite into etcd', () => {
+  const facts = edited('s1', [], 'cluster-init: true')
+  for (const node of Object.values(facts.nodes)) node.etcd = null
+  expect(names(restartChangesNothingElse(facts))).toEqual(['flag-applied:cluster-init'])
 })

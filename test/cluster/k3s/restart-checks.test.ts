@@ -159,13 +159,14 @@ describe('what somebody has deleted', () => {
     expect(said(facts)).toEqual([expect.stringMatching(/^blocks: .* => .*touch .*traefik.yaml.skip$/)])
   })
 
-  test('is found beside other objects of its kind', () => {
+  test('is found beside other objects of its kind, and manifests of the owner are held anyway', () => {
     const named = (count) => {
       const facts = without('apps', 'NetworkPolicy', count)
       facts.nodes.s1.manifests.push({ ...file('apps.yaml'), repeats: [{ kind: 'NetworkPolicy', count: 3 }] })
-      return holdNeeded(facts, facts.nodes.s1)?.manifests
+      return [holdNeeded(facts, facts.nodes.s1).manifests, held(facts)]
     }
-    expect([named(2), named(3)]).toEqual([['apps.yaml'], undefined])
+    expect(named(2)).toEqual([['apps.yaml'], [expect.stringMatching(/^warns: .*deleted objects of apps/)]])
+    expect(named(3)).toEqual([['apps.yaml'], []])
     const facts = without('traefik', 'HelmChart', 1)
     for (const name of ['s1', 's2', 's3']) facts.nodes[name].manifests.pop()
     expect(holdNeeded(facts, facts.nodes.s1).manifests).toEqual(['traefik.yaml'])

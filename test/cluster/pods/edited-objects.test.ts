@@ -49,16 +49,16 @@ test('an empty list that a controller fills is no edit', () => {
   ).toEqual([])
 })
 
-test('a deleted annotation is an edit, and a field that the API drops is none', () => {
-  const applied = { metadata: { annotations: { default: 'true' } }, spec: { misspelt: 1 }, data: { empty: '' } }
-  expect(editedFields(object(applied, {}, {}))).toEqual(['metadata.annotations.default'])
+test('in a manifest of the owner, a field that the API drops is no edit', () => {
+  const applied = { spec: { misspelt: 1 } }
+  expect(editedFields(object(applied, {}, {}))).toEqual([])
 })
 
 test("of K3s' own manifests, any deleted field is an edit", () => {
   const withLimits = (limits) => ({ spec: { containers: [{ name: 'dns', resources: { limits } }] } })
-  const fieldsOf = (live) => {
-    const one = object(withLimits({ memory: '170Mi' }), live, {})
-    Object.assign(one.metadata.annotations, {
+  const fieldsOf = (live, annotations = { default: 'true' }) => {
+    const one = object({ ...withLimits({ memory: '170Mi' }), metadata: { annotations: { default: 'true' } } }, live, {})
+    Object.assign(one.metadata.annotations, annotations, {
       'objectset.rio.cattle.io/owner-gvk': 'k3s.cattle.io/v1, Kind=Addon',
       'objectset.rio.cattle.io/owner-name': 'coredns',
     })
@@ -66,6 +66,7 @@ test("of K3s' own manifests, any deleted field is an edit", () => {
   }
   expect(fieldsOf(withLimits(undefined))).toEqual(['spec.containers.resources.limits'])
   expect(fieldsOf(withLimits({ memory: '170Mi' }))).toEqual([])
+  expect(fieldsOf(withLimits({ memory: '170Mi' }), {})).toEqual(['metadata.annotations.default'])
 })
 
 test('the objects of each Addon are counted, and a usual add-on of which nothing is left is named', async () => {
