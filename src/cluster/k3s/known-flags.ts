@@ -205,15 +205,26 @@ export function useOf(name: string): FlagUse {
 /** Whether the next word can be its value. Of an unknown flag, nobody knows. */
 export const takesValue = (name: string): boolean => !booleans.has(name)
 
-/** Harmless flags whose change is not: with it, K3s' next start changes addresses, names or where data is. None holds a secret. */
+/**
+ * Harmless flags whose change is not: K3s' next start would change addresses, what pods can run, or how its data is read. None
+ * holds a secret.
+ */
 export const compared: readonly string[] = [
   'advertise-address',
   'advertise-port',
   'bind-address',
   'cluster-init',
   'default-local-storage-path',
+  'default-runtime',
   'disable-cloud-controller',
+  'disable-default-registry-endpoint',
+  'embedded-registry',
   'node-external-ip',
+  'nonroot-devices',
+  'pause-image',
+  'private-registry',
+  'protect-kernel-defaults',
   'resolv-conf',
+  'secrets-encryption',
   'servicelb-namespace',
 ]

@@ -5,6 +5,7 @@ import { about } from '../../model/steps/finding.ts'
 import { datastoreOf } from '../datastore/kind.ts'
 import { atStart } from './flag-checks.ts'
 import { isOwnDropIn } from './flag-edits.ts'
+import { isConfig } from './flags.ts'
 import { compared, supported } from './known-flags.ts'
 
 type Started = NonNullable<ReturnType<typeof atStart>>
@@ -59,6 +60,14 @@ function flagsChanged({ name, k3s: { flags, settings } }: NodeFacts, started: St
     }))
 }
 
+/** K3s does not record the address, which may have a password, and `node-args` lacks what a variable has set. */
+function datastoreChanges({ k3s }: NodeFacts, started: Started): Pending[] {
+  const [next, running] = [k3s.flags['datastore-endpoint'], started.flags['datastore-endpoint']]
+  if ((next === undefined) === (running === undefined) || (next && !isConfig(k3s, next.from))) return []
+  const detail = `datastore-endpoint has ${next ? 'come into' : 'left'} K3s' files since K3s started. After a restart, K3s would use another datastore`
+  return [{ name: 'flag-applied:datastore-endpoint', detail }]
+}
+
 export const nothingPending = (facts: Facts): Finding[] =>
   Object.values(facts.nodes).flatMap((node) => {
     const here = about('k3s-flags-applied', 'K3s runs with the flags in its files').on(node.name)
@@ -68,6 +77,7 @@ export const nothingPending = (facts: Facts): Finding[] =>
       ...addOnsRemoved(node, started),
       ...serviceLbStarts(node, started),
       ...flagsChanged(node, started, facts),
+      ...datastoreChanges(node, started),
     ].map(({ name, detail }) =>
       here.harms([name], detail, `undo the edit. If you want it, first restart K3s on ${node.name} yourself`),
     )

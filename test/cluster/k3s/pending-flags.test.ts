@@ -28,6 +28,10 @@ test.each([
   ['a1', [], 'node-external-ip: 203.0.113.9', ['flag-applied:node-external-ip']],
   ['a1', ['--node-external-ip', '203.0.113.9,2001:db8::9'], 'node-external-ip: [203.0.113.9, "2001:db8::9"]', []],
   ['s1', [], 'cluster-init: true', []],
+  ['s1', ['--secrets-encryption'], '', ['flag-applied:secrets-encryption']],
+  ['s1', ['--secrets-encryption', 'true'], 'secrets-encryption: true', []],
+  ['s1', ['--datastore-endpoint', '********'], '', ['flag-applied:datastore-endpoint']],
+  ['s1', ['--datastore-endpoint', '********'], 'datastore-endpoint: postgres://db', []],
   ['a1', [], 'node-ip: "fd00::1,ADDRESS"', []],
 ])('%s, started with %j, now has %j', (name, started, text, blockers) => {
   expect(names(restartChangesNothingElse(edited(name, started, text)))).toEqual(blockers)
@@ -44,4 +48,13 @@ test('a new cluster-init would turn SQLite into etcd', () => {
   const facts = edited('s1', [], 'cluster-init: true')
   for (const node of Object.values(facts.nodes)) node.etcd = null
   expect(names(restartChangesNothingElse(facts))).toEqual(['flag-applied:cluster-init'])
+})
+
+test.each([
+  ['/etc/rancher/k3s/config.yaml', ['flag-applied:datastore-endpoint']],
+  ['/etc/systemd/system/k3s.service.env', []],
+])('a datastore that node-args lacks, in %s', (from, blockers) => {
+  const facts = edited('s1', [], '')
+  facts.nodes.s1.k3s.flags['datastore-endpoint'] = { value: '***', from }
+  expect(names(restartChangesNothingElse(facts))).toEqual(blockers)
 })
