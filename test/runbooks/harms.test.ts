@@ -323,6 +323,27 @@ test("a pod's recorded call to a load balancer's address is cut if its policy al
     expect((await blockers(undefined, calling(harmless))).join(), JSON.stringify(harmless)).not.toMatch(cut)
 })
 
+test("an ipBlock for the internet opens the pods behind a load balancer's address", async () => {
+  const caged = ({ version = '1.19.7', except = [], to = [] } = {}) => ({
+    cilium: { version },
+    spoil(facts) {
+      Object.assign(traefik(facts), { addresses: ['192.168.77.240'] })
+      facts.kube.policies = []
+      const ipBlock = { cidr: '0.0.0.0/0', except: ['10.0.0.0/8', ...except] }
+      policy({ podSelector: {}, policyTypes: ['Egress'], egress: [{ to: [{ ipBlock }, ...to] }] })(facts)
+      facts.kube.policies[0].namespace = 'kube-system'
+    },
+  })
+  const opens = /judges a call of a load balancer by its address.*kube-system\/traefik:80.*"policy-opens:kube-system\//
+  expect((await blockers(undefined, caged())).join()).toMatch(opens)
+  for (const harmless of [
+    { version: '1.19.4' },
+    { except: ['192.168.77.240/32'] },
+    { to: [{ namespaceSelector: {} }] },
+  ])
+    expect((await blockers(undefined, caged(harmless))).join(), JSON.stringify(harmless)).not.toMatch(opens)
+})
+
 describe('native routing beside kube-proxy', () => {
   const flow = {
     client: { kind: 'workload', name: 'kube-system/coredns' },

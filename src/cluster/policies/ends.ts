@@ -29,7 +29,7 @@ export const selectorKeys = ({ matchLabels, matchExpressions }: PolicySpec['podS
  * Two pods of each group that no policy can tell apart: same namespace and ports, in the same ranges, selected by the same
  * policies, with the same values of every label that a rule uses. Two, because pods of one group may talk to each other.
  */
-function representatives({ policies, pods }: Facts['kube']): KubePod[] {
+export function representatives({ policies, pods }: Facts['kube']): KubePod[] {
   const keys = new Set(
     policies.flatMap(({ spec }) =>
       peersOf(spec).flatMap(({ podSelector }) => (podSelector === null ? [] : selectorKeys(podSelector))),

@@ -1,3 +1,4 @@
+import { balancersStayClosed } from '../../cluster/policies/balancers.ts'
 import { hostNetworkPeers, pingUnderPolicies, policiesSame, sctpGetsThrough } from '../../cluster/policies/checks.ts'
 import { nodePortsSame } from '../../cluster/policies/node-ports.ts'
 import { distributionKept } from '../../cluster/values/topology.ts'
@@ -60,6 +61,7 @@ export const podChecks = {
       reads: ['kube', 'k3s', 'network'],
       check: (facts) => [
         ...policiesSame(facts, inventory),
+        ...balancersStayClosed(facts, inventory),
         ...hostNetworkPeers(facts),
         ...nodePortsSame(facts),
         ...sctpGetsThrough(facts, inventory),

@@ -30,6 +30,8 @@ function withDatabase(): Facts {
   facts.kube.leases = someFacts().kube.leases
   for (const { k3s, etcd } of Object.values(facts.nodes))
     if (etcd) k3s.flags['datastore-endpoint'] = { value: '***', from: '/etc/rancher/k3s/config.yaml' }
+  for (const { name, annotations } of facts.kube.nodes)
+    if (facts.nodes[name].etcd) annotations['k3s.io/node-args'] = '["server","--datastore-endpoint","********"]'
   return facts
 }
 
