@@ -344,6 +344,36 @@ test("an ipBlock for the internet opens the pods behind a load balancer's addres
     expect((await blockers(undefined, caged(harmless))).join(), JSON.stringify(harmless)).not.toMatch(opens)
 })
 
+test.each([
+  ['a rule for a port alone', '192.168.77.11', { ports: [{ protocol: 'TCP', port: 80, endPort: null }] }, true],
+  [
+    'the nodes, of which one holds the address',
+    '192.168.77.240',
+    { to: [{ ipBlock: { cidr: '192.168.77.0/25', except: [] } }] },
+    true,
+  ],
+  ['other machines', '192.168.77.240', { to: [{ ipBlock: { cidr: '192.168.78.0/24', except: [] } }] }, false],
+])('the pods behind a load balancer at a node, with %s', async (_what, address, rule, opens) => {
+  const spoil = (facts) => {
+    Object.assign(traefik(facts), {
+      addresses: [address],
+      ports: [
+        { protocol: 'TCP', port: 8880, targetPort: 8000, nodePort: null },
+        { protocol: 'TCP', port: 80, targetPort: 8000, nodePort: null },
+      ],
+    })
+    facts.nodes.a1.network.links.find(({ name }) => name === 'eth0').addresses.push('192.168.77.240/32')
+    facts.kube.policies = []
+    policy({ podSelector: {}, policyTypes: ['Egress'], egress: [rule] })(facts)
+    facts.kube.policies[0].namespace = 'kube-system'
+  }
+  expect(
+    /judges a call of a load balancer/.test(
+      (await blockers(undefined, { cilium: { version: '1.19.7' }, spoil })).join(),
+    ),
+  ).toBe(opens)
+})
+
 describe('native routing beside kube-proxy', () => {
   const flow = {
     client: { kind: 'workload', name: 'kube-system/coredns' },
