@@ -1,5 +1,6 @@
 import { balancersStayClosed } from '../../cluster/policies/balancers.ts'
 import { hostNetworkPeers, pingUnderPolicies, policiesSame, sctpGetsThrough } from '../../cluster/policies/checks.ts'
+import { callersStayAdmitted } from '../../cluster/policies/node-port-calls.ts'
 import { nodePortsSame } from '../../cluster/policies/node-ports.ts'
 import { distributionKept } from '../../cluster/values/topology.ts'
 import { type StepTable, withOptions } from '../../model/steps/declare.ts'
@@ -62,6 +63,7 @@ export const podChecks = {
       check: (facts) => [
         ...policiesSame(facts, inventory),
         ...balancersStayClosed(facts, inventory),
+        ...callersStayAdmitted(facts, inventory),
         ...hostNetworkPeers(facts),
         ...nodePortsSame(facts),
         ...sctpGetsThrough(facts, inventory),

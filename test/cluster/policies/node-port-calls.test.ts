@@ -1,7 +1,9 @@
 import { describe, expect, test } from 'vitest'
+import { callersStayAdmitted } from '../../../src/cluster/policies/node-port-calls.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { limitsWithoutKubeProxy } from '../../../src/moves/preflight/kube-proxy-limits.ts'
 import { localNodePortsLost } from '../../../src/moves/preflight/local-addresses.ts'
+import { someInventory } from '../../support/some-facts.ts'
 import { cluster, recorded } from '../../traffic/flows/shop.ts'
 
 const call = 'pod:shop/web at:192.168.77.12 6 30432 - 1 0'
@@ -10,7 +12,7 @@ const web = { podSelector: { matchLabels: { app: 'web' } } }
 const admitting = (...from: object[]) => [{ ingress: [{ from }] }]
 
 /** A whole day in which s1 has recorded this row. */
-function after(row: string, policies: object[] = [], localOnly = true) {
+function afterDay(row: string, policies: object[] = [], localOnly = true) {
   const facts = cluster(policies)
   const ports = [{ protocol: 'TCP', port: 5432, targetPort: 5432, nodePort: 30_432 }]
   Object.assign(facts.kube.services[0], { selector: { app: 'db' }, localOnly, ports })
@@ -27,8 +29,8 @@ const others = [
 const unanswered = 'pod:shop/web at:192.168.77.12 6 30432 - 0 0'
 
 describe("a pod's call of another node's NodePort, with native routing", () => {
-  const found = (...given: Parameters<typeof after>) => {
-    const facts = after(...given)
+  const found = (...given: Parameters<typeof afterDay>) => {
+    const facts = afterDay(...given)
     return localNodePortsLost(facts, facts.flows)
   }
 
@@ -56,14 +58,14 @@ test.each([
     [{ ...web, policyTypes: ['Egress'], egress: [{ to: [{ podSelector: { matchLabels: { app: 'db' } } }] }] }],
   ],
 ])('such a call keeps the warning about %s policies', (_, policies) => {
-  const kinds = (row: string) => nodePortsSame(after(row, policies)).map(({ level, kind }) => kind ?? level)
+  const kinds = (row: string) => nodePortsSame(afterDay(row, policies)).map(({ level, kind }) => kind ?? level)
   expect(kinds(call)).toEqual(['warns'])
   for (const [, row] of others) expect(kinds(row)).toEqual(['note'])
 })
 
 describe('without kube-proxy', () => {
   const names = (row: string, policies: object[], version = '1.20.0') =>
-    limitsWithoutKubeProxy(after(row, policies, false), { socketLB: { hostNamespaceOnly: true } }, version).flatMap(
+    limitsWithoutKubeProxy(afterDay(row, policies, false), { socketLB: { hostNamespaceOnly: true } }, version).flatMap(
       ({ accept = [] }) => accept,
     )
 
@@ -76,5 +78,24 @@ describe('without kube-proxy', () => {
     expect(names(call, [])).toEqual([])
     expect(names(unanswered, admitting(lan))).toEqual([])
     expect(names(call, admitting(lan), '1.19.7')).toEqual([])
+  })
+})
+
+describe('in a move with a tunnel', () => {
+  const names = (facts) => callersStayAdmitted(facts, someInventory).flatMap(({ accept }) => accept)
+
+  test('such a call blocks if only a range of the LAN admits it', () => {
+    expect(names(afterDay(call, admitting(lan)))).toEqual(['node-port-callers:shop/db'])
+    expect(names(afterDay(call, admitting(lan, { ipBlock: { cidr: '10.42.0.0/16' } })))).toEqual([])
+    expect(names(afterDay(call, admitting(lan), false))).toEqual([])
+    expect(names(afterDay(unanswered, admitting(lan)))).toEqual([])
+    expect(names(afterDay(call))).toEqual([])
+  })
+
+  test('so does a call of a host port', () => {
+    const facts = afterDay('pod:shop/web at:192.168.77.12 6 15432 - 1 0', admitting(lan))
+    const db = facts.kube.pods.find(({ labels }) => labels.app === 'db')
+    db.containerPorts = [{ name: null, protocol: 'TCP', port: 5432, hostPort: 15_432 }]
+    expect(names(facts)).toEqual(['node-port-callers:shop/db'])
   })
 })
