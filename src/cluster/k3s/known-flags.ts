@@ -205,26 +205,9 @@ export function useOf(name: string): FlagUse {
 /** Whether the next word can be its value. Of an unknown flag, nobody knows. */
 export const takesValue = (name: string): boolean => !booleans.has(name)
 
-/**
- * Harmless flags whose change is not: K3s' next start would change addresses, what pods can run, or how its data is read. None
- * holds a secret.
- */
-export const compared: readonly string[] = [
-  'advertise-address',
-  'advertise-port',
-  'bind-address',
-  'cluster-init',
-  'default-local-storage-path',
-  'default-runtime',
-  'disable-cloud-controller',
-  'disable-default-registry-endpoint',
-  'embedded-registry',
-  'node-external-ip',
-  'nonroot-devices',
-  'pause-image',
-  'private-registry',
-  'protect-kernel-defaults',
-  'resolv-conf',
-  'secrets-encryption',
-  'servicelb-namespace',
-]
+/** These may hold a secret, count only when a node joins, only add names or logs, or have a check of their own. */
+const uncompared =
+  /token|-arg$|^etcd-s3-|^node-(label|taint|\w+-dns)$|^(disable|no-deploy|config|tls-san|debug|v|vmodule|log|alsologtostderr)$|^write-kubeconfig/
+
+/** The harmless flags whose change is not: K3s' next start would apply it in the middle of a run. */
+export const compared: readonly string[] = [...harmless].filter((name) => !uncompared.test(name))

@@ -1,4 +1,4 @@
-/** Edits of K3s' flags that its next start would apply. Those that a run itself changes or needs are in `flagsInForce`. */
+/** Edits of K3s' flags that its next start would apply. */
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about } from '../../model/steps/finding.ts'
@@ -37,7 +37,16 @@ const serviceLbStarts = ({ k3s }: NodeFacts, started: Started): Pending[] =>
       ]
 
 /** Judged flags that no run changes. */
-const steady = ['cluster-dns', 'cluster-domain', 'https-listen-port', 'snapshotter', 'node-ip']
+const steady = [
+  'cluster-dns',
+  'cluster-domain',
+  'disable-helm-controller',
+  'egress-selector-mode',
+  'https-listen-port',
+  'node-ip',
+  'service-node-port-range',
+  'snapshotter',
+]
 
 /** Some edits only write down what is so already. */
 function changesNothing(facts: Facts, name: string, key: string, next: string | undefined): boolean {
@@ -46,9 +55,14 @@ function changesNothing(facts: Facts, name: string, key: string, next: string | 
   return key === 'node-ip' && next?.split(',').some((one) => one.trim() === known) === true
 }
 
-function flagsChanged({ name, k3s: { flags, settings } }: NodeFacts, started: Started, facts: Facts): Pending[] {
+function flagsChanged(
+  { name, k3s: { flags, settings } }: NodeFacts,
+  started: Started,
+  facts: Facts,
+  more: readonly string[],
+): Pending[] {
   // An agent lacks the servers' flags, and facts of an older version lack some more.
-  const judged = steady.filter((key) => flags[key] !== undefined || supported[key]?.default === null)
+  const judged = [...steady, ...more].filter((key) => flags[key] !== undefined || supported[key]?.default === null)
   return [
     ...judged.map((key) => [key, flags[key]?.value, started.flags[key]?.value] as const),
     ...(settings ? compared : []).map((key) => [key, settings?.[key], started.settings[key]] as const),
@@ -68,7 +82,8 @@ function datastoreChanges({ k3s }: NodeFacts, started: Started): Pending[] {
   return [{ name: 'flag-applied:datastore-endpoint', detail }]
 }
 
-export const nothingPending = (facts: Facts): Finding[] =>
+/** @param more flags that pre-flight compares in `flagsInForce`, and that the run does not change from here on */
+export const nothingPending = (facts: Facts, more: readonly string[] = []): Finding[] =>
   Object.values(facts.nodes).flatMap((node) => {
     const here = about('k3s-flags-applied', 'K3s runs with the flags in its files').on(node.name)
     const started = atStart(facts, node.name)
@@ -76,7 +91,7 @@ export const nothingPending = (facts: Facts): Finding[] =>
     return [
       ...addOnsRemoved(node, started),
       ...serviceLbStarts(node, started),
-      ...flagsChanged(node, started, facts),
+      ...flagsChanged(node, started, facts, more),
       ...datastoreChanges(node, started),
     ].map(({ name, detail }) =>
       here.harms([name], detail, `undo the edit. If you want it, first restart K3s on ${node.name} yourself`),

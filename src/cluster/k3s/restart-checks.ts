@@ -203,12 +203,13 @@ export function restartChangesNothingElse(
   facts: Facts,
   restart: Restart = 'plain',
   level: Level = 'blocks',
+  moreFlags: readonly string[] = [],
 ): Finding[] {
   return [
     ...sameProgram(facts, level),
     ...sameNodeNames(facts, level),
     ...sameTokens(facts, level),
-    ...(restart === 'none' ? [] : [...nothingOverwritten(facts, restart), ...nothingPending(facts)]),
+    ...(restart === 'none' ? [] : [...nothingOverwritten(facts, restart), ...nothingPending(facts, moreFlags)]),
     // In an incident, the pods are down already.
     ...(restart === 'none' || level === 'harms' ? [] : nothingImported(facts, restart)),
   ]

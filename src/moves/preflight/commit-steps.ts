@@ -36,7 +36,7 @@ export const commitChecks = {
           ? nodesAcceptPods({ ...facts, nodes }, inventory.cilium.move, inventory.accept)
           : []),
         ...commitChanges(facts),
-        ...restartChangesNothingElse(facts),
+        ...restartChangesNothingElse(facts, 'plain', 'blocks', ['disable-kube-proxy', 'cluster-cidr', 'service-cidr']),
         ...containersSurviveStop(facts).filter(isBlocking),
         ...servicesStillKept(facts),
       ]

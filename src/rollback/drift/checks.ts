@@ -125,7 +125,7 @@ export const manifestsKept = (planned: Facts, now: Facts): Finding[] => [
   ...editsSinceKept(planned, now),
   ...copiesAgree(now),
   // Unless the owner's own file had disabled ServiceLB, the run or its rollback brings it back on purpose.
-  ...nothingPending(now).filter(({ accept, target = '' }) => {
+  ...nothingPending(now, ['cluster-cidr', 'service-cidr']).filter(({ accept, target = '' }) => {
     const from = planned.nodes[target]?.k3s.flags['disable+']?.from
     return !accept?.includes('flag-applied:disable') || (from !== undefined && !isOwnDropIn(from))
   }),

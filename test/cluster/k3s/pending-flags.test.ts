@@ -1,7 +1,9 @@
 import { expect, test } from 'vitest'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { restartChangesNothingElse } from '../../../src/cluster/k3s/restart-checks.ts'
+import { commitChecks } from '../../../src/moves/preflight/commit-steps.ts'
 import { manifestsKept } from '../../../src/rollback/drift/checks.ts'
+import { keepInventory, trialFacts } from '../../support/kept-facts.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 /** A node that was started with these arguments, and has this text in its file now. ADDRESS stands for its own. */
@@ -28,6 +30,10 @@ test.each([
   ['a1', [], 'node-external-ip: 203.0.113.9', ['flag-applied:node-external-ip']],
   ['a1', ['--node-external-ip', '203.0.113.9,2001:db8::9'], 'node-external-ip: [203.0.113.9, "2001:db8::9"]', []],
   ['s1', [], 'cluster-init: true', []],
+  ['s1', [], 'etcd-expose-metrics: true', ['flag-applied:etcd-expose-metrics']],
+  ['s1', ['--etcd-snapshot-retention', '20'], 'etcd-snapshot-retention: 2', ['flag-applied:etcd-snapshot-retention']],
+  ['s1', ['--etcd-snapshot-schedule-cron', '0 */6 * * *'], 'etcd-snapshot-schedule-cron: "0 */6 * * *"', []],
+  ['s1', [], 'tls-san: [k3s.example]\ndebug: true\nnode-label: [a=b]', []],
   ['s1', ['--secrets-encryption'], '', ['flag-applied:secrets-encryption']],
   ['s1', ['--secrets-encryption', 'true'], 'secrets-encryption: true', []],
   ['s1', ['--datastore-endpoint', '********'], '', ['flag-applied:datastore-endpoint']],
@@ -58,3 +64,15 @@ test.each([
   facts.nodes.s1.k3s.flags['datastore-endpoint'] = { value: '***', from }
   expect(names(restartChangesNothingElse(facts))).toEqual(blockers)
 })
+
+test.each(['disable-kube-proxy: true', 'service-cidr: 10.99.0.0/16'])(
+  '%s, written in the trial, blocks the commit',
+  (line) => {
+    const facts = trialFacts()
+    const key = line.split(':')[0]
+    const files = [{ path: 'config.yaml', text: line }]
+    facts.nodes.s1.k3s.flags[key] = effectiveFlags({ role: 'server', args: [], env: [], files }).flags[key]
+    const step = commitChecks['trial-holds']({ inventory: keepInventory, facts: someFacts() })
+    expect(names(step.check(facts))).toEqual([`flag-applied:${key}`])
+  },
+)
