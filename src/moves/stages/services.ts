@@ -7,6 +7,7 @@ import { kubeProxyRuns, withoutKubeProxy } from '../../cluster/k3s/service-flags
 import { needsDevices } from '../../cluster/values/devices.ts'
 import { ciliumNodePorts } from '../../cluster/values/node-ports.ts'
 import { differences, isOn, taken, type Values } from '../../cluster/values/paths.ts'
+import { distributionOutlivesKubeProxy } from '../../cluster/values/topology.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import { mergeValues } from '../../cluster/values/values.ts'
 import type { Finding, Outage } from '../../engine/model.ts'
@@ -52,6 +53,7 @@ export function servedWithoutKubeProxy(
   const withoutProxy = { ...inventory, cilium: { ...inventory.cilium, kubeProxyReplacement: true } }
   return [
     ...limitsWithoutKubeProxy(facts, values, inventory.cilium.version),
+    ...distributionOutlivesKubeProxy(facts, inventory, values),
     ...serviceLbBypassed(facts, inventory.cilium, isReplaced),
     ...hostPorts(facts, withoutProxy, ciliumNodePorts(values) ?? undefined),
   ]

@@ -7,8 +7,11 @@ import { ciliumValues } from '../../../src/cluster/values/values.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { parseValuesFile } from '../../../src/inventory/values-file/parse.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
+import { services } from '../../../src/moves/stages/services.ts'
 import { stagesOf } from '../../../src/moves/stages/stages.ts'
+import { follow } from '../../support/advice.ts'
 import { homePlan } from '../../support/home-plan.ts'
+import { onCilium, wanting } from '../../support/hosts.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 const read = (annotations: object, spec: object) =>
@@ -51,4 +54,26 @@ test('PreferSameNode blocks the move before Cilium 1.20', async () => {
   const facts = someFacts()
   spoil(facts)
   expect(distributionKept(facts, { cilium: { version: '1.20.0' } })).toEqual([])
+})
+
+const atEndOfKubeProxy = (context) =>
+  services.check(context, context.facts).filter(({ id }) => id === 'distribution-kept')
+
+test('on a cluster that has moved, the end of kube-proxy blocks until Cilium follows the hints', () => {
+  const context = wanting({ kubeProxyReplacement: true }, structuredClone(onCilium({})))
+  expect(atEndOfKubeProxy(context)).toEqual([])
+  addService(context.facts)
+  const found = atEndOfKubeProxy(context)
+  expect(found).toMatchObject([{ level: 'blocks', accept: ['distribution-ends:shop/near'] }])
+  follow(found[0], context.facts, context.inventory)
+  expect(atEndOfKubeProxy(context)).toEqual([])
+})
+
+test.each([
+  ['on a cluster that has moved', onCilium({ loadBalancer: { serviceTopology: true } }), 1],
+  ['but not a second time with the move', someFacts(), 0],
+])('the end of kube-proxy names PreferSameNode before Cilium 1.20 %s', (_, given, count) => {
+  const facts = structuredClone(given)
+  facts.kube.services.push(read({}, { trafficDistribution: 'PreferSameNode' }))
+  expect(atEndOfKubeProxy(wanting({ kubeProxyReplacement: true }, facts))).toHaveLength(count)
 })
