@@ -10,7 +10,7 @@ import { usesWireguard } from '../values/chart/agent-flags.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { ciliumDatapath, type Datapath, flannelDatapath, type Listener } from './datapath.ts'
 import { closesAnything, firewallOf, isClosed, unjudgedRules } from './firewall.ts'
-import { idleRules, ruleName, rulesForCilium } from './idle-rules.ts'
+import { bridgeRulesForPods, idleRules, ruleName, rulesForCilium } from './idle-rules.ts'
 import { type Cause, type Opening, openingsOn, type Transition } from './openings.ts'
 import { toListener } from './passages.ts'
 import { openingName, servedPorts } from './served-ports.ts'
@@ -41,6 +41,10 @@ const causes: Record<Cause, { why: string; keep: string; close?: string }> = {
   'between-pods': {
     why: "Cilium's traffic between pods bypasses the firewall's rules",
     keep: 'write a NetworkPolicy that does what the rule did, and exclude the pod range from the rule',
+  },
+  bridge: {
+    why: "Cilium's pods are on no bridge, so no bridge table sees their packets",
+    keep: 'write a NetworkPolicy that does what the rule did, and then accept the name of the rule',
   },
   names: {
     why: "Cilium's pods have other interfaces or addresses",
@@ -195,8 +199,14 @@ export function firewallKept(
     closesAnything(firewall) ? openingsOn(transition, node, firewall) : [],
   )
   const named = new Set(openings.map(({ rule }) => rule))
+  const ofBridges = (node: NodeFacts) =>
+    before === 'flannel'
+      ? bridgeRulesForPods(node, transition.from.podRanges).map((rule) => ({ rule, cause: 'bridge' as const }))
+      : []
   const idle = nodes
-    .flatMap(({ node, firewall }) => idleRules(transition, firewall).map((one) => ({ ...one, node: node.name })))
+    .flatMap(({ node, firewall }) =>
+      [...idleRules(transition, firewall), ...ofBridges(node)].map((one) => ({ ...one, node: node.name })),
+    )
     .filter(({ rule }) => !named.has(rule))
   const unjudged = nodes.flatMap(({ node, firewall }) =>
     [...firewall.unread.map((table) => `nft list table ${table}`), ...unjudgedRules(firewall)].map((rule) => ({

@@ -59,13 +59,22 @@ function closersOf(reached: readonly Reached[], isSafe: (one: Reached) => boolea
   })
 }
 
+const isOfBridges = (table: string): boolean => table.startsWith('bridge ')
+
+/** They see only frames that pass a bridge, and no passage describes those. So their tables count as unread. */
+export const bridgeChainsOf = ({ netfilter }: NodeFacts): BaseChain[] =>
+  Object.entries(netfilter.nftListings ?? {}).flatMap(
+    ([table, listing]) => (isOfBridges(table) ? chainsOfNft(table, listing) : null) ?? [],
+  )
+
 export function nftChainsOf({ netfilter }: NodeFacts): { chains: BaseChain[]; unread: string[] } {
   const listings = new Map(Object.entries(netfilter.nftListings ?? {}))
   const tables = netfilter.nftTables
     .filter((table) => !/ (kube-proxy|flannel-ipv[46]|cni[-_]migrate.*)$/.test(table))
     .map((table) => {
       const listing = listings.get(table)
-      return { table, chains: listing === undefined ? null : chainsOfNft(table, listing) }
+      const chains = listing === undefined ? null : chainsOfNft(table, listing)
+      return { table, chains: isOfBridges(table) && chains?.length ? null : chains }
     })
   return {
     chains: tables.flatMap(({ chains }) => chains ?? []),

@@ -31,7 +31,7 @@ const header = /^type \w+ hook (\w+) (?:devices? (?:= )?(\{[^{}]*\}|\S+) )?prior
 
 /**
  * @param table such as `inet filter`
- * @returns null: its form is not understood, as that of a bridge's table, or of a chain inside a rule
+ * @returns null: its form is not understood, as that of a chain inside a rule
  */
 export function chainsOfNft(table: string, listing: string): BaseChain[] | null {
   const [family] = table.split(' ')
@@ -39,7 +39,7 @@ export function chainsOfNft(table: string, listing: string): BaseChain[] | null 
   const blocks = blocksOf(listing)
   const [sets, own] = [setsOf(blocks), blocks.filter(({ kind }) => kind === 'chain')]
   const isOdd = (line: string) => line.endsWith('{') || (line.startsWith('type ') && !header.test(line))
-  if (family === 'bridge' || own.some(({ lines }) => lines.some(isOdd))) return null
+  if (own.some(({ lines }) => lines.some(isOdd))) return null
   const chains = new Map(
     own.map(({ name, lines }) => [
       name,

@@ -5,7 +5,8 @@ import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { flannelBridge, flannelInterfaces } from '../flannel/names.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
 import { routesInBpf, servesServices } from '../values/datapath.ts'
-import { copiesIn, type Firewall, nftChainsOf } from './firewall.ts'
+import { bridgeChainsOf, copiesIn, type Firewall, nftChainsOf } from './firewall.ts'
+import { elementsOf } from './nft-rule.ts'
 import type { Cause, Transition } from './openings.ts'
 import { isBeforeTranslation } from './passages.ts'
 import {
@@ -151,6 +152,33 @@ export function nftRulesForFlannel(node: NodeFacts, gone: readonly string[], pod
       .filter(({ conditions }) => valuesOf(conditions, 'in', 'out').some(isOfFlannel) || namesRange(conditions, gone))
   })
   return [...new Set(found.map(({ text }) => text))]
+}
+
+const namesFlannelBridge = (conditions: readonly Condition[]): boolean =>
+  valuesOf(conditions, 'assumed').some((text) =>
+    [...text.matchAll(/\b[io]br(?:idge)?name (\{[^{}]*\}|"[^"]*")/g)].some(([, names = '']) =>
+      elementsOf(names).some(isOfFlannel),
+    ),
+  )
+
+/**
+ * Rules of bridge tables for flannel's bridge, any veth or the pods' addresses. Cilium's pods are on no bridge. One that accepts
+ * has no effect in a chain that drops nothing.
+ */
+export function bridgeRulesForPods(node: NodeFacts, podRanges: readonly string[]): string[] {
+  const isForPods = (conditions: readonly Condition[]) =>
+    namesFlannelBridge(conditions) ||
+    valuesOf(conditions, 'in', 'out').includes('veth*') ||
+    namesRange(conditions, podRanges)
+  const found = bridgeChainsOf(node).flatMap((base) => {
+    const reached = reachedFrom(base)
+    const drops = reached.some(({ rule }) => rule.action.kind === 'drop')
+    return reached.filter(
+      ({ rule: { action }, conditions }) =>
+        (['drop', 'other'].includes(action.kind) || (drops && action.kind === 'accept')) && isForPods(conditions),
+    )
+  })
+  return [...new Set(found.map(({ rule }) => rule.text))]
 }
 
 const podSides: Partial<Record<Field, string>> = { source: 'from', in: 'from', destination: 'to', out: 'to' }

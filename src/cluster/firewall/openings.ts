@@ -17,7 +17,7 @@ import { openingName, type ServedPort, servedAt } from './served-ports.ts'
 import { addressesIn, type Side, sidesOf } from './sides.ts'
 
 export type Cause =
-  'services' | 'cluster-ip' | 'host-routing' | 'forward' | 'between-pods' | 'names' | 'tunnel' | 'listener'
+  'services' | 'bridge' | 'cluster-ip' | 'host-routing' | 'forward' | 'between-pods' | 'names' | 'tunnel' | 'listener'
 
 export interface Opening {
   node: string

@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
+import { firewallKept } from '../../../src/cluster/firewall/checks.ts'
 import { parseValuesFile } from '../../../src/inventory/values-file/parse.ts'
 import { builtin } from '../../../src/library/steps.ts'
 import { stagesOf } from '../../../src/moves/stages/stages.ts'
@@ -122,4 +123,30 @@ test.each([
 ])('a rule for a ClusterIP blocks only if it stops pods: %s, %j', (stops, rules) => {
   const found = told(withRules(cluster(), 'mangle', ...rules), moved).filter(({ detail }) => /ClusterIP/.test(detail))
   expect(found).toMatchObject(stops ? [{ level: 'blocks', accept: [expect.stringMatching(/^firewall-rule:/)] }] : [])
+})
+
+test.each([
+  [true, 'meta ibrname "cni0" counter drop'],
+  [true, 'obrname { "br0", "cni0" } tcp dport 25 drop'],
+  [true, 'iifname "veth*" log'],
+  [true, 'ether type ip ip saddr 10.42.1.0/24 drop'],
+  [true, 'meta ibrname "cni0" accept', 'drop'],
+  [false, 'meta ibrname "cni0" accept'],
+  [false, 'meta ibrname != "cni0" drop'],
+  [false, 'meta ibrname "br0" drop comment "not cni0"'],
+  [false, 'ip saddr 192.168.122.0/24 drop'],
+])('a rule of a bridge table blocks only if it acts on pods: %s, %s', (stops, rule, policy = 'accept') => {
+  const facts = cluster()
+  const chain = `chain FORWARD {\n\t\ttype filter hook forward priority -200; policy ${policy};\n\t\t${rule}\n\t}`
+  const nftListings = { 'bridge filter': `table bridge filter {\n\t${chain}\n}\n` }
+  Object.assign(facts.nodes.s1.netfilter, { nftTables: ['bridge filter'], nftListings })
+  const harm = { level: 'blocks', accept: [expect.stringMatching(/^firewall-rule:nft_bridge_filter_FORWARD/)] }
+  expect(told(facts, moved)).toMatchObject([...(stops ? [harm] : []), { level: 'unknown' }])
+  expect(firewallKept(facts, keepInventory, moved, withoutKubeProxy)).toMatchObject([{ level: 'unknown' }])
+})
+
+test('a Service whose pods are on the host network is judged like any other', () => {
+  const facts = closed()
+  for (const pod of facts.kube.pods) pod.hostNetwork = true
+  expect(namesIn(told(facts, withoutKubeProxy))).toEqual([name])
 })
