@@ -14,14 +14,12 @@ import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { about, firstFew, withAccepted } from '../model/steps/finding.ts'
-import {
-  addedSinceKept,
-  newAddressesEnd,
-  newPoliciesDiffer,
-  newPoliciesFitCilium,
-} from '../rollback/drift/added-since.ts'
+import { hasBandwidthLimit } from '../moves/in-place/network-needs.ts'
+import { addedSinceKept, newPoliciesDiffer, newPoliciesFitCilium } from '../rollback/drift/added-since.ts'
+import { newAddressesEnd } from '../rollback/drift/addresses.ts'
 import {
   flagsSetBy,
+  nodesWhosePodsRestart,
   plannedChanges,
   type RunChange,
   undoRemovesCilium,
@@ -214,15 +212,16 @@ async function rollbackFindings(
   const asked = inventory.nodes.filter(
     ({ name, role }) => !down?.includes(name) && (restartsK3s || isLate || role === 'server'),
   )
-  const restarted = undone.flatMap(({ operation, target }) => (operation === 'pods.way-back' ? target : []))
+  const restarted = nodesWhosePodsRestart(undone)
   const restartsPods = restarted.length > 0 && hasWorked(state)
   const checksK3s = restartsK3s && goalOfRun(run, to) === null
+  const rebootsMatter = isLate && run.facts.kube.pods.some(hasBandwidthLimit)
   const families = [
     'k3s',
     'unit',
     ...(restartsK3s || isLate ? ['netfilter'] : []),
     ...(beginsWithSwitch(state) ? [] : ['manifests']),
-    ...(restartsPods || checksK3s ? ['host', 'logins'] : []),
+    ...(restartsPods || checksK3s ? ['host', 'logins'] : rebootsMatter ? ['host'] : []),
   ]
   const reading = readWhatAnswers(
     reader,

@@ -8,6 +8,7 @@ import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { releaseStillOurs } from '../../src/rollback/drift/checks.ts'
 import { checkRollback, checkWayForward } from '../../src/run/look-first.ts'
+import { watchNamespace } from '../../src/traffic/probes/representatives.ts'
 import { pod, policy } from '../runbooks/spoiled.ts'
 import { onCilium, onFlannel } from '../support/hosts.ts'
 import { someInventory } from '../support/some-facts.ts'
@@ -39,7 +40,7 @@ async function refusal(
   const steps = [...move, ...more].map((operation) => ({
     stepId: operation === 'handover.switched' ? 'switch' : operation,
     operation,
-    tasks: [],
+    tasks: operation === 'handover.committed' ? [{ target: 's1', change }] : [],
   }))
   const reader = {
     read: async (families, _, known) => ({
@@ -47,6 +48,15 @@ async function refusal(
       kube: now.kube,
       installation: now.installation,
       ...(families.some((one) => ['netfilter', 'manifests'].includes(one)) && { nodes: now.nodes }),
+      ...(!families.includes('host') &&
+        families.includes('netfilter') && {
+          nodes: Object.fromEntries(
+            Object.entries(now.nodes).map(([name, node]) => [
+              name,
+              { ...node, host: known.nodes[name]?.host ?? node.host },
+            ]),
+          ),
+        }),
       ...(families.includes('balancers') && { balancers: now.balancers }),
     }),
   }
@@ -117,13 +127,116 @@ test.each([nothing, toAnywhere, closing(8473), rules('-i lxc+')])(
   },
 )
 
-test("a load balancer that comes back serves all Services but those of Cilium's class", async () => {
+test("a load balancer that comes back serves its addresses, but not for Services of Cilium's class", async () => {
   const more = ['balancer.metallb-off']
-  const switchedOff = { speaker: { isOff: true } }
+  const switchedOff = { speaker: { isOff: true }, pools: [{ addresses: ['192.168.77.240/30'] }] }
   expect(await refusal(nothing, pooled(null, switchedOff), { more })).toBe('')
   expect(await refusal(nothing, pooled('io.cilium/l2-announcer', switchedOff), { more })).toContain(
     'address-ends:shop/new',
   )
+})
+
+test("a newer Service blocks if its address is in none of MetalLB's pools", async () => {
+  const metalLb = { speaker: { isOff: true }, pools: [{ addresses: ['192.168.77.200/30'] }] }
+  const said = await refusal(nothing, pooled(null, metalLb), { more: ['balancer.metallb-off'] })
+  expect(said).toContain('address-ends:shop/new')
+})
+
+describe('when ServiceLB comes back', () => {
+  const edits = [{ key: 'disable+', value: 'servicelb' }]
+  const stage = {
+    move: [],
+    more: [poolsCreated.name, k3sFlags.name],
+    change: { files: [{ path: '/etc/rancher/k3s/config.yaml', edits }] },
+  }
+  const balanced =
+    (ports: Record<string, number>): Edit =>
+    (facts) => {
+      facts.kube.services = Object.entries(ports).map(([name, port], at) => ({
+        namespace: 'shop',
+        name,
+        type: 'LoadBalancer',
+        ports: [{ protocol: 'TCP', port }],
+        addresses: [`192.168.77.24${at}`],
+      }))
+      const services = facts.kube.services.map((one) => ({ ...one, labels: {}, class: null }))
+      facts.balancers = { error: null, services, metalLb: null, pools: [{ name: 'lan', ours: true }] }
+    }
+  const names = async (ports: Record<string, number>, accept: string[] = []) => {
+    const said = await refusal(balanced({ old: 443 }), balanced(ports), { ...stage, accept })
+    return [...new Set(said.match(/address-\w+:shop\/\w+/g))]
+  }
+
+  test('a Service that the run has moved does not block', async () => {
+    expect(await names({ old: 443 })).toEqual([])
+  })
+
+  test('a newer Service blocks until its move is accepted', async () => {
+    expect(await names({ old: 443, new: 5432 })).toEqual(['address-moves:shop/new'])
+    expect(await names({ old: 443, new: 5432 }, ['address-moves:shop/new'])).toEqual([])
+  })
+
+  test('each Service that shares a port with it may lose its address', async () => {
+    const ends = ['address-ends:shop/old', 'address-ends:shop/new']
+    expect(await names({ old: 443, new: 443 }, ['address-moves:shop/new'])).toEqual(ends)
+  })
+})
+
+describe('without kube-router before the move', () => {
+  const name = 'policy-opens:shop/p'
+  const denying = policy({ podSelector: {}, policyTypes: ['Ingress'] })
+  const switchedOff: Edit = ({ nodes }) => {
+    for (const { k3s } of Object.values(nodes)) k3s.flags['disable-network-policy'] = { value: 'true', from: 'x' }
+  }
+  const withoutRules: Edit = ({ nodes }) => {
+    for (const { netfilter } of Object.values(nodes)) netfilter.rulesets = {}
+  }
+
+  test.each([switchedOff, withoutRules])('every newer policy blocks until it is accepted: %#', async (before) => {
+    expect(await refusal(before, nothing)).toBe('')
+    expect(await refusal(before, denying)).toContain(name)
+    expect(await refusal(before, denying, { accept: [name] })).toBe('')
+  })
+
+  test("the policy of migrate's own watch does not block", async () => {
+    const watched: Edit = (facts) => {
+      denying(facts)
+      facts.kube.policies.at(-1).namespace = watchNamespace
+    }
+    expect(await refusal(switchedOff, watched)).toBe('')
+  })
+
+  test('a take-over, whose facts lack the rules, goes by the commit', async () => {
+    expect(await refusal(withoutRules, denying, { change: { hadKubeRouter: true } })).toBe('')
+  })
+})
+
+describe('a pod with a bandwidth limit that has kept its name', () => {
+  const name = 'bandwidth-limit:shop/upload'
+  const upload = (startedMs: number) => pod({ name: 'upload', node: 's1', ownNetwork: [bandwidthLimit], startedMs })
+  const said = (startedMs: number, bootId: string, more = {}) =>
+    refusal(
+      (facts) => {
+        upload(1)(facts)
+        facts.nodes.s1.host.bootId = 'first'
+      },
+      (facts) => {
+        upload(startedMs)(facts)
+        facts.nodes.s1.host.bootId = bootId
+        facts.kube.cilium.chart.values += '\nbandwidthManager: { enabled: true }\n'
+      },
+      more,
+    )
+
+  test('blocks only if it was created again, or its node has rebooted', async () => {
+    expect(await said(1, 'first')).toBe('')
+    expect(await said(2, 'first')).toContain(name)
+    expect(await said(1, 'second')).toContain(name)
+  })
+
+  test('does not block a rollback that restarts it', async () => {
+    expect(await said(2, 'first', { more: ['pods.way-back'] })).not.toContain(name)
+  })
 })
 
 test('a MetalLB that was uninstalled does not come back', async () => {

@@ -28,7 +28,7 @@ const anyMatches = (selectors: readonly LabelSelector[], labels: Record<string, 
 /** MetalLB takes any of several selectors, and none means all. */
 const alternatives = (selectors: readonly LabelSelector[]) => (selectors.length > 0 ? selectors : [everything])
 
-const holdsAddressOf = ({ addresses }: BalancedService, pool: MetalLbPool): boolean =>
+export const holdsAddressOf = ({ addresses }: BalancedService, pool: MetalLbPool): boolean =>
   addresses.some((address) => isInRanges(address, rangesOf(pool.addresses, pool.avoidBuggyIPs)))
 
 /** Whom the pool serves, as one selector. null: no selector says that, so its Services get a label. */

@@ -2,14 +2,13 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { MigrateError } from '../../base/errors.ts'
-import { metalLbOff } from '../../changes/load-balancer/metallb-off.ts'
 import { installedValues } from '../../cluster/cilium/standing.ts'
 import { flannelPortClosed, rulesOutliveCilium } from '../../cluster/firewall/checks.ts'
-import { serviceLbRuns, withoutServiceLb } from '../../cluster/k3s/service-flags.ts'
+import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { hasEnded } from '../../cluster/pods/readiness.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
-import { policiesSame } from '../../cluster/policies/checks.ts'
+import { kubeRouterEnforces, policiesSame } from '../../cluster/policies/checks.ts'
 import { afterMove } from '../../cluster/policies/corrections.ts'
 import type { Policy } from '../../cluster/policies/verdict.ts'
 import { isOn } from '../../cluster/values/paths.ts'
@@ -17,8 +16,11 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { hasBandwidthLimit } from '../../moves/in-place/network-needs.ts'
-import { addressesEnd, differencesOnFlannel, policiesDiffer } from '../../moves/preflight/without-cilium.ts'
-import { flagsSetBy, type RunChange } from './changes.ts'
+import { differencesOnFlannel, policiesDiffer } from '../../moves/preflight/without-cilium.ts'
+import { watchNamespace } from '../../traffic/probes/representatives.ts'
+import { newAddressesEnd } from './addresses.ts'
+import { commitFoundKubeRouter, nodesWhosePodsRestart, type RunChange } from './changes.ts'
+import { flagsBeforeMove } from './move-start.ts'
 import type { KnownRun } from './release.ts'
 
 function notAmong(policies: readonly Policy[], known: readonly Policy[]): Policy[] {
@@ -31,7 +33,7 @@ const checked = about('rollback-checked', 'the rollback still fits the cluster')
 /** The names of the policies that the owner has written or edited since the run was planned. */
 function policiesAdded({ facts, inventory }: KnownRun, now: Facts): string[] {
   const changed = notAmong(
-    now.kube.policies.filter(({ isCorrection }) => !isCorrection),
+    now.kube.policies.filter(({ isCorrection, namespace }) => !isCorrection && namespace !== watchNamespace),
     facts.kube.policies,
   )
   if (changed.length === 0) return []
@@ -39,10 +41,23 @@ function policiesAdded({ facts, inventory }: KnownRun, now: Facts): string[] {
   return notAmong(changed, afterMove(facts, inventory.cilium).facts.kube.policies).map(namespacedName)
 }
 
+/** A take-over is planned when the rules are gone, so there only the commit tells of them. */
+const kubeRouterComesBack = ({ facts, changes }: KnownRun): boolean =>
+  serversOf(facts).some(({ name }) => flagsBeforeMove(facts, name)['disable-network-policy'] !== 'true') &&
+  (Object.values(facts.nodes).some(kubeRouterEnforces) || changes.some(commitFoundKubeRouter))
+
 export function newPoliciesDiffer(run: KnownRun, now: Facts): Finding[] {
   const names = policiesAdded(run, now)
   if (names.length === 0) return []
-  return policiesDiffer(differencesOnFlannel(now).filter(({ policy }) => names.includes(policy)))
+  if (kubeRouterComesBack(run))
+    return policiesDiffer(differencesOnFlannel(now).filter(({ policy }) => names.includes(policy)))
+  return [
+    checked.harms(
+      namesOf('policy-opens', names),
+      `kube-router did not run before the move, so nothing will enforce these newer NetworkPolicies: ${firstFew(names)}`,
+      'protect their pods in another way, and then delete these policies',
+    ),
+  ]
 }
 
 /** For a run that has rested before its switch. It has made its corrections, and makes no more. */
@@ -55,24 +70,6 @@ export function newPoliciesFitCilium(run: KnownRun, now: Facts): Finding[] {
     .map((one) => ({ ...one, fix }))
 }
 
-export function newAddressesEnd({ facts }: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
-  if (now.balancers === undefined) return []
-  if (now.balancers.error !== null)
-    return [checked.unsure(`migrate can't tell whether a Service loses a pool's address: ${now.balancers.error}`)]
-  const comesBack =
-    serviceLbRuns(now) ||
-    flagsSetBy(undone).some(({ key }) => key in withoutServiceLb) ||
-    (now.balancers.metalLb !== null && undone.some(({ operation }) => operation === metalLbOff.name))
-  const hadNone = facts.kube.services
-    .filter(({ type, addresses }) => type === 'LoadBalancer' && !addresses?.length)
-    .map(namespacedName)
-  // The chart's own Services go with it.
-  const services = now.balancers.services.filter(
-    (one) => !hadNone.includes(namespacedName(one)) && one.labels['app.kubernetes.io/part-of'] !== 'cilium',
-  )
-  return addressesEnd({ ...now, balancers: { ...now.balancers, services } }, comesBack)
-}
-
 function firewallsHold({ facts }: KnownRun, now: Facts): Finding[] {
   try {
     return [...flannelPortClosed(now, installedValues(now), facts), ...rulesOutliveCilium(now, facts)]
@@ -82,11 +79,20 @@ function firewallsHold({ facts }: KnownRun, now: Facts): Finding[] {
   }
 }
 
+/** A pod keeps its network until it is created again, also under the same name, or until its node reboots. */
+const networkOf = (pod: Facts['kube']['pods'][number], { nodes }: Facts): string =>
+  `${namespacedName(pod)} ${pod.startedMs} ${nodes[pod.node ?? '']?.host.bootId}`
+
 /** flannel's plugin limits a pod only from that pod's start. */
-function bandwidthLimitsEnd({ facts }: KnownRun, now: Facts): Finding[] {
-  const before = new Set(facts.kube.pods.map(namespacedName))
+function bandwidthLimitsEnd({ facts }: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
+  const before = new Set(facts.kube.pods.map((pod) => networkOf(pod, facts)))
+  const restarted = nodesWhosePodsRestart(undone)
   const pods = now.kube.pods.filter(
-    (pod) => hasBandwidthLimit(pod) && !hasEnded(pod) && !before.has(namespacedName(pod)),
+    (pod) =>
+      hasBandwidthLimit(pod) &&
+      !hasEnded(pod) &&
+      !before.has(networkOf(pod, now)) &&
+      !restarted.includes(pod.node ?? ''),
   )
   if (pods.length === 0 || !isOn(installedValues(now), 'bandwidthManager.enabled')) return []
   return [
@@ -102,5 +108,5 @@ export const addedSinceKept = (run: KnownRun, now: Facts, undone: readonly RunCh
   ...newPoliciesDiffer(run, now),
   ...newAddressesEnd(run, now, undone),
   ...firewallsHold(run, now),
-  ...bandwidthLimitsEnd(run, now),
+  ...bandwidthLimitsEnd(run, now, undone),
 ]
