@@ -27,7 +27,10 @@ export const localAddressNames = (services: readonly Service[]): string[] =>
   namesOf('local-address', services.map(namespacedName))
 
 export function lacksPodOnSomeNode({ kube }: Facts, service: Service): boolean {
-  const served = new Set(podsBehind(kube.pods, service).map(({ node }) => node))
+  const pods = podsBehind(kube.pods, service)
+  const ready = pods.filter((pod) => pod.ready || service.publishesUnready)
+  // While no pod is ready, nothing answers on flannel either. Then it counts where the pods will be.
+  const served = new Set((ready.length > 0 ? ready : pods).map(({ node }) => node))
   return kube.nodes.length > 1 && kube.nodes.some(({ name }) => !served.has(name))
 }
 
