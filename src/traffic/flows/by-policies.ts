@@ -1,13 +1,15 @@
 /** Whether Cilium's reading of the policies would drop a recorded flow. Pure. */
 import type { KubePod } from '../../access/kube/facts.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { kubeRouterEnforces, letRunCorrect, whyDifferent } from '../../cluster/policies/checks.ts'
 import { decidersOf, reasonFinder } from '../../cluster/policies/compare.ts'
 import { blocksOf } from '../../cluster/policies/ends.ts'
 import type { Enforcer } from '../../cluster/policies/enforcers.ts'
-import { senderAddress } from '../../cluster/policies/node-addresses.ts'
+import { apiServers, senderAddress } from '../../cluster/policies/node-addresses.ts'
 import { stranger } from '../../cluster/policies/outside-clients.ts'
 import { type End, evaluatorOf, type Flow, type Policy } from '../../cluster/policies/verdict.ts'
+import { isGlobal } from '../../cluster/values/devices.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
@@ -119,6 +121,44 @@ export function policyLossFinder(facts: Facts, cilium: Enforcer, podsOf: PodsOf,
   }
 }
 
+/** The recorder takes a further address of a node for another machine. For the pods of that node, Cilium takes it for the node. */
+export function furtherAddressLossFinder(facts: Facts, cilium: Enforcer, podsOf: PodsOf, isCorrected: boolean) {
+  const { kube, nodes } = facts
+  const [today, later, connectionsOf] = [evaluatorOf(kube), evaluatorOf(kube, cilium), connectionFinder(kube, podsOf)]
+  const [servers, running] = [apiServers(facts), Map.groupBy(kube.pods, flowNameOf)]
+  const further = kube.nodes.flatMap(({ name, internalIp }) => {
+    const node = nodes[name]
+    if (node === undefined) return []
+    const usual = [internalIp, ...servers.flatMap((one) => (one.name === name ? one.address : []))]
+    const devices = cilium.devicesOf?.(node) ?? []
+    // NodeLocal DNSCache has a check of its own.
+    return node.network.links
+      .filter(
+        (one) => one.name !== 'nodelocaldns' && (one.name === 'lo' || one.kind === 'dummy' || devices.includes(one)),
+      )
+      .flatMap(({ addresses }) => addresses.map((one) => one.replace(/\/.*/, '')).filter(isGlobal))
+      .map((address) => ({ name, address, addresses: [address, ...usual] }))
+  })
+  /** A CronJob's next pod may start anywhere. */
+  const runsOn = (workload: string, node: string) => running.get(workload)?.some((pod) => pod.node === node) ?? true
+
+  return (recorded: RecordedFlow): Cause | null => {
+    const own = further.find(({ name, address }) => address === recorded.host && runsOn(recorded.client.name, name))
+    if (own === undefined) return null
+    const { name, address, addresses } = own
+    const from = connectionsOf({ ...recorded, range: address }).find(
+      (flow) =>
+        today.verdict(flow).allowed &&
+        later.verdict({ ...flow, to: { kind: 'node', name, addresses } }).allowed === false,
+    )?.from
+    if (from?.kind !== 'pod') return null
+    return {
+      why: `Cilium takes ${address} for the node ${name}, and ${named(later.selecting(from.pod, 'Egress'))} allows only that address`,
+      fix: isCorrected ? "let the rule's ipBlocks also cover every InternalIP of every node" : letRunCorrect,
+    }
+  }
+}
+
 /** Beside kube-proxy, Cilium judges a pod that calls a NodePort or host port by the node, and not by the pod behind that port. */
 export function nodePortLossFinder({ kube }: Facts, cilium: Enforcer, podsOf: PodsOf) {
   const [today, later, connectionsOf] = [evaluatorOf(kube), evaluatorOf(kube, cilium), connectionFinder(kube, podsOf)]
@@ -134,7 +174,8 @@ export function nodePortLossFinder({ kube }: Facts, cilium: Enforcer, podsOf: Po
   return (recorded: RecordedFlow): Cause | null => {
     if (recorded.via !== 'node' || recorded.client.kind !== 'workload') return null
     const from = connectionsOf(recorded).find((flow) => {
-      const calls = portsCalled(recorded, flow).flatMap((port) => nodes.map((to) => ({ ...flow, to, port })))
+      const ports = portsCalled(recorded, flow).filter((port) => port === (recorded.front?.port ?? port))
+      const calls = ports.flatMap((port) => nodes.map((to) => ({ ...flow, to, port })))
       return today.verdict(flow).allowed && calls.length > 0 && calls.every((one) => !later.verdict(one).allowed)
     })?.from
     if (from?.kind !== 'pod') return null
@@ -158,15 +199,20 @@ export function balancerLossFinder({ kube, nodes }: Facts, cilium: Enforcer, pod
   return (recorded: RecordedFlow): Cause | null => {
     if (recorded.via !== 'external-address' || recorded.client.kind !== 'workload') return null
     const service = kube.services.find((one) => namespacedName(one) === recorded.service)
-    // Cilium translates `externalIPs` itself, and a flow does not say which address was called.
-    if (service === undefined || service.externalIps !== undefined) return null
-    const called = (service.addresses ?? []).filter((one) => one.includes(':') === Boolean(recorded.ipv6)).map(endAt)
+    if (service === undefined) return null
+    const { front, ipv6 = false } = recorded
+    // Cilium translates `externalIPs` itself.
+    const called = (service.addresses ?? [])
+      .filter(
+        (one) => (front ? one === front.address : one.includes(':') === ipv6) && !service.externalIps?.includes(one),
+      )
+      .map(endAt)
     const from = connectionsOf(recorded).find((flow) => {
       const declared = flow.to.kind === 'pod' ? (flow.to.pod.containerPorts ?? []) : []
       const leading = service.ports.filter(
         ({ targetPort }) => (declared.find(({ name }) => name === targetPort)?.port ?? targetPort) === flow.port,
       )
-      const ports = leading.length > 0 ? leading : service.ports
+      const ports = front ? [front] : leading.length > 0 ? leading : service.ports
       const calls = ports.flatMap(({ port }) => called.map((to) => ({ ...flow, to, port })))
       return today.verdict(flow).allowed && calls.length > 0 && calls.every((one) => !later.verdict(one).allowed)
     })?.from

@@ -28,6 +28,8 @@ const flowSchema = z.object({
   /** How the client addressed the server. `node`: by a NodePort or host port. `service`: `namespace/name`. */
   via: z.enum(['direct', 'cluster-ip', 'external-address', 'node']),
   service: z.string().nullable(),
+  /** What a pod called, by `node` or `external-address`. Absent: any other flow, or an earlier release recorded it. */
+  front: z.object({ address: z.string(), port: z.number() }).exactOptional(),
   /** A pod called a NodePort or host port of its own node. Absent: it did not, or an earlier release recorded it. */
   callsOwnNode: z.literal(true).exactOptional(),
   /** The server saw a node's address instead of the client's. */

@@ -4,6 +4,7 @@ import type { KubeFacts } from '../../access/kube/facts.ts'
 import { duration } from '../../base/duration.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { nodeEnds } from '../../cluster/policies/ends.ts'
+import { translatedPorts } from '../../cluster/policies/node-addresses.ts'
 import { isDualStack, kubeOverIpv6 } from '../../model/facts/ipv6.ts'
 import type { FlowEnd, Flows, RecordedFlow, SeenFlow } from './facts.ts'
 import { flowName } from './names.ts'
@@ -75,19 +76,25 @@ export function namedRows(
 ): { node: string; row: Row; flow: RecordedFlow | null }[] {
   const ofNodes = nodesByAddress(tables, kube)
   const [endOf, viaOf] = [endFinder(tables, ofNodes), viaFinder(kube)]
+  const ofPods = new Set(translatedPorts(kube).map(({ port }) => port))
+  // A node translates these ports only at its own addresses, of which the API does not know all.
+  const isAt = (node: string, { address, port }: NonNullable<Row['front']>) =>
+    ofNodes.has(address) ? ofNodes.get(address) === node : ofPods.has(port)
   function flowOf(node: string, row: Row): RecordedFlow | null {
     const { client: from, server: to, front, protocol, port, reason: _, range: __, ...rest } = row
     const [client, server] = [endOf(from, rest.lastMs), endOf(to, rest.lastMs)]
     if (client === null || server === null) return null
     const isOwn = client.kind === 'node' && ofNodes.get(client.address) === node && to.startsWith('pod:')
     const called = viaOf(front)
-    const callsOwnNode = called.via === 'node' && from.startsWith('pod:') && ofNodes.get(front?.address ?? '') === node
+    const isPodsCall = front !== null && from.startsWith('pod:') && called.via !== 'cluster-ip'
+    const callsOwnNode = isPodsCall && called.via === 'node' && isAt(node, front)
     return {
       client: isOwn ? { ...client, name: 'own-node' } : client,
       server,
       protocol: protocols[protocol] ?? String(protocol),
       port: port === 0 ? null : port,
       ...called,
+      ...(isPodsCall && { front }),
       ...(callsOwnNode && { callsOwnNode }),
       ...rest,
     }
@@ -108,8 +115,17 @@ export function seenFlows(tables: readonly Table[], kube: KubeFacts): SeenFlow[]
 export function merged(all: readonly RecordedFlow[]): RecordedFlow[] {
   const flows = new Map<string, RecordedFlow>()
   for (const flow of all) {
-    const { answered, via, service, masqueraded, callsOwnNode } = flow
-    const key = [Number(!answered), flowName(flow), via, service, masqueraded, callsOwnNode].join(' ')
+    const { answered, via, service, front, masqueraded, callsOwnNode } = flow
+    const key = [
+      Number(!answered),
+      flowName(flow),
+      via,
+      service,
+      masqueraded,
+      callsOwnNode,
+      front?.address,
+      front?.port,
+    ].join(' ')
     const { firstMs, lastMs } = flows.get(key) ?? flow
     flows.set(key, { ...flow, firstMs: Math.min(firstMs, flow.firstMs), lastMs: Math.max(lastMs, flow.lastMs) })
   }

@@ -18,6 +18,7 @@ import { firstFew } from '../../model/steps/finding.ts'
 import {
   balancerLossFinder,
   type Cause,
+  furtherAddressLossFinder,
   nodePortLossFinder,
   policyLossFinder,
   recordAgain,
@@ -150,13 +151,14 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
   const sets = stages.map((set) => {
     const cilium = ciliumOn(facts, { version: set.version, move: settings.move, values: set.values })
     const direct = policyLossFinder(facts, cilium, podsOf, settings.correctPolicies)
+    const atFurtherAddress = furtherAddressLossFinder(facts, cilium, podsOf, settings.correctPolicies)
     const throughNode = servesServices(set.values) ? null : nodePortLossFinder(facts, cilium, podsOf)
     const servesBalancers = servesServices(set.values) || servesBalancersBesideKubeProxy(set.version)
     const throughBalancer = servesBalancers ? null : balancerLossFinder(facts, cilium, podsOf)
     const hasTrial = set.stage === 'move' && settings.move.kind === 'in-place' && !isMigrated(facts)
     const inTrial = hasTrial ? trialLossFinder(facts, cilium, podsOf) : null
     const byPolicies = (flow: RecordedFlow) =>
-      direct(flow) ?? throughNode?.(flow) ?? throughBalancer?.(flow) ?? inTrial?.(flow)
+      direct(flow) ?? atFurtherAddress(flow) ?? throughNode?.(flow) ?? throughBalancer?.(flow) ?? inTrial?.(flow)
     return { set, byPolicies }
   })
   const suspectsOf = suspectFinder(facts.kube, pods)
