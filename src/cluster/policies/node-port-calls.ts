@@ -58,15 +58,14 @@ interface Server {
   port: number
 }
 
-/** The pods that answer a call of another node, where that node keeps the call's source. @param areAllKept also of `Cluster` Services */
-function serversSeeingSource({ kube }: Facts, flow: RecordedFlow, areAllKept: boolean): Server[] {
+/** The pods that answer a call of another node. */
+function serversOf({ kube }: Facts, flow: RecordedFlow): Server[] {
   const ofServices = kube.services.flatMap((service) =>
-    (service.localOnly || areAllKept ? portsCalledElsewhere(flow, service) : []).flatMap(
-      ({ port: own, targetPort = own }) =>
-        podsBehind(kube.pods, service).flatMap((pod) => {
-          const port = pod.containerPorts?.find(({ name }) => name === targetPort)?.port ?? targetPort
-          return typeof port === 'number' ? { name: namespacedName(service), pod, port } : []
-        }),
+    portsCalledElsewhere(flow, service).flatMap(({ port: own, targetPort = own }) =>
+      podsBehind(kube.pods, service).flatMap((pod) => {
+        const port = pod.containerPorts?.find(({ name }) => name === targetPort)?.port ?? targetPort
+        return typeof port === 'number' ? { name: namespacedName(service), pod, port } : []
+      }),
     ),
   )
   const ofPods = kube.pods.flatMap((pod) =>
@@ -85,24 +84,25 @@ export function callersStayAdmitted(facts: Facts, { cilium }: Inventory): Findin
   const calls = (facts.flows?.flows ?? []).filter((flow) => flow.answered && isCallOfOtherNode(flow))
   if (calls.length === 0) return []
   const [then, isNative] = [afterMove(facts, cilium).facts, backendOf(facts) === 'host-gw']
-  const later = evaluatorOf(then.kube, ciliumOn(then, cilium))
+  const [today, later] = [evaluatorOf(facts.kube), evaluatorOf(then.kube, ciliumOn(then, cilium))]
   const cut = calls.flatMap((call) => {
     const caller = facts.kube.pods.find((pod) => !pod.hostNetwork && flowNameOf(pod) === call.client.name)
-    return serversSeeingSource(facts, call, isNative).flatMap(({ name, pod, port }) => {
+    return serversOf(facts, call).flatMap(({ name, pod, port }) => {
       const flow = {
         to: { kind: 'pod', pod },
         port,
         protocol: call.protocol.toUpperCase() as Flow['protocol'],
       } as const
       const policies = later.selecting(pod, 'Ingress')
-      const node = facts.kube.nodes.find((one) => one.name !== pod.node)
-      if (caller === undefined || node === undefined || policies.length === 0) return []
+      if (caller === undefined || policies.length === 0) return []
       const isRefused = isNative
         ? policies.every(
             (one) => later.admits(one, 'Ingress', { ...flow, from: { kind: 'pod', pod: caller } }) === false,
           )
-        : later.verdict({ ...flow, from: { kind: 'node', name: node.name, addresses: [node.internalIp] } }).allowed ===
-          false
+        : facts.kube.nodes.some(({ name: node, internalIp }) => {
+            const fromNode: Flow = { ...flow, from: { kind: 'node', name: node, addresses: [internalIp] } }
+            return today.verdict(fromNode).allowed && later.verdict(fromNode).allowed === false
+          })
       return isRefused ? { name, caller: call.client.name } : []
     })
   })

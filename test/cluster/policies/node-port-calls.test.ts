@@ -87,9 +87,14 @@ describe('in a move with a tunnel', () => {
   test('such a call blocks if only a range of the LAN admits it', () => {
     expect(names(afterDay(call, admitting(lan)))).toEqual(['node-port-callers:shop/db'])
     expect(names(afterDay(call, admitting(lan, { ipBlock: { cidr: '10.42.0.0/16' } })))).toEqual([])
-    expect(names(afterDay(call, admitting(lan), false))).toEqual([])
     expect(names(afterDay(unanswered, admitting(lan)))).toEqual([])
     expect(names(afterDay(call))).toEqual([])
+  })
+
+  test("so does a call of a Service with Cluster, if the policy admits the caller's node today", () => {
+    const node = { ipBlock: { cidr: '192.168.77.11/32' } }
+    expect(names(afterDay(call, admitting(node), false))).toEqual(['node-port-callers:shop/db'])
+    expect(names(afterDay(call, admitting(web), false))).toEqual([])
   })
 
   test('so does a call of a host port', () => {
