@@ -13,7 +13,7 @@ import { about, firstFew, namesOf, orFine, unlessUnused } from '../../model/step
 import { labelled } from './checks.ts'
 import { kubeRouter } from './enforcers.ts'
 import { callsPortOfNode } from './node-port-calls.ts'
-import { admitsByAddress, exceptingByAddress, outsideClientsOf } from './outside-clients.ts'
+import { admitsAsNode, admitsByAddress, exceptingByAddress, outsideClientsOf } from './outside-clients.ts'
 import { type Flow, isPort, policiesOf, type Rule, rulesOf } from './verdict.ts'
 
 const nameOf = ({ namespace, name }: { namespace: string; name: string }) => `${namespace}/${name}`
@@ -96,6 +96,18 @@ function clientsCut(cut: Services): Finding[] {
   return cut.length > 0 ? [check.harms(cut.map(outsideClientsOf), lost, local(cut))] : []
 }
 
+function masqueradedCut(facts: Facts, among: Services): Finding[] {
+  const cut = among.filter((service) => !service.localOnly && admitsAsNode(facts, service))
+  if (cut.length === 0) return []
+  return [
+    check.harms(
+      cut.map(outsideClientsOf),
+      `clients outside the cluster would lose ${firstFew(cut.map(nameOf))}: a policy admits only the node that masquerades them, and Cilium will see a client from outside`,
+      `add an ipBlock for these clients to the policy, and ${local(cut)}`,
+    ),
+  ]
+}
+
 function clientsLetIn(facts: Facts): Finding[] {
   const exposed = new Set(firewalledPortsOf(facts).map(({ name }) => name))
   const opening = facts.kube.services
@@ -128,6 +140,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
   const hiding = hidingClients(facts, guarded)
   const cut = facts.kube.cilium.config === null ? hiding : []
   const others = hiding.filter((service) => !cut.includes(service))
+  const rest = facts.kube.services.filter((one) => guarded.includes(nameOf(one)) && !hiding.includes(one))
   const risks = [
     guarded.length > 0 &&
       unlessUnused(
@@ -154,7 +167,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
   return orFine(
     [
       ...clientsCut(cut),
-      ...(facts.kube.cilium.config === null ? clientsLetIn(facts) : []),
+      ...(facts.kube.cilium.config === null ? [...masqueradedCut(facts, rest), ...clientsLetIn(facts)] : []),
       ...(isOne ? [{ ...first, detail: `${first.detail}. Also, ${second.detail}` }] : risks),
     ],
     check,

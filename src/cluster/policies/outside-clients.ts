@@ -6,14 +6,25 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import { inFamilyOf } from '../../model/facts/ipv6.ts'
+import { backendOf } from '../flannel/network.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { blocksOf } from './ends.ts'
+import { senderAddress } from './node-addresses.ts'
 import { type End, evaluatorOf, type Flow, type Policy } from './verdict.ts'
 
 type Service = Facts['kube']['services'][number]
 
 /** To Cilium, a masqueraded client is just `world`. Only a range of everything has this reserved address. */
 export const stranger: End = { kind: 'address', address: '240.0.0.1' }
+const stranger6: End = { kind: 'address', address: '100::1' }
+
+const isIpv6 = (address: string): boolean => address.includes(':')
+const hasIpv6Nodes = ({ kube }: Facts): boolean => kube.nodes.some(({ internalIp }) => isIpv6(internalIp))
+const strangerOf = (family: Facts): End => (hasIpv6Nodes(family) ? stranger6 : stranger)
+
+const familiesServed = (facts: Facts, { clusterIp6 }: Service): Facts[] =>
+  clusterIp6 ? [facts, inFamilyOf(facts, { ipv6: true })] : [facts]
 
 /** In `accept`. The move and the stage `addresses` can do the same harm. */
 export const outsideClientsOf = (service: Pick<Service, 'namespace' | 'name'>): string =>
@@ -22,13 +33,16 @@ export const outsideClientsOf = (service: Pick<Service, 'namespace' | 'name'>): 
 const isOfCluster = ({ nodes }: Facts['kube'], cidr: string): boolean =>
   nodes.some(
     ({ podCidr, internalIp }) =>
-      isInCidr(podCidr, cidr) || isInCidr(cidr, podCidr ?? '') || isInCidr(cidr, `${internalIp}/32`),
+      isInCidr(podCidr, cidr) ||
+      isInCidr(cidr, podCidr ?? '') ||
+      isInCidr(cidr, `${internalIp}/${isIpv6(internalIp) ? 128 : 32}`),
   )
 
 const firstOf = (cidr: string): string => cidr.replace(/\/.*/, '')
 
 /** A port of a pod behind a Service. */
 interface Target {
+  pod: KubePod
   policies: readonly Policy[]
   admits(from: End): boolean
   /** By its ingress policies alone. */
@@ -47,12 +61,15 @@ function targetsOf({ kube }: Facts, service: Service): Target[] {
       const policies = evaluator.selecting(pod, 'Ingress')
       const refuses = (from: End) =>
         policies.length > 0 && policies.every((one) => evaluator.admits(one, 'Ingress', { ...flow, from }) === false)
-      return { policies, admits, refuses }
+      return { pod, policies, admits, refuses }
     }),
   )
 }
 
-export function admitsByAddress(facts: Facts, service: Service): boolean {
+export const admitsByAddress = (facts: Facts, service: Service): boolean =>
+  familiesServed(facts, service).some((family) => admitsByAddressIn(family, service))
+
+function admitsByAddressIn(facts: Facts, service: Service): boolean {
   const { kube } = facts
   const neighbours = kube.nodes.flatMap(({ internalIp }) =>
     internalIp === '' ? [] : ['253', '254'].map((last) => internalIp.replace(/[^.:]*$/, last)),
@@ -61,19 +78,38 @@ export function admitsByAddress(facts: Facts, service: Service): boolean {
   const nearby = [...new Set([...neighbours, ...(service.addresses ?? [])])].filter((one) => !isOfCluster(kube, one))
   return targetsOf(facts, service).some(({ policies, admits }) => {
     const ranges = policies.flatMap(blocksOf).filter(({ cidr }) => !isOfCluster(kube, cidr))
-    const clients = [...ranges.map(({ cidr }) => firstOf(cidr)), ...nearby]
-    return !admits(stranger) && clients.some((address) => admits({ kind: 'address', address }))
+    const clients = [...ranges.map(({ cidr }) => firstOf(cidr)), ...nearby].filter(
+      (one) => isIpv6(one) === hasIpv6Nodes(facts),
+    )
+    return !admits(strangerOf(facts)) && clients.some((address) => admits({ kind: 'address', address }))
   })
 }
 
+/** Whether it admits the clients outside only as the other node at which they enter. Cilium's tunnel tells them from that node. */
+export const admitsAsNode = (facts: Facts, service: Service): boolean =>
+  backendOf(facts) !== 'host-gw' &&
+  familiesServed(facts, service).some((family) =>
+    targetsOf(family, service).some(
+      ({ pod, admits }) =>
+        !admits(strangerOf(family)) &&
+        family.kube.nodes.some(
+          (node) => node.name !== pod.node && admits({ kind: 'address', address: senderAddress(family, node) }),
+        ),
+    ),
+  )
+
 /** The policies that admit everybody to this Service, except some addresses outside the cluster. */
-export function exceptingByAddress(facts: Facts, service: Service): string[] {
-  return targetsOf(facts, service).flatMap(({ policies, admits }) => {
-    const isRefused = (address: string) => !isOfCluster(facts.kube, address) && !admits({ kind: 'address', address })
-    const excepts = (policy: Policy) => blocksOf(policy).some(({ except }) => except.map(firstOf).some(isRefused))
-    return admits(stranger) ? policies.filter(excepts).map(namespacedName) : []
-  })
-}
+export const exceptingByAddress = (facts: Facts, service: Service): string[] =>
+  familiesServed(facts, service).flatMap((family) =>
+    targetsOf(family, service).flatMap(({ policies, admits }) => {
+      const isRefused = (address: string) =>
+        isIpv6(address) === hasIpv6Nodes(family) &&
+        !isOfCluster(family.kube, address) &&
+        !admits({ kind: 'address', address })
+      const excepts = (policy: Policy) => blocksOf(policy).some(({ except }) => except.map(firstOf).some(isRefused))
+      return admits(strangerOf(family)) ? policies.filter(excepts).map(namespacedName) : []
+    }),
+  )
 
 /** The ingress policies that keep this pod from the Service's pods. */
 export const refusingPolicies = (facts: Facts, service: Service, pod: KubePod): string[] =>
