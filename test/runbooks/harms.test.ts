@@ -334,7 +334,8 @@ test("an ipBlock for the internet opens the pods behind a load balancer's addres
       facts.kube.policies[0].namespace = 'kube-system'
     },
   })
-  const opens = /judges a call of a load balancer by its address.*kube-system\/traefik:80.*"policy-opens:kube-system\//
+  const opens =
+    /judges a call of a load balancer.* by its address.*kube-system\/traefik:80.*"policy-opens:kube-system\//
   expect((await blockers(undefined, caged())).join()).toMatch(opens)
   for (const harmless of [
     { version: '1.19.4' },

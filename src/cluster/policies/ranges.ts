@@ -6,10 +6,21 @@ import type { Entity, NodePolicy } from '../../access/kube/correction.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
+import { isOfServiceLb } from '../pods/turns.ts'
 import { added, type Correction } from './correction.ts'
 import { type Enforcer, kubeRouter } from './enforcers.ts'
 import { apiServers, senderAddress, translatedPorts } from './node-addresses.ts'
-import { areOpen, type Block, type Direction, isPort, type Policy, type Rule, rulesOf, typesOf } from './verdict.ts'
+import {
+  areOpen,
+  type Block,
+  type Direction,
+  type Flow,
+  isPort,
+  type Policy,
+  type Rule,
+  rulesOf,
+  typesOf,
+} from './verdict.ts'
 
 export interface PlacedRule {
   direction: Direction
@@ -47,21 +58,28 @@ export function namesAllPods(facts: Facts, rule: Rule): boolean {
   return ranges.length > 0 && ranges.every(isWhole)
 }
 
+function namesAllNodes(facts: Facts, { direction, rule }: PlacedRule): boolean {
+  const addresses = nodeAddresses(facts, direction)
+  return addresses.length > 0 && addresses.every((one) => isOpen(rule, one))
+}
+
 /** Whether the rule names some pods or nodes, and no correction can name just those. */
 export function namesSome(facts: Facts, placed: PlacedRule): boolean {
   const { direction, rule } = placed
   const hasPods = (range: string) => isOpen(rule, range) || blocksIn(rule).some(({ cidr }) => isInCidr(cidr, range))
   return (
     (podRanges(facts).some(hasPods) && !namesAllPods(facts, rule)) ||
-    (nodeAddresses(facts, direction).some((one) => isOpen(rule, one)) && entitiesOf(facts, placed) === null)
+    (nodeAddresses(facts, direction).some((one) => isOpen(rule, one)) &&
+      !namesAllNodes(facts, placed) &&
+      entitiesOf(facts, placed) === null)
   )
 }
 
 const lastPort = 65_535
 
 /**
- * A rule's ports without the NodePorts and host ports. Cilium judges these by the node, so they would open the way to pods that
- * the rule does not name. null: none is left.
+ * A rule's ports without the NodePorts and host ports. Cilium judges these by the node, so at the pod's own node they would open
+ * the way to pods that the rule does not name. null: none is left.
  */
 function withoutTranslated({ kube }: Facts, ports: Rule['ports']): Rule['ports'] | null {
   const translated = translatedPorts(kube).toSorted((a, b) => a.port - b.port)
@@ -82,14 +100,28 @@ function withoutTranslated({ kube }: Facts, ports: Rule['ports']): Rule['ports']
   return left.length === 0 ? null : left
 }
 
+/** The NodePorts and host ports that a rule allows at other nodes. There, kube-router too judges a call by the node. */
+function portsAtOtherNodes(facts: Facts, placed: PlacedRule): Rule['ports'] {
+  const { direction, rule } = placed
+  if (direction === 'Ingress' || !namesAllNodes(facts, placed) || namesAllPods(facts, rule)) return []
+  // The caller's own node translates a load balancer's port, whichever node is called.
+  const ofServiceLb = translatedPorts({ ...facts.kube, services: [], pods: facts.kube.pods.filter(isOfServiceLb) })
+  const ports = translatedPorts(facts.kube).filter(({ port, protocol }) => {
+    const call = { to: { kind: 'address', address: '' }, port, protocol: protocol as Flow['protocol'] } as const
+    return (
+      !ofServiceLb.some((one) => one.port === port && one.protocol === protocol) &&
+      (rule.ports.length === 0 || rule.ports.some((one) => isPort(one, call, kubeRouter)))
+    )
+  })
+  return [...new Map(ports.map((one) => [`${one.port}${one.protocol}`, { ...one, endPort: null }])).values()].sort(
+    (a, b) => a.port - b.port || a.protocol.localeCompare(b.protocol),
+  )
+}
+
 /** The same nodes as entities, and the ports at which that is so. */
-function entitiesOf(
-  facts: Facts,
-  { direction, rule }: PlacedRule,
-): { entities: Entity[]; ports: Rule['ports'] } | null {
-  const addresses = nodeAddresses(facts, direction)
-  const nodes: Entity[] =
-    addresses.length > 0 && addresses.every((one) => isOpen(rule, one)) ? ['host', 'remote-node'] : []
+function entitiesOf(facts: Facts, placed: PlacedRule): { entities: Entity[]; ports: Rule['ports'] } | null {
+  const { direction, rule } = placed
+  const nodes: Entity[] = namesAllNodes(facts, placed) ? ['host', 'remote-node'] : []
   // What a server sends through Cilium's tunnel comes from a `remote-node`, and not from the `kube-apiserver`: bpf/bpf_overlay.c
   if (direction === 'Ingress') return nodes.length > 0 ? { entities: nodes, ports: rule.ports } : null
   // A node has no named ports.
@@ -127,23 +159,34 @@ export function nodesInRanges(facts: Facts, policy: Policy, later: Enforcer): Co
   const isMatched = (rule: Rule, address: string) =>
     !isOpen(rule, address) || areOpen(blocksIn(rule), (cidr) => later.inRange('node', address, cidr), later)
   const called = [...nodeAddresses(facts, 'Egress'), ...apiServers(facts).map(({ address }) => address)]
-  const made = placedRules(policy).flatMap((placed) => {
-    const { direction, rule } = placed
-    // `policyCIDRMatchMode` helps only here: as a sender, a node has another address under Cilium.
-    if (blocksIn(rule).length === 0 || (direction === 'Egress' && called.every((one) => isMatched(rule, one))))
-      return []
-    const found = entitiesOf(facts, placed)
-    if (found === null) return []
-    const peers = { [direction === 'Ingress' ? 'fromEntities' : 'toEntities']: found.entities }
-    return { direction, rule: { ...peers, ...toPortsOf(found.ports) } }
-  })
-  if (made.length === 0) return []
-  const rules = [...Map.groupBy(made, ({ direction }) => direction.toLowerCase())].map(([key, some]) => [
-    key,
-    some.map(({ rule }) => rule),
-  ])
-  return added(facts, policy, 'after', 'nodes', {
-    endpointSelector: policy.spec.podSelector,
-    ...Object.fromEntries(rules),
-  })
+  // `policyCIDRMatchMode` helps only in egress rules: as a sender, a node has another address under Cilium.
+  const unmatched = placedRules(policy).filter(
+    ({ direction, rule }) =>
+      blocksIn(rule).length > 0 && (direction === 'Ingress' || !called.every((one) => isMatched(rule, one))),
+  )
+  const correction = (suffix: string, allowedBy: (placed: PlacedRule) => ReturnType<typeof entitiesOf>) => {
+    const made = unmatched.flatMap((placed) => {
+      const found = allowedBy(placed)
+      if (found === null) return []
+      const peers = { [placed.direction === 'Ingress' ? 'fromEntities' : 'toEntities']: found.entities }
+      return { direction: placed.direction, rule: { ...peers, ...toPortsOf(found.ports) } }
+    })
+    if (made.length === 0) return []
+    const rules = [...Map.groupBy(made, ({ direction }) => direction.toLowerCase())].map(([key, some]) => [
+      key,
+      some.map(({ rule }) => rule),
+    ])
+    return added(facts, policy, 'after', suffix, {
+      endpointSelector: policy.spec.podSelector,
+      ...Object.fromEntries(rules),
+    })
+  }
+  // Two objects, because a run of an earlier release may have made the first, and must find it unchanged.
+  return [
+    ...correction('nodes', (placed) => entitiesOf(facts, placed)),
+    ...correction('other-nodes', (placed) => {
+      const ports = portsAtOtherNodes(facts, placed)
+      return ports.length === 0 ? null : { entities: ['remote-node'], ports }
+    }),
+  ]
 }

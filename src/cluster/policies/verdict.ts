@@ -11,7 +11,7 @@ type Kube = Pick<Facts['kube'], 'policies' | 'namespaces' | 'pods'>
 /**
  * One end of a connection. A node's own processes and its pods on the host network have no labels for a policy, only
  * addresses (docs/policies.md#pods-on-the-host-network). `addresses` has all that a node may send from: the route
- * decides which one it uses.
+ * decides which one it uses. A node without a name is not the node of the pod at the other end.
  */
 export type End =
   | { kind: 'pod'; pod: KubePod }
@@ -106,8 +106,11 @@ export function evaluatorOf(kube: Kube, enforcer: Enforcer = kubeRouter): Evalua
 function admitsNode(enforcer: Enforcer, direction: Direction, own: KubePod, peer: Aspect, flow: Flow): boolean {
   const { forNodes, seesLabel } = enforcer
   if (forNodes === undefined || peer.pod !== null || !peer.isNode) return false
+  const end = direction === 'Ingress' ? flow.from : flow.to
+  // A node with a name may be the pod's own, now or when the pod starts next.
+  const isRemote = end.kind === 'node' && end.name === ''
   const isMeant = (entities: readonly Entity[]) =>
-    (entities.includes('host') && entities.includes('remote-node')) ||
+    (entities.includes('remote-node') && (isRemote || entities.includes('host'))) ||
     (entities.includes('kube-apiserver') && forNodes.apiAddresses.includes(peer.address))
   const isOpen = ({ port, endPort, protocol }: { port: string; endPort?: number; protocol: string }) =>
     isPort(

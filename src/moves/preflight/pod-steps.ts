@@ -1,7 +1,7 @@
-import { balancersStayClosed } from '../../cluster/policies/balancers.ts'
 import { hostNetworkPeers, pingUnderPolicies, policiesSame, sctpGetsThrough } from '../../cluster/policies/checks.ts'
 import { callersStayAdmitted } from '../../cluster/policies/node-port-calls.ts'
 import { nodePortsSame } from '../../cluster/policies/node-ports.ts'
+import { translatedPortsSame } from '../../cluster/policies/translated-ports.ts'
 import { distributionKept } from '../../cluster/values/topology.ts'
 import { type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { preflightGate } from '../../model/steps/step.ts'
@@ -62,7 +62,7 @@ export const podChecks = {
       reads: ['kube', 'k3s', 'network'],
       check: (facts) => [
         ...policiesSame(facts, inventory),
-        ...balancersStayClosed(facts, inventory),
+        ...translatedPortsSame(facts, inventory),
         ...callersStayAdmitted(facts, inventory),
         ...hostNetworkPeers(facts),
         ...nodePortsSame(facts),

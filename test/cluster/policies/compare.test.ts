@@ -281,7 +281,7 @@ describe('corrections', () => {
     ])
   })
 
-  test('open no NodePort to a pod that may call only the nodes', () => {
+  test('open no NodePort of its own node to a pod that may call only the nodes', () => {
     const portsOf = (range: string, ...ports: object[]) => {
       const facts = shop(to([block(range)], ...ports))
       const door = [30_080, 30_081].map((nodePort) => ({ protocol: 'TCP', port: 80, nodePort }))
@@ -289,7 +289,9 @@ describe('corrections', () => {
         { namespace: 'pay', name: 'door', type: 'NodePort', clusterIp: null, ports: door, selector: {} },
       ]
       expect(corrected(facts, asDefault).comparison.differences).toEqual([])
-      const rule = specsOf(facts).find(({ kind }) => kind === 'CiliumNetworkPolicy')?.spec.egress[0]
+      const rule = specsOf(facts)
+        .flatMap(({ spec }) => spec.egress)
+        .find(({ toEntities }) => toEntities?.includes('host'))
       return rule && (rule.toPorts?.[0].ports.map((one) => Object.values(one).join(' ')) ?? 'all')
     }
     expect(portsOf('192.168.77.0/24')).toEqual(['1 30079 TCP', '30082 65535 TCP', '0 UDP', '0 SCTP'])
