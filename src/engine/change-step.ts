@@ -182,7 +182,7 @@ async function findJob<Facts, World>(
   // The plan has no change to compare with.
   if (planned.unread?.includes(target)) return { target, change }
   const fingerprint = step.operation.fingerprint(change)
-  const moved = fingerprint === null ? [] : driftOf(session, step, plannedTask, fingerprint)
+  const moved = fingerprint === null ? [] : driftOf(session, step, target, plannedTask, fingerprint)
   if (moved.length === 0) return { target, change }
   context.emit({ kind: 'drift', stepId: step.id, target, moved })
   const answer = await context.operator.drift(planned, target, moved)
@@ -203,13 +203,15 @@ async function findJob<Facts, World>(
 function driftOf<Facts, World>(
   { context, steps, state }: Session<Facts, World>,
   { operation }: ChangeStep<Facts, World>,
+  target: Target,
   planned: PlannedTask | undefined,
   now: Json,
 ): Difference[] {
   if (operation.mayShrink && isPartOf(planned?.fingerprint, now)) return []
   const moved = differences(planned?.fingerprint, now)
-  if (moved.length === 0 || planned === undefined || !isEarlierRelease(context.plan.toolVersion)) return moved
-  const expected = operation.diff(factsSoFar(context, steps, state()), planned.target)
+  const isComparable = planned !== undefined || operation.joinsEarlierPlans
+  if (moved.length === 0 || !isComparable || !isEarlierRelease(context.plan.toolVersion)) return moved
+  const expected = operation.diff(factsSoFar(context, steps, state()), target)
   return expected === null ? moved : differences(operation.fingerprint(expected), now)
 }
 

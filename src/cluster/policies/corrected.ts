@@ -35,6 +35,7 @@ const correcting: Omit<Correcting, 'name' | 'diff'> = {
   reads: ['kube'],
   // The owner may have applied some of them since the plan was made.
   mayShrink: true,
+  joinsEarlierPlans: true,
   predict: (facts, _target, { corrections }) => withCorrections(facts, corrections),
   fingerprint: ({ corrections }) => corrections.map(({ manifest }) => manifest),
   render({ corrections }) {
