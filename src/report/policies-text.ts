@@ -91,7 +91,7 @@ export function policiesText(compared: Compared, { colour, width }: TextOptions)
     green(`Unchanged: ${compared.unchanged} connections`),
     ...(incomplete === ''
       ? []
-      : wrap(`Not compared completely, because there are too many pods and policies: ${incomplete}`, width)),
+      : wrap(`Not compared completely, because there are too many pods, policies or exceptions: ${incomplete}`, width)),
   ]
 }
 

@@ -14,8 +14,9 @@ import { ruleName } from './cilium-rules.ts'
 import type { Reason } from './compare.ts'
 import type { Correction } from './correction.ts'
 import { afterMove, corrected } from './corrections.ts'
-import { blocksOf, selectorKeys } from './ends.ts'
+import { blocksOf, podLabelKeys } from './ends.ts'
 import { ciliumWith, type Enforcer } from './enforcers.ts'
+import { contestedIn } from './exceptions.ts'
 import { familiesOf, namesSome, placedRules } from './ranges.ts'
 import { matches, type Policy, policiesOf } from './verdict.ts'
 import { onceSelecting, withoutPods } from './waiting.ts'
@@ -69,7 +70,7 @@ const waitingPolicies = (facts: Facts, later: Enforcer): Policy[] =>
   withoutPods(facts, facts.kube.policies).filter(
     (policy) =>
       placedRules(policy).some((placed) => namesSome(facts, placed)) ||
-      selectorKeys(policy.spec.podSelector).some((key) => !later.seesLabel(key)),
+      podLabelKeys(policy.spec).some((key) => !later.seesLabel(key)),
   )
 
 /** Policies that select no pod yet, and whose ranges may tell a node's further addresses from its usual one. */
@@ -100,7 +101,8 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
   const { unchanged, incomplete } = comparison
   const later = ciliumWith(cilium)
   const idle = waitingPolicies(facts, later)
-  const doubtful = [...new Set([...idle, ...waitingForListeners(facts, later)])]
+  const contested = withoutPods(facts, facts.kube.policies).filter((policy) => contestedIn(policy).length > 0)
+  const doubtful = [...new Set([...idle, ...contested, ...waitingForListeners(facts, later)])]
   const uncorrectable = onceSelecting(facts, doubtful, (then) => corrected(then, cilium).comparison)
   const coming = cilium.correctPolicies
     ? uncorrectable
@@ -129,7 +131,7 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
       ...incomplete.map((namespace) =>
         check.harms(
           [`policies-not-compared:${namespace}`],
-          `the policies of ${namespace} were not compared completely, so connections may open or close: that namespace has too many pods and policies`,
+          `the policies of ${namespace} were not compared completely, so connections may open or close: that namespace has too many pods, policies or exceptions of ipBlocks`,
           'compare them yourself: docs/policies.md#differences',
         ),
       ),

@@ -2,8 +2,9 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
 import { type BoundListener, boundListeners } from './bound-listeners.ts'
-import { blocksOf, endsOf, flowText, type Port, peersOf, portFinder, selectorKeys } from './ends.ts'
+import { blocksOf, endsOf, flowText, type Port, peersOf, podLabelKeys, portFinder } from './ends.ts'
 import { type Enforcer, kubeRouter } from './enforcers.ts'
+import { triedExceptions } from './exceptions.ts'
 import { apiServers } from './node-addresses.ts'
 import { type Direction, type End, type Evaluator, evaluatorOf, type Flow, type Policy, typesOf } from './verdict.ts'
 
@@ -30,7 +31,7 @@ export interface PolicyComparison {
   differences: PolicyDifference[]
   /** Connections that a policy restricts, and that are decided alike. */
   unchanged: number
-  /** Namespaces with more pods and policies than can be compared in a few seconds. */
+  /** Namespaces with more pods, policies or exceptions than can be compared in a few seconds. */
   incomplete: string[]
 }
 
@@ -45,12 +46,11 @@ const directions: readonly Direction[] = ['Ingress', 'Egress']
 /** Whether the two can read a policy differently at all. */
 function isSuspect({ spec }: Policy, later: Enforcer): boolean {
   const peers = peersOf(spec)
-  const keys = [spec.podSelector, ...peers.flatMap(({ podSelector }) => podSelector ?? [])].flatMap(selectorKeys)
   const ports = [...spec.ingress, ...spec.egress].flatMap((rule) => rule.ports)
   return (
     peers.some(({ ipBlock }) => ipBlock !== null) ||
     (typesOf(spec).length > 1 && spec.ingress.length + spec.egress.length > 0) ||
-    keys.some((key) => !later.seesLabel(key)) ||
+    podLabelKeys(spec).some((key) => !later.seesLabel(key)) ||
     ports.some(({ port, protocol }) => typeof port === 'string' || protocol === 'SCTP')
   )
 }
@@ -76,7 +76,8 @@ export function comparePolicies(facts: Facts, later: Enforcer): PolicyComparison
 
 function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
   const { policies } = facts.kube
-  const [ends, portsAt, servers] = [endsOf(facts), portFinder(facts), apiServers(facts)]
+  const exceptions = triedExceptions(facts)
+  const [ends, portsAt, servers] = [endsOf(facts, exceptions.addresses), portFinder(facts), apiServers(facts)]
   const evaluators = { today: evaluatorOf(facts.kube, kubeRouter), later: evaluatorOf(facts.kube, later) }
   const reasonOf = reasonFinder(facts, later)
   const steps = new Map<string, number>()
@@ -143,12 +144,13 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
       else note(differing)
     }
   }
+  const tooLarge = [...steps].filter(([, spent]) => spent > mostSteps).map(([namespace]) => namespace)
   return {
     differences: [...found.values()]
       .map(({ seen, ...one }) => ({ ...one, connections: [...seen].sort() }))
       .sort((a, b) => (a.effect === b.effect ? (a.policy < b.policy ? -1 : 1) : a.effect === 'opens' ? -1 : 1)),
     unchanged,
-    incomplete: [...steps].filter(([, spent]) => spent > mostSteps).map(([namespace]) => namespace),
+    incomplete: [...new Set([...tooLarge, ...exceptions.incomplete])],
   }
 }
 

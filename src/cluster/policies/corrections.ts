@@ -5,12 +5,13 @@ import type { LabelSelector, PolicyPeer, PolicySpec } from '../../access/kube/po
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
-import { comparePolicies, type PolicyComparison, type Reason } from './compare.ts'
+import { comparePolicies, type PolicyComparison, type PolicyDifference, type Reason } from './compare.ts'
 import { added, type Correction, withCorrections } from './correction.ts'
 import { type CiliumSettings, ciliumOn, ciliumWith } from './enforcers.ts'
 import { policyManifest } from './manifests.ts'
 import { namesAllPods, nodesInRanges, type PlacedRule, placedRules } from './ranges.ts'
 import { hasUnknownPorts, matches, type Policy, receiversOf, typesOf } from './verdict.ts'
+import { possibleDifferences } from './waiting.ts'
 
 export interface Corrected {
   /** Those that the cluster does not have yet. */
@@ -34,9 +35,11 @@ export function corrected(given: Facts, settings: CiliumSettings): Corrected {
   // Also of policies that select no pod now, such as those of a CronJob.
   add(given.kube.policies.flatMap((policy) => podsInRanges(given, policy)))
   add(ciliumCorrections(given, settings))
+  const compare = (then: Facts) => comparePolicies(then, ciliumOn(then, settings))
+  add(ofDifferences(facts, possibleDifferences(facts, compare)))
   for (let round = 1; ; round++) {
-    const comparison = comparePolicies(facts, ciliumOn(facts, settings))
-    const more = round > mostRounds ? [] : ofDifferences(facts, comparison)
+    const comparison = compare(facts)
+    const more = round > mostRounds ? [] : ofDifferences(facts, comparison.differences)
     if (more.length === 0) return { corrections, facts, comparison }
     add(more)
   }
@@ -54,7 +57,7 @@ export const afterMove = (facts: Facts, settings: CiliumSettings & { correctPoli
     ? corrected(facts, settings)
     : { corrections: [], facts, comparison: comparePolicies(facts, ciliumOn(facts, settings)) }
 
-function ofDifferences(facts: Facts, { differences }: PolicyComparison): Correction[] {
+function ofDifferences(facts: Facts, differences: readonly PolicyDifference[]): Correction[] {
   const byPolicy = Map.groupBy(differences, ({ policy }) => policy)
   return facts.kube.policies.flatMap((policy) => {
     const has = (wanted: Reason) =>

@@ -20,10 +20,14 @@ export const peersOf = ({ ingress, egress }: PolicySpec): PolicyPeer[] => [
 export const blocksOf = ({ spec }: Policy): NonNullable<PolicyPeer['ipBlock']>[] =>
   peersOf(spec).flatMap(({ ipBlock }) => (ipBlock ? [ipBlock] : []))
 
-export const selectorKeys = ({ matchLabels, matchExpressions }: PolicySpec['podSelector']): string[] => [
+const selectorKeys = ({ matchLabels, matchExpressions }: PolicySpec['podSelector']): string[] => [
   ...Object.keys(matchLabels),
   ...matchExpressions.map(({ key }) => key),
 ]
+
+/** The labels by which a policy selects its own pods, or its peers. */
+export const podLabelKeys = (spec: PolicySpec): string[] =>
+  [spec.podSelector, ...peersOf(spec).flatMap(({ podSelector }) => podSelector ?? [])].flatMap(selectorKeys)
 
 /**
  * Two pods of each group that no policy can tell apart: same namespace and ports, in the same ranges, selected by the same
@@ -58,28 +62,18 @@ export function nodeEnds({ nodes }: Facts['kube']): Extract<End, { kind: 'node' 
 }
 
 const [outside, outside6] = ['203.0.113.1', '2001:db8::1']
-/** Of more ranges, not every exception is tried. */
-const mostRanges = 50
 
-/** One machine that no range names, and one in each exception of a range. */
-function otherEnds({ policies, nodes }: Facts['kube']): End[] {
-  const exceptions = new Set(policies.flatMap(blocksOf).flatMap(({ except }) => except))
-  const isOfCluster = (cidr: string) =>
-    nodes.some(({ internalIp, podCidr }) => isInCidr(internalIp, cidr) || isInCidr(podCidr, cidr))
-  const inside = [...exceptions].filter((cidr) => !isOfCluster(cidr)).slice(0, mostRanges)
-  return [
-    nodes[0]?.internalIp.includes(':') ? outside6 : outside,
-    ...inside.flatMap((cidr) => cidr.split('/')[0] ?? []),
-  ].map((address) => ({
+/** One machine that no range names, and those at these addresses. */
+const otherEnds = ({ nodes }: Facts['kube'], addresses: readonly string[]): End[] =>
+  [nodes[0]?.internalIp.includes(':') ? outside6 : outside, ...addresses].map((address) => ({
     kind: 'address',
     address,
   }))
-}
 
 /** Both lists have the same pods and machines at the same places. A node sends from another address than it is called at. */
-export function endsOf(facts: Facts): Record<Direction, End[]> {
+export function endsOf(facts: Facts, addresses: readonly string[]): Record<Direction, End[]> {
   const { kube } = facts
-  const common = [...representatives(kube).map((pod): End => ({ kind: 'pod', pod })), ...otherEnds(kube)]
+  const common = [...representatives(kube).map((pod): End => ({ kind: 'pod', pod })), ...otherEnds(kube, addresses)]
   const node = (name: string, address: string): End[] =>
     address === '' ? [] : [{ kind: 'node', name, addresses: [address] }]
   const isInternal = (address: string) => kube.nodes.some(({ internalIp }) => internalIp === address)

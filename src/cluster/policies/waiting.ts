@@ -1,10 +1,13 @@
 /** Policies that select no pod now, such as those of a CronJob between two runs, or of a workload that is scaled down. Pure. */
 import type { KubePod } from '../../access/kube/facts.ts'
+import type { LabelSelector } from '../../access/kube/policy-spec.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import type { PolicyComparison, PolicyDifference, Reason } from './compare.ts'
-import { isAlive } from './ends.ts'
-import { matches, type Policy } from './verdict.ts'
+import { isAlive, peersOf } from './ends.ts'
+import { contestedIn } from './exceptions.ts'
+import { placedRules } from './ranges.ts'
+import { matches, type Policy, typesOf } from './verdict.ts'
 
 export function withoutPods({ kube }: Facts, policies: readonly Policy[]): Policy[] {
   const pods = Map.groupBy(kube.pods.filter(isAlive), ({ namespace }) => namespace)
@@ -13,29 +16,88 @@ export function withoutPods({ kube }: Facts, policies: readonly Policy[]): Polic
   )
 }
 
-function podOf({ namespace, name, spec: { podSelector } }: Policy, sample: KubePod): KubePod {
-  const required = podSelector.matchExpressions.filter(({ operator }) => ['In', 'Exists'].includes(operator))
-  const labels = {
-    ...Object.fromEntries(required.map(({ key, values }) => [key, values[0] ?? ''])),
-    ...podSelector.matchLabels,
-  }
-  return { ...sample, namespace, name: `(a pod of ${name})`, owner: null, labels, ports: [], containerPorts: [] }
+type Labels = Record<string, string>
+type Compare = (facts: Facts) => PolicyComparison
+
+function labelsFor({ matchLabels, matchExpressions }: LabelSelector): Labels {
+  const required = matchExpressions.filter(({ operator }) => ['In', 'Exists'].includes(operator))
+  return { ...Object.fromEntries(required.map(({ key, values }) => [key, values[0] ?? ''])), ...matchLabels }
 }
 
-/** The other reasons depend on a pod's ports and further labels, which are not known. */
-const certain: readonly Reason[] = ['inRange', 'toNodes', 'fromNodes', 'wholeNode', 'seesLabel']
+/** Of the pods that a policy's rules name by their labels, and that may be in its own namespace. */
+function labelsOfPeers({ kube }: Facts, { namespace, spec }: Policy): Labels[] {
+  const own = kube.namespaces.find(({ name }) => name === namespace)?.labels ?? {}
+  return peersOf(spec).flatMap(({ podSelector, namespaceSelector }) =>
+    podSelector !== null && (namespaceSelector === null || matches(namespaceSelector, own))
+      ? [labelsFor(podSelector)]
+      : [],
+  )
+}
 
-/** What differs as soon as each of these policies selects a pod. */
-export function onceSelecting(
-  facts: Facts,
-  waiting: readonly Policy[],
-  compare: (facts: Facts) => PolicyComparison,
-): PolicyDifference[] {
+const standIn = (sample: KubePod, namespace: string, name: string, labels: Labels): KubePod => ({
+  ...sample,
+  namespace,
+  name,
+  owner: null,
+  labels,
+  ports: [],
+  containerPorts: [],
+})
+
+const isTwoWay = (policy: Policy): boolean => typesOf(policy.spec).length > 1 && placedRules(policy).length > 0
+
+const hasPortNames = (policy: Policy): boolean =>
+  placedRules(policy).some(({ rule }) => rule.ports.some(({ port }) => typeof port === 'string'))
+
+/** The other reasons depend on a pod's ports, which are not known. */
+const certain: readonly Reason[] = ['inRange', 'toNodes', 'fromNodes', 'wholeNode', 'seesLabel', 'narrowestDecides']
+
+/** What differs as soon as each of these policies selects pods, and its peers run. */
+export function onceSelecting(facts: Facts, waiting: readonly Policy[], compare: Compare): PolicyDifference[] {
   const sample = facts.kube.pods.find(isAlive)
   if (waiting.length === 0 || sample === undefined) return []
-  const pods = [...facts.kube.pods, ...waiting.map((policy) => podOf(policy, sample))]
-  const names = new Set(waiting.map(namespacedName))
-  return compare({ ...facts, kube: { ...facts.kube, pods } }).differences.filter(
-    ({ policy, reason }) => names.has(policy) && certain.includes(reason),
-  )
+  // In no range: an ipBlock for the sample's address does not mean these.
+  const unplaced = { ...sample, ip: '', ip6: '' }
+  const standIns = waiting.flatMap((policy) => {
+    const { namespace, name, spec } = policy
+    const own = labelsFor(spec.podSelector)
+    return [
+      standIn(sample, namespace, `(a pod of ${name})`, own),
+      ...(isTwoWay(policy) ? [standIn(unplaced, namespace, `(another pod of ${name})`, own)] : []),
+      ...labelsOfPeers(facts, policy).map((labels) => standIn(unplaced, namespace, `(a peer of ${name})`, labels)),
+    ]
+  })
+  const policies = new Map(waiting.map((policy) => [namespacedName(policy), policy]))
+  const { differences } = compare({ ...facts, kube: { ...facts.kube, pods: [...facts.kube.pods, ...standIns] } })
+  return differences.filter(({ policy, reason }) => {
+    const one = policies.get(policy)
+    return one !== undefined && (certain.includes(reason) || (reason === 'bothWays' && !hasPortNames(one)))
+  })
+}
+
+/**
+ * What may differ in the namespaces of waiting policies that could need an edit, or a rule for the other direction. A pod of such
+ * a policy may also have the labels of a peer. That is a guess, so it is a reason to correct, and not to block.
+ */
+export function possibleDifferences(facts: Facts, compare: Compare): PolicyDifference[] {
+  const { kube } = facts
+  const candidates = kube.policies.filter((policy) => isTwoWay(policy) || contestedIn(policy).length > 0)
+  // A Job's pod comes and goes, and the step must find the corrections that the plan has.
+  const lasting = kube.pods.filter(({ owner }) => !owner?.startsWith('Job/'))
+  const waiting = withoutPods({ ...facts, kube: { ...kube, pods: lasting } }, candidates)
+  const sample = kube.pods.find(isAlive)
+  if (sample === undefined) return []
+  // Both habits show within one namespace.
+  return [...Map.groupBy(waiting, ({ namespace }) => namespace)].flatMap(([namespace, own]) => {
+    const standIns = own.flatMap((policy) => {
+      const labels = labelsFor(policy.spec.podSelector)
+      const all = [labels, labels, ...labelsOfPeers(facts, policy).map((peer) => ({ ...peer, ...labels }))]
+      return all.map((one, at) => standIn(sample, namespace, `(pod ${at} of ${policy.name})`, one))
+    })
+    const isThere = (one: { namespace: string }) => one.namespace === namespace
+    const [policies, pods] = [kube.policies.filter(isThere), [...kube.pods.filter(isThere), ...standIns]]
+    return compare({ ...facts, kube: { ...kube, policies, pods } }).differences.filter(({ reason }) =>
+      ['bothWays', 'narrowestDecides', 'several'].includes(reason),
+    )
+  })
 }

@@ -27,3 +27,25 @@ export function isInCidr(inner: string | null, cidr: string): boolean {
   if (small === null || large === null || small[0].kind() !== large[0].kind()) return false
   return small[1] >= large[1] && small[0].match(large)
 }
+
+const numberOf = (bytes: readonly number[]): bigint => bytes.reduce((sum, byte) => sum * 256n + BigInt(byte), 0n)
+
+/** The first address of a range, or with `blocks` 1 the one that follows its last. */
+function startOf([address, length]: Range, blocks: bigint): string {
+  const bytes = address.toByteArray()
+  const hostBits = BigInt(bytes.length * 8 - length)
+  const start = ((numberOf(bytes) >> hostBits) + blocks) << hostBits
+  return ipaddr
+    .fromByteArray(bytes.map((_, at) => Number((start >> BigInt(8 * (bytes.length - 1 - at))) & 255n)))
+    .toString()
+}
+
+/** An address of a range that lies in none of the others: its first, if that is free. null: there is none. */
+export function freeAddressIn(cidr: string, taken: readonly string[]): string | null {
+  const range = rangeOf(cidr)
+  if (range === null || taken.some((one) => isInCidr(cidr, one))) return null
+  const inside = taken.filter((one) => isInCidr(one, cidr))
+  const following = inside.map(rangeOf).flatMap((one) => (one === null ? [] : startOf(one, 1n)))
+  const isFree = (address: string) => isInCidr(address, cidr) && !inside.some((one) => isInCidr(address, one))
+  return [startOf(range, 0n), ...following].find(isFree) ?? null
+}

@@ -15,7 +15,7 @@ function compared({ differences, unchanged, incomplete }: NonNullable<ReportData
   return html`<p>kube-router before the run, compared with Cilium: ${unchanged} connections did not change.</p>
 ${differenceTable('Opened: refused by kube-router, allowed by Cilium', of('opens'))}
 ${differenceTable('Closed: allowed by kube-router, timing out under Cilium', of('closes'))}
-${incomplete.length === 0 ? null : html`<p>Not compared completely, because there are too many pods and policies: ${incomplete.join(', ')}</p>`}`
+${incomplete.length === 0 ? null : html`<p>Not compared completely, because there are too many pods, policies or exceptions: ${incomplete.join(', ')}</p>`}`
 }
 
 function differenceTable(caption: string, differences: readonly PolicyDifference[]): Markup {

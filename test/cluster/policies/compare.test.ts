@@ -378,6 +378,99 @@ describe('corrections', () => {
   })
 })
 
+const blockersOf = (facts: Facts, correctPolicies = true) =>
+  policiesSame(facts, { ...someInventory, cilium: { ...asDefault, correctPolicies } }).flatMap(
+    ({ accept = [] }) => accept,
+  )
+const correctionsOf = (facts: Facts) =>
+  corrected(facts, asDefault).corrections.filter(({ apply }) => apply === 'before')
+const edited = (facts: Facts) => correctionsOf(facts).flatMap(({ name, replaces }) => (replaces === null ? [] : name))
+const overlapping = (...except: string[]) => [block('192.168.0.0/16', except), block('0.0.0.0/0')]
+
+describe('an exception that another range allows', () => {
+  const hosts = Array.from({ length: 60 }, (_, at) => `192.168.5.${at}/32`)
+
+  test.each<[string, object[]]>([
+    ["the nodes' LAN", [to(overlapping('192.168.77.0/24'))]],
+    ['the pods and more', [to([block('10.0.0.0/8', ['10.32.0.0/11']), block('0.0.0.0/0')])]],
+    ['its first address is allowed', [to([...overlapping('192.168.5.0/24'), block('192.168.5.0/28')])]],
+    ['another policy allows its start', [to(overlapping('192.168.5.0/24')), to([block('192.168.5.0/28')])]],
+    ['after many others', [to(overlapping('192.168.6.0/24')), from(block('0.0.0.0/0', hosts))].toReversed()],
+  ])('is corrected: %s', (_what, specs) => {
+    const facts = shop(...specs)
+    expect(found(facts).map(([effect, reason]) => `${effect} ${reason}`)).toContain('opens narrowestDecides')
+    expect(edited(facts)).toHaveLength(1)
+    expect(blockersOf(facts)).toEqual([])
+  })
+
+  test.each<[string, object[]]>([
+    ['only a node', overlapping('192.168.77.14/32')],
+    ['only pods', [block('10.0.0.0/8', ['10.42.0.0/16']), block('0.0.0.0/0')]],
+    ['a narrower range', [block('0.0.0.0/0', ['10.0.0.0/8', '192.168.0.0/16']), block('192.168.77.0/24')]],
+  ])('needs no edit: %s', (_what, peers) => {
+    expect(edited(shop(to(peers)))).toEqual([])
+  })
+
+  test('blocks if there are too many to try, and only then', () => {
+    const allowed = to([block('192.168.5.0/24')])
+    expect(blockersOf(shop(to(overlapping(...hosts)), allowed))).toEqual(['policies-not-compared:shop'])
+    expect(blockersOf(shop(to([block('0.0.0.0/0', hosts)])))).toEqual([])
+  })
+})
+
+describe('a policy that selects no pod now', () => {
+  const job = { matchLabels: { app: 'job' } }
+  const idle = (spec: object) => shop({ podSelector: job, ...spec })
+  const twoWays = (peer: object, ...ports: object[]) => ({
+    ...to([peer], ...ports),
+    policyTypes: ['Ingress', 'Egress'],
+  })
+
+  test('gets the edit for an exception, and blocks where the run may not edit', () => {
+    const facts = idle(to([block('172.16.0.0/12', ['172.16.1.0/24']), block('172.16.0.0/20')]))
+    expect(edited(facts)).toEqual(['p0'])
+    expect(blockersOf(facts)).toEqual([])
+    expect(blockersOf(facts, false)).toEqual(['policy-opens:shop/p0'])
+  })
+
+  test.each<[string, object]>([
+    ['its own pods', { podSelector: job }],
+    ['some of its pods', { podSelector: { matchLabels: { role: 'leader' } } }],
+    ['all addresses', block('0.0.0.0/0')],
+  ])('gets the rule for the other direction: %s', (_what, peer) => {
+    const facts = idle(twoWays(peer, { port: 7000 }))
+    expect(correctionsOf(facts).map(({ name }) => name)).toContain('p0-rule-1-in')
+    expect(blockersOf(facts)).toEqual([])
+    expect(correctionsOf(corrected(facts, asDefault).facts)).toEqual([])
+  })
+
+  test("gets the same corrections while a Job's pod runs", () => {
+    const facts = idle(twoWays({ podSelector: job }))
+    const between = correctionsOf(facts)
+    facts.kube.pods.push({ ...(facts.kube.pods[0] as Pod), name: 'job-1', owner: 'Job/job', labels: job.matchLabels })
+    expect(correctionsOf(facts)).toEqual(between)
+  })
+
+  test('blocks for the other direction where the run may not add it', () => {
+    expect(blockersOf(idle(twoWays({ podSelector: job })), false)).toEqual(['policy-closes:shop/p0'])
+  })
+
+  test.each(['web-1', 'db-0'])('blocks if it names the peer %s by a label that Cilium ignores', (name) => {
+    const podSelector = { matchLabels: { 'statefulset.kubernetes.io/pod-name': name } }
+    expect(blockersOf(idle(from({ podSelector })))).toEqual(['policy-closes:shop/p0'])
+  })
+
+  test.each<[string, object]>([
+    ['denies all', { policyTypes: ['Ingress', 'Egress'] }],
+    ['calls another workload', twoWays({ podSelector: { matchLabels: { app: 'web' } } }, { port: 'web' })],
+    ['names a port of its pods', { policyTypes: ['Ingress', 'Egress'], ingress: [{ ports: [{ port: 'http' }] }] }],
+    ['calls a named port of its pods', twoWays({ podSelector: job }, { port: 'http' })],
+  ])('gets no correction and no blocker if it %s', (_what, spec) => {
+    expect(correctionsOf(idle(spec))).toEqual([])
+    expect([...blockersOf(idle(spec)), ...blockersOf(idle(spec), false)]).toEqual([])
+  })
+})
+
 describe('a further address of a node', () => {
   const further = '198.51.100.7'
   const lan = to([block('192.168.77.0/24')])

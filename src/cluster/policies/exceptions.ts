@@ -1,0 +1,71 @@
+/** The addresses at which a comparison of policies tries the exceptions of ipBlocks. Pure. */
+import { freeAddressIn, isInCidr } from '../../model/facts/cidr.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { isDualStack } from '../../model/facts/ipv6.ts'
+import { k3sPodRange } from '../cilium/kept-range.ts'
+import { ipv6PodRange } from '../flannel/network.ts'
+import { apiServers } from './node-addresses.ts'
+import { placedRules } from './ranges.ts'
+import type { Block, Policy } from './verdict.ts'
+
+const blocksByRule = (policy: Policy): Block[][] =>
+  placedRules(policy).map(({ rule }) => rule.peers.flatMap(({ ipBlock }) => ipBlock ?? []))
+
+/** The exceptions that another range of the same rule allows. */
+export const contestedIn = (policy: Policy): string[] =>
+  blocksByRule(policy).flatMap((blocks) => {
+    const isAllowed = (one: string) =>
+      blocks.some(({ cidr, except }) => isInCidr(one, cidr) && !except.some((other) => isInCidr(one, other)))
+    return blocks.length < 2 ? [] : blocks.flatMap(({ except }) => except).filter(isAllowed)
+  })
+
+const blocksOfAll = (policies: readonly Policy[]) => policies.flatMap(blocksByRule).flat()
+
+/** Each range is one more end for every pod that a policy selects. */
+const mostRanges = 50
+
+export interface TriedExceptions {
+  /** None is of a node or a pod. */
+  addresses: string[]
+  /** Namespaces with a contested exception that is not tried in full. */
+  incomplete: string[]
+}
+
+export function triedExceptions(facts: Facts): TriedExceptions {
+  const { kube } = facts
+  const ofCluster = [
+    k3sPodRange(facts),
+    ipv6PodRange(facts),
+    ...kube.nodes.flatMap(({ internalIp, podCidr }) => [internalIp, podCidr]),
+    ...apiServers(facts).map(({ address }) => address),
+  ].flatMap((one) => one || [])
+  // A dual-stack cluster is compared once for each family.
+  const isOfFamily = (range: string) =>
+    !isDualStack(kube) || range.includes(':') === kube.nodes.some(({ podCidr }) => podCidr?.includes(':'))
+  const addressesIn = (ranges: readonly string[], named: readonly string[]): string[] =>
+    [...new Set(ranges)].filter(isOfFamily).flatMap((range) => {
+      const narrower = named.filter((one) => isInCidr(one, range) && !isInCidr(range, one))
+      return freeAddressIn(range, [...narrower, ...ofCluster]) ?? []
+    })
+
+  // A narrower range of the namespace can hide a difference at its own addresses, so each part is tried.
+  const contested = [...Map.groupBy(kube.policies, ({ namespace }) => namespace)].flatMap(([namespace, policies]) => {
+    const exceptions = [...new Set(policies.flatMap(contestedIn))]
+    if (exceptions.length === 0) return []
+    const named = [...new Set(blocksOfAll(policies).flatMap(({ cidr, except }) => [cidr, ...except]))]
+    const first = exceptions.slice(0, mostRanges + 1)
+    const parts = named.filter((one) => first.some((exception) => isInCidr(one, exception)))
+    return { namespace, isCut: parts.length > mostRanges, own: addressesIn(parts.slice(0, mostRanges), parts) }
+  })
+  const others = [...new Set(blocksOfAll(kube.policies).flatMap(({ except }) => except))].slice(0, mostRanges)
+  const addresses = [...new Set([...contested.flatMap(({ own }) => own), ...addressesIn(others, [])])].slice(
+    0,
+    mostRanges,
+  )
+  return {
+    addresses,
+    incomplete: contested
+      .filter(({ isCut, own }) => isCut || own.some((one) => !addresses.includes(one)))
+      .map(({ namespace }) => namespace),
+  }
+}
