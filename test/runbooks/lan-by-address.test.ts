@@ -93,7 +93,7 @@ test('a policy for everybody needs no client address, so the Service goes to Clu
 
 test('a client that gets in only as the node that masquerades it is named, and so is what admits it afterwards', async () => {
   const context = await cluster({ cidr: '10.42.0.0/16', values: 'hubble: {enabled: true}' })
-  expect(followed(context)).toEqual(['flows-kept'])
+  expect(followed(context)).toEqual(['policies-node-ports', 'flows-kept'])
   expect(outcome(context).isLocal).toBe(true)
 })
 

@@ -36,12 +36,11 @@ const serviceLbStarts = ({ k3s }: NodeFacts, started: Started): Pending[] =>
         },
       ]
 
-/** Judged flags that no run changes. */
+/** Judged flags that no run changes, and whose change can harm with any value. */
 const steady = [
   'cluster-dns',
   'cluster-domain',
   'disable-helm-controller',
-  'egress-selector-mode',
   'https-listen-port',
   'node-ip',
   'service-node-port-range',

@@ -22,7 +22,7 @@ export interface BoundListener {
 }
 
 /** NodeLocal DNSCache has a check of its own. */
-const linksOfHost = (node: NodeFacts, { devicesOf }: Enforcer): Link[] => {
+export const linksOfHost = (node: NodeFacts, { devicesOf }: Enforcer): Link[] => {
   const devices = devicesOf?.(node) ?? []
   return node.network.links.filter(
     (link) => link.name !== 'nodelocaldns' && (link.name === 'lo' || link.kind === 'dummy' || devices.includes(link)),

@@ -2,6 +2,7 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
+import { linksOfHost } from '../../cluster/policies/bound-listeners.ts'
 import { kubeRouterEnforces, letRunCorrect, whyDifferent } from '../../cluster/policies/checks.ts'
 import { decidersOf, reasonFinder } from '../../cluster/policies/compare.ts'
 import { blocksOf } from '../../cluster/policies/ends.ts'
@@ -130,12 +131,7 @@ export function furtherAddressLossFinder(facts: Facts, cilium: Enforcer, podsOf:
     const node = nodes[name]
     if (node === undefined) return []
     const usual = [internalIp, ...servers.flatMap((one) => (one.name === name ? one.address : []))]
-    const devices = cilium.devicesOf?.(node) ?? []
-    // NodeLocal DNSCache has a check of its own.
-    return node.network.links
-      .filter(
-        (one) => one.name !== 'nodelocaldns' && (one.name === 'lo' || one.kind === 'dummy' || devices.includes(one)),
-      )
+    return linksOfHost(node, cilium)
       .flatMap(({ addresses }) => addresses.map((one) => one.replace(/\/.*/, '')).filter(isGlobal))
       .map((address) => ({ name, address, addresses: [address, ...usual] }))
   })

@@ -26,7 +26,13 @@ export function cluster(policies: object[] = []) {
     pod('vpn-k7m2p', '10.42.0.6'),
   ]
   facts.kube.services = [
-    { namespace: 'shop', name: 'db', clusterIp: '10.43.0.9', ports: [{ port: 5432, nodePort: 30_432 }], selector: {} },
+    {
+      namespace: 'shop',
+      name: 'db',
+      clusterIp: '10.43.0.9',
+      ports: [{ protocol: 'TCP', port: 5432, nodePort: 30_432 }],
+      selector: {},
+    },
   ]
   facts.kube.policies = policies.map((spec, at) => ({
     namespace: 'shop',
