@@ -32,12 +32,12 @@ export interface FlagSources {
 }
 
 /** A value, and the path of the file that sets it, or `default`. */
-interface Given {
+export interface Given {
   value: string
   from: string
 }
 
-interface Flags {
+export interface Flags {
   /** The judged flags in force (known-flags.ts). */
   flags: Record<string, Given>
   /** Flags that are set, and are neither judged nor harmless. */
@@ -151,7 +151,7 @@ function effective(name: string, given: readonly Given[]): Given | null {
 }
 
 /** As Go reads it. */
-const isTruth = (value: string) => /^([01tTfF]|TRUE|true|True|FALSE|false|False)$/.test(value)
+export const isTruth = (value: string): boolean => /^([01tTfF]|TRUE|true|True|FALSE|false|False)$/.test(value)
 const truth = (value: string) => (/^[1tT]/.test(value) ? 'true' : 'false')
 
 function fromArgs(words: readonly Word[]): (Given & { name: string })[] {

@@ -3,7 +3,7 @@ import { z } from 'zod'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, orFine } from '../../model/steps/finding.ts'
-import { effectiveFlags, isFromVariable } from './effective-flags.ts'
+import { effectiveFlags, type Flags, isFromVariable, isTruth } from './effective-flags.ts'
 import { asArguments, defaultConfig } from './flag-edits.ts'
 import { k3sFlags } from './flags.ts'
 import { unsupported } from './known-flags.ts'
@@ -76,10 +76,9 @@ function startedWith(nodeArgs: string | undefined) {
 
 /** K3s splits `--flag=false` into two words. They are joined again, because `--flag` alone would mean true. */
 function joined(args: readonly string[]): string[] {
-  const isTruth = (word: string | undefined) => word === 'true' || word === 'false'
   return args.flatMap((word, index) => {
     if (isTruth(word) && args[index - 1]?.startsWith('--')) return []
-    return word.startsWith('--') && isTruth(args[index + 1]) ? [`${word}=${args[index + 1]}`] : [word]
+    return word.startsWith('--') && isTruth(args[index + 1] ?? '') ? [`${word}=${args[index + 1]}`] : [word]
   })
 }
 
@@ -92,7 +91,7 @@ const harmfulAtRestart = (key: string, value: string | undefined, runningBackend
   (key === 'disable-kube-proxy' ? value === 'true' : runningBackend === 'none' && value !== 'true') ||
   key.endsWith('-cidr')
 
-export const atStart = ({ kube }: Facts, node: string) =>
+export const atStart = ({ kube }: Facts, node: string): Flags | null =>
   startedWith(kube.nodes.find(({ name }) => name === node)?.annotations['k3s.io/node-args'])
 
 const flagsAtStart = (facts: Facts, node: string) => atStart(facts, node)?.flags ?? null

@@ -3,12 +3,11 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about } from '../../model/steps/finding.ts'
 import { datastoreOf } from '../datastore/kind.ts'
+import type { Flags } from './effective-flags.ts'
 import { atStart } from './flag-checks.ts'
 import { isOwnDropIn } from './flag-edits.ts'
 import { isConfig } from './flags.ts'
 import { compared, supported } from './known-flags.ts'
-
-type Started = NonNullable<ReturnType<typeof atStart>>
 
 interface Pending {
   name: string
@@ -16,7 +15,7 @@ interface Pending {
 }
 
 /** A run's own drop-in is meant to remove an add-on. */
-const addOnsRemoved = ({ k3s: { disabled = [] } }: NodeFacts, started: Started): Pending[] =>
+const addOnsRemoved = ({ k3s: { disabled = [] } }: NodeFacts, started: Flags): Pending[] =>
   disabled
     .filter(({ value, from }) => !isOwnDropIn(from) && !started.disabled?.some((one) => one.value === value))
     .map(({ value, from }) => ({
@@ -25,7 +24,7 @@ const addOnsRemoved = ({ k3s: { disabled = [] } }: NodeFacts, started: Started):
     }))
 
 /** The other add-ons have manifests, which restart-checks.ts looks at. */
-const serviceLbStarts = ({ k3s }: NodeFacts, started: Started): Pending[] =>
+const serviceLbStarts = ({ k3s }: NodeFacts, started: Flags): Pending[] =>
   started.flags['disable+'] === undefined || k3s.flags['disable+'] !== undefined
     ? []
     : [
@@ -47,6 +46,10 @@ const steady = [
   'snapshotter',
 ]
 
+/** systemd shows a unit's arguments without their quotes, so of a value with blanks only the first word is known. */
+const isSame = (next: string | undefined, running: string | undefined): boolean =>
+  next === running || (next !== undefined && next === running?.split(' ')[0])
+
 /** Some edits only write down what is so already. */
 function changesNothing(facts: Facts, name: string, key: string, next: string | undefined): boolean {
   if (key === 'cluster-init') return next === undefined || datastoreOf(facts) !== 'sqlite'
@@ -56,7 +59,7 @@ function changesNothing(facts: Facts, name: string, key: string, next: string | 
 
 function flagsChanged(
   { name, k3s: { flags, settings } }: NodeFacts,
-  started: Started,
+  started: Flags,
   facts: Facts,
   more: readonly string[],
 ): Pending[] {
@@ -66,7 +69,7 @@ function flagsChanged(
     ...judged.map((key) => [key, flags[key]?.value, started.flags[key]?.value] as const),
     ...(settings ? compared : []).map((key) => [key, settings?.[key], started.settings[key]] as const),
   ]
-    .filter(([key, next, running]) => next !== running && !changesNothing(facts, name, key, next))
+    .filter(([key, next, running]) => !isSame(next, running) && !changesNothing(facts, name, key, next))
     .map(([key, next = 'not set', running = 'not set']) => ({
       name: `flag-applied:${key}`,
       detail: `${key} is ${next} in K3s' files, but was ${running} when K3s started. The run's restart would apply that edit, and no rollback undoes it`,
@@ -74,7 +77,7 @@ function flagsChanged(
 }
 
 /** K3s does not record the address, which may have a password, and `node-args` lacks what a variable has set. */
-function datastoreChanges({ k3s }: NodeFacts, started: Started): Pending[] {
+function datastoreChanges({ k3s }: NodeFacts, started: Flags): Pending[] {
   const [next, running] = [k3s.flags['datastore-endpoint'], started.flags['datastore-endpoint']]
   if ((next === undefined) === (running === undefined) || (next && !isConfig(k3s, next.from))) return []
   const detail = `datastore-endpoint has ${next ? 'come into' : 'left'} K3s' files since K3s started. After a restart, K3s would use another datastore`

@@ -1,4 +1,5 @@
 import type { KubePod } from '../../access/kube/facts.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
 import { type BoundListener, boundListeners } from './bound-listeners.ts'
@@ -180,7 +181,10 @@ function atListener(
   })
   const flows = [address, ...usual].map(at)
   const opens = flows.some((flow) => later.verdict(flow).allowed)
-  if (opens === today.verdict(at(address)).allowed || (opens && isShared)) return null
+  if (opens === today.verdict(at(address)).allowed) return null
+  // A rule for the whole internet does not mean a port that it refuses at the node's usual address. A recorded call still blocks.
+  const isNamed = policies.flatMap(blocksOf).some(({ cidr }) => !cidr.endsWith('/0') && isInCidr(address, cidr))
+  if (isShared && (opens || !isNamed)) return null
   return {
     text: flowText({ ...at(address), to: { kind: 'address', address } }, false),
     opens,

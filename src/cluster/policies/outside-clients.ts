@@ -7,7 +7,6 @@ import { podsBehind } from '../../access/kube/services.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf } from '../../model/facts/ipv6.ts'
-import { backendOf } from '../flannel/network.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { blocksOf } from './ends.ts'
 import { senderAddress } from './node-addresses.ts'
@@ -85,9 +84,8 @@ function admitsByAddressIn(facts: Facts, service: Service): boolean {
   })
 }
 
-/** Whether it admits the clients outside only as the other node at which they enter. Cilium's tunnel tells them from that node. */
+/** Whether it admits the clients outside only as the other node at which they enter. Cilium tells them from that node. */
 export const admitsAsNode = (facts: Facts, service: Service): boolean =>
-  backendOf(facts) !== 'host-gw' &&
   familiesServed(facts, service).some((family) =>
     targetsOf(family, service).some(
       ({ pod, admits }) =>

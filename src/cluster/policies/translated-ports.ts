@@ -169,7 +169,7 @@ export function translatedPortsSame(facts: Facts, { cilium }: Inventory): Findin
       check.harms(
         [`policy-opens:${policy}`],
         `${policy}: beside kube-proxy, Cilium ${cilium.version} judges a call of a load balancer, NodePort or host port by its address and port, which this policy allows. Today it refuses the pods behind them: ${ports}`,
-        "let the rule name an ipBlock without the nodes and the load balancers' addresses. Or allow the pods behind them",
+        "if the pods may reach them, allow the pods behind them too, at their own ports. Otherwise limit the rule to an ipBlock without the nodes and the load balancers' addresses",
       ),
     ),
     // Where the policy differs at other ports too, the comparison has the finding and the remedy.

@@ -126,6 +126,8 @@ export const manifestsKept = (planned: Facts, now: Facts): Finding[] => [
   ...copiesAgree(now),
   // Unless the owner's own file had disabled ServiceLB, the run or its rollback brings it back on purpose.
   ...nothingPending(now, ['cluster-cidr', 'service-cidr']).filter(({ accept, target = '' }) => {
+    // A node that did not answer has the facts of the plan, which say nothing of its files now.
+    if (now.nodes[target]?.k3s === planned.nodes[target]?.k3s) return false
     const from = planned.nodes[target]?.k3s.flags['disable+']?.from
     return !accept?.includes('flag-applied:disable') || (from !== undefined && !isOwnDropIn(from))
   }),

@@ -30,6 +30,9 @@ test.each([
   ['a1', [], 'node-external-ip: 203.0.113.9', ['flag-applied:node-external-ip']],
   ['a1', ['--node-external-ip', '203.0.113.9,2001:db8::9'], 'node-external-ip: [203.0.113.9, "2001:db8::9"]', []],
   ['s1', [], 'cluster-init: true', []],
+  ['s1', ['--secrets-encryption', 'False'], 'secrets-encryption: false', []],
+  // As systemd shows an argument with blanks.
+  ['s1', ['--etcd-snapshot-schedule-cron', '0 */6 * * *'], 'etcd-snapshot-schedule-cron: "0"', []],
   ['s1', [], 'etcd-expose-metrics: true', ['flag-applied:etcd-expose-metrics']],
   ['s1', ['--etcd-snapshot-retention', '20'], 'etcd-snapshot-retention: 2', ['flag-applied:etcd-snapshot-retention']],
   ['s1', ['--etcd-snapshot-schedule-cron', '0 */6 * * *'], 'etcd-snapshot-schedule-cron: "0 */6 * * *"', []],
@@ -76,3 +79,9 @@ test.each(['disable-kube-proxy: true', 'service-cidr: 10.99.0.0/16'])(
     expect(names(step.check(facts))).toEqual([`flag-applied:${key}`])
   },
 )
+
+test('a rollback does not compare the flags of a node that it could not read', () => {
+  const planned = edited('a1', ['--snapshotter', 'native'], '')
+  expect(names(manifestsKept(planned, structuredClone(planned)))).toEqual(['flag-applied:snapshotter'])
+  expect(names(manifestsKept(planned, { ...planned }))).toEqual([])
+})

@@ -551,8 +551,10 @@ describe('a further address of a node', () => {
     ['a listener at the InternalIP too', { bound: [further, '192.168.77.11'] }],
     ['the API at a virtual address', { port: 6443 }],
   ])('can only close with %s', (_what, over) => {
-    expect(left(listening(lan, over))).toEqual([])
-    expect(left(listening(internet, over))).toEqual([['closes', 'toNodes', [expect.stringContaining('198.51.100.7')]]])
+    for (const spec of [lan, internet]) expect(left(listening(spec, over))).toEqual([])
+    expect(left(listening(to([block(`${further}/32`)]), over))).toEqual([
+      ['closes', 'toNodes', [expect.stringContaining('198.51.100.7')]],
+    ])
   })
 
   test("makes no difference at a Service's address and port", () => {
