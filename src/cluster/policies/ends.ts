@@ -4,7 +4,7 @@ import type { PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { workloadTitle } from '../pods/workload.ts'
-import { apiServers, senderAddress, translatedPorts } from './node-addresses.ts'
+import { apiServers, externalIpsOf, senderAddress, translatedPorts } from './node-addresses.ts'
 import { type Direction, type End, type Flow, type Policy, policiesOf } from './verdict.ts'
 
 /** The ends of connections that a comparison of policies tries: one for everything that no policy can tell apart. */
@@ -76,13 +76,18 @@ export function endsOf(facts: Facts, addresses: readonly string[]): Record<Direc
   const common = [...representatives(kube).map((pod): End => ({ kind: 'pod', pod })), ...otherEnds(kube, addresses)]
   const node = (name: string, address: string): End[] =>
     address === '' ? [] : [{ kind: 'node', name, addresses: [address] }]
-  const isInternal = (address: string) => kube.nodes.some(({ internalIp }) => internalIp === address)
+  const servers = apiServers(facts)
+  const calledAt = ({ name, internalIp }: Facts['kube']['nodes'][number]) =>
+    new Set([
+      internalIp,
+      ...servers.flatMap((one) => (one.name === name ? one.address : [])),
+      ...externalIpsOf(facts.nodes[name]).filter((one) => isIP(one) === isIP(internalIp)),
+    ])
   return {
     Ingress: [...common, ...kube.nodes.flatMap((one) => node(one.name, senderAddress(facts, one)))],
     Egress: [
       ...common,
-      ...kube.nodes.flatMap(({ name, internalIp }) => node(name, internalIp)),
-      ...apiServers(facts).flatMap(({ name, address }) => (isInternal(address) ? [] : node(name, address))),
+      ...kube.nodes.flatMap((one) => [...calledAt(one)].flatMap((address) => node(one.name, address))),
     ],
   }
 }

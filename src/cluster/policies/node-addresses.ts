@@ -1,5 +1,6 @@
 /** The addresses by which a policy's ipBlock can name a node today. Pure. */
-import type { Facts } from '../../model/facts/facts.ts'
+import { isIP } from 'node:net'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { backendOf, flannelAddress } from '../flannel/network.ts'
 
 type Node = Facts['kube']['nodes'][number]
@@ -12,6 +13,10 @@ export function senderAddress(facts: Facts, node: Node): string {
   const own = flannelAddress(node, node.internalIp.includes(':')) ?? node.internalIp
   return backendOf(facts) === 'host-gw' ? own : (node.podCidr?.split('/')[0] ?? own)
 }
+
+/** Cilium takes these for the node too, also behind a cloud's NAT. */
+export const externalIpsOf = (node: NodeFacts | undefined): string[] =>
+  node?.k3s.settings?.['node-external-ip']?.split(',').map((one) => one.trim()) ?? []
 
 export interface ApiServer {
   name: string
@@ -27,9 +32,9 @@ export const apiServers = ({ kube, nodes }: Pick<Facts, 'kube' | 'nodes'>): ApiS
   kube.nodes.flatMap(({ name, internalIp, labels }) => {
     const node = nodes[name]
     if (node ? node.unit.role !== 'server' : !('node-role.kubernetes.io/control-plane' in labels)) return []
-    const flag = (key: string) => node?.k3s.flags[key]?.value.split(',')[0] || undefined
-    const address = flag('advertise-address') ?? flag('node-external-ip') ?? internalIp
-    return { name, address, port: Number(flag('https-listen-port') ?? 6443) }
+    const given = [node?.k3s.settings?.['advertise-address'] ?? [], externalIpsOf(node)].flat()
+    const address = given.find((one) => isIP(one) === isIP(internalIp)) ?? internalIp
+    return { name, address, port: Number(node?.k3s.flags['https-listen-port']?.value || 6443) }
   })
 
 /**

@@ -16,6 +16,7 @@ import { letRunCorrect } from './checks.ts'
 import { afterMove } from './corrections.ts'
 import { isAlive, representatives } from './ends.ts'
 import { ciliumOn } from './enforcers.ts'
+import { externalIpsOf } from './node-addresses.ts'
 import { type End, evaluatorOf, type Flow } from './verdict.ts'
 
 type Call = Omit<Flow, 'from'>
@@ -37,7 +38,7 @@ const nodeAt = (name: string, address: string): End => ({ kind: 'node', name, ad
 function endsAt({ kube, nodes }: Facts, address: string): End[] {
   const holder = kube.nodes.find(
     ({ name, internalIp, internalIp6 }) =>
-      [internalIp, internalIp6].includes(address) ||
+      [internalIp, internalIp6, ...externalIpsOf(nodes[name])].includes(address) ||
       nodes[name]?.network.links.some((link) => link.addresses.some((one) => one.startsWith(`${address}/`))),
   )
   if (holder === undefined) return [{ kind: 'address', address }]

@@ -7,7 +7,7 @@ import { kubeRouterEnforces, letRunCorrect, whyDifferent } from '../../cluster/p
 import { decidersOf, reasonFinder } from '../../cluster/policies/compare.ts'
 import { blocksOf } from '../../cluster/policies/ends.ts'
 import type { Enforcer } from '../../cluster/policies/enforcers.ts'
-import { apiServers, senderAddress } from '../../cluster/policies/node-addresses.ts'
+import { apiServers, externalIpsOf, senderAddress } from '../../cluster/policies/node-addresses.ts'
 import { stranger } from '../../cluster/policies/outside-clients.ts'
 import { type End, evaluatorOf, type Flow, type Policy } from '../../cluster/policies/verdict.ts'
 import { isGlobal } from '../../cluster/values/devices.ts'
@@ -187,7 +187,7 @@ export function balancerLossFinder({ kube, nodes }: Facts, cilium: Enforcer, pod
   const [today, later, connectionsOf] = [evaluatorOf(kube), evaluatorOf(kube, cilium), connectionFinder(kube, podsOf)]
   const ofNodes = new Set([
     ...kube.nodes.flatMap(({ internalIp, internalIp6 }) => [internalIp, internalIp6]),
-    ...Object.values(nodes).flatMap(({ k3s }) => k3s.flags['node-external-ip']?.value.split(',') ?? []),
+    ...Object.values(nodes).flatMap(externalIpsOf),
   ])
   const endAt = (address: string): End =>
     ofNodes.has(address) ? { kind: 'node', name: '', addresses: [address] } : { kind: 'address', address }
