@@ -32,6 +32,8 @@ export const networkSchema = z.object({
   udpPorts: z.array(z.number()),
   /** Not those on loopback. `*` is every address. Absent: none, or facts of an older version. */
   tcpListeners: z.array(z.object({ address: z.string(), port: z.number() })).exactOptional(),
+  /** The same for UDP, without the ports of clients. */
+  udpListeners: z.array(z.object({ address: z.string(), port: z.number() })).exactOptional(),
 })
 type NetworkFacts = z.infer<typeof networkSchema>
 
@@ -102,15 +104,18 @@ const udpPorts = (text: string) => {
 export const mostListeners = 256
 
 /** The same column of `ss -ltnH`: `0.0.0.0:22`, `[::]:22`, `*:22`, `192.0.2.1%eth0:53`. The lowest ports first. */
-function tcpListeners(text: string): Pick<NetworkFacts, 'tcpListeners'> {
+function listenersIn(text: string): { address: string; port: number }[] {
   const found = trimmed(text).flatMap((line) => {
     const [, address, port] =
       /^\[?([\da-f.:*]{1,45})\]?(?:%\S{1,15})?:(\d{1,5})$/.exec(line.split(/\s+/)[3] ?? '') ?? []
     if (address === undefined || /^(127\.|::1$)/.test(address) || Number(port) > 65_535) return []
     return { address: ['0.0.0.0', '::'].includes(address) ? '*' : address, port: Number(port) }
   })
-  return found.length === 0 ? {} : { tcpListeners: found.sort((a, b) => a.port - b.port).slice(0, mostListeners) }
+  return found.sort((a, b) => a.port - b.port).slice(0, mostListeners)
 }
+
+/** `ss` lists the sockets of UDP's clients too: those of DHCP, and those at a port that Linux has picked. */
+const isOfClient = (port: number): boolean => port === 68 || port === 546 || port >= 32_768
 
 export const networkFamily: Family<NetworkFacts> = {
   script: `link_kinds='${linkKinds.join(' ')}'\n${shellFile(import.meta.url, './read-network.sh')}`,
@@ -118,6 +123,8 @@ export const networkFamily: Family<NetworkFacts> = {
     const both = (name: string) => [...trimmed(sections.text(name)), ...trimmed(sections.optional(`${name}6`) ?? '')]
     const links = addressesSchema.parse(parseSectionJson('network.links', sections.text('network.links')))
     const kinds = kindsOf(sections)
+    const tcpListeners = listenersIn(sections.optional('network.tcp') ?? '')
+    const udpListeners = listenersIn(sections.optional('network.udp') ?? '').filter(({ port }) => !isOfClient(port))
     const tags = detailOf(sections.text('network.vlans'), / vlan protocol \S{1,20} id (\d{1,4}) /)
     const ports = detailOf(sections.optional('network.vxlans') ?? '', / dstport (\d{1,5}) /)
     return {
@@ -137,7 +144,8 @@ export const networkFamily: Family<NetworkFacts> = {
       routes: both('network.routes'),
       rules: both('network.rules'),
       udpPorts: udpPorts(sections.optional('network.udp') ?? ''),
-      ...tcpListeners(sections.optional('network.tcp') ?? ''),
+      ...(tcpListeners.length > 0 && { tcpListeners }),
+      ...(udpListeners.length > 0 && { udpListeners }),
     }
   },
 }

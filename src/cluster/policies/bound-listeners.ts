@@ -15,6 +15,7 @@ export interface BoundListener {
   node: string
   address: string
   port: number
+  protocol: 'TCP' | 'UDP'
   /** The node's InternalIP, and a server's address for the API. */
   usual: string[]
   /** The same port answers at a usual address. So whoever may call it there gains nothing here. */
@@ -32,11 +33,14 @@ export const linksOfHost = (node: NodeFacts, { devicesOf }: Enforcer): Link[] =>
 /** Every node with Tailscale has one, at a port that tailscaled picks, for other members of its network. */
 const isPeerApi = ({ name }: Link, port: number): boolean => name.startsWith('tailscale') && port >= 32_768
 
-export function boundListeners(facts: Facts, later: Enforcer): BoundListener[] {
+export const boundListeners = (facts: Facts, later: Enforcer): BoundListener[] =>
+  (['TCP', 'UDP'] as const).flatMap((protocol) => listenersOn(protocol, facts, later))
+
+function listenersOn(protocol: BoundListener['protocol'], facts: Facts, later: Enforcer): BoundListener[] {
   const { kube, nodes } = facts
   const [servers, translated] = [apiServers(facts), translatedPorts(kube)]
   const isOfService = (address: string, port: number) =>
-    translated.some((one) => one.port === port && one.protocol === 'TCP') ||
+    translated.some((one) => one.port === port && one.protocol === protocol) ||
     kube.services.some(
       ({ clusterIp, addresses = [], ports }) =>
         [clusterIp, ...addresses].includes(address) && ports.some((one) => one.port === port),
@@ -47,7 +51,7 @@ export function boundListeners(facts: Facts, later: Enforcer): BoundListener[] {
     const api = servers.filter((one) => one.name === name)
     const isOfFamily = (address: string) => isIP(address) === isIP(internalIp)
     const usual = [internalIp, ...api.map(({ address }) => address)].filter(isOfFamily)
-    const listeners = node.network.tcpListeners ?? []
+    const listeners = node.network[protocol === 'TCP' ? 'tcpListeners' : 'udpListeners'] ?? []
     const atUsual = listeners.filter(({ address }) => address === '*' || usual.some((one) => isInCidr(address, one)))
     const tried = new Set([...atUsual, ...api].map(({ port }) => port))
     // `ss` may write an IPv4 address as ::ffff:192.0.2.1.
@@ -63,7 +67,7 @@ export function boundListeners(facts: Facts, later: Enforcer): BoundListener[] {
         .flatMap((address) =>
           [...portsAt(address)]
             .filter((port) => !isPeerApi(link, port) && !isOfService(address, port))
-            .map((port) => ({ node: name, address, port, usual, isShared: tried.has(port) })),
+            .map((port) => ({ node: name, address, port, protocol, usual, isShared: tried.has(port) })),
         ),
     )
   })

@@ -170,14 +170,14 @@ interface Differing {
 function atListener(
   { today, later }: Evaluators,
   from: End,
-  { node, address, port, usual, isShared }: BoundListener,
+  { node, address, port, protocol, usual, isShared }: BoundListener,
   policies: readonly Policy[],
 ): Differing | null {
   const at = (one: string): Flow => ({
     from,
     to: { kind: 'node', name: node, addresses: [one] },
     port,
-    protocol: 'TCP',
+    protocol,
   })
   const flows = [address, ...usual].map(at)
   const opens = flows.some((flow) => later.verdict(flow).allowed)

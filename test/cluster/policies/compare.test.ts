@@ -535,6 +535,13 @@ describe('a further address of a node', () => {
     expect(left(listening(spec))).toEqual([])
   })
 
+  test('opens for UDP too', () => {
+    const facts = listening(lan, { port: 53 })
+    for (const { network } of Object.values(facts.nodes))
+      Object.assign(network, { udpListeners: network.tcpListeners, tcpListeners: [] })
+    expect(left(facts)).toEqual([['opens', 'wholeNode', [`shop/web -> ${further}:53/udp`]]])
+  })
+
   const at = (address: string) => ({ address, bound: [address] })
   test.each<[string, Partial<typeof usual>]>([
     ['no listener', { bound: [] }],
