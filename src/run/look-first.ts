@@ -15,7 +15,12 @@ import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { about, firstFew, withAccepted } from '../model/steps/finding.ts'
 import { hasBandwidthLimit } from '../moves/in-place/network-needs.ts'
-import { addedSinceKept, newPoliciesDiffer, newPoliciesFitCilium } from '../rollback/drift/added-since.ts'
+import {
+  addedSinceKept,
+  anyPoliciesDiffer,
+  newPoliciesDiffer,
+  newPoliciesFitCilium,
+} from '../rollback/drift/added-since.ts'
 import { newAddressesEnd } from '../rollback/drift/addresses.ts'
 import {
   flagsSetBy,
@@ -31,6 +36,7 @@ import {
   k3sStaysTheSame,
   manifestsKept,
   needsLook,
+  noCiliumPolicies,
   podsSurviveRestart,
   releaseStillOurs,
   restartsHarmNothing,
@@ -108,11 +114,38 @@ export async function checkWayForward(
   )
 }
 
-function refuseOtherState({ id }: Plan, planned: Facts, now: Facts): void {
-  if (!now.kube.reachable)
-    throw new BlockedError(`the Kubernetes API does not answer: ${now.kube.error}. Nothing was changed`, {
+/**
+ * Before all nodes return to flannel so that one can catch up. Nobody has asked for that switch back, and it is not urgent.
+ * @throws BlockedError
+ */
+export async function checkCatchUp(run: RunOnCluster, state: RunState): Promise<void> {
+  const now = await run.reader.read(ofRelease, [], run.facts)
+  requireApi(now)
+  const known = knownRun(run, state)
+  const next = [
+    'Fix these findings, and then run: migrate resume',
+    ...(beginsWithSwitch(state)
+      ? ['To do without these policies until the next switch, first run: migrate rollback --to before-switch']
+      : []),
+  ]
+  refuseBlocking(
+    [...noCiliumPolicies(known, now), ...anyPoliciesDiffer(known, now)].map((one) =>
+      withAccepted(one, run.inventory.accept),
+    ),
+    'the rollback to flannel that a new node needs',
+    next.join('. '),
+  )
+}
+
+function requireApi({ kube }: Facts): void {
+  if (!kube.reachable)
+    throw new BlockedError(`the Kubernetes API does not answer: ${kube.error}. Nothing was changed`, {
       next: 'When the API answers, run: migrate resume',
     })
+}
+
+function refuseOtherState({ id }: Plan, planned: Facts, now: Facts): void {
+  requireApi(now)
   const [then, today] = [standingOf(planned), standingOf(now)]
   if (then.state === today.state) return
   throw new BlockedError(

@@ -23,6 +23,7 @@ import { fromAnyState } from '../library/for-engine.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { withAccepted } from '../model/steps/finding.ts'
 import { nodesOfRole } from '../model/steps/step.ts'
+import type { World } from '../model/steps/world.ts'
 import { podsAdoptable } from '../moves/in-place/checks.ts'
 import { canOnlyGoBack, hasRollbackBegun, progressOfRollback } from '../rollback/take-over/begun-rollback.ts'
 import { type FoundMove, findMove } from '../rollback/take-over/find-move.ts'
@@ -39,6 +40,7 @@ import { type Origin, originOf } from '../rollback/take-over/origin.ts'
 import { type Progress, progressOf } from '../rollback/take-over/progress.ts'
 import type { Flows } from '../traffic/flows/facts.ts'
 import type { Connections } from './connections.ts'
+import { checkCatchUp } from './look-first.ts'
 import { inventoryDigest } from './plan-check.ts'
 
 /** In which the run's inventory differs from the person's. */
@@ -178,12 +180,16 @@ function rolesOf({ nodes, lifeboat: named, canary }: Inventory, facts: Facts): A
 }
 
 /** As `resume`. If a node has to catch up, all go back to flannel first: it is then prepared and proved as the others were. */
-export async function resumeMove<World>(
+export async function resumeMove(
   context: RunContext<Facts, World>,
   state: RunState,
   until: string | undefined,
 ): Promise<RunEnd> {
-  if (catchesUp(state)) await rollback(context, 'proved')
+  if (catchesUp(state)) {
+    const { world, plan, initialFacts: facts, reader, clock } = context
+    await checkCatchUp({ inventory: world.inventory, plan, facts, reader, clock }, state)
+    await rollback(context, 'proved')
+  }
   return await resume(context, until)
 }
 

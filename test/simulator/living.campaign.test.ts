@@ -10,8 +10,10 @@ import { makeCluster, pod } from './cluster/make.ts'
 import { chainOf, ensureRule, tableOf } from './cluster/netfilter.ts'
 import { sandboxOf, stopSandbox } from './cluster/pods.ts'
 import { kubeletLives } from './cluster/state.ts'
-import { endStateOf } from './end-state.ts'
+import { differences, endStateOf } from './end-state.ts'
 import { settle } from './in-place.ts'
+import { deeds, policyKey, rest } from './owner/deeds.ts'
+import { Site } from './owner/site.ts'
 import { arrive, runState } from './play.ts'
 import { brokenPromises } from './promises/all.ts'
 import { between, oneOf, type RandomState } from './random.ts'
@@ -108,6 +110,45 @@ test('the firewall of one that joins is checked before it is brought along', asy
   expect(planned.plan.findings.find(isBlocking)?.detail).toContain(
     "8473/udp (Cilium's tunnel) would become reachable on a2",
   )
+})
+
+test('one that joins is not brought along unasked while policies from the trial need Cilium', async () => {
+  const site = new Site(new Simulation(makeCluster(large, 1)), inventoryOf(small))
+  const join = remove(site.simulation)
+  const allowEgress = (name: string, app: string, cidr: string) => {
+    site.state.objects[`NetworkPolicy shop/${name}`] = {
+      apiVersion: 'networking.k8s.io/v1',
+      kind: 'NetworkPolicy',
+      metadata: { namespace: 'shop', name },
+      spec: {
+        podSelector: { matchLabels: { app } },
+        policyTypes: ['Egress'],
+        ingress: [],
+        egress: [{ to: [{ ipBlock: { cidr } }], ports: [{ port: 6443 }] }],
+      },
+    }
+  }
+  allowEgress('corrected', 'nightly', '192.168.77.11/32')
+  expect(await site.type('run --until trial')).toBeNull()
+  allowEgress('newer', 'report', '0.0.0.0/0')
+  deeds['writes a CiliumNetworkPolicy'](site)
+  join()
+  await rest(site)
+  site.inventory = inventoryOf(large)
+
+  // A site keeps the run of a take-over that has refused, which the command line drops.
+  const refused = site.fork()
+  const { code, error } = await refused.exit('resume --until trial')
+  expect([code, error]).toEqual([3, expect.stringMatching(/forbid: shop\/own\n.*"policy-opens:shop\/newer"/s)])
+  expect(error).not.toMatch('shop/corrected')
+  expect(differences(endStateOf(site.state), endStateOf(refused.state))).toEqual([])
+
+  const asked = site.fork()
+  expect(await asked.type('rollback --to before-switch')).toBeNull()
+  expect(await asked.type('resume --until trial')).toBeNull()
+
+  for (const key of [policyKey, 'NetworkPolicy shop/newer']) delete site.state.objects[key]
+  expect(await site.type('resume --until trial')).toBeNull()
 })
 
 test('the taint of one that joins in the trial goes with a switch back, and when it is brought along', async () => {

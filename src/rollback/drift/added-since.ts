@@ -30,12 +30,12 @@ function notAmong(policies: readonly Policy[], known: readonly Policy[]): Policy
 
 const checked = about('rollback-checked', 'the rollback still fits the cluster')
 
+const ownPolicies = ({ kube }: Facts): Policy[] =>
+  kube.policies.filter(({ isCorrection, namespace }) => !isCorrection && namespace !== watchNamespace)
+
 /** The names of the policies that the owner has written or edited since the run was planned. */
 function policiesAdded({ facts, inventory }: KnownRun, now: Facts): string[] {
-  const changed = notAmong(
-    now.kube.policies.filter(({ isCorrection, namespace }) => !isCorrection && namespace !== watchNamespace),
-    facts.kube.policies,
-  )
+  const changed = notAmong(ownPolicies(now), facts.kube.policies)
   if (changed.length === 0) return []
   // The run may have edited some itself.
   return notAmong(changed, afterMove(facts, inventory.cilium).facts.kube.policies).map(namespacedName)
@@ -46,19 +46,25 @@ const kubeRouterComesBack = ({ facts, changes }: KnownRun): boolean =>
   serversOf(facts).some(({ name }) => flagsBeforeMove(facts, name)['disable-network-policy'] !== 'true') &&
   (Object.values(facts.nodes).some(kubeRouterEnforces) || changes.some(commitFoundKubeRouter))
 
-export function newPoliciesDiffer(run: KnownRun, now: Facts): Finding[] {
-  const names = policiesAdded(run, now)
+function differOnFlannel(run: KnownRun, now: Facts, names: readonly string[]): Finding[] {
   if (names.length === 0) return []
   if (kubeRouterComesBack(run))
     return policiesDiffer(differencesOnFlannel(now).filter(({ policy }) => names.includes(policy)))
   return [
     checked.harms(
       namesOf('policy-opens', names),
-      `kube-router did not run before the move, so nothing will enforce these newer NetworkPolicies: ${firstFew(names)}`,
+      `kube-router did not run before the move, so nothing will enforce these NetworkPolicies: ${firstFew(names)}`,
       'protect their pods in another way, and then delete these policies',
     ),
   ]
 }
+
+export const newPoliciesDiffer = (run: KnownRun, now: Facts): Finding[] =>
+  differOnFlannel(run, now, policiesAdded(run, now))
+
+/** For a take-over, whose plan has the newer policies too, and so can't tell them from the older ones. */
+export const anyPoliciesDiffer = (run: KnownRun, now: Facts): Finding[] =>
+  differOnFlannel(run, now, ownPolicies(now).map(namespacedName))
 
 /** For a run that has rested before its switch. It has made its corrections, and makes no more. */
 export function newPoliciesFitCilium(run: KnownRun, now: Facts): Finding[] {

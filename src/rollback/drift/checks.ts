@@ -76,7 +76,7 @@ function noNewNodes(run: KnownRun, now: Facts): Finding[] {
 }
 
 /** Those that were there before the run were not enforced then either. */
-function noCiliumPolicies({ facts }: KnownRun, { installation }: Facts): Finding[] {
+export function noCiliumPolicies({ facts }: KnownRun, { installation }: Facts): Finding[] {
   const before = new Set(policiesBeforeMove(facts))
   const added = installation?.policies.filter((name) => !before.has(name)) ?? []
   if (added.length === 0) return []
