@@ -30,6 +30,10 @@ export const linksOfHost = (node: NodeFacts, { devicesOf }: Enforcer): Link[] =>
   )
 }
 
+/** Those that a pod can call. IPv6's link-local addresses don't leave their link, and IPv4's do. */
+export const addressesOf = ({ addresses }: Link): string[] =>
+  addresses.map((one) => one.replace(/\/.*/, '')).filter((one) => isGlobal(one) || isInCidr(one, '169.254.0.0/16'))
+
 /** Every node with Tailscale has one, at a port that tailscaled picks, for other members of its network. */
 const isPeerApi = ({ name }: Link, port: number): boolean => name.startsWith('tailscale') && port >= 32_768
 
@@ -38,16 +42,18 @@ export const boundListeners = (facts: Facts, later: Enforcer): BoundListener[] =
 
 function listenersOn(protocol: BoundListener['protocol'], facts: Facts, later: Enforcer): BoundListener[] {
   const { kube, nodes } = facts
-  const [servers, translated] = [apiServers(facts), translatedPorts(kube)]
+  const servers = apiServers(facts)
   const isOfService = (address: string, port: number) =>
-    translated.some((one) => one.port === port && one.protocol === protocol) ||
     kube.services.some(
       ({ clusterIp, addresses = [], ports }) =>
-        [clusterIp, ...addresses].includes(address) && ports.some((one) => one.port === port),
+        [clusterIp, ...addresses].includes(address) &&
+        ports.some((one) => one.port === port && one.protocol === protocol),
     )
   return kube.nodes.flatMap(({ name, internalIp, podCidr }) => {
     const node = nodes[name]
     if (node === undefined) return []
+    const translated = translatedPorts({ ...kube, pods: kube.pods.filter((pod) => pod.node === name) })
+    const isTranslated = (port: number) => translated.some((one) => one.port === port && one.protocol === protocol)
     const api = servers.filter((one) => one.name === name)
     const isOfFamily = (address: string) => isIP(address) === isIP(internalIp)
     const usual = [internalIp, ...api.map(({ address }) => address)].filter(isOfFamily)
@@ -58,15 +64,11 @@ function listenersOn(protocol: BoundListener['protocol'], facts: Facts, later: E
     const portsAt = (address: string) =>
       new Set(listeners.flatMap((one) => (one.address === '*' || isInCidr(one.address, address) ? one.port : [])))
     return linksOfHost(node, later).flatMap((link) =>
-      link.addresses
-        .map((one) => one.replace(/\/.*/, ''))
-        .filter(
-          (address) =>
-            isOfFamily(address) && isGlobal(address) && !usual.includes(address) && !isInCidr(address, podCidr ?? ''),
-        )
+      addressesOf(link)
+        .filter((address) => isOfFamily(address) && !usual.includes(address) && !isInCidr(address, podCidr ?? ''))
         .flatMap((address) =>
           [...portsAt(address)]
-            .filter((port) => !isPeerApi(link, port) && !isOfService(address, port))
+            .filter((port) => !isPeerApi(link, port) && !isOfService(address, port) && !isTranslated(port))
             .map((port) => ({ node: name, address, port, protocol, usual, isShared: tried.has(port) })),
         ),
     )

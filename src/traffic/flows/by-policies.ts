@@ -2,7 +2,7 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
-import { linksOfHost } from '../../cluster/policies/bound-listeners.ts'
+import { addressesOf, linksOfHost } from '../../cluster/policies/bound-listeners.ts'
 import { kubeRouterEnforces, letRunCorrect, whyDifferent } from '../../cluster/policies/checks.ts'
 import { decidersOf, reasonFinder } from '../../cluster/policies/compare.ts'
 import { blocksOf } from '../../cluster/policies/ends.ts'
@@ -10,7 +10,6 @@ import type { Enforcer } from '../../cluster/policies/enforcers.ts'
 import { apiServers, externalIpsOf, senderAddress } from '../../cluster/policies/node-addresses.ts'
 import { stranger } from '../../cluster/policies/outside-clients.ts'
 import { type End, evaluatorOf, type Flow, type Policy } from '../../cluster/policies/verdict.ts'
-import { isGlobal } from '../../cluster/values/devices.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
@@ -132,7 +131,7 @@ export function furtherAddressLossFinder(facts: Facts, cilium: Enforcer, podsOf:
     if (node === undefined) return []
     const usual = [internalIp, ...servers.flatMap((one) => (one.name === name ? one.address : []))]
     return linksOfHost(node, cilium)
-      .flatMap(({ addresses }) => addresses.map((one) => one.replace(/\/.*/, '')).filter(isGlobal))
+      .flatMap(addressesOf)
       .map((address) => ({ name, address, addresses: [address, ...usual] }))
   })
   /** A CronJob's next pod may start anywhere. */

@@ -535,6 +535,11 @@ describe('a further address of a node', () => {
     expect(left(listening(spec))).toEqual([])
   })
 
+  test('opens at a link-local address too', () => {
+    const facts = listening(lan, { kind: 'dummy', address: '169.254.1.1', bound: ['169.254.1.1'] })
+    expect(left(facts)).toEqual([['opens', 'wholeNode', ['shop/web -> 169.254.1.1:9000/tcp']]])
+  })
+
   test('opens for UDP too', () => {
     const facts = listening(lan, { port: 53 })
     for (const { network } of Object.values(facts.nodes))
@@ -545,7 +550,7 @@ describe('a further address of a node', () => {
   const at = (address: string) => ({ address, bound: [address] })
   test.each<[string, Partial<typeof usual>]>([
     ['no listener', { bound: [] }],
-    ['a link-local address', { kind: 'dummy', ...at('169.254.20.10') }],
+    ['NodeLocal DNSCache', { name: 'nodelocaldns', kind: 'dummy', ...at('169.254.20.10') }],
     ['an address of the pod range', at('10.42.0.1')],
     ['IPv6 in a cluster without it', at('2001:db8::7')],
     ["Tailscale's own port", { name: 'tailscale0', kind: 'tun', port: 41_234 }],
