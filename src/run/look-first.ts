@@ -15,12 +15,7 @@ import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { about, firstFew, withAccepted } from '../model/steps/finding.ts'
 import { hasBandwidthLimit } from '../moves/in-place/network-needs.ts'
-import {
-  addedSinceKept,
-  anyPoliciesDiffer,
-  newPoliciesDiffer,
-  newPoliciesFitCilium,
-} from '../rollback/drift/added-since.ts'
+import { addedSinceKept, newPoliciesDiffer, newPoliciesFitCilium } from '../rollback/drift/added-since.ts'
 import { newAddressesEnd } from '../rollback/drift/addresses.ts'
 import {
   flagsSetBy,
@@ -129,7 +124,7 @@ export async function checkCatchUp(run: RunOnCluster, state: RunState): Promise<
       : []),
   ]
   refuseBlocking(
-    [...noCiliumPolicies(known, now), ...anyPoliciesDiffer(known, now)].map((one) =>
+    [...noCiliumPolicies(known, now), ...newPoliciesDiffer(known, now)].map((one) =>
       withAccepted(one, run.inventory.accept),
     ),
     'the rollback to flannel that a new node needs',

@@ -228,6 +228,16 @@ describe('a pod with a bandwidth limit that has kept its name', () => {
       more,
     )
 
+  test('a take-over, which does not know when the move began, asks for it too', async () => {
+    const takenOver = (facts) => Object.assign(facts, { moveStart: {} }) && upload(1)(facts)
+    const limited = (facts) => {
+      upload(1)(facts)
+      facts.kube.cilium.chart.values += '\nbandwidthManager: { enabled: true }\n'
+    }
+    expect(await refusal(takenOver, limited)).toContain(name)
+    expect(await refusal(upload(1), limited)).toBe('')
+  })
+
   test('blocks only if it was created again, or its node has rebooted', async () => {
     expect(await said(1, 'first')).toBe('')
     expect(await said(2, 'first')).toContain(name)

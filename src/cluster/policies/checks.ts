@@ -39,6 +39,10 @@ const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
     why: 'under Cilium, a rule that allows a node also allows its further addresses',
     fix: "if the pods may call these addresses, add them to the rule's ipBlocks. If not, limit the rule to other ports",
   },
+  otherServers: {
+    why: 'it allows the API at only some servers, and Cilium can allow it only at all of them',
+    fix: "add every server's address to the rule's ipBlocks. The Service kubernetes leads to all of them",
+  },
   bothWays: {
     why: 'it selects both ends of a connection: kube-router applies each rule in both directions, Cilium does not',
     fix: 'add a rule for the other direction',

@@ -13,9 +13,9 @@ const habits = ['bothWays', 'narrowestDecides', 'unknownPortOpens', 'sctp', 'inR
 
 /**
  * The habit in which the two programs differ, or `several` together. `inRange` is of pods, and `toNodes` and `fromNodes` are the
- * same of nodes. `wholeNode`: Cilium can't tell the addresses of a pod's own node apart.
+ * same of nodes. `wholeNode`: Cilium can't tell the addresses of a pod's own node apart. `otherServers`: nor the servers.
  */
-export type Reason = (typeof habits)[number] | 'toNodes' | 'fromNodes' | 'wholeNode' | 'several'
+export type Reason = (typeof habits)[number] | 'toNodes' | 'fromNodes' | 'wholeNode' | 'otherServers' | 'several'
 
 /** What one policy means under Cilium, and does not mean today. */
 export interface PolicyDifference {
@@ -88,11 +88,12 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
 
   const isToApi = ({ to, port, protocol }: Flow) =>
     to.kind === 'node' && protocol === 'TCP' && servers.some((one) => one.name === to.name && one.port === port)
-  /** Every server gives the same API, and Cilium has one entity for them all. */
-  const reachesApiToday = (flow: Flow) =>
-    servers.some(
-      ({ name, address, port }) =>
-        evaluators.today.verdict({ ...flow, to: { kind: 'node', name, addresses: [address] }, port }).allowed,
+  /** The client's policies that allow the API at some server. Cilium has one entity for them all. */
+  const allowingApi = (flow: Flow, among: typeof servers): Policy[] =>
+    (flow.from.kind === 'pod' ? evaluators.today.selecting(flow.from.pod, 'Egress') : []).filter((policy) =>
+      among.some(({ name, address, port }) =>
+        evaluators.today.admits(policy, 'Egress', { ...flow, to: { kind: 'node', name, addresses: [address] }, port }),
+      ),
     )
 
   const note = ({ text, opens, reason, deciders }: Differing) => {
@@ -120,13 +121,20 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
       steps.set(policy.namespace, spent)
       if (spent > mostSteps) break
       const [today, then] = [evaluators.today.verdict(flow).allowed, evaluators.later.verdict(flow).allowed]
-      if (today === then || (then && isToApi(flow) && reachesApiToday(flow))) unchanged++
+      const called =
+        then && !today && isToApi(flow)
+          ? servers.filter(({ name }) => flow.to.kind === 'node' && name === flow.to.name)
+          : []
+      // It is the same program at the same server, whichever address is called.
+      if (today === then || allowingApi(flow, called).length > 0) unchanged++
       else {
         // To find the reason, each habit is tried.
         steps.set(policy.namespace, spent + 12 * selecting.length)
         const opens = then === true
         const text = flowText(flow, isToApi(flow))
-        note({ text, opens, reason: reasonOf(flow, opens), deciders: decidersOf(evaluators, flow) })
+        const ofApi = called.length > 0 ? allowingApi(flow, servers) : []
+        if (ofApi.length > 0) note({ text, opens, reason: 'otherServers', deciders: ofApi })
+        else note({ text, opens, reason: reasonOf(flow, opens), deciders: decidersOf(evaluators, flow) })
       }
     }
   }

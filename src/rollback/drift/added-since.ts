@@ -59,12 +59,11 @@ function differOnFlannel(run: KnownRun, now: Facts, names: readonly string[]): F
   ]
 }
 
-export const newPoliciesDiffer = (run: KnownRun, now: Facts): Finding[] =>
-  differOnFlannel(run, now, policiesAdded(run, now))
+/** A take-over is planned from the present facts. It can't tell what is older than the move, and so excuses nothing. */
+const factsBeforeMove = ({ facts }: KnownRun): Facts | undefined => (facts.moveStart === undefined ? facts : undefined)
 
-/** For a take-over, whose plan has the newer policies too, and so can't tell them from the older ones. */
-export const anyPoliciesDiffer = (run: KnownRun, now: Facts): Finding[] =>
-  differOnFlannel(run, now, ownPolicies(now).map(namespacedName))
+export const newPoliciesDiffer = (run: KnownRun, now: Facts): Finding[] =>
+  differOnFlannel(run, now, factsBeforeMove(run) ? policiesAdded(run, now) : ownPolicies(now).map(namespacedName))
 
 /** For a run that has rested before its switch. It has made its corrections, and makes no more. */
 export function newPoliciesFitCilium(run: KnownRun, now: Facts): Finding[] {
@@ -76,7 +75,8 @@ export function newPoliciesFitCilium(run: KnownRun, now: Facts): Finding[] {
     .map((one) => ({ ...one, fix }))
 }
 
-function firewallsHold({ facts }: KnownRun, now: Facts): Finding[] {
+function firewallsHold(run: KnownRun, now: Facts): Finding[] {
+  const facts = factsBeforeMove(run)
   try {
     return [...flannelPortClosed(now, installedValues(now), facts), ...rulesOutliveCilium(now, facts)]
   } catch (error) {
@@ -90,8 +90,9 @@ const networkOf = (pod: Facts['kube']['pods'][number], { nodes }: Facts): string
   `${namespacedName(pod)} ${pod.startedMs} ${nodes[pod.node ?? '']?.host.bootId}`
 
 /** flannel's plugin limits a pod only from that pod's start. */
-function bandwidthLimitsEnd({ facts }: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
-  const before = new Set(facts.kube.pods.map((pod) => networkOf(pod, facts)))
+function bandwidthLimitsEnd(run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
+  const facts = factsBeforeMove(run)
+  const before = new Set(facts?.kube.pods.map((pod) => networkOf(pod, facts)))
   const restarted = nodesWhosePodsRestart(undone)
   const pods = now.kube.pods.filter(
     (pod) =>
@@ -104,7 +105,7 @@ function bandwidthLimitsEnd({ facts }: KnownRun, now: Facts, undone: readonly Ru
   return [
     checked.harms(
       namesOf('bandwidth-limit', pods.map(flowNameOf)),
-      `these pods have started on Cilium, so nothing enforces their bandwidth limits on flannel: ${firstFew(pods.map(namespacedName))}`,
+      `these pods ${facts ? 'have' : 'may have'} started on Cilium. Then nothing enforces their bandwidth limits on flannel: ${firstFew(pods.map(namespacedName))}`,
       'delete these pods after the rollback, because new pods get their limits',
     ),
   ]

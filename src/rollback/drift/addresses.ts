@@ -53,7 +53,7 @@ const underMetalLb = ({ pools }: MetalLb, newer: readonly BalancedService[]): Fi
   harm(
     'address-ends',
     newer.filter((one) => !pools.some((pool) => holdsAddressOf(one, pool))).map(namespacedName),
-    "these Services are newer than the run, and lose their addresses, which are in none of MetalLB's pools",
+    "these Services lose their addresses, which are in none of MetalLB's pools",
     'add their addresses to an IPAddressPool of MetalLB',
   )
 
@@ -83,6 +83,6 @@ export function newAddressesEnd({ facts }: KnownRun, now: Facts, undone: readonl
     ...(startsServiceLb && !kube.pods.some(isOfServiceLb)
       ? underServiceLb(now, served.map(namespacedName), newer.map(namespacedName))
       : []),
-    ...(metalLb ? underMetalLb(metalLb, newer) : []),
+    ...(metalLb ? underMetalLb(metalLb, facts.moveStart ? served : newer) : []),
   ]
 }

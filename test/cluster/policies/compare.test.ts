@@ -250,7 +250,6 @@ describe('corrections', () => {
     ['egress to everything', to(everything)],
     ['egress to everything, and no ingress', { ...to(everything), policyTypes: ['Ingress', 'Egress'] }],
     ['egress to all nodes', to([block('192.168.77.0/24')], { port: 9100, endPort: 9110 }, { protocol: 'UDP' })],
-    ['the API at one server', to([block('192.168.77.11/32')], { port: 6443 })],
     [
       'an egress rule between pods of the policy',
       { policyTypes: ['Ingress', 'Egress'], egress: [{ to: [{ podSelector: {} }] }] },
@@ -615,4 +614,9 @@ describe('on a recorded cluster', () => {
       ]
     `)
   })
+})
+
+test('the API at one server is corrected, and opens at the others', () => {
+  const { differences } = corrected(shop(to([block('192.168.77.11/32')], { port: 6443 })), asDefault).comparison
+  expect(differences).toMatchObject([{ effect: 'opens', reason: 'otherServers' }])
 })

@@ -19,6 +19,7 @@ test.each(['advertise-address: 203.0.113.9', 'node-external-ip: "2001:db8::9,203
   'a rule for the API at a server with %s is corrected',
   (text) => {
     const facts = allowing('s1', text, 6443)
+    for (const name of ['s2', 's3']) facts.nodes[name].unit.role = 'agent'
     expect(JSON.stringify(ciliumCorrections(facts, someInventory.cilium))).toContain('kube-apiserver')
     expect(names(facts)).toEqual([])
   },
