@@ -19,10 +19,7 @@ export interface OwnPort {
   owner?: string
 }
 
-/**
- * The ports that the node itself serves. Of UDP only those that a pod declares or was seen to call: the facts do not tell which
- * of the other UDP sockets are on loopback, or of clients.
- */
+/** The ports that the node itself serves. */
 export function ownPorts(facts: Facts, { name, network }: NodeFacts): OwnPort[] {
   const declared = facts.kube.pods
     .filter(({ node, hostNetwork, phase }) => node === name && hostNetwork && phase === 'Running')
@@ -33,12 +30,19 @@ export function ownPorts(facts: Facts, { name, network }: NodeFacts): OwnPort[] 
         owner: workloadTitle(pod),
       })),
     )
-  const listening = network.tcpListeners?.map(({ address, port }) => ({
-    ...declared.find((one) => one.protocol === 'tcp' && one.port === port),
-    protocol: 'tcp',
-    port,
-    ...(address !== '*' && { address }),
-  }))
+  const servedOn =
+    (protocol: string) =>
+    ({ address, port }: { address: string; port: number }) => ({
+      ...declared.find((one) => one.protocol === protocol && one.port === port),
+      protocol,
+      port,
+      ...(address !== '*' && { address }),
+    })
+  const listening = network.tcpListeners?.map(servedOn('tcp'))
+  // No pod calls a tunnel.
+  const ofUdp = (network.udpListeners ?? []).filter(
+    ({ port }) => !network.links.some(({ vxlanPort }) => vxlanPort === port),
+  )
   const isOwn = (address: string) =>
     network.links.some(({ addresses }) => addresses.some((one) => one.startsWith(`${address}/`)))
   const called = (facts.flows?.flows ?? []).flatMap(({ client, server, protocol, port, answered }) =>
@@ -52,6 +56,7 @@ export function ownPorts(facts: Facts, { name, network }: NodeFacts): OwnPort[] 
   )
   const all: OwnPort[] = [
     ...(listening ?? []),
+    ...ofUdp.map(servedOn('udp')),
     ...declared.filter(({ protocol }) => protocol !== 'tcp' || listening === undefined),
     ...called,
   ]

@@ -65,7 +65,7 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNode
   const others = loss('the ports of their own node that your rules do not open', [anyOther])
   return node.network.tcpListeners === undefined
     ? here.unsure(`${others}. It is not known which programs listen on these ports`, fix([anyOther]))
-    : here.warns(`${others}. Nothing listens at such a TCP port now`, fix([anyOther]))
+    : here.warns(`${others}. No server is known to listen at such a port now`, fix([anyOther]))
 }
 
 /** @param accepted the inventory's `accept` */

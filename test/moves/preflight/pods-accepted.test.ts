@@ -133,3 +133,11 @@ test('one-way UDP from a pod blocks if a program of its node has that port', () 
   facts.nodes.s1.network.udpPorts.push(514)
   expect(told(facts)).toMatchObject([{ level: 'blocks', fix: expect.stringContaining('514/udp') }])
 })
+
+test("a UDP server blocks as one of TCP does, and the tunnel's port does not", () => {
+  const facts = oracle(everywhere(22, 6443, 10_250))
+  const { network } = facts.nodes.s1
+  network.links.push({ ...network.links[0], name: 'vxlan9', addresses: [], vxlanPort: 4789 })
+  network.udpListeners = everywhere(514, 4789)
+  expect(told(facts)).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('access to 514/udp of') }])
+})
