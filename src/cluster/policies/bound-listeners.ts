@@ -34,8 +34,11 @@ export const linksOfHost = (node: NodeFacts, { devicesOf }: Enforcer): Link[] =>
 export const addressesOf = ({ addresses }: Link): string[] =>
   addresses.map((one) => one.replace(/\/.*/, '')).filter((one) => isGlobal(one) || isInCidr(one, '169.254.0.0/16'))
 
-/** Every node with Tailscale has one, at a port that tailscaled picks, for other members of its network. */
-const isPeerApi = ({ name }: Link, port: number): boolean => name.startsWith('tailscale') && port >= 32_768
+/** tailscaled listens at one port that it picks, for other members of its network. Of several, nobody knows which it is. */
+function withoutPeerApi({ name }: Link, ports: readonly number[], shared: ReadonlySet<number>): readonly number[] {
+  const picked = ports.filter((port) => port >= 32_768 && !shared.has(port))
+  return name.startsWith('tailscale') && picked.length === 1 ? ports.filter((port) => port !== picked[0]) : ports
+}
 
 export const boundListeners = (facts: Facts, later: Enforcer): BoundListener[] =>
   (['TCP', 'UDP'] as const).flatMap((protocol) => listenersOn(protocol, facts, later))
@@ -63,14 +66,15 @@ function listenersOn(protocol: BoundListener['protocol'], facts: Facts, later: E
     // `ss` may write an IPv4 address as ::ffff:192.0.2.1.
     const portsAt = (address: string) =>
       new Set(listeners.flatMap((one) => (one.address === '*' || isInCidr(one.address, address) ? one.port : [])))
-    return linksOfHost(node, later).flatMap((link) =>
+    const further = linksOfHost(node, later).flatMap((link) =>
       addressesOf(link)
         .filter((address) => isOfFamily(address) && !usual.includes(address) && !isInCidr(address, podCidr ?? ''))
-        .flatMap((address) =>
-          [...portsAt(address)]
-            .filter((port) => !isPeerApi(link, port) && !isOfService(address, port) && !isTranslated(port))
-            .map((port) => ({ node: name, address, port, protocol, usual, isShared: tried.has(port) })),
-        ),
+        .flatMap((address) => withoutPeerApi(link, [...portsAt(address)], tried).map((port) => ({ address, port }))),
     )
+    // The pods' gateway stays the node's. Every node has it, so only what listens there alone counts.
+    const atGateway = listeners.filter(({ address }) => isInCidr(address, podCidr ?? ''))
+    return [...further, ...atGateway]
+      .filter(({ address, port }) => !isOfService(address, port) && !isTranslated(port))
+      .map(({ address, port }) => ({ node: name, address, port, protocol, usual, isShared: tried.has(port) }))
   })
 }

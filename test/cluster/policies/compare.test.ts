@@ -539,6 +539,17 @@ describe('a further address of a node', () => {
     expect(left(facts)).toEqual([['opens', 'wholeNode', ['shop/web -> 169.254.1.1:9000/tcp']]])
   })
 
+  test("opens at the pods' gateway too", () => {
+    const facts = listening(lan, { kind: 'bridge', address: '10.42.0.1', bound: ['10.42.0.1'] })
+    expect(left(facts)).toEqual([['opens', 'wholeNode', ['shop/web -> 10.42.0.1:9000/tcp']]])
+  })
+
+  test("opens at a second high port beside Tailscale's", () => {
+    const facts = listening(lan, { name: 'tailscale0', kind: 'tun', port: 41_234 })
+    for (const { network } of Object.values(facts.nodes)) network.tcpListeners?.push({ address: further, port: 50_051 })
+    expect(left(facts)).toEqual([['opens', 'wholeNode', expect.arrayContaining([`shop/web -> ${further}:50051/tcp`])]])
+  })
+
   test('opens for UDP too', () => {
     const facts = listening(lan, { port: 53 })
     for (const { network } of Object.values(facts.nodes))
@@ -550,7 +561,7 @@ describe('a further address of a node', () => {
   test.each<[string, Partial<typeof usual>]>([
     ['no listener', { bound: [] }],
     ['NodeLocal DNSCache', { name: 'nodelocaldns', kind: 'dummy', ...at('169.254.20.10') }],
-    ['an address of the pod range', at('10.42.0.1')],
+    ['a listener at every address, and so at the gateway', { address: '10.42.0.1', bound: ['*'] }],
     ['IPv6 in a cluster without it', at('2001:db8::7')],
     ["Tailscale's own port", { name: 'tailscale0', kind: 'tun', port: 41_234 }],
   ])('makes no difference with %s', (_what, over) => {
