@@ -61,9 +61,12 @@ export function ownPorts(facts: Facts, { name, network }: NodeFacts): OwnPort[] 
     ...called,
   ]
   const same = Map.groupBy(all, ({ protocol, port, address }) => `${protocol} ${port} ${address}`)
-  // kube-router leaves the range of NodePorts to the owner's rules.
-  const { first, last } = nodePortsOf(facts)
-  return [...same.values()].flatMap((some) => some.slice(0, 1)).filter(({ port }) => port < first || port > last)
+  // The packets to a NodePort are forwarded, also where a program holds that port.
+  const isNodePort = ({ protocol, port }: OwnPort) =>
+    facts.kube.services.some(({ ports }) =>
+      ports.some((one) => one.nodePort === port && one.protocol.toLowerCase() === protocol),
+    )
+  return [...same.values()].flatMap((some) => some.slice(0, 1)).filter((one) => !isNodePort(one))
 }
 
 export interface Refusal {
@@ -92,6 +95,7 @@ export function ownNodeRules(
     : [known?.internalIp, known?.podCidr]
   const [source = ''] = addressesIn(nodeRange ?? range)
   const [today, cilium] = [flannelDatapath(facts), ciliumDatapath({}, ranges)]
+  const { first, last } = nodePortsOf(facts)
 
   function refusalsWith(datapath: Datapath, { protocol, port, address = usualAddress }: OwnPort): Refusal[] {
     if (address.includes(':') !== isIpv6) return []
@@ -100,7 +104,8 @@ export function ownNodeRules(
     const passage = withPods(side, ['pods', 'nodes'], today, flannelBridge)
     return chains.flatMap((base) => {
       const packet = base.closers.length > 0 && passage.seenBy(base, datapath, { source, protocol, port: `${port}` })
-      const rule = packet ? dropperOf(base, packet) : null
+      // kube-router leaves the range of NodePorts to the owner's rules.
+      const rule = packet ? dropperOf(base, port >= first && port <= last ? { ...packet, traits: [] } : packet) : null
       return rule === null ? [] : { base, rule }
     })
   }

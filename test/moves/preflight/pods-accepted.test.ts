@@ -141,3 +141,9 @@ test("a UDP server blocks as one of TCP does, and the tunnel's port does not", (
   network.udpListeners = everywhere(514, 4789)
   expect(told(facts)).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('access to 514/udp of') }])
 })
+
+test("a server in the range of NodePorts blocks if a rule for flannel's bridge opens it", () => {
+  const opening = '-A INPUT -i cni0 -p tcp -m tcp --dport 32400 -j ACCEPT'
+  const facts = host([ofKubeRouter, ...onlyK3s, opening, reject], everywhere(22, 6443, 10_250, 32_400))
+  expect(told(facts)).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('access to 32400/tcp of') }])
+})

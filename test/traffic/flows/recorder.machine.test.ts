@@ -35,7 +35,15 @@ async function recordedCluster({ forMs = 600_000, isKept = false } = {}) {
   await Promise.all([near, db].map(serve))
   const kube = {
     nodes: cluster.nodes.map(({ name, address, range }) => ({ name, internalIp: address, podCidr: range })),
-    services: [{ namespace: 'shop', name: 'db', clusterIp: '10.43.0.9', ports: [{ port: 80, nodePort: 30_080 }] }],
+    services: [
+      {
+        namespace: 'shop',
+        name: 'db',
+        clusterIp: '10.43.0.9',
+        ports: [{ protocol: 'TCP', port: 80, nodePort: 30_080 }],
+      },
+    ],
+    pods: [],
   }
   const get = (name: string) => (name === 'n0' ? n0 : n1).world().nodes.get(name)
   const nodes = { get, names: ['n0', 'n1'] }
