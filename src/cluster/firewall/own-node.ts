@@ -45,15 +45,12 @@ export function ownPorts(facts: Facts, { name, network }: NodeFacts): OwnPort[] 
   )
   const isOwn = (address: string) =>
     network.links.some(({ addresses }) => addresses.some((one) => one.startsWith(`${address}/`)))
-  const called = (facts.flows?.flows ?? []).flatMap(({ client, server, protocol, port, answered }) =>
-    client.kind === 'workload' &&
-    server.kind === 'node' &&
-    isOwn(server.address) &&
-    port !== null &&
-    (answered || (protocol === 'udp' && network.udpPorts.includes(port)))
-      ? { protocol, port, address: server.address }
-      : [],
-  )
+  const called = (facts.flows?.flows ?? []).flatMap(({ client, server, host, protocol, port, answered }) => {
+    // The recording takes a node's further address for one of a network.
+    const address = server.kind === 'node' ? server.address : host
+    if (client.kind !== 'workload' || address === undefined || !isOwn(address) || port === null) return []
+    return answered || (protocol === 'udp' && network.udpPorts.includes(port)) ? { protocol, port, address } : []
+  })
   const all: OwnPort[] = [
     ...(listening ?? []),
     ...ofUdp.map(servedOn('udp')),

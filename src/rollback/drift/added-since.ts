@@ -76,9 +76,11 @@ export function newPoliciesFitCilium(run: KnownRun, now: Facts): Finding[] {
 }
 
 function firewallsHold(run: KnownRun, now: Facts): Finding[] {
-  const facts = factsBeforeMove(run)
   try {
-    return [...flannelPortClosed(now, installedValues(now), facts), ...rulesOutliveCilium(now, facts)]
+    return [
+      ...flannelPortClosed(now, installedValues(now), run.facts),
+      ...rulesOutliveCilium(now, factsBeforeMove(run)),
+    ]
   } catch (error) {
     if (!(error instanceof MigrateError)) throw error
     return [checked.unsure(`migrate can't tell whether the nodes' firewalls will work on flannel: ${error.message}`)]

@@ -147,3 +147,13 @@ test("a server in the range of NodePorts blocks if a rule for flannel's bridge o
   const facts = host([ofKubeRouter, ...onlyK3s, opening, reject], everywhere(22, 6443, 10_250, 32_400))
   expect(told(facts)).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('access to 32400/tcp of') }])
 })
+
+test('a recorded call of a further address of the node blocks too', () => {
+  const facts = oracle(everywhere(22, 6443, 10_250))
+  facts.nodes.s1.network.links[0].addresses.push('100.64.0.7/32')
+  const ends = { client: { kind: 'workload', name: 'shop/web' }, server: { kind: 'network', name: '100.64.0.0/24' } }
+  facts.flows = {
+    flows: [{ ...ends, host: '100.64.0.7', protocol: 'udp', port: 40_000, via: 'direct', answered: true }],
+  }
+  expect(told(facts)).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('40000/udp') }])
+})
