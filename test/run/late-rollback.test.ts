@@ -40,7 +40,7 @@ async function refusal(
   const steps = [...move, ...more].map((operation) => ({
     stepId: operation === 'handover.switched' ? 'switch' : operation,
     operation,
-    tasks: operation === 'handover.committed' ? [{ target: 's1', change }] : [],
+    tasks: [],
   }))
   const reader = {
     read: async (families, _, known) => ({
@@ -206,8 +206,9 @@ describe('without kube-router before the move', () => {
     expect(await refusal(switchedOff, watched)).toBe('')
   })
 
-  test('a take-over, whose facts lack the rules, goes by the commit', async () => {
-    expect(await refusal(withoutRules, denying, { change: { hadKubeRouter: true } })).toBe('')
+  test('a take-over, whose facts lack the rules, goes by the former flag', async () => {
+    const takenOver = (facts) => [withoutRules(facts), Object.assign(facts, { moveStart: {} })]
+    expect(await refusal(takenOver, denying)).toBe('')
   })
 })
 

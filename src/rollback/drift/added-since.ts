@@ -19,7 +19,7 @@ import { hasBandwidthLimit } from '../../moves/in-place/network-needs.ts'
 import { differencesOnFlannel, policiesDiffer } from '../../moves/preflight/without-cilium.ts'
 import { watchNamespace } from '../../traffic/probes/representatives.ts'
 import { newAddressesEnd } from './addresses.ts'
-import { commitFoundKubeRouter, nodesWhosePodsRestart, type RunChange } from './changes.ts'
+import { nodesWhosePodsRestart, type RunChange } from './changes.ts'
 import { flagsBeforeMove } from './move-start.ts'
 import type { KnownRun } from './release.ts'
 
@@ -41,10 +41,10 @@ function policiesAdded({ facts, inventory }: KnownRun, now: Facts): string[] {
   return notAmong(changed, afterMove(facts, inventory.cilium).facts.kube.policies).map(namespacedName)
 }
 
-/** A take-over is planned when the rules are gone, so there only the commit tells of them. */
-const kubeRouterComesBack = ({ facts, changes }: KnownRun): boolean =>
+/** A take-over is planned when the rules are gone, so it can only go by the former flag. */
+const kubeRouterComesBack = ({ facts }: KnownRun): boolean =>
   serversOf(facts).some(({ name }) => flagsBeforeMove(facts, name)['disable-network-policy'] !== 'true') &&
-  (Object.values(facts.nodes).some(kubeRouterEnforces) || changes.some(commitFoundKubeRouter))
+  (Object.values(facts.nodes).some(kubeRouterEnforces) || facts.moveStart !== undefined)
 
 function differOnFlannel(run: KnownRun, now: Facts, names: readonly string[]): Finding[] {
   if (names.length === 0) return []

@@ -29,11 +29,6 @@ export const undoWritesValues = (one: RunChange): boolean =>
 export const nodesWhosePodsRestart = (undone: readonly RunChange[]): string[] =>
   undone.flatMap(({ operation, target }) => (operation === 'pods.way-back' ? target : []))
 
-const withKubeRouter = z.object({ hadKubeRouter: z.literal(true) })
-
-export const commitFoundKubeRouter = ({ operation, change }: RunChange): boolean =>
-  operation === 'handover.committed' && withKubeRouter.safeParse(change).success
-
 const text = z.string().nullish()
 const described = z.object({
   version: text,
