@@ -18,7 +18,7 @@ export interface BoundListener {
   protocol: 'TCP' | 'UDP'
   /** The node's InternalIP, and a server's address for the API. */
   usual: string[]
-  /** The same port answers at a usual address. So whoever may call it there gains nothing here. */
+  /** The program also listens at one of the `usual` addresses. */
   isShared: boolean
 }
 
