@@ -152,6 +152,8 @@ export const kubeSchema = z.object({
       name: z.string(),
       /** Five cron fields, or a name such as @hourly. */
       schedule: z.string(),
+      /** It has `startingDeadlineSeconds`. */
+      hasDeadline: z.literal(true).exactOptional(),
       suspended: z.boolean(),
       ours: z.boolean(),
       /** A controlled test suspended it (suspendedByTest). */

@@ -61,7 +61,11 @@ const containers = list(
 export const suspendable = z.object({ metadata, spec: z.object({ suspend: z.boolean().nullish() }).nullish() })
 
 export const cronJob = suspendable.extend({
-  spec: z.object({ suspend: z.boolean().nullish(), schedule: z.string() }),
+  spec: z.object({
+    suspend: z.boolean().nullish(),
+    schedule: z.string(),
+    startingDeadlineSeconds: z.number().nullish(),
+  }),
 })
 export const namespace = z.object({ metadata: clusterMetadata })
 export const policy = z.object({ metadata, spec: policySpecSchema })

@@ -209,6 +209,7 @@ async function readAll(api: KubeApi): Promise<KubeFacts> {
     cronJobs: cronJobs.map((job) => ({
       ...suspension(job),
       schedule: job.spec.schedule,
+      ...(typeof job.spec.startingDeadlineSeconds === 'number' && { hasDeadline: true as const }),
       ...(job.metadata.annotations[suspendedAnnotation] === suspendedByTest ? { byTest: true as const } : {}),
     })),
     flux,

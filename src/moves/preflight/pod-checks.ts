@@ -346,6 +346,24 @@ function ciliumReleasesSuspended(facts: Facts, check: Check): Finding[] {
     })
 }
 
+const jobsPaused = about('jobs-paused', 'CronJobs and Flux do not disturb the run')
+
+/**
+ * A resumed CronJob starts the last Job that it has missed, unless that Job's deadline has passed. Any schedule counts, because a
+ * run that has stopped may leave CronJobs suspended for days.
+ */
+function jobsSkipped({ kube }: Facts): Finding[] {
+  const names = kube.cronJobs.filter(({ hasDeadline, suspended }) => hasDeadline && !suspended).map(namespacedName)
+  if (names.length === 0) return []
+  return [
+    jobsPaused.harms(
+      namesOf('job-skipped', names),
+      `the run suspends these CronJobs, which have startingDeadlineSeconds: ${firstFew(names)}. If a Job is due meanwhile and its deadline passes, Kubernetes never starts it`,
+      'if these Jobs may start late, remove startingDeadlineSeconds from their CronJobs until the run is done',
+    ),
+  ]
+}
+
 /**
  * A run suspends Flux and CronJobs itself. It cannot suspend Argo CD and Fleet. A move in place lets all go on.
  * @param from where the run suspends them
@@ -400,7 +418,7 @@ export function gitopsPaused(facts: Facts, from: 'the start' | 'the stages' | 'n
       check,
       mayUndo ? 'no Argo CD or Fleet that syncs by itself' : 'the move needs no GitOps tool to be stopped',
     ),
-    about('jobs-paused', 'CronJobs and Flux do not disturb the run').fine(said[from]),
+    ...orFine(from === 'never' ? [] : jobsSkipped(facts), jobsPaused, said[from]),
   ]
 }
 

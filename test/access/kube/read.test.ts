@@ -59,6 +59,12 @@ const cluster = [
   object('DaemonSet', 'apps/v1', 'kube-system', 'cilium', { status: { desiredNumberScheduled: 3, numberReady: 2 } }),
 ]
 
+test("a CronJob's deadline is read, also one of 0 s", async () => {
+  const spec = { schedule: '@daily', startingDeadlineSeconds: 0 }
+  const { cronJobs } = kubeSchema.parse(await readKube(api([object('CronJob', 'batch/v1', 'data', 'dump', { spec })])))
+  expect(cronJobs).toMatchObject([{ name: 'dump', hasDeadline: true }])
+})
+
 test('a recorded cluster is read', async () => {
   const facts = kubeSchema.parse(await readKube(api(cluster)))
   expect(facts).toMatchObject({ reachable: true, error: null, version: 'v1.21.3-rc1+k3s1' })
