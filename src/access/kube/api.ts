@@ -38,8 +38,14 @@ export interface DeleteOptions {
  * only reads are allowed, as on nodes.
  */
 export interface KubeApi {
-  /** @param options.most no further page is read once there are so many objects */
-  list(kind: KindRef, options?: { namespace?: string; labelSelector?: string; most?: number }): Promise<KubeObject[]>
+  /**
+   * @param options.most no further page is read once there are so many objects
+   * @param options.mustBeServed a kind that the API does not serve throws KubeError 404, instead of giving no objects
+   */
+  list(
+    kind: KindRef,
+    options?: { namespace?: string; labelSelector?: string; most?: number; mustBeServed?: boolean },
+  ): Promise<KubeObject[]>
   get(kind: KindRef, name: string, namespace?: string): Promise<KubeObject | null>
   create(object: KubeObject): Promise<KubeObject>
   /** JSON merge patch. */

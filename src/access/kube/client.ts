@@ -165,6 +165,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
           if (error instanceof LargeAnswerError && size > smallPageSize) return 'too large' as const
           throw error
         })
+        if (result === null && options.mustBeServed) throw new KubeError(404, `${what}: the API does not serve it`)
         if (result === null) return []
         if (result === 'too large') {
           size = smallPageSize

@@ -131,7 +131,7 @@ export async function readEditedObjects(api: KubeApi): Promise<EditedObjects> {
   /** `isAll`: the API has this kind, and no further object of it. */
   const list = async (kind: KindRef, only: { labelSelector?: string } = {}) => {
     try {
-      const objects = await api.list(kind, { ...only, most: mostObjects })
+      const objects = await api.list(kind, { ...only, most: mostObjects, mustBeServed: true })
       if (objects.length >= mostObjects) incomplete.push(kind.kind)
       return { objects, isAll: objects.length < mostObjects }
     } catch (error) {
@@ -142,7 +142,8 @@ export async function readEditedObjects(api: KubeApi): Promise<EditedObjects> {
   }
   const { objects: addons, isAll } = await list({ apiVersion: 'k3s.cattle.io/v1', kind: 'Addon' })
   const known = new Set<string | undefined>(addons.map(({ metadata }) => metadata.name))
-  const owned: NonNullable<EditedObjects['owned']> = []
+  const counted: NonNullable<EditedObjects['owned']> = []
+  const uncounted = new Set<string>()
   for (const kind of kindsOf(addons)) {
     const listed = await list(kind, { labelSelector: `${mark}/hash` })
     for (const object of listed.objects) {
@@ -152,13 +153,16 @@ export async function readEditedObjects(api: KubeApi): Promise<EditedObjects> {
         found.push({ what: `${kind.kind} ${namespace ? `${namespace}/` : ''}${name}`, addon, fields })
       known.add(addon)
     }
-    if (!listed.isAll || goesUnasked.includes(kind.kind)) continue
+    if (goesUnasked.includes(kind.kind)) continue
     const byOwner = Map.groupBy(listed.objects, ownerOf)
     for (const {
       metadata: { name },
     } of addons.filter((addon) => kindsOf([addon]).some((one) => isDeepStrictEqual(one, kind))))
-      owned.push({ addon: name, kind: kind.kind, count: byOwner.get(name)?.length ?? 0 })
+      if (listed.isAll) counted.push({ addon: name, kind: kind.kind, count: byOwner.get(name)?.length ?? 0 })
+      else uncounted.add(`${name} ${kind.kind}`)
   }
+  // A file counts kinds of one name together, such as Traefik's IngressRoutes of two API groups. A part of that sum would look too small.
+  const owned = counted.filter(({ addon, kind, count }) => count === 0 || !uncounted.has(`${addon} ${kind}`))
   if (isAll && known.has('rolebindings'))
     owned.push(...usualAddons.filter((addon) => !known.has(addon)).map((addon) => ({ addon, kind: 'Addon', count: 0 })))
   return { found, ...(owned.length > 0 && { owned }), incomplete }

@@ -1,5 +1,6 @@
 import { gzipSync } from 'node:zlib'
 import { expect, test } from 'vitest'
+import { KubeError } from '../../../src/access/kube/errors.ts'
 import { editedFields, readEditedObjects } from '../../../src/cluster/pods/edited-objects.ts'
 
 /** An object that K3s has applied, with the fields that each manager has written last. */
@@ -69,17 +70,18 @@ test("of K3s' own manifests, any deleted field is an edit", () => {
   expect(fieldsOf(withLimits({ memory: '170Mi' }), {})).toEqual(['metadata.annotations.default'])
 })
 
-test('the objects of each Addon are counted, and a usual add-on of which nothing is left is named', async () => {
-  const addon = (name, kinds) => ({ metadata: { name, annotations: { 'addon.k3s.cattle.io/gvks': kinds } } })
-  const ownedBy = (owner, name = 'one') => ({
-    metadata: {
-      name,
-      annotations: {
-        'objectset.rio.cattle.io/owner-gvk': 'k3s.cattle.io/v1, Kind=Addon',
-        'objectset.rio.cattle.io/owner-name': owner,
-      },
+const addon = (name, kinds) => ({ metadata: { name, annotations: { 'addon.k3s.cattle.io/gvks': kinds } } })
+const ownedBy = (owner, name = 'one') => ({
+  metadata: {
+    name,
+    annotations: {
+      'objectset.rio.cattle.io/owner-gvk': 'k3s.cattle.io/v1, Kind=Addon',
+      'objectset.rio.cattle.io/owner-name': owner,
     },
-  })
+  },
+})
+
+test('the objects of each Addon are counted, and a usual add-on of which nothing is left is named', async () => {
   const objects = {
     Addon: [
       addon('rolebindings'),
@@ -96,4 +98,27 @@ test('the objects of each Addon are counted, and a usual add-on of which nothing
     { addon: 'apps', kind: 'HelmChart', count: 2 },
     { addon: 'metrics-server-deployment', kind: 'Addon', count: 0 },
   ])
+})
+
+test('a kind that the API no longer serves is not counted, nor is its namesake of another group', async () => {
+  const kinds = [
+    'policy/v1beta1, Kind=PodSecurityPolicy',
+    'traefik.containo.us/v1alpha1, Kind=IngressRoute',
+    'traefik.io/v1alpha1, Kind=IngressRoute',
+    'apps/v1, Kind=Deployment',
+  ]
+  const served = {
+    'k3s.cattle.io/v1': [addon('apps', kinds.join(';'))],
+    'traefik.io/v1alpha1': [ownedBy('apps')],
+    'apps/v1': [],
+  }
+  const list = async ({ apiVersion }, { mustBeServed }) => {
+    if (mustBeServed && !served[apiVersion]) throw new KubeError(404, 'not served')
+    return served[apiVersion] ?? []
+  }
+  expect(await readEditedObjects({ list })).toEqual({
+    found: [],
+    owned: [{ addon: 'apps', kind: 'Deployment', count: 0 }],
+    incomplete: [],
+  })
 })
