@@ -7,6 +7,7 @@ import { ciliumValuesSet } from '../../src/changes/release/values-set.ts'
 import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { releaseStillOurs } from '../../src/rollback/drift/checks.ts'
+import { moveStartToKeep } from '../../src/rollback/take-over/move-start.ts'
 import { checkRollback, checkWayForward } from '../../src/run/look-first.ts'
 import { watchNamespace } from '../../src/traffic/probes/representatives.ts'
 import { pod, policy } from '../runbooks/spoiled.ts'
@@ -209,6 +210,30 @@ describe('without kube-router before the move', () => {
   test('a take-over, whose facts lack the rules, goes by the former flag', async () => {
     const takenOver = (facts) => [withoutRules(facts), Object.assign(facts, { moveStart: {} })]
     expect(await refusal(takenOver, denying)).toBe('')
+  })
+
+  /** @param atStart edits the facts from which the first machine made the servers' record */
+  const takenOverFrom =
+    (...atStart: Edit[]): Edit =>
+    (facts) => {
+      const first = onFlannel()
+      for (const edit of atStart) edit(first)
+      const start = moveStartToKeep({ facts: first, inventory: someInventory }, first.nodes.s1)
+      withoutRules(facts)
+      facts.moveStart = { s1: { ...start, release: undefined } }
+    }
+
+  test('a take-over learns from the record that kube-router had no rules, and asks only about newer policies', async () => {
+    expect(await refusal(takenOverFrom(withoutRules), denying)).toContain(name)
+    expect(await refusal(takenOverFrom(withoutRules), denying, { accept: [name] })).toBe('')
+    expect(await refusal(takenOverFrom(withoutRules, denying), denying)).toBe('')
+    expect(await refusal(takenOverFrom(), denying)).toBe('')
+  })
+
+  test("a take-over does not record that the move has removed kube-router's rules", () => {
+    const facts = Object.assign(onFlannel(), { moveStart: {} })
+    withoutRules(facts)
+    expect(moveStartToKeep({ facts, inventory: someInventory }, facts.nodes.s1)).not.toHaveProperty('unenforced')
   })
 })
 

@@ -41,19 +41,23 @@ function policiesAdded({ facts, inventory }: KnownRun, now: Facts): string[] {
   return notAmong(changed, afterMove(facts, inventory.cilium).facts.kube.policies).map(namespacedName)
 }
 
-/** A take-over is planned when the rules are gone, so it can only go by the former flag. */
+/** A take-over is planned when the rules are gone, so it goes by the servers' record, and without one by the former flag alone. */
 const kubeRouterComesBack = ({ facts }: KnownRun): boolean =>
   serversOf(facts).some(({ name }) => flagsBeforeMove(facts, name)['disable-network-policy'] !== 'true') &&
-  (Object.values(facts.nodes).some(kubeRouterEnforces) || facts.moveStart !== undefined)
+  (Object.values(facts.nodes).some(kubeRouterEnforces) ||
+    (facts.moveStart !== undefined && !Object.values(facts.moveStart).some(({ unenforced }) => unenforced)))
 
 function differOnFlannel(run: KnownRun, now: Facts, names: readonly string[]): Finding[] {
   if (names.length === 0) return []
   if (kubeRouterComesBack(run))
     return policiesDiffer(differencesOnFlannel(now).filter(({ policy }) => names.includes(policy)))
+  const older = new Set(Object.values(run.facts.moveStart ?? {}).flatMap(({ unenforced = [] }) => unenforced))
+  const opened = names.filter((name) => !older.has(name))
+  if (opened.length === 0) return []
   return [
     checked.harms(
-      namesOf('policy-opens', names),
-      `kube-router did not run before the move, so nothing will enforce these NetworkPolicies: ${firstFew(names)}`,
+      namesOf('policy-opens', opened),
+      `kube-router did not run before the move, so nothing will enforce these NetworkPolicies: ${firstFew(opened)}`,
       'protect their pods in another way, and then delete these policies',
     ),
   ]

@@ -32,6 +32,8 @@ const flagsSchema = z.object({
 export const moveStartSchema = z.object({
   /** The CiliumNetworkPolicies that existed before the move. */
   policies: z.array(z.string().max(600)),
+  /** The NetworkPolicies that existed before the move, if no node had kube-router's rules. Absent: a node had them, or it is not known. */
+  unenforced: z.array(z.string().max(600)).exactOptional(),
   /** The server's own, before the move. */
   flags: flagsSchema,
   /** Absent: it is not known what the move installs. */

@@ -1,5 +1,7 @@
 /** Makes the record that each server keeps for the checks of a rollback from another machine. Pure. */
 
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { kubeRouterEnforces } from '../../cluster/policies/checks.ts'
 import { ordinaryValues } from '../../cluster/values/ordinary.ts'
 import { valuesText } from '../../cluster/values/values.ts'
 import type { Plan } from '../../engine/model.ts'
@@ -23,8 +25,11 @@ function releaseOf(context: PlanningContext): MoveRelease {
   }
 }
 
-const beforeMove = ({ installation }: Facts, { k3s }: NodeFacts): MoveStart => ({
+const beforeMove = ({ installation, moveStart, nodes, kube }: Facts, { k3s }: NodeFacts): MoveStart => ({
   policies: installation?.policies ?? [],
+  // The facts of a take-over may lack the rules because the move has removed them.
+  ...(moveStart === undefined &&
+    !Object.values(nodes).some(kubeRouterEnforces) && { unenforced: kube.policies.map(namespacedName) }),
   flags: flagValues(k3s.flags),
 })
 
