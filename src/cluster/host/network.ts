@@ -104,14 +104,18 @@ const udpPorts = (text: string) => {
 export const mostListeners = 256
 
 /** The same column of `ss -ltnH`: `0.0.0.0:22`, `[::]:22`, `*:22`, `192.0.2.1%eth0:53`. The lowest ports first. */
-function listenersIn(text: string): { address: string; port: number }[] {
+function listenersIn(text: string, isLeftOut = (_port: number) => false): { address: string; port: number }[] {
   const found = trimmed(text).flatMap((line) => {
     const [, address, port] =
       /^\[?([\da-f.:*]{1,45})\]?(?:%\S{1,15})?:(\d{1,5})$/.exec(line.split(/\s+/)[3] ?? '') ?? []
     if (address === undefined || /^(127\.|::1$)/.test(address) || Number(port) > 65_535) return []
     return { address: ['0.0.0.0', '::'].includes(address) ? '*' : address, port: Number(port) }
   })
-  return found.sort((a, b) => a.port - b.port).slice(0, mostListeners)
+  // Left out first, so that only a full list can lack a listener.
+  return found
+    .filter(({ port }) => !isLeftOut(port))
+    .sort((a, b) => a.port - b.port)
+    .slice(0, mostListeners)
 }
 
 /** `ss` lists the sockets of UDP's clients too: those of DHCP, and those at a port that Linux has picked. */
@@ -124,7 +128,7 @@ export const networkFamily: Family<NetworkFacts> = {
     const links = addressesSchema.parse(parseSectionJson('network.links', sections.text('network.links')))
     const kinds = kindsOf(sections)
     const tcpListeners = listenersIn(sections.optional('network.tcp') ?? '')
-    const udpListeners = listenersIn(sections.optional('network.udp') ?? '').filter(({ port }) => !isOfClient(port))
+    const udpListeners = listenersIn(sections.optional('network.udp') ?? '', isOfClient)
     const tags = detailOf(sections.text('network.vlans'), / vlan protocol \S{1,20} id (\d{1,4}) /)
     const ports = detailOf(sections.optional('network.vxlans') ?? '', / dstport (\d{1,5}) /)
     return {

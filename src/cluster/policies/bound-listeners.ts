@@ -2,7 +2,9 @@
 import { isIP } from 'node:net'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { mostListeners } from '../host/network.ts'
 import { isGlobal, type Link } from '../values/devices.ts'
+import { blocksOf, type Port, portFinder } from './ends.ts'
 import type { Enforcer } from './enforcers.ts'
 import { apiServers, translatedPorts } from './node-addresses.ts'
 
@@ -20,6 +22,8 @@ export interface BoundListener {
   usual: string[]
   /** The program also listens at one of the `usual` addresses. */
   isShared: boolean
+  /** The node's list of listeners is missing or cut off, so a program may listen at this port. */
+  guess?: Port
 }
 
 /** NodeLocal DNSCache has a check of its own. */
@@ -43,9 +47,22 @@ function withoutPeerApi({ name }: Link, ports: readonly number[], shared: Readon
 export const boundListeners = (facts: Facts, later: Enforcer): BoundListener[] =>
   (['TCP', 'UDP'] as const).flatMap((protocol) => listenersOn(protocol, facts, later))
 
+/** One port for all that the egress policies with ranges can't tell apart. */
+function portsToGuess(facts: Facts, protocol: BoundListener['protocol']): Port[] {
+  const portsAt = portFinder(facts)
+  const ports = facts.kube.policies
+    .filter((policy) => policy.spec.egress.length > 0 && blocksOf(policy).length > 0)
+    .flatMap((policy) => portsAt({ kind: 'address', address: '' }, policy))
+    .filter((one) => one.protocol === protocol)
+  return [...new Map(ports.map((one) => [one.port, one])).values()]
+}
+
+const gatewayOf = (podCidr: string): string => podCidr.replace(/\d*\/\d+$/, '1')
+
 function listenersOn(protocol: BoundListener['protocol'], facts: Facts, later: Enforcer): BoundListener[] {
   const { kube, nodes } = facts
   const servers = apiServers(facts)
+  let toGuess: Port[] | undefined
   const isOfService = (address: string, port: number) =>
     kube.services.some(
       ({ clusterIp, addresses = [], ports }) =>
@@ -66,15 +83,29 @@ function listenersOn(protocol: BoundListener['protocol'], facts: Facts, later: E
     // `ss` may write an IPv4 address as ::ffff:192.0.2.1.
     const portsAt = (address: string) =>
       new Set(listeners.flatMap((one) => (one.address === '*' || isInCidr(one.address, address) ? one.port : [])))
-    const further = linksOfHost(node, later).flatMap((link) =>
-      addressesOf(link)
-        .filter((address) => isOfFamily(address) && !usual.includes(address) && !isInCidr(address, podCidr ?? ''))
-        .flatMap((address) => withoutPeerApi(link, [...portsAt(address)], tried).map((port) => ({ address, port }))),
+    const links = linksOfHost(node, later)
+    const furtherOf = (link: Link) =>
+      addressesOf(link).filter((one) => isOfFamily(one) && !usual.includes(one) && !isInCidr(one, podCidr ?? ''))
+    const further = links.flatMap((link) =>
+      furtherOf(link).flatMap((address) =>
+        withoutPeerApi(link, [...portsAt(address)], tried).map((port) => ({ address, port })),
+      ),
     )
     // The pods' gateway stays the node's. Every node has it, so only what listens there alone counts.
     const atGateway = listeners.filter(({ address }) => isInCidr(address, podCidr ?? ''))
-    return [...further, ...atGateway]
+    const isWhole = node.host.commands.ss !== false && listeners.length < mostListeners
+    if (!isWhole) toGuess ??= portsToGuess(facts, protocol)
+    // The kubelet and the API listen at the usual address, and no other program would take their ports.
+    if (!isWhole && protocol === 'TCP') for (const port of [10_250, ...servers.map((one) => one.port)]) tried.add(port)
+    const unlisted = isWhole ? [] : [...links.flatMap(furtherOf), ...(podCidr ? [gatewayOf(podCidr)] : [])]
+    const guesses = unlisted.flatMap((address) => {
+      const known = portsAt(address)
+      return (toGuess ?? []).flatMap((guess) =>
+        known.has(guess.port) && !guess.isOther ? [] : { address, port: guess.port, guess },
+      )
+    })
+    return [...further, ...atGateway, ...guesses]
       .filter(({ address, port }) => !isOfService(address, port) && !isTranslated(port))
-      .map(({ address, port }) => ({ node: name, address, port, protocol, usual, isShared: tried.has(port) }))
+      .map((one) => ({ ...one, node: name, protocol, usual, isShared: tried.has(one.port) }))
   })
 }

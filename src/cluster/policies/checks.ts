@@ -6,6 +6,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { type About, about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 import { managerText } from '../cilium/standing-checks.ts'
+import { mostListeners } from '../host/network.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { workloadTitle } from '../pods/workload.ts'
@@ -38,6 +39,10 @@ const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
   wholeNode: {
     why: 'under Cilium, a rule that allows a node also allows its further addresses',
     fix: "if the pods may call these addresses, add them to the rule's ipBlocks. If not, limit the rule to other ports",
+  },
+  unlisted: {
+    why: `Cilium can't tell a node's addresses apart, and migrate can't tell which programs listen at them: that node lacks the program ss, or has ${mostListeners} listeners or more`,
+    fix: "install ss (package iproute2 or iproute) on the node with that address. Or let the rule's ipBlocks cover both that address and all nodes, or neither",
   },
   otherServers: {
     why: 'it allows the API at only some servers, and Cilium can allow it only at all of them',

@@ -14,8 +14,10 @@ const habits = ['bothWays', 'narrowestDecides', 'unknownPortOpens', 'sctp', 'inR
 /**
  * The habit in which the two programs differ, or `several` together. `inRange` is of pods, and `toNodes` and `fromNodes` are the
  * same of nodes. `wholeNode`: Cilium can't tell the addresses of a pod's own node apart. `otherServers`: nor the servers.
+ * `unlisted`: as `wholeNode` or `toNodes`, if a program listens there, which is not known.
  */
-export type Reason = (typeof habits)[number] | 'toNodes' | 'fromNodes' | 'wholeNode' | 'otherServers' | 'several'
+export type Reason =
+  (typeof habits)[number] | 'toNodes' | 'fromNodes' | 'wholeNode' | 'otherServers' | 'unlisted' | 'several'
 
 /** What one policy means under Cilium, and does not mean today. */
 export interface PolicyDifference {
@@ -178,7 +180,7 @@ interface Differing {
 function atListener(
   { today, later }: Evaluators,
   from: End,
-  { node, address, port, protocol, usual, isShared }: BoundListener,
+  { node, address, port, protocol, usual, isShared, guess }: BoundListener,
   policies: readonly Policy[],
 ): Differing | null {
   const at = (one: string): Flow => ({
@@ -194,9 +196,9 @@ function atListener(
   const isNamed = policies.flatMap(blocksOf).some(({ cidr }) => !cidr.endsWith('/0') && isInCidr(address, cidr))
   if (isShared && (opens || !isNamed)) return null
   return {
-    text: flowText({ ...at(address), to: { kind: 'address', address } }, false),
+    text: flowText({ ...at(address), ...guess, to: { kind: 'address', address } }, false),
     opens,
-    reason: opens ? 'wholeNode' : 'toNodes',
+    reason: guess ? 'unlisted' : opens ? 'wholeNode' : 'toNodes',
     // What opens it is the correction of a policy that allows the node's usual address.
     deciders: policies.filter((policy) =>
       (opens ? flows : [at(address)]).some((flow) => today.admits(policy, 'Egress', flow)),

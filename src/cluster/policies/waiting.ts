@@ -50,7 +50,15 @@ const hasPortNames = (policy: Policy): boolean =>
   placedRules(policy).some(({ rule }) => rule.ports.some(({ port }) => typeof port === 'string'))
 
 /** The other reasons depend on a pod's ports, which are not known. */
-const certain: readonly Reason[] = ['inRange', 'toNodes', 'fromNodes', 'wholeNode', 'seesLabel', 'narrowestDecides']
+const certain: readonly Reason[] = [
+  'inRange',
+  'toNodes',
+  'fromNodes',
+  'wholeNode',
+  'unlisted',
+  'seesLabel',
+  'narrowestDecides',
+]
 
 /** What differs as soon as each of these policies selects pods, and its peers run. */
 export function onceSelecting(facts: Facts, waiting: readonly Policy[], compare: Compare): PolicyDifference[] {

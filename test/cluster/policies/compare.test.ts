@@ -557,6 +557,39 @@ describe('a further address of a node', () => {
     expect(left(facts)).toEqual([['opens', 'wholeNode', [`shop/web -> ${further}:53/udp`]]])
   })
 
+  describe.each<[string, (node: Facts['nodes'][string]) => unknown]>([
+    ['without ss', ({ host }) => Object.assign(host, { commands: { ss: false } })],
+    [
+      'with a full list of listeners',
+      ({ network }) =>
+        Object.assign(network, {
+          tcpListeners: Array.from({ length: 256 }, (_, at) => ({ address: '192.168.77.11', port: 2000 + at })),
+        }),
+    ],
+  ])('on a node %s', (_what, spoil) => {
+    const told = (spec: object) => {
+      const facts = listening(spec, { bound: [] })
+      if (facts.nodes.s1) spoil(facts.nodes.s1)
+      return policiesSame(facts, someInventory)
+    }
+    const names = (spec: object) => told(spec).flatMap(({ accept = [] }) => accept)
+
+    test('blocks where a rule could differ', () => {
+      expect(names(lan)).toEqual(['policy-opens:shop/p0'])
+      expect(names(to([block('192.168.77.0/24')], { port: 9000 }))).toEqual(['policy-opens:shop/p0'])
+      expect(names({ ...lan, podSelector: { matchLabels: { app: 'job' } } })).toEqual(['policy-opens:shop/p0'])
+      expect(names(internet)).toEqual(['policy-closes:shop/p0'])
+      expect(told(internet)[0]?.fix).toContain('install ss')
+    })
+
+    test.each<[string, object]>([
+      ['is for the API and the kubelet', to([block('192.168.77.0/24')], { port: 6443 }, { port: 10_250 })],
+      ['allows everything', to([block('0.0.0.0/0')])],
+      ['has no address of a node', to([block('203.0.113.0/24')])],
+      ['has all of them', to(['192.168.77.0/24', `${further}/32`, '10.42.0.0/16'].map((one) => block(one)))],
+    ])('is fine if the rule %s', (_which, spec) => expect(told(spec)).toMatchObject([{ level: 'fine' }]))
+  })
+
   const at = (address: string) => ({ address, bound: [address] })
   test.each<[string, Partial<typeof usual>]>([
     ['no listener', { bound: [] }],
