@@ -58,18 +58,20 @@ const outcome = ({ facts, inventory }: { facts: Facts; inventory: Inventory }) =
 })
 
 describe('one round of advice leaves the Service Local, and with MetalLB', () => {
+  // The LAN has the nodes too, which would lose the NodePort.
+  const ofNodes = 'policies-node-ports'
   test.each([
     [
       'from Cluster, whose old connections stay in the recording',
       {},
-      ['policies-node-ports', 'flows-kept', 'addresses-reached'],
+      [ofNodes, 'policies-node-ports', 'flows-kept', 'addresses-reached'],
     ],
-    ['without a recording', { flows: [] }, ['policies-node-ports', 'addresses-reached']],
-    ['from Local', { localOnly: true }, ['addresses-reached']],
+    ['without a recording', { flows: [] }, [ofNodes, 'policies-node-ports', 'addresses-reached']],
+    ['from Local', { localOnly: true }, [ofNodes, 'addresses-reached']],
     [
       'where the values only ask for DSR',
       { localOnly: true, values: `${pool}loadBalancer: {mode: dsr}` },
-      ['addresses-reached'],
+      [ofNodes, 'addresses-reached'],
     ],
   ])('%s', async (_, given, blockers) => {
     const context = await cluster(given)

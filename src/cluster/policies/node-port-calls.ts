@@ -10,11 +10,15 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import { backendOf } from '../flannel/network.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
+import { isOfServiceLb } from '../pods/turns.ts'
 import { flowNameOf } from '../pods/workload.ts'
+import { whyDifferent } from './checks.ts'
 import { afterMove } from './corrections.ts'
+import { isAlive } from './ends.ts'
 import { ciliumOn } from './enforcers.ts'
-import { translatedPorts } from './node-addresses.ts'
+import { senderAddress, translatedPorts } from './node-addresses.ts'
 import { refusingPolicies } from './outside-clients.ts'
+import { familiesOf } from './ranges.ts'
 import { evaluatorOf, type Flow } from './verdict.ts'
 
 type Service = Facts['kube']['services'][number]
@@ -40,13 +44,30 @@ export const callsPortOfNode = ({ kube }: Facts, flow: RecordedFlow): boolean =>
   (isCallOfOtherNode(flow) &&
     translatedPorts(kube).some((one) => one.port === flow.port && one.protocol.toLowerCase() === flow.protocol))
 
-/** The ingress policies that refuse the pods which got answers at another node's NodePort. Today they see a node instead. */
-export function policiesRefusingCallers(facts: Facts, recorded: Facts['flows'], service: Service): string[] {
+/** A CronJob between two runs gets a pod as it would make one. */
+function callerOf({ kube }: Facts, recorded: Facts['flows'], { client }: RecordedFlow): KubePod | undefined {
+  const pods = kube.pods.filter((pod) => !pod.hostNetwork)
+  const running = pods.find((pod) => flowNameOf(pod) === client.name)
+  const [sample, labels] = [pods.find(isAlive), recorded?.cronJobs[client.name]]
+  const [namespace = '', name = ''] = client.name.split('/')
+  return running ?? (sample && labels && { ...sample, namespace, name, labels })
+}
+
+/**
+ * The policies that refuse the pods which got answers at another node's NodePort. Today they see a node instead.
+ * @param refusing finds the ingress policies, unless another is given
+ */
+export function policiesRefusingCallers(
+  facts: Facts,
+  recorded: Facts['flows'],
+  service: Service,
+  refusing = refusingPolicies,
+): string[] {
   const names = (recorded?.flows ?? []).flatMap((flow) => {
     const ports = flow.answered ? portsCalledElsewhere(flow, service) : []
     if (ports.length === 0) return []
-    const caller = facts.kube.pods.find((pod) => !pod.hostNetwork && flowNameOf(pod) === flow.client.name)
-    return caller === undefined ? [] : refusingPolicies(facts, { ...service, ports }, caller)
+    const caller = callerOf(facts, recorded, flow)
+    return caller === undefined ? [] : refusing(facts, { ...service, ports }, caller)
   })
   return [...new Set(names)]
 }
@@ -54,63 +75,113 @@ export function policiesRefusingCallers(facts: Facts, recorded: Facts['flows'], 
 interface Server {
   /** The Service, or the workload with the host port. */
   name: string
+  /** The NodePort or host port. */
+  nodePort: number
   pod: KubePod
-  port: number
+  behind: Omit<Flow, 'from'>
 }
 
-/** The pods that answer a call of another node. */
-function serversOf({ kube }: Facts, flow: RecordedFlow): Server[] {
-  const ofServices = kube.services.flatMap((service) =>
-    portsCalledElsewhere(flow, service).flatMap(({ port: own, targetPort = own }) =>
-      podsBehind(kube.pods, service).flatMap((pod) => {
-        const port = pod.containerPorts?.find(({ name }) => name === targetPort)?.port ?? targetPort
-        return typeof port === 'number' ? { name: namespacedName(service), pod, port } : []
-      }),
+/** The pods that answer at the ports of nodes. */
+function serversOf({ services, pods }: Facts['kube']): Server[] {
+  const server = (name: string, nodePort: number, pod: KubePod, port: number, protocol: string): Server => ({
+    name,
+    nodePort,
+    pod,
+    behind: { to: { kind: 'pod', pod }, port, protocol: protocol as Flow['protocol'] },
+  })
+  const ofServices = services.flatMap((service) =>
+    service.ports.flatMap(({ nodePort, protocol, port: own, targetPort = own }) =>
+      nodePort
+        ? podsBehind(pods, service).flatMap((pod) => {
+            const port = pod.containerPorts?.find(({ name }) => name === targetPort)?.port ?? targetPort
+            return typeof port === 'number' ? server(namespacedName(service), nodePort, pod, port, protocol) : []
+          })
+        : [],
     ),
   )
-  const ofPods = kube.pods.flatMap((pod) =>
-    (pod.containerPorts ?? [])
-      .filter(({ hostPort, protocol }) => hostPort === flow.port && protocol.toLowerCase() === flow.protocol)
-      .map(({ port }) => ({ name: flowNameOf(pod), pod, port })),
+  const ofPods = pods.flatMap((pod) =>
+    (pod.containerPorts ?? []).flatMap(({ hostPort, port, protocol }) =>
+      hostPort ? server(flowNameOf(pod), hostPort, pod, port, protocol) : [],
+    ),
   )
   return [...ofServices, ...ofPods].filter(({ pod }) => !pod.hostNetwork)
 }
 
+const from = (name: string, address: string, { behind }: Server): Flow => ({
+  ...behind,
+  from: { kind: 'node', name, addresses: [address] },
+})
+
 /**
- * For a move. Today such a call comes from the address of the caller's node, which an ipBlock for the LAN has. Cilium sees a node,
- * which no ipBlock matches, or with native routing the calling pod.
+ * For a move. Today a call of another node's port comes from the address of the caller's node, which an ipBlock for the LAN has.
+ * Cilium sees a node, which no ipBlock matches, or with native routing the calling pod. No node records such calls of its own
+ * programs (node-program/internal/flows/recorder.go), so these count whatever the recording has.
  */
 export function callersStayAdmitted(facts: Facts, { cilium }: Inventory): Finding[] {
+  const today = evaluatorOf(facts.kube)
+  const guardedIn = ({ kube }: Facts) => serversOf(kube).filter(({ pod }) => today.selecting(pod, 'Ingress').length > 0)
+  const servers = guardedIn(facts)
   const calls = (facts.flows?.flows ?? []).filter((flow) => flow.answered && isCallOfOtherNode(flow))
-  if (calls.length === 0) return []
-  const [then, isNative] = [afterMove(facts, cilium).facts, backendOf(facts) === 'host-gw']
-  const [today, later] = [evaluatorOf(facts.kube), evaluatorOf(then.kube, ciliumOn(then, cilium))]
-  const cut = calls.flatMap((call) => {
-    const caller = facts.kube.pods.find((pod) => !pod.hostNetwork && flowNameOf(pod) === call.client.name)
-    return serversOf(facts, call).flatMap(({ name, pod, port }) => {
-      const flow = {
-        to: { kind: 'pod', pod },
-        port,
-        protocol: call.protocol.toUpperCase() as Flow['protocol'],
-      } as const
-      const policies = later.selecting(pod, 'Ingress')
-      if (caller === undefined || policies.length === 0) return []
-      const isRefused = isNative
-        ? policies.every(
-            (one) => later.admits(one, 'Ingress', { ...flow, from: { kind: 'pod', pod: caller } }) === false,
-          )
-        : facts.kube.nodes.some(({ name: node, internalIp }) => {
-            const fromNode: Flow = { ...flow, from: { kind: 'node', name: node, addresses: [internalIp] } }
-            return today.verdict(fromNode).allowed && later.verdict(fromNode).allowed === false
-          })
-      return isRefused ? { name, caller: call.client.name } : []
-    })
-  })
-  return [...Map.groupBy(cut, ({ name }) => name)].map(([name, some]) =>
-    about('policies-node-ports', 'policies see the same clients behind NodePorts').harms(
-      [`node-port-callers:${name}`],
-      `${firstFew([...new Set(some.map(({ caller }) => caller))])} was recorded calling ${name} at a port of another node. Its policy admits the address of the caller's node, which Cilium will not see`,
-      "let the caller use a Service's name, and allow it by its labels. Then accept the name, because the recording keeps the call",
-    ),
+  const called = calls.flatMap((call) =>
+    servers
+      .filter(({ nodePort, behind }) => nodePort === call.port && behind.protocol.toLowerCase() === call.protocol)
+      .map((server) => ({ call, server })),
   )
+  const withIpv6 = { ...facts, kube: { ...facts.kube, services: facts.kube.services.filter((one) => one.clusterIp6) } }
+  const ofNodes = [facts, ...familiesOf(withIpv6).slice(1)].flatMap((family) =>
+    guardedIn(family)
+      // The caller's own node translates a load balancer's port.
+      .filter(({ pod }) => isAlive(pod) && !isOfServiceLb(pod))
+      .flatMap((server) =>
+        family.kube.nodes.flatMap((node) => {
+          const flow = from(node.name, node.internalIp, server)
+          // Where a policy admits the node at the pod's own address too, the comparison of policies judges it.
+          const isOnlyHere =
+            today.verdict(flow).allowed && !today.verdict(from(node.name, senderAddress(family, node), server)).allowed
+          return isOnlyHere ? { ...server, flow } : []
+        }),
+      ),
+  )
+  if (called.length + ofNodes.length === 0) return []
+  const [then, isNative] = [afterMove(facts, cilium).facts, backendOf(facts) === 'host-gw']
+  const later = evaluatorOf(then.kube, ciliumOn(then, cilium))
+  const isRefused = (server: Server, caller: KubePod) =>
+    isNative
+      ? later.selecting(server.pod, 'Ingress').length > 0 &&
+        later
+          .selecting(server.pod, 'Ingress')
+          .every(
+            (one) => later.admits(one, 'Ingress', { ...server.behind, from: { kind: 'pod', pod: caller } }) === false,
+          )
+      : facts.kube.nodes
+          .map(({ name, internalIp }) => from(name, internalIp, server))
+          .some((flow) => today.verdict(flow).allowed && later.verdict(flow).allowed === false)
+  const cut = called.flatMap(({ call, server }) => {
+    const caller = callerOf(facts, facts.flows, call)
+    return caller && isRefused(server, caller) ? { name: server.name, caller: call.client.name } : []
+  })
+  const lost = ofNodes.filter(({ flow }) => later.verdict(flow).allowed === false)
+  const forNodes = Map.groupBy(lost, ({ name }) => name)
+  return [...new Set([...cut.map(({ name }) => name), ...forNodes.keys()])].map((name) => {
+    const callers = [...new Set(cut.flatMap((one) => (one.name === name ? one.caller : [])))]
+    const admitting = (forNodes.get(name) ?? []).flatMap(({ pod, flow }) =>
+      today.selecting(pod, 'Ingress').filter((one) => today.admits(one, 'Ingress', flow)),
+    )
+    const policies = [...new Set(admitting.map(namespacedName))]
+    const who = [
+      ...(callers.length > 0 ? [`${firstFew(callers)} was recorded calling ${name} at a port of another node`] : []),
+      ...(forNodes.has(name)
+        ? [
+            `programs on other nodes would lose the NodePort or host port of ${name}, and no recording shows their calls`,
+          ]
+        : []),
+    ]
+    return about('policies-node-ports', 'policies see the same clients behind NodePorts').harms(
+      [`node-port-callers:${name}`],
+      `${who.join('. Also, ')}. ${firstFew(policies) || 'Its policy'} admits the address of the caller's node, which no ipBlock matches under Cilium`,
+      forNodes.has(name)
+        ? whyDifferent('fromNodes').fix
+        : "let the caller use a Service's name, and allow it by its labels. Then accept the name, because the recording keeps the call",
+    )
+  })
 }

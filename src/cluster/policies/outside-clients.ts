@@ -46,6 +46,8 @@ interface Target {
   admits(from: End): boolean
   /** By its ingress policies alone. */
   refuses(from: End): boolean
+  /** The egress policies of a client, if none of them allows this port. */
+  holdingBack(client: KubePod): readonly Policy[]
 }
 
 function targetsOf({ kube }: Facts, service: Service): Target[] {
@@ -60,7 +62,11 @@ function targetsOf({ kube }: Facts, service: Service): Target[] {
       const policies = evaluator.selecting(pod, 'Ingress')
       const refuses = (from: End) =>
         policies.length > 0 && policies.every((one) => evaluator.admits(one, 'Ingress', { ...flow, from }) === false)
-      return { pod, policies, admits, refuses }
+      const holdingBack = (client: KubePod) => {
+        const [own, from] = [evaluator.selecting(client, 'Egress'), { kind: 'pod', pod: client } as const]
+        return own.every((one) => evaluator.admits(one, 'Egress', { ...flow, from }) === false) ? own : []
+      }
+      return { pod, policies, admits, refuses, holdingBack }
     }),
   )
 }
@@ -114,6 +120,10 @@ export const refusingPolicies = (facts: Facts, service: Service, pod: KubePod): 
   targetsOf(facts, service).flatMap(({ policies, refuses }) =>
     refuses({ kind: 'pod', pod }) ? policies.map(namespacedName) : [],
   )
+
+/** The same for the pod's own egress policies. */
+export const policiesHoldingBack = (facts: Facts, service: Service, pod: KubePod): string[] =>
+  targetsOf(facts, service).flatMap(({ holdingBack }) => holdingBack(pod).map(namespacedName))
 
 /** Whether its policies refuse the clients outside, and would admit them as one of these pods. */
 export const admitsOnlyAs = (facts: Facts, service: Service, proxies: readonly KubePod[]): boolean =>

@@ -12,6 +12,7 @@ import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { blocksOf } from '../../cluster/policies/ends.ts'
 import { policiesRefusingCallers } from '../../cluster/policies/node-port-calls.ts'
 import { guardedPorts } from '../../cluster/policies/node-ports.ts'
+import { policiesHoldingBack } from '../../cluster/policies/outside-clients.ts'
 import { balancesInPods } from '../../cluster/values/datapath.ts'
 import { devicesOf } from '../../cluster/values/devices.ts'
 import { isNative, returnsDirectly } from '../../cluster/values/ends.ts'
@@ -188,17 +189,23 @@ const podsAtNodePorts: Limit = (facts, values, version) => {
   )
 }
 
-/** So the server's policy sees the pod that calls another node's NodePort. Without kube-proxy, that has happened already. */
+/**
+ * So at another node's NodePort, the server's policy sees the calling pod, and the caller's policy sees the server's pod. Without
+ * kube-proxy, that has happened already.
+ */
 const callersRefused: Limit = (facts, values, version) => {
   if (!choosesAtClient(values, version) || !kubeProxyRuns(facts)) return null
-  const refusing = (service: Facts['kube']['services'][number]) =>
-    policiesRefusingCallers(facts, facts.flows ?? facts.formerFlows, service)
+  const recorded = facts.flows ?? facts.formerFlows
+  const refusing = (service: Facts['kube']['services'][number]) => [
+    ...policiesRefusingCallers(facts, recorded, service),
+    ...policiesRefusingCallers(facts, recorded, service, policiesHoldingBack),
+  ]
   const cut = facts.kube.services.filter((one) => refusing(one).length > 0)
   if (cut.length === 0) return null
   return check.harms(
     namesOf('node-port-callers', cut.map(namespacedName)),
-    `pods were recorded calling another node's NodePort of ${named(cut)}. Without kube-proxy, ${firstFew([...new Set(cut.flatMap(refusing))])} will see the calling pod instead of a node, and refuse it`,
-    'allow the calling pods in the policy, by their labels. Or keep kube-proxy',
+    `pods were recorded calling another node's NodePort of ${named(cut)}. Without kube-proxy, ${firstFew([...new Set(cut.flatMap(refusing))])} will see the pod at the other end instead of a node, and refuse the call`,
+    "allow the pods at the other end in the policy, by their labels and at the port of the Service's pods. Or keep kube-proxy",
   )
 }
 

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { policiesSame } from '../../../src/cluster/policies/checks.ts'
 import { callersStayAdmitted } from '../../../src/cluster/policies/node-port-calls.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { limitsWithoutKubeProxy } from '../../../src/moves/preflight/kube-proxy-limits.ts'
@@ -74,6 +75,23 @@ describe('without kube-proxy', () => {
     expect(names(call, admitting(lan, web))).toEqual([])
   })
 
+  const mayCall = (...egress: object[]) => [{ ...web, policyTypes: ['Egress'], egress }]
+  const toNodePort = { to: [lan], ports: [{ port: 30_432 }] }
+  const toDb = (port: number) => ({ to: [{ podSelector: { matchLabels: { app: 'db' } } }], ports: [{ port }] })
+
+  test("it blocks until the caller's policy allows the pod behind the NodePort", () => {
+    expect(names(call, mayCall(toNodePort))).toEqual(['node-port-callers:shop/db'])
+    expect(names(call, mayCall(toNodePort, toDb(30_432)))).toEqual(['node-port-callers:shop/db'])
+    expect(names(call, mayCall(toNodePort, toDb(5432)))).toEqual([])
+    expect(names(call, mayCall(toNodePort), '1.19.7')).toEqual([])
+    expect(names(unanswered, mayCall(toNodePort))).toEqual([])
+  })
+
+  test('so it does for a CronJob between two runs', () => {
+    const policies = [{ ...mayCall(toNodePort)[0], podSelector: { matchLabels: { app: 'report' } } }]
+    expect(names(call.replace('web', 'report'), policies)).toEqual(['node-port-callers:shop/db'])
+  })
+
   test('it does not without a policy, without an answer, or where the other node still translates it', () => {
     expect(names(call, [])).toEqual([])
     expect(names(unanswered, admitting(lan))).toEqual([])
@@ -87,7 +105,6 @@ describe('in a move with a tunnel', () => {
   test('such a call blocks if only a range of the LAN admits it', () => {
     expect(names(afterDay(call, admitting(lan)))).toEqual(['node-port-callers:shop/db'])
     expect(names(afterDay(call, admitting(lan, { ipBlock: { cidr: '10.42.0.0/16' } })))).toEqual([])
-    expect(names(afterDay(unanswered, admitting(lan)))).toEqual([])
     expect(names(afterDay(call))).toEqual([])
   })
 
@@ -95,6 +112,34 @@ describe('in a move with a tunnel', () => {
     const node = { ipBlock: { cidr: '192.168.77.11/32' } }
     expect(names(afterDay(call, admitting(node), false))).toEqual(['node-port-callers:shop/db'])
     expect(names(afterDay(call, admitting(web), false))).toEqual([])
+  })
+
+  describe('programs on other nodes, whose calls are never recorded,', () => {
+    const quiet = (...from: object[]) => afterDay(others[0][1], admitting(...from))
+    const ranges = (...cidrs: string[]) => cidrs.map((cidr) => ({ ipBlock: { cidr } }))
+
+    test('block at a NodePort until the advice is followed', () => {
+      const [found] = callersStayAdmitted(quiet(lan), someInventory)
+      expect(found).toMatchObject({ level: 'blocks', accept: ['node-port-callers:shop/db'] })
+      expect(found.detail).toMatch(/^programs on other nodes.* shop\/policy-0 admits/)
+      const advised = quiet(lan, ...ranges(...quiet().kube.nodes.map(({ podCidr }) => podCidr.replace('/24', '/32'))))
+      expect(found.fix).toContain('the first address of each of its pod ranges')
+      expect(names(advised)).toEqual([])
+      expect(policiesSame(advised, someInventory)).toMatchObject([{ level: 'fine' }])
+    })
+
+    test('block at a host port', () => {
+      const facts = quiet(lan)
+      facts.kube.services = []
+      expect(names(facts)).toEqual([])
+      facts.kube.pods[1].containerPorts = [{ name: null, protocol: 'TCP', port: 5432, hostPort: 15_432 }]
+      expect(names(facts)).toEqual(['node-port-callers:shop/db'])
+    })
+
+    test('lose nothing if the policy admits no other node, or everybody', () => {
+      for (const from of [[web], [], ...['192.168.77.1/32', '192.168.77.12/32', '0.0.0.0/0'].map((one) => ranges(one))])
+        expect(names(quiet(...from))).toEqual([])
+    })
   })
 
   test('so does a call of a host port', () => {
