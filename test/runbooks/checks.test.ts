@@ -46,7 +46,7 @@ test('every check reads again what it looks at on nodes, so it sees a repair whi
 test('what could not be told and would only warn does not stand in the way', () => {
   const unsure = found(
     on('s1', (node) => {
-      node.netfilter.nftTables = ['inet mine']
+      node.upkeep.units = { ...node.upkeep.units, 'rancher-system-agent.service': undefined }
     }),
   )
   expect(unsure.map(({ level, atWorst }) => [level, atWorst])).toEqual([['unknown', 'warns']])

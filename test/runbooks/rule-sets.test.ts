@@ -76,7 +76,7 @@ eachIsTold([
     on('s1', (node) => {
       node.netfilter.nftTables = ['inet mine']
     }),
-    'unknown',
+    'blocks',
     /inet mine/,
   ],
 ])

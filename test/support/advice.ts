@@ -365,7 +365,7 @@ const workloads: Action[] = [
 
 /** Advice to wait, to look, to repair or replace something, or to stay. No file or object says that it was followed. */
 const noEdits = [
-  /^(wait until|stay with|find out why|read |start K3s|synchronise them|free some space|take a backup)/,
+  /^(wait until|stay with|find out why|read |compare them with|start K3s|synchronise them|free some space|take a backup)/,
   /^(stop other programs that write|update the kernel$|use a kernel|this node cannot run|on \w+: \S+ install|before you upgrade Cilium|first upgrade|upgrade K3s)/,
   /^(after the (run|move), test|check that|if they take that long|if that (address )?is a|if TCP hangs|if this node also forwards)/,
   /reboot the node after the run$|in every firewall between them$|^list only the nodes of one cluster|linux-modules-extra/,

@@ -8,15 +8,18 @@ import { ciliumPodRanges, installedPool } from '../cilium/kept-range.ts'
 import { ciliumWith } from '../policies/enforcers.ts'
 import { usesWireguard } from '../values/chart/agent-flags.ts'
 import { isOn, type Values } from '../values/paths.ts'
+import { bridgeRulesForPods } from './bridge-rules.ts'
 import { ciliumDatapath, type Datapath, flannelDatapath, type Listener } from './datapath.ts'
 import { closesAnything, firewallOf, isClosed, unjudgedRules } from './firewall.ts'
-import { bridgeRulesForPods, idleRules, ruleName, rulesForCilium } from './idle-rules.ts'
-import { type Cause, type Opening, openingsOn, type Transition } from './openings.ts'
+import { idleRules, ruleName } from './idle-rules.ts'
+import { type Cause, closingRulesOn, type Opening, openingsOn, type Transition } from './openings.ts'
 import { toListener } from './passages.ts'
+import { rulesForCilium } from './rules-for-pods.ts'
 import { openingName, servedPorts } from './served-ports.ts'
 import { sidesOf } from './sides.ts'
 
 const check = about('firewall-kept', "what the nodes' firewalls block stays blocked")
+const passing = about('firewall-passes', "the nodes' firewalls let the pods' packets through as before")
 
 /** `keep` lets the rule work, and `close` is the better way where something opens. */
 const causes: Record<Cause, { why: string; keep: string; close?: string }> = {
@@ -94,6 +97,20 @@ function openingFindings(
     ...byCause(given, (cause, some) => check.notes(`${openingText(cause, some)} (accepted)`)),
   ]
 }
+
+const closingFindings = (
+  closing: readonly { node: string; rule: string }[],
+  podRanges: readonly string[],
+): Finding[] =>
+  closing.length === 0
+    ? []
+    : [
+        passing.harms(
+          closing.map(({ rule }) => ruleName(rule)),
+          `rules on ${nodesOf(closing)} would drop packets from or to pods that pass today: the pods get other interfaces, and Cilium translates Services earlier. Your rules: ${rulesOf(closing)}`,
+          `before these rules, accept those packets by the pod range ${podRanges.join(' and ')}`,
+        ),
+      ]
 
 const tunnelOf = ({ listeners }: Datapath): Listener | undefined => listeners.find(({ isTunnel }) => isTunnel)
 const tunnelNew = about('tunnel-new', 'no new port leads to the pods')
@@ -198,6 +215,11 @@ export function firewallKept(
   const openings = nodes.flatMap(({ node, firewall }) =>
     closesAnything(firewall) ? openingsOn(transition, node, firewall) : [],
   )
+  const closing = nodes.flatMap(({ node, firewall }) =>
+    closesAnything(firewall)
+      ? closingRulesOn(transition, node, firewall).map((rule) => ({ node: node.name, rule }))
+      : [],
+  )
   const named = new Set(openings.map(({ rule }) => rule))
   const ofBridges = (node: NodeFacts) =>
     before === 'flannel'
@@ -216,6 +238,7 @@ export function firewallKept(
   )
   const found = [
     ...openingFindings(openings, inventory.accept, ranges),
+    ...closingFindings(closing, ranges),
     ...byCause(idle, (cause, some) =>
       check.harms(
         some.map(({ rule }) => ruleName(rule)),
@@ -226,9 +249,10 @@ export function firewallKept(
     ...(unjudged.length === 0
       ? []
       : [
-          check.unsure(
+          check.harms(
+            unjudged.map(({ rule }) => ruleName(rule)),
             `migrate can't tell whether these rules on ${nodesOf(unjudged)} will still work under Cilium: ${rulesOf(unjudged)}`,
-            'compare them with docs/firewalls.md#rules-that-stop-working',
+            'compare them with docs/firewalls.md#rules-that-stop-working, and replace those that stop working',
           ),
         ]),
   ]

@@ -61,7 +61,7 @@ function closersOf(reached: readonly Reached[], isSafe: (one: Reached) => boolea
 
 const isOfBridges = (table: string): boolean => table.startsWith('bridge ')
 
-/** They see only frames that pass a bridge, and no passage describes those. So their tables count as unread. */
+/** They see only frames that pass a bridge, and no passage describes those. */
 export const bridgeChainsOf = ({ netfilter }: NodeFacts): BaseChain[] =>
   Object.entries(netfilter.nftListings ?? {}).flatMap(
     ([table, listing]) => (isOfBridges(table) ? chainsOfNft(table, listing) : null) ?? [],
@@ -74,7 +74,7 @@ export function nftChainsOf({ netfilter }: NodeFacts): { chains: BaseChain[]; un
     .map((table) => {
       const listing = listings.get(table)
       const chains = listing === undefined ? null : chainsOfNft(table, listing)
-      return { table, chains: isOfBridges(table) && chains?.length ? null : chains }
+      return { table, chains: isOfBridges(table) && chains !== null ? [] : chains }
     })
   return {
     chains: tables.flatMap(({ chains }) => chains ?? []),

@@ -1,7 +1,17 @@
 /** The owner's part of what iptables-save prints, as base chains. Pure. */
 import type { RulesetName } from '../netfilter/facts.ts'
 import { chainsOf, parse, rulesOf, type Rule as SavedRule, tablesOf, wordsOf } from '../netfilter/ruleset.ts'
-import { type Action, always, type BaseChain, type Condition, type Field, is, type Rule, synHas } from './rules.ts'
+import {
+  type Action,
+  always,
+  type BaseChain,
+  type Condition,
+  type Field,
+  is,
+  isEchoRequest,
+  type Rule,
+  synHas,
+} from './rules.ts'
 
 const ofKubernetes = /^(KUBE-|CNI-|FLANNEL-|(OLD_)?CILIUM_)/
 
@@ -48,6 +58,7 @@ function conditionOf({ name, values, isNegated }: Option): Condition {
   if (field === 'port' || field === 'originalPort') return is(field, value.replaceAll(':', '-').split(','), isNegated)
   if (field !== undefined) return is(field, value.toLowerCase().split(','), isNegated)
   if (name === '--tcp-flags') return always(synHas(value, second) !== isNegated)
+  if (name === '--icmp-type' || name === '--icmpv6-type') return always(isEchoRequest(value) !== isNegated)
   if (name === '--ctdir') return always(value === 'ORIGINAL')
   // Fragments, routing headers, and the sources that rpfilter takes for forged.
   if (['-f', '--rt-type', '--invert'].includes(name)) return always(isNegated)

@@ -1,5 +1,5 @@
 /** One rule, as `nft list` prints it. Pure. */
-import { type Action, always, type Condition, type Field, is, type Rule, synHas } from './rules.ts'
+import { type Action, always, type Condition, type Field, is, isEchoRequest, type Rule, synHas } from './rules.ts'
 
 /** The elements of a table's sets and maps, by `@name`. */
 export type Sets = ReadonlyMap<string, readonly string[]>
@@ -106,6 +106,11 @@ const parts: [RegExp, (groups: string[], sets: Sets) => Reading[]][] = [
   [atStart('tcp flags (!)? ?([a-z,]+)'), ([not, any = '']) => ofSyn(any.includes('syn') === (not === undefined))],
   // A forged source has no route back.
   [atStart('fib saddr(?: \\. \\w+){0,3} (?:oif|check) (\\w+)'), ([result]) => met(always(result === 'exists'))],
+  [
+    atStart(`icmp(v6)? type (!= )?(${word})`),
+    ([v6, not, types = '']) =>
+      met(is('protocol', [v6 ? 'ipv6-icmp' : 'icmp']), always(elementsOf(types).some(isEchoRequest) === !not)),
+  ],
   [atStart(`(?:icmp|icmpv6|igmp|rt) \\w+ (?:!= )?${word}`), () => met(always(false))],
 ]
 const anyWord = new RegExp(`^ *${word}? ?`)

@@ -1,4 +1,4 @@
-/** What a node's rules close with one datapath, and no longer with the next. Pure. */
+/** What a node's rules close with one datapath, and not with the other. Pure. */
 
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
@@ -14,7 +14,7 @@ import type { Datapath } from './datapath.ts'
 import { type Closure, closuresOf, type Firewall, isClosed } from './firewall.ts'
 import { type End, type Passage, toListener, toServedPort, withPods } from './passages.ts'
 import { openingName, type ServedPort, servedAt } from './served-ports.ts'
-import { addressesIn, type Side, sidesOf } from './sides.ts'
+import { addressesIn, routedSidesOf, type Side, sidesOf } from './sides.ts'
 
 export type Cause =
   'services' | 'bridge' | 'cluster-ip' | 'host-routing' | 'forward' | 'between-pods' | 'names' | 'tunnel' | 'listener'
@@ -81,7 +81,7 @@ function policiesDeny(scene: Scene, served: ServedPort, { choice }: Closure): bo
     .filter(({ namespace }) => namespace === pods[0]?.namespace)
     .flatMap(blocksOf)
     .flatMap(({ cidr }) => addressesIn(cidr).flatMap(side.strangers.within))
-    .filter((source) => isClosed(firewall, toServedPort(side, served, false), today, { source }))
+    .filter((source) => isClosed(firewall, toServedPort(side, served), today, { source }))
   const clients = [choice.source ?? '', ...keptOut].map((address): Flow['from'] => ({ kind: 'address', address }))
   if (!served.isLocal) clients.push({ kind: 'node', name: '', addresses: [side.address] })
   return pods.every((pod) =>
@@ -92,6 +92,12 @@ function policiesDeny(scene: Scene, served: ServedPort, { choice }: Closure): bo
   )
 }
 
+const toPodBehind = ({ facts, node, side }: Scene, served: ServedPort): Passage =>
+  toServedPort(side, served, {
+    isAlone: facts.kube.nodes.length === 1,
+    isOnHost: served.pods.some((pod) => pod.hostNetwork && pod.node === node),
+  })
+
 function ofServedPorts(scene: Scene): Opening[] {
   const { facts, from, to, node, side } = scene
   const isByCilium = servesServices(to.values)
@@ -100,7 +106,7 @@ function ofServedPorts(scene: Scene): Opening[] {
     return base.isSharedForward ? 'forward' : 'names'
   }
   return servedAt(facts, scene.served, node, side.address).flatMap((served) =>
-    lost(scene, toServedPort(side, served, facts.kube.nodes.length === 1))
+    lost(scene, toPodBehind(scene, served))
       .filter((closure) => !isByCilium || !(isLeftOut(scene, served) || policiesDeny(scene, served, closure)))
       .map((closure) => ({
         node,
@@ -142,10 +148,29 @@ function ofPods(scene: Scene): Opening[] {
   })
 }
 
-export function openingsOn(transition: Transition, node: NodeFacts, firewall: Firewall): Opening[] {
-  const { facts, from, to } = transition
-  return sidesOf(facts, node, [...from.podRanges, ...to.podRanges]).flatMap((side) => {
-    const scene = { ...transition, node: node.name, firewall, side }
-    return [...ofListeners(scene), ...ofServedPorts(scene), ...ofPods(scene)]
+const scenesAt = (sides: typeof sidesOf, transition: Transition, node: NodeFacts, firewall: Firewall): Scene[] =>
+  sides(transition.facts, node, [...transition.from.podRanges, ...transition.to.podRanges]).map((side) => ({
+    ...transition,
+    node: node.name,
+    firewall,
+    side,
+  }))
+
+export const openingsOn = (transition: Transition, node: NodeFacts, firewall: Firewall): Opening[] => [
+  ...scenesAt(sidesOf, transition, node, firewall).flatMap((scene) => [...ofListeners(scene), ...ofServedPorts(scene)]),
+  ...scenesAt(routedSidesOf, transition, node, firewall).flatMap(ofPods),
+]
+
+/** The reverse: rules that let a pod's packet through a node today, and will stop it. A node's own ports have their own check. */
+export const closingRulesOn = (transition: Transition, node: NodeFacts, firewall: Firewall): string[] =>
+  scenesAt(routedSidesOf, transition, node, firewall).flatMap((scene) => {
+    const { facts, from, to, side } = scene
+    const passages = [
+      withPods(side, ['pods', 'outside'], from, flannelBridge),
+      withPods(side, ['nodes', 'pods'], from, flannelBridge),
+      ...servedAt(facts, scene.served, node.name, side.address).map((served) => toPodBehind(scene, served)),
+    ]
+    return passages
+      .flatMap(({ free, seenBy }) => lost({ ...scene, from: to, to: from }, { free, seenBy }))
+      .map(({ rule }) => rule.text)
   })
-}

@@ -12,6 +12,7 @@ import { addressesIn, type Side, sidesOf } from './sides.ts'
 
 export interface OwnPort {
   protocol: string
+  /** 0 for a ping. */
   port: number
   /** Absent: every address of the node. */
   address?: string
@@ -48,7 +49,8 @@ export function ownPorts(facts: Facts, { name, network }: NodeFacts): OwnPort[] 
   const called = (facts.flows?.flows ?? []).flatMap(({ client, server, host, protocol, port, answered }) => {
     // The recording takes a node's further address for one of a network.
     const address = server.kind === 'node' ? server.address : host
-    if (client.kind !== 'workload' || address === undefined || !isOwn(address) || port === null) return []
+    if (client.kind !== 'workload' || address === undefined || !isOwn(address)) return []
+    if (port === null) return answered && protocol === 'icmp' ? { protocol, port: 0, address } : []
     return answered || (protocol === 'udp' && network.udpPorts.includes(port)) ? { protocol, port, address } : []
   })
   const all: OwnPort[] = [
@@ -99,8 +101,9 @@ export function ownNodeRules(
     const strangers = { usual: [], within: () => [] }
     const side: Side = { link: '', address, family: isIpv6 ? 'ipv6' : 'ipv4', strangers }
     const passage = withPods(side, ['pods', 'nodes'], today, flannelBridge)
+    const choice = { source, protocol: protocol === 'icmp' && isIpv6 ? 'ipv6-icmp' : protocol, port: `${port}` }
     return chains.flatMap((base) => {
-      const packet = base.closers.length > 0 && passage.seenBy(base, datapath, { source, protocol, port: `${port}` })
+      const packet = base.closers.length > 0 && passage.seenBy(base, datapath, choice)
       // kube-router leaves the range of NodePorts to the owner's rules.
       const rule = packet ? dropperOf(base, port >= first && port <= last ? { ...packet, traits: [] } : packet) : null
       return rule === null ? [] : { base, rule }

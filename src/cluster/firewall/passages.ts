@@ -87,32 +87,42 @@ export const toListener = (side: Side, { protocol, port, isTunnel }: Omit<Listen
   },
 })
 
-/** From a stranger to the pod behind a port. @param isAlone the cluster has no other node */
-export const toServedPort = (side: Side, served: ServedPort, isAlone: boolean): Passage => ({
+interface Placing {
+  /** The cluster has no other node. */
+  isAlone?: boolean
+  /** The pod is on the host network of this node. */
+  isOnHost?: boolean
+}
+
+/** From a stranger to the pod behind a port. */
+export const toServedPort = (side: Side, served: ServedPort, { isAlone, isOnHost }: Placing = {}): Passage => ({
   free: { source: side.strangers },
   seenBy(base, datapath, choice) {
     const sent = { in: side.link, protocol: served.protocol, ...choice }
     const called = { destination: served.address ?? side.address, port: `${served.port}` }
+    const way = isOnHost ? 'received' : 'forwarded'
     const out = datapath.isCilium ? 'cilium_host' : flannelBridge
-    const toPod = { ...sent, out, destination: podAddress(datapath, side), port: `${served.podPort}` }
+    const destination = isOnHost ? side.address : podAddress(datapath, side)
+    const toPod = { ...sent, out, destination, port: `${served.podPort}` }
     if (servesServices(datapath.values))
-      return served.isLocal || isAlone ? along('forwarded', base, datapath, packetOf(side, toPod)) : null
+      return served.isLocal || isAlone || isOnHost ? along(way, base, datapath, packetOf(side, toPod)) : null
     if (isBeforeTranslation(base)) return packetOf(side, { ...sent, ...called })
     const translated = packetOf(side, {
       ...toPod,
       originalDestination: called.destination,
       originalPort: called.port,
       state: ['new', 'dnat'],
-      traits: served.isLocal ? ['of-pod'] : ['of-pod', 'masqueraded'],
+      traits: isOnHost ? [] : served.isLocal ? ['of-pod'] : ['of-pod', 'masqueraded'],
     })
-    return along('forwarded', base, datapath, translated)
+    return along(way, base, datapath, translated)
   },
 })
 
 export type End = 'pods' | 'nodes' | 'outside'
 
 const anyService: Passage['free'] = {
-  protocol: { usual: ['tcp', 'udp'], within: () => [] },
+  // Cilium drops all other protocols.
+  protocol: { usual: ['tcp', 'udp'], within: (named) => (named.endsWith('icmp') ? [named] : []) },
   port: { usual: ['9'], within: (named) => [`${portRange(named)[1]}`] },
 }
 

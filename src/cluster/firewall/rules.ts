@@ -70,6 +70,9 @@ export const always = (isMet: boolean): Condition => is('family', [], isMet)
 export const synHas = (mask: string, wanted: string): boolean =>
   (/syn|all/i.test(mask) ? /^\(?syn\)?$/i : /^(none|0x0)$/i).test(wanted)
 
+/** Whether the type of ICMP or ICMPv6 is that of a ping, which is the only kind of packet that begins a connection. */
+export const isEchoRequest = (type: string): boolean => /^(8|128|echo-request|any)(\/0)?$/.test(type)
+
 export function portRange(text: string): [first: number, last: number] {
   const [first = 0, last = first] = text.split('-').map(Number)
   return [first, last]

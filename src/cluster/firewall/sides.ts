@@ -11,7 +11,7 @@ export interface Freedom {
   within(named: string): string[]
 }
 
-/** One address of a node, on an interface that is not of pods or containers. */
+/** One address of a node, on an interface that is not of pods. */
 export interface Side {
   link: string
   address: string
@@ -31,10 +31,18 @@ export function addressesIn(range: string): string[] {
 /** Not of the ranges for documentation, which lists of bogons drop. */
 const faraway = { ipv4: '11.22.33.44', ipv6: '2a0f:1122::3344' }
 const notRouted = ['127.0.0.0/8', '224.0.0.0/3', '::/64', 'fe80::/10', 'ff00::/8']
-const inner = /^(lo$|cni0$|flannel|cilium|lxc|veth|docker|br-[0-9a-f]{12}$|kube-|nodelocaldns)/
+const inner = /^(lo$|cni0$|flannel|cilium|lxc(?!br)|veth|kube-|nodelocaldns)/
+const ofContainers = /^(docker|br-[0-9a-f]{12}$|lxcbr)/
 
-/** @param podRanges before and after. Without an IPv6 range, Cilium leaves IPv6 alone */
-export function sidesOf({ kube }: Facts, node: NodeFacts, podRanges: readonly string[]): Side[] {
+/** The sides at which a node serves its ports. Cilium leaves out the bridges of Docker and LXC. */
+export const sidesOf = (facts: Facts, node: NodeFacts, podRanges: readonly string[]): Side[] =>
+  routedSidesOf(facts, node, podRanges).filter(({ link }) => !ofContainers.test(link))
+
+/**
+ * The sides to which a node forwards its pods' packets.
+ * @param podRanges before and after. Without an IPv6 range, Cilium leaves IPv6 alone
+ */
+export function routedSidesOf({ kube }: Facts, node: NodeFacts, podRanges: readonly string[]): Side[] {
   const { links } = node.network
   const ofNodes = new Set(kube.nodes.flatMap(({ internalIp, internalIp6 }) => [internalIp, internalIp6]))
   return links

@@ -1,6 +1,7 @@
 import { ciliumPodRange, ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
-import { nftRulesForFlannel, ruleName } from '../../cluster/firewall/idle-rules.ts'
+import { ruleName } from '../../cluster/firewall/idle-rules.ts'
 import { isFor, type Packet } from '../../cluster/firewall/managers.ts'
+import { nftRulesForFlannel } from '../../cluster/firewall/rules-for-pods.ts'
 import { flannelBridge, isFlannelTunnel } from '../../cluster/flannel/names.ts'
 import { backendOf, backends } from '../../cluster/flannel/network.ts'
 import { commandOn, installAdvice } from '../../cluster/host/programs.ts'
@@ -24,6 +25,7 @@ import { about, firstFew, orFine } from '../../model/steps/finding.ts'
 
 const kubernetesChain = /^(KUBE-|CNI-|FLANNEL-|CILIUM_)/
 export const isKubernetesChain = (name: string): boolean => kubernetesChain.test(name)
+const kubernetesChainLine = /^:KUBE-|^:FLANNEL-|^:CNI-/m
 const kubernetesText = /kube-router|flanneld|KUBE-|CNI-HOSTPORT|cilium/i
 /** Rules of old flannel versions, which have no comment. */
 const oldFlannelRule = /^-A (FORWARD|POSTROUTING) (! )?-[sd] \S+ ((! )?-d \S+ )?-j (ACCEPT|RETURN|MASQUERADE)/
@@ -59,13 +61,18 @@ function forAnyPod(rule: Rule, ranges: readonly string[]): string {
 }
 
 /**
- * Whether nothing is lost with a rule that only accepts. Cilium accepts its pods in FORWARD itself, and `own-rules-accept` says what
- * they would lose in INPUT.
+ * Whether nothing is lost with a rule that only accepts. `own-rules-accept` says what pods would lose in INPUT.
+ * @param isShared Kubernetes uses this backend, so Cilium accepts its pods in its FORWARD
  */
-const isSpare = (table: Table, rule: Rule): boolean =>
-  table.name === 'filter' &&
-  targetOf(rule) === 'ACCEPT' &&
-  !(deniesOthers(table, 'OUTPUT') && rulesFrom(table, 'OUTPUT').some(({ text }) => text === rule.text))
+function isSpare(table: Table, rule: Rule, isShared: boolean): boolean {
+  const isNeededIn = (chain: string) => {
+    const reached = rulesFrom(table, chain)
+    const denies = deniesOthers(table, chain) || reached.some((one) => /^(DROP|REJECT)$/.test(targetOf(one) ?? ''))
+    return denies && reached.some(({ text }) => text === rule.text)
+  }
+  if (table.name !== 'filter' || targetOf(rule) !== 'ACCEPT') return false
+  return !isNeededIn('OUTPUT') && (isShared || !isNeededIn('FORWARD'))
+}
 
 /**
  * Rules that someone wrote for flannel's interfaces or today's pod range have no effect on Cilium's. And if FORWARD drops by default, packets may depend on
@@ -90,12 +97,14 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
         const text = netfilter.rulesets[ruleset]
         if (!text) return []
         const parsed = parse(text, `${name}: ${ruleset}`)
+        const isShared = kubernetesChainLine.test(text)
         const named = tablesOf(parsed).flatMap((table) => {
-          const foreign = rulesOf(table).filter(isForeign)
+          // Only in Kubernetes' backend can a plain rule for the pod range be flannel's.
+          const foreign = rulesOf(table).filter((rule) => !isShared || isForeign(rule))
           const ofFlannel = (rule: Rule) => namesFlannel(rule, isKept ? [] : clusterCidrs, podCidr)
           // Cilium accepts its pods' packets before the owner's rules in filter's FORWARD, so their copies stand in mangle.
           const copies = tablesOf(parsed)
-            .filter((other) => table.name === 'filter' && other.name === 'mangle')
+            .filter((other) => isShared && table.name === 'filter' && other.name === 'mangle')
             .flatMap(rulesOf)
             .filter(({ chain }) => chain === 'FORWARD')
           const ofCilium = new Set(
@@ -106,8 +115,8 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
             .map((rule) => ({
               text: rule.text,
               name: ruleName(`${ruleset.replace('-', 'tables-')} -t ${table.name} ${rule.text}`),
-              isSpare: isSpare(table, rule),
-              isBypassed: table.name === 'filter' && rule.chain === 'FORWARD',
+              isSpare: isSpare(table, rule, isShared),
+              isBypassed: isShared && table.name === 'filter' && rule.chain === 'FORWARD',
             }))
         })
         const { spare = [], lost = [] } = Object.groupBy(named, (rule) => (rule.isSpare ? 'spare' : 'lost'))
@@ -128,7 +137,7 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
                   fix,
                 ),
               ]),
-          ...(filterOf(parsed).some((table) => deniesOthers(table, 'FORWARD'))
+          ...(isShared && filterOf(parsed).some((table) => deniesOthers(table, 'FORWARD'))
             ? [
                 here.warns(
                   `FORWARD drops by default in ${ruleset}. kube-router's ACCEPT rules will be removed, and Cilium adds its own only for its interfaces (k3s#7203)`,
@@ -149,7 +158,7 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
           ]),
     ]
   })
-  return orFine(found, check, `no other rule names ${goesAway}, and FORWARD accepts by default`)
+  return orFine(found, check, `no other rule names ${goesAway}, and Kubernetes' FORWARD accepts by default`)
 }
 
 /**
@@ -242,8 +251,6 @@ export function mayAccept(rule: Rule, packet: Packet): boolean {
     meets(/^--(ct)?state$/, (states) => states.includes('UNTRACKED'))
   )
 }
-
-const kubernetesChainLine = /^:KUBE-|^:FLANNEL-|^:CNI-/m
 
 /** Rules in the nft and the legacy backend both apply, but each program sees only one. */
 export function oneIptablesBackend(facts: Facts): Finding[] {

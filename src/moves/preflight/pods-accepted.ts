@@ -28,10 +28,12 @@ const unique = (items: readonly string[]): string[] => [...new Set(items)]
 
 /** As recorded flows to that port are named, so that one entry accepts both. */
 const lossName = ({ protocol, port }: OwnPort, range: string): string =>
-  `* -> nodes:${port}/${protocol}${range.includes(':') ? '6' : ''}`
+  `* -> nodes${protocol === 'icmp' ? '' : `:${port}`}/${protocol}${range.includes(':') ? '6' : ''}`
 
-const portsText = (ports: readonly OwnPort[]): string =>
-  firstFew(unique(ports.map(({ port, protocol, owner }) => `${port}/${protocol}${owner ? ` (${owner})` : ''}`)))
+const portText = ({ port, protocol, owner }: OwnPort): string =>
+  protocol === 'icmp' ? 'ping' : `${port}/${protocol}${owner ? ` (${owner})` : ''}`
+
+const portsText = (ports: readonly OwnPort[]): string => firstFew(unique(ports.map(portText)))
 
 const refusingRules = (ports: readonly OwnPort[], rules: OwnNodeRules): string =>
   firstFew(unique(ports.flatMap(rules.refusals).map(({ rule }) => `"${rule.text.slice(0, 200)}"`)))

@@ -23,7 +23,7 @@ function ruleFinder(facts: Facts): (served: ServedPort, node: NodeFacts) => bool
     return (
       closesAnything(firewall) &&
       sidesOf(facts, node, datapath.podRanges).some(
-        (side) => closuresOf(firewall, toServedPort(side, served, false), datapath).length > 0,
+        (side) => closuresOf(firewall, toServedPort(side, served), datapath).length > 0,
       )
     )
   }

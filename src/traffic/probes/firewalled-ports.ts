@@ -71,7 +71,7 @@ function firewalledPortsOf(
     .filter((one) => one.protocol === 'tcp' && one.address === null && isAnswering(one, node.name))
     .map((one) => {
       const to = `${one.node === null ? 'node-port' : 'host-port'}:${node.name}`
-      return { what: one.what, to, address, port: one.port, passage: toServedPort(side, one, false) }
+      return { what: one.what, to, address, port: one.port, passage: toServedPort(side, one) }
     })
   return [...best(most.ofHost, ofHost), ...best(most.ofPods, ofPods)]
 }

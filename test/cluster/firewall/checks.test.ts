@@ -40,6 +40,7 @@ test.each([
 
 test.each([
   ['raw', '-A PREROUTING -p tcp -m tcp --dport 31000:32767 -j DROP', moved, withoutKubeProxy],
+  ['raw', '-A OUTPUT -d 10.43.0.80/32 -j DROP', moved, withoutKubeProxy],
   ['nat', '-A POSTROUTING -s 10.42.0.0/16 -j SNAT --to-source 192.0.2.1', withoutKubeProxy, hostRouting],
   ['mangle', '-A OUTPUT -p udp -m udp --dport 8472 -j MARK --set-xmark 0x0/0xffffffff', { tunnelPort: 8472 }, moved],
 ])('a rule that opens nothing today blocks until it is accepted: -t %s %s', (table, rule, harmless, values) => {
@@ -130,7 +131,12 @@ test.each([
   [true, 'obrname { "br0", "cni0" } tcp dport 25 drop'],
   [true, 'iifname "veth*" log'],
   [true, 'ether type ip ip saddr 10.42.1.0/24 drop'],
-  [true, 'meta ibrname "cni0" accept', 'drop'],
+  [true, 'meta ibrname "br0" accept', 'drop'],
+  [true, 'tcp dport 25 drop'],
+  [true, 'meta ibrname != "br0" drop'],
+  [true, 'ip daddr 10.0.0.0/8 drop'],
+  [false, 'counter'],
+  [false, 'iifname "vnet0" drop'],
   [false, 'meta ibrname "cni0" accept'],
   [false, 'meta ibrname != "cni0" drop'],
   [false, 'meta ibrname "br0" drop comment "not cni0"'],
@@ -141,12 +147,78 @@ test.each([
   const nftListings = { 'bridge filter': `table bridge filter {\n\t${chain}\n}\n` }
   Object.assign(facts.nodes.s1.netfilter, { nftTables: ['bridge filter'], nftListings })
   const harm = { level: 'blocks', accept: [expect.stringMatching(/^firewall-rule:nft_bridge_filter_FORWARD/)] }
-  expect(told(facts, moved)).toMatchObject([...(stops ? [harm] : []), { level: 'unknown' }])
-  expect(firewallKept(facts, keepInventory, moved, withoutKubeProxy)).toMatchObject([{ level: 'unknown' }])
+  expect(told(facts, moved)).toMatchObject(stops ? [harm] : [])
+  expect(firewallKept(facts, keepInventory, moved, withoutKubeProxy)).toMatchObject([{ level: 'fine' }])
+})
+
+test.each([
+  ["Docker's bridge", '-s 10.42.0.0/16 -o docker0', 'pods -> open:outside/any'],
+  ["the addresses of Docker's containers", '-s 172.17.0.0/16 -d 10.42.0.0/16', 'outside -> open:pods/any'],
+  ['pings', '-s 10.42.0.0/16 -o eth0 -p icmp -m icmp --icmp-type 8', 'pods -> open:outside/any'],
+])('a rule in FORWARD for %s blocks until mangle has it too', (_, match, opening) => {
+  const facts = withRules(cluster(), 'filter', `-A FORWARD ${match} -j DROP`)
+  const { network, netfilter } = facts.nodes.s1
+  network.links.push({ ...network.links[0], name: 'docker0', kind: 'bridge', addresses: ['172.17.0.1/16'] })
+  expect(namesIn(told(facts, moved))).toEqual([opening])
+  netfilter.rulesets['ip-nft'] += `*mangle\n:FORWARD ACCEPT [0:0]\n-A FORWARD ${match} -j DROP\nCOMMIT\n`
+  expect(told(facts, moved)).toEqual([])
+})
+
+test('a rule or a table that is not understood blocks until it is accepted', () => {
+  const facts = withRules(cluster(), 'filter', '-A FORWARD -s 10.42.0.0/16 -m set --match-set closed dst,dst -j DROP')
+  facts.nodes.s1.netfilter.nftTables = ['inet large']
+  expect(told(facts, moved)).toMatchObject([
+    {
+      level: 'blocks',
+      accept: ['firewall-rule:nft_list_table_inet_large', expect.stringMatching(/^firewall-rule:.*--match-set_closed/)],
+    },
+  ])
 })
 
 test('a Service whose pods are on the host network is judged like any other', () => {
   const facts = closed()
   for (const pod of facts.kube.pods) pod.hostNetwork = true
   expect(namesIn(told(facts, withoutKubeProxy))).toEqual([name])
+})
+
+test('a rule in INPUT that closes a NodePort of host-network pods opens without kube-proxy', () => {
+  const facts = withRules(cluster(), 'filter', '-A INPUT -p tcp -m conntrack --ctorigdstport 30080 -j DROP')
+  expect(told(facts, withoutKubeProxy)).toEqual([])
+  for (const pod of facts.kube.pods) Object.assign(pod, { hostNetwork: true, node: 's1' })
+  expect(told(facts, moved)).toEqual([])
+  expect(namesIn(told(facts, withoutKubeProxy))).toEqual([name])
+})
+
+function withForwardChain(policy: string, ...rules: string[]) {
+  const facts = cluster()
+  const chain = [`type filter hook forward priority 0; policy ${policy};`, ...rules].join('\n\t\t')
+  const nftListings = { 'ip mine': `table ip mine {\n\tchain out {\n\t\t${chain}\n\t}\n}\n` }
+  Object.assign(facts.nodes.s1.netfilter, { nftTables: ['ip mine'], nftListings })
+  return facts
+}
+const blockersInPlace = (facts) =>
+  foundInPlace(facts, keepInventory)
+    .filter(({ level, id }) => level === 'blocks' && /^(firewall|foreign)-/.test(id))
+    .map(({ id }) => id)
+const [toPods, fromPods] = ['ip daddr 10.42.0.0/16 accept', 'ip saddr 10.42.0.0/16 accept']
+
+test.each([
+  ['drop', ['iifname "cni0" accept', toPods], ['foreign-rules', 'firewall-passes']],
+  ['drop', ['iifname "cni0" tcp dport 443 accept', toPods], ['foreign-rules']],
+  ['drop', ['iifname "cni0" accept', toPods, fromPods], []],
+  ['accept', ['iifname != "cni0" oifname "eth0" drop'], ['firewall-passes']],
+  ['accept', [fromPods, 'iifname != "cni0" oifname "eth0" drop'], []],
+])("pods must not lose their way out through the owner's own table: policy %s, %j", (policy, rules, ids) => {
+  expect(blockersInPlace(withForwardChain(policy, ...rules)).sort()).toEqual(ids.sort())
+})
+
+test('Cilium does not accept its pods in the backend of iptables that Kubernetes does not use', () => {
+  const withLegacy = (...matches: string[]) => {
+    const facts = cluster()
+    const rules = matches.map((match) => `-A FORWARD ${match} -j ACCEPT\n`).join('')
+    facts.nodes.s1.netfilter.rulesets['ip-legacy'] = `*filter\n:FORWARD DROP [0:0]\n${rules}COMMIT\n`
+    return blockersInPlace(facts).sort()
+  }
+  expect(withLegacy('-i cni0', '-o cni0')).toEqual(['firewall-passes', 'foreign-rules'])
+  expect(withLegacy('-i cni0', '-o cni0', '-s 10.42.0.0/16', '-d 10.42.0.0/16')).toEqual([])
 })

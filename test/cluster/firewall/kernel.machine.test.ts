@@ -91,7 +91,10 @@ test("what is not understood, and what accepts only flannel's pods, is named", a
   const facts = await read(
     `${nft(input, 'udp dport @later drop\niifname "cni0" accept', 'set later { type inet_service; }')}\n${nft(forward, 'drop', '', 'bridge')}`,
   )
-  expect(told(facts, moved)).toMatchObject([{ level: 'unknown', detail: expect.stringMatching(/bridge mine.*@later/) }])
+  expect(told(facts, moved)).toMatchObject([
+    { level: 'blocks', detail: expect.stringMatching(/will stop working.*nft bridge mine base: drop/) },
+    { level: 'blocks', detail: expect.stringMatching(/can't tell.*@later/) },
+  ])
   expect(foreignRules(facts, { kind: 'in-place' })[0].detail).toContain('nft inet mine base: iifname "cni0" accept')
 })
 

@@ -157,3 +157,32 @@ test('a recorded call of a further address of the node blocks too', () => {
   }
   expect(told(facts)).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('40000/udp') }])
 })
+
+test("a pod's recorded ping of its node blocks, unless the rules accept pings", () => {
+  const server = { kind: 'node', name: 'nodes', address: '192.168.77.11' }
+  const flow = { client: { kind: 'workload', name: 'watch/uptime' }, server, protocol: 'icmp', port: null }
+  const blockers = (...rules: string[]) => {
+    const facts = host([ofKubeRouter, ...onlyK3s, ...rules, reject], everywhere(22))
+    return told({ ...facts, flows: { flows: [{ ...flow, answered: true }] } }).filter(({ level }) => level === 'blocks')
+  }
+  const lost = [
+    { detail: expect.stringContaining('access to ping of'), fix: expect.stringContaining('* -> nodes/icmp') },
+  ]
+  expect(blockers()).toMatchObject(lost)
+  expect(blockers('-A INPUT -p icmp -m icmp --icmp-type 3 -j ACCEPT')).toMatchObject(lost)
+  expect(blockers('-A INPUT -p icmp -m icmp --icmp-type 8 -j ACCEPT')).toEqual([])
+})
+
+test.each([
+  ['icmp type { echo-reply, echo-request } accept', 0],
+  ['icmp type destination-unreachable accept', 1],
+])("nftables' rule %s is judged for a recorded ping", (rule, count) => {
+  const facts = host([], everywhere(22))
+  const rules = ['iifname "cni0" accept', 'meta l4proto { tcp, udp } accept', rule].join('\n\t\t')
+  const chain = `chain in {\n\t\ttype filter hook input priority 0; policy drop;\n\t\t${rules}\n\t}`
+  const nftListings = { 'ip mine': `table ip mine {\n\t${chain}\n}\n` }
+  Object.assign(facts.nodes.s1.netfilter, { nftTables: ['ip mine'], nftListings })
+  const server = { kind: 'node', name: 'nodes', address: '192.168.77.11' }
+  facts.flows = { flows: [{ client: { kind: 'workload' }, server, protocol: 'icmp', port: null, answered: true }] }
+  expect(told(facts).filter(({ level }) => level === 'blocks')).toHaveLength(count)
+})
