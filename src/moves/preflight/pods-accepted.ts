@@ -3,6 +3,7 @@
 import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
 import { firewallOf } from '../../cluster/firewall/firewall.ts'
 import { howToOpen } from '../../cluster/firewall/how-to-open.ts'
+import { ruleName } from '../../cluster/firewall/idle-rules.ts'
 import {
   type OwnNodeRules,
   type OwnPort,
@@ -10,6 +11,7 @@ import {
   ownNodeRules,
   ownPorts,
 } from '../../cluster/firewall/own-node.ts'
+import { mostListeners } from '../../cluster/host/network.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
 import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
@@ -65,8 +67,13 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNode
   if (given.length > 0) return here.notes(`${loss(`${portsText(given)} of their own node`, given)} (accepted)`)
   if (!isLost(anyOther)) return []
   const others = loss('the ports of their own node that your rules do not open', [anyOther])
-  return node.network.tcpListeners === undefined
-    ? here.unsure(`${others}. It is not known which programs listen on these ports`, fix([anyOther]))
+  const { tcpListeners } = node.network
+  return tcpListeners === undefined || tcpListeners.length >= mostListeners
+    ? here.harms(
+        rules.refusals(anyOther).map(({ rule }) => ruleName(rule.text)),
+        `${others}. It is not known which programs listen on these ports`,
+        fix([anyOther]),
+      )
     : here.warns(`${others}. No server is known to listen at such a port now`, fix([anyOther]))
 }
 

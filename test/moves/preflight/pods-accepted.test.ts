@@ -81,10 +81,12 @@ test.each([
   expect(told(facts)).toEqual(fine)
 })
 
-test('without such a listener it only warns, and it never calls unknown listeners fine', () => {
+test('without such a listener it only warns, and it blocks if the listeners are not known', () => {
   const fix = expect.stringContaining('-I INPUT -s 10.42.0.0/16')
   expect(told(oracle(everywhere(22, 10_250, 31_000)))).toMatchObject([{ level: 'warns', fix }])
-  expect(told(oracle(null))).toMatchObject([{ level: 'unknown', atWorst: 'warns', fix }])
+  expect(told(oracle(null))).toMatchObject([
+    { level: 'blocks', accept: [expect.stringMatching(/^firewall-rule:.*REJECT/)], fix },
+  ])
 })
 
 test('the loss can be accepted by the name that the finding gives', () => {
