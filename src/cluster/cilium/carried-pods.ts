@@ -75,11 +75,12 @@ function endpointsListed(here: About, facts: Facts, name: string): Finding {
   if (unlisted.length === 0) return here.fine('yes')
   const detail = `Cilium has no CiliumEndpoint for ${firstFew(unlisted.map(namespacedName))}: policies do not recognise these pods on other nodes`
   const fix = 'look for a ResourceQuota in their namespaces that forbids the objects: kubectl get resourcequotas -A'
-  const { nodes, policies } = facts.kube
+  const { nodes, policies, cilium } = facts.kube
+  const hasPolicies = [policies, cilium.policies, cilium.rules].some((some) => some?.length)
   const old = unlisted.filter(
     ({ startedMs }) => startedMs !== null && startedMs + listedWithinMs < Date.parse(facts.readAt),
   )
-  return old.length > 0 && nodes.length > 1 && policies.length > 0
+  return old.length > 0 && nodes.length > 1 && hasPolicies
     ? here.harms(namesOf('pods-unknown', [...new Set(old.map(({ namespace }) => namespace))]), detail, fix)
     : here.warns(detail, fix)
 }

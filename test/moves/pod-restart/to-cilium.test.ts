@@ -80,6 +80,13 @@ it('with policies, such a pod blocks once it is no longer new', () => {
   expect([toAccept(5_000), toAccept(300_000)]).toEqual([undefined, ['pods-unknown:shop']])
 })
 
+it("such a pod also blocks if all policies are of Cilium's own kinds", () => {
+  const { facts } = moved('s1')
+  facts.kube.cilium.policies = ['shop']
+  for (const pod of facts.kube.pods) pod.startedMs = Date.parse(facts.readAt) - 300_000
+  expect(podsOnCilium(facts, parseMove(podCidr), 8473, ['s1'])[0].accept).toEqual(['pods-unknown:shop'])
+})
+
 it('nobody waits for a pod that never starts', () => {
   const { facts } = moved('s1')
   const [pod] = facts.kube.pods
