@@ -1,12 +1,14 @@
 /** Cilium's bandwidth manager takes over the limits that K3s enforced with a CNI plugin. */
 
+import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { isOn, taken, type Values } from '../../cluster/values/paths.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { type StepTable, withOptions } from '../../model/steps/declare.ts'
-import { about, onEachNode, readAgain } from '../../model/steps/finding.ts'
+import { type PlanningContext, type StepTable, withOptions } from '../../model/steps/declare.ts'
+import { about, firstFew, namesOf, onEachNode, readAgain } from '../../model/steps/finding.ts'
 import { type GateBody, minutes } from '../../model/steps/step.ts'
-import { runAtEnd } from './as-run.ts'
+import { hasBandwidthLimit, networkedPods } from '../in-place/network-needs.ts'
+import { isMoved, runAtEnd, runAtStart } from './as-run.ts'
 import { changesUnder } from './settings.ts'
 import { type StageDefinition, stage } from './stage.ts'
 
@@ -41,6 +43,20 @@ function kernelsFit(facts: Facts, values: Values): Finding[] {
   })
 }
 
+/** On flannel, the move's own check names the limits that end. */
+function limitsEnd(context: PlanningContext, facts: Facts): Finding[] {
+  const wasOn = isMoved(context.facts) && isOn(runAtStart(context), enabled)
+  const limited = wasOn ? [...new Set(networkedPods(facts).filter(hasBandwidthLimit).map(flowNameOf))] : []
+  if (limited.length === 0) return []
+  return [
+    about('bandwidth-limits', 'the bandwidth limits of pods stay enforced').harms(
+      namesOf('bandwidth-limit', limited),
+      `without Cilium's bandwidth manager, nothing enforces the bandwidth limits of ${firstFew(limited)}`,
+      `write ${enabled}: true`,
+    ),
+  ]
+}
+
 /** It has a restart of its own, because an agent replaces the queue of each interface. */
 export const bandwidth: StageDefinition = {
   id: 'bandwidth',
@@ -49,7 +65,8 @@ export const bandwidth: StageDefinition = {
     const values = taken(context.now, context.end, ['bandwidthManager'])
     return { title: `The bandwidth manager${isOn(values, enabled) ? '' : ' is switched off'}`, values, isTested: false }
   },
-  check: (context, facts) => (isOn(runAtEnd(context), enabled) ? kernelsFit(facts, runAtEnd(context)) : []),
+  check: (context, facts) =>
+    isOn(runAtEnd(context), enabled) ? kernelsFit(facts, runAtEnd(context)) : limitsEnd(context, facts),
 }
 
 export const bandwidthSteps = {

@@ -1,7 +1,9 @@
 import { expect, test } from 'vitest'
+import { bandwidthLimit } from '../../../src/access/kube/facts.ts'
 import type { Finding } from '../../../src/engine/model.ts'
 import { bandwidth, bandwidthSteps } from '../../../src/moves/stages/bandwidth.ts'
 import { envoy, envoyEverywhere } from '../../../src/moves/stages/envoy.ts'
+import { onCilium } from '../../support/hosts.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 const wanting = (values, facts = someFacts()) => {
@@ -28,6 +30,15 @@ test.each([
 ])('the bandwidth manager on a kernel with %j and the queue %s', (options, queue, more, expected) => {
   const context = wanting({ bandwidthManager: { enabled: true, ...more } }, withKernel(options, queue))
   expect(said(bandwidth.check?.(context, context.facts))).toEqual(one(expected))
+})
+
+test('values that switch the bandwidth manager off name the limits that end', () => {
+  const facts = structuredClone(onCilium({ bandwidthManager: { enabled: true } }))
+  const names = () =>
+    bandwidth.check?.(wanting({ bandwidthManager: { enabled: false } }, facts), facts).flatMap(({ accept }) => accept)
+  expect(names()).toEqual([])
+  facts.kube.pods.find(({ namespace }) => namespace === 'shop').ownNetwork = bandwidthLimit
+  expect(names()).toEqual(['bandwidth-limit:shop/web'])
 })
 
 test('a bandwidth manager that an agent has switched off does not pass for running', () => {
