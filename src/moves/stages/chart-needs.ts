@@ -16,7 +16,9 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
 import { whereIs } from './checks.ts'
+import { apiAddressOf } from './cold-start.ts'
 import { gatewayCrdsOf } from './gateway-crds.ts'
+import { ownMasqueradeList } from './unmasqueraded.ts'
 import type { ValueSet } from './value-sets.ts'
 
 const referencesOf = (sets: readonly ValueSet[]): Reference[] =>
@@ -26,6 +28,11 @@ const referencesOf = (sets: readonly ValueSet[]): Reference[] =>
 export const toLookUp = (sets: readonly ValueSet[]): LookUp[] => [
   ...gatewayCrdsOf(sets).map((object) => ({ object, entries: [] })),
   ...referencesOf(sets).map(({ object, entries }) => ({ object, entries })),
+  ...new Map(
+    sets
+      .flatMap(({ values, asRun }) => [...apiAddressOf(values), ...ownMasqueradeList(asRun)])
+      .map((one) => [`${one.object.name} ${one.reads}`, one]),
+  ).values(),
 ]
 
 const needing = (context: PlanningContext, { by, path }: Reference | Port): string =>

@@ -8,6 +8,7 @@ import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
 import { virtualApiAddresses } from '../../cluster/k3s/virtual-address.ts'
 import { alwaysPulledIn } from '../../cluster/values/chart/manifests.ts'
+import { answerTo, type LookUp, settingIn } from '../../cluster/values/chart/objects.ts'
 import { servesServices } from '../../cluster/values/datapath.ts'
 import { wordsAt } from '../../cluster/values/devices.ts'
 import { ciliumImages } from '../../cluster/values/images.ts'
@@ -15,6 +16,7 @@ import type { Values } from '../../cluster/values/paths.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
 import { isLoopback } from '../../inventory/schema.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, firstFew, orFine } from '../../model/steps/finding.ts'
 import { whereIs } from './checks.ts'
@@ -35,12 +37,19 @@ function endpointOf(authority: string): Endpoint {
   return { host: url?.hostname.replace(/^\[|\]$/g, '') ?? authority, port: Number(url?.port || 443) }
 }
 
+export const apiAddressOf = (values: Values): LookUp[] =>
+  settingIn(valueAt(values, 'k8sServiceHostRef.name'), valueAt(values, 'k8sServiceHostRef.key'))
+
 /** The agent tries each of the list. */
-function apisOf(values: Values): { path: string; endpoints: Endpoint[] } {
+function apisOf({ needed }: Facts, values: Values): { path: string; endpoints: Endpoint[] } {
   const urls = wordsAt(values, 'k8s.apiServerURLs')
   if (urls.length > 0) return { path: 'k8s.apiServerURLs', endpoints: urls.map(endpointOf) }
-  const { k8sServiceHost: host, k8sServicePort: port } = values
-  return { path: 'k8sServiceHost', endpoints: host ? [{ host: String(host), port: Number(port) }] : [] }
+  const [referred] = apiAddressOf(values).map((wanted) => answerTo(needed, wanted)?.found?.text?.trim())
+  const [host, port] = [referred || values.k8sServiceHost, values.k8sServicePort]
+  return {
+    path: referred ? 'k8sServiceHostRef' : 'k8sServiceHost',
+    endpoints: host ? [{ host: String(host), port: Number(port) }] : [],
+  }
 }
 
 /** An address that works, as long as something else does. */
@@ -68,15 +77,14 @@ function apiDependsOn({ facts }: PlanningContext, host: string, hasKubeProxy: bo
 
 function wayToApi(context: PlanningContext, { asRun, values }: ValueSet): Finding[] {
   const hasKubeProxy = kubeProxyRuns(context.facts) && !servesServices(values)
-  const { path, endpoints } = apisOf(asRun)
+  const { path, endpoints } = apisOf(context.facts, asRun)
   const fix = path === 'k8sServiceHost' ? localApi : `remove ${path}, and ${localApi}`
   const at = whereIs(context, path)
   const [first, second] = endpoints
   if (first === undefined) {
     if (hasKubeProxy) return []
-    const isInConfigMap = ['name', 'key'].every((key) => valueAt(values, `k8sServiceHostRef.${key}`))
     return [
-      isInConfigMap
+      apiAddressOf(values).length > 0
         ? check.unsure(
             `${whereIs(context, 'k8sServiceHostRef')}: the API's address is in a ConfigMap, which was not read. If that address needs Cilium, no Cilium agent starts after a power cut`,
             `remove k8sServiceHostRef, and ${localApi}`,

@@ -1,8 +1,11 @@
 /** Networks that see a node's address today, and would see the pods' own with the person's values. Pure. */
 import ipaddr from 'ipaddr.js'
+import { z } from 'zod'
+import { parseYaml } from '../../base/yaml-text.ts'
 import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
 import { masqueradesIpv6 } from '../../cluster/flannel/network.ts'
 import { clusterDevice } from '../../cluster/host/cluster-device.ts'
+import { answerTo, type LookUp, settingIn } from '../../cluster/values/chart/objects.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
@@ -35,8 +38,30 @@ const reservedRanges = [
   '240.0.0.0/4',
 ]
 
+/** Unless the chart writes this ConfigMap, the agents read the owner's. */
+export const ownMasqueradeList = (values: Values): LookUp[] =>
+  isOn(values, 'ipMasqAgent.enabled') && valueAt(values, 'ipMasqAgent.config') === undefined
+    ? settingIn('ip-masq-agent', 'config')
+    : []
+
+const listSchema = z.object({ nonMasqueradeCIDRs: z.array(z.string()).nullish() })
+
+/** undefined: there is no such ConfigMap, or helm deletes it. null: it was not read or not understood. */
+function ownRanges({ needed }: Facts, values: Values): string[] | null | undefined {
+  const [answer] = ownMasqueradeList(values).map((wanted) => answerTo(needed, wanted))
+  if (answer === undefined || answer.found === null) return undefined
+  if (answer.found === undefined) return null
+  const { text, release } = answer.found
+  if (!text || release === 'cilium') return undefined
+  try {
+    return listSchema.parse(parseYaml(text) ?? {}).nonMasqueradeCIDRs ?? []
+  } catch {
+    return null
+  }
+}
+
 /** The range for native routing counts in a tunnel too. */
-function exemptionsOf(values: Values, family: 4 | 6): Exemption[] {
+function exemptionsOf(facts: Facts, values: Values, family: 4 | 6): Exemption[] {
   const [masquerade, native, listed] = [
     `enableIPv${family}Masquerade`,
     `ipv${family}NativeRoutingCIDR`,
@@ -46,10 +71,14 @@ function exemptionsOf(values: Values, family: 4 | 6): Exemption[] {
     return [{ path: masquerade, ranges: [family === 4 ? '0.0.0.0/0' : '::/0'], instead: () => `remove ${masquerade}` }]
   const rangesAt = (path: string) => [valueAt(values, path) ?? []].flat().map(String)
   const hasList = valueAt(values, 'ipMasqAgent.config') !== undefined
+  const own = ownRanges(facts, values)
   const ofAgent: Exemption = {
     path: hasList ? listed : 'ipMasqAgent.enabled',
-    ranges: hasList ? rangesAt(listed) : reservedRanges,
-    instead: (podRange) => `write ${listed}: [${podRange}]`,
+    ranges: hasList ? rangesAt(listed) : (own ?? reservedRanges),
+    instead: (podRange) =>
+      own
+        ? `list only ${podRange} as nonMasqueradeCIDRs in the ConfigMap kube-system/ip-masq-agent`
+        : `write ${listed}: [${podRange}]`,
   }
   return [
     { path: native, ranges: rangesAt(native), instead: (podRange) => `write ${native}: ${podRange}` },
@@ -78,14 +107,21 @@ export function masqueradingKept(context: PlanningContext, end: Values): Finding
   const { facts, inventory } = context
   const check = about('masquerading-kept', "networks outside the cluster go on seeing the nodes' addresses")
   const start = isMoved(facts) ? runAtStart(context) : { enableIPv6Masquerade: masqueradesIpv6(facts) }
+  if (ownRanges(facts, end) === null && !isOn(start, 'ipMasqAgent.enabled'))
+    return [
+      check.unknown(
+        'migrate could not read from the ConfigMap kube-system/ip-masq-agent which ranges Cilium would no longer masquerade',
+        'make sure that its key config is YAML with the list nonMasqueradeCIDRs, and plan again',
+      ),
+    ]
   // A network behind a pod is reached through that pod, and never saw a node's address.
   const outbound = ((facts.flows ?? facts.formerFlows)?.flows ?? []).filter(
     ({ client, server }) => client.kind === 'workload' && server.kind === 'network' && server.behind === undefined,
   )
   const findings = ciliumPodRanges(facts, inventory.cilium.move).flatMap((podRange) => {
     const family = familyOf(podRange)
-    const spared = [podRange, ...exemptionsOf(start, family).flatMap(({ ranges }) => ranges)]
-    return exemptionsOf(end, family).flatMap(({ path, ranges, instead }) => {
+    const spared = [podRange, ...exemptionsOf(facts, start, family).flatMap(({ ranges }) => ranges)]
+    return exemptionsOf(facts, end, family).flatMap(({ path, ranges, instead }) => {
       const fresh = ranges.filter((range) => familyOf(range) === family && !spared.some((one) => isInCidr(range, one)))
       const isInside = (network: string) =>
         fresh.some((range) => isInCidr(network, range)) && !spared.some((one) => isInCidr(network, one))

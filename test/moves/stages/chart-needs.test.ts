@@ -242,6 +242,16 @@ describe('masquerading', () => {
     )
   })
 
+  test.each([
+    ['nonMasqueradeCIDRs: [10.42.0.0/16]', []],
+    ['{"nonMasqueradeCIDRs": ["192.168.77.0/24"]}', one(/^blocks .*the nodes' network .* => list only 10.42.0.0\/16/)],
+    ['nonMasqueradeCIDRs: [', one(/^blocks migrate could not read/)],
+  ])("the owner's ConfigMap with %j counts", async (config, expected) => {
+    const context = contextWith(`${agent}}`, withPodCidr('keep'))
+    const read = await lookedUp(context, { 'ip-masq-agent': { data: { config } } })
+    expect(said('masquerading-kept', read)).toEqual(expected)
+  })
+
   test('what the installed Cilium already spares is no change', () => {
     const text = 'ipv4NativeRoutingCIDR: 192.168.0.0/16'
     expect(judged(text, onCilium({}))).toHaveLength(1)
@@ -249,4 +259,12 @@ describe('masquerading', () => {
     Object.assign(facts.kube.cilium.chart ?? {}, { values: `${facts.kube.cilium.chart?.values}\n${text}\n` })
     expect(judged(text, facts)).toEqual([])
   })
+})
+
+test.each([
+  ['kubernetes.default.svc', one(/^blocks .*no Cilium agent would start => remove k8sServiceHostRef/)],
+  ['127.0.0.1', []],
+])("the API's address %s in a ConfigMap is judged", async (host, expected) => {
+  const text = 'kubeProxyReplacement: true\nk8sServiceHostRef: {name: api, key: host}\nk8sServicePort: 443'
+  expect(said('cold-start', await lookedUp(contextWith(text), { api: { data: { host } } }))).toEqual(expected)
 })

@@ -1,4 +1,4 @@
-/** Objects that Cilium needs and its chart does not create, and what the cluster has of them. No content of an object is kept. */
+/** Objects that Cilium needs and its chart does not create, and what the cluster has of them. Nothing of a Secret's content is kept. */
 import { z } from 'zod'
 import type { KubeApi } from '../../../access/kube/api.ts'
 import { MigrateError } from '../../../base/errors.ts'
@@ -75,6 +75,8 @@ const foundSchema = z.object({
   lacks: z.array(z.string()),
   /** The Helm release that deletes it once its chart no longer has it. */
   release: name.exactOptional(),
+  /** Of the entry that `reads` names. */
+  text: z.string().max(65_536).exactOptional(),
   /** Of a CustomResourceDefinition. */
   versions: z
     .array(z.object({ name, served: z.boolean() }))
@@ -85,6 +87,8 @@ const foundSchema = z.object({
 const lookUpSchema = z.object({
   object: objectRefSchema,
   entries: z.array(z.string()),
+  /** The entry of a ConfigMap whose text a check needs. */
+  reads: z.string().exactOptional(),
   /** null: the cluster lacks it. Absent: the API did not tell. */
   found: foundSchema.nullable().exactOptional(),
 })
@@ -108,7 +112,7 @@ const answerSchema = z.object({
 })
 
 /** undefined: the answer is not understood. */
-function foundIn(answer: unknown, entries: readonly string[]): LookUp['found'] {
+function foundIn(answer: unknown, { object, entries, reads }: LookUp): LookUp['found'] {
   const parsed = answerSchema.safeParse(answer).data
   if (parsed === undefined) return undefined
   const { metadata, data, binaryData, spec } = parsed
@@ -116,19 +120,20 @@ function foundIn(answer: unknown, entries: readonly string[]): LookUp['found'] {
   return foundSchema.safeParse({
     lacks: entries.filter((entry) => !Object.hasOwn({ ...data, ...binaryData }, entry)),
     ...(name.safeParse(release).success && policy !== 'keep' && { release }),
+    ...(object.kind === 'ConfigMap' && reads && typeof data?.[reads] === 'string' && { text: data[reads] }),
     ...(spec?.versions !== undefined && { versions: spec.versions }),
   }).data
 }
 
-async function lookUpOne(kube: Pick<KubeApi, 'get'>, { object, entries }: LookUp): Promise<LookUp> {
-  const { kind, namespace, name } = object
+async function lookUpOne(kube: Pick<KubeApi, 'get'>, { found: _, ...wanted }: LookUp): Promise<LookUp> {
+  const { kind, namespace, name } = wanted.object
   try {
     const answer = await kube.get({ apiVersion: objectKinds[kind].apiVersion, kind }, name, namespace ?? undefined)
-    const found = answer && foundIn(answer, entries)
-    return { object, entries, ...(found !== undefined && { found }) }
+    const found = answer && foundIn(answer, wanted)
+    return { ...wanted, ...(found !== undefined && { found }) }
   } catch (error) {
     if (!(error instanceof MigrateError)) throw error
-    return { object, entries }
+    return wanted
   }
 }
 
@@ -138,8 +143,20 @@ const mostLookUps = 100
 export const lookUp = (kube: Pick<KubeApi, 'get'>, wanted: readonly LookUp[]): Promise<LookUp[]> =>
   Promise.all(wanted.slice(0, mostLookUps).map((one) => lookUpOne(kube, one)))
 
+/** An entry of a ConfigMap from which Cilium takes a setting. Empty: these are no names. */
+export function settingIn(name: unknown, reads: unknown): LookUp[] {
+  const object = objectRefSchema.safeParse({ kind: 'ConfigMap', namespace: 'kube-system', name }).data
+  return object && typeof reads === 'string' && reads !== '' ? [{ object, entries: [], reads }] : []
+}
+
 /** undefined: nobody asked for this object with these entries. Saved facts may be of other values. */
-export const answerTo = (needed: readonly LookUp[] | undefined, { object, entries }: LookUp): LookUp | undefined =>
+export const answerTo = (
+  needed: readonly LookUp[] | undefined,
+  { object, entries, reads }: LookUp,
+): LookUp | undefined =>
   needed?.find(
-    (one) => titleOf(one.object) === titleOf(object) && entries.every((entry) => one.entries.includes(entry)),
+    (one) =>
+      titleOf(one.object) === titleOf(object) &&
+      one.reads === reads &&
+      entries.every((entry) => one.entries.includes(entry)),
   )
