@@ -28,6 +28,8 @@ export const kernelSchema = z.object({
   endsSockets: z.boolean().exactOptional(),
   /** The driver of each network interface that has one. */
   drivers: z.record(z.string(), z.string()),
+  /** The addresses of the pods that started on flannel and have routes of their own. Absent: not read. */
+  routingPods: z.array(z.string()).exactOptional(),
 })
 type KernelFacts = z.infer<typeof kernelSchema>
 
@@ -75,5 +77,8 @@ export const kernelFamily: Family<KernelFacts> = {
     ...(sections.get('kernel.btf') ? { btf: sections.get('kernel.btf')?.code === 0 } : {}),
     ...endsSocketsOf(configOf(sections.optional('kernel.config'))),
     drivers: Object.fromEntries(pairs(sections.optional('kernel.drivers'))),
+    ...(sections.optional('kernel.routing-pods') !== null && {
+      routingPods: sections.lines('kernel.routing-pods'),
+    }),
   }),
 }

@@ -49,6 +49,18 @@ kernel_drivers() {
     [ ! -L "$device" ] || { name=${device%/device/driver}; echo "${name##*/} $(basename "$(readlink "$device")")"; }
   done
 }
+# The addresses of the pods that have flannel's route to their subnet, and routes of their own: on another interface, in another
+# table, or more than flannel's three. A move leaves flannel's routes in such a pod: isPlain in node-program/internal/pods/routes.go.
+kernel_routing_pods() {
+  command -v nsenter >/dev/null || return 1
+  for netns in /var/run/netns/cni-*; do
+    nsenter --net="$netns" ip -4 route show table all 2>/dev/null | awk '
+      $1 == "local" || $1 == "broadcast" { next }
+      ++routes > 3 || !/ dev eth0( |$)/ || / table / { own = 1 }
+      index($1, "/") && / dev eth0 proto kernel / { for (i = 2; i < NF; i++) if ($i == "src") address = $(i + 1) }
+      END { if (own && address != "") print address }'
+  done
+}
 kernel_options=$(kernel_config)
 emit kernel.arch uname -m
 emit kernel.config printf '%s\n' "$kernel_options"
@@ -60,3 +72,4 @@ emit kernel.late kernel_late
 emit kernel.writable test -w /etc/sysctl.d
 emit kernel.btf test -e /sys/kernel/btf/vmlinux
 emit kernel.drivers kernel_drivers
+emit kernel.routing-pods kernel_routing_pods

@@ -64,3 +64,6 @@ function secondHalves(replicas: readonly Pod[]): Set<string> {
 }
 
 const byName = (a: Pod | Sandbox, b: Pod | Sandbox): number => (namespacedName(a) < namespacedName(b) ? -1 : 1)
+
+export const isVpnClient = ({ managesNetwork, vpnClient }: Pod): boolean =>
+  managesNetwork === 'gluetun' || vpnClient === true

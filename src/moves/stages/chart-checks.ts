@@ -16,6 +16,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { isMark } from '../../model/facts/secrets.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, type Check, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
+import { isMoved, runAtStart } from './as-run.ts'
 import { objectsThere, portsFree } from './chart-needs.ts'
 import { whereIs } from './checks.ts'
 import { startsCold } from './cold-start.ts'
@@ -120,8 +121,10 @@ function chartAccepts(context: PlanningContext, sets: readonly ValueSet[], retir
   })
 }
 
-const findingOf = (check: Check, context: PlanningContext, { path, level, what, instead }: Problem): Finding =>
-  check[level](`${whereIs(context, path)}: ${path} ${what}`, instead)
+function findingOf(check: Check, context: PlanningContext, { path, level, what, instead, name }: Problem): Finding {
+  const detail = `${whereIs(context, path)}: ${path} ${what}`
+  return name === undefined ? check[level](detail, instead) : check.harms([name], detail, instead)
+}
 
 /** @param reported the retired keys that the chart has not refused by itself */
 function keysRead(
@@ -256,6 +259,10 @@ export function valuesFit(context: PlanningContext, now: Facts = context.facts):
     ...overridden(context, set),
     ...notJudged(set),
   ]
+  // A harm that the installed values have already is not of this run.
+  const installed = isMoved(context.facts) ? nodeProblems(context, runAtStart(context)) : []
+  const ofNodes = ({ asRun }: ValueSet) =>
+    nodeProblems(context, asRun).filter(({ name }) => !name || !installed.some((one) => one.name === name))
   return [
     ...fileFits(context, last),
     ...ofChart,
@@ -263,12 +270,7 @@ export function valuesFit(context: PlanningContext, now: Facts = context.facts):
     ...(isUnclear
       ? []
       : brokenIn(context, sets, about('values-agents', "Cilium's agents work with your values"), ofAgent)),
-    ...brokenIn(
-      context,
-      sets,
-      about('values-nodes', "the nodes' kernels and network support your values"),
-      ({ asRun }) => nodeProblems(context, asRun),
-    ),
+    ...brokenIn(context, sets, about('values-nodes', "the nodes' kernels and network support your values"), ofNodes),
     ...kindsServed(context, sets),
     ...gatewayCrdsFit(context, sets, now),
     ...objectsThere(context, sets, now),

@@ -43,6 +43,7 @@ import { balancersGetPorts } from './chart-balancers.ts'
 import { chartConfigFits } from './chart-config-checks.ts'
 import { configEditsKept } from './config-edits.ts'
 import { ownersValuesKept, versionKept } from './installed-values.ts'
+import { tunnelCanEnd } from './native-routing.ts'
 import { beyondSettings, connectionsKept } from './settings.ts'
 import type { Stage } from './stage.ts'
 import { stageOrder, stagesOf } from './stages.ts'
@@ -264,6 +265,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
   const has = (id: string) => stages.some((one) => one.id === id)
   const needed = stageOrder.filter(({ id }) => has(id))
   const endsKubeProxy = has('services') && kubeProxyRuns(facts)
+  const endsTunnel = !isNative(start) && isNative(end)
   const restarts = [...(has('move') ? ['the move'] : []), ...(endsKubeProxy ? ['the step kube-proxy-off-servers'] : [])]
   return [
     ...valuesReachable(context),
@@ -293,8 +295,11 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
           ...podsInRange(now, inventory.cilium.move),
         ]
       : []),
+    ...(endsTunnel ? tunnelCanEnd(context, now) : []),
     ...needed.flatMap(({ check }) => check?.(context, now) ?? []),
     // The move's own checks have it.
-    ...(!has('move') && needed.some(({ changesSourceIps }) => changesSourceIps) ? nodePortsSame(now) : []),
+    ...(!has('move') && (endsTunnel || needed.some(({ changesSourceIps }) => changesSourceIps))
+      ? nodePortsSame(now)
+      : []),
   ]
 }

@@ -3,8 +3,9 @@
 import { askHost } from '../../cluster/host/requests.ts'
 import { isNative, valuesAtEnd } from '../../cluster/values/ends.ts'
 import { isOn, taken, withValue } from '../../cluster/values/paths.ts'
-import { nativeRoutingWarnings } from '../../cluster/values/routing-checks.ts'
-import type { Outage } from '../../engine/model.ts'
+import { nativeRoutingRisks } from '../../cluster/values/routing-checks.ts'
+import type { Finding, Outage } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { type PlanningContext, rollbackOnly, type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
 import { all, minutes } from '../../model/steps/step.ts'
@@ -54,16 +55,17 @@ export const nativeRouting: StageDefinition = {
       ? { ...stage, values: withValue(stage.values, keepsTunnel, true), isTested: true, outage: forwardedEnd }
       : { ...stage, isTested: false, ...atOnce }
   },
-  check: (context, facts) => [
-    ...oneSegment(facts),
-    ...nodesAcceptRoutedPods(facts, context.inventory.cilium.move, context.facts),
-    ...nativeRoutingWarnings(facts, context.inventory),
-    ...(servesServices(valuesAtEnd(context))
-      ? []
-      : localNodePortsLost(facts, context.facts.flows ?? context.facts.formerFlows)),
-  ],
-  changesSourceIps: true,
+  check: (_context, facts) => oneSegment(facts),
 }
+
+/** For every run from a tunnel to native routing, whichever stage makes that change. */
+export const tunnelCanEnd = (context: PlanningContext, facts: Facts): Finding[] => [
+  ...nodesAcceptRoutedPods(facts, context.inventory.cilium.move, context.facts),
+  ...nativeRoutingRisks(facts, context.inventory),
+  ...(servesServices(valuesAtEnd(context))
+    ? []
+    : localNodePortsLost(facts, context.facts.flows ?? context.facts.formerFlows)),
+]
 
 export const tunnelOff: StageDefinition = {
   id: 'tunnel-off',

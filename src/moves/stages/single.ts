@@ -118,7 +118,7 @@ export const singleStageSteps = {
       : preflightGate({
           title: "Cilium's release can be changed, and its values fit the new mode",
           why: 'With values that do not fit, no Cilium agent would start again on any node.',
-          reads: ['kube', 'operator', 'k3s', 'host', 'network', 'netfilter'],
+          reads: ['kube', 'operator', 'k3s', 'host', 'kernel', 'network', 'netfilter'],
           check: (facts) => [
             ...releaseChangeable(facts, inventory.cilium),
             ...agentsEverywhere(facts),

@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process'
 import { expect, test } from 'vitest'
 import { kernelFamily } from '../../../src/cluster/host/kernel.ts'
 import { about, answered } from '../../collect/sections.ts'
@@ -44,4 +45,25 @@ test('a missing configuration is null, not empty', () => {
     lateRpFilter: [],
     sysctlWritable: false,
   })
+})
+
+const [gateway, local] = ['default via 10.42.0.1 dev eth0', 'local 10.42.0.5 dev eth0 table local proto kernel']
+const ofFlannel = [
+  gateway,
+  '10.42.0.0/24 dev eth0 proto kernel scope link src 10.42.0.5',
+  '10.42.0.0/16 via 10.42.0.1 dev eth0',
+  local,
+]
+const ofVpn = '10.8.0.0/24 dev tun0 proto kernel scope link src 10.8.0.1'
+
+test.each([
+  ["only flannel's routes", ofFlannel, []],
+  ['a route to a VPN', [...ofFlannel, ofVpn], ['10.42.0.5']],
+  ['a route through another pod', [...ofFlannel, '10.9.0.0/24 via 10.42.0.7 dev eth0'], ['10.42.0.5']],
+  ["a route to a VPN beside Cilium's", [gateway, '10.42.0.1 dev eth0 scope link', local, ofVpn], []],
+])('the routing pods of a node whose pod has %s', (_, routes, found) => {
+  const stubs = 'nsenter() { echo "$routes"; }; emit() { [ "$1" != kernel.routing-pods ] || "$2" | sort -u; }'
+  const env = { PATH: process.env.PATH, routes: routes.join('\n') }
+  const text = execFileSync('sh', ['-c', `${stubs}\n${kernelFamily.script}`], { env, encoding: 'utf8' })
+  expect(kernelFamily.parse(answered({ ...said, 'kernel.routing-pods': text }), about).routingPods).toEqual(found)
 })

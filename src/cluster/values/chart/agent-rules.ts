@@ -21,6 +21,8 @@ export interface Problem {
   /** Goes on from the key's name. */
   what: string
   instead: string
+  /** With it, the owner can accept a problem that blocks. */
+  name?: string
 }
 
 interface Rule extends Problem {

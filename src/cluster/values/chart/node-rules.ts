@@ -2,7 +2,7 @@
 
 import semver from 'semver'
 import { isInCidr } from '../../../model/facts/cidr.ts'
-import type { NodeFacts } from '../../../model/facts/facts.ts'
+import type { Facts, NodeFacts } from '../../../model/facts/facts.ts'
 import type { PlanningContext } from '../../../model/steps/declare.ts'
 import { firstFew } from '../../../model/steps/finding.ts'
 import { ciliumPodRanges } from '../../cilium/kept-range.ts'
@@ -48,8 +48,9 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
       those(({ host }) => semver.satisfies(semver.coerce(host.kernel) ?? '', `<${kernel}`) && host.kernel)
     // Distributions bring WireGuard to older kernels.
     const level = path === 'encryption.type' ? 'warns' : 'blocks'
-    if (older)
-      add(level, path, `needs Linux ${kernel}, which is newer than on ${older}`, `update the kernel, or remove ${path}`)
+    const doubt = level === 'warns' ? '. migrate did not check whether the distribution has added WireGuard' : ''
+    const what = `needs Linux ${kernel}, which is newer than on ${older}${doubt}`
+    if (older) add(level, path, what, `update the kernel, or remove ${path}`)
   }
 
   if (relayWillExpire(values)) add('warns', 'hubble.relay.enabled', `is on. ${expiry.what}`, expiry.instead)
@@ -128,10 +129,24 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
     const what = `does not contain the pods' range ${range}. Packets between pods would be masqueraded, and policies would drop them`
     add('blocks', path, what, `write ${path}: ${range}`)
   }
-  if (values.routingMode === 'native' && !isOn(values, 'autoDirectNodeRoutes') && nodes.length > 1) {
-    const what =
-      "is native, and Cilium writes no routes between the nodes. Pods reach other nodes only if your router has the routes to every node's range"
-    add('warns', 'routingMode', what, 'write autoDirectNodeRoutes: true, if all nodes are in one network')
+  const unrouted =
+    values.routingMode === 'native' && !isOn(values, 'autoDirectNodeRoutes')
+      ? firstFew(nodes.flatMap((node) => (routesToAllPods(facts, node) ? [] : node.name)))
+      : ''
+  if (unrouted) {
+    const what = `is native, and Cilium writes no routes between the nodes. No other route leads from ${unrouted} to the pods of all other nodes`
+    const instead = 'write autoDirectNodeRoutes: true, if all nodes are in one network'
+    if (isOn(values, 'bgpControlPlane.enabled'))
+      add(
+        'warns',
+        'routingMode',
+        `${what}. migrate can't see whether your router will learn these routes by BGP`,
+        instead,
+      )
+    else {
+      const harm = `${what}, so pods on different nodes lose each other, unless your router has a route to each node's pods`
+      problems.push({ level: 'blocks', path: 'routingMode', what: harm, instead, name: 'pods-unrouted' })
+    }
   }
 
   // K3s tells containerd of its own folders only while flannel runs.
@@ -140,6 +155,20 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
     add('blocks', path, 'is a folder of K3s, where containerd does not look without flannel', `remove ${path}`)
   }
   return [...problems, ...placementProblems(facts, values)]
+}
+
+/** The routes of flannel's and Cilium's interfaces end with them, and those of autoDirectNodeRoutes have `proto kernel`. */
+function routesToAllPods({ kube }: Facts, { name, network }: NodeFacts): boolean {
+  const routed = network.routes
+    .filter((route) => !/ dev (cilium_|flannel|cni0)| proto kernel| table /.test(route))
+    .map((route) => route.split(' ', 1)[0] ?? '')
+  return kube.nodes
+    .filter((other) => other.name !== name)
+    .every((other) => {
+      const ofCilium = kube.cilium.nodes.find((one) => one.name === other.name)?.podCidrs
+      const ranges = ofCilium ?? [other.podCidr, other.podCidr6 ?? []].flat()
+      return ranges.every((range) => routed.some((to) => isInCidr(range, to)))
+    })
 }
 
 /** Without Envoy's own pods, the agent starts one when something needs it. */
