@@ -414,6 +414,8 @@ export interface Inventory {
   digests: readonly [string, ...string[]]
   cluster: { name: string }
   nodes: readonly InventoryNode[]
+  /** For a run that goes on: the nodes that the file lists by now, and its plan lacks. They are not among `nodes`. */
+  added?: readonly InventoryNode[]
   /** Name of the server that gets Cilium last. */
   lifeboat: string
   /** Name of the node that gets Cilium first. In a cluster of one node, the same as the lifeboat. */

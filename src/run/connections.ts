@@ -62,7 +62,8 @@ export function connect(
   const redactor = createRedactor()
   const tell = (awaited: Awaited) =>
     run === null ? note(awaitedText(awaited)) : run.emit({ kind: 'node-awaited', ...awaited })
-  const nodes = openNodes(inventory, {
+  const listed = { nodes: [...inventory.nodes, ...(inventory.added ?? [])] }
+  const opened = openNodes(listed, {
     secrets,
     redactor,
     mode: purpose === 'read' ? 'read' : 'write',
@@ -72,6 +73,7 @@ export function connect(
     onAwaited: run !== null || purpose === 'read' ? tell : undefined,
     onUpload: tell,
   })
+  const nodes = { ...opened, names: inventory.nodes.map(({ name }) => name) }
   // The lifeboat first: it is changed last.
   const names = inventory.nodes.filter(({ role }) => role === 'server').map(({ name }) => name)
   const { lifeboat } = inventory

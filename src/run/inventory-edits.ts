@@ -93,5 +93,6 @@ export function withPlannedNodes(inventory: Inventory, file: PlanFile): Inventor
   const lifeboat = named(inventory.lifeboat) ?? nodes.findLast(({ role }) => role === 'server')
   const canary = named(inventory.canary) ?? nodes[0]
   const roles = { lifeboat: lifeboat?.name ?? '', canary: canary?.name ?? '' }
-  return { ...inventory, nodes, ...roles, digests: [file.plan.inventoryDigest] }
+  const added = [...(inventory.added ?? []), ...inventory.nodes.filter(({ name }) => !planned.includes(name))]
+  return { ...inventory, nodes, ...(added.length > 0 && { added }), ...roles, digests: [file.plan.inventoryDigest] }
 }

@@ -3,7 +3,7 @@ import type { Node, Nodes } from '../../access/ssh/node.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Clock, Target } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import type { Facts, FamilyName } from '../facts/facts.ts'
+import type { Facts, FamilyName, NodeFacts } from '../facts/facts.ts'
 
 /** State of a node's guard. Times are the node's, in ms. */
 export type GuardState =
@@ -89,6 +89,8 @@ export interface World {
   readonly kube: KubeApi
   /** Reads these families again, on the given nodes or on all. Other facts stay as last read. */
   look(families: readonly FamilyName[], nodes?: readonly string[]): Promise<Facts>
+  /** Reads only these families of a node of `inventory.added`, which no other facts have. */
+  lookAtAdded(families: readonly FamilyName[], node: string): Promise<NodeFacts>
   /** As `look`, and tries the paths of a record. Default: the run's own, from before its first change. A take-over may have none. */
   compare(families: readonly FamilyName[], record?: Facts): Promise<{ before: Facts | undefined; now: Facts }>
   readonly backups: Backups

@@ -7,7 +7,7 @@ import { isOperator, startWatch } from '../../changes/release/start-watch.ts'
 import { setValues, valuesInForce } from '../../changes/release/values-set.ts'
 import { routingProblem } from '../../cluster/cilium/health.ts'
 import { released, routingOf } from '../../cluster/values/routing-values.ts'
-import { type Operation, type TaskContext, toDo } from '../../engine/model.ts'
+import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
@@ -16,7 +16,7 @@ import { mustAnswer, readKube, type World } from '../../model/steps/world.ts'
 import { inWaves } from '../waves/in-waves.ts'
 import { agentScope, rollOut } from '../waves/roll-out.ts'
 import { hasSlices } from './held.ts'
-import { joinedNodes, withoutKubeProxyText } from './joined.ts'
+import { giveKubeProxyToJoined } from './kube-proxy-back.ts'
 import { type Stage, servesServices } from './stage.ts'
 
 /** No plan can know which values a pod will run by then. So this is always a change, and the task looks. */
@@ -109,10 +109,9 @@ export const agentsRollback = ({ stage, ...context }: PlanningContext & { stage:
       const isRestored = kube.cilium.chart !== null && sameValues(kube.cilium.chart.values, values)
       // The strategy is restored last. So it shows that the agents are done, unless it was OnDelete all along.
       if (!isRestored || routingOf(values).strategy === 'OnDelete') {
-        await restartWithFormerValues(world, stage, values, task)
         if (servesServices(stage.values) && !servesServices(stage.before))
-          for (const node of joinedNodes(world.inventory, kube))
-            await task.note(`${toDo}kube-proxy of ${node}`, withoutKubeProxyText(node))
+          await giveKubeProxyToJoined(world, kube, task)
+        await restartWithFormerValues(world, stage, values, task)
       }
       await setValues(world, { ...releaseOf(context), values }, task)
       await valuesInForce(world, values, task)

@@ -4,10 +4,15 @@
  */
 import type { Plan, PlannedStep } from '../../engine/model.ts'
 import { isInForce, type RunState } from '../../engine/state.ts'
+import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 
 export const joinedNodes = ({ nodes }: { nodes: readonly { name: string }[] }, kube: Facts['kube']): string[] =>
   kube.nodes.map(({ name }) => name).filter((name) => !nodes.some((node) => node.name === name))
+
+/** A rollback can restart K3s on these. A server has flags of its own, which a restart would not change. */
+export const addedAgents = ({ added = [] }: Inventory): string[] =>
+  added.flatMap(({ name, role }) => (role === 'agent' ? name : []))
 
 export const withoutKubeProxyText = (node: string): string =>
   `${node} has joined the cluster. If it did so without kube-proxy, nothing serves Services there until you restart K3s on it: systemctl restart 'k3s*'`

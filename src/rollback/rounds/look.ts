@@ -3,6 +3,7 @@ import { unreachable } from '../../access/kube/read.ts'
 import { duration } from '../../base/duration.ts'
 import { FailedError, MigrateError, nullIfFailed } from '../../base/errors.ts'
 import { within } from '../../base/within.ts'
+import { restartFamilies, restartHarm } from '../../cluster/k3s/restart-harm.ts'
 import { isActive, isComing } from '../../cluster/k3s/unit.ts'
 import type { Plan } from '../../engine/model.ts'
 import type { Facts, FamilyName, NodeFacts } from '../../model/facts/facts.ts'
@@ -10,7 +11,6 @@ import { readKube, type World } from '../../model/steps/world.ts'
 import { patienceMs, type Work } from './decide.ts'
 import { isCutOff, isHealthy, type Observed } from './observed.ts'
 import { problemOf } from './problems.ts'
-import { restartFamilies, restartHarm } from './restart-harm.ts'
 
 export interface RunOnWorld {
   world: Pick<World, 'inventory' | 'look' | 'clock'>

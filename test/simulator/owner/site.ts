@@ -162,6 +162,10 @@ export class Site {
       const { nodes, lifeboat, canary } = this.inventory
       run = { ...run, of: { ...run.of, inventory: { ...run.of.inventory, nodes, lifeboat, canary } } }
     }
+    if (isRollback && more > 0 && run) {
+      const added = this.inventory.nodes.filter(({ name }) => !run.of.inventory.nodes.some((one) => one.name === name))
+      run = { ...run, of: { ...run.of, inventory: { ...run.of.inventory, added } } }
+    }
     const hasOtherNodes = !isRollback && more !== 0
     if (!run || (hasOtherNodes && isInPlace(run.of.plan) && isUnderWay(run.state))) {
       const taken = await takeOver(this.simulation, {}, this.inventory, false, verb === 'rollback' && !to).catch(

@@ -1,10 +1,10 @@
 /** A restart of K3s applies all that has piled up since its last start, and no rollback undoes that. So a rollback checks as a run does. Pure. */
 
-import { containersSurviveStop } from '../../cluster/k3s/checks.ts'
-import { sameNodeNames, sameTokens } from '../../cluster/k3s/identity-checks.ts'
-import { sameProgram } from '../../cluster/k3s/restart-checks.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Facts, FamilyName, NodeFacts } from '../../model/facts/facts.ts'
+import { containersSurviveStop } from './checks.ts'
+import { sameNodeNames, sameTokens } from './identity-checks.ts'
+import { sameProgram } from './restart-checks.ts'
 
 export const restartFamilies: FamilyName[] = ['unit', 'host', 'k3s', 'logins']
 
