@@ -131,9 +131,13 @@ export const cronJobsAndFluxSuspended: Operation<Facts, World, { suspend: boolea
   },
   undo: {
     how: 'undo this step: resume the objects that it suspended, or suspend the objects that it resumed',
-    async run(world, _target, { suspend, items }) {
+    async run(world, _target, { suspend, items }, task) {
+      const kube = await readKube(world)
+      // One with a deadline would lose its Jobs. A rollback in rounds moves no pod, so those may start as usual.
+      const isSpared = !suspend && task.patienceMs !== undefined
+      const cronJobs = kube.cronJobs.filter(({ hasDeadline }) => !(isSpared && hasDeadline))
       // What people have suspended or resumed since stays as it is.
-      const left = new Set(itemsLeft(await readKube(world), !suspend).map(titleOf))
+      const left = new Set(itemsLeft({ ...kube, cronJobs }, !suspend).map(titleOf))
       await setAllSuspended(
         world.kube,
         items.filter((item) => left.has(titleOf(item))),

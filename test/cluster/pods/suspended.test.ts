@@ -52,6 +52,19 @@ it('someone who resumes a CronJob again does not stop the run', async () => {
   expect(note).toHaveBeenCalledWith(expect.any(String), 'someone has resumed these again: CronJob shop/report')
 })
 
+it('a rollback in rounds does not suspend a CronJob that would lose its Jobs', async () => {
+  const facts = someFacts()
+  const change = { ...cronJobsAndFluxSuspended.diff(facts, CLUSTER, { suspend: true }), suspend: false }
+  const patches = async (task: object) => {
+    const patch = vi.fn()
+    await Object(cronJobsAndFluxSuspended.undo).run({ kube: { patch }, look: async () => facts }, CLUSTER, change, task)
+    return patch.mock.calls.length
+  }
+  expect(await patches({ patienceMs: 1 })).toBe(1)
+  Object.assign(facts.kube.cronJobs.find(({ name }) => name === 'report') ?? {}, { hasDeadline: true })
+  expect([await patches({ patienceMs: 1 }), await patches({})]).toEqual([0, 1])
+})
+
 it('a CronJob that was deleted meanwhile is skipped', async () => {
   const change = cronJobsAndFluxSuspended.diff(someFacts(), CLUSTER, { suspend: true })
   if (!change) throw new Error('no change')
