@@ -123,11 +123,26 @@ function isOpen(facts: Facts, node: NodeFacts, datapath: Datapath, port: Listene
   )
 }
 
+/** The nodes whose firewall keeps strangers from flannel's tunnel. */
+export function nodesClosingFlannelPort(facts: Facts): string[] {
+  const flannel = flannelDatapath(facts)
+  const port = tunnelOf(flannel)
+  return Object.values(facts.nodes)
+    .filter((node) => port && closesAnything(firewallOf(node)) && !isOpen(facts, node, flannel, port))
+    .map(({ name }) => name)
+}
+
 /**
  * For the way from a Cilium with these values to flannel.
  * @param before the move. Then only nodes count that closed the port then, and whose rules are all known now
+ * @param closing more nodes that closed it then, which the facts of a take-over don't show
  */
-export function flannelPortClosed(facts: Facts, values: Values, before?: Facts): Finding[] {
+export function flannelPortClosed(
+  facts: Facts,
+  values: Values,
+  before?: Facts,
+  closing: readonly string[] = [],
+): Finding[] {
   const to = flannelDatapath(before ?? facts)
   const from = ciliumDatapath(values, to.podRanges)
   const [former, next] = [tunnelOf(from), tunnelOf(to)]
@@ -136,7 +151,7 @@ export function flannelPortClosed(facts: Facts, values: Values, before?: Facts):
     if (before === undefined) return true
     const was = before.nodes[node.name]
     const isKnown = Object.values(node.netfilter.rulesets).some(Boolean) && firewallOf(node).unread.length === 0
-    return was !== undefined && isKnown && !isOpen(before, was, to, next)
+    return was !== undefined && isKnown && (closing.includes(node.name) || !isOpen(before, was, to, next))
   }
   const opened = Object.values(facts.nodes).filter(
     (node) => counts(node) && isOpen(facts, node, to, next) && !(former && isOpen(facts, node, from, former)),

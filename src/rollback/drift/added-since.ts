@@ -80,9 +80,10 @@ export function newPoliciesFitCilium(run: KnownRun, now: Facts): Finding[] {
 }
 
 function firewallsHold(run: KnownRun, now: Facts): Finding[] {
+  const closing = Object.values(run.facts.moveStart ?? {}).flatMap(({ closingFlannelPort = [] }) => closingFlannelPort)
   try {
     return [
-      ...flannelPortClosed(now, installedValues(now), run.facts),
+      ...flannelPortClosed(now, installedValues(now), run.facts, closing),
       ...rulesOutliveCilium(now, factsBeforeMove(run)),
     ]
   } catch (error) {

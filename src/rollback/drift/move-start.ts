@@ -34,6 +34,8 @@ export const moveStartSchema = z.object({
   policies: z.array(z.string().max(600)),
   /** The NetworkPolicies that existed before the move, if no node had kube-router's rules. Absent: a node had them, or it is not known. */
   unenforced: z.array(z.string().max(600)).exactOptional(),
+  /** The nodes whose firewall closed flannel's port before the move. Absent: none did, or it is not known. */
+  closingFlannelPort: z.array(z.string().max(600)).exactOptional(),
   /** The server's own, before the move. */
   flags: flagsSchema,
   /** Absent: it is not known what the move installs. */

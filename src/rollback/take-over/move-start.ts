@@ -1,5 +1,7 @@
 /** Makes the record that each server keeps for the checks of a rollback from another machine. Pure. */
 
+import { unlessThrown } from '../../base/errors.ts'
+import { nodesClosingFlannelPort } from '../../cluster/firewall/checks.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { kubeRouterEnforces } from '../../cluster/policies/checks.ts'
 import { ordinaryValues } from '../../cluster/values/ordinary.ts'
@@ -25,11 +27,27 @@ function releaseOf(context: PlanningContext): MoveRelease {
   }
 }
 
-const beforeMove = ({ installation, moveStart, nodes, kube }: Facts, { k3s }: NodeFacts): MoveStart => ({
-  policies: installation?.policies ?? [],
-  // The facts of a take-over may lack the rules because the move has removed them.
-  ...(moveStart === undefined &&
-    !Object.values(nodes).some(kubeRouterEnforces) && { unenforced: kube.policies.map(namespacedName) }),
+/** Each server's record has it, and it judges every node's rules. */
+const closingIn = new WeakMap<Facts, string[]>()
+
+function ofRules(facts: Facts): Pick<MoveStart, 'unenforced' | 'closingFlannelPort'> {
+  // Rules that can't be parsed are a finding of the checks.
+  const closingFlannelPort = closingIn.getOrInsertComputed(
+    facts,
+    () => unlessThrown(() => nodesClosingFlannelPort(facts)) ?? [],
+  )
+  return {
+    ...(!Object.values(facts.nodes).some(kubeRouterEnforces) && {
+      unenforced: facts.kube.policies.map(namespacedName),
+    }),
+    ...(closingFlannelPort.length > 0 && { closingFlannelPort }),
+  }
+}
+
+const beforeMove = (facts: Facts, { k3s }: NodeFacts): MoveStart => ({
+  policies: facts.installation?.policies ?? [],
+  // The facts of a take-over have the rules as the move and the owner have left them.
+  ...(facts.moveStart === undefined && ofRules(facts)),
   flags: flagValues(k3s.flags),
 })
 
