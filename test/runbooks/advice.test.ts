@@ -179,6 +179,14 @@ const ofTheNetwork: Case[] = [
     'k3s-node-address',
     on('a1', ({ network }) => network.links[0]?.addresses.push('192.168.77.99/24')),
   ],
+  [
+    'another first address and no node-ip',
+    'k3s-node-address',
+    on('a1', ({ network }) => {
+      network.links[0]?.addresses.unshift('192.168.77.99/24')
+      network.routes.unshift('default via 192.168.77.1 dev eth0')
+    }),
+  ],
 ]
 
 const fromBlock = (cidr: string, port = 8080) =>

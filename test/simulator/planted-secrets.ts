@@ -85,6 +85,7 @@ export function plantInCluster(state: ClusterState, planted: Planted): void {
     if (node.role === 'server') {
       const own = { 'etcd-s3-secret-key': secret.config, 'kubelet-arg': [`my-password=${secret.list}`] }
       putFile(node, configFile, `${config}${stringify(own)}# password: ${secret.comment}\n`, 0o600)
+      node.runs?.args.push('--kubelet-arg', ...own['kubelet-arg'])
       putFile(node, `${configFile}.d/10-own.yaml`, `etcd-s3-session-token: "${secret.configs}"\n`, 0o600)
     }
     putFile(node, '/etc/rancher/k3s/registries.yaml', `configs: {a: {auth: {password: "${secret.registries}"}}}\n`)

@@ -5,9 +5,7 @@ import { deletionOf, successorOf } from '../../inventory/dead-nodes.ts'
 import { apiAddress, type Inventory, isLoopback } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew, onEachNode, orFine, readAgain } from '../../model/steps/finding.ts'
-import { clusterDevice } from '../host/cluster-device.ts'
 import { awaitsRestart, onServers } from './flag-checks.ts'
-import { defaultConfig } from './flag-edits.ts'
 import { knownK3sFaults } from './known-faults.ts'
 import { runningVersion } from './restart-checks.ts'
 import { isStopped } from './unit.ts'
@@ -286,35 +284,6 @@ export function localApi(facts: Facts, inventory: Inventory): Finding[] {
   return tries.map(({ from, outcome }) =>
     outcome === 'open' ? check.on(from).fine('yes') : check.on(from).blocks(`${from} cannot connect: ${outcome}`, fix),
   )
-}
-
-/**
- * Without node-ip, a K3s that starts beside Cilium may take the address of cilium_host for its own.
- * With only one address on the uplink there is nothing to confuse.
- */
-export function nodeIpSet(facts: Facts): Finding[] {
-  return Object.values(facts.nodes).map(({ name, k3s, network }) => {
-    const here = about('k3s-node-address', 'K3s will keep the address of its node').on(name)
-    const set = k3s.flags['node-ip']
-    if (set) return here.fine(`node-ip is ${set.value}`)
-    const device = clusterDevice(facts, name)?.name
-    const onUplink = network.links
-      .find((link) => link.name === device)
-      ?.addresses.filter((one) => ipaddr.IPv4.isValidCIDR(one))
-    const { internalIp: known, internalIp6 } = facts.kube.nodes.find((node) => node.name === name) ?? {}
-    if (onUplink === undefined || known === undefined)
-      return here.unsure(
-        `node-ip is not set on ${name}, and the addresses of its uplink are not known`,
-        `set node-ip in ${k3s.config ?? defaultConfig}`,
-      )
-    return onUplink.length === 1 && onUplink[0]?.startsWith(`${known}/`)
-      ? here.fine(`${known} is the only address of ${device}`)
-      : here.warns(
-          `node-ip is not set on ${name}, and its uplink has several addresses: ${firstFew(onUplink)}. The cluster uses ${known}`,
-          // A dual-stack K3s does not start with only one.
-          `set "node-ip: ${known}${internalIp6 ? `,${internalIp6}` : ''}" in ${k3s.config ?? defaultConfig}`,
-        )
-  })
 }
 
 /** Pods of programs that announce addresses, such as kube-vip and MetalLB. */

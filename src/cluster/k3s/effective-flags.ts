@@ -2,7 +2,7 @@ import { isMap, isNode, isSeq, parseDocument, visit } from 'yaml'
 import { FailedError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import { memoized } from '../../base/yaml-text.ts'
-import { compared, type Flag, fullName, supported, takesValue, unsupported, useOf } from './known-flags.ts'
+import { compared, type Flag, fullName, passingOn, supported, takesValue, unsupported, useOf } from './known-flags.ts'
 
 /*
  * Drop-ins end in .yaml or .yml, sort byte by byte, and are read also without config.yaml. --config and K3S_CONFIG_FILE
@@ -44,6 +44,8 @@ export interface Flags {
   others: { name: string; from: string }[]
   /** Those of the `compared` flags that are set. */
   settings: Record<string, string>
+  /** The entries of those `passingOn` flags that are set. */
+  passedOn: Record<string, string[]>
   /** The add-ons that a server's `disable` names. Absent: none. */
   disabled?: Given[]
 }
@@ -119,9 +121,14 @@ export function effectiveFlags(sources: FlagSources): Flags {
     if (takesValue(name)) return value === '' ? [] : [[name, value]]
     return truth(value) === 'true' ? [[name, 'true']] : []
   })
+  const passedOn = passingOn.flatMap((name) => {
+    const entries = (given.get(name) ?? []).flatMap(({ value }) => value.trim() || [])
+    return entries.length === 0 ? [] : [[name, entries] as const]
+  })
   return {
     flags,
     settings: Object.fromEntries(settings),
+    passedOn: Object.fromEntries(passedOn),
     others: [...others, ...byVariable],
     ...(disabled.length > 0 && { disabled }),
   }

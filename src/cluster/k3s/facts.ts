@@ -36,6 +36,12 @@ export const k3sSchema = z.object({
   otherFlags: z.array(z.object({ name: z.string(), from: z.string() })).exactOptional(),
   /** Those of the `compared` flags that are set. */
   settings: z.record(z.string(), z.string()).exactOptional(),
+  /** The entries of flags such as `kubelet-arg`, masked as in `files`. */
+  passedOn: z.record(z.string(), z.array(z.string())).exactOptional(),
+  /** Further files that K3s reads at its start, and that were written since. Also absent if there are none. */
+  newerFiles: z.array(z.string()).exactOptional(),
+  /** Files of the unit whose edits systemd has not loaded. Also absent if there are none. */
+  unloadedFiles: z.array(z.string()).exactOptional(),
   /** The add-ons that a server's `disable` names. Also absent if there are none. */
   disabled: z.array(flagSchema).exactOptional(),
   /** The configuration file that K3s reads. Its drop-ins are in the folder of that name with `.d`. */
@@ -63,6 +69,13 @@ declare module '../../model/facts/facts.ts' {
 
 /** Of all files together, in base64. Larger ones take seconds to parse. */
 const mostTextLength = 400_000
+const mostPaths = 100
+
+/** Whatever its exit code is: find fails for a file that does not exist, and still lists the others. */
+const pathsIn = (sections: Sections, name: string): string[] =>
+  textOf(sections.get(name)?.stdout ?? Buffer.of())
+    .split('\n', mostPaths)
+    .filter((path) => path !== '')
 
 /** Three fields for each file: its path, `mode uid gid sha256`, and its masked text as base64. */
 function textFiles(sections: Sections): Record<string, TextFile> {
@@ -129,7 +142,7 @@ export const k3sFamily: Family<K3sFacts> = {
     const configs = Object.keys(files).filter((path) => path === config || path.startsWith(`${config}.d/`))
     const env = variables(show, files, unit.fragmentPath)
     const from = execStartFile(unit, dropIns, files)
-    const { flags, settings, others, disabled } = effectiveFlags({
+    const { flags, settings, passedOn, others, disabled } = effectiveFlags({
       role: unit.role,
       args: expandVariables(
         unit.execStart.slice(2).map((text) => ({ text, from })),
@@ -141,12 +154,16 @@ export const k3sFamily: Family<K3sFacts> = {
     })
     const program = (sections.optional('k3s.program') ?? '').trim()
     const readOnly = (sections.optional('k3s.readonly') ?? '').split('\n').filter((path) => path !== '')
+    const [newerFiles, unloadedFiles] = [pathsIn(sections, 'k3s.newer'), pathsIn(sections, 'k3s.unloaded')]
     return {
       version,
       files,
       flags,
       otherFlags: others,
       settings,
+      passedOn,
+      ...(newerFiles.length > 0 && { newerFiles }),
+      ...(unloadedFiles.length > 0 && { unloadedFiles }),
       ...(disabled && { disabled }),
       config,
       readOnly,

@@ -74,12 +74,17 @@ function startedWith(nodeArgs: string | undefined) {
   return effectiveFlags({ role: 'server', args, files: [], env: [] })
 }
 
-/** K3s splits `--flag=false` into two words. They are joined again, because `--flag` alone would mean true. */
+/**
+ * K3s splits each word that begins with a dash at its first `=`: pkg/nodeconfig/nodeconfig.go. Two such are joined again:
+ * `--flag=false`, because `--flag` alone would mean true, and the last word of `--kubelet-arg --max-pods=200`.
+ */
 function joined(args: readonly string[]): string[] {
-  return args.flatMap((word, index) => {
-    if (isTruth(word) && args[index - 1]?.startsWith('--')) return []
-    return word.startsWith('--') && isTruth(args[index + 1] ?? '') ? [`${word}=${args[index + 1]}`] : [word]
-  })
+  const isSplitAfter = (at: number): boolean => {
+    const [former = '', word = '', next] = [args[at - 1], args[at], args[at + 1]]
+    if (next === undefined || !/^--[^=]*$/.test(word)) return false
+    return isTruth(next) || (/^-.*-arg$/.test(former) && !/^--?[A-Za-z]/.test(next))
+  }
+  return args.flatMap((word, at) => (isSplitAfter(at - 1) ? [] : isSplitAfter(at) ? `${word}=${args[at + 1]}` : word))
 }
 
 /**

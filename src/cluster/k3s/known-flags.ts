@@ -205,9 +205,14 @@ export function useOf(name: string): FlagUse {
 /** Whether the next word can be its value. Of an unknown flag, nobody knows. */
 export const takesValue = (name: string): boolean => !booleans.has(name)
 
-/** These may hold a secret, count only when a node joins, only add names or logs, or have a check of their own. */
+/** Lists of arguments that K3s passes on to one of its programs. */
+export const passingOn: readonly string[] = [...Object.keys(supported), ...harmless].filter((name) =>
+  name.endsWith('-arg'),
+)
+
+/** These are masked, count only when a node joins, only add names or logs, or have a check of their own. */
 const uncompared =
-  /token|-arg$|^etcd-s3-|^node-(label|taint|\w+-dns)$|^(disable|no-deploy|config|tls-san|debug|v|vmodule|log|alsologtostderr)$|^write-kubeconfig/
+  /token|-arg$|^etcd-s3-|^node-(label|taint|\w+-dns)$|^(disable|no-deploy|config|tls-san|debug|v|vmodule|log|alsologtostderr)$/
 
 /** The harmless flags whose change is not: K3s' next start would apply it in the middle of a run. */
 export const compared: readonly string[] = [...harmless].filter((name) => !uncompared.test(name))

@@ -1,13 +1,15 @@
-/** Edits of K3s' flags that its next start would apply. */
+/** Edits of K3s' flags and files that its next start would apply. */
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about } from '../../model/steps/finding.ts'
+import { hasMarks, isMark } from '../../model/facts/secrets.ts'
+import { about, firstFew } from '../../model/steps/finding.ts'
 import { datastoreOf } from '../datastore/kind.ts'
+import { clusterDevice } from '../host/cluster-device.ts'
 import type { Flags } from './effective-flags.ts'
 import { atStart } from './flag-checks.ts'
 import { isOwnDropIn } from './flag-edits.ts'
 import { isConfig } from './flags.ts'
-import { compared, supported } from './known-flags.ts'
+import { compared, passingOn, supported } from './known-flags.ts'
 
 interface Pending {
   name: string
@@ -46,6 +48,22 @@ const steady = [
   'snapshotter',
 ]
 
+/** The same, but facts without `passedOn` may lack them. */
+const steadyToo = [
+  'egress-selector-mode',
+  'flannel-iface',
+  'flannel-ipv6-masq',
+  'lb-server-port',
+  'system-default-registry',
+]
+
+/** `node-args` lacks what a variable has set, and a value that comes from no configuration file may be from one. */
+function mayBeVariable(k3s: NodeFacts['k3s'], started: Flags, key: string): boolean {
+  const from = k3s.flags[key]?.from ?? 'default'
+  const isInArgs = (started.flags[key]?.from ?? 'default') !== 'default'
+  return supported[key]?.env !== undefined && !isInArgs && from !== 'default' && !isConfig(k3s, from)
+}
+
 /** systemd shows a unit's arguments without their quotes, so of a value with blanks only the first word is known. */
 const isSame = (next: string | undefined, running: string | undefined): boolean =>
   next === running || (next !== undefined && next === running?.split(' ')[0])
@@ -53,49 +71,106 @@ const isSame = (next: string | undefined, running: string | undefined): boolean 
 /** Some edits only write down what is so already. */
 function changesNothing(facts: Facts, name: string, key: string, next: string | undefined): boolean {
   if (key === 'cluster-init') return next === undefined || datastoreOf(facts) !== 'sqlite'
+  if (key === 'flannel-iface') return next !== undefined && next === clusterDevice(facts, name)?.name
   const known = facts.kube.nodes.find((node) => node.name === name)?.internalIp
   return key === 'node-ip' && next?.split(',').some((one) => one.trim() === known) === true
 }
 
-function flagsChanged(
-  { name, k3s: { flags, settings } }: NodeFacts,
-  started: Flags,
-  facts: Facts,
-  more: readonly string[],
-): Pending[] {
+const applies = "The run's restart would apply that edit, and no rollback undoes it"
+
+function flagsChanged({ name, k3s }: NodeFacts, started: Flags, facts: Facts, more: readonly string[]): Pending[] {
+  const { flags, settings, passedOn } = k3s
   // An agent lacks the servers' flags, and facts of an older version lack some more.
-  const judged = [...steady, ...more].filter((key) => flags[key] !== undefined || supported[key]?.default === null)
+  const judged = [...steady, ...(passedOn ? steadyToo : []), ...more].filter(
+    (key) => (flags[key] !== undefined || supported[key]?.default === null) && !mayBeVariable(k3s, started, key),
+  )
+  const others = compared.filter((key) => settings && (passedOn || !key.startsWith('write-kubeconfig')))
   return [
     ...judged.map((key) => [key, flags[key]?.value, started.flags[key]?.value] as const),
-    ...(settings ? compared : []).map((key) => [key, settings?.[key], started.settings[key]] as const),
+    ...others.map((key) => [key, settings?.[key], started.settings[key]] as const),
   ]
     .filter(([key, next, running]) => !isSame(next, running) && !changesNothing(facts, name, key, next))
     .map(([key, next = 'not set', running = 'not set']) => ({
       name: `flag-applied:${key}`,
-      detail: `${key} is ${next} in K3s' files, but was ${running} when K3s started. The run's restart would apply that edit, and no rollback undoes it`,
+      detail: `${key} is ${next} in K3s' files, but was ${running} when K3s started. ${applies}`,
     }))
 }
 
-/** K3s does not record the address, which may have a password, and `node-args` lacks what a variable has set. */
+/** `--max-pods=200` and `max-pods=200` are the same. The words of a unit have lost their quotes. */
+const plain = (entry: string): string => entry.replace(/^-+|"/g, '')
+const keyOf = (entry: string): string => entry.split(/[=\s]/, 1)[0] ?? ''
+
+/**
+ * The keys whose entries differ. Masks hide the value of a secret or its whole entry, and not alike in the files and in the
+ * annotation. So a masked value equals any other, and each masked entry stands for one entry of the other side.
+ */
+function keysChanged(next: readonly string[], running: readonly string[]): string[] {
+  const isPair = (one: string, other: string) =>
+    keyOf(one) === keyOf(other) && (isSame(one, other) || isSame(other, one) || hasMarks(one + other))
+  const onlyIn = (these: readonly string[], those: readonly string[]) =>
+    these
+      .filter((one) => !isMark(one) && !those.some((other) => isPair(one, other)))
+      .toSorted((a, b) => Number(hasMarks(b)) - Number(hasMarks(a)))
+      .slice(those.filter(isMark).length)
+  return [...new Set([...onlyIn(next, running), ...onlyIn(running, next)].map(keyOf))]
+}
+
+/** Names no value, because any may be a secret. */
+const argumentsChanged = ({ k3s: { passedOn } }: NodeFacts, started: Flags): Pending[] =>
+  (passedOn ? passingOn : []).flatMap((flag) =>
+    keysChanged((passedOn?.[flag] ?? []).map(plain), (started.passedOn[flag] ?? []).map(plain))
+      .filter((key) => key !== 'v' && key !== 'vmodule')
+      .map((key) => ({
+        name: `flag-applied:${flag}/${key}`,
+        detail: `${key} under ${flag} has been added, changed or removed in K3s' files since K3s started. ${applies}`,
+      })),
+  )
+
+const filesChanged = ({ k3s: { newerFiles = [] } }: NodeFacts): Pending[] =>
+  newerFiles.map((path) => ({
+    name: `file-applied:${path}`,
+    detail: `${path} has been written since K3s started. ${applies}`,
+  }))
+
+/** K3s does not record the address, which may have a password. */
 function datastoreChanges({ k3s }: NodeFacts, started: Flags): Pending[] {
   const [next, running] = [k3s.flags['datastore-endpoint'], started.flags['datastore-endpoint']]
-  if ((next === undefined) === (running === undefined) || (next && !isConfig(k3s, next.from))) return []
+  if ((next === undefined) === (running === undefined) || mayBeVariable(k3s, started, 'datastore-endpoint')) return []
   const detail = `datastore-endpoint has ${next ? 'come into' : 'left'} K3s' files since K3s started. After a restart, K3s would use another datastore`
   return [{ name: 'flag-applied:datastore-endpoint', detail }]
 }
 
+const check = about('k3s-flags-applied', 'K3s runs with the flags in its files')
+
+/** The flags are read from what systemd has loaded, and a run makes systemd reload. */
+export const unitsLoaded = ({ nodes }: Facts): Finding[] =>
+  Object.values(nodes).flatMap(({ name, k3s: { unloadedFiles } }) =>
+    unloadedFiles === undefined
+      ? []
+      : check
+          .on(name)
+          .unknown(
+            `systemd on ${name} has not loaded an edit of ${firstFew(unloadedFiles)}, so it is not known with which flags K3s would restart`,
+            `on ${name}: systemctl daemon-reload`,
+          ),
+  )
+
 /** @param more flags that pre-flight compares in `flagsInForce`, and that the run does not change from here on */
 export const nothingPending = (facts: Facts, more: readonly string[] = []): Finding[] =>
   Object.values(facts.nodes).flatMap((node) => {
-    const here = about('k3s-flags-applied', 'K3s runs with the flags in its files').on(node.name)
+    const here = check.on(node.name)
     const started = atStart(facts, node.name)
-    if (started === null) return []
-    return [
+    const ofFlags = started && [
       ...addOnsRemoved(node, started),
       ...serviceLbStarts(node, started),
       ...flagsChanged(node, started, facts, more),
+      ...argumentsChanged(node, started),
       ...datastoreChanges(node, started),
-    ].map(({ name, detail }) =>
-      here.harms([name], detail, `undo the edit. If you want it, first restart K3s on ${node.name} yourself`),
-    )
+    ]
+    const restart = `first restart K3s on ${node.name} yourself`
+    const harm = (fix: string) => (one: Pending) => here.harms([one.name], one.detail, fix)
+    return [
+      ...(ofFlags ?? []).map(harm(`undo the edit. If you want it, ${restart}`)),
+      ...filesChanged(node).map(harm(`make sure that the file says what you want, and ${restart}`)),
+    ]
   })

@@ -36,6 +36,21 @@ cni_templates() {
     printf '%s\n' "$path"
   done
 }
+# K3s writes containerd's config.toml at each start, and later its own files for the kubelet. Only names are sent.
+newer_files() {
+  registries=$(setting private-registry)
+  etc=$k3s_data/agent/etc
+  find -L "${registries:-/etc/rancher/k3s/registries.yaml}" "$etc"/containerd/config*.toml.tmpl \
+    "$etc"/containerd/config*.toml.d/*.toml "$etc"/kubelet.conf.d/*.conf -prune -type f \
+    ! -name 00-k3s-defaults.conf ! -name 10-cli-config.conf -newer "$etc/containerd/config.toml" 2>/dev/null
+}
+# systemd also asks for a reload because of other units, so a file of this one must be newer too.
+unloaded_files() {
+  property FragmentPath "$k3s_env"
+  edited=$(find -L "$value" "/etc/systemd/system/$k3s_unit.d"/*.conf -prune \
+    -newer "$k3s_data/agent/etc/containerd/config.toml" 2>/dev/null)
+  [ -n "$edited" ] && systemctl show "$k3s_unit" -p NeedDaemonReload | grep -qx NeedDaemonReload=yes && printf '%s\n' "$edited"
+}
 emit k3s.unit printf %s "$k3s_unit"
 emit k3s.other printf %s "$k3s_other"
 emit k3s.show k3s_show
@@ -52,5 +67,7 @@ if [ -n "$k3s_unit" ]; then
 . ./read-cni-dirs.sh
   emit k3s.template find "$k3s_data/agent/etc/containerd" -name 'config*.toml.tmpl'
   emit k3s.cnitemplate cni_templates
+  emit k3s.newer newer_files
+  emit k3s.unloaded unloaded_files
   emit k3s.localapi local_api
 fi

@@ -7,7 +7,8 @@ import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/f
 import { serversOf } from './flag-checks.ts'
 import { type Level, sameNodeNames, sameTokens, stops } from './identity-checks.ts'
 import { addonOf, mostManifests, packaged, skipOf } from './manifests.ts'
-import { nothingPending } from './pending-flags.ts'
+import { sameNodeAddresses } from './node-address.ts'
+import { nothingPending, unitsLoaded } from './pending-flags.ts'
 import {
   appliedBy,
   beyondHolding,
@@ -192,6 +193,7 @@ export const restartReads: readonly FamilyName[] = [
   'unit',
   'k3s',
   'host',
+  'network',
   'manifests',
   'archives',
   'logins',
@@ -209,7 +211,14 @@ export function restartChangesNothingElse(
     ...sameProgram(facts, level),
     ...sameNodeNames(facts, level),
     ...sameTokens(facts, level),
-    ...(restart === 'none' ? [] : [...nothingOverwritten(facts, restart), ...nothingPending(facts, moreFlags)]),
+    ...(restart === 'none'
+      ? []
+      : [
+          ...nothingOverwritten(facts, restart),
+          ...unitsLoaded(facts),
+          ...nothingPending(facts, moreFlags),
+          ...sameNodeAddresses(facts),
+        ]),
     // In an incident, the pods are down already.
     ...(restart === 'none' || level === 'harms' ? [] : nothingImported(facts, restart)),
   ]

@@ -14,7 +14,6 @@ import {
   k3sVersion,
   kubeProxyMode,
   localApi,
-  nodeIpSet,
   virtualAddresses,
 } from '../../cluster/k3s/checks.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
@@ -27,6 +26,7 @@ import {
   serverFlagsAgree,
 } from '../../cluster/k3s/flag-checks.ts'
 import { controllerOff } from '../../cluster/k3s/kube-router-checks.ts'
+import { nodeIpSet } from '../../cluster/k3s/node-address.ts'
 import { type Restart, restartChangesNothingElse, restartReads } from '../../cluster/k3s/restart-checks.ts'
 import { withoutKubeProxy } from '../../cluster/k3s/service-flags.ts'
 import { needsHold } from '../../cluster/k3s/start-effects.ts'
@@ -72,7 +72,7 @@ const asPlanned = (wanted: Restart, { facts, begun }: PlanningContext): Restart 
 const k3sFor = (inventory: Inventory, restart: Restart) =>
   ({
     cilium: {
-      reads: [...restartReads, 'containerd', 'etcd', 'network'],
+      reads: [...restartReads, 'containerd', 'etcd'],
       check: (facts) => [
         ...k3sCanStop(facts),
         ...flagsSupported(facts, [...inventory.k3s.harmlessFlags, ...idleFlags(facts)]),
@@ -101,7 +101,7 @@ const k3sFor = (inventory: Inventory, restart: Restart) =>
       ],
     },
     services: {
-      reads: [...restartReads, 'etcd', 'network'],
+      reads: [...restartReads, 'etcd'],
       check: (facts) => [
         ...k3sCanStop(facts),
         ...flagsSupported(facts, [...inventory.k3s.harmlessFlags, ...idleFlags(facts)]),

@@ -19,7 +19,7 @@ export const commitChecks = {
     kind: 'gate',
     title: 'The cluster is still on Cilium, and healthy',
     why: 'The trial of Cilium may have lasted for days.',
-    reads: [...restartReads, 'etcd', 'network', 'netfilter', 'firewall', 'handover', 'writes'],
+    reads: [...restartReads, 'etcd', 'netfilter', 'firewall', 'handover', 'writes'],
     check(now) {
       const facts = { ...now, ...(flows && { flows }) }
       // On the other nodes, the owner's rules judge the pods already.

@@ -29,6 +29,7 @@ interface Cluster {
   environment?: string
   setup?: string
   version?: string
+  needsReload?: boolean
 }
 
 /** A server with this configuration, as it is read from the node. */
@@ -38,6 +39,7 @@ async function read({
   files = {},
   environment = '',
   setup,
+  needsReload,
   version = 'v1.34.4+k3s1',
 }: Cluster) {
   const exec = `ExecStart={ path=${program} ; argv[]=${program} ${args} ; ignore_errors=no ; start_time=[n/a] ; stop_time=[n/a] ; pid=0 ; code=(null) ; status=0/0 }`
@@ -48,6 +50,7 @@ async function read({
     programs: {
       systemctl: `case "$*" in
   list-unit-files*) echo 'k3s.service enabled enabled' ;;
+  *NeedDaemonReload) echo NeedDaemonReload=${needsReload ? 'yes' : 'no'} ;;
   show*) printf '%s' '${show.replaceAll("'", "'\\''")}' ;;
 esac`,
       k3s: `echo 'k3s version ${version} (x)'`,
@@ -153,6 +156,21 @@ test.each([
   expect((await read({ files })).k3s).toMatchObject({ containerdTemplate: true, templateKeepsCni: keeps })
 })
 
+test('files that were written since K3s started are named, but not those that K3s writes', async () => {
+  const etc = '/var/lib/rancher/k3s/agent/etc'
+  const newer = ['/etc/rancher/k3s/registries.yaml', `${etc}/containerd/config-v3.toml.d/gpu.toml`]
+  const older = [`${etc}/containerd/config.toml`, `${etc}/kubelet.conf.d/50-mine.conf`]
+  const all = [...newer, ...older, `${etc}/kubelet.conf.d/00-k3s-defaults.conf`]
+  const files = Object.fromEntries(all.map((path) => [path, '# nothing\n']))
+  expect((await read({ files, setup: `touch -d 2020-01-01 ${older.join(' ')}` })).k3s?.newerFiles).toEqual(newer)
+})
+
+test.each([true, false])('a unit that is newer than the start, and needs a reload: %s', async (needsReload) => {
+  const started = '/var/lib/rancher/k3s/agent/etc/containerd/config.toml'
+  const { k3s } = await read({ files: { [started]: '' }, setup: `touch -d 2020-01-01 ${started}`, needsReload })
+  expect(k3s?.unloadedFiles).toEqual(needsReload ? [unitFile] : undefined)
+})
+
 test('a shell in ExecStart is refused, with the reason', async () => {
   const args = '-c "exec /usr/local/bin/k3s server --cluster-init"'
   await expect(read({ program: '/bin/bash', args })).rejects.toThrow(/k3s\.service starts K3s through another program/)
@@ -192,7 +210,10 @@ async function planFor(cluster: Cluster) {
   // Each server has started with the settings and the disabled add-ons of its files.
   for (const { name, annotations } of facts.kube.nodes) {
     const disabled = facts.nodes[name].k3s.disabled?.flatMap(({ value }) => ['--disable', value]) ?? []
-    const settings = Object.entries(facts.nodes[name].k3s.settings ?? {}).flatMap(([key, value]) => [`--${key}`, value])
+    const { settings: plain, passedOn } = facts.nodes[name].k3s
+    const settings = Object.entries({ ...plain, ...passedOn }).flatMap(([key, values]) =>
+      [values].flat().flatMap((value) => [`--${key}`, value]),
+    )
     annotations['k3s.io/node-args'] = JSON.stringify([
       ...JSON.parse(annotations['k3s.io/node-args']),
       ...settings,

@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { restartChangesNothingElse } from '../../../src/cluster/k3s/restart-checks.ts'
+import { isBlocking } from '../../../src/engine/model.ts'
+import { factsWithoutSecrets } from '../../../src/model/facts/secrets.ts'
 import { commitChecks } from '../../../src/moves/preflight/commit-steps.ts'
 import { manifestsKept } from '../../../src/rollback/drift/checks.ts'
 import { keepInventory, trialFacts } from '../../support/kept-facts.ts'
@@ -10,7 +12,7 @@ import { someFacts } from '../../support/some-facts.ts'
 function edited(name, started, text) {
   const facts = someFacts()
   const [node, object] = [facts.nodes[name], facts.kube.nodes.find((one) => one.name === name)]
-  const files = [{ path: 'config.yaml', text: text.replace('ADDRESS', object.internalIp) }]
+  const files = [{ path: '/etc/rancher/k3s/config.yaml', text: text.replace('ADDRESS', object.internalIp) }]
   Object.assign(node.k3s, effectiveFlags({ role: node.unit.role, args: [], env: [], files }))
   object.annotations['k3s.io/node-args'] = JSON.stringify([node.unit.role, ...started])
   return facts
@@ -42,6 +44,22 @@ test.each([
   ['s1', ['--datastore-endpoint', '********'], '', ['flag-applied:datastore-endpoint']],
   ['s1', ['--datastore-endpoint', '********'], 'datastore-endpoint: postgres://db', []],
   ['a1', [], 'node-ip: "fd00::1,ADDRESS"', []],
+  ['s1', [], 'egress-selector-mode: disabled', ['flag-applied:egress-selector-mode']],
+  ['s1', [], 'egress-selector-mode: agent', []],
+  ['s1', [], 'write-kubeconfig-mode: "0644"', ['flag-applied:write-kubeconfig-mode']],
+  ['s1', ['--write-kubeconfig-mode', '420'], 'write-kubeconfig-mode: 0644', []],
+  ['a1', [], 'lb-server-port: 7444', ['flag-applied:lb-server-port']],
+  ['a1', [], 'flannel-iface: eth0', []],
+  ['a1', ['--flannel-iface', 'wg0'], '', ['flag-applied:flannel-iface']],
+  ['a1', [], 'kubelet-arg: max-pods=10', ['flag-applied:kubelet-arg/max-pods']],
+  ['a1', ['--kubelet-arg', 'max-pods=200'], 'kubelet-arg: [max-pods=10]', ['flag-applied:kubelet-arg/max-pods']],
+  ['s1', ['--etcd-arg', 'a=1', '--etcd-arg', 'b=2'], 'etcd-arg: [b=2]', ['flag-applied:etcd-arg/a']],
+  ['a1', ['--kubelet-arg', 'a=1', '--kubelet-arg', 'b=x<5%,y'], 'kubelet-arg: ["b=x<5%,y", a=1, v=4]', []],
+  ['a1', ['--kubelet-arg', ''], 'kubelet-arg:', []],
+  ['a1', ['--kubelet-arg', 'a=b c'], 'kubelet-arg: a=b', []],
+  // K3s splits the last word of `--kubelet-arg --max-pods=200`.
+  ['a1', ['--kubelet-arg', '--max-pods', '200', '--debug'], 'kubelet-arg: --max-pods=200', []],
+  ['a1', ['--kubelet-arg', '--a', '--kubelet-arg', '--b', '-1'], 'kubelet-arg: [--a, --b=-1]', []],
 ])('%s, started with %j, now has %j', (name, started, text, blockers) => {
   expect(names(restartChangesNothingElse(edited(name, started, text)))).toEqual(blockers)
 })
@@ -84,4 +102,57 @@ test('a rollback does not compare the flags of a node that it could not read', (
   const planned = edited('a1', ['--snapshotter', 'native'], '')
   expect(names(manifestsKept(planned, structuredClone(planned)))).toEqual(['flag-applied:snapshotter'])
   expect(names(manifestsKept(planned, { ...planned }))).toEqual([])
+})
+
+test.each([
+  ['["my-password=***"]', []],
+  ['[max-pods=10, "my-password=***"]', ['flag-applied:kubelet-arg/max-pods']],
+])('a secret that is masked in two ways is no edit: %s', (entries, blockers) => {
+  const facts = edited('a1', ['--kubelet-arg', 'my-password=hunter2'], `kubelet-arg: ${entries}`)
+  expect(names(restartChangesNothingElse(factsWithoutSecrets(facts)))).toEqual(blockers)
+})
+
+test('no value of an argument is shown', () => {
+  const found = restartChangesNothingElse(edited('a1', ['--kubelet-arg', 'a=former'], 'kubelet-arg: a=hunter2'))
+  expect(names(found)).toHaveLength(1)
+  expect(JSON.stringify(found)).not.toMatch(/former|hunter2/)
+})
+
+test('what a variable sets is not compared, nor what the facts of an older version lack', () => {
+  const facts = edited('a1', [], '')
+  facts.nodes.a1.k3s.flags['lb-server-port'] = { value: '7444', from: '/etc/systemd/system/k3s-agent.service.env' }
+  expect(names(restartChangesNothingElse(facts))).toEqual([])
+  const older = edited('s1', ['--kubelet-arg', 'a=1', '--write-kubeconfig-mode', '644', '--flannel-iface', 'x'], '')
+  delete older.nodes.s1.k3s.passedOn
+  expect(names(restartChangesNothingElse(older))).toEqual([])
+})
+
+test('an edit of the unit that systemd has not loaded blocks a run, and no rollback', () => {
+  const facts = edited('a1', [], '')
+  facts.nodes.a1.k3s.unloadedFiles = ['/etc/systemd/system/k3s-agent.service']
+  expect(restartChangesNothingElse(facts).filter(isBlocking)).toMatchObject([{ fix: 'on a1: systemctl daemon-reload' }])
+  expect(manifestsKept(edited('a1', [], ''), facts)).toEqual([])
+})
+
+test('a file that was written since K3s started blocks', () => {
+  const facts = edited('a1', [], '')
+  facts.nodes.a1.k3s.newerFiles = ['/etc/rancher/k3s/registries.yaml']
+  expect(names(restartChangesNothingElse(facts))).toEqual(['file-applied:/etc/rancher/k3s/registries.yaml'])
+})
+
+test.each([
+  [['default via 192.168.77.1 dev eth0'], '', false],
+  [['default via 203.0.113.1 dev eth1 metric 50', 'default via 192.168.77.1 dev eth0 metric 100'], '', true],
+  [['0.0.0.0/1 via 203.0.113.1 dev eth1', 'default via 192.168.77.1 dev eth0'], '', true],
+  [['default dev eth1 table 52', 'default via fe80::1 dev eth1 metric 1024 pref medium'], '', false],
+  [['default via 203.0.113.1 dev eth1'], 'flannel-iface: eth0', false],
+  [['default via 203.0.113.1 dev eth1'], 'node-ip: ADDRESS', false],
+  [['default via 203.0.113.1 dev eth1'], 'kubelet-arg: node-ip=ADDRESS', false],
+])("with the routes %j and %j, the node's address changes: %s", (routes, text, changes) => {
+  const facts = edited('a1', [], text)
+  const { network } = facts.nodes.a1
+  network.links.push({ ...network.links[0], name: 'eth1', addresses: ['169.254.0.9/16', '203.0.113.9/24'] })
+  network.routes.unshift(...routes)
+  expect(names(restartChangesNothingElse(facts)).includes('node-address-changes:a1')).toBe(changes)
+  expect(names(restartChangesNothingElse(facts, 'none'))).toEqual([])
 })

@@ -65,6 +65,8 @@ export const k3sSections: SectionsOf = (state, node) => {
     ['k3s.cni', node.files[containerdConfig]?.text.split(/(?=\[plugins\.cri\.cni\])/)[1] ?? ''],
     ['k3s.template', ''],
     ['k3s.cnitemplate', ''],
+    ['k3s.newer', ''],
+    ['k3s.unloaded', { code: 1 }],
     ['k3s.localapi', { code: isLocal ? 0 : 7 }],
   ]
 }

@@ -1,0 +1,84 @@
+/** Without `node-ip`, K3s chooses the address of its node anew at each start. */
+import ipaddr from 'ipaddr.js'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { about, firstFew } from '../../model/steps/finding.ts'
+import { clusterDevice } from '../host/cluster-device.ts'
+import { defaultConfig } from './flag-edits.ts'
+
+const check = about('k3s-node-address', 'K3s will keep the address of its node')
+
+const ipv4Of = ({ network }: NodeFacts, device: string | undefined): string[] | undefined =>
+  network.links.find(({ name }) => name === device)?.addresses.filter((one) => ipaddr.IPv4.isValidCIDR(one))
+
+/**
+ * The first address of `flannel-iface`, or else of the main table's first route to 0.0.0.0, whatever its prefix length is.
+ * Source: K3s pkg/cli/agent/agent.go, and GetHostnameAndIPs in pkg/util/net.go, which calls Kubernetes' ChooseHostInterface.
+ */
+function chosenAtStart(node: NodeFacts): { address: string; of: string } | undefined {
+  const given = node.k3s.flags['flannel-iface']?.value
+  const route = node.network.routes.find((one) => /^(default|0\.0\.0\.0\/\d+) (?!.*\b(table|pref) )/.test(one))
+  const device = given ?? / dev (\S+)/.exec(route ?? '')?.[1]
+  const address = ipv4Of(node, device)
+    ?.find((one) => !/^(127|169\.254)\./.test(one))
+    ?.split('/')[0]
+  return address
+    ? { address, of: `${device}, which ${given ? 'flannel-iface names' : 'has the default route'}` }
+    : undefined
+}
+
+/** Then the Node need not have the address that K3s has chosen. */
+const isSetByOthers = ({ nodes }: Facts, { k3s }: NodeFacts): boolean =>
+  Object.values(nodes).some((node) => node.k3s.settings?.['disable-cloud-controller']) ||
+  (k3s.passedOn?.['kubelet-arg'] ?? []).some((one) => /^-*node-ip=/.test(one))
+
+const objectOf = ({ kube }: Facts, node: NodeFacts) => kube.nodes.find(({ name }) => name === node.name)
+
+function howToKeep(facts: Facts, node: NodeFacts): string {
+  const { internalIp, internalIp6 } = objectOf(facts, node) ?? {}
+  // A dual-stack K3s does not start with only one.
+  return `set "node-ip: ${internalIp}${internalIp6 ? `,${internalIp6}` : ''}" in ${node.k3s.config ?? defaultConfig}`
+}
+
+function addressChanges(facts: Facts, node: NodeFacts): Finding | null {
+  const [known, next] = [objectOf(facts, node)?.internalIp, chosenAtStart(node)]
+  if (node.k3s.flags['node-ip'] || !known || !next || next.address === known || isSetByOthers(facts, node)) return null
+  return check
+    .on(node.name)
+    .harms(
+      [`node-address-changes:${node.name}`],
+      `node-ip is not set on ${node.name}, so a restart of K3s would change the node's address from ${known} to ${next.address}. That is the first address of ${next.of}`,
+      howToKeep(facts, node),
+    )
+}
+
+/** For a run that restarts K3s. Says nothing of a node that keeps its address. */
+export const sameNodeAddresses = (facts: Facts): Finding[] =>
+  Object.values(facts.nodes).flatMap((node) => addressChanges(facts, node) ?? [])
+
+/**
+ * The risk that remains beside `sameNodeAddresses`: a K3s that starts beside Cilium may take the address of cilium_host for its
+ * own. With only one address on the uplink there is nothing to confuse.
+ */
+export function nodeIpSet(facts: Facts): Finding[] {
+  return Object.values(facts.nodes).flatMap((node) => {
+    const { name, k3s } = node
+    const here = check.on(name)
+    const set = k3s.flags['node-ip']
+    if (set) return here.fine(`node-ip is ${set.value}`)
+    if (addressChanges(facts, node)) return []
+    const device = clusterDevice(facts, name)?.name
+    const [onUplink, known] = [ipv4Of(node, device), objectOf(facts, node)?.internalIp]
+    if (onUplink === undefined || known === undefined)
+      return here.unsure(
+        `node-ip is not set on ${name}, and the addresses of its uplink are not known`,
+        `set node-ip in ${k3s.config ?? defaultConfig}`,
+      )
+    return onUplink.length === 1 && onUplink[0]?.startsWith(`${known}/`)
+      ? here.fine(`${known} is the only address of ${device}`)
+      : here.warns(
+          `node-ip is not set on ${name}, and its uplink has several addresses: ${firstFew(onUplink)}. The cluster uses ${known}. K3s takes the first, and it is not known which one that will be when K3s restarts`,
+          howToKeep(facts, node),
+        )
+  })
+}
