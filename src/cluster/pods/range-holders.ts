@@ -1,12 +1,19 @@
-/** Searches ConfigMaps and workloads for addresses of the nodes' pod ranges. Only names leave this file. */
+/** Searches ConfigMaps and workloads for addresses of the nodes' pod ranges. Only names and networks leave this file. */
 import { z } from 'zod'
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { KubeError, KubeUnreachableError } from '../../access/kube/errors.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 
 export const rangeHoldersSchema = z.object({
-  /** `bits`: the prefix length of the narrowest range that it names. A wide one may hold a new pod range too. */
-  found: z.array(z.object({ what: z.string(), bits: z.number() })),
+  found: z.array(
+    z.object({
+      what: z.string(),
+      /** The prefix length of the narrowest range that it names. A wide one may hold a new pod range too. */
+      bits: z.number(),
+      /** Its other networks that are large enough for a pod range. Absent: none, or facts of an older version. */
+      beside: z.array(z.string()).exactOptional(),
+    }),
+  ),
   /** Kinds that could not be read, or have too many objects. */
   incomplete: z.array(z.string()),
 })
@@ -24,6 +31,8 @@ export function rangesIn(text: string): string[] {
     if (found.add(`${address}/${bits}`).size >= mostRanges) break
   return [...found]
 }
+
+const bitsOf = (range: string): number => Number(range.split('/')[1])
 
 const words = z.array(z.string()).nullish()
 const containers = z
@@ -58,11 +67,12 @@ export async function readRangeHolders(api: KubeApi): Promise<RangeHolders> {
   // One kind after the other: ConfigMaps can be large.
   for (const [apiVersion, kind, settings] of searched)
     for (const object of await list(apiVersion, kind)) {
-      const bits = rangesIn(JSON.stringify(settings(object) ?? ''))
-        .filter(isOfPods)
-        .map((range) => Number(range.split('/')[1]))
-      const { namespace, name } = object.metadata
-      if (bits.length > 0) holders.found.push({ what: `${kind} ${namespace}/${name}`, bits: Math.max(...bits) })
+      const ranges = rangesIn(JSON.stringify(settings(object) ?? ''))
+      const bits = ranges.filter(isOfPods).map(bitsOf)
+      if (bits.length === 0) continue
+      const beside = ranges.filter((range) => !isOfPods(range) && bitsOf(range) <= 24)
+      const what = `${kind} ${object.metadata.namespace}/${object.metadata.name}`
+      holders.found.push({ what, bits: Math.max(...bits), ...(beside.length > 0 && { beside }) })
     }
   return holders
 }

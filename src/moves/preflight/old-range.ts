@@ -9,7 +9,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 
 const ofBackend = {
   vxlan: '',
@@ -46,7 +46,9 @@ export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
   const files = proxyFiles(facts, podCidr)
   const search = facts.obstacles?.rangeHolders
   const holders = (search?.found ?? [])
-    .filter(({ bits }) => !isInCidr(podCidr, `${old.split('/')[0]}/${bits}`))
+    .filter(
+      ({ bits, beside = [] }) => ![`${old.split('/')[0]}/${bits}`, ...beside].some((one) => isInCidr(podCidr, one)),
+    )
     .map(({ what }) => what)
   const found: Finding[] = []
   if (files.length > 0)
@@ -59,9 +61,13 @@ export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
     )
   if (holders.length > 0)
     found.push(
-      check.warns(
-        `${change}. These objects and files name the old pod range, or a part of it: ${firstFew(holders)}`,
-        `add ${podCidr} beside the old range before the run, unless it is there already. Secrets and files in volumes were not searched`,
+      check.harms(
+        namesOf(
+          'old-range',
+          holders.map((what) => what.replace(' ', '/')),
+        ),
+        `${change}. These objects name the old pod range or a part of it, and not the new one, so that setting will match no pod: ${firstFew(holders)}`,
+        `add ${podCidr} beside the old range, and let the program read it. Do the same in Secrets and in files in volumes, which were not searched`,
       ),
     )
   if (search === undefined)

@@ -29,13 +29,16 @@ test('names what holds the old range, and nothing that holds the new one too', a
   const containers = [{ env: [{ name: 'TRUSTED', value: 'hunter2,10.42.0.0/16' }] }]
   const found = await findings({
     ConfigMap: [
-      configMap('assistant', 'password: hunter2\ntrusted_proxies:\n10.42.0.0/16\n'),
+      configMap('assistant', 'password: hunter2\ntrusted_proxies:\n10.42.0.0/16\nhost: 0.0.0.0/0 10.52.0.7\n'),
       configMap('wide', '10.0.0.0/8 0.0.0.0/0'),
+      configMap('both', '10.42.0.0/16, 10.52.0.0/16'),
       configMap('other', '110.42.0.0/16 1.10.42.0.1 10.43.0.10'),
     ],
     Deployment: [{ metadata: metadata('proxy'), spec: { template: { spec: { containers } } } }],
   })
-  expect(found).toMatchObject([{ level: 'warns' }])
+  expect(found).toMatchObject([
+    { level: 'blocks', accept: ['old-range:ConfigMap/home/assistant', 'old-range:Deployment/home/proxy'] },
+  ])
   expect(found[0]?.detail).toMatch(/10.52.0.0\/16.*10.42.0.0\/16.*: ConfigMap home\/assistant, Deployment home\/proxy$/)
 })
 
