@@ -298,7 +298,14 @@ const hosts: Action[] = [
   [/add them to \/etc\/hosts/g, ({ node }) => Object.assign(node.host, { resolves: {} })],
   [/rename the file so that it sorts before/g, ({ node }) => Object.assign(node.kernel, { lateRpFilter: [] })],
   [/^remove the template/g, ({ node }) => Object.assign(node.k3s, { containerdTemplate: false })],
-  [/do the same for cilium_\w+ in that file/g, ({ node }) => Object.assign(node.upkeep, { flannelTuning: [] })],
+  [
+    /do the same for cilium_\w+ in that file/g,
+    ({ node }) => Object.assign(node.upkeep, { flannelTuning: [], flannelOffloads: [] }),
+  ],
+  [
+    /^first update the kernel of .* Linux ([\d.]+),/g,
+    ({ facts }, kernel) => Object.values(facts.nodes).map(({ host }) => Object.assign(host, { kernel })),
+  ],
   [/make that file remove Cilium's interfaces/g, ({ node }) => Object.assign(node.upkeep, { killing: [] })],
   [
     /put (\S+)=1 and \S+ into a file in \/etc\/sysctl.d/g,

@@ -47,6 +47,8 @@ export const obstaclesSchema = z.object({
       /** `nfs`, a CSI driver's name, `local`, ... */
       kind: z.string(),
       accessModes: z.array(z.string()),
+      /** The name or address of its NFS, SMB or iSCSI server. Absent: another kind, or facts of an older version. */
+      server: z.string().exactOptional(),
     }),
   ),
   /** These two are absent in facts of an older version. */
@@ -112,16 +114,19 @@ export function syncsByItself({ spec }: z.infer<typeof application>): boolean {
   return automated ? automated.enabled !== false : false
 }
 
+const text = z.string().nullish()
 const volume = z.object({
   metadata,
   spec: z.object({
     accessModes: z.array(z.string()).nullish(),
     claimRef: z.object({ namespace: z.string().nullish(), name: z.string().nullish() }).nullish(),
-    nfs: z.unknown().optional(),
-    csi: z.object({ driver: z.string() }).nullish(),
+    nfs: z.object({ server: text }).nullish(),
+    csi: z
+      .object({ driver: z.string(), volumeAttributes: z.object({ server: text, source: text }).nullish() })
+      .nullish(),
     local: z.unknown().optional(),
     hostPath: z.unknown().optional(),
-    iscsi: z.unknown().optional(),
+    iscsi: z.object({ targetPortal: text }).nullish(),
   }),
 })
 
@@ -130,6 +135,14 @@ function volumeKind({ nfs, csi, local, hostPath, iscsi }: z.infer<typeof volume>
   if (nfs) return 'nfs'
   if (iscsi) return 'iscsi'
   return local ? 'local' : hostPath ? 'hostPath' : 'other'
+}
+
+/** From `HOST`, `HOST:PORT`, `[IPV6]:PORT` or SMB's `//HOST/SHARE`. Other drivers may keep anything under these keys. */
+function serverOf({ nfs, csi, iscsi }: z.infer<typeof volume>['spec']): { server?: string } {
+  const { server, source } = (/^(nfs|smb)\.csi\.k8s\.io$/.test(csi?.driver ?? '') && csi?.volumeAttributes) || {}
+  const given = nfs?.server ?? iscsi?.targetPortal ?? server ?? source ?? ''
+  const host = (URL.parse(`x://${given.replace(/^\/\//, '')}`) ?? URL.parse(`x://[${given}]`))?.hostname
+  return host ? { server: host.replace(/^\[|\]$/g, '').toLowerCase() } : {}
 }
 
 /** A kind that the cluster does not have is empty. A kind that cannot be read is named in `unread`. */
@@ -192,6 +205,7 @@ export async function readObstacles(api: KubeApi): Promise<ObstaclesFacts> {
       claim: spec.claimRef?.name ? `${spec.claimRef.namespace ?? ''}/${spec.claimRef.name}` : null,
       kind: volumeKind(spec),
       accessModes: spec.accessModes ?? [],
+      ...serverOf(spec),
     })),
   }
 }

@@ -209,121 +209,6 @@ export function podsOf(facts: Facts, service: { namespace: string; name: string 
   return known === undefined ? [] : podsBehind(facts.kube.pods, known)
 }
 
-const longhorn = 'driver.longhorn.io'
-const untilDetached =
-  '. Wait until all are detached: kubectl get volumes.longhorn.io -A. Leave Longhorn running: it replaces its own pods'
-
-/**
- * Drivers whose storage is served by pods, and what a restart does to it.
- */
-const servedByPods: Readonly<Record<string, string>> = {
-  [longhorn]:
-    'Longhorn: its engines and replicas find each other by pod addresses, so attached volumes turn faulted or read-only',
-  'cstor.csi.openebs.io': 'OpenEBS: its targets are pods',
-  'io.openebs.csi-mayastor': 'OpenEBS Mayastor: its targets are pods',
-}
-
-/** Volumes whose data is on the node itself, or on servers outside the cluster. Not iSCSI and SMB: their servers may be pods. */
-const servedElsewhere = new Set([
-  'local',
-  'hostPath',
-  'ebs.csi.aws.com',
-  'efs.csi.aws.com',
-  'disk.csi.azure.com',
-  'file.csi.azure.com',
-  'pd.csi.storage.gke.io',
-  'csi.hetzner.cloud',
-  'dobs.csi.digitalocean.com',
-  'linodebs.csi.linode.com',
-  'block.csi.vultr.com',
-  'cinder.csi.openstack.org',
-  'csi.vsphere.vmware.com',
-  'csi.san.synology.com',
-  'local.csi.openebs.io',
-  'zfs.csi.openebs.io',
-  'topolvm.io',
-])
-
-const isNfs = (kind: string) => kind === 'nfs' || kind === 'nfs.csi.k8s.io'
-export const isCeph = (kind: string) => /\.(rbd|cephfs)\.csi\.ceph\.com$/.test(kind)
-
-/** They serve a volume for many nodes by NFS, behind a Service. */
-const sharesByNfs = [longhorn, 'pxd.portworx.com', 'robin']
-
-/** Why volumes are unknown, or null. */
-function volumesUnread(check: Check, { obstacles }: Facts): Finding | null {
-  if (obstacles === undefined) return notSaved(check, 'volumes')
-  const why = obstacles.unread.PersistentVolume
-  if (why === undefined) return null
-  return check.unsure(`volumes could not be read: ${why}`, 'look at them yourself: kubectl get pv')
-}
-
-const claimsOf = (volumes: readonly { claim: string | null; name: string }[]) =>
-  firstFew(volumes.map(({ claim, name }) => claim ?? name))
-
-const nfsHangs = (claims: string) =>
-  `NFS and SMB can hang on some kernels when Cilium replaces kube-proxy and the server is a Service (cilium#21541). Volumes: ${claims}`
-
-export function nfsThroughServices(facts: Facts): Finding[] {
-  const check = about('nfs-volumes', 'NFS volumes keep working')
-  const unread = volumesUnread(check, facts)
-  if (unread !== null) return [unread]
-  const nfs = (facts.obstacles?.volumes ?? []).filter(
-    ({ kind, accessModes }) =>
-      isNfs(kind) || kind === 'smb.csi.k8s.io' || (sharesByNfs.includes(kind) && accessModes.includes('ReadWriteMany')),
-  )
-  return [
-    nfs.length === 0
-      ? check.fine('there are none')
-      : check.warns(
-          nfsHangs(claimsOf(nfs)),
-          'if an NFS server is a Service, update the kernels first: Ubuntu 5.15.0-113 and 6.5.0-41 and RHEL 9.4 have the fix (cilium#21541)',
-        ),
-  ]
-}
-
-export function volumesSafe(facts: Facts, { cilium }: Inventory): Finding[] {
-  const check = about('volumes', 'volumes keep working while pods restart')
-  const unread = volumesUnread(check, facts)
-  if (unread !== null) return [unread]
-  const volumes = facts.obstacles?.volumes ?? []
-  const hasRook = facts.kube.pods.some(({ name, hostNetwork }) => !hostNetwork && /^rook-ceph-(mon|osd)-/.test(name))
-  const found = [...Map.groupBy(volumes, ({ kind }) => kind)].flatMap(([kind, those]) => {
-    const claims = claimsOf(those)
-    const scaleDown = 'take a backup, and scale the workloads that use these volumes to 0 before the move'
-    const served = isCeph(kind) && hasRook ? 'Ceph: its monitors and OSDs are pods of Rook' : servedByPods[kind]
-    if (served === undefined && isCeph(kind))
-      return check.warns(
-        `Ceph: no pod of Rook serves it. If other pods of this cluster do, its volumes can fail while they restart. Volumes: ${claims}`,
-        scaleDown,
-      )
-    if (served !== undefined)
-      return check.harms(
-        namesOf(
-          'volume-fails',
-          those.map(({ claim, name }) => claim ?? name),
-        ),
-        `${served}. Volumes: ${claims}`,
-        `${scaleDown}${kind === longhorn ? untilDetached : ''}. migrate can't see whether a volume is in use, so then accept its name`,
-      )
-    if (isNfs(kind))
-      return cilium.kubeProxyReplacement
-        ? check.warns(nfsHangs(claims), 'set cilium.kubeProxyReplacement to false during the move')
-        : []
-    return servedElsewhere.has(kind)
-      ? []
-      : check.unsure(
-          `migrate does not know the storage ${kind === 'other' ? 'of these volumes' : kind}. If pods serve that storage, its volumes can fail while these pods restart: ${claims}`,
-          'find out whether pods serve that storage. If pods serve that storage, scale the workloads that use these volumes to 0 before the move',
-        )
-  })
-  return orFine(
-    found,
-    check,
-    volumes.length === 0 ? 'no PersistentVolumes' : `${volumes.length} volumes, none known to be served by pods`,
-  )
-}
-
 /** A run resumes only what it has suspended itself, so one that the owner has suspended stays so. */
 function ciliumReleasesSuspended(facts: Facts, check: Check): Finding[] {
   // Of the one that manages the installed Cilium, `managerPaused` says it.
@@ -352,7 +237,7 @@ const jobsPaused = about('jobs-paused', 'CronJobs and Flux do not disturb the ru
  * A resumed CronJob starts the last Job that it has missed, unless that Job's deadline has passed. Any schedule counts, because a
  * run that has stopped may leave CronJobs suspended for days.
  */
-function jobsSkipped({ kube }: Facts): Finding[] {
+export function jobsSkipped({ kube }: Facts): Finding[] {
   const names = kube.cronJobs.filter(({ hasDeadline, suspended }) => hasDeadline && !suspended).map(namespacedName)
   if (names.length === 0) return []
   return [
@@ -391,7 +276,7 @@ export function gitopsPaused(facts: Facts, from: 'the start' | 'the stages' | 'n
   if (applications.length > 0 && !isStopped && mayUndo)
     found.push(
       check.warns(
-        `Argo CD syncs by itself: ${firstFew(applications.map(namespacedName))}`,
+        `Argo CD syncs by itself, and it is not known whether a sync undoes a change of the run, such as a suspended CronJob: ${firstFew(applications.map(namespacedName))}`,
         `stop Argo CD until the move is done: kubectl -n ${controller} --replicas 0`,
       ),
     )
@@ -399,7 +284,7 @@ export function gitopsPaused(facts: Facts, from: 'the start' | 'the stages' | 'n
   if (fleet !== undefined && mayUndo)
     found.push(
       check.warns(
-        `Fleet syncs by itself: ${namespacedName(fleet)}`,
+        `Fleet syncs by itself, and it is not known whether a sync undoes a change of the run, such as a suspended CronJob: ${namespacedName(fleet)}`,
         `stop Fleet until the move is done: kubectl -n ${fleet.namespace} scale ${workloadForKubectl(fleet)} --replicas 0`,
       ),
     )
@@ -464,3 +349,5 @@ export function dnsCaches(facts: Facts, inventory: Inventory): Finding {
     'allow DNS to the nodes in your policies: under Cilium, no ipBlock matches the address of the cache. Test DNS after the run',
   )
 }
+
+export { isCeph, volumesSafe } from './volume-checks.ts'

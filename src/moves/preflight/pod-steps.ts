@@ -13,8 +13,9 @@ import { hostPorts } from './host-ports.ts'
 import { affinityKept, stickyServices } from './kube-proxy-checks.ts'
 import { podsCanRestart, podsKeepRunning } from './move-checks.ts'
 import { oldRangeUnused } from './old-range.ts'
-import { dnsCaches, nfsThroughServices, webhooksStayReachable } from './pod-checks.ts'
+import { dnsCaches, webhooksStayReachable } from './pod-checks.ts'
 import { policiesNeverPause } from './policies-paused.ts'
+import { nfsThroughServices } from './volume-checks.ts'
 
 export const podChecks = {
   'pods-can-move': withOptions({ goal: goalAmong(['cilium', 'flannel']).default('cilium') }, ({ inventory, goal }) => {
@@ -46,7 +47,7 @@ export const podChecks = {
   'pods-unharmed': preflightGate({
     title: 'Pods and their clients tolerate the change',
     why: "No pod restarts, but kube-proxy's session affinity is lost.",
-    reads: ['obstacles', 'kube'],
+    reads: ['obstacles', 'kube', 'host'],
     check: (facts) => [
       ...webhooksStayReachable(facts),
       ...nfsThroughServices(facts),

@@ -19,7 +19,8 @@ import {
 import { about } from '../../model/steps/finding.ts'
 import { minutes, onCluster, onNodes, preflightGate } from '../../model/steps/step.ts'
 import { sandboxesElsewhere } from '../../moves/pod-restart/to-flannel.ts'
-import { podsStartAgain, volumesSafe } from '../../moves/preflight/pod-checks.ts'
+import { podsStartAgain } from '../../moves/preflight/pod-checks.ts'
+import { volumesSafe } from '../../moves/preflight/volume-checks.ts'
 import { nothingEndsWithCilium, withoutCiliumReads } from '../../moves/preflight/without-cilium.ts'
 import { trafficGate } from '../../traffic/waiting.ts'
 import { ciliumAgentsRemoved, ciliumReleaseDeleted, ciliumsAddon } from './forced-removal.ts'
@@ -79,7 +80,7 @@ export const recoverySteps = {
     timeoutMs: minutes(15),
   },
 
-  'nothing-ends': ({ inventory }) => ({
+  'nothing-ends': () => ({
     kind: 'gate',
     title: 'Nothing of yours ends with Cilium, or when the pods restart',
     why: "The next steps remove Cilium's programs from the nodes, and recreate the pods that were on Cilium.",
@@ -95,7 +96,7 @@ export const recoverySteps = {
         ...(isMigrated(facts) ? nothingEndsWithCilium(facts) : []),
         ...manifestKeptAway(facts, 'remove', noted?.slice(ciliumsAddon.length)),
         ...podsStartAgain(ofPods),
-        ...(pods.length > 0 ? volumesSafe(ofPods, inventory) : []),
+        ...(pods.length > 0 ? volumesSafe(ofPods) : []),
       ]
     },
     isHopeless: () => true,

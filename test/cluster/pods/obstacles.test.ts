@@ -50,6 +50,12 @@ test('reads budgets, webhooks with failurePolicy Fail, Argo CD with automatic sy
           spec: { accessModes: ['ReadWriteMany'], csi: { driver: 'driver.longhorn.io' }, claimRef: metadata('data') },
         },
         { metadata: { name: 'pv2' }, spec: { nfs: { server: 'x' } } },
+        ...[
+          { nfs: { server: 'fd00::9' } },
+          { iscsi: { targetPortal: '10.43.0.9:3260' } },
+          { csi: { driver: 'smb.csi.k8s.io', volumeAttributes: { source: '//me:hunter2@Files.shop.svc/a b' } } },
+          { csi: { driver: 'mine', volumeAttributes: { source: 'hunter2' } } },
+        ].map((spec) => ({ metadata: { name: 'pv' }, spec })),
       ],
     }),
   )
@@ -72,7 +78,9 @@ test('reads budgets, webhooks with failurePolicy Fail, Argo CD with automatic sy
     argo: ['auto', 'on'].map(metadata),
     volumes: [
       { name: 'pv1', claim: 'shop/data', kind: 'driver.longhorn.io', accessModes: ['ReadWriteMany'] },
-      { name: 'pv2', claim: null, kind: 'nfs', accessModes: [] },
+      { name: 'pv2', claim: null, kind: 'nfs', accessModes: [], server: 'x' },
+      ...['fd00::9', '10.43.0.9', 'files.shop.svc'].map((server) => expect.objectContaining({ server })),
+      { name: 'pv', claim: null, kind: 'mine', accessModes: [] },
     ],
   })
 })

@@ -1,11 +1,7 @@
 import { expect, test } from 'vitest'
-import {
-  budgetsAllow,
-  podsStartAgain,
-  volumesSafe,
-  webhooksReachable,
-} from '../../../src/moves/preflight/pod-checks.ts'
-import { someFacts, someInventory } from '../../support/some-facts.ts'
+import { budgetsAllow, podsStartAgain, webhooksReachable } from '../../../src/moves/preflight/pod-checks.ts'
+import { volumesSafe } from '../../../src/moves/preflight/volume-checks.ts'
+import { someFacts } from '../../support/some-facts.ts'
 
 test('Longhorn gives one finding, with advice that can be followed', () => {
   const facts = someFacts()
@@ -23,7 +19,7 @@ test('Longhorn gives one finding, with advice that can be followed', () => {
     resources: ['nodes'],
     service: { namespace, name: 'longhorn-admission-webhook' },
   })
-  const all = [budgetsAllow, podsStartAgain, webhooksReachable, volumesSafe].flatMap((one) => one(facts, someInventory))
+  const all = [budgetsAllow, podsStartAgain, webhooksReachable, volumesSafe].flatMap((one) => one(facts))
   expect(all.filter(({ level }) => level !== 'fine')).toMatchObject([
     { detail: expect.stringContaining('shop/data'), fix: expect.stringMatching(/scale .* to 0.*detached/) },
   ])

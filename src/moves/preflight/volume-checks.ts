@@ -1,0 +1,182 @@
+/** Whether volumes keep working when pods restart, or when Cilium replaces kube-proxy. Pure. */
+
+import ipaddr from 'ipaddr.js'
+import semver from 'semver'
+import { podsBehind } from '../../access/kube/services.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, type Check, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
+
+const longhorn = 'driver.longhorn.io'
+const untilDetached =
+  '. Wait until all are detached: kubectl get volumes.longhorn.io -A. Leave Longhorn running: it replaces its own pods'
+
+/**
+ * Drivers whose storage is served by pods, and what a restart does to it.
+ */
+const servedByPods: Readonly<Record<string, string>> = {
+  [longhorn]:
+    'Longhorn: its engines and replicas find each other by pod addresses, so attached volumes turn faulted or read-only',
+  'cstor.csi.openebs.io': 'OpenEBS: its targets are pods',
+  'io.openebs.csi-mayastor': 'OpenEBS Mayastor: its targets are pods',
+}
+
+/** Volumes whose data is on the node itself, or on servers outside the cluster. Not iSCSI and SMB: their servers may be pods. */
+const servedElsewhere = new Set([
+  'local',
+  'hostPath',
+  'ebs.csi.aws.com',
+  'efs.csi.aws.com',
+  'disk.csi.azure.com',
+  'file.csi.azure.com',
+  'pd.csi.storage.gke.io',
+  'csi.hetzner.cloud',
+  'dobs.csi.digitalocean.com',
+  'linodebs.csi.linode.com',
+  'block.csi.vultr.com',
+  'cinder.csi.openstack.org',
+  'csi.vsphere.vmware.com',
+  'csi.san.synology.com',
+  'local.csi.openebs.io',
+  'zfs.csi.openebs.io',
+  'topolvm.io',
+])
+
+const isNfs = (kind: string) => kind === 'nfs' || kind === 'nfs.csi.k8s.io'
+export const isCeph = (kind: string) => /\.(rbd|cephfs)\.csi\.ceph\.com$/.test(kind)
+
+/** They serve a volume for many nodes by NFS, behind a Service. */
+const sharesByNfs = [longhorn, 'pxd.portworx.com', 'robin']
+
+/** Why volumes are unknown, or null. */
+function volumesUnread(check: Check, { obstacles }: Facts): Finding | null {
+  if (obstacles === undefined) return check.unsure('the saved facts have no volumes', readAgain)
+  const why = obstacles.unread.PersistentVolume
+  if (why === undefined) return null
+  return check.unsure(`volumes could not be read: ${why}`, 'look at them yourself: kubectl get pv')
+}
+
+type Volume = NonNullable<Facts['obstacles']>['volumes'][number]
+
+const claimsOf = (volumes: readonly Volume[]): string[] => volumes.map(({ claim, name }) => claim ?? name)
+
+/** By one of its addresses, or by its name in the cluster's DNS. A pod of a headless Service has its own name before that. */
+function serviceOf({ kube }: Facts, { server }: Volume) {
+  if (server === undefined) return undefined
+  return kube.services.find(
+    ({ namespace, name, clusterIp, clusterIp6, addresses = [] }) =>
+      [clusterIp, clusterIp6, ...addresses, `${name}.${namespace}`].includes(server) ||
+      `.${server}.`.includes(`.${name}.${namespace}.svc.`),
+  )
+}
+
+function isServedByPod(facts: Facts, volume: Volume): boolean {
+  const service = serviceOf(facts, volume)
+  const { pods } = facts.kube
+  const serving = service ? podsBehind(pods, service) : pods.filter(({ ip }) => ip && ip === volume.server)
+  return serving.some(({ hostNetwork }) => !hostNetwork)
+}
+
+/**
+ * The first build of each series of Ubuntu and RHEL with the fixes for cilium#21541. Source: Cilium's
+ * Documentation/network/kubernetes/kubeproxy-free.rst, "Limitations".
+ */
+const firstFixed: readonly [series: RegExp, build: string][] = [
+  [/^5\.4\.0-(\d+)-generic$/, '187'],
+  [/^5\.15\.0-(\d+)-generic$/, '113'],
+  [/^6\.5\.0-(\d+)-generic$/, '41'],
+  [/^4\.18\.0-([\d.]+)\.el8/, '553.8.1'],
+  [/^5\.14\.0-([\d.]+)\.el9/, '427.31.1'],
+]
+
+/** Of other kernels before 6.6, the release does not show what was backported. */
+function nfsFixIn(kernel: string): 'fixed' | 'faulty' | 'unknown' {
+  if (semver.satisfies(semver.coerce(kernel) ?? '', '>=6.6')) return 'fixed'
+  for (const [series, first] of firstFixed) {
+    const build = series.exec(kernel)?.[1]
+    if (build !== undefined) return build.localeCompare(first, 'en', { numeric: true }) < 0 ? 'faulty' : 'fixed'
+  }
+  return 'unknown'
+}
+
+export function nfsThroughServices(facts: Facts): Finding[] {
+  const check = about('nfs-volumes', 'NFS volumes keep working')
+  const unread = volumesUnread(check, facts)
+  if (unread !== null) return [unread]
+  const { behind = [], perhaps = [] } = Object.groupBy(facts.obstacles?.volumes ?? [], (volume) => {
+    const { kind, accessModes, server = '' } = volume
+    if (sharesByNfs.includes(kind) && accessModes.includes('ReadWriteMany')) return 'behind'
+    if (!isNfs(kind) && kind !== 'smb.csi.k8s.io') return 'not'
+    return serviceOf(facts, volume) ? 'behind' : ipaddr.isValid(server) ? 'not' : 'perhaps'
+  })
+  const { faulty = [], unknown = [] } = Object.groupBy(Object.values(facts.nodes), ({ host }) => nfsFixIn(host.kernel))
+  const [hanging, doubtful] =
+    faulty.length > 0 ? [behind, perhaps] : [[], unknown.length > 0 ? [...behind, ...perhaps] : []]
+  const nodes = firstFew((faulty.length > 0 ? faulty : unknown).map(({ name }) => name))
+  const fix = `first update the kernel of ${nodes}, or keep kube-proxy. Linux 6.6, Ubuntu's 5.4.0-187, 5.15.0-113 and 6.5.0-41, and the updates of RHEL 8.10 and 9.4 have the fix`
+  const open = [
+    ...(faulty.length > 0 ? [] : [`the kernel of ${nodes} has the fix`]),
+    ...(perhaps.length > 0 ? ['the servers are Services'] : []),
+  ]
+  const found: Finding[] = []
+  if (hanging.length > 0)
+    found.push(
+      check.harms(
+        namesOf('volume-hangs', claimsOf(hanging)),
+        `the servers of these volumes are Services, and the kernel of ${nodes} lacks the fix for cilium#21541. Without kube-proxy, their mounts hang once the server's pod is replaced: ${firstFew(claimsOf(hanging))}`,
+        fix,
+      ),
+    )
+  if (doubtful.length > 0)
+    found.push(
+      check.warns(
+        `NFS and SMB can hang on some kernels when Cilium replaces kube-proxy and the server is a Service (cilium#21541). It is not known whether ${open.join(', or whether ')}. Volumes: ${firstFew(claimsOf(doubtful))}`,
+        fix,
+      ),
+    )
+  return orFine(found, check, 'none has a Service as its server, or the kernels have the fix for cilium#21541')
+}
+
+/** Why a restart of the pods makes this volume fail, if that is known. */
+function whyFails(facts: Facts, volume: Volume, hasCephPods: boolean): string | undefined {
+  if (isCeph(volume.kind) && hasCephPods) return 'Ceph: its monitors and OSDs are pods'
+  return isServedByPod(facts, volume) ? `the server ${volume.server} is a pod that restarts` : servedByPods[volume.kind]
+}
+
+export function volumesSafe(facts: Facts): Finding[] {
+  const check = about('volumes', 'volumes keep working while pods restart')
+  const unread = volumesUnread(check, facts)
+  if (unread !== null) return [unread]
+  const volumes = facts.obstacles?.volumes ?? []
+  const hasCephPods = facts.kube.pods.some(({ name, hostNetwork }) => !hostNetwork && /(^|-)ceph-(mon|osd)-/.test(name))
+  const scaleDown = 'take a backup, and scale the workloads that use these volumes to 0 before the move'
+  const byCause = Map.groupBy(volumes, (volume) => whyFails(facts, volume, hasCephPods))
+  const failing = [...byCause].flatMap(([why, those]) =>
+    why === undefined
+      ? []
+      : check.harms(
+          namesOf('volume-fails', claimsOf(those)),
+          `${why}. Volumes: ${firstFew(claimsOf(those))}`,
+          `${scaleDown}${those[0]?.kind === longhorn ? untilDetached : ''}. migrate can't see whether a volume is in use, so then accept its name`,
+        ),
+  )
+  const doubtful = [...Map.groupBy(byCause.get(undefined) ?? [], ({ kind }) => kind)].flatMap(([kind, those]) => {
+    const claims = firstFew(claimsOf(those))
+    if (isCeph(kind))
+      return check.warns(
+        `Ceph: no pod that restarts is named like a monitor or an OSD, and it is not known where these run. If they are pods of this cluster, its volumes can fail while they restart. Volumes: ${claims}`,
+        scaleDown,
+      )
+    return isNfs(kind) || servedElsewhere.has(kind)
+      ? []
+      : check.unsure(
+          `migrate does not know the storage ${kind === 'other' ? 'of these volumes' : kind}. If pods serve that storage, its volumes can fail while these pods restart: ${claims}`,
+          'find out whether pods serve that storage. If pods serve that storage, scale the workloads that use these volumes to 0 before the move',
+        )
+  })
+  return orFine(
+    [...failing, ...doubtful],
+    check,
+    volumes.length === 0 ? 'no PersistentVolumes' : `${volumes.length} volumes, none known to be served by pods`,
+  )
+}
