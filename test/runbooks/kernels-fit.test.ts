@@ -102,4 +102,12 @@ eachIsTold([
     'warns',
     /names flannel/,
   ],
+  [
+    "a card's fault that is worked around for flannel's device",
+    on('s1', ({ upkeep }) =>
+      Object.assign(upkeep, { flannelTuning: ['/etc/rc.local'], flannelOffloads: ['/etc/rc.local'] }),
+    ),
+    'blocks',
+    /rc.local sets the offloads .* do the same for cilium_vxlan/,
+  ],
 ])

@@ -26,7 +26,15 @@ upkeep_tuning() {
 }
 # A file that names an interface of Cilium too has been adapted.
 upkeep_unadapted() { "$@" | while read -r file; do grep -qs cilium_ "$file" || echo "$file"; done; }
-emit upkeep.tuning upkeep_unadapted upkeep_tuning
+upkeep_tuned=$(upkeep_unadapted upkeep_tuning)
+# ethtool -K, or a key of systemd.link(5) such as TransmitChecksumOffload.
+upkeep_offloads() {
+  printf '%s\n' "$upkeep_tuned" | while read -r file; do
+    [ -z "$file" ] || grep -lsE '^[^#]*(ethtool.* (-K|--offload|--features) |Offload *=)' "$file"
+  done
+}
+emit upkeep.tuning printf '%s\n' "$upkeep_tuned"
+emit upkeep.offloads upkeep_offloads
 emit upkeep.killing upkeep_unadapted upkeep_naming 'k3s-(killall|uninstall|agent-uninstall)\.sh'
 # Behind the stub of systemd-resolved stand the servers of its own file.
 upkeep_resolvers() {

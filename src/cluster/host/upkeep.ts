@@ -12,6 +12,8 @@ export const upkeepSchema = z.object({
   networkd: z.record(z.string(), z.string()),
   /** Files that change flannel's network interfaces. Such changes do not apply to Cilium's. */
   flannelTuning: z.array(z.string()),
+  /** Those of them that set offloads. Absent: none, or facts of an older version. */
+  flannelOffloads: z.array(z.string()).exactOptional(),
   /** Files that call k3s-killall.sh, or a script of K3s that does. Absent in facts of an older version. */
   killing: z.array(z.string()).exactOptional(),
   /** How the node resolves names. `inHostsFile` is null if there are too many. Absent in facts of an older version. */
@@ -53,11 +55,13 @@ export const upkeepFamily: Family<UpkeepFacts> = {
   script: shellFile(import.meta.url, './read-upkeep.sh'),
   parse(sections) {
     const said = (name: string) => sections.get(name)?.stdout.toString('utf8') ?? ''
+    const flannelOffloads = lines(said('upkeep.offloads'))
     return {
       units: unitStates(said('upkeep.units')),
       aptInstalls: sections.get('upkeep.apt') ? /"[1-9]\d*"/.test(said('upkeep.apt')) : null,
       networkd: settings(said('upkeep.networkd')),
       flannelTuning: lines(said('upkeep.tuning')),
+      ...(flannelOffloads.length > 0 && { flannelOffloads }),
       killing: lines(said('upkeep.killing')),
       ...(sections.get('upkeep.hosts')?.code === 0 && {
         names: namesOf(said('upkeep.resolvers'), said('upkeep.hosts')),

@@ -5,7 +5,7 @@ import { clusterDevice } from '../../cluster/host/cluster-device.ts'
 import { commandOn } from '../../cluster/host/programs.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, firstFew, onEachNode } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf, onEachNode } from '../../model/steps/finding.ts'
 
 /** Some virtual network cards corrupt the checksums of tunnelled TCP packets, while ping works. */
 export function checksumOffload(facts: Facts): Finding[] {
@@ -15,7 +15,7 @@ export function checksumOffload(facts: Facts): Finding[] {
     const driver = drivers[device]
     return driver === 'vmxnet3'
       ? here.warns(
-          `${device} is a vmxnet3 card. Some versions of its driver write wrong checksums into VXLAN packets (cilium#21801)`,
+          `${device} is a vmxnet3 card. Some versions of its driver write wrong checksums into VXLAN packets (cilium#21801), and it is not known whether this one does`,
           `if TCP hangs while ping works, run: ${commandOn(node, 'ethtool')} -K ${device} tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off`,
         )
       : here.fine(driver === undefined ? 'the network interface has no driver' : `the driver is ${driver}`)
@@ -31,14 +31,21 @@ function flannelTuned(facts: Facts): Finding[] {
   const check = about('flannel-device-settings', "no setting applies only to flannel's network interfaces")
   const successor = successors[backendOf(facts)]
   if (successor === null) return []
-  return onEachNode(facts, 'upkeep', check, ({ flannelTuning }, here) =>
-    flannelTuning.length === 0
+  return onEachNode(facts, 'upkeep', check, ({ flannelTuning, flannelOffloads = [] }, here) => {
+    // A single node sends nothing through its tunnel.
+    if (flannelOffloads.length > 0 && facts.kube.nodes.length > 1)
+      return here.harms(
+        namesOf('workaround-ends', flannelOffloads),
+        `${firstFew(flannelOffloads)} sets the offloads of flannel's interface, as one does for a network card that corrupts tunnelled packets. That will not apply to Cilium's interface ${successor}, so connections between nodes would meet that fault again`,
+        `do the same for ${successor} in that file, in a way that acts as soon as that interface appears, such as a udev rule`,
+      )
+    return flannelTuning.length === 0
       ? here.fine(
           "no unit, script, cron job, udev rule or network file in the usual places names only flannel's interfaces",
         )
       : here.warns(
-          `${firstFew(flannelTuning)} names flannel. The settings for flannel's interface will not apply to Cilium's interface ${successor}`,
-          `if that file works around a fault of the network card, do the same for ${successor} in that file`,
-        ),
-  )
+          `${firstFew(flannelTuning)} names flannel. The settings for flannel's interface will not apply to Cilium's interface ${successor}, and it is not known what they are for`,
+          `if Cilium's interface needs them too, do the same for ${successor} in that file`,
+        )
+  })
 }

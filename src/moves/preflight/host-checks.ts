@@ -182,7 +182,7 @@ export function killallUnused(facts: Facts): Finding[] {
     return killing.length === 0
       ? here.fine('no unit, script or cron job in the usual places calls k3s-killall.sh')
       : here.warns(
-          `${firstFew(killing)} runs k3s-killall.sh. With Cilium, that script can cut the node off the network`,
+          `${firstFew(killing)} runs k3s-killall.sh. With Cilium, that script can cut the node off the network. It is not known when that file runs`,
           "make that file remove Cilium's interfaces before it calls k3s-killall.sh: docs/after-the-move.md#stop-or-remove-a-node",
         )
   })

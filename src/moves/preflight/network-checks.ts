@@ -185,7 +185,8 @@ export function tunnelStaysInTailscale(facts: Facts): Finding[] {
     const here = about('tailscale-tunnel', "Cilium's tunnel stays inside Tailscale").on(name)
     return first(/ fwmark 0x400\/0xf00 lookup 52\b/) < bypass
       ? here.fine('a routing rule keeps the tunnel inside Tailscale')
-      : here.warns(
+      : here.harms(
+          [`tunnel-leaves-vpn:${name}`],
           "about one workload in 256 gets a packet mark that Tailscale uses too. The pods of a workload with that mark can't reach other nodes (cilium#36104)",
           `on ${name}, now and at every boot: ip rule add fwmark 0x400/0xf00 lookup 52 priority ${Math.min(bypass - 1, 5199)}`,
         )

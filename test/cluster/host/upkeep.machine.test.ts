@@ -13,6 +13,7 @@ const named = {
   '/etc/udev/rules.d/90-offload.rules': `KERNEL=="flannel*", RUN+="${off('%k')}`,
   '/usr/local/bin/tune.sh': `link=flannel-wg\n${off('$link')}`,
 }
+const unmanaged = { '/etc/systemd/network/flannel.network': '[Match]\nName=flannel*\n[Link]\nUnmanaged=yes\n' }
 const killing = {
   '/etc/cron.weekly/restart': 'k3s-killall.sh && systemctl start k3s\n',
   '/etc/systemd/system/halt-pods.service': 'ExecStart=/usr/local/bin/k3s-killall.sh\n',
@@ -28,12 +29,13 @@ const others = {
 }
 
 test.each([
-  ["sets something on flannel's interface alone", 'tuning', named],
+  ["sets something on flannel's interface alone", 'tuning', { ...named, ...unmanaged }],
+  ["sets the offloads of flannel's interface alone", 'offloads', named],
   ["calls k3s-killall.sh and leaves Cilium's interfaces", 'killing', killing],
 ])('whatever %s is found, once', (_, section, wanted) => {
   const root = mkdtempSync(join(tmpdir(), 'upkeep-'))
   onTestFinished(() => rmSync(root, { recursive: true }))
-  for (const [path, text] of Object.entries({ ...named, ...killing, ...others })) {
+  for (const [path, text] of Object.entries({ ...named, ...unmanaged, ...killing, ...others })) {
     mkdirSync(dirname(root + path), { recursive: true })
     writeFileSync(root + path, text)
   }
@@ -44,5 +46,5 @@ test.each([
     emit() { [ "$1" != upkeep.${section} ] || { shift; "$@"; }; }
     ${upkeepFamily.script}`
   const found = execFileSync('unshare', ['--mount', 'sh', '-c', script, 'sh', root], { encoding: 'utf8' })
-  expect(found.trim().split('\n').sort()).toEqual(Object.keys(wanted))
+  expect(found.trim().split('\n').sort()).toEqual(Object.keys(wanted).sort())
 })

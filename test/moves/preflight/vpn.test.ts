@@ -27,11 +27,13 @@ test('flannel inside a VPN with an MTU of 1280 passes, and Cilium gets that devi
   expect(clusterDevice(facts, 's1')).toMatchObject({ name: 'wg0', mtu: 1280 })
 })
 
-test("Tailscale's packet mark warns, until the advice is followed", () => {
+test("Tailscale's packet mark blocks, until the advice is followed", () => {
   expect(found(inside('tailscale0', ...tailscale))).toContainEqual(
     expect.objectContaining({
-      level: 'warns',
-      fix: 'on s1, now and at every boot: ip rule add fwmark 0x400/0xf00 lookup 52 priority 5199',
+      accept: ['tunnel-leaves-vpn:s1'],
+      fix: expect.stringContaining(
+        'on s1, now and at every boot: ip rule add fwmark 0x400/0xf00 lookup 52 priority 5199',
+      ),
     }),
   )
   const followed = inside('tailscale0', '5199:\tfrom all fwmark 0x400/0xf00 lookup 52', ...tailscale)

@@ -39,6 +39,7 @@ export const kernelSections: SectionsOf = () => [
   ['kernel.writable', ''],
   ['kernel.btf', ''],
   ['kernel.drivers', 'eth0 virtio_net\n'],
+  ['kernel.routing-pods', ''],
 ]
 
 /** A guard keeps what it needs in its run's folder. */
@@ -67,6 +68,7 @@ export const upkeepSections: SectionsOf = () => [
   ['upkeep.units', lines(idleUnits.map((unit) => `${unit} inactive`))],
   ['upkeep.networkd', { code: 1 }],
   ['upkeep.tuning', { code: 1 }],
+  ['upkeep.offloads', ''],
   ['upkeep.killing', ''],
   ['upkeep.resolvers', '192.0.2.53\n'],
   ['upkeep.hosts', 'localhost\n'],
