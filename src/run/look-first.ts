@@ -251,10 +251,11 @@ async function rollbackFindings(
     ...(beginsWithSwitch(state) ? [] : ['manifests']),
     ...(restartsPods || checksK3s ? ['host', 'logins'] : rebootsMatter ? ['host'] : []),
   ]
+  const isTakenOver = run.facts.moveStart !== undefined && !beginsWithSwitch(state)
   const reading = readWhatAnswers(
     reader,
     families,
-    isLate || deletesPools ? ['balancers'] : [],
+    isLate || deletesPools || isTakenOver ? ['balancers'] : [],
     asked.map(({ name }) => name),
     run,
   )
@@ -266,13 +267,15 @@ async function rollbackFindings(
       ),
     ]
   const found = rollbackFits(knownRun(run, state), now, undone)
+  // The commit may have begun and not yet changed K3s' flags.
+  const isOnCilium = isMigrated(now) || (endsCommit(undone) && now.installation?.decision === 'cilium')
   if (now.kube.reachable)
     return [
       ...found,
       ...(checksK3s ? k3sStaysTheSame(now) : []),
       ...podsSurviveRestart(now, restarted, restartsPods),
-      ...(restartsPods ? restartsHarmNothing(knownRun(run, state), now) : []),
-      ...(isLate && isMigrated(now)
+      ...(restartsPods ? restartsHarmNothing(run.facts, now) : []),
+      ...(isLate && isOnCilium
         ? addedSinceKept(knownRun(run, state), now, undone)
         : beginsWithSwitch(state) || endsCommit(undone)
           ? newPoliciesDiffer(knownRun(run, state), now)

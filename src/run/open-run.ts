@@ -3,8 +3,10 @@ import { leaseLock } from '../access/kube/lease-lock.ts'
 import type { Nodes } from '../access/ssh/node.ts'
 import { nodeLock } from '../access/ssh/node-lock.ts'
 import type { Connect } from '../access/tcp.ts'
+import { tryTcp } from '../access/tcp.ts'
 import { MigrateError } from '../base/errors.ts'
 import { guardMsOf, networkGuards } from '../changes/guard/network-guards.ts'
+import { saveOwnersValues } from '../changes/release/real-values.ts'
 import { isInTrial, isMigrated } from '../cluster/cilium/standing.ts'
 import { type FactsSources, factsReader } from '../collect/reader.ts'
 import { clusterFamilies, nodeFamilies } from '../collect/schema.ts'
@@ -19,12 +21,13 @@ import { pairsToFollow } from '../evidence/outages/outage-probe.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { withAnswers } from '../library/answers.ts'
 import { askingSteps } from '../library/for-engine.ts'
-import type { Facts } from '../model/facts/facts.ts'
+import type { Facts, NodeFacts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import type { OutageProbe, World } from '../model/steps/world.ts'
 import { safeWayBack } from '../moves/in-place/checkpoints.ts'
 import { aboutFailedStage } from '../moves/stages/failed.ts'
 import { tryWrites } from '../moves/writes/facts.ts'
+import { promisesValues } from '../rollback/drift/checks.ts'
 import { roundsOf } from '../rollback/rounds/rounds.ts'
 import { egressOfFlows } from '../traffic/flows/egress.ts'
 import type { Flows } from '../traffic/flows/facts.ts'
@@ -270,6 +273,13 @@ export function openRun(parts: RunParts): Context {
     nodes,
     kube,
     look,
+    async lookAtAdded(families, name) {
+      const alone = { ...inventory, nodes: inventory.added?.filter((node) => node.name === name) ?? [] }
+      // Of a node that has no entry, every family would be read.
+      const known = { ...parts.initialFacts, nodes: { [name]: { name } as NodeFacts } }
+      const read = await clusterReader({ inventory: alone, nodes, kube, clock }, tryTcp).read(families, [name], known)
+      return read.nodes[name] as NodeFacts
+    },
     async compare(families, given) {
       if (given) return { before: given, now: await compare(families, given) }
       const record = foldState(await entries()).records.get('before')
@@ -295,7 +305,13 @@ export function openRun(parts: RunParts): Context {
       ),
     // On a thin line that takes minutes, in whichever task needs the program first.
     excusedMs: () => nodes.programSendingMs?.() ?? 0,
-    checkRollback: (...given) => checkRollback({ ...run, plan: joinedPlan(parts.plan, parts.later ?? []) }, ...given),
+    async checkRollback(state, undone, down, to) {
+      const plan = joinedPlan(parts.plan, parts.later ?? [])
+      const findings = await checkRollback({ ...run, plan }, state, undone, down, to)
+      // A switch back waits for nothing, and another check follows it.
+      if (down !== null && findings.some(promisesValues)) await saveOwnersValues(world)
+      return findings
+    },
     goneTargets: Object.keys(parts.initialFacts.nodes).filter((name) => !nodes.names.includes(name)),
     rounds(plan, state, to, emit) {
       const onWorld = { world: { inventory, look, clock }, plan, facts: parts.initialFacts }

@@ -275,6 +275,63 @@ describe('a pod with a bandwidth limit that has kept its name', () => {
   })
 })
 
+describe('a take-over', () => {
+  const takenOver =
+    (atStart: Edit, now: Edit): Edit =>
+    (facts) => {
+      const first = onFlannel()
+      atStart(first)
+      const start = moveStartToKeep({ facts: first, inventory: someInventory }, first.nodes.s1)
+      now(facts)
+      facts.moveStart = { s1: { ...start, release: undefined } }
+    }
+
+  test("learns from the record which nodes closed flannel's port", async () => {
+    const said = (atStart: Edit, now: Edit) => refusal(takenOver(atStart, now), now)
+    expect(await said(closing(8472, 8473), closing(8473))).toContain('outside -> open:nodes:8472/udp')
+    expect(await said(closing(8472, 8473), closing(8472, 8473))).toBe('')
+    expect(await said(closing(8473), closing(8473))).toBe('')
+  })
+
+  test.each([
+    [true, false, true],
+    [false, true, true],
+    [false, false, false],
+  ])("with MetalLB's speaker off: %s, and its advertisement: %s, blocks: %s", async (isOff, isSilent, blocks) => {
+    const advertisements = [{ name: 'lan', isOff: isSilent }]
+    const metalLb = { class: null, speaker: { name: 'speaker', isOff }, controller: null, advertisements }
+    const withoutPool: Edit = (facts) => {
+      pooled(null, metalLb)(facts)
+      facts.balancers.pools = []
+    }
+    const late = { finished: null, move: [], more: [ciliumInstalled.name], change: { before: null } }
+    const said = await refusal(takenOver(nothing, nothing), withoutPool, late)
+    expect(said.includes('address-ends:shop/new')).toBe(blocks)
+  })
+})
+
+test("a rule for Cilium's pods blocks also while the commit has not changed the flags of K3s", async () => {
+  const early: Edit = (facts) => {
+    facts.nodes = onFlannel().nodes
+    facts.installation = { error: null, policies: [], ...facts.installation, decision: 'cilium' }
+    rules('-i lxc+')(facts)
+  }
+  expect(await refusal(nothing, early, { finished: null })).toContain('firewall-rule:')
+})
+
+test('the rollback of a move that has restarted pods blocks for a CronJob that would lose its Jobs', async () => {
+  const job =
+    (more = {}): Edit =>
+    ({ kube }) => {
+      kube.cronJobs = [{ namespace: 'shop', name: 'report', suspended: false, ...more }]
+    }
+  const said = (before: Edit, finished: string | null = 'done') =>
+    refusal(before, job({ hasDeadline: true }), { move: ['pods.way-back'], ...restarting, finished })
+  expect(await said(job())).toContain('job-skipped:shop/report')
+  expect(await said(job(), null)).not.toContain('job-skipped')
+  expect(await said(job({ name: 'other' }))).not.toContain('job-skipped')
+})
+
 test('a MetalLB that was uninstalled does not come back', async () => {
   expect(await refusal(nothing, pooled(null), { more: ['balancer.metallb-off'] })).toContain('address-ends:shop/new')
 })

@@ -5,6 +5,7 @@ import { runbooks } from '../../runbooks/runbooks.ts'
 import { toDoText } from '../../src/report/status-text.ts'
 import { configKey } from './cluster/cilium.ts'
 import { powerOff, powerOn, reconcile } from './cluster/evolve.ts'
+import { setValues } from './owner/deeds.ts'
 import type { Site } from './owner/site.ts'
 import { runState } from './play.ts'
 import {
@@ -110,6 +111,38 @@ test('a stage that restarts K3s does not begin without a node that has joined, a
   await site.type('rollback')
   expect(parse(installed(site))).toEqual(parse(before))
   expect(toDoText(await runState(site.runs[0]), 400, 0)).toMatch(/a4 has joined.*restart K3s on it/)
+})
+
+test('the undo of services restarts K3s on a node that has joined, if the inventory has it by now', async () => {
+  const site = wanting({ ...plain, kubeProxyReplacement: true })
+  await must(site, 'run')
+  await joined(site)
+  const { a3 } = site.state.nodes
+  expect(a3.runs.proxy).toBe(false)
+  const silent = listNodes(site.fork())
+  let wasUnserved = false
+  site.simulation.onInstant = () => {
+    const { config } = site.state.cilium.agents.a3 ?? {}
+    wasUnserved ||= !a3.runs.proxy && Boolean(config) && config['kube-proxy-replacement'] !== 'true'
+  }
+  await must(listNodes(site), 'rollback')
+  expect([a3.runs.proxy, wasUnserved]).toEqual([true, false])
+  expect(toDoText(await runState(site.runs[0]), 400, 0)).not.toContain('a3')
+  expectEverywhere(site, installed(origin))
+
+  silent.state.nodes.a3.noSsh = true
+  await must(silent, 'rollback')
+  expect(toDoText(await runState(silent.runs[0]), 400, 0)).toMatch(/a3 has joined.*could not do that/s)
+})
+
+test("a rollback that uninstalls Cilium first saves the owner's newer values", async () => {
+  const site = withValues(onFlannel(), plain)
+  await must(site, 'run')
+  await setValues(site, { resources: { requests: { memory: '300Mi' } } })
+  await must(site, 'rollback')
+  const { files } = site.runs[0].disk
+  for (const name of ['declared', 'deployed'])
+    expect(parse(files[`backups/cluster/values-${name}.yaml`].text).resources.requests.memory).toBe('300Mi')
 })
 
 test('a move that restarts pods stops before K3s does, if a node has joined', async () => {

@@ -1,8 +1,10 @@
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { readChart } from '../../access/kube/read.ts'
+import { FailedError } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
 import { parseYaml, rewritten, yamlText } from '../../base/yaml-text.ts'
+import { readInstallation } from '../../cluster/cilium/installation.ts'
 import { CLUSTER } from '../../engine/model.ts'
 import { asFormerlyRead } from '../../model/earlier-releases/chart-values.ts'
 import { parsedYaml, secretSources, withSecrets } from '../../model/facts/secrets.ts'
@@ -23,6 +25,19 @@ export async function keepValues({ kube, backups }: Pick<World, 'kube' | 'backup
   const all = [present, ...kept.filter((text) => text !== present)]
   await backups.put(CLUSTER, backup, Buffer.from(`${JSON.stringify(all, null, 2)}\n`))
   return all
+}
+
+/**
+ * For the owner, before a rollback uninstalls a release that they have changed. helm's record differs from the HelmChart object after
+ * a `helm upgrade` by hand, and after a Job that has failed.
+ * @throws FailedError when the API does not give them
+ */
+export async function saveOwnersValues({ kube, backups }: Pick<World, 'kube' | 'backups'>): Promise<void> {
+  const { error, declared, deployed } = await readInstallation(kube)
+  if (error !== null)
+    throw new FailedError(`Cilium's values could not be saved: ${error}`, { next: 'Repeat the command' })
+  for (const [name, release] of Object.entries({ declared, deployed }))
+    if (release) await backups.put(CLUSTER, `values-${name}.yaml`, Buffer.from(release.values))
 }
 
 /**

@@ -1,5 +1,6 @@
 /** A journal says what a run did, not what is true today. These checks come before it continues, in either direction. Pure. */
 
+import { formerAnnotation } from '../../changes/load-balancer/names.ts'
 import { failureKeepsCilium } from '../../changes/release/failure-policy.ts'
 import { managerKeptAway } from '../../changes/release/ownership.ts'
 import { ciliumUninstalled } from '../../changes/release/uninstalled.ts'
@@ -16,11 +17,12 @@ import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { parsedYaml } from '../../model/facts/secrets.ts'
-import { about, firstFew, namesOf, onlyWarning } from '../../model/steps/finding.ts'
-import { budgetsAllow, podsStartAgain, volumesSafe } from '../../moves/preflight/pod-checks.ts'
+import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { budgetsAllow, jobsSkipped, podsStartAgain } from '../../moves/preflight/pod-checks.ts'
 import { policiesPause } from '../../moves/preflight/policies-paused.ts'
+import { volumesSafe } from '../../moves/preflight/volume-checks.ts'
 import { configEditsKept, newConfigEditsKept } from '../../moves/stages/config-edits.ts'
-import { joinedNodes, withoutKubeProxyText } from '../../moves/stages/joined.ts'
+import { addedAgents, joinedNodes, withoutKubeProxyText } from '../../moves/stages/joined.ts'
 import { servesServices } from '../../moves/stages/stage.ts'
 import { flagsSetBy, type RunChange, releasesIn, undoRemovesCilium, undoWritesValues } from './changes.ts'
 import { flagsComeBack, networkFlags } from './flags.ts'
@@ -92,6 +94,18 @@ export function noCiliumPolicies({ facts }: KnownRun, { installation }: Facts): 
 export const endsCommit = (undone: readonly RunChange[]): boolean =>
   ['handover.committed', 'handover.switched'].every((name) => undone.some(({ operation }) => operation === name))
 
+/** Without Cilium, its values do nothing. So a copy keeps all that the owner could lose. */
+const savedInstead = (names: readonly string[]): Finding =>
+  about('values-saved', 'your newer values of Cilium are saved').warns(
+    `these values of Cilium were changed outside the run: ${firstFew(
+      names.map((name) => name.replace('value-dropped:', '')),
+      10,
+    )}. Before the rollback uninstalls Cilium, it saves them in the run's folder, as backups/cluster/values-*.yaml`,
+    'if a later move should have these values, copy them to your values file',
+  )
+
+export const promisesValues = ({ id }: Finding): boolean => id === 'values-saved'
+
 function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
   const [removes, writes] = [undone.some(undoRemovesCilium), undone.some(undoWritesValues)]
   // The former flags leave the pods to Cilium, also where the run has uninstalled it.
@@ -106,8 +120,9 @@ function releaseComesBack(run: KnownRun, now: Facts, undone: readonly RunChange[
   if (!removes && !writes) return endsCommit(undone) ? noCiliumPolicies(run, now) : []
   return [
     ...managerKeptAway(now, removes ? 'remove' : 'change'),
-    // Whoever removes Cilium means to lose its values.
-    ...releaseSameSinceMoveBegan(run, now, writes).map((one) => (removes && one.accept ? onlyWarning(one) : one)),
+    ...releaseSameSinceMoveBegan(run, now, writes).map((one) =>
+      removes && one.accept ? savedInstead(one.accept) : one,
+    ),
     // On the way to flannel, a rollback can do without its changes of values.
     ...(removes || endsCommit(undone) ? [] : [...failureKeepsCilium(now, 'blocks'), ...configEditsKept(now)]),
     ...(removes || endsCommit(undone) ? noCiliumPolicies(run, now) : []),
@@ -141,9 +156,13 @@ export function podsSurviveRestart(now: Facts, nodes: readonly string[], hasWork
   return podsStartAgain({ ...now, kube: { ...now.kube, pods } }).filter(isBlocking)
 }
 
-/** For a move that has restarted pods, and has worked. */
-export const restartsHarmNothing = ({ inventory }: KnownRun, now: Facts): Finding[] =>
-  [...budgetsAllow(now), ...policiesPause(now), ...volumesSafe(now, inventory)].filter(isBlocking)
+/** For a move that has restarted pods, and has worked. Its rollback suspends only the CronJobs that the run has suspended. */
+export function restartsHarmNothing(planned: Facts, now: Facts): Finding[] {
+  const known = new Set(planned.kube.cronJobs.filter(({ suspended }) => !suspended).map(namespacedName))
+  const cronJobs = now.kube.cronJobs.filter((one) => known.has(namespacedName(one)))
+  const skipped = jobsSkipped({ ...now, kube: { ...now.kube, cronJobs } })
+  return [...budgetsAllow(now), ...policiesPause(now), ...volumesSafe(now), ...skipped].filter(isBlocking)
+}
 
 /** Only the journal of the run that has switched ServiceLB off can switch it on again. */
 function serviceLbComesBack({ nodes, kube }: Facts, undone: readonly RunChange[]): Finding[] {
@@ -157,6 +176,22 @@ function serviceLbComesBack({ nodes, kube }: Facts, undone: readonly RunChange[]
       namesOf('address-ends', names),
       `another machine's run has switched ServiceLB off. Without Cilium, these Services have no working address until you delete ${file} on the servers, and restart K3s there: ${firstFew(names)}`,
       'roll back from the machine that has that run',
+    ),
+  ]
+}
+
+/** A take-over does not know in which order the first machine has moved the addresses, and so leaves MetalLB as it is. */
+function metalLbComesBack({ facts }: KnownRun, { balancers }: Facts): Finding[] {
+  const { metalLb, services = [] } = balancers ?? {}
+  if (facts.moveStart === undefined || !metalLb) return []
+  const off = [metalLb.speaker, metalLb.controller ?? [], metalLb.advertisements].flat().filter(({ isOff }) => isOff)
+  const names = services.filter((one) => one.class === metalLb.class).map(namespacedName)
+  if (off.length === 0 || names.length === 0) return []
+  return [
+    about('metallb-back', 'MetalLB serves its Services again').harms(
+      namesOf('address-ends', names),
+      `another machine's run has switched off MetalLB's ${firstFew(off.map(({ name }) => name))}. Without Cilium, these Services have no working address: ${firstFew(names)}`,
+      `roll back from the machine that has that run. Or switch these objects on yourself: their annotation ${formerAnnotation} has the former replicas or node selector`,
     ),
   ]
 }
@@ -180,12 +215,19 @@ export function rollbackFits(run: KnownRun, now: Facts, undone: readonly RunChan
     !undone.some(({ operation }) => operation === ciliumUninstalled.name)
   const withoutProxy = flags.some(({ key }) => key === 'disable-kube-proxy') ? newNodes(run, now) : []
   const ofJoined = keepsCilium
-    ? withoutProxy.map((name) => nodesOfRun.warns(`after the rollback: ${withoutKubeProxyText(name)}`))
+    ? withoutProxy
+        .filter((name) => !addedAgents(run.inventory).includes(name))
+        .map((name) =>
+          nodesOfRun.warns(
+            `after the rollback: ${withoutKubeProxyText(name)}`,
+            `if ${name} is an agent node, first add it under "nodes" in the inventory. The rollback then restarts K3s there in time`,
+          ),
+        )
     : noNewNodes(run, now)
   return [
     ...flagsComeBack(run.facts, now, flags, keys),
     ...(flags.length > 0 ? manifestsKept(run.facts, now) : []),
-    ...(removes ? serviceLbComesBack(now, undone) : []),
+    ...(removes ? [...serviceLbComesBack(now, undone), ...metalLbComesBack(run, now)] : []),
     ...(meetsKubeRouter ? iptablesFitsRollback(now) : []),
     ...(now.kube.reachable ? [...releaseComesBack(run, now, undone), ...noMissingNodes(run, now), ...ofJoined] : []),
   ]
