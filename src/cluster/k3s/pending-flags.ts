@@ -54,6 +54,7 @@ const steadyToo = [
   'flannel-iface',
   'flannel-ipv6-masq',
   'lb-server-port',
+  'server',
   'system-default-registry',
 ]
 
@@ -71,6 +72,8 @@ const isSame = (next: string | undefined, running: string | undefined): boolean 
 /** Some edits only write down what is so already. */
 function changesNothing(facts: Facts, name: string, key: string, next: string | undefined): boolean {
   if (key === 'cluster-init') return next === undefined || datastoreOf(facts) !== 'sqlite'
+  // A server has joined once and for all.
+  if (key === 'server') return facts.nodes[name]?.unit.role === 'server'
   if (key === 'flannel-iface') return next !== undefined && next === clusterDevice(facts, name)?.name
   const known = facts.kube.nodes.find((node) => node.name === name)?.internalIp
   return key === 'node-ip' && next?.split(',').some((one) => one.trim() === known) === true

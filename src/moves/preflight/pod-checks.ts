@@ -350,4 +350,4 @@ export function dnsCaches(facts: Facts, inventory: Inventory): Finding {
   )
 }
 
-export { isCeph, volumesSafe } from './volume-checks.ts'
+export { isCeph } from './volume-checks.ts'

@@ -49,6 +49,8 @@ test.each([
   ['s1', [], 'write-kubeconfig-mode: "0644"', ['flag-applied:write-kubeconfig-mode']],
   ['s1', ['--write-kubeconfig-mode', '420'], 'write-kubeconfig-mode: 0644', []],
   ['a1', [], 'lb-server-port: 7444', ['flag-applied:lb-server-port']],
+  ['a1', ['--server', 'https://a:6443'], 'server: https://b:6443', ['flag-applied:server']],
+  ['s1', ['--server', 'https://a:6443'], 'server: https://b:6443', []],
   ['a1', [], 'flannel-iface: eth0', []],
   ['a1', ['--flannel-iface', 'wg0'], '', ['flag-applied:flannel-iface']],
   ['a1', [], 'kubelet-arg: max-pods=10', ['flag-applied:kubelet-arg/max-pods']],
