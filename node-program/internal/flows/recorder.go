@@ -119,7 +119,10 @@ func (r reading) note(one kernel.Connection) {
 		front = fmt.Sprintf("%s:%d", tried.Address, tried.Port)
 	}
 	isMasqueraded := one.Peer.Addr() != from && serverKind.isPod()
-	r.add(flow{client, server, protocolText(one.Protocol, from), int(one.Backend.Port()), front, isAnswered, isMasqueraded}, seenAt(r.nowS, to, serverKind))
+	seen := r.add(flow{client, server, protocolText(one.Protocol, from), int(one.Backend.Port()), front, isAnswered, isMasqueraded}, seenAt(r.nowS, to, serverKind))
+	if seen != nil && one.IsOpen {
+		seen.isOpen = true
+	}
 }
 
 func readConntrack(t *table, naming requests.Naming, running []pods.Pod, probed []requests.Target) error {
@@ -260,6 +263,7 @@ func (Node) GlanceAtFlows(request requests.GlanceAtFlows) (answer requests.Glanc
 	isAlone, err := isFlannelAlone()
 	if isAlone {
 		t := newTable(newRecorderLimits(), "")
+		t.isGlance = true
 		err = readOnce(t, request.Naming, nil)
 		answer.Table = settings{untilS: nowS()}.report(t)
 	}

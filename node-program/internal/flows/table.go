@@ -24,10 +24,11 @@ import (
 //	probed WORKLOAD PORT                   our probes have tried that port from there, or with `-` from the node
 //	flow CLIENT SERVER PROTOCOL PORT FRONT ANSWERED MASQUERADED FIRST LAST
 //	host ADDRESS                           the machine outside that the flow of the line before has called last
+//	open                                   only in a glance: a connection of the flow before is established now
 type table struct {
 	limits
 	firstS, lastS, blindS, leftOut int
-	isCrowded                      bool
+	isCrowded, isGlance            bool
 	pods                           map[netip.Addr]*pod
 	listings                       int
 	own                            map[netip.Addr]bool
@@ -54,7 +55,8 @@ type flow struct {
 type span struct {
 	firstS, lastS int
 	// host is not valid unless the server is a network.
-	host netip.Addr
+	host   netip.Addr
+	isOpen bool
 }
 
 // seenAt is the span of one sighting of a flow to this server.
@@ -62,7 +64,7 @@ func seenAt(atS int, server netip.Addr, serverKind kind) span {
 	if serverKind != outside {
 		server = netip.Addr{}
 	}
-	return span{atS, atS, server}
+	return span{firstS: atS, lastS: atS, host: server}
 }
 
 type pod struct {
@@ -151,6 +153,9 @@ func (t *table) String() string {
 		line("flow", f.client, f.server, f.protocol, f.port, f.front, digit[f.isAnswered], digit[f.isMasqueraded], seen.firstS, seen.lastS)
 		if seen.host.IsValid() {
 			line("host", seen.host)
+		}
+		if seen.isOpen && t.isGlance {
+			line("open")
 		}
 	}
 	return text.String()

@@ -17,6 +17,8 @@ type Connection struct {
 	Protocol                      int
 	Client, Server, Peer, Backend netip.AddrPort
 	Status                        conntrack.Status
+	// IsOpen: it is established. Of a protocol without states, packets have passed both ways in the last minutes.
+	IsOpen bool
 }
 
 // Attribute returns the value of an attribute in a netlink message, or nil if there is none.
@@ -66,6 +68,9 @@ func EachConnection(visit func(Connection)) error {
 		_, one.Backend, one.Peer = readTuple(Attribute(attributes, ctaTupleReply))
 		if status := Attribute(attributes, ctaStatus); len(status) == 4 && one.Client.Addr().IsValid() {
 			one.Status = conntrack.Status(binary.BigEndian.Uint32(status))
+			// Both attributes have the number 1: that of TCP, and its state.
+			state := Attribute(Attribute(Attribute(attributes, ctaProtoinfo), 1), 1)
+			one.IsOpen = one.Status.Assured() && (one.Protocol != unix.IPPROTO_TCP || slices.Equal(state, []byte{established}))
 			visit(one)
 		}
 		return true

@@ -94,6 +94,13 @@ export async function storedFlows(inventory: Inventory): Promise<Flows | undefin
 export async function newestFlows(inventory: Inventory, cluster: Cluster, kube: KubeFacts): Promise<Flows | undefined> {
   const saved = await savedFlows(inventory)
   if (saved === undefined) return kube.reachable ? await glanceAtFlows(cluster, kube) : undefined
+  const { open: _, ...flows } = await upToDate(inventory, cluster, kube, saved)
+  // A recording keeps connections that have ended. Only policies make it matter which are open.
+  const open = kube.reachable && kube.policies.length > 0 ? (await glanceAtFlows(cluster, kube))?.open : undefined
+  return { ...flows, ...(open && { open }) }
+}
+
+async function upToDate(inventory: Inventory, cluster: Cluster, kube: KubeFacts, saved: Flows): Promise<Flows> {
   if (saved.goesOnUntilMs === null) return saved
   const now = await readRecording(cluster, kube, 'read', { recording: cluster.nodes.names, problems: [] })
   const planned = await plannedIfReadable(inventory)

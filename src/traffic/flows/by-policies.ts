@@ -1,15 +1,17 @@
 /** Whether Cilium's reading of the policies would drop a recorded flow. Pure. */
 import type { KubePod } from '../../access/kube/facts.ts'
+import { tellsHostPortFromBalancer } from '../../cluster/cilium/release-table.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { addressesOf, linksOfHost } from '../../cluster/policies/bound-listeners.ts'
 import { kubeRouterEnforces, letRunCorrect, whyDifferent } from '../../cluster/policies/checks.ts'
 import { decidersOf, reasonFinder } from '../../cluster/policies/compare.ts'
-import { blocksOf } from '../../cluster/policies/ends.ts'
+import { blocksOf, isAlive } from '../../cluster/policies/ends.ts'
 import type { Enforcer } from '../../cluster/policies/enforcers.ts'
 import { apiServers, externalIpsOf, senderAddress } from '../../cluster/policies/node-addresses.ts'
 import { stranger } from '../../cluster/policies/outside-clients.ts'
-import { type End, evaluatorOf, type Flow, type Policy } from '../../cluster/policies/verdict.ts'
+import { type End, type Evaluator, evaluatorOf, type Flow, type Policy } from '../../cluster/policies/verdict.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
@@ -59,6 +61,15 @@ export function refusalFinder(kube: Facts['kube'], podsOf: PodsOf): (flow: Asked
   return (flow) => connectionsOf(flow).some((one) => judge.verdict(one).allowed === false)
 }
 
+/** Each node, as it masquerades a client. */
+const sendersOf = (facts: Facts): End[] =>
+  facts.kube.nodes.map((node) => ({ kind: 'node', name: '', addresses: [senderAddress(facts, node)] }))
+
+const selectingOf = (judge: Evaluator, { from, to }: Flow): Policy[] => [
+  ...(from.kind === 'pod' ? judge.selecting(from.pod, 'Egress') : []),
+  ...(to.kind === 'pod' ? judge.selecting(to.pod, 'Ingress') : []),
+]
+
 export function policyLossFinder(facts: Facts, cilium: Enforcer, podsOf: PodsOf, isCorrected: boolean) {
   const judges = { today: evaluatorOf(facts.kube), later: evaluatorOf(facts.kube, cilium) }
   const reasonOf = reasonFinder(facts, cilium)
@@ -66,9 +77,7 @@ export function policyLossFinder(facts: Facts, cilium: Enforcer, podsOf: PodsOf,
   const connectionsOf = connectionFinder(facts.kube, podsOf)
 
   const keepingClients = new Set(facts.kube.services.filter(({ localOnly }) => localOnly).map(namespacedName))
-  const senders = facts.kube.nodes.map(
-    (node): End => ({ kind: 'node', name: '', addresses: [senderAddress(facts, node)] }),
-  )
+  const senders = sendersOf(facts)
 
   function causeOf(flow: Flow, { masqueraded, client, service, via, callsOwnNode }: RecordedFlow): Cause | null {
     // The Service decides as it is now. A recording, and conntrack, keep connections from before an edit.
@@ -76,10 +85,7 @@ export function policyLossFinder(facts: Facts, cilium: Enforcer, podsOf: PodsOf,
     const local = `set externalTrafficPolicy: Local on ${service ?? "the server's Service"}`
     const seen = isHidden ? { ...flow, from: stranger } : flow
     if (judges.later.verdict(seen).allowed !== false) return null
-    const selecting = [
-      ...(flow.from.kind === 'pod' ? judges.later.selecting(flow.from.pod, 'Egress') : []),
-      ...(flow.to.kind === 'pod' ? judges.later.selecting(flow.to.pod, 'Ingress') : []),
-    ]
+    const selecting = selectingOf(judges.later, flow)
     const allowIt = 'allow the flow in a NetworkPolicy'
     if (!isEnforced)
       return { why: `no policy is enforced today, and Cilium will enforce ${named(selecting)}`, fix: allowIt }
@@ -90,7 +96,7 @@ export function policyLossFinder(facts: Facts, cilium: Enforcer, podsOf: PodsOf,
       }
     if (judges.today.verdict(flow).allowed === false) {
       const isHiddenPod = masqueraded && client.kind === 'workload' && (via === 'external-address' || callsOwnNode)
-      // Otherwise the policies have changed since.
+      // Otherwise the policies have changed since: see `openLossFinder`.
       if (!(isHidden || isHiddenPod) || !senders.some((from) => judges.today.verdict({ ...flow, from }).allowed))
         return null
       if (isHiddenPod)
@@ -118,6 +124,38 @@ export function policyLossFinder(facts: Facts, cilium: Enforcer, podsOf: PodsOf,
   return (recorded: RecordedFlow): Cause | null => {
     const causes = connectionsOf(recorded).map((flow) => causeOf(flow, recorded))
     return causes.find((cause) => cause !== null) ?? null
+  }
+}
+
+/** kube-router judges only the first packet of a connection, and Cilium every one. For flows that are open now. */
+export function openLossFinder(facts: Facts, cilium: Enforcer) {
+  const { kube } = facts
+  const isEnforced = Object.values(facts.nodes).some(kubeRouterEnforces)
+  const [today, later] = [evaluatorOf(kube), evaluatorOf(kube, cilium)]
+  // Any pod of a workload may be the one, and only one of them may have a label such as that of a database's primary.
+  const pods = Map.groupBy(kube.pods.filter(isAlive), flowNameOf)
+  const unlike = (workload: string) => [
+    ...new Map(pods.get(workload)?.map((pod) => [JSON.stringify(pod.labels), pod])).values(),
+  ]
+  const connectionsOf = connectionFinder(kube, unlike)
+  const ranges = kube.policies.flatMap(blocksOf).flatMap(({ cidr, except }) => [cidr, ...except])
+  const isDivided = ({ kind, name }: FlowEnd) =>
+    kind === 'network' && ranges.some((one) => one !== name && isInCidr(one, name))
+  const senders = sendersOf(facts)
+  const isForbidden = (flow: Flow) => [today, later].every((judge) => judge.verdict(flow).allowed === false)
+
+  return (open: RecordedFlow): Cause | null => {
+    // Of a client outside, only the network is known.
+    if (!isEnforced || isDivided(open.client) || (isDivided(open.server) && open.host === undefined)) return null
+    const flows = connectionsOf({ ...open, range: open.host })
+    const [first] = flows
+    const asSeen = open.masqueraded ? flows.flatMap((flow) => senders.map((from) => ({ ...flow, from }))) : []
+    if (first === undefined || ![...flows, ...asSeen].every(isForbidden)) return null
+    const restarted = open.client.kind === 'workload' ? 'client' : 'server'
+    return {
+      why: `${named(selectingOf(later, first))} forbids a connection that is open now. kube-router lets it continue, Cilium cuts it, and the client can't open it again`,
+      fix: `allow the flow in a NetworkPolicy. If it should be forbidden, recreate the ${restarted}'s pods, and plan again`,
+    }
   }
 }
 
@@ -215,6 +253,58 @@ export function balancerLossFinder({ kube, nodes }: Facts, cilium: Enforcer, pod
     return {
       why: `the client calls a load balancer's address, and ${named(later.selecting(from.pod, 'Egress'))} allows only the pod behind that address`,
       fix: `let the client use a Service's name. ${recordAgain}`,
+    }
+  }
+}
+
+/** Without kube-proxy, Cilium may send a call of ServiceLB's address through ServiceLB's pod (cilium#44730). Both legs are judged. */
+export function serviceLbLossFinder({ kube }: Facts, cilium: Enforcer, podsOf: PodsOf) {
+  const [today, later, connectionsOf] = [evaluatorOf(kube), evaluatorOf(kube, cilium), connectionFinder(kube, podsOf)]
+  const proxies = new Map(
+    kube.pods
+      .filter((pod) => isAlive(pod) && isOfServiceLb(pod))
+      .map((pod) => [
+        ['svcnamespace', 'svcname'].map((key) => pod.labels[`svccontroller.k3s.cattle.io/${key}`]).join('/'),
+        pod,
+      ]),
+  )
+
+  return (recorded: RecordedFlow): Cause | null => {
+    const { via, client, front } = recorded
+    const pod = proxies.get(recorded.service ?? '')
+    if (pod === undefined || via !== 'external-address' || client.kind !== 'workload') return null
+    const service = kube.services.find((one) => namespacedName(one) === recorded.service)
+    if (service === undefined || service.externalIps?.includes(front?.address ?? '')) return null
+    const proxy: End = { kind: 'pod', pod }
+    const refused = connectionsOf(recorded)
+      .filter((flow) => today.verdict(flow).allowed)
+      .flatMap((flow) => [
+        (front ? [front] : service.ports).map(({ port }) => ({ ...flow, to: proxy, port })),
+        [{ ...flow, from: proxy }],
+      ])
+      .find((leg) => leg.every((one) => later.verdict(one).allowed === false))?.[0]
+    if (refused === undefined) return null
+    return {
+      why: `without kube-proxy, Cilium may send the call through ServiceLB's pod (cilium#44730), which ${named(selectingOf(later, refused))} does not allow`,
+      fix: `keep kube-proxy until you have Cilium ${tellsHostPortFromBalancer.first}, or let the client use a Service's name. ${recordAgain}`,
+    }
+  }
+}
+
+/**
+ * With eBPF masquerading, a client that is routed through another node keeps its address, and so the identity of an ipBlock. That
+ * does not fit into the tunnel's header. flannel masquerades exactly those clients.
+ */
+export function routedLossFinder({ kube }: Facts) {
+  return ({ client, server, via, masqueraded }: RecordedFlow): Cause | null => {
+    if (client.kind !== 'network' || server.kind !== 'workload' || via !== 'direct' || !masqueraded) return null
+    const covers = (cidr: string) =>
+      !cidr.endsWith('/0') && (isInCidr(cidr, client.name) || isInCidr(client.name, cidr))
+    const covering = kube.policies.filter((policy) => blocksOf(policy).some(({ cidr }) => covers(cidr)))
+    if (covering.length === 0) return null
+    return {
+      why: `the client is routed through another node than the pod's, and an ipBlock of ${named(covering)} covers it. With eBPF masquerading, the tunnel may lose such connections`,
+      fix: `leave bpf.masquerade off. Or route each node's pod range to that node, and start a new recording: docs/flows.md#on-the-nodes`,
     }
   }
 }

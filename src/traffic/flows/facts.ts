@@ -49,6 +49,8 @@ export const flowsSchema = z.object({
   /** Until when the nodes go on recording. null: they have removed their recorders. */
   goesOnUntilMs: z.number().nullable(),
   flows: z.array(flowSchema),
+  /** Those with an established connection when the plan was made. Absent: none, no policies, or an earlier release made it. */
+  open: z.array(flowSchema).exactOptional(),
   /** The labels of each CronJob's pods, by workload. Most of the time it has no pod that shows them. */
   cronJobs: z.record(z.string(), z.record(z.string(), z.string())),
   /** What is missing, and why. */

@@ -81,7 +81,7 @@ export function namedRows(
   const isAt = (node: string, { address, port }: NonNullable<Row['front']>) =>
     ofNodes.has(address) ? ofNodes.get(address) === node : ofPods.has(port)
   function flowOf(node: string, row: Row): RecordedFlow | null {
-    const { client: from, server: to, front, protocol, port, reason: _, range: __, ...rest } = row
+    const { client: from, server: to, front, protocol, port, reason: _, range: __, isOpen: ___, ...rest } = row
     const [client, server] = [endOf(from, rest.lastMs), endOf(to, rest.lastMs)]
     if (client === null || server === null) return null
     const isOwn = client.kind === 'node' && ofNodes.get(client.address) === node && to.startsWith('pod:')
@@ -151,12 +151,14 @@ export function flowsOf(
   const rows = namedRows(tables, cluster.kube)
   const unknown = rows.filter(({ row, flow }) => flow === null && row.answered).length
   const flows = merged(rows.flatMap(({ flow }) => flow ?? []))
+  const open = merged(rows.flatMap(({ row, flow }) => (row.isOpen && flow) || []))
   const ends = tables.flatMap(({ goesOnUntilMs }) => goesOnUntilMs ?? [])
   return {
     fromMs: Math.min(nowMs, ...tables.map(({ fromMs }) => fromMs)),
     untilMs: tables.length === 0 ? nowMs : Math.max(...tables.map(({ untilMs }) => untilMs)),
     goesOnUntilMs: ends.length === 0 ? null : Math.max(...ends),
     flows: flows.slice(0, mostFlows),
+    ...(open.length > 0 && cluster.kube.policies.length > 0 && { open: open.slice(0, mostFlows) }),
     cronJobs: cluster.cronJobs,
     leftOut: [
       ...problems,

@@ -1,13 +1,18 @@
 /** What Cilium would do with each recorded flow, with the values of every stage. Pure. */
 
 import type { KubePod } from '../../access/kube/facts.ts'
-import { hasExtendedProtocols, servesBalancersBesideKubeProxy } from '../../cluster/cilium/release-table.ts'
+import {
+  hasExtendedProtocols,
+  servesBalancersBesideKubeProxy,
+  tellsHostPortFromBalancer,
+} from '../../cluster/cilium/release-table.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { afterMove } from '../../cluster/policies/corrections.ts'
 import { ciliumOn } from '../../cluster/policies/enforcers.ts'
 import { servesServices } from '../../cluster/values/datapath.ts'
+import { isNative } from '../../cluster/values/ends.ts'
 import type { Values } from '../../cluster/values/paths.ts'
 import { isOn } from '../../cluster/values/paths.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
@@ -20,8 +25,11 @@ import {
   type Cause,
   furtherAddressLossFinder,
   nodePortLossFinder,
+  openLossFinder,
   policyLossFinder,
   recordAgain,
+  routedLossFinder,
+  serviceLbLossFinder,
   trialLossFinder,
 } from './by-policies.ts'
 import type { FlowEnd, Flows, RecordedFlow } from './facts.ts'
@@ -133,14 +141,9 @@ const ownersOf = ({ client, server }: RecordedFlow): string[] =>
     end.kind === 'workload' ? end.name : (end.kind === 'network' && end.behind) || [],
   )
 
-/** TCP that nobody answered did not work, and neither did a group without a listener. Other protocols may go one way only. */
+/** TCP that nobody answered did not work, and neither did a group without a listener. Other protocols may go one way only, as syslog, VRRP and ESP do. */
 export const mayHaveWorked = ({ answered, protocol, server }: RecordedFlow): boolean =>
   answered || !(['tcp', 'icmp'].includes(protocol) || (server.kind === 'group' && protocol === 'udp'))
-
-const declares =
-  ({ port }: RecordedFlow) =>
-  ({ containerPorts = [] }: Pick<KubePod, 'containerPorts'>): boolean =>
-    containerPorts.some((one) => one.protocol === 'UDP' && one.port === port)
 
 /** @param stages in the order of the run */
 export function lossesOf(context: PlanningContext, stages: readonly StageValues[], recorded: Flows): Loss[] {
@@ -150,16 +153,20 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
   const podsOf = (workload: string) => pods.get(workload) ?? []
   const sets = stages.map((set) => {
     const cilium = ciliumOn(facts, { version: set.version, move: settings.move, values: set.values })
-    const direct = policyLossFinder(facts, cilium, podsOf, settings.correctPolicies)
-    const atFurtherAddress = furtherAddressLossFinder(facts, cilium, podsOf, settings.correctPolicies)
-    const throughNode = servesServices(set.values) ? null : nodePortLossFinder(facts, cilium, podsOf)
-    const servesBalancers = servesServices(set.values) || servesBalancersBesideKubeProxy(set.version)
-    const throughBalancer = servesBalancers ? null : balancerLossFinder(facts, cilium, podsOf)
+    const [version, isAlone] = [set.version, servesServices(set.values)]
     const hasTrial = set.stage === 'move' && settings.move.kind === 'in-place' && !isMigrated(facts)
-    const inTrial = hasTrial ? trialLossFinder(facts, cilium, podsOf) : null
+    const finders = [
+      policyLossFinder(facts, cilium, podsOf, settings.correctPolicies),
+      furtherAddressLossFinder(facts, cilium, podsOf, settings.correctPolicies),
+      !isAlone && nodePortLossFinder(facts, cilium, podsOf),
+      !isAlone && !servesBalancersBesideKubeProxy(version) && balancerLossFinder(facts, cilium, podsOf),
+      isAlone && !tellsHostPortFromBalancer(version) && serviceLbLossFinder(facts, cilium, podsOf),
+      isOn(set.values, 'bpf.masquerade') && !isNative(set.values) && routedLossFinder(facts),
+      hasTrial && trialLossFinder(facts, cilium, podsOf),
+    ].filter((one) => one !== false)
     const byPolicies = (flow: RecordedFlow) =>
-      direct(flow) ?? atFurtherAddress(flow) ?? throughNode?.(flow) ?? throughBalancer?.(flow) ?? inTrial?.(flow)
-    return { set, byPolicies }
+      finders.reduce<Cause | null>((cause, finder) => cause ?? finder(flow), null)
+    return { set, cilium, byPolicies }
   })
   const suspectsOf = suspectFinder(facts.kube, pods)
 
@@ -171,11 +178,7 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
 
   function doubtOf(flow: RecordedFlow): Pick<Loss, 'doubt'> {
     const gone = ownersOf(flow).find((workload) => !pods.has(workload))
-    if (gone !== undefined) return { doubt: `${gone} has no pod on the pod network now` }
-    // Syslog and StatsD never answer.
-    const isListenedFor =
-      flow.protocol === 'udp' && (flow.service !== null || podsOf(flow.server.name).some(declares(flow)))
-    return flow.answered || isListenedFor ? {} : { doubt: 'the flow got no answer on flannel' }
+    return gone === undefined ? {} : { doubt: `${gone} has no pod on the pod network now` }
   }
 
   // Several remedies say so. Cilium does not see what such pods send and get.
@@ -185,7 +188,7 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
     return owners.length > 0 && owners.every((workload) => onHost.has(workload) && !pods.has(workload))
   }
 
-  return recorded.flows
+  const ofRecording = recorded.flows
     .filter((flow) => mayHaveWorked(flow) && !hasLeft(flow))
     .flatMap((flow) => {
       for (const { set, byPolicies } of sets) {
@@ -194,4 +197,12 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
       }
       return []
     })
+  const [first] = sets
+  if (first === undefined || recorded.open === undefined) return ofRecording
+  const cutOf = openLossFinder(facts, first.cilium)
+  const cut = recorded.open.flatMap((flow) => {
+    const cause = cutOf(flow)
+    return cause === null ? [] : { flow, stage: first.set.stage, ...cause }
+  })
+  return [...ofRecording, ...cut]
 }

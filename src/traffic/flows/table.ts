@@ -16,6 +16,8 @@ export interface Row {
   range?: string
   /** The address last called, if the server is a network. Absent in rows of earlier releases. */
   host?: string
+  /** Only in a glance: one of its connections is established. */
+  isOpen?: true
   answered: boolean
   masqueraded: boolean
   firstMs: number
@@ -56,7 +58,7 @@ const lines = {
   own: new RegExp(`^own (${address})$`, 'gm'),
   probed: new RegExp(String.raw`^probed (${workload}|-) (\d{1,5})$`, 'gm'),
   flow: new RegExp(
-    String.raw`^flow ${end} ${end} (\d{1,3}(?:v6)?) (\d{1,5}) (?:-|(${address}):(\d{1,5})|!(\w{0,60})(?:@(${address}/\d{1,3}))?) ([01]) ([01]) ${count} ${count}$(?:\nhost (${address})$)?`,
+    String.raw`^flow ${end} ${end} (\d{1,3}(?:v6)?) (\d{1,5}) (?:-|(${address}):(\d{1,5})|!(\w{0,60})(?:@(${address}/\d{1,3}))?) ([01]) ([01]) ${count} ${count}$(?:\nhost (${address})$)?(\nopen$)?`,
     'gm',
   ),
 }
@@ -91,6 +93,7 @@ export function parseTable(node: string, text: string, nowMs: number): Table | n
       first,
       last,
       host,
+      open,
     ]): Row => ({
       client,
       server,
@@ -101,6 +104,7 @@ export function parseTable(node: string, text: string, nowMs: number): Table | n
       reason: why?.replaceAll('_', ' ').trim() ?? null,
       ...(range !== undefined && { range }),
       ...(host !== undefined && isIP(host) !== 0 && { host }),
+      ...(open !== undefined && { isOpen: true }),
       answered: answered === '1',
       masqueraded: masqueraded === '1',
       firstMs: ms(first),

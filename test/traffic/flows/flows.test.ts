@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { flowNameOf } from '../../../src/cluster/pods/workload.ts'
 import { flowsKept } from '../../../src/moves/flows/checks.ts'
+import { flowsSchema } from '../../../src/traffic/flows/facts.ts'
 import { continued, flowsOf } from '../../../src/traffic/flows/flows.ts'
 import { flowName } from '../../../src/traffic/flows/names.ts'
 import { parseTable } from '../../../src/traffic/flows/table.ts'
@@ -107,11 +108,9 @@ describe('the plan', () => {
       /^blocks: 10.8.0.0\/24 -> .*shop\/vpn routes the flow without NAT/,
     ],
     ['pod:shop/web net:10.8.0.0/24:shop/vpn 6 80 - 1 0', /^blocks: .*shop\/vpn routes the flow without NAT/],
-    [
-      'pod:shop/web group:224.0.0.18 112 0 - 0 0',
-      /^warns: .*vrrp.*This may not matter, because the flow got no answer on flannel/,
-    ],
-    ['net:10.8.0.0/24:shop/vpn pod:shop/web 17 514 - 0 0', /^warns: .*got no answer on flannel/],
+    ['pod:shop/web group:224.0.0.18 112 0 - 0 0', /^blocks: .*vrrp/],
+    ['pod:shop/web at:10.42.1.5 50 0 - 0 0', /^blocks: .*esp/],
+    ['net:10.8.0.0/24:shop/vpn pod:shop/web 17 514 - 0 0', /^blocks: .*514\/udp/],
     ['net:10.8.0.0/24:shop/vpn at:10.42.1.5 17 5432 10.43.0.9:5432 0 0', /^blocks: .*shop\/db:5432\/udp/],
     ['pod:shop/gone at:10.42.1.5 47 0 - 1 0', /^warns: .*This may not matter, because shop\/gone has no pod/],
   ])('names %s', (row, finding) => expect(told([row])).toEqual([expect.stringMatching(finding)]))
@@ -188,6 +187,65 @@ describe('the plan', () => {
     expect(told([toDb], { facts })).toEqual(isFine)
     for (const node of Object.values(facts.nodes)) node.netfilter.rulesets = {}
     expect(told([toDb], { facts })[0]).toMatch(/^blocks: .*no policy is enforced today/)
+  })
+
+  describe('an open connection that a newer policy forbids', () => {
+    function whileOpen(facts, row: string) {
+      const text = `clock 1000 2000 0\nrecord 400 1000 0 0\npod 10.42.1.5 shop/db-0 400 id ns\nflow ${row} 500 900\nopen\n`
+      const flows = flowsOf([parseTable('s1', text, nowMs)], { kube: facts.kube, cronJobs: {} }, [], nowMs)
+      return flowsKept(wanting(null, facts), flowsSchema.parse(flows)).map(({ level, fix }) => `${level}: ${fix}`)
+    }
+    const admitting = (...from: object[]) => cluster([{ ingress: [{ from }] }])
+    const app = (name: string) => ({ podSelector: { matchLabels: { app: name } } })
+
+    test('blocks by its name, until a policy allows it', () => {
+      expect(whileOpen(admitting(app('vpn')), toDb)).toEqual([
+        expect.stringMatching(/^blocks: .*recreate the client's pods.*"shop\/web -> shop\/db:5432\/tcp"/),
+      ])
+      expect(whileOpen(admitting(app('web')), toDb)).toEqual(isFine)
+    })
+
+    test('may be that of any pod of the workload', () => {
+      const facts = admitting(app('leader'))
+      const [web] = facts.kube.pods
+      facts.kube.pods.push(web, { ...web, labels: { app: 'leader' } })
+      expect(whileOpen(facts, toDb)).toEqual(isFine)
+    })
+
+    test('blocks for a client outside only if its whole network is forbidden', () => {
+      const row = 'net:192.168.1.0/24 at:10.42.1.5 6 5432 - 1 0'
+      expect(whileOpen(admitting(app('vpn')), row)).toEqual([expect.stringMatching(/^blocks: .*the server's pods/)])
+      const most = { ipBlock: { cidr: '192.168.0.0/16', except: ['192.168.1.0/28'] } }
+      expect(whileOpen(admitting(most), row)).toEqual(isFine)
+    })
+  })
+
+  test('names a routed client that an ipBlock covers, if it enters at another node and eBPF will masquerade', () => {
+    const facts = cluster([
+      { ingress: [{ from: [{ ipBlock: { cidr: '192.168.1.0/24' } }] }, { ports: [{ port: 80 }] }] },
+    ])
+    const routed = (masqueraded: number) => [`net:192.168.1.0/24 at:10.42.1.5 6 80 - 1 ${masqueraded}`]
+    const values = { ...noKubeProxy, bpf: { masquerade: true } }
+    expect(told(routed(1), { facts, values })).toEqual([expect.stringMatching(/^blocks: .*routed through another/)])
+    expect(told(routed(0), { facts, values })).toEqual(isFine)
+    expect(told(routed(1), { facts, values: noKubeProxy })).toEqual(isFine)
+  })
+
+  test.each([
+    { podSelector: {}, policyTypes: ['Egress'], egress: [{ to: [{ podSelector: { matchLabels: { app: 'db' } } }] }] },
+    { ingress: [{ from: [{ podSelector: { matchLabels: { app: 'web' } } }] }] },
+  ])("names a call that ServiceLB's pod may take without kube-proxy, where a policy refuses that pod: %#", (spec) => {
+    const facts = cluster([spec])
+    const labels = { 'svccontroller.k3s.cattle.io/svcnamespace': 'shop', 'svccontroller.k3s.cattle.io/svcname': 'db' }
+    facts.kube.pods.push({ ...facts.kube.pods[0], namespace: 'kube-system', name: 'svclb-db', ip: '10.42.0.9', labels })
+    Object.assign(facts.kube.services[0], { type: 'LoadBalancer', addresses: ['192.168.77.11'] })
+    const rows = ['pod:shop/web at:10.42.1.5 6 5432 192.168.77.11:5432 1 0']
+    const cilium = { version: '1.19.4' }
+    expect(told(rows, { facts, cilium })).toEqual(isFine)
+    expect(told(rows, { facts, cilium, values: noKubeProxy })).toEqual([
+      expect.stringMatching(/^blocks: .* in the stage services: .*cilium#44730/),
+    ])
+    expect(told(rows, { facts, cilium: { version: '1.20.0' }, values: noKubeProxy }).join()).not.toContain('44730')
   })
 
   test('knows that a masqueraded client is a stranger, and that a ping has no port', () => {

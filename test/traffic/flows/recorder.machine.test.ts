@@ -107,6 +107,19 @@ describeOnNodes('the recorder of flows', () => {
     expect(await traces()).toBe('')
   })
 
+  test('a glance tells an open connection from one that has ended', async () => {
+    const { access, kube, web, near, db } = await recordedCluster()
+    await send(web, `tcp ${near.address} 7000`)
+    const enter = ['net', 'mnt'].map((one) => `--${one === 'mnt' ? 'mount' : one}=/proc/${web.node.pid}/ns/${one}`)
+    const command = ['ip', 'netns', 'exec', web.name, 'python3', traffic, 'hold', db.address, '7002']
+    const child = spawn('nsenter', [...enter, ...command], { stdio: ['pipe', 'pipe', 'inherit'] })
+    onTestFinished(() => void child.stdin.end())
+    await once(child.stdout, 'data')
+    const glanced = await glanceAtFlows(access, { ...kube, policies: [{}] })
+    expect(answered(glanced)).toHaveLength(2)
+    expect(glanced.open.map(flowName)).toEqual(['shop/web -> shop/db:7002/tcp'])
+  })
+
   test('counts a pod that has ended for its CronJob, and leaves out our probes', async () => {
     const { access, n0, web, near, db, read } = await recordedCluster()
     const job = await startPod(n0, 'report-29971230-b8zzq')

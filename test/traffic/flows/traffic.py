@@ -1,6 +1,6 @@
 """Traffic that a shell can't make. `serve` answers, and prints a line when it does. Any other command exits with 0 if it was answered.
 
-serve | tcp ADDRESS PORT [SOURCE] | connect ADDRESS PORT | esp ADDRESS | group ADDRESS PORT | scan ADDRESS
+serve | tcp ADDRESS PORT [SOURCE] | connect ADDRESS PORT | hold ADDRESS PORT | esp ADDRESS | group ADDRESS PORT | scan ADDRESS
 """
 import select
 import socket as s
@@ -12,6 +12,7 @@ s.setdefaulttimeout(2)
 
 if kind == "serve":
     web, group, esp = s.create_server(("", 7000)), s.socket(type=s.SOCK_DGRAM), s.socket(type=s.SOCK_RAW, proto=ESP)
+    never_accepts = s.create_server(("", 7002))
     group.bind(("", 7001))
     group.setsockopt(s.IPPROTO_IP, s.IP_ADD_MEMBERSHIP, s.inet_aton(GROUP) + bytes(4))
     print(flush=True)
@@ -27,6 +28,10 @@ elif kind == "tcp":
     sys.exit(s.create_connection((words[0], int(words[1])), source_address=source).recv(9) != b"hello")
 elif kind == "connect":
     s.create_connection((words[0], int(words[1])))
+elif kind == "hold":
+    with s.create_connection((words[0], int(words[1]))):
+        print(flush=True)
+        sys.stdin.read()
 elif kind == "scan":
     for port in range(10_000, 13_000):
         s.socket(type=s.SOCK_DGRAM).sendto(b"", (words[0], port))
