@@ -73,11 +73,21 @@ function ofDifferences(facts: Facts, differences: readonly PolicyDifference[]): 
 /**
  * One policy for each direction: kube-router would apply the rules of a common one both ways. Rules whose port names no pod
  * has are left out: kube-router would open all ports.
+ * @param isWaiting no pod could have these names now, so they are taken to be right
  */
-const addition = (facts: Facts, policy: Policy, suffix: string, rules: readonly PlacedRule[]): Correction[] =>
+const addition = (
+  facts: Facts,
+  policy: Policy,
+  suffix: string,
+  rules: readonly PlacedRule[],
+  isWaiting = false,
+): Correction[] =>
   (['Ingress', 'Egress'] as const).flatMap((direction) => {
     const own = rules
-      .filter((one) => one.direction === direction && !hasUnknownPorts(facts.kube, policy, direction, one.rule))
+      .filter(
+        (one) =>
+          one.direction === direction && (isWaiting || !hasUnknownPorts(facts.kube, policy, direction, one.rule)),
+      )
       .map(({ rule: { peers, ports } }) => ({ [direction === 'Ingress' ? 'from' : 'to']: peers, ports }))
     if (own.length === 0) return []
     const spec = { podSelector: policy.spec.podSelector, policyTypes: [direction], [direction.toLowerCase()]: own }
@@ -107,6 +117,7 @@ function otherWay(facts: Facts, policy: Policy): Correction[] {
   return placedRules(policy).flatMap(({ direction, rule }, at) => {
     const peers = rule.peers.length === 0 || namesAllPods(facts, rule) ? [allPods] : rule.peers
     const ports = opensAllPorts(facts, policy, { direction, rule }) && peers === rule.peers ? [] : rule.ports
+    const isWaiting = receiversOf(facts.kube, policy, direction, { ...rule, peers }).length === 0
     return peers.flatMap((peer, nth) => {
       const isOwn =
         peer.ipBlock === null && (peer.namespaceSelector === null || matches(peer.namespaceSelector, labels))
@@ -115,7 +126,13 @@ function otherWay(facts: Facts, policy: Policy): Correction[] {
       const spec: PolicySpec = { ...policy.spec, podSelector: both }
       const reverse = { peers: [{ podSelector, namespaceSelector: null, ipBlock: null }], ports }
       const suffix = `rule-${at + 1}${peers.length > 1 ? `-${nth + 1}` : ''}`
-      return addition(facts, { ...policy, spec }, suffix, [{ direction: opposite[direction], rule: reverse }])
+      return addition(
+        facts,
+        { ...policy, spec },
+        suffix,
+        [{ direction: opposite[direction], rule: reverse }],
+        isWaiting,
+      )
     })
   })
 }

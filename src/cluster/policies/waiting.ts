@@ -46,8 +46,13 @@ const standIn = (sample: KubePod, namespace: string, name: string, labels: Label
 
 const isTwoWay = (policy: Policy): boolean => typesOf(policy.spec).length > 1 && placedRules(policy).length > 0
 
-const hasPortNames = (policy: Policy): boolean =>
-  placedRules(policy).some(({ rule }) => rule.ports.some(({ port }) => typeof port === 'string'))
+/** As its pods would declare them. The numbers are made up. */
+const namedPortsOf = (policy: Policy): NonNullable<KubePod['containerPorts']> =>
+  placedRules(policy)
+    .flatMap(({ rule }) => rule.ports)
+    .flatMap(({ port, protocol }, at) =>
+      typeof port === 'string' ? { name: port, port: 61_000 + at, protocol, hostPort: null } : [],
+    )
 
 /** The other reasons depend on a pod's ports, which are not known. */
 const certain: readonly Reason[] = [
@@ -58,6 +63,7 @@ const certain: readonly Reason[] = [
   'unlisted',
   'seesLabel',
   'narrowestDecides',
+  'bothWays',
 ]
 
 /** What differs as soon as each of these policies selects pods, and its peers run. */
@@ -75,12 +81,9 @@ export function onceSelecting(facts: Facts, waiting: readonly Policy[], compare:
       ...labelsOfPeers(facts, policy).map((labels) => standIn(unplaced, namespace, `(a peer of ${name})`, labels)),
     ]
   })
-  const policies = new Map(waiting.map((policy) => [namespacedName(policy), policy]))
+  const policies = new Set(waiting.map(namespacedName))
   const { differences } = compare({ ...facts, kube: { ...facts.kube, pods: [...facts.kube.pods, ...standIns] } })
-  return differences.filter(({ policy, reason }) => {
-    const one = policies.get(policy)
-    return one !== undefined && (certain.includes(reason) || (reason === 'bothWays' && !hasPortNames(one)))
-  })
+  return differences.filter(({ policy, reason }) => policies.has(policy) && certain.includes(reason))
 }
 
 /**
@@ -100,7 +103,11 @@ export function possibleDifferences(facts: Facts, compare: Compare): PolicyDiffe
     const standIns = own.flatMap((policy) => {
       const labels = labelsFor(policy.spec.podSelector)
       const all = [labels, labels, ...labelsOfPeers(facts, policy).map((peer) => ({ ...peer, ...labels }))]
-      return all.map((one, at) => standIn(sample, namespace, `(pod ${at} of ${policy.name})`, one))
+      const containerPorts = namedPortsOf(policy)
+      return all.map((one, at) => ({
+        ...standIn(sample, namespace, `(pod ${at} of ${policy.name})`, one),
+        containerPorts,
+      }))
     })
     const isThere = (one: { namespace: string }) => one.namespace === namespace
     const [policies, pods] = [kube.policies.filter(isThere), [...kube.pods.filter(isThere), ...standIns]]

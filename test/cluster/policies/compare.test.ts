@@ -445,6 +445,17 @@ describe('a policy that selects no pod now', () => {
     expect(correctionsOf(corrected(facts, asDefault).facts)).toEqual([])
   })
 
+  test.each<[string, object]>([
+    ['p0-rule-1-out', { policyTypes: ['Ingress', 'Egress'], ingress: [{ ports: [{ port: 'http' }] }] }],
+    ['p0-rule-1-in', twoWays({ podSelector: job }, { port: 'http' })],
+  ])('gets the rule for the other direction at a named port: %s', (name, spec) => {
+    const facts = idle(spec)
+    expect(correctionsOf(facts)).toMatchObject([{ name }])
+    expect(JSON.stringify(correctionsOf(facts))).toContain('port: http')
+    expect(blockersOf(facts)).toEqual([])
+    expect(correctionsOf(corrected(facts, asDefault).facts)).toEqual([])
+  })
+
   test("gets the same corrections while a Job's pod runs", () => {
     const facts = idle(twoWays({ podSelector: job }))
     const between = correctionsOf(facts)
@@ -453,7 +464,8 @@ describe('a policy that selects no pod now', () => {
   })
 
   test('blocks for the other direction where the run may not add it', () => {
-    expect(blockersOf(idle(twoWays({ podSelector: job })), false)).toEqual(['policy-closes:shop/p0'])
+    for (const ports of [[], [{ port: 'http' }]])
+      expect(blockersOf(idle(twoWays({ podSelector: job }, ...ports)), false)).toEqual(['policy-closes:shop/p0'])
   })
 
   test.each(['web-1', 'db-0'])('blocks if it names the peer %s by a label that Cilium ignores', (name) => {
@@ -464,8 +476,6 @@ describe('a policy that selects no pod now', () => {
   test.each<[string, object]>([
     ['denies all', { policyTypes: ['Ingress', 'Egress'] }],
     ['calls another workload', twoWays({ podSelector: { matchLabels: { app: 'web' } } }, { port: 'web' })],
-    ['names a port of its pods', { policyTypes: ['Ingress', 'Egress'], ingress: [{ ports: [{ port: 'http' }] }] }],
-    ['calls a named port of its pods', twoWays({ podSelector: job }, { port: 'http' })],
   ])('gets no correction and no blocker if it %s', (_what, spec) => {
     expect(correctionsOf(idle(spec))).toEqual([])
     expect([...blockersOf(idle(spec)), ...blockersOf(idle(spec), false)]).toEqual([])
