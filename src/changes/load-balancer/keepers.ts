@@ -1,6 +1,9 @@
 /** Programs that installed MetalLB, and would switch it on again. */
 import type { KubeObject } from '../../access/kube/api.ts'
 import { isApplicationOf, managersOf } from '../../access/kube/managed-by.ts'
+import { serversOf } from '../../cluster/k3s/flag-checks.ts'
+import { addonOf, skipOf } from '../../cluster/k3s/manifests.ts'
+import { appliedBy } from '../../cluster/k3s/start-effects.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, orFine } from '../../model/steps/finding.ts'
@@ -36,7 +39,8 @@ export function removalOf({ kind, namespace, name }: Keeper): string {
 
 const check = about('metallb-stays-off', 'nothing switches MetalLB on again')
 
-function judged({ kube, obstacles }: Facts, keeper: Keeper): Finding[] {
+function judged(facts: Facts, keeper: Keeper): Finding[] {
+  const { kube, obstacles } = facts
   const { kind, namespace, name } = keeper
   const later = `${afterwards}: ${removalOf(keeper)}`
   const twice = 'would switch MetalLB on again, and every address would be announced twice'
@@ -79,9 +83,21 @@ function judged({ kube, obstacles }: Facts, keeper: Keeper): Finding[] {
           ),
     ]
   }
-  const what =
-    kind === 'Helm' ? `an upgrade of the Helm release ${titleOf(keeper)}` : `K3s, when it applies its manifest ${name},`
-  return [check.warns(`${what} can switch MetalLB on again`, later)]
+  if (kind === 'Helm')
+    return [check.warns(`an upgrade of the Helm release ${titleOf(keeper)} can switch MetalLB on again`, later)]
+  // Nobody has to apply a manifest of K3s: each start of K3s does.
+  const path = serversOf(facts)
+    .flatMap(appliedBy)
+    .find((one) => addonOf(one) === name)
+  if (path === undefined)
+    return [check.warns(`if K3s applies its manifest ${name} again, that can switch MetalLB on`, later)]
+  return [
+    check.harms(
+      [`manifest-applied:${path}`],
+      `each start of K3s applies the manifest ${path}, which can switch MetalLB on again. Then MetalLB and Cilium would both assign the addresses`,
+      `make K3s ignore that manifest. On every server, run: touch /var/lib/rancher/k3s/server/manifests/${skipOf(path)}. ${later}`,
+    ),
+  ]
 }
 
 export const metalLbStaysOff = (facts: Facts, keepers: readonly Keeper[]): Finding[] =>

@@ -139,7 +139,7 @@ export function differences({ pools }: MetalLb, layout: Layout): Finding[] {
     ),
     ...ifAny(open.length > 1 ? named(({ name, priority }) => priority > 0 && open.includes(name)) : [], (listed) =>
       alike.warns(
-        `these pools have priorities, which Cilium does not support: ${listed}`,
+        `these pools have priorities, which Cilium does not support, so a new Service may get an address of any of them: ${listed}`,
         `where the pool matters, annotate the Service with ${marks.ips.key}`,
       ),
     ),

@@ -23,7 +23,7 @@ export const loadBalancerSteps = {
     ...preflightGate({
       title: 'LoadBalancer addresses can move to Cilium',
       why: 'As soon as Cilium has an address pool, it takes over every LoadBalancer Service that has no loadBalancerClass.',
-      reads: ['balancers', 'kube', 'obstacles', 'k3s', 'network'],
+      reads: ['balancers', 'kube', 'obstacles', 'k3s', 'manifests', 'network'],
       check: (facts) => [...addressesCanMove(facts, context.inventory), ...announcingSafe(context)],
     }),
     when: () => wantsAnnouncements(context.inventory) || context.inventory.cilium.loadBalancerPool !== undefined,

@@ -139,6 +139,13 @@ test('what Cilium cannot say is named', async () => {
 
 const keptBy = (metadata) => factsWith(metalLbProgram('speaker', metadata), controller, ...rest)
 
+test('a manifest of K3s blocks until the servers skip it', async () => {
+  const facts = await keptBy({ annotations: { 'objectset.rio.cattle.io/owner-name': 'metallb' } })
+  expect(blockers(facts)).toBe('')
+  facts.nodes.s1.manifests = [{ path: 'net/metallb.yaml', sha256: '', modifiedMs: 0 }]
+  expect(blockers(facts)).toMatch(/each start of K3s applies .* touch \S+\/manifests\/metallb\.yaml\.skip/)
+})
+
 test('Flux blocks until the person has suspended it, and the plan says what to remove from Git and when', async () => {
   const facts = await keptBy({
     labels: { 'kustomize.toolkit.fluxcd.io/name': 'infra', 'kustomize.toolkit.fluxcd.io/namespace': 'flux' },
