@@ -158,9 +158,9 @@ test('a stage that shares a restart keeps its keys to itself', () => {
 
 test('a plan that replaces ServiceLB does not advise to replace it', () => {
   const facts = onFlannel()
-  const ports = [{ protocol: 'TCP', port: 80, nodePort: 30_080 }]
+  const ports = [{ protocol: 'UDP', port: 80, nodePort: 30_080 }]
   const addresses = [facts.nodes.s1?.address ?? '']
-  const published = { type: 'LoadBalancer', clusterIp: null, selector: {}, ports, addresses, localOnly: true }
+  const published = { type: 'LoadBalancer', clusterIp: null, selector: {}, ports, addresses, localOnly: false }
   facts.kube.services.push({ namespace: 'shop', name: 'it', ...published })
   const found = (cilium: object) => {
     const context = wanting({ ...noKubeProxy, l2announcements: { enabled: true } }, facts, {
@@ -174,6 +174,14 @@ test('a plan that replaces ServiceLB does not advise to replace it', () => {
   }
   expect(found({})).toEqual([expect.stringContaining('let Cilium take the addresses over')])
   expect(found({ loadBalancerPool: '192.168.77.240/29' })).toEqual(['note'])
+
+  const names = (isReplaced: boolean) =>
+    serviceLbBypassed(facts, { version: '1.19.11' }, isReplaced).flatMap(({ accept = [] }) => accept)
+  expect([names(false), names(true)]).toEqual([['large-datagrams:shop/it'], []])
+  ports[0].protocol = 'TCP'
+  facts.kube.services.at(-1).localOnly = true
+  expect([names(false), names(true)]).toEqual([['clients-hidden:shop/it'], ['clients-hidden:shop/it']])
+  facts.kube.services.at(-1).localOnly = false
 
   const toAccept = (from: object, isReplaced = false) => {
     const guarded = structuredClone(facts)
@@ -234,6 +242,17 @@ test.each<[string, object, Change, (facts: Facts) => void, RegExp | null]>([
     only('a1', ({ host }) => Object.assign(host, { kernel: '5.4.0-187-generic' })),
     volume('rook-ceph.rbd.csi.ceph.com'),
     /^warns: Ceph .* a1 /,
+  ],
+  [
+    "Rook's Ceph on Linux 5.4",
+    {},
+    only('a1', ({ host }) => Object.assign(host, { kernel: '5.4.0-187-generic' })),
+    (facts) => {
+      volume('rook-ceph.rbd.csi.ceph.com')(facts)
+      service([])(facts)
+      facts.kube.services.at(-1).name = 'rook-ceph-mon-a'
+    },
+    /^blocks: Ceph .* a1 /,
   ],
   ['SMB', {}, nothing, volume('smb.csi.k8s.io'), /^warns: NFS and SMB .*shop\/data/],
   ['Longhorn for one node', {}, nothing, volume('driver.longhorn.io'), null],

@@ -9,7 +9,7 @@ import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { announcements } from '../../model/steps/announcements.ts'
-import { about, firstFew, namesOf, orFine, unlessUnused } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf, orFine, unlessUnused, unrecorded } from '../../model/steps/finding.ts'
 import { labelled } from './checks.ts'
 import { kubeRouter } from './enforcers.ts'
 import { callsPortOfNode } from './node-port-calls.ts'
@@ -148,7 +148,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
         (flow) => flow.via === 'node' || flow.via === 'external-address' || callsPortOfNode(facts, flow),
         check.warns(
           `${announcements['other-source']}: ${firstFew(guarded)}`,
-          `let pods use the Service's own name${others.length > 0 ? `. For clients outside, ${local(others)}` : ''}`,
+          `let pods use the Service's own name${others.length > 0 ? `. For clients outside, ${local(others)}` : ''}. ${unrecorded}`,
         ),
       ),
     allowing.length > 0 &&
@@ -157,7 +157,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
         (flow) => (flow.client.kind === 'workload' && flow.via === 'external-address') || callsPortOfNode(facts, flow),
         check.warns(
           `on Cilium, ${announcements['egress-to-node-ports']}: ${firstFew(allowing)}`,
-          "let these pods use the Service's own name",
+          `let these pods use the Service's own name. ${unrecorded}`,
         ),
       ),
   ].filter((one) => one !== false)

@@ -107,6 +107,9 @@ export const orFine = (findings: readonly Finding[], check: About, detail: strin
 
 type RecordedFlow = NonNullable<Facts['flows']>['flows'][number]
 
+/** For a warning of something that blocks where it was recorded. */
+export const unrecorded = "The plan blocks for the clients that were recorded, and can't see others"
+
 const dayMs = 86_400_000
 
 /** A warning or a harm of what some clients lose is a note if a whole day was recorded without such a client. */

@@ -1,13 +1,14 @@
 /** What the trial does not show of the cluster after the commit (docs/traffic.md#what-the-commit-changes). Pure. */
 
 import { rulesetNames } from '../../cluster/netfilter/facts.ts'
+import { isVpnClient } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { policiesOf } from '../../cluster/policies/verdict.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about, firstFew, orFine } from '../../model/steps/finding.ts'
 import { flowName } from '../../traffic/flows/names.ts'
-import { isVpnClient, networkedPods } from './network-needs.ts'
+import { networkedPods, subnetNames } from './network-needs.ts'
 
 const check = about('commit-changes', 'what works in the trial works after the commit')
 
@@ -39,7 +40,7 @@ function ofNodesStillUsingFlannel(facts: Facts): Finding[] {
   const groups = (facts.flows?.flows ?? []).filter(
     ({ client, server, answered }) => answered && server.kind === 'group' && workloads.has(client.name),
   )
-  const clients = pods.filter(isVpnClient).map(flowNameOf)
+  const clients = pods.filter(isVpnClient)
   const cause = 'an earlier release of migrate began this trial, so'
   return [
     groups.length > 0 &&
@@ -49,8 +50,9 @@ function ofNodesStillUsingFlannel(facts: Facts): Finding[] {
         'give these pods hostNetwork',
       ),
     clients.length > 0 &&
-      check.warns(
-        `${cause} these VPN clients still have flannel's subnet. After the commit, a new pod has a /32, which may break them: ${named(clients)}`,
+      check.harms(
+        subnetNames(clients),
+        `${cause} these VPN clients still have flannel's subnet. After the commit, a new pod has a /32, which may break them: ${named(clients.map(flowNameOf))}`,
         tryFirst,
       ),
   ].filter((one) => one !== false)

@@ -3,7 +3,7 @@
 import { bandwidthLimit } from '../../access/kube/facts.ts'
 import { limitsIngressBandwidth } from '../../cluster/cilium/release-table.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
-import { isOfServiceLb } from '../../cluster/pods/turns.ts'
+import { isOfServiceLb, isVpnClient } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
@@ -85,26 +85,23 @@ const whenSubnetGoes = ({ cilium }: Inventory): string =>
     ? 'at its first restart after the switch to Cilium (to test that, restart the pod in the trial)'
     : 'when it moves to Cilium'
 
-export const isVpnClient = ({ managesNetwork, vpnClient }: Pod): boolean =>
-  managesNetwork === 'gluetun' || vpnClient === true
+export const subnetNames = (pods: readonly Pod[]): string[] => namesOf('pod-subnet', pods.map(flowNameOf))
 
 const admitPods = "let the VPN client's firewall admit the pod range, or the pod's ports"
 
 function subnetFirewalls(pods: readonly Pod[], inventory: Inventory): Finding[] {
   const here = about('pod-firewalls', "no pod's firewall depends on flannel's subnet")
   const loses = `The pod gets a /32 ${whenSubnetGoes(inventory)}`
-  return [...Map.groupBy(pods, ({ managesNetwork }) => managesNetwork === 'gluetun')].map(([isGluetun, some]) =>
-    isGluetun
-      ? here.harms(
-          namesOf('pod-subnet', some.map(flowNameOf)),
-          `gluetun in ${named(some)} admits clients by the pod's subnet. ${loses}. Then gluetun drops them`,
-          "list the pod's ports in gluetun's FIREWALL_INPUT_PORTS before the move. migrate can't see that setting, so then accept the name",
-        )
-      : here.warns(
-          `the VPN client in ${named(some)} may admit only the pod's subnet. ${loses}. Then the VPN client drops packets of other pods and the kubelet's probes`,
-          `before the move, ${admitPods}`,
-        ),
-  )
+  return [...Map.groupBy(pods, ({ managesNetwork }) => managesNetwork === 'gluetun')].map(([isGluetun, some]) => {
+    const [who, how] = isGluetun
+      ? ['gluetun', "list the pod's ports in gluetun's FIREWALL_INPUT_PORTS"]
+      : ['the VPN client', admitPods]
+    return here.harms(
+      subnetNames(some),
+      `${who} in ${named(some)} admits clients by the pod's subnet. ${loses}. Then ${who} drops them`,
+      `${how} before the move. migrate can't see that setting, so then accept the name`,
+    )
+  })
 }
 
 /** Settings from a Secret or a file do not show, so such a pod may be a VPN's client. On the host network, that would take the node's routes. */
@@ -113,7 +110,7 @@ function foreignSources(pods: readonly Pod[], { cilium }: Inventory): Finding[] 
   return [
     about('pod-source-addresses', 'pods send only from their own address').warns(
       `${named(pods)} can route for others, as a VPN server does. Cilium drops a pod's packets that have another source address`,
-      `if one of these pods routes traffic for others, let it masquerade that traffic. Or write daemon.enableSourceIPVerification: false under cilium.values: then every pod can forge its source. If the pod is a VPN client, its subnet becomes a /32, so ${admitPods}`,
+      `migrate sees only recorded traffic. If one of these pods routes traffic for others, let it masquerade that traffic. Or write daemon.enableSourceIPVerification: false under cilium.values: then every pod can forge its source. If the pod is a VPN client, its subnet becomes a /32, so ${admitPods}`,
     ),
   ]
 }

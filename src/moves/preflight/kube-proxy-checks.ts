@@ -95,7 +95,7 @@ export function stickyServices({ kube }: Facts): Finding {
     ? here.fine('no Service has sessionAffinity')
     : here.warns(
         `when Cilium takes over from kube-proxy, each client of these Services may be sent to another pod once, despite sessionAffinity: ${firstFew(sticky)}`,
-        'if the application keeps sessions in a pod, tell its users that they may have to log in again',
+        "migrate can't see whether the application keeps sessions in a pod. If it does, tell its users that they may have to log in again",
       )
 }
 

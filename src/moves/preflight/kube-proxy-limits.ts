@@ -4,6 +4,7 @@
  */
 
 import semver from 'semver'
+import { podsBehind } from '../../access/kube/services.ts'
 import { balancesNodePortsAtClient } from '../../cluster/cilium/release-table.ts'
 import { kubeProxyRuns, serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
@@ -24,7 +25,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { isDualStack } from '../../model/facts/ipv6.ts'
 import { announcements } from '../../model/steps/announcements.ts'
 import { about, firstFew, namesOf, orFine, unlessUnused } from '../../model/steps/finding.ts'
-import { isCeph } from './pod-checks.ts'
+import { isCeph } from './volume-checks.ts'
 
 const check = about('limits-without-kube-proxy', 'no limitation of Cilium without kube-proxy applies')
 
@@ -87,13 +88,25 @@ const ipv6Loopback: Limit = ({ kube }) => {
 }
 
 /** Linux 5.8 lets Cilium tell a program that its peer is the Service. Red Hat's kernels have that under an older number. */
-const cephPeers: Limit = ({ nodes, obstacles }) => {
+const cephPeers: Limit = ({ kube, nodes, obstacles }) => {
   if (!obstacles?.volumes.some(({ kind }) => isCeph(kind))) return null
   const old = Object.values(nodes).filter(({ host }) => semver.satisfies(semver.coerce(host.kernel) ?? '', '<5.8'))
   if (old.length === 0) return null
+  const refuses = 'Ceph refuses monitors behind a Service unless the kernel has eBPF hooks for getpeername'
+  const fix = 'update to Linux 5.8 or later first'
+  const lacking = old.filter(({ host }) => !/\.el\d/.test(host.kernel))
+  if (lacking.length > 0 && kube.services.some(({ name }) => name.startsWith('rook-ceph-mon-')))
+    return check.harms(
+      namesOf(
+        'ceph-refused',
+        lacking.map(({ name }) => name),
+      ),
+      `${refuses}. Rook's monitors have Services, and the kernel of ${named(lacking)} is too old`,
+      `${fix}. Or keep kube-proxy`,
+    )
   return check.warns(
-    `Ceph refuses monitors behind a Service unless the kernel has eBPF hooks for getpeername. The kernel of ${named(old)} may be too old`,
-    'update to Linux 5.8 or later first',
+    `${refuses}. The kernel of ${named(old)} may be too old`,
+    `migrate can't see whether that kernel has them, or which address your monitors have. If in doubt, ${fix}`,
   )
 }
 
@@ -126,7 +139,7 @@ const twoTranslators: Limit = (_facts, values) =>
         'if that happens, write bpf.masquerade: true in a values file, and run migrate again',
       )
 
-/** Such a client keeps its source, and so the identity of the ipBlock. That does not fit into the tunnel's header. */
+/** Where such a client was recorded, `routedLossFinder` blocks. It also says why. */
 const routedClients: Limit = ({ kube, flows }, values) => {
   const ranged = kube.policies.filter((policy) => blocksOf(policy).length > 0)
   if (!isOn(values, 'bpf.masquerade') || isNative(values) || kube.nodes.length === 1 || ranged.length === 0) return null
@@ -136,7 +149,7 @@ const routedClients: Limit = ({ kube, flows }, values) => {
     ) ?? true
   return check[isRouted ? 'warns' : 'notes'](
     `with eBPF masquerading, an external client that an ipBlock allows may fail to reach a pod's address through another node: ${named(ranged)}`,
-    "if your network has a route to the pods' range, route each node's range to that node. Or leave bpf.masquerade off",
+    "migrate can't see your network's routes. If it has one to the pods' range, route each node's range to that node. Or leave bpf.masquerade off",
   )
 }
 
@@ -151,15 +164,18 @@ const externalIps: Limit = (facts, values) => {
   if (lost.length === 0) return null
   const forPods =
     balancesInPods(values) && !forNodes ? 'Without socketLB.hostNamespaceOnly' : 'With externalTrafficPolicy: Local'
-  return unlessUnused(
-    facts,
-    ({ client, via }) => client.kind !== 'network' && via === 'external-address',
-    check.harms(
-      namesOf('external-ip', lost.map(namespacedName)),
-      `${announcements['external-ips']}. So nodes will reach these externalIPs only if your network routes the addresses back to a node. ${forPods}, the same applies to pods: ${named(lost)}`,
-      "let these clients use the Service's ClusterIP. For a Service without externalTrafficPolicy: Local, bpf.disableExternalIPMitigation: true restores kube-proxy's behaviour",
-    ),
+  const harm = check.harms(
+    namesOf('external-ip', lost.map(namespacedName)),
+    `${announcements['external-ips']}. So nodes will reach these externalIPs only if your network routes the addresses back to a node. ${forPods}, the same applies to pods: ${named(lost)}`,
+    "let these clients use the Service's ClusterIP. For a Service without externalTrafficPolicy: Local, bpf.disableExternalIPMitigation: true restores kube-proxy's behaviour",
   )
+  // A node's call is recorded only if it ends on the pod network.
+  const isRecorded = lost
+    .map((one) => podsBehind(kube.pods, one))
+    .every((pods) => pods.length > 0 && pods.every(({ hostNetwork }) => !hostNetwork))
+  return isRecorded
+    ? unlessUnused(facts, ({ client, via }) => client.kind !== 'network' && via === 'external-address', harm)
+    : harm
 }
 
 /** Cilium chooses the pod when the node's program connects, so the packet never visits the node that it called. */

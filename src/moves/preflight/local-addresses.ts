@@ -17,11 +17,22 @@ import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { announcements } from '../../model/steps/announcements.ts'
-import { type About, about, firstFew, namesOf, orFine, readAgain, unlessUnused } from '../../model/steps/finding.ts'
+import {
+  type About,
+  about,
+  firstFew,
+  namesOf,
+  orFine,
+  readAgain,
+  unlessUnused,
+  unrecorded,
+} from '../../model/steps/finding.ts'
 
 type Service = Facts['kube']['services'][number]
 
 const named = (services: readonly Service[]) => firstFew(services.map(({ namespace, name }) => `${namespace}/${name}`))
+
+const hasUdp = ({ ports }: Service): boolean => ports.some(({ protocol }) => protocol === 'UDP')
 
 export const localAddressNames = (services: readonly Service[]): string[] =>
   namesOf('local-address', services.map(namespacedName))
@@ -69,10 +80,10 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
       unlessUnused(facts, ({ client, via }) => client.kind === 'workload' && via === 'external-address', one),
     ),
     ...warn(
-      serviceLbRuns(facts) ? balanced.filter(({ ports }) => ports.some(({ protocol }) => protocol === 'UDP')) : [],
+      serviceLbRuns(facts) ? balanced.filter(hasUdp) : [],
       (names) =>
         `ServiceLB can lose large UDP packets on a node that runs no pod of a Service with externalTrafficPolicy: Local: ${names}`,
-      'let clients use only the addresses that the Service publishes',
+      "the Service does not publish such a node's address, and migrate can't see whether a client sends large packets there. Let clients use only the published addresses",
     ),
   ]
   return orFine(
@@ -108,7 +119,13 @@ export function localNodePortsLost(
       : [here.harms(localAddressNames(called), `${lost}: ${named(called)}${refused}`, fixOfRecorded)]),
     ...(others.length === 0
       ? []
-      : [unlessUnused(facts, (flow) => callsPortOfNode(facts, flow), here.warns(`${lost}: ${named(others)}`, fix))]),
+      : [
+          unlessUnused(
+            facts,
+            (flow) => callsPortOfNode(facts, flow),
+            here.warns(`${lost}: ${named(others)}`, `${fix}. ${unrecorded}`),
+          ),
+        ]),
   ]
 }
 
@@ -125,28 +142,44 @@ export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings, isReplac
   const harmed = services.filter(
     (one) =>
       atNodes.includes(named([one])) &&
-      (one.localOnly ||
-        limitsEgress ||
-        guarded.includes(named([one])) ||
-        one.ports.some(({ protocol }) => protocol === 'UDP')),
+      (one.localOnly || limitsEgress || guarded.includes(named([one])) || hasUdp(one)),
   )
   if (harmed.length === 0) return []
   const here = about('servicelb-bypassed', 'clients of ServiceLB reach their Service directly')
   const detail = `without kube-proxy, Cilium ${version} may send clients through ServiceLB's pod, after any restart of an agent (cilium#44730). Then policies, and Services with externalTrafficPolicy: Local, see that pod as the client, and large UDP packets are lost: ${named(harmed)}`
   const untilAddresses = 'That ends with the stage addresses, which replaces ServiceLB'
-  const fix = `keep kube-proxy until you have Cilium ${tellsHostPortFromBalancer.first}${isReplaced ? '' : ', or let Cilium take the addresses over: docs/load-balancer.md'}`
+  const keep = `keep kube-proxy until you have Cilium ${tellsHostPortFromBalancer.first}`
+  const fix = `${keep}, or let Cilium take the addresses over: docs/load-balancer.md`
   // Without kube-proxy, the fault is there already.
   const changing = kubeProxyRuns(facts) ? harmed : []
   const proxies = facts.kube.pods.filter((pod) => pod.namespace === 'kube-system' && isOfServiceLb(pod))
   const cut = changing.filter((one) => admitsByAddress(facts, one))
   const opened = changing.filter((one) => admitsOnlyAs(facts, one, proxies))
-  if (cut.length + opened.length === 0)
-    return [isReplaced ? here.notes(`${detail}. ${untilAddresses}`) : here.warns(detail, fix)]
+  const hidden = changing.filter(({ localOnly }) => localOnly)
+  // Where a later stage ends the fault, lost packets are an interruption. A hidden address can open a list of clients meanwhile.
+  const withUdp = isReplaced ? [] : changing.filter(hasUdp)
+  const names = [
+    ...cut.map(outsideClientsOf),
+    ...namesOf('service-opens', opened.map(namespacedName)),
+    ...namesOf('clients-hidden', hidden.map(namespacedName)),
+    ...namesOf('large-datagrams', withUdp.map(namespacedName)),
+  ]
+  if (names.length === 0)
+    return [
+      isReplaced
+        ? here.notes(`${detail}. ${untilAddresses}`)
+        : here.warns(
+            detail,
+            `migrate can't see whether a client that was not recorded depends on that. If one does, ${fix}`,
+          ),
+    ]
   const effects = [
     cut.length > 0 && `A policy admits the clients of ${named(cut)} by ipBlock`,
     opened.length > 0 && `The policies of ${named(opened)} refuse clients outside the cluster, but admit that pod`,
+    hidden.length > 0 && `These Services have externalTrafficPolicy: Local: ${named(hidden)}`,
+    withUdp.length > 0 && `These Services have UDP ports: ${named(withUdp)}`,
     isReplaced && untilAddresses,
   ].filter(Boolean)
-  const names = [...cut.map(outsideClientsOf), ...namesOf('service-opens', opened.map(namespacedName))]
-  return [here.harms(names, [detail, ...effects].join('. '), fix)]
+  // The stage addresses comes after the fault has begun.
+  return [here.harms(names, [detail, ...effects].join('. '), names.length > withUdp.length ? keep : fix)]
 }

@@ -65,7 +65,7 @@ test.each([
   ['that is privileged', withSettings({ LAN_NETWORK: '192.0.2.0/24' }, { securityContext: { privileged: true } })],
 ])("another VPN's client %s is told that it loses its subnet, and nothing else", (_, spec) => {
   expect(said({ spec }, { ...withPodCidr('keep') })).toEqual(
-    one(/^warns pod-firewalls the VPN client in shop\/odd .*\/32 at its first restart.* => .*admit the pod range/),
+    one(/^blocks pod-firewalls the VPN client in shop\/odd .*\/32 at its first restart.* => .*admit the pod range/),
   )
 })
 

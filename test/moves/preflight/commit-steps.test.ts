@@ -68,7 +68,7 @@ describe('a trial that an earlier release began', () => {
   test('names its multicast and its VPN clients, and how to try that', () => {
     expect(said({ isStrict: false, flows: [toGroup], change: withVpn })).toEqual([
       expect.stringMatching(/^blocks: .*multicast.*shop\/web -> 224\.0\.0\.251.*hostNetwork/),
-      expect.stringMatching(/^warns: .*a \/32.*shop\/web.*--to before-switch/),
+      expect.stringMatching(/^blocks: .*a \/32.*shop\/web.*--to before-switch/),
     ])
   })
 })

@@ -180,10 +180,19 @@ test('before kube-proxy goes, the plan names the Services that nodes will reach 
   expect(limits(plain({ externalIps: [routed.kube.nodes[0].internalIp] }))).toEqual([])
 })
 
+test("a day without a recorded call says nothing of nodes' calls to pods on the host network", () => {
+  const facts = withLocal({ localOnly: false, externalIps: ['198.51.100.1'] })
+  facts.flows = { fromMs: 0, untilMs: 86_400_000, flows: [], cronJobs: {}, leftOut: [] }
+  const names = () => limitsWithoutKubeProxy(facts, {}, '1.19.4').flatMap(({ accept = [] }) => accept)
+  expect(names()).toEqual([])
+  for (const pod of facts.kube.pods) pod.hostNetwork = true
+  expect(names()).toEqual(['external-ip:kube-system/traefik'])
+})
+
 test("the plan names the Services that suffer if clients pass ServiceLB's pod", () => {
-  const named = (facts, version = '1.19.11') => warnings(serviceLbBypassed(facts, { version }))
+  const named = (facts, version = '1.19.11') => told(serviceLbBypassed(facts, { version }))
   for (const facts of [withLocal(), withPolicy('Ingress'), withPolicy('Egress')])
-    expect(named(facts)).toEqual([expect.stringMatching(/cilium#44730.*: kube-system\/traefik$/)])
+    expect(named(facts)).toEqual([expect.stringMatching(/cilium#44730.*: kube-system\/traefik/)])
   expect(named(withLocal(), '1.20.0')).toEqual([])
   expect(named(withLocal({ localOnly: false }))).toEqual([])
   expect(named(withLocal({ addresses: ['198.51.100.1'] }))).toEqual([])

@@ -30,9 +30,15 @@ const lossesOfBenches = [
 
 /** The matrix has every kind of Service, to compare what Cilium changes with what the plan has said. */
 const harmsToMatrix = services.flatMap(({ name }) =>
-  ['local-address', 'external-ip', 'outside-clients', 'service-opens', 'large-datagrams', 'node-port-callers'].map(
-    (harm) => `${harm}:matrix/${name}`,
-  ),
+  [
+    'local-address',
+    'external-ip',
+    'outside-clients',
+    'service-opens',
+    'clients-hidden',
+    'large-datagrams',
+    'node-port-callers',
+  ].map((harm) => `${harm}:matrix/${name}`),
 )
 
 /** A person with a folder for the cluster, whose `ssh` reaches the nodes. The lab's inventory is not theirs. */
