@@ -60,7 +60,7 @@ export const podChecks = {
     preflightGate({
       title: 'Policies will mean what they mean today',
       why: 'Cilium interprets ipBlock differently, and silently drops the connections that kube-router rejects.',
-      reads: ['kube', 'k3s', 'network'],
+      reads: ['kube', 'k3s', 'host', 'network'],
       check: (facts) => [
         ...policiesSame(facts, inventory),
         ...translatedPortsSame(facts, inventory),
