@@ -349,5 +349,3 @@ export function dnsCaches(facts: Facts, inventory: Inventory): Finding {
     'allow DNS to the nodes in your policies: under Cilium, no ipBlock matches the address of the cache. Test DNS after the run',
   )
 }
-
-export { isCeph } from './volume-checks.ts'
