@@ -253,7 +253,11 @@ describe("a rule of a host's firewall that stops working", () => {
 })
 
 test('with DSR, a Service loses large datagrams', async () => {
-  const spoil = (facts) => void Object.assign(traefik(facts).ports[0], { protocol: 'UDP' })
+  // As a LoadBalancer, it would also lose them in ServiceLB's pod.
+  const spoil = (facts) => {
+    Object.assign(traefik(facts), { type: 'NodePort', addresses: [] })
+    traefik(facts).ports[0].protocol = 'UDP'
+  }
   const direct = { kubeProxyReplacement: true, routingMode: 'native', autoDirectNodeRoutes: true }
   await blocksUntilAccepted(
     ['large-datagrams:kube-system/traefik'],

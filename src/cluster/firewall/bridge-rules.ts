@@ -3,9 +3,9 @@ import { isInCidr } from '../../model/facts/cidr.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { flannelBridge } from '../flannel/names.ts'
 import { bridgeChainsOf } from './firewall.ts'
-import { namesRange, valuesOf } from './idle-rules.ts'
+import { namesRange } from './idle-rules.ts'
 import { elementsOf } from './nft-rule.ts'
-import { type BaseChain, type Condition, type Field, reachedFrom } from './rules.ts'
+import { type BaseChain, type Condition, type Field, reachedFrom, valuesOf } from './rules.ts'
 
 const matches = (pattern: string, name: string): boolean =>
   pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : pattern === name

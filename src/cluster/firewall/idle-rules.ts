@@ -8,7 +8,7 @@ import { routesInBpf, servesServices } from '../values/datapath.ts'
 import { copiesIn, type Firewall } from './firewall.ts'
 import type { Cause, Transition } from './openings.ts'
 import { isBeforeTranslation } from './passages.ts'
-import { type BaseChain, type Condition, dropperOf, type Field, type Packet, portRange, type Reached } from './rules.ts'
+import { type BaseChain, type Condition, dropperOf, type Packet, portRange, type Reached, valuesOf } from './rules.ts'
 import { addressesIn } from './sides.ts'
 
 const longestName = 160
@@ -21,9 +21,6 @@ export function ruleName(rule: string): string {
   const word = rule.replace(/[^\w.:/!+*=,-]+/g, '_')
   return `firewall-rule:${word.length > longestName ? `${word.slice(0, longestName)}_${sha256(rule).slice(0, 8)}` : word}`
 }
-
-export const valuesOf = (conditions: readonly Condition[], ...fields: Field[]): string[] =>
-  conditions.flatMap(({ field, values, isNegated }) => (fields.includes(field) && !isNegated ? values : []))
 
 export const namesRange = (conditions: readonly Condition[], ranges: readonly string[]): boolean =>
   valuesOf(conditions, 'source', 'destination').some((one) => ranges.some((range) => isInCidr(one, range)))

@@ -13,6 +13,7 @@ const selectors = new Map<string, [Field, ...Condition[]]>([
   ['ip6 daddr', ['destination', is('family', ['ipv6'])]],
   ['ip6 nexthdr', ['protocol', is('family', ['ipv6'])]],
   ['meta nfproto', ['family']],
+  ['meta protocol', ['family']],
   ['meta l4proto', ['protocol']],
   ['tcp dport', ['port', is('protocol', ['tcp'])]],
   ['udp dport', ['port', is('protocol', ['udp'])]],
@@ -29,6 +30,8 @@ const selectors = new Map<string, [Field, ...Condition[]]>([
   ['ct original ip6 daddr', ['originalDestination', is('family', ['ipv6'])]],
   ['fib daddr type', ['destinationType']],
 ])
+
+const families: Record<string, string> = { ip: 'ipv4', ip6: 'ipv6' }
 
 const selector = `(?:${[...selectors.keys()].join('|')})`
 const word = '(?:\\{[^{}]*\\}|"[^"]*"|\\S+)'
@@ -58,6 +61,14 @@ function actionOf(verdict: string): Action {
 
 function conditionsOf(name: string, values: readonly string[], isNegated = false): Condition[] {
   const [field = 'assumed', ...implied] = selectors.get(name) ?? []
+  if (name === 'meta protocol')
+    return [
+      is(
+        field,
+        values.map((one) => families[one] ?? one),
+        isNegated,
+      ),
+    ]
   const hasInterval = name.endsWith('addr') && values.some((one) => one.includes('-'))
   return [...implied, hasInterval ? is('assumed', [`${name} ${values}`], isNegated) : is(field, values, isNegated)]
 }

@@ -162,15 +162,22 @@ export const openingsOn = (transition: Transition, node: NodeFacts, firewall: Fi
 ]
 
 /** The reverse: rules that let a pod's packet through a node today, and will stop it. A node's own ports have their own check. */
-export const closingRulesOn = (transition: Transition, node: NodeFacts, firewall: Firewall): string[] =>
-  scenesAt(routedSidesOf, transition, node, firewall).flatMap((scene) => {
-    const { facts, from, to, side } = scene
-    const passages = [
-      withPods(side, ['pods', 'outside'], from, flannelBridge),
-      withPods(side, ['nodes', 'pods'], from, flannelBridge),
-      ...servedAt(facts, scene.served, node.name, side.address).map((served) => toPodBehind(scene, served)),
-    ]
-    return passages
-      .flatMap(({ free, seenBy }) => lost({ ...scene, from: to, to: from }, { free, seenBy }))
-      .map(({ rule }) => rule.text)
-  })
+export function closingRulesOn(transition: Transition, node: NodeFacts, firewall: Firewall): string[] {
+  const { facts, from, to, served } = transition
+  const closing = (scene: Scene, passages: readonly Passage[]) =>
+    passages.flatMap(({ free, seenBy }) => lost({ ...scene, from: to, to: from }, { free, seenBy }))
+  return [
+    ...scenesAt(sidesOf, transition, node, firewall).flatMap((scene) =>
+      closing(
+        scene,
+        servedAt(facts, served, node.name, scene.side.address).map((one) => toPodBehind(scene, one)),
+      ),
+    ),
+    ...scenesAt(routedSidesOf, transition, node, firewall).flatMap((scene) =>
+      closing(scene, [
+        withPods(scene.side, ['pods', 'outside'], from, flannelBridge),
+        withPods(scene.side, ['nodes', 'pods'], from, flannelBridge),
+      ]),
+    ),
+  ].map(({ rule }) => rule.text)
+}

@@ -7,7 +7,7 @@ import { workloadTitle } from '../pods/workload.ts'
 import { ciliumDatapath, type Datapath, flannelDatapath } from './datapath.ts'
 import type { Firewall } from './firewall.ts'
 import { toListener, withPods } from './passages.ts'
-import { type BaseChain, dropperOf, type Rule } from './rules.ts'
+import { type BaseChain, dropperOf, type Rule, valuesOf } from './rules.ts'
 import { addressesIn, type Side, sidesOf } from './sides.ts'
 
 export interface OwnPort {
@@ -95,13 +95,23 @@ export function ownNodeRules(
   const [source = ''] = addressesIn(nodeRange ?? range)
   const [today, cilium] = [flannelDatapath(facts), ciliumDatapath({}, ranges)]
   const { first, last } = nodePortsOf(facts)
+  // A rule that accepts so many packets a second lets a pod in.
+  const assumed = chains
+    .flatMap(({ reached }) => reached.filter(({ rule }) => rule.action.kind === 'accept'))
+    .flatMap(({ conditions }) => valuesOf(conditions, 'assumed'))
+    .filter((text) => /^(--limit|limit rate \d)/.test(text))
 
   function refusalsWith(datapath: Datapath, { protocol, port, address = usualAddress }: OwnPort): Refusal[] {
     if (address.includes(':') !== isIpv6) return []
     const strangers = { usual: [], within: () => [] }
     const side: Side = { link: '', address, family: isIpv6 ? 'ipv6' : 'ipv4', strangers }
     const passage = withPods(side, ['pods', 'nodes'], today, flannelBridge)
-    const choice = { source, protocol: protocol === 'icmp' && isIpv6 ? 'ipv6-icmp' : protocol, port: `${port}` }
+    const choice = {
+      source,
+      assumed,
+      protocol: protocol === 'icmp' && isIpv6 ? 'ipv6-icmp' : protocol,
+      port: `${port}`,
+    }
     return chains.flatMap((base) => {
       const packet = base.closers.length > 0 && passage.seenBy(base, datapath, choice)
       // kube-router leaves the range of NodePorts to the owner's rules.

@@ -63,6 +63,10 @@ export const is = (field: Field, values: readonly string[], isNegated = false): 
   isNegated,
 })
 
+/** What these conditions ask of these fields, without what they rule out. */
+export const valuesOf = (conditions: readonly Condition[], ...fields: Field[]): string[] =>
+  conditions.flatMap(({ field, values, isNegated }) => (fields.includes(field) && !isNegated ? values : []))
+
 /** For what every well-formed first packet meets, or none. */
 export const always = (isMet: boolean): Condition => is('family', [], isMet)
 

@@ -60,6 +60,10 @@ function forAnyPod(rule: Rule, ranges: readonly string[]): string {
   return `${rule.chain} ${[...sides].sort()} ${rest}`
 }
 
+/** ufw always drops invalid packets, and those with a routing header. */
+const dropsValidPackets = (rule: Rule): boolean =>
+  /^(DROP|REJECT)$/.test(targetOf(rule) ?? '') && !/--rt-type |state INVALID /.test(rule.text)
+
 /**
  * Whether nothing is lost with a rule that only accepts. `own-rules-accept` says what pods would lose in INPUT.
  * @param isShared Kubernetes uses this backend, so Cilium accepts its pods in its FORWARD
@@ -67,7 +71,7 @@ function forAnyPod(rule: Rule, ranges: readonly string[]): string {
 function isSpare(table: Table, rule: Rule, isShared: boolean): boolean {
   const isNeededIn = (chain: string) => {
     const reached = rulesFrom(table, chain)
-    const denies = deniesOthers(table, chain) || reached.some((one) => /^(DROP|REJECT)$/.test(targetOf(one) ?? ''))
+    const denies = deniesOthers(table, chain) || reached.some(dropsValidPackets)
     return denies && reached.some(({ text }) => text === rule.text)
   }
   if (table.name !== 'filter' || targetOf(rule) !== 'ACCEPT') return false

@@ -222,3 +222,22 @@ test('Cilium does not accept its pods in the backend of iptables that Kubernetes
   expect(withLegacy('-i cni0', '-o cni0')).toEqual(['firewall-passes', 'foreign-rules'])
   expect(withLegacy('-i cni0', '-o cni0', '-s 10.42.0.0/16', '-d 10.42.0.0/16')).toEqual([])
 })
+
+test("ufw's rule that lets packets out on cni0 is not needed while ufw lets all out", () => {
+  const facts = cluster()
+  facts.nodes.s1.netfilter.rulesets['ip6-nft'] = recorded('ufw-0.36.2.ip6.rules')
+    .replace('*filter\n', '$&:KUBE-FORWARD - [0:0]\n')
+    .replace(/^-A ufw6-user-limit /m, '-A ufw6-user-output -o cni0 -j ACCEPT\n$&')
+  expect(blockersInPlace(facts)).toEqual([])
+})
+
+test('a chain for each family is understood', () => {
+  const facts = withForwardChain('accept', 'meta protocol vmap { ip : jump four, ip6 : accept }')
+  const { nftListings } = facts.nodes.s1.netfilter
+  nftListings['ip mine'] = nftListings['ip mine'].replace(
+    /}\n$/,
+    '\tchain four {\n\t\tiifname != "cni0" drop\n\t}\n}\n',
+  )
+  expect(blockersInPlace(facts)).toContain('firewall-passes')
+  expect(told(facts, moved).filter(({ detail }) => /can't tell/.test(detail))).toEqual([])
+})

@@ -177,6 +177,7 @@ test("a pod's recorded ping of its node blocks, unless the rules accept pings", 
 
 test.each([
   ['icmp type { echo-reply, echo-request } accept', 0],
+  ['icmp type echo-request limit rate 5/second accept', 0],
   ['icmp type destination-unreachable accept', 1],
 ])("nftables' rule %s is judged for a recorded ping", (rule, count) => {
   const facts = host([], everywhere(22))
