@@ -19,13 +19,16 @@ test.each([
   ['flannel', () => onFlannel()],
   ['Cilium', () => onCilium({})],
 ])('on %s, native routing blocks unless something writes the routes', (_, make) => {
-  const withRoute = (route: string) => {
+  const withRoute = (...routes: string[]) => {
     const facts = structuredClone(make())
-    for (const { network } of Object.values(facts.nodes)) network.routes.push(route)
+    Object.assign(facts.kube.cilium.config ?? {}, { 'cluster-pool-ipv4-cidr': '10.52.0.0/16' })
+    for (const { network } of Object.values(facts.nodes)) network.routes.push(...routes)
     return facts
   }
   expect(ofValues(native, withRoute('10.42.0.0/16 via 10.42.0.9 dev cilium_host'))).toEqual(['pods-unrouted'])
-  expect(ofValues(native, withRoute('10.0.0.0/8 via 192.168.77.1 dev eth0'))).toEqual([])
+  expect(ofValues(native, withRoute('10.0.0.0/8 dev tun0'))).toEqual(['pods-unrouted'])
+  const toPods = ['10.42.0.0/16', '10.52.0.0/16'].map((range) => `${range} via 192.168.77.1 dev eth0`)
+  expect(ofValues(native, withRoute(...toPods))).toEqual([])
   expect([ofValues(direct, make()), ofValues(bgp, make())]).toEqual([[], []])
 })
 
@@ -47,6 +50,10 @@ test('a pod with routes of its own blocks the first plan, unless it is a client 
   const pod = facts.kube.pods.find(({ namespace }) => namespace === 'shop')
   const names = (values: object = direct) => ofStages(values, facts).filter((name) => name.startsWith('forwarded'))
   pod.managesNetwork = 'may-route'
+  delete facts.nodes[pod.node].kernel.routingPods
+  expect(names()).toEqual([])
+  facts.nodes[pod.node].kernel.routingUnread = true
+  expect(names()).toEqual(['forwarded-packets:shop/web'])
   facts.nodes[pod.node].kernel.routingPods = []
   expect(names()).toEqual([])
   facts.nodes[pod.node].kernel.routingPods = [pod.ip]

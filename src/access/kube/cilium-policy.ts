@@ -1,4 +1,4 @@
-/** Policies of Cilium's own kinds: whom they restrict. What they allow is not read. */
+/** Policies of Cilium's own kinds: whom they restrict, and whether through a proxy. What they allow is not read. */
 import { createHash } from 'node:crypto'
 import { z } from 'zod'
 import { list, orElse, selectorSchema } from './policy-spec.ts'
@@ -17,6 +17,8 @@ export const ciliumRuleSchema = z.object({
   directions,
   /** In these, it can forbid what another policy allows. */
   denies: directions,
+  /** It sends packets to Envoy, or only to the agent's DNS proxy. Absent: to neither, or facts of an older version. */
+  proxy: z.enum(['envoy', 'dns']).exactOptional(),
 })
 export type CiliumRule = z.infer<typeof ciliumRuleSchema>
 
@@ -40,6 +42,14 @@ const having = (ingress: readonly unknown[], egress: readonly unknown[]): Cilium
   ...(egress.length > 0 ? (['Egress'] as const) : []),
 ]
 
+function proxyOf({ ingress, egress }: z.infer<typeof rule>): Pick<CiliumRule, 'proxy'> {
+  const ports = [...ingress, ...egress].flatMap((entry) => Object(entry).toPorts ?? [])
+  const asked = ports.flatMap((port) => Object.entries({ ...port, ...port?.rules }))
+  const has = (keys: RegExp) => asked.some(([key, value]) => keys.test(key) && value && Object(value).length !== 0)
+  if (has(/^(http|kafka|l7proto|listener|serverNames|(termin|origin)atingTLS)$/)) return { proxy: 'envoy' }
+  return has(/^dns$/) ? { proxy: 'dns' } : {}
+}
+
 /** A rule for HTTP can hold a password. No plan has the object's uid, so nobody can test a guess with this digest. */
 const digestOf = (rule: string, uid: string): string =>
   createHash('sha256')
@@ -58,4 +68,5 @@ export const ciliumRulesOf = ({
     pods: one.endpointSelector,
     directions: having([...one.ingress, ...one.ingressDeny], [...one.egress, ...one.egressDeny]),
     denies: having(one.ingressDeny, one.egressDeny),
+    ...proxyOf(one),
   }))

@@ -91,6 +91,10 @@ export const kubeSchema = z.object({
       managesNetwork: z.enum(['gluetun', 'may-route']).exactOptional(),
       /** A container has the rights and the settings of a VPN's client. Absent: none, or facts of an older version. */
       vpnClient: z.literal(true).exactOptional(),
+      /** The NFS, SMB and iSCSI volumes of its own spec, which have no PersistentVolume. Absent: none, or facts of an older version. */
+      inlineVolumes: z
+        .array(z.object({ name: z.string(), kind: z.string(), server: z.string(), port: z.number().exactOptional() }))
+        .exactOptional(),
       /** A container has a readiness or startup probe. Absent: none, or facts of an older version. */
       probed: z.literal(true).exactOptional(),
       /** It was deleted, and has not ended yet. Absent: it was not, or facts of an older version. */

@@ -4,6 +4,7 @@ import { listOf } from '../../base/nesting.ts'
 import { reportedIp } from '../reported-ip.ts'
 import { bandwidthLimit, type KubeFacts, publishedAnnotation } from './facts.ts'
 import { orElse, policySpecSchema } from './policy-spec.ts'
+import { kindOf, serverOf, volumeSource } from './volume-source.ts'
 
 /**
  * The API's objects, as far as they are used, and the facts made from them. Fields that the API may leave out are optional, and
@@ -105,6 +106,7 @@ export const pod = z.object({
     securityContext: z.object({ sysctls: list(z.object({ name: z.string() })) }).nullish(),
     containers,
     initContainers: containers,
+    volumes: list(volumeSource.extend({ name: z.string() })),
   }),
   status: z.object({
     phase: z.string().nullish(),
@@ -332,6 +334,10 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
   const owner = one.metadata.ownerReferences[0]
   const ownNetwork = ownNetworkOf(one)
   const managesNetwork = managesNetworkOf(one)
+  const inlineVolumes = one.spec.volumes.flatMap((volume) => {
+    const { server, ...rest } = serverOf(volume)
+    return server === undefined ? [] : { name: volume.name, kind: kindOf(volume), server, ...rest }
+  })
   const ip6 = ipv6Among(one.status.podIPs.map(({ ip }) => ip))
   return {
     namespace: one.metadata.namespace,
@@ -358,6 +364,7 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
     })),
     ...(ownNetwork === '' ? {} : { ownNetwork }),
     ...(managesNetwork && { managesNetwork }),
+    ...(inlineVolumes.length > 0 && { inlineVolumes }),
     ...(runningContainers(one).some(isVpnClient) && { vpnClient: true }),
     ...(one.spec.containers.some((each) => each.readinessProbe || each.startupProbe) && { probed: true }),
     ...(one.metadata.deletionTimestamp ? { terminating: true } : {}),

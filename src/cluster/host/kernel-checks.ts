@@ -3,6 +3,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about, firstFew, onEachNode } from '../../model/steps/finding.ts'
 import { installAdvice } from './programs.ts'
+import { proxiedPolicies, proxyLostNames, redirectsByNetfilter } from './proxy-users.ts'
 
 /*
  * Source: Cilium's system requirements of each release. 1.13.9 ran without CRYPTO_USER_API_HASH and SCHEDSTATS, so
@@ -73,6 +74,13 @@ export function kernelOptions(facts: Facts, hasTunnel: boolean): Finding[] {
       )
     const [lesser, forProxy] = [without(recommended), without(proxy)]
     if (lesser.length + forProxy.length === 0) return here.fine(`according to ${config.file}`)
+    const cut = forProxy.length === 0 || redirectsByNetfilter(facts) ? [] : proxiedPolicies(facts, [node.name])
+    if (cut.length > 0)
+      return here.harms(
+        proxyLostNames(cut),
+        `the kernel lacks ${options(forProxy)}, so pods lose what these policies allow on layer 7 or by DNS name: ${firstFew(cut)}`,
+        'use a kernel that was built with these options',
+      )
     const effect = forProxy.length > 0 ? '. Policies on layer 7 and with DNS names will not work' : ''
     return here[forProxy.length > 0 ? 'warns' : 'notes'](
       `the kernel lacks ${options([...lesser, ...forProxy])}, which Cilium recommends${effect}`,

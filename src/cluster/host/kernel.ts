@@ -30,6 +30,8 @@ export const kernelSchema = z.object({
   drivers: z.record(z.string(), z.string()),
   /** The addresses of the pods that started on flannel and have routes of their own. Absent: not read. */
   routingPods: z.array(z.string()).exactOptional(),
+  /** The node was asked for them, and could not answer. Absent: it could, or facts of an older version. */
+  routingUnread: z.literal(true).exactOptional(),
 })
 type KernelFacts = z.infer<typeof kernelSchema>
 
@@ -77,6 +79,7 @@ export const kernelFamily: Family<KernelFacts> = {
     ...(sections.get('kernel.btf') ? { btf: sections.get('kernel.btf')?.code === 0 } : {}),
     ...endsSocketsOf(configOf(sections.optional('kernel.config'))),
     drivers: Object.fromEntries(pairs(sections.optional('kernel.drivers'))),
+    ...((sections.get('kernel.routing-pods')?.code ?? 0) !== 0 && { routingUnread: true as const }),
     ...(sections.optional('kernel.routing-pods') !== null && {
       routingPods: sections.lines('kernel.routing-pods'),
     }),

@@ -2,6 +2,7 @@ import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import { KubeError, KubeUnreachableError } from '../../access/kube/errors.ts'
 import { orElse, selectorSchema } from '../../access/kube/policy-spec.ts'
+import { kindOf, serverOf, volumeSource } from '../../access/kube/volume-source.ts'
 import { FailedError } from '../../base/errors.ts'
 import { editedObjectsSchema, readEditedObjects } from './edited-objects.ts'
 import { rangeHoldersSchema, readRangeHolders } from './range-holders.ts'
@@ -49,6 +50,8 @@ export const obstaclesSchema = z.object({
       accessModes: z.array(z.string()),
       /** The name or address of its NFS, SMB or iSCSI server. Absent: another kind, or facts of an older version. */
       server: z.string().exactOptional(),
+      /** Absent: the protocol's usual port, or facts of an older version. */
+      port: z.number().exactOptional(),
     }),
   ),
   /** These two are absent in facts of an older version. */
@@ -117,33 +120,16 @@ export function syncsByItself({ spec }: z.infer<typeof application>): boolean {
 const text = z.string().nullish()
 const volume = z.object({
   metadata,
-  spec: z.object({
+  spec: volumeSource.extend({
     accessModes: z.array(z.string()).nullish(),
-    claimRef: z.object({ namespace: z.string().nullish(), name: z.string().nullish() }).nullish(),
-    nfs: z.object({ server: text }).nullish(),
-    csi: z
-      .object({ driver: z.string(), volumeAttributes: z.object({ server: text, source: text }).nullish() })
-      .nullish(),
+    claimRef: z.object({ namespace: text, name: text }).nullish(),
     local: z.unknown().optional(),
     hostPath: z.unknown().optional(),
-    iscsi: z.object({ targetPortal: text }).nullish(),
   }),
 })
 
-function volumeKind({ nfs, csi, local, hostPath, iscsi }: z.infer<typeof volume>['spec']): string {
-  if (csi) return csi.driver
-  if (nfs) return 'nfs'
-  if (iscsi) return 'iscsi'
-  return local ? 'local' : hostPath ? 'hostPath' : 'other'
-}
-
-/** From `HOST`, `HOST:PORT`, `[IPV6]:PORT` or SMB's `//HOST/SHARE`. Other drivers may keep anything under these keys. */
-function serverOf({ nfs, csi, iscsi }: z.infer<typeof volume>['spec']): { server?: string } {
-  const { server, source } = (/^(nfs|smb)\.csi\.k8s\.io$/.test(csi?.driver ?? '') && csi?.volumeAttributes) || {}
-  const given = nfs?.server ?? iscsi?.targetPortal ?? server ?? source ?? ''
-  const host = (URL.parse(`x://${given.replace(/^\/\//, '')}`) ?? URL.parse(`x://[${given}]`))?.hostname
-  return host ? { server: host.replace(/^\[|\]$/g, '').toLowerCase() } : {}
-}
+const volumeKind = (spec: z.infer<typeof volume>['spec']): string =>
+  spec.local ? 'local' : spec.hostPath ? 'hostPath' : kindOf(spec)
 
 /** A kind that the cluster does not have is empty. A kind that cannot be read is named in `unread`. */
 export async function readObstacles(api: KubeApi): Promise<ObstaclesFacts> {

@@ -70,9 +70,12 @@ export async function readRangeHolders(api: KubeApi): Promise<RangeHolders> {
       const ranges = rangesIn(JSON.stringify(settings(object) ?? ''))
       const bits = ranges.filter(isOfPods).map(bitsOf)
       if (bits.length === 0) continue
-      const beside = ranges.filter((range) => !isOfPods(range) && bitsOf(range) <= 24)
+      const narrowest = Math.max(...bits)
+      // 0.0.0.0/0 beside the old range belongs to another setting, such as an address to listen on.
+      const isWider = (range: string) => bitsOf(range) >= 8 && bitsOf(range) < narrowest
+      const beside = ranges.filter((range) => bitsOf(range) <= 24 && (!isOfPods(range) || isWider(range)))
       const what = `${kind} ${object.metadata.namespace}/${object.metadata.name}`
-      holders.found.push({ what, bits: Math.max(...bits), ...(beside.length > 0 && { beside }) })
+      holders.found.push({ what, bits: narrowest, ...(beside.length > 0 && { beside }) })
     }
   return holders
 }

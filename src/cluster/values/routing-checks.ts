@@ -77,7 +77,10 @@ function movedPodsForward({ kube, nodes }: Facts): Finding[] {
   const pods = kube.pods.filter((pod) => !pod.hostNetwork && !hasEnded(pod) && !isOfServiceLb(pod) && !isVpnClient(pod))
   const routingOn = ({ node }: Pod) => nodes[node ?? '']?.kernel?.routingPods
   const routers = pods.filter((pod) => routingOn(pod)?.includes(pod.ip ?? ''))
-  const unread = pods.filter((pod) => pod.managesNetwork && pod.node !== null && routingOn(pod) === undefined)
+  const { failed = [], unread = [] } = Object.groupBy(
+    pods.filter((pod) => pod.managesNetwork && pod.node !== null && routingOn(pod) === undefined),
+    ({ node }) => (nodes[node ?? '']?.kernel?.routingUnread ? 'failed' : 'unread'),
+  )
   const named = (some: readonly Pod[]) => firstFew(some.map(namespacedName))
   const loss = 'Without the tunnel, such a pod loses the largest packets that it forwards to pods or its node'
   const fix = `${kube.cilium.chart === null ? 'move to Cilium without routingMode: native. Then ' : ''}recreate these pods, before you switch to native routing`
@@ -87,6 +90,12 @@ function movedPodsForward({ kube, nodes }: Facts): Finding[] {
         namesOf('forwarded-packets', routers.map(flowNameOf)),
         `these pods started on flannel, and have routes of their own: ${named(routers)}. ${loss}, until you recreate it`,
         fix,
+      ),
+    failed.length > 0 &&
+      here.harms(
+        namesOf('forwarded-packets', failed.map(flowNameOf)),
+        `these pods may have routes of their own, which their nodes could not read: ${named(failed)}. ${loss}`,
+        `install nsenter, from util-linux, on their nodes. Or ${fix}`,
       ),
     unread.length > 0 &&
       here.unsure(`it was not read whether these pods have routes of their own: ${named(unread)}. ${loss}`, fix),

@@ -14,6 +14,7 @@ export type Danger = readonly [
 ]
 
 const always = () => true
+const isOtherThan = (folder: string) => (value: unknown) => value !== folder && value !== `${folder}/`
 /** `cni.exclusive: false` keeps the CNI configurations of other programs, and changes nothing for Cilium. */
 const isMoreThanExclusive = (cni: unknown) => JSON.stringify(cni) !== '{"exclusive":false}'
 
@@ -31,6 +32,15 @@ const dangerous: readonly Danger[] = [
   ['ipam', 'blocks', always, 'set cilium.podCidr in the inventory instead'],
   // traffic-cut.ts refuses `always`.
   ['policyEnforcementMode', 'blocks', (value) => value !== 'always', 'the runbook changes this value during the move'],
+  ['cni.customConf', 'blocks', always, 'the runbook changes this value during the move'],
+  [
+    'cni.install',
+    'blocks',
+    (value) => value === false,
+    "no node would get Cilium's plugin, so new pods would get no network",
+  ],
+  ['cni.confPath', 'blocks', isOtherThan('/etc/cni/net.d'), 'without flannel, containerd looks only in /etc/cni/net.d'],
+  ['cni.binPath', 'blocks', isOtherThan('/opt/cni/bin'), 'without flannel, containerd looks only in /opt/cni/bin'],
   ['cni', 'warns', isMoreThanExclusive, 'the runbook sets where and when the CNI configuration is written'],
   [
     'operator.unmanagedPodWatcher.restart',
@@ -95,6 +105,28 @@ function unlikeFlannel(facts: Facts): Danger[] {
   ]
 }
 
+function chaining({ kube }: Facts, { kubeProxyReplacement }: Inventory['cilium']): Danger[] {
+  const isNone = (mode: unknown) => !mode || mode === 'none'
+  const hasHostPorts = kube.pods.some(
+    ({ hostNetwork, hostPorts, containerPorts }) =>
+      !hostNetwork && (hostPorts.length > 0 || containerPorts?.some(({ hostPort }) => hostPort !== null)),
+  )
+  return [
+    [
+      'cni.chainingMode',
+      'blocks',
+      (mode) => isNone(mode) && hasHostPorts && !kubeProxyReplacement,
+      'while kube-proxy stays, only the portmap plugin serves host ports and ServiceLB',
+    ],
+    [
+      'cni.chainingMode',
+      'blocks',
+      (mode) => !isNone(mode) && mode !== 'portmap',
+      'Cilium would leave the addresses of pods to another CNI, and the move removes flannel',
+    ],
+  ]
+}
+
 /** Whether the inventory's chart values leave alone what the runbook relies on. */
 export function valuesSafe({ cilium, nodes }: Inventory, facts: Facts): Finding[] {
   const { values } = cilium
@@ -106,6 +138,7 @@ export function valuesSafe({ cilium, nodes }: Inventory, facts: Facts): Finding[
     [
       ...unlikeFlannel(facts),
       ...dangerous,
+      ...chaining(facts, cilium),
       ...(cilium.move.kind === 'in-place' ? dangerousInPlace : dangerousWithRestart),
       replicas,
     ],
@@ -116,19 +149,22 @@ export function valuesSafe({ cilium, nodes }: Inventory, facts: Facts): Finding[
   return orFine(found, check, own.length === 0 ? 'cilium.values is empty' : firstFew(own))
 }
 
-/** One finding for each dangerous value that is set in the chart's values. */
+/** One finding for each dangerous value that is set in the chart's values. That of a key replaces that of its parent. */
 export function dangersIn(
   values: unknown,
   dangers: readonly Danger[],
   check: Check,
   fix: (path: string) => string,
 ): Finding[] {
-  return dangers.flatMap(([path, level, isHarmful, effect]) => {
+  const found = dangers.filter(([path, , isHarmful]) => {
     const value = valueAt(values, path)
-    return value === undefined || !isHarmful(value)
-      ? []
-      : [check[level](`${path} is ${JSON.stringify(value)}: ${effect}`, fix(path))]
+    return value !== undefined && isHarmful(value)
   })
+  return found
+    .filter(([path]) => !found.some(([inner]) => inner.startsWith(`${path}.`)))
+    .map(([path, level, , effect]) =>
+      check[level](`${path} is ${JSON.stringify(valueAt(values, path))}: ${effect}`, fix(path)),
+    )
 }
 
 export const valueAt = (values: unknown, path: string): unknown =>

@@ -74,7 +74,8 @@ export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
     found.push(check.unsure(`${change}. The saved facts do not say which objects name the old pod range`, readAgain))
   else if (search.incomplete.length > 0)
     found.push(
-      check.unsure(
+      check.harms(
+        namesOf('not-searched', search.incomplete),
         `${change}. These kinds were not searched completely for the old pod range, because they are unreadable or have ${mostSearched} objects or more: ${search.incomplete.join(', ')}`,
         `search them yourself: kubectl get ${search.incomplete.join(',').toLowerCase()} -A -o yaml | grep -F ${old.replace(/(\.0)*\/\d+$/, '.')}`,
       ),

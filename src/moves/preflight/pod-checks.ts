@@ -15,6 +15,14 @@ import { about, type Check, firstFew, namesOf, orFine, readAgain } from '../../m
 
 const notSaved = (check: Check, what: string): Finding => check.unsure(`the saved facts have no ${what}`, readAgain)
 
+/** These objects could show a harm. A name accepts that, because the owner can't mend a format that migrate does not know. */
+export const notRead = (check: Check, kinds: readonly string[], why: string, look: string): Finding =>
+  check.harms(
+    namesOf('not-read', kinds),
+    `the objects of the kind ${kinds.join(' and ')} could not be read, so it is not known whether the run does harm here: ${why}`,
+    `plan again when the API lists them. If it can't, look at them yourself: kubectl get ${look}`,
+  )
+
 /** Longhorn runs these pods for ever, and replaces them itself. `volumesSafe` says what to do about Longhorn. */
 const isLonghorns = ({ owner }: Pod): boolean =>
   /^(InstanceManager|ShareManager|BackingImageManager)\//.test(owner ?? '')
@@ -27,12 +35,7 @@ export function budgetsAllow(facts: Facts): Finding[] {
   if (facts.obstacles === undefined) return [notSaved(check, 'PodDisruptionBudgets')]
   const { disruptionBudgets, unread } = facts.obstacles
   if (unread.PodDisruptionBudget !== undefined)
-    return [
-      check.unsure(
-        `PodDisruptionBudgets could not be read: ${unread.PodDisruptionBudget}`,
-        'look at them yourself: kubectl get pdb -A',
-      ),
-    ]
+    return [notRead(check, ['PodDisruptionBudget'], unread.PodDisruptionBudget, 'pdb -A')]
   // Longhorn names each budget as its pod.
   const longhorns = new Set(facts.kube.pods.filter(isLonghorns).map(namespacedName))
   const found = disruptionBudgets
@@ -174,14 +177,11 @@ function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
   const check = about('webhooks-reachable', 'the API servers reach the admission webhooks')
   if (facts.obstacles === undefined) return [notSaved(check, 'webhooks')]
   const { webhooks, unread } = facts.obstacles
-  const error = Object.entries(unread).find(([kind]) => kind.endsWith('WebhookConfiguration'))?.[1]
-  if (error !== undefined)
-    return [
-      check.unsure(
-        `webhooks could not be read: ${error}`,
-        'look at them yourself: kubectl get validatingwebhookconfigurations,mutatingwebhookconfigurations',
-      ),
-    ]
+  const kinds = Object.keys(unread)
+    .filter((kind) => kind.endsWith('WebhookConfiguration'))
+    .sort()
+  const why = unread[kinds[0] ?? '']
+  if (why !== undefined) return [notRead(check, kinds, why, kinds.join(',').toLowerCase())]
   const found = webhooks.flatMap(({ configuration, name, service, resources }) => {
     if (service === null) return []
     const pods = podsOf(facts, service)

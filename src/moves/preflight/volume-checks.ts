@@ -3,9 +3,12 @@
 import ipaddr from 'ipaddr.js'
 import semver from 'semver'
 import { podsBehind } from '../../access/kube/services.ts'
+import { hasEnded } from '../../cluster/pods/readiness.ts'
+import { flowNameOf } from '../../cluster/pods/workload.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, type Check, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
+import { notRead } from './pod-checks.ts'
 
 const longhorn = 'driver.longhorn.io'
 const untilDetached =
@@ -48,24 +51,45 @@ export const isCeph = (kind: string) => /\.(rbd|cephfs)\.csi\.ceph\.com$/.test(k
 /** They serve a volume for many nodes by NFS, behind a Service. */
 const sharesByNfs = [longhorn, 'pxd.portworx.com', 'robin']
 
-/** Why volumes are unknown, or null. */
-function volumesUnread(check: Check, { obstacles }: Facts): Finding | null {
-  if (obstacles === undefined) return check.unsure('the saved facts have no volumes', readAgain)
+/** Says why PersistentVolumes are unknown, if they are. */
+function volumesUnread(check: Check, { obstacles }: Facts): Finding[] {
+  if (obstacles === undefined) return [check.unsure('the saved facts have no volumes', readAgain)]
   const why = obstacles.unread.PersistentVolume
-  if (why === undefined) return null
-  return check.unsure(`volumes could not be read: ${why}`, 'look at them yourself: kubectl get pv')
+  return why === undefined ? [] : [notRead(check, ['PersistentVolume'], why, 'pv')]
 }
 
 type Volume = NonNullable<Facts['obstacles']>['volumes'][number]
 
-const claimsOf = (volumes: readonly Volume[]): string[] => volumes.map(({ claim, name }) => claim ?? name)
+/** A volume of a pod's own spec has no claim, and is named `NAMESPACE/WORKLOAD/VOLUME`. */
+const volumesOf = ({ obstacles, kube }: Facts): Volume[] => [
+  ...(obstacles?.volumes ?? []),
+  ...kube.pods
+    .filter((pod) => !hasEnded(pod))
+    .flatMap((pod) =>
+      (pod.inlineVolumes ?? []).map((one) => ({
+        ...one,
+        name: `${flowNameOf(pod)}/${one.name}`,
+        claim: null,
+        accessModes: [],
+      })),
+    ),
+]
 
-/** By one of its addresses, or by its name in the cluster's DNS. A pod of a headless Service has its own name before that. */
-function serviceOf({ kube }: Facts, { server }: Volume) {
+const claimsOf = (volumes: readonly Volume[]): string[] => [...new Set(volumes.map(({ claim, name }) => claim ?? name))]
+
+const portOf = ({ kind, port }: Volume): number => port ?? (isNfs(kind) ? 2049 : kind === 'iscsi' ? 3260 : 445)
+
+/**
+ * By one of its addresses, or by its name in the cluster's DNS. A pod of a headless Service has its own name before that. An
+ * external address counts only with the port, because Services share it with each other, and under ServiceLB with the node.
+ */
+function serviceOf({ kube }: Facts, volume: Volume) {
+  const { server } = volume
   if (server === undefined) return undefined
   return kube.services.find(
-    ({ namespace, name, clusterIp, clusterIp6, addresses = [] }) =>
-      [clusterIp, clusterIp6, ...addresses, `${name}.${namespace}`].includes(server) ||
+    ({ namespace, name, clusterIp, clusterIp6, addresses = [], ports }) =>
+      [clusterIp, clusterIp6, `${name}.${namespace}`].includes(server) ||
+      (addresses.includes(server) && ports.some(({ port }) => port === portOf(volume))) ||
       `.${server}.`.includes(`.${name}.${namespace}.svc.`),
   )
 }
@@ -101,9 +125,7 @@ function nfsFixIn(kernel: string): 'fixed' | 'faulty' | 'unknown' {
 
 export function nfsThroughServices(facts: Facts): Finding[] {
   const check = about('nfs-volumes', 'NFS volumes keep working')
-  const unread = volumesUnread(check, facts)
-  if (unread !== null) return [unread]
-  const { behind = [], perhaps = [] } = Object.groupBy(facts.obstacles?.volumes ?? [], (volume) => {
+  const { behind = [], perhaps = [] } = Object.groupBy(volumesOf(facts), (volume) => {
     const { kind, accessModes, server = '' } = volume
     if (sharesByNfs.includes(kind) && accessModes.includes('ReadWriteMany')) return 'behind'
     if (!isNfs(kind) && kind !== 'smb.csi.k8s.io') return 'not'
@@ -118,7 +140,8 @@ export function nfsThroughServices(facts: Facts): Finding[] {
     ...(faulty.length > 0 ? [] : [`the kernel of ${nodes} has the fix`]),
     ...(perhaps.length > 0 ? ['the servers are Services'] : []),
   ]
-  const found: Finding[] = []
+  // Only a kernel that is known to lack the fix makes a volume block.
+  const found = volumesUnread(check, facts).map((one) => (faulty.length > 0 ? one : check.unsure(one.detail, one.fix)))
   if (hanging.length > 0)
     found.push(
       check.harms(
@@ -145,9 +168,7 @@ function whyFails(facts: Facts, volume: Volume, hasCephPods: boolean): string | 
 
 export function volumesSafe(facts: Facts): Finding[] {
   const check = about('volumes', 'volumes keep working while pods restart')
-  const unread = volumesUnread(check, facts)
-  if (unread !== null) return [unread]
-  const volumes = facts.obstacles?.volumes ?? []
+  const volumes = volumesOf(facts)
   const hasCephPods = facts.kube.pods.some(({ name, hostNetwork }) => !hostNetwork && /(^|-)ceph-(mon|osd)-/.test(name))
   const scaleDown = 'take a backup, and scale the workloads that use these volumes to 0 before the move'
   const byCause = Map.groupBy(volumes, (volume) => whyFails(facts, volume, hasCephPods))
@@ -175,7 +196,7 @@ export function volumesSafe(facts: Facts): Finding[] {
         )
   })
   return orFine(
-    [...failing, ...doubtful],
+    [...volumesUnread(check, facts), ...failing, ...doubtful],
     check,
     volumes.length === 0 ? 'no PersistentVolumes' : `${volumes.length} volumes, none known to be served by pods`,
   )

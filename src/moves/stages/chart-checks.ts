@@ -121,9 +121,9 @@ function chartAccepts(context: PlanningContext, sets: readonly ValueSet[], retir
   })
 }
 
-function findingOf(check: Check, context: PlanningContext, { path, level, what, instead, name }: Problem): Finding {
+function findingOf(check: Check, context: PlanningContext, { path, level, what, instead, names }: Problem): Finding {
   const detail = `${whereIs(context, path)}: ${path} ${what}`
-  return name === undefined ? check[level](detail, instead) : check.harms([name], detail, instead)
+  return names === undefined ? check[level](detail, instead) : check.harms(names, detail, instead)
 }
 
 /** @param reported the retired keys that the chart has not refused by itself */
@@ -202,7 +202,13 @@ function brokenIn(
         back === 0 ? problem : { ...problem, what: `${problem.what}. This applies to the stage ${set.stage}` },
       ),
   )
-  const first = found.filter(({ path }, at) => found.findIndex((other) => other.path === path) === at)
+  // One for each key, but a harm that was accepted must not hide another blocker.
+  const first = found.filter(
+    ({ path, level, names }, at) =>
+      found.findIndex(
+        (other) => other.path === path && (level === 'warns' || isDeepStrictEqual(other.names, names)),
+      ) === at,
+  )
   return orFine(
     first.map((problem) => findingOf(check, context, problem)),
     check,
@@ -262,7 +268,10 @@ export function valuesFit(context: PlanningContext, now: Facts = context.facts):
   // A harm that the installed values have already is not of this run.
   const installed = isMoved(context.facts) ? nodeProblems(context, runAtStart(context)) : []
   const ofNodes = ({ asRun }: ValueSet) =>
-    nodeProblems(context, asRun).filter(({ name }) => !name || !installed.some((one) => one.name === name))
+    nodeProblems(context, asRun).flatMap((problem) => {
+      const names = problem.names?.filter((name) => !installed.some((one) => one.names?.includes(name)))
+      return names === undefined ? problem : names.length > 0 ? { ...problem, names } : []
+    })
   return [
     ...fileFits(context, last),
     ...ofChart,

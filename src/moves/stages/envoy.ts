@@ -1,6 +1,7 @@
 /** Envoy carries nothing until an HTTP policy, an ingress or a gateway uses it. */
 
 import { isEnvoy } from '../../changes/release/start-watch.ts'
+import { proxiedPolicies, proxyLostNames, redirectsByNetfilter } from '../../cluster/host/proxy-users.ts'
 import { valuesAtEnd } from '../../cluster/values/ends.ts'
 import { isOn, taken, type Values } from '../../cluster/values/paths.ts'
 import { inForce } from '../../cluster/values/usual-defaults.ts'
@@ -36,16 +37,24 @@ const podConnectionsMayEnd: Outage = {
 const redirecting = ['NETFILTER_XT_TARGET_TPROXY', 'NETFILTER_XT_MATCH_SOCKET']
 
 /** `values-nodes` has the kernels on which Envoy crashes, and `values-ports` its port. */
-function nodesFitEnvoy(context: PlanningContext, { nodes }: Facts): Finding[] {
+function nodesFitEnvoy(context: PlanningContext, facts: Facts): Finding[] {
   const check = about('envoy-nodes', 'every node can run Envoy')
   const values = valuesAtEnd(context)
-  const found = Object.values(nodes).flatMap(({ name, kernel }) => {
+  const found = Object.values(facts.nodes).flatMap(({ name, kernel }) => {
     const here = check.on(name)
     const options = kernel?.config?.options
     const lacking = isOn(values, 'bpf.tproxy') ? [] : redirecting.filter((one) => options && !options[one])
     if (lacking.length === 0) return []
+    const lacks = `the kernel lacks ${lacking.map((one) => `CONFIG_${one}`).join(' and ')}`
+    const cut = hasProxy(values) && !redirectsByNetfilter(facts) ? proxiedPolicies(facts, [name]) : []
+    if (cut.length > 0)
+      return here.harms(
+        proxyLostNames(cut),
+        `${lacks}, so pods lose what these policies allow on layer 7 or by DNS name: ${firstFew(cut)}`,
+        'use a kernel that was built with these options',
+      )
     return here.warns(
-      `the kernel lacks ${lacking.map((one) => `CONFIG_${one}`).join(' and ')}, so no packet would reach Envoy`,
+      `${lacks}, so no packet would reach Envoy`,
       'before you use HTTP policies or a gateway, boot a kernel that has them',
     )
   })
@@ -86,7 +95,7 @@ export function envoyEverywhere({ kube }: Facts, values: Values): Finding[] {
         .on(node ?? undefined)
         .blocks(`${name} is not ready${waiting ? `: ${waiting}` : ''}`, `kubectl -n kube-system describe pod ${name}`),
     )
-  // The person's values may keep it off some nodes.
+  // The person's values may keep it off some nodes. `values-nodes` has blocked beforehand if a policy needs it there.
   const absent = check[isPlaced && pods.length > 0 ? 'warns' : 'blocks'](
     `no pod of Envoy runs on ${firstFew(without)}, so HTTP policies and gateways would drop packets there`,
     'kubectl -n kube-system describe daemonset cilium-envoy',

@@ -67,3 +67,8 @@ test.each([
   const text = execFileSync('sh', ['-c', `${stubs}\n${kernelFamily.script}`], { env, encoding: 'utf8' })
   expect(kernelFamily.parse(answered({ ...said, 'kernel.routing-pods': text }), about).routingPods).toEqual(found)
 })
+
+test('a node without nsenter says that it could not read the routing pods', () => {
+  const kernel = kernelFamily.parse(answered({ ...said, 'kernel.routing-pods': { code: 1, text: '' } }), about)
+  expect([kernel.routingPods, kernel.routingUnread]).toEqual([undefined, true])
+})

@@ -13,7 +13,10 @@ const named = {
   '/etc/udev/rules.d/90-offload.rules': `KERNEL=="flannel*", RUN+="${off('%k')}`,
   '/usr/local/bin/tune.sh': `link=flannel-wg\n${off('$link')}`,
 }
-const unmanaged = { '/etc/systemd/network/flannel.network': '[Match]\nName=flannel*\n[Link]\nUnmanaged=yes\n' }
+const unmanaged = {
+  '/usr/local/bin/both.sh': `${off('eth0')}ip link set flannel.1 txqueuelen 1000\n`,
+  '/etc/systemd/network/flannel.network': '[Match]\nName=flannel*\n[Link]\nUnmanaged=yes\n',
+}
 const killing = {
   '/etc/cron.weekly/restart': 'k3s-killall.sh && systemctl start k3s\n',
   '/etc/systemd/system/halt-pods.service': 'ExecStart=/usr/local/bin/k3s-killall.sh\n',

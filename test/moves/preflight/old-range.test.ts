@@ -32,6 +32,7 @@ test('names what holds the old range, and nothing that holds the new one too', a
       configMap('assistant', 'password: hunter2\ntrusted_proxies:\n10.42.0.0/16\nhost: 0.0.0.0/0 10.52.0.7\n'),
       configMap('wide', '10.0.0.0/8 0.0.0.0/0'),
       configMap('both', '10.42.0.0/16, 10.52.0.0/16'),
+      configMap('beside', 'NO_PROXY=10.0.0.0/8,10.42.0.0/16'),
       configMap('other', '110.42.0.0/16 1.10.42.0.1 10.43.0.10'),
     ],
     Deployment: [{ metadata: metadata('proxy'), spec: { template: { spec: { containers } } } }],
@@ -44,7 +45,9 @@ test('names what holds the old range, and nothing that holds the new one too', a
 
 test('what could not be searched is not fine', async () => {
   expect(await findings({})).toMatchObject([{ level: 'fine' }])
-  expect(await findings({ ConfigMap: new KubeError(403, 'no') })).toMatchObject([{ level: 'unknown' }])
+  expect(await findings({ ConfigMap: new KubeError(403, 'no') })).toMatchObject([
+    { accept: ['not-searched:ConfigMap'] },
+  ])
 })
 
 test.each([

@@ -1,4 +1,7 @@
 import { expect, test } from 'vitest'
+import { pod, podFacts } from '../../../src/access/kube/objects.ts'
+import { serverOf } from '../../../src/access/kube/volume-source.ts'
+import { budgetsAllow, webhooksStayReachable } from '../../../src/moves/preflight/pod-checks.ts'
 import { nfsThroughServices, volumesSafe } from '../../../src/moves/preflight/volume-checks.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
@@ -48,4 +51,40 @@ test.each([
   const facts = cluster('nfs', server)
   for (const { host } of Object.values(facts.nodes)) host.kernel = kernel
   expect(said(nfsThroughServices(facts))).toEqual([expected])
+})
+
+test.each([
+  [{ nfs: { server: '192.168.77.11' } }, 443, 'fine'],
+  [{ nfs: { server: '192.168.77.11' } }, 2049, 'volume-fails:shop/data'],
+  [{ nfs: { server: '192.168.77.11' }, mountOptions: ['mountport=1', 'port=2050'] }, 2050, 'volume-fails:shop/data'],
+])("%j, and a Service with the node's address and the port %i", (source, port, expected) => {
+  const facts = cluster('nfs')
+  Object.assign(facts.obstacles.volumes[0], serverOf(source))
+  Object.assign(facts.kube.services.at(-1), { addresses: ['192.168.77.11'], ports: [{ protocol: 'TCP', port }] })
+  expect(said(volumesSafe(facts))).toEqual([expected])
+})
+
+test("volumes in a pod's own spec count as PersistentVolumes do", () => {
+  const facts = cluster('local')
+  const volumes = [
+    { name: 'media', nfs: { server: '10.43.0.99' } },
+    { name: 'disk', iscsi: { targetPortal: '10.43.0.99:3260' } },
+    { name: 'nas', nfs: { server: '192.168.1.5' } },
+    { name: 'tmp', emptyDir: {} },
+  ]
+  const metadata = { namespace: 'shop', name: 'player-0', uid: 'u' }
+  facts.kube.pods.push(podFacts(pod.parse({ metadata, spec: { volumes }, status: { phase: 'Running' } })))
+  expect(said(volumesSafe(facts))).toEqual(['volume-fails:shop/player/media', 'volume-fails:shop/player/disk'])
+  facts.nodes.s1.host.kernel = '5.15.0-91-generic'
+  expect(said(nfsThroughServices(facts))).toEqual(['volume-hangs:shop/player/media'])
+})
+
+test.each([
+  ['PersistentVolume', volumesSafe],
+  ['PodDisruptionBudget', budgetsAllow],
+  ['MutatingWebhookConfiguration', webhooksStayReachable],
+])('if no %s could be read, the run is blocked', (kind, check) => {
+  const facts = someFacts()
+  facts.obstacles.unread = { [kind]: 'forbidden' }
+  expect(said(check(facts))).toEqual([`not-read:${kind}`])
 })

@@ -65,7 +65,7 @@ test.each([
   ['containerRuntime: {integration: containerd}', '{}', /^blocks .* => remove containerRuntime:/],
   ['devices: wlan+', 'devices: [wlan0, e+]', /^blocks values-nodes v.yaml:1: devices leaves out .*s1 \(eth0\)/],
   ['MTU: 9000', 'MTU: 1400', /^blocks .*MTU is larger than that of the network on s1 \(1500\)/],
-  ['routingMode: native', native, /^warns .* => write autoDirectNodeRoutes: true/],
+  ['routingMode: native', native, /^blocks .* => write autoDirectNodeRoutes: true/],
   [
     `${native}ipv4NativeRoutingCIDR: 10.244.0.0/16`,
     `${native}ipv4NativeRoutingCIDR: 10.0.0.0/8`,

@@ -21,8 +21,8 @@ export interface Problem {
   /** Goes on from the key's name. */
   what: string
   instead: string
-  /** With it, the owner can accept a problem that blocks. */
-  name?: string
+  /** With these, the owner can accept a problem that blocks. */
+  names?: readonly string[]
 }
 
 interface Rule extends Problem {

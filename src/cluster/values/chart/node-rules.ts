@@ -5,9 +5,10 @@ import { isInCidr } from '../../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../../model/facts/facts.ts'
 import type { PlanningContext } from '../../../model/steps/declare.ts'
 import { firstFew } from '../../../model/steps/finding.ts'
-import { ciliumPodRanges } from '../../cilium/kept-range.ts'
+import { ciliumPodRanges, k3sPodRange } from '../../cilium/kept-range.ts'
 import { ipv6PodRange } from '../../flannel/network.ts'
 import { clusterDevice } from '../../host/cluster-device.ts'
+import { proxiedPolicies, proxyLostNames } from '../../host/proxy-users.ts'
 import { expiry, relayWillExpire } from '../certificates.ts'
 import { isNamed, wordsAt } from '../devices.ts'
 import { checksOwnEnvoy, noEnvoyCheck } from '../of-parts.ts'
@@ -105,11 +106,22 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
     add('warns', noEnvoyCheck, what, `write ${noEnvoyCheck}: true`)
   }
 
-  const marking = firstFew(nodes.flatMap(({ name, kernel }) => (kernel?.sysctls[validMark] === '1' ? name : [])))
+  const markingNodes = nodes.flatMap(({ name, kernel }) => (kernel?.sysctls[validMark] === '1' ? name : []))
+  const marking = firstFew(markingNodes)
+  const unmark = `on those nodes, set ${validMark} to 0 after each start of the VPN client, and test the VPN`
   const proxied = marking && envoyAskedBy(values)
+  const cut = String(values.l7Proxy) === 'false' ? [] : proxiedPolicies(facts, markingNodes)
+  if (cut.length > 0)
+    problems.push({
+      level: 'blocks',
+      path: proxied || 'l7Proxy',
+      what: `is on, and Cilium's proxies get no packets while ${validMark} is 1, as on ${marking} (cilium#47591). Pods there lose what these policies allow on layer 7 or by DNS name: ${firstFew(cut)}`,
+      instead: unmark,
+      names: proxyLostNames(cut),
+    })
   if (proxied) {
     const what = `starts Envoy, which gets no packets while ${validMark} is 1, as on ${marking}. Tailscale and NetBird set it (cilium#47591)`
-    const instead = `on those nodes, set ${validMark} to 0 after each start of the VPN client, and test the VPN. Or do without HTTP policies, Cilium's ingress and gateways`
+    const instead = `${unmark}. Or do without HTTP policies, Cilium's ingress and gateways`
     add('warns', proxied, what, instead)
   }
 
@@ -129,9 +141,11 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
     const what = `does not contain the pods' range ${range}. Packets between pods would be masqueraded, and policies would drop them`
     add('blocks', path, what, `write ${path}: ${range}`)
   }
+  const pool = facts.kube.cilium.config?.['cluster-pool-ipv4-cidr']?.split(' ') ?? []
+  const podRanges = [k3sPodRange(facts), ...pool, ...ciliumPodRanges(facts, inventory.cilium.move)]
   const unrouted =
     values.routingMode === 'native' && !isOn(values, 'autoDirectNodeRoutes')
-      ? firstFew(nodes.flatMap((node) => (routesToAllPods(facts, node) ? [] : node.name)))
+      ? firstFew(nodes.flatMap((node) => (routesToAllPods(facts, node, podRanges) ? [] : node.name)))
       : ''
   if (unrouted) {
     const what = `is native, and Cilium writes no routes between the nodes. No other route leads from ${unrouted} to the pods of all other nodes`
@@ -145,7 +159,7 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
       )
     else {
       const harm = `${what}, so pods on different nodes lose each other, unless your router has a route to each node's pods`
-      problems.push({ level: 'blocks', path: 'routingMode', what: harm, instead, name: 'pods-unrouted' })
+      problems.push({ level: 'blocks', path: 'routingMode', what: harm, instead, names: ['pods-unrouted'] })
     }
   }
 
@@ -157,17 +171,25 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
   return [...problems, ...placementProblems(facts, values)]
 }
 
-/** The routes of flannel's and Cilium's interfaces end with them, and those of autoDirectNodeRoutes have `proto kernel`. */
-function routesToAllPods({ kube }: Facts, { name, network }: NodeFacts): boolean {
+/**
+ * The routes of flannel's and Cilium's interfaces end with them, and those of autoDirectNodeRoutes have `proto kernel`. A route
+ * for more than the pods, such as a VPN's 10.0.0.0/8, says as little as the default route, unless its gateway is the pods' node.
+ */
+function routesToAllPods({ kube }: Facts, { name, network }: NodeFacts, podRanges: readonly string[]): boolean {
   const routed = network.routes
     .filter((route) => !/ dev (cilium_|flannel|cni0)| proto kernel| table /.test(route))
-    .map((route) => route.split(' ', 1)[0] ?? '')
+    .map((route) => ({ to: route.split(' ', 1)[0] ?? '', via: / via (\S+)/.exec(route)?.[1] ?? '' }))
   return kube.nodes
     .filter((other) => other.name !== name)
     .every((other) => {
       const ofCilium = kube.cilium.nodes.find((one) => one.name === other.name)?.podCidrs
       const ranges = ofCilium ?? [other.podCidr, other.podCidr6 ?? []].flat()
-      return ranges.every((range) => routed.some((to) => isInCidr(range, to)))
+      const meant = routed.filter(
+        ({ to, via }) =>
+          [...ranges, ...podRanges].some((range) => isInCidr(to, range ?? '')) ||
+          [other.internalIp, other.internalIp6].includes(via),
+      )
+      return ranges.every((range) => meant.some(({ to }) => isInCidr(range, to)))
     })
 }
 

@@ -2,6 +2,7 @@
 import { z } from 'zod'
 import type { Facts } from '../../../model/facts/facts.ts'
 import { firstFew } from '../../../model/steps/finding.ts'
+import { proxiedPolicies, proxyLostNames } from '../../host/proxy-users.ts'
 import { isOn, type Values } from '../paths.ts'
 import { valueAt } from '../value-checks.ts'
 import type { Problem } from './agent-rules.ts'
@@ -118,12 +119,20 @@ function filtersOf({ prefix, tolerates }: Workload, values: Values, nodes: reado
   ]
 }
 
-export function placementProblems({ kube: { nodes } }: Facts, values: Values): Problem[] {
+export function placementProblems(facts: Facts, values: Values): Problem[] {
+  const { nodes } = facts.kube
   return workloads
     .filter(({ isUsed }) => nodes.length > 0 && isUsed(values))
     .flatMap((workload): Problem[] => {
       let left = nodes
+      const harms: Problem[] = []
       for (const { path, admits, instead } of filtersOf(workload, values, nodes)) {
+        const keptOff = left.flatMap((node) => (admits(node) ? [] : node.name))
+        const cut = workload.prefix === 'envoy.' ? proxiedPolicies(facts, keptOff, 'envoy') : []
+        if (cut.length > 0) {
+          const what = `keeps Envoy off ${firstFew(keptOff)}, where pods lose what these policies allow on layer 7: ${firstFew(cut)}`
+          harms.push({ level: 'blocks', path, what, instead, names: proxyLostNames(cut) })
+        }
         left = left.filter(admits)
         if (workload.onEveryNode ? left.length === nodes.length : left.length > 0) continue
         const without = firstFew(nodes.flatMap((node) => (left.includes(node) ? [] : node.name)))
@@ -132,6 +141,6 @@ export function placementProblems({ kube: { nodes } }: Facts, values: Values): P
           : `leaves no node for Cilium's ${workload.pod}, so it would not run`
         return [{ level: 'blocks', path, what, instead }]
       }
-      return []
+      return harms
     })
 }

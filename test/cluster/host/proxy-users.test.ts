@@ -1,0 +1,36 @@
+import { expect, test } from 'vitest'
+import { ciliumPolicy, ciliumRulesOf } from '../../../src/access/kube/cilium-policy.ts'
+import { kernelOptions } from '../../../src/cluster/host/kernel-checks.ts'
+import { nodeProblems } from '../../../src/cluster/values/chart/node-rules.ts'
+import { envoy } from '../../../src/moves/stages/envoy.ts'
+import { someFacts, someInventory } from '../../support/some-facts.ts'
+
+const name = ['proxy-unreachable:shop/own']
+
+test.each([
+  [{ http: [{ method: 'GET' }] }, 'a1', name, name],
+  [{ dns: [{ matchPattern: '*' }] }, 'a1', name, []],
+  [{ http: [] }, 'a1', [], []],
+  [undefined, 'a1', [], []],
+  [{ http: [{}] }, 's1', [], []],
+])('no proxy gets packets on a1, and a policy has the rules %j for a pod on %s', (rules, node, lost, lostWithEnvoy) => {
+  const facts = someFacts()
+  const spec = { endpointSelector: {}, egress: [{ toPorts: [{ ports: [{ port: '53' }], rules }] }] }
+  facts.kube.cilium.rules = ciliumRulesOf(ciliumPolicy.parse({ metadata: { namespace: 'shop', name: 'own' }, spec }))
+  facts.kube.pods = [{ ...facts.kube.pods[0], namespace: 'shop', hostNetwork: false, phase: 'Running', node }]
+  const context = { facts, inventory: someInventory }
+  const namesIn = (found) => found.flatMap(({ accept, names }) => accept ?? names ?? [])
+
+  facts.kube.nodes.find((one) => one.name === 's1').labels.envoy = 'yes'
+  expect(namesIn(nodeProblems(context, { envoy: { nodeSelector: { envoy: 'yes' } } }))).toEqual(lostWithEnvoy)
+
+  facts.nodes.a1.kernel.sysctls['net.ipv4.conf.all.src_valid_mark'] = '1'
+  expect(namesIn(nodeProblems(context, {}))).toEqual(lost)
+  expect(namesIn(nodeProblems(context, { l7Proxy: false }))).toEqual([])
+
+  delete facts.nodes.a1.kernel.config.options.NETFILTER_XT_TARGET_TPROXY
+  expect(namesIn(kernelOptions(facts, true))).toEqual(lost)
+  expect(namesIn(envoy.check?.(context, facts))).toEqual(lost)
+  facts.kube.cilium.config = { 'enable-l7-proxy': 'true' }
+  expect(namesIn(kernelOptions(facts, true))).toEqual([])
+})
