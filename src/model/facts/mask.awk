@@ -6,12 +6,16 @@
 # variables. Also passwords in URLs, and K3s' tokens anywhere. `token-file` and its like name a file and stay.
 
 # Length of the value at the start of s: in quotes as a shell reads them, or up to a blank. before: the quote before it.
-function valueLength(s, before) {
+# done: the line up to the value.
+function valueLength(s, before, done) {
   if (before == "\"") { match(s, /^([^"\\]|\\.)*/); return RLENGTH }
   if (before == "'") { match(s, /^([^']|'\\'')*/); return RLENGTH }
   if (match(s, /^"([^"\\]|\\.)*"/)) return RLENGTH
   if (match(s, /^'([^']|'\\'')*'/)) return RLENGTH
-  match(s, /^[^ \t]*/)
+  # In YAML's [a, b], an entry without quotes ends at a comma or at the bracket.
+  gsub(/"([^"\\]|\\.)*"|'[^']*'/, "", done)
+  if (inList && done !~ /["'#]/) match(s, /^[^],]*/)
+  else match(s, /^[^ \t]*/)
   return RLENGTH
 }
 function arguments(s,   done, head, before, length_) {
@@ -23,7 +27,7 @@ function arguments(s,   done, head, before, length_) {
     done = done substr(s, 1, RSTART + RLENGTH - 1)
     s = substr(s, RSTART + RLENGTH)
     if (s ~ /^\\$/) { nextLine = 1; return done s }
-    length_ = valueLength(s, before)
+    length_ = valueLength(s, before, done)
     done = done "***"
     s = substr(s, length_ + 1)
   }
@@ -31,14 +35,14 @@ function arguments(s,   done, head, before, length_) {
 }
 function variables(s,   done, head, quote) {
   done = ""
-  while (match(s, "(^|[ \t\"'=,])[A-Za-z0-9_-]*(" names "|" toupper(names) "|DATASTORE_ENDPOINT)=")) {
+  while (match(s, "(^|[ \t\"'=,[])[A-Za-z0-9_-]*(" names "|" toupper(names) "|DATASTORE_ENDPOINT)=")) {
     head = substr(s, RSTART, RLENGTH)
     quote = substr(head, 1, 1)
     done = done substr(s, 1, RSTART + RLENGTH - 1) "***"
     s = substr(s, RSTART + RLENGTH)
     # In a file of variables the value is the rest of the line; elsewhere it is a word.
     if (done ~ /^(export )?[A-Z0-9_]*=[*]*$/) return done
-    s = substr(s, valueLength(s, quote == "\"" || quote == "'" ? quote : "") + 1)
+    s = substr(s, valueLength(s, quote == "\"" || quote == "'" ? quote : "", done) + 1)
   }
   return done s
 }
@@ -66,6 +70,7 @@ BEGIN {
     indent = -1
   }
   line = $0
+  if (line ~ /^[ \t]*(["']?[a-z0-9+-]+["']?[ \t]*:[ \t]+)?\[/) inList = 1
   if (nextLine) {
     nextLine = 0
     rest = substr(line, own + 1)
@@ -83,5 +88,6 @@ BEGIN {
   }
   gsub(/:\/\/[^\/@ \t]*:[^\/@ \t]*@/, "://***@", line)
   gsub(/K10[0-9a-fA-F]+::[^ \t"',]+/, "K10***", line)
+  if (line ~ /][ \t\r,]*(#.*)?$/) inList = 0
   print line
 }
