@@ -2,7 +2,17 @@ import { isMap, isNode, isSeq, parseDocument, visit } from 'yaml'
 import { FailedError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import { memoized } from '../../base/yaml-text.ts'
-import { compared, type Flag, fullName, passingOn, supported, takesValue, unsupported, useOf } from './known-flags.ts'
+import {
+  compared,
+  type Flag,
+  fullName,
+  passingOn,
+  supported,
+  takesValue,
+  unsupported,
+  useOf,
+  variableFor,
+} from './known-flags.ts'
 
 /*
  * Drop-ins end in .yaml or .yml, sort byte by byte, and are read also without config.yaml. --config and K3S_CONFIG_FILE
@@ -116,7 +126,8 @@ export function effectiveFlags(sources: FlagSources): Flags {
     return variable?.value ? [{ name, from: variable.from }] : []
   })
   const settings = compared.flatMap((name): [string, string][] => {
-    const values = (given.get(name) ?? []).map(({ value }) => value)
+    const variable = variableOf(variableFor(name, sources.role))
+    const values = (given.get(name) ?? (variable ? [variable] : [])).map(({ value }) => value)
     const value = name === 'node-external-ip' ? values.join(',') : (values.at(-1) ?? '')
     if (takesValue(name)) return value === '' ? [] : [[name, value]]
     return truth(value) === 'true' ? [[name, 'true']] : []

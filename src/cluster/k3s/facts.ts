@@ -8,7 +8,7 @@ import { pathSchema } from '../../model/facts/names.ts'
 import type { Sections } from '../../model/facts/sections.ts'
 import { defaultBinDir, defaultConfDir } from '../host/cni-files.ts'
 import { splitWords } from '../netfilter/ruleset.ts'
-import { effectiveFlags, expandVariables, type FlagSources } from './effective-flags.ts'
+import { effectiveFlags, expandVariables, type FlagSources, type Flags } from './effective-flags.ts'
 import { parseUnit, property, type UnitFacts } from './unit.ts'
 
 /** A file that K3s reads. In `text` the values of secrets (token, datastore-endpoint, S3 keys) are masked. */
@@ -38,7 +38,7 @@ export const k3sSchema = z.object({
   settings: z.record(z.string(), z.string()).exactOptional(),
   /** The entries of flags such as `kubelet-arg`, masked as in `files`. */
   passedOn: z.record(z.string(), z.array(z.string())).exactOptional(),
-  /** Further files that K3s reads at its start, and that were written since. Also absent if there are none. */
+  /** Further files that K3s reads at its start, and that were written or deleted since. Also absent if there are none. */
   newerFiles: z.array(z.string()).exactOptional(),
   /** Files of the unit whose edits systemd has not loaded. Also absent if there are none. */
   unloadedFiles: z.array(z.string()).exactOptional(),
@@ -77,6 +77,18 @@ const pathsIn = (sections: Sections, name: string): string[] =>
     .split('\n', mostPaths)
     .filter((path) => path !== '')
 
+/** The node reads flags only roughly. So it says by which flag a file would count, and that is checked here. */
+function newerFilesIn(sections: Sections, { settings, passedOn }: Pick<Flags, 'settings' | 'passedOn'>): string[] {
+  const ofKubelet = passedOn['kubelet-arg']
+    ?.map((one) => one.replace(/^-+/, ''))
+    .findLast((one) => one.startsWith('config='))
+  return pathsIn(sections, 'k3s.newer').flatMap((line) => {
+    const [, flag, path = line] = /^(config|private-registry)=(.*)/.exec(line) ?? []
+    const counts = flag === undefined || (flag === 'config' ? line === ofKubelet : (settings[flag] ?? path) === path)
+    return counts ? path : []
+  })
+}
+
 /** Three fields for each file: its path, `mode uid gid sha256`, and its masked text as base64. */
 function textFiles(sections: Sections): Record<string, TextFile> {
   const fields = sections.fields('k3s.files')
@@ -99,7 +111,7 @@ function textFiles(sections: Sections): Record<string, TextFile> {
   return files
 }
 
-/** Variables of the unit itself, then those of its environment files, in the order in which systemd sets them. */
+/** Variables of the unit itself, then those of its environment files, in the order in which systemd sets them. It ignores a line with `export`. */
 function variables(show: string, files: Record<string, TextFile>, fragmentPath: string): FlagSources['env'] {
   const ofUnit = splitWords(property(show, 'Environment') ?? '').map((word) => ({
     line: word,
@@ -108,7 +120,7 @@ function variables(show: string, files: Record<string, TextFile>, fragmentPath: 
   const paths = [...show.matchAll(/^EnvironmentFiles=(.*) \(ignore_errors=\w+\)$/gm)].map((match) => match[1] ?? '')
   const ofFiles = paths.flatMap((path) => (files[path]?.text ?? '').split('\n').map((line) => ({ line, from: path })))
   return [...ofUnit, ...ofFiles].flatMap(({ line, from }) => {
-    const [, name, value] = /^(?:export )?([A-Z][A-Z0-9_]*)=(.*)$/.exec(line.trim()) ?? []
+    const [, name, value] = /^([A-Z][A-Z0-9_]*)=(.*)$/.exec(line.trim()) ?? []
     return name === undefined ? [] : [{ name, value: (value ?? '').replace(/^(['"])(.*)\1$/, '$2'), from }]
   })
 }
@@ -154,7 +166,10 @@ export const k3sFamily: Family<K3sFacts> = {
     })
     const program = (sections.optional('k3s.program') ?? '').trim()
     const readOnly = (sections.optional('k3s.readonly') ?? '').split('\n').filter((path) => path !== '')
-    const [newerFiles, unloadedFiles] = [pathsIn(sections, 'k3s.newer'), pathsIn(sections, 'k3s.unloaded')]
+    const [newerFiles, unloadedFiles] = [
+      newerFilesIn(sections, { settings, passedOn }),
+      pathsIn(sections, 'k3s.unloaded'),
+    ]
     return {
       version,
       files,

@@ -6,7 +6,7 @@ import { about, orFine } from '../../model/steps/finding.ts'
 import { effectiveFlags, type Flags, isFromVariable, isTruth } from './effective-flags.ts'
 import { asArguments, defaultConfig } from './flag-edits.ts'
 import { k3sFlags } from './flags.ts'
-import { unsupported } from './known-flags.ts'
+import { compared, supported, unsupported, variableFor } from './known-flags.ts'
 
 /*
  * Servers compare their critical flags only when one joins, and never disable-kube-proxy. So a rolling change works. An
@@ -62,16 +62,33 @@ const serverOnly = ['flannel-backend', 'disable-network-policy', 'disable-kube-p
 
 const wordsSchema = z.array(z.string())
 
-/** The flags that a server was started with, from the annotation that K3s writes at each start; null: there is none. */
-function startedWith(nodeArgs: string | undefined) {
-  let words: string[]
+const variablesSchema = z.record(z.string(), z.string())
+
+function annotated<T>(schema: z.ZodType<T>, text: string | undefined): T | null {
   try {
-    words = wordsSchema.parse(JSON.parse(nodeArgs ?? ''))
+    return schema.parse(JSON.parse(text ?? ''))
   } catch {
     return null
   }
+}
+
+export interface Started extends Flags {
+  /** false: the facts are of an older version, which masked all variables. */
+  knowsVariables: boolean
+}
+
+/** The flags that a node was started with, from the annotations that K3s writes at each start; null: there are none. */
+function startedWith(annotations: Readonly<Record<string, string>> = {}): Started | null {
+  const words = annotated(wordsSchema, annotations['k3s.io/node-args'])
+  if (words === null) return null
   const args = joined(words.slice(1)).map((text) => ({ text, from: '' }))
-  return effectiveFlags({ role: 'server', args, files: [], env: [] })
+  const variables = annotated(variablesSchema, annotations['k3s.io/node-env'])
+  // K3s' install script gives an agent the servers' variables too.
+  const env = [...Object.keys(supported), ...compared].flatMap((flag) => {
+    const name = variableFor(flag, words[0] ?? '') ?? ''
+    return variables?.[name] ? { name, value: variables[name], from: '' } : []
+  })
+  return { ...effectiveFlags({ role: 'server', args, files: [], env }), knowsVariables: variables !== null }
 }
 
 /**
@@ -96,8 +113,8 @@ const harmfulAtRestart = (key: string, value: string | undefined, runningBackend
   (key === 'disable-kube-proxy' ? value === 'true' : runningBackend === 'none' && value !== 'true') ||
   key.endsWith('-cidr')
 
-export const atStart = ({ kube }: Facts, node: string): Flags | null =>
-  startedWith(kube.nodes.find(({ name }) => name === node)?.annotations['k3s.io/node-args'])
+export const atStart = ({ kube }: Facts, node: string): Started | null =>
+  startedWith(kube.nodes.find(({ name }) => name === node)?.annotations)
 
 const flagsAtStart = (facts: Facts, node: string) => atStart(facts, node)?.flags ?? null
 
@@ -117,6 +134,7 @@ export function flagsInForce(facts: Facts): Finding[] {
     if (unit.role !== 'server') return []
     const here = about('k3s-flags-applied', 'K3s runs with the flags in its files').on(name)
     const started = flagsAtStart(facts, name)
+    // If the run restarts K3s, `startsKnown` blocks.
     if (started === null)
       return here.unsure(
         `the flags that K3s runs with are not known: the Node object ${name} has no annotation k3s.io/node-args`,

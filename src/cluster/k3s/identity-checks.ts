@@ -44,15 +44,17 @@ export function sameNodeNames({ nodes, kube }: Facts, level: Level): Finding[] {
 
 const tokenFiles = { server: 'token', agent: 'agent-token' } as const
 
+const roles = ['server', 'agent'] as const
+const tokensSame = about('k3s-tokens', 'the servers run with the tokens in their configuration')
+
+const serversWhere = (facts: Facts, role: (typeof roles)[number], state: 'changed' | 'unknown'): string[] =>
+  serversOf(facts).flatMap(({ name, logins }) => (logins?.[role] === state ? name : []))
+
 export function sameTokens(facts: Facts, level: Level): Finding[] {
-  const check = about('k3s-tokens', 'the servers run with the tokens in their configuration')
-  const servers = serversOf(facts)
-  if (servers.some(({ logins }) => !logins))
-    return [check.unsure("the saved facts do not say whether K3s' tokens have changed", readAgain)]
-  const found = (['server', 'agent'] as const).flatMap((role) => {
-    const [changed = [], unknown = []] = ['changed', 'unknown'].map((state) =>
-      servers.filter(({ logins }) => logins?.[role] === state).map(({ name }) => name),
-    )
+  if (serversOf(facts).some(({ logins }) => !logins))
+    return [tokensSame.unsure("the saved facts do not say whether K3s' tokens have changed", readAgain)]
+  const found = roles.flatMap((role) => {
+    const changed = serversWhere(facts, role, 'changed')
     const [flag, file] = [tokenFiles[role], `/var/lib/rancher/k3s/server/${tokenFiles[role]}`]
     // Without an agent token, that file is a link to the server's token, which K3s would take as a new password.
     const fix =
@@ -61,18 +63,26 @@ export function sameTokens(facts: Facts, level: Level): Finding[] {
         : `if ${file} is a symlink there, remove agent-token from the configuration. If it is a regular file, set agent-token to its content`
     if (changed.length > 0)
       return stops(
-        check,
+        tokensSame,
         level,
         namesOf('token-changed', changed),
         `the ${flag} in K3s' configuration on ${firstFew(changed)} is not the one that K3s runs with. After a restart, K3s may refuse to start there`,
         fix,
       )
-    return unknown.length > 0
-      ? check.unsure(
-          `it is not known whether the ${flag} in K3s' configuration on ${firstFew(unknown)} is the one that K3s runs with. With another one, K3s may refuse to start again`,
-          `compare it with the end of ${file} yourself`,
-        )
-      : []
+    return []
   })
-  return orFine(found, check, 'yes')
+  return found.length > 0 || tokensKnown(facts).length > 0 ? found : [tokensSame.fine('yes')]
 }
+
+/** Not for a rollback, which must restart K3s also on a server whose files are damaged. */
+export const tokensKnown = (facts: Facts): Finding[] =>
+  roles.flatMap((role) => {
+    const unknown = serversWhere(facts, role, 'unknown')
+    return unknown.length === 0
+      ? []
+      : tokensSame.harms(
+          namesOf('token-unknown', unknown),
+          `it is not known whether the ${tokenFiles[role]} in K3s' configuration on ${firstFew(unknown)} is the one that K3s runs with. With another one, K3s may refuse to start again`,
+          `compare it with the end of /var/lib/rancher/k3s/server/${tokenFiles[role]} yourself`,
+        )
+  })

@@ -216,3 +216,22 @@ const uncompared =
 
 /** The harmless flags whose change is not: K3s' next start would apply it in the middle of a run. */
 export const compared: readonly string[] = [...harmless].filter((name) => !uncompared.test(name))
+
+/** The variables that set `compared` flags. Source: K3s pkg/cli/cmds/server.go and agent.go. */
+const ofCompared: Readonly<Record<string, Pick<Flag, 'agent' | 'env'>>> = {
+  selinux: { env: 'K3S_SELINUX', agent: true },
+  'resolv-conf': { env: 'K3S_RESOLV_CONF', agent: true },
+  'cluster-init': { env: 'K3S_CLUSTER_INIT' },
+  'datastore-cafile': { env: 'K3S_DATASTORE_CAFILE' },
+  'datastore-certfile': { env: 'K3S_DATASTORE_CERTFILE' },
+  'datastore-keyfile': { env: 'K3S_DATASTORE_KEYFILE' },
+  'write-kubeconfig': { env: 'K3S_KUBECONFIG_OUTPUT' },
+  'write-kubeconfig-group': { env: 'K3S_KUBECONFIG_GROUP' },
+  'write-kubeconfig-mode': { env: 'K3S_KUBECONFIG_MODE' },
+}
+
+/** The variable from which a K3s of this role takes a judged or compared flag. */
+export function variableFor(name: string, role: string): string | undefined {
+  const flag = supported[name] ?? ofCompared[name]
+  return role === 'server' || flag?.agent ? flag?.env : undefined
+}

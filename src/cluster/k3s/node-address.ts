@@ -4,40 +4,59 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
+import { atStart } from './flag-checks.ts'
 import { defaultConfig } from './flag-edits.ts'
+import { type Level, stops } from './identity-checks.ts'
 
 const check = about('k3s-node-address', 'K3s will keep the address of its node')
 
 const ipv4Of = ({ network }: NodeFacts, device: string | undefined): string[] | undefined =>
   network.links.find(({ name }) => name === device)?.addresses.filter((one) => ipaddr.IPv4.isValidCIDR(one))
 
+const globalOf = (node: NodeFacts, device: string | undefined): string[] =>
+  (ipv4Of(node, device) ?? []).filter((one) => !/^(127|169\.254)\./.test(one)).map((one) => one.replace(/\/.*/, ''))
+
 /**
- * The first address of `flannel-iface`, or else of the main table's first route to 0.0.0.0, whatever its prefix length is.
+ * The only address of `flannel-iface`, or else the first of the main table's first route to 0.0.0.0, whatever its prefix length is.
  * Source: K3s pkg/cli/agent/agent.go, and GetHostnameAndIPs in pkg/util/net.go, which calls Kubernetes' ChooseHostInterface.
  */
 function chosenAtStart(node: NodeFacts): { address: string; of: string } | undefined {
   const given = node.k3s.flags['flannel-iface']?.value
   const route = node.network.routes.find((one) => /^(default|0\.0\.0\.0\/\d+) (?!.*\b(table|pref) )/.test(one))
   const device = given ?? / dev (\S+)/.exec(route ?? '')?.[1]
-  const address = ipv4Of(node, device)
-    ?.find((one) => !/^(127|169\.254)\./.test(one))
-    ?.split('/')[0]
+  const [address] = globalOf(node, device)
   return address
     ? { address, of: `${device}, which ${given ? 'flannel-iface names' : 'has the default route'}` }
     : undefined
 }
 
 /** Then the Node need not have the address that K3s has chosen. */
-const isSetByOthers = ({ nodes }: Facts, { k3s }: NodeFacts): boolean =>
-  Object.values(nodes).some((node) => node.k3s.settings?.['disable-cloud-controller']) ||
+const isSetByOthers = (facts: Facts, { k3s }: NodeFacts): boolean =>
+  Object.values(facts.nodes).some((node) => node.k3s.settings?.['disable-cloud-controller']) ||
+  // A rollback may have the facts of only one node.
+  facts.kube.nodes.some(({ name }) => atStart(facts, name)?.settings['disable-cloud-controller']) ||
   (k3s.passedOn?.['kubelet-arg'] ?? []).some((one) => /^-*node-ip=/.test(one))
 
 const objectOf = ({ kube }: Facts, node: NodeFacts) => kube.nodes.find(({ name }) => name === node.name)
 
 function howToKeep(facts: Facts, node: NodeFacts): string {
-  const { internalIp, internalIp6 } = objectOf(facts, node) ?? {}
+  const { internalIp = 'ADDRESS', internalIp6 } = objectOf(facts, node) ?? {}
   // A dual-stack K3s does not start with only one.
   return `set "node-ip: ${internalIp}${internalIp6 ? `,${internalIp6}` : ''}" in ${node.k3s.config ?? defaultConfig}`
+}
+
+/** "multiple global unicast addresses defined": GetIPFromInterface in K3s' pkg/util/net.go. */
+function startFails(facts: Facts, node: NodeFacts, level: Level): Finding | null {
+  const device = node.k3s.flags['flannel-iface']?.value
+  const addresses = globalOf(node, device)
+  if (node.k3s.flags['node-ip'] || addresses.length < 2) return null
+  return stops(
+    check.on(node.name),
+    level,
+    [`k3s-start-fails:${node.name}`],
+    `K3s would not start again on ${node.name}, because node-ip is not set, and ${device}, which flannel-iface names, has several addresses: ${firstFew(addresses)}`,
+    howToKeep(facts, node),
+  )
 }
 
 function addressChanges(facts: Facts, node: NodeFacts): Finding | null {
@@ -53,8 +72,8 @@ function addressChanges(facts: Facts, node: NodeFacts): Finding | null {
 }
 
 /** For a run that restarts K3s. Says nothing of a node that keeps its address. */
-export const sameNodeAddresses = (facts: Facts): Finding[] =>
-  Object.values(facts.nodes).flatMap((node) => addressChanges(facts, node) ?? [])
+export const sameNodeAddresses = (facts: Facts, level: Level): Finding[] =>
+  Object.values(facts.nodes).flatMap((node) => startFails(facts, node, level) ?? addressChanges(facts, node) ?? [])
 
 /**
  * The risk that remains beside `sameNodeAddresses`: a K3s that starts beside Cilium may take the address of cilium_host for its
@@ -66,7 +85,7 @@ export function nodeIpSet(facts: Facts): Finding[] {
     const here = check.on(name)
     const set = k3s.flags['node-ip']
     if (set) return here.fine(`node-ip is ${set.value}`)
-    if (addressChanges(facts, node)) return []
+    if (startFails(facts, node, 'blocks') || addressChanges(facts, node)) return []
     const device = clusterDevice(facts, name)?.name
     const [onUplink, known] = [ipv4Of(node, device), objectOf(facts, node)?.internalIp]
     if (onUplink === undefined || known === undefined)

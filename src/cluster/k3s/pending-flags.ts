@@ -2,14 +2,16 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { hasMarks, isMark } from '../../model/facts/secrets.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { datastoreOf } from '../datastore/kind.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import type { Flags } from './effective-flags.ts'
-import { atStart } from './flag-checks.ts'
+import { atStart, type Started } from './flag-checks.ts'
 import { isOwnDropIn } from './flag-edits.ts'
 import { isConfig } from './flags.ts'
+import type { Level } from './identity-checks.ts'
 import { compared, passingOn, supported } from './known-flags.ts'
+import { isActive } from './unit.ts'
 
 interface Pending {
   name: string
@@ -58,8 +60,9 @@ const steadyToo = [
   'system-default-registry',
 ]
 
-/** `node-args` lacks what a variable has set, and a value that comes from no configuration file may be from one. */
-function mayBeVariable(k3s: NodeFacts['k3s'], started: Flags, key: string): boolean {
+/** Older facts lack what a variable had set, and a value that comes from no configuration file may be from one. */
+function mayBeVariable(k3s: NodeFacts['k3s'], started: Started, key: string): boolean {
+  if (started.knowsVariables) return false
   const from = k3s.flags[key]?.from ?? 'default'
   const isInArgs = (started.flags[key]?.from ?? 'default') !== 'default'
   return supported[key]?.env !== undefined && !isInArgs && from !== 'default' && !isConfig(k3s, from)
@@ -70,10 +73,11 @@ const isSame = (next: string | undefined, running: string | undefined): boolean 
   next === running || (next !== undefined && next === running?.split(' ')[0])
 
 /** Some edits only write down what is so already. */
-function changesNothing(facts: Facts, name: string, key: string, next: string | undefined): boolean {
-  if (key === 'cluster-init') return next === undefined || datastoreOf(facts) !== 'sqlite'
-  // A server has joined once and for all.
-  if (key === 'server') return facts.nodes[name]?.unit.role === 'server'
+function changesNothing(facts: Facts, name: string, key: string, next?: string, running?: string): boolean {
+  // A server has joined once and for all. But with either flag, one on SQLite changes to etcd.
+  if (key === 'cluster-init' || (key === 'server' && facts.nodes[name]?.unit.role === 'server'))
+    return next === undefined || (key === 'server' && running !== undefined) || datastoreOf(facts) !== 'sqlite'
+  // Whether K3s can start with that interface is judged in node-address.ts.
   if (key === 'flannel-iface') return next !== undefined && next === clusterDevice(facts, name)?.name
   const known = facts.kube.nodes.find((node) => node.name === name)?.internalIp
   return key === 'node-ip' && next?.split(',').some((one) => one.trim() === known) === true
@@ -81,7 +85,7 @@ function changesNothing(facts: Facts, name: string, key: string, next: string | 
 
 const applies = "The run's restart would apply that edit, and no rollback undoes it"
 
-function flagsChanged({ name, k3s }: NodeFacts, started: Flags, facts: Facts, more: readonly string[]): Pending[] {
+function flagsChanged({ name, k3s }: NodeFacts, started: Started, facts: Facts, more: readonly string[]): Pending[] {
   const { flags, settings, passedOn } = k3s
   // An agent lacks the servers' flags, and facts of an older version lack some more.
   const judged = [...steady, ...(passedOn ? steadyToo : []), ...more].filter(
@@ -92,7 +96,7 @@ function flagsChanged({ name, k3s }: NodeFacts, started: Flags, facts: Facts, mo
     ...judged.map((key) => [key, flags[key]?.value, started.flags[key]?.value] as const),
     ...others.map((key) => [key, settings?.[key], started.settings[key]] as const),
   ]
-    .filter(([key, next, running]) => !isSame(next, running) && !changesNothing(facts, name, key, next))
+    .filter(([key, next, running]) => !isSame(next, running) && !changesNothing(facts, name, key, next, running))
     .map(([key, next = 'not set', running = 'not set']) => ({
       name: `flag-applied:${key}`,
       detail: `${key} is ${next} in K3s' files, but was ${running} when K3s started. ${applies}`,
@@ -132,11 +136,11 @@ const argumentsChanged = ({ k3s: { passedOn } }: NodeFacts, started: Flags): Pen
 const filesChanged = ({ k3s: { newerFiles = [] } }: NodeFacts): Pending[] =>
   newerFiles.map((path) => ({
     name: `file-applied:${path}`,
-    detail: `${path} has been written since K3s started. ${applies}`,
+    detail: `${path} has been written or deleted since K3s started. If that has changed what K3s reads, the run's restart would apply the change, and no rollback undoes it`,
   }))
 
 /** K3s does not record the address, which may have a password. */
-function datastoreChanges({ k3s }: NodeFacts, started: Flags): Pending[] {
+function datastoreChanges({ k3s }: NodeFacts, started: Started): Pending[] {
   const [next, running] = [k3s.flags['datastore-endpoint'], started.flags['datastore-endpoint']]
   if ((next === undefined) === (running === undefined) || mayBeVariable(k3s, started, 'datastore-endpoint')) return []
   const detail = `datastore-endpoint has ${next ? 'come into' : 'left'} K3s' files since K3s started. After a restart, K3s would use another datastore`
@@ -146,17 +150,32 @@ function datastoreChanges({ k3s }: NodeFacts, started: Flags): Pending[] {
 const check = about('k3s-flags-applied', 'K3s runs with the flags in its files')
 
 /** The flags are read from what systemd has loaded, and a run makes systemd reload. */
-export const unitsLoaded = ({ nodes }: Facts): Finding[] =>
-  Object.values(nodes).flatMap(({ name, k3s: { unloadedFiles } }) =>
-    unloadedFiles === undefined
-      ? []
-      : check
-          .on(name)
-          .unknown(
-            `systemd on ${name} has not loaded an edit of ${firstFew(unloadedFiles)}, so it is not known with which flags K3s would restart`,
-            `on ${name}: systemctl daemon-reload`,
-          ),
-  )
+export const unitsLoaded = ({ nodes }: Facts, level: Level): Finding[] =>
+  Object.values(nodes).flatMap(({ name, k3s: { unloadedFiles = [] } }) => {
+    if (unloadedFiles.length === 0) return []
+    const detail = `systemd on ${name} has not loaded an edit of ${firstFew(unloadedFiles)}, so it is not known with which flags K3s would restart`
+    const [here, fix] = [check.on(name), `on ${name}: systemctl daemon-reload`]
+    return level === 'harms'
+      ? here.harms(namesOf('file-applied', unloadedFiles), detail, fix)
+      : here.unknown(detail, fix)
+  })
+
+/** Without the annotation, `nothingPending` finds no edit of a flag. K3s writes it only if its node-config-hash differs. */
+export const startsKnown = (facts: Facts): Finding[] =>
+  Object.values(facts.nodes)
+    .filter(
+      ({ name, unit }) =>
+        isActive(unit) && facts.kube.nodes.some((node) => node.name === name) && !atStart(facts, name),
+    )
+    .map(({ name }) =>
+      check
+        .on(name)
+        .harms(
+          [`flags-unknown:${name}`],
+          `it is not known whether a restart of K3s on ${name} applies an edit of its flags, because that Node has no annotation k3s.io/node-args`,
+          `check that K3s' files say what you want. Then run kubectl annotate node ${name} k3s.io/node-config-hash-, and restart K3s there yourself`,
+        ),
+    )
 
 /** @param more flags that pre-flight compares in `flagsInForce`, and that the run does not change from here on */
 export const nothingPending = (facts: Facts, more: readonly string[] = []): Finding[] =>

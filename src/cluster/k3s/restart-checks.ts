@@ -5,10 +5,10 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts, FamilyName, NodeFacts } from '../../model/facts/facts.ts'
 import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 import { serversOf } from './flag-checks.ts'
-import { type Level, sameNodeNames, sameTokens, stops } from './identity-checks.ts'
+import { type Level, sameNodeNames, sameTokens, stops, tokensKnown } from './identity-checks.ts'
 import { addonOf, mostManifests, packaged, skipOf } from './manifests.ts'
 import { sameNodeAddresses } from './node-address.ts'
-import { nothingPending, unitsLoaded } from './pending-flags.ts'
+import { nothingPending, startsKnown, unitsLoaded } from './pending-flags.ts'
 import {
   appliedBy,
   beyondHolding,
@@ -157,14 +157,16 @@ function nothingOverwritten(facts: Facts, restart: Restart): Finding[] {
     ...(incomplete.length === 0
       ? []
       : [
-          manifestsKept.unsure(
+          manifestsKept.harms(
+            namesOf('manifests-unread', incomplete),
             `it is not known whether a restart of K3s undoes an edit, because these kinds could not be read completely: ${firstFew(incomplete)}`,
-            `compare those objects with the files in ${folder} yourself`,
+            `try again. If that does not help, compare those objects with the files in ${folder} yourself`,
           ),
         ]),
     ...unlisted.map((name) =>
-      manifestsKept.unsure(
-        `${folder} on ${name} is unreadable, or has more than ${mostManifests} files`,
+      manifestsKept.harms(
+        [`manifests-unread:${name}`],
+        `${folder} on ${name} is unreadable, or has more than ${mostManifests} files. So it is not known what a restart of K3s applies`,
         "compare the servers' manifests yourself",
       ),
     ),
@@ -215,9 +217,11 @@ export function restartChangesNothingElse(
       ? []
       : [
           ...nothingOverwritten(facts, restart),
-          ...unitsLoaded(facts),
+          ...tokensKnown(facts),
+          ...startsKnown(facts),
+          ...unitsLoaded(facts, level),
           ...nothingPending(facts, moreFlags),
-          ...sameNodeAddresses(facts),
+          ...sameNodeAddresses(facts, level),
         ]),
     // In an incident, the pods are down already.
     ...(restart === 'none' || level === 'harms' ? [] : nothingImported(facts, restart)),

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { createRedactor, maskKnownPatterns } from '../../access/ssh/secrets.ts'
 import { cached } from '../../base/cached.ts'
-import { FailedError } from '../../base/errors.ts'
+import { FailedError, unlessThrown } from '../../base/errors.ts'
 import { isMembers, type Members } from '../../base/files/yaml-value.ts'
 import { parseJson } from '../../base/nesting.ts'
 import { memoized, parseYaml, yamlText } from '../../base/yaml-text.ts'
@@ -223,9 +223,24 @@ const jsonWithoutSecrets = memoized((text): string => {
 const textWithoutSecrets = (text: string): string =>
   /^\s*[{[]/.test(text) ? jsonWithoutSecrets(text) : maskKnownPatterns(text)
 
+/** The variables that are compared with K3s' files: src/cluster/k3s/pending-flags.ts. Any other may be a secret. */
+const comparedVariables =
+  /^K3S_(URL|LB_SERVER_PORT|SYSTEM_DEFAULT_REGISTRY|SELINUX|RESOLV_CONF|CLUSTER_INIT|KUBECONFIG_(OUTPUT|GROUP|MODE)|DATASTORE_(ENDPOINT|(CA|CERT|KEY)FILE))$/
+
+/** The annotation in which K3s records its variables. Of the datastore's address, only that there is one. */
+function variablesWithoutSecrets(text: string): string {
+  const variables = unlessThrown(() => parseJson(text))
+  if (!isMembers(variables)) return bare
+  const kept = Object.entries(variables)
+    .filter(([name]) => comparedVariables.test(name))
+    .map(([name, value]) => [name, name.endsWith('_ENDPOINT') ? bare : maskKnownPatterns(String(value))])
+  return JSON.stringify(Object.fromEntries(kept))
+}
+
 /** What a node or the API answered, with marks in place of secrets. The only way into the facts. */
 export const factsWithoutSecrets = <T>(facts: T): T =>
   mapped(facts, (leaf, isSecret, path) => {
+    if (path.at(-1) === 'k3s.io/node-env') return variablesWithoutSecrets(String(leaf))
     if (isSecret) return path.includes('cilium') ? markOf(leaf) : bare
     if (typeof leaf !== 'string') return leaf
     return path.at(-1) === 'values' ? valuesWithoutSecrets(leaf) : textWithoutSecrets(leaf)

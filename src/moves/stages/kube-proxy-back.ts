@@ -1,7 +1,7 @@
 /** A node that has joined without kube-proxy gets it only when its K3s starts again. No step of the plan has that node. */
 import { FailedError, MigrateError } from '../../base/errors.ts'
 import { purgeOf } from '../../changes/cleanup/purge.ts'
-import { restartFamilies, restartHarm } from '../../cluster/k3s/restart-harm.ts'
+import { editApplied, restartFamilies, restartHarm } from '../../cluster/k3s/restart-harm.ts'
 import { type TaskContext, toDo } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { waitFor } from '../../model/steps/wait-for.ts'
@@ -16,17 +16,18 @@ const patienceMs = 120_000
 const hasKubeProxy = (node: NodeFacts): boolean => purgeOf(node, 'kube-proxy') !== null
 
 async function restartWithKubeProxy(world: World, name: string, kube: Facts['kube'], task: TaskContext): Promise<void> {
-  const node = await world.lookAtAdded([...restartFamilies, 'netfilter'], name)
+  const node = await world.lookAtAdded([...restartFamilies, 'network', 'netfilter'], name)
   if (hasKubeProxy(node)) return
-  const harm = restartHarm(node, kube)
+  const { accept } = world.inventory
+  const harm = restartHarm(node, kube, accept) ?? editApplied(node, kube, accept)
   if (harm) throw new FailedError(`${harm.detail}. To repair that, ${harm.fix}`)
   await keepServices(world, name, task)
-  await restart(world, name, node.unit.name)
   const problem = async () =>
     hasKubeProxy(await world.lookAtAdded(['netfilter'], name)) ? null : 'it has no rules yet'
-  await releaseServices(world, name, task, () =>
-    waitFor(world, { patienceMs, ...task }, `kube-proxy on ${name}`, problem),
-  )
+  await releaseServices(world, name, task, async () => {
+    await restart(world, name, node.unit.name)
+    await waitFor(world, { patienceMs, ...task }, `kube-proxy on ${name}`, problem)
+  })
 }
 
 /** Call it when the servers have kube-proxy again, and Cilium's agents still serve Services. No such node stops the rollback. */

@@ -1,5 +1,6 @@
 /** A journal says what a run did, not what is true today. These checks come before it continues, in either direction. Pure. */
 
+import { metalLbOff } from '../../changes/load-balancer/metallb-off.ts'
 import { formerAnnotation } from '../../changes/load-balancer/names.ts'
 import { failureKeepsCilium } from '../../changes/release/failure-policy.ts'
 import { managerKeptAway } from '../../changes/release/ownership.ts'
@@ -9,13 +10,14 @@ import { isMigrated, standingOf } from '../../cluster/cilium/standing.ts'
 import { standingText } from '../../cluster/cilium/standing-checks.ts'
 import { hasRunFlannel } from '../../cluster/flannel/network.ts'
 import { containersSurviveStop } from '../../cluster/k3s/checks.ts'
-import { isOwnDropIn } from '../../cluster/k3s/flag-edits.ts'
+import { argumentIn, isOwnDropIn } from '../../cluster/k3s/flag-edits.ts'
 import { sameNodeNames, sameTokens } from '../../cluster/k3s/identity-checks.ts'
-import { nothingPending } from '../../cluster/k3s/pending-flags.ts'
+import { sameNodeAddresses } from '../../cluster/k3s/node-address.ts'
+import { nothingPending, unitsLoaded } from '../../cluster/k3s/pending-flags.ts'
 import { copiesAgree, editsSinceKept, sameProgram } from '../../cluster/k3s/restart-checks.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
-import type { Facts } from '../../model/facts/facts.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { parsedYaml } from '../../model/facts/secrets.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { budgetsAllow, jobsSkipped, podsStartAgain } from '../../moves/preflight/pod-checks.ts'
@@ -135,18 +137,40 @@ export const k3sStaysTheSame = (now: Facts): Finding[] =>
     .flatMap((check) => check(now, 'harms'))
     .filter(isBlocking)
 
-/** For a restart of K3s, which applies its manifests again. */
-export const manifestsKept = (planned: Facts, now: Facts): Finding[] => [
-  ...editsSinceKept(planned, now),
-  ...copiesAgree(now),
+/** A run or its rollback may have been interrupted between its edit of the unit and the reload. */
+function withoutOwnEdits(node: NodeFacts, planned: NodeFacts | undefined): NodeFacts {
+  const { files, flags, unloadedFiles = [] } = node.k3s
+  const isOwn = (path: string, text = files[path]?.text ?? '') =>
+    networkFlags.some(
+      (key) =>
+        flags[key]?.from === path &&
+        (text === planned?.k3s.files[path]?.text || argumentIn(text, key) !== flags[key].value),
+    )
+  return { ...node, k3s: { ...node.k3s, unloadedFiles: unloadedFiles.filter((path) => !isOwn(path)) } }
+}
+
+/** For a restart of K3s, which applies its manifests again, and all else that has changed since its last start. */
+export function manifestsKept(planned: Facts, now: Facts): Finding[] {
+  // A node that did not answer has the facts of the plan, which say nothing of it now.
+  const isRead = (family: 'k3s' | 'network', target = '') =>
+    now.nodes[target]?.[family] !== planned.nodes[target]?.[family]
+  const nodes = Object.values(now.nodes).map((node) => [node.name, withoutOwnEdits(node, planned.nodes[node.name])])
   // Unless the owner's own file had disabled ServiceLB, the run or its rollback brings it back on purpose.
-  ...nothingPending(now, ['cluster-cidr', 'service-cidr']).filter(({ accept, target = '' }) => {
-    // A node that did not answer has the facts of the plan, which say nothing of its files now.
-    if (now.nodes[target]?.k3s === planned.nodes[target]?.k3s) return false
+  const pending = nothingPending(now, ['cluster-cidr', 'service-cidr']).filter(({ accept, target = '' }) => {
     const from = planned.nodes[target]?.k3s.flags['disable+']?.from
     return !accept?.includes('flag-applied:disable') || (from !== undefined && !isOwnDropIn(from))
-  }),
-]
+  })
+  const ofNodes = [
+    ...pending,
+    ...unitsLoaded({ ...now, nodes: Object.fromEntries(nodes) }, 'harms'),
+    ...sameNodeAddresses(now, 'harms').filter(({ target }) => isRead('network', target)),
+  ]
+  return [
+    ...editsSinceKept(planned, now),
+    ...copiesAgree(now),
+    ...ofNodes.filter(({ target }) => isRead('k3s', target)),
+  ]
+}
 
 /** For a move that has restarted the pods of these nodes. Unless it has worked, a pod may be pending because of it. */
 export function podsSurviveRestart(now: Facts, nodes: readonly string[], hasWorked: boolean): Finding[] {
@@ -181,11 +205,12 @@ function serviceLbComesBack({ nodes, kube }: Facts, undone: readonly RunChange[]
 }
 
 /** A take-over does not know in which order the first machine has moved the addresses, and so leaves MetalLB as it is. */
-function metalLbComesBack({ facts }: KnownRun, { balancers }: Facts): Finding[] {
+function metalLbComesBack({ facts }: KnownRun, { balancers }: Facts, undone: readonly RunChange[]): Finding[] {
   const { metalLb, services = [] } = balancers ?? {}
-  if (facts.moveStart === undefined || !metalLb) return []
+  const isUndone = undone.some(({ operation }) => operation === metalLbOff.name)
+  if (facts.moveStart === undefined || !metalLb || isUndone) return []
   const off = [metalLb.speaker, metalLb.controller ?? [], metalLb.advertisements].flat().filter(({ isOff }) => isOff)
-  const names = services.filter((one) => one.class === metalLb.class).map(namespacedName)
+  const names = services.filter((one) => one.class === metalLb.class && one.addresses.length > 0).map(namespacedName)
   if (off.length === 0 || names.length === 0) return []
   return [
     about('metallb-back', 'MetalLB serves its Services again').harms(
@@ -194,6 +219,22 @@ function metalLbComesBack({ facts }: KnownRun, { balancers }: Facts): Finding[] 
       `roll back from the machine that has that run. Or switch these objects on yourself: their annotation ${formerAnnotation} has the former replicas or node selector`,
     ),
   ]
+}
+
+/**
+ * For the undo of the stage `services`, on nodes whose K3s the rollback can't restart. A node that joins in a run never keeps a
+ * failed stage from being undone. After the run's end it has certainly joined without kube-proxy, and nothing is urgent.
+ */
+function joinedKeepServices(run: KnownRun, now: Facts): Finding[] {
+  return newNodes(run, now)
+    .filter((name) => !addedAgents(run.inventory).includes(name))
+    .map((name) => {
+      const detail = `after the rollback: ${withoutKubeProxyText(name)}`
+      const fix = `if ${name} is an agent node, first add it under "nodes" in the inventory. The rollback then restarts K3s there in time`
+      return run.hasFinished && now.kube.nodes.some((node) => node.name === name && node.ready)
+        ? nodesOfRun.harms(namesOf('node-left-behind', [name]), detail, fix)
+        : nodesOfRun.warns(detail, fix)
+    })
 }
 
 export function rollbackFits(run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
@@ -213,21 +254,12 @@ export function rollbackFits(run: KnownRun, now: Facts, undone: readonly RunChan
     !endsCommit(undone) &&
     !flags.some(({ key }) => key === 'flannel-backend') &&
     !undone.some(({ operation }) => operation === ciliumUninstalled.name)
-  const withoutProxy = flags.some(({ key }) => key === 'disable-kube-proxy') ? newNodes(run, now) : []
-  const ofJoined = keepsCilium
-    ? withoutProxy
-        .filter((name) => !addedAgents(run.inventory).includes(name))
-        .map((name) =>
-          nodesOfRun.warns(
-            `after the rollback: ${withoutKubeProxyText(name)}`,
-            `if ${name} is an agent node, first add it under "nodes" in the inventory. The rollback then restarts K3s there in time`,
-          ),
-        )
-    : noNewNodes(run, now)
+  const startsKubeProxy = flags.some(({ key }) => key === 'disable-kube-proxy')
+  const ofJoined = !keepsCilium ? noNewNodes(run, now) : startsKubeProxy ? joinedKeepServices(run, now) : []
   return [
     ...flagsComeBack(run.facts, now, flags, keys),
     ...(flags.length > 0 ? manifestsKept(run.facts, now) : []),
-    ...(removes ? [...serviceLbComesBack(now, undone), ...metalLbComesBack(run, now)] : []),
+    ...(removes ? [...serviceLbComesBack(now, undone), ...metalLbComesBack(run, now, undone)] : []),
     ...(meetsKubeRouter ? iptablesFitsRollback(now) : []),
     ...(now.kube.reachable ? [...releaseComesBack(run, now, undone), ...noMissingNodes(run, now), ...ofJoined] : []),
   ]

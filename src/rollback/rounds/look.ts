@@ -122,10 +122,13 @@ export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyNa
     )
     const api = typeof kube === 'string' ? null : kube
     const noRestart = new Map(
-      nodes.flatMap(({ name, unit }) => {
+      nodes.flatMap(({ name, unit, network }) => {
         const read = beforeRestart.get(name)
         // A K3s that has started since has applied it all.
-        const harm = isActive(unit) && read?.unit.mainPid === unit.mainPid && restartHarm(read, api ?? unreachable(''))
+        const harm =
+          isActive(unit) &&
+          read?.unit.mainPid === unit.mainPid &&
+          restartHarm({ ...read, network }, api ?? unreachable(''), inventory.accept)
         return harm ? [[name, harm] as const] : []
       }),
     )

@@ -1,10 +1,11 @@
 import { expect, test } from 'vitest'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { restartChangesNothingElse } from '../../../src/cluster/k3s/restart-checks.ts'
+import { editApplied, restartHarm } from '../../../src/cluster/k3s/restart-harm.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { factsWithoutSecrets } from '../../../src/model/facts/secrets.ts'
 import { commitChecks } from '../../../src/moves/preflight/commit-steps.ts'
-import { manifestsKept } from '../../../src/rollback/drift/checks.ts'
+import { k3sStaysTheSame, manifestsKept } from '../../../src/rollback/drift/checks.ts'
 import { keepInventory, trialFacts } from '../../support/kept-facts.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
@@ -120,7 +121,7 @@ test('no value of an argument is shown', () => {
   expect(JSON.stringify(found)).not.toMatch(/former|hunter2/)
 })
 
-test('what a variable sets is not compared, nor what the facts of an older version lack', () => {
+test('what the facts of an older version lack is not compared', () => {
   const facts = edited('a1', [], '')
   facts.nodes.a1.k3s.flags['lb-server-port'] = { value: '7444', from: '/etc/systemd/system/k3s-agent.service.env' }
   expect(names(restartChangesNothingElse(facts))).toEqual([])
@@ -129,11 +130,14 @@ test('what a variable sets is not compared, nor what the facts of an older versi
   expect(names(restartChangesNothingElse(older))).toEqual([])
 })
 
-test('an edit of the unit that systemd has not loaded blocks a run, and no rollback', () => {
+test('an edit of the unit that systemd has not loaded blocks a run and a rollback', () => {
   const facts = edited('a1', [], '')
   facts.nodes.a1.k3s.unloadedFiles = ['/etc/systemd/system/k3s-agent.service']
   expect(restartChangesNothingElse(facts).filter(isBlocking)).toMatchObject([{ fix: 'on a1: systemctl daemon-reload' }])
-  expect(manifestsKept(edited('a1', [], ''), facts)).toEqual([])
+  expect(names(manifestsKept(edited('a1', [], ''), facts))).toEqual([
+    'file-applied:/etc/systemd/system/k3s-agent.service',
+  ])
+  expect(manifestsKept(facts, { ...facts })).toEqual([])
 })
 
 test('a file that was written since K3s started blocks', () => {
@@ -157,4 +161,108 @@ test.each([
   network.routes.unshift(...routes)
   expect(names(restartChangesNothingElse(facts)).includes('node-address-changes:a1')).toBe(changes)
   expect(names(restartChangesNothingElse(facts, 'none'))).toEqual([])
+})
+
+test.each([
+  ['the run was interrupted', 'vxlan', '--flannel-backend=none', false],
+  ['its undo was interrupted', 'none', '--flannel-backend=vxlan', false],
+  ['both were', 'vxlan', '--flannel-backend=vxlan', false],
+  ['the owner has edited it', 'none', '--flannel-backend=none --secrets-encryption', true],
+])('a rollback finds a unit that is not loaded, because %s', (_, loaded, args, blocks) => {
+  const path = '/etc/systemd/system/k3s.service'
+  const withUnit = (value, words) => {
+    const facts = edited('s1', [], '')
+    facts.nodes.s1.k3s.files[path] = { text: `ExecStart=/bin/k3s server ${words}\n` }
+    facts.nodes.s1.k3s.flags['flannel-backend'] = { value, from: path }
+    return facts
+  }
+  const now = withUnit(loaded, args)
+  now.nodes.s1.k3s.unloadedFiles = [path]
+  expect(names(manifestsKept(withUnit('vxlan', '--flannel-backend=vxlan'), now))).toEqual(
+    blocks ? [`file-applied:${path}`] : [],
+  )
+})
+
+test('K3s does not start with two addresses on flannel-iface, unless it has node-ip', () => {
+  const withSecond = (text) => {
+    const facts = edited('a1', [], text)
+    facts.nodes.a1.network.links.find(({ name }) => name === 'eth0').addresses.push('192.168.77.200/32')
+    return facts
+  }
+  expect(restartChangesNothingElse(withSecond('flannel-iface: eth0\nnode-ip: ADDRESS')).filter(isBlocking)).toEqual([])
+  const [facts, name] = [withSecond('flannel-iface: eth0'), 'k3s-start-fails:a1']
+  expect(restartChangesNothingElse(facts).filter(isBlocking)).toMatchObject([
+    { detail: expect.stringMatching(/not start again/) },
+  ])
+  expect(names(manifestsKept(someFacts(), facts))).toEqual([name])
+  expect(restartHarm(facts.nodes.a1, facts.kube)?.accept).toEqual([name])
+  expect(restartHarm(facts.nodes.a1, facts.kube, [name])).toBeUndefined()
+  const unread = { ...facts.nodes.a1, k3s: someFacts().nodes.a1.k3s }
+  expect(manifestsKept({ ...facts, nodes: { ...facts.nodes, a1: unread } }, facts)).toEqual([])
+})
+
+const url = 'https://a:6443'
+const ofServer = Object.fromEntries(
+  'KUBECONFIG_OUTPUT KUBECONFIG_GROUP KUBECONFIG_MODE DATASTORE_CAFILE DATASTORE_CERTFILE DATASTORE_KEYFILE DATASTORE_ENDPOINT SYSTEM_DEFAULT_REGISTRY CLUSTER_INIT SELINUX RESOLV_CONF LB_SERVER_PORT'
+    .split(' ')
+    .map((name) => [`K3S_${name}`, '1']),
+)
+test.each([
+  ['a1', { K3S_URL: url }, { K3S_URL: url }, [], []],
+  ['a1', { K3S_URL: url }, { K3S_URL: 'https://b:6443' }, [], ['flag-applied:server']],
+  ['a1', { K3S_URL: url }, {}, ['--server', url], []],
+  ['a1', { K3S_URL: url }, { K3S_URL: url }, ['--server', 'https://b:6443'], ['flag-applied:server']],
+  ['a1', ofServer, ofServer, [], []],
+  ['s1', ofServer, ofServer, [], []],
+  ['s1', { K3S_DATA_DIR: '/var/lib/rancher/k3s/data/801b' }, {}, [], []],
+  ['s1', { K3S_KUBECONFIG_MODE: '644' }, {}, ['--write-kubeconfig-mode=644'], []],
+  ['s1', {}, { K3S_SELINUX: 'true' }, [], ['flag-applied:selinux']],
+  ['s1', {}, {}, ['--datastore-endpoint', '***'], ['flag-applied:datastore-endpoint']],
+  ['s1', { K3S_DATASTORE_ENDPOINT: '********' }, {}, [], ['flag-applied:datastore-endpoint']],
+])('%s, started with the variables %j, now has %j and %j', (name, started, variables, words, blockers) => {
+  const facts = edited(name, [], '')
+  const [{ k3s, unit }, from] = [facts.nodes[name], '/etc/systemd/system/k3s.service']
+  const env = Object.entries(variables).map(([name, value]) => ({ name, value, from }))
+  Object.assign(k3s, effectiveFlags({ role: unit.role, args: words.map((text) => ({ text, from })), env, files: [] }))
+  facts.kube.nodes.find((one) => one.name === name).annotations['k3s.io/node-env'] = JSON.stringify(started)
+  expect(names(restartChangesNothingElse(factsWithoutSecrets(facts)))).toEqual(blockers)
+})
+
+test("no secret among K3s' variables reaches the facts", () => {
+  const variables = { K3S_OWN: 'hunter2', K3S_DATASTORE_ENDPOINT: 'hunter2', K3S_URL: 'https://me:hunter2@a' }
+  const masked = factsWithoutSecrets({ annotations: { 'k3s.io/node-env': JSON.stringify(variables) } })
+  expect(masked.annotations['k3s.io/node-env']).toBe('{"K3S_DATASTORE_ENDPOINT":"***","K3S_URL":"https://***@a"}')
+  expect(factsWithoutSecrets(masked)).toEqual(masked)
+})
+
+test('a new server would turn SQLite into etcd', () => {
+  const facts = edited('s1', [], `server: ${url}`)
+  for (const node of Object.values(facts.nodes)) node.etcd = null
+  expect(names(restartChangesNothingElse(facts))).toEqual(['flag-applied:server'])
+})
+
+test.each([
+  ['manifests-unread:s1', (facts) => Object.assign(facts.nodes.s1, { manifests: null })],
+  ['manifests-unread:Addon', (facts) => facts.obstacles.editedObjects.incomplete.push('Addon')],
+  ['token-unknown:s1', (facts) => Object.assign(facts.nodes.s1.logins, { server: 'unknown' })],
+  [
+    'flags-unknown:a1',
+    (facts) =>
+      Object.assign(
+        facts.kube.nodes.find(({ name }) => name === 'a1'),
+        { annotations: {} },
+      ),
+  ],
+])('what could not be read blocks a restart, but no rollback: %s', (name, spoil) => {
+  const facts = someFacts()
+  spoil(facts)
+  expect(names(restartChangesNothingElse(facts))).toEqual([name])
+  expect(names(restartChangesNothingElse(facts, 'none'))).toEqual([])
+  expect([...manifestsKept(someFacts(), facts), ...k3sStaysTheSame(facts)]).toEqual([])
+})
+
+test('an edit on a node that has joined can be accepted', () => {
+  const { nodes, kube } = edited('a1', [], 'snapshotter: native')
+  expect(editApplied(nodes.a1, kube, [])?.accept).toEqual(['flag-applied:snapshotter'])
+  expect(editApplied(nodes.a1, kube, ['flag-applied:snapshotter'])).toBeUndefined()
 })

@@ -121,11 +121,8 @@ test.each([
 
 test.each([
   ['saved facts without manifests', (facts) => delete facts.nodes.s1.manifests],
-  ['a folder that was not listed', (facts) => Object.assign(facts.nodes.s1, { manifests: null })],
   ['saved facts without tokens', (facts) => delete facts.nodes.s1.logins],
-  ['a token that could not be compared', (facts) => Object.assign(facts.nodes.s1.logins, { server: 'unknown' })],
   ['saved facts without the flags that name a node', (facts) => delete facts.nodes.a1.k3s.flags['with-node-id']],
-  ['a kind that was not read', (facts) => facts.obstacles.editedObjects.incomplete.push('Addon')],
 ])('what is not known is not fine: %s', (_, spoil) => {
   const facts = cluster()
   spoil(facts)
