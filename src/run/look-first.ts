@@ -55,10 +55,10 @@ function changesOf({ steps }: Plan, intents: readonly IntentState[]): RunChange[
   return intents.map(({ stepId, target, change }) => ({ operation: operations.get(stepId) ?? '', target, change }))
 }
 
-function knownRun({ inventory, plan, facts }: RunOnCluster, { steps }: RunState): KnownRun {
+function knownRun({ inventory, plan, facts }: RunOnCluster, { steps, finished }: RunState): KnownRun {
   const intents = [...steps.values()].flatMap(({ tasks }) => [...tasks.values()].flatMap((task) => task.intents))
   const changes = [...plannedChanges(plan.steps), ...changesOf(plan, intents)]
-  return { inventory: inventoryWithoutSecrets(inventory), facts, begun: plan, changes }
+  return { inventory: inventoryWithoutSecrets(inventory), facts, begun: plan, changes, hasFinished: finished !== null }
 }
 
 const besideKube = ['installation', 'obstacles']
@@ -90,7 +90,7 @@ export async function checkWayForward(
   // The first checks and those before the commit look at a restart themselves.
   const restartsK3s = !isFresh && flagsSetBy(left).length > 0 && (!hasSwitch || isInForce(state, 'commit'))
   if (!isFresh && !writes && !removes && !restartsK3s) return
-  const more = isFresh ? standingFamilies : restartsK3s ? ['k3s', 'unit', 'host', 'logins'] : []
+  const more = isFresh ? standingFamilies : restartsK3s ? ['k3s', 'unit', 'host', 'logins', 'network'] : []
   const now = await reader.read([...ofRelease, 'manifests', ...more], 'all', facts)
   if (isFresh) refuseOtherState(plan, facts, now)
   // The run itself may have stopped K3s. Each step still compares what it finds with the plan.
@@ -248,6 +248,7 @@ async function rollbackFindings(
     'k3s',
     'unit',
     ...(restartsK3s || isLate ? ['netfilter'] : []),
+    ...(restartsK3s ? ['network'] : []),
     ...(beginsWithSwitch(state) ? [] : ['manifests']),
     ...(restartsPods || checksK3s ? ['host', 'logins'] : rebootsMatter ? ['host'] : []),
   ]

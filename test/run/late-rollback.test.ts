@@ -307,6 +307,8 @@ describe('a take-over', () => {
     const late = { finished: null, move: [], more: [ciliumInstalled.name], change: { before: null } }
     const said = await refusal(takenOver(nothing, nothing), withoutPool, late)
     expect(said.includes('address-ends:shop/new')).toBe(blocks)
+    const withOwnStage = { ...late, more: [...late.more, 'balancer.metallb-off'] }
+    expect(await refusal(takenOver(nothing, nothing), withoutPool, withOwnStage)).not.toContain("another machine's run")
   })
 })
 

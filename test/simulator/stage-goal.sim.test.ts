@@ -10,6 +10,7 @@ import type { Site } from './owner/site.ts'
 import { runState } from './play.ts'
 import {
   join,
+  leaveBehind,
   listNodes,
   moved,
   nodesWithOther,
@@ -108,6 +109,10 @@ test('a stage that restarts K3s does not begin without a node that has joined, a
   expectEverywhere(site, installed(site))
 
   await joined(site, 'a4')
+  const after = installed(site)
+  expect(await site.exit('rollback')).toEqual({ code: 3, error: expect.stringContaining('"node-left-behind:a4"') })
+  expect(installed(site)).toBe(after)
+  leaveBehind(site, 'a4')
   await site.type('rollback')
   expect(parse(installed(site))).toEqual(parse(before))
   expect(toDoText(await runState(site.runs[0]), 400, 0)).toMatch(/a4 has joined.*restart K3s on it/)

@@ -48,6 +48,12 @@ export function listNodes(site: Site): Site {
   return edit(site, { nodes, canary: canary in site.state.nodes ? canary : nodes.at(-1).name })
 }
 
+/** The owner accepts that the newest run's rollback leaves these nodes without kube-proxy. */
+export function leaveBehind({ runs: [run] }: Site, ...nodes: string[]): void {
+  const accept = [...run.of.inventory.accept, ...nodes.map((name) => `node-left-behind:${name}`)]
+  run.of = { ...run.of, inventory: { ...run.of.inventory, accept } }
+}
+
 /** A new agent, such as a3, with a pod. */
 export function join(state: ClusterState, name: string): void {
   const index = Number(name.slice(1))

@@ -9,7 +9,7 @@ import type { Site } from '../owner/site.ts'
 import { runState } from '../play.ts'
 import { between, oneOf, type RandomState } from '../random.ts'
 import { atMoments } from '../sick/sites.ts'
-import { join, moved, nodesWithOther, nodesWithoutAgent, plain, twoStages, withValues } from './cluster.ts'
+import { join, leaveBehind, moved, nodesWithOther, nodesWithoutAgent, plain, twoStages, withValues } from './cluster.ts'
 
 const valueSets = {
   'two stages': twoStages,
@@ -175,6 +175,8 @@ export async function playSeed(
   const isStopped = kind === 'a bad value' || (kind === 'without kube-proxy' && nextNode > 3)
   const goesOn = finished === null && direction === 'forward' && isWhole && !isStopped && between(random, 0, 1) === 0
   const last = goesOn ? 'resume' : 'rollback'
+  // Only after the run's end may a rollback ask about a node that has joined without kube-proxy.
+  if (kind === 'without kube-proxy' && finished !== null) leaveBehind(site, 'a3', 'a4')
   if ((await type(last, 0)) !== 0) played.wrong.push(`${last} fails on a cluster that is well`)
   return played
 }
