@@ -69,6 +69,19 @@ function clientsArrive(
     : [reached.notes(stuck, 'nothing to do: that is so today too')]
 }
 
+function outsideNetworks({ from }: Layout, { service, addresses: [address = ''] }: Placed): Finding {
+  const detail = `${titleOf(service)} (${address}) is in no network of the nodes`
+  const fix = "make sure that your router asks for that address with ARP on the nodes' network"
+  // MetalLB needs the same of the router.
+  if (from === 'MetalLB') return reached.notes(detail, fix)
+  if (address === '' || service.addresses.every((one) => one === address)) return reached.warns(detail, fix)
+  return reached.harms(
+    [`address-unreachable:${titleOf(service)}`],
+    `${detail}. Its present addresses end, and clients reach the new one only if your router asks for it with ARP on the nodes' network`,
+    "change cilium.loadBalancerPool in the inventory to addresses of the nodes' network",
+  )
+}
+
 function announcersFit(facts: Facts, layout: Layout, { devices, mode }: Settings): Finding[] {
   const isDevice = (name: string) =>
     devices.some((one) => (one.endsWith('+') ? name.startsWith(one.slice(0, -1)) : one === name))
@@ -92,15 +105,7 @@ function announcersFit(facts: Facts, layout: Layout, { devices, mode }: Settings
           `add ${listed} to devices in your values, or to cilium.devices in the inventory`,
         ),
       ),
-      ...(interfaces.length > 0
-        ? []
-        : [
-            // MetalLB needs the same of the router.
-            reached[layout.from === 'MetalLB' ? 'notes' : 'warns'](
-              `${what} is in no network of the nodes`,
-              "make sure that your router asks for that address with ARP on the nodes' network",
-            ),
-          ]),
+      ...(interfaces.length > 0 ? [] : [outsideNetworks(layout, one)]),
       ...clientsArrive(
         facts,
         layout,
@@ -177,15 +182,30 @@ function nothingInTheWay(facts: Facts, balancers: Balancers, layout: Layout, set
   ]
 }
 
-/** With the defaults of 10 requests a second, and 2 s between two looks at a lease. */
-const mostServices = 15
+const defaultQps = 10
+/** An agent looks at each lease every 2 s. Beyond this, too little is left for its other requests. */
+const safeServicesPerQps = 1.5
+/** An agent gives up a lease that it could not renew within `leaseRenewDeadline`: Cilium's l2-announcements.rst. */
+const renewDeadlineSeconds = 5
 
-function leasesRenewed({ placed }: Layout, inventory: Inventory): Finding[] {
-  if (placed.length <= mostServices || valueAt(writtenValues(inventory.cilium), 'k8sClientRateLimit.qps')) return []
+function leasesRenewed({ placed: { length } }: Layout, inventory: Inventory): Finding[] {
+  const values = writtenValues(inventory.cilium)
+  const written = Number(valueAt(values, 'k8sClientRateLimit.qps'))
+  const qps = written || defaultQps
+  const fix = `write k8sClientRateLimit: {qps: ${length}, burst: ${2 * length}} in your values`
+  if (length > qps * renewDeadlineSeconds && !valueAt(values, 'l2announcements.leaseRenewDeadline'))
+    return [
+      movable.harms(
+        ['leases-lost'],
+        `with ${qps} requests a second, one agent can't renew the leases of ${length} Services in time. If it holds them, their addresses stop answering again and again`,
+        fix,
+      ),
+    ]
+  if (written || length <= qps * safeServicesPerQps) return []
   return [
     movable.warns(
-      `every agent asks the API for the leases of ${placed.length} Services every 2 s, and may lose a lease because of its API rate limit`,
-      `write k8sClientRateLimit: {qps: ${placed.length}, burst: ${2 * placed.length}} in your values`,
+      `every agent asks the API for the leases of ${length} Services every 2 s, and may lose a lease because of its API rate limit`,
+      fix,
     ),
   ]
 }

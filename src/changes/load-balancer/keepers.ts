@@ -1,11 +1,12 @@
 /** Programs that installed MetalLB, and would switch it on again. */
+import { parse } from 'node:path'
 import type { KubeObject } from '../../access/kube/api.ts'
 import { isApplicationOf, managersOf } from '../../access/kube/managed-by.ts'
 import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { addonOf, skipOf } from '../../cluster/k3s/manifests.ts'
 import { appliedBy } from '../../cluster/k3s/start-effects.ts'
 import type { Finding } from '../../engine/model.ts'
-import type { Facts } from '../../model/facts/facts.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about, orFine } from '../../model/steps/finding.ts'
 import type { Keeper } from './facts.ts'
 import { titleOf } from './names.ts'
@@ -38,6 +39,10 @@ export function removalOf({ kind, namespace, name }: Keeper): string {
 }
 
 const check = about('metallb-stays-off', 'nothing switches MetalLB on again')
+
+/** K3s applies no file that `disable` names, by its folder or by its name without the extension. */
+const isDisabled = ({ k3s }: NodeFacts, path: string): boolean =>
+  (k3s.disabled ?? []).some(({ value }) => value === parse(path).name || path.startsWith(`${value}/`))
 
 function judged(facts: Facts, keeper: Keeper): Finding[] {
   const { kube, obstacles } = facts
@@ -83,11 +88,12 @@ function judged(facts: Facts, keeper: Keeper): Finding[] {
           ),
     ]
   }
+  // Also for a HelmChart of K3s: a start of K3s that leaves it as it is upgrades nothing.
   if (kind === 'Helm')
     return [check.warns(`an upgrade of the Helm release ${titleOf(keeper)} can switch MetalLB on again`, later)]
   // Nobody has to apply a manifest of K3s: each start of K3s does.
   const path = serversOf(facts)
-    .flatMap(appliedBy)
+    .flatMap((server) => appliedBy(server).filter((one) => !isDisabled(server, one)))
     .find((one) => addonOf(one) === name)
   if (path === undefined)
     return [check.warns(`if K3s applies its manifest ${name} again, that can switch MetalLB on`, later)]

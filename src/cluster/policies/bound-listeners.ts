@@ -6,7 +6,7 @@ import { mostListeners } from '../host/network.ts'
 import { isGlobal, type Link } from '../values/devices.ts'
 import { blocksOf, type Port, portFinder } from './ends.ts'
 import type { Enforcer } from './enforcers.ts'
-import { apiServers, translatedPorts } from './node-addresses.ts'
+import { apiServers, gatewayOf, translatedPorts } from './node-addresses.ts'
 
 /*
  * Source, read and not tried: Cilium 1.19.4 pkg/datapath/tables/node_address.go and daemon/cmd/hostips-sync.go for the
@@ -56,8 +56,6 @@ function portsToGuess(facts: Facts, protocol: BoundListener['protocol']): Port[]
     .filter((one) => one.protocol === protocol)
   return [...new Map(ports.map((one) => [one.port, one])).values()]
 }
-
-const gatewayOf = (podCidr: string): string => podCidr.replace(/\d*\/\d+$/, '1')
 
 function listenersOn(protocol: BoundListener['protocol'], facts: Facts, later: Enforcer): BoundListener[] {
   const { kube, nodes } = facts

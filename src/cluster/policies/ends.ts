@@ -4,7 +4,7 @@ import type { PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { workloadTitle } from '../pods/workload.ts'
-import { apiServers, externalIpsOf, senderAddress, translatedPorts } from './node-addresses.ts'
+import { apiServers, externalIpsOf, gatewayOf, senderAddress, translatedPorts } from './node-addresses.ts'
 import { type Direction, type End, type Flow, type Policy, policiesOf } from './verdict.ts'
 
 /** The ends of connections that a comparison of policies tries: one for everything that no policy can tell apart. */
@@ -56,7 +56,7 @@ export function representatives({ policies, pods }: Facts['kube']): KubePod[] {
 export function nodeEnds({ nodes }: Facts['kube']): Extract<End, { kind: 'node' }>[] {
   return nodes.map(({ name, internalIp, podCidr }) => {
     const base = podCidr?.split('/')[0]
-    const gateways = base !== undefined && isIP(base) ? [base, base.replace(/\d*$/, '1')] : []
+    const gateways = base !== undefined && isIP(base) ? [base, gatewayOf(podCidr ?? '')] : []
     return { kind: 'node', name, addresses: [internalIp, ...gateways].filter((address) => address !== '') }
   })
 }

@@ -1,5 +1,6 @@
 /** The addresses by which a policy's ipBlock can name a node today. Pure. */
 import { isIP } from 'node:net'
+import { freeAddressIn } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { backendOf, flannelAddress } from '../flannel/network.ts'
 
@@ -13,6 +14,9 @@ export function senderAddress(facts: Facts, node: Node): string {
   const own = flannelAddress(node, node.internalIp.includes(':')) ?? node.internalIp
   return backendOf(facts) === 'host-gw' ? own : (node.podCidr?.split('/')[0] ?? own)
 }
+
+/** The second address of a node's pod range, which ends in .1 only if the range begins at .0. */
+export const gatewayOf = (podCidr: string): string => freeAddressIn(podCidr, [podCidr.replace(/\/.*/, '')]) ?? ''
 
 /** Cilium takes these for the node too, also behind a cloud's NAT. */
 export const externalIpsOf = (node: NodeFacts | undefined): string[] =>

@@ -13,13 +13,14 @@ import { namespacedName } from '../pods/namespaced-name.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
 import { flowNameOf } from '../pods/workload.ts'
 import { whyDifferent } from './checks.ts'
+import { selects } from './cilium-rules.ts'
 import { afterMove } from './corrections.ts'
 import { isAlive } from './ends.ts'
-import { ciliumOn } from './enforcers.ts'
+import { ciliumOf, ciliumOn } from './enforcers.ts'
 import { senderAddress, translatedPorts } from './node-addresses.ts'
 import { refusingPolicies } from './outside-clients.ts'
 import { familiesOf } from './ranges.ts'
-import { evaluatorOf, type Flow } from './verdict.ts'
+import { type Evaluator, evaluatorOf, type Flow } from './verdict.ts'
 
 type Service = Facts['kube']['services'][number]
 type RecordedFlow = NonNullable<Facts['flows']>['flows'][number]
@@ -44,11 +45,13 @@ export const callsPortOfNode = ({ kube }: Facts, flow: RecordedFlow): boolean =>
   (isCallOfOtherNode(flow) &&
     translatedPorts(kube).some((one) => one.port === flow.port && one.protocol.toLowerCase() === flow.protocol))
 
-/** A CronJob between two runs gets a pod as it would make one. */
+/** A workload without pods gets one as it would make it. On Cilium, the recording's `controllers` are out of date. */
 function callerOf({ kube }: Facts, recorded: Facts['flows'], { client }: RecordedFlow): KubePod | undefined {
   const pods = kube.pods.filter((pod) => !pod.hostNetwork)
   const running = pods.find((pod) => flowNameOf(pod) === client.name)
-  const [sample, labels] = [pods.find(isAlive), recorded?.cronJobs[client.name]]
+  const isIdle = kube.cilium.config === null && !kube.pods.some((pod) => flowNameOf(pod) === client.name)
+  const sample = pods.find(isAlive)
+  const labels = recorded?.cronJobs[client.name] ?? (isIdle ? recorded?.controllers?.[client.name]?.labels : undefined)
   const [namespace = '', name = ''] = client.name.split('/')
   return running ?? (sample && labels && { ...sample, namespace, name, labels })
 }
@@ -81,7 +84,7 @@ interface Server {
   behind: Omit<Flow, 'from'>
 }
 
-/** The pods that answer at the ports of nodes. */
+/** The pods that answer other nodes at the ports of nodes. */
 function serversOf({ services, pods }: Facts['kube']): Server[] {
   const server = (name: string, nodePort: number, pod: KubePod, port: number, protocol: string): Server => ({
     name,
@@ -100,8 +103,8 @@ function serversOf({ services, pods }: Facts['kube']): Server[] {
     ),
   )
   const ofPods = pods.flatMap((pod) =>
-    (pod.containerPorts ?? []).flatMap(({ hostPort, port, protocol }) =>
-      hostPort ? server(flowNameOf(pod), hostPort, pod, port, protocol) : [],
+    (pod.containerPorts ?? []).flatMap(({ hostPort, hostIp = '', port, protocol }) =>
+      hostPort && !/^(127\.|::1$)/.test(hostIp) ? server(flowNameOf(pod), hostPort, pod, port, protocol) : [],
     ),
   )
   return [...ofServices, ...ofPods].filter(({ pod }) => !pod.hostNetwork)
@@ -112,6 +115,50 @@ const from = (name: string, address: string, { behind }: Server): Flow => ({
   from: { kind: 'node', name, addresses: [address] },
 })
 
+const check = about('policies-node-ports', 'policies see the same clients behind NodePorts')
+
+/** Each call of another node's port that got an answer, with each of these servers that is behind that port. */
+const callsOf = (recorded: Facts['flows'], servers: readonly Server[]) =>
+  (recorded?.flows ?? [])
+    .filter((flow) => flow.answered && isCallOfOtherNode(flow))
+    .flatMap((call) =>
+      servers
+        .filter(({ nodePort, behind }) => nodePort === call.port && behind.protocol.toLowerCase() === call.protocol)
+        .map((server) => ({ call, server })),
+    )
+
+function refusesPod(judge: Evaluator, { pod, behind }: Server, caller: KubePod): boolean {
+  const [policies, flow] = [judge.selecting(pod, 'Ingress'), { ...behind, from: { kind: 'pod', pod: caller } } as const]
+  return policies.length > 0 && policies.every((one) => judge.admits(one, 'Ingress', flow) === false)
+}
+
+/** For a change from a tunnel to native routing. The server's policy then sees the calling pod instead of its node. */
+export function routedCallersAdmitted(facts: Facts, { cilium }: Inventory, recorded: Facts['flows']): Finding[] {
+  const { config, rules = [] } = facts.kube.cilium
+  const called = callsOf(recorded, serversOf(facts.kube))
+  // Where Cilium serves Services, policies see the pod already.
+  if (called.length === 0 || config?.['kube-proxy-replacement'] === 'true') return []
+  const then = config === null ? afterMove(facts, cilium).facts : facts
+  const judge = evaluatorOf(then.kube, config === null ? ciliumOn(then, cilium) : ciliumOf(facts))
+  // The owner's CiliumNetworkPolicies are not judged, and may be what admits the nodes.
+  const worksInTunnel = (server: Server) =>
+    rules.some((rule) => selects(facts.kube, rule, server.behind.to, 'Ingress')) ||
+    facts.kube.nodes.some(
+      ({ name, internalIp }) => name !== server.pod.node && judge.verdict(from(name, internalIp, server)).allowed,
+    )
+  const cut = called.filter(({ call, server }) => {
+    const caller = callerOf(facts, recorded, call)
+    return caller !== undefined && refusesPod(judge, server, caller) && worksInTunnel(server)
+  })
+  return [...Map.groupBy(cut, ({ server }) => server.name)].map(([name, calls]) =>
+    check.harms(
+      [`node-port-callers:${name}`],
+      `${firstFew([...new Set(calls.map(({ call }) => call.client.name))])} was recorded calling ${name} at a port of another node. With native routing, the policies of ${name} will see the calling pod instead of its node, and refuse it`,
+      "allow the caller in a NetworkPolicy, by its labels and at the port of the server's pods. Or keep the tunnel",
+    ),
+  )
+}
+
 /**
  * For a move. Today a call of another node's port comes from the address of the caller's node, which an ipBlock for the LAN has.
  * Cilium sees a node, which no ipBlock matches, or with native routing the calling pod. No node records such calls of its own
@@ -120,13 +167,7 @@ const from = (name: string, address: string, { behind }: Server): Flow => ({
 export function callersStayAdmitted(facts: Facts, { cilium }: Inventory): Finding[] {
   const today = evaluatorOf(facts.kube)
   const guardedIn = ({ kube }: Facts) => serversOf(kube).filter(({ pod }) => today.selecting(pod, 'Ingress').length > 0)
-  const servers = guardedIn(facts)
-  const calls = (facts.flows?.flows ?? []).filter((flow) => flow.answered && isCallOfOtherNode(flow))
-  const called = calls.flatMap((call) =>
-    servers
-      .filter(({ nodePort, behind }) => nodePort === call.port && behind.protocol.toLowerCase() === call.protocol)
-      .map((server) => ({ call, server })),
-  )
+  const called = callsOf(facts.flows, guardedIn(facts))
   const withIpv6 = { ...facts, kube: { ...facts.kube, services: facts.kube.services.filter((one) => one.clusterIp6) } }
   const ofNodes = [facts, ...familiesOf(withIpv6).slice(1)].flatMap((family) =>
     guardedIn(family)
@@ -147,12 +188,7 @@ export function callersStayAdmitted(facts: Facts, { cilium }: Inventory): Findin
   const later = evaluatorOf(then.kube, ciliumOn(then, cilium))
   const isRefused = (server: Server, caller: KubePod) =>
     isNative
-      ? later.selecting(server.pod, 'Ingress').length > 0 &&
-        later
-          .selecting(server.pod, 'Ingress')
-          .every(
-            (one) => later.admits(one, 'Ingress', { ...server.behind, from: { kind: 'pod', pod: caller } }) === false,
-          )
+      ? refusesPod(later, server, caller)
       : facts.kube.nodes
           .map(({ name, internalIp }) => from(name, internalIp, server))
           .some((flow) => today.verdict(flow).allowed && later.verdict(flow).allowed === false)
@@ -176,11 +212,14 @@ export function callersStayAdmitted(facts: Facts, { cilium }: Inventory): Findin
           ]
         : []),
     ]
-    return about('policies-node-ports', 'policies see the same clients behind NodePorts').harms(
+    const localFirst = facts.kube.services.some((one) => namespacedName(one) === name && !one.localOnly)
+      ? `first set externalTrafficPolicy: Local on ${name}, or the next edit admits every client that another node masquerades. Then `
+      : ''
+    return check.harms(
       [`node-port-callers:${name}`],
       `${who.join('. Also, ')}. ${firstFew(policies) || 'Its policy'} admits the address of the caller's node, which no ipBlock matches under Cilium`,
       forNodes.has(name)
-        ? whyDifferent('fromNodes').fix
+        ? `${localFirst}${whyDifferent('fromNodes').fix}`
         : "let the caller use a Service's name, and allow it by its labels. Then accept the name, because the recording keeps the call",
     )
   })

@@ -74,10 +74,13 @@ export function onceSelecting(facts: Facts, waiting: readonly Policy[], compare:
   const unplaced = { ...sample, ip: '', ip6: '' }
   const standIns = waiting.flatMap((policy) => {
     const { namespace, name, spec } = policy
-    const own = labelsFor(spec.podSelector)
+    const own = (like: KubePod, title: string): KubePod => ({
+      ...standIn(like, namespace, title, labelsFor(spec.podSelector)),
+      containerPorts: namedPortsOf(policy),
+    })
     return [
-      standIn(sample, namespace, `(a pod of ${name})`, own),
-      ...(isTwoWay(policy) ? [standIn(unplaced, namespace, `(another pod of ${name})`, own)] : []),
+      own(sample, `(a pod of ${name})`),
+      ...(isTwoWay(policy) ? [own(unplaced, `(another pod of ${name})`)] : []),
       ...labelsOfPeers(facts, policy).map((labels) => standIn(unplaced, namespace, `(a peer of ${name})`, labels)),
     ]
   })

@@ -24,7 +24,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { isDualStack } from '../../model/facts/ipv6.ts'
 import { announcements } from '../../model/steps/announcements.ts'
-import { about, firstFew, namesOf, orFine, unlessUnused } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf, onlyWarning, orFine, unlessUnused } from '../../model/steps/finding.ts'
 import { isCeph } from './volume-checks.ts'
 
 const check = about('limits-without-kube-proxy', 'no limitation of Cilium without kube-proxy applies')
@@ -110,6 +110,7 @@ const cephPeers: Limit = ({ kube, nodes, obstacles }) => {
   )
 }
 
+/** Only a client that keeps one connected socket while the server's pod is replaced is hit, and no fact or recording shows that. */
 const staleUdpSockets: Limit = ({ nodes }, values) => {
   const lacking = Object.values(nodes).filter(({ kernel }) => kernel?.endsSockets === false)
   if (lacking.length === 0) return null
@@ -153,15 +154,27 @@ const routedClients: Limit = ({ kube, flows }, values) => {
   )
 }
 
+const isCallOfAddress = ({ client, via }: NonNullable<Facts['flows']>['flows'][number]): boolean =>
+  client.kind !== 'network' && via === 'external-address'
+
 /** Cilium's programs on sockets leave such an address alone (CVE-2020-8554), and with Local it has no entry for pods. */
 const externalIps: Limit = (facts, values) => {
   const { kube } = facts
   const isOfNode = (address: string) => kube.nodes.some(({ internalIp }) => internalIp === address)
   const forNodes = isOn(values, 'bpf.disableExternalIPMitigation')
-  const lost = kube.services.filter(
+  const all = kube.services.filter(
     ({ externalIps = [], localOnly }) => !externalIps.every(isOfNode) && (localOnly || !forNodes),
   )
-  if (lost.length === 0) return null
+  if (all.length === 0) return null
+  const calls = ((facts.flows ?? facts.formerFlows)?.flows ?? []).filter(isCallOfAddress)
+  // A Service without a selector has endpoints that the facts do not show.
+  const serving = all.filter(
+    (one) =>
+      Object.keys(one.selector).length === 0 ||
+      podsBehind(kube.pods, one).length > 0 ||
+      calls.some(({ service }) => service === namespacedName(one)),
+  )
+  const lost = serving.length > 0 ? serving : all
   const forPods =
     balancesInPods(values) && !forNodes ? 'Without socketLB.hostNamespaceOnly' : 'With externalTrafficPolicy: Local'
   const harm = check.harms(
@@ -169,13 +182,12 @@ const externalIps: Limit = (facts, values) => {
     `${announcements['external-ips']}. So nodes will reach these externalIPs only if your network routes the addresses back to a node. ${forPods}, the same applies to pods: ${named(lost)}`,
     "let these clients use the Service's ClusterIP. For a Service without externalTrafficPolicy: Local, bpf.disableExternalIPMitigation: true restores kube-proxy's behaviour",
   )
+  if (serving.length === 0) return onlyWarning({ ...harm, detail: `${harm.detail}. These Services have no pod now` })
   // A node's call is recorded only if it ends on the pod network.
   const isRecorded = lost
     .map((one) => podsBehind(kube.pods, one))
     .every((pods) => pods.length > 0 && pods.every(({ hostNetwork }) => !hostNetwork))
-  return isRecorded
-    ? unlessUnused(facts, ({ client, via }) => client.kind !== 'network' && via === 'external-address', harm)
-    : harm
+  return isRecorded ? unlessUnused(facts, isCallOfAddress, harm) : harm
 }
 
 /** Cilium chooses the pod when the node's program connects, so the packet never visits the node that it called. */

@@ -1,6 +1,7 @@
 /** From the tunnel to native routing. */
 
 import { askHost } from '../../cluster/host/requests.ts'
+import { routedCallersAdmitted } from '../../cluster/policies/node-port-calls.ts'
 import { isNative, valuesAtEnd } from '../../cluster/values/ends.ts'
 import { isOn, taken, withValue } from '../../cluster/values/paths.ts'
 import { nativeRoutingRisks } from '../../cluster/values/routing-checks.ts'
@@ -62,6 +63,7 @@ export const nativeRouting: StageDefinition = {
 export const tunnelCanEnd = (context: PlanningContext, facts: Facts): Finding[] => [
   ...nodesAcceptRoutedPods(facts, context.inventory.cilium.move, context.facts),
   ...nativeRoutingRisks(facts, context.inventory),
+  ...routedCallersAdmitted(facts, context.inventory, context.facts.flows ?? context.facts.formerFlows),
   ...(servesServices(valuesAtEnd(context))
     ? []
     : localNodePortsLost(facts, context.facts.flows ?? context.facts.formerFlows)),

@@ -9,6 +9,7 @@ import { releaseChange, routing, values } from '../../changes/release/release-ch
 import { agentsEverywhere } from '../../cluster/cilium/agent-checks.ts'
 import { firewallKept } from '../../cluster/firewall/checks.ts'
 import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
+import { routedCallersAdmitted } from '../../cluster/policies/node-port-calls.ts'
 import { clientsKeptInTunnel } from '../../cluster/policies/node-ports.ts'
 import { devicesFit } from '../../cluster/values/device-checks.ts'
 import { routingInForce, routingValuesSafe } from '../../cluster/values/routing-checks.ts'
@@ -127,7 +128,10 @@ export const singleStageSteps = {
               ? localNodePortsLost(facts, planned.formerFlows)
               : []),
             ...(values === 'native' && facts.kube.cilium.config?.['routing-mode'] !== 'native'
-              ? nodesAcceptRoutedPods(facts, inventory.cilium.move, planned)
+              ? [
+                  ...nodesAcceptRoutedPods(facts, inventory.cilium.move, planned),
+                  ...routedCallersAdmitted(facts, inventory, planned.formerFlows),
+                ]
               : []),
             ...(values === 'native' ? [] : clientsKeptInTunnel(facts)),
             ...releaseFitsNodes(facts, { inventory, facts: planned }, values),

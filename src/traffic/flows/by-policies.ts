@@ -301,7 +301,8 @@ export function routedLossFinder({ kube }: Facts) {
     const covers = (cidr: string) =>
       !cidr.endsWith('/0') && (isInCidr(cidr, client.name) || isInCidr(client.name, cidr))
     const covering = kube.policies.filter((policy) => blocksOf(policy).some(({ cidr }) => covers(cidr)))
-    if (covering.length === 0) return null
+    // On a single node, something else has masqueraded the client.
+    if (covering.length === 0 || kube.nodes.length === 1) return null
     return {
       why: `the client is routed through another node than the pod's, and an ipBlock of ${named(covering)} covers it. With eBPF masquerading, the tunnel may lose such connections`,
       fix: `leave bpf.masquerade off. Or route each node's pod range to that node, and start a new recording: docs/flows.md#on-the-nodes`,

@@ -53,6 +53,26 @@ export const flowsSchema = z.object({
   open: z.array(flowSchema).exactOptional(),
   /** The labels of each CronJob's pods, by workload. Most of the time it has no pod that shows them. */
   cronJobs: z.record(z.string(), z.record(z.string(), z.string())),
+  /**
+   * The pods that each Deployment, StatefulSet and DaemonSet would make on the pod network, by workload, when the recording was last
+   * read. Absent: none, or an earlier release read it.
+   */
+  controllers: z
+    .record(
+      z.string(),
+      z.object({
+        labels: z.record(z.string(), z.string()),
+        ports: z.array(
+          z.object({
+            name: z.string().nullable(),
+            port: z.number(),
+            protocol: z.string(),
+            hostPort: z.number().nullable(),
+          }),
+        ),
+      }),
+    )
+    .exactOptional(),
   /** What is missing, and why. */
   leftOut: z.array(z.string()),
   /** Another machine has the recording. */

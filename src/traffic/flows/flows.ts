@@ -144,7 +144,7 @@ export function gapsOf({ node, blindMs, beyondLimits, fromMs, untilMs }: Table, 
 /** @param problems why tables are missing */
 export function flowsOf(
   tables: readonly Table[],
-  cluster: { kube: KubeFacts; cronJobs: Flows['cronJobs'] },
+  cluster: { kube: KubeFacts } & Pick<Flows, 'cronJobs' | 'controllers'>,
   problems: readonly string[],
   nowMs: number,
 ): Flows {
@@ -160,6 +160,7 @@ export function flowsOf(
     flows: flows.slice(0, mostFlows),
     ...(open.length > 0 && cluster.kube.policies.length > 0 && { open: open.slice(0, mostFlows) }),
     cronJobs: cluster.cronJobs,
+    ...(cluster.controllers && { controllers: cluster.controllers }),
     leftOut: [
       ...problems,
       ...tables.flatMap((table) => gapsOf(table, 0.01)),

@@ -94,6 +94,16 @@ function byDatapath(flow: RecordedFlow, set: StageValues): Cause | null {
   return byProtocol(flow, set)
 }
 
+/** @param end the stage that opens the port comes after kube-proxy has left it */
+function byHealthPort({ server, protocol, port }: RecordedFlow, set: StageValues, end: Values): Cause | null {
+  const isCalled = server.kind === 'node' && protocol === 'tcp' && port === 10_256
+  if (!isCalled || !servesServices(set.values) || end.kubeProxyReplacementHealthzBindAddr) return null
+  return {
+    why: "that is kube-proxy's health port",
+    fix: 'write kubeProxyReplacementHealthzBindAddr: 0.0.0.0:10256 in your values file, and run the runbook your-cilium',
+  }
+}
+
 /** Nodes route the new range to their pods, whoever has had these addresses before. */
 function byPodRange({ client, server }: RecordedFlow, { facts, inventory }: PlanningContext): Cause | null {
   const { move } = inventory.cilium
@@ -120,6 +130,19 @@ export function podsByWorkload(kube: Facts['kube'], { cronJobs }: Flows): Map<st
   // Two, because they may talk to each other.
   const running = [...Map.groupBy(networked, flowNameOf)].map(([name, pods]) => [name, pods.slice(0, 2)] as const)
   return new Map([...planned, ...running])
+}
+
+/** One pod for each workload that is scaled down, as its controller would make it. */
+function idlePods(kube: Facts['kube'], { controllers = {} }: Flows): Map<string, KubePod[]> {
+  const sample = kube.pods.find(({ hostNetwork, ip }) => !hostNetwork && ip !== null)
+  const present = new Set(kube.pods.filter(({ hostNetwork, ip }) => hostNetwork || ip !== null).map(flowNameOf))
+  return new Map(
+    Object.entries(controllers).flatMap(([workload, { labels, ports }]): [string, KubePod[]][] => {
+      const [namespace = '', name = ''] = workload.split('/')
+      if (sample === undefined || present.has(workload)) return []
+      return [[workload, [{ ...sample, namespace, name, labels, containerPorts: ports }]]]
+    }),
+  )
 }
 
 /** Pods of one node can route through each other over the bridge, and the node has no route that shows it. */
@@ -149,7 +172,9 @@ export const mayHaveWorked = ({ answered, protocol, server }: RecordedFlow): boo
 export function lossesOf(context: PlanningContext, stages: readonly StageValues[], recorded: Flows): Loss[] {
   const settings = context.inventory.cilium
   const { facts } = afterMove(context.facts, settings)
-  const pods = podsByWorkload(facts.kube, recorded)
+  const idle = idlePods(facts.kube, recorded)
+  const pods = new Map([...idle, ...podsByWorkload(facts.kube, recorded)])
+  const end = stages.at(-1)?.values ?? {}
   const podsOf = (workload: string) => pods.get(workload) ?? []
   const sets = stages.map((set) => {
     const cilium = ciliumOn(facts, { version: set.version, move: settings.move, values: set.values })
@@ -181,6 +206,14 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
     return gone === undefined ? {} : { doubt: `${gone} has no pod on the pod network now` }
   }
 
+  /** The plan may have the controllers of an older baseline, and must say how to renew them. */
+  function withIdle(flow: RecordedFlow, { fix }: Cause): string {
+    const one = ownersOf(flow).find((workload) => idle.has(workload))
+    return one === undefined
+      ? fix
+      : `${fix}. ${one} has no pod now, and counts while its controller exists. If you delete or edit that, run migrate baseline again`
+  }
+
   // Several remedies say so. Cilium does not see what such pods send and get.
   const onHost = new Set(facts.kube.pods.filter(({ hostNetwork }) => hostNetwork).map(flowNameOf))
   const hasLeft = (flow: RecordedFlow) => {
@@ -192,8 +225,13 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
     .filter((flow) => mayHaveWorked(flow) && !hasLeft(flow))
     .flatMap((flow) => {
       for (const { set, byPolicies } of sets) {
-        const cause = byPodRange(flow, context) ?? byDatapath(flow, set) ?? byPolicies(flow) ?? throughRouter(flow, set)
-        if (cause !== null) return [{ flow, stage: set.stage, ...doubtOf(flow), ...cause }]
+        const cause =
+          byPodRange(flow, context) ??
+          byDatapath(flow, set) ??
+          byHealthPort(flow, set, end) ??
+          byPolicies(flow) ??
+          throughRouter(flow, set)
+        if (cause !== null) return [{ flow, stage: set.stage, ...doubtOf(flow), ...cause, fix: withIdle(flow, cause) }]
       }
       return []
     })

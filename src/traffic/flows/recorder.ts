@@ -71,6 +71,41 @@ async function readCronJobs(kube: KubeApi): Promise<Flows['cronJobs']> {
   return Object.fromEntries(entries)
 }
 
+const containerPort = z
+  .object({
+    name: z.string().nullable().default(null),
+    containerPort: z.number(),
+    protocol: z.string().default('TCP'),
+    hostPort: z.number().nullable().default(null),
+  })
+  .transform(({ containerPort: port, ...rest }) => ({ port, ...rest }))
+const podSpec = z.object({
+  hostNetwork: z.boolean().default(false),
+  containers: z.array(z.object({ ports: z.array(containerPort).default([]) })),
+})
+const controllerSpec = z.object({ template: template.extend({ spec: podSpec }) })
+
+/** As each kind would name a pod. */
+const podNames: Readonly<Record<string, (name: string) => string>> = {
+  Deployment: (name) => `${`${name}-bcdfghjklm-`.slice(0, 58)}bcdfg`,
+  DaemonSet: (name) => `${`${name}-`.slice(0, 58)}bcdfg`,
+  StatefulSet: (name) => `${name}-0`,
+}
+
+/** What can make pods again, although it may have none when the plan is made. */
+export async function readWorkloads(kube: KubeApi): Promise<Pick<Flows, 'cronJobs' | 'controllers'>> {
+  const ofKind = async ([kind, podName]: [string, (name: string) => string]) =>
+    (await kube.list({ apiVersion: 'apps/v1', kind })).flatMap(({ metadata: { namespace = '', name }, spec }) => {
+      const pod = controllerSpec.safeParse(spec).data?.template
+      if (pod === undefined || pod.spec.hostNetwork) return []
+      const ports = pod.spec.containers.flatMap((one) => one.ports)
+      return [[flowNameOf({ namespace, name: podName(name) }), { labels: pod.metadata.labels, ports }] as const]
+    })
+  const [cronJobs, lists] = await Promise.all([readCronJobs(kube), Promise.all(Object.entries(podNames).map(ofKind))])
+  const entries = lists.flat()
+  return { cronJobs, ...(entries.length > 0 && { controllers: Object.fromEntries(entries) }) }
+}
+
 /** @param how `finish` takes a last reading, and removes a recorder that is not kept. `read` changes nothing */
 export async function readRecording(
   cluster: Cluster,
@@ -83,8 +118,8 @@ export async function readRecording(
       ? await onService(cluster, node, 'read', 'flows')
       : (await askFlows(cluster.nodes.get(node), 'finish-flows', {}, writing)).table,
   )
-  const cronJobs = await readCronJobs(cluster.kube)
-  return flowsOf(read.done, { kube, cronJobs }, [...problems, ...read.problems], cluster.clock.nowMs())
+  const workloads = await readWorkloads(cluster.kube)
+  return flowsOf(read.done, { kube, ...workloads }, [...problems, ...read.problems], cluster.clock.nowMs())
 }
 
 const onlyNow =
@@ -101,7 +136,7 @@ export async function glanceAtFlows(cluster: Cluster, kube: KubeFacts): Promise<
   if (tables.length + problems.length === 0) return undefined
   return flowsOf(
     tables,
-    { kube, cronJobs: await readCronJobs(cluster.kube) },
+    { kube, ...(await readWorkloads(cluster.kube)) },
     [onlyNow, ...problems],
     cluster.clock.nowMs(),
   )

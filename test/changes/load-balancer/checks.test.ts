@@ -144,6 +144,10 @@ test('a manifest of K3s blocks until the servers skip it', async () => {
   expect(blockers(facts)).toBe('')
   facts.nodes.s1.manifests = [{ path: 'net/metallb.yaml', sha256: '', modifiedMs: 0 }]
   expect(blockers(facts)).toMatch(/each start of K3s applies .* touch \S+\/manifests\/metallb\.yaml\.skip/)
+  for (const value of ['metallb', 'net']) {
+    facts.nodes.s1.k3s.disabled = [{ value, from: 'config.yaml' }]
+    expect(blockers(facts)).toBe('')
+  }
 })
 
 test('Flux blocks until the person has suspended it, and the plan says what to remove from Git and when', async () => {
@@ -204,4 +208,18 @@ test('many Services need a higher rate limit', async () => {
   const facts = await factsWith(...usual, ...Array.from({ length: 16 }, (_, at) => balanced(`shop/s${at}`, null)))
   expect(warnings(facts)).toMatch(/k8sClientRateLimit: \{qps: 16/)
   expect(warnings(facts, { wanted: { values: { k8sClientRateLimit: { qps: 50 } } } })).not.toMatch(/k8sClientRateLimit/)
+})
+
+test('more Services than an agent can renew leases for block until the limit is raised', async () => {
+  const facts = await factsWith(...usual, ...Array.from({ length: 51 }, (_, at) => balanced(`shop/s${at}`, null)))
+  expect(blockers(facts)).toMatch(/can't renew the leases of 51 Services/)
+  expect(blockers(facts, { wanted: { values: { k8sClientRateLimit: { qps: 51 } } } })).not.toMatch(/leases/)
+})
+
+test("a pool outside the nodes' networks blocks for the Services that have an address today", async () => {
+  const facts = await factsWith(balanced('shop/a', '192.168.77.11'), balanced('shop/new', null))
+  const names = (loadBalancerPool: string) =>
+    addressesCanMove(facts, inventoryWith({ loadBalancerPool })).flatMap(({ accept = [] }) => accept)
+  expect(names('192.168.9.240/29')).toEqual(['address-moves:shop/a', 'address-unreachable:shop/a'])
+  expect(names('192.168.77.240/29')).toEqual(['address-moves:shop/a'])
 })

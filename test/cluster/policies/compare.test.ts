@@ -9,11 +9,12 @@ import { policiesSame } from '../../../src/cluster/policies/checks.ts'
 import { comparePolicies } from '../../../src/cluster/policies/compare.ts'
 import { corrected } from '../../../src/cluster/policies/corrections.ts'
 import { cilium, ciliumOn, ciliumWith, kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
-import { senderAddress } from '../../../src/cluster/policies/node-addresses.ts'
+import { gatewayOf, senderAddress } from '../../../src/cluster/policies/node-addresses.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { type End, evaluatorOf, type Flow } from '../../../src/cluster/policies/verdict.ts'
 import { withPodCidr } from '../../../src/inventory/move.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
+import { commitChanges } from '../../../src/moves/in-place/commit-changes.ts'
 import { runningOn } from '../../support/on-network.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
@@ -374,6 +375,8 @@ describe('corrections', () => {
           return todayCorrected.verdict(flow).allowed !== was || isOpened || isUnreported
         })
         expect(wrong).toEqual([])
+        const inTrial = { ...after, kube: { ...after.kube, cilium: { ...after.kube.cilium, config: {} } } }
+        expect(commitChanges(inTrial)).toMatchObject([{ level: 'fine' }])
       }),
     )
   })
@@ -466,6 +469,11 @@ describe('a policy that selects no pod now', () => {
   test('blocks for the other direction where the run may not add it', () => {
     for (const ports of [[], [{ port: 'http' }]])
       expect(blockersOf(idle(twoWays({ podSelector: job }, ...ports)), false)).toEqual(['policy-closes:shop/p0'])
+  })
+
+  test('blocks for the other direction at a named port of a rule without peers', () => {
+    const facts = idle({ policyTypes: ['Ingress', 'Egress'], ingress: [{ ports: [{ port: 'http' }] }] })
+    expect(blockersOf(facts, false)).toEqual(['policy-closes:shop/p0'])
   })
 
   test.each(['web-1', 'db-0'])('blocks if it names the peer %s by a label that Cilium ignores', (name) => {
@@ -673,4 +681,36 @@ describe('on a recorded cluster', () => {
 test('the API at one server is corrected, and opens at the others', () => {
   const { differences } = corrected(shop(to([block('192.168.77.11/32')], { port: 6443 })), asDefault).comparison
   expect(differences).toMatchObject([{ effect: 'opens', reason: 'otherServers' }])
+})
+
+test.each([
+  ['10.42.1.0/24', '10.42.1.1'],
+  ['10.42.0.128/25', '10.42.0.129'],
+  ['2001:cafe:42:1::/64', '2001:cafe:42:1::1'],
+])("the pods' gateway in %s is %s", (range, gateway) => expect(gatewayOf(range)).toBe(gateway))
+
+describe('the check before the commit', () => {
+  function namesAfter(spec: object, edit?: object) {
+    const { facts } = corrected(shop(spec), asDefault)
+    facts.kube.cilium.config = {}
+    if (edit) facts.kube.policies.splice(0, 1, ...shop(edit).kube.policies)
+    return commitChanges(facts).flatMap(({ accept = [] }) => accept)
+  }
+  const [pods, lan] = [block('10.42.0.0/16'), block('192.168.77.0/24')]
+  const own = { podSelector: { matchLabels: { app: 'web' } } }
+
+  test.each<object>([
+    from(pods),
+    to([lan]),
+    to([block('0.0.0.0/0')]),
+    to([block('192.168.77.11/32')], { port: 6443 }),
+    { ingress: [{ from: [{ podSelector: {} }], ports: [{ port: 'htpp' }] }] },
+    { ...to([own], { port: 'web' }), policyTypes: ['Ingress', 'Egress'] },
+  ])('has nothing against the corrections of %j', (spec) => expect(namesAfter(spec)).toEqual([]))
+
+  test('names a correction whose policy was tightened in the trial', () => {
+    expect(namesAfter(from(pods), from(own))).toEqual(['policy-opens:shop/p0-pods-in', 'policy-opens:shop/p0-nodes'])
+    expect(namesAfter(to([lan]), to([lan], { port: 6443 }))).toEqual(['policy-opens:shop/p0-nodes'])
+    expect(namesAfter(from(pods), from(pods, lan))).toEqual([])
+  })
 })

@@ -4,6 +4,8 @@ import { callersStayAdmitted } from '../../../src/cluster/policies/node-port-cal
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { limitsWithoutKubeProxy } from '../../../src/moves/preflight/kube-proxy-limits.ts'
 import { localNodePortsLost } from '../../../src/moves/preflight/local-addresses.ts'
+import { tunnelCanEnd } from '../../../src/moves/stages/native-routing.ts'
+import { wanting } from '../../support/hosts.ts'
 import { someInventory } from '../../support/some-facts.ts'
 import { cluster, recorded } from '../../traffic/flows/shop.ts'
 
@@ -136,6 +138,22 @@ describe('in a move with a tunnel', () => {
       expect(names(facts)).toEqual(['node-port-callers:shop/db'])
     })
 
+    test('never reach a host port on loopback', () => {
+      const facts = quiet(lan)
+      facts.kube.services = []
+      facts.kube.pods[1].containerPorts = [
+        { name: null, protocol: 'TCP', port: 5432, hostPort: 15_432, hostIp: '127.0.0.1' },
+      ]
+      expect(names(facts)).toEqual([])
+    })
+
+    test('are admitted to a Service with Cluster only after it is Local', () => {
+      const fix = (localOnly: boolean) =>
+        callersStayAdmitted(afterDay(others[0][1], admitting(lan), localOnly), someInventory)[0].fix
+      expect(fix(false)).toMatch(/^first set externalTrafficPolicy: Local on shop\/db.*Then let the rule/)
+      expect(fix(true)).toMatch(/^let the rule/)
+    })
+
     test('lose nothing if the policy admits no other node, or everybody', () => {
       for (const from of [[web], [], ...['192.168.77.1/32', '192.168.77.12/32', '0.0.0.0/0'].map((one) => ranges(one))])
         expect(names(quiet(...from))).toEqual([])
@@ -148,4 +166,33 @@ describe('in a move with a tunnel', () => {
     db.containerPorts = [{ name: null, protocol: 'TCP', port: 5432, hostPort: 15_432 }]
     expect(names(facts)).toEqual(['node-port-callers:shop/db'])
   })
+})
+
+test('the end of the tunnel blocks for such a call, until a policy that admits the nodes admits the pod too', () => {
+  const nodes = cluster().kube.nodes.map(({ podCidr }) => ({ ipBlock: { cidr: podCidr.replace('/24', '/32') } }))
+  const names = (row: string, ...from: object[]) => {
+    const facts = afterDay(row, admitting(...from), false)
+    return tunnelCanEnd(wanting({ routingMode: 'native' }, facts), facts)
+      .flatMap(({ accept = [] }) => accept)
+      .filter((name) => name.startsWith('node-port-callers'))
+  }
+  expect(names(call, lan, ...nodes)).toEqual(['node-port-callers:shop/db'])
+  expect(names(call, lan, ...nodes, web)).toEqual([])
+  expect(names(unanswered, lan, ...nodes)).toEqual([])
+})
+
+test('externalIPs of a Service without a pod block only if they were called', () => {
+  const levels = (app: string, flows: object[] = []) => {
+    const facts = { ...cluster(), formerFlows: { flows } }
+    Object.assign(facts.kube.services[0], { selector: { app }, externalIps: ['192.0.2.10'] })
+    const found = limitsWithoutKubeProxy(facts, {}, '1.19.7')
+    return found.filter(({ detail }) => detail.includes('these externalIPs')).map(({ level }) => level)
+  }
+  const called = {
+    client: { kind: 'workload' },
+    server: { kind: 'workload' },
+    via: 'external-address',
+    service: 'shop/db',
+  }
+  expect([levels('db'), levels('gone'), levels('gone', [called])]).toEqual([['blocks'], ['warns'], ['blocks']])
 })

@@ -4,6 +4,7 @@ import { flowsKept } from '../../../src/moves/flows/checks.ts'
 import { flowsSchema } from '../../../src/traffic/flows/facts.ts'
 import { continued, flowsOf } from '../../../src/traffic/flows/flows.ts'
 import { flowName } from '../../../src/traffic/flows/names.ts'
+import { readWorkloads } from '../../../src/traffic/flows/recorder.ts'
 import { parseTable } from '../../../src/traffic/flows/table.ts'
 import { rangesOf } from '../../../src/traffic/flows/watch-list.ts'
 import { noKubeProxy, onCilium, told as toldInPreflight, wanting } from '../../support/hosts.ts'
@@ -229,6 +230,43 @@ describe('the plan', () => {
     expect(told(routed(1), { facts, values })).toEqual([expect.stringMatching(/^blocks: .*routed through another/)])
     expect(told(routed(0), { facts, values })).toEqual(isFine)
     expect(told(routed(1), { facts, values: noKubeProxy })).toEqual(isFine)
+    facts.kube.nodes = facts.kube.nodes.slice(0, 1)
+    expect(told(routed(1), { facts, values })).toEqual(isFine)
+  })
+
+  test("names a pod's call of kube-proxy's health port, unless Cilium will serve that", () => {
+    const rows = ['pod:shop/web at:192.168.77.12 6 10256 - 1 0']
+    expect(told(rows)).toEqual(isFine)
+    expect(told(rows, { values: noKubeProxy })).toEqual([expect.stringMatching(/^blocks: .*health port/)])
+    const values = { ...noKubeProxy, kubeProxyReplacementHealthzBindAddr: '0.0.0.0:10256' }
+    expect(told(rows, { values })).toEqual(isFine)
+  })
+
+  describe.each(['Deployment', 'StatefulSet', 'DaemonSet'])('a %s without pods', (own) => {
+    async function levels(row: string, facts = cluster(), hostNetwork = false) {
+      const containers = [{ ports: [{ name: 'http', containerPort: 80 }] }]
+      const spec = { template: { metadata: { labels: { app: 'idle' } }, spec: { hostNetwork, containers } } }
+      const list = async ({ kind }) => (kind === own ? [{ metadata: { namespace: 'shop', name: 'idle' }, spec }] : [])
+      const cluster = { kube: facts.kube, ...(await readWorkloads({ list })) }
+      const flows = flowsSchema.parse(flowsOf([table('s1', [row])], cluster, [], nowMs))
+      return flowsKept(wanting(null, facts), flows).map(({ level }) => level)
+    }
+    const multicast = 'pod:shop/idle group:224.0.0.251 17 5353 - 1 0'
+
+    test('blocks as if they ran', async () => expect(await levels(multicast)).toEqual(['blocks']))
+
+    test('no longer blocks once it has hostNetwork', async () => {
+      expect(await levels(multicast, cluster(), true)).toEqual(['warns'])
+      const facts = cluster()
+      facts.kube.pods.push({ ...facts.kube.pods[0], name: 'idle-0', hostNetwork: true })
+      expect(await levels(multicast, facts)).toEqual(['fine'])
+    })
+
+    test('keeps the names of its ports', async () => {
+      const ingress = [{ from: [{ podSelector: {} }], ports: [{ port: 'http' }] }]
+      const facts = cluster([{ podSelector: { matchLabels: { app: 'idle' } }, ingress }])
+      expect(await levels('pod:shop/web pod:shop/idle 6 80 - 1 0', facts)).toEqual(['fine'])
+    })
   })
 
   test.each([

@@ -1,0 +1,80 @@
+/** Corrections that allow what their owner's policies no longer do. A correction does not follow an edit of its policy. Pure. */
+import type { NodePolicy } from '../../access/kube/correction.ts'
+import type { LabelSelector } from '../../access/kube/policy-spec.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
+import { endsOf, type Port, portFinder } from './ends.ts'
+import { ciliumOf } from './enforcers.ts'
+import { type Direction, type End, evaluatorOf, type Flow, matches, type Policy, typesOf } from './verdict.ts'
+
+/** Of those that a correction selects, and that policies can tell apart. A namespace's owner can make thousands. */
+const mostPods = 20
+
+const directions: readonly Direction[] = ['Ingress', 'Egress']
+
+const between = (own: End, peer: End, direction: Direction): Pick<Flow, 'from' | 'to'> =>
+  direction === 'Ingress' ? { from: peer, to: own } : { from: own, to: peer }
+
+/** A rule for all ports is tried at port 1. */
+const portsOf = ({ toPorts }: Pick<NodePolicy['spec']['egress'][number], 'toPorts'>): Port[] =>
+  (toPorts?.flatMap(({ ports }) => ports) ?? [{ port: '0', protocol: 'TCP' }]).flatMap(({ port, protocol }) =>
+    /^\d+$/.test(port) ? { port: Number(port) || 1, protocol: protocol as Port['protocol'] } : [],
+  )
+
+/** When it is made, a correction allows only what kube-router allows without it. */
+export function correctionsUpToDate(facts: Facts): Finding[] {
+  const { kube } = facts
+  const [added, forNodes] = [kube.policies.filter((one) => one.isCorrection), kube.cilium.corrections ?? []]
+  if (added.length + forNodes.length === 0) return []
+  const owners = { ...kube, policies: kube.policies.filter((one) => !one.isCorrection) }
+  const cilium = ciliumOf(facts)
+  const { forNodes: _, ...uncorrected } = cilium
+  const [meant, plain, now] = [evaluatorOf(owners), evaluatorOf(owners, uncorrected), evaluatorOf(kube, cilium)]
+  const [ends, portsAt] = [endsOf(facts, []), portFinder(facts)]
+  const isOpened = (flow: Flow) =>
+    [meant, plain].every((judge) => judge.verdict(flow).allowed === false) && now.verdict(flow).allowed === true
+  const selected = (namespace: string, selector: LabelSelector) =>
+    ends.Egress.filter((end) => end.kind === 'pod')
+      .filter(({ pod }) => pod.namespace === namespace && matches(selector, pod.labels))
+      .slice(0, mostPods)
+
+  const opensPods = (policy: Policy) =>
+    selected(policy.namespace, policy.spec.podSelector).some((own) =>
+      directions.some(
+        (direction) =>
+          typesOf(policy.spec).includes(direction) &&
+          ends[direction].some((peer) => {
+            if (peer.kind !== 'pod' || peer === own) return false
+            const pair = between(own, peer, direction)
+            const flows = portsAt(pair.to, policy).map((port) => ({ ...pair, ...port }))
+            return flows.some((flow) => now.admits(policy, direction, flow) && isOpened(flow))
+          }),
+      ),
+    )
+
+  // An entity also has nodes that the ranges never had. So a port counts only if the policies allow it for no node.
+  const opensNodes = ({ namespace, spec }: NodePolicy) =>
+    selected(namespace, spec.endpointSelector).some((own) =>
+      directions.some((direction) => {
+        const nodes = ends[direction].filter(
+          (end) => end.kind === 'node' && (direction === 'Egress' || end.name !== own.pod.node),
+        )
+        return [...(direction === 'Ingress' ? spec.ingress : spec.egress)].flatMap(portsOf).some((port) => {
+          const flows = nodes.map((node) => ({ ...between(own, node, direction), ...port }))
+          return flows.every((flow) => meant.verdict(flow).allowed === false) && flows.some(isOpened)
+        })
+      }),
+    )
+
+  const names = [...added.filter(opensPods), ...forNodes.filter(opensNodes)].map(namespacedName)
+  if (names.length === 0) return []
+  return [
+    about('corrections-current', "the run's corrections allow no more than your policies").harms(
+      namesOf('policy-opens', names),
+      `these corrections, which the run has added, allow connections that your own policies now forbid: ${firstFew(names)}`,
+      'tighten or delete them, as you did your policies. To list them: kubectl get networkpolicies,ciliumnetworkpolicies -A -l cni-migrate.io/correction',
+    ),
+  ]
+}
