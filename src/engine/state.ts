@@ -94,6 +94,10 @@ export function notUndone({ intents }: Pick<TaskState, 'intents'>): readonly Int
   return intents.filter((intent) => intent.undo !== 'undone')
 }
 
+/** Whether a run has finished, or stands at a checkpoint. Then no step of it has failed, or is half done. */
+export const isAtRest = ({ finished, direction, steps, checkpoints }: RunState): boolean =>
+  finished !== null || (direction === 'forward' && [...steps.keys()].at(-1) === checkpoints.at(-1))
+
 /** Whether a run was stopped before its first change. A rollback that has undone everything still has to end. */
 export const isUntouched = (state: RunState): boolean =>
   state.finished === null && state.direction === 'forward' && hasNoChanges(state)

@@ -9,7 +9,7 @@ import { type ClusterState, isMigrated, standingFamilies, standingOf } from '../
 import { standingText } from '../cluster/cilium/standing-checks.ts'
 import { linesOf } from '../engine/gate-step.ts'
 import { type Clock, type FactsReader, type Finding, isBlocking, type Plan } from '../engine/model.ts'
-import { hasNoChanges, type IntentState, isInForce, type RunState } from '../engine/state.ts'
+import { hasNoChanges, type IntentState, isAtRest, isInForce, type RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
@@ -55,10 +55,10 @@ function changesOf({ steps }: Plan, intents: readonly IntentState[]): RunChange[
   return intents.map(({ stepId, target, change }) => ({ operation: operations.get(stepId) ?? '', target, change }))
 }
 
-function knownRun({ inventory, plan, facts }: RunOnCluster, { steps, finished }: RunState): KnownRun {
-  const intents = [...steps.values()].flatMap(({ tasks }) => [...tasks.values()].flatMap((task) => task.intents))
+function knownRun({ inventory, plan, facts }: RunOnCluster, state: RunState): KnownRun {
+  const intents = [...state.steps.values()].flatMap(({ tasks }) => [...tasks.values()].flatMap((task) => task.intents))
   const changes = [...plannedChanges(plan.steps), ...changesOf(plan, intents)]
-  return { inventory: inventoryWithoutSecrets(inventory), facts, begun: plan, changes, hasFinished: finished !== null }
+  return { inventory: inventoryWithoutSecrets(inventory), facts, begun: plan, changes, isAtRest: isAtRest(state) }
 }
 
 const besideKube = ['installation', 'obstacles']

@@ -118,6 +118,13 @@ test('a stage that restarts K3s does not begin without a node that has joined, a
   expect(toDoText(await runState(site.runs[0]), 400, 0)).toMatch(/a4 has joined.*restart K3s on it/)
 })
 
+test('a node that joins without kube-proxy stops the rollback of a run that rests at a checkpoint', async () => {
+  const site = wanting({ ...plain, kubeProxyReplacement: true, debug: { enabled: true } })
+  await must(site, 'run --until services')
+  await joined(site)
+  expect(await site.exit('rollback')).toEqual({ code: 3, error: expect.stringContaining('"node-left-behind:a3"') })
+})
+
 test('the undo of services restarts K3s on a node that has joined, if the inventory has it by now', async () => {
   const site = wanting({ ...plain, kubeProxyReplacement: true })
   await must(site, 'run')

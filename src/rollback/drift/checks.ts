@@ -15,6 +15,7 @@ import { sameNodeNames, sameTokens } from '../../cluster/k3s/identity-checks.ts'
 import { sameNodeAddresses } from '../../cluster/k3s/node-address.ts'
 import { nothingPending, unitsLoaded } from '../../cluster/k3s/pending-flags.ts'
 import { copiesAgree, editsSinceKept, sameProgram } from '../../cluster/k3s/restart-checks.ts'
+import { isActive } from '../../cluster/k3s/unit.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
@@ -154,6 +155,7 @@ export function manifestsKept(planned: Facts, now: Facts): Finding[] {
   // A node that did not answer has the facts of the plan, which say nothing of it now.
   const isRead = (family: 'k3s' | 'network', target = '') =>
     now.nodes[target]?.[family] !== planned.nodes[target]?.[family]
+  const runsK3s = (target = '') => now.nodes[target] !== undefined && isActive(now.nodes[target].unit)
   const nodes = Object.values(now.nodes).map((node) => [node.name, withoutOwnEdits(node, planned.nodes[node.name])])
   // Unless the owner's own file had disabled ServiceLB, the run or its rollback brings it back on purpose.
   const pending = nothingPending(now, ['cluster-cidr', 'service-cidr']).filter(({ accept, target = '' }) => {
@@ -163,7 +165,8 @@ export function manifestsKept(planned: Facts, now: Facts): Finding[] {
   const ofNodes = [
     ...pending,
     ...unitsLoaded({ ...now, nodes: Object.fromEntries(nodes) }, 'harms'),
-    ...sameNodeAddresses(now, 'harms').filter(({ target }) => isRead('network', target)),
+    // A K3s that is down has nothing to lose by a restart.
+    ...sameNodeAddresses(now, 'harms').filter(({ target }) => isRead('network', target) && runsK3s(target)),
   ]
   return [
     ...editsSinceKept(planned, now),
@@ -222,8 +225,8 @@ function metalLbComesBack({ facts }: KnownRun, { balancers }: Facts, undone: rea
 }
 
 /**
- * For the undo of the stage `services`, on nodes whose K3s the rollback can't restart. A node that joins in a run never keeps a
- * failed stage from being undone. After the run's end it has certainly joined without kube-proxy, and nothing is urgent.
+ * For the undo of the stage `services`, on nodes whose K3s the rollback can't restart. Such a node never keeps a failed stage from
+ * being undone. While no step has failed, nothing is urgent enough to cut a healthy node off from its Services.
  */
 function joinedKeepServices(run: KnownRun, now: Facts): Finding[] {
   return newNodes(run, now)
@@ -231,7 +234,7 @@ function joinedKeepServices(run: KnownRun, now: Facts): Finding[] {
     .map((name) => {
       const detail = `after the rollback: ${withoutKubeProxyText(name)}`
       const fix = `if ${name} is an agent node, first add it under "nodes" in the inventory. The rollback then restarts K3s there in time`
-      return run.hasFinished && now.kube.nodes.some((node) => node.name === name && node.ready)
+      return run.isAtRest && now.kube.nodes.some((node) => node.name === name && node.ready)
         ? nodesOfRun.harms(namesOf('node-left-behind', [name]), detail, fix)
         : nodesOfRun.warns(detail, fix)
     })

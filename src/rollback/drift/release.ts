@@ -20,7 +20,8 @@ import { type MoveRelease, mergedRelease } from './move-start.ts'
 export interface KnownRun extends PlanningContext {
   /** All of its plan and of its journal. */
   changes: readonly RunChange[]
-  hasFinished?: boolean
+  /** It has finished, or stands at a checkpoint. */
+  isAtRest?: boolean
 }
 
 const here = about('cilium-unchanged', "Cilium's release is as the run left it")

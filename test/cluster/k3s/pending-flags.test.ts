@@ -199,6 +199,8 @@ test('K3s does not start with two addresses on flannel-iface, unless it has node
   expect(restartHarm(facts.nodes.a1, facts.kube, [name])).toBeUndefined()
   const unread = { ...facts.nodes.a1, k3s: someFacts().nodes.a1.k3s }
   expect(manifestsKept({ ...facts, nodes: { ...facts.nodes, a1: unread } }, facts)).toEqual([])
+  facts.nodes.a1.unit.activeState = 'activating'
+  expect(manifestsKept(someFacts(), facts)).toEqual([])
 })
 
 const url = 'https://a:6443'

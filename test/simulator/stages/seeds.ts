@@ -1,6 +1,7 @@
 /** Nodes reboot, die, join and leave while stages are applied and undone, and commands are repeated. A seed draws all of it. */
 import { parseYaml, sameValues } from '../../../src/base/yaml-text.ts'
 import { differences } from '../../../src/cluster/values/paths.ts'
+import { isAtRest } from '../../../src/engine/state.ts'
 import { powerOff, powerOn, reconcile } from '../cluster/evolve.ts'
 import { hasQuorum } from '../cluster/schedule.ts'
 import { deleteNode } from '../cluster/workloads.ts'
@@ -170,13 +171,14 @@ export async function playSeed(
 
   // No story ends in a cluster that the commands can't get out of.
   await repair()
-  const { finished, direction } = await runState(site.runs[0])
+  const reached = await runState(site.runs[0])
+  const { finished, direction } = reached
   const isWhole = site.runs[0].of.inventory.nodes.every(({ name }) => name in state.nodes)
   const isStopped = kind === 'a bad value' || (kind === 'without kube-proxy' && nextNode > 3)
   const goesOn = finished === null && direction === 'forward' && isWhole && !isStopped && between(random, 0, 1) === 0
   const last = goesOn ? 'resume' : 'rollback'
-  // Only after the run's end may a rollback ask about a node that has joined without kube-proxy.
-  if (kind === 'without kube-proxy' && finished !== null) leaveBehind(site, 'a3', 'a4')
+  // Only while no step has failed may a rollback ask about a node that has joined without kube-proxy.
+  if (kind === 'without kube-proxy' && isAtRest(reached)) leaveBehind(site, 'a3', 'a4')
   if ((await type(last, 0)) !== 0) played.wrong.push(`${last} fails on a cluster that is well`)
   return played
 }
