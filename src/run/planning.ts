@@ -123,7 +123,9 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
   const asked = [...(isTried ? ['writes'] : []), ...(stepIds.includes('baseline-holds') ? ['baseline'] : [])]
   const { writes, baseline } = await cluster.reader.read(asked, [], read)
   const changesRelease = isTried || stepIds.includes('release-fits')
-  const formerFlows = isOnCilium && changesRelease ? await storedFlows(inventory) : undefined
+  const stored = isOnCilium && changesRelease ? await storedFlows(inventory) : undefined
+  const { withPresentWorkloads } = await import('../traffic/flows/recorder.ts')
+  const formerFlows = stored && (await withPresentWorkloads(stored, cluster.kube, read.kube))
   const repository = changesRelease ? await askRepository(cluster.nodes, read, inventory.cilium) : undefined
   const poolAnswers = stepIds.includes('address-pools')
     ? await askPool(cluster.nodes, read, inventory.cilium)

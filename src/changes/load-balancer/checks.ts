@@ -1,3 +1,4 @@
+import { parseDuration } from '../../base/duration.ts'
 import { serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { admitsByAddress, outsideClientsOf } from '../../cluster/policies/outside-clients.ts'
 import { matches } from '../../cluster/policies/verdict.ts'
@@ -186,14 +187,22 @@ const defaultQps = 10
 /** An agent looks at each lease every 2 s. Beyond this, too little is left for its other requests. */
 const safeServicesPerQps = 1.5
 /** An agent gives up a lease that it could not renew within `leaseRenewDeadline`: Cilium's l2-announcements.rst. */
-const renewDeadlineSeconds = 5
+const defaultDeadlineMs = 5_000
 
-function leasesRenewed({ placed: { length } }: Layout, inventory: Inventory): Finding[] {
+/** Go also reads `1m30s`. */
+const deadlineMsOf = (written: unknown): number =>
+  (String(written).match(/[\d.]+[a-z]+/g) ?? []).reduce((sum, part) => sum + (parseDuration(part) ?? 0), 0) ||
+  defaultDeadlineMs
+
+function leasesRenewed({ placed, policies }: Layout, inventory: Inventory): Finding[] {
+  // Only a Service that Cilium announces has a lease.
+  const { length } = placed.filter((one) => policiesFor(one, policies).length > 0)
   const values = writtenValues(inventory.cilium)
-  const written = Number(valueAt(values, 'k8sClientRateLimit.qps'))
-  const qps = written || defaultQps
-  const fix = `write k8sClientRateLimit: {qps: ${length}, burst: ${2 * length}} in your values`
-  if (length > qps * renewDeadlineSeconds && !valueAt(values, 'l2announcements.leaseRenewDeadline'))
+  const qps = Number(valueAt(values, 'k8sClientRateLimit.qps')) || defaultQps
+  const deadlineMs = deadlineMsOf(valueAt(values, 'l2announcements.leaseRenewDeadline'))
+  const enough = Math.ceil(length * Math.max(1, 1000 / deadlineMs))
+  const fix = `write k8sClientRateLimit: {qps: ${enough}, burst: ${2 * enough}} in your values`
+  if (length > (qps * deadlineMs) / 1000)
     return [
       movable.harms(
         ['leases-lost'],
@@ -201,7 +210,7 @@ function leasesRenewed({ placed: { length } }: Layout, inventory: Inventory): Fi
         fix,
       ),
     ]
-  if (written || length <= qps * safeServicesPerQps) return []
+  if (length <= qps * safeServicesPerQps) return []
   return [
     movable.warns(
       `every agent asks the API for the leases of ${length} Services every 2 s, and may lose a lease because of its API rate limit`,

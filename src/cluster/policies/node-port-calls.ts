@@ -4,23 +4,28 @@
  */
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
+import { parseYaml } from '../../base/yaml-text.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
+import { balancesNodePortsAtClient } from '../cilium/release-table.ts'
 import { backendOf } from '../flannel/network.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
 import { flowNameOf } from '../pods/workload.ts'
+import { balancesInPods } from '../values/datapath.ts'
+import { returnsDirectly } from '../values/ends.ts'
+import type { Values } from '../values/paths.ts'
 import { whyDifferent } from './checks.ts'
-import { selects } from './cilium-rules.ts'
+import { ruleName, selects } from './cilium-rules.ts'
 import { afterMove } from './corrections.ts'
 import { isAlive } from './ends.ts'
 import { ciliumOf, ciliumOn } from './enforcers.ts'
 import { senderAddress, translatedPorts } from './node-addresses.ts'
 import { refusingPolicies } from './outside-clients.ts'
 import { familiesOf } from './ranges.ts'
-import { type Evaluator, evaluatorOf, type Flow } from './verdict.ts'
+import { type Direction, type Evaluator, evaluatorOf, type Flow } from './verdict.ts'
 
 type Service = Facts['kube']['services'][number]
 type RecordedFlow = NonNullable<Facts['flows']>['flows'][number]
@@ -45,11 +50,11 @@ export const callsPortOfNode = ({ kube }: Facts, flow: RecordedFlow): boolean =>
   (isCallOfOtherNode(flow) &&
     translatedPorts(kube).some((one) => one.port === flow.port && one.protocol.toLowerCase() === flow.protocol))
 
-/** A workload without pods gets one as it would make it. On Cilium, the recording's `controllers` are out of date. */
+/** A workload without pods gets one as it would make it. */
 function callerOf({ kube }: Facts, recorded: Facts['flows'], { client }: RecordedFlow): KubePod | undefined {
   const pods = kube.pods.filter((pod) => !pod.hostNetwork)
   const running = pods.find((pod) => flowNameOf(pod) === client.name)
-  const isIdle = kube.cilium.config === null && !kube.pods.some((pod) => flowNameOf(pod) === client.name)
+  const isIdle = !kube.pods.some((pod) => flowNameOf(pod) === client.name)
   const sample = pods.find(isAlive)
   const labels = recorded?.cronJobs[client.name] ?? (isIdle ? recorded?.controllers?.[client.name]?.labels : undefined)
   const [namespace = '', name = ''] = client.name.split('/')
@@ -75,7 +80,33 @@ export function policiesRefusingCallers(
   return [...new Set(names)]
 }
 
+/** With DSR, at a pod's socket, and always in newer releases, a Cilium that serves Services chooses the pod on the client's node. */
+export const choosesAtClient = (values: Values, version: string): boolean =>
+  returnsDirectly(values) || balancesInPods(values) || balancesNodePortsAtClient(version)
+
+/** The owner's policies of Cilium's own kinds, which are not judged. Beside a NetworkPolicy, only a denial can refuse more. */
+function rulesOver({ kube }: Facts, judge: Evaluator, pod: KubePod, direction: Direction): string[] {
+  const isIsolated = judge.selecting(pod, direction).length > 0
+  return (kube.cilium.rules ?? [])
+    .filter((rule) => selects(kube, rule, { kind: 'pod', pod }, direction))
+    .filter(({ denies }) => !isIsolated || denies.includes(direction))
+    .map(ruleName)
+}
+
+/** Those that may refuse this pod's call of the Service's pods. */
+export function unjudgedRules(facts: Facts, service: Service, caller: KubePod): string[] {
+  const judge = evaluatorOf(facts.kube)
+  return podsBehind(facts.kube.pods, service).flatMap((pod) => [
+    ...rulesOver(facts, judge, pod, 'Ingress'),
+    ...rulesOver(facts, judge, caller, 'Egress'),
+  ])
+}
+
+export const notJudged =
+  "migrate does not judge policies of Cilium's own kinds. If they allow the call, accept the name"
+
 interface Server {
+  isHostPort?: true
   /** The Service, or the workload with the host port. */
   name: string
   /** The NodePort or host port. */
@@ -104,7 +135,9 @@ function serversOf({ services, pods }: Facts['kube']): Server[] {
   )
   const ofPods = pods.flatMap((pod) =>
     (pod.containerPorts ?? []).flatMap(({ hostPort, hostIp = '', port, protocol }) =>
-      hostPort && !/^(127\.|::1$)/.test(hostIp) ? server(flowNameOf(pod), hostPort, pod, port, protocol) : [],
+      hostPort && !/^(127\.|::1$)/.test(hostIp)
+        ? { ...server(flowNameOf(pod), hostPort, pod, port, protocol), isHostPort: true as const }
+        : [],
     ),
   )
   return [...ofServices, ...ofPods].filter(({ pod }) => !pod.hostNetwork)
@@ -134,29 +167,35 @@ function refusesPod(judge: Evaluator, { pod, behind }: Server, caller: KubePod):
 
 /** For a change from a tunnel to native routing. The server's policy then sees the calling pod instead of its node. */
 export function routedCallersAdmitted(facts: Facts, { cilium }: Inventory, recorded: Facts['flows']): Finding[] {
-  const { config, rules = [] } = facts.kube.cilium
-  const called = callsOf(recorded, serversOf(facts.kube))
-  // Where Cilium serves Services, policies see the pod already.
-  if (called.length === 0 || config?.['kube-proxy-replacement'] === 'true') return []
+  const { config, chart, rules = [] } = facts.kube.cilium
+  const running = { ...parseYaml(chart?.values ?? ''), kubeProxyReplacement: true }
+  const seesPods =
+    config?.['kube-proxy-replacement'] === 'true' && choosesAtClient(running, chart?.version ?? cilium.version)
+  // Only its own node translates a host port.
+  const called = callsOf(recorded, serversOf(facts.kube)).filter(({ server }) => !seesPods || server.isHostPort)
+  if (called.length === 0) return []
   const then = config === null ? afterMove(facts, cilium).facts : facts
   const judge = evaluatorOf(then.kube, config === null ? ciliumOn(then, cilium) : ciliumOf(facts))
   // The owner's CiliumNetworkPolicies are not judged, and may be what admits the nodes.
+  const hasRules = ({ behind }: Server) => rules.some((rule) => selects(facts.kube, rule, behind.to, 'Ingress'))
   const worksInTunnel = (server: Server) =>
-    rules.some((rule) => selects(facts.kube, rule, server.behind.to, 'Ingress')) ||
+    hasRules(server) ||
     facts.kube.nodes.some(
       ({ name, internalIp }) => name !== server.pod.node && judge.verdict(from(name, internalIp, server)).allowed,
     )
   const cut = called.filter(({ call, server }) => {
     const caller = callerOf(facts, recorded, call)
-    return caller !== undefined && refusesPod(judge, server, caller) && worksInTunnel(server)
+    if (caller === undefined || !worksInTunnel(server)) return false
+    return refusesPod(judge, server, caller) || rulesOver(facts, judge, server.pod, 'Ingress').length > 0
   })
-  return [...Map.groupBy(cut, ({ server }) => server.name)].map(([name, calls]) =>
-    check.harms(
+  return [...Map.groupBy(cut, ({ server }) => server.name)].map(([name, calls]) => {
+    const isUnsure = calls.every(({ server }) => hasRules(server))
+    return check.harms(
       [`node-port-callers:${name}`],
-      `${firstFew([...new Set(calls.map(({ call }) => call.client.name))])} was recorded calling ${name} at a port of another node. With native routing, the policies of ${name} will see the calling pod instead of its node, and refuse it`,
-      "allow the caller in a NetworkPolicy, by its labels and at the port of the server's pods. Or keep the tunnel",
-    ),
-  )
+      `${firstFew([...new Set(calls.map(({ call }) => call.client.name))])} was recorded calling ${name} at a port of another node. With native routing, the policies of ${name} will see the calling pod instead of its node, and ${isUnsure ? 'may ' : ''}refuse it`,
+      `allow the caller in a NetworkPolicy, by its labels and at the port of the server's pods. Or keep the tunnel${isUnsure ? `. ${notJudged}` : ''}`,
+    )
+  })
 }
 
 /**

@@ -1,4 +1,4 @@
-/** Corrections that allow what their owner's policies no longer do. A correction does not follow an edit of its policy. Pure. */
+/** Corrections that allow or forbid what their owner's policies no longer do. A correction does not follow an edit of its policy. Pure. */
 import type { NodePolicy } from '../../access/kube/correction.ts'
 import type { LabelSelector } from '../../access/kube/policy-spec.ts'
 import type { Finding } from '../../engine/model.ts'
@@ -8,6 +8,7 @@ import { namespacedName } from '../pods/namespaced-name.ts'
 import { endsOf, type Port, portFinder } from './ends.ts'
 import { ciliumOf } from './enforcers.ts'
 import { type Direction, type End, evaluatorOf, type Flow, matches, type Policy, typesOf } from './verdict.ts'
+import { podFor } from './waiting.ts'
 
 /** Of those that a correction selects, and that policies can tell apart. A namespace's owner can make thousands. */
 const mostPods = 20
@@ -35,10 +36,14 @@ export function correctionsUpToDate(facts: Facts): Finding[] {
   const [ends, portsAt] = [endsOf(facts, []), portFinder(facts)]
   const isOpened = (flow: Flow) =>
     [meant, plain].every((judge) => judge.verdict(flow).allowed === false) && now.verdict(flow).allowed === true
-  const selected = (namespace: string, selector: LabelSelector) =>
-    ends.Egress.filter((end) => end.kind === 'pod')
+  const selected = (namespace: string, selector: LabelSelector) => {
+    const running = ends.Egress.filter((end) => end.kind === 'pod')
       .filter(({ pod }) => pod.namespace === namespace && matches(selector, pod.labels))
       .slice(0, mostPods)
+    return running.length > 0
+      ? running
+      : podFor(facts, namespace, selector).map((pod) => ({ kind: 'pod', pod }) as const)
+  }
 
   const opensPods = (policy: Policy) =>
     selected(policy.namespace, policy.spec.podSelector).some((own) =>
@@ -69,12 +74,31 @@ export function correctionsUpToDate(facts: Facts): Finding[] {
     )
 
   const names = [...added.filter(opensPods), ...forNodes.filter(opensNodes)].map(namespacedName)
-  if (names.length === 0) return []
-  return [
-    about('corrections-current', "the run's corrections allow no more than your policies").harms(
-      namesOf('policy-opens', names),
-      `these corrections, which the run has added, allow connections that your own policies now forbid: ${firstFew(names)}`,
-      'tighten or delete them, as you did your policies. To list them: kubectl get networkpolicies,ciliumnetworkpolicies -A -l cni-migrate.io/correction',
+  const isolatesAlone = (namespace: string, selector: LabelSelector, ways: readonly string[]) =>
+    selected(namespace, selector).some(({ pod }) =>
+      directions.some((way) => ways.includes(way) && meant.selecting(pod, way).length === 0),
+    )
+  const leftOver = [
+    ...added.filter(({ namespace, spec }) => isolatesAlone(namespace, spec.podSelector, typesOf(spec))),
+    ...forNodes.filter(({ namespace, spec }) =>
+      isolatesAlone(
+        namespace,
+        spec.endpointSelector,
+        directions.filter((way) => (way === 'Ingress' ? spec.ingress : spec.egress).length > 0),
+      ),
     ),
-  ]
+  ].map(namespacedName)
+
+  const harm = (name: string, those: readonly string[], effect: string) =>
+    those.length === 0
+      ? []
+      : about('corrections-current', "the run's corrections still fit your policies").harms(
+          namesOf(name, those),
+          `these corrections, which the run has added, ${effect}: ${firstFew(those)}`,
+          'tighten or delete them, as you did your policies. To list them: kubectl get networkpolicies,ciliumnetworkpolicies -A -l cni-migrate.io/correction',
+        )
+  return [
+    harm('policy-opens', names, 'allow connections that your own policies now forbid'),
+    harm('policy-closes', leftOver, 'isolate pods that your own policies no longer isolate'),
+  ].flat()
 }

@@ -44,6 +44,12 @@ const standIn = (sample: KubePod, namespace: string, name: string, labels: Label
   containerPorts: [],
 })
 
+/** A pod that this selector would select, if the cluster has any pod to copy. */
+export function podFor({ kube }: Facts, namespace: string, selector: LabelSelector): KubePod[] {
+  const [sample, labels] = [kube.pods.find(isAlive), labelsFor(selector)]
+  return sample && matches(selector, labels) ? [standIn(sample, namespace, '(a later pod)', labels)] : []
+}
+
 const isTwoWay = (policy: Policy): boolean => typesOf(policy.spec).length > 1 && placedRules(policy).length > 0
 
 /** As its pods would declare them. The numbers are made up. */

@@ -40,9 +40,8 @@ export const flowsKept = (context: PlanningContext, recorded: Flows): Finding[] 
 
 /** For new values of a Cilium that runs. What its present values stop is not this run's doing. */
 export function formerFlowsKept(context: PlanningContext, stages: readonly StageValues[]): Finding[] {
-  if (context.facts.formerFlows === undefined) return []
-  // They were read before the move, and no baseline on Cilium could drop one that has been deleted since.
-  const { controllers: _, ...recorded } = context.facts.formerFlows
+  const recorded = context.facts.formerFlows
+  if (recorded === undefined) return []
   const installed = { stage: 'move', ...checkedValues(context, valuesAtStart(context)) }
   const lost = new Set(lossesOf(context, [installed], recorded).map(({ flow }) => flow))
   const losses = lossesOf(context, stages, recorded).filter(({ flow }) => !lost.has(flow))

@@ -5,20 +5,25 @@
 
 import semver from 'semver'
 import { podsBehind } from '../../access/kube/services.ts'
-import { balancesNodePortsAtClient } from '../../cluster/cilium/release-table.ts'
 import { kubeProxyRuns, serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { needsPacketServices, packetServiceUsers } from '../../cluster/pods/packet-services.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { blocksOf } from '../../cluster/policies/ends.ts'
-import { policiesRefusingCallers } from '../../cluster/policies/node-port-calls.ts'
+import {
+  choosesAtClient,
+  notJudged,
+  policiesRefusingCallers,
+  unjudgedRules,
+} from '../../cluster/policies/node-port-calls.ts'
 import { guardedPorts } from '../../cluster/policies/node-ports.ts'
 import { policiesHoldingBack } from '../../cluster/policies/outside-clients.ts'
 import { balancesInPods } from '../../cluster/values/datapath.ts'
 import { devicesOf } from '../../cluster/values/devices.ts'
 import { isNative, returnsDirectly } from '../../cluster/values/ends.ts'
-import { nodePortsFit } from '../../cluster/values/node-ports.ts'
+import { ciliumNodePorts, nodePortsFit } from '../../cluster/values/node-ports.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
+import { serviceTopology } from '../../cluster/values/topology.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -29,7 +34,9 @@ import { isCeph } from './volume-checks.ts'
 
 const check = about('limits-without-kube-proxy', 'no limitation of Cilium without kube-proxy applies')
 
-type Limit = (facts: Facts, values: Values, version: string) => Finding | null
+type Service = Facts['kube']['services'][number]
+/** @param start the values with which Cilium serves Services now. Absent: kube-proxy does */
+type Limit = (facts: Facts, values: Values, version: string, start?: Values) => Finding | Finding[] | null
 
 const named = (those: readonly { namespace?: string; name: string }[]): string =>
   firstFew(those.map(({ namespace, name }) => (namespace === undefined ? name : `${namespace}/${name}`)))
@@ -158,36 +165,44 @@ const isCallOfAddress = ({ client, via }: NonNullable<Facts['flows']>['flows'][n
   client.kind !== 'network' && via === 'external-address'
 
 /** Cilium's programs on sockets leave such an address alone (CVE-2020-8554), and with Local it has no entry for pods. */
-const externalIps: Limit = (facts, values) => {
+const externalIps: Limit = (facts, values, _version, start) => {
   const { kube } = facts
   const isOfNode = (address: string) => kube.nodes.some(({ internalIp }) => internalIp === address)
-  const forNodes = isOn(values, 'bpf.disableExternalIPMitigation')
+  const failsNodes = (set: Values) => !isOn(set, 'bpf.disableExternalIPMitigation')
+  const failsPods = (set: Values) => balancesInPods(set) && failsNodes(set)
+  const begins = (fails: (set: Values) => boolean) => fails(values) && !(start && fails(start))
   const all = kube.services.filter(
-    ({ externalIps = [], localOnly }) => !externalIps.every(isOfNode) && (localOnly || !forNodes),
+    ({ externalIps = [], localOnly }) =>
+      !externalIps.every(isOfNode) && (begins(failsNodes) || (localOnly ? !start : begins(failsPods))),
   )
-  if (all.length === 0) return null
-  const calls = ((facts.flows ?? facts.formerFlows)?.flows ?? []).filter(isCallOfAddress)
+  const recorded = facts.flows ?? facts.formerFlows
+  const calls = (recorded?.flows ?? []).filter(isCallOfAddress)
+  const workloads = [
+    ...Object.entries(recorded?.controllers ?? {}).map(([name, { labels }]) => [name, labels] as const),
+    ...Object.entries(recorded?.cronJobs ?? {}),
+  ].map(([name, labels]) => ({ namespace: name.replace(/\/.*/, ''), labels }))
   // A Service without a selector has endpoints that the facts do not show.
-  const serving = all.filter(
-    (one) =>
-      Object.keys(one.selector).length === 0 ||
-      podsBehind(kube.pods, one).length > 0 ||
-      calls.some(({ service }) => service === namespacedName(one)),
+  const { serving = [], empty = [] } = Object.groupBy(all, (one) =>
+    Object.keys(one.selector).length === 0 ||
+    podsBehind([...kube.pods, ...workloads], one).length > 0 ||
+    calls.some(({ service }) => service === namespacedName(one))
+      ? 'serving'
+      : 'empty',
   )
-  const lost = serving.length > 0 ? serving : all
-  const forPods =
-    balancesInPods(values) && !forNodes ? 'Without socketLB.hostNamespaceOnly' : 'With externalTrafficPolicy: Local'
-  const harm = check.harms(
-    namesOf('external-ip', lost.map(namespacedName)),
-    `${announcements['external-ips']}. So nodes will reach these externalIPs only if your network routes the addresses back to a node. ${forPods}, the same applies to pods: ${named(lost)}`,
-    "let these clients use the Service's ClusterIP. For a Service without externalTrafficPolicy: Local, bpf.disableExternalIPMitigation: true restores kube-proxy's behaviour",
-  )
-  if (serving.length === 0) return onlyWarning({ ...harm, detail: `${harm.detail}. These Services have no pod now` })
+  const forPods = failsPods(values) ? 'Without socketLB.hostNamespaceOnly' : 'With externalTrafficPolicy: Local'
+  const harm = (lost: readonly Service[], more = '') =>
+    check.harms(
+      namesOf('external-ip', lost.map(namespacedName)),
+      `${announcements['external-ips']}. So nodes will reach these externalIPs only if your network routes the addresses back to a node. ${forPods}, the same applies to pods: ${named(lost)}${more}`,
+      "let these clients use the Service's ClusterIP. For a Service without externalTrafficPolicy: Local, bpf.disableExternalIPMitigation: true restores kube-proxy's behaviour",
+    )
+  const warnings = empty.length === 0 ? [] : [onlyWarning(harm(empty, '. These Services have no pod now'))]
+  if (serving.length === 0) return warnings
   // A node's call is recorded only if it ends on the pod network.
-  const isRecorded = lost
+  const isRecorded = serving
     .map((one) => podsBehind(kube.pods, one))
     .every((pods) => pods.length > 0 && pods.every(({ hostNetwork }) => !hostNetwork))
-  return isRecorded ? unlessUnused(facts, isCallOfAddress, harm) : harm
+  return [isRecorded ? unlessUnused(facts, isCallOfAddress, harm(serving)) : harm(serving), ...warnings]
 }
 
 /** Cilium chooses the pod when the node's program connects, so the packet never visits the node that it called. */
@@ -203,10 +218,6 @@ const nodePortsOfOthers: Limit = (facts) => {
   )
 }
 
-/** With DSR, at a pod's socket, and always in newer releases, Cilium chooses the pod on the client's node. */
-const choosesAtClient = (values: Values, version: string): boolean =>
-  returnsDirectly(values) || balancesInPods(values) || balancesNodePortsAtClient(version)
-
 const podsAtNodePorts: Limit = (facts, values, version) => {
   const { kube } = facts
   const doors = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort !== null))
@@ -217,23 +228,27 @@ const podsAtNodePorts: Limit = (facts, values, version) => {
   )
 }
 
-/**
- * So at another node's NodePort, the server's policy sees the calling pod, and the caller's policy sees the server's pod. Without
- * kube-proxy, that has happened already.
- */
-const callersRefused: Limit = (facts, values, version) => {
-  if (!choosesAtClient(values, version) || !kubeProxyRuns(facts)) return null
+/** So at another node's NodePort, the server's policy sees the calling pod, and the caller's policy sees the server's pod. */
+const callersRefused: Limit = (facts, values, version, start) => {
+  const seesPodsNow = start ? choosesAtClient(start, version) : !kubeProxyRuns(facts)
+  if (seesPodsNow || !choosesAtClient(values, version)) return null
   const recorded = facts.flows ?? facts.formerFlows
-  const refusing = (service: Facts['kube']['services'][number]) => [
+  const unjudged = (service: Service) => policiesRefusingCallers(facts, recorded, service, unjudgedRules)
+  const refusing = (service: Service) => [
+    ...unjudged(service),
     ...policiesRefusingCallers(facts, recorded, service),
     ...policiesRefusingCallers(facts, recorded, service, policiesHoldingBack),
   ]
   const cut = facts.kube.services.filter((one) => refusing(one).length > 0)
   if (cut.length === 0) return null
+  const isUnsure = cut.some((one) => unjudged(one).length > 0)
+  const [cause, keep] = start
+    ? ['With these values', 'loadBalancer.mode and socketLB.hostNamespaceOnly as they are']
+    : ['Without kube-proxy', 'kube-proxy']
   return check.harms(
     namesOf('node-port-callers', cut.map(namespacedName)),
-    `pods were recorded calling another node's NodePort of ${named(cut)}. Without kube-proxy, ${firstFew([...new Set(cut.flatMap(refusing))])} will see the pod at the other end instead of a node, and refuse the call`,
-    "allow the pods at the other end in the policy, by their labels and at the port of the Service's pods. Or keep kube-proxy",
+    `pods were recorded calling another node's NodePort of ${named(cut)}. ${cause}, ${firstFew([...new Set(cut.flatMap(refusing))])} will see the pod at the other end instead of a node, and ${isUnsure ? 'may ' : ''}refuse the call`,
+    `allow the pods at the other end in the policy, by their labels and at the port of the Service's pods. Or keep ${keep}${isUnsure ? `. ${notJudged}` : ''}`,
   )
 }
 
@@ -263,29 +278,31 @@ const largeDatagrams: Limit = ({ kube }, values) => {
 
 const outerBalancers = "load balancers that check kube-proxy's port 10256"
 
+const unseenClients = (values: Values): [isLost: boolean, who: string, value: string][] => [
+  [
+    !isOn(values, 'bpf.lbExternalClusterIP'),
+    'machines or containers outside the cluster that reach ClusterIPs through a node',
+    'bpf.lbExternalClusterIP: true',
+  ],
+  [
+    !isOn(values, 'socketLB.hostNamespaceOnly'),
+    'pods that forward packets of others to Services, such as a VPN server',
+    'socketLB.hostNamespaceOnly: true',
+  ],
+  [
+    !values.kubeProxyReplacementHealthzBindAddr,
+    outerBalancers,
+    'kubeProxyReplacementHealthzBindAddr: 0.0.0.0:10256, once kube-proxy is gone',
+  ],
+  [returnsDirectly(values), 'clients that use TCP Fast Open', 'loadBalancer.mode: snat'],
+]
+
 /** One finding for all, because every cluster gets it. */
-function unseen(facts: Facts, values: Values): Finding[] {
+function unseen(facts: Facts, values: Values, start?: Values): Finding[] {
   // A cluster that serves its own LoadBalancer addresses needs no load balancer in front of it.
   const balancesItself = serviceLbRuns(facts) || isOn(values, 'l2announcements.enabled')
-  const all: readonly [isLost: boolean, who: string, value: string][] = [
-    [
-      !isOn(values, 'bpf.lbExternalClusterIP'),
-      'machines or containers outside the cluster that reach ClusterIPs through a node',
-      'bpf.lbExternalClusterIP: true',
-    ],
-    [
-      !isOn(values, 'socketLB.hostNamespaceOnly'),
-      'pods that forward packets of others to Services, such as a VPN server',
-      'socketLB.hostNamespaceOnly: true',
-    ],
-    [
-      !values.kubeProxyReplacementHealthzBindAddr,
-      outerBalancers,
-      'kubeProxyReplacementHealthzBindAddr: 0.0.0.0:10256, once kube-proxy is gone',
-    ],
-    [returnsDirectly(values), 'clients that use TCP Fast Open', 'loadBalancer.mode: snat'],
-  ]
-  const lost = all.filter(([isLost]) => isLost)
+  const before = start ? unseenClients(start) : []
+  const lost = unseenClients(values).filter(([isLost], at) => isLost && !before[at]?.[0])
   const isUnlikely = balancesItself && lost.every(([, who]) => who === outerBalancers)
   if (lost.length === 0) return []
   return [
@@ -321,5 +338,43 @@ export function limitsWithoutKubeProxy(facts: Facts, values: Values, version: st
     ...nodePortsFit(facts, values),
     ...orFine(found, check, 'migrate found no client that needs kube-proxy'),
     ...unseen(facts, values),
+  ]
+}
+
+/** With kube-proxy, `nodePortsFit` and `distributionOutlivesKubeProxy` name these. */
+function servicesLosing({ kube }: Facts, start: Values, end: Values): Finding[] {
+  const covers = (values: Values, port: number) => {
+    const range = ciliumNodePorts(values)
+    return range === null || (port >= range.first && port <= range.last)
+  }
+  const outside = kube.services.filter(({ ports }) =>
+    ports.some(({ nodePort }) => nodePort && covers(start, nodePort) && !covers(end, nodePort)),
+  )
+  const endsHints = isOn(start, serviceTopology) && !isOn(end, serviceTopology)
+  const hinted = kube.services.filter(({ distribution }) => endsHints && distribution !== undefined)
+  const harm = (name: string, lost: readonly Service[], detail: string, path: string) =>
+    lost.length === 0
+      ? []
+      : [check.harms(namesOf(name, lost.map(namespacedName)), `${detail}: ${named(lost)}`, `keep ${path} as it is`)]
+  return [
+    ...harm('loopback-port', outside, 'NodePorts outside the new range do not answer on 127.0.0.1', 'nodePort.range'),
+    ...harm(
+      'distribution-ends',
+      hinted,
+      'with these values, Cilium ignores trafficDistribution and topology hints',
+      serviceTopology,
+    ),
+  ]
+}
+
+/** For a Cilium that has replaced kube-proxy: the limits that apply with the values at the end, and not with those at the start. */
+export function limitsThatBegin(facts: Facts, start: Values, end: Values, version: string): Finding[] {
+  const found = (limit: Limit, values: Values) => [limit(facts, values, version, start) ?? []].flat()
+  const ofRange = new Set(nodePortsFit(facts, start).map(({ detail }) => detail))
+  return [
+    ...limits.flatMap((limit) => (found(limit, start).length > 0 ? [] : found(limit, end))),
+    ...nodePortsFit(facts, end).filter(({ detail }) => !ofRange.has(detail)),
+    ...servicesLosing(facts, start, end),
+    ...unseen(facts, end, start),
   ]
 }

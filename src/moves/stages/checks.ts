@@ -24,6 +24,7 @@ import { changesRead } from '../../cluster/values/ignored-keys.ts'
 import { encryptionKept } from '../../cluster/values/like-flannel.ts'
 import { runningPodsFitTunnel } from '../../cluster/values/mtu-checks.ts'
 import { nodesSparedAtEnd } from '../../cluster/values/node-addresses.ts'
+import { ciliumNodePorts } from '../../cluster/values/node-ports.ts'
 import { isOn, isSameValue, type Values } from '../../cluster/values/paths.ts'
 import { podsInRange } from '../../cluster/values/pod-range-checks.ts'
 import { policiesStayOn } from '../../cluster/values/policies-off.ts'
@@ -37,7 +38,9 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, firstFew, orFine } from '../../model/steps/finding.ts'
 import { pathsOfValues } from '../../traffic/probes/node-paths.ts'
-import { portsOpen, tunnelOpenInWireguard } from '../preflight/network-checks.ts'
+import { hostPorts } from '../preflight/host-ports.ts'
+import { limitsThatBegin } from '../preflight/kube-proxy-limits.ts'
+import { oneSegment, portsOpen, tunnelOpenInWireguard } from '../preflight/network-checks.ts'
 import { runAtEnd, runAtStart } from './as-run.ts'
 import { balancersGetPorts } from './chart-balancers.ts'
 import { chartConfigFits } from './chart-config-checks.ts'
@@ -45,7 +48,7 @@ import { configEditsKept } from './config-edits.ts'
 import { ownersValuesKept, versionKept } from './installed-values.ts'
 import { tunnelCanEnd } from './native-routing.ts'
 import { beyondSettings, connectionsKept } from './settings.ts'
-import type { Stage } from './stage.ts'
+import { routesDirectly, type Stage, servesServices } from './stage.ts'
 import { stageOrder, stagesOf } from './stages.ts'
 import { valueSets } from './value-sets.ts'
 
@@ -259,6 +262,19 @@ function btfKept(context: PlanningContext, now: Facts, start: Values, end: Value
   return cause === null ? [] : kernelHasBtf(now, { version, cause, instead: 'do without that feature' })
 }
 
+/** Where the plan has the stage `services`, that judges the values at the end. What runs already is not judged again. */
+function servicesKept(context: PlanningContext, now: Facts, start: Values, end: Values): Finding[] {
+  if (!servesServices(start) || !servesServices(end)) return []
+  const { inventory } = context
+  const serving = { ...inventory, cilium: { ...inventory.cilium, kubeProxyReplacement: true } }
+  const deadHostPorts = (values: Values) =>
+    hostPorts(now, serving, ciliumNodePorts(values) ?? undefined).filter(({ level }) => level !== 'fine')
+  return [
+    ...limitsThatBegin(now, start, end, releaseOf(context).version),
+    ...(deadHostPorts(start).length > 0 ? [] : deadHostPorts(end)),
+  ]
+}
+
 export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
   const { inventory, facts } = context
   const [stages, start, end] = [stagesOf(context), runAtStart(context), runAtEnd(context)]
@@ -266,6 +282,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
   const needed = stageOrder.filter(({ id }) => has(id))
   const endsKubeProxy = has('services') && kubeProxyRuns(facts)
   const endsTunnel = !isNative(start) && isNative(end)
+  const needsOneSegment = (values: Values) => routesDirectly(values) && !isOn(values, 'directRoutingSkipUnreachable')
   const restarts = [...(has('move') ? ['the move'] : []), ...(endsKubeProxy ? ['the step kube-proxy-off-servers'] : [])]
   return [
     ...valuesReachable(context),
@@ -296,6 +313,8 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
         ]
       : []),
     ...(endsTunnel ? tunnelCanEnd(context, now) : []),
+    ...(has('services') ? [] : servicesKept(context, now, start, end)),
+    ...(!has('native-routing') && !needsOneSegment(start) && needsOneSegment(end) ? oneSegment(now) : []),
     ...needed.flatMap(({ check }) => check?.(context, now) ?? []),
     // The move's own checks have it.
     ...(!has('move') && (endsTunnel || needed.some(({ changesSourceIps }) => changesSourceIps))

@@ -211,7 +211,7 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
     const one = ownersOf(flow).find((workload) => idle.has(workload))
     return one === undefined
       ? fix
-      : `${fix}. ${one} has no pod now, and counts while its controller exists. If you delete or edit that, run migrate baseline again`
+      : `${fix}. ${one} has no pod now, and counts while its controller exists. If you delete or edit that, ${context.facts.formerFlows ? 'plan' : 'run migrate baseline'} again`
   }
 
   // Several remedies say so. Cilium does not see what such pods send and get.

@@ -79,9 +79,13 @@ const containerPort = z
     hostPort: z.number().nullable().default(null),
   })
   .transform(({ containerPort: port, ...rest }) => ({ port, ...rest }))
+const containers = z
+  .array(z.object({ restartPolicy: z.string().nullish(), ports: z.array(containerPort).default([]) }))
+  .default([])
 const podSpec = z.object({
   hostNetwork: z.boolean().default(false),
-  containers: z.array(z.object({ ports: z.array(containerPort).default([]) })),
+  containers,
+  initContainers: containers,
 })
 const controllerSpec = z.object({ template: template.extend({ spec: podSpec }) })
 
@@ -98,12 +102,19 @@ export async function readWorkloads(kube: KubeApi): Promise<Pick<Flows, 'cronJob
     (await kube.list({ apiVersion: 'apps/v1', kind })).flatMap(({ metadata: { namespace = '', name }, spec }) => {
       const pod = controllerSpec.safeParse(spec).data?.template
       if (pod === undefined || pod.spec.hostNetwork) return []
-      const ports = pod.spec.containers.flatMap((one) => one.ports)
+      const sidecars = pod.spec.initContainers.filter(({ restartPolicy }) => restartPolicy === 'Always')
+      const ports = [...pod.spec.containers, ...sidecars].flatMap((one) => one.ports)
       return [[flowNameOf({ namespace, name: podName(name) }), { labels: pod.metadata.labels, ports }] as const]
     })
   const [cronJobs, lists] = await Promise.all([readCronJobs(kube), Promise.all(Object.entries(podNames).map(ofKind))])
   const entries = lists.flat()
   return { cronJobs, ...(entries.length > 0 && { controllers: Object.fromEntries(entries) }) }
+}
+
+/** A recording from before the move, with the workloads of today. The plan of a repair must do without the API. */
+export async function withPresentWorkloads(stored: Flows, api: KubeApi, { reachable }: KubeFacts): Promise<Flows> {
+  const { controllers: _, ...flows } = stored
+  return reachable ? { ...flows, ...(await readWorkloads(api)) } : flows
 }
 
 /** @param how `finish` takes a last reading, and removes a recorder that is not kept. `read` changes nothing */

@@ -204,16 +204,30 @@ test.each([
   [{ loadBalancerPool: '192.168.77.0/24' }, /addresses that nodes have: 192.168.77.11/],
 ])('the pool of %o blocks', async (cilium, text) => expect(blockers(await factsWith(...atNodes), cilium)).toMatch(text))
 
+/** What the plan says of the leases of so many Services. */
+async function ofLeases(length: number, values: object = {}, serviceClass: string | null = null) {
+  const facts = await factsWith(...Array.from({ length }, (_, at) => balanced(`shop/s${at}`, null)))
+  for (const service of facts.balancers.services) service.class = serviceClass
+  const wanted = { values: { l2announcements: { enabled: true }, ...values } }
+  return addressesCanMove(facts, inventoryWith({ loadBalancerPool: '192.168.77.128/25', wanted }))
+    .filter(({ detail }) => detail.includes('the leases of'))
+    .map(({ level, fix }) => `${level}: ${fix}`)
+    .join()
+}
+
 test('many Services need a higher rate limit', async () => {
-  const facts = await factsWith(...usual, ...Array.from({ length: 16 }, (_, at) => balanced(`shop/s${at}`, null)))
-  expect(warnings(facts)).toMatch(/k8sClientRateLimit: \{qps: 16/)
-  expect(warnings(facts, { wanted: { values: { k8sClientRateLimit: { qps: 50 } } } })).not.toMatch(/k8sClientRateLimit/)
+  expect(await ofLeases(16)).toMatch(/^warns.*k8sClientRateLimit: \{qps: 16/)
+  expect(await ofLeases(16, { k8sClientRateLimit: { qps: 16 } })).toBe('')
+  expect(await ofLeases(16, { k8sClientRateLimit: { qps: 5 } })).toMatch(/^warns/)
 })
 
 test('more Services than an agent can renew leases for block until the limit is raised', async () => {
-  const facts = await factsWith(...usual, ...Array.from({ length: 51 }, (_, at) => balanced(`shop/s${at}`, null)))
-  expect(blockers(facts)).toMatch(/can't renew the leases of 51 Services/)
-  expect(blockers(facts, { wanted: { values: { k8sClientRateLimit: { qps: 51 } } } })).not.toMatch(/leases/)
+  const within = (leaseRenewDeadline: string) => ({ l2announcements: { enabled: true, leaseRenewDeadline } })
+  expect(await ofLeases(51)).toMatch(/^blocks/)
+  expect(await ofLeases(51, { k8sClientRateLimit: { qps: 51 } })).toBe('')
+  expect(await ofLeases(11, within('1s'))).toMatch(/^blocks/)
+  expect(await ofLeases(51, within('1m1s'))).toMatch(/^warns/)
+  expect(await ofLeases(51, {}, 'example.com/other')).toBe('')
 })
 
 test("a pool outside the nodes' networks blocks for the Services that have an address today", async () => {

@@ -708,6 +708,24 @@ describe('the check before the commit', () => {
     { ...to([own], { port: 'web' }), policyTypes: ['Ingress', 'Egress'] },
   ])('has nothing against the corrections of %j', (spec) => expect(namesAfter(spec)).toEqual([]))
 
+  test('judges the corrections of a workload without pods', () => {
+    const idle = (spec: object) => ({ ...spec, podSelector: { matchLabels: { app: 'job' } } })
+    const twoWays = { ...to([{ podSelector: {} }], { port: 'web' }), policyTypes: ['Ingress', 'Egress'] }
+    for (const spec of [from(pods), to([lan]), to([block('0.0.0.0/0')]), twoWays])
+      expect(namesAfter(idle(spec))).toEqual([])
+    expect(namesAfter(idle(from(pods)), idle(from(own)))).toContain('policy-opens:shop/p0-pods-in')
+  })
+
+  test('names a correction that isolates a pod although its policy is gone', () => {
+    const { facts } = corrected(shop(from(pods)), asDefault)
+    facts.kube.cilium.config = {}
+    facts.kube.policies.shift()
+    expect(commitChanges(facts).flatMap(({ accept = [] }) => accept)).toEqual([
+      'policy-closes:shop/p0-pods-in',
+      'policy-closes:shop/p0-nodes',
+    ])
+  })
+
   test('names a correction whose policy was tightened in the trial', () => {
     expect(namesAfter(from(pods), from(own))).toEqual(['policy-opens:shop/p0-pods-in', 'policy-opens:shop/p0-nodes'])
     expect(namesAfter(to([lan]), to([lan], { port: 6443 }))).toEqual(['policy-opens:shop/p0-nodes'])

@@ -1,11 +1,17 @@
 import { describe, expect, test } from 'vitest'
 import { policiesSame } from '../../../src/cluster/policies/checks.ts'
-import { callersStayAdmitted } from '../../../src/cluster/policies/node-port-calls.ts'
+import { corrected } from '../../../src/cluster/policies/corrections.ts'
+import { callersStayAdmitted, routedCallersAdmitted } from '../../../src/cluster/policies/node-port-calls.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
+import { formerFlowsKept } from '../../../src/moves/flows/checks.ts'
 import { limitsWithoutKubeProxy } from '../../../src/moves/preflight/kube-proxy-limits.ts'
 import { localNodePortsLost } from '../../../src/moves/preflight/local-addresses.ts'
+import { checkedValues } from '../../../src/moves/stages/as-run.ts'
+import { stagesFit } from '../../../src/moves/stages/checks.ts'
 import { tunnelCanEnd } from '../../../src/moves/stages/native-routing.ts'
-import { wanting } from '../../support/hosts.ts'
+import { withPresentWorkloads } from '../../../src/traffic/flows/recorder.ts'
+import { flag } from '../../runbooks/spoiled.ts'
+import { noKubeProxy, onCilium, wanting } from '../../support/hosts.ts'
 import { someInventory } from '../../support/some-facts.ts'
 import { cluster, recorded } from '../../traffic/flows/shop.ts'
 
@@ -195,4 +201,125 @@ test('externalIPs of a Service without a pod block only if they were called', ()
     service: 'shop/db',
   }
   expect([levels('db'), levels('gone'), levels('gone', [called])]).toEqual([['blocks'], ['warns'], ['blocks']])
+})
+
+describe('a later run on a Cilium that has replaced kube-proxy', () => {
+  const inPackets = { ...noKubeProxy, socketLB: { hostNamespaceOnly: true } }
+  const atSockets = { ...noKubeProxy, socketLB: { hostNamespaceOnly: false } }
+  const native = {
+    ...inPackets,
+    routingMode: 'native',
+    autoDirectNodeRoutes: true,
+    ipv4NativeRoutingCIDR: '10.42.0.0/16',
+  }
+  const dsr = { ...native, loadBalancer: { mode: 'dsr' } }
+  const nodes = cluster().kube.nodes.map(({ podCidr }) => ({ ipBlock: { cidr: podCidr.replace('/24', '/32') } }))
+  const namesIn = (found) => found.flatMap(({ accept = [] }) => accept)
+
+  function running(values: object, policies: object[] = [], row = call) {
+    const { kube, flows } = corrected(afterDay(row, policies, false), someInventory.cilium).facts
+    const facts = { ...onCilium(values, flag('disable-kube-proxy', 'true')), formerFlows: flows }
+    Object.assign(facts.kube, { pods: kube.pods, services: kube.services, policies: kube.policies })
+    facts.kube.cilium.corrections = kube.cilium.corrections
+    facts.kube.cilium.config = { ...facts.kube.cilium.config, 'kube-proxy-replacement': 'true' }
+    return facts
+  }
+  const names = (start: object, end: object, policies: object[] = [], service = {}) => {
+    const facts = running(start, policies)
+    Object.assign(facts.kube.services[0], service)
+    return namesIn(stagesFit(wanting(end, facts), facts)).filter((name) => name.endsWith(':shop/db'))
+  }
+  const routed = (facts) => namesIn(routedCallersAdmitted(facts, someInventory, facts.formerFlows))
+
+  test.each([
+    ['large-datagrams', native, dsr, [], { ports: [{ protocol: 'UDP', port: 53, nodePort: 30_053 }] }],
+    ['node-port-callers', native, dsr, admitting(lan), {}],
+    ['node-port-callers', inPackets, atSockets, admitting(lan), {}],
+    ['external-ip', inPackets, atSockets, [], { externalIps: ['192.0.2.10'] }],
+    ['loopback-port', inPackets, { ...inPackets, nodePort: { range: '31000,32767' } }, [], {}],
+    [
+      'distribution-ends',
+      { ...inPackets, loadBalancer: { serviceTopology: true } },
+      { ...inPackets, loadBalancer: { serviceTopology: false } },
+      [],
+      { distribution: 'PreferClose' },
+    ],
+  ])('blocks for %s only if its own values begin that: %#', (name, start, end, policies, service) => {
+    expect(names(start, end, policies, service)).toEqual([`${name}:shop/db`])
+    expect(names(end, { ...end, debug: { enabled: true } }, policies, service)).toEqual([])
+  })
+
+  test('blocks direct routes between segments, also where routing is native already', () => {
+    const facts = running({ ...native, autoDirectNodeRoutes: false })
+    facts.kube.nodes[0].internalIp = '192.168.9.11'
+    expect(JSON.stringify(stagesFit(wanting(native, facts), facts))).toContain('only through a gateway')
+  })
+
+  test('blocks at the end of the tunnel, unless policies see the caller already', () => {
+    expect(routed(running(inPackets, admitting(...nodes)))).toEqual(['node-port-callers:shop/db'])
+    expect(routed(running(atSockets, admitting(...nodes)))).toEqual([])
+    const facts = running(atSockets, admitting(...nodes), call.replace('30432', '15432'))
+    facts.kube.pods[1].containerPorts = [{ name: null, protocol: 'TCP', port: 5432, hostPort: 15_432 }]
+    expect(routed(facts)).toEqual(['node-port-callers:shop/db'])
+  })
+
+  test("blocks if a policy of Cilium's own kinds decides", () => {
+    const pods = { matchLabels: { app: 'db' }, matchExpressions: [] }
+    const under = (policies: object[]) => {
+      const facts = running(inPackets, policies)
+      facts.kube.cilium.rules = [
+        { namespace: 'shop', name: 'own', digest: '', pods, directions: ['Ingress'], denies: [] },
+      ]
+      const atClient = namesIn(stagesFit(wanting(atSockets, facts), facts))
+      return [routed(facts), atClient].map((found) => found.includes('node-port-callers:shop/db'))
+    }
+    expect(under([])).toEqual([true, true])
+    expect(under(admitting(web))).toEqual([false, false])
+  })
+
+  const sidecar = { restartPolicy: 'Always', ports: [{ name: 'proxy', containerPort: 81 }] }
+  const template = { metadata: { labels: { app: 'idle' } }, spec: { containers: [{}], initContainers: [sidecar] } }
+  const idle = { metadata: { namespace: 'shop', name: 'idle' }, spec: { template } }
+  const present = (facts, ...deployments: object[]) =>
+    withPresentWorkloads(
+      facts.formerFlows,
+      { list: async ({ kind }) => (kind === 'Deployment' ? deployments : []) },
+      facts.kube,
+    )
+
+  test('counts a workload that is scaled down, until it is deleted', async () => {
+    const facts = running(inPackets, admitting(...nodes), call.replace('web', 'idle'))
+    facts.formerFlows = await present(facts, idle)
+    expect(facts.formerFlows.controllers['shop/idle'].ports).toMatchObject([{ name: 'proxy' }])
+    expect(routed(facts)).toEqual(['node-port-callers:shop/db'])
+    facts.formerFlows = await present(facts)
+    expect(routed(facts)).toEqual([])
+  })
+
+  test("blocks for such a workload's flow", async () => {
+    const facts = { ...onCilium({}), formerFlows: recorded(['pod:shop/idle at:192.168.77.12 6 10256 - 1 0']) }
+    facts.kube.pods = cluster().kube.pods
+    facts.formerFlows = await present(facts, idle)
+    const context = wanting(noKubeProxy, facts)
+    const stages = [{ stage: 'services', ...checkedValues(context, noKubeProxy) }]
+    expect(formerFlowsKept(context, stages)).toMatchObject([{ level: 'blocks' }])
+  })
+
+  test('blocks for the externalIPs of such a workload, and names a Service without any too', async () => {
+    const facts = running(inPackets)
+    facts.formerFlows = await present(facts, idle)
+    const [like] = facts.kube.services
+    facts.kube.services = ['idle', 'gone'].map((app) => ({
+      ...like,
+      name: app,
+      selector: { app },
+      externalIps: ['192.0.2.10'],
+    }))
+    expect(
+      limitsWithoutKubeProxy(facts, {}, '1.19.7').filter(({ detail }) => detail.includes('these externalIPs')),
+    ).toMatchObject([
+      { level: 'blocks', accept: ['external-ip:shop/idle'] },
+      { level: 'warns', detail: expect.stringContaining('shop/gone') },
+    ])
+  })
 })
