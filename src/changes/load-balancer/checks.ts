@@ -1,4 +1,3 @@
-import { parseDuration } from '../../base/duration.ts'
 import { serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { admitsByAddress, outsideClientsOf } from '../../cluster/policies/outside-clients.ts'
 import { matches } from '../../cluster/policies/verdict.ts'
@@ -14,6 +13,7 @@ import type { Balancers } from './facts.ts'
 import { ifAny, kept, movable, readyPodsOf } from './findings.ts'
 import { metalLbStaysOff } from './keepers.ts'
 import { type Layout, type Placed, policiesFor } from './layout.ts'
+import { leasesRenewed } from './leases.ts'
 import { servicesMarked } from './marked.ts'
 import { differences, metalLbAddressesKept, metalLbMovable } from './metallb-checks.ts'
 import { titleOf } from './names.ts'
@@ -183,42 +183,6 @@ function nothingInTheWay(facts: Facts, balancers: Balancers, layout: Layout, set
   ]
 }
 
-const defaultQps = 10
-/** An agent looks at each lease every 2 s. Beyond this, too little is left for its other requests. */
-const safeServicesPerQps = 1.5
-/** An agent gives up a lease that it could not renew within `leaseRenewDeadline`: Cilium's l2-announcements.rst. */
-const defaultDeadlineMs = 5_000
-
-/** Go also reads `1m30s`. */
-const deadlineMsOf = (written: unknown): number =>
-  (String(written).match(/[\d.]+[a-z]+/g) ?? []).reduce((sum, part) => sum + (parseDuration(part) ?? 0), 0) ||
-  defaultDeadlineMs
-
-function leasesRenewed({ placed, policies }: Layout, inventory: Inventory): Finding[] {
-  // Only a Service that Cilium announces has a lease.
-  const { length } = placed.filter((one) => policiesFor(one, policies).length > 0)
-  const values = writtenValues(inventory.cilium)
-  const qps = Number(valueAt(values, 'k8sClientRateLimit.qps')) || defaultQps
-  const deadlineMs = deadlineMsOf(valueAt(values, 'l2announcements.leaseRenewDeadline'))
-  const enough = Math.ceil(length * Math.max(1, 1000 / deadlineMs))
-  const fix = `write k8sClientRateLimit: {qps: ${enough}, burst: ${2 * enough}} in your values`
-  if (length > (qps * deadlineMs) / 1000)
-    return [
-      movable.harms(
-        ['leases-lost'],
-        `with ${qps} requests a second, one agent can't renew the leases of ${length} Services in time. If it holds them, their addresses stop answering again and again`,
-        fix,
-      ),
-    ]
-  if (length <= qps * safeServicesPerQps) return []
-  return [
-    movable.warns(
-      `every agent asks the API for the leases of ${length} Services every 2 s, and may lose a lease because of its API rate limit`,
-      fix,
-    ),
-  ]
-}
-
 function nothingMoves(facts: Facts, { pools }: Balancers): Finding {
   if (pools.length > 0 && !serviceLbRuns(facts)) return movable.fine('Cilium has its pools already')
   const stays = serviceLbRuns(facts)
@@ -246,6 +210,7 @@ export function addressesCanMove(facts: Facts, inventory: Inventory): Finding[] 
   const layout = addressesToMove({ facts, inventory }) === null ? null : layoutOf(facts, inventory)
   if (layout === null) return [nothingMoves(facts, balancers)]
   const { metalLb } = balancers
+  const announced = layout.placed.filter((one) => policiesFor(one, layout.policies).length > 0)
   return [
     ...(metalLb === null
       ? poolFits(facts, layout)
@@ -255,7 +220,7 @@ export function addressesCanMove(facts: Facts, inventory: Inventory): Finding[] 
           ...metalLbStaysOff(facts, metalLb.keepers),
         ]),
     ...nothingInTheWay(facts, balancers, layout, wantedSettings(inventory)),
-    ...leasesRenewed(layout, inventory),
+    ...leasesRenewed(announced.length, writtenValues(inventory.cilium)),
   ]
 }
 

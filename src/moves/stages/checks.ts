@@ -1,6 +1,7 @@
 /** Whether the stages lead to the person's values on this cluster. Pure. */
 
 import ipaddr from 'ipaddr.js'
+import { leasesStayRenewed } from '../../changes/load-balancer/leases.ts'
 import { releaseChangeable } from '../../changes/release/checks.ts'
 import { releaseOf } from '../../changes/release/release-change.ts'
 import { agentsEverywhere } from '../../cluster/cilium/agent-checks.ts'
@@ -270,6 +271,7 @@ function servicesKept(context: PlanningContext, now: Facts, start: Values, end: 
   const deadHostPorts = (values: Values) =>
     hostPorts(now, serving, ciliumNodePorts(values) ?? undefined).filter(({ level }) => level !== 'fine')
   return [
+    ...leasesStayRenewed(now, start, end),
     ...limitsThatBegin(now, start, end, releaseOf(context).version),
     ...(deadHostPorts(start).length > 0 ? [] : deadHostPorts(end)),
   ]
