@@ -82,7 +82,7 @@ test("a copy of the chart's file: keys that look like secrets add no stage, and 
   expect(await problems(copy('v1.19.11'), 'stages-proved')).toEqual(await problems(home('{}'), 'stages-proved'))
   expect(await problems(copy('v1.19.11'), 'values-images')).toEqual([])
   expect(await problems(copy('v1.20.0'), 'values-images')).toEqual([
-    expect.stringMatching(/^warns .* v.yaml:3: image.tag is v1.20.0/),
+    expect.stringMatching(/^blocks .* v.yaml:3: image.tag is v1.20.0/),
   ])
 })
 

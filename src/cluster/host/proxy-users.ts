@@ -15,6 +15,16 @@ export function proxiedPolicies({ kube }: Facts, nodes: readonly string[], proxy
 
 export const proxyLostNames = (policies: readonly string[]): string[] => namesOf('proxy-unreachable', policies)
 
+/** One for each policy and node, to tell a new loss from one that the installed values have already. */
+export const proxyLosses = (facts: Facts, nodes: readonly string[], proxy?: 'envoy'): Loss[] =>
+  nodes.flatMap((node) => proxyLostNames(proxiedPolicies(facts, [node], proxy)).map((name) => ({ name, node })))
+
+/** A harm's name, and a node on which it happens. */
+export interface Loss {
+  name: string
+  node: string
+}
+
 /** If so, a kernel that can't redirect packets cuts them today, and no run is the cause. */
 export const redirectsByNetfilter = ({ kube: { cilium } }: Facts): boolean =>
   cilium.config !== null &&

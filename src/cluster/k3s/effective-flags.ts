@@ -58,6 +58,8 @@ export interface Flags {
   passedOn: Record<string, string[]>
   /** The add-ons that a server's `disable` names. Absent: none. */
   disabled?: Given[]
+  /** What `node-label` gives. Absent: none. */
+  nodeLabels?: Record<string, string>
 }
 
 /**
@@ -128,7 +130,7 @@ export function effectiveFlags(sources: FlagSources): Flags {
   const settings = compared.flatMap((name): [string, string][] => {
     const variable = variableOf(variableFor(name, sources.role))
     const values = (given.get(name) ?? (variable ? [variable] : [])).map(({ value }) => value)
-    const value = name === 'node-external-ip' ? values.join(',') : (values.at(-1) ?? '')
+    const value = /^node-(external-ip|\w+-dns)$/.test(name) ? values.join(',') : (values.at(-1) ?? '')
     if (takesValue(name)) return value === '' ? [] : [[name, value]]
     return truth(value) === 'true' ? [[name, 'true']] : []
   })
@@ -136,12 +138,17 @@ export function effectiveFlags(sources: FlagSources): Flags {
     const entries = (given.get(name) ?? []).flatMap(({ value }) => value.trim() || [])
     return entries.length === 0 ? [] : [[name, entries] as const]
   })
+  const labels = (given.get('node-label') ?? [])
+    .flatMap(({ value }) => value.replaceAll('"', '').split(','))
+    .map((one) => one.trim().split('='))
+    .flatMap(([key, value = '']) => (key ? [[key, value] as const] : []))
   return {
     flags,
     settings: Object.fromEntries(settings),
     passedOn: Object.fromEntries(passedOn),
     others: [...others, ...byVariable],
     ...(disabled.length > 0 && { disabled }),
+    ...(labels.length > 0 && { nodeLabels: Object.fromEntries(labels) }),
   }
 }
 

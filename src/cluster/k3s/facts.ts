@@ -44,6 +44,8 @@ export const k3sSchema = z.object({
   unloadedFiles: z.array(z.string()).exactOptional(),
   /** The add-ons that a server's `disable` names. Also absent if there are none. */
   disabled: z.array(flagSchema).exactOptional(),
+  /** What `node-label` gives, masked as in `files`. Also absent if there are none. */
+  nodeLabels: z.record(z.string(), z.string()).exactOptional(),
   /** The configuration file that K3s reads. Its drop-ins are in the folder of that name with `.d`. */
   config: z.string().exactOptional(),
   /** Of K3s' files, those that cannot be written, such as on a read-only file system. */
@@ -152,9 +154,12 @@ export const k3sFamily: Family<K3sFacts> = {
     const version = /^k3s version (\S+)/m.exec(sections.text('k3s.version'))?.[1]
     if (version === undefined) throw new FailedError('k3s.version: expected "k3s version v1.x.y+k3sN"')
     const configs = Object.keys(files).filter((path) => path === config || path.startsWith(`${config}.d/`))
-    const env = variables(show, files, unit.fragmentPath)
+    const hasNoDatastore = pathsIn(sections, 'k3s.nodatastore').includes('empty')
+    const env = variables(show, files, unit.fragmentPath).filter(
+      ({ name }) => !hasNoDatastore || name !== 'K3S_DATASTORE_ENDPOINT',
+    )
     const from = execStartFile(unit, dropIns, files)
-    const { flags, settings, passedOn, others, disabled } = effectiveFlags({
+    const { flags, settings, passedOn, others, disabled, nodeLabels } = effectiveFlags({
       role: unit.role,
       args: expandVariables(
         unit.execStart.slice(2).map((text) => ({ text, from })),
@@ -180,6 +185,7 @@ export const k3sFamily: Family<K3sFacts> = {
       ...(newerFiles.length > 0 && { newerFiles }),
       ...(unloadedFiles.length > 0 && { unloadedFiles }),
       ...(disabled && { disabled }),
+      ...(nodeLabels && { nodeLabels }),
       config,
       readOnly,
       ...(program === '' ? {} : { notInPath: program }),

@@ -210,9 +210,9 @@ export const passingOn: readonly string[] = [...Object.keys(supported), ...harml
   name.endsWith('-arg'),
 )
 
-/** These are masked, count only when a node joins, only add names or logs, or have a check of their own. */
+/** These are masked, only add names or logs, or have a check of their own. `node-taint` counts only when a node joins. */
 const uncompared =
-  /token|-arg$|^etcd-s3-|^node-(label|taint|\w+-dns)$|^(disable|no-deploy|config|tls-san|debug|v|vmodule|log|alsologtostderr)$/
+  /token|-arg$|^etcd-s3-|^node-(label|taint)$|^(disable|no-deploy|config|tls-san|debug|v|vmodule|log|alsologtostderr)$/
 
 /** The harmless flags whose change is not: K3s' next start would apply it in the middle of a run. */
 export const compared: readonly string[] = [...harmless].filter((name) => !uncompared.test(name))

@@ -1,6 +1,7 @@
 /** Without `node-ip`, K3s chooses the address of its node anew at each start. */
 import ipaddr from 'ipaddr.js'
 import type { Finding } from '../../engine/model.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
@@ -39,8 +40,16 @@ const isSetByOthers = (facts: Facts, { k3s }: NodeFacts): boolean =>
 
 const objectOf = ({ kube }: Facts, node: NodeFacts) => kube.nodes.find(({ name }) => name === node.name)
 
+/** A K3s that started beside Cilium may have taken it. That address is wrong, and only a restart of K3s ends it. */
+function hasCiliumAddress(facts: Facts, node: NodeFacts): boolean {
+  const { internalIp = '', podCidr } = objectOf(facts, node) ?? {}
+  return globalOf(node, 'cilium_host').includes(internalIp) || isInCidr(internalIp, podCidr ?? '')
+}
+
 function howToKeep(facts: Facts, node: NodeFacts): string {
-  const { internalIp = 'ADDRESS', internalIp6 } = objectOf(facts, node) ?? {}
+  const object = objectOf(facts, node)
+  const internalIp = (hasCiliumAddress(facts, node) ? chosenAtStart(node)?.address : object?.internalIp) ?? 'ADDRESS'
+  const internalIp6 = object?.internalIp6
   // A dual-stack K3s does not start with only one.
   return `set "node-ip: ${internalIp}${internalIp6 ? `,${internalIp6}` : ''}" in ${node.k3s.config ?? defaultConfig}`
 }
@@ -62,6 +71,7 @@ function startFails(facts: Facts, node: NodeFacts, level: Level): Finding | null
 function addressChanges(facts: Facts, node: NodeFacts): Finding | null {
   const [known, next] = [objectOf(facts, node)?.internalIp, chosenAtStart(node)]
   if (node.k3s.flags['node-ip'] || !known || !next || next.address === known || isSetByOthers(facts, node)) return null
+  if (hasCiliumAddress(facts, node)) return null
   return check
     .on(node.name)
     .harms(
@@ -86,6 +96,11 @@ export function nodeIpSet(facts: Facts): Finding[] {
     const set = k3s.flags['node-ip']
     if (set) return here.fine(`node-ip is ${set.value}`)
     if (startFails(facts, node, 'blocks') || addressChanges(facts, node)) return []
+    if (hasCiliumAddress(facts, node))
+      return here.warns(
+        `node-ip is not set on ${name}, and K3s has taken an address of the pods' network for the node. That can happen again when K3s restarts`,
+        howToKeep(facts, node),
+      )
     const device = clusterDevice(facts, name)?.name
     const [onUplink, known] = [ipv4Of(node, device), objectOf(facts, node)?.internalIp]
     if (onUplink === undefined || known === undefined)

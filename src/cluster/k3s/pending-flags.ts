@@ -91,7 +91,14 @@ function flagsChanged({ name, k3s }: NodeFacts, started: Started, facts: Facts, 
   const judged = [...steady, ...(passedOn ? steadyToo : []), ...more].filter(
     (key) => (flags[key] !== undefined || supported[key]?.default === null) && !mayBeVariable(k3s, started, key),
   )
-  const others = compared.filter((key) => settings && (passedOn || !key.startsWith('write-kubeconfig')))
+  // Older facts lack these although a file has them.
+  const isUnread = (key: string) =>
+    key.endsWith('-dns') &&
+    settings?.[key] === undefined &&
+    Object.values(k3s.files).some(({ text }) => text.replace(/#.*/g, '').includes(key))
+  const others = compared.filter(
+    (key) => settings && (passedOn || !key.startsWith('write-kubeconfig')) && !isUnread(key),
+  )
   return [
     ...judged.map((key) => [key, flags[key]?.value, started.flags[key]?.value] as const),
     ...others.map((key) => [key, settings?.[key], started.settings[key]] as const),
@@ -133,6 +140,18 @@ const argumentsChanged = ({ k3s: { passedOn } }: NodeFacts, started: Flags): Pen
       })),
   )
 
+/** K3s writes each onto the Node at every start, and removes none: updateMutableLabels in pkg/agent/run.go. */
+function labelsChanged({ name, k3s: { nodeLabels = {} } }: NodeFacts, { kube }: Facts): Pending[] {
+  const live = kube.nodes.find((node) => node.name === name)?.labels
+  if (live === undefined) return []
+  return Object.entries(nodeLabels)
+    .filter(([key, value]) => !hasMarks(key) && (hasMarks(value) ? live[key] === undefined : live[key] !== value))
+    .map(([key, value]) => ({
+      name: `flag-applied:node-label/${key}`,
+      detail: `node-label has ${key}=${value} in K3s' files, but the Node ${live[key] === undefined ? 'lacks that label' : `has ${key}=${live[key]}`}. The run's restart would label the Node as the files say, which can start or end pods there`,
+    }))
+}
+
 const filesChanged = ({ k3s: { newerFiles = [] } }: NodeFacts): Pending[] =>
   newerFiles.map((path) => ({
     name: `file-applied:${path}`,
@@ -140,9 +159,12 @@ const filesChanged = ({ k3s: { newerFiles = [] } }: NodeFacts): Pending[] =>
   }))
 
 /** K3s does not record the address, which may have a password. */
-function datastoreChanges({ k3s }: NodeFacts, started: Started): Pending[] {
+function datastoreChanges({ k3s, etcd }: NodeFacts, started: Started): Pending[] {
   const [next, running] = [k3s.flags['datastore-endpoint'], started.flags['datastore-endpoint']]
   if ((next === undefined) === (running === undefined) || mayBeVariable(k3s, started, 'datastore-endpoint')) return []
+  // K3s masks an empty variable too. With a datastore of its own, it was empty at the start as it is now.
+  const isEmpty = !next && Object.values(k3s.files).some(({ text }) => /^[^#\n]*K3S_DATASTORE_ENDPOINT=/m.test(text))
+  if (isEmpty && (etcd?.initialized || etcd?.sqliteSizeBytes)) return []
   const detail = `datastore-endpoint has ${next ? 'come into' : 'left'} K3s' files since K3s started. After a restart, K3s would use another datastore`
   return [{ name: 'flag-applied:datastore-endpoint', detail }]
 }
@@ -193,6 +215,9 @@ export const nothingPending = (facts: Facts, more: readonly string[] = []): Find
     const harm = (fix: string) => (one: Pending) => here.harms([one.name], one.detail, fix)
     return [
       ...(ofFlags ?? []).map(harm(`undo the edit. If you want it, ${restart}`)),
+      ...labelsChanged(node, facts).map(
+        harm("make node-label and the Node's label agree, by an edit of K3s' files or with kubectl label node"),
+      ),
       ...filesChanged(node).map(harm(`make sure that the file says what you want, and ${restart}`)),
     ]
   })

@@ -36,6 +36,7 @@ cni_templates() {
     printf '%s\n' "$path"
   done
 }
+. ./edited-proxy.sh
 # K3s writes containerd's config.toml at each start, and later its own files for the kubelet. Only names are sent.
 newer_files() {
   registries=$(setting private-registry)
@@ -43,6 +44,7 @@ newer_files() {
   find -L "${registries:-/etc/rancher/k3s/registries.yaml}" "$etc"/containerd/config*.toml.tmpl \
     "$etc"/containerd/config*.toml.d/*.toml "$etc"/kubelet.conf.d/*.conf -prune -type f \
     ! -name 00-k3s-defaults.conf ! -name 10-cli-config.conf -newer "$etc/containerd/config.toml" 2>/dev/null
+  with_env_files edited_proxy "$etc/containerd/config.toml"
   # K3s writes a hosts.toml for each registry in registries.yaml, and one for its embedded registry: pkg/agent/containerd/config.go.
   [ -e "${registries:=/etc/rancher/k3s/registries.yaml}" ] || for path in "$etc"/containerd/certs.d/*/hosts.toml; do
     case $path in */127.0.0.1* | *'/[::1]'*) continue ;; esac
@@ -68,6 +70,8 @@ unloaded_files() {
   edited=$(find -L "$value" "/etc/systemd/system/$k3s_unit.d"/*.conf -prune -newer "$loaded" 2>/dev/null)
   [ -n "$edited" ] && systemctl show "$k3s_unit" -p NeedDaemonReload | grep -qx NeedDaemonReload=yes && printf '%s\n' "$edited"
 }
+# The mask hides whether a value is empty, and K3s takes an empty one as none.
+empty_datastore() { variable K3S_DATASTORE_ENDPOINT | sed -n '$s/^$/empty/p'; }
 emit k3s.unit printf %s "$k3s_unit"
 emit k3s.other printf %s "$k3s_other"
 emit k3s.show k3s_show
@@ -86,5 +90,6 @@ if [ -n "$k3s_unit" ]; then
   emit k3s.cnitemplate cni_templates
   emit k3s.newer newer_files
   emit k3s.unloaded unloaded_files
+  emit k3s.nodatastore empty_datastore
   emit k3s.localapi local_api
 fi

@@ -2,6 +2,7 @@
  * Finds objects that K3s has made from a manifest, and that somebody has edited or deleted since. Only names leave this file,
  * because such an object may be a Secret.
  */
+import { createHash } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import { gunzipSync } from 'node:zlib'
 import { z } from 'zod'
@@ -121,6 +122,10 @@ function kindsOf(addons: readonly KubeObject[]): KindRef[] {
   })
 }
 
+/** wrangler's label on the objects of this Addon: objectSetHash in its pkg/apply/desiredset_apply.go. */
+const hashOf = ({ metadata: { name, namespace = 'kube-system' } }: KubeObject): string =>
+  createHash('sha1').update(`k3s.cattle.io/v1, Kind=Addon${name}${namespace}`).digest('hex')
+
 /** A Job or a Pod goes by itself. Several manifests often have the same Namespace, and only the last one owns it. */
 const goesUnasked = ['Job', 'Pod', 'Namespace']
 /** The add-ons that run something. K3s makes each that is not disabled or skipped, and always `rolebindings`. */
@@ -132,7 +137,6 @@ export async function readEditedObjects(api: KubeApi): Promise<EditedObjects> {
   const list = async (kind: KindRef, only: { labelSelector?: string } = {}) => {
     try {
       const objects = await api.list(kind, { ...only, most: mostObjects, mustBeServed: true })
-      if (objects.length >= mostObjects) incomplete.push(kind.kind)
       return { objects, isAll: objects.length < mostObjects }
     } catch (error) {
       if (!(error instanceof KubeError || error instanceof KubeUnreachableError)) throw error
@@ -141,23 +145,29 @@ export async function readEditedObjects(api: KubeApi): Promise<EditedObjects> {
     }
   }
   const { objects: addons, isAll } = await list({ apiVersion: 'k3s.cattle.io/v1', kind: 'Addon' })
+  if (addons.length >= mostObjects) incomplete.push('Addon')
   const known = new Set<string | undefined>(addons.map(({ metadata }) => metadata.name))
   const counted: NonNullable<EditedObjects['owned']> = []
   const uncounted = new Set<string>()
   for (const kind of kindsOf(addons)) {
-    const listed = await list(kind, { labelSelector: `${mark}/hash` })
+    const owners = addons.filter((addon) => kindsOf([addon]).some((one) => isDeepStrictEqual(one, kind)))
+    // This also finds what a deleted Addon has left. But Rancher and Fleet put the same label on their own objects.
+    let listed = await list(kind, { labelSelector: `${mark}/hash` })
+    for (const object of listed.objects) known.add(ownerOf(object))
+    if (listed.objects.length >= mostObjects)
+      listed = await list(kind, { labelSelector: `${mark}/hash in (${owners.map(hashOf).join(',')})` })
+    if (listed.objects.length >= mostObjects) incomplete.push(kind.kind)
     for (const object of listed.objects) {
       const [{ name, namespace }, addon] = [object.metadata, ownerOf(object)]
       const fields = addon ? editedFields(object) : []
       if (addon && fields.length > 0)
         found.push({ what: `${kind.kind} ${namespace ? `${namespace}/` : ''}${name}`, addon, fields })
-      known.add(addon)
     }
     if (goesUnasked.includes(kind.kind)) continue
     const byOwner = Map.groupBy(listed.objects, ownerOf)
     for (const {
       metadata: { name },
-    } of addons.filter((addon) => kindsOf([addon]).some((one) => isDeepStrictEqual(one, kind))))
+    } of owners)
       if (listed.isAll) counted.push({ addon: name, kind: kind.kind, count: byOwner.get(name)?.length ?? 0 })
       else uncounted.add(`${name} ${kind.kind}`)
   }

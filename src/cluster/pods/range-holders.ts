@@ -1,4 +1,4 @@
-/** Searches ConfigMaps and workloads for addresses of the nodes' pod ranges. Only names and networks leave this file. */
+/** Searches ConfigMaps, workloads and the settings of ingresses for addresses of the nodes' pod ranges. Only names and networks leave this file. */
 import { z } from 'zod'
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { KubeError, KubeUnreachableError } from '../../access/kube/errors.ts'
@@ -41,12 +41,25 @@ const containers = z
 const workload = z.object({ template: z.object({ spec: z.object({ containers, initContainers: containers }) }) })
 
 const settingsOf = (spec: unknown): unknown => workload.safeParse(spec).data
+/** The controller's object has the settings of one that it owns. What has ended needs none. */
+const runsAlone = ({ metadata, status }: KubeObject): boolean =>
+  !Object(metadata).ownerReferences?.length &&
+  !JSON.stringify(metadata.labels ?? {}).includes('cni-migrate') &&
+  !/"(phase|type)":"(Succeeded|Complete|Failed)"/.test(JSON.stringify(status ?? ''))
+const annotationsOf = ({ metadata: { annotations = {} } }: KubeObject): unknown =>
+  Object.entries(annotations).filter(([key]) => !key.endsWith('/last-applied-configuration'))
+
 const searched: readonly [apiVersion: string, kind: string, settings: (object: KubeObject) => unknown][] = [
   ['v1', 'ConfigMap', ({ data }) => data],
   ['apps/v1', 'Deployment', ({ spec }) => settingsOf(spec)],
   ['apps/v1', 'StatefulSet', ({ spec }) => settingsOf(spec)],
   ['apps/v1', 'DaemonSet', ({ spec }) => settingsOf(spec)],
   ['batch/v1', 'CronJob', ({ spec }) => settingsOf(Object(spec).jobTemplate?.spec)],
+  ['batch/v1', 'Job', (job) => runsAlone(job) && settingsOf(job.spec)],
+  ['v1', 'Pod', (pod) => runsAlone(pod) && settingsOf({ template: pod })],
+  ['networking.k8s.io/v1', 'Ingress', annotationsOf],
+  // K3s' own ingress keeps its lists of allowed clients there.
+  ['traefik.io/v1alpha1', 'Middleware', ({ spec }) => spec],
 ]
 
 export async function readRangeHolders(api: KubeApi): Promise<RangeHolders> {

@@ -80,9 +80,20 @@ const translationTrouble = ({ last }: PortRange): Trouble | null =>
     ? ['blocks', "no port is left above the NodePort range for NAT, so Cilium's agent can't build its programs"]
     : ifFew(lastPort - last, `only ${lastPort - last} ports are left above the NodePort range for NAT`)
 
-function namesOutside({ kube }: Facts, range: PortRange): string[] {
-  const outside = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort && !has(range, nodePort)))
+/** @param former only the NodePorts in this range count */
+function namesOutside({ kube }: Facts, range: PortRange, former?: PortRange): string[] {
+  const isOutside = (port: number) => !has(range, port) && (former === undefined || has(former, port))
+  const outside = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort && isOutside(nodePort)))
   return outside.map(({ namespace, name }) => `${namespace}/${name}`)
+}
+
+/** Those that answer on 127.0.0.1 today, by kube-proxy or by the installed Cilium, and would not with this range. */
+function loopbackLost(facts: Facts, range: PortRange): string[] {
+  if (kubeProxyRuns(facts)) return namesOutside(facts, range)
+  const { config } = facts.kube.cilium
+  if (config?.['kube-proxy-replacement'] !== 'true') return []
+  const installed = ciliumNodePorts({ nodePort: { range: config['node-port-range'] ?? '' } })
+  return installed ? namesOutside(facts, range, installed) : []
 }
 
 const servicesOutside = (facts: Facts, range: PortRange): string => firstFew(namesOutside(facts, range))
@@ -121,7 +132,7 @@ export function nodePortsFit(facts: Facts, values: Values): Finding[] {
     const outside = servicesOutside(facts, range)
     const detail = `K3s gives NodePorts from ${rangeText(ofK3s)}, and Cilium expects ${rangeText(range)}. NodePorts outside Cilium's range do not answer on 127.0.0.1, and can clash with a node's own connections${outside && `: ${outside}`}`
     const fix = "give both the same range: service-node-port-range in K3s, nodePort.range in Cilium's values"
-    const lost = kubeProxyRuns(facts) ? namesOutside(facts, range) : []
+    const lost = loopbackLost(facts, range)
     found.push(lost.length > 0 ? check.harms(namesOf('loopback-port', lost), detail, fix) : check.warns(detail, fix))
   }
   if (found.length === 0 && range.last > defaultNodePorts.last && nodes.some((node) => ephemeralOf(node) === null))

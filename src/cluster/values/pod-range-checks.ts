@@ -4,7 +4,7 @@ import type { Move } from '../../inventory/move.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about, orFine } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
 import { ciliumPodRange, ciliumPodRanges, installedPool, isOnK3sRange, k3sPodRange } from '../cilium/kept-range.ts'
 import { flannelBridge, flannelVxlan } from '../flannel/names.ts'
 import { backendOf } from '../flannel/network.ts'
@@ -29,7 +29,7 @@ export function rangesFree(facts: Facts, inventory: Inventory, beside: boolean):
     'host-gw': 'no tunnel',
     'wireguard-native': `UDP ${tunnelPort} and ${wireguardPort}`,
   }
-  const all = [...otherRangeInstalled(facts, isKept), ...found]
+  const all = [...otherRangeInstalled(facts, isKept), ...found, ...(isKept ? [] : machinesHidden(facts, move.podCidr))]
   return isKept
     ? orFine(
         all,
@@ -88,6 +88,26 @@ function overlaps({ name, k3s, network }: NodeFacts, podCidr: string, k3sRange: 
             'set another cilium.podCidr in the inventory. The pod range cannot be changed after Cilium is installed',
           ),
     )
+}
+
+/** A machine behind the default route, or behind a wide one, shows only in the recorded flows. */
+function machinesHidden(facts: Facts, podCidr: string): Finding[] {
+  if (installedPool(facts) !== undefined) return []
+  const networks = (facts.flows?.flows ?? [])
+    .filter(({ answered }) => answered)
+    .flatMap(({ client, server, host }) => [
+      ...(client.kind === 'network' && isInCidr(client.name, podCidr) ? [client.name] : []),
+      ...(server.kind === 'network' && isInCidr(host ?? server.name, podCidr) ? [server.name] : []),
+    ])
+  const hidden = [...new Set(networks)]
+  if (hidden.length === 0) return []
+  return [
+    about('ranges-free', `Cilium's pod range ${podCidr} is free`).harms(
+      namesOf('network-hidden', hidden),
+      `the recorded flows show machines in ${firstFew(hidden)}. Nodes and pods would no longer reach those in ${podCidr}`,
+      'set another cilium.podCidr in the inventory. The pod range cannot be changed after Cilium is installed',
+    ),
+  ]
 }
 
 /** The pods' own routes are longer than one around them, and win. Clouds route all of 10.0.0.0/8 to a private network. */

@@ -44,7 +44,14 @@ flag_in() { sed -nE "s/.* --?($1)[= ]([^ ;]+) .*/\\2/p"; }
 # The value of a flag, from the unit or else from the configuration. $1: its name. $2: its short name, if it has one.
 setting() {
   printf '%s\n' "$k3s_exec" | flag_in "$1${2:+|$2}" | grep . || cat "$k3s_config" "$k3s_config.d"/*.y*ml 2>/dev/null |
-    sed -nE "s/^[\"']?$1[\"']?:[ \t]*[\"']?([^\"' #]+).*/\\1/p" | tr -d '\r' | tail -n 1
+    tr -d '\r' | sed -nE "s/^[\"']?$1[\"']?:[[:blank:]]*//; t value
+      b
+      :value
+      s/^\"([^\"]*)\".*/\\1/; t done
+      s/^'([^']*)'.*/\\1/; t done
+      s/(^|[[:blank:]])#.*//; s/[[:blank:]]+\$//
+      :done
+      /./p" | tail -n 1
 }
 # Runs a command with the unit's files of variables as further arguments.
 with_env_files() {
@@ -55,10 +62,10 @@ with_env_files() {
   done
   "$@"
 }
-# The values of a variable of K3s' unit, the last one last.
+# The values of a variable of K3s' unit, the last one last. systemd ignores a line with `export`.
 variable() {
   printf '%s\n' "$k3s_env" | sed -nE "s/^Environment=(.* )?\"?$1=([^ \"]*).*/\\2/p"
-  with_env_files sed -nE "s/^(export )?$1=[\"']?([^\"']*)[\"']?[ \t]*\$/\\2/p" /dev/null 2>/dev/null
+  with_env_files sed -nE "s/^$1=[\"']?([^\"']*)[\"']?[ \t]*\$/\\1/p" /dev/null 2>/dev/null
 }
 k3s_config=/etc/rancher/k3s/config.yaml k3s_data=/var/lib/rancher/k3s
 if printf '%s\n' "$k3s_env" | with_env_files grep -qsE 'K3S_(CONFIG_FILE|DATA_DIR)|data-dir| --?(config|c|d)[= ]' - \

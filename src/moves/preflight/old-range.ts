@@ -67,7 +67,7 @@ export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
           holders.map((what) => what.replace(' ', '/')),
         ),
         `${change}. These objects name the old pod range or a part of it, and not the new one, so that setting will match no pod: ${firstFew(holders)}`,
-        `add ${podCidr} beside the old range, and let the program read it. Do the same in Secrets and in files in volumes, which were not searched`,
+        `add ${podCidr} beside the old range, and let the program read it. Do the same in Secrets, in custom resources and in files in volumes, which were not searched`,
       ),
     )
   if (search === undefined)

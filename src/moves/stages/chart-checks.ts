@@ -186,7 +186,7 @@ const notJudged = ({ flags, values }: ValueSet): Problem[] =>
     }))
 
 /** One finding for each key. What only a stage on the way breaks says so. */
-function brokenIn(
+export function brokenIn(
   context: PlanningContext,
   sets: readonly ValueSet[],
   check: Check,
@@ -202,11 +202,13 @@ function brokenIn(
         back === 0 ? problem : { ...problem, what: `${problem.what}. This applies to the stage ${set.stage}` },
       ),
   )
-  // One for each key, but a harm that was accepted must not hide another blocker.
+  // One for each key, but neither a warning nor a harm that was accepted may hide a blocker.
   const first = found.filter(
     ({ path, level, names }, at) =>
       found.findIndex(
-        (other) => other.path === path && (level === 'warns' || isDeepStrictEqual(other.names, names)),
+        (other) =>
+          other.path === path &&
+          (level === 'warns' || (other.level === level && isDeepStrictEqual(other.names, names))),
       ) === at,
   )
   return orFine(
@@ -267,9 +269,15 @@ export function valuesFit(context: PlanningContext, now: Facts = context.facts):
   ]
   // A harm that the installed values have already is not of this run.
   const installed = isMoved(context.facts) ? nodeProblems(context, runAtStart(context)) : []
+  const isInstalled = (name: string, node?: string) =>
+    installed.some(
+      ({ names, losses }) => losses?.some((one) => one.name === name && one.node === node) ?? names?.includes(name),
+    )
+  const isNew = ({ losses }: Problem, name: string) =>
+    losses?.some((one) => one.name === name && !isInstalled(name, one.node)) ?? !isInstalled(name)
   const ofNodes = ({ asRun }: ValueSet) =>
     nodeProblems(context, asRun).flatMap((problem) => {
-      const names = problem.names?.filter((name) => !installed.some((one) => one.names?.includes(name)))
+      const names = problem.names?.filter((name) => isNew(problem, name))
       return names === undefined ? problem : names.length > 0 ? { ...problem, names } : []
     })
   return [

@@ -4,7 +4,8 @@ import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { about } from '../../model/steps/finding.ts'
+import { about, namesOf } from '../../model/steps/finding.ts'
+import { isMoved } from './as-run.ts'
 import { whereIs } from './checks.ts'
 import type { ValueSet } from './value-sets.ts'
 
@@ -50,13 +51,24 @@ function releaseSame({ wanted }: CiliumSettings, version: string): Finding[] {
 
 /** A copy of a chart's values.yaml names the images of its own release. Other checks go by the chart's version. */
 function imagesSame(context: PlanningContext, { values, version }: ValueSet): Finding[] {
-  const releaseAt = (path: string) => /^v(\d+\.\d+\.\d+)$/.exec(String(valueAt(values, path)))?.[1] ?? version
-  const path = ['image.tag', 'operator.image.tag'].find((one) => releaseAt(one) !== version)
+  const others = ['image', 'operator.image'].flatMap((image) => {
+    const path = valueAt(values, `${image}.override`) ? `${image}.override` : `${image}.tag`
+    const release = /(?:^|:)v(\d+\.\d+\.\d+)[^:/]*(?:@|$)/.exec(String(valueAt(values, path)))?.[1] ?? version
+    return release === version ? [] : { path, release }
+  })
+  const path = others[0]?.path
   if (path === undefined) return []
+  const check = about('values-images', "your values name the images of the chart's release")
+  const detail = `${whereIs(context, path)}: ${path} is ${valueAt(values, path)}, and the chart and all checks are for ${version}`
+  const fix = 'remove the tags and digests of the images, and any override, so that the chart chooses the images'
+  // After the move, `cilium-version-kept` blocks a change.
+  if (isMoved(context.facts)) return [check.warns(detail, fix)]
+  const names = namesOf('image-release', [...new Set(others.map(({ release }) => release))])
   return [
-    about('values-images', "your values name the images of the chart's release").warns(
-      `${whereIs(context, path)}: ${path} is ${valueAt(values, path)}, and the chart and all checks are for ${version}`,
-      'remove the tags and digests of the images, so that the chart chooses the images',
+    check.harms(
+      names,
+      `${detail}. So no check looks for the known faults of that image`,
+      `${fix}. If you want that release, set cilium.version in the inventory to it`,
     ),
   ]
 }

@@ -2,8 +2,11 @@ import { expect, test } from 'vitest'
 import { ciliumPolicy, ciliumRulesOf } from '../../../src/access/kube/cilium-policy.ts'
 import { kernelOptions } from '../../../src/cluster/host/kernel-checks.ts'
 import { nodeProblems } from '../../../src/cluster/values/chart/node-rules.ts'
+import { valuesFit } from '../../../src/moves/stages/chart-checks.ts'
 import { envoy } from '../../../src/moves/stages/envoy.ts'
+import { onCilium } from '../../support/hosts.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
+import { contextWith } from '../values/chart/context.ts'
 
 const name = ['proxy-unreachable:shop/own']
 
@@ -26,11 +29,28 @@ test.each([
 
   facts.nodes.a1.kernel.sysctls['net.ipv4.conf.all.src_valid_mark'] = '1'
   expect(namesIn(nodeProblems(context, {}))).toEqual(lost)
-  expect(namesIn(nodeProblems(context, { l7Proxy: false }))).toEqual([])
+  expect(namesIn(nodeProblems(context, { l7Proxy: false }))).toEqual(rules?.dns || rules?.http?.length ? name : [])
 
   delete facts.nodes.a1.kernel.config.options.NETFILTER_XT_TARGET_TPROXY
   expect(namesIn(kernelOptions(facts, true))).toEqual(lost)
   expect(namesIn(envoy.check?.(context, facts))).toEqual(lost)
   facts.kube.cilium.config = { 'enable-l7-proxy': 'true' }
   expect(namesIn(kernelOptions(facts, true))).toEqual([])
+})
+
+const envoyOff = (nodes: string) =>
+  `envoy: {affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchFields: [{key: metadata.name, operator: NotIn, values: [${nodes}]}]}]}}}}`
+
+test.each([
+  ['', '', false],
+  ['', 'l7Proxy: false', true],
+  ['', envoyOff('a1'), true],
+  [envoyOff('a1'), envoyOff('a1'), false],
+  [envoyOff('a1'), envoyOff('a1, s1'), true],
+])('a gateway runs with %j, and would get %j', (installed, wanted, isCut) => {
+  const [facts, gateways] = [onCilium(someFacts()), 'gatewayAPI: {enabled: true}\n']
+  facts.kube.cilium.chart.values = gateways + installed
+  facts.kube.services.push({ ...facts.kube.services[0], namespace: 'shop', name: 'cilium-gateway-web' })
+  const found = valuesFit(contextWith(gateways + wanted, {}, facts)).flatMap(({ accept }) => accept ?? [])
+  expect(found).toEqual(isCut ? ['gateway-unreachable:shop/cilium-gateway-web'] : [])
 })

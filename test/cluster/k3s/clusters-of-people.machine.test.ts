@@ -234,7 +234,8 @@ async function planFor(cluster: Cluster) {
   const inventory = { ...someInventory, nodes: someInventory.nodes.filter(isThere), lifeboat: 's1' }
   const meta = { id: 'p', createdAt: facts.readAt, toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
   // Each server has started with the settings and the disabled add-ons of its files.
-  for (const { name, annotations } of facts.kube.nodes) {
+  for (const { name, annotations, labels } of facts.kube.nodes) {
+    Object.assign(labels, facts.nodes[name].k3s.nodeLabels)
     const disabled = facts.nodes[name].k3s.disabled?.flatMap(({ value }) => ['--disable', value]) ?? []
     const { settings: plain, passedOn } = facts.nodes[name].k3s
     const settings = Object.entries({ ...plain, ...passedOn }).flatMap(([key, values]) =>
@@ -302,4 +303,12 @@ test('alexwaibel/home-cluster-proxmox is refused: k3OS has no systemd', async ()
   ).rejects.toMatchObject({
     context: { next: expect.stringContaining('without systemd is not supported') },
   })
+})
+
+test.each([
+  ['', undefined],
+  ['postgres://db', '***'],
+])('the datastore of K3S_DATASTORE_ENDPOINT=%s', async (value, expected) => {
+  const { k3s } = await read({ ...server(''), environment: `K3S_DATASTORE_ENDPOINT=${value}` })
+  expect(k3s?.flags['datastore-endpoint']?.value).toBe(expected)
 })

@@ -28,6 +28,14 @@ esac`
 test.each([
   ['no token', {}, 'server', 'same same'],
   ['a short token', { [config]: 'token: "hunter2" # ours\n' }, 'server', 'same same'],
+  ...['"hunter #2" # ours', "'hunter #2'"].map((text) => [
+    `the token ${text}`,
+    { [passwd]: users('hunter2').replaceAll('hunter2', 'hunter #2'), [config]: `token: ${text}\n` },
+    'server',
+    'same same',
+  ]),
+  ['a plain token with a comment', { [config]: 'token: hunter2  # ours\r\n' }, 'server', 'same same'],
+  ['a line that systemd ignores', { [env]: 'export K3S_TOKEN=hunter3\n' }, 'server', 'same same'],
   ['a full token', { [env]: "K3S_TOKEN='K10abc::server:hunter2'\n" }, 'server', 'same same'],
   ['another one in the file', { [config]: 'token: hunter3\n' }, 'server', 'changed same'],
   ['another one in a variable', { [env]: 'K3S_TOKEN=K10abc::server:hunter3\n' }, 'server', 'changed same'],

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
+import { nodeIpSet } from '../../../src/cluster/k3s/node-address.ts'
 import { restartChangesNothingElse } from '../../../src/cluster/k3s/restart-checks.ts'
 import { editApplied, restartHarm } from '../../../src/cluster/k3s/restart-harm.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
@@ -39,7 +40,9 @@ test.each([
   ['s1', [], 'etcd-expose-metrics: true', ['flag-applied:etcd-expose-metrics']],
   ['s1', ['--etcd-snapshot-retention', '20'], 'etcd-snapshot-retention: 2', ['flag-applied:etcd-snapshot-retention']],
   ['s1', ['--etcd-snapshot-schedule-cron', '0 */6 * * *'], 'etcd-snapshot-schedule-cron: "0 */6 * * *"', []],
-  ['s1', [], 'tls-san: [k3s.example]\ndebug: true\nnode-label: [a=b]', []],
+  ['s1', [], 'tls-san: [k3s.example]\ndebug: true\nnode-taint: [a=b:NoSchedule]', []],
+  ['a1', ['--node-external-dns', 'a.example'], '', ['flag-applied:node-external-dns']],
+  ['a1', ['--node-internal-dns', 'a,b'], 'node-internal-dns: [a, b]', []],
   ['s1', ['--secrets-encryption'], '', ['flag-applied:secrets-encryption']],
   ['s1', ['--secrets-encryption', 'true'], 'secrets-encryption: true', []],
   ['s1', ['--datastore-endpoint', '********'], '', ['flag-applied:datastore-endpoint']],
@@ -267,4 +270,36 @@ test('an edit on a node that has joined can be accepted', () => {
   const { nodes, kube } = edited('a1', [], 'snapshotter: native')
   expect(editApplied(nodes.a1, kube, [])?.accept).toEqual(['flag-applied:snapshotter'])
   expect(editApplied(nodes.a1, kube, ['flag-applied:snapshotter'])).toBeUndefined()
+})
+
+test.each([
+  ['[a=b, "c,d=e"]', { a: 'b', c: '', d: 'e', more: 'x' }, []],
+  ['[a=old, a=b]', { a: 'b' }, []],
+  ['["my-key=***"]', { 'my-key': 'x' }, []],
+  ['[a=b]', { a: 'relabelled' }, ['flag-applied:node-label/a']],
+  ['[a=b]', {}, ['flag-applied:node-label/a']],
+])('node-label is %s, and the Node has %j', (text, labels, blockers) => {
+  const facts = edited('a1', ['--node-label', 'a=b'], `node-label: ${text}`)
+  Object.assign(facts.kube.nodes.find(({ name }) => name === 'a1').labels, labels)
+  expect(names(restartChangesNothingElse(factsWithoutSecrets(facts)))).toEqual(blockers)
+})
+
+test("a restart may take cilium_host's address from a Node, and no advice keeps it", () => {
+  const facts = edited('a1', [], '')
+  const [{ network }, object] = [facts.nodes.a1, facts.kube.nodes.find(({ name }) => name === 'a1')]
+  const own = object.internalIp
+  network.routes.unshift('default via 192.168.77.1 dev eth0')
+  network.links.push({ ...network.links[0], name: 'cilium_host', addresses: ['10.52.3.7/32'] })
+  object.internalIp = '10.52.3.7'
+  expect(restartHarm(facts.nodes.a1, facts.kube)).toBeUndefined()
+  expect(nodeIpSet(facts).find(({ target }) => target === 'a1').fix).toContain(`node-ip: ${own}`)
+})
+
+test("an empty datastore's variable is an edit only on a server without a datastore of its own", () => {
+  const facts = edited('s1', [], '')
+  facts.nodes.s1.k3s.files['/etc/k3s.env'] = { text: 'K3S_DATASTORE_ENDPOINT=***\n' }
+  facts.kube.nodes.find(({ name }) => name === 's1').annotations['k3s.io/node-env'] = '{"K3S_DATASTORE_ENDPOINT":"***"}'
+  expect(names(restartChangesNothingElse(facts))).toEqual([])
+  facts.nodes.s1.etcd = null
+  expect(names(restartChangesNothingElse(facts))).toEqual(['flag-applied:datastore-endpoint'])
 })

@@ -122,3 +122,12 @@ test('a kind that the API no longer serves is not counted, nor is its namesake o
     incomplete: [],
   })
 })
+
+test("other programs' objects with wrangler's label do not count as too many", async () => {
+  const ofCoredns = 'objectset.rio.cattle.io/hash in (bce283298811743a0386ab510f2f67ef74240c57)'
+  const list = async ({ kind }, { labelSelector }) => {
+    if (kind === 'Addon') return [addon('coredns', '/v1, Kind=ConfigMap')]
+    return labelSelector === ofCoredns ? [ownedBy('coredns')] : Array(2_000).fill({ metadata: { name: 'of-fleet' } })
+  }
+  expect(await readEditedObjects({ list })).toMatchObject({ owned: [{ addon: 'coredns', count: 1 }], incomplete: [] })
+})

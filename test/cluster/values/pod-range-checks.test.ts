@@ -83,3 +83,15 @@ test.each([
   const inventory = { ...someInventory, cilium: { ...someInventory.cilium, ...withPodCidr(range) } }
   expect(rangesFree(facts, inventory, true).map(({ level }) => level)).toEqual(levels)
 })
+
+test.each([
+  ['10.52.7.0/24', true, ['network-hidden:10.52.7.0/24']],
+  ['10.52.7.0/24', false, []],
+  ['10.53.7.0/24', true, []],
+  ['0.0.0.0/0', true, []],
+])('a recorded flow to %s, answered: %s', (name, answered, names) => {
+  const flow = { client: { kind: 'workload', name: 'shop/web' }, server: { kind: 'network', name }, answered }
+  const inventory = { ...someInventory, cilium: { ...someInventory.cilium, ...withPodCidr('10.52.0.0/16') } }
+  const findings = rangesFree({ ...someFacts(), flows: { flows: [flow] } }, inventory, true)
+  expect(findings.flatMap(({ accept }) => accept ?? [])).toEqual(names)
+})

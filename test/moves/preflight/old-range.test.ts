@@ -73,3 +73,20 @@ test.each([
   const [, , , first] = planText(made, { colour: false, width: 120, verbose: false }).split('\n')
   expect(first).toMatch(/afterwards +pods get addresses from 10.52.0.0\/16, no longer from 10.42.0.0\/16/)
 })
+
+test('bare pods, Jobs, Ingresses and Middlewares are searched, unless they have ended or have an owner', async () => {
+  const spec = { containers: [{ args: ['--trusted=10.42.0.0/16'] }] }
+  const found = await findings({
+    Pod: [
+      { metadata: metadata('bare'), spec },
+      { metadata: metadata('ended'), spec, status: { phase: 'Succeeded' } },
+      { metadata: { ...metadata('owned'), ownerReferences: [{}] }, spec },
+    ],
+    Job: [{ metadata: metadata('job'), spec: { template: { spec } } }],
+    Ingress: [{ metadata: { ...metadata('web'), annotations: { 'whitelist-source-range': '10.42.0.0/16' } } }],
+    Middleware: [{ metadata: metadata('lan'), spec: { ipAllowList: { sourceRange: ['10.42.0.0/16'] } } }],
+  })
+  expect(found.flatMap(({ accept }) => accept ?? []).toSorted()).toEqual(
+    ['Ingress/home/web', 'Job/home/job', 'Middleware/home/lan', 'Pod/home/bare'].map((one) => `old-range:${one}`),
+  )
+})

@@ -2,7 +2,8 @@ import { expect, test } from 'vitest'
 import type { Rendering } from '../../../src/cluster/values/chart/facts.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import type { PlanningContext } from '../../../src/model/steps/declare.ts'
-import { valuesFit } from '../../../src/moves/stages/chart-checks.ts'
+import { about } from '../../../src/model/steps/finding.ts'
+import { brokenIn, valuesFit } from '../../../src/moves/stages/chart-checks.ts'
 import { valueSets } from '../../../src/moves/stages/value-sets.ts'
 import { planAgain } from '../../../src/run/plan-check.ts'
 import { choose, planFrom } from '../../../src/run/planning.ts'
@@ -172,4 +173,20 @@ test('version and namespace of the object are those of the release', () => {
   expect(judged(chart('version: 1.19.x'))).toEqual([])
   expect(judged(chart('version: 1.18.2'))).toEqual([expect.stringMatching(/^blocks .*v.yaml:4: .* => write 1.19.6/)])
   expect(judged(chart('targetNamespace: cilium'))).toEqual([expect.stringMatching(/^warns .*a second Cilium/)])
+})
+
+test('a warning does not hide a blocker of the same key', () => {
+  const [context, path] = [contextWith('{}'), 'devices']
+  const judge = () =>
+    ['warns', 'blocks', 'warns'].map((level) => ({ level, path, what: 'is bad', instead: 'remove it' }))
+  const found = brokenIn(context, [{ stage: 'settings', values: {} }], about('some', 'check'), judge)
+  expect(found.map(({ level }) => level)).toEqual(['warns', 'blocks'])
+})
+
+test.each([
+  ['image: {override: "mirror:5000/cilium:v1.19.2@sha256:ab"}', ['image-release:1.19.2']],
+  ['operator: {image: {tag: v1.19.2-own}}', ['image-release:1.19.2']],
+  ['image: {tag: v1.19.2, override: "mirror/cilium:v1.19.6"}', []],
+])('a move with %s', (text, names) => {
+  expect(valuesFit(contextWith(text, { version: '1.19.6' })).flatMap(({ accept }) => accept ?? [])).toEqual(names)
 })

@@ -11,6 +11,7 @@ import {
   refusesModeAnnotationWithHybrid,
   servesNodePortsAlone,
 } from '../../cilium/release-table.ts'
+import type { Loss } from '../../host/proxy-users.ts'
 import { isOn, type Values } from '../paths.ts'
 import { valueAt } from '../value-checks.ts'
 
@@ -23,6 +24,8 @@ export interface Problem {
   instead: string
   /** With these, the owner can accept a problem that blocks. */
   names?: readonly string[]
+  /** Where each of `names` happens. Absent: everywhere. */
+  losses?: Loss[]
 }
 
 interface Rule extends Problem {

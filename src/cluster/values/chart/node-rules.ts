@@ -8,7 +8,7 @@ import { firstFew } from '../../../model/steps/finding.ts'
 import { ciliumPodRanges, k3sPodRange } from '../../cilium/kept-range.ts'
 import { ipv6PodRange } from '../../flannel/network.ts'
 import { clusterDevice } from '../../host/cluster-device.ts'
-import { proxiedPolicies, proxyLostNames } from '../../host/proxy-users.ts'
+import { proxiedPolicies, proxyLosses, proxyLostNames } from '../../host/proxy-users.ts'
 import { expiry, relayWillExpire } from '../certificates.ts'
 import { isNamed, wordsAt } from '../devices.ts'
 import { checksOwnEnvoy, noEnvoyCheck } from '../of-parts.ts'
@@ -16,6 +16,7 @@ import { isOn, type Values } from '../paths.ts'
 import { valueAt } from '../value-checks.ts'
 import { usesWireguard } from './agent-flags.ts'
 import { type Problem, usesBbr } from './agent-rules.ts'
+import { gatewaysCut } from './gateways.ts'
 import { placementProblems } from './placement.ts'
 
 /** Cilium's Documentation/operations/performance/tuning.rst and system_requirements.rst. */
@@ -118,6 +119,7 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
       what: `is on, and Cilium's proxies get no packets while ${validMark} is 1, as on ${marking} (cilium#47591). Pods there lose what these policies allow on layer 7 or by DNS name: ${firstFew(cut)}`,
       instead: unmark,
       names: proxyLostNames(cut),
+      losses: proxyLosses(facts, markingNodes),
     })
   if (proxied) {
     const what = `starts Envoy, which gets no packets while ${validMark} is 1, as on ${marking}. Tailscale and NetBird set it (cilium#47591)`
@@ -168,7 +170,18 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
     if (!/\/rancher\/k3s\//.test(String(valueAt(values, path)))) continue
     add('blocks', path, 'is a folder of K3s, where containerd does not look without flannel', `remove ${path}`)
   }
-  return [...problems, ...placementProblems(facts, values)]
+  return [...problems, ...proxyRemoved(facts, values), ...placementProblems(facts, values)]
+}
+
+/** "L7 policy is not supported since L7 proxy is not enabled": Cilium's pkg/policy/api/rule_validation.go. */
+function proxyRemoved(facts: Facts, values: Values): Problem[] {
+  if (String(values.l7Proxy) !== 'false') return []
+  const [path, instead, nodes] = ['l7Proxy', 'remove l7Proxy', facts.kube.nodes.map(({ name }) => name)]
+  const ofGateways = gatewaysCut(facts, values, nodes, { path, what: 'is off, and no node has an Envoy', instead })
+  const refused = proxiedPolicies(facts, nodes)
+  if (refused.length === 0) return ofGateways
+  const what = `is off, so Cilium rejects these policies with rules on layer 7 or for DNS. Pods lose what they allow, and what they forbid may open: ${firstFew(refused)}`
+  return [{ level: 'blocks', path, what, instead, names: proxyLostNames(refused) }, ...ofGateways]
 }
 
 /**

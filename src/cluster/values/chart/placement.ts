@@ -2,10 +2,11 @@
 import { z } from 'zod'
 import type { Facts } from '../../../model/facts/facts.ts'
 import { firstFew } from '../../../model/steps/finding.ts'
-import { proxiedPolicies, proxyLostNames } from '../../host/proxy-users.ts'
+import { proxiedPolicies, proxyLosses, proxyLostNames } from '../../host/proxy-users.ts'
 import { isOn, type Values } from '../paths.ts'
 import { valueAt } from '../value-checks.ts'
 import type { Problem } from './agent-rules.ts'
+import { gatewaysCut } from './gateways.ts'
 
 type Node = Facts['kube']['nodes'][number]
 
@@ -131,8 +132,19 @@ export function placementProblems(facts: Facts, values: Values): Problem[] {
         const cut = workload.prefix === 'envoy.' ? proxiedPolicies(facts, keptOff, 'envoy') : []
         if (cut.length > 0) {
           const what = `keeps Envoy off ${firstFew(keptOff)}, where pods lose what these policies allow on layer 7: ${firstFew(cut)}`
-          harms.push({ level: 'blocks', path, what, instead, names: proxyLostNames(cut) })
+          harms.push({
+            level: 'blocks',
+            path,
+            what,
+            instead,
+            names: proxyLostNames(cut),
+            losses: proxyLosses(facts, keptOff, 'envoy'),
+          })
         }
+        if (workload.prefix === 'envoy.')
+          harms.push(
+            ...gatewaysCut(facts, values, keptOff, { path, what: `keeps Envoy off ${firstFew(keptOff)}`, instead }),
+          )
         left = left.filter(admits)
         if (workload.onEveryNode ? left.length === nodes.length : left.length > 0) continue
         const without = firstFew(nodes.flatMap((node) => (left.includes(node) ? [] : node.name)))
