@@ -61,7 +61,11 @@ const pool = (range: string) => set({ loadBalancerPool: range })
 const atNodes = (...names: string[]) => balancers(...names.map((name) => balanced(`shop/${name}`, '192.168.77.11')))
 const asking = (name: string, last: number) =>
   balanced(`shop/${name}`, null, { spec: { loadBalancerIP: `192.168.77.${last}` } })
-const many = Array.from({ length: 16 }, (_, at) => balanced(`shop/s${at}`, null))
+/** Only a Service with an address has a lease. */
+const many = [
+  addressPool('many', '192.168.77.128/28'),
+  ...Array.from({ length: 16 }, (_, at) => balanced(`shop/s${at}`, `192.168.77.${128 + at}`)),
+]
 
 const dsr = [
   replacing,
