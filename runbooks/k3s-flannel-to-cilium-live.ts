@@ -26,7 +26,10 @@ export const flannelToCiliumLive = defineRunbook({
       ),
   }),
   phases: ({ inventory, options: { policies } }) => [
-    phase('checks', 'Checks', [moveChecks({ besideFlannel: true, nodeByNode: true }), builtin['cni-dirs']()]),
+    phase('checks', 'Checks', [
+      moveChecks({ besideFlannel: true, nodeByNode: true, waveAtOnce: policies === 'closed' }),
+      builtin['cni-dirs'](),
+    ]),
     evidenceBefore,
     safety,
     quietBeforeMove,

@@ -47,7 +47,15 @@ export const verification = [
  * The pre-flight checks of every move. They change nothing.
  * `besideFlannel`: Cilium will start while flannel still runs. `nodeByNode`: the pods will move one group of nodes at a time.
  */
-export const moveChecks = ({ besideFlannel, nodeByNode = false }: { besideFlannel: boolean; nodeByNode?: boolean }) => [
+export const moveChecks = ({
+  besideFlannel,
+  nodeByNode = false,
+  waveAtOnce = false,
+}: {
+  besideFlannel: boolean
+  nodeByNode?: boolean
+  waveAtOnce?: boolean
+}) => [
   builtin['inventory-complete'](), // the inventory lists exactly the cluster's nodes
   builtin['cluster-whole'](), // the cluster is healthy
   builtin['k3s-as-expected']({ restart: 'held' }), // migrate understands K3s' flags, and can edit them
@@ -61,7 +69,7 @@ export const moveChecks = ({ besideFlannel, nodeByNode = false }: { besideFlanne
   builtin['network-open'](), // no firewall between the nodes drops Cilium's packets
   builtin['nobody-interferes'](), // no upgrade or GitOps tool will change the cluster during the run
   builtin['writes-allowed']({ nodeByNode }), // the API accepts a dry run of each write that the run will make
-  builtin['pods-can-move'](), // no pod needs something that it would lose on Cilium
+  builtin['pods-can-move']({ waveAtOnce }), // no pod needs something that it would lose on Cilium
   builtin['policies-same'](), // the NetworkPolicies mean the same under Cilium
   builtin['flows-kept'](), // the connections that `migrate baseline` recorded would work on Cilium
   builtin['baseline-holds'](), // the paths that worked in that baseline still work

@@ -138,6 +138,19 @@ test('a runbook that removes Cilium names the features that end with it', () => 
   expect(names({}).join()).not.toContain('value-dropped')
 })
 
+test('so does an external address that only Cilium announces', () => {
+  const names = (address: string, policies: object[]) => {
+    const facts = serving({ l2announcements: { enabled: true } })
+    facts.nodes.s1.network.links[0].addresses = ['192.168.77.11/24']
+    facts.kube.services.push({ namespace: 'shop', name: 'web', ports: [], externalIps: [address] })
+    facts.balancers = { error: null, services: [], metalLb: null, pools: [], policies }
+    return namesIn(nothingEndsWithCilium(facts))
+  }
+  expect(names('192.168.77.200', [{ name: 'lan' }])).toContain('address-ends:shop/web')
+  expect(names('192.168.77.11', [{ name: 'lan' }])).not.toContain('address-ends:shop/web')
+  expect(names('192.168.77.200', [])).not.toContain('address-ends:shop/web')
+})
+
 test('a unit that would kill the containers stops the commit, and a rollback spares its node', () => {
   const facts = cluster()
   facts.nodes.s1.unit.killMode = 'control-group'

@@ -51,11 +51,16 @@ export function turnsOf(pods: readonly Pod[], sandboxes: readonly Sandbox[]): Tu
     })
 }
 
-/** How many of these pods are down at once, while the nodes restart their pods one after the other. */
-export function mostAtOnce(pods: readonly Pod[]): number {
+/**
+ * How many of these pods are down at once.
+ * @param together the groups of nodes that restart their pods at the same time. Any other node does so alone
+ */
+export function mostAtOnce(pods: readonly Pod[], together: readonly (readonly string[])[]): number {
   const replicas = pods.filter((pod) => pod.ready && isReplica(pod))
-  const onNodes = [...Map.groupBy(replicas, ({ node }) => node).values()]
-  return Math.max(0, ...onNodes.map((own) => own.length - secondHalves(own).size))
+  const onNodes = Map.groupBy(replicas, ({ node }) => node ?? '')
+  const downOn = (node: string, own = onNodes.get(node) ?? []) => own.length - secondHalves(own).size
+  const groups = [...together, ...[...onNodes.keys()].map((node) => [node])]
+  return Math.max(0, ...groups.map((nodes) => nodes.reduce((sum, node) => sum + downOn(node), 0)))
 }
 
 function secondHalves(replicas: readonly Pod[]): Set<string> {

@@ -29,8 +29,11 @@ const isLonghorns = ({ owner }: Pod): boolean =>
 
 const isOneNode = ({ nodes }: Facts): boolean => Object.keys(nodes).length === 1
 
-/** Pods are recreated in place, which PodDisruptionBudgets cannot prevent. */
-export function budgetsAllow(facts: Facts): Finding[] {
+/**
+ * Pods are recreated in place, which PodDisruptionBudgets cannot prevent.
+ * @param together the groups of nodes that restart their pods at the same time
+ */
+export function budgetsAllow(facts: Facts, together: readonly (readonly string[])[] = []): Finding[] {
   const check = about('disruption-budgets', 'PodDisruptionBudgets allow a restart of their pods')
   if (facts.obstacles === undefined) return [notSaved(check, 'PodDisruptionBudgets')]
   const { disruptionBudgets, unread } = facts.obstacles
@@ -52,12 +55,13 @@ export function budgetsAllow(facts: Facts): Finding[] {
         facts.kube.pods.filter(
           (pod) => selector && pod.namespace === budget.namespace && matches(selector, pod.labels),
         ),
+        together,
       )
       return down <= allowed
         ? []
         : ignored(
-            `the run restarts ${down} pods of ${name} on one node at once, and that budget allows ${allowed}`,
-            `${isOneNode(facts) ? '' : 'spread these pods over more nodes first, or '}announce that they will be down for a few seconds`,
+            `the run restarts ${down} pods of ${name} ${together.length > 0 ? 'in one wave' : 'on one node'} at once, and that budget allows ${allowed}`,
+            `${isOneNode(facts) ? '' : `spread these pods over more ${together.length > 0 ? 'waves' : 'nodes'} first, or `}announce that they will be down for a few seconds`,
           )
     })
   return orFine(found, check, `${disruptionBudgets.length} budgets`)

@@ -1,3 +1,4 @@
+import { z } from 'zod'
 import { hostNetworkPeers, pingUnderPolicies, policiesSame, sctpGetsThrough } from '../../cluster/policies/checks.ts'
 import { callersStayAdmitted } from '../../cluster/policies/node-port-calls.ts'
 import { nodePortsSame } from '../../cluster/policies/node-ports.ts'
@@ -17,32 +18,41 @@ import { dnsCaches, webhooksStayReachable } from './pod-checks.ts'
 import { policiesNeverPause } from './policies-paused.ts'
 import { nfsThroughServices } from './volume-checks.ts'
 
+const waveAtOnce = z
+  .boolean()
+  .default(false)
+  .describe('Whether the nodes of a wave restart their pods at the same time.')
+
 export const podChecks = {
-  'pods-can-move': withOptions({ goal: goalAmong(['cilium', 'flannel']).default('cilium') }, ({ inventory, goal }) => {
-    const podsRestart = goal === 'flannel' || inventory.cilium.move.kind === 'restart'
-    return preflightGate({
-      title: podsRestart ? 'Pods can be recreated' : 'Pods can move while they run',
-      why: podsRestart
-        ? 'All pods of a node restart within seconds.'
-        : 'Cilium must support every network feature that the pods use today.',
-      reads: goal === 'cilium' ? ['obstacles', 'kube', 'host', 'cni', 'k3s', 'network'] : ['obstacles', 'kube', 'host'],
-      check: (facts) => [
-        ...(goal === 'cilium'
-          ? [...noOtherPlugins(facts), ...cniFolderReady(facts, inventory), ...hostPorts(facts, inventory)]
-          : []),
-        ...(podsRestart ? podsCanRestart : podsKeepRunning)(facts, inventory),
-        ...(goal === 'cilium'
-          ? [
-              ...policiesNeverPause(facts, inventory),
-              ...ciliumPodsAdmitted(facts),
-              ...networkNeedsMet(facts, inventory),
-              dnsCaches(facts, inventory),
-              ...oldRangeUnused(facts, inventory),
-            ]
-          : []),
-      ],
-    })
-  }),
+  'pods-can-move': withOptions(
+    { goal: goalAmong(['cilium', 'flannel']).default('cilium'), waveAtOnce },
+    ({ waveAtOnce, inventory, goal }) => {
+      const podsRestart = goal === 'flannel' || inventory.cilium.move.kind === 'restart'
+      return preflightGate({
+        title: podsRestart ? 'Pods can be recreated' : 'Pods can move while they run',
+        why: podsRestart
+          ? 'All pods of a node restart within seconds.'
+          : 'Cilium must support every network feature that the pods use today.',
+        reads:
+          goal === 'cilium' ? ['obstacles', 'kube', 'host', 'cni', 'k3s', 'network'] : ['obstacles', 'kube', 'host'],
+        check: (facts) => [
+          ...(goal === 'cilium'
+            ? [...noOtherPlugins(facts), ...cniFolderReady(facts, inventory), ...hostPorts(facts, inventory)]
+            : []),
+          ...(podsRestart ? podsCanRestart(facts, inventory, waveAtOnce) : podsKeepRunning(facts, inventory)),
+          ...(goal === 'cilium'
+            ? [
+                ...policiesNeverPause(facts, inventory),
+                ...ciliumPodsAdmitted(facts),
+                ...networkNeedsMet(facts, inventory),
+                dnsCaches(facts, inventory),
+                ...oldRangeUnused(facts, inventory),
+              ]
+            : []),
+        ],
+      })
+    },
+  ),
 
   'pods-unharmed': preflightGate({
     title: 'Pods and their clients tolerate the change',

@@ -9,6 +9,7 @@ import { comparePolicies, type PolicyDifference } from '../../cluster/policies/c
 import { isAlive } from '../../cluster/policies/ends.ts'
 import { ciliumOf } from '../../cluster/policies/enforcers.ts'
 import { onceSelecting, withoutPods } from '../../cluster/policies/waiting.ts'
+import { isOn } from '../../cluster/values/paths.ts'
 import type { Finding } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, FamilyName } from '../../model/facts/facts.ts'
@@ -75,6 +76,24 @@ export function addressesEnd({ balancers, kube }: Facts, comesBack = false): Fin
   ]
 }
 
+/** An address of `externalIPs` that no node has answers only while Cilium announces it. */
+function announcementsEnd(facts: Facts): Finding[] {
+  const { balancers, kube, nodes } = facts
+  if (!isOn(installedValues(facts), 'l2announcements.enabled') || !balancers?.policies.length) return []
+  const own = Object.values(nodes).flatMap(({ network }) => network.links.flatMap(({ addresses }) => addresses))
+  const isAnnounced = (address: string) =>
+    own.some((network) => isInCidr(address, network)) && !own.some((network) => network.startsWith(`${address}/`))
+  const names = kube.services.filter(({ externalIps = [] }) => externalIps.some(isAnnounced)).map(namespacedName)
+  if (names.length === 0) return []
+  return [
+    check.harms(
+      namesOf('address-ends', names),
+      `no node has the externalIPs of these Services, and without Cilium's announcements nothing will answer there: ${firstFew(names)}`,
+      'give these addresses to a node or to another load balancer first',
+    ),
+  ]
+}
+
 function encryptionEnds(facts: Facts): Finding[] {
   const isEncrypted = ['enable-wireguard', 'enable-ipsec'].some((key) => facts.kube.cilium.config?.[key] === 'true')
   if (!isEncrypted || backendOf(facts) === 'wireguard-native') return []
@@ -101,6 +120,13 @@ const featuresEnd = (facts: Facts): Finding[] =>
       ),
     )
 
+/** What Cilium does for the cluster, and flannel can't. */
+export const functionsEnd = (facts: Facts): Finding[] => [
+  ...announcementsEnd(facts),
+  ...encryptionEnds(facts),
+  ...featuresEnd(facts),
+]
+
 export const withoutCiliumReads: readonly FamilyName[] = ['kube', 'k3s', 'network', 'netfilter', 'balancers']
 
 export const nothingEndsWithCilium = (facts: Facts): Finding[] =>
@@ -111,8 +137,7 @@ export const nothingEndsWithCilium = (facts: Facts): Finding[] =>
           ...ownPoliciesEnd(facts),
           ...policiesDiffer(differencesOnFlannel(facts)),
           ...addressesEnd(facts),
-          ...encryptionEnds(facts),
-          ...featuresEnd(facts),
+          ...functionsEnd(facts),
           ...flannelPortClosed(facts, installedValues(facts)),
           ...rulesOutliveCilium(facts),
         ],

@@ -16,7 +16,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { hasBandwidthLimit } from '../../moves/in-place/network-needs.ts'
-import { differencesOnFlannel, policiesDiffer } from '../../moves/preflight/without-cilium.ts'
+import { differencesOnFlannel, functionsEnd, policiesDiffer } from '../../moves/preflight/without-cilium.ts'
 import { watchNamespace } from '../../traffic/probes/representatives.ts'
 import { newAddressesEnd } from './addresses.ts'
 import { nodesWhosePodsRestart, type RunChange } from './changes.ts'
@@ -123,4 +123,6 @@ export const addedSinceKept = (run: KnownRun, now: Facts, undone: readonly RunCh
   ...newAddressesEnd(run, now, undone),
   ...firewallsHold(run, now),
   ...bandwidthLimitsEnd(run, now, undone),
+  // A stage that has failed may have switched such a function on, and must not hold up its own undo.
+  ...(run.isAtRest ? functionsEnd(now) : []),
 ]

@@ -159,4 +159,5 @@ test.each([
   const selector = { matchLabels: { app: 'db' }, matchExpressions: [] }
   facts.obstacles.disruptionBudgets = [{ namespace: 'shop', name: 'db', allowed: 1, healthy: 3, wanted: 2, selector }]
   expect(budgetsAllow(facts).flatMap(({ accept = [] }) => accept)).toEqual(names)
+  expect(budgetsAllow(facts, [['s1', 's2']])).toMatchObject([{ accept: ['budget-ignored:shop/db'] }])
 })
