@@ -474,11 +474,11 @@ test('a resume that will restart K3s after the commit checks the restart again',
   await expect(resume(['kube-proxy-off-flags'])).resolves.toBeUndefined()
 })
 
-test("the rollback to flannel ends Cilium's encryption only by its name, unless a step has failed", async () => {
+test("the rollback to flannel ends Cilium's encryption only by its name", async () => {
   const encrypted: Edit = ({ kube }) => {
     kube.cilium.config = { ...kube.cilium.config, 'enable-wireguard': 'true' }
   }
   expect(await refusal(nothing, encrypted)).toContain('"encryption-ends"')
   expect(await refusal(nothing, encrypted, { accept: ['encryption-ends'] })).toBe('')
-  expect(await refusal(nothing, encrypted, { finished: null, checkpoints: ['earlier'] })).toBe('')
+  expect(await refusal(nothing, encrypted, { finished: null, checkpoints: ['earlier'] })).toContain('encryption-ends')
 })

@@ -29,7 +29,7 @@ test.each([
   expect(ofValues(native, withRoute('10.0.0.0/8 dev tun0'))).toEqual(['pods-unrouted'])
   const toPods = ['10.42.0.0/16', '10.52.0.0/16'].map((range) => `${range} via 192.168.77.1 dev eth0`)
   expect(ofValues(native, withRoute(...toPods))).toEqual([])
-  expect([ofValues(direct, make()), ofValues(bgp, make())]).toEqual([[], []])
+  expect([ofValues(direct, make()), ofValues(bgp, make())]).toEqual([[], ['pods-unrouted']])
 })
 
 test('a cluster that routes like that already is not asked', () => {

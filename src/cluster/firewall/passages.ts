@@ -3,7 +3,7 @@ import { isInCidr } from '../../model/facts/cidr.ts'
 import { flannelBridge } from '../flannel/names.ts'
 import { routesInBpf, servesServices } from '../values/datapath.ts'
 import type { Datapath, Listener } from './datapath.ts'
-import { type BaseChain, type Field, type Packet, portRange, type Reached } from './rules.ts'
+import { type BaseChain, type Field, type Packet, portRange, type Reached, valuesOf } from './rules.ts'
 import type { ServedPort } from './served-ports.ts'
 import { addressesIn, type Freedom, type Side } from './sides.ts'
 
@@ -127,7 +127,7 @@ const anyService: Passage['free'] = {
 }
 
 /**
- * Whether a rule that happens to stop pods was written for them. One for a port in PREROUTING means the node's port. And
+ * Whether a rule that happens to stop pods was written for them. One for a port or a ping in PREROUTING means the node's. And
  * pre-flight itself asks that a node which denies by default lets pods in.
  */
 function isMeantForPods([client, server]: readonly [End, End], { conditions }: Reached, { hook }: BaseChain): boolean {
@@ -135,7 +135,8 @@ function isMeantForPods([client, server]: readonly [End, End], { conditions }: R
   if ((client === 'pods' && names('source', 'in')) || (server === 'pods' && names('destination', 'out'))) return true
   if (client === 'nodes' || server === 'nodes') return false
   if (client === server) return hook === 'forward' && !names('assumed')
-  return !hooks.received.includes(hook) || !names('port')
+  const isForNode = names('port') || valuesOf(conditions, 'protocol').some((one) => one.endsWith('icmp'))
+  return !hooks.received.includes(hook) || !isForNode
 }
 
 /**

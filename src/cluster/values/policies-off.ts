@@ -37,14 +37,18 @@ export function policiesStayOn(
   end: Values,
   whereIs: (path: string) => string,
 ): Finding[] {
-  const [path] = keysThatOpen(end)
-  if (path === undefined || keysThatOpen(start).length > 0) return []
+  // That switch leaves Cilium's own policies enforced.
+  const opensAll = (key: string) => key !== 'k8sNetworkPolicy.enabled'
+  const [before, after] = [keysThatOpen(start), keysThatOpen(end)]
+  const path = after.find(opensAll) ?? (before.length === 0 ? after[0] : undefined)
+  if (path === undefined || before.some(opensAll)) return []
   const check = about('policies-stay-on', 'your values leave NetworkPolicies enforced')
   const cause = `${whereIs(path)}: with ${path}: ${JSON.stringify(valueAt(end, path))}, Cilium enforces no NetworkPolicy`
-  const ofCilium = path === 'k8sNetworkPolicy.enabled' ? [] : (kube.cilium.rules ?? [])
+  const ofCilium = opensAll(path) ? (kube.cilium.rules ?? []) : []
+  const ofKubernetes = before.length === 0 ? kube.policies : []
   const names = [
     ...new Set(
-      [...kube.policies, ...ofCilium].map(({ namespace, name }) => (namespace ? `${namespace}/${name}` : name)),
+      [...ofKubernetes, ...ofCilium].map(({ namespace, name }) => (namespace ? `${namespace}/${name}` : name)),
     ),
   ]
   if (names.length === 0) return [check.notes(`${cause}. The cluster has none today`)]

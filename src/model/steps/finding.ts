@@ -59,6 +59,15 @@ function findingsOf(id: string, title: string, target?: Target) {
 }
 export type About = ReturnType<typeof findingsOf>
 
+/** The findings of one check that say more than its former ones. A harm is new if it has an object that those lack. */
+export function newSince(former: readonly Finding[], found: readonly Finding[]): Finding[] {
+  const known = new Set(former.flatMap(({ accept = [] }) => accept))
+  return found.filter(({ level, detail, accept }) => {
+    if (accept !== undefined) return accept.some((name) => !known.has(name))
+    return level === 'blocks' ? former.every((one) => one.detail !== detail) : former.length === 0
+  })
+}
+
 /** The names that accept one harm to each of these objects. An object's name must outlive its pods. */
 export const namesOf = (harm: string, objects: readonly string[]): string[] => objects.map((one) => `${harm}:${one}`)
 

@@ -29,7 +29,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { isDualStack } from '../../model/facts/ipv6.ts'
 import { announcements } from '../../model/steps/announcements.ts'
-import { about, firstFew, namesOf, onlyWarning, orFine, unlessUnused } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf, newSince, onlyWarning, orFine, unlessUnused } from '../../model/steps/finding.ts'
 import { isCeph } from './volume-checks.ts'
 
 const check = about('limits-without-kube-proxy', 'no limitation of Cilium without kube-proxy applies')
@@ -372,7 +372,7 @@ export function limitsThatBegin(facts: Facts, start: Values, end: Values, versio
   const found = (limit: Limit, values: Values) => [limit(facts, values, version, start) ?? []].flat()
   const ofRange = new Set(nodePortsFit(facts, start).map(({ detail }) => detail))
   return [
-    ...limits.flatMap((limit) => (found(limit, start).length > 0 ? [] : found(limit, end))),
+    ...limits.flatMap((limit) => newSince(found(limit, start), found(limit, end))),
     ...nodePortsFit(facts, end).filter(({ detail }) => !ofRange.has(detail)),
     ...servicesLosing(facts, start, end),
     ...unseen(facts, end, start),

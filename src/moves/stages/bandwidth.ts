@@ -43,6 +43,24 @@ function kernelsFit(facts: Facts, values: Values): Finding[] {
   })
 }
 
+/** An agent with the manager sets it to bbr or cubic, for all programs of its node: Cilium's bandwidth.go. */
+const congestion = 'net.ipv4.tcp_congestion_control'
+
+function congestionKept({ nodes }: Facts, start: Values, end: Values): Finding[] {
+  const next = 'cubic'
+  if (isOn(end, 'bandwidthManager.bbr') || isOn(start, enabled)) return []
+  const others = Object.values(nodes).filter(({ kernel }) => (kernel?.sysctls[congestion] ?? next) !== next)
+  return others.map(({ name, kernel }) =>
+    about('congestion-kept', "the nodes keep TCP's congestion control")
+      .on(name)
+      .harms(
+        namesOf('congestion-control', [name]),
+        `the bandwidth manager would change ${congestion} on ${name} from ${kernel?.sysctls[congestion]} to ${next}`,
+        'to keep BBR, write bandwidthManager.bbr: true, which needs eBPF host routing. Or remove bandwidthManager from your values',
+      ),
+  )
+}
+
 /** On flannel, the move's own check names the limits that end. */
 function limitsEnd(context: PlanningContext, facts: Facts): Finding[] {
   const wasOn = isMoved(context.facts) && isOn(runAtStart(context), enabled)
@@ -66,7 +84,9 @@ export const bandwidth: StageDefinition = {
     return { title: `The bandwidth manager${isOn(values, enabled) ? '' : ' is switched off'}`, values, isTested: false }
   },
   check: (context, facts) =>
-    isOn(runAtEnd(context), enabled) ? kernelsFit(facts, runAtEnd(context)) : limitsEnd(context, facts),
+    isOn(runAtEnd(context), enabled)
+      ? [...kernelsFit(facts, runAtEnd(context)), ...congestionKept(facts, runAtStart(context), runAtEnd(context))]
+      : limitsEnd(context, facts),
 }
 
 export const bandwidthSteps = {

@@ -37,7 +37,7 @@ import { isLoopback } from '../../inventory/schema.ts'
 import { placeOf } from '../../inventory/values-file/wanted.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { about, firstFew, orFine } from '../../model/steps/finding.ts'
+import { about, firstFew, newSince, orFine } from '../../model/steps/finding.ts'
 import { pathsOfValues } from '../../traffic/probes/node-paths.ts'
 import { hostPorts } from '../preflight/host-ports.ts'
 import { limitsThatBegin } from '../preflight/kube-proxy-limits.ts'
@@ -119,7 +119,7 @@ export function valuesReachable(context: PlanningContext): Finding[] {
       isOn(start, 'autoDirectNodeRoutes') &&
       backendOf(facts) === 'host-gw' &&
       changes('autoDirectNodeRoutes') &&
-      !isOn(end, 'bgpControlPlane.enabled')
+      ![start, end].every((values) => isOn(values, 'bgpControlPlane.enabled'))
         ? blocks('autoDirectNodeRoutes', 'No node would have routes to the pods of the others', 'write true there')
         : []),
       ...['cluster.name', 'cluster.id'].flatMap((path) =>
@@ -273,7 +273,7 @@ function servicesKept(context: PlanningContext, now: Facts, start: Values, end: 
   return [
     ...leasesStayRenewed(now, start, end),
     ...limitsThatBegin(now, start, end, releaseOf(context).version),
-    ...(deadHostPorts(start).length > 0 ? [] : deadHostPorts(end)),
+    ...newSince(deadHostPorts(start), deadHostPorts(end)),
   ]
 }
 

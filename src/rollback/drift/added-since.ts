@@ -123,6 +123,5 @@ export const addedSinceKept = (run: KnownRun, now: Facts, undone: readonly RunCh
   ...newAddressesEnd(run, now, undone),
   ...firewallsHold(run, now),
   ...bandwidthLimitsEnd(run, now, undone),
-  // A stage that has failed may have switched such a function on, and must not hold up its own undo.
-  ...(run.isAtRest ? functionsEnd(now) : []),
+  ...functionsEnd(now),
 ]

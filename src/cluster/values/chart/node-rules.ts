@@ -150,19 +150,10 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
       ? firstFew(nodes.flatMap((node) => (routesToAllPods(facts, node, podRanges) ? [] : node.name)))
       : ''
   if (unrouted) {
-    const what = `is native, and Cilium writes no routes between the nodes. No other route leads from ${unrouted} to the pods of all other nodes`
+    // bgpControlPlane.enabled alone opens no session, and migrate can't see what a router learns.
+    const what = `is native, and Cilium writes no routes between the nodes. No other route leads from ${unrouted} to the pods of all other nodes, so pods on different nodes lose each other, unless your router has a route to each node's pods, as by BGP`
     const instead = 'write autoDirectNodeRoutes: true, if all nodes are in one network'
-    if (isOn(values, 'bgpControlPlane.enabled'))
-      add(
-        'warns',
-        'routingMode',
-        `${what}. migrate can't see whether your router will learn these routes by BGP`,
-        instead,
-      )
-    else {
-      const harm = `${what}, so pods on different nodes lose each other, unless your router has a route to each node's pods`
-      problems.push({ level: 'blocks', path: 'routingMode', what: harm, instead, names: ['pods-unrouted'] })
-    }
+    problems.push({ level: 'blocks', path: 'routingMode', what, instead, names: ['pods-unrouted'] })
   }
 
   // K3s tells containerd of its own folders only while flannel runs.

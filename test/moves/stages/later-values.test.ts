@@ -1,0 +1,33 @@
+/** Values that harm only beside what a cluster has already. */
+import { expect, test } from 'vitest'
+import { policiesStayOn } from '../../../src/cluster/values/policies-off.ts'
+import { about, newSince } from '../../../src/model/steps/finding.ts'
+import { stagesFit } from '../../../src/moves/stages/checks.ts'
+import { onCilium, wanting } from '../../support/hosts.ts'
+
+const namesIn = (findings) => findings.flatMap(({ accept = [] }) => accept)
+
+test("a second switch that turns policies off opens Cilium's own", () => {
+  const facts = { kube: { policies: [], cilium: { rules: [{ namespace: 'shop', name: 'db' }] } } }
+  const [own, audited] = [{ k8sNetworkPolicy: { enabled: false } }, { policyAuditMode: true }]
+  const names = (start, end) => namesIn(policiesStayOn(facts, start, end, String))
+  expect(names(own, { ...own, ...audited })).toEqual(['policies-off'])
+  expect([names(own, own), names(audited, { ...own, ...audited })]).toEqual([[], []])
+})
+
+test.each([
+  ['bbr', {}, ['congestion-control:s1']],
+  ['bbr', { bbr: true }, []],
+  ['cubic', {}, []],
+])('the bandwidth manager on a node with %s, and %j', (today, more, names) => {
+  const facts = structuredClone(onCilium({}))
+  facts.nodes.s1.kernel.sysctls['net.ipv4.tcp_congestion_control'] = today
+  const found = stagesFit(wanting({ bandwidthManager: { enabled: true, ...more } }, facts), facts)
+  expect(namesIn(found.filter(({ id }) => id === 'congestion-kept'))).toEqual(names)
+})
+
+test('a harm that one object suffers already does not hide that of another', () => {
+  const harm = (...names: string[]) => about('some', 'some').harms(names, 'lost', 'repair')
+  expect(namesIn(newSince([harm('a')], [harm('a', 'b')]))).toContain('b')
+  expect(newSince([harm('a', 'b')], [harm('a')])).toEqual([])
+})
