@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { noPolicyOpensWithRules } from '../../src/cluster/policies/checks.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
@@ -49,6 +50,16 @@ test('a policy that the frozen rules still enforce blocks the purge, and one wit
   }
   expect(toAccept({})).toEqual(['policy-opens:shop/p'])
   expect(toAccept({ matchLabels: { app: 'absent' } })).toEqual([])
+})
+
+test('a Cilium beside flannel protects only the pods that have its endpoint', () => {
+  const facts = frozen()
+  policy({ podSelector: {}, policyTypes: ['Ingress'] })(facts)
+  facts.kube.pods.push({ ...facts.kube.pods[0], namespace: 'shop', name: 'web', node: 'a1', hostNetwork: false })
+  facts.kube.cilium.config = {}
+  expect(noPolicyOpensWithRules(facts)).toMatchObject([{ accept: ['policy-opens:shop/p'] }])
+  facts.kube.cilium.endpoints = facts.kube.pods.map(({ namespace, name }) => ({ namespace, name }))
+  expect(noPolicyOpensWithRules(facts)).toEqual([])
 })
 
 test('while K3s runs the controller its rules are in use: refused, with what to do instead', () => {

@@ -10,7 +10,7 @@ import { usesWireguard } from '../values/chart/agent-flags.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { bridgeRulesForPods } from './bridge-rules.ts'
 import { ciliumDatapath, type Datapath, flannelDatapath, type Listener } from './datapath.ts'
-import { closesAnything, firewallOf, isClosed, unjudgedRules } from './firewall.ts'
+import { closesAnything, droppersOf, type Firewall, firewallOf, isClosed, unjudgedRules } from './firewall.ts'
 import { idleRules, ruleName } from './idle-rules.ts'
 import { type Cause, closingRulesOn, type Opening, openingsOn, type Transition } from './openings.ts'
 import { toListener } from './passages.ts'
@@ -205,6 +205,31 @@ function firstTunnel({ facts, from, to }: Transition, nodes: readonly { node: No
   ]
 }
 
+/** For a Cilium that gets a tunnel. A move tries the port itself, and WireGuard brings the packets in on another interface. */
+function tunnelPasses(
+  { facts, from, to }: Transition,
+  nodes: readonly { node: NodeFacts; firewall: Firewall }[],
+): Finding[] {
+  const next = tunnelOf(to)
+  if (!from.isCilium || next === undefined || tunnelOf(from)?.port === next.port || usesWireguard(to.values)) return []
+  const closing = nodes.flatMap(({ node, firewall }) => {
+    const own = facts.kube.nodes.find(({ name }) => name === node.name)
+    const side = sidesOf(facts, node, to.podRanges).find(({ address }) => address === own?.internalIp)
+    const sources = facts.kube.nodes.flatMap((other) => (other === own ? [] : other.internalIp))
+    if (side === undefined || !closesAnything(firewall)) return []
+    const rules = sources.flatMap((source) => droppersOf(firewall, toListener(side, next), to, { source }))
+    return rules.map(({ text }) => ({ node: node.name, rule: text }))
+  })
+  if (closing.length === 0) return []
+  return [
+    passing.harms(
+      closing.map(({ rule }) => ruleName(rule)),
+      `rules on ${nodesOf(closing)} close Cilium's tunnel at ${next.port}/udp to other nodes, so pods on different nodes would lose each other. Your rules: ${rulesOf(closing)}`,
+      `allow ${next.port}/udp from the other nodes, on every node and in every firewall between them`,
+    ),
+  ]
+}
+
 /** @param before Cilium's values, or flannel */
 export function firewallKept(
   facts: Facts,
@@ -254,6 +279,7 @@ export function firewallKept(
   const found = [
     ...openingFindings(openings, inventory.accept, ranges),
     ...closingFindings(closing, ranges),
+    ...tunnelPasses(transition, nodes),
     ...byCause(idle, (cause, some) =>
       check.harms(
         some.map(({ rule }) => ruleName(rule)),

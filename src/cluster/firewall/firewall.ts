@@ -98,11 +98,15 @@ export function firewallOf(node: NodeFacts): Firewall {
 
 export const closesAnything = ({ chains }: Firewall): boolean => chains.some(({ closers }) => closers.length > 0)
 
-export const isClosed = ({ chains }: Firewall, passage: Passage, datapath: Datapath, choice: Choice): boolean =>
-  chains.some((base) => {
+/** The rule in each chain that stops this connection. */
+export const droppersOf = ({ chains }: Firewall, passage: Passage, datapath: Datapath, choice: Choice): Rule[] =>
+  chains.flatMap((base) => {
     const packet = base.closers.length === 0 ? null : passage.seenBy(base, datapath, choice)
-    return packet !== null && dropperOf(base, packet) !== null
+    return (packet && dropperOf(base, packet)) ?? []
   })
+
+export const isClosed = (firewall: Firewall, passage: Passage, datapath: Datapath, choice: Choice): boolean =>
+  droppersOf(firewall, passage, datapath, choice).length > 0
 
 /** The packets of a passage that meet a rule's conditions: the usual ones, or else some that the rule itself names. */
 function choicesFor({ conditions }: Reached, { free }: Passage, packet: Packet): Choice[] {

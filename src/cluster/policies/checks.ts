@@ -5,11 +5,13 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { type About, about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
+import { isMigrated } from '../cilium/standing.ts'
 import { managerText } from '../cilium/standing-checks.ts'
 import { mostListeners } from '../host/network.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { workloadTitle } from '../pods/workload.ts'
+import { hasPoliciesOff } from '../values/policies-off.ts'
 import { boundListeners } from './bound-listeners.ts'
 import { ruleName } from './cilium-rules.ts'
 import type { Reason } from './compare.ts'
@@ -275,11 +277,14 @@ export function policiesEnforcedNow(facts: Facts): Finding[] {
 }
 
 /** For a purge without a move. The rules that kube-router has left still protect the pods that are older than they are. */
-export function noPolicyOpensWithRules({ nodes, kube }: Facts): Finding[] {
-  if (kube.cilium.config !== null) return []
+export function noPolicyOpensWithRules(facts: Facts): Finding[] {
+  const { nodes, kube } = facts
+  const ciliumEnforces = kube.cilium.config !== null && !hasPoliciesOff(facts)
+  if (ciliumEnforces && isMigrated(facts)) return []
+  const ofCilium = new Set(ciliumEnforces ? kube.cilium.endpoints.map(namespacedName) : [])
   const withRules = Object.values(nodes).flatMap((node) => (kubeRouterEnforces(node) ? node.name : []))
   const policies = kube.pods
-    .filter(({ node }) => node !== null && withRules.includes(node))
+    .filter((pod) => withRules.includes(pod.node ?? '') && !ofCilium.has(namespacedName(pod)))
     .flatMap((pod) => (['Ingress', 'Egress'] as const).flatMap((way) => policiesOf(kube.policies, pod, way)))
   const names = [...new Set(policies.map(namespacedName))].sort()
   if (names.length === 0) return []

@@ -64,11 +64,13 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNode
       loss(`${portsText(lost)} of their own node`, lost),
       `${fix(lost)}. If no pod needs these ports, ${howToAccept(lost.map((port) => lossName(port, range)))}`,
     )
-  if (given.length > 0) return here.notes(`${loss(`${portsText(given)} of their own node`, given)} (accepted)`)
+  const { tcpListeners } = node.network
+  const isUnknown = isLost(anyOther) && (tcpListeners === undefined || tcpListeners.length >= mostListeners)
+  if (given.length > 0 && !isUnknown)
+    return here.notes(`${loss(`${portsText(given)} of their own node`, given)} (accepted)`)
   if (!isLost(anyOther)) return []
   const others = loss('the ports of their own node that your rules do not open', [anyOther])
-  const { tcpListeners } = node.network
-  return tcpListeners === undefined || tcpListeners.length >= mostListeners
+  return isUnknown
     ? here.harms(
         rules.refusals(anyOther).map(({ rule }) => ruleName(rule.text)),
         `${others}. It is not known which programs listen on these ports`,

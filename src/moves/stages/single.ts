@@ -85,9 +85,9 @@ function releaseFitsNodes(
     ...devicesFit(facts, stage.values, stage.before, wanted === 'services' && kubeProxyRuns(planned)),
     ...(wanted === 'services' ? servedWithoutKubeProxy(facts, inventory, stage.values) : ownRangeKept(stage)),
     ...(wanted === 'repaired' && hasTunnel ? [] : firewallKept(facts, inventory, stage.before, stage.values)),
-    ...(wanted === 'services'
-      ? formerFlowsKept(context, [{ stage: stage.id, ...checkedValues(context, stage.values) }])
-      : []),
+    ...(wanted === 'repaired'
+      ? []
+      : formerFlowsKept(context, [{ stage: stage.id, ...checkedValues(context, stage.values) }])),
   ]
 }
 

@@ -241,3 +241,14 @@ test('a chain for each family is understood', () => {
   expect(blockersInPlace(facts)).toContain('firewall-passes')
   expect(told(facts, moved).filter(({ detail }) => /can't tell/.test(detail))).toEqual([])
 })
+
+test("a change from native routing to a tunnel blocks while a node closes the tunnel's port to the others", () => {
+  const closedTo = (sources: string) => {
+    const facts = withRules(cluster(), 'filter', `-A INPUT ${sources} -p udp -m udp --dport 8473 -j DROP`)
+    return firewallKept(facts, keepInventory, { ...moved, routingMode: 'native' }, moved).filter(
+      ({ id }) => id === 'firewall-passes',
+    )
+  }
+  expect(closedTo('-i eth0')).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('8473/udp') }])
+  expect(closedTo('! -s 192.168.77.0/24')).toEqual([])
+})

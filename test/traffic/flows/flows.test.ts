@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { flowNameOf } from '../../../src/cluster/pods/workload.ts'
 import { flowsKept } from '../../../src/moves/flows/checks.ts'
+import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { flowsSchema } from '../../../src/traffic/flows/facts.ts'
 import { continued, flowsOf } from '../../../src/traffic/flows/flows.ts'
 import { flowName } from '../../../src/traffic/flows/names.ts'
@@ -314,6 +315,25 @@ test.each(['your-cilium', 'kube-proxy-replacement'])('%s on Cilium names only wh
   facts.kube.pods = cluster().kube.pods
   expect(toldInPreflight(/^recorded flows/, wanting(noKubeProxy, facts), runbook)).toEqual([
     expect.stringMatching(/^blocks: 192.168.1.0\/24 -> .* would stop in the stage services/),
+  ])
+})
+
+test('routing-mode-change names the recorded flows that a tunnel would lose', () => {
+  const { kube } = cluster([
+    { ingress: [{ from: [{ ipBlock: { cidr: '192.168.1.0/24' } }] }, { ports: [{ port: 80 }] }] },
+  ])
+  const values = { ...noKubeProxy, bpf: { masquerade: true }, routingMode: 'native', autoDirectNodeRoutes: true }
+  const facts = {
+    ...structuredClone(onCilium(values)),
+    formerFlows: recorded(['net:192.168.1.0/24 at:10.42.1.5 6 80 - 1 1']),
+  }
+  Object.assign(facts.kube, { pods: kube.pods, policies: kube.policies })
+  const steps = runbookOf('routing-mode-change', someInventory)
+    .phases({ to: 'tunnel' }, facts)
+    .flatMap(({ steps }) => steps)
+  const found = steps.find(({ id }) => id === 'release-fits').check(facts, {}, {})
+  expect(found.filter(({ id }) => id === 'flows-kept')).toMatchObject([
+    { level: 'blocks', detail: expect.stringContaining('routed through another') },
   ])
 })
 
