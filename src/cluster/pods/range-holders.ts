@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { KubeError, KubeUnreachableError } from '../../access/kube/errors.ts'
-import { isInCidr } from '../../model/facts/cidr.ts'
+import { freeAddressIn, isInCidr } from '../../model/facts/cidr.ts'
 
 export const rangeHoldersSchema = z.object({
   found: z.array(
@@ -12,8 +12,12 @@ export const rangeHoldersSchema = z.object({
       bits: z.number(),
       /** Its other networks that are large enough for a pod range. Absent: none, or facts of an older version. */
       beside: z.array(z.string()).exactOptional(),
+      /** It names the first address of a node's range, and nothing that holds the second. Absent: no, or facts of an older version. */
+      firstAlone: z.literal(true).exactOptional(),
     }),
   ),
+  /** What names a range that a node has from Cilium's own pool, with its large networks. Absent: nothing, or facts of an older version. */
+  ofPool: z.array(z.object({ what: z.string(), networks: z.array(z.string()) })).exactOptional(),
   /** Kinds that could not be read, or have too many objects. */
   incomplete: z.array(z.string()),
 })
@@ -33,6 +37,33 @@ export function rangesIn(text: string): string[] {
 }
 
 const bitsOf = (range: string): number => Number(range.split('/')[1])
+const overlaps = (range: string, others: readonly string[]): boolean =>
+  others.some((other) => isInCidr(other, range) || isInCidr(range, other))
+
+/** Writes a network as a CIDR if it has a netmask, an escaped slash or a last address, so that it is not taken for one address. */
+const withPrefixes = (text: string): string =>
+  text
+    .replace(/(?<=\.0)\D{1,40}(255(?:\.\d{1,3}){3})/g, (_, mask: string) => {
+      const ones = mask.split('.').flatMap((byte) => Number(byte).toString(2).match(/1/g) ?? [])
+      return `/${ones.length} `
+    })
+    .replace(/(?<=\.0)(?:\\+\/|%2F)(?=\d)/gi, '/')
+    .replace(/(?<=\.0) ?- ?(?=\d{1,3}\.)/g, '/24 ')
+
+/** For each node, its first address, which flannel's tunnel has, and the pod gateway after it. */
+const firstTwoOf = (ofNodes: readonly string[]) =>
+  new Map(
+    ofNodes.map((own) => {
+      const first = `${own.split('/')[0]}/32`
+      return [first, freeAddressIn(own, [first])]
+    }),
+  )
+
+/** The settings of Cilium and the records of migrate name pod ranges, and admit no client by them. */
+const isOwn = ({ metadata: { namespace, name, labels } }: KubeObject, text: string): boolean =>
+  JSON.stringify([namespace, name, labels]).includes('cni-migrate') ||
+  (namespace === 'kube-system' && /^(cilium|hubble|ip-masq-agent)(-|$)/.test(name)) ||
+  /clusterPoolIPv4PodCIDR|cluster-pool-ipv4-cidr/.test(text)
 
 const words = z.array(z.string()).nullish()
 const containers = z
@@ -64,31 +95,49 @@ const searched: readonly [apiVersion: string, kind: string, settings: (object: K
 
 export async function readRangeHolders(api: KubeApi): Promise<RangeHolders> {
   const holders: RangeHolders = { found: [], incomplete: [] }
-  const list = async (apiVersion: string, kind: string): Promise<KubeObject[]> => {
+  const list = async (apiVersion: string, kind: string, incomplete = holders.incomplete): Promise<KubeObject[]> => {
     try {
       const objects = await api.list({ apiVersion, kind }, { most: mostSearched })
-      if (objects.length >= mostSearched) holders.incomplete.push(kind)
+      if (objects.length >= mostSearched) incomplete.push(kind)
       return objects
     } catch (error) {
       if (!(error instanceof KubeError || error instanceof KubeUnreachableError)) throw error
-      if (!(error instanceof KubeError && error.status === 404)) holders.incomplete.push(kind)
+      if (!(error instanceof KubeError && error.status === 404)) incomplete.push(kind)
       return []
     }
   }
   const ofNodes = (await list('v1', 'Node')).map(({ spec }) => String(Object(spec).podCIDR))
-  const isOfPods = (range: string) => ofNodes.some((own) => isInCidr(own, range) || isInCidr(range, own))
+  const isOfPods = (range: string) => overlaps(range, ofNodes)
+  const gateways = firstTwoOf(ofNodes)
+  // The nodes' parts of the pool, because the chart's default, 10.0.0.0/8, also holds Services and LANs.
+  const ofPool = (await list('cilium.io/v2', 'CiliumNode', []))
+    .flatMap(({ spec }) => words.safeParse(Object(spec).ipam?.podCIDRs).data ?? [])
+    .filter((range) => !ofNodes.includes(range))
   // One kind after the other: ConfigMaps can be large.
   for (const [apiVersion, kind, settings] of searched)
     for (const object of await list(apiVersion, kind)) {
-      const ranges = rangesIn(JSON.stringify(settings(object) ?? ''))
+      const what = `${kind} ${object.metadata.namespace}/${object.metadata.name}`
+      const text = JSON.stringify(settings(object) ?? '')
+      const ranges = rangesIn(withPrefixes(text))
+      const specific = ranges.filter((range) => bitsOf(range) >= 8)
+      if (specific.some((range) => overlaps(range, ofPool)) && !isOwn(object, text)) {
+        holders.ofPool ??= []
+        holders.ofPool.push({ what, networks: specific.filter((range) => bitsOf(range) <= 24) })
+      }
       const bits = ranges.filter(isOfPods).map(bitsOf)
       if (bits.length === 0) continue
       const narrowest = Math.max(...bits)
       // 0.0.0.0/0 beside the old range belongs to another setting, such as an address to listen on.
       const isWider = (range: string) => bitsOf(range) >= 8 && bitsOf(range) < narrowest
       const beside = ranges.filter((range) => bitsOf(range) <= 24 && (!isOfPods(range) || isWider(range)))
-      const what = `${kind} ${object.metadata.namespace}/${object.metadata.name}`
-      holders.found.push({ what, bits: narrowest, ...(beside.length > 0 && { beside }) })
+      const lacks = (gateway?: string | null) => gateway && !ranges.some((range) => isInCidr(gateway, range))
+      const firstAlone = ranges.some((range) => lacks(gateways.get(range))) && !isOwn(object, text)
+      holders.found.push({
+        what,
+        bits: narrowest,
+        ...(beside.length > 0 && { beside }),
+        ...(firstAlone && { firstAlone }),
+      })
     }
   return holders
 }

@@ -1,6 +1,6 @@
 /** Pods get addresses from a new range. What names the old one, such as a list of trusted proxies, stops matching them. */
 
-import { k3sPodRange } from '../../cluster/cilium/kept-range.ts'
+import { installedPool, k3sPodRange } from '../../cluster/cilium/kept-range.ts'
 import { backendOf, ipv6PodRange } from '../../cluster/flannel/network.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
 import { mostSearched, rangesIn } from '../../cluster/pods/range-holders.ts'
@@ -36,10 +36,61 @@ function proxyFiles({ nodes }: Facts, podCidr: string): string[] {
   })
 }
 
+const check = about('old-pod-range', 'no setting depends on the old pod range')
+const harmsOf = (holders: readonly string[]): string[] =>
+  namesOf(
+    'old-range',
+    holders.map((what) => what.replace(' ', '/')),
+  )
+
+/** Through flannel's tunnel a node calls from the first address of its range, and through Cilium's from the second. */
+function tunnelAddressUnused(facts: Facts): Finding[] {
+  if (facts.kube.nodes.length < 2 || backendOf(facts) === 'host-gw') return []
+  const holders = (facts.obstacles?.rangeHolders?.found ?? []).filter((one) => one.firstAlone).map(({ what }) => what)
+  if (holders.length === 0) return []
+  return [
+    check.harms(
+      harmsOf(holders),
+      `a node will reach other nodes' pods from its pod gateway (.1), no longer from the first address of its pod range (.0). These objects name such a first address, and not the gateway, so that setting will not match the node: ${firstFew(holders)}`,
+      `add the address that follows it, or ${k3sPodRange(facts)}, and let the program read it`,
+    ),
+  ]
+}
+
+/** For a way back to flannel: names what holds Cilium's own pod range and not K3s'. Reads `obstacles`, `kube` and `k3s`. */
+export function ciliumRangeUnused(facts: Facts): Finding[] {
+  const [pool, next, search] = [installedPool(facts), k3sPodRange(facts), facts.obstacles?.rangeHolders]
+  if (pool === undefined || search === undefined || isInCidr(pool, next)) return []
+  const ofPool = facts.kube.cilium.nodes.flatMap(({ podCidrs }) => podCidrs).filter((range) => !isInCidr(range, next))
+  if (!facts.kube.pods.some(({ ip }) => ofPool.some((range) => isInCidr(ip, range)))) return []
+  const change = `pods get addresses from ${next}, no longer from ${pool}`
+  const holders = (search.ofPool ?? [])
+    .filter(({ networks }) => !networks.some((one) => isInCidr(next, one)))
+    .map(({ what }) => what)
+  const found: Finding[] = []
+  if (holders.length > 0)
+    found.push(
+      check.harms(
+        harmsOf(holders),
+        `${change}. These objects name Cilium's pod range or a part of it, and not flannel's, so that setting will match no pod: ${firstFew(holders)}`,
+        `add ${next} beside Cilium's range, and let the program read it. Do the same in Secrets, in custom resources and in files in volumes, which were not searched`,
+      ),
+    )
+  // The way back must stay open on a cluster whose API answers badly.
+  if (search.incomplete.length > 0)
+    found.push(
+      check.warns(
+        `${change}. These kinds were not searched completely for Cilium's pod range: ${search.incomplete.join(', ')}`,
+        `search them yourself, and add ${next} beside Cilium's range`,
+      ),
+    )
+  return found
+}
+
 /** Names what holds the old range and not the new one. It shows no value. */
 export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
-  if (inventory.cilium.move.kind === 'in-place' || !Object.values(facts.nodes).some(runsFlannel)) return []
-  const check = about('old-pod-range', 'no setting depends on the old pod range')
+  if (!Object.values(facts.nodes).some(runsFlannel)) return []
+  if (inventory.cilium.move.kind === 'in-place') return tunnelAddressUnused(facts)
   const { podCidr } = inventory.cilium
   const old = k3sPodRange(facts)
   const change = rangeChange(facts, inventory)
@@ -62,10 +113,7 @@ export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
   if (holders.length > 0)
     found.push(
       check.harms(
-        namesOf(
-          'old-range',
-          holders.map((what) => what.replace(' ', '/')),
-        ),
+        harmsOf(holders),
         `${change}. These objects name the old pod range or a part of it, and not the new one, so that setting will match no pod: ${firstFew(holders)}`,
         `add ${podCidr} beside the old range, and let the program read it. Do the same in Secrets, in custom resources and in files in volumes, which were not searched`,
       ),

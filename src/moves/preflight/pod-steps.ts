@@ -13,7 +13,7 @@ import { goalAmong } from './goal.ts'
 import { hostPorts } from './host-ports.ts'
 import { affinityKept, stickyServices } from './kube-proxy-checks.ts'
 import { podsCanRestart, podsKeepRunning } from './move-checks.ts'
-import { oldRangeUnused } from './old-range.ts'
+import { ciliumRangeUnused, oldRangeUnused } from './old-range.ts'
 import { dnsCaches, webhooksStayReachable } from './pod-checks.ts'
 import { policiesNeverPause } from './policies-paused.ts'
 import { nfsThroughServices } from './volume-checks.ts'
@@ -34,7 +34,9 @@ export const podChecks = {
           ? 'All pods of a node restart within seconds.'
           : 'Cilium must support every network feature that the pods use today.',
         reads:
-          goal === 'cilium' ? ['obstacles', 'kube', 'host', 'cni', 'k3s', 'network'] : ['obstacles', 'kube', 'host'],
+          goal === 'cilium'
+            ? ['obstacles', 'kube', 'host', 'cni', 'k3s', 'network']
+            : ['obstacles', 'kube', 'host', 'k3s'],
         check: (facts) => [
           ...(goal === 'cilium'
             ? [...noOtherPlugins(facts), ...cniFolderReady(facts, inventory), ...hostPorts(facts, inventory)]
@@ -48,7 +50,7 @@ export const podChecks = {
                 dnsCaches(facts, inventory),
                 ...oldRangeUnused(facts, inventory),
               ]
-            : []),
+            : ciliumRangeUnused(facts)),
         ],
       })
     },

@@ -3,12 +3,14 @@ import type { KubeApi } from '../../../src/access/kube/api.ts'
 import { KubeError } from '../../../src/access/kube/errors.ts'
 import { readRangeHolders } from '../../../src/cluster/pods/range-holders.ts'
 import { plan } from '../../../src/engine/planner.ts'
-import { oldRangeUnused } from '../../../src/moves/preflight/old-range.ts'
+import { ciliumRangeUnused, oldRangeUnused } from '../../../src/moves/preflight/old-range.ts'
 import { planText } from '../../../src/report/plan-text.ts'
 import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
-async function findings(kinds: Record<string, object[] | Error>) {
+type Kinds = Record<string, object[] | Error>
+
+async function searched(kinds: Kinds) {
   const all: typeof kinds = { Node: [{ spec: { podCIDR: '10.42.0.0/24' } }], ...kinds }
   const list = async ({ kind }: { kind: string }) => {
     expect(kind).not.toBe('Secret')
@@ -19,8 +21,10 @@ async function findings(kinds: Record<string, object[] | Error>) {
   const facts = someFacts()
   Object.assign(facts.obstacles ?? {}, { rangeHolders: await readRangeHolders({ list } as unknown as KubeApi) })
   expect(JSON.stringify(facts)).not.toContain('hunter2')
-  return oldRangeUnused(facts, someInventory)
+  return facts
 }
+
+const findings = async (kinds: Kinds) => oldRangeUnused(await searched(kinds), someInventory)
 
 const metadata = (name: string) => ({ namespace: 'home', name })
 const configMap = (name: string, text: string) => ({ metadata: metadata(name), data: { text } })
@@ -90,3 +94,65 @@ test('bare pods, Jobs, Ingresses and Middlewares are searched, unless they have 
     ['Ingress/home/web', 'Job/home/job', 'Middleware/home/lan', 'Pod/home/bare'].map((one) => `old-range:${one}`),
   )
 })
+
+const inPlace = { ...someInventory, cilium: { ...someInventory.cilium, move: { kind: 'in-place' as const } } }
+
+test.each([
+  ['trusted_proxies: [10.42.0.0]', true],
+  ['10.42.0.0/32, 10.42.1.0/24', true],
+  ['- 10.42.0.0\n- 10.42.1.0', true],
+  ['10.42.0.0 255.255.255.255', true],
+  ['10.42.0.0, 10.42.0.1', false],
+  ['10.42.0.0, 10.0.0.0/8', false],
+  ['10.42.0.0/16', false],
+  ['10.42.0.0\\/16', false],
+  ['10.42.0.0/255.255.0.0', false],
+  ['route 10.42.0.0 255.255.0.0', false],
+  ['network: 10.42.0.0\nnetmask: 255.255.0.0', false],
+  ['10.42.0.0-10.42.255.255', false],
+  ['10.42.0.7', false],
+])("in place, a node's first address in %j blocks: %s", async (text, blocks) => {
+  const facts = await searched({ ConfigMap: [configMap('a', text)], Pod: new KubeError(403, 'no') })
+  expect(oldRangeUnused(facts, inPlace)).toMatchObject(
+    blocks ? [{ level: 'blocks', accept: ['old-range:ConfigMap/home/a'] }] : [],
+  )
+})
+
+test('in place, a first address is harmless with one node or with host-gw', async () => {
+  const kinds = { ConfigMap: [configMap('a', '10.42.0.0')] }
+  const [alone, routed] = [await searched(kinds), await searched(kinds)]
+  alone.kube.nodes.splice(1)
+  for (const { k3s } of Object.values(routed.nodes))
+    Object.assign(k3s.flags, { 'flannel-backend': { value: 'host-gw' } })
+  expect([alone, routed].flatMap((facts) => oldRangeUnused(facts, inPlace))).toEqual([])
+})
+
+test.each(['10.52.0.0/16', '10.0.0.0/8'])(
+  "the way back from the pool %s names what lacks flannel's range",
+  async (pool) => {
+    const podCidrs = ['10.52.0.0/24']
+    const facts = await searched({
+      CiliumNode: [{ spec: { ipam: { podCIDRs: podCidrs } } }],
+      ConfigMap: [
+        configMap('proxy', '10.52.0.0/16 0.0.0.0/0'),
+        configMap('both', '10.52.0.0/16 10.42.0.0/16'),
+        configMap('wide', '10.0.0.0/8'),
+        configMap('other', '0.0.0.0/0 10.43.0.10'),
+        configMap('values', 'clusterPoolIPv4PodCIDRList: [10.52.0.0/16]'),
+        configMap('cni-migrate-origin', '10.52.0.0/16'),
+      ],
+      Pod: new KubeError(403, 'no'),
+    })
+    const config = { ipam: 'cluster-pool', 'cluster-pool-ipv4-cidr': pool }
+    Object.assign(facts.kube.cilium, { config, nodes: [{ name: 's1', podCidrs }] })
+    expect(ciliumRangeUnused(facts)).toEqual([])
+    Object.assign(facts.kube.pods[0] ?? {}, { ip: '10.52.0.9' })
+    expect(ciliumRangeUnused(facts)).toMatchObject([
+      { level: 'blocks', accept: ['old-range:ConfigMap/home/proxy'] },
+      { level: 'warns' },
+    ])
+    const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '1', cluster: 'lab', inventoryDigest: 'x' }
+    const made = plan(runbookOf('cilium-to-flannel', someInventory), {}, facts, meta)
+    expect(made.findings.flatMap(({ accept }) => accept ?? [])).toContain('old-range:ConfigMap/home/proxy')
+  },
+)
