@@ -482,3 +482,15 @@ test("the rollback to flannel ends Cilium's encryption only by its name", async 
   expect(await refusal(nothing, encrypted, { accept: ['encryption-ends'] })).toBe('')
   expect(await refusal(nothing, encrypted, { finished: null, checkpoints: ['earlier'] })).toContain('encryption-ends')
 })
+
+test("neither a dead Cilium nor a stage's own flag for the egress gateway stops the rollback", async () => {
+  const dead: Edit = ({ kube: { cilium } }) => {
+    cilium.config = { ...cilium.config, 'enable-wireguard': 'true' }
+    for (const agent of cilium.agents) agent.ready = false
+  }
+  const keepingTunnel: Edit = ({ kube }) => {
+    kube.cilium.chart.values += '\negressGateway: {enabled: true}\n'
+  }
+  expect(await refusal(nothing, dead)).toBe('')
+  expect(await refusal(nothing, keepingTunnel)).not.toContain('Without Cilium')
+})

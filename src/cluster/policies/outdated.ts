@@ -51,7 +51,8 @@ export function correctionsUpToDate(facts: Facts): Finding[] {
         (direction) =>
           typesOf(policy.spec).includes(direction) &&
           ends[direction].some((peer) => {
-            if (peer.kind !== 'pod' || peer === own) return false
+            // A pod that does not run may show an address that it has lost, and will get one of the range.
+            if (peer.kind !== 'pod' || peer === own || peer.pod.phase !== 'Running') return false
             const pair = between(own, peer, direction)
             const flows = portsAt(pair.to, policy).map((port) => ({ ...pair, ...port }))
             return flows.some((flow) => now.admits(policy, direction, flow) && isOpened(flow))

@@ -21,7 +21,7 @@ import { policiesHoldingBack } from '../../cluster/policies/outside-clients.ts'
 import { balancesInPods } from '../../cluster/values/datapath.ts'
 import { devicesOf } from '../../cluster/values/devices.ts'
 import { isNative, returnsDirectly } from '../../cluster/values/ends.ts'
-import { ciliumNodePorts, nodePortsFit } from '../../cluster/values/node-ports.ts'
+import { nodePortsFit } from '../../cluster/values/node-ports.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
 import { serviceTopology } from '../../cluster/values/topology.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
@@ -341,28 +341,15 @@ export function limitsWithoutKubeProxy(facts: Facts, values: Values, version: st
   ]
 }
 
-/** With kube-proxy, `nodePortsFit` and `distributionOutlivesKubeProxy` name these. */
-function servicesLosing({ kube }: Facts, start: Values, end: Values): Finding[] {
-  const covers = (values: Values, port: number) => {
-    const range = ciliumNodePorts(values)
-    return range === null || (port >= range.first && port <= range.last)
-  }
-  const outside = kube.services.filter(({ ports }) =>
-    ports.some(({ nodePort }) => nodePort && covers(start, nodePort) && !covers(end, nodePort)),
-  )
-  const endsHints = isOn(start, serviceTopology) && !isOn(end, serviceTopology)
-  const hinted = kube.services.filter(({ distribution }) => endsHints && distribution !== undefined)
-  const harm = (name: string, lost: readonly Service[], detail: string, path: string) =>
-    lost.length === 0
-      ? []
-      : [check.harms(namesOf(name, lost.map(namespacedName)), `${detail}: ${named(lost)}`, `keep ${path} as it is`)]
+/** With kube-proxy, `distributionOutlivesKubeProxy` names these. */
+function hintsEnd({ kube }: Facts, start: Values, end: Values): Finding[] {
+  const hinted = kube.services.filter(({ distribution }) => distribution !== undefined)
+  if (hinted.length === 0 || !isOn(start, serviceTopology) || isOn(end, serviceTopology)) return []
   return [
-    ...harm('loopback-port', outside, 'NodePorts outside the new range do not answer on 127.0.0.1', 'nodePort.range'),
-    ...harm(
-      'distribution-ends',
-      hinted,
-      'with these values, Cilium ignores trafficDistribution and topology hints',
-      serviceTopology,
+    check.harms(
+      namesOf('distribution-ends', hinted.map(namespacedName)),
+      `with these values, Cilium ignores trafficDistribution and topology hints: ${named(hinted)}`,
+      `keep ${serviceTopology} as it is`,
     ),
   ]
 }
@@ -374,7 +361,7 @@ export function limitsThatBegin(facts: Facts, start: Values, end: Values, versio
   return [
     ...limits.flatMap((limit) => newSince(found(limit, start), found(limit, end))),
     ...nodePortsFit(facts, end).filter(({ detail }) => !ofRange.has(detail)),
-    ...servicesLosing(facts, start, end),
+    ...hintsEnd(facts, start, end),
     ...unseen(facts, end, start),
   ]
 }

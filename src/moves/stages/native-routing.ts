@@ -33,7 +33,7 @@ import {
  */
 
 /** With it, an agent that routes natively keeps its tunnel, and accepts what other nodes still send through it. */
-const keepsTunnel = 'egressGateway.enabled'
+export const keepsTunnel = 'egressGateway.enabled'
 
 /** A node gives what it passes on the address of the interface that it leaves by, and that is no longer the tunnel. */
 const forwardedEnd: Outage = {

@@ -12,11 +12,13 @@ import { kubeRouterEnforces, policiesSame } from '../../cluster/policies/checks.
 import { afterMove } from '../../cluster/policies/corrections.ts'
 import type { Policy } from '../../cluster/policies/verdict.ts'
 import { isOn } from '../../cluster/values/paths.ts'
+import { writtenValues } from '../../cluster/values/written.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { hasBandwidthLimit } from '../../moves/in-place/network-needs.ts'
 import { differencesOnFlannel, functionsEnd, policiesDiffer } from '../../moves/preflight/without-cilium.ts'
+import { keepsTunnel } from '../../moves/stages/native-routing.ts'
 import { watchNamespace } from '../../traffic/probes/representatives.ts'
 import { newAddressesEnd } from './addresses.ts'
 import { nodesWhosePodsRestart, type RunChange } from './changes.ts'
@@ -118,10 +120,17 @@ function bandwidthLimitsEnd(run: KnownRun, now: Facts, undone: readonly RunChang
   ]
 }
 
+/** A Cilium without a ready agent has no function to lose. The stage `native-routing` sets the egress gateway's flag for itself. */
+function workingFunctionsEnd({ inventory }: KnownRun, now: Facts): Finding[] {
+  if (!now.kube.cilium.agents.some(({ ready }) => ready)) return []
+  const isOwners = isOn(writtenValues(inventory.cilium), keepsTunnel)
+  return functionsEnd(now).filter(({ accept }) => isOwners || !accept?.includes(`value-dropped:${keepsTunnel}`))
+}
+
 export const addedSinceKept = (run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] => [
   ...newPoliciesDiffer(run, now),
   ...newAddressesEnd(run, now, undone),
   ...firewallsHold(run, now),
   ...bandwidthLimitsEnd(run, now, undone),
-  ...functionsEnd(now),
+  ...workingFunctionsEnd(run, now),
 ]
