@@ -38,6 +38,7 @@ import {
   rollbackFits,
 } from '../rollback/drift/checks.ts'
 import { type KnownRun, valuesChangedSince } from '../rollback/drift/release.ts'
+import { tunnelComesBack } from '../rollback/drift/tunnel-back.ts'
 import { isSecondMove } from './earlier-releases/second-move.ts'
 import { goalOfRun } from './rollback-runs.ts'
 
@@ -237,9 +238,15 @@ async function rollbackFindings(
   const restartsK3s = flagsSetBy(undone).length > 0
   // Before the commit, flannel has never stopped, and the way back to it is urgent.
   const isLate = endsCommit(undone) || (undone.some(undoRemovesCilium) && (restartsK3s || state.finished !== null))
-  const asked = inventory.nodes.filter(
-    ({ name, role }) => !down?.includes(name) && (restartsK3s || isLate || role === 'server'),
-  )
+  // The undo of a failed stage waits for nothing.
+  const undoesStages =
+    isAtRest(state) &&
+    !isLate &&
+    !beginsWithSwitch(state) &&
+    !undone.some(undoRemovesCilium) &&
+    undone.some(undoWritesValues)
+  const readsRules = restartsK3s || isLate || undoesStages
+  const asked = inventory.nodes.filter(({ name, role }) => !down?.includes(name) && (readsRules || role === 'server'))
   const restarted = nodesWhosePodsRestart(undone)
   const restartsPods = restarted.length > 0 && hasWorked(state)
   const checksK3s = restartsK3s && goalOfRun(run, to) === null
@@ -247,7 +254,7 @@ async function rollbackFindings(
   const families = [
     'k3s',
     'unit',
-    ...(restartsK3s || isLate ? ['netfilter'] : []),
+    ...(readsRules ? ['netfilter'] : []),
     ...(restartsK3s ? ['network'] : []),
     ...(beginsWithSwitch(state) ? [] : ['manifests']),
     ...(restartsPods || checksK3s ? ['host', 'logins'] : rebootsMatter ? ['host'] : []),
@@ -281,6 +288,7 @@ async function rollbackFindings(
         : beginsWithSwitch(state) || endsCommit(undone)
           ? newPoliciesDiffer(knownRun(run, state), now)
           : []),
+      ...(undoesStages ? tunnelComesBack(knownRun(run, state), now, undone) : []),
       ...(deletesPools && !isLate ? newAddressesEnd(knownRun(run, state), now, undone) : []),
     ]
   const unread = `somebody may have changed Cilium, and migrate could not read the API: ${now.kube.error}`

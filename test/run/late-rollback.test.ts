@@ -494,3 +494,25 @@ test("neither a dead Cilium nor a stage's own flag for the egress gateway stops 
   expect(await refusal(nothing, dead)).toBe('')
   expect(await refusal(nothing, keepingTunnel)).not.toContain('Without Cilium')
 })
+
+test("the undo of native routing stops if the tunnel's port is no longer closed, unless a step has failed", async () => {
+  const tunnel = 'routingMode: tunnel\ntunnelPort: 8473\n'
+  const stage = { move: [], more: [ciliumValuesSet.name], change: { before: { values: tunnel }, after: null } }
+  const native =
+    (edit: Edit): Edit =>
+    (facts) => {
+      edit(facts)
+      facts.kube.cilium.chart.values += '\nroutingMode: native\n'
+    }
+  const named = 'outside -> open:nodes:8473/udp'
+  const open = rules()
+  const closed: Edit = (facts) => {
+    closing(8473)(facts)
+    for (const node of Object.values(facts.nodes)) node.netfilter = facts.nodes.s1.netfilter
+  }
+  expect(await refusal(closed, native(open), stage)).toContain(named)
+  expect(await refusal(closed, native(closed), stage)).not.toContain(named)
+  expect(await refusal(open, native(open), stage)).not.toContain(named)
+  const failed = { ...stage, finished: null, checkpoints: ['earlier'] }
+  expect(await refusal(closed, native(open), failed)).not.toContain(named)
+})

@@ -1,6 +1,7 @@
 import { kernelHasBtf, kernelVersion } from '../../cluster/cilium/kernel-checks.ts'
 import { iptablesFitsCilium } from '../../cluster/cilium/old-iptables.ts'
 import { firewallKept } from '../../cluster/firewall/checks.ts'
+import { ipv6StaysOff } from '../../cluster/firewall/ipv6-off.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
 import { bpfMounted, cgroupV2, kernelOptions, rpFilter } from '../../cluster/host/kernel-checks.ts'
 import { programsInstalled } from '../../cluster/host/programs.ts'
@@ -118,6 +119,7 @@ export const nodeChecks = {
             ...bpfMounted(facts),
             ...cgroupV2(facts),
             ...rpFilter(facts, inventory),
+            ...ipv6StaysOff(facts),
             ...checksumOffload(facts),
           ],
         })

@@ -21,6 +21,7 @@ import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { parsedYaml } from '../../model/facts/secrets.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { ciliumRangeUnused } from '../../moves/preflight/old-range.ts'
 import { budgetsAllow, jobsSkipped, podsStartAgain } from '../../moves/preflight/pod-checks.ts'
 import { policiesPause } from '../../moves/preflight/policies-paused.ts'
 import { volumesSafe } from '../../moves/preflight/volume-checks.ts'
@@ -188,7 +189,13 @@ export function restartsHarmNothing(planned: Facts, now: Facts): Finding[] {
   const known = new Set(planned.kube.cronJobs.filter(({ suspended }) => !suspended).map(namespacedName))
   const cronJobs = now.kube.cronJobs.filter((one) => known.has(namespacedName(one)))
   const skipped = jobsSkipped({ ...now, kube: { ...now.kube, cronJobs } })
-  return [...budgetsAllow(now), ...policiesPause(now), ...volumesSafe(now), ...skipped].filter(isBlocking)
+  return [
+    ...budgetsAllow(now),
+    ...policiesPause(now),
+    ...volumesSafe(now),
+    ...ciliumRangeUnused(now),
+    ...skipped,
+  ].filter(isBlocking)
 }
 
 /** Only the journal of the run that has switched ServiceLB off can switch it on again. */

@@ -252,3 +252,15 @@ test("a change from native routing to a tunnel blocks while a node closes the tu
   expect(closedTo('-i eth0')).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('8473/udp') }])
   expect(closedTo('! -s 192.168.77.0/24')).toEqual([])
 })
+
+test.each([
+  ['eth0.20', 'eth0/20', ['ipv6-on:s1/eth0.20']],
+  ['docker0', 'docker0', []],
+])('a dual-stack move would switch IPv6 on for %s', (link, key, names) => {
+  const facts = cluster()
+  const { network, kernel } = facts.nodes.s1
+  network.links.push({ ...network.links[0], name: link, addresses: ['172.17.0.1/16'] })
+  kernel.sysctls[`net.ipv6.conf.${key}.disable_ipv6`] = '1'
+  const found = foundInPlace(facts, keepInventory).filter(({ id }) => id === 'ipv6-stays-off')
+  expect(found.flatMap(({ accept }) => accept)).toEqual(names)
+})

@@ -5,6 +5,7 @@ import { readRangeHolders } from '../../../src/cluster/pods/range-holders.ts'
 import { plan } from '../../../src/engine/planner.ts'
 import { ciliumRangeUnused, oldRangeUnused } from '../../../src/moves/preflight/old-range.ts'
 import { planText } from '../../../src/report/plan-text.ts'
+import { restartsHarmNothing } from '../../../src/rollback/drift/checks.ts'
 import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
@@ -150,6 +151,9 @@ test.each(['10.52.0.0/16', '10.0.0.0/8'])(
     expect(ciliumRangeUnused(facts)).toMatchObject([
       { level: 'blocks', accept: ['old-range:ConfigMap/home/proxy'] },
       { level: 'warns' },
+    ])
+    expect(restartsHarmNothing(facts, facts).map(({ accept }) => accept)).toContainEqual([
+      'old-range:ConfigMap/home/proxy',
     ])
     const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '1', cluster: 'lab', inventoryDigest: 'x' }
     const made = plan(runbookOf('cilium-to-flannel', someInventory), {}, facts, meta)
