@@ -2,18 +2,19 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
-import { k3sPodRange } from '../cilium/kept-range.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
-import { sidesOf } from './sides.ts'
+
+/** The node's own, those of pods, and Docker's, on which Docker switches it off. */
+const notOwners = /^(lo$|cni0$|flannel|cilium|lxc(?!br)|veth|kube-|nodelocaldns|docker|br-[0-9a-f]{12}$)/
 
 /** Source: Cilium 1.19.4 pkg/datapath/loader/base.go, which writes net.ipv6.conf.all.disable_ipv6=0. */
 export function ipv6StaysOff(facts: Facts): Finding[] {
   if (!ipv6PodRange(facts)) return []
   return Object.values(facts.nodes).flatMap((node) => {
-    const links = new Set(sidesOf(facts, node, [k3sPodRange(facts)]).map(({ link }) => link))
+    const links = node.network.links.flatMap(({ name, up }) => (up && !notOwners.test(name) ? name : []))
     // The program sysctl writes the dot of a VLAN's name as a slash.
     const keyOf = (link: string) => `net.ipv6.conf.${link.replaceAll('.', '/')}.disable_ipv6`
-    const off = [...links].filter((link) => node.kernel?.sysctls[keyOf(link)] === '1')
+    const off = links.filter((link) => node.kernel?.sysctls[keyOf(link)] === '1')
     if (off.length === 0) return []
     return about('ipv6-stays-off', 'IPv6 stays off where it is off')
       .on(node.name)

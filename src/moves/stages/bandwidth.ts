@@ -61,6 +61,24 @@ function congestionKept({ nodes }: Facts, start: Values, end: Values): Finding[]
   )
 }
 
+/** The defaults of Linux and of systemd, which shape nothing. */
+const plainQueues = ['fq', 'fq_codel', 'pfifo_fast']
+
+function queuesKept({ nodes }: Facts, start: Values): Finding[] {
+  if (isOn(start, enabled)) return []
+  return Object.values(nodes).flatMap(({ name, kernel }) => {
+    const own = kernel?.sysctls[queue]
+    if (own === undefined || plainQueues.includes(own)) return []
+    return about('queue-kept', 'the nodes keep their queue discipline')
+      .on(name)
+      .harms(
+        namesOf('queue-replaced', [name]),
+        `the bandwidth manager would replace the queue discipline ${own} on ${name} by fq`,
+        'remove bandwidthManager from your values',
+      )
+  })
+}
+
 /** On flannel, the move's own check names the limits that end. */
 function limitsEnd(context: PlanningContext, facts: Facts): Finding[] {
   const wasOn = isMoved(context.facts) && isOn(runAtStart(context), enabled)
@@ -85,7 +103,11 @@ export const bandwidth: StageDefinition = {
   },
   check: (context, facts) =>
     isOn(runAtEnd(context), enabled)
-      ? [...kernelsFit(facts, runAtEnd(context)), ...congestionKept(facts, runAtStart(context), runAtEnd(context))]
+      ? [
+          ...kernelsFit(facts, runAtEnd(context)),
+          ...congestionKept(facts, runAtStart(context), runAtEnd(context)),
+          ...queuesKept(facts, runAtStart(context)),
+        ]
       : limitsEnd(context, facts),
 }
 

@@ -259,7 +259,7 @@ test.each([
 ])('a dual-stack move would switch IPv6 on for %s', (link, key, names) => {
   const facts = cluster()
   const { network, kernel } = facts.nodes.s1
-  network.links.push({ ...network.links[0], name: link, addresses: ['172.17.0.1/16'] })
+  network.links.push({ ...network.links[0], name: link, addresses: [] })
   kernel.sysctls[`net.ipv6.conf.${key}.disable_ipv6`] = '1'
   const found = foundInPlace(facts, keepInventory).filter(({ id }) => id === 'ipv6-stays-off')
   expect(found.flatMap(({ accept }) => accept)).toEqual(names)

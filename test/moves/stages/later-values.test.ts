@@ -26,6 +26,16 @@ test.each([
   expect(namesIn(found.filter(({ id }) => id === 'congestion-kept'))).toEqual(names)
 })
 
+test.each([
+  ['cake', ['queue-replaced:s1']],
+  ['fq_codel', []],
+])('the bandwidth manager on a node whose queue is %s', (today, names) => {
+  const facts = structuredClone(onCilium({}))
+  facts.nodes.s1.kernel.sysctls['net.core.default_qdisc'] = today
+  const found = stagesFit(wanting({ bandwidthManager: { enabled: true } }, facts), facts)
+  expect(namesIn(found.filter(({ id }) => id === 'queue-kept'))).toEqual(names)
+})
+
 test('a harm that one object suffers already does not hide that of another', () => {
   const harm = (...names: string[]) => about('some', 'some').harms(names, 'lost', 'repair')
   expect(namesIn(newSince([harm('a')], [harm('a', 'b')]))).toContain('b')
