@@ -62,7 +62,7 @@ export function connect(
   const redactor = createRedactor()
   const tell = (awaited: Awaited) =>
     run === null ? note(awaitedText(awaited)) : run.emit({ kind: 'node-awaited', ...awaited })
-  const listed = { nodes: [...inventory.nodes, ...(inventory.added ?? [])] }
+  const listed = { ...inventory, nodes: [...inventory.nodes, ...(inventory.added ?? [])] }
   const opened = openNodes(listed, {
     secrets,
     redactor,
