@@ -117,6 +117,8 @@ export async function checkWayForward(
 export async function checkCatchUp(run: RunOnCluster, state: RunState): Promise<void> {
   const now = await run.reader.read(ofRelease, [], run.facts)
   requireApi(now)
+  // The owner has switched back already. For a second, a keeper may still report the former decision.
+  if (now.installation?.decision === 'flannel') return
   const known = knownRun(run, state)
   const next = [
     'Fix these findings, and then run: migrate resume',

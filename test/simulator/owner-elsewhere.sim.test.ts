@@ -134,8 +134,6 @@ test('the switch back in the trial is not refused, and the rest of the rollback 
 test('a take-over that prepares the nodes again does not take the changes for its own', async () => {
   const second = elsewhere(await changed(await changed(trial, 'switches WireGuard on'), 'writes a CiliumNetworkPolicy'))
   expect(await second.type('rollback --to before-switch')).toBeNull()
-  // A keeper reads the cluster's decision once a second. Until then, a take-over takes the switch for one in doubt.
-  await rest(second)
   const third = elsewhere(second)
   const kept = third.state.nodes.s1.files[originFile].text
   expect(await third.type('resume --until proved')).toBeNull()
