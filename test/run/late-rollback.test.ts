@@ -516,3 +516,13 @@ test("the undo of native routing stops if the tunnel's port is no longer closed,
   const failed = { ...stage, finished: null, checkpoints: ['earlier'] }
   expect(await refusal(closed, native(open), failed)).not.toContain(named)
 })
+
+test('rules that cannot be read do not stop the undo of native routing', async () => {
+  const change = { before: { values: 'routingMode: tunnel\n' }, after: null }
+  const unread: Edit = (facts) => {
+    facts.kube.cilium.chart.values += '\nroutingMode: native\n'
+    facts.nodes.s1.netfilter.rulesets['ip-nft'] = 'not rules'
+  }
+  const said = await refusal(nothing, unread, { move: [], more: [ciliumValuesSet.name], change })
+  expect(said).not.toMatch(/ip-nft/)
+})

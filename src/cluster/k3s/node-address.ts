@@ -1,4 +1,4 @@
-/** Without `node-ip`, K3s chooses the address of its node anew at each start. */
+/** Without `node-ip`, K3s chooses the address of its node again at each start. */
 import ipaddr from 'ipaddr.js'
 import type { Finding } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'

@@ -57,7 +57,7 @@ function tunnelAddressUnused(facts: Facts): Finding[] {
   ]
 }
 
-/** For a way back to flannel: names what holds Cilium's own pod range and not K3s'. Reads `obstacles`, `kube` and `k3s`. */
+/** For a return to flannel: names the objects that have Cilium's own pod range, and not that of K3s. Reads `obstacles`, `kube` and `k3s`. */
 export function ciliumRangeUnused(facts: Facts): Finding[] {
   const [pool, next, search] = [installedPool(facts), k3sPodRange(facts), facts.obstacles?.rangeHolders]
   if (pool === undefined || search === undefined || isInCidr(pool, next)) return []
@@ -76,7 +76,7 @@ export function ciliumRangeUnused(facts: Facts): Finding[] {
         `add ${next} beside Cilium's range, and let the program read it. Do the same in Secrets, in custom resources and in files in volumes, which were not searched`,
       ),
     )
-  // The way back must stay open on a cluster whose API answers badly.
+  // An API that answers badly must not block the return to flannel.
   if (search.incomplete.length > 0)
     found.push(
       check.warns(

@@ -81,17 +81,22 @@ export function newPoliciesFitCilium(run: KnownRun, now: Facts): Finding[] {
     .map((one) => ({ ...one, fix }))
 }
 
-function firewallsHold(run: KnownRun, now: Facts): Finding[] {
-  const closing = Object.values(run.facts.moveStart ?? {}).flatMap(({ closingFlannelPort = [] }) => closingFlannelPort)
+/** Rules that can't be parsed never stop a rollback. */
+export function ifRulesAreRead(where: string, judge: () => Finding[]): Finding[] {
   try {
-    return [
-      ...flannelPortClosed(now, installedValues(now), run.facts, closing),
-      ...rulesOutliveCilium(now, factsBeforeMove(run)),
-    ]
+    return judge()
   } catch (error) {
     if (!(error instanceof MigrateError)) throw error
-    return [checked.unsure(`migrate can't tell whether the nodes' firewalls will work on flannel: ${error.message}`)]
+    return [checked.unsure(`migrate can't tell whether the nodes' firewalls will work ${where}: ${error.message}`)]
   }
+}
+
+function firewallsHold(run: KnownRun, now: Facts): Finding[] {
+  const closing = Object.values(run.facts.moveStart ?? {}).flatMap(({ closingFlannelPort = [] }) => closingFlannelPort)
+  return ifRulesAreRead('on flannel', () => [
+    ...flannelPortClosed(now, installedValues(now), run.facts, closing),
+    ...rulesOutliveCilium(now, factsBeforeMove(run)),
+  ])
 }
 
 /** A pod keeps its network until it is created again, also under the same name, or until its node reboots. */

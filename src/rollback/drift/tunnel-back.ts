@@ -8,6 +8,7 @@ import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { parsedYaml } from '../../model/facts/secrets.ts'
 import { newSince } from '../../model/steps/finding.ts'
+import { ifRulesAreRead } from './added-since.ts'
 import { type RunChange, releasesIn } from './changes.ts'
 import type { KnownRun } from './release.ts'
 
@@ -21,5 +22,5 @@ export function tunnelComesBack({ facts, inventory }: KnownRun, now: Facts, undo
   const harms = (one: Facts) =>
     [...firewallKept(one, inventory, present, former), ...clientsKeptInTunnel(one)].filter(isBlocking)
   const before = { ...now, nodes: facts.nodes, kube: { ...now.kube, policies: facts.kube.policies } }
-  return newSince(harms(before), harms(now))
+  return ifRulesAreRead('with a tunnel', () => newSince(harms(before), harms(now)))
 }

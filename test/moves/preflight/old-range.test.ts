@@ -129,7 +129,7 @@ test('in place, a first address is harmless with one node or with host-gw', asyn
 })
 
 test.each(['10.52.0.0/16', '10.0.0.0/8'])(
-  "the way back from the pool %s names what lacks flannel's range",
+  "a return to flannel from the pool %s names what lacks flannel's range",
   async (pool) => {
     const podCidrs = ['10.52.0.0/24']
     const facts = await searched({
