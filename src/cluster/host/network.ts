@@ -20,6 +20,8 @@ const linkSchema = z.object({
   addresses: z.array(z.string()),
   /** Its tag, and the interface that it is on. Absent: no VLAN, or facts of an older version. */
   vlan: z.object({ id: z.number(), parent: z.string() }).exactOptional(),
+  /** The kind of a queue discipline that shapes what it sends. Absent: none, or facts of an older version. */
+  shaper: z.string().exactOptional(),
 })
 
 /** Links, routes and rules of the node's own network namespace. */
@@ -54,6 +56,7 @@ export const addressesSchema = listOf(
     mtu: z.number(),
     master: z.string().optional(),
     link: z.string().nullish(),
+    qdisc: z.string().max(16).optional(),
     addr_info: listOf(
       z.object({
         family: z.string().optional(),
@@ -95,6 +98,21 @@ const trimmed = (text: string) =>
     .map((line) => line.trim().replace(/\t/g, ' '))
     .filter((line) => line !== '')
 
+/** The queue disciplines that Linux, systemd and CNI programs give an interface. They shape nothing that it sends. */
+export const isPlainQueue = (kind: string): boolean =>
+  ['noop', 'noqueue', 'mq', 'fq', 'fq_codel', 'pfifo_fast', 'clsact', 'ingress'].includes(kind)
+
+/** The output of `tc qdisc show`, by the link's name. `ip` names only a link's root queue, and none of its options. */
+const shapersIn = (text: string): Map<string | undefined, string> =>
+  new Map(
+    trimmed(text)
+      .toReversed()
+      .flatMap((line) => {
+        const [, kind, name] = /^qdisc (\w{1,16}) \S+ dev (\S+) /.exec(line) ?? []
+        return kind === undefined || (isPlainQueue(kind) && !line.includes(' maxrate ')) ? [] : [[name, kind]]
+      }),
+  )
+
 /** Local ports in the output of `ss -lunH`: the end of the fourth column. */
 const udpPorts = (text: string) => {
   const ports = trimmed(text).map((line) => Number(/:(\d+)$/.exec(line.split(/\s+/)[3] ?? '')?.[1]))
@@ -131,9 +149,11 @@ export const networkFamily: Family<NetworkFacts> = {
     const udpListeners = listenersIn(sections.optional('network.udp') ?? '', isOfClient)
     const tags = detailOf(sections.text('network.vlans'), / vlan protocol \S{1,20} id (\d{1,4}) /)
     const ports = detailOf(sections.optional('network.vxlans') ?? '', / dstport (\d{1,5}) /)
+    const shapers = shapersIn(sections.optional('network.queues') ?? '')
     return {
-      links: links.map(({ ifname: name, flags, mtu, master, link: parent, addr_info }) => {
+      links: links.map(({ ifname: name, flags, mtu, master, link: parent, qdisc = 'noop', addr_info }) => {
         const id = tags.get(name)
+        const shaper = isPlainQueue(qdisc) ? shapers.get(name) : qdisc
         return {
           name,
           kind: kinds.get(name) ?? '',
@@ -143,6 +163,7 @@ export const networkFamily: Family<NetworkFacts> = {
           vxlanPort: ports.get(name) ?? null,
           addresses: addr_info.flatMap(({ local, prefixlen }) => (local ? [`${local}/${prefixlen ?? ''}`] : [])),
           ...(id !== undefined && parent ? { vlan: { id, parent } } : {}),
+          ...(shaper !== undefined && { shaper }),
         }
       }),
       routes: both('network.routes'),

@@ -14,5 +14,6 @@ emit network.routes ip -4 route show table all
 emit network.routes6 ip -6 route show table all
 emit network.rules ip -4 rule show
 emit network.rules6 ip -6 rule show
+! has tc || emit network.queues tc qdisc show
 ! has ss || emit network.udp ss -lunH
 ! has ss || emit network.tcp ss -ltnH

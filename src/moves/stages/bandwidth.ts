@@ -1,6 +1,8 @@
 /** Cilium's bandwidth manager takes over the limits that K3s enforced with a CNI plugin. */
 
+import { isPlainQueue } from '../../cluster/host/network.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
+import { devicesOf } from '../../cluster/values/devices.ts'
 import { isOn, taken, type Values } from '../../cluster/values/paths.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -61,19 +63,23 @@ function congestionKept({ nodes }: Facts, start: Values, end: Values): Finding[]
   )
 }
 
-/** The defaults of Linux and of systemd, which shape nothing. */
-const plainQueues = ['fq', 'fq_codel', 'pfifo_fast']
-
-function queuesKept({ nodes }: Facts, start: Values): Finding[] {
-  if (isOn(start, enabled)) return []
-  return Object.values(nodes).flatMap(({ name, kernel }) => {
-    const own = kernel?.sysctls[queue]
-    if (own === undefined || plainQueues.includes(own)) return []
+/** An agent replaces the default queue, and all queues of each of its devices: Cilium's bandwidth/ops.go. */
+function queuesKept({ nodes }: Facts, start: Values, end: Values): Finding[] {
+  return Object.values(nodes).flatMap((node) => {
+    const managed = isOn(start, enabled) ? devicesOf(node, start) : []
+    const byDefault = node.kernel?.sysctls[queue] ?? 'fq'
+    const lost = [
+      ...(isOn(start, enabled) || isPlainQueue(byDefault) ? [] : [`${byDefault} (the default)`]),
+      ...devicesOf(node, end).flatMap((link) =>
+        link.shaper === undefined || managed.includes(link) ? [] : `${link.shaper} (${link.name})`,
+      ),
+    ]
+    if (lost.length === 0) return []
     return about('queue-kept', 'the nodes keep their queue discipline')
-      .on(name)
+      .on(node.name)
       .harms(
-        namesOf('queue-replaced', [name]),
-        `the bandwidth manager would replace the queue discipline ${own} on ${name} by fq`,
+        namesOf('queue-replaced', [node.name]),
+        `the bandwidth manager would replace the queue discipline ${firstFew(lost)} on ${node.name} by a plain fq`,
         'remove bandwidthManager from your values',
       )
   })
@@ -106,7 +112,7 @@ export const bandwidth: StageDefinition = {
       ? [
           ...kernelsFit(facts, runAtEnd(context)),
           ...congestionKept(facts, runAtStart(context), runAtEnd(context)),
-          ...queuesKept(facts, runAtStart(context)),
+          ...queuesKept(facts, runAtStart(context), runAtEnd(context)),
         ]
       : limitsEnd(context, facts),
 }

@@ -27,6 +27,28 @@ test('a VLAN has its tag and its interface; the id of a VXLAN is no tag', () => 
   ])
 })
 
+test('a shaper is seen at the root of a link, below its mq, and as a rate of fq', () => {
+  const roots = { eth0: 'cake', eth1: 'mq', eth2: 'fq', eth3: 'mq' }
+  const said = answered({
+    'network.links': JSON.stringify(
+      Object.entries(roots).map(([ifname, qdisc]) => ({ ifname, qdisc, flags: ['UP'], mtu: 1500 })),
+    ),
+    'network.kinds': '[]\n'.repeat(linkKinds.length),
+    'network.vlans': '',
+    'network.queues': [
+      'qdisc mq 1: dev eth1 root ',
+      'qdisc tbf 8001: dev eth1 parent 1:1 rate 1Mbit burst 32Kb lat 50ms ',
+      'qdisc fq 8002: dev eth2 root refcnt 2 limit 10000p maxrate 1Mbit ',
+      'qdisc mq 0: dev eth3 root ',
+      'qdisc fq_codel 0: dev eth3 parent :1 limit 10240p ',
+      'qdisc clsact ffff: dev eth3 parent ffff:fff1 ',
+    ].join('\n'),
+    'network.routes': '',
+    'network.rules': '',
+  })
+  expect(networkFamily.parse(said, about).links.map(({ shaper }) => shaper)).toEqual(['cake', 'tbf', 'fq', undefined])
+})
+
 test('flannel on another device than that of the node’s address blocks the move', () => {
   const facts = someFacts()
   expect(sameUplink(facts)).toMatchObject([{ level: 'fine' }])

@@ -36,6 +36,18 @@ test.each([
   expect(namesIn(found.filter(({ id }) => id === 'queue-kept'))).toEqual(names)
 })
 
+test('the bandwidth manager would replace a shaper only on a device of Cilium', () => {
+  const namesWith = (name) => {
+    const facts = structuredClone(onCilium({}))
+    const { links } = facts.nodes.s1.network
+    links.push({ name: 'veth1', kind: 'veth', up: true, mtu: 1450, master: null, vxlanPort: null, addresses: [] })
+    links.find((link) => link.name === name).shaper = 'htb'
+    const found = stagesFit(wanting({ bandwidthManager: { enabled: true } }, facts), facts)
+    return namesIn(found.filter(({ id }) => id === 'queue-kept'))
+  }
+  expect([namesWith('eth0'), namesWith('veth1')]).toEqual([['queue-replaced:s1'], []])
+})
+
 test('a harm that one object suffers already does not hide that of another', () => {
   const harm = (...names: string[]) => about('some', 'some').harms(names, 'lost', 'repair')
   expect(namesIn(newSince([harm('a')], [harm('a', 'b')]))).toContain('b')
