@@ -499,6 +499,14 @@ test('NodePorts leave a global IPv6 address, and the advice keeps both families'
   expect(lost(parse(/\[.*\]/.exec(lost()[0].fix)[0]))).toEqual([])
 })
 
+test('NodePorts that leave another address of the same interface are a new harm', () => {
+  const facts = cluster()
+  facts.nodes.s1.network.links[0].addresses.push('10.1.0.1/24', '10.2.0.1/24')
+  const on = (range) => ({ kubeProxyReplacement: true, nodePort: { addresses: ['192.168.0.0/16', range] } })
+  const names = (range) => devicesFit(facts, on(range), on('10.1.0.0/24')).flatMap(({ accept = [] }) => accept)
+  expect([names('10.1.0.0/16'), names('10.2.0.0/24')]).toEqual([[], ['node-ports:s1/eth0']])
+})
+
 test("NodePorts stay on kube-vip's address, also once it has moved away", () => {
   const wanted = parseValuesFile(Buffer.from('kubeProxyReplacement: true'), 'v.yaml')
   const inventory = { ...keepInventory, cilium: { ...keepInventory.cilium, wanted } }

@@ -4,7 +4,7 @@ import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { type About, about, firstFew, onlyWarning } from '../../model/steps/finding.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
-import { linksLosingAddresses, outerLinks } from './device-values.ts'
+import { addressesLost, linksLosingAddresses, outerLinks } from './device-values.ts'
 import {
   devicesOf,
   type Link,
@@ -140,12 +140,25 @@ function servedEverywhere(facts: Facts, values: Values): Finding[] {
 const judged = (facts: Facts, values: Values): Finding[] =>
   [vlansPass, mtuIsTheNetworks, servedEverywhere].flatMap((check) => check(facts, values))
 
+/** All that these values cut off. A finding's text names only the first few, and no address. */
+const cutOff = (facts: Facts, values: Values): string[] =>
+  Object.values(facts.nodes).flatMap((node) =>
+    [
+      ...namesOf(vlanFilterOf(node, values).dropped).map((name) => `the tags of ${name}`),
+      ...outerLinks(node).flatMap((link) =>
+        devicesOf(node, values).includes(link) ? addressesLost(facts, link, values) : link.name,
+      ),
+    ].map((one) => `${node.name}: ${one}`),
+  )
+
 /**
  * @param installed the values of the Cilium that runs, if any. What they cut off already only warns.
  * @param endsKubeProxy the run removes kube-proxy, which until then serves what the installed values leave out
  */
 export function devicesFit(facts: Facts, values: Values, installed?: Values, endsKubeProxy = false): Finding[] {
-  const known = (installed === undefined ? [] : judged(facts, installed))
+  const already = installed === undefined ? [] : cutOff(facts, installed)
+  const cutsMore = cutOff(facts, values).some((one) => !already.includes(one))
+  const known = (installed === undefined || cutsMore ? [] : judged(facts, installed))
     .filter(({ id }) => !endsKubeProxy || id !== 'services-on-all-addresses')
     .map(({ detail }) => detail)
   return judged(facts, values).map((finding) =>

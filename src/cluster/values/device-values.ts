@@ -90,7 +90,7 @@ export function mtuToKeep(facts: Facts, before: Values, after: Values): number |
 }
 
 /** As `getAddressesFromDevice` in Cilium's pkg/datapath/tables/node_address.go: one address of each family, unless ranges are named. */
-function losesAddresses({ kube }: Facts, { addresses }: Link, values: Values): boolean {
+export function addressesLost({ kube }: Facts, { addresses }: Link, values: Values): string[] {
   const ranges = wordsAt(values, 'nodePort.addresses')
   // Cilium serves a Service's own address by itself.
   const ofServices = kube.services.flatMap(({ addresses = [] }) => addresses)
@@ -101,14 +101,15 @@ function losesAddresses({ kube }: Facts, { addresses }: Link, values: Values): b
     .filter(
       (one) => (isOfNode(one) || !ofServices.includes(one)) && (!one.includes(':') || isOn(values, 'ipv6.enabled')),
     )
-  if (ranges.length > 0) return own.some((one) => !ranges.some((range) => isInCidr(one, range)))
-  return Map.groupBy(own, (one) => one.includes(':'))
-    .values()
-    .some((family) => family.length > 1)
+  if (ranges.length > 0) return own.filter((one) => !ranges.some((range) => isInCidr(one, range)))
+  const families = [...Map.groupBy(own, (one) => one.includes(':')).values()]
+  return families.filter((family) => family.length > 1).map((family) => `all but one of ${family.join(', ')}`)
 }
 
 export const linksLosingAddresses = (facts: Facts, node: NodeFacts, values: Values): Link[] =>
-  outerLinks(node).filter((link) => devicesOf(node, values).includes(link) && losesAddresses(facts, link, values))
+  outerLinks(node).filter(
+    (link) => devicesOf(node, values).includes(link) && addressesLost(facts, link, values).length > 0,
+  )
 
 /** kube-proxy serves every address of a node, also one that kube-vip or keepalived moves there. */
 function nodePortAddresses(facts: Facts, start: Values, end: Values): unknown {
