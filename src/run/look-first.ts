@@ -37,6 +37,7 @@ import {
   restartsHarmNothing,
   rollbackFits,
 } from '../rollback/drift/checks.ts'
+import { builtSinceKept } from '../rollback/drift/features-off.ts'
 import { type KnownRun, valuesChangedSince } from '../rollback/drift/release.ts'
 import { tunnelComesBack } from '../rollback/drift/tunnel-back.ts'
 import { isSecondMove } from './earlier-releases/second-move.ts'
@@ -291,6 +292,7 @@ async function rollbackFindings(
           ? newPoliciesDiffer(knownRun(run, state), now)
           : []),
       ...(undoesStages ? tunnelComesBack(knownRun(run, state), now, undone) : []),
+      ...(undoesStages ? builtSinceKept(knownRun(run, state), now, undone) : []),
       ...(deletesPools && !isLate ? newAddressesEnd(knownRun(run, state), now, undone) : []),
     ]
   const unread = `somebody may have changed Cilium, and migrate could not read the API: ${now.kube.error}`

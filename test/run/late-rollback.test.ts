@@ -1,5 +1,6 @@
 /** What the owner has added since a move began stops its rollback after the commit, until they accept its loss. */
 import { describe, expect, test } from 'vitest'
+import { ciliumPolicy, ciliumRulesOf } from '../../src/access/kube/cilium-policy.ts'
 import { bandwidthLimit } from '../../src/access/kube/facts.ts'
 import { poolsCreated } from '../../src/changes/load-balancer/pools.ts'
 import { ciliumInstalled } from '../../src/changes/release/installed.ts'
@@ -525,4 +526,53 @@ test('rules that cannot be read do not stop the undo of native routing', async (
   }
   const said = await refusal(nothing, unread, { move: [], more: [ciliumValuesSet.name], change })
   expect(said).not.toMatch(/ip-nft/)
+})
+
+describe('the undo of a stage that has switched a feature on', () => {
+  const service =
+    (namespace: string, name: string): Edit =>
+    ({ kube }) =>
+      kube.services.push({ ...kube.services[0], namespace, name })
+  const httpPolicy: Edit = (facts) => {
+    const spec = { endpointSelector: {}, ingress: [{ toPorts: [{ ports: [{ port: '80' }], rules: { http: [{}] } }] }] }
+    facts.kube.cilium.rules = ciliumRulesOf(ciliumPolicy.parse({ metadata: { namespace: 'shop', name: 'l7' }, spec }))
+    pod({ name: 'web', node: 's1' })(facts)
+  }
+  const said = (former: string, present: string, before: Edit, since: Edit, more = {}) => {
+    const installed: Edit = (facts) => {
+      since(facts)
+      facts.kube.cilium.chart.values = present
+    }
+    const change = { before: former, after: { values: present } }
+    return refusal(before, installed, { move: [], more: [ciliumValuesSet.name], change, ...more })
+  }
+  const serving = 'kubeProxyReplacement: true\n'
+  const gateways = 'gatewayAPI: {enabled: true}\n'
+  const ingress = `${serving}ingressController: {enabled: true}\n`
+  const gateway = service('shop', 'cilium-gateway-web')
+
+  test.each<[string, string, string, Edit]>([
+    ['gateway-unreachable:shop/cilium-gateway-web', serving, serving + gateways, gateway],
+    ['gateway-unreachable:shop/cilium-gateway-web', gateways, serving + gateways, gateway],
+    ['gateway-unreachable:shop/cilium-ingress-web', serving, ingress, service('shop', 'cilium-ingress-web')],
+    ['proxy-unreachable:shop/l7', 'l7Proxy: false', 'l7Proxy: true', httpPolicy],
+    [
+      'bandwidth-limit:shop/upload',
+      '',
+      'bandwidthManager: {enabled: true}',
+      pod({ name: 'upload', ownNetwork: [bandwidthLimit] }),
+    ],
+  ])('stops for %s, back to %j', async (name, former, present, built) => {
+    expect(await said(former, present, nothing, built)).toContain(`"${name}"`)
+    expect(await said(former, present, nothing, built, { accept: [name] })).toBe('')
+    expect(await said(former, present, nothing, built, { finished: null, checkpoints: ['earlier'] })).toBe('')
+    expect(await said(former, present, nothing, nothing)).toBe('')
+    expect(await said(former, present, built, built)).toBe('')
+    expect(await said(present, present, nothing, built)).toBe('')
+    expect(await said(former, former, nothing, built)).toBe('')
+  })
+
+  test("does not stop for the chart's own Service", async () => {
+    expect(await said(serving, ingress, nothing, service('kube-system', 'cilium-ingress'))).toBe('')
+  })
 })

@@ -165,7 +165,7 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
 }
 
 /** "L7 policy is not supported since L7 proxy is not enabled": Cilium's pkg/policy/api/rule_validation.go. */
-function proxyRemoved(facts: Facts, values: Values): Problem[] {
+export function proxyRemoved(facts: Facts, values: Values): Problem[] {
   if (String(values.l7Proxy) !== 'false') return []
   const [path, instead, nodes] = ['l7Proxy', 'remove l7Proxy', facts.kube.nodes.map(({ name }) => name)]
   const ofGateways = gatewaysCut(facts, values, nodes, { path, what: 'is off, and no node has an Envoy', instead })

@@ -1,0 +1,79 @@
+/** What the owner has built since a run on a feature that the undo of its stages switches off. Pure. */
+import { installedValues } from '../../cluster/cilium/standing.ts'
+import { flowNameOf } from '../../cluster/pods/workload.ts'
+import type { Problem } from '../../cluster/values/chart/agent-rules.ts'
+import { gatewayServices, sharedIngressName } from '../../cluster/values/chart/gateways.ts'
+import { proxyRemoved } from '../../cluster/values/chart/node-rules.ts'
+import { placementProblems } from '../../cluster/values/chart/placement.ts'
+import { isOn, type Values } from '../../cluster/values/paths.ts'
+import type { Finding } from '../../engine/model.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { parsedYaml } from '../../model/facts/secrets.ts'
+import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { hasBandwidthLimit, networkedPods } from '../../moves/in-place/network-needs.ts'
+import { type RunChange, releasesIn } from './changes.ts'
+import type { KnownRun } from './release.ts'
+
+const checked = about('rollback-checked', 'the rollback still fits the cluster')
+
+const effects: Readonly<Record<string, string>> = {
+  'gateway-unreachable': "these Services of Cilium's ingress or gateways stop answering",
+  'proxy-unreachable': 'pods lose what these policies allow on layer 7 or by DNS name',
+  'bandwidth-limit': 'nothing enforces the bandwidth limits of these workloads',
+}
+
+/** @param undone the newest first. Each has the values that it found before those that it set */
+function restoredValues(undone: readonly RunChange[]): Values | undefined {
+  const text = undone.flatMap((one) => releasesIn([one])[0]?.values ?? []).at(-1)
+  return text === undefined ? undefined : Object(parsedYaml(text))
+}
+
+/** The names of the objects that a feature of these values serves. */
+function served(facts: Facts, values: Values): string[] {
+  // Cilium's operator starts no gateway and no ingress beside kube-proxy.
+  const hasGateways = ['kubeProxyReplacement', 'nodePort.enabled'].some((path) => isOn(values, path))
+  const limited = isOn(values, 'bandwidthManager.enabled') ? networkedPods(facts).filter(hasBandwidthLimit) : []
+  return [
+    ...namesOf('gateway-unreachable', hasGateways ? gatewayServices(facts, values) : []),
+    ...namesOf('bandwidth-limit', limited.map(flowNameOf)),
+  ]
+}
+
+/** The names of the objects that work with the present values, and not with the former ones. */
+function lost(facts: Facts, present: Values, former: Values): string[] {
+  const withoutProxy = (values: Values): Problem[] => [
+    ...proxyRemoved(facts, values),
+    ...placementProblems(facts, values),
+  ]
+  const already = withoutProxy(present)
+  const isNew = (name: string, node?: string) =>
+    !already.some(({ names, losses }) =>
+      losses ? losses.some((one) => one.name === name && one.node === node) : names?.includes(name),
+    )
+  const cut = withoutProxy(former).flatMap(({ names = [], losses }) =>
+    losses ? losses.flatMap(({ name, node }) => (isNew(name, node) ? name : [])) : names.filter((name) => isNew(name)),
+  )
+  const kept = new Set(served(facts, former))
+  return [...new Set([...served(facts, present).filter((name) => !kept.has(name)), ...cut])]
+}
+
+/** For a rollback that keeps Cilium. What was so before the run only comes back. */
+export function builtSinceKept({ facts }: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
+  const [present, former] = [installedValues(now), restoredValues(undone)]
+  if (former === undefined) return []
+  const { pods, services, cilium } = facts.kube
+  const before = { ...now, kube: { ...now.kube, pods, services, cilium } }
+  // The chart has this Service whether or not an Ingress uses it.
+  const ofChart = namesOf('gateway-unreachable', [`kube-system/${sharedIngressName(present)}`])
+  const known = new Set([...lost(before, present, former), ...ofChart])
+  const names = lost(now, present, former).filter((name) => !known.has(name))
+  return Object.entries(effects).flatMap(([harm, effect]) => {
+    const objects = names.flatMap((name) => (name.startsWith(`${harm}:`) ? name.slice(harm.length + 1) : []))
+    if (objects.length === 0) return []
+    return checked.harms(
+      namesOf(harm, objects),
+      `the rollback switches off a feature that you have begun to use since the run, so ${effect}: ${firstFew(objects)}`,
+      'make these objects work without that feature first, or delete them',
+    )
+  })
+}
