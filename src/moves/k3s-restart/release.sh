@@ -16,11 +16,15 @@ for skip in "$manifests"/*.skip; do
   break
 done
 
+# K3s writes all its own files within moments. So a file that is newer than that, or gone, is the owner's doing.
+is_as_k3s_wrote() { [ -f "$1" ] && [ "$(stat -c %Y "$1")" -le $(($(stat -c %Y "$manifests/rolebindings.yaml") + 10)) ]; }
+
 for copy in "$manifests"/*.cni-migrate "$manifests"/*/*.cni-migrate; do
   [ -f "$copy" ] || continue
+  file=${copy%.cni-migrate}
   # Without a start since the copy, the file is still the owner's.
-  if [ -n "$(find "$manifests" -name rolebindings.yaml -newer "$copy")" ] && ! cmp -s "$copy" "${copy%.cni-migrate}"; then
-    cat "$copy" >"${copy%.cni-migrate}"
+  if [ -n "$(find "$manifests" -name rolebindings.yaml -newer "$copy")" ] && is_as_k3s_wrote "$file" && ! cmp -s "$copy" "$file"; then
+    cat "$copy" >"$file"
   fi
   rm "$copy"
 done

@@ -47,7 +47,7 @@ test("an edited file comes back once K3s has applied its manifests, and only the
   for (const name of ['traefik.yaml', 'rolebindings.yaml']) writeFileSync(manifest(name), 'packaged')
   hold()
   expect(run('release')).toBe('starting\n')
-  age('rolebindings.yaml', 120)
+  for (const name of ['traefik.yaml', 'rolebindings.yaml']) age(name, 120)
   logs('level=error msg="Failed to process config: no webhook"')
   expect(run('release')).toBe('failing\n')
   expect(listed()).toContain('traefik.yaml.skip')
@@ -64,6 +64,16 @@ test("without a restart, the owner's later edit stays, and so does their own cac
   expect(run('release')).toBe('')
   expect(readFileSync(manifest('traefik.yaml'), 'utf8')).toBe('edited again')
   expect(listed()).toEqual(['.cache.json', ...before])
+})
+
+test('an edit that is newer than the restart is not replaced by the copy', () => {
+  hold()
+  age('traefik.yaml.cni-migrate', 600)
+  age('rolebindings.yaml', 120)
+  writeFileSync(manifest('traefik.yaml'), 'edited again')
+  expect(run('release')).toBe('')
+  expect(readFileSync(manifest('traefik.yaml'), 'utf8')).toBe('edited again')
+  expect(listed()).toEqual(before)
 })
 
 test('the facts show large archives, and when K3s has remembered them', () => {
