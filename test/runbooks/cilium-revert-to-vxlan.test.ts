@@ -64,6 +64,18 @@ test('only a patched ConfigMap: release and agents are left to agree with it', (
   expect(planned(routedFacts('tunnel')).steps).toEqual([])
 })
 
+test('an edit of cilium-config blocks until it is accepted, unless it is one of the routing', () => {
+  const facts = halfway()
+  const ofRouting = ['routing-mode', 'auto-direct-node-routes', 'ipv4-native-routing-cidr', 'tunnel-protocol']
+  facts.kube.cilium.editedKeys = ofRouting
+  expect(planned(facts).findings.filter(isBlocking)).toEqual([])
+  facts.kube.cilium.editedKeys = [...ofRouting, 'debug']
+  const accept = ['value-dropped:cilium-config/debug']
+  expect(planned(facts).findings.filter(isBlocking)).toMatchObject([{ accept }])
+  const accepted = plan(runbookOf('cilium-revert-to-vxlan', { ...someInventory, accept }), {}, facts, meta)
+  expect(accepted.findings.filter(isBlocking)).toEqual([])
+})
+
 test('kube-proxy: replaced by Cilium where K3s has none or the release says so, whatever the ConfigMap was patched to', () => {
   expect(valuesIn(halfway())).toEqual(parse(someValues('tunnel')))
   const none = halfway()

@@ -24,6 +24,16 @@ export function configEditsKept({ kube }: Facts, rendering?: Rendering): Finding
   ]
 }
 
+/** A change of the routing by hand sets these too. */
+const ofRouting = ['tunnel', 'tunnel-protocol', 'tunnel-port', 'ipv6-native-routing-cidr']
+
+/** For cilium-revert-to-vxlan, which is there to undo edits of the routing. */
+export function otherConfigEditsKept(facts: Facts): Finding[] {
+  const { cilium } = facts.kube
+  const editedKeys = cilium.editedKeys?.filter((key) => !ofRouting.includes(key)) ?? []
+  return configEditsKept({ ...facts, kube: { ...facts.kube, cilium: { ...cilium, editedKeys } } })
+}
+
 /** The plan has judged the others. */
 export function newConfigEditsKept({ kube: planned }: Facts, now: Facts): Finding[] {
   const { cilium } = now.kube

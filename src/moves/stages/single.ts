@@ -27,7 +27,7 @@ import { nodesAcceptRoutedPods } from '../preflight/pods-accepted.ts'
 import { agentsRollback } from './agents.ts'
 import { checkedValues } from './as-run.ts'
 import { chartConfigFits } from './chart-config-checks.ts'
-import { configEditsKept } from './config-edits.ts'
+import { configEditsKept, otherConfigEditsKept } from './config-edits.ts'
 import { servedAsBefore } from './kube-proxy-steps.ts'
 import { outsideConnectionsEnd, servedWithoutKubeProxy } from './services.ts'
 import { podsApart, type Stage } from './stage.ts'
@@ -80,8 +80,7 @@ function releaseFitsNodes(
   const context = { inventory, facts: planned }
   return [
     ...chartConfigFits({ inventory, facts }, stage.before, stage.values),
-    // The repair is there to undo such edits.
-    ...(wanted === 'repaired' ? [] : configEditsKept(facts)),
+    ...(wanted === 'repaired' ? otherConfigEditsKept(facts) : configEditsKept(facts)),
     ...devicesFit(facts, stage.values, stage.before, wanted === 'services' && kubeProxyRuns(planned)),
     ...(wanted === 'services' ? servedWithoutKubeProxy(facts, inventory, stage.values) : ownRangeKept(stage)),
     ...(wanted === 'repaired' && hasTunnel ? [] : firewallKept(facts, inventory, stage.before, stage.values)),
