@@ -5,6 +5,7 @@ import { components } from '../../src/lab/components.ts'
 import type { Lab } from '../../src/lab/lab.ts'
 import { deployment, namespace } from '../../src/lab/scenarios/manifests.ts'
 import { attemptsFromPod } from './support/attempts-from-pod.ts'
+import { accept } from './support/edit-inventory.ts'
 import { takeDown } from './support/fresh-lab.ts'
 import { onNode } from './support/lab-access.ts'
 import { mustMigrate } from './support/migrate.ts'
@@ -41,6 +42,7 @@ test('stuck-pods frees a pod and two namespaces whose finalizers have no control
   const left = () =>
     kubectl(`-n living get --ignore-not-found -o name ${pod} namespace/with-object namespace/held-itself`)
 
+  accept(lab, 'finalizer-removed:example.com/gone')
   // An object counts as stuck after a minute.
   await expect.poll(() => mustMigrate(lab, 'plan', '--diff', ...runbook), polling).toMatch(/held-itself/)
   expect((await left()).trim().split('\n')).toHaveLength(3)

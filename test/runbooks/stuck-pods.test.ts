@@ -9,7 +9,8 @@ import { aNamespace, anObject, aPod, StuckApi, terminating } from '../support/st
 import { stuckFacts } from '../support/stuck-world.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
-const planned = (facts: Facts) => plan(runbookOf('stuck-pods', someInventory), {}, facts, meta)
+const planned = (facts: Facts, accept = ['finalizer-removed:a.example/b']) =>
+  plan(runbookOf('stuck-pods', { ...someInventory, accept }), {}, facts, meta)
 const deletionTimestamp = '2026-11-21T09:00:00Z'
 
 const incident = () =>
@@ -44,6 +45,40 @@ test('each step frees what the ones before it cannot, may be skipped, and says w
   ])
 })
 
+const held = { deletionTimestamp, finalizers: ['a.example/b'] }
+const removed = ({ steps }: ReturnType<typeof planned>) =>
+  steps
+    .filter(({ stepId }) => ['stuck-finalizers', 'stuck-namespaces'].includes(stepId))
+    .flatMap(({ tasks }) => tasks.flatMap(({ rendering }) => rendering.notes))
+
+test.each([
+  ['a pod', [aPod('going', { ...terminating, ...held, deletionGracePeriodSeconds: 0 })]],
+  ['a pod that the run deletes first', [aPod('going', { ...terminating, ...held })]],
+  ['an object', [aNamespace('old', { deletionTimestamp }), anObject('Widget', 'old', 'held', held)]],
+  ['a namespace', [aNamespace('old', held)]],
+  ["a namespace's spec", [{ ...aNamespace('old', { deletionTimestamp }), spec: { finalizers: held.finalizers } }]],
+])('the finalizer of %s is removed only if its name is accepted', async (_what, objects) => {
+  const facts = await stuckFacts(new StuckApi(objects))
+  const refused = planned(facts, ['finalizer-removed:other.example/c'])
+  expect(refused.findings.filter(isBlocking)).toMatchObject([{ accept: ['finalizer-removed:a.example/b'] }])
+  expect(removed(refused)).toEqual([])
+  expect(planned(facts).findings.filter(isBlocking)).toEqual([])
+  expect(removed(planned(facts))[0]).toContain('a.example/b')
+})
+
+test('a finalizer that is not accepted stays, and holds up no other repair', async () => {
+  const pods = planned(await stuckFacts(incident()), [])
+  expect(pods.findings.filter(isBlocking)).toEqual([])
+  expect(pods.findings.find(({ id }) => id === 'finalizers-kept')?.fix).toContain('"finalizer-removed:a.example/b"')
+  expect(pods.steps.find(({ stepId }) => stepId === 'stuck-bare-pods')?.tasks).toHaveLength(1)
+  expect(removed(pods)).toEqual([])
+
+  const other = aNamespace('old', { deletionTimestamp, finalizers: ['other.example/c'] })
+  const some = planned(await stuckFacts(new StuckApi([other, anObject('Widget', 'old', 'held', held)])))
+  expect(some.findings.filter(isBlocking)).toEqual([])
+  expect(removed(some)).toEqual(['Widget old/held (shop.example/v1): a.example/b'])
+})
+
 test('a node that is not in the inventory stands in nobody’s way: its pods are told, and left', async () => {
   const facts = await stuckFacts(incident())
   const [node] = facts.kube.nodes
@@ -51,7 +86,9 @@ test('a node that is not in the inventory stands in nobody’s way: its pods are
   facts.kube.nodes.push({ ...node, name: 'off', internalIp: '192.168.77.99', ready: false })
   const { findings } = planned(facts)
   expect(findings.filter(isBlocking)).toEqual([])
-  const warnings = findings.filter(({ level }) => level === 'warns').map(({ detail }) => detail)
+  const warnings = findings
+    .filter(({ level, kind }) => level === 'warns' && kind !== 'note')
+    .map(({ detail }) => detail)
   expect(warnings).toEqual([
     expect.stringMatching(/off .* is a node of the cluster, but not in/),
     expect.stringMatching(/^shop\/there .* migrate leaves this pod alone: /),

@@ -56,7 +56,7 @@ interface Hanging {
   base: Base
 }
 
-async function hanging(): Promise<Hanging> {
+async function hanging(accept = ['finalizer-removed:gone.example/cleanup']): Promise<Hanging> {
   const [scenario] = scenarios
   if (scenario === undefined) throw new Error('no such scenario')
   const base = await prepare(scenario)
@@ -65,8 +65,9 @@ async function hanging(): Promise<Hanging> {
     const { name, namespace = '' } = object.metadata
     simulation.state.objects[`${object.kind} ${namespace}/${name}`] = object
   }
-  const planned = await planNow(simulation, base.run.inventory, 'stuck-pods', {})
-  return { simulation, base: { ...base, simulation, run: { ...base.run, ...planned, runId: 'stuck' } } }
+  const inventory = { ...base.run.inventory, accept: [...base.run.inventory.accept, ...accept] }
+  const planned = await planNow(simulation, inventory, 'stuck-pods', {})
+  return { simulation, base: { ...base, simulation, run: { ...base.run, ...planned, inventory, runId: 'stuck' } } }
 }
 
 const left = ({ state }: Simulation) =>
@@ -78,7 +79,7 @@ test('removes the stuck objects, and nothing else', async () => {
   // A tenant's pods that never start are named, and left alone.
   expect(
     base.run.plan.findings.filter(({ level, detail }) => level !== 'fine' && !detail.startsWith('tenant/')),
-  ).toEqual([])
+  ).toMatchObject([{ id: 'finalizers-kept', kind: 'note' }])
   expect(await play(simulation, base, 'forward', 'stop', unaltered)).toBe('finished')
   expect(left(simulation)).toEqual([])
   const gone = differences(origin, endStateOf(simulation.state))
@@ -86,6 +87,12 @@ test('removes the stuck objects, and nothing else', async () => {
   expect(JSON.stringify(base.run)).not.toContain('s3cret-of-old')
   const again = await planNow(simulation, base.run.inventory, 'stuck-pods', {})
   expect(again.plan.steps.flatMap(({ stepId, tasks }) => (tasks.length > 0 ? [stepId] : []))).toEqual([])
+})
+
+test('without acceptance, it removes no finalizer, and frees the other pods', async () => {
+  const { simulation, base } = await hanging([])
+  expect(await play(simulation, base, 'forward', 'stop', unaltered)).toBe('finished')
+  expect(left(simulation).map(({ metadata }) => metadata.name)).toEqual(['held', 'old', 'abandoned', 'left'])
 })
 
 test('killed anywhere and resumed at once, it ends in the same state without drift', async () => {

@@ -10,6 +10,9 @@ import { type HeldObject, heldByFinalizers, isBuiltIn, isEmpty, stuckNamespaces,
 
 const reads = ['stuck', 'kube', 'sandboxes', 'containers'] as const
 
+/** Whether a finalizer may be removed. Nothing shows whether its controller is gone, so only the owner can say. */
+export type MayRemove = (finalizer: string) => boolean
+
 interface FinalizersChange {
   objects: HeldObject[]
 }
@@ -23,7 +26,9 @@ function stillHeld(facts: Facts, change: FinalizersChange): HeldObject[] {
   })
 }
 
-async function removeFinalizers(world: World, { finalizers, ...object }: HeldObject): Promise<void> {
+type Held = Pick<HeldObject, 'apiVersion' | 'kind' | 'name' | 'uid' | 'finalizers'> & { namespace?: string }
+
+async function removeFinalizers(world: World, { finalizers, ...object }: Held): Promise<void> {
   const kind = { apiVersion: object.apiVersion, kind: object.kind }
   const found = await world.kube.get(kind, object.name, object.namespace)
   if (found === null || found.metadata.uid !== object.uid) return
@@ -34,11 +39,11 @@ async function removeFinalizers(world: World, { finalizers, ...object }: HeldObj
 }
 
 /** Removes finalizers whose controller is gone, from objects that are being deleted and wait for nothing else. */
-export const stuckFinalizersRemoved: Operation<Facts, World, undefined, FinalizersChange> = {
+export const stuckFinalizersRemoved: Operation<Facts, World, MayRemove, FinalizersChange> = {
   name: 'kube.stuck-finalizers-removed',
   reads,
-  diff(facts) {
-    const objects = heldByFinalizers(facts)
+  diff(facts, _target, mayRemove) {
+    const objects = heldByFinalizers(facts).filter(({ finalizers }) => finalizers.every(mayRemove))
     return objects.length === 0 ? null : { objects }
   },
   predict(facts, _target, { objects }) {
@@ -104,6 +109,10 @@ interface NamespacesChange {
 }
 type Namespace = NamespacesChange['namespaces'][number]
 
+/** Those of a namespace that are not of Kubernetes or K3s. */
+export const foreignFinalizers = ({ specFinalizers, finalizers }: Pick<Namespace, 'specFinalizers' | 'finalizers'>) =>
+  [...specFinalizers, ...finalizers].filter((one) => !isBuiltIn(one))
+
 const namespaceKind = { apiVersion: 'v1', kind: 'Namespace' }
 
 /** The namespace controller tries again within a minute. */
@@ -126,9 +135,8 @@ async function finalize(world: World, namespace: Namespace): Promise<void> {
   if (now === undefined || !isEmpty(now)) return
   const { name } = namespace
   await backUpObject(world, CLUSTER, { apiVersion: 'v1', plural: 'namespaces', namespace: null, name })
-  const finalizers = now.finalizers.filter((one) => !namespace.finalizers.includes(one))
-  if (finalizers.length < now.finalizers.length)
-    await world.kube.patch(namespaceKind, name, undefined, { metadata: { finalizers } })
+  if (now.finalizers.some((one) => namespace.finalizers.includes(one)))
+    await removeFinalizers(world, { ...namespaceKind, ...namespace })
   const found = await world.kube.get(namespaceKind, name)
   if (found?.metadata.uid !== namespace.uid) return
   const left = now.specFinalizers.filter((one) => !namespace.specFinalizers.includes(one))
@@ -136,12 +144,12 @@ async function finalize(world: World, namespace: Namespace): Promise<void> {
 }
 
 /** Removes the finalizers of stuck namespaces that are empty, unless their controller deletes them first. */
-export const stuckNamespacesFinalized: Operation<Facts, World, undefined, NamespacesChange> = {
+export const stuckNamespacesFinalized: Operation<Facts, World, MayRemove, NamespacesChange> = {
   name: 'kube.stuck-namespaces-finalized',
   reads: ['stuck', 'kube'],
-  diff(facts) {
+  diff(facts, _target, mayRemove) {
     const namespaces = stuckNamespaces(facts)
-      .filter(isEmpty)
+      .filter((namespace) => isEmpty(namespace) && foreignFinalizers(namespace).every(mayRemove))
       .map(({ name, uid, specFinalizers, finalizers, conditions }) => ({
         name,
         uid,

@@ -4,6 +4,7 @@ import type { PlanningContext, StepTable } from '../../../model/steps/declare.ts
 import { all, type ChangeBody, minutes, onCluster, onEveryNode, preflightGate } from '../../../model/steps/step.ts'
 import { stillStuck, stuckLeftAlone } from './checks.ts'
 import { stuckFinalizersRemoved, stuckNamespacesFinalized } from './finalizers.ts'
+import { finalizersNamed, ifAccepted } from './named-finalizers.ts'
 import { stuckPodsDeleted, stuckSandboxesStopped } from './pods.ts'
 import { isAnythingStuck } from './stuck.ts'
 
@@ -29,12 +30,13 @@ export const stuckSteps = {
     check: apiAnswers,
   }),
 
-  'left-alone': preflightGate({
-    title: 'List the stuck objects that this run leaves alone',
-    why: 'For each object, the list says why it is left alone, and what you can do instead.',
-    reads: ['stuck', 'kube', 'sandboxes', 'containers'],
-    check: stuckLeftAlone,
-  }),
+  'left-alone': ({ inventory }) =>
+    preflightGate({
+      title: 'List the stuck objects that this run leaves alone',
+      why: 'For each object, the list says why it is left alone, and what you can do instead.',
+      reads: ['stuck', 'kube', 'sandboxes', 'containers'],
+      check: (facts) => [...stuckLeftAlone(facts), ...finalizersNamed(facts, inventory.accept)],
+    }),
 
   'stuck-sandboxes': {
     ...onEveryNode,
@@ -56,25 +58,25 @@ export const stuckSteps = {
     risk: "these pods are deleted for good, with their logs. The manifests of the deleted pods stay in the run's folder",
   },
 
-  'stuck-finalizers': {
+  'stuck-finalizers': ({ inventory }) => ({
     ...onCluster,
     title: 'Remove finalizers whose controller is gone',
     why: 'These objects are being deleted, and wait for a controller to remove their finalizers. Finalizers of Kubernetes itself stay.',
-    operation: bind(stuckFinalizersRemoved, () => undefined),
+    operation: bind(stuckFinalizersRemoved, () => ifAccepted(inventory.accept)),
     risk: 'what the controller would have cleaned up stays: a volume, a DNS record, a machine elsewhere. Make sure that the controller is gone for good',
     timeoutMs: minutes(3),
     skippable,
-  },
+  }),
 
-  'stuck-namespaces': {
+  'stuck-namespaces': ({ inventory }) => ({
     ...onCluster,
     title: 'Finalize stuck namespaces that are empty',
     why: "migrate listed every kind of object, and found none in these namespaces. migrate first lets Kubernetes' namespace controller try to delete them.",
-    operation: bind(stuckNamespacesFinalized, () => undefined),
+    operation: bind(stuckNamespacesFinalized, () => ifAccepted(inventory.accept)),
     risk: 'an object that is created at this very moment stays in the datastore without its namespace',
     timeoutMs: minutes(15),
     skippable,
-  },
+  }),
 
   'still-stuck': {
     kind: 'gate',

@@ -22,7 +22,7 @@ const someHeld = () =>
   ])
 
 test('removes only finalizers whose controller is gone, and only from objects that are being deleted', async () => {
-  const change = stuckFinalizersRemoved.diff(await stuckFacts(someHeld()), CLUSTER, undefined)
+  const change = stuckFinalizersRemoved.diff(await stuckFacts(someHeld()), CLUSTER, () => true)
   expect(change && stuckFinalizersRemoved.render(change)).toEqual({
     summary: 'remove the finalizers of 3 objects, so that Kubernetes can delete them',
     notes: [
@@ -37,7 +37,7 @@ test('removes only finalizers whose controller is gone, and only from objects th
 test('the objects are deleted as predicted, after a backup', async () => {
   const api = someHeld()
   const facts = await stuckFacts(api)
-  const change = stuckFinalizersRemoved.diff(facts, CLUSTER, undefined)
+  const change = stuckFinalizersRemoved.diff(facts, CLUSTER, () => true)
   if (!change) throw new Error('no change')
   const { world, task, kept } = stuckWorld(api)
   await stuckFinalizersRemoved.apply(world, CLUSTER, change, task)
@@ -53,13 +53,13 @@ test('the objects are deleted as predicted, after a backup', async () => {
     'cluster/objects/widgets/old/held.json',
   ])
   const now = await stuckFacts(api)
-  expect(stuckFinalizersRemoved.diff(now, CLUSTER, undefined)).toBeNull()
+  expect(stuckFinalizersRemoved.diff(now, CLUSTER, () => true)).toBeNull()
   expect(stuckFinalizersRemoved.predict(facts, CLUSTER, change).stuck).toEqual(now.stuck)
 })
 
 test('a pod that runs by then keeps its finalizers', async () => {
   const api = someHeld()
-  const change = stuckFinalizersRemoved.diff(await stuckFacts(api), CLUSTER, undefined)
+  const change = stuckFinalizersRemoved.diff(await stuckFacts(api), CLUSTER, () => true)
   if (!change) throw new Error('no change')
   const { world, task } = stuckWorld(api, async () => {
     const facts = await stuckFacts(api)
@@ -72,7 +72,7 @@ test('a pod that runs by then keeps its finalizers', async () => {
 
 test('a finalizer that was added meanwhile stays', async () => {
   const api = someHeld()
-  const change = stuckFinalizersRemoved.diff(await stuckFacts(api), CLUSTER, undefined)
+  const change = stuckFinalizersRemoved.diff(await stuckFacts(api), CLUSTER, () => true)
   if (!change) throw new Error('no change')
   const added = api.objects.find(({ metadata }) => metadata.name === 'token')
   added?.metadata.finalizers?.push('late.example/d')
@@ -81,7 +81,7 @@ test('a finalizer that was added meanwhile stays', async () => {
   expect(api.objects.find(({ metadata }) => metadata.name === 'token')?.metadata.finalizers).toEqual(['late.example/d'])
 })
 
-const namespacesOf = async (api: StuckApi) => stuckNamespacesFinalized.diff(await stuckFacts(api), CLUSTER, undefined)
+const namespacesOf = async (api: StuckApi) => stuckNamespacesFinalized.diff(await stuckFacts(api), CLUSTER, () => true)
 
 test('an empty namespace is finalized after its controller had a chance to do it', async () => {
   const finalizers = ['controller.cattle.io/namespace-auth']
