@@ -198,6 +198,14 @@ test('a bandwidth limit ends, or with the bandwidth manager gets weaker', async 
   await blocksUntilAccepted(['bandwidth-limit:kube-system/traefik'], managed, { spoil: both(spoil, inContainers) })
 })
 
+test("the move overwrites a pod's own lower MTU", async () => {
+  const spoil = ({ kube, nodes }) => {
+    const { node, uid } = kube.pods.find(({ name }) => name.startsWith('traefik-'))
+    nodes[node].interfaces = { changed: [], lowerMtu: [uid, 'of-a-pod-that-has-ended'] }
+  }
+  await blocksUntilAccepted(['mtu-overwritten:kube-system/traefik'], undefined, { spoil })
+})
+
 describe("a rule of a host's firewall that stops working", () => {
   const withRule = (table: string, chain: string, rule: string) => (facts) => {
     const { rulesets } = facts.nodes.a1.netfilter

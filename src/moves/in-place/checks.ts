@@ -4,13 +4,14 @@ import semver from 'semver'
 import { rehearseFirst } from '../../cluster/cilium/releases.ts'
 import { setUpOf, testedRelease } from '../../cluster/cilium/tested.ts'
 import { backendOf, unusualNetwork } from '../../cluster/flannel/network.ts'
+import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { encryptionOverrides, likeFlannel } from '../../cluster/values/like-flannel.ts'
 import { isOn } from '../../cluster/values/paths.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { layoutsOf } from './layout.ts'
 import { needsBeyondLimit, networkedPods } from './network-needs.ts'
 
@@ -111,6 +112,21 @@ export function podsAdoptable(facts: Facts): Finding {
         `these pods can't move while they run, because their network is more than flannel's plain interface: ${firstFew(unusual)}`,
         `scale their workloads to 0 until the move has finished${orRestart(facts)}`,
       )
+}
+
+/** The nodes' program gives each eth0 Cilium's MTU, and flannel's in a rollback. It remembers no other. */
+export function ownMtusKept(facts: Facts): Finding[] {
+  const pods = networkedPods(facts).filter(({ node, uid }) =>
+    facts.nodes[node ?? '']?.interfaces?.lowerMtu?.includes(uid),
+  )
+  if (pods.length === 0) return []
+  return [
+    about('handover-mtu', 'no pod loses an MTU that it has set itself').harms(
+      namesOf('mtu-overwritten', pods.map(flowNameOf)),
+      `these pods have lowered the MTU of their eth0. The move overwrites it, and a rollback does not restore it, so their large packets may be lost: ${firstFew(pods.map(({ namespace, name }) => `${namespace}/${name}`))}`,
+      'scale their workloads to 0 until the move has finished. If they must keep running, accept their names, and recreate the pods after the move or its rollback, so that they set their MTU again',
+    ),
+  ]
 }
 
 /** flannel gives a node's pods one address after the other, and Cilium takes only the first 65,535 of a range. */

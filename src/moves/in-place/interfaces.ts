@@ -8,6 +8,8 @@ export const interfacesSchema = z
   .object({
     /** The uids of the pods whose eth0 is not the veth that flannel made. Empty once a move in place has begun. */
     changed: z.array(z.string()),
+    /** The uids of the pods whose eth0 has a lower MTU than its end on flannel's bridge. Absent: none, a move has begun, or older facts. */
+    lowerMtu: z.array(z.string()).optional(),
   })
   .nullable()
 type Interfaces = z.infer<typeof interfacesSchema>
@@ -23,6 +25,10 @@ export const interfacesFamily: Family<Interfaces> = {
   script: shellFile(import.meta.url, './read-interfaces.sh'),
   parse(sections) {
     const text = sections.optional('interfaces.changed')
-    return text === null ? null : { changed: text.split('\n').filter(Boolean).sort() }
+    if (text === null) return null
+    const lines = text.split('\n').filter(Boolean).sort()
+    const changed = lines.filter((line) => !line.endsWith(' mtu'))
+    const lowerMtu = lines.filter((line) => line.endsWith(' mtu')).map((line) => line.replace(' mtu', ''))
+    return lowerMtu.length === 0 ? { changed } : { changed, lowerMtu }
   },
 }

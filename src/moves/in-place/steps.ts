@@ -9,7 +9,15 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext, StepTable } from '../../model/steps/declare.ts'
 import { all, minutes, onCluster, onEveryNode, preflightGate } from '../../model/steps/step.ts'
 import { podsAdopted } from './adopted.ts'
-import { addressesInReach, newPodsHeld, nodesFit, podsAdoptable, releaseProved, settingsFit } from './checks.ts'
+import {
+  addressesInReach,
+  newPodsHeld,
+  nodesFit,
+  ownMtusKept,
+  podsAdoptable,
+  releaseProved,
+  settingsFit,
+} from './checks.ts'
 import { committed } from './committed.ts'
 import { decisionGone, decisionMade } from './decision.ts'
 import { layoutsOf } from './layout.ts'
@@ -50,6 +58,7 @@ export const handoverSteps = {
         ...nodesFit(facts, inventory),
         ...nodesQuick(facts),
         podsAdoptable(facts),
+        ...ownMtusKept(facts),
         ...addressesInReach(facts),
         ...newPodsHeld(facts),
       ],

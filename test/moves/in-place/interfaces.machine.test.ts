@@ -32,3 +32,33 @@ sh -c "$SCRIPT"`,
   )
   expect(interfacesFamily.parse(parseSections(output))).toEqual({ changed: ['f0-3'] })
 })
+
+test.each([
+  ['before a move', '', { changed: [], lowerMtu: ['f0-2'] }],
+  [
+    'once a move has begun',
+    'mkdir -p /var/lib/cni-migrate/handover; touch /var/lib/cni-migrate/handover/settings',
+    { changed: [] },
+  ],
+  ['without flannel', 'ip link delete cni0', { changed: [] }],
+])("only a pod on flannel's bridge that has lowered its MTU is found: %s", (_, then, expected) => {
+  const output = onContainerHost(
+    `mount -t sysfs sysfs /sys; mount -t tmpfs tmpfs /var/lib; mkdir -p /var/lib/cni/results
+ip link add cni0 type bridge
+for id in 1 2 3 4 5; do
+  ip netns add cni-$id
+  ip link add veth$id mtu 1450 master cni0 type veth peer name eth0 mtu 1450 netns cni-$id
+  echo "$CACHED" | sed "s/-ID/-$id/g; s/\\([\\".]\\)ID/\\1$id/g" > /var/lib/cni/results/cbr0-$id-eth0
+done
+ip -n cni-1 link set eth0 alias '<UP> mtu 1300 '
+ip -n cni-2 link set eth0 mtu 1300
+ip -n cni-3 link set eth0 mtu 1500
+# One has left the bridge, and one started when flannel had another MTU.
+ip link set veth4 nomaster mtu 1500
+ip link set veth5 mtu 1400; ip -n cni-5 link set eth0 mtu 1400
+${then}
+sh -c "$SCRIPT"`,
+    { CACHED: cached, SCRIPT: collectScript(['interfaces']) },
+  )
+  expect(interfacesFamily.parse(parseSections(output))).toEqual(expected)
+})
