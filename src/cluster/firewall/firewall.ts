@@ -2,6 +2,7 @@
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import type { Datapath } from './datapath.ts'
+import { chainsOfEbtables } from './from-ebtables.ts'
 import { chainsOfIptables } from './from-iptables.ts'
 import { chainsOfNft } from './from-nft.ts'
 import type { Choice, Passage } from './passages.ts'
@@ -62,10 +63,12 @@ function closersOf(reached: readonly Reached[], isSafe: (one: Reached) => boolea
 const isOfBridges = (table: string): boolean => table.startsWith('bridge ')
 
 /** They see only frames that pass a bridge, and no passage describes those. */
-export const bridgeChainsOf = ({ netfilter }: NodeFacts): BaseChain[] =>
-  Object.entries(netfilter.nftListings ?? {}).flatMap(
+export const bridgeChainsOf = ({ netfilter }: NodeFacts): BaseChain[] => [
+  ...Object.entries(netfilter.nftListings ?? {}).flatMap(
     ([table, listing]) => (isOfBridges(table) ? chainsOfNft(table, listing) : null) ?? [],
-  )
+  ),
+  ...Object.entries(netfilter.ebtables ?? {}).flatMap(([table, listing]) => chainsOfEbtables(table, listing)),
+]
 
 export function nftChainsOf({ netfilter }: NodeFacts): { chains: BaseChain[]; unread: string[] } {
   const listings = new Map(Object.entries(netfilter.nftListings ?? {}))

@@ -38,6 +38,8 @@ export const netfilterSchema = z.object({
   nftTables: z.array(z.string()),
   /** What nft prints of each of them, if it printed all. Absent: none, or facts of an older version. */
   nftListings: z.record(z.string(), z.string()).exactOptional(),
+  /** What `ebtables-legacy -L` prints of each table that has a rule or drops. Absent: none, or facts of an older version. */
+  ebtables: z.record(z.string(), z.string()).exactOptional(),
   /** Rules of nft's own in the tables of iptables, as `ip filter INPUT: ...`. Absent in facts of an older version. */
   nativeRules: z.array(z.string()).exactOptional(),
 })
@@ -104,6 +106,14 @@ function listingsOf(sections: Sections): Pick<NetfilterFacts, 'nftListings'> {
   return whole.length === 0 ? {} : { nftListings: Object.fromEntries(whole) }
 }
 
+function ebtablesOf(sections: Sections): Pick<NetfilterFacts, 'ebtables'> {
+  const used = ['filter', 'nat'].flatMap((table) => {
+    const listing = sections.optional(`netfilter.ebtables-${table}`) ?? ''
+    return /^Bridge chain: \S+, entries: ([1-9]|0, policy: DROP)/m.test(listing) ? [[table, listing]] : []
+  })
+  return used.length === 0 ? {} : { ebtables: Object.fromEntries(used) }
+}
+
 export const netfilterFamily: Family<NetfilterFacts> = {
   script: shellFile(import.meta.url, './read-rules.sh'),
   parse(sections) {
@@ -121,6 +131,7 @@ export const netfilterFamily: Family<NetfilterFacts> = {
       },
       nftTables: tables.filter((line) => line !== '' && !compatible.test(line)),
       ...listingsOf(sections),
+      ...ebtablesOf(sections),
       nativeRules: [...native, ...unreadableTables(sections)],
     }
   },

@@ -42,3 +42,13 @@ if has nft; then
   emit netfilter.native native_rules
   emit netfilter.listings other_tables
 fi
+# To list a table of ebtables-legacy would load its module. In the table broute, DROP drops nothing: it means "route".
+for table in filter nat; do
+  [ -d "/sys/module/ebtable_$table" ] || continue
+  for program in ebtables-legacy ebtables; do
+    # Version 1 is ebtables-nft, whose tables nft has listed.
+    case $("$program" --version 2>/dev/null) in *' v2.'*) ;; *) continue ;; esac
+    emit "netfilter.ebtables-$table" timeout $((20 * pace)) "$program" -t "$table" -L
+    break
+  done
+done
