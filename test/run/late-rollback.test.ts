@@ -555,6 +555,7 @@ describe('the undo of a stage that has switched a feature on', () => {
     ['gateway-unreachable:shop/cilium-gateway-web', serving, serving + gateways, gateway],
     ['gateway-unreachable:shop/cilium-gateway-web', gateways, serving + gateways, gateway],
     ['gateway-unreachable:shop/cilium-ingress-web', serving, ingress, service('shop', 'cilium-ingress-web')],
+    ['gateway-unreachable:kube-system/cilium-ingress', serving, ingress, service('kube-system', 'cilium-ingress')],
     ['proxy-unreachable:shop/l7', 'l7Proxy: false', 'l7Proxy: true', httpPolicy],
     [
       'bandwidth-limit:shop/upload',
@@ -572,7 +573,10 @@ describe('the undo of a stage that has switched a feature on', () => {
     expect(await said(former, former, nothing, built)).toBe('')
   })
 
-  test("does not stop for the chart's own Service", async () => {
-    expect(await said(serving, ingress, nothing, service('kube-system', 'cilium-ingress'))).toBe('')
+  test('stops for a feature whose objects are not read, but not for the flag that keeps the tunnel', async () => {
+    const [bgp, name] = ['bgpControlPlane: {enabled: true}', 'value-dropped:bgpControlPlane.enabled']
+    expect(await said('', bgp, nothing, nothing)).toContain(`"${name}"`)
+    expect(await said('', bgp, nothing, nothing, { accept: [name] })).toBe('')
+    expect(await said('', 'egressGateway: {enabled: true}', nothing, nothing)).toBe('')
   })
 })

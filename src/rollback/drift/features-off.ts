@@ -2,15 +2,18 @@
 import { installedValues } from '../../cluster/cilium/standing.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import type { Problem } from '../../cluster/values/chart/agent-rules.ts'
-import { gatewayServices, sharedIngressName } from '../../cluster/values/chart/gateways.ts'
+import { gatewayServices } from '../../cluster/values/chart/gateways.ts'
 import { proxyRemoved } from '../../cluster/values/chart/node-rules.ts'
 import { placementProblems } from '../../cluster/values/chart/placement.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
+import { writtenValues } from '../../cluster/values/written.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { parsedYaml } from '../../model/facts/secrets.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { hasBandwidthLimit, networkedPods } from '../../moves/in-place/network-needs.ts'
+import { featuresLost } from '../../moves/stages/installed-values.ts'
+import { keepsTunnel } from '../../moves/stages/native-routing.ts'
 import { type RunChange, releasesIn } from './changes.ts'
 import type { KnownRun } from './release.ts'
 
@@ -57,17 +60,32 @@ function lost(facts: Facts, present: Values, former: Values): string[] {
   return [...new Set([...served(facts, present).filter((name) => !kept.has(name)), ...cut])]
 }
 
+/** The facts lack the objects of these features, so each counts as used. */
+const unseen = ['bgpControlPlane', 'egressGateway', 'hostFirewall', 'clustermesh.config']
+
+function featuresEnd({ inventory }: KnownRun, present: Values, former: Values): Finding[] {
+  // The stage `native-routing` sets the egress gateway's flag for itself.
+  const isOwners = (path: string) => path !== keepsTunnel || isOn(writtenValues(inventory.cilium), keepsTunnel)
+  return featuresLost(present, former)
+    .filter(({ feature }) => unseen.includes(feature) && isOwners(`${feature}.enabled`))
+    .map(({ feature, effect }) =>
+      checked.harms(
+        namesOf('value-dropped', [`${feature}.enabled`]),
+        `the rollback switches off ${feature}. If you have begun to use it, ${effect}`,
+        'replace that feature first',
+      ),
+    )
+}
+
 /** For a rollback that keeps Cilium. What was so before the run only comes back. */
-export function builtSinceKept({ facts }: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
+export function builtSinceKept(run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
   const [present, former] = [installedValues(now), restoredValues(undone)]
   if (former === undefined) return []
-  const { pods, services, cilium } = facts.kube
+  const { pods, services, cilium } = run.facts.kube
   const before = { ...now, kube: { ...now.kube, pods, services, cilium } }
-  // The chart has this Service whether or not an Ingress uses it.
-  const ofChart = namesOf('gateway-unreachable', [`kube-system/${sharedIngressName(present)}`])
-  const known = new Set([...lost(before, present, former), ...ofChart])
+  const known = new Set(lost(before, present, former))
   const names = lost(now, present, former).filter((name) => !known.has(name))
-  return Object.entries(effects).flatMap(([harm, effect]) => {
+  const ofObjects = Object.entries(effects).flatMap(([harm, effect]) => {
     const objects = names.flatMap((name) => (name.startsWith(`${harm}:`) ? name.slice(harm.length + 1) : []))
     if (objects.length === 0) return []
     return checked.harms(
@@ -76,4 +94,5 @@ export function builtSinceKept({ facts }: KnownRun, now: Facts, undone: readonly
       'make these objects work without that feature first, or delete them',
     )
   })
+  return [...ofObjects, ...featuresEnd(run, present, former)]
 }

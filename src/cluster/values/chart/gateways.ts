@@ -6,12 +6,9 @@ import { isOn, type Values } from '../paths.ts'
 import { valueAt } from '../value-checks.ts'
 import type { Problem } from './agent-rules.ts'
 
-export const sharedIngressName = (values: Values): string =>
-  String(valueAt(values, 'ingressController.service.name') ?? 'cilium-ingress')
-
 /** Those that exist, and that these values keep. The names are those of Cilium's operator/pkg/model/translation. */
 export function gatewayServices({ kube }: Facts, values: Values): string[] {
-  const shared = sharedIngressName(values)
+  const shared = valueAt(values, 'ingressController.service.name') ?? 'cilium-ingress'
   const isServed = (name: string) =>
     (isOn(values, 'gatewayAPI.enabled') && name.startsWith('cilium-gateway-')) ||
     (isOn(values, 'ingressController.enabled') && (name === shared || name.startsWith('cilium-ingress-')))
