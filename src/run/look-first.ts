@@ -39,7 +39,7 @@ import {
 } from '../rollback/drift/checks.ts'
 import { builtSinceKept } from '../rollback/drift/features-off.ts'
 import { type KnownRun, valuesChangedSince } from '../rollback/drift/release.ts'
-import { tunnelComesBack } from '../rollback/drift/tunnel-back.ts'
+import { clientsStaySeen, tunnelComesBack } from '../rollback/drift/tunnel-back.ts'
 import { isSecondMove } from './earlier-releases/second-move.ts'
 import { goalOfRun } from './rollback-runs.ts'
 
@@ -291,8 +291,9 @@ async function rollbackFindings(
         : beginsWithSwitch(state) || endsCommit(undone)
           ? newPoliciesDiffer(knownRun(run, state), now)
           : []),
-      ...(undoesStages ? tunnelComesBack(knownRun(run, state), now, undone) : []),
-      ...(undoesStages ? builtSinceKept(knownRun(run, state), now, undone) : []),
+      ...(undoesStages ? [tunnelComesBack, clientsStaySeen, builtSinceKept] : []).flatMap((check) =>
+        check(knownRun(run, state), now, undone),
+      ),
       ...(deletesPools && !isLate ? newAddressesEnd(knownRun(run, state), now, undone) : []),
     ]
   const unread = `somebody may have changed Cilium, and migrate could not read the API: ${now.kube.error}`

@@ -7,6 +7,7 @@ import { ciliumInstalled } from '../../src/changes/release/installed.ts'
 import { ciliumValuesSet } from '../../src/changes/release/values-set.ts'
 import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
+import { newPoliciesFitCilium } from '../../src/rollback/drift/added-since.ts'
 import { releaseStillOurs } from '../../src/rollback/drift/checks.ts'
 import { moveStartToKeep } from '../../src/rollback/take-over/move-start.ts'
 import { checkRollback, checkWayForward } from '../../src/run/look-first.ts'
@@ -578,5 +579,46 @@ describe('the undo of a stage that has switched a feature on', () => {
     expect(await said('', bgp, nothing, nothing)).toContain(`"${name}"`)
     expect(await said('', bgp, nothing, nothing, { accept: [name] })).toBe('')
     expect(await said('', 'egressGateway: {enabled: true}', nothing, nothing)).toBe('')
+  })
+})
+
+describe('a newer policy that admits the LAN to a NodePort by ipBlock', () => {
+  const name = 'outside-clients:shop/web'
+  const served: Edit = (facts) => {
+    pod({ name: 'web', labels: { app: 'web' } })(facts)
+    const ports = [{ protocol: 'TCP', port: 80, targetPort: 80, nodePort: 30080 }]
+    const web = { namespace: 'shop', name: 'web', selector: { app: 'web' }, localOnly: false, ports }
+    facts.kube.services.push({ ...facts.kube.services[0], ...web })
+  }
+  const guarded: Edit = (facts) => {
+    served(facts)
+    policy({ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '172.20.0.0/16' } }] }] })(facts)
+  }
+
+  test.each([
+    ['kubeProxyReplacement: true', '', true],
+    ['routingMode: native', '', true],
+    ['kubeProxyReplacement: true\nroutingMode: native', '', true],
+    ['kubeProxyReplacement: true\nroutingMode: native', 'kubeProxyReplacement: true', false],
+    ['hubble: {enabled: true}', '', false],
+  ])('the undo from %j to %j stops: %s', async (present, former, stops) => {
+    const since: Edit = (facts) => {
+      guarded(facts)
+      facts.kube.cilium.chart.values = present
+    }
+    const stage = { move: [], more: [ciliumValuesSet.name], change: { before: former, after: { values: present } } }
+    expect((await refusal(served, since, stage)).includes(name)).toBe(stops)
+    expect(await refusal(guarded, since, stage)).not.toContain(name)
+  })
+
+  test('stops a resume before the switch', () => {
+    const names = (before: Edit) => {
+      const [facts, now] = [onFlannel(), onCilium({ tunnelPort: 8473 })]
+      before(facts)
+      guarded(now)
+      return newPoliciesFitCilium({ facts, inventory: someInventory }, now).flatMap(({ accept = [] }) => accept)
+    }
+    expect(names(served)).toContain(name)
+    expect(names(guarded)).toEqual([])
   })
 })

@@ -125,11 +125,17 @@ function clientsLetIn(facts: Facts): Finding[] {
   ]
 }
 
+/** What policies lose once Cilium sees the node that masquerades a client outside, as with a tunnel beside kube-proxy. */
+export const clientsMasqueraded = (facts: Facts): Finding[] => [
+  ...clientsCut(hidingClients(facts, guardedPorts(facts))),
+  ...clientsLetIn(facts),
+]
+
 /** For a change to a tunnel. With native routing beside kube-proxy, policies see the clients outside (docs/traffic.md). */
 export function clientsKeptInTunnel(facts: Facts): Finding[] {
   const { config } = facts.kube.cilium
   const areSeen = config?.['routing-mode'] === 'native' && config['kube-proxy-replacement'] !== 'true'
-  return areSeen ? [...clientsCut(hidingClients(facts, guardedPorts(facts))), ...clientsLetIn(facts)] : []
+  return areSeen ? clientsMasqueraded(facts) : []
 }
 
 /** For a move, and for a change of the routing or of who serves Services. */

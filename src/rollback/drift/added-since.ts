@@ -10,12 +10,15 @@ import { hasEnded } from '../../cluster/pods/readiness.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { kubeRouterEnforces, policiesSame } from '../../cluster/policies/checks.ts'
 import { afterMove } from '../../cluster/policies/corrections.ts'
+import { callersStayAdmitted } from '../../cluster/policies/node-port-calls.ts'
+import { nodePortsSame } from '../../cluster/policies/node-ports.ts'
+import { translatedPortsSame } from '../../cluster/policies/translated-ports.ts'
 import type { Policy } from '../../cluster/policies/verdict.ts'
 import { isOn } from '../../cluster/values/paths.ts'
 import { writtenValues } from '../../cluster/values/written.ts'
-import type { Finding } from '../../engine/model.ts'
+import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf, newSince } from '../../model/steps/finding.ts'
 import { hasBandwidthLimit } from '../../moves/in-place/network-needs.ts'
 import { differencesOnFlannel, functionsEnd, policiesDiffer } from '../../moves/preflight/without-cilium.ts'
 import { keepsTunnel } from '../../moves/stages/native-routing.ts'
@@ -41,6 +44,15 @@ function policiesAdded({ facts, inventory }: KnownRun, now: Facts): string[] {
   if (changed.length === 0) return []
   // The run may have edited some itself.
   return notAmong(changed, afterMove(facts, inventory.cilium).facts.kube.policies).map(namespacedName)
+}
+
+/** The blockers of a check that only the owner's newer policies cause. */
+export function dueToNewPolicies(run: KnownRun, now: Facts, check: (facts: Facts) => Finding[]): Finding[] {
+  const added = policiesAdded(run, now)
+  if (added.length === 0) return []
+  const isAdded = (one: Policy) => added.includes(namespacedName(one))
+  const policies = [...now.kube.policies.filter((one) => !isAdded(one)), ...run.facts.kube.policies.filter(isAdded)]
+  return newSince(check({ ...now, kube: { ...now.kube, policies } }).filter(isBlocking), check(now).filter(isBlocking))
 }
 
 /** A take-over is planned when the rules are gone, so it goes by the servers' record, and without one by the former flag alone. */
@@ -76,9 +88,19 @@ export function newPoliciesFitCilium(run: KnownRun, now: Facts): Finding[] {
   const names = policiesAdded(run, now).flatMap((name) => [`policy-opens:${name}`, `policy-closes:${name}`])
   if (names.length === 0) return []
   const fix = 'this policy is newer than the run. To have it corrected, run migrate rollback, and make a new plan'
-  return policiesSame(now, { ...run.inventory, cilium: { ...run.inventory.cilium, correctPolicies: false } })
-    .filter(({ accept }) => accept?.some((name) => names.includes(name)))
-    .map((one) => ({ ...one, fix }))
+  const inventory = { ...run.inventory, cilium: { ...run.inventory.cilium, correctPolicies: false } }
+  // The pods are still on flannel, which is what these checks mean by a cluster without Cilium's configuration.
+  const onFlannel = { ...now, kube: { ...now.kube, cilium: { ...now.kube.cilium, config: null } } }
+  return [
+    ...policiesSame(now, inventory)
+      .filter(({ accept }) => accept?.some((name) => names.includes(name)))
+      .map((one) => ({ ...one, fix })),
+    ...dueToNewPolicies(run, onFlannel, (facts) => [
+      ...translatedPortsSame(facts, inventory),
+      ...callersStayAdmitted(facts, inventory),
+      ...nodePortsSame(facts),
+    ]),
+  ]
 }
 
 /** Rules that can't be parsed never stop a rollback. */

@@ -1,9 +1,12 @@
 /** What the changes of a run mean for Cilium's release and K3s' flags. They may be those of an earlier release. Pure. */
+
 import { z } from 'zod'
 import { ciliumInstalled, isUninstalledByUndo } from '../../changes/release/installed.ts'
 import { ciliumValuesSet } from '../../changes/release/values-set.ts'
 import { k3sFlags } from '../../cluster/k3s/flags.ts'
+import type { Values } from '../../cluster/values/paths.ts'
 import type { PlannedStep } from '../../engine/model.ts'
+import { parsedYaml } from '../../model/facts/secrets.ts'
 
 /** A change in a plan or a journal. */
 export interface RunChange {
@@ -65,3 +68,9 @@ export const flagsSetBy = (changes: readonly RunChange[]): FlagSet[] =>
         edits.map((edit) => ({ target, path, ...edit })),
       ),
     )
+
+/** The values after the undo. @param undone the newest first. Each has the values that it found before those that it set */
+export function restoredValues(undone: readonly RunChange[]): Values | undefined {
+  const text = undone.flatMap((one) => releasesIn([one])[0]?.values ?? []).at(-1)
+  return text === undefined ? undefined : Object(parsedYaml(text))
+}

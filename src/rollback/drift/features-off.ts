@@ -9,12 +9,11 @@ import { isOn, type Values } from '../../cluster/values/paths.ts'
 import { writtenValues } from '../../cluster/values/written.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { parsedYaml } from '../../model/facts/secrets.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { hasBandwidthLimit, networkedPods } from '../../moves/in-place/network-needs.ts'
 import { featuresLost } from '../../moves/stages/installed-values.ts'
 import { keepsTunnel } from '../../moves/stages/native-routing.ts'
-import { type RunChange, releasesIn } from './changes.ts'
+import { type RunChange, restoredValues } from './changes.ts'
 import type { KnownRun } from './release.ts'
 
 const checked = about('rollback-checked', 'the rollback still fits the cluster')
@@ -23,12 +22,6 @@ const effects: Readonly<Record<string, string>> = {
   'gateway-unreachable': "these Services of Cilium's ingress or gateways stop answering",
   'proxy-unreachable': 'pods lose what these policies allow on layer 7 or by DNS name',
   'bandwidth-limit': 'nothing enforces the bandwidth limits of these workloads',
-}
-
-/** @param undone the newest first. Each has the values that it found before those that it set */
-function restoredValues(undone: readonly RunChange[]): Values | undefined {
-  const text = undone.flatMap((one) => releasesIn([one])[0]?.values ?? []).at(-1)
-  return text === undefined ? undefined : Object(parsedYaml(text))
 }
 
 /** The names of the objects that a feature of these values serves. */
