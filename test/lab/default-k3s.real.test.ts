@@ -1,6 +1,6 @@
 import { copyFileSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import semver from 'semver'
+import { satisfies } from 'semver'
 import { afterAll, beforeAll, expect, type TestContext, test } from 'vitest'
 import { exitCodes } from '../../src/base/errors.ts'
 import { quote } from '../../src/base/quote.ts'
@@ -95,7 +95,7 @@ async function withoutProtection(work: () => Promise<void>): Promise<void> {
 }
 
 const onlyWithTheFault = ({ skip }: TestContext) =>
-  skip(!semver.satisfies(operator.ciliumVersion, '1.19.0 - 1.19.4'), 'this Cilium does not have the fault')
+  skip(!satisfies(operator.ciliumVersion, '1.19.0 - 1.19.4'), 'this Cilium does not have the fault')
 
 function expectTheCause(said: string): void {
   expect(said).toMatch(/ServiceLB/)

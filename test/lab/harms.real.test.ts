@@ -1,7 +1,7 @@
 /** A default move of a cluster with edits and policies by address, and the advice for a changed token. The tests go in order. */
 import { writeFileSync } from 'node:fs'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { destinations } from '../../bench/gate/destinations.ts'
+import { usualValues } from '../../bench/gate/destinations.ts'
 import { applyAndWait } from '../../bench/in-place/workload.ts'
 import { yamlText } from '../../src/base/yaml-text.ts'
 import { type Finding, isBlocking } from '../../src/engine/model.ts'
@@ -137,7 +137,7 @@ describe('a healthy practice cluster', () => {
 
   test('has at most four things to read with the values that most people want', async () => {
     const settings = { valuesFile: 'usual.yaml', loadBalancerPool: '192.168.77.240-192.168.77.250' }
-    writeFileSync(`${lab.stateDir}/usual.yaml`, yamlText(destinations.usual.values))
+    writeFileSync(`${lab.stateDir}/usual.yaml`, yamlText(usualValues))
     const keys = Object.keys(settings)
     editInventory(lab, (inventory) => keys.map((key) => inventory.setIn(['cilium', key], settings[key])))
     const all = await findings().finally(() =>

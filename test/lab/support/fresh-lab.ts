@@ -1,4 +1,4 @@
-import semver from 'semver'
+import { satisfies } from 'semver'
 import { download, localK3s } from '../../../src/cli/lab-k3s.ts'
 import { components } from '../../../src/lab/components.ts'
 import { isKit } from '../../../src/lab/kit.ts'
@@ -34,7 +34,7 @@ export async function freshLab(options: LabOptions & { name: string }): Promise<
 /** The usual workload has policies with an ipBlock, for which pre-flight refuses these releases (CVE-2026-56743). */
 export function avoidIpBlockFault(lab: Lab): void {
   editInventory(lab, (inventory) => {
-    if (semver.satisfies(String(inventory.getIn(['cilium', 'version'])), '1.19.0 - 1.19.4'))
+    if (satisfies(String(inventory.getIn(['cilium', 'version'])), '1.19.0 - 1.19.4'))
       inventory.setIn(['cilium', 'values', 'clustermesh', 'policyDefaultLocalCluster'], false)
   })
 }
