@@ -27,3 +27,6 @@ echo 1 > /proc/sys/net/ipv4/ip_forward
 # Strict, as on RHEL.
 echo 0 > /proc/sys/net/ipv4/conf/all/rp_filter
 echo 1 > /proc/sys/net/ipv4/conf/default/rp_filter
+# The tests tell kube-router from Cilium by its refusals, so each must arrive.
+# By default, a node sends a pod none for a second after an ICMP redirect.
+echo 0 > /proc/sys/net/ipv4/icmp_ratelimit
