@@ -6,5 +6,5 @@ nodes:
   - { name: s1, role: server, address: 192.168.77.11 }
   - { name: a1, role: agent, address: 192.168.77.21 }
 cilium:
-  version: 1.19.11
+  version: 1.19.6
   podCidr: keep

@@ -194,7 +194,7 @@ const fromBlock = (cidr: string, port = 8080) =>
 const toBlock = (cidr: string) =>
   policy({ policyTypes: ['Egress'], egress: [{ to: [{ ipBlock: { cidr } }], ports: [{ port: 9100 }] }] })
 const podName = { 'statefulset.kubernetes.io/pod-name': 'db-0' }
-const withoutFaults = cilium({ version: '1.19.10' })
+const withoutFaults = cilium({ version: '1.19.6' })
 
 const ofPolicies: Case[] = (
   [

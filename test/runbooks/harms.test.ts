@@ -111,7 +111,21 @@ describe('a hole in the policies of a release', () => {
     expect(skipsPolicyAfterItself(bestRelease({ kubernetes, kernels: ['6.8.0'] }))).toBe(false)
   })
 
-  test('a move that restarts pods has no dry run to find it, and pauses the policies too', async () => {
+  test('what init chooses for the newest K3s needs no accepted name, also with an ipBlock', async () => {
+    const kubernetes = 'v1.37.4+k3s1'
+    const spoil = both(
+      ({ kube }) => Object.assign(kube, { version: kubernetes }),
+      policy({ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '203.0.113.0/24' } }] }] }),
+    )
+    const version = bestRelease({ kubernetes, kernels: ['6.8.0'] })
+    expect(await blockers(undefined, { cilium: { version }, spoil })).toEqual([])
+  })
+
+  test('blocks a move in place before Cilium is installed', async () => {
+    await blocksUntilAccepted(['policy-skipped-once'], undefined, { cilium: { version: '1.19.12' } })
+  })
+
+  test('blocks a move that restarts pods, which pauses the policies too', async () => {
     await blocksUntilAccepted(['policy-skipped-once', 'policies-paused'], undefined, {
       cilium: { version: '1.20.5', podCidr: '10.52.0.0/16' },
     })
@@ -119,7 +133,7 @@ describe('a hole in the policies of a release', () => {
 })
 
 test('a move that restarts pods pauses the policies, if there are any', async () => {
-  const cilium = { version: '1.19.11', podCidr: '10.52.0.0/16' }
+  const cilium = { version: '1.19.6', podCidr: '10.52.0.0/16' }
   await blocksUntilAccepted(['policies-paused'], undefined, { cilium })
   expect(await blockers(undefined, { cilium, spoil: ({ kube }) => void kube.policies.splice(0) })).toEqual([])
 })
@@ -278,7 +292,7 @@ test('with DSR, a Service loses large datagrams', async () => {
 test('pods lose the address of a Service with Local, unless the release leaves it to kube-proxy', async () => {
   const spoil = (facts) => void Object.assign(traefik(facts), { localOnly: true })
   await blocksUntilAccepted(['local-address:kube-system/traefik'], undefined, { spoil, cilium: { version: '1.19.6' } })
-  expect(await blockers(undefined, { spoil, cilium: { version: '1.19.7' } })).toEqual([])
+  expect(await blockers(undefined, { spoil, cilium: { version: '1.18.18' } })).toEqual([])
 })
 
 test("with host-gw, a pod's recorded call to a NodePort with Local may get no answer", async () => {
@@ -286,6 +300,7 @@ test("with host-gw, a pod's recorded call to a NodePort with Local may get no an
     // Earlier releases lose the Service's own address too, under the same name.
     cilium: { version: '1.19.7' },
     spoil(facts) {
+      facts.kube.policies = []
       onNetwork(backend, {}, facts)
       const server = facts.kube.nodes.find(({ name }) => name === 's1')
       server.annotations['k3s.io/node-args'] = JSON.stringify(['server', '--flannel-backend', backend])

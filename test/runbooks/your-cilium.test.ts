@@ -34,14 +34,14 @@ const atSockets = { socketLB: { hostNamespaceOnly: false } }
 
 function wanting(values: object, facts = someFacts(), cilium = {}) {
   const wanted = parseValuesFile(Buffer.from(stringify(values)), 'values.yaml')
-  const settings = { ...someInventory.cilium, version: '1.19.10', ...withPodCidr('keep'), wanted, ...cilium }
+  const settings = { ...someInventory.cilium, version: '1.19.6', ...withPodCidr('keep'), wanted, ...cilium }
   return { facts, inventory: { ...someInventory, cilium: settings } }
 }
 
 /** A cluster on Cilium with these values. */
 function having(values: { kubeProxyReplacement?: unknown }): Facts {
   const facts = routedFacts('tunnel')
-  facts.kube.cilium.chart = { by: 'helm-chart-object', version: '1.19.10', values: stringify(values) }
+  facts.kube.cilium.chart = { by: 'helm-chart-object', version: '1.19.6', values: stringify(values) }
   for (const { k3s } of Object.values(facts.nodes)) {
     const set = (flag: string, value: string) => Object.assign(k3s.flags, { [flag]: { value, from: '/config.yaml' } })
     set('flannel-backend', 'none')

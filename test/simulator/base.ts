@@ -41,7 +41,7 @@ export function inventoryOf(scenario: Scenario): Inventory {
     canary: scenario.agents > 0 ? 'a1' : 's1',
     cilium: {
       ...(scenario.order === 'in-place'
-        ? { version: '1.19.10', ...withPodCidr('keep') }
+        ? { version: '1.19.6', ...withPodCidr('keep') }
         : { version: '1.17.6', ...withPodCidr('10.52.0.0/16') }),
       tunnelPort: scenario.tunnelPort,
       chart: { repo: 'https://helm.cilium.io' },

@@ -91,7 +91,7 @@ async function checked(site: Site): Promise<string> {
 const refused = /^the rollback does not fit/
 const always = Object.keys(moments)
 const refusals: [deed: string, words: string, moments: string[]][] = [
-  ['upgrades Cilium', 'Cilium is now 1.20.5, but the run was planned for 1.19.10', ['lastValues']],
+  ['upgrades Cilium', 'Cilium is now 1.20.5, but the run was planned for 1.19.6', ['lastValues']],
   ["upgrades Cilium with helm, past K3s' object", 'Cilium is now 1.20.5', ['lastValues']],
   ['switches WireGuard on', 'unencrypted', always],
   ['gives Flux a HelmRelease', 'flux suspend', always],
@@ -158,7 +158,7 @@ test('the advice leads to a rollback that does not bring the upgrade back', asyn
     await rest(site)
   }
   expect(await site.type('rollback --to before-switch')).toBeNull()
-  expect(deployed(site.state).version).toBe('1.19.10')
+  expect(deployed(site.state).version).toBe('1.19.6')
 })
 
 describe('a move that an earlier release began', () => {
@@ -181,7 +181,7 @@ describe('a move that an earlier release began', () => {
     const site = ofEarlierRelease(await changed(lastValues, 'upgrades Cilium'))
     const { run, go } = await takeOver(site.simulation, { run: site.runs[0].of }, site.inventory, true)
     const refusal = await go(site.simulation, 'back')
-    expect(refusal).toMatch('the run was planned for 1.19.10')
+    expect(refusal).toMatch('the run was planned for 1.19.6')
     expect(refusal).not.toMatch('shop/old')
     expect(parseFacts(JSON.parse(JSON.stringify(run.facts)), '', '').moveStart).toEqual(run.facts.moveStart)
   })
@@ -205,7 +205,7 @@ describe('what the nodes keep', () => {
   test.each([
     { policies: 'shop/own' },
     { flags: { 'cluster-cidr': '10.0.0.0/8\nwrite-kubeconfig: /etc/shadow' } },
-    { release: { install: 'helm', versions: ['1.19.10; reboot'], valueSets: [''] } },
+    { release: { install: 'helm', versions: ['1.19.6; reboot'], valueSets: [''] } },
   ])('is refused if it is %j', async (planted) => {
     const site = editOrigin(elsewhere(trial), (origin) => ({
       ...origin,

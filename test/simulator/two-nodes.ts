@@ -5,6 +5,6 @@ nodes:
   - { name: s1, role: server, address: 192.168.77.11 }
   - { name: a1, role: agent, address: 192.168.77.12 }
 cilium:
-  version: 1.19.10
+  version: 1.19.6
   podCidr: keep
 `

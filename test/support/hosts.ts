@@ -47,7 +47,7 @@ export const onFlannel = (...changes: Change[]): Facts => changed(someFacts(), c
 export function onCilium(values: object, ...changes: Change[]): Facts {
   const facts = routedFacts('tunnel')
   const all = { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444, tunnelPort: 8473, ...values }
-  facts.kube.cilium.chart = { by: 'helm-chart-object', version: '1.19.10', values: stringify(all) }
+  facts.kube.cilium.chart = { by: 'helm-chart-object', version: '1.19.6', values: stringify(all) }
   for (const { k3s } of Object.values(facts.nodes)) {
     k3s.flags['flannel-backend'] = { value: 'none', from: '/config.yaml' }
     k3s.flags['disable-network-policy'] = { value: 'true', from: '/config.yaml' }
@@ -60,7 +60,7 @@ export const noKubeProxy = { kubeProxyReplacement: true, envoy: { enabled: false
 /** With a values file, unless `values` is null. */
 export function wanting(values: object | null, facts: Facts, cilium = {}): PlanningContext {
   const file = values && { wanted: parseValuesFile(Buffer.from(stringify(values)), 'values.yaml') }
-  const settings = { ...someInventory.cilium, version: '1.19.10', ...withPodCidr('keep'), ...file, ...cilium }
+  const settings = { ...someInventory.cilium, version: '1.19.6', ...withPodCidr('keep'), ...file, ...cilium }
   return { facts, inventory: { ...someInventory, cilium: settings } }
 }
 

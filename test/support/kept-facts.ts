@@ -6,7 +6,7 @@ import { someFacts, someInventory } from './some-facts.ts'
 
 export const keepInventory: Inventory = {
   ...someInventory,
-  cilium: { ...someInventory.cilium, version: '1.19.10', ...withPodCidr('keep') },
+  cilium: { ...someInventory.cilium, version: '1.19.6', ...withPodCidr('keep') },
 }
 
 type Link = NodeFacts['network']['links'][number]
@@ -52,7 +52,7 @@ export function trialFacts(): Facts {
     ...facts.kube.cilium,
     chart: {
       by: 'helm-chart-object',
-      version: '1.19.10',
+      version: '1.19.6',
       values: JSON.stringify({ ipam: { mode: 'kubernetes' }, podAnnotations: annotations }),
     },
     config: { ipam: 'kubernetes', 'routing-mode': 'tunnel', 'tunnel-port': '8473' },

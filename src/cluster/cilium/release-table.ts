@@ -24,8 +24,6 @@ interface GatewayApi {
 export interface Series {
   /** The newest patch release that is known here. */
   newest: string
-  /** The newest that can replace kube-proxy on a kernel without BTF, if that is an earlier one. */
-  withoutBtf?: string
   /** Minor versions of Kubernetes 1 that Cilium tests it with: Documentation/network/kubernetes/compatibility.rst */
   kubernetes: readonly [first: number, last: number]
   /** Documentation/operations/system_requirements.rst */
@@ -42,7 +40,7 @@ const withAlphaTls = { required: { ...routes, referencegrants: 'v1beta1' }, opti
 /** The newest first. `migrate init` chooses among these. */
 export const series: readonly [Series, ...Series[]] = [
   {
-    newest: '1.20.5',
+    newest: '1.20.6',
     kubernetes: [33, 36],
     linux: linux510,
     gatewayApi: {
@@ -52,13 +50,12 @@ export const series: readonly [Series, ...Series[]] = [
     },
   },
   {
-    newest: '1.19.11',
-    withoutBtf: '1.19.7',
+    newest: '1.19.12',
     kubernetes: [32, 35],
     linux: linux510,
     gatewayApi: { release: 'v1.4.1', ...withAlphaTls },
   },
-  { newest: '1.18.12', kubernetes: [30, 33], linux: linux510, gatewayApi: { release: 'v1.2.0', ...withAlphaTls } },
+  { newest: '1.18.18', kubernetes: [30, 33], linux: linux510, gatewayApi: { release: 'v1.2.0', ...withAlphaTls } },
   { newest: '1.17.18', kubernetes: [29, 32], linux: linux54, gatewayApi: { release: 'v1.2.0', ...withAlphaTls } },
   {
     newest: '1.16.19',
@@ -162,7 +159,6 @@ export const dropsAtOwnNode = releases('>=1.19.0 <=1.19.4')
  * Whether 1.20.0 does is not known: a build from two weeks before it does not.
  */
 export const servesBalancersBesideKubeProxy = releases('>=1.19.0 <=1.19.6 || 1.20.0')
-export const patchesLeavingBalancers = '1.19.7, 1.20.1'
 /** It does not take ServiceLB's host port and the Service's address for one entry (cilium#44730). No 1.19 is known to have the fix. */
 export const tellsHostPortFromBalancer = releases('>=1.20.0')
 /**
@@ -175,10 +171,8 @@ export const widensIpBlocks = releases('>=1.18.0 <=1.19.4')
  * fatal probe, and no fix is known for them.
  */
 export const crashesOnLinux72 = releases('<=1.18.13 || >=1.19.0 <=1.19.7 || >=1.20.0 <=1.20.1')
-/** cilium#48521. It is not known which patch releases have the fix. */
-export const skipsPolicyAfterItself = releases('1.20.x')
-/** What to take in place of a release with that fault. */
-export const beforeSkippedPolicy = '1.19'
+/** cilium#48521. No release is known to have a fix, and no setting that a move can use avoids it. */
+export const skipsPolicyAfterItself = releases('>=1.19.7')
 
 /** Where no version is known, policies are judged as this release reads them. */
 export const assumedForPolicies = '1.18.0'

@@ -4,6 +4,7 @@ import semver from 'semver'
 import type { Facts } from '../../model/facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
 import {
+  crashesOnLinux72,
   type Linux,
   linuxBeforeSeries,
   minorOf,
@@ -11,8 +12,10 @@ import {
   needsBtfForSockets,
   releases,
   type Series,
+  selectsLocalClusterByDefault,
   series,
   skipsPolicyAfterItself,
+  widensIpBlocks,
 } from './release-table.ts'
 
 export const rehearseFirst = 'test the move on a copy of your cluster first: migrate rehearse'
@@ -65,23 +68,48 @@ export function testsKubernetes(version: string, kubernetes: string | null): boo
   return known !== undefined && distanceOf(known, kubernetes) === 0
 }
 
+/** The kernel on which `crashesOnLinux72` matters. The same agents did start on Linux 7.3. */
+export const isLinux72 = (kernel: string): boolean => semver.satisfies(semver.coerce(kernel) ?? '', '7.2.x')
+
 /** Nearly all values replace kube-proxy sooner or later, and `migrate` changes no version. So it must run with those too. */
-function releaseFor(one: Series, { kernels, lacksBtf, hasIpv6 }: ClusterVersions): string | undefined {
-  const release = (lacksBtf && one.withoutBtf) || one.newest
-  const fails = lacksBtf && (hasIpv6 ? needsBtfForIpv6Nat : needsBtfForSockets)(release)
-  return !fails && kernels.every((kernel) => isKernelEnough(kernel, release)) ? release : undefined
+function runsOn(release: string, { kernels, lacksBtf, hasIpv6 }: ClusterVersions): boolean {
+  if (lacksBtf && (needsBtfForSockets(release) || (hasIpv6 && needsBtfForIpv6Nat(release)))) return false
+  return kernels.every((kernel) => isKernelEnough(kernel, release) && !(isLinux72(kernel) && crashesOnLinux72(release)))
 }
 
-/** The newest patch release of this version's series that runs on every kernel. */
-export function newestPatch(version: string, cluster: ClusterVersions): string | undefined {
-  const own = seriesOf(version)
-  return own && releaseFor(own, cluster)
+/** With the chart's default values. */
+const hasHoleInPolicies = (release: string): boolean =>
+  skipsPolicyAfterItself(release) || (widensIpBlocks(release) && selectsLocalClusterByDefault(release))
+
+/** The newest first. */
+function patchesOf({ newest }: Series): string[] {
+  const last = semver.patch(newest)
+  return Array.from({ length: last + 1 }, (_, back) => `${minorOf(newest)}.${last - back}`)
 }
 
-/** Of the releases that run on every kernel and have no known hole in their policies, the newest that Cilium tests with this Kubernetes, or with the nearest. */
-export function bestRelease(cluster: ClusterVersions): string {
+/**
+ * The releases that run on every kernel and have no known hole in their policies.
+ * The newest that Cilium tests with this Kubernetes is first, and otherwise the one that it tests with the nearest.
+ */
+function fitting(cluster: ClusterVersions): string[] {
   const distance = (one: Series) => distanceOf(one, cluster.kubernetes)
-  const nearestFirst = series.toSorted((a, b) => distance(a) - distance(b))
-  const running = nearestFirst.flatMap((one) => releaseFor(one, cluster) ?? [])
-  return running.find((release) => !skipsPolicyAfterItself(release)) ?? running[0] ?? series[0].newest
+  return series
+    .toSorted((a, b) => distance(a) - distance(b))
+    .flatMap(patchesOf)
+    .filter((release) => runsOn(release, cluster) && !hasHoleInPolicies(release))
+}
+
+/** If none runs on every kernel, it leaves the kernels to pre-flight. */
+export function bestRelease(cluster: ClusterVersions): string {
+  return fitting(cluster)[0] ?? bestRelease({ kubernetes: cluster.kubernetes, kernels: [] })
+}
+
+/** What to take in place of `version`. A patch release is the smaller step. undefined: no known release fits. */
+export function releaseWithout(
+  isFaulty: (release: string) => boolean,
+  version: string,
+  cluster: ClusterVersions,
+): string | undefined {
+  const sound = fitting(cluster).filter((release) => !isFaulty(release))
+  return sound.find((release) => minorOf(release) === minorOf(version)) ?? sound[0]
 }

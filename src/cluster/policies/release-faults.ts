@@ -1,4 +1,4 @@
-import { beforeSkippedPolicy } from '../cilium/release-table.ts'
+import { bestRelease } from '../cilium/releases.ts'
 
 /*
  * A pod that connects to itself through a Service leaves a flag in its programs' buffer on that CPU, and the next new
@@ -7,5 +7,5 @@ import { beforeSkippedPolicy } from '../cilium/release-table.ts'
 
 export const faultAfterItself = {
   what: 'This release of Cilium has a fault: after a pod has connected to itself through a Service, the next new packet to it on that CPU skips its ingress policies. A forbidden TCP connection then gets its handshake and nothing more, and one forbidden UDP datagram arrives',
-  fix: `if that matters, use a Cilium release that has the fix cilium#48521, or Cilium ${beforeSkippedPolicy}. Before the commit (flannel's removal): migrate rollback, and set cilium.version. Later, upgrade Cilium`,
+  fix: `if that matters, use a release without cilium#48521, such as Cilium ${bestRelease({ kubernetes: null, kernels: [] })}. Before the commit (flannel's removal): migrate rollback, and set cilium.version. Later, install that release with your own tool`,
 }

@@ -1,8 +1,6 @@
 /** Releases of Cilium with faults that matter to a move: docs/versions.md#known-faults */
 
-import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
-import type { Move } from '../../inventory/move.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew, orFine } from '../../model/steps/finding.ts'
@@ -13,7 +11,7 @@ import {
   type Trait,
   widensIpBlocks,
 } from '../cilium/release-table.ts'
-import { bestRelease, type ClusterVersions, newestPatch, versionsOf } from '../cilium/releases.ts'
+import { isLinux72, releaseWithout, versionsOf } from '../cilium/releases.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
 import { nodesSpared, noKnownBug, protectingValues, type Release } from './node-addresses.ts'
@@ -33,7 +31,7 @@ interface Fault {
   source: string
   /** A value with which the release lacks it. */
   avoidedBy?: string
-  judge(facts: Facts, release: Release, move: Move): Verdict
+  judge(facts: Facts, release: Release): Verdict
 }
 
 const named = ({ namespace, name }: { namespace: string; name: string }): string => `${namespace}/${name}`
@@ -62,18 +60,18 @@ const namespaceAdmitted: Fault = {
   },
 }
 
-/** It only warns: agents of 1.19.4 did start on one kernel 7.3. */
+/** It only warns, because it is known from reports alone. */
 const crashOnNewKernels: Fault = {
   isIn: crashesOnLinux72,
   what: 'is reported to crash at its start on Linux 7.2',
   source: 'cilium#48016',
   judge({ nodes }) {
-    const newer = Object.values(nodes)
-      .filter(({ host }) => semver.gte(semver.coerce(host.kernel) ?? '0.0.0', '7.2.0'))
+    const affected = Object.values(nodes)
+      .filter(({ host }) => isLinux72(host.kernel))
       .map(({ name, host }) => `${name} (${host.kernel})`)
-    return newer.length === 0
-      ? { level: 'fine', here: 'Every kernel is older' }
-      : { level: 'warns', here: `It may not start on ${firstFew(newer)}` }
+    return affected.length === 0
+      ? { level: 'fine', here: 'No node has that kernel' }
+      : { level: 'warns', here: `It may not start on ${firstFew(affected)}` }
   },
 }
 
@@ -82,30 +80,25 @@ export const policySkippedOnce = 'policy-skipped-once'
 
 const skipsPolicyOnce: Fault = {
   isIn: skipsPolicyAfterItself,
-  what: "may skip a pod's ingress policies for one packet, after that pod has connected to itself through a Service",
+  what: "skips a pod's ingress policies for one packet, after that pod has connected to itself through a Service",
   source: 'cilium#48521',
-  // Some patch releases may have the fix. Only the move in place can try that before a packet depends on it.
-  judge({ kube }, _release, { kind }) {
-    if (kube.policies.length === 0) return { level: 'fine', here: 'The cluster has no NetworkPolicy' }
-    const affected = `That can affect ${firstFew(kube.policies.map(named), 2)}`
-    return kind === 'in-place'
-      ? {
-          level: 'warns',
-          here: `${affected}. The run tests for this fault before the switch, and stops if it finds it`,
-        }
-      : { level: 'blocks', here: affected, name: policySkippedOnce }
-  },
+  judge: ({ kube }) =>
+    kube.policies.length === 0
+      ? { level: 'fine', here: 'The cluster has no NetworkPolicy' }
+      : {
+          level: 'blocks',
+          here: `No later release is known to repair that. It can affect ${firstFew(kube.policies.map(named), 2)}`,
+          name: policySkippedOnce,
+        },
 }
 
 const faults: readonly Fault[] = [namespaceAdmitted, crashOnNewKernels, skipsPolicyOnce]
 
-/** A patch release is the smaller step. */
-function releaseToTake(version: string, cluster: ClusterVersions, isFaulty: Trait): string {
-  const patch = newestPatch(version, cluster)
-  if (patch !== undefined && !isFaulty(patch)) return patch
-  const best = bestRelease(cluster)
-  // The newest release for an old Kubernetes can have the fault too.
-  return isFaulty(best) ? `a later release than ${best}` : best
+/** How to get a release without this fault. */
+export function takeReleaseWithout(isFaulty: Trait, facts: Facts, { version, chart }: CiliumSettings): string {
+  const other = releaseWithout(isFaulty, version, versionsOf(facts))
+  if (other === undefined) return 'update the oldest kernels, because no known release without this fault runs on them'
+  return `set cilium.version in the inventory to ${other}${'path' in chart ? ', and cilium.chart to its file' : ''}`
 }
 
 /** Each known fault of the release that the move installs, and what it means here. */
@@ -113,16 +106,14 @@ export function knownFaults(facts: Facts, cilium: CiliumSettings): Finding[] {
   const { version } = cilium
   const values = { ...protectingValues(facts, cilium), ...ownValuesOfMove(cilium) }
   const release = { version, values, replacesKubeProxy: cilium.kubeProxyReplacement || !kubeProxyRuns(facts) }
-  const otherRelease = (isFaulty: Trait) =>
-    `set cilium.version in the inventory to ${releaseToTake(version, versionsOf(facts), isFaulty)}${'path' in cilium.chart ? ', and cilium.chart to its file' : ''}`
   const found = faults
     .filter(({ isIn }) => isIn(version))
     .map(({ isIn, what, source, judge, avoidedBy }) => {
-      const { level, here, name } = judge(facts, release, cilium.move)
+      const { level, here, name } = judge(facts, release)
       const detail = `Cilium ${version} ${what} (${source}). ${here}`
       if (level === 'fine') return noKnownBug.fine(detail)
       const orValue = avoidedBy === undefined ? '' : `. Or write ${avoidedBy} in your values`
-      const advice = otherRelease(isIn) + orValue
+      const advice = takeReleaseWithout(isIn, facts, cilium) + orValue
       return name === undefined ? noKnownBug[level](detail, advice) : noKnownBug.harms([name], detail, advice)
     })
   return orFine([...nodesSpared(facts, release), ...found], noKnownBug, `no fault of ${version} is known`)

@@ -1,17 +1,14 @@
 /** What Cilium changes at the external addresses of Services, mostly with externalTrafficPolicy: Local: docs/traffic.md. Pure. */
 
 import { podsBehind } from '../../access/kube/services.ts'
-import {
-  patchesLeavingBalancers,
-  servesBalancersBesideKubeProxy,
-  tellsHostPortFromBalancer,
-} from '../../cluster/cilium/release-table.ts'
+import { servesBalancersBesideKubeProxy, tellsHostPortFromBalancer } from '../../cluster/cilium/release-table.ts'
 import { kubeProxyRuns, serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { callsNodePortOf, callsPortOfNode, policiesRefusingCallers } from '../../cluster/policies/node-port-calls.ts'
 import { guardedPorts } from '../../cluster/policies/node-ports.ts'
 import { admitsByAddress, admitsOnlyAs, outsideClientsOf } from '../../cluster/policies/outside-clients.ts'
+import { takeReleaseWithout } from '../../cluster/values/known-faults.ts'
 import { servicesAtNodes } from '../../cluster/values/node-addresses.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
@@ -67,7 +64,7 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
       hasFault ? balanced : [],
       (names) =>
         `with Cilium ${cilium.version} beside kube-proxy, ${announcements['local-addresses']} (load balancer addresses, cilium#47204): ${names}. Single sign-on and cert-manager's self-check call such addresses`,
-      `set cilium.version in the inventory to ${patchesLeavingBalancers} or a later patch release, or run a pod of each of these Services on every node`,
+      `run a pod of each of these Services on every node, or ${takeReleaseWithout(servesBalancersBesideKubeProxy, facts, cilium)}`,
     ),
     ...harm(
       local.filter(({ externalIps }) => externalIps !== undefined),
@@ -148,7 +145,7 @@ export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings, isReplac
   const here = about('servicelb-bypassed', 'clients of ServiceLB reach their Service directly')
   const detail = `without kube-proxy, Cilium ${version} may send clients through ServiceLB's pod, after any restart of an agent (cilium#44730). Then policies, and Services with externalTrafficPolicy: Local, see that pod as the client, and large UDP packets are lost: ${named(harmed)}`
   const untilAddresses = 'That ends with the stage addresses, which replaces ServiceLB'
-  const keep = `keep kube-proxy until you have Cilium ${tellsHostPortFromBalancer.first}`
+  const keep = 'keep kube-proxy'
   const fix = `${keep}, or let Cilium take the addresses over: docs/load-balancer.md`
   // Without kube-proxy, the fault is there already.
   const changing = kubeProxyRuns(facts) ? harmed : []

@@ -1,6 +1,5 @@
 /** Whether Cilium's reading of the policies would drop a recorded flow. Pure. */
 import type { KubePod } from '../../access/kube/facts.ts'
-import { tellsHostPortFromBalancer } from '../../cluster/cilium/release-table.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
@@ -286,7 +285,7 @@ export function serviceLbLossFinder({ kube }: Facts, cilium: Enforcer, podsOf: P
     if (refused === undefined) return null
     return {
       why: `without kube-proxy, Cilium may send the call through ServiceLB's pod (cilium#44730), which ${named(selectingOf(later, refused))} does not allow`,
-      fix: `keep kube-proxy until you have Cilium ${tellsHostPortFromBalancer.first}, or let the client use a Service's name. ${recordAgain}`,
+      fix: `keep kube-proxy, or let the client use a Service's name. ${recordAgain}`,
     }
   }
 }

@@ -124,30 +124,52 @@ test('a crash that is only reported warns, and names the nodes', () => {
     { level: 'warns', detail: expect.stringContaining('a1 (7.2.5-1-default)') },
   ])
   expect(notFine(facts, { version: '1.19.11' })).toEqual([])
+  expect(notFine(facts, { version: '1.19.6' })).toMatchObject([{ fix: expect.stringMatching(/ to 1\.18\.18$/) }])
+  Object.assign(facts.nodes.a1?.host ?? {}, { kernel: '7.3.0' })
+  expect(notFine(facts, { version: '1.19.6' })).toEqual([])
 })
 
 test.each([
-  ['v1.34.10+k3s1', '6.8.0-45-generic', '1.19.11'],
-  ['v1.36.3+k3s1', '7.2.0', '1.19.11'],
-  ['v1.37.1+k3s1', '6.12.0', '1.19.11'],
-  ['v1.31.4+k3s1', '6.12.0', '1.18.12'],
+  ['v1.34.10+k3s1', '6.8.0-45-generic', '1.19.6'],
+  ['v1.36.3+k3s1', '7.2.0', '1.18.18'],
+  ['v1.37.4+k3s1', '7.3.0', '1.19.6'],
+  ['v1.37.1+k3s1', '6.12.0', '1.19.6'],
+  ['v1.31.4+k3s1', '6.12.0', '1.18.18'],
   ['v1.32.9+k3s1', '5.4.0-200-generic', '1.17.18'],
-  ['v1.33.1+k3s1', '4.18.0-553.16.1.el8_10.x86_64', '1.19.11'],
+  ['v1.33.1+k3s1', '4.18.0-553.16.1.el8_10.x86_64', '1.19.6'],
   ['v1.27.16+k3s1', '6.1.0', '1.16.19'],
 ])('K3s %s on Linux %s takes Cilium %s', (kubernetes, kernel, release) => {
   expect(bestRelease({ kubernetes, kernels: ['6.1.0', kernel] })).toBe(release)
 })
 
 test('a kernel without BTF gets the newest release that runs on it', () => {
-  expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: ['6.12.0'], lacksBtf: true })).toBe('1.19.7')
-  expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: [], lacksBtf: true, hasIpv6: true })).toBe('1.18.12')
+  expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: ['6.12.0'], lacksBtf: true })).toBe('1.19.6')
+  expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: [], lacksBtf: true, hasIpv6: true })).toBe('1.18.18')
 })
 
-test('the advice for the hole in the policies of 1.20 names a release without it', () => {
+test('a kernel that is too old for every release gets none with a hole in its policies', () => {
+  expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: ['4.14.0'] })).toBe('1.19.6')
+})
+
+test.each(['1.19.7', '1.19.12', '1.20.0', '1.20.6', '1.21.0'])(
+  'the hole in the policies of %s blocks, and the advice names a release without it',
+  (version) => {
+    const facts = someFacts()
+    expect(notFine(facts, { version })).toEqual([])
+    const spec = policySpecSchema.parse({ ingress: [{ from: [{ ipBlock: { cidr: '192.0.2.0/24' } }] }] })
+    Object.assign(facts.kube, { version: 'v1.37.4+k3s1', policies: [{ namespace: 'web', name: 'db', spec }] })
+    expect(notFine(facts, { version })).toMatchObject([
+      { level: 'blocks', accept: ['policy-skipped-once'], fix: expect.stringMatching(/ to 1\.19\.6$/) },
+    ])
+    expect(notFine(facts, { version: '1.19.6' })).toEqual([])
+  },
+)
+
+test('if no release fits the kernels, the advice names none', () => {
   const facts = someFacts()
-  const spec = policySpecSchema.parse({ podSelector: {} })
-  Object.assign(facts.kube, { version: 'v1.36.3+k3s1', policies: [{ namespace: 'web', name: 'db', spec }] })
-  expect(notFine(facts, { version: '1.20.5' })).toMatchObject([{ fix: expect.stringMatching(/ to 1\.19\.11$/) }])
+  Object.assign(facts.nodes.s1?.host ?? {}, { kernel: '5.4.0' })
+  Object.assign(facts.nodes.a1?.host ?? {}, { kernel: '7.2.5' })
+  expect(notFine(facts, { version: '1.17.18' })).toMatchObject([{ fix: expect.stringMatching(/^update the oldest/) }])
 })
 
 test('a fault names each way around it, and each of them helps', () => {

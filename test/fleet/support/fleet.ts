@@ -45,7 +45,7 @@ export function makeShop(inventory: string, { name, hasAgent, hangs = false, ent
   const agent = hasAgent ? '  - { name: a1, role: agent, address: 192.168.77.12 }\n' : ''
   const nodes = `nodes:\n  - { name: s1, role: server, address: 192.168.77.11 }\n${agent}`
   mkdirSync(dirname(inventory))
-  writeFileSync(inventory, `cluster: { name: ${name} }\n${nodes}cilium: { version: 1.19.10, podCidr: keep }\n`)
+  writeFileSync(inventory, `cluster: { name: ${name} }\n${nodes}cilium: { version: 1.19.6, podCidr: keep }\n`)
   happen(inventory, { nature, hangs })
 }
 
