@@ -247,6 +247,7 @@ describe('a kernel without BTF', () => {
 
   test('on a cluster that has moved, the stage that would need it blocks', () => {
     const facts = onCilium({}, ({ kernel }) => Object.assign(kernel, { btf: false }))
+    facts.kube.cilium.chart.version = '1.19.12'
     const levels = (text: string) =>
       stagesFit(contextWith(text, {}, facts), facts).flatMap(({ id, level }) => (id === 'kernel-btf' ? level : []))
     expect([new Set(levels(replaced)), levels('debug: {enabled: true}')]).toEqual([new Set(['blocks']), []])

@@ -10,8 +10,11 @@ const app = (name: string) => ({ podSelector: { matchLabels: { app: name } } })
 const ranges = (...cidrs: string[]) => cidrs.map((cidr) => ({ ipBlock: { cidr } }))
 const webMayCall = (...egress: object[]) => cluster([{ ...app('web'), policyTypes: ['Egress'], egress }])
 
+/** With a release that leaves a load balancer's address to kube-proxy. */
 const told = (facts, flows) =>
-  flowsKept(wanting(null, facts), flowsSchema.parse(flows)).map(({ level, detail }) => `${level}: ${detail}`)
+  flowsKept(wanting(null, facts, { version: '1.19.12' }), flowsSchema.parse(flows)).map(
+    ({ level, detail }) => `${level}: ${detail}`,
+  )
 const isFine = [expect.stringMatching(/^fine/)]
 
 describe("a pod's flow to a further address of a node", () => {
