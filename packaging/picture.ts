@@ -1,6 +1,7 @@
 /**
  * Makes the README's picture and its caption from the newest run of a cluster: the top of the page that `migrate report` writes.
  * It contacts no node, and uses the system's Chromium, or the one that CHROMIUM names.
+ * The variables of a real test name the cluster's builds.
  */
 import { createHash } from 'node:crypto'
 import { mkdtempDisposableSync, writeFileSync } from 'node:fs'
@@ -13,6 +14,7 @@ import { parseFacts } from '../src/collect/schema.ts'
 import { openRunStore } from '../src/engine/run-store.ts'
 import { openInventory } from '../src/inventory/load.ts'
 import { releaseOfPlan } from '../src/run/kept-files.ts'
+import { buildsOfRealTests } from '../test/slow/read-builds.ts'
 import { type Pictured, picturedFile, pictureFile } from './reference/pictured.ts'
 
 /** Down to the end of the timeline's drawing. */
@@ -32,7 +34,7 @@ async function topOf(report: string): Promise<Buffer> {
 
 const [inventory, circumstances] = process.argv.slice(2)
 if (inventory === undefined || circumstances === undefined)
-  throw new Error('usage: npm run picture -- INVENTORY "Which builds and machine, and what was done during the run."')
+  throw new Error('usage: npm run picture -- INVENTORY "Which machine, and what was done during the run."')
 
 using folder = mkdtempDisposableSync(join(tmpdir(), 'picture-'))
 const report = join(folder.path, 'report.html')
@@ -43,16 +45,14 @@ const { runId } = JSON.parse(
 const { stateDir, cluster } = openInventory(inventory, { checkFiles: false })
 const { plan, facts } = await (await (await openRunStore(stateDir, cluster.name)).openRun(runId)).plan()
 const { nodes } = parseFacts(facts, `the facts of run ${runId}`, 'Take another run').kube
-const [k3s, cilium] = [nodes[0]?.kubeletVersion, releaseOfPlan(plan)?.version]
-if (!k3s || !cilium) throw new Error(`run ${runId} is no move to Cilium`)
+if (releaseOfPlan(plan) === undefined) throw new Error(`run ${runId} is no move to Cilium`)
 
 const picture = await topOf(report)
 const pictureSha256 = createHash('sha256').update(picture).digest('hex')
 const pictured: Pictured = {
   runId,
   release: plan.toolVersion,
-  k3s,
-  cilium,
+  builds: await buildsOfRealTests(),
   nodes: nodes.length,
   circumstances,
   pictureSha256,

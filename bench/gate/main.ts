@@ -22,8 +22,8 @@ import { namespace } from '../../src/lab/scenarios/manifests.ts'
 import { defaultCilium } from '../../src/lab/state.ts'
 import { operatorOf } from '../../test/lab/support/default-k3s/operator.ts'
 import { takeDown } from '../../test/lab/support/fresh-lab.ts'
-import { onNode } from '../../test/lab/support/lab-access.ts'
 import { commitNow } from '../../test/slow/commits.ts'
+import { buildOf, readBuilds } from '../../test/slow/read-builds.ts'
 import { ciliumToolsPart } from './cilium-tools.ts'
 import { startWithoutJoiner } from './day-after/new-node.ts'
 import { nextCilium } from './day-after/next-cilium.ts'
@@ -135,7 +135,13 @@ async function gate(): Promise<Result> {
   const given = [options.chart, ciliumCli, ...(day ? [options.nextChart, options.flux] : [])]
   const files = [k3s.binary, ...k3s.archives, ...given.flatMap((file) => file ?? [])]
   const sums = files.map((file) => [basename(file), createHash('sha256').update(readFileSync(file)).digest('hex')])
-  const builds = { k3s: 'unknown', cilium: 'unknown', areDownloaded: !options.images, sha256: Object.fromEntries(sums) }
+  const areLocal = options.images !== undefined
+  const builds = { ...(await readBuilds(chosen, areLocal)), sha256: Object.fromEntries(sums) }
+  const dayAfter = day && {
+    services: day.services,
+    nextCilium: buildOf({ version: day.next.chart.version }, areLocal, 'REAL_NEXT_CILIUM_BUILD'),
+    hasFlux: Boolean(options.flux),
+  }
   const { flannelBackend, dualStack = false, seed } = options
   const oldIptables = options.oldIptables && [...new Set(options.oldIptables)]
   const servers = Number(options.servers)
@@ -173,9 +179,7 @@ async function gate(): Promise<Result> {
       probes.use(await startDatastore(lab))
       await startUsual(lab, twin, options.addOns ?? '', k3s.chart)
     }
-    builds.k3s = /^k3s version (.*)/.exec(await onNode(lab, 's1', 'k3s --version'))?.[1] ?? builds.k3s
     const operator = await operatorOf(lab)
-    builds.cilium = operator.ciliumVersion
     if (day) {
       const owners = {
         whole: lab,
@@ -218,9 +222,7 @@ async function gate(): Promise<Result> {
     ...(workload && { workload }),
     ...(oldIptables && { oldIptables }),
     ...(seed !== undefined && { seed }),
-    ...(day && {
-      dayAfter: { services: day.services, nextCilium: day.next.chart.version, hasFlux: Boolean(options.flux) },
-    }),
+    ...(dayAfter && { dayAfter }),
     ...(destination && { destination: { name: destination, leftOut: isUsual ? [] : [...leftOut] } }),
     ...stagesSummed(parts),
     parts,

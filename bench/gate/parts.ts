@@ -66,7 +66,7 @@ interface Wanted {
 export async function prepare(lab: Lab, operator: Operator, { backend, oldIptables, probes }: Wanted): Promise<Start> {
   await initWith(operator, valuesFor(backend))
   // The nodes have no firewall.
-  if (backend === 'wireguard-native') accept(operator, 'outside -> open:nodes:8473/udp')
+  if (backend === 'wireguard-native') accept(operator, 'wireguard-untested', 'outside -> open:nodes:8473/udp')
   if (oldIptables) await addOldHosts(lab, operator, oldIptables)
   const doors = probes.use(await closeDoors(lab))
   await Promise.all([addProbedPods(lab), addMatrix(lab), addNamesakes(lab), addEntrances(lab)])

@@ -3,6 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
 import { backendNames } from '../../src/cluster/flannel/network.ts'
+import { buildSchema, buildsSchema, versionOf } from '../../test/slow/builds.ts'
 
 /** Of a host with iptables 1.8.7: the legacy backend, or K3s' own iptables. */
 export const preparations = ['legacy', 'bundled'] as const
@@ -90,11 +91,7 @@ const resultSchema = z.object({
   startedAt: z.iso.datetime(),
   tookMs: z.int(),
   passed: z.boolean(),
-  builds: z.object({
-    k3s: z.string(),
-    cilium: z.string(),
-    /** false: they were given as files, and may be other builds than the released ones. */
-    areDownloaded: z.boolean(),
+  builds: buildsSchema.extend({
     /** By file name. */
     sha256: z.record(z.string(), z.string()),
   }),
@@ -108,7 +105,7 @@ const resultSchema = z.object({
   seed: z.int().exactOptional(),
   /** Of a run that begins its probe when the move has finished, and has no rollback. */
   dayAfter: z
-    .object({ services: z.enum(serviceChoices), nextCilium: z.string(), hasFlux: z.boolean().exactOptional() })
+    .object({ services: z.enum(serviceChoices), nextCilium: buildSchema, hasFlux: z.boolean().exactOptional() })
     .exactOptional(),
   /** Of a run that ends with a pool. `leftOut`: what other runs do and this one does not. */
   destination: z.object({ name: z.enum(destinationNames), leftOut: z.array(z.string()) }).exactOptional(),
@@ -145,8 +142,8 @@ export const resultsFolder = join(import.meta.dirname, 'results')
 /** One file for each kind of cluster: a later run takes the place of an earlier one. */
 export function fileNameOf(result: Result): string {
   const { builds, cluster, oldIptables, seed, dayAfter, destination } = result
-  const { k3s, cilium } = builds
-  const series = /\d+\.\d+/.exec(k3s)?.[0] ?? 'unknown'
+  const series = versionOf(builds.k3s).split('.', 2).join('.')
+  const cilium = versionOf(builds.cilium)
   const families = cluster.isDualStack ? 'dual-stack' : 'ipv4'
   const events = seed === undefined ? '' : `_seed-${seed}`
   const hosts = oldIptables ? `_old-iptables-${oldIptables.join('-')}` : ''

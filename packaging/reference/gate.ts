@@ -3,6 +3,8 @@ import semver from 'semver'
 import type { Part, PartFigures, Result } from '../../bench/gate/result.ts'
 import type { Form, Proof } from '../../src/cluster/cilium/tested.ts'
 import { counted } from '../../src/report/table.ts'
+import { type Builds, buildName, buildsName, versionOf } from '../../test/slow/builds.ts'
+import { isOfMinor } from '../../test/slow/record.ts'
 import { combinedParts } from './combined-parts.ts'
 import { code, table } from './markdown.ts'
 
@@ -19,9 +21,12 @@ export const isWhole = ({ seed, dayAfter }: Result): boolean => seed === undefin
 /** Its judges are applications, and not the probe. */
 export const isUsual = ({ destination }: Result): boolean => destination?.name === 'usual'
 
-/** The README and the plan call tested only what the present minor release has passed. */
+/** The plan calls tested only what the present minor release has passed. */
 export const ofMinor = (version: string, results: readonly Result[]): Result[] =>
-  results.filter(({ release }) => semver.satisfies(release, `${semver.major(version)}.${semver.minor(version)}.x`))
+  results.filter((one) => isOfMinor(version, one))
+
+export const newestRelease = (results: readonly Result[]): string =>
+  semver.rsort(results.map(({ release }) => release))[0] ?? '0.0.0'
 
 export const hasEvents = ({ seed }: Result): boolean => seed !== undefined
 
@@ -32,8 +37,11 @@ function testedStages({ parts }: Result): string[] {
   return stages.filter((id) => isRolledBack && parts.filter((part) => part.stages.includes(id)).every(hasPassed))
 }
 
-/** `1.34.4` */
-const k3sOf = ({ builds }: Result): string => builds.k3s.replace(/^v|[+ ].*/g, '')
+export const proofOn = (builds: Builds): Pick<Proof, 'k3s' | 'cilium' | 'builds'> => ({
+  k3s: versionOf(builds.k3s),
+  cilium: versionOf(builds.cilium),
+  builds: buildsName(builds),
+})
 
 const formsOf = ({ destination, parts }: Result): Form[] => [
   ...(parts.some(({ figures }) => figures.balancesInPods) ? (['balances-in-pods'] as const) : []),
@@ -42,9 +50,7 @@ const formsOf = ({ destination, parts }: Result): Form[] => [
 
 export const proofsOf = (results: readonly Result[]): Proof[] =>
   results.filter(isWhole).map((one) => ({
-    k3s: k3sOf(one),
-    cilium: one.builds.cilium,
-    isBuiltFromSource: !one.builds.areDownloaded,
+    ...proofOn(one.builds),
     servers: one.cluster.servers,
     network: networkOf(one),
     stages: testedStages(one),
@@ -56,12 +62,15 @@ export const seconds = (ms: number | undefined, digits: number): string =>
 export const outOf = (some: number | undefined, all: number | undefined): string =>
   some === undefined || all === undefined ? '' : `${some.toLocaleString('en')} of ${all.toLocaleString('en')}`
 
-const releasesOf = (one: Result): string =>
-  `K3s ${k3sOf(one)} and Cilium ${one.builds.cilium}, ${one.builds.areDownloaded ? 'as released' : 'built from source'}`
+const releasesOf = ({ builds }: Result): string => buildsName(builds)
 
 const distinct = (texts: readonly string[]): string[] => [...new Set(texts)]
 
-const allReleases = (results: readonly Result[]): string => distinct(results.map(releasesOf)).join(', or ')
+const allReleases = (results: readonly Result[]): string => distinct(results.map(releasesOf)).join('; or ')
+
+/** `` `migrate` 0.29.3 on K3s … and Cilium … `` */
+export const measuredWith = (results: readonly Result[]): string =>
+  `\`migrate\` ${distinct(results.map(({ release }) => release)).join(' or ')} on ${allReleases(results)}`
 
 const machinesOf = (results: readonly Result[]): string =>
   distinct(results.map(({ machine }) => `${machine.cores} cores and Linux ${machine.linux.split('-')[0]}`)).join(
@@ -79,7 +88,7 @@ export function clusterOf({ cluster: { backend, isDualStack, servers }, oldIptab
   return [counted(servers, 'server'), backend, ...(isDualStack ? ['dual-stack'] : []), ...iptables, ...end].join(', ')
 }
 
-/** A table for each pair of releases, which follow the `lead`. */
+/** A table for each pair of builds, which follow the `lead`. */
 const byReleases = (lead: string, results: readonly Result[], tableOf: (same: readonly Result[]) => string): string[] =>
   [...Map.groupBy(results, releasesOf)].flatMap(([releases, same]) => [`${lead} ${releases}:\n`, tableOf(same)])
 
@@ -152,7 +161,7 @@ const connectivitySentences = (result: Result): string[] =>
     const others = Object.values(leftOut)
       .flat()
       .filter((name) => !name.includes('/'))
-    return `On ${clusterOf(result)}, with Cilium ${result.builds.cilium}, \`cilium connectivity test\` ran ${outOf(ran.length, ran.length + others.length)} tests. ${hasPassed(part) ? 'All passed, and so did `cilium status`' : 'They or `cilium status` **failed**'}.`
+    return `On ${clusterOf(result)}, with Cilium ${buildName(result.builds.cilium)}, \`cilium connectivity test\` ran ${outOf(ran.length, ran.length + others.length)} tests. ${hasPassed(part) ? 'All passed, and so did `cilium status`' : 'They or `cilium status` **failed**'}.`
   })
 
 /** One table for all runs. */
@@ -196,7 +205,7 @@ function dayAfterTable(results: readonly Result[]): string {
   const rows = results.flatMap((result) => {
     const { dayAfter, parts } = result
     const { movedPods, backAfterMs }: PartFigures = Object.assign({}, ...parts.map(({ figures }) => figures))
-    const title = `${dayAfter?.services === 'kube-proxy' ? 'beside' : 'without'} kube-proxy, to ${dayAfter?.nextCilium} by ${dayAfter?.hasFlux ? 'Flux' : 'helm'}`
+    const title = `${dayAfter?.services === 'kube-proxy' ? 'beside' : 'without'} kube-proxy, to ${dayAfter && buildName(dayAfter.nextCilium)}, by ${dayAfter?.hasFlux ? 'Flux' : 'helm'}`
     return combinedParts(shownParts(result).map((part) => ({ ...part, title }))).map((all) => [
       // The longest part's time says nothing of the whole.
       ...probeCells(all).toSpliced(1, 1),

@@ -1,8 +1,9 @@
 /** The README's figures. They cover every given run of the gate that watched a move, and a failure has a row of its own. */
 import type { Part, Result } from '../../bench/gate/result.ts'
 import { counted } from '../../src/report/table.ts'
+import { isOfMinor } from '../../test/slow/record.ts'
 import { combinedParts } from './combined-parts.ts'
-import { clusterOf, hasEvents, hasPassed, isUsual, isWhole, outOf, seconds } from './gate.ts'
+import { clusterOf, hasEvents, hasPassed, isUsual, isWhole, measuredWith, outOf, seconds } from './gate.ts'
 import { table } from './markdown.ts'
 
 interface Subject {
@@ -60,7 +61,7 @@ function ofProbe(runs: readonly Result[]): string {
     'open connections ended',
   ]
   return [
-    `[The gate](docs/measurements.md#the-gate), the test of each release, moves a cluster while it tries connections five times a second. The table covers this minor release's last run on each kind of cluster, [${counted(runs.length, 'run')}](bench/gate/results) in all. The gaps leave out [a LoadBalancer address that moves to or from a pool](docs/measurements.md#to-a-pool).\n`,
+    `[The gate](docs/measurements.md#the-gate), the test of each release, moves a cluster while it tries connections five times a second. The table covers the last run on each kind of cluster, [${counted(runs.length, 'run')}](bench/gate/results) in all. The gaps leave out [a LoadBalancer address that moves to or from a pool](docs/measurements.md#to-a-pool).\n`,
     table(
       head,
       subjects.flatMap((subject) => rowsOf(subject, runs)),
@@ -86,9 +87,15 @@ function ofShop(runs: readonly Result[]): string {
   ].join('\n')
 }
 
-export function headline(results: readonly Result[]): string {
+/** @param version the present release of `migrate` */
+export function headline(results: readonly Result[], version: string): string {
   const probed = results.filter((one) => (isWhole(one) && !isUsual(one)) || hasEvents(one))
   const usual = results.filter(isUsual)
-  const texts = [...(probed.length > 0 ? [ofProbe(probed)] : []), ...(usual.length > 0 ? [ofShop(usual)] : [])]
-  return texts.join('\n') || '[The gate](docs/measurements.md#the-gate) has not run with this minor release.\n'
+  if (probed.length + usual.length === 0) return '[The gate](docs/measurements.md#the-gate) has measured no move.\n'
+  const isOld = results.every((one) => !isOfMinor(version, one))
+  return [
+    `These figures were measured with ${measuredWith([...probed, ...usual])}.${isOld ? ' They were not measured again with this release.' : ''}\n`,
+    ...(probed.length > 0 ? [ofProbe(probed)] : []),
+    ...(usual.length > 0 ? [ofShop(usual)] : []),
+  ].join('\n')
 }

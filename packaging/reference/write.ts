@@ -5,7 +5,7 @@ import { readResults } from '../../bench/gate/result.ts'
 import { toolVersion } from '../../src/base/version.ts'
 import { commandTables } from './commands.ts'
 import { findingTable } from './findings.ts'
-import { figureTables, ofMinor, proofsOf, triedTable } from './gate.ts'
+import { figureTables, newestRelease, ofMinor, proofsOf, triedTable } from './gate.ts'
 import { goRequests } from './go-requests.ts'
 import { headline } from './headline.ts'
 import { jsonSchemaText, keyTables } from './inventory.ts'
@@ -14,7 +14,7 @@ import { withGenerated } from './markdown.ts'
 import { pictureWithCaption, readPictured } from './pictured.ts'
 import { releaseTable } from './releases.ts'
 import { describedRunbooks } from './runbooks.ts'
-import { slowResults, slowTestTables } from './slow-tests.ts'
+import { ranOnBuilds, roundTripProofs, slowResults, slowTestTables } from './slow-tests.ts'
 import { stepTables } from './steps.ts'
 
 type Generated = [path: string, text: string]
@@ -25,7 +25,12 @@ const page = (path: string, ...texts: string[]): Generated => [
   withGenerated(readFileSync(inRepository(path), 'utf8'), texts),
 ]
 
-const currentResults = () => ofMinor(toolVersion(), readResults())
+const proofs = () => [
+  ...proofsOf(ofMinor(toolVersion(), readResults())),
+  ...roundTripProofs(slowResults(), toolVersion()),
+]
+const newestResults = () => ofMinor(newestRelease(readResults()), readResults())
+const ranNow = () => ranOnBuilds(slowResults(), toolVersion())
 
 export const generatedFiles = async (): Promise<Generated[]> => [
   ['src/cli/runbooks.json', `${JSON.stringify(describedRunbooks(), null, 2)}\n`],
@@ -37,10 +42,10 @@ export const generatedFiles = async (): Promise<Generated[]> => [
   page('docs/steps.md', stepTables()),
   page('docs/findings.md', findingTable()),
   page('docs/versions.md', releaseTable()),
-  ['src/cluster/cilium/tested.json', `${JSON.stringify(proofsOf(currentResults()), null, 2)}\n`],
-  page('docs/status.md', triedTable(readResults()), slowTestTables(slowResults())),
+  ['src/cluster/cilium/tested.json', `${JSON.stringify(proofs(), null, 2)}\n`],
+  page('docs/status.md', ranNow(), triedTable(readResults()), slowTestTables(slowResults())),
   page('docs/measurements.md', ...figureTables(readResults())),
-  page('README.md', headline(currentResults()), pictureWithCaption(readPictured())),
+  page('README.md', headline(newestResults(), toolVersion()), pictureWithCaption(readPictured()), ranNow()),
 ]
 
 if (import.meta.main) for (const [path, text] of await generatedFiles()) writeFileSync(inRepository(path), text)

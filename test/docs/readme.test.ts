@@ -3,18 +3,24 @@ import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import semver from 'semver'
 import { expect, test } from 'vitest'
+import { readResults } from '../../bench/gate/result.ts'
+import { newestRelease } from '../../packaging/reference/gate.ts'
 import { pictureFile, readPictured } from '../../packaging/reference/pictured.ts'
 import { slowResults, slowTestTables } from '../../packaging/reference/slow-tests.ts'
-import { toolVersion } from '../../src/base/version.ts'
 import { builtin } from '../../src/library/steps.ts'
+import { wireguardTested } from '../../src/moves/in-place/checks.ts'
+import { onNetwork } from '../support/on-network.ts'
 
 const readme = readFileSync('README.md', 'utf8')
 
-test('the picture is the one that its caption describes, from this minor version or the one before', () => {
+test('the picture is the one that its caption describes, from the minor version of the figures beside it or the one before', () => {
   const { pictureSha256, release } = readPictured()
   const again = 'see docs/releasing.md#the-picture'
   expect(createHash('sha256').update(readFileSync(pictureFile)).digest('hex'), again).toBe(pictureSha256)
-  expect(semver.satisfies(toolVersion(), `<=${semver.major(release)}.${semver.minor(release) + 1}`), again).toBe(true)
+  expect(
+    semver.satisfies(newestRelease(readResults()), `<=${semver.major(release)}.${semver.minor(release) + 1}`),
+    again,
+  ).toBe(true)
 })
 
 test('the steps of the move by hand exist', () => {
@@ -30,9 +36,10 @@ test('the steps of the move by hand exist', () => {
   expect(ids.filter((id) => !Object.hasOwn(builtin, id))).toEqual([])
 })
 
-test('the README says that WireGuard has no pass for exactly as long as that is so', () => {
+test('the README and the plan call WireGuard untested for exactly as long as it has no pass', () => {
   const hasPass = slowResults().some(({ name, entry }) => name.includes('wireguard') && entry?.result === 'passed')
-  expect(/WireGuard.*has not passed/.test(readme)).toBe(!hasPass)
+  expect(/WireGuard is untested/.test(readme)).toBe(!hasPass)
+  expect(wireguardTested(onNetwork('wireguard-native'))).toHaveLength(hasPass ? 0 : 1)
 })
 
 test('a slow test that failed or never ran is named, each failure is counted, and the stand-in is counted apart', () => {

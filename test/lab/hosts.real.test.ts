@@ -57,7 +57,11 @@ beforeAll(async () => {
     ? { install: 'helm', values: { operator: { ...onServer, extraArgs } } }
     : { values: { operator: onServer } }
   if (!operator.hasInventory()) await operator.init({ podCidr: 'keep', ...cilium })
-  accept(operator, 'bandwidth-limit:few/door', ...(REAL_WIREGUARD ? ['outside -> open:nodes:8473/udp'] : []))
+  accept(
+    operator,
+    'bandwidth-limit:few/door',
+    ...(REAL_WIREGUARD ? ['wireguard-untested', 'outside -> open:nodes:8473/udp'] : []),
+  )
 })
 afterAll(() => (REAL_LAB === undefined ? takeDown(name) : undefined))
 

@@ -1,10 +1,20 @@
 import { expect, test } from 'vitest'
-import { figureTables as eachTable, ofMinor, proofsOf, triedTable } from '../../packaging/reference/gate.ts'
-import { headline } from '../../packaging/reference/headline.ts'
-import { closestTestText, testedRelease } from '../../src/cluster/cilium/tested.ts'
+import {
+  figureTables as eachTable,
+  newestRelease,
+  ofMinor,
+  proofsOf,
+  triedTable,
+} from '../../packaging/reference/gate.ts'
+import { headline as headlineOf } from '../../packaging/reference/headline.ts'
+import { closestTestText, testedBuilds } from '../../src/cluster/cilium/tested.ts'
 import { someFacts } from '../support/some-facts.ts'
 
 const figureTables = (results) => eachTable(results).join('')
+const headline = (results, version = '0.9.1') => headlineOf(results, version)
+
+const released = (tag: string) => ({ tag, from: 'release' })
+const builds = 'K3s 1.34.4 as released and Cilium 1.19.4 as released'
 
 function result(failed?: string, backend = 'vxlan') {
   const part = (id: string, ...stages: string[]) => ({
@@ -21,7 +31,7 @@ function result(failed?: string, backend = 'vxlan') {
     startedAt: '2026-12-29T10:00:00Z',
     tookMs: 240_000,
     passed: failed === undefined,
-    builds: { k3s: 'v1.34.4+k3s1 (abc)', cilium: '1.19.4', areDownloaded: true },
+    builds: { k3s: released('v1.34.4+k3s1'), cilium: released('v1.19.4') },
     machine: { linux: '6.8.0', cores: 2 },
     cluster: { backend, isDualStack: false, servers: 1, agents: 1 },
     parts: [part('trial', 'move'), part('commit', 'move'), part('stage', 'settings', 'hubble'), part('rollback')],
@@ -35,7 +45,7 @@ test.each([
   ['rollback', []],
 ])('with a failure in %s, these are proved: %j', (failed, stages) => {
   expect(proofsOf([result(failed)])).toEqual([
-    { k3s: '1.34.4', cilium: '1.19.4', isBuiltFromSource: false, servers: 1, network: [], stages, forms: [] },
+    { k3s: '1.34.4', cilium: '1.19.4', builds, servers: 1, network: [], stages, forms: [] },
   ])
 })
 
@@ -43,21 +53,21 @@ test('the day after proves no stage, and has a table of its own', () => {
   const parts = [
     { ...result().parts[0], title: 'the upgrade', stages: [], figures: { longestGapMs: 40, movedPods: 15 } },
   ]
-  const day = { ...result(), dayAfter: { services: 'cilium', nextCilium: '1.20.0' }, parts }
+  const day = { ...result(), dayAfter: { services: 'cilium', nextCilium: released('v1.20.0') }, parts }
   expect(proofsOf([day])).toEqual([])
   expect([triedTable, headline].map((text) => text([day, result()]))).toEqual([
     triedTable([result()]),
     headline([result()]),
   ])
   expect(figureTables([day])).toMatch(/^On .*1\.19\.4/)
-  expect(figureTables([day])).toContain('| without kube-proxy, to 1.20.0 by helm | 0.04 |  |  |  | 15 |')
+  expect(figureTables([day])).toContain('| without kube-proxy, to 1.20.0 as released, by helm | 0.04 |  |  |  | 15 |')
   expect(figureTables([{ ...day, parts: [...parts, { ...parts[0], problems: ['a gap'] }] }])).toContain('**failed**')
 })
 
 test('a proof holds for its network and its series of Cilium', () => {
   const tested = (version: string, backend = 'vxlan') =>
-    testedRelease('move', version, someFacts(), { proofs: proofsOf([result(undefined, backend)]) })
-  expect([tested('1.19.4'), tested('1.19.10')]).toEqual(['1.19.4', '1.19.4'])
+    testedBuilds('move', version, someFacts(), { proofs: proofsOf([result(undefined, backend)]) })
+  expect([tested('1.19.4'), tested('1.19.10')]).toEqual([builds, builds])
   expect([tested('1.19.4', 'host-gw'), tested('1.20.0'), tested('1.1.9')]).toEqual([undefined, undefined, undefined])
 })
 
@@ -71,7 +81,7 @@ function toPool(name: string, figures: object) {
 test('a form of a stage is tested only by a run that had it', () => {
   const formsTestedBy = (one) =>
     ['balances-in-pods', 'from-servicelb', 'from-metallb'].filter((form) =>
-      testedRelease('settings', '1.19.4', someFacts(), { forms: [form], proofs: proofsOf([one]) }),
+      testedBuilds('settings', '1.19.4', someFacts(), { forms: [form], proofs: proofsOf([one]) }),
     )
   expect(formsTestedBy(result())).toEqual([])
   expect(formsTestedBy(toPool('usual', { balancesInPods: true }))).toEqual(['balances-in-pods', 'from-metallb'])
@@ -87,7 +97,7 @@ test('the manual has the restarts and times of a run to a pool, and what it left
 test("the closest test has the cluster's series of Cilium, then its network, then its number of servers", () => {
   const proof = (k3s: string, cilium: string, servers: number, network = [], stages = ['move']) => ({
     ...{ k3s, cilium, servers, network, stages },
-    isBuiltFromSource: true,
+    builds: `K3s ${k3s} and Cilium ${cilium}`,
   })
   const proofs = [
     proof('1.34.4', '1.19.4', 3, ['host-gw']),
@@ -98,7 +108,7 @@ test("the closest test has the cluster's series of Cilium, then its network, the
   ]
   const closest = (cilium: string, servers: number) =>
     closestTestText({ k3s: 'v1.34.1+k3s1', cilium, servers, network: [] }, proofs)
-  expect(closest('1.19.10', 5)).toMatch(/3 servers, VXLAN, K3s 1.34.4 and Cilium 1.19.4, both built from source$/)
+  expect(closest('1.19.10', 5)).toMatch(/3 servers, VXLAN, K3s 1.34.4 and Cilium 1.19.4$/)
   expect(closest('1.19.10', 1)).toContain('1 server, VXLAN, K3s 1.34.4')
   // The run with 1.21 has failed.
   for (const cilium of ['1.20.5', '1.21.0'])
@@ -158,7 +168,26 @@ test('several runs share one table, with the longest gap and its control path, t
 test('only runs of the present minor release count as tested', () => {
   const runs = ['0.8.3', '0.9.0', '0.9.4', '0.10.0'].map((release) => ({ ...result(), release }))
   expect(ofMinor('0.9.1', runs).map(({ release }) => release)).toEqual(['0.9.0', '0.9.4'])
-  expect(headline([])).toContain('has not run')
+  expect(newestRelease(runs)).toBe('0.10.0')
+  expect(headline([])).toContain('has measured no move')
+})
+
+test("the README's figures name their release and builds, and say if that release is an earlier one", () => {
+  const source = `These figures were measured with \`migrate\` 0.9.1 on ${builds}.`
+  expect(headline([result()], '0.9.2')).toContain(`${source}\n`)
+  expect(headline([result()], '0.10.0')).toContain(`${source} They were not measured again with this release.`)
+})
+
+test("a build of no tag counts for its series, and has no release's number in the plan or the manual", () => {
+  const untagged = (series: string) => ({ tag: null, series, commit: '1f758ba9', from: 'source' })
+  const runs = [{ ...result(), builds: { k3s: untagged('1.35'), cilium: untagged('1.19') } }]
+  const proofs = proofsOf(runs)
+  const line = closestTestText({ k3s: 'v1.35.11+k3s1', cilium: '1.19.6', servers: 1, network: [] }, proofs)
+  const finding = testedBuilds('move', '1.19.6', someFacts(), { proofs })
+  for (const text of [line, finding, headline(runs), triedTable(runs), figureTables(runs)]) {
+    expect(text).toContain('K3s 1.35 built from the untagged commit 1f758ba9')
+    expect(text).not.toMatch(/1\.(35|19)\.\d/)
+  }
 })
 
 test("the README has the usual cluster's longest gaps, and says if a part failed", () => {

@@ -55,9 +55,9 @@ test('the summary says what was tested, as no warning, and does not promise ever
   const plan = await homePlan()
   const tested = testedLine({ plan, facts }, inventory)
   const [summary] = planText(plan, { colour: false, width: 120, verbose: false, tested }).split('\n\n')
-  expect(summary).toMatch(
-    /^ +tested +closest to this cluster: \d servers?, VXLAN, K3s [\d.]+ and Cilium 1\.19\.\d+, both built from source$/m,
-  )
+  // Which of the two it is follows from the records of the tests: test/packaging/gate.test.ts
+  expect(tested).toMatch(/^closest to this cluster: \d servers?, VXLAN, K3s .+ and Cilium .+|no recorded move/)
+  expect(summary.replaceAll(/\s+/g, ' ')).toContain(` tested ${tested}`)
   expect(summary).toMatch(/^ +rollback +.*unless later cluster changes block it$/m)
   expect(testedLine({ plan: { ...plan, runbook: 'stuck-pods' }, facts }, inventory)).toBeUndefined()
 })

@@ -287,11 +287,13 @@ function withPathsTried(facts: Facts, { cilium }: Inventory): Facts {
   return { ...facts, paths }
 }
 
-/** Without what needs helm's answer, and what every cluster with WireGuard gets: test/cluster/firewall/checks.test.ts */
+/** Without what needs helm's answer, and what every cluster with WireGuard gets: harms.test.ts */
 const problems = (facts: Facts, inventory: Inventory) =>
   foundInPlace(withPathsTried(facts, inventory), inventory).filter(
     ({ id, level }) =>
-      level !== 'fine' && !['values-chart', 'tunnel-new'].includes(id) && !notices.test(`${level} ${id}`),
+      level !== 'fine' &&
+      !['values-chart', 'tunnel-new', 'wireguard-tested'].includes(id) &&
+      !notices.test(`${level} ${id}`),
   )
 
 const networks = ['vxlan', 'host-gw', 'wireguard-native'].flatMap((one) => [`${one}, IPv4`, `${one}, dual-stack`])

@@ -1,5 +1,7 @@
 /** A finding speaks of the runbook and the network at hand, also when it is fine. */
 import { expect, test } from 'vitest'
+import { toolVersion } from '../../src/base/version.ts'
+import { handoverSteps } from '../../src/moves/in-place/steps.ts'
 import { podChecks } from '../../src/moves/preflight/pod-steps.ts'
 import { keepInventory } from '../support/kept-facts.ts'
 import { runningOn } from '../support/on-network.ts'
@@ -24,6 +26,19 @@ const withVxlanTrouble = on('s1', ({ kernel, network }) => {
 test('host-gw has no tunnel, so nothing is said of one', () => {
   expect(said('vxlan', withVxlanTrouble)).toMatch(/blocks UDP port 8473.*not installed: vxlan.*vmxnet3/s)
   expect(said('host-gw', withVxlanTrouble)).not.toMatch(/8473|51871|vxlan|flannel\.1/i)
+})
+
+test.each([
+  ['wireguard-native', undefined, true],
+  ['wireguard-native', toolVersion(), true],
+  ['wireguard-native', '0.29.3', false],
+  ['vxlan', undefined, false],
+  ['host-gw', undefined, false],
+])('with %s, and a run begun by %s, the owner must accept that WireGuard is untested: %s', (backend, release, must) => {
+  const facts = runningOn(backend)
+  const begun = release && { toolVersion: release }
+  const found = handoverSteps['handover-fits']({ inventory: keepInventory, facts, begun }).check(facts, {}, {})
+  expect(found.flatMap(({ accept = [] }) => accept).includes('wireguard-untested')).toBe(must)
 })
 
 test('WireGuard has its own port, interface and overhead', () => {

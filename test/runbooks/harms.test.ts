@@ -493,14 +493,14 @@ test('values end masquerading for a recorded flow', async () => {
   await blocksUntilAccepted(['unmasqueraded:10.77.0.0/24'], { ipv4NativeRoutingCIDR: '10.0.0.0/8' }, { spoil })
 })
 
-test("after flannel's WireGuard, Cilium's tunnel would take anybody's packets", async () => {
+test("after flannel's WireGuard, Cilium's tunnel would take anybody's packets, and the move is not tested", async () => {
   const spoil = (facts) => {
     onNetwork('wireguard-native', {}, facts)
     const server = facts.kube.nodes.find(({ name }) => name === 's1')
     server.annotations['k3s.io/node-args'] = '["server","--flannel-backend","wireguard-native"]'
     facts.paths.push(...facts.paths.filter(({ port }) => port === 8473).map((path) => ({ ...path, port: 51_871 })))
   }
-  await blocksUntilAccepted(['outside -> open:nodes:8473/udp'], undefined, { spoil })
+  await blocksUntilAccepted(['outside -> open:nodes:8473/udp', 'wireguard-untested'], undefined, { spoil })
 })
 
 test("the server can't reach the chart's repository", async () => {

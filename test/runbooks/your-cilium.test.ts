@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import { testedRelease } from '../../src/cluster/cilium/tested.ts'
+import { testedBuilds } from '../../src/cluster/cilium/tested.ts'
 import { virtualAddressKept } from '../../src/cluster/k3s/virtual-address.ts'
 import { keysIn, keysOnTheWay } from '../../src/cluster/values/chart/chart-keys.ts'
 import { k3sValues } from '../../src/cluster/values/ends.ts'
@@ -194,7 +194,7 @@ test('from the end of each stage, a new plan has the stages that are left', () =
 test('no gate tests the stage that lets Cilium translate Services at the sockets of pods', () => {
   const settings = (values: object) =>
     stagesOf(wanting(values, someFacts(), { version: '1.19.4' })).find(({ id }) => id === 'settings')
-  expect(settings(usual)).toMatchObject({ isTested: true })
+  expect(settings(usual).isTested).toBe(testedBuilds('settings', '1.19.4', someFacts()) !== undefined)
   expect(settings({ ...usual, ...atSockets })).toMatchObject({ isTested: false, lacksReleaseTest: true })
 })
 
@@ -202,7 +202,7 @@ test('a stage is tested only by the gate. One warning names all usual stages tha
   const values = { ...usual, loadBalancer: { mode: 'dsr', algorithm: 'maglev' } }
   const later = (version: string) => stagesOf(wanting(values, someFacts(), { version })).slice(1)
   for (const { id, isTested } of later('1.19.4'))
-    expect(isTested, id).toBe(testedRelease(id, '1.19.4', someFacts()) !== undefined)
+    expect(isTested, id).toBe(testedBuilds(id, '1.19.4', someFacts()) !== undefined)
   expect(later('1.18.14').filter(({ isTested }) => isTested)).toEqual([])
   const { findings } = planned(wanting(values, someFacts(), { version: '1.18.14' }))
   expect(findings.flatMap(({ id, detail }) => (id === 'stages-proved' ? detail : []))).toEqual([

@@ -3,8 +3,10 @@ import { Command, Option } from 'commander'
 import { InputError } from '../../src/base/errors.ts'
 import { toolVersion } from '../../src/base/version.ts'
 import { exitWithReason, prepareMachine } from '../setup/prepare.ts'
+import type { Builds } from './builds.ts'
 import { choose, packagesOf, type SlowTest } from './catalog.ts'
 import { commitNow, commitsSince } from './commits.ts'
+import { buildsOfRealTests } from './read-builds.ts'
 import { type Outcome, readRecord, recordFile, type Wanted, whyDue, writeEntry } from './record.ts'
 import { runTest } from './run.ts'
 
@@ -30,7 +32,11 @@ function list(tests: readonly SlowTest[], wanted: Wanted): number {
 }
 
 /** Records each test as it ends, and goes on after a failure. Returns whether all passed. */
-async function recordEach(tests: readonly SlowTest[], run: (test: SlowTest) => Promise<Outcome>): Promise<boolean> {
+async function recordEach(
+  tests: readonly SlowTest[],
+  run: (test: SlowTest) => Promise<Outcome>,
+  builds?: Builds,
+): Promise<boolean> {
   let isInterrupted = false
   process.once('SIGINT', () => {
     isInterrupted = true
@@ -43,7 +49,8 @@ async function recordEach(tests: readonly SlowTest[], run: (test: SlowTest) => P
     const outcome = await run(test)
     // Ctrl-C says nothing about the test, so its last result stays.
     if (isInterrupted) return false
-    writeEntry(recordFile, test.name, { ...outcome, ...tested, tookMs: Date.now() - started.getTime() })
+    const on = builds && test.kind !== 'drill' && { builds }
+    writeEntry(recordFile, test.name, { ...outcome, ...tested, ...on, tookMs: Date.now() - started.getTime() })
     havePassed &&= outcome.result === 'passed'
   }
   return havePassed
@@ -65,13 +72,15 @@ async function main(words: string[], { since, cannotRun, ...options }: Options):
     list(tests, wanted)
     return false
   }
-  if (!process.env.REAL_K3S && tests.some(({ kind }) => kind !== 'drill'))
+  const needsBuilds = tests.some(({ kind }) => kind !== 'drill')
+  if (needsBuilds && !process.env.REAL_K3S)
     throw new InputError('no test ran: real tests and the gate need REAL_K3S', {
       next: 'Set it as docs/testing.md#a-real-k3s says, or run only the drills: npm run test:slow -- drill',
     })
   await prepareMachine({ yes: options.yes === true, packages: packagesOf(tests) })
+  const builds = needsBuilds ? await buildsOfRealTests() : undefined
   const first = since ?? (await commitNow()).replace('-dirty', '')
-  const havePassed = await recordEach(tests, runTest)
+  const havePassed = await recordEach(tests, runTest, builds)
   console.log()
   list(tests, wanted)
   const rest = options.due && since === undefined ? ['--due'] : ['--since', first]

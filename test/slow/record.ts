@@ -3,26 +3,31 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import semver from 'semver'
 import { z } from 'zod'
+import { type Builds, buildsName, buildsSchema } from './builds.ts'
 
 export const recordFile = join(import.meta.dirname, 'record.json')
 
-const pastRunSchema = z.strictObject({ result: z.enum(['passed', 'failed']), commit: z.string(), release: z.string() })
-export type PastRun = z.infer<typeof pastRunSchema>
-
-const entrySchema = z.strictObject({
-  result: z.enum(['passed', 'failed', 'not run']),
+const runSchema = z.strictObject({
+  result: z.enum(['passed', 'failed']),
   /** What failed, or why the machine could not run the test. */
   reason: z.string().exactOptional(),
   /** The titles of the cases that a passed file left out. */
   skipped: z.array(z.string()).exactOptional(),
   commit: z.string().regex(/^[0-9a-f]{8,40}(-dirty)?$/),
   release: z.string(),
+  /** A drill has none, and neither has a run before 0.30. */
+  builds: buildsSchema.exactOptional(),
+})
+export type PastRun = z.infer<typeof runSchema>
+
+const entrySchema = runSchema.extend({
+  result: z.enum(['passed', 'failed', 'not run']),
   startedAt: z.iso.datetime(),
   tookMs: z.int(),
   /** What is known about a failure, or why it can't be tried again. It excuses nothing. */
   remark: z.string().exactOptional(),
   /** The oldest first. The manual counts runs and failures from these. */
-  earlier: z.array(pastRunSchema).exactOptional(),
+  earlier: z.array(runSchema).exactOptional(),
 })
 export type Entry = z.infer<typeof entrySchema>
 export type Outcome = Pick<Entry, 'result' | 'reason' | 'skipped'>
@@ -33,9 +38,26 @@ export const readRecord = (file: string): Record<string, Entry> =>
 /** Every recorded run of a test, the oldest first. */
 export function runsOf(entry: Entry | undefined): PastRun[] {
   if (entry === undefined) return []
-  const { result, commit, release, earlier = [] } = entry
-  return result === 'not run' ? earlier : [...earlier, { result, commit, release }]
+  const { result, startedAt: _at, tookMs: _ms, remark: _remark, earlier = [], ...run } = entry
+  return result === 'not run' ? earlier : [...earlier, { result, ...run }]
 }
+
+export type RunOnBuilds = PastRun & { builds: Builds }
+
+export const isOfMinor = (version: string, { release }: { release: string }): boolean =>
+  semver.satisfies(release, `${semver.major(version)}.${semver.minor(version)}.x`)
+
+/** The last run on each pair of builds, in the minor release of `version`. A run on one pair says nothing of another. */
+export function lastOnEachPair(entry: Entry | undefined, version: string): RunOnBuilds[] {
+  const runs = runsOf(entry).filter((run): run is RunOnBuilds => run.builds !== undefined && isOfMinor(version, run))
+  return [...new Map(runs.map((run) => [buildsName(run.builds), run])).values()]
+}
+
+/** In the minor release of the test's last run. */
+export const failureOnAnyPair = (entry: Entry): RunOnBuilds | undefined =>
+  lastOnEachPair(entry, entry.release).find(({ result }) => result === 'failed')
+
+export const isUncommitted = ({ commit }: Pick<PastRun, 'commit'>): boolean => commit.endsWith('-dirty')
 
 /** Only a run of the test ends a failure. Why it did not run again is added to the failure's remark. */
 function entryAfter(last: Entry | undefined, entry: Entry): Entry {
@@ -67,7 +89,9 @@ export interface Wanted {
 export function whyDue(entry: Entry | undefined, { release, commits }: Wanted): string | undefined {
   if (entry === undefined) return 'never run'
   if (entry.result !== 'passed') return `${entry.result}: ${entry.reason}${entry.remark ? ` (${entry.remark})` : ''}`
-  if (entry.commit.endsWith('-dirty')) return 'passed with changes that were not committed'
+  const failure = failureOnAnyPair(entry)
+  if (failure !== undefined) return `failed on ${buildsName(failure.builds)}: ${failure.reason}`
+  if (isUncommitted(entry)) return 'passed with changes that were not committed'
   if (commits !== undefined)
     return commits.some((one) => one.startsWith(entry.commit)) ? undefined : 'passed, but not since the given commit'
   return semver.lt(entry.release, release) ? `passed in ${entry.release}, which is older than ${release}` : undefined

@@ -53,7 +53,7 @@ test("a result replaces that test's last one and no other, and the earlier runs 
   const failure = { ...pass, result: 'failed', reason: 'a case' }
   writeFileSync(file, JSON.stringify({ a: failure, b: failure }))
   writeEntry(file, 'a', pass)
-  const earlier = [{ result: 'failed', commit: '0123abcd', release: '0.10.0' }]
+  const earlier = [{ result: 'failed', reason: 'a case', commit: '0123abcd', release: '0.10.0' }]
   expect(readRecord(file)).toEqual({ a: { ...pass, earlier }, b: failure })
   writeEntry(file, 'a', { ...pass, result: 'not run', reason: 'no KVM' })
   writeEntry(file, 'a', failure)

@@ -1,8 +1,8 @@
-/** What is tested: what the gate of a release has run on a real cluster, and rolled back. Pure. */
+/** What is tested: what this minor release of migrate has run on a real cluster, and rolled back. Pure. */
 import semver from 'semver'
 import type { Facts } from '../../model/facts/facts.ts'
 import { unusualNetwork } from '../flannel/network.ts'
-// npm run schema writes it from the gate's results.
+// npm run schema writes it from the records of the tests.
 import releaseTestProofs from './tested.json' with { type: 'json' }
 
 export interface ClusterKind {
@@ -16,19 +16,20 @@ export interface ClusterKind {
 /** What a stage brings only on some clusters. It is tested only by a gate that had it too. */
 export type Form = 'balances-in-pods' | 'from-servicelb' | 'from-metallb'
 
+/** `k3s` and `cilium` serve only to compare. For a build that is of no tag, they are a series, such as `1.35`. */
 export interface Proof extends ClusterKind {
-  /** Of K3s and Cilium. false: they were the released ones. */
-  isBuiltFromSource: boolean
+  /** What people are told of K3s and Cilium: from which tags they were built, and whether with changes. */
+  builds: string
   stages: readonly string[]
   /** Each is a `Form`. */
   forms: readonly string[]
 }
 
 const isOfSeries = (version: string, other: string): boolean =>
-  semver.satisfies(semver.coerce(version) ?? '', `${semver.major(other)}.${semver.minor(other)}.x`)
+  semver.satisfies(semver.coerce(version) ?? '', `~${other.split('.', 2).join('.')}`)
 
-/** The release of this version's series with which the stage has passed on a network like this cluster's. */
-export const testedRelease = (
+/** The builds, with a Cilium of this version's series, with which the stage has passed on a network like this cluster's. */
+export const testedBuilds = (
   stage: string,
   version: string,
   facts: Pick<Facts, 'nodes' | 'kube'>,
@@ -40,7 +41,7 @@ export const testedRelease = (
       proof.stages.includes(stage) &&
       forms.every((form) => proof.forms.includes(form)) &&
       String(proof.network) === String(unusualNetwork(facts)),
-  )?.cilium
+  )?.builds
 
 const seriesApart = (one: string, other: string): number =>
   Math.abs((semver.coerce(one)?.minor ?? 0) - (semver.coerce(other)?.minor ?? 0))
@@ -52,6 +53,7 @@ const distances = (one: ClusterKind, other: ClusterKind): number[] => [
     .length,
   Math.abs(one.servers - other.servers),
   seriesApart(one.k3s, other.k3s),
+  Math.abs((semver.coerce(one.k3s)?.patch ?? 0) - (semver.coerce(other.k3s)?.patch ?? 0)),
 ]
 
 /** The cluster on which the move in place has passed that is most like this one, for the summary of a plan. */
@@ -65,10 +67,10 @@ export function closestTestText(cluster: ClusterKind, proofs: readonly Proof[] =
     )
   }
   const [closest] = proofs.filter(({ stages }) => stages.includes('move')).sort(byDistance)
-  if (closest === undefined) return 'the move has passed its test on no test cluster so far'
-  const { servers, network, k3s, cilium, isBuiltFromSource } = closest
+  if (closest === undefined) return 'this release of migrate has no recorded move on a real cluster: docs/status.md'
+  const { servers, network, builds } = closest
   const shape = [`${servers} ${servers === 1 ? 'server' : 'servers'}`, ...(network.length === 0 ? ['VXLAN'] : network)]
-  return `closest to this cluster: ${shape.join(', ')}, K3s ${k3s} and Cilium ${cilium}, both ${isBuiltFromSource ? 'built from source' : 'as released'}`
+  return `closest to this cluster: ${shape.join(', ')}, ${builds}`
 }
 
 /** `Cilium 1.20.5, host-gw and dual-stack` */

@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import semver from 'semver'
 import { rehearseFirst } from '../../cluster/cilium/releases.ts'
-import { setUpOf, testedRelease } from '../../cluster/cilium/tested.ts'
+import { setUpOf, testedBuilds } from '../../cluster/cilium/tested.ts'
 import { backendOf, unusualNetwork } from '../../cluster/flannel/network.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { encryptionOverrides, likeFlannel } from '../../cluster/values/like-flannel.ts'
@@ -24,7 +24,7 @@ const orRestart = (facts: Facts): string =>
 /** Never a refusal: the step `release-tried` tries on the cluster what a list of releases could only claim. */
 export function releaseProved({ cilium: { version, values } }: Inventory, facts: Facts): Finding {
   const here = about('handover-release', 'the move without pod restarts is tested with this release of Cilium')
-  const tested = testedRelease('move', version, facts)
+  const tested = testedBuilds('move', version, facts)
   if (tested === undefined)
     return here.untried(
       `the move is not tested with ${setUpOf(version, facts)}. Before the switch to Cilium, the run tests the features that it needs of this release, and stops if one fails`,
@@ -35,7 +35,19 @@ export function releaseProved({ cilium: { version, values } }: Inventory, facts:
       'the move is not tested with Envoy, which cilium.values switches on',
       'write envoy.enabled in cilium.valuesFile instead: then the run enables Envoy after the move, in a separate stage',
     )
-  return here.fine(tested === version ? version : `${tested} was tested, and migrate treats ${version} as the same`)
+  return here.fine(`the test had ${tested}. migrate counts it for all releases of that minor version of Cilium`)
+}
+
+/** A packet in clear text breaks no connection, so the trial would not show it, and no rollback takes it back. */
+export function wireguardTested(facts: Facts): Finding[] {
+  if (backendOf(facts) !== 'wireguard-native') return []
+  return [
+    about('wireguard-tested', 'the move is tested to keep traffic encrypted').harms(
+      ['wireguard-untested'],
+      "flannel encrypts the pods' traffic with WireGuard. The move is designed to keep it encrypted, but has not passed the test of that, so packets may cross the network in clear text",
+      'stay on flannel, unless you trust the network between the nodes: docs/networks.md#wireguard',
+    ),
+  ]
 }
 
 /** Values that `trialValues` sets, and values that change how Cilium attaches to a pod. */

@@ -4,6 +4,7 @@ import { keepingLast } from '../../base/cached.ts'
 import { agentsHealthy } from '../../cluster/cilium/agent-checks.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { ipv6PodRange } from '../../cluster/flannel/network.ts'
+import { isEarlierRelease } from '../../engine/formats.ts'
 import { bind } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext, StepTable } from '../../model/steps/declare.ts'
@@ -17,6 +18,7 @@ import {
   podsAdoptable,
   releaseProved,
   settingsFit,
+  wireguardTested,
 } from './checks.ts'
 import { committed } from './committed.ts'
 import { decisionGone, decisionMade } from './decision.ts'
@@ -47,13 +49,15 @@ const differencesOfIpv6 = [
 ]
 
 export const handoverSteps = {
-  'handover-fits': ({ inventory }) =>
+  'handover-fits': ({ inventory, begun }) =>
     preflightGate({
       title: 'Running pods can move to Cilium',
       why: 'No pod is restarted, so each must work with the interface that it has.',
       reads: ['kube', 'host', 'k3s', 'network', 'handover', 'interfaces', 'sandboxes'],
       check: (facts) => [
         releaseProved(inventory, facts),
+        // A run that an earlier release began was approved without this name.
+        ...(begun && isEarlierRelease(begun.toolVersion) ? [] : wireguardTested(facts)),
         settingsFit(inventory, facts),
         ...nodesFit(facts, inventory),
         ...nodesQuick(facts),

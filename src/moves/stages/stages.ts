@@ -2,7 +2,7 @@
 
 import { releaseOf } from '../../changes/release/release-change.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
-import { testedRelease } from '../../cluster/cilium/tested.ts'
+import { testedBuilds } from '../../cluster/cilium/tested.ts'
 import { isNative, valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
 import { differences, isOn, type Values } from '../../cluster/values/paths.ts'
 import { inForce } from '../../cluster/values/usual-defaults.ts'
@@ -87,7 +87,7 @@ function inOrder(order: readonly StageDefinition[], context: Omit<StageContext, 
     if (context.inventory.cilium.wanted === undefined && differences(now(), planned.values).length === 0) continue
     const { canShare, ...own } = planned
     const forms = formsOf(now(), own, context.facts)
-    const isTested = own.isTested && testedRelease(id, version, context.facts, { forms }) !== undefined
+    const isTested = own.isTested && testedBuilds(id, version, context.facts, { forms }) !== undefined
     const lacksReleaseTest = own.isTested && !isTested
     const stage = { id, ...own, before: now(), isTested, ...(lacksReleaseTest && { lacksReleaseTest }) }
     // What comes after the addresses have moved can't join a restart before that.
