@@ -10,6 +10,7 @@ import { withPodCidr } from '../../src/inventory/move.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { valuesReachable } from '../../src/moves/stages/checks.ts'
+import { formsOf } from '../../src/moves/stages/forms.ts'
 import { type Stage, withOwnRestart } from '../../src/moves/stages/stage.ts'
 import { stagesOf } from '../../src/moves/stages/stages.ts'
 import { decisionsOf } from '../../src/report/decisions.ts'
@@ -194,7 +195,8 @@ test('from the end of each stage, a new plan has the stages that are left', () =
 test('no gate tests the stage that lets Cilium translate Services at the sockets of pods', () => {
   const settings = (values: object) =>
     stagesOf(wanting(values, someFacts(), { version: '1.19.4' })).find(({ id }) => id === 'settings')
-  expect(settings(usual).isTested).toBe(testedBuilds('settings', '1.19.4', someFacts()) !== undefined)
+  const forms = [usual, { ...usual, ...atSockets }].map(settings).map((one) => formsOf(one.before, one, someFacts()))
+  expect(forms).toEqual([[], ['balances-in-pods']])
   expect(settings({ ...usual, ...atSockets })).toMatchObject({ isTested: false, lacksReleaseTest: true })
 })
 
