@@ -8,6 +8,7 @@ import { bandwidthLimit } from '../../src/access/kube/facts.ts'
 import { askPool } from '../../src/changes/load-balancer/pool-answers.ts'
 import { skipsPolicyAfterItself } from '../../src/cluster/cilium/release-table.ts'
 import { bestRelease } from '../../src/cluster/cilium/releases.ts'
+import proofs from '../../src/cluster/cilium/tested.json' with { type: 'json' }
 import { withoutFlannel } from '../../src/cluster/flannel/flags.ts'
 import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import { withoutServiceLb as serviceLbOff } from '../../src/cluster/k3s/service-flags.ts'
@@ -646,9 +647,11 @@ describe('an ordinary cluster', () => {
       .map(({ level, id }) => `${level} ${id}`)
 
   test('has no warning, with the release that init chooses', async () => {
-    expect(toRead(await homePlan())).toEqual([])
     const version = bestRelease({ kubernetes: 'v1.34.1+k3s1', kernels: [] })
-    expect(toRead(await homePlan(undefined, [], { cilium: { version } }))).toEqual([])
+    // Every plan warns until this minor release of migrate has passed a move on a real cluster.
+    const ofEveryPlan = proofs.some(({ stages }) => stages.includes('move')) ? [] : ['warns handover-release']
+    expect(toRead(await homePlan())).toEqual(ofEveryPlan)
+    expect(toRead(await homePlan(undefined, [], { cilium: { version } }))).toEqual(ofEveryPlan)
   })
 
   test('has at most four things to read with the values that most people want', async () => {
