@@ -8,7 +8,7 @@ import { evidenceBefore, safety, verification } from './shared.ts'
 
 const goal = 'services'
 
-const repairing = [builtin['pods-mended'](), builtin['nodes-reachable']()]
+const repairing = [builtin['pods-mended'](), builtin['nodes-reachable'](), builtin['policies-protected']()]
 const cleaning = [
   builtin['kube-router-rules'](),
   builtin['flannel-files'](),

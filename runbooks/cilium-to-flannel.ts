@@ -45,6 +45,7 @@ export const ciliumToFlannel = defineRunbook({
     phase('validate', 'Validate', [
       builtin['pods-on-flannel'](),
       ifInCommit(context, restOfMove),
+      builtin['policies-protected'](), // the corrections of Cilium's own kind are gone
       builtin.unquiet(),
       verification,
       builtin['start-released'](),

@@ -58,6 +58,7 @@ const withoutMove = (stages: Stage[]): Phase[] => [
     builtin['flows-kept'](),
     builtin['baseline-holds'](),
   ]),
+  phase('policies', 'Policies', [builtin['policies-protected']()]), // for the corrections of an earlier release
   restartsK3s(stages) ? quietBeforeRestart : quiet,
   ...stages.map(stagePhase),
   validate,

@@ -44,6 +44,7 @@ jobs:
       matrix:
         test:
           - real/all-at-once
+          - real/corrections
           - real/crash-loop
           - real/default-k3s
           - real/diagnose

@@ -20,6 +20,7 @@ import {
 import { ownFile } from '../changes/release/own-file.ts'
 import { dropsOtherPorts } from '../cluster/cilium/release-table.ts'
 import { exportedCorrections } from '../cluster/policies/exported.ts'
+import { correctionFindings } from '../cluster/policies/outdated.ts'
 import { expiry, relayWillExpire } from '../cluster/values/certificates.ts'
 import { claimsAddresses, servicesAtNodes } from '../cluster/values/node-addresses.ts'
 import { makeFolder, writeDurably } from '../engine/durable-file.ts'
@@ -28,6 +29,7 @@ import { valuesFileOf } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { withChartVersion } from '../inventory/values-file/completed.ts'
 import { refuseValuesOfTrial } from '../moves/in-place/trial.ts'
+import { correctionFindingsText } from '../report/policies-text.ts'
 import { paragraph, table } from '../report/table.ts'
 import { commonOptions, inventoryOf } from './call.ts'
 import { isOneOf, writeNamed } from './files.ts'
@@ -115,19 +117,19 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
   refuseValuesOfTrial(release.values)
   const { chart } = inventory.cilium
   const repo = 'repo' in chart ? chart.repo : 'https://helm.cilium.io'
-  const { files, changing, remarks } = filesFor(
-    folder,
-    inventory,
-    release,
-    repo,
-    await exportedCorrections(cluster.kube),
-  )
+  const corrections = await exportedCorrections(cluster.kube)
+  const { files, changing, remarks } = filesFor(folder, inventory, release, repo, corrections)
+  // K3s' settings say at which addresses the pods call the API.
+  const findings =
+    corrections === ''
+      ? []
+      : correctionFindings(await cluster.reader.read(['kube', 'k3s'], 'answering', null), inventory.accept)
   await writeNamed(folder, async () => {
     await makeFolder(folder)
     for (const { name, text } of changing) await writeDurably(join(folder, name), text)
   })
   if (json) {
-    process.stdout.write(printedJson({ kind: 'exported', folder, files: files.map(({ name }) => name) }))
+    process.stdout.write(printedJson({ kind: 'exported', folder, files: files.map(({ name }) => name), findings }))
     return
   }
   const isExposed =
@@ -182,6 +184,7 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
           ...releaseFromK3s.map((line) => `  ${line}`),
         ]
       : []),
+    ...correctionFindingsText(findings, terminal),
   ]
   process.stdout.write(`${lines.join('\n')}\n`)
 }

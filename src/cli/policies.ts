@@ -3,6 +3,7 @@ import type { Command } from 'commander'
 import { printedJson } from '../base/visible.ts'
 import type { Correction } from '../cluster/policies/correction.ts'
 import { afterMove, corrected } from '../cluster/policies/corrections.ts'
+import { correctionFindings } from '../cluster/policies/outdated.ts'
 import { makeFolder, writeDurably } from '../engine/durable-file.ts'
 import { unifiedDiff } from '../report/file-diff.ts'
 import { policiesJson, policiesText } from '../report/policies-text.ts'
@@ -35,6 +36,7 @@ export async function policies({ facts: file, output }: PoliciesFlags, self: Com
     policies: facts.kube.policies.length,
     corrections,
     correctPolicies,
+    findings: correctionFindings(facts, inventory.accept),
   }
   if (output !== undefined) await writeNamed(output, () => save(output, corrections))
   if (json) process.stdout.write(printedJson(policiesJson(compared), 2))

@@ -5,6 +5,9 @@ import { whyDifferent } from '../cluster/policies/checks.ts'
 import type { PolicyComparison, PolicyDifference } from '../cluster/policies/compare.ts'
 import type { Correction } from '../cluster/policies/correction.ts'
 import type { Corrected } from '../cluster/policies/corrections.ts'
+import type { Finding } from '../engine/model.ts'
+import { printedFindingSchema } from '../engine/records.ts'
+import { findingsText } from './findings-text.ts'
 import { type TextOptions, wrap } from './table.ts'
 
 /** What `migrate policies --json` prints. See schema/policies.json. */
@@ -29,6 +32,9 @@ export const policiesSchema = z.object({
   corrections: z.array(
     z.object({ policy: z.string(), apply: z.enum(['before', 'after']), name: z.string(), manifest: z.string() }),
   ),
+  findings: z
+    .array(printedFindingSchema)
+    .describe('Corrections in the cluster that no longer fit their policies, or whose policies are not protected.'),
 })
 
 interface Compared extends PolicyComparison {
@@ -37,6 +43,8 @@ interface Compared extends PolicyComparison {
   corrections: readonly Correction[]
   /** The run applies them, and the comparison has them. */
   correctPolicies: boolean
+  /** Of the corrections that the cluster has. */
+  findings: readonly Finding[]
 }
 
 export const policiesJson = (compared: Compared): z.infer<typeof policiesSchema> => ({
@@ -53,6 +61,7 @@ export const policiesJson = (compared: Compared): z.infer<typeof policiesSchema>
   unchanged: compared.unchanged,
   incomplete: compared.incomplete,
   corrections: compared.corrections.map(({ policy, apply, name, manifest }) => ({ policy, apply, name, manifest })),
+  findings: printedFindingSchema.array().parse(compared.findings),
 })
 
 /** One line under a plan. */
@@ -92,8 +101,12 @@ export function policiesText(compared: Compared, { colour, width }: TextOptions)
     ...(incomplete === ''
       ? []
       : wrap(`Not compared completely, because there are too many pods, policies or exceptions: ${incomplete}`, width)),
+    ...correctionFindingsText(compared.findings, { colour, width }),
   ]
 }
+
+export const correctionFindingsText = (findings: readonly Finding[], options: TextOptions): string[] =>
+  findings.length === 0 ? [] : ['', ...findingsText(findings, { ...options, verbose: false, afterRun: true })]
 
 const correctionText = ({ name, apply, replaces }: Correction): string =>
   replaces === null ? `add ${apply === 'after' ? 'CiliumNetworkPolicy ' : ''}${name}` : 'edit it'

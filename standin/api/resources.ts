@@ -63,6 +63,14 @@ export const builtIn: readonly ResourceType[] = [
   type('rbac.authorization.k8s.io', 'v1', 'roles', 'Role', true),
   type('rbac.authorization.k8s.io', 'v1', 'rolebindings', 'RoleBinding', true),
   type('storage.k8s.io', 'v1', 'storageclasses', 'StorageClass', false, ['sc']),
+  type('admissionregistration.k8s.io', 'v1', 'validatingadmissionpolicies', 'ValidatingAdmissionPolicy', false),
+  type(
+    'admissionregistration.k8s.io',
+    'v1',
+    'validatingadmissionpolicybindings',
+    'ValidatingAdmissionPolicyBinding',
+    false,
+  ),
   type('scheduling.k8s.io', 'v1', 'priorityclasses', 'PriorityClass', false, ['pc']),
   type(
     'apiextensions.k8s.io',

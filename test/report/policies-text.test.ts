@@ -18,6 +18,7 @@ const compared = {
   policies: 2,
   corrections: after.corrections,
   correctPolicies: true,
+  findings: [],
 }
 
 test('lists what closes by policy, with the reason, the connections and what to do', () => {

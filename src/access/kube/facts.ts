@@ -3,6 +3,7 @@ import { ciliumRuleSchema } from './cilium-policy.ts'
 import { nodePolicySchema } from './correction.ts'
 import { managerSchema } from './managed-by.ts'
 import { policySpecSchema } from './policy-spec.ts'
+import { protectedPolicySchema } from './protection.ts'
 
 /** Marks what this run suspended, so that only that is resumed, also by another operator. */
 export const suspendedAnnotation = 'cni-migrate.io/suspended'
@@ -118,6 +119,8 @@ export const kubeSchema = z.object({
       manager: managerSchema.exactOptional(),
     }),
   ),
+  /** Those whose change our admission policy refuses. Absent: none, or facts of an older version. */
+  protectedPolicies: z.array(protectedPolicySchema).exactOptional(),
   services: z.array(
     z.object({
       namespace: z.string(),

@@ -9,6 +9,7 @@ import { type KubeFacts, type KubePod, suspendedAnnotation, suspendedByTest } fr
 import { helmChart, readHelmRelease } from './helm-release.ts'
 import { managersOf } from './managed-by.ts'
 import * as objects from './objects.ts'
+import { readProtected } from './protection.ts'
 
 /** The API versions of Flux's kinds, newest first. Each version that the API serves has the same objects. */
 const fluxKinds: readonly { kind: string; apiVersions: readonly string[] }[] = [
@@ -175,7 +176,7 @@ async function readAll(api: KubeApi): Promise<KubeFacts> {
   const list = <S extends z.ZodType>(apiVersion: string, kind: string, schema: S) =>
     listOf(api, { apiVersion, kind }, schema)
   const listing = list('v1', 'Pod', objects.pod)
-  const [nodes, pods, namespaces, policies, services, cronJobs, leases, flux, cilium] = await Promise.all([
+  const [nodes, pods, namespaces, policies, services, cronJobs, leases, flux, cilium, protecting] = await Promise.all([
     list('v1', 'Node', objects.node),
     listing,
     list('v1', 'Namespace', objects.namespace),
@@ -185,6 +186,7 @@ async function readAll(api: KubeApi): Promise<KubeFacts> {
     list('coordination.k8s.io/v1', 'Lease', objects.lease),
     readFlux(api),
     readCilium(api, listing),
+    readProtected(api),
   ])
   const mayBeOldArgo = pods.some(({ metadata }) => /argo-?cd-/.test(metadata.name))
   return {
@@ -205,6 +207,7 @@ async function readAll(api: KubeApi): Promise<KubeFacts> {
       const isCorrection = labels[correctionLabel] === 'added'
       return { namespace, name, spec, ...(isCorrection && { isCorrection }), ...(manager && { manager }) }
     }),
+    ...(protecting.length > 0 && { protectedPolicies: protecting }),
     services: services.map(objects.serviceFacts),
     cronJobs: cronJobs.map((job) => ({
       ...suspension(job),

@@ -20,6 +20,7 @@ import { afterMove, corrected } from './corrections.ts'
 import { blocksOf, podLabelKeys } from './ends.ts'
 import { ciliumWith, type Enforcer } from './enforcers.ts'
 import { contestedIn } from './exceptions.ts'
+import { correctionsCanBeProtected } from './protection.ts'
 import { familiesOf, namesSome, placedRules } from './ranges.ts'
 import { matches, type Policy, policiesOf } from './verdict.ts'
 import { onceSelecting, withoutPods } from './waiting.ts'
@@ -139,6 +140,7 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
     [
       ...found,
       ...editsUndone(facts, corrections, check),
+      ...correctionsCanBeProtected(facts.kube, corrections),
       ...incomplete.map((namespace) =>
         check.harms(
           [`policies-not-compared:${namespace}`],

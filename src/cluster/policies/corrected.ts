@@ -10,6 +10,7 @@ import type { World } from '../../model/steps/world.ts'
 import { type Correction, objectOf, specOf, stateOf, withCorrections } from './correction.ts'
 import { ciliumCorrections, corrected } from './corrections.ts'
 import { networkPolicy } from './manifests.ts'
+import { editablePatch } from './protection.ts'
 
 type Stored = Pick<Correction, 'policy' | 'manifest' | 'replaces'>
 interface CorrectionChange {
@@ -78,11 +79,14 @@ const correcting: Omit<Correcting, 'name' | 'diff'> = {
             `${kind} ${namespace}/${name} was changed, and is left as it is`,
           )
         else if (former === null) await kube.delete({ apiVersion, kind }, name, namespace)
-        else
+        else {
+          // The admission policy may still be in force. It lets this pass, because the policy had the annotation.
+          await kube.patch(networkPolicy, name, namespace, { metadata: editablePatch('true') })
           await kube.patch(networkPolicy, name, namespace, {
-            metadata: { labels: { [correctionLabel]: null } },
+            metadata: { labels: { [correctionLabel]: null }, ...editablePatch(null) },
             spec: former.spec,
           })
+        }
       }
     },
   },

@@ -2,11 +2,14 @@
 import type { NodePolicy } from '../../access/kube/correction.ts'
 import type { LabelSelector } from '../../access/kube/policy-spec.ts'
 import type { Finding } from '../../engine/model.ts'
+import { freeAddressIn, isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf, withAccepted } from '../../model/steps/finding.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { endsOf, type Port, portFinder } from './ends.ts'
 import { ciliumOf } from './enforcers.ts'
+import { gatewayOf } from './node-addresses.ts'
+import { correctionsAreProtected } from './protection.ts'
 import { type Direction, type End, evaluatorOf, type Flow, matches, type Policy, typesOf } from './verdict.ts'
 import { podFor } from './waiting.ts'
 
@@ -24,11 +27,23 @@ const portsOf = ({ toPorts }: Pick<NodePolicy['spec']['egress'][number], 'toPort
     /^\d+$/.test(port) ? { port: Number(port) || 1, protocol: protocol as Port['protocol'] } : [],
   )
 
+/** A move may have given the pods another range. An ipBlock that has flannel's ranges still means all pods. */
+function inFlannelRanges(facts: Facts): Facts {
+  const ranges = new Map(facts.kube.nodes.map(({ name, podCidr }) => [name, podCidr]))
+  const pods = facts.kube.pods.map((pod) => {
+    const range = ranges.get(pod.node ?? '')
+    if (!range || pod.ip === null || pod.hostNetwork || isInCidr(pod.ip, range)) return pod
+    return { ...pod, ip: freeAddressIn(range, [range.replace(/\/.*/, ''), gatewayOf(range)]) }
+  })
+  return { ...facts, kube: { ...facts.kube, pods } }
+}
+
 /** When it is made, a correction allows only what kube-router allows without it. */
-export function correctionsUpToDate(facts: Facts): Finding[] {
-  const { kube } = facts
-  const [added, forNodes] = [kube.policies.filter((one) => one.isCorrection), kube.cilium.corrections ?? []]
+export function correctionsUpToDate(given: Facts): Finding[] {
+  const [added, forNodes] = [given.kube.policies.filter((one) => one.isCorrection), given.kube.cilium.corrections ?? []]
   if (added.length + forNodes.length === 0) return []
+  const facts = inFlannelRanges(given)
+  const { kube } = facts
   const owners = { ...kube, policies: kube.policies.filter((one) => !one.isCorrection) }
   const cilium = ciliumOf(facts)
   const { forNodes: _, ...uncorrected } = cilium
@@ -103,3 +118,9 @@ export function correctionsUpToDate(facts: Facts): Finding[] {
     harm('policy-closes', leftOver, 'isolate pods that your own policies no longer isolate'),
   ].flat()
 }
+
+/** What `verify`, `policies` and `export` say about the corrections that a cluster has. */
+export const correctionFindings = (facts: Facts, accepted: readonly string[]): Finding[] => [
+  ...correctionsUpToDate(facts).map((one) => withAccepted(one, accepted)),
+  ...correctionsAreProtected(facts.kube),
+]

@@ -1,11 +1,14 @@
 import { bind } from '../../engine/model.ts'
 import type { StepTable } from '../../model/steps/declare.ts'
 import { minutes, onCluster } from '../../model/steps/step.ts'
+import { flannelRuns } from '../flannel/flags.ts'
 import { nodesAllowed, policiesCorrected } from './corrected.ts'
+import { policiesProtected } from './protected.ts'
+import { correctedPolicies } from './protection.ts'
 
 const risk = 'a correction does not follow later edits of your policy. migrate export writes the corrections for Git'
 
-/** A plan has both even if it corrects nothing. The checks count on them, also for a policy that is newer than the plan. */
+/** The plan of a move has them even if it corrects nothing. The checks count on them, also for a policy that is newer than the plan. */
 export const policySteps = {
   'policies-corrected': ({ inventory: { cilium } }) => ({
     ...onCluster,
@@ -27,5 +30,19 @@ export const policySteps = {
     risk,
     timeoutMs: minutes(2),
     when: () => cilium.correctPolicies,
+  }),
+
+  'policies-protected': ({ inventory: { cilium } }) => ({
+    ...onCluster,
+    title: 'Protect the corrected NetworkPolicies from changes that their corrections would defeat',
+    why: 'A correction would go on allowing what you close in its policy. An admission policy refuses that change, and names the command that lets it pass.',
+    operation: bind(policiesProtected, () => undefined),
+    undoWhileDown: 'waits',
+    risk: 'a pipeline that edits or deletes a corrected policy fails until you run that command. An unchanged policy is applied as before',
+    timeoutMs: minutes(2),
+    when: (facts) =>
+      (cilium.correctPolicies && flannelRuns(facts)) ||
+      facts.kube.protectedPolicies !== undefined ||
+      correctedPolicies(facts.kube).length > 0,
   }),
 } satisfies StepTable

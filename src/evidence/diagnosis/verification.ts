@@ -10,6 +10,7 @@ import { isInTrial, isMigrated } from '../../cluster/cilium/standing.ts'
 import { firewallKept } from '../../cluster/firewall/checks.ts'
 import { roomLeft } from '../../cluster/host/disk-room.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
+import { correctionFindings } from '../../cluster/policies/outdated.ts'
 import { valuesAtEnd } from '../../cluster/values/ends.ts'
 import { tunnelPortOf, valuesKept } from '../../cluster/values/lost-values.ts'
 import { nodesSparedNow } from '../../cluster/values/node-addresses.ts'
@@ -71,6 +72,7 @@ const besideTraffic = (inventory: Inventory, before: Facts, now: Facts): Finding
 export const verification = (inventory: Inventory, before: Facts, now: Facts): Finding[] => [
   ...checkTraffic(inventory, before, now, { waits: false }),
   ...besideTraffic(inventory, before, now),
+  ...correctionFindings(now, inventory.accept),
 ]
 
 /** A run must be able to end. It does not wait for what was wrong before it began, or for what can never be known. */

@@ -53,8 +53,8 @@ function apiOf(facts: Facts) {
         spec: policySpecSchema.parse(spec),
         isCorrection: true,
       }),
-    patch: async (_kind: object, name: string, _namespace: string, { spec }: { spec: object }) =>
-      void Object.assign(policies[at(name)] ?? {}, { spec: policySpecSchema.parse(spec) }),
+    patch: async (_kind: object, name: string, _namespace: string, { spec }: { spec?: object }) =>
+      void Object.assign(policies[at(name)] ?? {}, spec && { spec: policySpecSchema.parse(spec) }),
     get: async (_kind: object, name: string) => policies[at(name)] ?? null,
     delete: async (_kind: object, name: string) => void policies.splice(at(name), 1),
   }

@@ -46,6 +46,8 @@ const served = new Set([
   'PodDisruptionBudget',
   'ValidatingWebhookConfiguration',
   'MutatingWebhookConfiguration',
+  'ValidatingAdmissionPolicy',
+  'ValidatingAdmissionPolicyBinding',
   ...balancerKinds,
 ])
 const isServed = (state: ClusterState, kind: string): boolean =>
