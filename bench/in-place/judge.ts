@@ -64,6 +64,15 @@ export function noticed(figures: Figures): string[] {
   ]
 }
 
+/** Every allowed connection works again within 2 s, none that is open ends, and no forbidden one opens. */
+export const staysOpen = (figures: Figures): string[] => [
+  ...breaches(figures),
+  ...gapsOver(figures, () => stageGapMs),
+  ...lostConnections(figures, () => false),
+  ...newPodProblems(figures.newcomers, () => false),
+  ...podsDisturbed(figures),
+]
+
 /** The words of `migrate`, and the paths whose open connections they cover. */
 const endings: readonly (readonly [words: string, paths: RegExp])[] = [
   ['from outside the cluster to Services and host ports', /LoadBalancer|NodePort|host port/],

@@ -1,5 +1,7 @@
 /** What diagnose says of a healthy cluster and of one with four faults, and verify after the move. The tests build on each other. */
 import { type ChildProcess, spawn } from 'node:child_process'
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { applyAndWait } from '../../bench/in-place/workload.ts'
 import type { Lab } from '../../src/lab/lab.ts'
@@ -78,6 +80,34 @@ test('on a healthy cluster, with rollouts and a pod that keeps trying a forbidde
     expect(forbidden.map((one) => one.name)).toContain('shop/nosy -> shop/web:9000/tcp')
     expect(tried.byClients).toBeGreaterThan(0)
   }
+})
+
+test('a baseline counts as many refused packets for a pod as the kernel does', async () => {
+  await applyAndWait(lab, workloads.refusing)
+  const address = await kubectl("-n judge get pod -l app=db -o 'jsonpath={.items[0].status.podIP}'")
+  const inKernel = async () => {
+    const rules = await onNode(lab, 's1', 'iptables-save -c -t filter')
+    const chain = new RegExp(`-d ${address}/32 .*-j (KUBE-POD-FW-\\w+)`).exec(rules)?.[1]
+    return Number(new RegExp(`^\\[(\\d+):\\d+\\] -A ${chain} .*-j REJECT`, 'm').exec(rules)?.[1])
+  }
+  const baseline = operator.must('baseline', '--duration', '30s')
+  // The first sample is the zero. It has been taken when later requests to sample run.
+  const samplers = new Set<string>()
+  const sampler = () => onNode(lab, 's1', "pgrep -n -f '[ ]sample-rejects$' || :")
+  await expect.poll(async () => samplers.add(await sampler()).difference(new Set([''])).size).toBeGreaterThan(2)
+  const before = await inKernel()
+  await kubectl(`-n shop exec deploy/nosy -- sh -c 'for _ in 1 2 3 4 5; do nc -w 1 ${address} 5432 -e true; done; :'`)
+  const refused = (await inKernel()) - before
+  await baseline
+  await kubectl('delete namespace judge')
+
+  const folder = join(operator.home, '.migrate/home-cluster/baselines')
+  const { rejects } = JSON.parse(readFileSync(join(folder, readdirSync(folder).sort().at(-1)), 'utf8'))
+  const ofDb = rejects.flatMap((node) => node.rejects).filter(({ namespace }) => namespace === 'judge')
+  const counted = ofDb.flatMap(({ increments }) => increments).reduce((sum, [, count]) => sum + count, 0)
+  console.log(`The kernel has refused ${refused} packets, and the baseline has ${counted}.`)
+  expect(refused).toBeGreaterThanOrEqual(5)
+  expect(counted).toBe(refused)
 })
 
 test('stale rules in the other backend of iptables are named, with the connections that they stop', async () => {

@@ -22,8 +22,8 @@ type Node struct{}
 // msPerCPUMs limits the sampling to 2 % of a core.
 const msPerCPUMs = 50
 
-// isTorn is how reject-counters.awk ends for a table that has a chain twice.
-const isTorn = 75
+// How reject-counters.awk ends for rules of a form that it does not know, and for a table that has a chain twice.
+const isUnknown, isTorn = 65, 75
 
 var errTorn = errors.New("the table changed while it was read")
 
@@ -46,8 +46,11 @@ func (one saver) read(reduce string) (string, error) {
 	if err := save.Wait(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, bytes.TrimSpace(said.Bytes()))
 	}
-	if awk.ProcessState.ExitCode() == isTorn {
+	switch awk.ProcessState.ExitCode() {
+	case isTorn:
 		return "", errTorn
+	case isUnknown:
+		return "", errors.New("kube-router's rules have a form that this release of migrate does not know")
 	}
 	return string(state), errs.Wrap(err, "running awk")
 }

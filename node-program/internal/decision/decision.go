@@ -45,6 +45,9 @@ type API struct {
 // ErrForbidden is also the answer to a watch in a run that 0.12.0 or an earlier release began: its Role only lets nodes ask.
 var ErrForbidden = errors.New("the API answers 403 Forbidden")
 
+// ErrNotFound says that the API has no such object.
+var ErrNotFound = errors.New("the API answers 404 Not Found")
+
 var errChanged = errors.New("the API answers 409 Conflict")
 
 var serverLine = regexp.MustCompile(`(?m)^\s*server: (\S+)`)
@@ -102,6 +105,8 @@ func (api API) call(ctx context.Context, method, path string, body []byte, read 
 		return read(json.NewDecoder(io.LimitReader(response.Body, mostBytes)))
 	case http.StatusForbidden:
 		return ErrForbidden
+	case http.StatusNotFound:
+		return ErrNotFound
 	case http.StatusConflict:
 		return errChanged
 	default:

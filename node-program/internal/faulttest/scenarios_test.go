@@ -75,6 +75,10 @@ var ofHandover = []scenario{
 	},
 	{name: "identify", given: `{"addresses":["10.42.0.7"]}`, shows: `"identities":\[1000\]`},
 	{name: "stay", given: "{}", prepare: []string{"remove " + folder + "/stays"}, shows: `^\+.*/stays`, mayDiffer: forConnections},
+	{
+		name: "try-way-back", given: "{}", shows: `"unprotected":\["shop/web"\]`,
+		prepare: []string{"! iptables -N KUBE-ROUTER-FORWARD 2>/dev/null || iptables -A FORWARD -j KUBE-ROUTER-FORWARD"},
+	},
 }
 
 const (

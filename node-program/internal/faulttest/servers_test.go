@@ -63,18 +63,23 @@ func (node *node) startAgent() {
 	nettest.ServeAsAgent(node.t, routes.ServeHTTP)
 }
 
-// startAPI stands in for the API, whose decision is Cilium. The kubelet has the server's own keys.
+// startAPI stands in for the API, whose decision is Cilium, and which has a policy for the pod. Its clients have the server's own keys.
 func (node *node) startAPI() {
-	server := httptest.NewUnstartedServer(pages{"/api/v1/namespaces/kube-system/configmaps/cni-migrate-handover": `{"data":{"network":"cilium"}}`})
+	server := httptest.NewUnstartedServer(pages{
+		"/api/v1/namespaces/kube-system/configmaps/cni-migrate-handover": `{"data":{"network":"cilium"}}`,
+		"/apis/networking.k8s.io/v1/namespaces/shop/networkpolicies":     `{"items":[{"spec":{"policyTypes":["Ingress"]}}]}`,
+		"/api/v1/namespaces/shop/pods/web":                               `{"status":{"podIP":"10.42.0.7"}}`,
+	})
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)
 	server.StartTLS()
 	own := server.TLS.Certificates[0]
 	key, err := x509.MarshalPKCS8PrivateKey(own.PrivateKey)
 	nettest.Must(node.t, err)
 	certificate := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: own.Certificate[0]}))
+	keyText := string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))
 	for name, text := range map[string]string{
 		"kubelet.kubeconfig": "server: " + server.URL, "server-ca.crt": certificate, "client-kubelet.crt": certificate,
-		"client-kubelet.key": string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})),
+		"client-kubelet.key": keyText, "client-k3s-controller.crt": certificate, "client-k3s-controller.key": keyText,
 	} {
 		node.write(string(decision.Kubelet)+"/"+name, text)
 	}

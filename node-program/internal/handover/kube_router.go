@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"cni-migrate/node-program/internal/decision"
@@ -31,8 +30,6 @@ const (
 	// nextSync is how long a chain that allows everything must last to be believed while the API can't be asked.
 	// The sync that corrects a wrong one needs no API, and begins at once.
 	nextSync = 15 * time.Second
-	// releasePatience is how long a rollback waits for kube-router before it reports the pods that are still closed.
-	releasePatience = 30 * time.Second
 )
 
 // hadKubeRouter tells whether kube-router worked before the move. It returns ifUnknown for a move that has not noted that.
@@ -62,9 +59,13 @@ type catchUp struct {
 	*Node
 	// allowsAllSince has the time at which a chain without a policy was first seen.
 	allowsAllSince map[exposure]time.Time
+	// foreign has the chain that the address had before kube-router could know the pod. It is that of a pod that has ended.
+	foreign map[exposure]string
 }
 
-func (node *Node) catchUp() catchUp { return catchUp{node, map[exposure]time.Time{}} }
+func (node *Node) catchUp() catchUp {
+	return catchUp{node, map[exposure]time.Time{}, map[exposure]string{}}
+}
 
 // waiting is an exposure that lasts.
 type waiting struct {
@@ -77,19 +78,18 @@ type waiting struct {
 }
 
 // judge ends the exposures that it can, and returns the others. running may lack pods that are just starting.
-func (up catchUp) judge(all []exposure, running []pods.Pod) (left []waiting, err error) {
-	rules, err := up.readRouterRules()
-	if err != nil {
-		return nil, err
-	}
-	isEnforcing := up.hadKubeRouter(rules[false].hasStarted)
+// areUnborn: their containers are known not to have started, also if the API does not answer.
+func (up catchUp) judge(all []exposure, running []pods.Pod, areUnborn bool) (left []waiting, err error) {
+	// Rules that can't be read protect no pod.
+	rules, rulesErr := up.readRouterRules()
+	isEnforcing := up.hadKubeRouter(rules[false].hasStarted || rulesErr != nil)
 	ctx, cancel := context.WithTimeout(context.Background(), apiPatience)
 	defer cancel()
 	api := up.policyReader(ctx)
 	defer api.close()
 	var ended []exposure
 	err = errs.Each(all, func(one exposure) (err error) {
-		lasts, entry := false, waiting{exposure: one}
+		lasts, entry := false, waiting{exposure: one, isUnborn: areUnborn}
 		switch at := slices.IndexFunc(running, func(pod pods.Pod) bool { return pod.ID == one.sandbox }); {
 		case !isEnforcing:
 		case at < 0:
@@ -104,10 +104,11 @@ func (up catchUp) judge(all []exposure, running []pods.Pod) (left []waiting, err
 		} else {
 			ended = append(ended, one)
 			delete(up.allowsAllSince, one)
+			delete(up.foreign, one)
 		}
 		return err
 	})
-	return left, errors.Join(err, up.forget(ended))
+	return left, errors.Join(rulesErr, err, up.forget(ended))
 }
 
 // isStarting is for a pod that containerd has not noted. Our plugin hears of a pod's end only while it is in the configuration.
@@ -120,19 +121,22 @@ func (node *Node) isStarting(sandbox string) (bool, error) {
 // lasts also notes in the entry why.
 func (up catchUp) lasts(entry *waiting, rules routerRules, api *policyReader) bool {
 	one := entry.exposure
-	hasChain, isRestricted := rules.of(entry.pod, one)
-	if isRestricted {
+	chain, isRestricted := rules.of(one)
+	hasPolicy, isUnborn, err := api.ask(entry.pod, one.direction)
+	if entry.isUnborn = entry.isUnborn || isUnborn; entry.isUnborn {
+		up.foreign[one] = chain
+	}
+	hasChain := chain != "" && chain != up.foreign[one]
+	if hasChain && isRestricted {
 		return false
 	}
 	if hasChain && up.allowsAllSince[one].IsZero() {
 		up.allowsAllSince[one] = time.Now()
 	}
-	hasPolicy, isUnborn, err := api.ask(entry.pod, one.direction)
 	if err != nil {
 		entry.isUnasked = hasChain
 		return !hasChain || time.Since(up.allowsAllSince[one]) < nextSync
 	}
-	entry.isUnborn = isUnborn
 	return hasPolicy
 }
 
@@ -181,21 +185,24 @@ func (reader *policyReader) ask(pod pods.Pod, direction decision.Direction) (has
 	return slices.ContainsFunc(policies, restricts), object.Status.PodIP == "", nil
 }
 
-// round judges all notes.
-func (up catchUp) round() ([]waiting, error) {
+// round judges all notes. Whatever fails, it opens the pods when their time is up.
+func (up catchUp) round() (left []waiting, err error) {
 	// The notes come first: a pod is noted before containerd knows it.
-	all, err := up.exposures()
-	if err != nil {
-		return nil, err
-	}
+	all, notesErr := up.exposures()
 	if len(all) == 0 {
-		return nil, up.forget(nil)
+		return nil, errors.Join(notesErr, up.forget(nil))
 	}
 	running, err := pods.List()
-	if err != nil {
-		return nil, err
+	if err == nil {
+		left, err = up.judge(all, running, false)
 	}
-	return up.judge(all, running)
+	var names []string
+	for _, one := range left {
+		if !one.isUnborn {
+			names = append(names, one.pod.String())
+		}
+	}
+	return left, errors.Join(notesErr, err, up.openOverdue(slices.Compact(names)))
 }
 
 // followKubeRouter is the keeper's part. It sleeps while no pod is noted, and in the commit.
@@ -231,7 +238,7 @@ func (node *Node) protectNew(pod pods.Pod) error {
 	isClosed, err := node.noteUnprotected(pod)
 	if isClosed && err == nil {
 		// The keeper tries again.
-		_, judgeErr := node.catchUp().judge(exposuresOf(pod), []pods.Pod{pod})
+		_, judgeErr := node.catchUp().judge(exposuresOf(pod), []pods.Pod{pod}, true)
 		errs.Warn(judgeErr)
 	}
 	return err
@@ -259,27 +266,15 @@ func (node *Node) protectRunning() error {
 	}
 }
 
-// awaitProtected waits until no pod is closed, because the keeper goes next. A pod that is still pulling its image needs no wait:
-// it starts on flannel as any pod does.
-func (node *Node) awaitProtected(patience time.Duration) error {
-	for up, limit := node.catchUp(), time.Now().Add(patience); ; time.Sleep(250 * time.Millisecond) {
+// awaitOpen waits until no pod is closed, because the keeper goes next. That takes closesFor at most.
+func (node *Node) awaitOpen() error {
+	for up, limit := node.catchUp(), time.Now().Add(closesFor); ; time.Sleep(250 * time.Millisecond) {
 		if closed, err := node.closed(); len(closed) == 0 {
 			return err
 		}
-		left, err := up.round()
-		if time.Now().Before(limit) {
-			continue
+		isLast := time.Now().After(limit)
+		if _, err := up.round(); isLast {
+			return err
 		}
-		var names []string
-		for _, one := range left {
-			if !one.isUnborn {
-				names = append(names, one.pod.String())
-			}
-		}
-		if names = slices.Compact(names); len(names) > 0 {
-			return fmt.Errorf("kube-router does not enforce the policies of these pods yet, so their new connections are dropped: %s. "+
-				"Restart K3s on this node, or delete these pods", strings.Join(names[:min(len(names), 5)], ", "))
-		}
-		return errors.Join(err, node.openUnprotected())
 	}
 }

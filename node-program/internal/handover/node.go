@@ -95,5 +95,5 @@ func (node *Node) Release(nothing) (nothing, error) {
 	err := node.state.Releasing.During(func() error {
 		return pods.Each(func(pod pods.Pod) error { return pod.Release(node.settings) })
 	})
-	return nothing{}, errors.Join(err, node.awaitProtected(releasePatience))
+	return nothing{}, errors.Join(err, node.awaitOpen())
 }

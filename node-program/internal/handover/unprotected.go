@@ -13,6 +13,7 @@ import (
 	"cni-migrate/node-program/internal/decision"
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
+	"cni-migrate/node-program/internal/logs"
 	"cni-migrate/node-program/internal/pods"
 	"cni-migrate/node-program/internal/requests"
 	"cni-migrate/node-program/internal/store"
@@ -26,9 +27,10 @@ import (
  * first drops the new connections of the noted pods. kube_router.go removes each note when it has seen the pod's rules.
  */
 
-// closesFor is how long after a switch to flannel new pods start closed too. Later they start as they did before the move,
-// because a postStart hook that needs the network keeps the kubelet from publishing the address that kube-router waits for.
-const closesFor = time.Minute
+// closesFor is how long after a switch to flannel a pod can be closed. From then on, pods are open as they were before the move:
+// kube-router may be stuck, or a new release of it may write rules that we can't read. And a postStart hook that needs the network
+// keeps the kubelet from publishing the address that kube-router waits for. The messages of migrate name this time.
+const closesFor = 30 * time.Second
 
 // exposure is one direction of one address of a pod, in which kube-router may not enforce its policies yet.
 type exposure struct {
@@ -77,16 +79,37 @@ func (node *Node) noteUnprotected(all ...pods.Pod) (areClosed bool, err error) {
 	return areClosed, errs.Wrap(err, "keeping pods closed until kube-router protects them")
 }
 
-// endOldClosing needs the lock Protecting. It opens no pod that is closed.
-func (node *Node) endOldClosing() error {
+func (node *Node) isOverdue() (bool, error) {
 	closing, err := os.Stat(node.state.Closing)
-	if err != nil || time.Since(closing.ModTime()) < closesFor {
-		return errs.Ignore(err, fs.ErrNotExist)
+	// The clock may have been set back.
+	return err == nil && time.Since(closing.ModTime()).Abs() >= closesFor, errs.Ignore(err, fs.ErrNotExist)
+}
+
+// endOldClosing needs the lock Protecting. It leaves pods that are closed to openOverdue.
+func (node *Node) endOldClosing() error {
+	if isOverdue, err := node.isOverdue(); !isOverdue {
+		return err
 	}
 	if all, err := node.exposures(); len(all) > 0 || err != nil {
 		return err
 	}
 	return store.Remove(node.state.Closing)
+}
+
+// openOverdue opens all pods if their time is up, and notes those that kube-router was not seen to protect.
+func (node *Node) openOverdue(unprotected []string) error {
+	return node.state.Protecting.During(func() error {
+		if isOverdue, err := node.isOverdue(); !isOverdue {
+			return err
+		}
+		if len(unprotected) > 0 {
+			logs.Warning.Printf("opening pods whose policies are not in kube-router's rules: %s", strings.Join(unprotected, ", "))
+			errs.Warn(store.Save(node.state.Opened, strings.Join(unprotected, "\n")))
+		}
+		removeErr := store.Remove(node.state.Closing)
+		_, err := node.keepClosed()
+		return errors.Join(removeErr, err)
+	})
 }
 
 // forget removes these notes, and opens what they had closed.
@@ -110,7 +133,7 @@ func (node *Node) closeUnprotected() error {
 
 // openUnprotected is for a node whose pods Cilium protects, or that loses its keeper.
 func (node *Node) openUnprotected() error {
-	return errs.InOrder(func() error { return store.Remove(node.state.Closing) }, func() error { return node.forget(nil) })
+	return errs.InOrder(func() error { return store.Remove(node.state.Closing, node.state.Opened) }, func() error { return node.forget(nil) })
 }
 
 // closedChain is in mangle, because kube-router's sync loses what others write into filter. The node still reaches its pods, as

@@ -69,22 +69,49 @@ func withPolicy(t *testing.T, types string, test func(node testNode, api *httpte
 	})
 }
 
-// sync writes what kube-router has for web's address. Its policies allow everything, so only our rules drop a packet.
-func (node testNode) sync(name, ingress string) {
+// sync writes what kube-router has for web's address, with comments that no release has. Its policies allow everything, so only our
+// rules drop a packet.
+func (node testNode) sync(generation, ingress string) {
+	chain := "KUBE-POD-FW-" + generation
 	nettest.Sh(node.t, `iptables-restore --noflush <<END
 *filter
 :KUBE-ROUTER-FORWARD -
-:KUBE-POD-FW-A -
-:KUBE-NWPLCY-A -
--A INPUT -m comment --comment "KUBE-ROUTER rule to explicitly ACCEPT traffic that comply to network policies" -m mark --mark 0x20000/0x20000 -j ACCEPT
--A KUBE-POD-FW-A -s 10.42.0.7 -m comment --comment "run through default egress network policy chain" -j KUBE-NWPLCY-A
--A KUBE-POD-FW-A -d 10.42.0.7 -m comment --comment "run through `+ingress+`" -j KUBE-NWPLCY-A
--A KUBE-ROUTER-FORWARD -d 10.42.0.7 -m comment --comment "rule to jump traffic destined to POD name:`+name+` namespace: shop to chain KUBE-POD-FW-A" -j KUBE-POD-FW-A
+:`+chain+` -
+:`+byPolicy+` -
+:`+byDefault+` -
+-A `+chain+` -s 10.42.0.7 -m comment --comment "leaving" -j `+byDefault+`
+-A `+chain+` -d 10.42.0.7 -m comment --comment "arriving, by -j DROP" -j `+ingress+`
+-A KUBE-ROUTER-FORWARD -d 10.42.0.7 -m comment --comment "for a pod" -j `+chain+`
 COMMIT
 END`)
 }
 
-const byPolicy, byDefault = "nw policy web", "default ingress network policy chain"
+const byPolicy, byDefault = "KUBE-NWPLCY-AAAAAAAAAAAAAAAA", "KUBE-NWPLCY-DEFAULT"
+
+// answerAsUnborn makes the API say that web has no address yet, until the function that it returns is called.
+func answerAsUnborn(api *httptest.Server) (start func()) {
+	var isBorn atomic.Bool
+	answer := api.Config.Handler
+	api.Config.Handler = http.HandlerFunc(func(response http.ResponseWriter, request *http.Request) {
+		if isBorn.Load() || !strings.HasSuffix(request.URL.Path, "/pods/web") {
+			answer.ServeHTTP(response, request)
+		} else {
+			fmt.Fprint(response, `{"metadata":{"labels":{"app":"web"}}}`) //nolint:errcheck // a client that has gone is no fault of the test
+		}
+	})
+	return func() { isBorn.Store(true) }
+}
+
+// age makes the switch to flannel as old as pods can be closed.
+func (node testNode) age() {
+	nettest.Must(node.t, os.Chtimes(node.state.Closing, time.Time{}, time.Now().Add(-closesFor)))
+}
+
+func (node testNode) opened() string {
+	text, err := store.Text(node.state.Opened)
+	nettest.Must(node.t, err)
+	return text
+}
 
 // expectOpen takes the paths on which a new connection must work: in, out, and to-node. The node must always reach its pod.
 func (node testNode) expectOpen(paths string) {
@@ -118,27 +145,76 @@ func (node testNode) isClosed() bool {
 	return strings.Contains(nettest.Sh(node.t, "iptables -t mangle -S"), "CNI-MIGRATE-CLOSED")
 }
 
-func (node testNode) catchUpOnce() {
-	_, err := node.catchUp().round()
-	nettest.Must(node.t, err)
-}
-
 func TestANewPodStaysClosedUntilKubeRouterEnforcesItsPolicy(t *testing.T) {
-	withPolicy(t, `"Ingress"`, func(node testNode, _ *httptest.Server) {
+	withPolicy(t, `"Ingress"`, func(node testNode, api *httptest.Server) {
+		start, up := answerAsUnborn(api), node.catchUp()
+		expectAfterRound := func(paths string) {
+			t.Helper()
+			_, err := up.round()
+			nettest.Must(t, err)
+			node.expectOpen(paths)
+		}
 		nettest.Must(t, node.protectNew(web))
 		node.expectOpen(allPaths)
 		nettest.Must(t, node.propose(requests.Flannel, 0, longMs))
 		node.expectOpen("")
 
-		for _, rules := range [][2]string{{"ended-pod", byPolicy}, {"web", byDefault}} {
-			node.sync(rules[0], rules[1])
-			node.catchUpOnce()
-			node.expectOpen("out to-node")
-		}
+		// A pod that has ended had the address, and a policy.
+		node.sync("A", byPolicy)
+		expectAfterRound("out to-node")
+		start()
+		expectAfterRound("out to-node")
+		node.sync("B", byDefault)
+		expectAfterRound("out to-node")
+
 		node.startKeeper()
-		node.sync("web", byPolicy)
+		node.sync("C", byPolicy)
 		nettest.Await(func() bool { return !node.isClosed() })
-		node.expectOpen(allPaths)
+		if node.expectOpen(allPaths); node.opened() != "" {
+			t.Fatalf("it has opened %s because the time was up", node.opened())
+		}
+	})
+}
+
+func TestAPodOpensInTimeAndIsNamedIfTheRulesCannotBeRead(t *testing.T) {
+	for name, script := range map[string]string{
+		"another structure": "iptables -N NETPOL-POD; iptables -A KUBE-ROUTER-FORWARD -d 10.42.0.7 -j NETPOL-POD",
+		"no listing": `printf '#!/bin/sh\n[ "$*" != "-w 2 -S" ] && exec /usr/sbin/iptables "$@"\n' > /usr/local/sbin/iptables
+			chmod +x /usr/local/sbin/iptables`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			withPolicy(t, `"Ingress"`, func(node testNode, _ *httptest.Server) {
+				nettest.Sh(t, script)
+				nettest.Must(t, errors.Join(node.propose(requests.Flannel, 0, longMs), node.protectNew(web)))
+				node.expectOpen("out to-node")
+
+				node.age()
+				node.startKeeper()
+				nettest.Await(func() bool { return !node.isClosed() })
+				if node.expectOpen(allPaths); node.opened() != "shop/web" {
+					t.Fatalf("it names %q", node.opened())
+				}
+			})
+		})
+	}
+}
+
+func TestTheWayBackIsProvedOnlyByRulesThatRestrictThePod(t *testing.T) {
+	withPolicy(t, `"Ingress"`, func(node testNode, api *httptest.Server) {
+		start := answerAsUnborn(api)
+		expect := func(wanted string) {
+			t.Helper()
+			if answer, err := node.TryWayBack(nothing{}); err != nil || strings.Join(answer.Unprotected, " ") != wanted {
+				t.Fatalf("got %v and %v, want %q", answer, err, wanted)
+			}
+		}
+		expect("")
+		start()
+		expect("shop/web")
+		node.sync("A", byDefault)
+		expect("shop/web")
+		node.sync("B", byPolicy)
+		expect("")
 	})
 }
 
@@ -158,7 +234,8 @@ func TestAPodThatStartsDuringTheSwitchIsClosedOnlyWhereAPolicyApplies(t *testing
 func TestLongAfterTheSwitchPodsStartAsBeforeTheMove(t *testing.T) {
 	withPolicy(t, `"Ingress","Egress"`, func(node testNode, _ *httptest.Server) {
 		nettest.Must(t, node.propose(requests.Flannel, 0, longMs))
-		nettest.Must(t, errors.Join(os.Chtimes(node.state.Closing, time.Time{}, time.Now().Add(-closesFor)), node.protectNew(web)))
+		node.age()
+		nettest.Must(t, node.protectNew(web))
 		node.expectOpen(allPaths)
 	})
 }
@@ -169,17 +246,24 @@ func TestAfterACommitEveryPodWaitsForKubeRouter(t *testing.T) {
 		if _, err := node.Uncommit(nothing{}); err == nil || !strings.Contains(err.Error(), "first sync") {
 			t.Fatalf("got %v, want it to wait for the first sync", err)
 		}
-		node.sync("web", byDefault)
+		node.sync("A", byDefault)
 		_, err := node.Uncommit(nothing{})
 		nettest.Must(t, errors.Join(err, node.propose(requests.Flannel, 0, longMs)))
 		node.expectOpen("out to-node")
 
-		if err := node.awaitProtected(0); err == nil || !strings.Contains(err.Error(), "dropped: shop/web.") {
-			t.Fatalf("got %v, want it to name the pod", err)
+		node.age()
+		if nettest.Must(t, node.awaitOpen()); node.isClosed() || node.opened() != "shop/web" {
+			t.Fatalf("the pod is still closed, or it names %q", node.opened())
 		}
-		nettest.Must(t, errors.Join(os.Remove("/var/lib/cni/results/cbr0-a1-eth0"), node.awaitProtected(0)))
-		if node.isClosed() {
-			t.Fatal("the chain has outlasted its pod")
+	})
+}
+
+func TestNoRuleOutlastsItsPod(t *testing.T) {
+	withPolicy(t, `"Ingress"`, func(node testNode, _ *httptest.Server) {
+		nettest.Must(t, errors.Join(node.propose(requests.Flannel, 0, longMs), node.protectNew(web)))
+		nettest.Must(t, errors.Join(os.Remove("/var/lib/cni/results/cbr0-a1-eth0"), node.awaitOpen()))
+		if node.isClosed() || node.opened() != "" {
+			t.Fatalf("the chain is left, or it names %q", node.opened())
 		}
 	})
 }
@@ -196,7 +280,7 @@ func TestASlowAPIClosesNoRunningPodWithoutAPolicy(t *testing.T) {
 			}
 		})
 		nettest.Must(t, store.Put(node.state.Committed, "", 0o600))
-		node.sync("web", byPolicy)
+		node.sync("A", byPolicy)
 		_, err := node.Uncommit(nothing{})
 		nettest.Must(t, errors.Join(err, node.propose(requests.Flannel, 0, longMs)))
 		if node.isClosed() {
@@ -209,7 +293,7 @@ func TestWithoutTheAPIAChainThatLastsIsBelieved(t *testing.T) {
 	withPolicy(t, `"Ingress"`, func(node testNode, api *httptest.Server) {
 		api.Close()
 		nettest.Must(t, errors.Join(node.protectNew(web), node.propose(requests.Flannel, 0, longMs)))
-		node.sync("web", byPolicy)
+		node.sync("A", byPolicy)
 		up := node.catchUp()
 		_, err := up.round()
 		nettest.Must(t, err)

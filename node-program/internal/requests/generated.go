@@ -20,6 +20,7 @@ type Handover interface {
 	Release(Nothing) (Nothing, error)
 	TryRelease(TryRelease) (Nothing, error)
 	Look(Nothing) (LookAnswer, error)
+	TryWayBack(Nothing) (TryWayBackAnswer, error)
 	GetReady(Nothing) (Nothing, error)
 	Clock(Nothing) (ClockAnswer, error)
 	Measure(Measure) (MeasureAnswer, error)
@@ -35,25 +36,26 @@ type Handover interface {
 // OfHandover finds them by their names.
 func OfHandover(node Handover) Handlers {
 	return Handlers{
-		"stand-by":    handle(node.StandBy),
-		"stand-down":  handle(node.StandDown),
-		"take-over":   handle(node.TakeOver),
-		"ask":         handle(node.Ask),
-		"plug-in":     handle(node.PlugIn),
-		"adopt":       handle(node.Adopt),
-		"release":     handle(node.Release),
-		"try-release": handle(node.TryRelease),
-		"look":        handle(node.Look),
-		"get-ready":   handle(node.GetReady),
-		"clock":       handle(node.Clock),
-		"measure":     handle(node.Measure),
-		"propose":     handle(node.Propose),
-		"renew":       handle(node.Renew),
-		"stay":        handle(node.Stay),
-		"commit":      handle(node.Commit),
-		"uncommit":    handle(node.Uncommit),
-		"hold":        handle(node.Hold),
-		"identify":    handle(node.Identify),
+		"stand-by":     handle(node.StandBy),
+		"stand-down":   handle(node.StandDown),
+		"take-over":    handle(node.TakeOver),
+		"ask":          handle(node.Ask),
+		"plug-in":      handle(node.PlugIn),
+		"adopt":        handle(node.Adopt),
+		"release":      handle(node.Release),
+		"try-release":  handle(node.TryRelease),
+		"look":         handle(node.Look),
+		"try-way-back": handle(node.TryWayBack),
+		"get-ready":    handle(node.GetReady),
+		"clock":        handle(node.Clock),
+		"measure":      handle(node.Measure),
+		"propose":      handle(node.Propose),
+		"renew":        handle(node.Renew),
+		"stay":         handle(node.Stay),
+		"commit":       handle(node.Commit),
+		"uncommit":     handle(node.Uncommit),
+		"hold":         handle(node.Hold),
+		"identify":     handle(node.Identify),
 	}
 }
 
@@ -254,6 +256,10 @@ type Tunnel struct {
 type LookAnswer struct {
 	FilterPriority int      `json:"filterPriority"`
 	Tunnels        []Tunnel `json:"tunnels"`
+}
+
+type TryWayBackAnswer struct {
+	Unprotected []string `json:"unprotected"`
 }
 
 type ClockAnswer struct {

@@ -57,6 +57,8 @@ type State struct {
 	Unprotected string
 	// Closing exists while those pods must be closed. It has the time of the last switch from Cilium to flannel.
 	Closing string
+	// Opened has a line for each pod that was opened since that switch although kube-router was not seen to protect it.
+	Opened string
 
 	// Conflist exists while pods that start are adopted. containerd takes the first configuration by name.
 	Conflist string
@@ -97,6 +99,7 @@ func Under(root string) State {
 		LongestWait: live + "/longest-wait",
 		Unprotected: live + "/unprotected-",
 		Closing:     live + "/closing",
+		Opened:      live + "/opened",
 		Conflist:    root + "/var/lib/rancher/k3s/agent/etc/cni/net.d/00-cni-migrate.conflist",
 		Switching:   Lock{live + "/lock", unix.LOCK_EX},
 		Deciding:    Lock{live + "/deciding", unix.LOCK_EX},

@@ -9,6 +9,7 @@ import { isMigrated } from '../cilium/standing.ts'
 import { managerText } from '../cilium/standing-checks.ts'
 import { mostListeners } from '../host/network.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
+import { hasKubeRouterJump } from '../netfilter/kube-router.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { workloadTitle } from '../pods/workload.ts'
 import { hasPoliciesOff } from '../values/policies-off.ts'
@@ -242,10 +243,8 @@ export function pingUnderPolicies(facts: Facts): Finding {
   )
 }
 
-/** kube-router marks its rules with this comment. */
-const policyRule = /kube-router netpol - /
 export const kubeRouterEnforces = ({ netfilter }: NodeFacts): boolean =>
-  rulesetNames.some((ruleset) => policyRule.test(netfilter.rulesets[ruleset] ?? ''))
+  rulesetNames.some((ruleset) => hasKubeRouterJump(netfilter.rulesets[ruleset] ?? ''))
 
 /**
  * Whether policies are enforced today: `migrate verify` compares with this state. Without ipset K3s does not start its

@@ -13,7 +13,7 @@ import { isShortLived, notRepresented, sourcesOf } from '../../traffic/probes/re
 import { partyFinder } from '../observed/ends.ts'
 import { listen } from '../observed/listen.ts'
 import { ownConnections } from '../observed/own-connections.ts'
-import { type PodWatch, troublesOf, watchPods } from '../observed/pod-lives.ts'
+import { type PodWatch, podAt, troublesOf, watchPods } from '../observed/pod-lives.ts'
 import { withTraces } from '../observed/traces.ts'
 import { findAnswering, silentPorts, sourcesSeen } from './answering-ports.ts'
 import { watchChurn } from './churn.ts'
@@ -58,7 +58,8 @@ export interface GatherProgress {
   attempts: number
   /** Of pairs that policies do not deny. */
   failures: number
-  rejects: number
+  /** null: the rules of a node could not be read. */
+  rejects: number | null
   reconciles: number
   /** Changes of pods, EndpointSlices, policies and namespaces. */
   churn: number
@@ -155,7 +156,7 @@ async function watch(options: GatherOptions, pods: PodWatch): Promise<Evidence> 
     const wholeTime = { clock, durationMs: options.durationMs, signal: stopped }
     const fresh = watchFreshPods(nodes, pods, facts, options.flows ?? [], wholeTime)
     fresh.catch(() => {})
-    const cluster = watchCluster(options, wholeTime, facts, async () => {
+    const cluster = watchCluster(options, wholeTime, facts, pods, async () => {
       known = await options.look(known)
       return known.kube.pods
     })
@@ -277,6 +278,7 @@ function watchCluster(
   { nodes, kube, isLight = false }: GatherOptions,
   time: WatchTime,
   facts: Facts,
+  podWatch: PodWatch,
   readPods: () => Promise<Pods>,
 ): {
   counts(): Pick<GatherProgress, 'rejects' | 'reconciles' | 'churn'>
@@ -297,6 +299,7 @@ function watchCluster(
           sampleRejects(nodes.get(name), {
             ...time,
             isLight,
+            podAt: (address, atMs) => podAt(podWatch.lives(), address, atMs),
             onSample: (progress) => rejectProgress.set(name, progress),
           }),
         ),
@@ -328,7 +331,7 @@ function watchCluster(
     counts() {
       const all = [...rejectProgress.values()]
       return {
-        rejects: all.reduce((sum, one) => sum + one.rejects, 0),
+        rejects: all.some((one) => one.rejects === null) ? null : all.reduce((sum, one) => sum + (one.rejects ?? 0), 0),
         reconciles: all.reduce((sum, one) => sum + one.reconciles, 0),
         churn: churned,
       }

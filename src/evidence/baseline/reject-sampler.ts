@@ -4,7 +4,7 @@ import type { Node } from '../../access/ssh/node.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { clockOffsetMs } from '../../model/facts/family.ts'
 import type { RejectSamples } from './evidence.ts'
-import { difference, parseSamples, type RejectSample } from './reject-samples.ts'
+import { type Difference, difference, parseSamples, type RejectSample } from './reject-samples.ts'
 import { askBaseline, type baselineRequests } from './requests.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
 
@@ -28,11 +28,16 @@ const retryMs = 1_000
 /** What was counted since the start. */
 export interface RejectProgress {
   samples: number
-  rejects: number
+  /** null: the rules could not be read. */
+  rejects: number | null
   reconciles: number
 }
 
+type PodAt = (address: string, atMs: number) => { namespace: string; name: string } | undefined
+
 interface SampleRejectsOptions extends WatchTime {
+  /** Is asked at the end, when the API has told of every pod that kube-router knew. */
+  podAt: PodAt
   /** It takes a fifth of the CPU time, and so samples less often. */
   isLight?: boolean
   onSample?: (progress: RejectProgress) => void
@@ -70,7 +75,7 @@ export async function sampleRejects(node: Node, options: SampleRejectsOptions): 
       tally.lostWhy = error.message
     }
   }
-  return tally.result(cpuMs / Math.max(clock.nowMs() - startedMs, 1))
+  return tally.result(cpuMs / Math.max(clock.nowMs() - startedMs, 1), options.podAt)
 }
 
 /** After an abort, it does not wait for the node. The request there ends by itself. */
@@ -93,10 +98,10 @@ class Tally {
   lostMs = 0
   lostWhy = ''
   private before: RejectSample | null = null
-  private readonly byPod = new Map<string, RejectSamples['rejects'][number]>()
+  private readonly increments: (Difference['increments'][number] & { atMs: number })[] = []
   private readonly samplesMs: number[] = []
   private readonly reconcilesMs: number[] = []
-  private readonly gaps: (RejectSamples['gaps'][number] & { certain: boolean })[] = []
+  private readonly gaps: (Difference['gaps'][number] & { atMs: number })[] = []
   /** Known only at the end, because a sample that caught a gap may not show kube-router's version. */
   private emptyIsGap = false
   private rejects = 0
@@ -107,14 +112,19 @@ class Tally {
   }
 
   get progress(): RejectProgress {
-    return { samples: this.samplesMs.length, rejects: this.rejects, reconciles: this.reconcilesMs.length }
+    const isUnread = this.samplesMs.length === 0 && this.problems.length > 0
+    return {
+      samples: this.samplesMs.length,
+      rejects: isUnread ? null : this.rejects,
+      reconciles: this.reconcilesMs.length,
+    }
   }
 
   add(slice: Slice, sentMs: number, answeredMs: number): void {
     const offsetMs = clockOffsetMs(slice, { sentMs, answeredMs })
     for (const sample of parseSamples(slice.samples)) this.addSample(sample, Math.round(sample.atMs - offsetMs))
     for (const failure of slice.failures) {
-      const text = `${this.node}: iptables-save failed: ${failure}`
+      const text = `${this.node}: the rules could not be read: ${failure}`
       if (!this.problems.includes(text)) this.problems.push(text)
     }
   }
@@ -126,19 +136,26 @@ class Tally {
     if (reconciled) this.reconcilesMs.push(atMs)
     for (const gap of gaps) this.gaps.push({ atMs, ...gap })
     this.emptyIsGap ||= sample.emptyIsGap
-    for (const { namespace, pod, count } of increments) {
-      const key = `${namespace}/${pod}`
-      const one = this.byPod.get(key) ?? { namespace, pod, increments: [] }
-      this.byPod.set(key, one)
-      const last = one.increments.at(-1)
-      // A pod may be in two chains: in two rule sets, or in one from before and one from after a sync.
-      if (last?.[0] === atMs) last[1] += count
-      else one.increments.push([atMs, count])
+    for (const { address, count } of increments) {
+      this.increments.push({ atMs, address, count })
       this.rejects += count
     }
   }
 
-  result(cpuShare: number): RejectSamples {
+  result(cpuShare: number, podAt: PodAt): RejectSamples {
+    const named = ({ address, atMs }: { address: string; atMs: number }) => {
+      const { namespace = 'unknown', name = address } = podAt(address, atMs) ?? {}
+      return { namespace, pod: name }
+    }
+    const byPod = new Map<string, RejectSamples['rejects'][number]>()
+    for (const { address, atMs, count } of this.increments) {
+      const { namespace, pod } = named({ address, atMs })
+      const one = byPod.getOrInsert(`${namespace}/${pod}`, { namespace, pod, increments: [] })
+      const last = one.increments.at(-1)
+      // A pod may be in two chains: in two rule sets, or in one from before and one from after a sync.
+      if (last?.[0] === atMs) last[1] += count
+      else one.increments.push([atMs, count])
+    }
     const seconds = Math.round(this.lostMs / 1000)
     const lost = this.lostMs > 0 ? [`${this.node}: no connection for ${seconds} s: ${this.lostWhy}`] : []
     const problems = [...this.problems, ...lost]
@@ -147,10 +164,10 @@ class Tally {
       samplesMs: this.samplesMs,
       cpuShare,
       reconcilesMs: this.reconcilesMs,
-      rejects: [...this.byPod.values()],
+      rejects: [...byPod.values()],
       gaps: this.gaps
         .filter((gap) => gap.certain || this.emptyIsGap)
-        .map(({ atMs, namespace, pod, what }) => ({ atMs, namespace, pod, what })),
+        .map((gap) => ({ atMs: gap.atMs, ...named(gap), what: gap.what })),
       problem: problems.length > 0 ? problems.join('; ') : null,
     }
   }

@@ -14,12 +14,9 @@ export interface RejectSample {
   readonly gaps: ReadonlyMap<string, PodGap>
 }
 
-interface PodName {
-  readonly namespace: string
-  readonly pod: string
-}
-type PodCount = PodName & { readonly count: number }
-type PodGap = PodName & {
+type PodCount = { readonly address: string; readonly count: number }
+type PodGap = {
+  readonly address: string
   readonly what: 'policy-chain-missing' | 'policy-chain-empty'
   /** It is a gap on every version. Otherwise only if `emptyIsGap`. */
   readonly certain: boolean
@@ -27,14 +24,13 @@ type PodGap = PodName & {
 
 const setName = z.enum(['ip-nft', 'ip-legacy', 'ip6-nft', 'ip6-legacy'])
 const chain = z.string().regex(/^KUBE-POD-FW-[A-Z2-7]{16}$/)
-// These names come from a rule's comment, which any program on the node may have written.
-const objectName = z.string().regex(/^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$/)
+const podAddress = z.union([z.ipv4(), z.ipv6()])
 
 const stateLine = z.union([
   z.tuple([z.literal('G'), setName, z.string().max(120)]),
-  z.tuple([z.literal('R'), setName, chain, z.string().regex(/^\d{1,16}$/), objectName, objectName]),
+  z.tuple([z.literal('R'), setName, chain, z.string().regex(/^\d{1,16}$/), podAddress]),
   z.tuple([z.literal('L'), setName]),
-  z.tuple([z.enum(['M', 'D', 'E']), setName, chain, objectName, objectName]),
+  z.tuple([z.enum(['M', 'D', 'E']), setName, chain, podAddress]),
 ])
 
 /** @param given a state is null where it is that of the sample before */
@@ -60,13 +56,12 @@ function parseState(atMs: number, lines: readonly string[]): RejectSample {
     if (words[0] === 'G') generations.set(words[1], words[2])
     else if (words[0] === 'L') emptyIsGap = true
     else if (words[0] === 'R') {
-      const [, set, name, count, namespace, pod] = words
-      counters.set(`${set} ${name}`, { namespace, pod, count: Number(count) })
+      const [, set, name, count, address] = words
+      counters.set(`${set} ${name}`, { address, count: Number(count) })
     } else {
-      const [kind, set, name, namespace, pod] = words
+      const [kind, set, name, address] = words
       gaps.set(`${set} ${name}`, {
-        namespace,
-        pod,
+        address,
         what: kind === 'M' ? 'policy-chain-missing' : 'policy-chain-empty',
         certain: kind !== 'E',
       })
@@ -90,10 +85,10 @@ export interface Difference {
  * zero. A counter that became smaller was reset because another program restored the table.
  */
 export function difference(before: RejectSample | null, sample: RejectSample): Difference {
-  const increments = [...sample.counters].flatMap(([key, { namespace, pod, count }]) => {
+  const increments = [...sample.counters].flatMap(([key, { address, count }]) => {
     const earlier = before?.counters.get(key)?.count ?? 0
     const added = before === null ? 0 : count >= earlier ? count - earlier : count
-    return added > 0 ? [{ namespace, pod, count: added }] : []
+    return added > 0 ? [{ address, count: added }] : []
   })
   return {
     increments,

@@ -92,6 +92,14 @@ export const isLongGone = ({ endedMs }: PodLife, atMs: number): boolean => ended
 export const isInRollout = (life: PodLife, atMs: number): boolean =>
   isStarting(life, atMs) || (hasEnded(life, atMs) && !isLongGone(life, atMs))
 
+/** The pod that had this address then. An address is given again only when its pod has ended. */
+export function podAt(lives: readonly PodLife[], address: string, atMs: number): KubePod | undefined {
+  const own = lives.filter(({ pod, bornMs }) => [pod.ip, pod.ip6].includes(address) && bornMs <= atMs + lateMs)
+  const rank = ({ endedMs }: PodLife) => (endedMs === null ? Number.MAX_SAFE_INTEGER : endedMs)
+  const byEnd = own.toSorted((a, b) => rank(a) - rank(b))
+  return (byEnd.find((life) => rank(life) >= atMs) ?? byEnd.at(-1))?.pod
+}
+
 export interface PodWatch {
   /** Adds pods that have not changed since the watch began. */
   add(pods: readonly KubePod[]): void

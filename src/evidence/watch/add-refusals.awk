@@ -1,6 +1,6 @@
 # Adds one look at kube-router's rules to the metrics. kube-router's counters start again at zero with each sync,
 # those of Prometheus must not.
-# Input: what this program printed last time, `before`, the lines of reject-counters.awk at that time, `now`, the lines of
+# Input: what this program printed last time, `before`, the lines of pod-names.awk and reject-counters.awk at that time, `now`, the lines of
 # this time. `first` instead of earlier lines: nothing counts yet.
 
 function series(namespace, pod,   random, hex, workload) {
@@ -11,7 +11,6 @@ function series(namespace, pod,   random, hex, workload) {
     sub("-(" random random random random random random random random "+|" hex hex hex hex hex hex hex hex "+)$", "", pod)
   workload = namespace "/" pod
   # One label for both: Prometheus may already have labels `namespace` and `pod`, those of node_exporter's pod.
-  # The names come from a rule's comment, which any program on the node may have written.
   if (workload !~ /^[a-z0-9.-]+\/[a-z0-9.-]+$/ || !(name(workload) in refused) && known >= 200) workload = "other"
   return name(workload)
 }
@@ -26,10 +25,12 @@ $1 == "now" { now = 1 }
 $1 == "G" && !now { generation[$2] = $3 }
 $1 == "G" && now && !first && generation[$2] != $3 { synced = 1 }
 $1 == "R" && !now { earlier[$2, $3] = $4 }
+# kube-router has the chain of a pod a little longer than containerd has its file, so the earlier names count too.
+$1 == "P" { namespaces[$2] = $3; names[$2] = $4 }
 $1 == "R" && now {
-  if (!(($5, $6) in seen)) pods++
-  seen[$5, $6] = 1
-  one = series($5, $6)
+  # A pod has one chain, also if it has two addresses.
+  if (!seen[$3]++) pods++
+  one = series(namespaces[$5], names[$5])
   if (!(one in refused)) { known++; refused[one] = 0 }
   # Each sync gives chains new names. A counter that became smaller was reset by another program.
   if (!first) refused[one] += $4 >= earlier[$2, $3] ? $4 - earlier[$2, $3] : $4

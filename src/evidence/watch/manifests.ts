@@ -4,6 +4,8 @@ import { watchNamespace } from '../../traffic/probes/representatives.ts'
 export const namespace = watchNamespace
 /** Where node_exporter of Debian and Ubuntu reads files. */
 const folder = '/var/lib/prometheus/node-exporter'
+/** containerd has a file there for each pod, with its name and addresses. */
+const networks = '/var/lib/cni/results'
 /** K3s' own image for LoadBalancer Services, which most nodes have: a shell, and iptables for both backends. */
 const image = 'docker.io/rancher/klipper-lb:v0.4.17'
 
@@ -37,19 +39,24 @@ export const watchManifests = (): object[] => [
   daemonSet('rules', shellFile(import.meta.url, './measure-rules.sh'), true),
 ]
 
-/** @param readsNode whether it sees the node's network and processes */
+/** @param readsNode whether it sees the node's network, its processes and the pods' addresses */
 function daemonSet(name: string, script: string, readsNode: boolean): object {
   // The kernel shows the rules only to those who may change them.
   const capabilities = { drop: ['ALL'], ...(readsNode ? { add: ['NET_ADMIN', 'NET_RAW'] } : {}) }
   const container = {
     name,
     image,
-    command: ['sh', '-c', script, name, folder, ...(readsNode ? ['/host/proc'] : [])],
+    command: ['sh', '-c', script, name, folder, ...(readsNode ? ['/host/proc', networks] : [])],
     resources: { requests: { cpu: '10m', memory: '16Mi' } },
     securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities },
     volumeMounts: [
       { name: 'textfiles', mountPath: folder },
-      ...(readsNode ? [{ name: 'proc', mountPath: '/host/proc', readOnly: true }] : []),
+      ...(readsNode
+        ? [
+            { name: 'proc', mountPath: '/host/proc', readOnly: true },
+            { name: 'networks', mountPath: networks, readOnly: true },
+          ]
+        : []),
     ],
   }
   const pod = {
@@ -61,7 +68,12 @@ function daemonSet(name: string, script: string, readsNode: boolean): object {
     containers: [container],
     volumes: [
       { name: 'textfiles', hostPath: { path: folder, type: 'DirectoryOrCreate' } },
-      ...(readsNode ? [{ name: 'proc', hostPath: { path: '/proc' } }] : []),
+      ...(readsNode
+        ? [
+            { name: 'proc', hostPath: { path: '/proc' } },
+            { name: 'networks', hostPath: { path: networks, type: 'DirectoryOrCreate' } },
+          ]
+        : []),
     ],
   }
   return {

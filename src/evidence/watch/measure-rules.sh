@@ -1,16 +1,21 @@
 # shellcheck shell=sh
 # Measures for weeks what kube-router refuses on a node, how often its rules and pods change, and whether programs wait for
 # the xtables lock. Runs in the node's network. Changes nothing but its own file.
-# $0: rules   $1: folder of node_exporter's textfile collector   $2: the node's /proc
+# $0: rules   $1: folder of node_exporter's textfile collector   $2: the node's /proc   $3: containerd's files of the pods' networks
 
 set -u
 export LC_ALL=C
-proc=$2
+proc=$2 networks=$3
 . ../baseline/savers.sh
 . ./metric.sh
 
-# The lines of reject-counters.awk, of all pods and rule sets.
+# The lines of pod-names.awk and reject-counters.awk, of all pods and rule sets.
 look() {
+  # A file may be gone when its turn comes, and has no end of line.
+  for one in "$networks"/*-eth0; do
+    { IFS= read -r line <"$one"; } 2>/dev/null
+    printf '%s\n' "${line-}"
+  done | awk "$(cat ./pod-names.awk)"
   list_savers | while read -r name saver; do
     # The asterisk is a table without an end, which awk refuses.
     { "$saver" -c -t filter || echo '*'; } |

@@ -4,7 +4,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import { waitFor } from '../../model/steps/wait-for.ts'
 import type { World } from '../../model/steps/world.ts'
-import { handoverOf, withChangedHandover } from './facts.ts'
+import { handoverOf, openedText, withChangedHandover } from './facts.ts'
 import { layoutSchema } from './layout.ts'
 import { tell } from './program.ts'
 
@@ -71,6 +71,9 @@ export const podsAdopted: Operation<Facts, World, undefined, { pluginFolder: str
         return handover?.keeperRuns && handover.network !== 'flannel' ? 'the node has not switched back yet' : null
       })
       await tell(world, target, 'release', {}, task.remainingMs())
+      // The keeper's files go next.
+      const [opened] = openedText(target, handoverOf(await world.look(['handover'], [target]), target))
+      if (opened) await task.note('opened', opened)
     },
   },
 }

@@ -14,6 +14,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { layoutsOf } from './layout.ts'
 import { needsBeyondLimit, networkedPods } from './network-needs.ts'
+import { unlikeFlannel } from './way-back-tried.ts'
 
 /** The moves that restart pods take only VXLAN with IPv4. */
 const orRestart = (facts: Facts): string =>
@@ -88,6 +89,12 @@ export function nodesFit(facts: Facts, inventory: Inventory): Finding[] {
       return here.blocks(
         'Kubernetes has given this node no IPv4 pod range',
         `look at spec.podCIDR: kubectl get node ${node.name} -o yaml`,
+      )
+    const unlike = unlikeFlannel(node, layout)
+    if (unlike !== null)
+      return here.blocks(
+        unlike,
+        `remove the setting or the program that makes these routes, and restart K3s${orRestart(facts)}`,
       )
     // A node that joins again gets another range. Its first pods may start before flannel has noted that.
     const strays = (node.sandboxes ?? []).filter(

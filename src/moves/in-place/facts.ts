@@ -2,6 +2,7 @@ import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
 import { type Facts, withNode } from '../../model/facts/facts.ts'
 import type { Family } from '../../model/facts/family.ts'
+import { firstFew } from '../../model/steps/finding.ts'
 import { networks, requests, tunnelResult } from './requests.ts'
 
 export type Network = (typeof networks)[number]
@@ -25,6 +26,10 @@ export const handoverSchema = z
     adoptsPods: z.boolean(),
     /** Absent: an earlier release has switched the node, and its trial is kinder than the end. */
     isStrict: z.literal(true).exactOptional(),
+    /** The addresses of the pods whose new connections the node drops until kube-router enforces their policies. Absent: none. */
+    closed: z.array(z.string().max(45)).exactOptional(),
+    /** The pods that it has opened since the switch back, although it did not see kube-router do so. Absent: none. */
+    opened: z.array(z.string().max(320)).exactOptional(),
     /** The ports of flannel's bridge. */
     bridged: z.array(z.string()),
     /** The interfaces of the pods that have left it, or never were on it. Absent: none. */
@@ -66,6 +71,7 @@ export const handoverFamily: Family<Handover | null> = {
       said.map((one) => one[2]),
     ])
     const [error] = all('error')
+    const listed = (key: string) => all(key).length > 0 && { [key]: [...new Set(all(key).map(([, one]) => one))] }
     const { filterPriority, tunnels = [] } = requests.look.answer.parse(
       JSON.parse(word('look') || '{"filterPriority":0}'),
     )
@@ -79,7 +85,9 @@ export const handoverFamily: Family<Handover | null> = {
       adoptsPods: all('plugin').length > 0,
       ...(all('strict').length > 0 && { isStrict: true }),
       bridged: all('bridged').map(([, link]) => link),
-      ...(all('unbridged').length > 0 && { unbridged: all('unbridged').map(([, link]) => link) }),
+      ...listed('unbridged'),
+      ...listed('closed'),
+      ...listed('opened'),
       tunnels: Object.fromEntries(tunnels.map(({ peer, result }) => [peer, result])),
       ...(filterPriority > 0 && { filterPriority }),
       ...(tried.length > 0 ? { tried: Object.fromEntries(tried) } : {}),
@@ -88,6 +96,17 @@ export const handoverFamily: Family<Handover | null> = {
 }
 
 export const handoverOf = (facts: Facts, node: string): Handover | null => facts.nodes[node]?.handover ?? null
+
+/** How long after a switch back a node keeps a pod closed: `closesFor` in node-program/internal/handover/unprotected.go. */
+export const closedForMs = 30_000
+
+/** One sentence if the node has opened pods because their time was up, and otherwise none. */
+export const openedText = (node: string, handover: Handover | null | undefined): string[] =>
+  handover?.opened
+    ? [
+        `${node} did not find the policies of ${firstFew(handover.opened)} in kube-router's rules within ${closedForMs / 1000} s, and has opened these pods all the same. To see whether their policies hold: migrate verify`,
+      ]
+    : []
 
 /** The node's ends of all its pods. */
 export const podLinks = ({ bridged, unbridged = [] }: Handover): string[] => [...bridged, ...unbridged]

@@ -16,6 +16,8 @@ handover_state() (
   [ ! -e "$live/error" ] || { uptime_cs; echo "error $((cs * 10)) $(line_of "$live/error")"; }
   [ ! -e "$folder/tried" ] || while read -r line; do echo "tried $line"; done < "$folder/tried"
   [ ! -e "$folder/strict" ] || echo strict
+  [ ! -e "$live/closed" ] || for note in "$live"/unprotected-*; do [ ! -e "$note" ] || echo "closed ${note##*,}"; done
+  [ ! -e "$live/opened" ] || while read -r pod; do echo "opened $pod"; done < "$live/opened"
   for port in /sys/class/net/cni0/brif/*; do [ ! -e "$port" ] || echo "bridged ${port##*/}"; done
   for link in /sys/class/net/lxc????????????; do [ ! -e "$link" ] || [ -e "$link/brport" ] || echo "unbridged ${link##*/}"; done
   [ -e /sys/class/net/cilium_host ] && [ "$(line_of "$live/network")" = flannel ] || exit 0

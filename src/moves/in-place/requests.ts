@@ -86,6 +86,8 @@ export const requests = {
   ),
   /** For read-handover.sh. 0: Cilium has no tc filter on cilium_host. Up to 0.15.0 it tried no tunnel. */
   look: request(nothing, z.object({ filterPriority: z.int(), tunnels: z.array(tunnel).exactOptional() })),
+  /** Names the running pods that have a policy which the node does not find in kube-router's rules. */
+  'try-way-back': request(nothing, z.object({ unprotected: z.array(z.string().max(320)) })),
   'get-ready': plain,
   clock: request(nothing, z.object({ uptimeMs: ms })),
   /** Tries what comes before a switch. `aheadMs`: how long before the moment the node must begin. */

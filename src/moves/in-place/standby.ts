@@ -28,6 +28,7 @@ import {
 } from './layout.ts'
 import { type Telling, tell } from './program.ts'
 import type { Given } from './requests.ts'
+import { unlikeFlannel } from './way-back-tried.ts'
 
 /*
  * The keeper sleeps until something changes. It asks the API every second while a lease holds, and in a run of 0.12.0
@@ -113,7 +114,12 @@ export const standingBy: Operation<Facts, World, Layout | null, Layout> = {
       { subject: "the SHA-256 of the service's program", before: null, after: digestLines },
     ],
   }),
-  apply: (world, target, layout, task) => standBy(world, target, layout, 'flannel', task),
+  async apply(world, target, layout, task) {
+    const node = (await world.look(['network'], [target])).nodes[target]
+    const unlike = node && unlikeFlannel(node, layout)
+    if (unlike) throw new FailedError(`${unlike}. No route was changed on ${target}`, { host: target })
+    await standBy(world, target, layout, 'flannel', task)
+  },
   verify: (world, target, _layout, task) => readsDecision(world, target, task),
   renewal: {
     of: 'the keeper service (cni-migrate-handover)',

@@ -11,6 +11,7 @@ import { adoptAll } from './adopted.ts'
 import { handoverOf, withChangedHandover } from './facts.ts'
 import { holdMs } from './pace.ts'
 import { switchToCilium, switchToFlannel } from './switch-together.ts'
+import { tryWayBack } from './way-back-tried.ts'
 
 /** The nodes that are not on Cilium, or would not stay there. */
 export const notSwitched = (facts: Facts): string[] =>
@@ -44,6 +45,7 @@ async function switchOrGoBack(world: World, task: TaskContext): Promise<void> {
   const before = await world.look(checkReads())
   const fault = nodesSparedNow(before, world.inventory.cilium.version).find(isBlocking)
   if (fault) throw new FailedError(`${fault.detail}. No node was switched`, { next: fault.fix ?? '' })
+  await tryWayBack(world, task)
   await waitFor(world, task, 'every node to be ready for the switch', async () => {
     const waiting = await Promise.all(world.nodes.names.map((node) => adoptAll(world, node, 'get-ready', task)))
     return waiting.find((one) => one !== null) ?? null

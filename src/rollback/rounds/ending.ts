@@ -6,6 +6,7 @@ import { goneForGoodPage } from '../../engine/lock.ts'
 import { CLUSTER } from '../../engine/model.ts'
 import type { Decision } from '../../engine/rounds-model.ts'
 import { firstFew } from '../../model/steps/finding.ts'
+import { openedText } from '../../moves/in-place/facts.ts'
 import { cordonedText } from './cordon.ts'
 import { targetOf } from './decide.ts'
 import type { Goal } from './goal.ts'
@@ -70,11 +71,18 @@ export function ending(
   const names = world.inventory.nodes.map(({ name }) => name)
   const nodes = nodeRows(names, { observed, work })
   const earlier = cordoned(observed).filter((name) => !made.includes(cordonedText(name)))
-  const changes = [...made, ...earlier.map((name) => `${name} stays cordoned until it is back on flannel`)]
+  const changes = [
+    ...made,
+    ...earlier.map((name) => `${name} stays cordoned until it is back on flannel`),
+    ...observed.nodes.flatMap(({ name, handover }) => openedText(name, handover)),
+  ]
   const passing = observed.nodes.filter((node) => problemOf(observed, node)?.mayPass).map(({ name }) => name)
+  const isOnlyClosed = observed.nodes.every(
+    (node) => problemOf(observed, node)?.startsPods ?? !passing.includes(node.name),
+  )
   const lastMs = tries.at(-1)?.endMs ?? 0
   if (passing.length > 0 && observed.nowMs - lastMs < observed.pace * settleMs)
-    return { kind: 'wait', text: `${firstFew(passing)} to start pods` }
+    return { kind: 'wait', text: `${firstFew(passing)} to ${isOnlyClosed ? 'open new pods' : 'start pods'}` }
 
   const unlisted = Object.keys(facts.nodes).filter(
     (name) => !names.includes(name) && observed.kube && isListed(observed, name),

@@ -71,7 +71,7 @@ export function nodeRows(
       name,
       network: networkOf(observed, node),
       k3s: k3sOf(node),
-      startsPods: problem || isCordoned || observed.kube === null ? 'no' : 'yes',
+      startsPods: (problem && !problem.startsPods) || isCordoned || observed.kube === null ? 'no' : 'yes',
       toDo:
         problem?.repair ??
         (held.has(name) ? 'make K3s safe to restart' : null) ??

@@ -1,7 +1,9 @@
-/** Why a node can't start a pod now, and what repairs that. Pure. */
+/** Why a node can't start or serve a pod now, and what repairs that. Pure. */
+import type { KubePod } from '../../access/kube/facts.ts'
 import { lostContact } from '../../cluster/datastore/quorum.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
 import { isActive } from '../../cluster/k3s/unit.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import { fullDisks, isCutOff, isHealthy, lacksQuorum, type Observed, switchedTo } from './observed.ts'
@@ -13,9 +15,16 @@ export interface Problem {
   repair?: string
   /** It is usual for some seconds after a restart. */
   mayPass?: true
+  /** It does not keep pods from starting. */
+  startsPods?: true
 }
 
 export const areText = (names: readonly string[]): string => `${firstFew(names)} ${names.length === 1 ? 'is' : 'are'}`
+
+function podAt(pods: readonly KubePod[], address: string): string | undefined {
+  const pod = pods.find(({ ip, ip6, phase }) => [ip, ip6].includes(address) && ['Pending', 'Running'].includes(phase))
+  return pod && namespacedName(pod)
+}
 
 export function problemOf(observed: Observed, node: NodeFacts): Problem | null {
   const { name, unit } = node
@@ -62,6 +71,16 @@ export function problemOf(observed: Observed, node: NodeFacts): Problem | null {
     }
   if (network === 'flannel' && node.cni.files['/run/flannel/subnet.env'] === undefined)
     return { says: (names) => `flannel has not started on ${firstFew(names)}`, repair: log, mayPass: true }
+  const closed = node.handover?.closed?.map(
+    (address) => podAt(observed.kube?.pods ?? [], address) ?? `the pod at ${address}`,
+  )
+  if (closed)
+    return {
+      says: (names) =>
+        `New connections of ${names.length === 1 ? firstFew([...new Set(closed)]) : 'some pods'} are dropped on ${firstFew(names)}, until kube-router is seen to enforce their policies`,
+      mayPass: true,
+      startsPods: true,
+    }
   const isTainted = listed?.taints.some((taint) => taint.startsWith('node.cilium.io/agent-not-ready'))
   const lacksAgent =
     network === 'cilium' && observed.kube?.cilium.agents.some((agent) => agent.node === name && agent.ready) === false

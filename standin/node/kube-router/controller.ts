@@ -25,7 +25,7 @@ export async function startPolicyController(context: NodeContext, sources: Polic
     log('warning', `Skipping network policy controller start, ipset save failed: ${ipset.stderr.trim()}`)
     return () => undefined
   }
-  log('info', 'Starting network policy controller version v2.6.2, built on 2025-12-03T17:25:06Z, go1.24.11')
+  log('info', 'Starting network policy controller version v2.12.1')
   await Promise.all([sources.pods.synced, sources.policies.synced, sources.namespaces.synced])
   let last = ''
   const loop = new SyncLoop(() => fullSync(context, sources), {
@@ -76,7 +76,7 @@ async function fullSync(context: NodeContext, sources: PolicySources): Promise<v
     await run(['iptables-restore', '-w', '-T', 'filter'], { stdin: editFilterTable(saved, state, true) })
     await delay(gap * 1000)
   }
-  // Without --noflush: the whole table is replaced by what was saved above, and what others added since is lost.
+  // As before 2.12.1, which is harder on the others: the whole table is replaced, and what they added since the save is lost.
   await run(['iptables-restore', '-w', '-T', 'filter'], { stdin: editFilterTable(saved, state) })
   await destroyStaleSets(new Set(state.sets.map((set) => set.name)))
 }
@@ -91,6 +91,7 @@ async function ensureTopLevel(serviceCidr: string): Promise<void> {
     'KUBE-ROUTER-OUTPUT',
     'KUBE-NWPLCY-DEFAULT',
     'KUBE-NWPLCY-COMMON',
+    'KUBE-NWPLCY-TAIL',
   ]) {
     if (!table.includes(`-N ${chain}`)) await iptables('-N', chain)
   }

@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { recordedObjects, recordedRules, recordedSets } from '../recording.ts'
 import { targetSet } from './names.ts'
@@ -20,11 +21,12 @@ function state(version = '1'): KubeRouterState {
   )
 }
 
-/** Chains are another at every sync and sets are named by hash: chains become X, sets what is in them. */
+/** Chains are another at every sync and sets are named by hash: chains become X, sets what is in them. The recorded release had other comments. */
 function normalize(rules: readonly string[], members: (set: string) => string): string[] {
   return rules
     .map((rule) =>
       rule
+        .replace(/ -m comment --comment "[^"]*"/, '')
         .replace(/KUBE-(POD-FW|NWPLCY)-[A-Z2-7]{16}/g, 'KUBE-$1-X')
         .replace(/KUBE-(?:SRC|DST)-[A-Z2-7]{16}/g, (set) => `{${members(set)}}`),
     )
@@ -45,7 +47,7 @@ describe('against the rules a real kube-router made from the same pods, policies
       .join(' ')
 
   test('every policy rule is the same, sets compared by what is in them', () => {
-    // v2.6 logs in each policy chain; the recorded version did not.
+    // 2.12.1 logs in each policy chain; the recorded version did not.
     const rules = own.policyRules.filter((rule) => !rule.includes('-j NFLOG'))
     const recorded = real.filter((rule) => /^-A KUBE-NWPLCY-(?!DEFAULT)/.test(rule))
     expect(recorded.length).toBeGreaterThan(100)
@@ -61,17 +63,40 @@ describe('against the rules a real kube-router made from the same pods, policies
   })
 
   test('the pods of the node are jumped to and from in the same seven ways', () => {
-    const jump = (rule: string): boolean => /^-A KUBE-ROUTER-\w+ .*POD name:/.test(rule)
+    const jump = (rule: string): boolean => /^-A KUBE-ROUTER-\w+ .*-j KUBE-POD-FW-/.test(rule)
     expect(normalize(own.podRules.filter(jump), ownMembers)).toEqual(normalize(real.filter(jump), realMembers))
   })
 
   test('each pod runs through the same policies', () => {
-    const through = (rule: string): boolean => rule.includes('run through nw policy')
+    const through = (rule: string): boolean => /^-A KUBE-POD-FW-.* -j KUBE-NWPLCY-[A-Z2-7]{16}$/.test(rule)
     expect(normalize(own.podRules.filter(through), ownMembers)).toEqual(normalize(real.filter(through), realMembers))
   })
 })
 
-describe('a pod chain of v2.6', () => {
+describe('a pod chain', () => {
+  test('has the rules of a real kube-router 2.12.1, word for word', () => {
+    const forms = (rules: readonly string[]) =>
+      new Set(
+        rules.map((rule) =>
+          rule
+            .replace(/KUBE-(POD-FW|NWPLCY)-[A-Z2-7]{16}/g, 'KUBE-$1-X')
+            .replace(/[\d.]+\/32/, 'ADDRESS')
+            .replace(/"\S+\/\S+ /, '"NAME ')
+            // iptables-save spells these otherwise.
+            .replace(/ -j (REJECT|MARK) .*/, ' -j $1')
+            .replace('10/minute', '10/min'),
+        ),
+      )
+    const table = readFileSync(
+      new URL('../../../test/fixtures/netfilter/kube-router-2.12.1.rules', import.meta.url),
+      'utf8',
+    )
+    const recorded = forms(table.match(/-A .*KUBE-POD-FW-.*/g) ?? [])
+    // The recorded node has no policy for both directions.
+    const forBoth = '-A KUBE-POD-FW-X -m comment --comment "NAME policy" -j KUBE-NWPLCY-X'
+    expect([...forms(state().podRules).difference(recorded)].filter((form) => form !== forBoth)).toEqual([])
+  })
+
   test('goes through COMMON, the local node, the defaults, the policies, log, REJECT and the marks, in this order', () => {
     const own = state()
     const chain = own.podChains[0] ?? ''

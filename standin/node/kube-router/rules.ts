@@ -20,7 +20,7 @@ export interface KubeRouterState {
 const allow = '0x10000/0x10000'
 
 /**
- * kube-router v2.6's policy and pod chains, and its sets, for the pods of one node.
+ * kube-router 2.12.1's policy and pod chains, and its sets, for the pods of one node.
  * `version` is the sync's time in nanoseconds and goes into every chain's name.
  */
 export function kubeRouterState(
@@ -76,17 +76,8 @@ function ruleLines(
   sets: IpSet[],
 ): string[] {
   const ingress = direction === 'ingress'
-  const where = `${policy.name} namespace ${policy.namespace}`
-  const comments = {
-    // kube-router writes this one without the colon.
-    pods: `rule to ACCEPT traffic from source pods to dest pods selected by policy name ${where}`,
-    any: ingress
-      ? `rule to ACCEPT traffic from all sources to dest pods selected by policy name: ${where}`
-      : `rule to ACCEPT traffic from source pods to all destinations selected by policy name: ${where}`,
-    blocks: ingress
-      ? `rule to ACCEPT traffic from specified ipBlocks to dest pods selected by policy name: ${where}`
-      : `rule to ACCEPT traffic from source pods to specified ipBlocks selected by policy name: ${where}`,
-  }
+  const which = `${policy.namespace}/${policy.name} ${direction}`
+  const comments = { pods: `${which} pods`, any: `${which} any`, blocks: `${which} cidr` }
   const pair = (
     comment: string,
     source: string,
@@ -118,7 +109,7 @@ function ruleLines(
     for (const { protocol, port, endPort } of rule.ports)
       lines.push(...pair(comments.pods, source, destination, protocol, port, endPort))
     rule.namedPorts.forEach(({ protocol, port, endPort }, at) => {
-      lines.push(...pair(comments.pods, source, named(at), protocol, port, endPort))
+      lines.push(...pair(`${comments.pods} np`, source, named(at), protocol, port, endPort))
     })
     if (rule.anyPort) lines.push(...pair(comments.pods, source, destination))
   }
@@ -127,7 +118,7 @@ function ruleLines(
     for (const { protocol, port, endPort } of rule.ports)
       lines.push(...pair(comments.any, source, destination, protocol, port, endPort))
     rule.namedPorts.forEach(({ protocol, port, endPort }, at) => {
-      lines.push(...pair(comments.any, source, ingress ? named(at) : '', protocol, port, endPort))
+      lines.push(...pair(`${comments.any} np`, source, ingress ? named(at) : '', protocol, port, endPort))
     })
     if (rule.anyPort) lines.push(...pair(comments.any, source, destination))
   }
@@ -140,7 +131,7 @@ function ruleLines(
       lines.push(...pair(comments.blocks, source, destination, protocol, port, endPort))
     if (ingress) {
       rule.namedPorts.forEach(({ protocol, port, endPort }, at) => {
-        lines.push(...pair(comments.blocks, source, named(at), protocol, port, endPort))
+        lines.push(...pair(`${comments.blocks} np`, source, named(at), protocol, port, endPort))
       })
     }
     if (rule.anyPort) lines.push(...pair(comments.blocks, source, destination))
@@ -150,39 +141,35 @@ function ruleLines(
 
 function podLines(pod: PodInfo, policies: readonly PolicyInfo[], version: string): string[] {
   const chain = podChain(pod.namespace, pod.name, version)
-  const which = `POD name:${pod.name} namespace: ${pod.namespace}`
+  const which = `${pod.namespace}/${pod.name}`
   const selecting = policies.filter((policy) => policy.targets.some((target) => target.ip === pod.ip))
   const hasIngress = selecting.some((policy) => policy.rules.ingress !== null)
   const hasEgress = selecting.some((policy) => policy.rules.egress !== null)
   const to = `-d ${pod.ip}/32`
   const from = `-s ${pod.ip}/32`
   const comment = (text: string): string => `-m comment --comment "${text}"`
-  const jumpTo = `${comment(`rule to jump traffic destined to ${which} to chain ${chain}`)} -j ${chain}`
-  const jumpFrom = `${comment(`rule to jump traffic from ${which} to chain ${chain}`)} -j ${chain}`
+  const jumpTo = `${comment(`${which} in`)} -j ${chain}`
+  const jumpFrom = `${comment(`${which} out`)} -j ${chain}`
   const bridged = '-m physdev --physdev-is-bridged'
   return [
-    `-A ${chain} ${comment('common bi-directional traffic policy rules')} -j KUBE-NWPLCY-COMMON`,
-    `-A ${chain} ${to} ${comment("rule to permit the traffic traffic to pods when source is the pod's local node")} -m addrtype --src-type LOCAL -j ACCEPT`,
-    ...(hasEgress
-      ? []
-      : [`-A ${chain} ${from} ${comment('run through default egress network policy chain')} -j KUBE-NWPLCY-DEFAULT`]),
-    ...(hasIngress
-      ? []
-      : [`-A ${chain} ${to} ${comment('run through default ingress network policy chain')} -j KUBE-NWPLCY-DEFAULT`]),
+    `-A ${chain} ${comment('common netpol rules')} -j KUBE-NWPLCY-COMMON`,
+    `-A ${chain} ${to} ${comment('from local node')} -m addrtype --src-type LOCAL -j ACCEPT`,
+    ...(hasEgress ? [] : [`-A ${chain} ${from} ${comment('default egress')} -j KUBE-NWPLCY-DEFAULT`]),
+    ...(hasIngress ? [] : [`-A ${chain} ${to} ${comment('default ingress')} -j KUBE-NWPLCY-DEFAULT`]),
     // Each was inserted at the top, so the last policy stands first.
     ...selecting.toReversed().map((policy) => {
       const both = policy.rules.ingress !== null && policy.rules.egress !== null
       const side = both ? '' : policy.rules.ingress !== null ? `${to} ` : `${from} `
-      return `-A ${chain} ${side}${comment(`run through nw policy ${policy.name}`)} -j ${policyChain(policy.namespace, policy.name, version)}`
+      return `-A ${chain} ${side}${comment(`${policy.namespace}/${policy.name} policy`)} -j ${policyChain(policy.namespace, policy.name, version)}`
     }),
     `-A KUBE-ROUTER-FORWARD ${to} ${jumpTo}`,
     `-A KUBE-ROUTER-OUTPUT ${to} ${jumpTo}`,
     `-A KUBE-ROUTER-FORWARD ${to} ${bridged} ${jumpTo}`,
     ...['INPUT', 'FORWARD', 'OUTPUT'].map((builtin) => `-A KUBE-ROUTER-${builtin} ${from} ${jumpFrom}`),
     `-A KUBE-ROUTER-FORWARD ${from} ${bridged} ${jumpFrom}`,
-    `-A ${chain} ${comment(`rule to log dropped traffic ${which}`)} -m mark ! --mark ${allow} -m limit --limit 10/minute --limit-burst 10 -j NFLOG --nflog-group 100`,
-    `-A ${chain} ${comment(`rule to REJECT traffic destined for ${which}`)} -m mark ! --mark ${allow} -j REJECT`,
+    `-A ${chain} ${comment(`${which} log-drop`)} -m mark ! --mark ${allow} -m limit --limit 10/minute --limit-burst 10 -j NFLOG --nflog-group 100`,
+    `-A ${chain} ${comment(`${which} reject`)} -m mark ! --mark ${allow} -j REJECT`,
     `-A ${chain} -j MARK --set-mark 0/0x10000`,
-    `-A ${chain} ${comment('set mark to ACCEPT traffic that comply to network policies')} -j MARK --set-mark 0x20000/0x20000`,
+    `-A ${chain} ${comment('set netpol-ok mark')} -j MARK --set-mark 0x20000/0x20000`,
   ]
 }

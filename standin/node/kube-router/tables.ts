@@ -3,8 +3,14 @@ import type { IpSet, KubeRouterState } from './rules.ts'
 
 const nodePorts = '30000:32767'
 const builtins = ['INPUT', 'FORWARD', 'OUTPUT'] as const
-const explicitAccept =
-  '-m comment --comment "KUBE-ROUTER rule to explicitly ACCEPT traffic that comply to network policies" -m mark --mark 0x20000/0x20000 -j ACCEPT'
+const accepted = '-m mark --mark 0x20000/0x20000 -j ACCEPT'
+/** They end each of kube-router's three top chains, after the pods' jumps. */
+const lastRules = builtins.flatMap((builtin) =>
+  [
+    '"rule to explicitly handle traffic for network policies ACCEPT/REJECT decision" -j KUBE-NWPLCY-TAIL',
+    `"rule to explicitly ACCEPT traffic that comply to network policies" ${accepted}`,
+  ].map((rule) => `-A KUBE-ROUTER-${builtin} -m comment --comment ${rule}`),
+)
 
 /** A rule that kube-router wants at one place of a chain, found again by the id in its comment. */
 export interface PlacedRule {
@@ -55,10 +61,11 @@ export function placedRules(serviceCidr: string): PlacedRule[] {
     ]),
     placed('KUBE-ROUTER-INPUT', 2, ports('tcp')),
     placed('KUBE-ROUTER-INPUT', 3, ports('udp')),
+    placed('KUBE-ROUTER-INPUT', 4, ports('sctp')),
   ]
 }
 
-/** Rules of the two chains every pod's traffic goes through, as arguments after `-A CHAIN`. */
+/** Rules of the chains that every pod's traffic goes through, as arguments after `-A CHAIN`. */
 export const commonRules: readonly { chain: string; spec: string[] }[] = [
   {
     chain: 'KUBE-NWPLCY-DEFAULT',
@@ -90,13 +97,14 @@ export const commonRules: readonly { chain: string; spec: string[] }[] = [
     comment: 'allow icmp time exceeded messages',
     rest: '-p icmp --icmp-type time-exceeded -j ACCEPT',
   },
+  { chain: 'KUBE-NWPLCY-TAIL', comment: 'accept netpol-ok', rest: accepted },
 ].map(({ chain, comment, rest }) => ({ chain, spec: ['-m', 'comment', '--comment', comment, ...rest.split(' ')] }))
 
-const kept = /^:?(?:-A )?KUBE-NWPLCY-(?:DEFAULT|COMMON)\b/
+const kept = /^:?(?:-A )?KUBE-NWPLCY-(?:DEFAULT|COMMON|TAIL)\b/
 
 /**
  * The whole filter table as kube-router restores it: what was saved, its own stale chains and every rule that names one
- * taken out by text, the new ones put in, the explicit ACCEPT after the last rule with KUBE in each built-in chain.
+ * taken out by text, and the new ones put in.
  * `withoutPolicyRules` is the moment in which the policies' chains are linked and empty. KUBE-NWPLCY-DEFAULT is not among
  * those that are made anew: a pod that no policy selects does not notice, as in the report that this is a model of.
  */
@@ -106,7 +114,7 @@ export function editFilterTable(saved: string, state: KubeRouterState, withoutPo
   const foreign = lines.filter((line) => kept.test(line) || !stale.test(line))
   const own = (line: string): boolean => line.startsWith(':')
   const chains = [...state.policyChains, ...state.podChains].map((chain) => `:${chain} - [0:0]`)
-  const rules = withExplicitAccept(foreign.filter((line) => line.startsWith('-A')))
+  const rules = foreign.filter((line) => line.startsWith('-A') && !lastRules.includes(line))
   return [
     '*filter',
     ...foreign.filter(own),
@@ -114,22 +122,10 @@ export function editFilterTable(saved: string, state: KubeRouterState, withoutPo
     ...rules,
     ...(withoutPolicyRules ? [] : state.policyRules),
     ...state.podRules,
+    ...lastRules,
     'COMMIT',
     '',
   ].join('\n')
-}
-
-/** One explicit ACCEPT in each built-in chain; a copy that stands too high (kube-proxy appended since) is moved down. */
-function withExplicitAccept(rules: readonly string[]): string[] {
-  let result = [...rules]
-  for (const builtin of builtins) {
-    const accept = `-A ${builtin} ${explicitAccept}`
-    result = result.filter((rule) => rule !== accept)
-    const last = result.findLastIndex((rule) => rule.startsWith(`-A ${builtin} `) && rule.includes('KUBE'))
-    const end = result.findLastIndex((rule) => rule.startsWith(`-A ${builtin} `))
-    result.splice((last < 0 ? end : last) + 1, 0, accept)
-  }
-  return result
 }
 
 /** ipset-restore input: each set is filled beside the live one and swapped in, so that it is never half full. */

@@ -6,6 +6,8 @@ import { sampleRejects } from '../../../src/evidence/baseline/reject-sampler.ts'
 const chain = 'KUBE-POD-FW-AAAAAAAAAAAAAAAA'
 const renamed = 'KUBE-POD-FW-BBBBBBBBBBBBBBBB'
 
+const podAt = (address: string) => (address === '10.42.0.7' ? { namespace: 'shop', name: 'web-0' } : undefined)
+
 /** A clock that moves only in `sleep`, and a node whose clock is `offsetMs` ahead. */
 function scene(slices: ((nodeMs: number, command: Command) => string | Outcome | Error)[], offsetMs = 0) {
   let nowMs = 1_795_245_158_000
@@ -44,7 +46,7 @@ const slice = (atMs: number, lines: string[]) =>
     failures: [],
   })
 const sampled = (atMs: number, count: number, name = chain) =>
-  slice(atMs, [`G ip-nft KUBE-NWPLCY-A/${name}/2`, 'L ip-nft', `R ip-nft ${name} ${count} shop web-0`])
+  slice(atMs, [`G ip-nft KUBE-NWPLCY-A/${name}/2`, 'L ip-nft', `R ip-nft ${name} ${count} 10.42.0.7`])
 
 test("samples of several commands are joined, with times by the operator's clock", async () => {
   const { node, clock, commands, startMs } = scene(
@@ -53,6 +55,7 @@ test("samples of several commands are joined, with times by the operator's clock
   )
   const reported: unknown[] = []
   const found = await sampleRejects(node, {
+    podAt,
     clock,
     durationMs: 15_000,
     onSample: (progress) => reported.push(progress),
@@ -85,7 +88,7 @@ test('after a lost connection it goes on, keeps what was read, and reports the t
     () => new UnreachableError('n1: no route'),
     (at) => sampled(at, 130),
   ])
-  const found = await sampleRejects(node, { clock, durationMs: 22_000 })
+  const found = await sampleRejects(node, { podAt, clock, durationMs: 22_000 })
   expect(found.rejects[0]?.increments.map(([, count]) => count)).toEqual([30])
   expect(found.problem).toMatch(/^n1: no connection for 12 s: n1: no route$/)
 })
@@ -93,7 +96,7 @@ test('after a lost connection it goes on, keeps what was read, and reports the t
 test('if the sampler cannot work on a node, it reports why and does not try again', async () => {
   const refused: Outcome = { kind: 'exited', code: 4, stdout: '', stderr: 'no iptables-save', durationMs: 1 }
   const { node, clock, commands } = scene([() => refused])
-  const found = await sampleRejects(node, { clock, durationMs: 60_000 })
+  const found = await sampleRejects(node, { podAt, clock, durationMs: 60_000 })
   expect(found).toMatchObject({ node: 'n1', samplesMs: [], rejects: [] })
   expect(found.problem).toContain('no iptables-save')
   expect(commands).toHaveLength(1)
@@ -108,19 +111,39 @@ test('if it is stopped early, it keeps the samples so far', async () => {
       return sampled(at, 5)
     },
   ])
-  const found = await sampleRejects(node, { clock, durationMs: 600_000, signal: stop.signal })
+  const found = await sampleRejects(node, { podAt, clock, durationMs: 600_000, signal: stop.signal })
   expect(found.samplesMs).toHaveLength(1)
   expect(found.problem).toBeNull()
 })
 
 test('an empty chain is a gap only on versions where every policy has a rule that logs', async () => {
   const gap = (logs: boolean) => (atMs: number) =>
-    slice(atMs, ['G ip-nft a/b/2', `E ip-nft ${chain} shop web-0`, ...(logs ? ['L ip-nft'] : [])])
+    slice(atMs, ['G ip-nft a/b/2', `E ip-nft ${chain} 10.42.0.7`, ...(logs ? ['L ip-nft'] : [])])
   const old = scene([gap(false)])
-  expect((await sampleRejects(old.node, { clock: old.clock, durationMs: 15_000 })).gaps).toEqual([])
+  expect((await sampleRejects(old.node, { podAt, clock: old.clock, durationMs: 15_000 })).gaps).toEqual([])
   // The first sample is taken in the gap, where no chain has a rule. The second one shows the version.
   const recent = scene([gap(false), gap(true)])
-  expect((await sampleRejects(recent.node, { clock: recent.clock, durationMs: 15_000 })).gaps).toMatchObject([
+  expect((await sampleRejects(recent.node, { podAt, clock: recent.clock, durationMs: 15_000 })).gaps).toMatchObject([
     { namespace: 'shop', pod: 'web-0', what: 'policy-chain-empty' },
   ])
+})
+
+test('packets of an address whose pod is not known are counted all the same', async () => {
+  const { node, clock } = scene([(at) => sampled(at, 1), (at) => sampled(at, 5)])
+  const { rejects } = await sampleRejects(node, { podAt: () => undefined, clock, durationMs: 10_000 })
+  expect(rejects).toMatchObject([{ namespace: 'unknown', pod: '10.42.0.7', increments: [[expect.any(Number), 4]] }])
+})
+
+test('rules that cannot be read are never "0 packets refused"', async () => {
+  const unread = (atMs: number) =>
+    JSON.stringify({ ...JSON.parse(slice(atMs, [])), samples: [], failures: ['unknown'] })
+  const { node, clock } = scene([unread])
+  const reported: unknown[] = []
+  const found = await sampleRejects(node, {
+    podAt,
+    clock,
+    durationMs: 5_000,
+    onSample: (one) => reported.push(one.rejects),
+  })
+  expect([reported, found.problem]).toEqual([[null], 'n1: the rules could not be read: unknown'])
 })

@@ -12,33 +12,34 @@ describe('parseSamples', () => {
     const [first, second] = parseSamples([
       sampled(
         'G ip-nft KUBE-NWPLCY-A/KUBE-POD-FW-Z/68',
-        `R ip-nft ${chain('A')} 29 ops cli-896c755b-z5cz2`,
-        `E ip-nft ${chain('B')} shop web-0`,
-        `D ip-nft ${chain('D')} shop web-2`,
-        `M ip-nft ${chain('C')} shop web-1`,
+        `R ip-nft ${chain('A')} 29 fd00:42::9`,
+        `E ip-nft ${chain('B')} 10.42.0.2`,
+        `D ip-nft ${chain('D')} 10.42.0.4`,
+        `M ip-nft ${chain('C')} 10.42.0.3`,
         'L ip-nft',
       ),
       { atMs: Number(at(1)), state: null },
     ])
     expect(first?.counters.get(`ip-nft ${chain('A')}`)).toEqual({
-      namespace: 'ops',
-      pod: 'cli-896c755b-z5cz2',
+      address: 'fd00:42::9',
       count: 29,
     })
-    expect([...(first?.gaps.values() ?? [])].map(({ pod, what, certain }) => `${pod} ${what} ${certain}`)).toEqual([
-      'web-0 policy-chain-empty false',
-      'web-2 policy-chain-empty true',
-      'web-1 policy-chain-missing true',
+    expect(
+      [...(first?.gaps.values() ?? [])].map(({ address, what, certain }) => `${address} ${what} ${certain}`),
+    ).toEqual([
+      '10.42.0.2 policy-chain-empty false',
+      '10.42.0.4 policy-chain-empty true',
+      '10.42.0.3 policy-chain-missing true',
     ])
     expect(first?.emptyIsGap).toBe(true)
     expect(second).toEqual({ ...first, atMs: Number(at(1)) })
   })
 
-  test('ignores comments that are not names of pods', () => {
+  test('ignores lines without a chain, a count and an address', () => {
     const lines = [
-      'R ip-nft KUBE-POD-FW-x 1 a b',
-      `R ip-nft ${chain('A')} 1 a $(reboot)`,
-      `R ip-nft ${chain('A')} -1 a b`,
+      'R ip-nft KUBE-POD-FW-x 1 10.42.0.2',
+      `R ip-nft ${chain('A')} 1 $(reboot)`,
+      `R ip-nft ${chain('A')} -1 10.42.0.2`,
     ]
     expect(parseSamples([sampled(...lines)])[0]?.counters.size).toBe(0)
   })
@@ -58,7 +59,7 @@ const sample = (
   atMs: Number(at(second)),
   generations: new Map([['ip-nft', generation]]),
   counters: new Map(
-    Object.entries(counters).map(([name, count]) => [`ip-nft ${name}`, { namespace: 'ns', pod: 'p', count }]),
+    Object.entries(counters).map(([name, count]) => [`ip-nft ${name}`, { address: '10.42.0.2', count }]),
   ),
   emptyIsGap: true,
   gaps,
@@ -90,7 +91,7 @@ describe('difference', () => {
 
   test('a gap is reported when it begins, and again after the next sync', () => {
     const gap = (name: string) =>
-      new Map([[`ip-nft ${name}`, { namespace: 'ns', pod: 'p', what: 'policy-chain-empty' as const, certain: true }]])
+      new Map([[`ip-nft ${name}`, { address: '10.42.0.2', what: 'policy-chain-empty' as const, certain: true }]])
     const first = sample(0, {}, 'a', gap('A'))
     expect(difference(sample(-1, {}), first).gaps).toHaveLength(1)
     expect(difference(first, sample(1, {}, 'a', gap('A'))).gaps).toHaveLength(0)

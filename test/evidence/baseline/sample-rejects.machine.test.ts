@@ -78,18 +78,21 @@ look`,
     )
     const steps = [quiet, flowing, gap, synced, zeroed].map(sampleOf)
     const found = steps.map((sample, index) => difference(steps[index - 1] ?? null, sample))
-    const refused = (pod: string) =>
-      found.map((one) => one.increments.filter((each) => each.pod === pod).reduce((sum, { count }) => sum + count, 0))
-    expect(refused('free')).toEqual([0, 0, 7, 9, 2])
+    const [web, free] = ['10.42.0.10', '10.42.0.20']
+    const refused = (address: string) =>
+      found.map((one) =>
+        one.increments.filter((each) => each.address === address).reduce((sum, { count }) => sum + count, 0),
+      )
+    expect(refused(free)).toEqual([0, 0, 7, 9, 2])
     expect(found.map(({ reconciled }) => reconciled)).toEqual([false, false, false, true, false])
-    expect(found.map(({ gaps }) => gaps.map(({ pod }) => pod).sort())).toEqual([
+    expect(found.map(({ gaps }) => gaps.map(({ address }) => address).sort())).toEqual([
       [],
       [],
-      ['free', 'web'],
-      ['free', 'web'],
+      [web, free],
+      [web, free],
       [],
     ])
-    expect(found[2]?.gaps[0]).toMatchObject({ namespace: 'd', what: 'policy-chain-empty' })
+    expect(found[2]?.gaps[0]).toMatchObject({ what: 'policy-chain-empty' })
     expect(steps.map(({ emptyIsGap }) => emptyIsGap)).toEqual([true, true, true, true, true])
     expect(found[3]?.gaps.every(({ certain }) => certain)).toBe(true)
     expect([...sampleOf(synced).generations.keys()]).toEqual([`ip-${backend}`])
@@ -150,6 +153,12 @@ look`,
   )
   expect(torn).toMatchObject({ samples: [], failures: [] })
   expect(sampleOf(whole).generations.size).toBe(1)
+})
+
+test('rules of kube-router that it does not understand are a failure, and no sample', () => {
+  const rules = fixture('kube-router-2.6.3.rules').replaceAll('KUBE-POD-FW-', 'KUBE-POD-')
+  const [slice] = inNamespace('look', rules, fixture('kube-router-2.6.3.ipset'), 'nft')
+  expect(slice).toMatchObject({ samples: [], failures: [expect.stringContaining("kube-router's rules have a form")] })
 })
 
 test('it reports missing programs', () => {

@@ -54,7 +54,7 @@ function measure(name: keyof typeof scripts, prepare: string, steps: readonly st
       ownPrograms +
       scripts[name].replaceAll('/proc/uptime', at('uptime')).replaceAll('/etc/resolv.conf', at('resolv.conf')),
   }
-  const main = `${prepare}\nexec sh -c "$SCRIPT" ${name} "$T" /proc`
+  const main = `${prepare}\nexec sh -c "$SCRIPT" ${name} "$T" /proc "$T/networks"`
   const argv = ['-nmpf', '--kill-child', '--mount-proc', '/bin/sh', '-euc', main]
   const { stderr, error } = spawnSync('unshare', argv, {
     env,
@@ -75,6 +75,32 @@ function measure(name: keyof typeof scripts, prepare: string, steps: readonly st
   )
 }
 
+/** As libcni writes it. The annotation imitates another pod. */
+const networkFile = (namespace: string, pod: string, ...addresses: string[]) =>
+  JSON.stringify({
+    cniArgs: [
+      ['K8S_POD_NAMESPACE', namespace],
+      ['K8S_POD_NAME', pod],
+    ],
+    capabilityArgs: {
+      'io.kubernetes.cri.pod-annotations': {
+        address: '10.42.0.10/24',
+        ips: '[["K8S_POD_NAME","x"]] "ips":[{"address":"10.42.0.10',
+      },
+    },
+    result: {
+      ips: addresses.map((address) => ({ address, gateway: '10.42.0.1', interface: 2 })),
+      routes: [{ dst: '0.0.0.0/0' }],
+    },
+  })
+
+test("each address of a pod has the pod's name", () => {
+  const program = shellFile(import.meta.url, '../../../src/evidence/watch/pod-names.awk')
+  const input = `${networkFile('shop', 'web-0', '10.42.0.7/24', 'fd00:42::7/64')}\n{"half\n`
+  const { stdout } = spawnSync(join(bin, 'awk'), [program], { input, encoding: 'utf8' })
+  expect(stdout).toBe('P 10.42.0.7 shop web-0\nP fd00:42::7 shop web-0\n')
+})
+
 test("kube-router's refusals are added up through syncs, and stay when it is gone", () => {
   writeFileSync(join(folder, 'rules'), fixture('kube-router-2.6.3.rules'))
   writeFileSync(join(folder, 'ipsets'), fixture('kube-router-2.6.3.ipset'))
@@ -85,6 +111,8 @@ ip link set pods up
 ip link set other up
 ip addr add 10.42.0.20/32 dev pods
 ip route add default dev pods src 10.42.0.20
+mkdir "$T/networks"
+printf %s '${networkFile('d', 'free', '10.42.0.20/24')}' >"$T/networks/cbr0-1-eth0"
 ipset restore <${folder}/ipsets
 iptables-nft-restore <${folder}/rules`
   const packets = (count: number) =>
@@ -164,14 +192,15 @@ test('pods are counted by their workload, and hostile names as others', () => {
     backup: 'n/backup',
     'a"}\\': 'other',
   }
-  const input = ['before', 'now', ...Object.keys(workloads).map((pod, index) => `R ip-nft ${index} 1 n ${pod}`)]
+  const refusedOnce = (pod: string, index: number) => `P ::${index} n ${pod}\nR ip-nft ${index} 1 ::${index}`
+  const input = ['before', 'now', ...Object.keys(workloads).map(refusedOnce)]
   const countOf = (lines: readonly string[]) => {
     const { stdout } = spawnSync(join(bin, 'awk'), [program], { input: `${lines.join('\n')}\n`, encoding: 'utf8' })
     const refused = parseMetrics(stdout).filter(({ name }) => name === 'cni_migrate_refused_packets_total')
     return Object.fromEntries(refused.map(({ labels, value }) => [labels.workload, value]))
   }
   expect(countOf(input)).toEqual(Object.fromEntries(Object.values(workloads).map((name) => [name, 1])))
-  const many = Array.from({ length: 300 }, (_, index) => `R ip-nft ${index} 1 n runner-${index}`)
+  const many = Array.from({ length: 300 }, (_, index) => refusedOnce(`runner-${index}`, index))
   const counted = countOf(['before', 'now', ...many])
   expect(Object.keys(counted)).toHaveLength(201)
   expect(counted.other).toBe(100)

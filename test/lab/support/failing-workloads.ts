@@ -48,6 +48,13 @@ export const healthy: Manifest[] = [
   deployment(named('shop/nosy'), [repeats(calls('web', 9000))], onAgent),
 ]
 
+/** A pod that nobody calls, and whose policy admits nobody. */
+export const refusing: Manifest[] = [
+  namespace('judge'),
+  deployment(named('judge/db'), listens(5432), onServer),
+  policy('judge', 'db', { podSelector: {}, policyTypes: ['Ingress'] }),
+]
+
 /** The namespace denies all but DNS and its database. Like psql, nc ends at "Connection refused". */
 export const notes: Manifest[] = [
   namespace('notes'),

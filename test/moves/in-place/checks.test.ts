@@ -65,6 +65,18 @@ describe('nodes', () => {
     expect(blocked(facts)).toEqual([expect.stringMatching(/^blocks a1: .*outside their node's range .*\(10.42.99.2\)/)])
   })
 
+  test('block if flannel routes to another node otherwise than a rollback would', () => {
+    const facts = someFacts()
+    const { podCidr } = facts.kube.nodes[0]
+    const withRoute = (hop: string) => {
+      facts.nodes.a1.network.routes = [`${podCidr} ${hop}`]
+      return blocked(facts)
+    }
+    expect(withRoute(`via ${podCidr.replace('/24', '')} dev flannel.1 onlink`)).toEqual([])
+    for (const hop of ['via 192.0.2.9 dev eth0', `via ${podCidr.replace('/24', '')} dev flannel.7`])
+      expect(withRoute(hop)).toEqual([expect.stringContaining(`a rollback would restore: ${podCidr} ${hop}, not via`)])
+  })
+
   test("block in another run's handover", () => {
     expect(blocked(trialFacts())).toEqual(Array(4).fill(expect.stringMatching(/^blocks .*another run/)))
   })

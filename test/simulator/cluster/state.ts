@@ -213,6 +213,9 @@ export interface HandoverState {
   uncommitted?: true
   /** Absent: an earlier release has switched it. */
   isStrict?: true
+  /** The simulated keeper reads no rules of kube-router, and closes no pod. A test can set what it answers, and add to its facts. */
+  unprotected?: string[]
+  lines?: string[]
   /** This and what follows is gone after a power-off. */
   network: Network | null
   /** It does not follow the ConfigMap to Cilium. */

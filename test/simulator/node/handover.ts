@@ -181,6 +181,7 @@ const request =
 
 const commands: { [Name in Exclude<RequestName, 'look'>]: Command<Name> } = {
   'try-release': tryRelease,
+  'try-way-back': request((_state, _node, { unprotected = [] }) => answer({ unprotected }, 200)),
   'stand-by': standBy,
   'stand-down': standDown,
   'take-over': request((state, node) => {
@@ -264,6 +265,7 @@ export const handoverSections: SectionsOf = (state, node) => {
     ...links.filter(({ master }) => master === 'cni0').map(({ name }) => `bridged ${name}`),
     ...links.filter(({ name, master }) => /^lxc.{12}$/.test(name) && !master).map(({ name }) => `unbridged ${name}`),
     ...(handover.isStrict ? ['strict'] : []),
+    ...(handover.lines ?? []),
     ...(files[`${folder}/tried`]?.text.split('\n') ?? []).map((line) => `tried ${line}`),
     ...(triesTunnels ? [`look ${JSON.stringify({ filterPriority: 2, tunnels })}`] : []),
   ]

@@ -41,7 +41,7 @@ export function cluster(policies: object[] = []) {
   }))
   facts.nodes.s1.netfilter.rulesets['ip-nft'] = facts.nodes.s1.netfilter.rulesets['ip-nft'].replace(
     '-A FORWARD',
-    ':INPUT ACCEPT [0:0]\n-A INPUT -m comment --comment "kube-router netpol - 4IA"\n-A FORWARD',
+    ':INPUT ACCEPT [0:0]\n-A INPUT -j KUBE-ROUTER-INPUT\n-A FORWARD',
   )
   return facts
 }
