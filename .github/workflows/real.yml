@@ -57,6 +57,7 @@ jobs:
           - real/hosts
           - real/hosts-wireguard
           - real/in-place-faults
+          - real/left-closed
           - real/living
           - real/metallb
           - real/migration
@@ -69,6 +70,7 @@ jobs:
           - real/rehearse
           - real/repairs
           - real/restore
+          - real/round-trip
           - real/runbooks
           - real/sick
           - real/sick-servers

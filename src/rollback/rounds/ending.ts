@@ -55,6 +55,7 @@ const whyFailed = ({ kube }: Observed, error: unknown): string =>
 
 /** What a command's rollback has done, and what else it could do. */
 export interface Course {
+  beganMs: number
   tries: readonly Try[]
   /** One sentence for each cordon that it has set or lifted, and for each pod that it has deleted. */
   changes: readonly string[]
@@ -66,7 +67,7 @@ export function ending(
   { world, facts }: RunOnWorld,
   goal: Goal,
   { observed, work }: Outlook,
-  { tries, changes: made, toFlannel }: Course,
+  { beganMs, tries, changes: made, toFlannel }: Course,
 ): Decision {
   const names = world.inventory.nodes.map(({ name }) => name)
   const nodes = nodeRows(names, { observed, work })
@@ -80,7 +81,8 @@ export function ending(
   const isOnlyClosed = observed.nodes.every(
     (node) => problemOf(observed, node)?.startsPods ?? !passing.includes(node.name),
   )
-  const lastMs = tries.at(-1)?.endMs ?? 0
+  // A keeper that this command has only renewed opens its pods too.
+  const lastMs = tries.at(-1)?.endMs ?? (isOnlyClosed ? beganMs : 0)
   if (passing.length > 0 && observed.nowMs - lastMs < observed.pace * settleMs)
     return { kind: 'wait', text: `${firstFew(passing)} to ${isOnlyClosed ? 'open new pods' : 'start pods'}` }
 

@@ -42,7 +42,8 @@ export function roundsOf(run: RunOnWorld, goal: Goal, state: RunState, emit: Emi
   const { clock, inventory } = run.world
   const [look, parts] = [lookoutOf(run, goal, state), partsOf(goal)]
   const [tries, agreed]: [Try[], string[]] = [[], []]
-  let [silent, reachedMs]: [Down | undefined, number] = [undefined, clock.nowMs()]
+  const startMs = clock.nowMs()
+  let [silent, reachedMs]: [Down | undefined, number] = [undefined, startMs]
   let lastRound = { situation: '', isLastChance: false }
 
   const restarts = goal.steps.filter(isRestart).map(({ stepId }) => stepId)
@@ -77,7 +78,7 @@ export function roundsOf(run: RunOnWorld, goal: Goal, state: RunState, emit: Emi
     const questionOf = (one: Work) => openQuestion(one, agreed, inventory.accept)
     const notes = now().notes.slice(state.notes.length)
     const changes = notes.flatMap(({ stepId, message }) => (stepId === 'cordon-left-behind' ? message : []))
-    const decision = decide(work, questionOf) ?? ending(run, goal, { observed, work }, { tries, changes, toFlannel })
+    const decision = decide(work, questionOf) ?? ending(run, goal, { observed, work }, { beganMs: startMs, tries, changes, toFlannel })
     return decision.kind === 'end' && decision.left !== null && !isLastChance
       ? await round(now, reach, down, true)
       : decision
