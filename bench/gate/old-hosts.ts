@@ -1,7 +1,8 @@
-/** Gives nodes iptables 1.8.7, sees that pre-flight blocks, and prepares them as docs/old-iptables.md says. */
+/** Gives nodes iptables 1.8.7, sees that pre-flight blocks if this K3s would do harm with it, and prepares them as docs/old-iptables.md says. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { exitCodes } from '../../src/base/errors.ts'
+import { sparesOtherChains } from '../../src/cluster/k3s/release-table.ts'
 import type { Finding } from '../../src/engine/model.ts'
 import { type Lab, power } from '../../src/lab/lab.ts'
 import type { Operator } from '../../test/lab/support/default-k3s/operator.ts'
@@ -51,8 +52,9 @@ export async function addOldHosts(lab: Lab, operator: Operator, ways: readonly P
   const findings: Finding[] = code === exitCodes.blocked ? JSON.parse(stdout).findings : []
   const blocked = findings.filter(({ id, level }) => id === 'iptables-beside-cilium' && level === 'blocks')
   for (const { node, way } of hosts) {
-    if (!blocked.some(({ target }) => target === node.name))
-      throw new Error(`pre-flight did not block iptables 1.8.7 on ${node.name}:\n${said.slice(-2_000)}`)
+    const [, version = ''] = /^k3s version (\S+)/.exec(await onNode(lab, node.name, 'k3s --version')) ?? []
+    if (blocked.some(({ target }) => target === node.name) === sparesOtherChains(version))
+      throw new Error(`pre-flight misjudged iptables 1.8.7 with K3s ${version} on ${node.name}:\n${said.slice(-2_000)}`)
     await prepare[way](lab, node)
   }
 }

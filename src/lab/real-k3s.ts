@@ -95,7 +95,7 @@ export function copyRealK3s(real: RealK3s, machine: Machine): void {
   for (const path of real.archives) {
     const copy = join(images, basename(path))
     copyFileSync(path, copy, constants.COPYFILE_FICLONE)
-    // That file has whole seconds, so an archive with a fraction would always be newer (K3s 1.36, containerd/watcher.go).
+    // See `comparesExactTimes` in cluster/k3s/release-table.ts.
     const nowS = Math.floor(Date.now() / 1000)
     utimesSync(copy, nowS, nowS)
   }

@@ -119,7 +119,7 @@ const ofTheNetwork: Case[] = [
     'a kernel without BTF',
     'kernel-btf',
     both(
-      cilium({ version: '1.20.5' }),
+      cilium({ version: '1.20.5', values: { socketLB: { enabled: true } } }),
       on('s1', ({ kernel }) => Object.assign(kernel, { btf: false })),
     ),
   ],

@@ -12,6 +12,7 @@ import proofs from '../../src/cluster/cilium/tested.json' with { type: 'json' }
 import { withoutFlannel } from '../../src/cluster/flannel/flags.ts'
 import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
 import { withoutServiceLb as serviceLbOff } from '../../src/cluster/k3s/service-flags.ts'
+import { importsAtStart } from '../../src/cluster/k3s/start-effects.ts'
 import { nodePortsSame } from '../../src/cluster/policies/node-ports.ts'
 import { devicesFit } from '../../src/cluster/values/device-checks.ts'
 import { valuesAtEnd } from '../../src/cluster/values/ends.ts'
@@ -149,8 +150,26 @@ describe('a restart of K3s', () => {
       .filter(({ stepId }) => /^(start-|commit-servers$)/.test(stepId))
       .map(({ stepId, tasks }) => [stepId, ...tasks.map(({ target }) => target)].join(' '))
   const airGapped = (facts) => {
-    facts.nodes.a1.archives = { sizeBytes: 200e6, isCached: false, isHeld: false }
+    facts.nodes.a1.archives = { sizeBytes: 200e6, isCached: false, isHeld: false, hasWholeSeconds: true }
   }
+
+  test.each([
+    ['v1.36.2+k3s1', {}, false],
+    ['v1.36.3+k3s1', {}, true],
+    ['v1.36.3+k3s1', { hasWholeSeconds: true }, false],
+    ['v1.36.7+k3s1', {}, false],
+  ])('with %s and %j imports the archives although they are in the cache: %s', (version, times, imports) => {
+    const node = structuredClone(someFacts().nodes.a1)
+    node.k3s.version = version
+    node.archives = { sizeBytes: 200e6, isCached: true, isHeld: false, ...times }
+    expect(importsAtStart(node)).toBe(imports)
+  })
+
+  test('blocks where the cache would not keep K3s from importing the archives', async () => {
+    const archives = { sizeBytes: 200e6, isCached: false, isHeld: false }
+    const spoil = ({ nodes }) => void Object.assign(nodes.a1, { archives })
+    await blocksUntilAccepted(['image-import:a1'], undefined, { spoil })
+  })
 
   test('leaves an edited Corefile alone', async () => {
     const corefile = { what: 'ConfigMap kube-system/coredns', addon: 'coredns', fields: ['data.Corefile'] }

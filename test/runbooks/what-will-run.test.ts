@@ -235,7 +235,9 @@ describe('a kernel without BTF', () => {
     [replaced, '1.19.7', /^warns/],
     [`${replaced}ipv6: {enabled: true}`, '1.19.7', /^blocks .*IPv6 .* to 1.18.18,/],
     [`${replaced}ipv6: {enabled: true}`, '1.18.12', /^warns/],
-    ['{}', '1.20.5', /^blocks/],
+    [replaced, '1.20.1', /^warns/],
+    [`${replaced}bpf: {masquerade: true}`, '1.20.1', /^blocks .*bpf.masquerade/],
+    [replaced, '1.20.2', /^blocks/],
   ])('%j with %s', async (text, version, said) => {
     expect(await problems(onPi(text, version), 'kernel-btf')).toEqual([expect.stringMatching(said)])
   })

@@ -164,7 +164,7 @@ test('a plan that replaces ServiceLB does not advise to replace it', () => {
   facts.kube.services.push({ namespace: 'shop', name: 'it', ...published })
   const found = (cilium: object) => {
     const context = wanting({ ...noKubeProxy, l2announcements: { enabled: true } }, facts, {
-      version: '1.19.11',
+      version: '1.19.6',
       ...cilium,
     })
     return services
@@ -176,7 +176,7 @@ test('a plan that replaces ServiceLB does not advise to replace it', () => {
   expect(found({ loadBalancerPool: '192.168.77.240/29' })).toEqual(['note'])
 
   const names = (isReplaced: boolean) =>
-    serviceLbBypassed(facts, { version: '1.19.11' }, isReplaced).flatMap(({ accept = [] }) => accept)
+    serviceLbBypassed(facts, { version: '1.19.6' }, isReplaced).flatMap(({ accept = [] }) => accept)
   expect([names(false), names(true)]).toEqual([['large-datagrams:shop/it'], []])
   ports[0].protocol = 'TCP'
   facts.kube.services.at(-1).localOnly = true
@@ -194,7 +194,7 @@ test('a plan that replaces ServiceLB does not advise to replace it', () => {
       labels: { 'svccontroller.k3s.cattle.io/svcname': 'it' },
     })(guarded)
     policy({ podSelector: {}, policyTypes: ['Ingress'], ingress: [{ from: [from] }] })(guarded)
-    return serviceLbBypassed(guarded, { version: '1.19.11' }, isReplaced).flatMap(({ accept = [] }) => accept)
+    return serviceLbBypassed(guarded, { version: '1.19.6' }, isReplaced).flatMap(({ accept = [] }) => accept)
   }
   for (const isReplaced of [false, true])
     expect(toAccept({ namespaceSelector: {} }, isReplaced)).toEqual(['service-opens:shop/it'])

@@ -1,7 +1,12 @@
 import semver from 'semver'
 import { isInstalledByRun } from '../../cluster/cilium/health.ts'
-import { reportsInKnownFormat } from '../../cluster/cilium/release-table.ts'
-import { bestRelease, testedKubernetes, testsKubernetes, versionsOf } from '../../cluster/cilium/releases.ts'
+import {
+  bestRelease,
+  reportsInKnownFormat,
+  testedKubernetes,
+  testsKubernetes,
+  versionsOf,
+} from '../../cluster/cilium/releases.ts'
 import { chartVersionOf } from '../../cluster/cilium/standing.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'

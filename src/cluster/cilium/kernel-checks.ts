@@ -4,7 +4,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, onEachNode, readAgain } from '../../model/steps/finding.ts'
-import { minorOf, needsBtf, needsBtfForSockets, series } from './release-table.ts'
+import { minorOf, needsBtfForSockets, series } from './release-table.ts'
 import { isAfterKnownSeries, isKernelEnough, linuxFor } from './releases.ts'
 
 const architectures = ['x86_64', 'aarch64', 'arm64']
@@ -59,7 +59,7 @@ export function kernelHasBtf(facts: Facts, { version, cause, instead }: BtfNeed)
     return cause
       ? here.blocks(`${lacks}. Cilium ${version} needs BTF to load ${cause}`, `${instead}, or ${other}`)
       : here.warns(
-          `${lacks}. Cilium needs BTF from ${needsBtf.first} on, and without kube-proxy from ${needsBtfForSockets.first} on`,
+          `${lacks}. From ${needsBtfForSockets.first} on, Cilium needs BTF to replace kube-proxy`,
           `before you upgrade Cilium, ${other}`,
         )
   })

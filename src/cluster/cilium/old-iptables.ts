@@ -2,15 +2,20 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about, orFine } from '../../model/steps/finding.ts'
+import { sparesOtherChains } from '../k3s/release-table.ts'
+import { runningVersion } from '../k3s/restart-checks.ts'
 import type { IptablesProgram } from '../netfilter/facts.ts'
 
 /*
  * From 1.8.8 on, as in Cilium's image, iptables-nft writes `-m mark` as an expression of nftables. Earlier versions print
- * such a rule without that match (kube-router#1370). kube-router saves and restores the whole table filter at each sync,
+ * such a rule without that match (kube-router#1370). Before 2.12, kube-router saves and restores the whole table filter at each sync,
  * so Cilium's "ACCEPT for proxy traffic" comes back for every packet, ahead of the host's rules.
  */
 const losesMarks = (program: IptablesProgram | null | undefined): boolean =>
   program?.backend === 'nft' && program.version.localeCompare('1.8.8', 'en', { numeric: true }) < 0
+
+const damages = (program: IptablesProgram | null | undefined, k3sVersion: string): boolean =>
+  losesMarks(program) && !sparesOtherChains(k3sVersion)
 
 const check = about('iptables-beside-cilium', "K3s' iptables does not damage Cilium's rules")
 const page = 'docs/old-iptables.md'
@@ -27,8 +32,8 @@ export const runsKubeRouter = ({ nodes }: Facts): boolean =>
     ({ unit, k3s }) => unit.role === 'server' && k3s.flags['disable-network-policy']?.value !== 'true',
   )
 
-function afterRestart({ name, netfilter: { programs } }: NodeFacts): Finding[] {
-  if (programs === undefined) return []
+function afterRestart({ name, k3s, netfilter: { programs } }: NodeFacts): Finding[] {
+  if (programs === undefined || sparesOtherChains(k3s.version)) return []
   const here = check.on(name)
   if (programs.next === null)
     return [here.unknown("K3s' iptables does not report its version", `on ${name}, find out why: iptables --version`)]
@@ -37,14 +42,16 @@ function afterRestart({ name, netfilter: { programs } }: NodeFacts): Finding[] {
     : []
 }
 
-function nowAndAfterRestart(node: NodeFacts): Finding[] {
-  const { name, unit, netfilter } = node
+function nowAndAfterRestart(facts: Facts, node: NodeFacts): Finding[] {
+  if (sparesOtherChains(runningVersion(facts, node))) return afterRestart(node)
+  const { name, unit, k3s, netfilter } = node
   const { running = null, next = null, host = null } = netfilter.programs ?? {}
   const here = check.on(name)
-  const restart = `K3s picks up another iptables when it restarts. On ${name}: systemctl restart ${unit.name}`
+  const damagesNext = damages(next, k3s.version)
+  const restart = `that ends when K3s restarts. On ${name}: systemctl restart ${unit.name}`
   if (losesMarks(running))
-    return [here.blocks(`K3s uses ${wouldOpen(running)}`, losesMarks(next) ? useLegacy(name) : restart)]
-  if (running === null && losesMarks(host) && !losesMarks(next))
+    return [here.blocks(`K3s uses ${wouldOpen(running)}`, damagesNext ? useLegacy(name) : restart)]
+  if (running === null && losesMarks(host) && !damagesNext)
     return [here.unknown(`K3s may still use the host's ${wouldOpen(host)}`, restart)]
   return afterRestart(node)
 }
@@ -53,7 +60,11 @@ function nowAndAfterRestart(node: NodeFacts): Finding[] {
 export function iptablesFitsCilium(facts: Facts): Finding[] {
   const nodes = Object.values(facts.nodes).filter(({ netfilter }) => netfilter.programs)
   if (nodes.length === 0 || !runsKubeRouter(facts)) return []
-  return orFine(nodes.flatMap(nowAndAfterRestart), check, 'yes')
+  return orFine(
+    nodes.flatMap((node) => nowAndAfterRestart(facts, node)),
+    check,
+    'yes',
+  )
 }
 
 /** Before a rollback restarts K3s with kube-router while Cilium still runs. Reads `netfilter`. */
@@ -68,12 +79,14 @@ const acceptsAll = /^-A CILIUM_(INPUT|OUTPUT) (-m comment --comment "[^"\n]*" )?
 export function firewallsNotBypassed(facts: Facts, level: 'blocks' | 'warns'): Finding[] {
   const bypass = about('firewall-bypassed', "Cilium's rules do not bypass the host's firewall")
   const hasKubeRouter = runsKubeRouter(facts)
-  return Object.values(facts.nodes).flatMap(({ name, netfilter: { programs, rulesets } }) => {
+  return Object.values(facts.nodes).flatMap((node) => {
+    const { name } = node
+    const { programs, rulesets } = node.netfilter
     const rules = `${rulesets['ip-nft'] ?? ''}\n${rulesets['ip6-nft'] ?? ''}`
     if (programs === undefined || !rules.includes('\n:CILIUM_INPUT ')) return []
     const found = bypass.on(name)[level]
     const ofK3s = programs.running ?? programs.next
-    if (hasKubeRouter && losesMarks(ofK3s))
+    if (hasKubeRouter && damages(ofK3s, runningVersion(facts, node)))
       return found(
         `the firewall of ${name} is off: with iptables ${ofK3s?.version}, kube-router makes CILIUM_INPUT and CILIUM_OUTPUT accept every packet`,
         `end the move now: finish it with migrate resume, or remove Cilium with migrate rollback. Switching the pods back to flannel is not enough. To stay in the trial: ${page}#in-a-running-trial`,

@@ -1,8 +1,9 @@
 /**
- * All that migrate knows to differ between releases of Cilium, as of December 2026. No other file compares a version of Cilium
- * with a number, except for the chart's lost keys in values/retired-keys.ts. docs/releasing.md#a-new-minor-release-of-cilium
+ * All that migrate knows to differ between releases of Cilium, each with its commits in github.com/cilium/cilium. No other file
+ * compares a version of Cilium with a number, except for the chart's lost keys in values/retired-keys.ts.
+ * docs/releasing.md#a-new-release-of-cilium-or-k3s
  */
-import semver from 'semver'
+import { traced } from '../../base/releases.ts'
 
 export interface Linux {
   kernel: string
@@ -74,105 +75,90 @@ export const linuxBeforeSeries: Linux = { kernel: '4.19.57' }
 /** `1.19` */
 export const minorOf = (version: string): string => version.split('.', 2).join('.')
 
-/** Whether a release has a property. A pre-release counts as its release, and a text that is no version has no property. */
-export interface Trait {
-  (version: string): boolean
-  /** The earliest release that has it, for messages: `1.20`, `1.19.8`. */
-  first: string
-}
-
-/** @param range as semver reads it */
-export const releases = (range: string): Trait =>
-  Object.assign((version: string) => semver.satisfies(semver.coerce(version) ?? '', range), {
-    first: String(semver.minVersion(range)).replace(/\.0$/, ''),
-  })
-
-// What agents report
-
-/** Older agents have no `cilium-dbg` (before 1.15), or give other answers. */
-export const reportsInKnownFormat = releases('>=1.16.0')
-
 // What the kernel must have
 
-/** 1.20.2 loads no socket programs without BTF, and 1.20.0 fails with bpf.masquerade (cilium#48778, #47718). */
-export const needsBtf = releases('>=1.20.0')
-/**
- * The fix for Linux 7.2 asks the kernel's types in bpf_sock.c. 1.19 has it (cilium#48376), and 1.18 has another (#48405).
- * That 1.19.8 is the first follows from the reports of that crash.
- */
-export const needsBtfForSockets = releases('>=1.19.8')
-/** bpf/lib/nat.h has global functions, whose arguments the verifier checks by BTF (cilium#46511). */
-export const needsBtfForIpv6Nat = releases('>=1.19.3')
+/** The fix for Linux 7.2 asks the kernel's types in bpf_sock.c (cilium#48778). 1.18 has reverted it, and has another (#48405). */
+export const needsBtfForSockets = traced('~1.19.8 || >=1.20.2', {
+  from: ['67c619cb0a4', 'b73ca6e8d64', 'a4def6359a7', '9bd5853e2cf'],
+  until: ['28d1de2b3a8'],
+})
+/** bpf/lib/nat.h has global functions for IPv6, whose arguments the verifier checks by BTF (cilium#46511). */
+export const needsBtfForIpv6Nat = traced('>=1.19.3', { from: ['6a262777beb', '458205eaeda'] })
+/** The same for IPv4 (cilium#47718). */
+export const needsBtfForMasquerade = traced('>=1.20.0', { from: ['7f179c69431'] })
 
 // The chart and the API
 
 /** The chart also asks this of the value `upgradeCompatibility`. */
-export const runsEnvoyInAgentByDefault = releases('<1.16.0')
+export const runsEnvoyInAgentByDefault = traced('<1.16.0', { until: ['471f19a1659'] })
 /** The chart writes nothing for `k8s.apiServerURLs`. */
-export const ignoresApiServerUrls = releases('<1.18.0')
+export const ignoresApiServerUrls = traced('<1.18.0', { until: ['b91e17fb32f'] })
 /** CiliumLoadBalancerIPPool exists only as v2alpha1. */
-export const hasOnlyAlphaPools = releases('<1.18.0')
+export const hasOnlyAlphaPools = traced('<1.18.0', { until: ['791e41224c3'] })
 
 // Which values the agent takes. values/chart/agent-rules.ts has the rules, and their sources.
 
 /** `nodePort.enabled` gives this part of kube-proxy's replacement. */
-export const servesNodePortsAlone = releases('<1.19.0')
-export const masqueradesOnlyWithNodePorts = releases('<1.19.0')
-export const refusesModeAnnotationWithHybrid = releases('>=1.18.0')
-/** Later agents check BBR before they fall back to legacy routing by themselves. */
-export const refusesBbrAfterFallback = releases('<1.19.0')
-export const refusesBigTcpInTunnel = releases('<1.19.0')
+export const servesNodePortsAlone = traced('<1.19.0', { until: ['feb9903b154'] })
+export const masqueradesOnlyWithNodePorts = traced('<1.19.0', { until: ['31eecce1835'] })
+export const refusesModeAnnotationWithHybrid = traced('>=1.17.0', { from: ['4ffe644a439'] })
+export const refusesBigTcpInTunnel = traced('<1.19.0', { until: ['f8762a6bd9f'] })
 
 // Traffic
 
 /** pkg/mtu/endpoint_updater.go */
-export const changesMtuOfRunningPods = releases('>=1.17.0')
+export const changesMtuOfRunningPods = traced('>=1.17.0', { from: ['0c4d6d60e53'] })
 /** Earlier bandwidth managers limit only what leaves the node. */
-export const limitsIngressBandwidth = releases('>=1.18.0')
+export const limitsIngressBandwidth = traced('>=1.18.0', { from: ['2e5686f9f7a'] })
 /** The agent has the flag enable-extended-ip-protocols. */
-export const hasExtendedProtocols = releases('>=1.19.0')
+export const hasExtendedProtocols = traced('>=1.19.0', { from: ['33c53be2f6e'] })
 
 /** Before, only with the value `sessionAffinity` or without kube-proxy (cilium#35254). */
-export const alwaysKeepsSessions = releases('>=1.19.0')
+export const alwaysKeepsSessions = traced('>=1.19.0', { from: ['b436e1dbc68'] })
 /** It follows `trafficDistribution: PreferSameNode` and `PreferSameZone`: cilium#44771 */
-export const prefersSameNode = releases('>=1.20.0')
-/** Also without DSR, a pod's own node chooses the pod behind another node's NodePort: the upgrade notes of 1.20. */
-export const balancesNodePortsAtClient = releases('>=1.20.0')
+export const prefersSameNode = traced('>=1.20.0', { from: ['c2808e5656a'] })
+/** Also without DSR, a pod's own node chooses the pod behind another node's NodePort. */
+export const balancesNodePortsAtClient = traced('>=1.20.0', { from: ['ad3b432c59a'] })
 
 // Policies
 
 /** The default of `clustermesh.policyDefaultLocalCluster`. */
-export const selectsLocalClusterByDefault = releases('>=1.19.0')
-/** A range of everything means what is outside the cluster, with any `policyCIDRMatchMode` (cilium#47827). */
-export const takesEverythingForWorld = releases('>=1.19.6')
+export const selectsLocalClusterByDefault = traced('>=1.19.0', { from: ['742d3cc2da7'] })
+/** A range of everything means what is outside the cluster, also with `policyCIDRMatchMode: nodes` (cilium#47827). */
+export const takesEverythingForWorld = traced('>=1.19.0 <=1.20.3', {
+  from: ['f6c12bb4a18'],
+  until: ['07d5581f4cb', '149d18e4ec3'],
+})
 /** `policyCIDRMatchMode: pods` (cilium#45194) */
-export const matchesPodsByCidr = releases('>=1.20.0')
+export const matchesPodsByCidr = traced('>=1.20.0', { from: ['c494421f843'] })
 
 // Faults: docs/versions.md#known-faults
 
 /** At a load balancer's address, it drops packets to all other ports (cilium#44430). No release is known to repair that wholly. */
-export const dropsOtherPorts = releases('>=1.19.0')
-/** Later releases spare the address of the agent's own node, and no other (commit e761f7b7de). */
-export const dropsAtOwnNode = releases('>=1.19.0 <=1.19.4')
-/**
- * Later releases leave a load balancer's address to kube-proxy, as long as that runs (cilium#47204, which was not run).
- * Whether 1.20.0 does is not known: a build from two weeks before it does not.
- */
-export const servesBalancersBesideKubeProxy = releases('>=1.19.0 <=1.19.6 || 1.20.0')
-/** It does not take ServiceLB's host port and the Service's address for one entry (cilium#44730). No 1.19 is known to have the fix. */
-export const tellsHostPortFromBalancer = releases('>=1.20.0')
-/**
- * CVE-2026-56743. Commit 6b93e7a187 repairs it (cilium#46456), and the last faulty release is inferred from reports.
- * 1.18.10 has the same parser. Whether a later 1.18 got the fix is not known.
- */
-export const widensIpBlocks = releases('>=1.18.0 <=1.19.4')
-/**
- * cilium#48016. Commit 67c619cb0a repairs it, and the last faulty releases are inferred from reports. 1.16 and 1.17 have the same
- * fatal probe, and no fix is known for them.
- */
-export const crashesOnLinux72 = releases('<=1.18.13 || >=1.19.0 <=1.19.7 || >=1.20.0 <=1.20.1')
+export const dropsOtherPorts = traced('>=1.19.0', { from: ['b3b0fc849f1'] })
+/** Later releases spare the address of the agent's own node, and no other. */
+export const dropsAtOwnNode = traced('>=1.19.0 <=1.19.4', {
+  from: ['b3b0fc849f1'],
+  until: ['e761f7b7deb', '2512949b517'],
+})
+/** Other releases leave a load balancer's address to kube-proxy, as long as that runs (cilium#47204). */
+export const servesBalancersBesideKubeProxy = traced('>=1.19.0 <=1.19.6', {
+  from: ['fb51881c6a2'],
+  until: ['0823a7162e7', 'ef1a4d7b1f2', 'bdb393dfd4f'],
+})
+/** It does not take ServiceLB's host port and the Service's address for one entry (cilium#44730). */
+export const tellsHostPortFromBalancer = traced('>=1.19.7', { from: ['5b85d4e0825', '22b303a1652'] })
+/** CVE-2026-56743 */
+export const widensIpBlocks = traced('>=1.18.0 <=1.19.4', {
+  from: ['e80eea9f06a'],
+  until: ['6b93e7a1873', 'bacea640404'],
+})
+/** cilium#48016. In 1.18, the last of these commits has taken the place of the one before it. */
+export const crashesOnLinux72 = traced('<=1.18.13 || >=1.19.0 <=1.19.7 || >=1.20.0 <=1.20.1', {
+  until: ['67c619cb0a4', 'b73ca6e8d64', 'a4def6359a7', '9bd5853e2cf', 'da18861bb5b'],
+})
 /** cilium#48521. No release is known to have a fix, and no setting that a move can use avoids it. */
-export const skipsPolicyAfterItself = releases('>=1.19.7')
+export const skipsPolicyAfterItself = traced('>=1.19.7', { from: ['0be0d4eac1e', '1e519ec499f'] })
 
 /** Where no version is known, policies are judged as this release reads them. */
 export const assumedForPolicies = '1.18.0'

@@ -1,6 +1,7 @@
 /** Which release of Cilium fits which cluster: docs/versions.md#which-cilium */
 
 import semver from 'semver'
+import { releases } from '../../base/releases.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
 import {
@@ -9,8 +10,8 @@ import {
   linuxBeforeSeries,
   minorOf,
   needsBtfForIpv6Nat,
+  needsBtfForMasquerade,
   needsBtfForSockets,
-  releases,
   type Series,
   selectsLocalClusterByDefault,
   series,
@@ -25,6 +26,9 @@ export const seriesOf = (version: string): Series | undefined =>
   series.find(({ newest }) => minorOf(newest) === minorOf(version))
 
 export const isAfterKnownSeries = releases(`>${minorOf(series[0].newest)}`)
+
+/** The answers of older agents were never read. Before 1.15, they have no `cilium-dbg`. */
+export const reportsInKnownFormat = releases(`>=${minorOf(series.at(-1)?.newest ?? series[0].newest)}`)
 
 /** For a release that is newer than all known ones, what the newest needs. */
 export const linuxFor = (version: string): Linux =>
@@ -73,7 +77,8 @@ export const isLinux72 = (kernel: string): boolean => semver.satisfies(semver.co
 
 /** Nearly all values replace kube-proxy sooner or later, and `migrate` changes no version. So it must run with those too. */
 function runsOn(release: string, { kernels, lacksBtf, hasIpv6 }: ClusterVersions): boolean {
-  if (lacksBtf && (needsBtfForSockets(release) || (hasIpv6 && needsBtfForIpv6Nat(release)))) return false
+  const needsBtf = [needsBtfForSockets, needsBtfForMasquerade, ...(hasIpv6 ? [needsBtfForIpv6Nat] : [])]
+  if (lacksBtf && needsBtf.some((needs) => needs(release))) return false
   return kernels.every((kernel) => isKernelEnough(kernel, release) && !(isLinux72(kernel) && crashesOnLinux72(release)))
 }
 

@@ -6,8 +6,15 @@ import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Family } from '../../model/facts/family.ts'
 
-/** `isCached`: K3s has written `.cache.json`. `isHeld`: a run has created that file, and will delete it. */
-export const archivesSchema = z.object({ sizeBytes: z.number(), isCached: z.boolean(), isHeld: z.boolean() })
+export const archivesSchema = z.object({
+  sizeBytes: z.number(),
+  /** K3s has written `.cache.json`. */
+  isCached: z.boolean(),
+  /** A run has created that file, and will delete it. */
+  isHeld: z.boolean(),
+  /** There are archives, and the time of none has a fraction of a second. Also absent in facts of an older version. */
+  hasWholeSeconds: z.literal(true).exactOptional(),
+})
 type Archives = z.infer<typeof archivesSchema>
 
 declare module '../../model/facts/facts.ts' {
@@ -21,10 +28,13 @@ export const archivesFamily: Family<Archives> = {
   parse(sections) {
     // K3s imports nothing from a folder that root can't enter.
     const lines = (sections.optional('archives.files') ?? '').split('\n')
+    const files = lines.filter((line) => /^\d+ /.test(line))
+    const hasWholeSeconds = files.length > 0 && !files.some((line) => /\.0*[1-9]/.test(line))
     return {
-      sizeBytes: lines.filter((line) => /^\d+$/.test(line)).reduce((sum, line) => sum + Number(line), 0),
+      sizeBytes: files.reduce((sum, line) => sum + Number.parseInt(line, 10), 0),
       isCached: lines.includes('cached'),
       isHeld: lines.includes('held'),
+      ...(hasWholeSeconds && { hasWholeSeconds }),
     }
   },
 }

@@ -46,6 +46,8 @@ export const k3sSchema = z.object({
   disabled: z.array(flagSchema).exactOptional(),
   /** What `node-label` gives, masked as in `files`. Also absent if there are none. */
   nodeLabels: z.record(z.string(), z.string()).exactOptional(),
+  /** A server's variables that configure flannel, such as K3S_FLANNEL_VXLAN_VNI. Also absent if there are none. */
+  flannelVariables: z.record(z.string(), flagSchema).exactOptional(),
   /** The configuration file that K3s reads. Its drop-ins are in the folder of that name with `.d`. */
   config: z.string().exactOptional(),
   /** Of K3s' files, those that cannot be written, such as on a read-only file system. */
@@ -169,6 +171,10 @@ export const k3sFamily: Family<K3sFacts> = {
       files: configs.sort().map((path) => ({ path, text: files[path]?.text ?? '' })),
       env,
     })
+    // An agent takes the servers' values in place of its own: `createFlannelConf` in K3s' pkg/agent/flannel/setup.go.
+    const ofFlannel = env.flatMap(({ name, ...given }) =>
+      unit.role === 'server' && name.startsWith('K3S_FLANNEL_VXLAN_') ? [[name, given] as const] : [],
+    )
     const program = (sections.optional('k3s.program') ?? '').trim()
     const readOnly = (sections.optional('k3s.readonly') ?? '').split('\n').filter((path) => path !== '')
     const [newerFiles, unloadedFiles] = [
@@ -186,6 +192,7 @@ export const k3sFamily: Family<K3sFacts> = {
       ...(unloadedFiles.length > 0 && { unloadedFiles }),
       ...(disabled && { disabled }),
       ...(nodeLabels && { nodeLabels }),
+      ...(ofFlannel.length > 0 && { flannelVariables: Object.fromEntries(ofFlannel) }),
       config,
       readOnly,
       ...(program === '' ? {} : { notInPath: program }),

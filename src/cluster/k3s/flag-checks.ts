@@ -7,6 +7,7 @@ import { effectiveFlags, type Flags, isFromVariable, isTruth } from './effective
 import { asArguments, defaultConfig } from './flag-edits.ts'
 import { k3sFlags } from './flags.ts'
 import { compared, supported, unsupported, variableFor } from './known-flags.ts'
+import { readsDropIns } from './release-table.ts'
 
 /*
  * Servers compare their critical flags only when one joins, and never disable-kube-proxy. So a rolling change works. An
@@ -230,7 +231,7 @@ export function flagsEditable(facts: Facts, wantedOn: (server: string) => Readon
             `K3s on ${name} reads its configuration from ${config}`,
             'save the configuration as a file on the node, name that file in --config or K3S_CONFIG_FILE, and restart K3s',
           )
-        if (!isUnit && semver.satisfies(semver.coerce(k3s.version) ?? '', '<1.21'))
+        if (!isUnit && semver.coerce(k3s.version) !== null && !readsDropIns(k3s.version))
           return here.blocks(
             `K3s ${k3s.version} on ${name} reads no drop-ins, and the run writes its flags into one`,
             'upgrade K3s first, one minor version at a time, to one that Cilium is tested with',

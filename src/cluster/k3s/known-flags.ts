@@ -118,6 +118,7 @@ const harmlessValues = [
   'agent-token',
   'agent-token-file',
   'airgap-extra-registry',
+  'apiserver-lb-policy',
   'bind-address',
   'config',
   'datastore-cafile',
@@ -143,6 +144,8 @@ const harmlessValues = [
   'etcd-snapshot-dir',
   'etcd-snapshot-name',
   'etcd-snapshot-reconcile-interval',
+  // The run saves its snapshot in the server's own folder, and not in a bucket.
+  'etcd-snapshot-restrictions',
   'etcd-snapshot-retention',
   'etcd-snapshot-schedule-cron',
   'flannel-cni-conf',

@@ -1,9 +1,9 @@
 /** What a start of K3s would overwrite or import, and which of that a run can hold back (k3s-restart/held.ts). Pure. */
 import { basename } from 'node:path'
-import semver from 'semver'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { serversOf } from './flag-checks.ts'
 import { addonOf, isOurSkip, type Manifest, packaged, skipOf } from './manifests.ts'
+import { comparesExactTimes, hasImportCache } from './release-table.ts'
 
 export type OnServer = Manifest & { server: string }
 
@@ -91,12 +91,15 @@ function addonsToHold(facts: Facts): string[] {
 /** A smaller archive is imported within seconds. A node counts as down after 40 s without its kubelet. */
 const largeArchivesBytes = 50 * 1024 ** 2
 
-export const importsAtStart = ({ archives }: NodeFacts): boolean =>
-  archives !== undefined && archives.sizeBytes >= largeArchivesBytes && !archives.isCached
+/** Whether `.cache.json` keeps the program on disk from importing this node's archives again. */
+export const canCacheImports = ({ k3s: { version }, archives }: NodeFacts): boolean =>
+  hasImportCache(version) && (!comparesExactTimes(version) || archives?.hasWholeSeconds === true)
 
-/** The releases of May 2025 brought `.cache.json`. */
-export const canCacheImports = ({ k3s }: NodeFacts): boolean =>
-  semver.satisfies(semver.coerce(k3s.version) ?? '', '~1.30.13 || ~1.31.9 || ~1.32.5 || >=1.33.1')
+export function importsAtStart(node: NodeFacts): boolean {
+  const { archives } = node
+  if (archives === undefined || archives.sizeBytes < largeArchivesBytes) return false
+  return !(archives.isCached && canCacheImports(node))
+}
 
 export interface Hold {
   /** Names of files in the folder of manifests. */

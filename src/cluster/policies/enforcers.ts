@@ -56,11 +56,12 @@ export interface CiliumSettings {
 /** Cilium with these settings of the inventory. */
 export function ciliumWith({ version, move, values }: CiliumSettings): Enforcer {
   const modes = [values.policyCIDRMatchMode].flat()
-  const worldOnly = takesEverythingForWorld(version)
   const inCluster: Record<'pod' | 'node', boolean> = {
     pod: modes.includes('pods') && matchesPodsByCidr(version),
     node: modes.includes('nodes'),
   }
+  // `matchesCIDRWildcard` in Cilium's pkg/policy/types/selector.go
+  const worldOnly = takesEverythingForWorld(version) && !inCluster.pod
   return {
     bothWays: false,
     narrowestDecides: false,

@@ -3,7 +3,7 @@
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { BtfNeed } from '../cilium/kernel-checks.ts'
-import { needsBtf, needsBtfForIpv6Nat, needsBtfForSockets } from '../cilium/release-table.ts'
+import { needsBtfForIpv6Nat, needsBtfForMasquerade, needsBtfForSockets } from '../cilium/release-table.ts'
 import { bestRelease, versionsOf } from '../cilium/releases.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
@@ -15,7 +15,8 @@ export function btfNeededFor(version: string, values: Values): string | null {
   const firstOn = (...paths: string[]) => paths.find((path) => isOn(values, path))
   const forSockets = firstOn('kubeProxyReplacement', 'socketLB.enabled')
   const forNat = isOn(values, 'ipv6.enabled') && firstOn('kubeProxyReplacement', 'bpf.masquerade')
-  if (needsBtf(version)) return 'all of its programs (cilium#48778)'
+  if (isOn(values, 'bpf.masquerade') && needsBtfForMasquerade(version))
+    return 'its programs for bpf.masquerade (cilium#47718)'
   if (forNat && needsBtfForIpv6Nat(version)) return `its programs for IPv6 with ${forNat} (cilium#46511)`
   return forSockets && needsBtfForSockets(version) ? `its programs for ${forSockets} (cilium#48778)` : null
 }

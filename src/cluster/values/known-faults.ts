@@ -1,5 +1,6 @@
 /** Releases of Cilium with faults that matter to a move: docs/versions.md#known-faults */
 
+import type { Trait } from '../../base/releases.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -8,7 +9,6 @@ import {
   crashesOnLinux72,
   selectsLocalClusterByDefault,
   skipsPolicyAfterItself,
-  type Trait,
   widensIpBlocks,
 } from '../cilium/release-table.ts'
 import { isLinux72, releaseWithout, versionsOf } from '../cilium/releases.ts'

@@ -3,8 +3,8 @@
  * templates/validate.yaml, and Documentation/operations/upgrade.rst. Each `since` is the first chart that does not read the key.
  */
 
+import { releases } from '../../base/releases.ts'
 import type { Json } from '../../engine/json.ts'
-import { releases } from '../cilium/release-table.ts'
 
 export interface Retired {
   path: string

@@ -1,5 +1,7 @@
 import { isInstalledByRun } from '../../cluster/cilium/health.ts'
+import { flannelVxlan } from '../../cluster/flannel/names.ts'
 import { backendAnnotation, backendNames, backendOf, backends, ipv6PodRange } from '../../cluster/flannel/network.ts'
+import { unusualVxlan } from '../../cluster/flannel/vxlan.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
 import { flagsInForce, onServers } from '../../cluster/k3s/flag-checks.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
@@ -40,7 +42,12 @@ export function backendKnown(facts: Facts, move: Move): Finding[] {
       file === undefined ? `restart K3s ${onServers(facts)}, then on any agents. Or ${stay}` : withoutFile,
     )
   })
-  return orFine(found, check, `${backend} (${flag.from})`)
+  const unusual = (backend === 'vxlan' && found.length === 0 ? unusualVxlan(facts) : []).map(({ node, what, fix }) =>
+    check
+      .on(node)
+      .blocks(`${what}. migrate can only restore flannel's routes through ${flannelVxlan}`, `${fix}. Or ${stay}`),
+  )
+  return orFine([...found, ...unusual], check, `${backend} (${flag.from})`)
 }
 
 const stay = 'stay with flannel'

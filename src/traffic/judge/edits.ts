@@ -8,6 +8,7 @@ import { kubeRouterEnforces } from '../../cluster/policies/checks.ts'
 import { sidesOf } from '../../cluster/policies/cilium-rules.ts'
 import { ciliumOf, kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { evaluatorOf, policyVerdict } from '../../cluster/policies/verdict.ts'
+import { policySkippedOnce } from '../../cluster/values/known-faults.ts'
 import { isAccepted } from '../../model/facts/accepted.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf } from '../../model/facts/ipv6.ts'
@@ -114,9 +115,12 @@ export function editorOf(before: Facts, now: Facts): Editor {
   }
 
   function ofSilent(path: Tried): Edit | null {
-    // No policy lets some sizes through and stops others, so only its name excuses that.
-    if (path.sort === 'datagram' && path.arrivedBytes?.length)
-      return byOwner(intentions.isLossAccepted(path) ? acceptedLoss : null)
+    // No policy lets some sizes through and stops others, so only an accepted name excuses that.
+    if (path.sort === 'datagram' && path.arrivedBytes?.length) {
+      if (intentions.isLossAccepted(path)) return byOwner(acceptedLoss)
+      const hasSlipped = isAccepted(policySkippedOnce, now.accepted ?? []) && ofDatagram(path, now) !== null
+      return byOwner(hasSlipped ? 'Policies forbid them, and you accepted that single packets pass' : null)
+    }
     const intended = byOwner(intentions.whyClosed(path))
     const planned = intended ?? announced(path, before, now)
     if (planned) return planned

@@ -1,6 +1,7 @@
 import { globSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { releases, series } from '../../../src/cluster/cilium/release-table.ts'
+import { releases } from '../../../src/base/releases.ts'
+import { series } from '../../../src/cluster/cilium/release-table.ts'
 import { linuxFor } from '../../../src/cluster/cilium/releases.ts'
 
 test.each([

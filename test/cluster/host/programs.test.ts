@@ -44,6 +44,11 @@ eachIsTold([
     'blocks',
     /on s1: \/var\/lib\/rancher\/k3s\/data\/current\/bin\/aux\/iptables-nft -I INPUT/,
   ],
-  ['no BTF for Cilium 1.20', both(noBtf, cilium({ version: '1.20.2' })), 'blocks', /BTF.*to 1\.1\d\.\d+, or boot/],
+  [
+    'no BTF for Cilium 1.20 without kube-proxy',
+    both(noBtf, cilium({ version: '1.20.2', kubeProxyReplacement: true })),
+    'blocks',
+    /BTF.*to 1\.1\d\.\d+, or boot/,
+  ],
   ['no BTF for Cilium 1.19', both(noBtf, cilium({ version: '1.19.6' })), 'warns', /BTF.*before you upgrade/],
 ])

@@ -82,6 +82,14 @@ test('flannel-conf replaces the backend of the flag', async () => {
   expect(blocking(backendKnown(facts, restarting))).toEqual([])
 })
 
+test.each<Cluster>([
+  { environment: 'K3S_FLANNEL_VXLAN_DIRECT_ROUTING=true' },
+  { files: { '/etc/k3s.env': "K3S_FLANNEL_VXLAN_DIRECT_ROUTING='true'\n" } },
+])("flannel's variables pass the masks: %j", async (cluster) => {
+  const facts = await clusterOf({ ...cluster, version: 'v1.37.4+k3s1' })
+  expect(blocking(backendKnown(facts, restarting))).toEqual([expect.stringContaining('_DIRECT_ROUTING to true')])
+})
+
 test.each<[string, Cluster, RegExp]>([
   ['vpn-auth', inConfig('vpn-auth: "name=tailscale,joinKey=EXAMPLE"\n'), /vpn-auth .* VPN/],
   ['vpn-auth as a variable', { environment: 'K3S_VPN_AUTH=name=tailscale' }, /vpn-auth .* VPN/],

@@ -105,8 +105,14 @@ describe('finds what a policy means under Cilium and not today', () => {
     const all = shop(from(block('0.0.0.0/0')))
     const lost = (version: string, modes: string[]) =>
       found(all, settings(version, { policyCIDRMatchMode: modes })).flatMap((one) => one[2])
-    expect(lost('1.19.5', ['nodes'])).not.toContain('nodes -> shop/web:8080/tcp')
-    expect(lost('1.19.6', ['nodes'])).toContain('nodes -> shop/web:8080/tcp')
+    const losesNodes = (version: string, modes = ['nodes']) =>
+      lost(version, modes).includes('nodes -> shop/web:8080/tcp')
+    expect(['1.18.18', '1.19.0', '1.19.12', '1.20.3', '1.20.4'].filter((one) => losesNodes(one))).toEqual([
+      '1.19.0',
+      '1.19.12',
+      '1.20.3',
+    ])
+    expect(losesNodes('1.20.3', ['nodes', 'pods'])).toBe(false)
     const pods = shop(from(block('10.0.0.0/8')))
     expect(found(pods, settings('1.19.6', { policyCIDRMatchMode: ['pods'] }))).toHaveLength(2)
     expect(found(pods, settings('1.20.0', { policyCIDRMatchMode: ['pods', 'nodes'] }))).toEqual([])

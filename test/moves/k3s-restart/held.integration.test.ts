@@ -85,6 +85,11 @@ test('the facts show large archives, and when K3s has remembered them', () => {
     )
   }
   writeFileSync(join(data, 'agent/images/more.tar.zst'), '12345')
+  const dated = (seconds: number) => utimesSync(join(data, 'agent/images/more.tar.zst'), seconds, seconds)
+  utimesSync(join(data, 'agent/images/images.tar'), 1e9, 1e9)
+  dated(1e9)
+  expect(read()).toMatchObject({ sizeBytes: 5, hasWholeSeconds: true })
+  dated(1e9 + 0.25)
   writeFileSync(join(data, 'agent/images/list.txt'), 'an image')
   expect(read()).toEqual({ sizeBytes: 5, isCached: false, isHeld: false })
   hold()

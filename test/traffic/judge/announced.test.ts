@@ -18,7 +18,7 @@ const warnings = (findings) => findings.filter(({ level }) => level === 'warns')
 const told = (findings) =>
   findings.filter(({ level, accept }) => level === 'warns' || accept).map(({ detail }) => detail)
 const planned = (facts, version, kubeProxyReplacement = false) =>
-  told(localAddressesReached(facts, { version, kubeProxyReplacement }))
+  told(localAddressesReached(facts, { version, kubeProxyReplacement, chart: { repo: '' } }))
 
 function onCilium(before, version, fails, outcome, config = {}) {
   const now = withPaths(structuredClone(before))
@@ -190,10 +190,10 @@ test("a day without a recorded call says nothing of nodes' calls to pods on the 
 })
 
 test("the plan names the Services that suffer if clients pass ServiceLB's pod", () => {
-  const named = (facts, version = '1.19.11') => told(serviceLbBypassed(facts, { version }))
+  const named = (facts, version = '1.19.6') => told(serviceLbBypassed(facts, { version }))
   for (const facts of [withLocal(), withPolicy('Ingress'), withPolicy('Egress')])
     expect(named(facts)).toEqual([expect.stringMatching(/cilium#44730.*: kube-system\/traefik/)])
-  expect(named(withLocal(), '1.20.0')).toEqual([])
+  for (const repaired of ['1.19.7', '1.20.0']) expect(named(withLocal(), repaired)).toEqual([])
   expect(named(withLocal({ localOnly: false }))).toEqual([])
   expect(named(withLocal({ addresses: ['198.51.100.1'] }))).toEqual([])
 })

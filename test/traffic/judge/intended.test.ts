@@ -118,6 +118,24 @@ test('no policy explains that only large datagrams are lost', () => {
   expect(lostIn(cluster(tried(true)), now)).toHaveLength(1)
 })
 
+test('a forbidden datagram that slips through is no loss of the others, once that fault is accepted', () => {
+  const receivers = [{ pod: 'blog/blog-0', node: 'a1', port: 9 }]
+  const path = {
+    id: 'udp',
+    kind: 'pod-to-pod',
+    from: pair.from,
+    fromNode: 's1',
+    to: 'blog/blog-0',
+    what: 'blog',
+    port: 9,
+  }
+  const tried = (arrivedBytes) => ({ datagrams: [{ ...path, receivers, sentBytes: [32, 4000], arrivedBytes }] })
+  const lost = (accepted, ...changes) =>
+    lostIn(cluster(tried([32, 4000])), cluster({ ...tried([32]), accepted }, ...changes)).length
+  const accepted = ['policy-skipped-once']
+  expect([lost(accepted, policy([])), lost([], policy([])), lost(accepted)]).toEqual([0, 1, 1])
+})
+
 test.each([
   [[], 'worse', ''],
   [['* -> blog/blog:8080/tcp'], 'none', 'You accepted this loss'],

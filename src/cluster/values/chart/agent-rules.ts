@@ -6,7 +6,6 @@
 
 import {
   masqueradesOnlyWithNodePorts,
-  refusesBbrAfterFallback,
   refusesBigTcpInTunnel,
   refusesModeAnnotationWithHybrid,
   servesNodePortsAlone,
@@ -210,7 +209,7 @@ export const agentRules: readonly Rule[] = [
 
   // Speed
   needsBpfRouting('bandwidthManager.bbr', all(usesBbrInPods, asksForLegacyRouting), bandwidth),
-  { ...needsBpfRouting('bandwidthManager.bbr', usesBbrInPods, bandwidth), holdsIn: refusesBbrAfterFallback },
+  // The agent checks BBR before it falls back to legacy routing by itself, so then it does not exit.
   {
     ...needsBpfRouting('bandwidthManager.bbr', usesBbrInPods, bandwidth),
     level: 'warns',
