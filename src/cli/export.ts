@@ -11,7 +11,7 @@ import {
   applicationOfCilium,
   type ExportedFile,
   exportedRelease,
-  hasSecrets,
+  mayHaveSecrets,
   type Release,
   readInstalled,
   releaseFromK3s,
@@ -173,8 +173,8 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
           ),
         ]
       : []),
-    ...(hasSecrets(release)
-      ? ['', 'The values contain secrets. Encrypt these files before you put them into Git.']
+    ...(mayHaveSecrets(release)
+      ? ['', 'The values may contain secrets. If they do, encrypt these files before you put them into Git.']
       : []),
     ...(release.chartObject
       ? [

@@ -18,7 +18,6 @@ import { changesText, digestsText, planText } from '../report/plan-text.ts'
 import { policiesLine } from '../report/policies-text.ts'
 import { wrap } from '../report/table.ts'
 import { runbookOf } from '../run/chosen-runbook.ts'
-import { refuseGuessableWritten } from '../run/guessable.ts'
 import { releaseOfPlan } from '../run/kept-files.ts'
 import { moveOf, movesToCompare, restartsPods } from '../run/moves.ts'
 import { OtherReleaseError } from '../run/plan-check.ts'
@@ -59,8 +58,6 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
   for (const written of [flags.output, flags.saveFacts])
     refuseToReplace(written, [inventory.file, valuesFileOf(inventory), flags.facts, ...sources])
   const saved = flags.facts === undefined ? null : await loadFacts(flags.facts, inventory)
-  // Saved facts always give a plan on the screen.
-  if (saved && (flags.output ?? flags.saveFacts) !== undefined) refuseGuessableWritten(inventory)
   const facts = await (saved ? withChart(saved, inventory, choice) : readFacts(inventory, personAt(terminal), choice))
   const { saveFacts: factsFile, output } = flags
   if (factsFile !== undefined) await writeNamed(factsFile, () => saveFacts(factsFile, facts))

@@ -10,17 +10,18 @@ import { lookUp } from '../cluster/values/chart/objects.ts'
 import type { Clock, FactsReader } from '../engine/model.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts, NodeFacts, NodeFamily, NodePart } from '../model/facts/facts.ts'
-import { factsWithoutSecrets, withShownDigests } from '../model/facts/secrets.ts'
+import { factsWithoutSecrets, marksOf, withShownDigests } from '../model/facts/secrets.ts'
 import { readStuck } from '../rollback/recovery/stuck/read.ts'
 import { readTraffic } from '../traffic/flows/watcher.ts'
 import { changedIn, probeFamilies } from '../traffic/judge/paths.ts'
 import { readEnded } from '../traffic/probes/ended-pods.ts'
 import { collect, isNodePart } from './collect.ts'
 import type { OperatorFacts } from './operator.ts'
+import { PassedOn } from './passed-on.ts'
 import { nodeFamilies } from './schema.ts'
 
 export interface FactsSources {
-  inventory: Pick<Inventory, 'cluster' | 'nodes' | 'probes' | 'accept' | 'cilium'>
+  inventory: Pick<Inventory, 'spellings' | 'cluster' | 'nodes' | 'probes' | 'accept' | 'cilium'>
   nodes: Nodes
   kube: KubeApi
   /** Tests which pods can connect to which. Gets all other facts, and the record that it will be compared with. */
@@ -81,6 +82,9 @@ const isNoAnswer = (error: unknown): error is Error =>
 export function factsReader(sources: FactsSources): FactsReader<Facts> {
   const nodeNames = sources.inventory.nodes.map((node) => node.name)
   const lastSandboxes = new Map<string, NodeFacts['sandboxes']>()
+  const marks = marksOf(sources.inventory)
+  const passedOn = new PassedOn()
+  const shown = <T>(answer: T): T => factsWithoutSecrets(answer, marks)
   const readNode = async (
     name: string,
     families: readonly (NodeFamily | NodePart)[],
@@ -94,8 +98,10 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
     const options = { address, nodeNames, clock: sources.clock, sandboxes: lastSandboxes.get(name), update, wholeRules }
     const { clockOffsetMs, ...read } = await collect(sources.nodes.get(name), wanted, options)
     if (read.sandboxes) lastSandboxes.set(name, read.sandboxes)
-    const masked = factsWithoutSecrets(read)
-    if (masked.k3s) masked.k3s.files = withShownDigests(masked.k3s.files)
+    const masked = shown(read)
+    // A part of the family brings the earlier facts along, which have their marks.
+    if (masked.k3s && wanted.includes('k3s'))
+      masked.k3s = { ...passedOn.ofFiles(name, masked.k3s), files: withShownDigests(masked.k3s.files) }
     if (masked.cni) masked.cni.files = withShownDigests(masked.cni.files)
     const node = { ...before, ...masked, name, address } as NodeFacts
     // The earlier offset may be from another machine: a plan is made here and run there.
@@ -131,17 +137,17 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
       const kubeWanted = families.includes('kube') || previous === null
       const operatorWanted = families.includes('operator') || previous === null
       const askedMs = sources.clock.nowMs()
-      const dated = <T>(answer: T) => ({ ...factsWithoutSecrets(answer), askedMs })
+      const dated = <T>(answer: T) => ({ ...shown(answer), askedMs })
       const [read, kube, operator, obstacles, stuck, balancers, installation, needed] = await Promise.all([
         waitForAll(names.map(readOne)),
-        previous && !kubeWanted ? previous.kube : readKube(sources.kube).then(dated),
+        previous && !kubeWanted
+          ? previous.kube
+          : readKube(sources.kube).then((answer) => dated(passedOn.ofStart(answer))),
         operatorWanted ? sources.operator?.() : previous.operator,
-        families.includes('obstacles') ? readObstacles(sources.kube).then(factsWithoutSecrets) : previous?.obstacles,
+        families.includes('obstacles') ? readObstacles(sources.kube).then(shown) : previous?.obstacles,
         families.includes('stuck') ? readStuck(sources.kube).then(dated) : previous?.stuck,
-        families.includes('balancers') ? readBalancers(sources.kube).then(factsWithoutSecrets) : previous?.balancers,
-        families.includes('installation')
-          ? readInstallation(sources.kube).then(factsWithoutSecrets)
-          : previous?.installation,
+        families.includes('balancers') ? readBalancers(sources.kube).then(shown) : previous?.balancers,
+        families.includes('installation') ? readInstallation(sources.kube).then(shown) : previous?.installation,
         families.includes('needed') && previous?.needed ? lookUp(sources.kube, previous.needed) : previous?.needed,
       ])
       const nodes = { ...previous?.nodes }
@@ -161,7 +167,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         format: 1,
         cluster: sources.inventory.cluster.name,
         readAt: new Date(sources.clock.nowMs()).toISOString(),
-        nodes,
+        nodes: passedOn.compared(nodes),
         ...(Object.keys(silent).length === 0 ? {} : { silent }),
         ...(unprobed === undefined ? {} : { unprobed }),
         ...(sources.inventory.cilium.loadBalancerPool !== undefined && { hasPool: true as const }),

@@ -2,12 +2,14 @@ import { parseDocument, visit } from 'yaml'
 import { memoized } from '../base/yaml-text.ts'
 import { digestOf, type Json, sha256 } from '../engine/json.ts'
 import { formerDigests, type Written } from './earlier-releases/digests.ts'
+import { Marks } from './marks.ts'
 
 /**
  * The digests by which plans and runs know an inventory: first today's, then those of earlier releases.
  *
- * They are made from the text, with nothing of the loader: new defaults, stricter checks and more masking must not change them, or
- * a run could not be resumed after an update. They leave out how the operator reaches the nodes (keys, jump hosts, folders), so
+ * They are made from the text, with nothing of the loader: new defaults and stricter checks must not change them, or a run could not
+ * be resumed after an update. Today's has marks for the Helm values that plans hide, so it confirms no guess at one.
+ * They leave out how the operator reaches the nodes (keys, jump hosts, folders), so
  * that a colleague with other keys can run the plan.
  * @param text of an inventory that has been checked
  * @param chartSha256 of the file that `cilium.chart.path` names
@@ -24,20 +26,27 @@ export function inventoryDigests(
   const { cluster, lifeboat, canary, cilium, probes } = exact
   const nodes = others ?? exact.nodes
   const chart = cilium.chart?.path === undefined ? cilium.chart : { sha256: chartSha256 }
-  const digest = digestOf({
-    cluster,
-    lifeboat,
-    canary,
-    probes,
-    nodes: nodes.map(({ name, role, address }) => ({ name, role, address })),
-    cilium: {
-      ...cilium,
-      chart,
-      values: cilium.values && blurred(cilium.values),
-      valuesFile: wanted && blurred(wanted),
-    },
-  })
-  return [digest, ...formerDigests({ ...plain, nodes: others ?? plain.nodes }, chartSha256)]
+  const digestWith = (shown: (values: Json) => Json) =>
+    digestOf({
+      cluster,
+      lifeboat,
+      canary,
+      probes,
+      nodes: nodes.map(({ name, role, address }) => ({ name, role, address })),
+      cilium: {
+        ...cilium,
+        chart,
+        values: cilium.values && blurred(shown(cilium.values)),
+        valuesFile: wanted && blurred(shown(wanted)),
+      },
+    })
+  const marks = new Marks([cilium.values ?? {}, Object(wanted)])
+  return [
+    digestWith((values) => marks.hide(values)),
+    // Up to 0.29, it covered every value.
+    digestWith((values) => values),
+    ...formerDigests({ ...plain, nodes: others ?? plain.nodes }, chartSha256),
+  ]
 }
 
 /** `exact` also has how a word is written: helm tells 0644 from 644, and yes from "yes". */
@@ -54,7 +63,7 @@ const readingsOf = memoized((text): { plain: Written; exact: Written } => {
   return { plain, exact: document.toJS({ maxAliasCount: -1 }) }
 })
 
-/** Any value may be a secret. With only the beginning of its digest, a guess at a weak password can't be confirmed. */
+/** Each value as the beginning of its digest. That confirms a guess, so of secrets it may be stored only among the backups. */
 export function blurred(value: Json): Json {
   if (typeof value !== 'object' || value === null) return sha256(JSON.stringify(value)).slice(0, 6)
   if (Array.isArray(value)) return value.map(blurred)

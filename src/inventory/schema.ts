@@ -4,6 +4,7 @@ import { z } from 'zod'
 import { type SshHost, sshClients } from '../access/ssh/settings.ts'
 import { parseAddressRange } from '../base/address-range.ts'
 import type { ChartImages } from './chart-images.ts'
+import type { Spellings } from './earlier-releases/marks.ts'
 import { type Move, parseMove } from './move.ts'
 import type { Wanted } from './values-file/wanted.ts'
 
@@ -424,6 +425,8 @@ export interface Inventory {
   isCanaryDefault?: true
   maxWaveSize?: number
   cilium: CiliumSettings
+  /** For a plan of an earlier release. */
+  spellings?: Spellings
   k3s: { harmlessFlags: readonly string[]; databaseBackup?: string }
   probes: { externalTargets: readonly string[]; exclude?: { namespaces: string[]; ports: number[] } }
   /** The names under `accept` and `flows.accept`. No digest covers them, so they may change while a run is stopped. */

@@ -1,19 +1,21 @@
 /** What has changed in the inventory since a run's plan. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { unlessThrown } from '../base/errors.ts'
 import { readSaved } from '../base/files/read.ts'
-import { writeDurably } from '../engine/durable-file.ts'
 import { differences, type Json } from '../engine/json.ts'
+import { CLUSTER } from '../engine/model.ts'
 import { refuseOthers } from '../engine/own-file.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import type { RunFiles } from '../engine/run-store.ts'
 import { blurred } from '../inventory/digest.ts'
 import type { OpenedInventory } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { fileBackups } from '../model/steps/backups.ts'
 
-/** What a plan's digest covers, with the defaults filled in. */
+/** What a plan's digest covers, with the defaults filled in, and with the Helm values that the plan hides. */
 function approvedOf({ cluster, nodes, lifeboat, canary, probes, cilium }: Inventory): Json {
   const { chart, values, wanted, move: _, ...settings } = cilium
   const approved = {
@@ -32,15 +34,31 @@ function approvedOf({ cluster, nodes, lifeboat, canary, probes, cilium }: Invent
   return JSON.parse(JSON.stringify(approved))
 }
 
-const fileOf = ({ dir }: RunFiles): string => join(dir, 'inventory.json')
+const approvedName = 'inventory.json'
+const fileOf = (run: RunFiles): string => fileBackups(run.backupsDir).pathOf(CLUSTER, approvedName)
+
+const readJson = (file: string): Json | undefined =>
+  unlessThrown(() => JSON.parse(readSaved(file, refuseOthers).toString()))
+
+/** Up to 0.29, it stood outside the backups. */
+export const keptApproved = (run: RunFiles): Json | undefined =>
+  readJson(join(run.dir, approvedName)) ?? readJson(fileOf(run))
 
 /** @param inventory fits the run's plan */
 export async function keepApproved(run: RunFiles, inventory: Inventory): Promise<void> {
-  if (!existsSync(fileOf(run))) await writeDurably(fileOf(run), `${JSON.stringify(approvedOf(inventory), null, 2)}\n`)
+  if (existsSync(fileOf(run)) || existsSync(join(run.dir, approvedName))) return
+  const text = `${JSON.stringify(approvedOf(inventory), null, 2)}\n`
+  await fileBackups(run.backupsDir).put(CLUSTER, approvedName, Buffer.from(text))
 }
 
-export const keptApproved = (run: RunFiles): Json | undefined =>
-  unlessThrown(() => JSON.parse(readSaved(fileOf(run), refuseOthers).toString()))
+/** A plan's digest does not tell whether a value that the plan hides has changed. */
+export function hasOtherValues(run: RunFiles, inventory: Inventory): boolean {
+  const kept = readJson(fileOf(run))
+  const [then, now] = [kept, approvedOf(inventory)].map((approved) => Object(Object(approved).cilium))
+  // A values file that is gone has not changed.
+  const keys = inventory.cilium.wanted === undefined ? ['values'] : ['values', 'valuesFile']
+  return kept !== undefined && keys.some((key) => !isDeepStrictEqual(then[key], now[key]))
+}
 
 const plannedSchema = z.object({
   nodes: z.record(z.string(), z.object({ address: z.string(), unit: z.object({ role: z.enum(['server', 'agent']) }) })),

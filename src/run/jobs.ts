@@ -24,8 +24,10 @@ import { stepNamed } from '../moves/in-place/checkpoints.ts'
 import { stageAtRest } from '../moves/stages/failed.ts'
 import { keepCopy } from './chosen-runbook.ts'
 import { connectRun, type Driving, type Person } from './connections.ts'
+import { withSpellingsOf } from './earlier-releases/spellings.ts'
+import { hasOtherValues } from './inventory-edits.ts'
 import { helmsOf, keepDownload } from './kept-download.ts'
-import { keepFiles } from './kept-files.ts'
+import { chartOfRun, keepFiles } from './kept-files.ts'
 import { buildFor, buildForRollback } from './needed-builds.ts'
 import { isInPlace } from './open-run.ts'
 import { continuedPlan } from './plan-check.ts'
@@ -122,9 +124,13 @@ export async function makeWayJob(inventory: OpenedInventory, person: Person, nex
   // An older one has lost its locks.
   const [found] = await store.runs()
   if (!found?.state.next.includes('resume')) return null
-  const { plan } = await (await store.openRun(found.runId)).plan()
+  const run = await store.openRun(found.runId)
+  const { plan } = await run.plan()
   const stage = stageAtRest(plan, found.state)
-  if (stage === undefined || plan.runbook !== next.runbook || plan.inventoryDigest === next.inventoryDigest) return null
+  if (stage === undefined || plan.runbook !== next.runbook) return null
+  const chart = chartOfRun(inventory.named.chart, run, plan)
+  const today = inventory.with({ chart, wanted: inventory.readValuesFile() })
+  if (plan.inventoryDigest === next.inventoryDigest && !hasOtherValues(run, today)) return null
   // As a rollback, it needs the settings that the run began with. That they have changed is no news.
   const {
     begin: _,
@@ -136,7 +142,8 @@ export async function makeWayJob(inventory: OpenedInventory, person: Person, nex
 }
 
 /** Creates the run's folder. @param planned has been admitted */
-export async function runJob(inventory: Inventory, { own, ...file }: Planned, until: string | undefined): Promise<Job> {
+export async function runJob(written: Inventory, { own, ...file }: Planned, until: string | undefined): Promise<Job> {
+  const inventory = withSpellingsOf(file, written)
   const run = await (await storeOf(inventory)).createRun(timeId(new Date()), file)
   if (own !== undefined) await keepCopy(run, own)
   await keepFiles(run, inventory)

@@ -18,7 +18,7 @@ import type { ChartSource, Inventory } from '../inventory/schema.ts'
 import type { Wanted } from '../inventory/values-file/wanted.ts'
 import { isOfStage } from '../model/earlier-releases/stages.ts'
 import { fileBackups } from '../model/steps/backups.ts'
-import { keepApproved, plannedNodes } from './inventory-edits.ts'
+import { hasOtherValues, keepApproved, plannedNodes } from './inventory-edits.ts'
 
 export const chartName = 'cilium-chart.tgz'
 const inventoryName = 'inventory.yaml'
@@ -109,7 +109,9 @@ export const keptValues = (run: RunFiles): Wanted | undefined =>
 export function inventoryOfRun(opened: OpenedInventory, run: RunFiles, plan: Plan): Inventory {
   const hasValuesFile = opened.named.valuesFile !== undefined
   const wanted = hasValuesFile ? (keptValues(run) ?? unlessUnreadable(opened.readValuesFile)) : undefined
-  return opened.with({ chart: chartOfRun(opened.named.chart, run, plan), wanted })
+  const inventory = opened.with({ chart: chartOfRun(opened.named.chart, run, plan), wanted })
+  // With another hidden value it has the plan's digest, and does not fit the run.
+  return hasOtherValues(run, inventory) ? { ...inventory, digests: [sha256(inventory.digests[0])] } : inventory
 }
 
 /**

@@ -48,6 +48,8 @@ export interface RunOnCluster {
   plan: Plan
   /** Of the plan. */
   facts: Facts
+  /** The plan has the steps of later runs too. */
+  isJoined?: boolean
   reader: FactsReader<Facts>
   clock: Clock
 }
@@ -57,10 +59,17 @@ function changesOf({ steps }: Plan, intents: readonly IntentState[]): RunChange[
   return intents.map(({ stepId, target, change }) => ({ operation: operations.get(stepId) ?? '', target, change }))
 }
 
-function knownRun({ inventory, plan, facts }: RunOnCluster, state: RunState): KnownRun {
+function knownRun({ inventory, plan, facts, isJoined = false }: RunOnCluster, state: RunState): KnownRun {
   const intents = [...state.steps.values()].flatMap(({ tasks }) => [...tasks.values()].flatMap((task) => task.intents))
   const changes = [...plannedChanges(plan.steps), ...changesOf(plan, intents)]
-  return { inventory: inventoryWithoutSecrets(inventory), facts, begun: plan, changes, isAtRest: isAtRest(state) }
+  return {
+    inventory: inventoryWithoutSecrets(inventory),
+    facts,
+    begun: plan,
+    changes,
+    isAtRest: isAtRest(state),
+    isJoined,
+  }
 }
 
 const besideKube = ['installation', 'obstacles']

@@ -307,7 +307,13 @@ export function openRun(parts: RunParts): Context {
     excusedMs: () => nodes.programSendingMs?.() ?? 0,
     async checkRollback(state, undone, down, to) {
       const plan = joinedPlan(parts.plan, parts.later ?? [])
-      const findings = await checkRollback({ ...run, plan }, state, undone, down, to)
+      const findings = await checkRollback(
+        { ...run, plan, isJoined: (parts.later ?? []).length > 0 },
+        state,
+        undone,
+        down,
+        to,
+      )
       // A switch back waits for nothing, and another check follows it.
       if (down !== null && findings.some(promisesValues)) await saveOwnersValues(world)
       return findings

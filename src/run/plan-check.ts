@@ -10,6 +10,7 @@ import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { firstFew } from '../model/steps/finding.ts'
 import { runbookOfPlan, runbookOfRun, unnamedFile } from './chosen-runbook.ts'
+import { withSpellingsOf } from './earlier-releases/spellings.ts'
 import type { RunbookFile } from './runbook-file.ts'
 
 export const inventoryDigest = (inventory: Inventory): string => inventory.digests[0]
@@ -69,7 +70,7 @@ export function planAgain(
   const known = parseFacts(facts, path, next)
   let again: Plan
   try {
-    again = makePlan(runbookOfPlan(plan, inventory, own), plan.params, known, plan)
+    again = makePlan(runbookOfPlan(plan, withSpellingsOf({ plan, facts }, inventory), own), plan.params, known, plan)
   } catch (error) {
     if (plan.toolVersion !== toolVersion) throw otherRelease()
     if (error instanceof InputError) throw error
@@ -135,7 +136,7 @@ function planCommand({ runbook, params, source }: Plan, path: string): string {
 export function continuedPlan({ plan, facts }: PlanFile, inventory: Inventory, own?: RunbookFile): Plan {
   if (!isEarlierRelease(plan.toolVersion)) return plan
   refuseOtherInventory(plan, inventory)
-  const runbook = runbookOfRun(plan, inventory, own)
+  const runbook = runbookOfRun(plan, withSpellingsOf({ plan, facts }, inventory), own)
   const known = parseFacts(facts, `the facts of plan ${plan.id}`, `Use migrate ${plan.toolVersion}, which made it`)
   return continued(plan, runbook.phases(runbook.parseParams(plan.params), known), known).plan
 }

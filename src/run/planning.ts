@@ -21,7 +21,6 @@ import type { Facts } from '../model/facts/facts.ts'
 import { isMoved } from '../moves/stages/as-run.ts'
 import { type Chosen, chooseRunbook, fileOfPlan, runbookOf } from './chosen-runbook.ts'
 import type { Connections, Person } from './connections.ts'
-import { refuseGuessableInstalled, refuseGuessableWritten } from './guessable.ts'
 import { inventoryDigest, planAgain } from './plan-check.ts'
 import { type RunbookFile, sourceOf } from './runbook-file.ts'
 
@@ -102,18 +101,13 @@ export async function withChart(
   return cluster ? await withNeeded(rendered, inventory, cluster.kube) : rendered
 }
 
-/**
- * Reads the facts that this runbook is planned from. Some runbooks are made for nodes that do not answer.
- * @throws BlockedError if they would give away a password
- */
+/** Reads the facts that this runbook is planned from. Some runbooks are made for nodes that do not answer. */
 export async function readFacts(inventory: Inventory, person: Person, choice: Choice): Promise<Facts> {
-  refuseGuessableWritten(inventory)
   const { connect, systemClock } = await import('./connections.ts')
   const { readForPlan } = await import('./open-run.ts')
   await using cluster = connect(inventory, person, 'read')
   const required = choice.runbook.unsettled === undefined ? 'all' : 'answering'
   const read = await withChart(await readForPlan(cluster.reader, required), inventory, choice, cluster)
-  await refuseGuessableInstalled(read, inventory, cluster.kube)
   const { newestFlows, storedFlows } = await import('../evidence/baseline/flows.ts')
   const isOnCilium = isMoved(read)
   const isJudged = !isOnCilium && stepsOf(choice, read).some(({ id }) => id === 'flows-kept')

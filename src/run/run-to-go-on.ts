@@ -15,6 +15,7 @@ import { lacksKeeper } from '../moves/in-place/newcomers.ts'
 import { goalOf } from '../rollback/rounds/goal.ts'
 import { fileOfRun } from './chosen-runbook.ts'
 import type { Person } from './connections.ts'
+import { withSpellingsOf } from './earlier-releases/spellings.ts'
 import { changedKeys, isOfNodes, missingNodes, plannedNodes, withPlannedNodes } from './inventory-edits.ts'
 import { inventoryCopyOf, inventoryToGoOn, unlessUnreadable } from './kept-files.ts'
 import { buildForTakeOver } from './needed-builds.ts'
@@ -96,7 +97,7 @@ export async function runToGoOn(
   }
   const fitting = isUnedited ? written : withPlannedNodes(written, file)
   const { inventory: asTaken = fitting, ...succession } = successionOf(run, fitting) ?? {}
-  const inventory = gone.length > 0 ? withPlannedNodes(asTaken, file) : asTaken
+  const inventory = withSpellingsOf(file, gone.length > 0 ? withPlannedNodes(asTaken, file) : asTaken)
   const own = await fileOfRun(run, file.plan, named, person.note)
   const plan = continuedPlan(file, inventory, own)
   return { inventory, run, file, own, plan, state, ...succession, begin: (work) => work() }

@@ -20,6 +20,7 @@ import { foldState, type RunState } from '../engine/state.ts'
 import { packedChart } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { runIdSchema } from '../model/facts/names.ts'
+import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { fileBackups } from '../model/steps/backups.ts'
 import { installedSchema } from '../rollback/take-over/installed-settings.ts'
 import { connect, type Person, systemClock } from './connections.ts'
@@ -54,7 +55,8 @@ export async function readTakeOver(
   const now = new Date()
   const id = timeId(now)
   const planned = earlier && (await (await store.openRun(earlier.runId)).plan())
-  await using cluster = connect(inventory, person, 'read')
+  // A take-over goes by the release, so no mark may refer to a value of this inventory.
+  await using cluster = connect(inventoryWithoutSecrets(inventory), person, 'read')
   return await planTakeOver(cluster, inventory, {
     id,
     createdAt: now.toISOString(),

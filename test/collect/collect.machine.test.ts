@@ -1,5 +1,4 @@
 import { readFileSync } from 'node:fs'
-import { gunzipSync } from 'node:zlib'
 import { describe, expect, test, vi } from 'vitest'
 import { collect, collectScript } from '../../src/collect/collect.ts'
 import { nodeFamilies } from '../../src/collect/schema.ts'
@@ -175,8 +174,7 @@ describe('a server', () => {
     const log: string[] = []
     const facts = await collect(machine('k1', { ...server, log }), nodeFamilies, options)
     expect(log).toHaveLength(2)
-    const whole = gunzipSync(Buffer.from(log[0] ?? '', 'base64')).toString('latin1')
-    for (const text of [...log, whole, JSON.stringify(facts)]) expect(text).not.toMatch(/s3cret/)
+    for (const text of [...log, JSON.stringify(facts)]) expect(text).not.toMatch(/s3cret/)
 
     expect(facts).toMatchObject({
       unit: {

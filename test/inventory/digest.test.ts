@@ -27,7 +27,6 @@ test.each([
   ['a setting', 'hubble: true', 'hubble: false'],
   ['a key that 0.1.0 got late', 'hubble: true', 'hubble: true\n  correctPolicies: true'],
   ['a value', 'replicas: 1', 'replicas: 2'],
-  ['a secret', 'made-up-05', 'made-up-55'],
   ['a probe', 'example.org:443', 'example.org:80'],
 ])('an inventory with a change of %s has none of its digests', (_what, from, to) => {
   expect(changed(from, to).filter((digest) => unchanged.includes(digest))).toEqual([])
@@ -35,8 +34,8 @@ test.each([
 
 test('another chart file, or a value that helm reads differently, is a change', () => {
   expect(inventoryDigests(text, 'other')[0]).not.toBe(unchanged[0])
-  expect(changed('0644', '644')[0]).not.toBe(unchanged[0])
-  expect(changed('0644', 'yes')[0]).not.toBe(changed('0644', '"yes"')[0])
+  expect(changed('replicas: 1', 'replicas: 644')[0]).not.toBe(changed('replicas: 1', 'replicas: 0644')[0])
+  expect(changed('replicas: 1', 'replicas: yes')[0]).not.toBe(changed('replicas: 1', 'replicas: "yes"')[0])
 })
 
 test('comments, quotes, line ends and the way to the nodes are no change', () => {

@@ -6,7 +6,7 @@ import { yamlText } from '../../src/base/yaml-text.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
 import { lineOf, placeOf } from '../../src/inventory/values-file/wanted.ts'
-import { inventoryWithoutSecrets, secretSources, withSecrets } from '../../src/model/facts/secrets.ts'
+import { inventoryWithoutSecrets, marksOf, withSecrets } from '../../src/model/facts/secrets.ts'
 
 const parsed = (text: string) => parseValuesFile(Buffer.from(text), 'v.yaml')
 const plain = 'kubeProxyReplacement: yes\nhubble:\n  relay:\n    enabled: true\nmode: 0644\n'
@@ -111,7 +111,7 @@ function loaded(name: string, values?: string) {
 test('the values count for the digest, and not the name or form of their file', () => {
   const [digest] = loaded('a.yaml', plain).digests
   expect(loaded('b.yaml', flux).digests[0]).toBe(digest)
-  expect(loaded('a.yaml', plain.replace('0644', '644')).digests).not.toContain(digest)
+  expect(loaded('a.yaml', 'MTU: 644').digests).not.toContain(loaded('a.yaml', 'MTU: 0644').digests[0])
 })
 
 test('a missing file, or a folder, is named with its line in the inventory', () => {
@@ -123,7 +123,7 @@ test('runbooks get marks for secrets, and helm gets the secrets', () => {
   const inventory = loaded('a.yaml', 'tls: {ca: {key: made-up}}')
   const masked = inventoryWithoutSecrets(inventory)
   expect(JSON.stringify(masked)).not.toContain('made-up')
-  expect(withSecrets(yamlText(masked.cilium.wanted?.values), secretSources(inventory))).toContain('key: made-up')
+  expect(withSecrets(yamlText(masked.cilium.wanted?.values), marksOf(inventory), [])).toContain('key: made-up')
 })
 
 test("values in a command of Ansible's get an error that names the edit", () => {

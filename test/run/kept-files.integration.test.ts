@@ -100,9 +100,17 @@ test.each([
   expect(await changed()).toEqual(keys)
 })
 
+test('an edit of a value that the plan hides is noticed too', async () => {
+  edit('version:', 'values: { db_pass: one }, version:')
+  const { changed, goOn } = await begun()
+  edit('db_pass: one', 'db_pass: two')
+  expect(await changed()).toEqual(['cilium.values.db_pass'])
+  await expect(goOn('forward')).rejects.toThrow('has changed since plan')
+})
+
 test('of a run that an earlier release began, only a change of the nodes can be named', async () => {
   const { changed, run } = await begun()
-  rmSync(join(run.dir, 'inventory.json'))
+  rmSync(join(run.backupsDir, 'cluster/inventory.json'))
   edit(joins[0], joins[1])
   expect(await changed()).toEqual(['nodes.a9'])
   edit('1.17.6', '1.17.7')
@@ -130,7 +138,11 @@ describe('a run without copies', () => {
     withoutCopies()
     put('chart.tgz', 'newer')
     expect((await goOn('forward')).chart).toEqual({ path: path('chart.tgz'), sha256: sha256('planned') })
-    expect(readdirSync(join(run.backupsDir, 'cluster'))).toEqual(['inventory.yaml', 'values-file.json'])
+    expect(readdirSync(join(run.backupsDir, 'cluster'))).toEqual([
+      'inventory.json',
+      'inventory.yaml',
+      'values-file.json',
+    ])
   })
 
   test('is rolled back without its values file, until a stage has begun', async () => {

@@ -89,6 +89,7 @@ test("a copy of the chart's file: keys that look like secrets add no stage, and 
 test.each([
   ['extraConfig: {auto-direct-node-routes: "true"}', /values-agents .*autoDirectNodeRoutes needs native routing/],
   ['extraArgs: [--mtu, "9000"]', /values-nodes .*MTU is larger/],
+  ['extraEnv: [{name: CILIUM_IPAM, value: cluster-pool}]', /values-reachable .*ipam.mode is "cluster-pool"/],
   ['extraConfig: {ipam: cluster-pool}', /values-reachable .*ipam.mode is "cluster-pool"/],
 ])('a flag behind the chart is judged as its key: %j', async (text, said) => {
   expect(await blockers(home(text))).toContainEqual(expect.stringMatching(said))
@@ -98,9 +99,9 @@ test('a key that does not reach the agent is named, and so is a variable that on
   expect(await problems(home('MTU: 1400\nextraArgs: [--mtu=1300]'), 'values-agents')).toEqual([
     expect.stringMatching(/^warns .* v.yaml:1: MTU does nothing: the agent gets mtu=1300/),
   ])
-  expect(await problems(home('extraEnv: [{name: CILIUM_IPAM, value: cluster-pool}]'), 'values-agents')).toEqual([
-    expect.stringMatching(/^warns .*extraEnv sets ipam, which migrate did not check/),
-  ])
+  expect(
+    await problems(home('extraEnv: [{name: CILIUM_K8S_API_SERVER_URLS, value: "https://me:pw@a"}]'), 'values-agents'),
+  ).toEqual([expect.stringMatching(/^warns .*extraEnv sets k8s-api-server-urls, which migrate did not check/)])
 })
 
 describe('a cold start', () => {

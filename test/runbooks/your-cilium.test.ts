@@ -6,6 +6,7 @@ import { keysIn, keysOnTheWay } from '../../src/cluster/values/chart/chart-keys.
 import { k3sValues } from '../../src/cluster/values/ends.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
+import { Marks } from '../../src/inventory/marks.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
@@ -236,7 +237,7 @@ test.each([
 test('what the chart ignores or has by default is no change, if the chart was asked about these values', () => {
   const context = wanting({ ...plain, mtu: 1400, bpf: { tproxy: false } })
   const keys = keysIn({ bpf: { tproxy: false } }, '{{ .Values.bpf }} {{ .Values.envoy }} {{ .Values.hubble }}')
-  const { unread, ...rest } = keysOnTheWay(context, keys)
+  const { unread, ...rest } = keysOnTheWay(context, keys, new Marks([]))
   expect(idsOf(context)).toEqual(['move', 'settings', 'unproved'])
   expect(unread).toContain('mtu')
   context.facts.chart = { renderings: {}, problems: [], keys: { ...rest, unread: ['mtu'] } }

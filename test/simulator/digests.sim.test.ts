@@ -43,6 +43,17 @@ test('nothing outside the backups depends on the secrets of the nodes and the AP
   expect(one.filter((line, at) => line !== other[at]).slice(0, 5)).toEqual([])
 })
 
+test('the edit of an argument is found although the facts hide its value', async () => {
+  const shape = shapeWith(1)
+  const site = new Site(new Simulation(makeCluster(shape, 1)), inventoryOf(shape))
+  const { s1 } = site.state.nodes
+  s1.runs.args.push('--kubelet-arg', 'own=former')
+  s1.unit.words.push('--kubelet-arg', 'own=edited')
+  const refusal = await site.type('run')
+  expect(refusal).toContain('own under kubelet-arg has been added, changed or removed')
+  expect(refusal).not.toMatch(/=(former|edited)/)
+})
+
 test('another machine restores a unit with a token byte for byte', async () => {
   const { site, isRestored } = await moved('x7', 'commit-agents')
   site.runs = []

@@ -1,6 +1,8 @@
 /** Another machine, which has nothing but an inventory. */
+
 import { inheritedJournal } from '../../src/engine/inherit.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
+import { inventoryWithoutSecrets } from '../../src/model/facts/secrets.ts'
 import { catchesUp, planTakeOver } from '../../src/run/take-over-plan.ts'
 import type { Base } from './base.ts'
 import { accessOf, readerOf } from './operator/context.ts'
@@ -33,7 +35,11 @@ export async function takeOver(
   }
   const planned = await simulation.drive(() =>
     simulation.process('alice', (process) =>
-      planTakeOver({ ...accessOf(process, inventory), reader: readerOf(process, inventory) }, inventory, given),
+      planTakeOver(
+        { ...accessOf(process, inventory), reader: readerOf(process, inventoryWithoutSecrets(inventory)) },
+        inventory,
+        given,
+      ),
     ),
   )
   if (planned === 'killed') throw new Error('planning was killed')

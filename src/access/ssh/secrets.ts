@@ -30,12 +30,14 @@ const patterns: readonly (readonly [RegExp, string])[] = [
     ),
     `$1${mask}`,
   ],
-  [/(:\/\/)(?!\*\*\*)[^/@\s:]*:[^/@\s]*@/g, `$1${mask}@`],
+  // A user's name and a password can have an `@`, and a proxy needs no scheme. An image has one before its digest.
+  [/(:\/\/)[^\s"']{1,500}@(?!sha\d)/g, `$1${mask}@`],
+  [/(?<![^\s"'=])[\w.@%+\\-]{1,100}:(?!\/\/)[^\s"']{1,400}@(?=[\w.-]+:\d)(?!sha\d)/g, `${mask}@`],
   [/\b(Bearer\s+)[A-Za-z0-9._~+/=-]{8,}/g, `$1${mask}`],
 ]
 
-/** Every match of `patterns` has one of these in it. Most texts have none, and one look is quicker than seven. */
-const hint = /token|passw|passphrase|secret|credential|key|[-_](?:pass|pwd|auth)|K10|:\/\/|Bearer/i
+/** Every match of `patterns` has one of these in it. Most texts have none, and one look is quicker than eight. */
+const hint = /token|passw|passphrase|secret|credential|key|[-_](?:pass|pwd|auth)|K10|@|Bearer/i
 
 export function maskKnownPatterns(text: string): string {
   if (!hint.test(text)) return text

@@ -8,7 +8,7 @@ import { declaredBy } from '../../cluster/cilium/installation.ts'
 import { application, syncsByItself } from '../../cluster/pods/obstacles.ts'
 import { steadyForArgo } from '../../cluster/values/certificates.ts'
 import { type Values, withValue } from '../../cluster/values/paths.ts'
-import { parsedYaml, valuesWithoutSecrets } from '../../model/facts/secrets.ts'
+import { hasMarks, parsedYaml, valuesWithoutSecrets } from '../../model/facts/secrets.ts'
 import { helmChartObject } from './installers.ts'
 
 /** The release as it is installed. */
@@ -152,7 +152,7 @@ export function exportedRelease({ version, values, isPastChartObject }: Release,
   ]
 }
 
-export const hasSecrets = ({ values }: Release): boolean => valuesWithoutSecrets(values) !== values
+export const mayHaveSecrets = ({ values }: Release): boolean => hasMarks(valuesWithoutSecrets(values))
 
 /**
  * Takes the release away from K3s' helm controller without uninstalling Cilium: without its finalizer, deleting the object runs no Job.

@@ -7,7 +7,7 @@ import { parseYaml, rewritten, yamlText } from '../../base/yaml-text.ts'
 import { readInstallation } from '../../cluster/cilium/installation.ts'
 import { CLUSTER } from '../../engine/model.ts'
 import { asFormerlyRead } from '../../model/earlier-releases/chart-values.ts'
-import { parsedYaml, secretSources, withSecrets } from '../../model/facts/secrets.ts'
+import { marksOf, parsedYaml, withSecrets } from '../../model/facts/secrets.ts'
 import type { World } from '../../model/steps/world.ts'
 
 const backup = 'cilium-values.json'
@@ -44,11 +44,11 @@ export async function saveOwnersValues({ kube, backups }: Pick<World, 'kube' | '
  * The values of a change, as they are sent: with their secrets, which are in the inventory, in the chart as it is, or in what this
  * run found earlier. Of the text that was planned, only what it says is used: helm reads YAML in another way than `migrate`, and
  * could find more in it. What the chart had before is sent as it was written.
- * @throws FailedError when a secret is not the one that the plan was made with
+ * @throws FailedError when a secret is in none of these
  */
 export async function realValues(world: World, values: string): Promise<string> {
   const kept = await keepValues(world)
-  const real = withSecrets(values, [...secretSources(world.inventory), ...kept, ...kept.map(asFormerlyRead)])
+  const real = withSecrets(values, marksOf(world.inventory), [...kept, ...kept.map(asFormerlyRead)])
   const wanted = parseYaml(real) ?? {}
   const [present] = kept
   const says = (text: string) => {

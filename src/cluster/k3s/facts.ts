@@ -1,17 +1,20 @@
 import { z } from 'zod'
 import { textOf } from '../../access/ssh/text.ts'
-import { FailedError } from '../../base/errors.ts'
+import { FailedError, unlessThrown } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { type Facts, type NodeFacts, withNode } from '../../model/facts/facts.ts'
 import type { Family, Part } from '../../model/facts/family.ts'
 import { pathSchema } from '../../model/facts/names.ts'
+import { shownValue, shownVariable } from '../../model/facts/secrets.ts'
 import type { Sections } from '../../model/facts/sections.ts'
 import { defaultBinDir, defaultConfDir } from '../host/cni-files.ts'
 import { splitWords } from '../netfilter/ruleset.ts'
 import { effectiveFlags, expandVariables, type FlagSources, type Flags } from './effective-flags.ts'
-import { parseUnit, property, type UnitFacts } from './unit.ts'
+import { shownConfig, shownFile } from './shown-files.ts'
+import { shownWords } from './shown-flags.ts'
+import { execWords, parseUnit, property, type UnitFacts } from './unit.ts'
 
-/** A file that K3s reads. In `text` the values of secrets (token, datastore-endpoint, S3 keys) are masked. */
+/** A file that K3s reads. `text` has marks: see shown-files.ts. */
 const textFileSchema = z.object({
   /** See `shownDigest`. */
   sha256: z.string(),
@@ -38,6 +41,8 @@ export const k3sSchema = z.object({
   settings: z.record(z.string(), z.string()).exactOptional(),
   /** The entries of flags such as `kubelet-arg`, masked as in `files`. */
   passedOn: z.record(z.string(), z.array(z.string())).exactOptional(),
+  /** Those entries, as `FLAG/KEY`, that K3s was started without, or with another value. Also absent if there are none. */
+  editedArguments: z.array(z.string()).exactOptional(),
   /** Further files that K3s reads at its start, and that were written or deleted since. Also absent if there are none. */
   newerFiles: z.array(z.string()).exactOptional(),
   /** Files of the unit whose edits systemd has not loaded. Also absent if there are none. */
@@ -93,7 +98,7 @@ function newerFilesIn(sections: Sections, { settings, passedOn }: Pick<Flags, 's
   })
 }
 
-/** Three fields for each file: its path, `mode uid gid sha256`, and its masked text as base64. */
+/** Three fields for each file: its path, `mode uid gid sha256`, and its text as base64. */
 function textFiles(sections: Sections): Record<string, TextFile> {
   const fields = sections.fields('k3s.files')
   const files: Record<string, TextFile> = {}
@@ -144,7 +149,18 @@ function cniDirs(sections: Sections): K3sFacts['cni'] {
 const execStartFile = (unit: UnitFacts, dropIns: readonly string[], files: Record<string, TextFile>): string =>
   dropIns.findLast((path) => /^ExecStart=./m.test(files[path]?.text ?? '')) ?? unit.fragmentPath
 
-/** Secrets are masked on the node, before anything is sent. */
+/** An empty variable stays empty, because K3s takes it for none. */
+function shownSources({ role, args, files, env }: FlagSources): FlagSources {
+  const words = shownWords(args.map(({ text }) => text))
+  return {
+    role,
+    args: args.map(({ from }, at) => ({ text: words[at] ?? '', from })),
+    files: files.map(({ path, text }) => ({ path, text: shownConfig(text) ?? text })),
+    env: env.map((one) => ({ ...one, value: one.value && shownVariable(one.name, one.value) })),
+  }
+}
+
+/** Only `passedOn` still has its secrets, so that the reader of the facts can compare them with those of K3s' start. */
 export const k3sFamily: Family<K3sFacts> = {
   script: shellFile(import.meta.url, './read-k3s.sh'),
   parse(sections) {
@@ -156,23 +172,28 @@ export const k3sFamily: Family<K3sFacts> = {
     const version = /^k3s version (\S+)/m.exec(sections.text('k3s.version'))?.[1]
     if (version === undefined) throw new FailedError('k3s.version: expected "k3s version v1.x.y+k3sN"')
     const configs = Object.keys(files).filter((path) => path === config || path.startsWith(`${config}.d/`))
-    const hasNoDatastore = pathsIn(sections, 'k3s.nodatastore').includes('empty')
-    const env = variables(show, files, unit.fragmentPath).filter(
-      ({ name }) => !hasNoDatastore || name !== 'K3S_DATASTORE_ENDPOINT',
-    )
+    const env = variables(show, files, unit.fragmentPath)
     const from = execStartFile(unit, dropIns, files)
-    const { flags, settings, passedOn, others, disabled, nodeLabels } = effectiveFlags({
+    const sources: FlagSources = {
       role: unit.role,
       args: expandVariables(
-        unit.execStart.slice(2).map((text) => ({ text, from })),
+        execWords(show)
+          .slice(2)
+          .map((text) => ({ text, from })),
         env,
       ),
       // K3s reads config.yaml first, then the drop-ins by name. Sorted paths have the same order.
       files: configs.sort().map((path) => ({ path, text: files[path]?.text ?? '' })),
       env,
-    })
+    }
+    const known = shownSources(sources)
+    const { flags, settings, passedOn, others, disabled, nodeLabels } = effectiveFlags(known)
+    const shown = Object.entries(files).map(([path, file]) => [
+      path,
+      { ...file, text: shownFile(path, file.text, configs.includes(path)) },
+    ])
     // An agent takes the servers' values in place of its own: `createFlannelConf` in K3s' pkg/agent/flannel/setup.go.
-    const ofFlannel = env.flatMap(({ name, ...given }) =>
+    const ofFlannel = known.env.flatMap(({ name, ...given }) =>
       unit.role === 'server' && name.startsWith('K3S_FLANNEL_VXLAN_') ? [[name, given] as const] : [],
     )
     const program = (sections.optional('k3s.program') ?? '').trim()
@@ -183,17 +204,17 @@ export const k3sFamily: Family<K3sFacts> = {
     ]
     return {
       version,
-      files,
+      files: Object.fromEntries(shown),
       flags,
       otherFlags: others,
       settings,
-      passedOn,
+      passedOn: unlessThrown(() => effectiveFlags(sources).passedOn) ?? passedOn,
       ...(newerFiles.length > 0 && { newerFiles }),
       ...(unloadedFiles.length > 0 && { unloadedFiles }),
       ...(disabled && { disabled }),
       ...(nodeLabels && { nodeLabels }),
       ...(ofFlannel.length > 0 && { flannelVariables: Object.fromEntries(ofFlannel) }),
-      config,
+      config: shownValue(config),
       readOnly,
       ...(program === '' ? {} : { notInPath: program }),
       cni: cniDirs(sections),

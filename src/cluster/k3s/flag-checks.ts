@@ -79,7 +79,7 @@ export interface Started extends Flags {
 }
 
 /** The flags that a node was started with, from the annotations that K3s writes at each start; null: there are none. */
-function startedWith(annotations: Readonly<Record<string, string>> = {}): Started | null {
+export function startedWith(annotations: Readonly<Record<string, string>> = {}): Started | null {
   const words = annotated(wordsSchema, annotations['k3s.io/node-args'])
   if (words === null) return null
   const args = joined(words.slice(1)).map((text) => ({ text, from: '' }))

@@ -27,6 +27,7 @@ import {
   settingIn,
   uneditDropIn,
 } from './flag-edits.ts'
+import { shownFile } from './shown-files.ts'
 
 interface FlagsWanted {
   /** Names and values. For those that switch flannel off or on, see flannel/flags.ts. */
@@ -166,6 +167,13 @@ export const k3sFlags: Operation<Facts, World, FlagsWanted, FlagsChange> = {
   },
 }
 
+/** The text of a file of which the change has only marks. */
+async function backedUp({ backups }: World, target: string, path: string, shown: string): Promise<string | null> {
+  const digest = await backups.get(target, digestOfBytes(path, shown))
+  const bytes = digest && (await backups.get(target, backupOf(path, textOf(digest))))
+  return bytes && textOf(bytes)
+}
+
 async function undoInDropIn(
   world: World,
   target: string,
@@ -174,9 +182,10 @@ async function undoInDropIn(
   task: TaskContext,
 ): Promise<void> {
   const present = now ? textOf(now.bytes) : ''
-  const rest = uneditDropIn(present, edits, masked.before ?? '')
+  const formerText = (before && (await backedUp(world, target, path, before.sha256))) ?? masked.before ?? ''
+  const rest = uneditDropIn(present, edits, formerText)
   if (rest === present) return
-  const former = (masked.before ?? '').split('\n')
+  const former = formerText.split('\n')
   if (now && present.split('\n').some((line) => !isOwnLine(line) && !former.includes(line)))
     await keepChanged(world, target, path, now, rest !== null, task)
   const node = world.nodes.get(target)
@@ -284,6 +293,12 @@ function isObsolete(k3s: K3s, own: string, edits: readonly FlagEdit[]): boolean 
   return edits.every(({ key, value }) => left[key]?.value === value)
 }
 
+/** Facts of an earlier release hide less. With today's marks, their files have the digests that they have when they are read again. */
+export function shownNow(k3s: K3s, path: string): K3s['files'][string] | undefined {
+  const file = k3s.files[path]
+  return file && { ...file, text: shownFile(path, file.text, isConfig(k3s, path)) }
+}
+
 function fileEdits(facts: Facts, target: string, wanted: FlagsWanted['flags']): FileEdit[] {
   const k3s = facts.nodes[target]?.k3s
   if (!k3s) return []
@@ -296,7 +311,7 @@ function fileEdits(facts: Facts, target: string, wanted: FlagsWanted['flags']): 
     byPath.set(path, [...(byPath.get(path) ?? []), { key, value }])
   }
   return [...byPath].map(([path, edits]): FileEdit => {
-    const file = k3s.files[path]
+    const file = shownNow(k3s, path)
     const kind = isOwnDropIn(path) ? 'drop-in' : 'unit'
     const before = file ? { sha256: shownDigest(file), mode: file.mode, uid: file.uid, gid: file.gid } : null
     const isDeleted = kind === 'drop-in' && isObsolete(k3s, path, edits)

@@ -1,4 +1,5 @@
 /** Edits of K3s' flags and files that its next start would apply. */
+import { unlessThrown } from '../../base/errors.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { hasMarks, isMark } from '../../model/facts/secrets.ts'
@@ -6,7 +7,7 @@ import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { datastoreOf } from '../datastore/kind.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import type { Flags } from './effective-flags.ts'
-import { atStart, type Started } from './flag-checks.ts'
+import { atStart, type Started, startedWith } from './flag-checks.ts'
 import { isOwnDropIn } from './flag-edits.ts'
 import { isConfig } from './flags.ts'
 import type { Level } from './identity-checks.ts'
@@ -129,16 +130,30 @@ function keysChanged(next: readonly string[], running: readonly string[]): strin
   return [...new Set([...onlyIn(next, running), ...onlyIn(running, next)].map(keyOf))]
 }
 
-/** Names no value, because any may be a secret. */
-const argumentsChanged = ({ k3s: { passedOn } }: NodeFacts, started: Flags): Pending[] =>
-  (passedOn ? passingOn : []).flatMap((flag) =>
-    keysChanged((passedOn?.[flag] ?? []).map(plain), (started.passedOn[flag] ?? []).map(plain))
+/** As `FLAG/KEY`. */
+const entriesChanged = (passedOn: Flags['passedOn'], started: Flags): string[] =>
+  passingOn.flatMap((flag) =>
+    keysChanged((passedOn[flag] ?? []).map(plain), (started.passedOn[flag] ?? []).map(plain))
       .filter((key) => key !== 'v' && key !== 'vmodule')
-      .map((key) => ({
-        name: `flag-applied:${flag}/${key}`,
-        detail: `${key} under ${flag} has been added, changed or removed in K3s' files since K3s started. ${applies}`,
-      })),
+      .map((key) => `${flag}/${key}`),
   )
+
+/** The fact `editedArguments`. Facts hide most values, so this compares what the node and the API have answered. */
+export function editedArguments(passedOn: Flags['passedOn'], annotations: Readonly<Record<string, string>>): string[] {
+  const started = unlessThrown(() => startedWith(annotations))
+  // What is no name of an argument may be a part of a secret.
+  return started ? entriesChanged(passedOn, started).filter((entry) => /^[a-z-]+\/[a-z][a-z0-9-]*$/.test(entry)) : []
+}
+
+/** Names no value, because any may be a secret. */
+const argumentsChanged = ({ k3s: { passedOn, editedArguments = [] } }: NodeFacts, started: Flags): Pending[] =>
+  [...new Set([...(passedOn ? entriesChanged(passedOn, started) : []), ...editedArguments])].map((entry) => {
+    const [flag, ...key] = entry.split('/')
+    return {
+      name: `flag-applied:${entry}`,
+      detail: `${key.join('/')} under ${flag} has been added, changed or removed in K3s' files since K3s started. ${applies}`,
+    }
+  })
 
 /** K3s writes each onto the Node at every start, and removes none: updateMutableLabels in pkg/agent/run.go. */
 function labelsChanged({ name, k3s: { nodeLabels = {} } }: NodeFacts, { kube }: Facts): Pending[] {

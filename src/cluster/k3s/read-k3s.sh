@@ -1,13 +1,13 @@
 # shellcheck shell=sh
-# Facts "k3s": version, files, and settings of containerd. Secrets are masked before anything is sent.
+# Facts "k3s": version, files, and settings of containerd. The files have secrets, which facts.ts hides.
 # Runs after facts/prelude.sh. Changes nothing.
 # shellcheck disable=SC2154 # find-k3s.sh sets k3s_unit, k3s_other, k3s_env, k3s_program, k3s_config and k3s_data; path.sh sets bundled
 
-masked_files() {
+whole_files() {
   for path in "$@"; do
     [ -f "$path" ] || continue
     printf '%s\0%s %.64s\0' "$path" "$(stat -L -c '%a %u %g' -- "$path")" "$(sha256sum <"$path")"
-    mask <"$path" | base64
+    base64 <"$path"
     printf '\0'
   done
 }
@@ -70,8 +70,6 @@ unloaded_files() {
   edited=$(find -L "$value" "/etc/systemd/system/$k3s_unit.d"/*.conf -prune -newer "$loaded" 2>/dev/null)
   [ -n "$edited" ] && systemctl show "$k3s_unit" -p NeedDaemonReload | grep -qx NeedDaemonReload=yes && printf '%s\n' "$edited"
 }
-# The mask hides whether a value is empty, and K3s takes an empty one as none.
-empty_datastore() { variable K3S_DATASTORE_ENDPOINT | sed -n '$s/^$/empty/p'; }
 emit k3s.unit printf %s "$k3s_unit"
 emit k3s.other printf %s "$k3s_other"
 emit k3s.show k3s_show
@@ -79,7 +77,7 @@ if [ -n "$k3s_unit" ]; then
   k3s_files=$(printf '%s\n' "$k3s_env" |
     sed -nE 's/^(FragmentPath|DropInPaths)=(.*)/\2/p; s/^EnvironmentFiles=(.*) \(ignore_errors=.*/\1/p'; configs)
   # shellcheck disable=SC2086 # several files
-  emit k3s.files masked_files $k3s_files
+  emit k3s.files whole_files $k3s_files
   # shellcheck disable=SC2086
   emit k3s.readonly read_only $k3s_files "$k3s_config.d"
   emit k3s.config printf %s "$k3s_config"
@@ -90,6 +88,5 @@ if [ -n "$k3s_unit" ]; then
   emit k3s.cnitemplate cni_templates
   emit k3s.newer newer_files
   emit k3s.unloaded unloaded_files
-  emit k3s.nodatastore empty_datastore
   emit k3s.localapi local_api
 fi

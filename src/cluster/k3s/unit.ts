@@ -5,6 +5,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { Family } from '../../model/facts/family.ts'
 import { k3sUnitSchema } from '../../model/facts/names.ts'
 import { splitWords } from '../netfilter/ruleset.ts'
+import { shownCommand } from './shown-files.ts'
 
 /*
  * INSTALL_K3S_NAME changes the unit's name, so only the word after the program proves the role. Source: K3s'
@@ -45,7 +46,7 @@ export const property = (show: string, name: string): string | null => {
 }
 
 /** systemd prints ExecStart as `{ path=... ; argv[]=WORDS ; ignore_errors=... }`, with blanks between the words. */
-function execWords(show: string): string[] {
+export function execWords(show: string): string[] {
   const [, argv, end] = (property(show, 'ExecStart') ?? '').split(/ argv\[\]=| ; ignore_errors=/, 3)
   if (argv === undefined || end === undefined)
     throw new FailedError('systemctl show: expected "ExecStart={ path=... ; argv[]=... ; ..."')
@@ -67,13 +68,15 @@ export function parseUnit(unit: string, show: string, other: string): UnitFacts 
     throw new FailedError('K3s is not installed: no unit k3s*.service runs "k3s server" or "k3s agent"', {
       next: 'remove the node from the inventory, or install K3s on it. A node without systemd is not supported',
     })
-  const words = execWords(show)
+  const words = shownCommand(execWords(show))
   const role = words[1]
   if (role !== 'server' && role !== 'agent')
     throw new FailedError(`${name}: expected "server" or "agent" as the first argument, got ${role}`)
   const killMode = property(show, 'KillMode')
   const atStop = [...show.matchAll(/^ExecStop(?:Post)?=.* argv\[\]=(.*?) ; ignore_errors=/gm)]
-  const killers = atStop.flatMap(([, command = '']) => (/killall|pkill/.test(command) ? [command] : []))
+  const killers = atStop.flatMap(([, command = '']) =>
+    /killall|pkill/.test(command) ? [shownCommand(command.split(' ')).join(' ')] : [],
+  )
   return {
     name: name.replace(/\.service$/, ''),
     role,

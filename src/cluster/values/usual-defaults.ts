@@ -2,7 +2,7 @@
  * What holds where a key is absent, from 1.16 to 1.20. A chart that was read tells its own defaults. These also serve
  * where it was not, as with saved facts. `bench/large-values.ts` compares them with a chart.
  */
-import { isMark, markOf } from '../../model/facts/secrets.ts'
+import { formerMark } from '../../inventory/earlier-releases/marks.ts'
 import type { Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
 import { isEmpty } from './written.ts'
@@ -106,8 +106,8 @@ const defaults: Values = {
 
 export function inForce(values: Values, path: string): unknown {
   const [value, usual] = [valueAt(values, path), defaults[path]]
-  // A key such as cni.configMapKey is masked as if it held a secret.
-  return isMark(value) && value === markOf(String(usual ?? '')) ? usual : (value ?? usual)
+  // Runs of earlier releases have a mark for a key such as cni.configMapKey.
+  return String(value).startsWith('***') && value === formerMark(String(usual ?? '')) ? usual : (value ?? usual)
 }
 
 /** Outside the features that are on, all other keys of the chart are off or empty by default. */

@@ -2,7 +2,7 @@
 # Runs after facts/prelude.sh, before the scripts that use one of its variables. Changes nothing.
 # Sets k3s_unit, k3s_role, k3s_pid, k3s_program, k3s_config and k3s_data. K3s' unit is recognised by its command: its name
 # may be another. k3s_other: a unit that starts K3s through another program, such as a shell.
-# k3s_show prints the unit's properties, masked. k3s_env and k3s_exec are not masked: never print them.
+# k3s_show prints the unit's properties. These, k3s_env and k3s_exec have secrets: print them only through `emit`.
 # It runs before most steps and in every wait for K3s, so the usual node starts few programs here.
 # shellcheck disable=SC2034 # the variables are for the scripts that follow
 
@@ -34,7 +34,7 @@ done
 [ -n "$k3s_unit" ] || for unit in $(systemctl list-unit-files --no-legend --type=service 'k3s*' 2>/dev/null); do
   case $unit in *.service) look_at_unit "$unit" ;; esac
 done
-k3s_show() { printf '%s\n' "$k3s_env" | mask; }
+k3s_show() { printf '%s\n' "$k3s_env"; }
 property MainPID "$k3s_env"
 k3s_pid=$value
 property ExecStart "$k3s_env"

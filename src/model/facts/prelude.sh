@@ -5,7 +5,6 @@
 # unit_states UNIT...   prints each systemd unit and its state: `ufw inactive`
 # crictl_in SECONDS ... runs crictl with this time limit, in place of its own of 2 s
 # curl_in SECONDS ...   runs curl for an address of this node: without a proxy, and without the settings in .curlrc
-# mask                  copies stdin without the values of secrets
 # known                 what need not be read again: the first argument, if it begins with a comma
 # pace                  1, or up to 3 on a slow node: multiply time limits by it
 # shellcheck disable=SC2034 # known and pace are for the scripts that follow
@@ -27,7 +26,6 @@ emit() {
 unit_states() { systemctl is-active "$@" 2>/dev/null | for unit do read -r state; echo "$unit $state"; done; }
 crictl_in() { limit=$(($1 * pace)) && shift && timeout "$limit" k3s crictl "--timeout=${limit}s" "$@"; }
 curl_in() { limit=$(($1 * pace)) && shift && curl -q -s --noproxy '*' --max-time "$limit" "$@"; }
-mask() { awk "$(cat ./mask.awk)"; }
 # In hundredths of a second, without starting a program. The 1 keeps 08 from being octal.
 uptime_cs() { read -r cs _ </proc/uptime && cs=$((${cs%.*} * 100 + 1${cs#*.} - 100)) || cs=0; }
 begin_sections() {

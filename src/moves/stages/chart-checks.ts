@@ -174,7 +174,7 @@ function overridden(context: PlanningContext, { flags }: ValueSet): Problem[] {
     }))
 }
 
-/** Any variable may be a secret, so only helm gets its value. */
+/** A variable whose value may have a secret is hidden, so only helm gets it. */
 const notJudged = ({ flags, values }: ValueSet): Problem[] =>
   Object.entries(flags)
     .filter(([, text]) => isMark(text) && values.extraEnv !== undefined)

@@ -4,6 +4,7 @@ import type { Rendering } from '../../cluster/values/chart/facts.ts'
 import { routingConfig } from '../../cluster/values/routing-values.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import { isMark } from '../../model/facts/secrets.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 
 /** @param rendering of the values that helm will get. Absent: the chart was not asked */
@@ -37,6 +38,10 @@ export function otherConfigEditsKept(facts: Facts): Finding[] {
 /** The plan has judged the others. */
 export function newConfigEditsKept({ kube: planned }: Facts, now: Facts): Finding[] {
   const { cilium } = now.kube
-  const editedKeys = cilium.editedKeys?.filter((key) => cilium.config?.[key] !== planned.cilium.config?.[key]) ?? []
+  const isNew = (key: string) =>
+    isMark(cilium.config?.[key])
+      ? !planned.cilium.editedKeys?.includes(key)
+      : cilium.config?.[key] !== planned.cilium.config?.[key]
+  const editedKeys = cilium.editedKeys?.filter(isNew) ?? []
   return configEditsKept({ ...now, kube: { ...now.kube, cilium: { ...cilium, editedKeys } } })
 }

@@ -21,14 +21,16 @@ import { readManifests } from '../../cluster/values/chart/manifests.ts'
 import { lookUp } from '../../cluster/values/chart/objects.ts'
 import { sha256 } from '../../engine/json.ts'
 import { readOwnFile } from '../../engine/own-file.ts'
+import { isHarmlessFlag } from '../../inventory/harmless-values.ts'
+import type { Marks } from '../../inventory/marks.ts'
 import type { ChartSource, Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import {
+  hidden,
   inventoryWithoutSecrets,
+  marksOf,
   messageWithoutSecrets,
   parsedYaml,
-  secretSources,
-  settingsWithoutSecrets,
   withSecrets,
 } from '../../model/facts/secrets.ts'
 import { nodesOfRole } from '../../model/steps/step.ts'
@@ -58,7 +60,8 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
     return { ...facts, chart: { ...known, problems: ['a plan from saved facts downloads no chart'] } }
 
   const installed = cluster && facts.kube.cilium.chart && (await readChart(cluster.kube))?.values
-  const textOf = (set: ValueSet) => realText(set, [...secretSources(inventory), installed ?? ''])
+  const marks = marksOf(inventory)
+  const textOf = (set: ValueSet) => realText(set, marks, installed ?? '')
   const args = [
     'template',
     'cilium',
@@ -69,8 +72,7 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
     ...(facts.kube.version === null ? [] : [`--kube-version=${facts.kube.version}`]),
     `--api-versions=${(apiVersions ?? assumedApis).join(',')}`,
   ]
-  const { config, editedKeys = [] } = facts.kube.cilium
-  const edits = Object.fromEntries(editedKeys.map((key) => [key, config?.[key]]))
+  const edits = await configEdits(facts, cluster?.kube)
   const onServer = cluster && helmOnServer(facts, cluster.nodes)
   const problems: string[] = []
   let read: Omit<ChartFacts, 'problems'> = known
@@ -79,7 +81,7 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
       const packed = await packedChart(chart, before[0]?.version ?? '', helm)
       const keys = keysOfChart(packed)
       // The stages depend on the chart's keys and defaults. A chart file tells them also without helm.
-      read = { ...known, ...(keys && { keys: keysOnTheWay(context, keys) }) }
+      read = { ...known, ...(keys && { keys: keysOnTheWay(context, keys, marks) }) }
       const sets = valueSets({ ...context, facts: { ...facts, chart: { ...read, problems: [] } } })
       const renderings = await rendered(helm, args, packed, sets, sets.map(textOf), { keys, edits })
       return { ...facts, chart: { ...read, problems: [], renderings, renderedOn: helm.where } }
@@ -90,6 +92,14 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
   }
   if (onServer === null) problems.push("no server has K3s' image klipper-helm")
   return { ...facts, chart: { ...read, problems } }
+}
+
+/** What was set by hand in cilium-config. The facts hide most of its values, so only the API has them. */
+async function configEdits({ kube: { cilium } }: Facts, kube: KubeApi | undefined): Promise<Known['edits']> {
+  const { config, editedKeys = [] } = cilium
+  const isHidden = editedKeys.some((key) => config?.[key] === hidden)
+  const real = isHidden && (await kube?.get({ apiVersion: 'v1', kind: 'ConfigMap' }, 'cilium-config', 'kube-system'))
+  return Object.fromEntries(editedKeys.map((key) => [key, Object(real ? real.data : config)[key]]))
 }
 
 /** The facts, with what the cluster has of the objects that the values need. */
@@ -106,14 +116,14 @@ export const helmOnServer = (facts: Facts, nodes: Nodes): Helm | null =>
     .find(Boolean) ?? null
 
 /** One line. The chart parses some secrets, such as a CA's key. A secret that is in no source stays a mark. */
-function realText({ values }: ValueSet, sources: readonly (string | object)[]): string {
+function realText({ values }: ValueSet, marks: Marks, installed: string): string {
   const line = (real: unknown) =>
     JSON.stringify(real).replace(
       /[\u007f-\u009f\u2028\u2029\ufeff]/g,
       (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`,
     )
   try {
-    return line(parseYaml(withSecrets(yamlText(values), sources)))
+    return line(parseYaml(withSecrets(yamlText(values), marks, [installed])))
   } catch (error) {
     if (error instanceof FailedError) return line(values)
     throw error
@@ -154,7 +164,9 @@ function renderingOf(answer: Ended, masked: unknown, real: string, { keys, edits
   if (answer.code > 1) throw new FailedError(`helm exited with ${answer.code}`)
   const { agent, references, ports, ...manifests } = readManifests(answer.stdout, edits)
   const values = parsedYaml(real)
-  const flags = settingsWithoutSecrets(agent?.flags ?? {})
+  const flags = Object.fromEntries(
+    Object.entries(agent?.flags ?? {}).map(([flag, text]) => [flag, isHarmlessFlag(flag, text) ? text : hidden]),
+  )
   return {
     refusal: answer.code === 0 ? null : messageWithoutSecrets(wordsOf(answer), real).slice(0, 2000),
     ...manifests,

@@ -8,7 +8,7 @@ import { valueAt } from '../../cluster/values/value-checks.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { ChartSource } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { parsedYaml, valuesWithoutSecrets } from '../../model/facts/secrets.ts'
+import { isMark, parsedYaml } from '../../model/facts/secrets.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { featuresLost } from '../../moves/stages/installed-values.ts'
@@ -22,6 +22,8 @@ export interface KnownRun extends PlanningContext {
   changes: readonly RunChange[]
   /** It has finished, or stands at a checkpoint. */
   isAtRest?: boolean
+  /** It has the changes of later runs too. */
+  isJoined?: boolean
 }
 
 const here = about('cilium-unchanged', "Cilium's release is as the run left it")
@@ -42,7 +44,15 @@ function releaseOfRun({ inventory: { cilium }, facts, changes }: KnownRun): Move
   }
 }
 
-const valuesOf = (text: string): Values => Object(parsedYaml(valuesWithoutSecrets(text)))
+const valuesOf = (text: string): Values => Object(parsedYaml(text))
+
+/** The values, with what `present` has wherever either has a mark. Marks that were made for two inventories can't be compared. */
+function withMarksOf(present: unknown, values: unknown): unknown {
+  if (present !== undefined && (isMark(present) || isMark(values))) return present
+  if (typeof values !== 'object' || values === null) return values
+  const entries = Object.entries(values).map(([key, one]) => [key, withMarksOf(Object(present)[key], one)] as const)
+  return Array.isArray(values) ? entries.map(([, one]) => one) : Object.fromEntries(entries)
+}
 
 /** The paths at which the release no longer has the values that a plan was made from. */
 export function valuesChangedSince(planned: Facts, now: Facts): string[] {
@@ -95,19 +105,22 @@ interface OwnersValues {
   former: Values
 }
 
-/** @param only other paths are not looked at */
+/**
+ * @param only other paths are not looked at
+ * @param isOfOtherRuns the known values are not only this run's
+ */
 function ownersValues(
   { valueSets }: MoveRelease,
   planned: Facts,
   { installation }: Facts,
-  only?: readonly string[],
+  { only, isOfOtherRuns = false }: { only?: readonly string[]; isOfOtherRuns?: boolean },
 ): OwnersValues[] {
-  const known = valueSets.map(valuesOf)
   const { declared, deployed, chartConfig } = installation ?? {}
   const plannedValues = installedValues(planned)
   return [declared, deployed].flatMap((release) => {
     if (!release) return []
     const present = valuesOf(release.values)
+    const known = valueSets.map(valuesOf).map((one) => (isOfOtherRuns ? (withMarksOf(present, one) as Values) : one))
     const isAsIn = (values: Values, path: string) => isSameValue(valueAt(values, path), valueAt(present, path))
     // A HelmChartConfig from before the run adds its values to each set that the run writes.
     const wasConfigured = (path: string) => isSetBy(chartConfig, path) && isAsIn(plannedValues, path)
@@ -151,7 +164,7 @@ export function releaseSame(run: KnownRun, now: Facts, writes: boolean): Finding
   return [
     ...installerSame(known, now),
     ...(writes ? versionSame(known, now) : []),
-    ...valuesSame(run, now, ownersValues(known, run.facts, now), writes),
+    ...valuesSame(run, now, ownersValues(known, run.facts, now, { isOfOtherRuns: run.isJoined === true }), writes),
   ]
 }
 
@@ -160,7 +173,7 @@ export const isReleaseOfMove = (ofMove: MoveRelease, { inventory, facts }: Plann
   inventory.cilium.install === ofMove.install &&
   facts.installation?.error === null &&
   otherVersion(ofMove, facts) === undefined &&
-  ownersValues(ofMove, facts, facts).length === 0
+  ownersValues(ofMove, facts, facts, { isOfOtherRuns: true }).length === 0
 
 /** As `releaseSame`, and also what the owner had changed before this run took the move over. */
 export function releaseSameSinceMoveBegan(run: KnownRun, now: Facts, writes: boolean): Finding[] {
@@ -180,14 +193,14 @@ export function releaseSameSinceMoveBegan(run: KnownRun, now: Facts, writes: boo
   // It has written Cilium's last values itself, with the owner's changes. The undo of that keeps them, and works with any installer.
   const isAdopted = writes && stageOf(installation.declared.values) === 'trial'
   const restarts = writes && !isAdopted
-  const foundValues = ownersValues(ofMove, run.facts, run.facts)
+  const foundValues = ownersValues(ofMove, run.facts, run.facts, { isOfOtherRuns: true })
   const foundPaths = foundValues.flatMap(({ paths }) => paths)
   const hadOtherInstaller = !isAdopted && run.inventory.cilium.install !== ofMove.install
   const hadOtherVersion = restarts && otherVersion(ofMove, run.facts) !== undefined
   const stillThere = [
     ...(hadOtherInstaller ? installerSame(ofMove, now) : []),
     ...(hadOtherVersion ? versionSame(ofMove, now) : []),
-    ...valuesSame(run, now, ownersValues(ofMove, run.facts, now, foundPaths), restarts),
+    ...valuesSame(run, now, ownersValues(ofMove, run.facts, now, { only: foundPaths, isOfOtherRuns: true }), restarts),
   ]
   if (stillThere.some(isRefusal)) return stillThere
   const wasRefused =

@@ -8,7 +8,6 @@ import { ordinaryValues } from '../../cluster/values/ordinary.ts'
 import { valuesText } from '../../cluster/values/values.ts'
 import type { Plan } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { valuesWithoutSecrets } from '../../model/facts/secrets.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { valueSets } from '../../moves/stages/value-sets.ts'
 import { plannedChanges, releasesIn } from '../drift/changes.ts'
@@ -23,7 +22,7 @@ function releaseOf(context: PlanningContext): MoveRelease {
   return {
     install,
     versions: [...new Set([versionOfChartFile(chart) ?? version, version])],
-    valueSets: [...new Set(sets.map((values) => valuesWithoutSecrets(valuesText(values))))],
+    valueSets: [...new Set(sets.map(valuesText))],
   }
 }
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { parseYaml, yamlText } from '../../../src/base/yaml-text.ts'
 import { parseInventory } from '../../../src/inventory/parse.ts'
-import { settingsWithoutSecrets, valuesWithoutSecrets } from '../../../src/model/facts/secrets.ts'
+import { valuesWithoutSecrets } from '../../../src/model/facts/secrets.ts'
 
 const valuesOf = (text: string) =>
   parseInventory(
@@ -44,29 +44,5 @@ test.each(['0X1f', '0O17', '1_0e3', '0B11'])('the text %s is written in quotes',
 })
 
 test('values in the cluster keep their meaning when a secret beside them is masked', () => {
-  expect(valuesWithoutSecrets('mode: 0644\nenabled: yes\npassword: canary\n')).toMatch(/^mode: 420\nenabled: true\n/)
-})
-
-test.each<unknown>(
-  [
-    ['sh', '-c', 'curl -u admin:canary https://x.example'],
-    ['sh', '-c', 'curl -fsSu "admin:canary" https://x.example'],
-    ['curl', '--user', 'admin:canary', 'https://x.example'],
-    ['-H', 'Authorization: Basic canary'],
-    ['--header=Cookie: session=canary'],
-    ['mysql -u root -pcanary'],
-    ['mysql', '-u', 'root', '-pcanary'],
-    ['sshpass', '-p', 'canary', 'ssh'],
-    ['redis-cli', '-h', 'db', '-a', 'canary'],
-    ['echo canary | docker login --password-stdin'],
-    ['git clone https://canary@git.example/x'],
-    { headers: { Authorization: 'Token canary' } },
-  ].map((command) => [command]),
-)('a password in a command is masked: %j', (command) => {
-  expect(JSON.stringify(settingsWithoutSecrets({ command }))).not.toContain('canary')
-})
-
-test('commands without one stay readable', () => {
-  const settings = { a: ['sh', '-c', 'mkdir -p /x && sort -u /y'], b: ['curl', '-s', 'http://127.0.0.1:9879/healthz'] }
-  expect(settingsWithoutSecrets(settings)).toEqual(settings)
+  expect(valuesWithoutSecrets('MTU: 0644\nenabled: yes\npassword: canary\n')).toMatch(/^MTU: 420\nenabled: true\n/)
 })

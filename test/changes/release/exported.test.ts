@@ -3,7 +3,7 @@ import { parse, parseAllDocuments } from 'yaml'
 import {
   applicationOfCilium,
   exportedRelease,
-  hasSecrets,
+  mayHaveSecrets,
   readInstalled,
 } from '../../../src/changes/release/exported.ts'
 import { releaseRecord } from '../../simulator/cluster/cilium.ts'
@@ -36,8 +36,8 @@ test('helmchart.yaml takes a packed chart out of the object only if helm has ins
 })
 
 test('secrets are noticed', () => {
-  expect(hasSecrets(release)).toBe(true)
-  expect(hasSecrets({ ...release, values: 'kubeProxyReplacement: false\n' })).toBe(false)
+  expect(mayHaveSecrets(release)).toBe(true)
+  expect(mayHaveSecrets({ ...release, values: 'kubeProxyReplacement: false\n' })).toBe(false)
 })
 
 const cluster = (spec, ...records) => ({

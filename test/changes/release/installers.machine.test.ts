@@ -7,7 +7,6 @@ import type { KubeApi, KubeObject } from '../../../src/access/kube/api.ts'
 import { installerOf } from '../../../src/changes/release/installers.ts'
 import { sha256 } from '../../../src/engine/json.ts'
 import type { TaskContext } from '../../../src/engine/model.ts'
-import { settingsWithoutSecrets } from '../../../src/model/facts/secrets.ts'
 import type { World } from '../../../src/model/steps/world.ts'
 import { aServer, shouting } from '../../access/kube/a-server.ts'
 import { memoryBackups } from '../../support/memory-backups.ts'
@@ -147,8 +146,7 @@ test('an error has helm’s message and command', async () => {
 test('gets the secrets that the plan has only marks of, and does not quote them in errors', async () => {
   await using api = await shouting()
   writeFileSync(join(folder, 'fail'), 'Error: hunter2 is not valid')
-  const planned = stringify(settingsWithoutSecrets({ azure: { clientSecret } }))
-  expect(planned).not.toContain(clientSecret)
+  const planned = stringify({ azure: { clientSecret: '*** (yours)' } })
   await expect(
     installerOf(world(api.port).world, 'helm').apply({ version: '1.17.6', values: planned, chart: repo }, task()),
   ).rejects.toThrow('helm exited with 1: Error: *** is not valid')

@@ -236,7 +236,9 @@ test.each([
 test("no secret among K3s' variables reaches the facts", () => {
   const variables = { K3S_OWN: 'hunter2', K3S_DATASTORE_ENDPOINT: 'hunter2', K3S_URL: 'https://me:hunter2@a' }
   const masked = factsWithoutSecrets({ annotations: { 'k3s.io/node-env': JSON.stringify(variables) } })
-  expect(masked.annotations['k3s.io/node-env']).toBe('{"K3S_DATASTORE_ENDPOINT":"***","K3S_URL":"https://***@a"}')
+  expect(masked.annotations['k3s.io/node-env']).toBe(
+    '{"K3S_OWN":"***","K3S_DATASTORE_ENDPOINT":"***","K3S_URL":"https://***@a"}',
+  )
   expect(factsWithoutSecrets(masked)).toEqual(masked)
 })
 

@@ -12,9 +12,6 @@ const states: Readonly<Record<NodeState['unit']['phase'], readonly [active: stri
   'auto-restart': ['activating', 'auto-restart'],
 }
 
-/** The awk program of facts/mask.awk takes the values of secrets out; here there is one place where one stands. */
-export const masked = (text: string): string => text.replace(/^(token|agent-token):.*$/gm, '$1: "***"')
-
 const hasProcess = (node: NodeState) => node.unit.phase === 'active' || node.unit.phase === 'starting'
 
 const environmentFile = (node: NodeState) => `${unitFile(node)}.env`
@@ -51,7 +48,7 @@ export const k3sSections: SectionsOf = (state, node) => {
     .filter((path) => named.includes(path) || /^\/etc\/rancher\/k3s\/config\.yaml\.d\/.*\.ya?ml$/.test(path))
     .map((path) => {
       const { text = '', mode = 0 } = node.files[path] ?? {}
-      return `${path}\0${mode.toString(8)} 0 0 ${sha256(text)}\0${Buffer.from(masked(text)).toString('base64')}\0`
+      return `${path}\0${mode.toString(8)} 0 0 ${sha256(text)}\0${Buffer.from(text).toString('base64')}\0`
     })
   // The API is there on every server that answers itself, and through its load balancer on every agent.
   const servers = apiServers(state)

@@ -1,9 +1,9 @@
 /** Which keys a chart reads. Its schema allows any other, and helm says nothing about them. */
 import { parse } from 'yaml'
 import { inPackedChart } from '../../../inventory/chart-images.ts'
+import type { Marks } from '../../../inventory/marks.ts'
 import { suggest, wordsOfKey } from '../../../inventory/problems.ts'
 import { isValues } from '../../../inventory/values-file/wanted.ts'
-import { settingsWithoutSecrets } from '../../../model/facts/secrets.ts'
 import type { PlanningContext } from '../../../model/steps/declare.ts'
 import { valuesAtEnd, valuesAtStart } from '../ends.ts'
 import { differences } from '../paths.ts'
@@ -83,10 +83,10 @@ export function unreadKeys(
 }
 
 /** What the stages must know of the chart. */
-export function keysOnTheWay(context: PlanningContext, keys: ChartKeys): NonNullable<ChartFacts['keys']> {
+export function keysOnTheWay(context: PlanningContext, keys: ChartKeys, marks: Marks): NonNullable<ChartFacts['keys']> {
   const [start, end] = [valuesAtStart(context), valuesAtEnd(context)]
   // As the person's values are masked, so that they can be compared.
-  const masked = settingsWithoutSecrets(keys.defaults)
+  const masked = marks.hide(keys.defaults)
   const paths = [start, end, writtenValues(context.inventory.cilium)].flatMap((values) => differences({}, values))
   const defaults = paths.map((path) => [path, valueAt(masked, path)])
   return {
