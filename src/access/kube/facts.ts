@@ -92,6 +92,8 @@ export const kubeSchema = z.object({
       managesNetwork: z.enum(['gluetun', 'may-route']).exactOptional(),
       /** A container has the rights and the settings of a VPN's client. Absent: none, or facts of an older version. */
       vpnClient: z.literal(true).exactOptional(),
+      /** The ports at which gluetun admits every client. Absent: none shows in its spec, or facts of an older version. */
+      vpnInputPorts: z.array(z.number()).exactOptional(),
       /** The NFS, SMB and iSCSI volumes of its own spec, which have no PersistentVolume. Absent: none, or facts of an older version. */
       inlineVolumes: z
         .array(z.object({ name: z.string(), kind: z.string(), server: z.string(), port: z.number().exactOptional() }))

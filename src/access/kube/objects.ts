@@ -310,10 +310,18 @@ type Container = Pod['spec']['containers'][number]
 const hasNetAdmin = ({ securityContext }: Container): boolean =>
   securityContext?.capabilities?.add.some((one) => /^(CAP_)?(NET_ADMIN|ALL)$/i.test(one)) ?? false
 
+const isGluetun = ({ image }: Container): boolean => /(^|\/)gluetun([:@]|$)/.test(image ?? '')
+
+const vpnInputPortsOf = (pod: Pod): number[] =>
+  runningContainers(pod)
+    .filter(isGluetun)
+    .flatMap(({ env }) => env.findLast(({ name }) => name === 'FIREWALL_INPUT_PORTS')?.value?.split(',') ?? [])
+    .flatMap((port) => (/^\s*\d{1,5}\s*$/.test(port) ? Number(port) : []))
+
 /** Not by `privileged` or by an init container that ends: storage drivers and service meshes have those, and route nothing. */
 function managesNetworkOf(pod: Pod): 'gluetun' | 'may-route' | undefined {
   const running = runningContainers(pod)
-  if (running.some(({ image }) => /(^|\/)gluetun([:@]|$)/.test(image ?? ''))) return 'gluetun'
+  if (running.some(isGluetun)) return 'gluetun'
   const forwards = pod.spec.securityContext?.sysctls.some(({ name }) => /ipv4.*forward/.test(name))
   return forwards || running.some(hasNetAdmin) ? 'may-route' : undefined
 }
@@ -334,6 +342,7 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
   const owner = one.metadata.ownerReferences[0]
   const ownNetwork = ownNetworkOf(one)
   const managesNetwork = managesNetworkOf(one)
+  const vpnInputPorts = vpnInputPortsOf(one)
   const inlineVolumes = one.spec.volumes.flatMap((volume) => {
     const { server, ...rest } = serverOf(volume)
     return server === undefined ? [] : { name: volume.name, kind: kindOf(volume), server, ...rest }
@@ -366,6 +375,7 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
     ...(managesNetwork && { managesNetwork }),
     ...(inlineVolumes.length > 0 && { inlineVolumes }),
     ...(runningContainers(one).some(isVpnClient) && { vpnClient: true }),
+    ...(vpnInputPorts.length > 0 && { vpnInputPorts }),
     ...(one.spec.containers.some((each) => each.readinessProbe || each.startupProbe) && { probed: true }),
     ...(one.metadata.deletionTimestamp ? { terminating: true } : {}),
     waiting: waitingOf(one),

@@ -42,7 +42,7 @@ const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
   },
   wholeNode: {
     why: 'under Cilium, a rule that allows a node also allows its further addresses',
-    fix: "if the pods may call these addresses, add them to the rule's ipBlocks. If not, limit the rule to other ports",
+    fix: "if the pods may call these addresses, add them to the rule's ipBlocks. If they need these ports at no address of a node, limit the rule to other ports",
   },
   unlisted: {
     why: `Cilium can't tell a node's addresses apart, and migrate can't tell which programs listen at them: that node lacks the program ss, or has ${mostListeners} listeners or more`,

@@ -16,8 +16,9 @@ import { letRunCorrect } from './checks.ts'
 import { afterMove } from './corrections.ts'
 import { isAlive, representatives } from './ends.ts'
 import { ciliumOn } from './enforcers.ts'
-import { externalIpsOf } from './node-addresses.ts'
+import { apiServers, externalIpsOf } from './node-addresses.ts'
 import { type End, evaluatorOf, type Flow } from './verdict.ts'
+import { podFor, withoutPods } from './waiting.ts'
 
 type Call = Omit<Flow, 'from'>
 type Service = Facts['kube']['services'][number]
@@ -130,10 +131,33 @@ function hostPorts(facts: Facts): Entrance[] {
   })
 }
 
+const isSamePort = (one: Call, other: Call): boolean => one.port === other.port && one.protocol === other.protocol
+
+/** Whether the API, or another program of a node, answers at the port of this call. */
+function isServedByNode(facts: Facts, { port, protocol }: Call): boolean {
+  const listeners = Object.values(facts.nodes).flatMap(
+    ({ network }) => (protocol === 'TCP' ? network.tcpListeners : network.udpListeners) ?? [],
+  )
+  return [...listeners, ...(protocol === 'TCP' ? apiServers(facts) : [])].some((one) => one.port === port)
+}
+
+/** An edit holds at once. So the nodes are taken out of a rule only at ports at which it lets no connection to a node through today. */
+function howToKeepClosed(opened: readonly { port: string; isInUse: boolean }[]): string {
+  const allow = 'if the pods may reach them, allow the pods behind them too, at their own ports'
+  if (opened.some(({ isInUse }) => isInUse))
+    return `${allow}. Do not take the nodes out of the rule: today it lets the pods reach a node at such a port`
+  const ports = [...new Set(opened.map(({ port }) => port))].join(', ')
+  return `${allow}. Otherwise move ${ports} to a rule of its own, with an ipBlock that excepts the nodes and the load balancers' addresses. Leave the other ports as they are, because the pods may need them for the API or a node`
+}
+
 /** For a move. */
 export function translatedPortsSame(facts: Facts, { cilium }: Inventory): Finding[] {
   const today = evaluatorOf(facts.kube)
-  const callers = representatives(facts.kube).filter((pod) => today.selecting(pod, 'Egress').length > 0)
+  // A CronJob between two runs has no pod.
+  const coming = withoutPods(facts, facts.kube.policies).flatMap(({ namespace, spec }) =>
+    podFor(facts, namespace, spec.podSelector),
+  )
+  const callers = [...representatives(facts.kube), ...coming].filter((pod) => today.selecting(pod, 'Egress').length > 0)
   if (callers.length === 0) return []
   const ofNodes = [...nodePorts(facts), ...hostPorts(facts)]
   const entrances = [...(servesBalancersBesideKubeProxy(cilium.version) ? [] : balancers(facts)), ...ofNodes]
@@ -147,7 +171,17 @@ export function translatedPortsSame(facts: Facts, { cilium }: Inventory): Findin
     const isRefused = (behind: Call[]) => behind.length > 0 && behind.every((one) => allowing(one).length === 0)
     return entrances.flatMap(({ name, translated, remote, behind }) => {
       const of = (opens: boolean, calls: Call[]) =>
-        calls.flatMap(allowing).map((policy) => ({ opens, policy: namespacedName(policy), name }))
+        calls.flatMap((call) =>
+          allowing(call).map((policy) => ({
+            opens,
+            policy: namespacedName(policy),
+            name,
+            port: `${call.port}/${call.protocol}`,
+            isInUse:
+              isServedByNode(facts, call) ||
+              ofNodes.some((one) => one.remote.some((other) => isSamePort(call, other) && allowing(other).length > 0)),
+          })),
+        )
       return [
         ...of(true, isRefused(behind) ? translated.filter(isAllowedLater) : []),
         ...of(
@@ -163,14 +197,14 @@ export function translatedPortsSame(facts: Facts, { cilium }: Inventory): Findin
         changes.filter(({ opens }) => opens === wanted),
         ({ policy }) => policy,
       ),
-    ].map(([policy, some]) => [policy, firstFew([...new Set(some.map(({ name }) => name))])] as const)
+    ].map(([policy, some]) => [policy, firstFew([...new Set(some.map(({ name }) => name))]), some] as const)
   const check = about('policies-same', 'policies allow the same connections under Cilium')
   return [
-    ...portsByPolicy(true).map(([policy, ports]) =>
+    ...portsByPolicy(true).map(([policy, ports, opened]) =>
       check.harms(
         [`policy-opens:${policy}`],
         `${policy}: beside kube-proxy, Cilium ${cilium.version} judges a call of a load balancer, NodePort or host port by its address and port, which this policy allows. Today it refuses the pods behind them: ${ports}`,
-        "if the pods may reach them, allow the pods behind them too, at their own ports. Otherwise limit the rule to an ipBlock without the nodes and the load balancers' addresses",
+        howToKeepClosed(opened),
       ),
     ),
     // Where the policy differs at other ports too, the comparison has the finding and the remedy.

@@ -1,6 +1,7 @@
 /** What pods have on flannel and lose on Cilium, where no probe would notice. */
 
 import { bandwidthLimit } from '../../access/kube/facts.ts'
+import { podsBehind } from '../../access/kube/services.ts'
 import { limitsIngressBandwidth } from '../../cluster/cilium/release-table.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
 import { isOfServiceLb, isVpnClient } from '../../cluster/pods/turns.ts'
@@ -87,19 +88,36 @@ const whenSubnetGoes = ({ cilium }: Inventory): string =>
 
 export const subnetNames = (pods: readonly Pod[]): string[] => namesOf('pod-subnet', pods.map(flowNameOf))
 
-const admitPods = "let the VPN client's firewall admit the pod range, or the pod's ports"
+/** Source: hotio/base, root/etc/s6-overlay/s6-rc.d/init-wireguard/run */
+const admitPods =
+  "admit and route the pod range in a script that the VPN client runs after its start, such as hotio's wg0-post.sh. Do not add that range to its LAN setting: hotio's client exits if that setting contains its own address"
+
+/** Whether gluetun admits every client at each port that the pod declares, or to which a Service leads. */
+function admitsAtItsPorts({ kube }: Facts, pod: Pod): boolean {
+  const ofServices = kube.services
+    .filter((service) => podsBehind([pod], service).length > 0)
+    .flatMap(({ ports }) =>
+      ports.flatMap(({ port, targetPort = port }) => (typeof targetPort === 'number' ? targetPort : [])),
+    )
+  const declared = pod.containerPorts?.map(({ port }) => port) ?? pod.ports
+  const { vpnInputPorts } = pod
+  return vpnInputPorts !== undefined && [...declared, ...ofServices].every((port) => vpnInputPorts.includes(port))
+}
 
 function subnetFirewalls(pods: readonly Pod[], inventory: Inventory): Finding[] {
   const here = about('pod-firewalls', "no pod's firewall depends on flannel's subnet")
   const loses = `The pod gets a /32 ${whenSubnetGoes(inventory)}`
   return [...Map.groupBy(pods, ({ managesNetwork }) => managesNetwork === 'gluetun')].map(([isGluetun, some]) => {
-    const [who, how] = isGluetun
-      ? ['gluetun', "list the pod's ports in gluetun's FIREWALL_INPUT_PORTS"]
-      : ['the VPN client', admitPods]
+    const [who, fix] = isGluetun
+      ? [
+          'gluetun',
+          "before the move, list all of the pod's ports in gluetun's FIREWALL_INPUT_PORTS. migrate sees that setting only as a value in the pod's spec, so otherwise accept the name too",
+        ]
+      : ['the VPN client', `before the move, ${admitPods}. migrate can't see that script, so then accept the name`]
     return here.harms(
       subnetNames(some),
       `${who} in ${named(some)} admits clients by the pod's subnet. ${loses}. Then ${who} drops them`,
-      `${how} before the move. migrate can't see that setting, so then accept the name`,
+      fix,
     )
   })
 }
@@ -135,7 +153,10 @@ export function networkNeedsMet(facts: Facts, inventory: Inventory): Finding[] {
   return [
     ...bandwidthLimits(facts, pods.filter(hasBandwidthLimit), inventory),
     ...directRouting(facts),
-    ...subnetFirewalls(pods.filter(isVpnClient), inventory),
+    ...subnetFirewalls(
+      pods.filter((pod) => isVpnClient(pod) && !admitsAtItsPorts(facts, pod)),
+      inventory,
+    ),
     ...foreignSources(routers, inventory),
   ]
 }

@@ -3,9 +3,11 @@ import ipaddr from 'ipaddr.js'
 import { z } from 'zod'
 import { parseYaml } from '../../base/yaml-text.ts'
 import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
+import { sidesOf } from '../../cluster/firewall/sides.ts'
 import { masqueradesIpv6 } from '../../cluster/flannel/network.ts'
 import { clusterDevice } from '../../cluster/host/cluster-device.ts'
 import { answerTo, type LookUp, settingIn } from '../../cluster/values/chart/objects.ts'
+import { hasDefaultRoute, type Link } from '../../cluster/values/devices.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
@@ -86,12 +88,18 @@ function exemptionsOf(facts: Facts, values: Values, family: 4 | 6): Exemption[] 
   ]
 }
 
-/** Those of the interfaces through which the nodes reach each other, without link-local ones and single addresses. */
-function nodeNetworks(facts: Facts): string[] {
-  const addresses = Object.values(facts.nodes).flatMap(
-    ({ name, network }) =>
-      network.links.find((link) => link.name === clusterDevice(facts, name)?.name)?.addresses ?? [],
-  )
+/**
+ * Those of every interface by which a pod's packet leaves a node, without link-local ones and single addresses. Machines behind a
+ * bridge of the node answer through that node.
+ */
+function nodeNetworks(facts: Facts, podRange: string): string[] {
+  const addresses = Object.values(facts.nodes).flatMap((node) => {
+    const outer = new Set(sidesOf(facts, node, [podRange]).map(({ link }) => link))
+    const leadsOut = (link: Link) => outer.has(link.name) && (link.kind !== 'bridge' || hasDefaultRoute(node, link))
+    return node.network.links
+      .filter((link) => link.name === clusterDevice(facts, node.name)?.name || leadsOut(link))
+      .flatMap((link) => link.addresses)
+  })
   const networks = addresses.filter(ipaddr.isValidCIDR).flatMap((text) => {
     const [address, bits] = ipaddr.parseCIDR(text)
     if (address.range() === 'linkLocal' || bits === address.toByteArray().length * 8) return []
@@ -125,7 +133,9 @@ export function masqueradingKept(context: PlanningContext, end: Values): Finding
       const fresh = ranges.filter((range) => familyOf(range) === family && !spared.some((one) => isInCidr(range, one)))
       const isInside = (network: string) =>
         fresh.some((range) => isInCidr(network, range)) && !spared.some((one) => isInCidr(network, one))
-      const networks = nodeNetworks(facts).filter((one) => isInside(one) || fresh.some((range) => isInCidr(range, one)))
+      const networks = nodeNetworks(facts, podRange).filter(
+        (one) => isInside(one) || fresh.some((range) => isInCidr(range, one)),
+      )
       const names = [
         ...new Set(
           outbound

@@ -4,6 +4,7 @@ import { afterMove, ciliumCorrections } from '../../../src/cluster/policies/corr
 import { ciliumOn } from '../../../src/cluster/policies/enforcers.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { translatedPortsSame } from '../../../src/cluster/policies/translated-ports.ts'
+import { evaluatorOf } from '../../../src/cluster/policies/verdict.ts'
 import { nodePortLossFinder, policyLossFinder } from '../../../src/traffic/flows/by-policies.ts'
 import { someInventory } from '../../support/some-facts.ts'
 import { cluster, recorded } from '../../traffic/flows/shop.ts'
@@ -97,6 +98,44 @@ describe('an egress rule for a port, at the own node', () => {
     expect(names(shop(policy, { isAlone: true }))).toEqual(opens)
     expect(names(shop(policy, { localOnly: true }))).toEqual(opens)
     expect(names(shop(policy))).toEqual([])
+  })
+})
+
+describe("an egress rule for Traefik's port", () => {
+  const told = (facts) => translatedPortsSame(facts, { ...someInventory, cilium: { ...cilium, version: '1.19.7' } })
+  const beside = (policy: object) => withServiceLb(shop(policy))
+
+  test('blocks for a CronJob between two runs as it does while its pod runs', () => {
+    const policy = egress({ to: [block('0.0.0.0/0')], ports: tcp(443) })
+    expect(told(beside(policy))).toMatchObject([{ accept: ['policy-opens:shop/policy-0'] }])
+    expect(told(beside({ ...policy, ...app('nightly') }))).toEqual(told(beside(policy)))
+  })
+
+  test('gets a remedy that keeps the API', () => {
+    const facts = beside(egress({ ports: [...tcp(443), ...tcp(6443)] }))
+    expect(told(facts)[0].fix).toMatch(/move 443\/TCP to a rule of its own.*Leave the other ports as they are/)
+    const others = block('0.0.0.0/0', ...facts.kube.nodes.map(({ internalIp }) => `${internalIp}/32`))
+    const followed = beside(egress({ ports: tcp(6443) }, { to: [others], ports: tcp(443) }))
+    const pod = followed.kube.pods.find(({ labels }) => labels.app === 'web')
+    const to = { kind: 'node', name: 's1', addresses: ['192.168.77.11'] }
+    const call = { from: { kind: 'pod', pod }, to, port: 6443, protocol: 'TCP' }
+    expect(evaluatorOf(followed.kube).verdict(call).allowed).toBe(true)
+    expect(told(followed)).toEqual([])
+  })
+
+  test.each([
+    ['a host port of another node', (facts) => withHostPort(facts, ['s1'])],
+    [
+      'a program of a node',
+      (facts) => {
+        facts.nodes.s2.network.tcpListeners = [{ address: '*', port: 443 }]
+        return withServiceLb(facts)
+      },
+    ],
+  ])('is not told to except the nodes while it reaches %s at that port', (_, having) => {
+    const [{ fix }] = told(having(shop(egress({ ports: tcp(443) }))))
+    expect(fix).toContain('Do not take the nodes out')
+    expect(fix).not.toContain('ipBlock')
   })
 })
 

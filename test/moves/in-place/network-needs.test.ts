@@ -53,6 +53,17 @@ test.each([
   expect(said({ spec })).toEqual(one(/\/32 when it moves to Cilium/))
 })
 
+test.each([
+  ['8080', 0],
+  ['9090, 8080', 0],
+  ['9090', 1],
+  ['$(PORTS)', 1],
+])('gluetun with FIREWALL_INPUT_PORTS=%s, beside a server at 8080', (value, count) => {
+  const env = [{ name: 'FIREWALL_INPUT_PORTS', value }]
+  const containers = [{ ports: [{ containerPort: 8080 }] }, { ...gluetun, env }]
+  expect(said({ spec: { containers } })).toHaveLength(count)
+})
+
 const withSettings = (settings: Record<string, string>, rights: object = netAdmin) => ({
   containers: [
     { ...rights, image: 'qbittorrent', env: Object.entries(settings).map(([name, value]) => ({ name, value })) },
@@ -65,7 +76,9 @@ test.each([
   ['that is privileged', withSettings({ LAN_NETWORK: '192.0.2.0/24' }, { securityContext: { privileged: true } })],
 ])("another VPN's client %s is told that it loses its subnet, and nothing else", (_, spec) => {
   expect(said({ spec }, { ...withPodCidr('keep') })).toEqual(
-    one(/^blocks pod-firewalls the VPN client in shop\/odd .*\/32 at its first restart.* => .*admit the pod range/),
+    one(
+      /^blocks pod-firewalls the VPN client in shop\/odd .*\/32 at its first restart.* => .*admit and route the pod range in a script.*Do not add that range to its LAN setting/,
+    ),
   )
 })
 

@@ -227,6 +227,19 @@ describe('masquerading', () => {
     expect(judged(repaired)).toEqual([])
   })
 
+  test('the LAN counts where the nodes reach each other in a VPN, and the bridge of virtual machines does not', () => {
+    const facts = someFacts()
+    for (const [at, node] of facts.kube.nodes.entries()) {
+      const { links } = facts.nodes[node.name].network
+      node.internalIp = `100.64.0.${at + 1}`
+      links.push(
+        { ...links[0], name: 'tailscale0', kind: 'tun', addresses: [`${node.internalIp}/32`] },
+        { ...links[0], name: 'virbr0', kind: 'bridge', addresses: ['192.168.122.1/24'] },
+      )
+    }
+    expect(judged(`${agent}}`, facts)).toEqual(one(/^blocks .*the nodes' network 192.168.77.0\/24\. /))
+  })
+
   test('recorded flows into the range are named, and no others', () => {
     const flow = (name: string, server: object) => ({
       client: { kind: 'workload', name },
