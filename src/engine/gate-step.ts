@@ -1,7 +1,15 @@
 import { BlockedError, InputError, MigrateError, messageOf } from '../base/errors.ts'
 import { visible } from '../base/visible.ts'
 import { JournalFailure } from './journal.ts'
-import { type ChangeStep, type Finding, type GateStep, isBlocking, type PlannedStep, type Target } from './model.ts'
+import {
+  type ChangeStep,
+  type Finding,
+  type GateStep,
+  isBlocking,
+  type PlannedStep,
+  type Target,
+  wholeFix,
+} from './model.ts'
 import { nextCommandText } from './next-commands.ts'
 import { untilStopped, WaitStopped } from './operator.ts'
 import { limitAfterProgress, newFindings } from './patience.ts'
@@ -130,6 +138,7 @@ export async function loadRecords<Facts, World>(session: Session<Facts, World>):
 /** Findings that failed, for an error. What a finding quotes can't begin a line of its own. */
 export const linesOf = (findings: readonly Finding[]): string[] =>
   findings
+    .map((finding) => ({ ...finding, fix: wholeFix(finding) }))
     .flatMap(({ title, target, detail, fix }) => [
       `  Expected${target === undefined ? '' : ` on ${target}`}: ${title}`,
       `    Found: ${detail}`,

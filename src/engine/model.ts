@@ -201,7 +201,32 @@ export interface Finding {
   kind?: 'note' | 'untried'
   /** Only of a harm that the owner may accept. With `blocks`: the names that are not yet accepted. With `warns`: all are. */
   accept?: string[]
+  /** The firewall commands that carry out `fix`. */
+  commands?: NodeCommand[]
 }
+
+/** One line for root's shell on a node. It does not depend on the order in which such lines run. */
+export interface NodeCommand {
+  node: string
+  command: string
+}
+
+/** Each node's commands, without repeats. */
+export const commandsByNode = (commands: readonly NodeCommand[]): [node: string, commands: string[]][] =>
+  [...Map.groupBy(commands, ({ node }) => node)].map(([node, own]) => [
+    node,
+    [...new Set(own.map(({ command }) => command))],
+  ])
+
+/** For a place that has room for only one line. */
+export const commandsText = (commands: readonly NodeCommand[]): string =>
+  commandsByNode(commands)
+    .map(([node, own]) => `On ${node}: ${own.join('; ')}`)
+    .join('. ')
+
+/** A finding's `fix` with its commands. */
+export const wholeFix = ({ fix, commands = [] }: Finding): string | undefined =>
+  commands.length === 0 ? fix : `${fix}. ${commandsText(commands)}`
 
 /** Whether a finding stops a run. Unknown counts as the worst it can be. */
 export const isBlocking = ({ level, atWorst }: Finding): boolean =>

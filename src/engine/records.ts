@@ -30,6 +30,7 @@ export const findingSchema = z.strictObject({
   atWorst: z.literal('warns').exactOptional(),
   kind: z.enum(['note', 'untried']).exactOptional(),
   accept: z.array(z.string()).exactOptional(),
+  commands: z.array(z.strictObject({ node: z.string(), command: z.string() })).exactOptional(),
 })
 
 /** What a check found to be wrong. Absent: no check has failed, or an earlier release wrote the record. */

@@ -43,8 +43,12 @@ export function storable(text: string): string {
 
 export const held = (cause: Cause, reason: string): Outcome => ({ state: 'held', cause, reason: storable(reason) })
 
-const findingText = ({ target, detail, fix }: Finding): string =>
-  `${target === undefined ? '' : `${target}: `}${detail}${fix === undefined ? '' : `. To do: ${fix}`}`
+const findingText = ({ target, detail, fix, commands = [] }: Finding): string =>
+  [
+    `${target === undefined ? '' : `${target}: `}${detail}`,
+    ...(fix === undefined ? [] : [`To do: ${fix}`]),
+    ...commands.map(({ node, command }) => `On ${node}: ${command}`),
+  ].join('. ')
 
 const runOf = ({ runs }: Status, { plan }: Member): Run | undefined => runs.find(({ planId }) => planId === plan?.id)
 

@@ -1,6 +1,6 @@
 import { createColors } from 'picocolors'
 import { visible } from '../base/visible.ts'
-import { CLUSTER, type Finding, isBlocking } from '../engine/model.ts'
+import { CLUSTER, commandsByNode, type Finding, isBlocking } from '../engine/model.ts'
 import { firstFew, otherId } from '../model/steps/finding.ts'
 import { counted, firstSentence, paragraph, type TextOptions, wrap } from './table.ts'
 
@@ -118,6 +118,24 @@ function findingLines({ finding, targets }: Group, style: (text: string) => stri
   ]
 }
 
+/** Nodes with the same commands stand together. No command is wrapped, so that it can be pasted. */
+function commandLines(findings: readonly Finding[], { colour, width }: FindingsOptions): string[] {
+  const ofNodes = commandsByNode(findings.flatMap(({ commands = [] }) => commands))
+  if (ofNodes.length === 0) return []
+  return [
+    createColors(colour).bold('Firewall commands for these findings'),
+    ...paragraph(
+      'Run them as root. Save those of iptables and nft with your other rules, so that they survive a reboot.',
+      width,
+      '  ',
+    ),
+    ...[...Map.groupBy(ofNodes, ([, own]) => own.join('\n')).values()].flatMap((same) => [
+      ...paragraph(visible(`On ${same.map(([node]) => node).join(', ')}:`), width, '  '),
+      ...(same[0]?.[1] ?? []).map((command) => `    ${visible(command)}`),
+    ]),
+  ]
+}
+
 /** What blocks comes first, what passed comes last. Groups are separated by an empty line. */
 export function findingsText(findings: readonly Finding[], options: FindingsOptions): string[] {
   const { colour, width, verbose, afterRun } = options
@@ -140,6 +158,8 @@ export function findingsText(findings: readonly Finding[], options: FindingsOpti
       ? []
       : [[bold(style(`${heading} (${found.length})`)), ...found.flatMap((one) => findingLines(one, style, options))]],
   )
+  const commands = commandLines(findings, options)
+  if (commands.length > 0) groups.push(commands)
   const passed = passedChecks(findings)
   const counts = [
     ...(passed.length > 0 ? [`${counted(passed.length, 'check')} passed`] : []),

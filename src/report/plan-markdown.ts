@@ -1,6 +1,6 @@
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
-import type { Plan, PlannedStep } from '../engine/model.ts'
+import { type Plan, type PlannedStep, wholeFix } from '../engine/model.ts'
 import { unifiedDiff } from './file-diff.ts'
 import { alike as alikeFindings } from './findings-text.ts'
 import {
@@ -58,13 +58,15 @@ export function planMarkdown(plan: Plan, tested?: string): string {
     plan.findings.length === 0
       ? ''
       : rows(
-          alikeFindings(sortFindings(plan.findings)).map(({ finding, targets }) => [
-            finding.level === 'fine' ? 'fine' : `**${finding.level}**`,
-            plain(targets.join(' ')),
-            plain(finding.title),
-            plain(finding.detail),
-            plain(finding.fix ?? ''),
-          ]),
+          alikeFindings(sortFindings(plan.findings).map((one) => ({ ...one, fix: wholeFix(one) ?? '' }))).map(
+            ({ finding, targets }) => [
+              finding.level === 'fine' ? 'fine' : `**${finding.level}**`,
+              plain(targets.join(' ')),
+              plain(finding.title),
+              plain(finding.detail),
+              plain(finding.fix ?? ''),
+            ],
+          ),
           ['', 'On', 'Expected', 'Found', 'To do'],
         ),
     '## Steps',

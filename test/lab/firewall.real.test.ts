@@ -16,7 +16,7 @@ const { REAL_LAB } = process.env
 const name = REAL_LAB ?? 'real-firewall'
 const named = (name: string) => ({ namespace: 'metrics', name })
 const flow = 'metrics/scraper -> nodes:9100/tcp'
-const rule = 'INPUT -s 10.42.0.0/16 -j ACCEPT'
+const rule = '-s 10.42.0.0/16 -p tcp --dport 9100 -j ACCEPT'
 let lab: Lab
 let operator: Operator
 let fetch: string
@@ -55,10 +55,10 @@ test('the plan blocks, and gives the command', async () => {
   expect(await fetched()).toBe('up')
   const said = await operator.ends(exitCodes.blocked, ['plan'])
   console.log(said)
-  const [, command] =
-    /pods on a1 would lose [^.]*9100\/tcp.*? on a1: (\S+ -I .*? -j ACCEPT)/.exec(inOneLine(said)) ?? []
-  expect(command).toContain(rule)
-  for (const node of lab.nodes) await onNode(lab, node.name, command)
+  expect(inOneLine(said)).toMatch(/pods on a1 would lose [^.]*9100\/tcp/)
+  const commands = [...new Set(said.match(/\S+ -I INPUT .* -j ACCEPT$/gm))]
+  expect(commands).toContainEqual(expect.stringContaining(rule))
+  for (const node of lab.nodes) await onNode(lab, node.name, commands.join(' && '))
 })
 
 test('with that rule, the trial works', async () => {
@@ -68,7 +68,7 @@ test('with that rule, the trial works', async () => {
 })
 
 test('without it the flow fails in the trial, verify says WORSE, and the commit waits', async () => {
-  await onNode(lab, 'a1', `iptables -w -D ${rule}`)
+  await onNode(lab, 'a1', `iptables -w -D INPUT ${rule}`)
   expect(await fetched()).toContain('No route to host')
   await untilVerifyEnds(exitCodes.worse)
   const { said } = await verify()
@@ -92,7 +92,7 @@ test('a switch back brings the flow back, and a K3s that stands still meanwhile 
 })
 
 test('with the rule again, the move finishes, and the flow works', async () => {
-  await onNode(lab, 'a1', `iptables -w -I ${rule}`)
+  await onNode(lab, 'a1', `iptables -w -I INPUT ${rule}`)
   await operator.ends(exitCodes.stopped, ['resume', '--until', 'trial', '--yes'])
   await untilVerifyEnds(0)
   const said = await operator.must('resume', '--yes')

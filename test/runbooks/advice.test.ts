@@ -83,7 +83,7 @@ const ofTheNetwork: Case[] = [
   ['ip6tables that drop', 'own-rules-accept', filterTable('ip6-nft', ':INPUT DROP [0:0]'), dual],
   [
     'a rule for cni0',
-    'foreign-rules',
+    'firewall-kept',
     filterTable('ip-nft', `:INPUT ACCEPT [0:0]\n${ofKubernetes}\n-A INPUT -i cni0 -p tcp -m tcp --dport 22 -j DROP`),
   ],
   [
@@ -150,6 +150,15 @@ const ofTheNetwork: Case[] = [
     dual,
   ],
   ['native routing without routes', 'values-nodes', valuesFile('routingMode: native'), tunnel],
+  [
+    'native routing without routes, between two networks',
+    'values-nodes',
+    both(
+      on('a1', ({ network }) => Object.assign(network.links[0], { addresses: ['192.168.77.14/32'] })),
+      valuesFile('routingMode: native'),
+    ),
+    /^vxlan, IPv4/,
+  ],
   [
     'an operator on masters',
     'values-nodes',
@@ -290,10 +299,11 @@ function withPathsTried(facts: Facts, { cilium }: Inventory): Facts {
 /** Without what needs helm's answer, and what every cluster with WireGuard gets: harms.test.ts */
 const problems = (facts: Facts, inventory: Inventory) =>
   foundInPlace(withPathsTried(facts, inventory), inventory).filter(
-    ({ id, level }) =>
+    ({ id, level, kind }) =>
       level !== 'fine' &&
       !['values-chart', 'tunnel-new', 'wireguard-tested'].includes(id) &&
-      !notices.test(`${level} ${id}`),
+      !notices.test(`${level} ${id}`) &&
+      !(id === 'own-rules-accept' && kind === 'note'),
   )
 
 const networks = ['vxlan', 'host-gw', 'wireguard-native'].flatMap((one) => [`${one}, IPv4`, `${one}, dual-stack`])

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest'
-import { parseMove } from '../../src/inventory/move.ts'
 import { nodesAcceptPods } from '../../src/moves/preflight/pods-accepted.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 import { both, eachIsTold, filter, flag, on, onServers, policy, rules } from './spoiled.ts'
@@ -92,5 +91,5 @@ test.each([
 ])("Cilium's pods are accepted: %j", (lines) => {
   const facts = someFacts()
   on('s1', rules(input(lines)))(facts)
-  expect(nodesAcceptPods(facts, parseMove(podCidr))).toMatchObject([{ level: 'fine' }])
+  expect(nodesAcceptPods(facts, someInventory)).toMatchObject([{ level: 'fine' }])
 })

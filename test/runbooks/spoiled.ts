@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { inPlaceChecks } from '../../runbooks/k3s-flannel-to-cilium-in-place.ts'
 import { moveChecks } from '../../runbooks/shared.ts'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
-import type { Finding } from '../../src/engine/model.ts'
+import { type Finding, wholeFix } from '../../src/engine/model.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../src/model/facts/facts.ts'
 import { follow, isNoEdit } from '../support/advice.ts'
@@ -73,7 +73,7 @@ const advisesEdit = ({ level, kind, fix = '' }: Finding): boolean =>
 /** Tests each fault alone, and the finding that reports it. If its advice is an edit, the edit must remove the finding. */
 export function eachIsTold(traps: Trap[]): void {
   test.each(traps)('%s', (_, spoil, level, said) => {
-    const told = found(spoil).filter(({ detail, fix }) => said.test(`${detail} ${fix ?? ''}`))
+    const told = found(spoil).filter((one) => said.test(`${one.detail} ${wholeFix(one) ?? ''}`))
     expect(told.map((finding) => finding.level)).toContain(level)
     for (const finding of told) if (finding.level !== 'fine') expect(finding.fix).toMatch(/\w/)
     const advised = told.filter(advisesEdit)

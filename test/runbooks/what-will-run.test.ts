@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { bestRelease, versionsOf } from '../../src/cluster/cilium/releases.ts'
 import { valuesAtEnd } from '../../src/cluster/values/ends.ts'
-import { isBlocking } from '../../src/engine/model.ts'
+import { isBlocking, wholeFix } from '../../src/engine/model.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
 import { stagesFit } from '../../src/moves/stages/checks.ts'
@@ -28,7 +28,7 @@ function home(text: string, change = (_facts, _inventory) => {}) {
 async function findingsOf({ facts, inventory }) {
   return planFrom(facts, inventory, await choose(inventory, undefined, {})).findings
 }
-const line = ({ level, id, detail, fix }) => `${level} ${id} ${detail} => ${fix}`
+const line = (one) => `${one.level} ${one.id} ${one.detail} => ${wholeFix(one)}`
 const blockers = async (context) => (await findingsOf(context)).filter(isBlocking).map(line)
 const problems = async (context, id: string) =>
   (await findingsOf(context)).filter((one) => one.id === id && one.level !== 'fine').map(line)

@@ -20,12 +20,14 @@ import {
   fetchHelm,
   fetchPromtool,
   fetchSshd,
+  fetchUfw,
   helm,
   helmVersion,
   onPath,
   promtool,
   sshd,
   toolsFolder,
+  ufwRoot,
 } from './tools.ts'
 
 const isUbuntu = existsSync('/etc/os-release') && /^ID=ubuntu$/m.test(readFileSync('/etc/os-release', 'utf8'))
@@ -85,6 +87,7 @@ export function neededChanges(morePackages: Packages = []): Change[] {
   if (!existsSync(promtool)) add(`download promtool with apt-get into ${toolsFolder}`, fetchPromtool)
   if (!existsSync(sshd)) add(`download sshd with apt-get into ${toolsFolder}`, fetchSshd)
   if (!busybox()) add(`download BusyBox with apt-get into ${toolsFolder}`, fetchBusybox)
+  if (!existsSync(ufwRoot)) add(`download ufw with apt-get into ${toolsFolder}`, fetchUfw)
   if (!existsSync(oldIptables))
     add(`download Debian 11's iptables with apt-get into ${toolsFolder}`, downloadOldIptables)
   if (changes.length > 0 && onPath('apt-get') === null)

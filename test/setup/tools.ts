@@ -67,3 +67,7 @@ export const fetchSshd = (): Promise<void> =>
 
 /** The machine's own may be busybox-static, whose shell runs its own `ip` whatever the PATH says. */
 export const fetchBusybox = (): Promise<void> => unpack(busyboxRoot, async () => ['busybox'])
+
+export const ufwRoot = join(toolsFolder, 'ufw')
+/** Installing it would add a service that starts at boot. */
+export const fetchUfw = (): Promise<void> => unpack(ufwRoot, async () => ['ufw'])

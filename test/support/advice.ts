@@ -53,29 +53,68 @@ function editRules({ node }: Scene, ruleset: string, edit: (text: string) => str
   rulesets[ruleset] = edit(rulesets[ruleset] ?? '')
 }
 
+/** The commands of a line, with each loop unrolled. */
+const unrolled = (line: string): string[] =>
+  line
+    .replace(/for node in ([^;]+); do ([^;]+); done/g, (_, nodes: string, body: string) =>
+      nodes
+        .split(' ')
+        .map((node) => body.replaceAll('$node', node))
+        .join(' && '),
+    )
+    .split(' && ')
+
+/** Adds a chain or a rule to what iptables-save has printed. */
+function runIptables(
+  scene: Scene,
+  family: string,
+  backend: string,
+  table = 'filter',
+  verb = '',
+  chain = '',
+  rest = '',
+): void {
+  const [, position = '1', rule = ''] = /^(?: (\d+))?(.*)$/.exec(rest) ?? []
+  const [, sources = ''] = / -s (\S+)/.exec(rule) ?? []
+  const added = sources.split(',').map((one) => `-A ${chain}${rule.replace(sources, one)}`)
+  editRules(scene, `${family}-${backend}`, (text) => {
+    const lines = (text.includes(`*${table}\n`) ? text : `${text}*${table}\nCOMMIT\n`).split('\n')
+    const start = lines.indexOf(`*${table}`)
+    if (!lines.slice(start, lines.indexOf('COMMIT', start)).some((line) => line.startsWith(`:${chain} `)))
+      lines.splice(start + 1, 0, `:${chain} ${verb === 'N' ? '-' : 'ACCEPT'} [0:0]`)
+    const end = lines.indexOf('COMMIT', start)
+    const own = lines.flatMap((line, at) => (at > start && at < end && line.startsWith(`-A ${chain} `) ? at : []))
+    if (verb !== 'N') lines.splice(verb === 'I' ? (own[Number(position) - 1] ?? end) : end, 0, ...added)
+    return lines.join('\n')
+  })
+}
+
+/** Each is for one command on one node. test/cluster/firewall/commands.machine.test.ts runs the real programs. */
+const firewallCommands: Action[] = [
+  [/^ufw (prepend )?allow from (\S+)$/, (scene, first, from) => allowInUfw(scene, !!first, 'Anywhere', from)],
+  [
+    /^ufw (prepend )?allow proto (\w+) from (\S+) to any port (\d+)$/,
+    (scene, first, protocol, from, port) => allowInUfw(scene, !!first, `${port}/${protocol}`, from),
+  ],
+  [/^firewall-cmd --permanent /, () => undefined],
+  [/--zone=(\w+) --add-source=(\S+)/, (scene, name, source) => zoneOf(scene, name).sources.push(source)],
+  [
+    /--zone=(\w+) --add-rich-rule="([^"]+)"/,
+    (scene, name, rule) => zoneOf(scene, name).richRules.push(rule.replace(/=(\S+)/g, '="$1"')),
+  ],
+  [/(ip6?)tables-(nft|legacy)(?: -t (\w+))? -([AIN]) (\S+)(.*)/, runIptables],
+]
+
+function runCommands(scene: Scene): void {
+  for (const { node, command } of scene.finding.commands ?? [])
+    for (const one of unrolled(command.replaceAll("'", ''))) {
+      const [words, act] = firewallCommands.find(([pattern]) => pattern.test(one)) ?? []
+      if (!words || !act) throw new Error(`no pattern of test/support/advice.ts matches this command: ${one}`)
+      act({ ...scene, node: scene.facts.nodes[node] as Scene['node'] }, ...(words.exec(one) ?? []).slice(1))
+    }
+}
+
 const firewalls: Action[] = [
-  [/ufw (prepend )?allow from (\S+)/g, (scene, first, from) => allowInUfw(scene, !!first, 'Anywhere', from)],
-  [
-    /for node in ([^;]+); do ufw (prepend )?allow proto (\w+) from \$node to any port (\d+); done/g,
-    (scene, nodes, first, protocol, port) => {
-      for (const from of nodes.split(' ')) allowInUfw(scene, !!first, `${port}/${protocol}`, from)
-    },
-  ],
-  [/--zone=(\w+) --add-source=(\S+)/g, (scene, name, source) => zoneOf(scene, name).sources.push(source)],
-  [/--zone=(\w+) --add-port=(\S+)/g, (scene, name, port) => zoneOf(scene, name).ports.push(port)],
-  [/--zone=(\w+) --add-rich-rule='([^']+)'/g, (scene, name, rule) => zoneOf(scene, name).richRules.push(rule)],
-  [
-    /(ip6?)tables-(nft|legacy) -I (INPUT .* -j ACCEPT)/g,
-    (scene, family, backend, rule) =>
-      editRules(scene, `${family}-${backend}`, (text) => text.replace(/^(?=-A|COMMIT)/m, `-A ${rule}\n`)),
-  ],
-  [
-    /add the same rule for Cilium's pod range (\S+\/\d+)/g,
-    (scene, range) =>
-      editRules({ ...scene, node: scene.facts.nodes[/ on (\w+)/.exec(scene.finding.detail)?.[1]] }, 'ip-nft', (text) =>
-        text.replace(/^(-A .*)-i cni0(.*\n)/gm, `$&$1-s ${range}$2`),
-      ),
-  ],
   [
     /add the same rules for the pod range ([^,]+),/g,
     (scene, range) =>
@@ -382,6 +421,10 @@ export const isNoEdit = (fix: string): boolean => noEdits.some((words) => words.
 /** Changes its arguments. @throws if it understands nothing of the advice */
 export function follow(finding: Finding, facts: Facts, inventory: Inventory): void {
   const scene = { facts, inventory, finding, node: facts.nodes[finding.target ?? ''] as Scene['node'] }
+  if (finding.commands) {
+    runCommands(scene)
+    return
+  }
   const steps = [...firewalls, ...files, ...k3s, ...objects, ...commands, ...hosts, ...workloads].flatMap(
     ([words, act]) =>
       [...(finding.fix ?? '').matchAll(words)].map(

@@ -1,22 +1,28 @@
 /** Whether what the nodes' firewalls close stays closed: docs/firewalls.md */
-import type { Finding } from '../../engine/model.ts'
+import type { Finding, NodeCommand } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about, firstFew, orFine } from '../../model/steps/finding.ts'
+import { about, firstFew, orFine, withCommands } from '../../model/steps/finding.ts'
 import { ciliumPodRanges, installedPool } from '../cilium/kept-range.ts'
+import { clusterDevice } from '../host/cluster-device.ts'
 import { ciliumWith } from '../policies/enforcers.ts'
 import { usesWireguard } from '../values/chart/agent-flags.ts'
+import { isNative } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'
+import { valuesAsked } from '../values/ports.ts'
 import { bridgeRulesForPods } from './bridge-rules.ts'
 import { ciliumDatapath, type Datapath, flannelDatapath, type Listener } from './datapath.ts'
-import { closesAnything, droppersOf, type Firewall, firewallOf, isClosed, unjudgedRules } from './firewall.ts'
+import { closesAnything, type Firewall, firewallOf, isClosed, unjudgedRules } from './firewall.ts'
+import { clusterAt, howToClose } from './how-to-close.ts'
+import { howToOpen } from './how-to-open.ts'
 import { idleRules, ruleName } from './idle-rules.ts'
-import { type Cause, closingRulesOn, type Opening, openingsOn, type Transition } from './openings.ts'
+import { type Cause, closingRulesOn, type NamedRule, type Opening, openingsOn, type Transition } from './openings.ts'
+import { nodeAddresses, otherNodesRefused } from './own-node.ts'
 import { toListener } from './passages.ts'
 import { rulesForCilium } from './rules-for-pods.ts'
 import { openingName, servedPorts } from './served-ports.ts'
-import { sidesOf } from './sides.ts'
+import { type Side, sidesOf } from './sides.ts'
 
 const check = about('firewall-kept', "what the nodes' firewalls block stays blocked")
 const passing = about('firewall-passes', "the nodes' firewalls let the pods' packets through as before")
@@ -39,7 +45,7 @@ const causes: Record<Cause, { why: string; keep: string; close?: string }> = {
   },
   forward: {
     why: "Cilium accepts its pods' packets at the top of FORWARD",
-    keep: 'add the same rule to FORWARD of the table mangle: docs/firewalls.md#keep-it-closed',
+    keep: 'repeat the rule and its exceptions in FORWARD of the table mangle, with DROP in place of REJECT: docs/firewalls.md#keep-it-closed',
   },
   'between-pods': {
     why: "Cilium's traffic between pods bypasses the firewall's rules",
@@ -51,11 +57,12 @@ const causes: Record<Cause, { why: string; keep: string; close?: string }> = {
   },
   names: {
     why: "Cilium's pods have other interfaces or addresses",
-    keep: "add the same rule for Cilium's pod range",
+    keep: "repeat the rule and its exceptions for Cilium's interfaces, or for its pod range",
   },
   tunnel: {
     why: "pods' packets between nodes will use another port, or bypass conntrack",
     keep: 'add the same rule for the new port, without a condition on the state',
+    close: 'close the new port to all but the nodes',
   },
   listener: {
     why: "Cilium listens on these ports, and your rules close only the pod network's UDP port",
@@ -69,6 +76,18 @@ const rulesOf = (some: readonly { rule: string }[]): string =>
   firstFew(
     unique(some.map(({ rule }) => `"${rule.length > 240 ? `${rule.slice(0, 160)} ... ${rule.slice(-60)}` : rule}"`)),
   )
+
+/** With the commands for these rules. It names those for which there is none, unless it has no command at all. */
+function advising(some: readonly NamedRule[], finding: Finding): Finding {
+  const left = some.filter(({ commands }) => commands.length === 0)
+  const isPartial = left.length > 0 && left.length < some.length
+  return withCommands(
+    isPartial
+      ? { ...finding, fix: `migrate has no command for ${rulesOf(left)}. For such a rule, ${finding.fix}` }
+      : finding,
+    some.flatMap(({ commands }) => commands),
+  )
+}
 
 /** One finding for each cause, however many nodes have it. */
 const byCause = <One extends { cause: Cause }>(all: readonly One[], find: (cause: Cause, some: One[]) => Finding) =>
@@ -89,39 +108,58 @@ function openingFindings(
   )
   return [
     ...byCause(open, (cause, some) =>
-      check.blocks(
-        openingText(cause, some),
-        `${wayToClose(cause)}. To accept that it becomes reachable, ${howToAccept(some.map(({ name }) => name))}`,
+      advising(
+        some,
+        check.blocks(
+          openingText(cause, some),
+          `${wayToClose(cause)}. To accept that it becomes reachable, ${howToAccept(some.map(({ name }) => name))}`,
+        ),
       ),
     ),
     ...byCause(given, (cause, some) => check.notes(`${openingText(cause, some)} (accepted)`)),
   ]
 }
 
-const closingFindings = (
-  closing: readonly { node: string; rule: string }[],
-  podRanges: readonly string[],
-): Finding[] =>
+const closingFindings = (closing: readonly NamedRule[], podRanges: readonly string[]): Finding[] =>
   closing.length === 0
     ? []
     : [
-        passing.harms(
-          closing.map(({ rule }) => ruleName(rule)),
-          `rules on ${nodesOf(closing)} would drop packets from or to pods that pass today: the pods get other interfaces, and Cilium translates Services earlier. Your rules: ${rulesOf(closing)}`,
-          `before these rules, accept those packets by the pod range ${podRanges.join(' and ')}`,
+        advising(
+          closing,
+          passing.harms(
+            closing.map(({ rule }) => ruleName(rule)),
+            `rules on ${nodesOf(closing)} would drop packets from or to pods that pass today: the pods get other interfaces, and Cilium translates Services earlier. Your rules: ${rulesOf(closing)}`,
+            `before these rules, accept the same packets by Cilium's interfaces, or by the pod range ${podRanges.join(' and ')}`,
+          ),
         ),
       ]
 
 const tunnelOf = ({ listeners }: Datapath): Listener | undefined => listeners.find(({ isTunnel }) => isTunnel)
 const tunnelNew = about('tunnel-new', 'no new port leads to the pods')
 
-/** Whether a stranger reaches this port of the node. The tunnel runs over the nodes' IPv4 addresses. */
-function isOpen(facts: Facts, node: NodeFacts, datapath: Datapath, port: Listener): boolean {
+/** Where a stranger reaches this port of the node. The tunnel runs over the nodes' IPv4 addresses. */
+function openSides(facts: Facts, node: NodeFacts, datapath: Datapath, port: Listener): Side[] {
   const firewall = firewallOf(node)
-  return sidesOf(facts, node, datapath.podRanges.slice(0, 1)).some((side) =>
+  return sidesOf(facts, node, datapath.podRanges.slice(0, 1)).filter((side) =>
     side.strangers.usual.some((source) => !isClosed(firewall, toListener(side, port), datapath, { source })),
   )
 }
+
+const isOpen = (...given: Parameters<typeof openSides>): boolean => openSides(...given).length > 0
+
+/** With WireGuard, the nodes' own packets arrive on another interface. */
+const closingTunnel = (facts: Facts, nodes: readonly NodeFacts[], datapath: Datapath, port: Listener): NodeCommand[] =>
+  nodes.flatMap((node) =>
+    openSides(facts, node, datapath, port).flatMap((side) =>
+      howToClose(
+        node,
+        firewallOf(node),
+        side,
+        port,
+        usesWireguard(datapath.values) ? [] : clusterAt(facts, node, side),
+      ),
+    ),
+  )
 
 /** The nodes whose firewall keeps strangers from flannel's tunnel. */
 export function nodesClosingFlannelPort(facts: Facts): string[] {
@@ -158,10 +196,13 @@ export function flannelPortClosed(
   )
   if (opened.length === 0) return []
   return [
-    tunnelNew.harms(
-      [openingName(facts, { ...next, address: null })],
-      `flannel's tunnel listens at ${next.port}/udp on ${firstFew(opened.map(({ name }) => name))}, and anyone who reaches it can send packets to pods. Today no port allows that`,
-      `on each of these nodes, now and at every boot: close ${next.port}/udp to all but the nodes`,
+    withCommands(
+      tunnelNew.harms(
+        [openingName(facts, { ...next, address: null })],
+        `flannel's tunnel listens at ${next.port}/udp on ${firstFew(opened.map(({ name }) => name))}, and anyone who reaches it can send packets to pods. Today no port allows that`,
+        `on each of these nodes, now and at every boot: close ${next.port}/udp to all but the nodes`,
+      ),
+      closingTunnel(facts, opened, to, next),
     ),
   ]
 }
@@ -194,13 +235,21 @@ function firstTunnel({ facts, from, to }: Transition, nodes: readonly { node: No
   const open = nodes.filter(({ node }) => isOpen(facts, node, to, next))
   if (open.length === 0) return [tunnelNew.fine(`the nodes' firewalls close ${next.port}/udp to strangers`)]
   const rule = usesWireguard(to.values)
-    ? `iptables -I INPUT -p udp --dport ${next.port} ! -i cilium_wg0 -j DROP`
+    ? `close ${next.port}/udp on every interface but cilium_wg0`
     : `close ${next.port}/udp to all but the nodes`
   return [
-    tunnelNew.harms(
-      [openingName(facts, { ...next, address: null })],
-      `Cilium's tunnel listens at ${next.port}/udp on ${firstFew(open.map(({ node }) => node.name))}, and anyone who reaches it can send packets to pods. Today no port allows that`,
-      `on each of these nodes, now and at every boot: ${rule}`,
+    withCommands(
+      tunnelNew.harms(
+        [openingName(facts, { ...next, address: null })],
+        `Cilium's tunnel listens at ${next.port}/udp on ${firstFew(open.map(({ node }) => node.name))}, and anyone who reaches it can send packets to pods. Today no port allows that`,
+        `on each of these nodes, now and at every boot: ${rule}`,
+      ),
+      closingTunnel(
+        facts,
+        open.map(({ node }) => node),
+        to,
+        next,
+      ),
     ),
   ]
 }
@@ -213,21 +262,63 @@ function tunnelPasses(
   const next = tunnelOf(to)
   if (!from.isCilium || next === undefined || tunnelOf(from)?.port === next.port || usesWireguard(to.values)) return []
   const closing = nodes.flatMap(({ node, firewall }) => {
-    const own = facts.kube.nodes.find(({ name }) => name === node.name)
-    const side = sidesOf(facts, node, to.podRanges).find(({ address }) => address === own?.internalIp)
-    const sources = facts.kube.nodes.flatMap((other) => (other === own ? [] : other.internalIp))
-    if (side === undefined || !closesAnything(firewall)) return []
-    const rules = sources.flatMap((source) => droppersOf(firewall, toListener(side, next), to, { source }))
-    return rules.map(({ text }) => ({ node: node.name, rule: text }))
+    const refusals = otherNodesRefused(facts, node, firewall, next)
+    const commands = howToOpen(
+      node,
+      nodeAddresses(facts),
+      [next],
+      () => refusals,
+      clusterDevice(facts, node.name)?.name,
+    )
+    return refusals.map(({ rule }) => ({ node: node.name, rule: rule.text, commands }))
   })
   if (closing.length === 0) return []
   return [
-    passing.harms(
-      closing.map(({ rule }) => ruleName(rule)),
-      `rules on ${nodesOf(closing)} close Cilium's tunnel at ${next.port}/udp to other nodes, so pods on different nodes would lose each other. Your rules: ${rulesOf(closing)}`,
-      `allow ${next.port}/udp from the other nodes, on every node and in every firewall between them`,
+    advising(
+      closing,
+      passing.harms(
+        closing.map(({ rule }) => ruleName(rule)),
+        `rules on ${nodesOf(closing)} close Cilium's tunnel at ${next.port}/udp to other nodes, so pods on different nodes would lose each other. Your rules: ${rulesOf(closing)}`,
+        `allow ${next.port}/udp from the other nodes, on every node and in every firewall between them`,
+      ),
     ),
   ]
+}
+
+function transitionOf(facts: Facts, { cilium }: Inventory, before: Values | 'flannel', after: Values): Transition {
+  const ranges = ciliumPodRanges(facts, cilium.move)
+  const staysEnforced =
+    (before !== 'flannel' || cilium.move.kind === 'in-place') &&
+    after.policyEnforcementMode !== 'never' &&
+    !isOn(after, 'policyAuditMode')
+  return {
+    facts,
+    from: before === 'flannel' ? flannelDatapath(facts) : ciliumDatapath(before, ranges),
+    to: ciliumDatapath(after, ranges),
+    served: servedPorts(facts),
+    routesNatively: isNative(after) || isNative(valuesAsked(cilium)),
+    enforcer: staysEnforced ? ciliumWith({ ...cilium, values: after as typeof cilium.values }) : null,
+  }
+}
+
+const openingsIn = (transition: Transition, nodes: readonly { node: NodeFacts; firewall: Firewall }[]): Opening[] =>
+  nodes.flatMap(({ node, firewall }) => (closesAnything(firewall) ? openingsOn(transition, node, firewall) : []))
+
+const withFirewalls = (nodes: readonly NodeFacts[]) => nodes.map((node) => ({ node, firewall: firewallOf(node) }))
+
+/**
+ * For stages that follow a move. The move's own advice closes again what flannel's rules close today, and the stages would open that
+ * once more. So it is named in the same plan.
+ */
+export function firewallKeptAfterMove(facts: Facts, inventory: Inventory, start: Values, end: Values): Finding[] {
+  const nodes = withFirewalls(Object.values(facts.nodes))
+  const between = (before: Values | 'flannel', after: Values) =>
+    openingsIn(transitionOf(facts, inventory, before, after), nodes)
+  const keyOf = ({ node, name, cause }: Opening) => `${node} ${name} ${cause}`
+  const known = new Set([...between('flannel', start), ...between(start, end)].map(keyOf))
+  const more = between('flannel', end).filter((one) => !known.has(keyOf(one)))
+  const found = openingFindings(more, inventory.accept, ciliumPodRanges(facts, inventory.cilium.move))
+  return [...firewallKept(facts, inventory, start, end), ...found]
 }
 
 /** @param before Cilium's values, or flannel */
@@ -238,37 +329,25 @@ export function firewallKept(
   after: Values,
   judged: readonly NodeFacts[] = Object.values(facts.nodes),
 ): Finding[] {
-  const { cilium } = inventory
-  const ranges = ciliumPodRanges(facts, cilium.move)
-  const staysEnforced =
-    (before !== 'flannel' || cilium.move.kind === 'in-place') &&
-    after.policyEnforcementMode !== 'never' &&
-    !isOn(after, 'policyAuditMode')
-  const transition: Transition = {
-    facts,
-    from: before === 'flannel' ? flannelDatapath(facts) : ciliumDatapath(before, ranges),
-    to: ciliumDatapath(after, ranges),
-    served: servedPorts(facts),
-    enforcer: staysEnforced ? ciliumWith({ ...cilium, values: after as typeof cilium.values }) : null,
-  }
-  const nodes = judged.map((node) => ({ node, firewall: firewallOf(node) }))
-  const openings = nodes.flatMap(({ node, firewall }) =>
-    closesAnything(firewall) ? openingsOn(transition, node, firewall) : [],
-  )
+  const transition = transitionOf(facts, inventory, before, after)
+  const ranges = transition.to.podRanges
+  const nodes = withFirewalls(judged)
+  const openings = openingsIn(transition, nodes)
   const closing = nodes.flatMap(({ node, firewall }) =>
-    closesAnything(firewall)
-      ? closingRulesOn(transition, node, firewall).map((rule) => ({ node: node.name, rule }))
-      : [],
+    closesAnything(firewall) ? closingRulesOn(transition, node, firewall) : [],
   )
   const named = new Set(openings.map(({ rule }) => rule))
   const ofBridges = (node: NodeFacts) =>
     before === 'flannel'
-      ? bridgeRulesForPods(node, transition.from.podRanges).map((rule) => ({ rule, cause: 'bridge' as const }))
+      ? bridgeRulesForPods(node, transition.from.podRanges).map((rule) => ({
+          node: node.name,
+          rule,
+          cause: 'bridge' as const,
+          commands: [],
+        }))
       : []
   const idle = nodes
-    .flatMap(({ node, firewall }) =>
-      [...idleRules(transition, firewall), ...ofBridges(node)].map((one) => ({ ...one, node: node.name })),
-    )
+    .flatMap(({ node, firewall }) => [...idleRules(transition, node, firewall), ...ofBridges(node)])
     .filter(({ rule }) => !named.has(rule))
   const unjudged = nodes.flatMap(({ node, firewall }) =>
     [...firewall.unread.map((table) => `nft list table ${table}`), ...unjudgedRules(firewall)].map((rule) => ({
@@ -281,10 +360,13 @@ export function firewallKept(
     ...closingFindings(closing, ranges),
     ...tunnelPasses(transition, nodes),
     ...byCause(idle, (cause, some) =>
-      check.harms(
-        some.map(({ rule }) => ruleName(rule)),
-        `rules on ${nodesOf(some)} will stop working: ${causes[cause].why}. Your rules: ${rulesOf(some)}`,
-        `if you need these rules, ${causes[cause].keep}`,
+      advising(
+        some,
+        check.harms(
+          some.map(({ rule }) => ruleName(rule)),
+          `rules on ${nodesOf(some)} will stop working: ${causes[cause].why}. Your rules: ${rulesOf(some)}`,
+          `if you need these rules, ${causes[cause].keep}`,
+        ),
       ),
     ),
     ...(unjudged.length === 0

@@ -8,6 +8,7 @@ import { chainsOfNft } from './from-nft.ts'
 import type { Choice, Passage } from './passages.ts'
 import {
   type BaseChain,
+  type Condition,
   dropperOf,
   meets,
   meetsAll,
@@ -37,8 +38,16 @@ export const unjudgedRules = ({ chains }: Firewall): string[] =>
 /** A block list has thousands of rules that differ only in the source. These many stand for it. */
 const mostAlike = 8
 
-/** The same for two rules that do the same to the same packets, in any table. */
-const effectOf = ({ rule, conditions }: Reached): string => JSON.stringify([conditions, rule.text.split(' -j ')[1]])
+const isOnlyNew = ({ field, values, isNegated }: Condition): boolean =>
+  field === 'state' && !isNegated && `${values}` === 'new'
+
+/** The same for two rules that do the same to the first packet of the same connections, in any table. */
+const effectOf = ({ rule, conditions }: Reached): string =>
+  JSON.stringify(
+    rule.action.kind === 'drop'
+      ? [conditions.filter((one) => !isOnlyNew(one))]
+      : [conditions, rule.text.split(' -j ')[1]],
+  )
 
 /** Whether a rule of the FORWARD that Kubernetes uses is in another chain of that hook too, where Cilium's rules do not come first. */
 export function copiesIn(chains: readonly (BaseChain & { reached: Reached[] })[]): (one: Reached) => boolean {
@@ -102,7 +111,7 @@ export function firewallOf(node: NodeFacts): Firewall {
 export const closesAnything = ({ chains }: Firewall): boolean => chains.some(({ closers }) => closers.length > 0)
 
 /** The rule in each chain that stops this connection. */
-export const droppersOf = ({ chains }: Firewall, passage: Passage, datapath: Datapath, choice: Choice): Rule[] =>
+const droppersOf = ({ chains }: Firewall, passage: Passage, datapath: Datapath, choice: Choice): Rule[] =>
   chains.flatMap((base) => {
     const packet = base.closers.length === 0 ? null : passage.seenBy(base, datapath, choice)
     return (packet && dropperOf(base, packet)) ?? []

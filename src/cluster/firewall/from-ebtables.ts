@@ -59,6 +59,7 @@ export function chainsOfEbtables(table: string, listing: string): BaseChain[] {
     .filter((name) => hooks.includes(name))
     .map((name) => ({
       place: { program, table, chain: name },
+      leading: 0,
       hook: name.toLowerCase(),
       priority: 0,
       conditions: [],

@@ -1,6 +1,6 @@
 /** The owner's part of what iptables-save prints, as base chains. Pure. */
 import type { RulesetName } from '../netfilter/facts.ts'
-import { chainsOf, parse, rulesOf, type Rule as SavedRule, tablesOf, wordsOf } from '../netfilter/ruleset.ts'
+import { chainsOf, parse, rulesOf, type Rule as SavedRule, tablesOf, targetOf, wordsOf } from '../netfilter/ruleset.ts'
 import {
   type Action,
   always,
@@ -108,8 +108,12 @@ export function chainsOfIptables(name: RulesetName, saved: string, node: string)
         const isSharedForward = isShared && table.name === 'filter' && chain.name === 'FORWARD'
         // There, flannel accepts the packets of pods before the policy.
         const drops = chain.policy === 'DROP' && !isSharedForward
+        const leadsToKubernetes = own
+          .filter((rule) => rule.chain === chain.name)
+          .map((rule) => ofKubernetes.test(targetOf(rule) ?? ''))
         return {
           place: { program, table: table.name, chain: chain.name },
+          leading: [...leadsToKubernetes, false].indexOf(false),
           hook: chain.name.toLowerCase(),
           priority: priorities.get(table.name) ?? 0,
           conditions: [is('family', [name.startsWith('ip6') ? 'ipv6' : 'ipv4'])],

@@ -55,6 +55,7 @@ export function chainsOfNft(table: string, listing: string): BaseChain[] | null 
     return [
       {
         place: { program: 'nft', table, chain: name },
+        leading: 0,
         hook,
         priority: Number(priority),
         conditions: [

@@ -1,12 +1,14 @@
 /** Rules that lose their effect although nothing opens today, such as a mark, a log or a translation. Pure. */
 import { sha256 } from '../../engine/json.ts'
+import type { NodeCommand } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
-import type { Facts } from '../../model/facts/facts.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { flannelBridge, flannelInterfaces } from '../flannel/names.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
 import { routesInBpf, servesServices } from '../values/datapath.ts'
 import { copiesIn, type Firewall } from './firewall.ts'
-import type { Cause, Transition } from './openings.ts'
+import { howToCopy } from './how-to-copy.ts'
+import type { Cause, NamedRule, Transition } from './openings.ts'
 import { isBeforeTranslation } from './passages.ts'
 import { type BaseChain, type Condition, dropperOf, type Packet, portRange, type Reached, valuesOf } from './rules.ts'
 import { addressesIn } from './sides.ts'
@@ -123,16 +125,27 @@ function forFormerPort({ from, to }: Transition, reached: readonly Reached[]): s
   return naming(former).map(({ rule }) => rule.text)
 }
 
-export function idleRules(transition: Transition, { chains }: Firewall): { rule: string; cause: Cause }[] {
+export function idleRules(
+  transition: Transition,
+  node: NodeFacts,
+  { chains }: Firewall,
+): (NamedRule & { cause: Cause })[] {
   const isCopied = copiesIn(chains)
+  const named = (rule: string, cause: Cause, commands: NodeCommand[] = []) => ({
+    node: node.name,
+    rule,
+    cause,
+    commands,
+  })
   return chains.flatMap((base) => {
     const ofKind = (...kinds: string[]) => base.reached.filter(({ rule }) => kinds.includes(rule.action.kind))
     return [
       ...ofKind('other', 'drop').flatMap((one) => {
         const cause = causeOf(transition, base, one)
-        return cause === null || (cause === 'forward' && isCopied(one)) ? [] : [{ rule: one.rule.text, cause }]
+        if (cause !== 'forward') return cause === null ? [] : named(one.rule.text, cause)
+        return isCopied(one) ? [] : named(one.rule.text, cause, howToCopy(transition, node, base, one.rule))
       }),
-      ...forFormerPort(transition, ofKind('other')).map((rule) => ({ rule, cause: 'tunnel' as const })),
+      ...forFormerPort(transition, ofKind('other')).map((rule) => named(rule, 'tunnel')),
     ]
   })
 }

@@ -1,5 +1,6 @@
-/** What ufw and firewalld do with a packet, and the commands that make them let it in. Pure. */
+/** What ufw and firewalld do with a packet, and the commands that change that. Pure. */
 
+import { readableCommand } from '../../base/quote.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import type { FirewallFacts } from '../host/firewall.ts'
@@ -31,7 +32,7 @@ const includes = (outer: string, inner: string): boolean =>
   bare(outer) === 'Anywhere' ? inner.includes(':') === outer.includes('(v6)') : isInCidr(inner, bare(outer))
 
 /** Whether `8472/udp`, `2379:2380/tcp`, `22` or `Anywhere` includes a port. An address or interface may be added. */
-export function isFor(to: string, { port, protocol }: Packet): boolean {
+function isFor(to: string, { port, protocol }: Packet): boolean {
   if (bare(to) === 'Anywhere') return true
   const [, ports, ofProtocol] = /^(?:[0-9a-f.:/]+ )?([\d:,]+)(?:\/(tcp|udp))?$/.exec(bare(to)) ?? []
   if (ports === undefined || (ofProtocol !== undefined && ofProtocol !== protocol)) return false
@@ -61,15 +62,19 @@ function zonesFor(zones: readonly Zone[], { source, device }: Packet): Zone[] {
   const own =
     zones.find(({ sources }) => sources.some((one) => isInCidr(source, one))) ??
     zones.find(({ interfaces }) => device !== undefined && interfaces.includes(device))
-  if (own !== undefined) return [own]
-  return zones.filter(({ sources, target }) => device !== undefined && sources.length === 0 && target !== 'ACCEPT')
+  return own ? [own] : zones.filter(({ sources, target }) => sources.length === 0 && target !== 'ACCEPT')
 }
 
+const acceptingRule =
+  /^rule family="ipv[46]" source address="([^"]+)"(?: port port="([\d-]+)" protocol="(\w+)")? accept$/
+
 function byZone({ target, ports, richRules }: Zone, packet: Packet): Verdict {
-  const accepted = richRules.map((rule) => /^rule family="ipv[46]" source address="([^"]+)" accept$/.exec(rule)?.[1])
-  if (target === 'ACCEPT' || ports.some((one) => isFor(one.replace('-', ':'), packet))) return 'open'
-  if (accepted.some((range) => range !== undefined && isInCidr(packet.source, range))) return 'open'
-  return accepted.includes(undefined) ? 'unknown' : 'closed'
+  const isAmong = (some: string) => isFor(some.replace('-', ':'), packet)
+  const read = richRules.map((rule) => acceptingRule.exec(rule))
+  const accepts = ([, range = '', some, protocol]: RegExpExecArray) =>
+    isInCidr(packet.source, range) && (some === undefined || isAmong(`${some}/${protocol}`))
+  if (target === 'ACCEPT' || ports.some(isAmong) || read.some((rule) => rule !== null && accepts(rule))) return 'open'
+  return read.includes(null) ? 'unknown' : 'closed'
 }
 
 const worstOf = (verdicts: readonly Verdict[]): Verdict =>
@@ -89,47 +94,89 @@ export function firewallVerdict(node: NodeFacts | undefined, packet: Packet): Ve
   return worstOf([ufw ? byUfw(ufw, packet) : 'open', firewalld ? byFirewalld(firewalld, packet) : 'open'])
 }
 
-interface Wording {
-  /** @param allow the command up to the rule's conditions */
-  ufw(allow: string, stopped: readonly Packet[]): string[]
-  /** The options of one firewall-cmd. */
-  firewalld(zones: readonly Zone[], stopped: Packet): string[]
-}
+/** @param line for one source, or for the variable of a loop over them */
+const forEach = (sources: readonly string[], line: (source: string) => string): string =>
+  sources.length === 1
+    ? line(readableCommand(sources))
+    : `for node in ${readableCommand(sources)}; do ${line('$node')}; done`
 
-/** The commands for each firewall that stops one of the packets. */
-function commandsFor({ firewall }: NodeFacts, packets: readonly Packet[], wording: Wording): string {
+const familyOf = (address: string): string => (address.includes(':') ? 'ipv6' : 'ipv4')
+
+const richRule = (zone: Zone | undefined, rule: string): string =>
+  forFirewalld(`${zone ? `--zone=${readableCommand([zone.name])} ` : ''}--add-rich-rule="rule ${rule}"`)
+
+/** A new rule comes last, behind one that denies. */
+const allowIn = (ufw: Ufw, packets: readonly Packet[]): string =>
+  packets.some((packet) => ruleFor(ufw, packet)) ? 'ufw prepend allow' : 'ufw allow'
+
+/** Lets everything in from the packet's source. */
+export function trustingCommands({ firewall }: NodeFacts, packet: Packet): string[] {
   const { ufw, firewalld } = firewall ?? {}
-  const commands: string[] = []
-  const stopped = packets.filter((packet) => ufw && byUfw(ufw, packet) !== 'open')
-  // A new rule comes last, behind one that denies.
-  const allow = stopped.some((packet) => ufw && ruleFor(ufw, packet)) ? 'ufw prepend allow' : 'ufw allow'
-  if (stopped.length > 0) commands.push(...wording.ufw(allow, stopped))
-  const options = packets.flatMap((packet) =>
-    firewalld && byFirewalld(firewalld, packet) !== 'open' ? wording.firewalld(firewalld, packet) : [],
-  )
-  return [...commands, ...[...new Set(options)].map(forFirewalld)].join(' && ')
+  const source = readableCommand([packet.source])
+  // A source that has a zone keeps it.
+  const zone = firewalld?.find(({ sources }) => sources.some((one) => isInCidr(packet.source, one)))
+  const inFirewalld = zone
+    ? richRule(zone, `family=${familyOf(source)} source address=${source} accept`)
+    : forFirewalld(`--zone=trusted --add-source=${source}`)
+  return [
+    ...(ufw && byUfw(ufw, packet) !== 'open' ? [`${allowIn(ufw, [packet])} from ${source}`] : []),
+    ...(firewalld && byFirewalld(firewalld, packet) !== 'open' ? [inFirewalld] : []),
+  ]
 }
 
-/** Lets everything in from the packets' sources. */
-export const trustingCommands = (node: NodeFacts, packets: readonly Packet[]): string =>
-  commandsFor(node, packets, {
-    ufw: (allow, stopped) => stopped.map(({ source }) => `${allow} from ${source}`),
-    firewalld(zones, packet) {
-      const { source } = packet
-      const [zone] = zonesFor(zones, packet)
-      // A source that has a zone keeps it.
-      const rule = `rule family="${source.includes(':') ? 'ipv6' : 'ipv4'}" source address="${source}" accept`
-      return [zone ? `--zone=${zone.name} --add-rich-rule='${rule}'` : `--zone=trusted --add-source=${source}`]
-    },
+/** Opens one port to these sources, in each manager that stops one of them. The command line of ufw has no rules for ICMP. */
+export function openingCommands(
+  { firewall }: NodeFacts,
+  sources: readonly string[],
+  wanted: Omit<Packet, 'source'>,
+): { ufw: string[]; firewalld: string[] } {
+  const { ufw, firewalld } = firewall ?? {}
+  const { port, protocol } = wanted
+  const packets = sources.map((source) => ({ ...wanted, source }))
+  const isStoppedByUfw = ufw && protocol !== 'icmp' && packets.some((packet) => byUfw(ufw, packet) !== 'open')
+  const inZones = packets.flatMap((packet) => {
+    if (!firewalld || byFirewalld(firewalld, packet) === 'open') return []
+    const deciding = zonesFor(firewalld, packet)
+    // A command without a zone is for the default zone.
+    return (deciding.length > 0 ? deciding : [undefined]).map((zone) => ({ zone, source: packet.source }))
   })
+  const what = protocol === 'icmp' ? 'icmp-type name=echo-request' : `port port=${port} protocol=${protocol}`
+  return {
+    ufw: isStoppedByUfw
+      ? [forEach(sources, (source) => `${allowIn(ufw, packets)} proto ${protocol} from ${source} to any port ${port}`)]
+      : [],
+    firewalld: [...Map.groupBy(inZones, ({ zone }) => zone)].map(([zone, some]) =>
+      forEach(
+        some.map(({ source }) => source),
+        (source) => richRule(zone, `family=${familyOf(sources[0] ?? '')} source address=${source} ${what} accept`),
+      ),
+    ),
+  }
+}
 
-/** Opens one port to the packets' sources. */
-export function openingCommands(node: NodeFacts, packets: readonly Packet[]): string {
-  const { port, protocol } = packets[0] ?? {}
-  const sources = packets.map(({ source }) => source).join(' ')
-  return commandsFor(node, packets, {
-    ufw: (allow) => [`for node in ${sources}; do ${allow} proto ${protocol} from $node to any port ${port}; done`],
-    firewalld: (zones, packet) =>
-      zonesFor(zones, packet).map(({ name }) => `--zone=${name} --add-port=${port}/${protocol}`),
-  })
+/**
+ * Closes a port that is open on an interface to all but these sources. Empty: the node has no manager.
+ * @param packet of a stranger
+ */
+export function closingCommands(
+  { firewall }: NodeFacts,
+  admitted: readonly string[],
+  packet: Packet & { device: string },
+): string[] {
+  const { ufw, firewalld } = firewall ?? {}
+  const { port, protocol, device, source: stranger } = packet
+  const inOrder = (deny: string, allow: (source: string) => string) =>
+    admitted.length === 0 ? deny : `${deny} && ${forEach(admitted, allow)}`
+  if (ufw) {
+    const rule = (verb: string, source: string) =>
+      `ufw prepend ${verb} in on ${readableCommand([device])} proto ${protocol} from ${source} to any port ${port}`
+    return [inOrder(rule('deny', stranger.includes(':') ? '::/0' : '0.0.0.0/0'), (source) => rule('allow', source))]
+  }
+  // A negative priority puts a rule before the zone's open ports: firewalld.richlanguage(5).
+  const [family, what] = [`family=${familyOf(stranger)}`, `port port=${port} protocol=${protocol}`]
+  return zonesFor(firewalld ?? [], packet).map((zone) =>
+    inOrder(richRule(zone, `priority=-1 ${family} ${what} drop`), (source) =>
+      richRule(zone, `priority=-2 ${family} source address=${source} ${what} accept`),
+    ),
+  )
 }

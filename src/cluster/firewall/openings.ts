@@ -1,5 +1,6 @@
 /** What a node's rules close with one datapath, and not with the other. Pure. */
 
+import type { NodeCommand } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { flannelBridge } from '../flannel/names.ts'
@@ -10,8 +11,10 @@ import { type Flow, policyVerdict } from '../policies/verdict.ts'
 import { routesInBpf, servesServices } from '../values/datapath.ts'
 import { isNamed, wordsAt } from '../values/devices.ts'
 import { isOn } from '../values/paths.ts'
-import type { Datapath } from './datapath.ts'
-import { type Closure, closuresOf, type Firewall, isClosed } from './firewall.ts'
+import { type Datapath, flannelDatapath, type Listener } from './datapath.ts'
+import { type Closure, closuresOf, type Firewall, firewallOf, isClosed } from './firewall.ts'
+import { clusterAt, howToClose } from './how-to-close.ts'
+import { howToCopy, howToPass } from './how-to-copy.ts'
 import { type End, type Passage, toListener, toServedPort, withPods } from './passages.ts'
 import { openingName, type ServedPort, servedAt } from './served-ports.ts'
 import { addressesIn, routedSidesOf, type Side, sidesOf } from './sides.ts'
@@ -19,12 +22,18 @@ import { addressesIn, routedSidesOf, type Side, sidesOf } from './sides.ts'
 export type Cause =
   'services' | 'bridge' | 'cluster-ip' | 'host-routing' | 'forward' | 'between-pods' | 'names' | 'tunnel' | 'listener'
 
-export interface Opening {
+/** One of the owner's rules that a finding names. */
+export interface NamedRule {
   node: string
+  rule: string
+  /** What keeps its effect as it is today, if commands can. */
+  commands: NodeCommand[]
+}
+
+export interface Opening extends NamedRule {
   /** By which it is accepted. */
   name: string
   what: string
-  rule: string
   cause: Cause
 }
 
@@ -33,12 +42,15 @@ export interface Transition {
   from: Datapath
   to: Datapath
   served: readonly ServedPort[]
+  /** Now, or once the values file is applied. */
+  routesNatively: boolean
   /** null: policies are not enforced all the way. */
   enforcer: Enforcer | null
 }
 
 interface Scene extends Transition {
   node: string
+  host: NodeFacts
   firewall: Firewall
   side: Side
 }
@@ -46,11 +58,24 @@ interface Scene extends Transition {
 const lost = ({ firewall, from, to }: Scene, before: Passage, after = before): Closure[] =>
   closuresOf(firewall, before, from).filter(({ choice }) => !isClosed(firewall, after, to, choice))
 
+const copying = (scene: Scene, cause: Cause, { base, rule }: Closure): Pick<Opening, 'cause' | 'commands'> => ({
+  cause,
+  commands: cause === 'forward' || cause === 'names' ? howToCopy(scene, scene.host, base, rule) : [],
+})
+
 /** Cilium's new ports are measured by the port that carries the pods' packets today. */
 function ofListeners(scene: Scene): Opening[] {
-  const { facts, from, to, node, side } = scene
+  const { facts, from, to, node, host, firewall, side } = scene
   const former = from.listeners.find(({ protocol }) => protocol === 'udp')
   if (former === undefined) return []
+  const keptOut = closuresOf(firewall, toListener(side, former), from).flatMap(({ choice }) => choice.source ?? [])
+  // With native routing, the pods of other nodes arrive with their own addresses.
+  const admitted = ({ protocol }: Listener) => [
+    ...clusterAt(facts, host, side, keptOut),
+    ...(protocol === 'tcp' && scene.routesNatively
+      ? to.podRanges.filter((one) => one.includes(':') === (side.family === 'ipv6'))
+      : []),
+  ]
   return to.listeners
     .filter(({ port }) => !from.isCilium || !from.listeners.some((one) => one.port === port))
     .flatMap((listener) =>
@@ -60,6 +85,7 @@ function ofListeners(scene: Scene): Opening[] {
         what: `${listener.port}/${listener.protocol} (${listener.what})`,
         rule: rule.text,
         cause: listener.protocol === 'udp' ? 'tunnel' : 'listener',
+        commands: howToClose(host, firewall, side, listener, admitted(listener)),
       })),
     )
 }
@@ -113,7 +139,7 @@ function ofServedPorts(scene: Scene): Opening[] {
         name: openingName(facts, served),
         what: `${served.port}/${served.protocol} (${served.what})`,
         rule: closure.rule.text,
-        cause: causeOf(closure),
+        ...copying(scene, causeOf(closure), closure),
       })),
   )
 }
@@ -143,7 +169,7 @@ function ofPods(scene: Scene): Opening[] {
         name: `${client} -> open:${server}/any`,
         what: `the way from ${client} to ${server}`,
         rule: closure.rule.text,
-        cause: causeOf(closure),
+        ...copying(scene, causeOf(closure), closure),
       }))
   })
 }
@@ -152,6 +178,7 @@ const scenesAt = (sides: typeof sidesOf, transition: Transition, node: NodeFacts
   sides(transition.facts, node, [...transition.from.podRanges, ...transition.to.podRanges]).map((side) => ({
     ...transition,
     node: node.name,
+    host: node,
     firewall,
     side,
   }))
@@ -162,7 +189,7 @@ export const openingsOn = (transition: Transition, node: NodeFacts, firewall: Fi
 ]
 
 /** The reverse: rules that let a pod's packet through a node today, and will stop it. A node's own ports have their own check. */
-export function closingRulesOn(transition: Transition, node: NodeFacts, firewall: Firewall): string[] {
+export function closingRulesOn(transition: Transition, node: NodeFacts, firewall: Firewall): NamedRule[] {
   const { facts, from, to, served } = transition
   const closing = (scene: Scene, passages: readonly Passage[]) =>
     passages.flatMap(({ free, seenBy }) => lost({ ...scene, from: to, to: from }, { free, seenBy }))
@@ -179,5 +206,14 @@ export function closingRulesOn(transition: Transition, node: NodeFacts, firewall
         withPods(scene.side, ['nodes', 'pods'], from, flannelBridge),
       ]),
     ),
-  ].map(({ rule }) => rule.text)
+  ].map(({ base, rule }) => ({ node: node.name, rule: rule.text, commands: howToPass(transition, node, base, rule) }))
+}
+
+/** The rules that stop some packet from or to a pod of flannel. If they would not stop it with Cilium, that is an opening. */
+export function rulesStoppingPods(facts: Facts, node: NodeFacts): Set<string> {
+  const [firewall, today] = [firewallOf(node), flannelDatapath(facts)]
+  const closures = routedSidesOf(facts, node, today.podRanges).flatMap((side) =>
+    podDirections.flatMap((ends) => closuresOf(firewall, withPods(side, ends, today, flannelBridge), today)),
+  )
+  return new Set(closures.map(({ rule }) => rule.text))
 }

@@ -4,7 +4,7 @@ import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { flannelBridge } from '../flannel/names.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
 import { workloadTitle } from '../pods/workload.ts'
-import { ciliumDatapath, type Datapath, flannelDatapath } from './datapath.ts'
+import { ciliumDatapath, type Datapath, flannelDatapath, type Listener } from './datapath.ts'
 import type { Firewall } from './firewall.ts'
 import { toListener, withPods } from './passages.ts'
 import { type BaseChain, dropperOf, type Rule, valuesOf } from './rules.ts'
@@ -155,4 +155,38 @@ export function otherNodeRules(facts: Facts, node: NodeFacts, { chains }: Firewa
     refusals: (port) => admitted(port).flatMap(({ pod = '' }) => refusalsOf(pod, port)),
     isOpenToday: (port) => admitted(port).length > 0,
   }
+}
+
+/** All of them, so that the commands for them are the same on each node. */
+export const nodeAddresses = ({ kube }: Facts): string[] => kube.nodes.map(({ internalIp }) => internalIp)
+
+/**
+ * The rules that keep another node from a port of Cilium.
+ * @param link on which its packets arrive, if not on that of the node's address. No probe can confirm a refusal there, so a node
+ *   counts as a member of every set that a rule accepts or spares
+ */
+export function otherNodesRefused(
+  facts: Facts,
+  node: NodeFacts,
+  { chains }: Firewall,
+  port: Omit<Listener, 'what'>,
+  link?: string,
+): Refusal[] {
+  const own = facts.kube.nodes.find(({ name }) => name === node.name)?.internalIp ?? ''
+  const side = sidesOf(facts, node, [own]).find(({ address }) => address === own)
+  if (side === undefined) return []
+  const [passage, cilium] = [toListener({ ...side, link: link ?? side.link }, port), ciliumDatapath({}, [])]
+  const sources = nodeAddresses(facts).filter((source) => source !== own)
+  const assumed = (link === undefined ? [] : chains.flatMap(({ reached }) => reached)).flatMap(({ rule }) =>
+    rule.conditions.flatMap(({ field, values, isNegated }) =>
+      field === 'assumed' && isNegated === (rule.action.kind === 'drop') ? values : [],
+    ),
+  )
+  return chains.flatMap((base) =>
+    sources.flatMap((source) => {
+      const packet = base.closers.length > 0 && passage.seenBy(base, cilium, { source, assumed })
+      const rule = packet ? dropperOf(base, packet) : null
+      return rule === null ? [] : { base, rule }
+    }),
+  )
 }

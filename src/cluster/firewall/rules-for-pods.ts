@@ -60,15 +60,20 @@ const textsOf = (rules: readonly Rule[]): string[] => [...new Set(rules.map(({ t
 /**
  * For the way to Cilium, and only of nftables. Those that drop are judged by what opens.
  * @param gone flannel's pod ranges, if Cilium has others
+ * @returns as `spare` those that only accept at the node's own ports, which have a check of their own
  */
-export function nftRulesForFlannel(node: NodeFacts, gone: readonly string[], podRanges: readonly string[]): string[] {
+export function nftRulesForFlannel(
+  node: NodeFacts,
+  gone: readonly string[],
+  podRanges: readonly string[],
+): { lost: string[]; spare: string[] } {
   const chains = nftChainsOf(node).chains.map((base) => ({ ...base, reached: reachedFrom(base) }))
-  const lost = withoutCopy(
-    chains,
-    { hasInterface: isOfFlannel, ranges: gone },
-    { hasInterface: isOfCilium, ranges: podRanges },
-  )
-  return textsOf(lost.filter(({ action }) => action.kind !== 'drop'))
+  const rulesIn = (some: typeof chains) =>
+    withoutCopy(some, { hasInterface: isOfFlannel, ranges: gone }, { hasInterface: isOfCilium, ranges: podRanges })
+  const all = rulesIn(chains).filter(({ action }) => action.kind !== 'drop')
+  const beyondInput = rulesIn(chains.filter(({ hook }) => hook !== 'input'))
+  const isSpare = (rule: Rule) => rule.action.kind === 'accept' && !beyondInput.includes(rule)
+  return { lost: textsOf(all.filter((rule) => !isSpare(rule))), spare: textsOf(all.filter(isSpare)) }
 }
 
 /**

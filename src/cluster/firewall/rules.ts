@@ -44,6 +44,8 @@ export interface Rule {
 export interface BaseChain {
   /** As a command names it. `program`: `nft`, or one such as `ip6tables-legacy`. */
   place: { program: string; table: string; chain: string }
+  /** How many of Kubernetes' rules it begins with. */
+  leading: number
   hook: string
   priority: number
   /** Only packets that meet them come here. */

@@ -41,7 +41,7 @@ export const chainsOf = (table: Table): Chain[] => table.lines.filter((line) => 
 export const rulesOf = (table: Table): Rule[] => table.lines.filter((line) => line.kind === 'rule')
 
 /** The words after `-A CHAIN`, without quotes and escapes. Not kept: most of 20,000 rules are never looked at. */
-export const wordsOf = (rule: Rule): string[] => splitWords(rule.text).slice(2)
+export const wordsOf = (rule: Pick<Rule, 'text'>): string[] => splitWords(rule.text).slice(2)
 
 /** The value of an option; null: the rule does not have the option, or has it with `!`. */
 function optionOf(rule: Rule, option: string): string | null {

@@ -1,4 +1,4 @@
-import type { Finding, Target } from '../../engine/model.ts'
+import type { Finding, NodeCommand, Target } from '../../engine/model.ts'
 import { howToAccept, isAccepted } from '../facts/accepted.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 
@@ -71,6 +71,14 @@ export function newSince(former: readonly Finding[], found: readonly Finding[]):
 /** The names that accept one harm to each of these objects. An object's name must outlive its pods. */
 export const namesOf = (harm: string, objects: readonly string[]): string[] => objects.map((one) => `${harm}:${one}`)
 
+export const withCommands = (finding: Finding, commands: readonly NodeCommand[]): Finding =>
+  commands.length === 0
+    ? finding
+    : {
+        ...finding,
+        commands: [...new Map(commands.map((one) => [`${one.node} ${one.command}`, one])).values()],
+      }
+
 /** A harm that this run does not cause, or must not stop for. */
 export const onlyWarning = ({ accept: _, ...finding }: Finding): Finding => ({ ...finding, level: 'warns' })
 
@@ -79,7 +87,7 @@ export const onlyWarning = ({ accept: _, ...finding }: Finding): Finding => ({ .
  * passes through here (src/library/for-engine.ts), so no check reads the list itself.
  */
 export function withAccepted(finding: Finding, accepted: readonly string[]): Finding {
-  const { accept: names = [], fix, ...rest } = finding
+  const { accept: names = [], fix, commands: _, ...rest } = finding
   if (names.length === 0 || finding.level !== 'blocks') return finding
   const missing = names.filter((name) => !isAccepted(name, accepted))
   if (missing.length === 0) return { ...rest, level: 'warns', kind: 'note', accept: names }

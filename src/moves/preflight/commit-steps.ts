@@ -32,9 +32,7 @@ export const commitChecks = {
         ...keepersWork(facts),
         allOnCilium(facts),
         ...firewallsNotBypassed(facts, 'warns'),
-        ...(Object.keys(nodes).length > 0
-          ? nodesAcceptPods({ ...facts, nodes }, inventory.cilium.move, inventory.accept)
-          : []),
+        ...(Object.keys(nodes).length > 0 ? nodesAcceptPods({ ...facts, nodes }, inventory) : []),
         ...commitChanges(facts),
         ...restartChangesNothingElse(facts, 'plain', 'blocks', ['disable-kube-proxy', 'cluster-cidr', 'service-cidr']),
         ...containersSurviveStop(facts).filter(isBlocking),

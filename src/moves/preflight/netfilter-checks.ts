@@ -1,6 +1,6 @@
 import { ciliumPodRange, ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
 import { ruleName } from '../../cluster/firewall/idle-rules.ts'
-import { isFor, type Packet } from '../../cluster/firewall/managers.ts'
+import { rulesStoppingPods } from '../../cluster/firewall/openings.ts'
 import { nftRulesForFlannel } from '../../cluster/firewall/rules-for-pods.ts'
 import { flannelBridge, isFlannelTunnel } from '../../cluster/flannel/names.ts'
 import { backendOf, backends } from '../../cluster/flannel/network.ts'
@@ -38,7 +38,9 @@ export const isForeign = ({ chain, text }: Rule): boolean =>
 function namesFlannel(rule: Rule, clusterCidrs: readonly string[], podCidr: string): boolean {
   if (!isForeign(rule) || isKubernetesChain(targetOf(rule) ?? '')) return false
   const overlaps = (word: string) => clusterCidrs.some((cidr) => isInCidr(word, cidr) || isInCidr(cidr, word))
-  return wordsOf(rule).some(
+  // A rule that drops all but the pods' packets goes on working. What it would begin to drop has findings of its own.
+  const words = wordsOf(rule).filter((_, at, all) => all[at - 2] !== '!' || !dropsValidPackets(rule))
+  return words.some(
     (word) =>
       word === flannelBridge ||
       (isFlannelTunnel(word) && !word.includes(' ')) ||
@@ -57,7 +59,9 @@ function forAnyPod(rule: Rule, ranges: readonly string[]): string {
       sides.add(`${not}${'is'.includes(option) ? 'from' : 'to'}`)
       return ''
     })
-  return `${rule.chain} ${[...sides].sort()} ${rest}`
+  // The table mangle has no REJECT.
+  const effect = rest.replace(/(-m conntrack --ctstate NEW )?-j (DROP|REJECT.*)$/, '-j DROP')
+  return `${rule.chain} ${[...sides].sort()} ${effect}`
 }
 
 /** ufw always drops invalid packets, and those with a routing header. */
@@ -78,6 +82,10 @@ function isSpare(table: Table, rule: Rule, isShared: boolean): boolean {
   return !isNeededIn('OUTPUT') && (isShared || !isNeededIn('FORWARD'))
 }
 
+const onlyAccept = 'They only accept, and a port that pods would lose has a finding of its own'
+const ofNft = (rules: readonly string[]): string =>
+  `nftables has rules for flannel's pods, which will not apply to Cilium's: ${firstFew(rules)}`
+
 /**
  * Rules that someone wrote for flannel's interfaces or today's pod range have no effect on Cilium's. And if FORWARD drops by default, packets may depend on
  * kube-router's ACCEPT rules, which are removed (k3s#7203).
@@ -95,6 +103,7 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
   const found = Object.values(facts.nodes).flatMap((node) => {
     const { name, netfilter } = node
     const here = check.on(name)
+    const stopping = rulesStoppingPods(facts, node)
     const native = nftRulesForFlannel(node, isKept ? [] : clusterCidrs, podRanges)
     return [
       ...rulesetNames.flatMap((ruleset) => {
@@ -114,14 +123,19 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
           const ofCilium = new Set(
             [...foreign, ...copies].filter((rule) => !ofFlannel(rule)).map((rule) => forAnyPod(rule, podRanges)),
           )
-          return foreign
-            .filter((rule) => ofFlannel(rule) && !ofCilium.has(forAnyPod(rule, clusterCidrs)))
-            .map((rule) => ({
-              text: rule.text,
-              name: ruleName(`${ruleset.replace('-', 'tables-')} -t ${table.name} ${rule.text}`),
-              isSpare: isSpare(table, rule, isShared),
-              isBypassed: isShared && table.name === 'filter' && rule.chain === 'FORWARD',
-            }))
+          const placed = ({ text }: Rule) => `${ruleset.replace('-', 'tables-')} -t ${table.name} ${text}`
+          return (
+            foreign
+              .filter((rule) => ofFlannel(rule) && !ofCilium.has(forAnyPod(rule, clusterCidrs)))
+              // These are judged by what opens.
+              .filter((rule) => !stopping.has(placed(rule)))
+              .map((rule) => ({
+                text: rule.text,
+                name: ruleName(placed(rule)),
+                isSpare: isSpare(table, rule, isShared),
+                isBypassed: isShared && table.name === 'filter' && rule.chain === 'FORWARD',
+              }))
+          )
         })
         const { spare = [], lost = [] } = Object.groupBy(named, (rule) => (rule.isSpare ? 'spare' : 'lost'))
         const detail = (some: typeof named) =>
@@ -130,17 +144,12 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
           ? `add the same rules for the pod range ${clusterCidrs[Number(ruleset.startsWith('ip6'))] ?? ranges}, or for Cilium's interfaces: ${interfaces}`
           : `add the same rules for Cilium's pod range ${podCidr}`
         const names = lost.map((rule) => rule.name)
-        const place = lost.some((rule) => rule.isBypassed) ? '. Add those of FORWARD to the table mangle' : ''
+        const place = lost.some((rule) => rule.isBypassed)
+          ? '. Add those of FORWARD to the table mangle, with DROP in place of REJECT'
+          : ''
         return [
           ...(lost.length === 0 ? [] : [here.harms(names, detail(lost), fix + place)]),
-          ...(spare.length === 0
-            ? []
-            : [
-                here.notes(
-                  `${detail(spare)}. They only accept, and a port that pods would lose has a finding of its own`,
-                  fix,
-                ),
-              ]),
+          ...(spare.length === 0 ? [] : [here.notes(`${detail(spare)}. ${onlyAccept}`, fix)]),
           ...(isShared && filterOf(parsed).some((table) => deniesOthers(table, 'FORWARD'))
             ? [
                 here.warns(
@@ -151,15 +160,16 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
             : []),
         ]
       }),
-      ...(native.length === 0
+      ...(native.lost.length === 0
         ? []
         : [
             here.harms(
-              native.map(ruleName),
-              `nftables has rules for flannel's pods, which will not apply to Cilium's: ${firstFew(native)}`,
+              native.lost.map(ruleName),
+              ofNft(native.lost),
               `add the same rules for ${podRanges.join(' and ')}`,
             ),
           ]),
+      ...(native.spare.length === 0 ? [] : [here.notes(`${ofNft(native.spare)}. ${onlyAccept}`)]),
     ]
   })
   return orFine(found, check, `no other rule names ${goesAway}, and Kubernetes' FORWARD accepts by default`)
@@ -184,21 +194,15 @@ export function rulesOfIptablesOnly(facts: Facts): Finding[] {
   return orFine(found, check, 'yes')
 }
 
-/** The rule sets of a source's family whose INPUT denies by default, each with the advice that adds a rule to it. */
-export function denyingInputs(node: NodeFacts, source: string) {
-  const { name, netfilter, firewall } = node
-  if (firewall?.ufw || firewall?.firewalld) return []
+/** The first rule set of a source's family whose INPUT denies by default. */
+export function denyingInput({ name, netfilter, firewall }: NodeFacts, source: string): string | undefined {
+  if (firewall?.ufw || firewall?.firewalld) return undefined
   return rulesetNames
     .filter((ruleset) => ruleset.startsWith('ip6') === source.includes(':'))
-    .flatMap((ruleset) =>
-      filterOf(parse(netfilter.rulesets[ruleset] ?? '', `${name}: ${ruleset}`))
-        .filter((table) => deniesOthers(table, 'INPUT'))
-        .map((table) => ({
-          ruleset,
-          rules: rulesFrom(table, 'INPUT'),
-          insert: (matches: string) =>
-            `on ${name}: ${commandOn(node, ruleset.replace('-', 'tables-'))} -I INPUT ${matches} -j ACCEPT. Save the rule with your other rules, so that it survives a reboot`,
-        })),
+    .find((ruleset) =>
+      filterOf(parse(netfilter.rulesets[ruleset] ?? '', `${name}: ${ruleset}`)).some((table) =>
+        deniesOthers(table, 'INPUT'),
+      ),
     )
 }
 
@@ -236,24 +240,6 @@ function rulesFrom(table: Table, first: string): Rule[] {
       if (target !== null && !isKubernetesChain(target)) names.add(target)
     }
   return [...names].flatMap((name) => rules.get(name) ?? [])
-}
-
-/** Whether a rule may accept a packet. A match that is not read here counts as met. */
-export function mayAccept(rule: Rule, packet: Packet): boolean {
-  const words = wordsOf(rule)
-  const meets = (option: RegExp, isMet: (value: string) => boolean) => {
-    const at = words.findIndex((word) => option.test(word))
-    return at === -1 || isMet(words[at + 1] ?? '') !== (words[at - 1] === '!')
-  }
-  const { source, protocol, device = '' } = packet
-  return (
-    targetOf(rule) === 'ACCEPT' &&
-    meets(/^-s$/, (range) => isInCidr(source, range)) &&
-    meets(/^-i$/, (name) => name === device || (name.endsWith('+') && device.startsWith(name.slice(0, -1)))) &&
-    meets(/^-p$/, (name) => name === protocol) &&
-    meets(/^--dports?$/, (ports) => isFor(ports, packet)) &&
-    meets(/^--(ct)?state$/, (states) => states.includes('UNTRACKED'))
-  )
 }
 
 /** Rules in the nft and the legacy backend both apply, but each program sees only one. */

@@ -1,33 +1,32 @@
 import { ciliumPodRanges, k3sPodRange } from '../../cluster/cilium/kept-range.ts'
-import {
-  firewallVerdict,
-  openingCommands,
-  type Packet,
-  trustingCommands,
-  type Verdict,
-} from '../../cluster/firewall/managers.ts'
-import { flannelVxlan } from '../../cluster/flannel/names.ts'
-import { backendOf, ipv6PodRange } from '../../cluster/flannel/network.ts'
+import type { Listener } from '../../cluster/firewall/datapath.ts'
+import { firewallOf } from '../../cluster/firewall/firewall.ts'
+import { howToOpen, howToTrust, wireguardLink } from '../../cluster/firewall/how-to-open.ts'
+import { firewallVerdict, type Verdict } from '../../cluster/firewall/managers.ts'
+import { nodeAddresses, type OwnPort, otherNodesRefused } from '../../cluster/firewall/own-node.ts'
+import { flannelBridge, flannelVxlan } from '../../cluster/flannel/names.ts'
+import { backendOf } from '../../cluster/flannel/network.ts'
 import { clusterDevice } from '../../cluster/host/cluster-device.ts'
+import { nodesBehindGateway } from '../../cluster/host/segment.ts'
 import { usesWireguard } from '../../cluster/values/chart/agent-flags.ts'
 import { tunnelPortOf, valuesAsked } from '../../cluster/values/ports.ts'
-import type { Finding } from '../../engine/model.ts'
+import type { Finding, NodeCommand } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import { isInCidr } from '../../model/facts/cidr.ts'
-import type { Facts } from '../../model/facts/facts.ts'
-import { type About, about, firstFew, onEachNode, orFine, readAgain } from '../../model/steps/finding.ts'
-import { denyingInputs, mayAccept } from './netfilter-checks.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { type About, about, firstFew, onEachNode, orFine, readAgain, withCommands } from '../../model/steps/finding.ts'
+import { anyOther, portsOfK3s } from './pods-accepted.ts'
 import { otherTunnelEnds } from './uplink.ts'
 
-/** From every node, so that the commands for them are the same on each. */
-const fromNodes = ({ kube }: Facts, packet: Omit<Packet, 'source'>): Packet[] =>
-  kube.nodes.map(({ internalIp }) => ({ ...packet, source: internalIp }))
+/** The commands that open a port of this node to the nodes. Empty: its own rules don't close it. */
+function openingToNodes(facts: Facts, node: NodeFacts, port: Omit<Listener, 'what'>, link?: string): NodeCommand[] {
+  const refusals = () => otherNodesRefused(facts, node, firewallOf(node), port, link)
+  return howToOpen(node, nodeAddresses(facts), [port], refusals, link ?? clusterDevice(facts, node.name)?.name)
+}
 
 /** A firewall may allow flannel's pod range, as K3s' documentation says, and not Cilium's. Ports between nodes: see portsOpen. */
 export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
   const check = about('firewall-pods', "the firewall allows Cilium's pods")
   const ranges = ciliumPodRanges(facts, cilium.move)
-  const toKubelet = (source: string): Packet => ({ source, port: 10250, protocol: 'tcp', device: undefined })
   return onEachNode(facts, 'firewall', check, ({ ufw, firewalld, silent }, here, node) => {
     if (silent.length > 0)
       return here.unknown(
@@ -36,7 +35,13 @@ export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
       )
     const active = [...(ufw ? ['ufw'] : []), ...(firewalld ? ['firewalld'] : [])].join(' and ')
     if (active === '') return here.fine('neither ufw nor firewalld is active')
-    const allows = (range: string) => firewallVerdict(node, toKubelet(range)) === 'open'
+    const isOpen = (source: string, port: OwnPort, device?: string) =>
+      firewallVerdict(node, { ...port, source, device }) === 'open'
+    const today = k3sPodRange(facts)
+    const isTrusted = isOpen(today, anyOther, flannelBridge)
+    // firewalld forwards only the packets of pods that it trusts.
+    const needed = firewalld && isTrusted ? [anyOther] : portsOfK3s(node)
+    const allows = (range: string) => needed.every((port) => isOpen(range, port))
     const reload = about('firewall-reload', 'no firewall is reloaded during the run')
       .on(node.name)
       .warns(
@@ -45,14 +50,26 @@ export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
       )
     const closed = ranges.filter((range) => !allows(range))
     if (closed.length === 0) return [here.fine(`${active} allows ${ranges.join(' and ')}`), reload]
-    const [today, command] = [k3sPodRange(facts), trustingCommands(node, closed.map(toKubelet))]
+    const fix = `allow ${closed.join(' and ')} at ${
+      isTrusted
+        ? "every port, as flannel's pods are"
+        : portsOfK3s(node)
+            .map(({ port }) => `${port}/tcp`)
+            .join(' and ')
+    }`
+    const commands = closed.flatMap((range) =>
+      isTrusted ? howToTrust(node, range, anyOther) : howToOpen(node, [range], portsOfK3s(node), () => []),
+    )
     return [
-      allows(today)
-        ? here.blocks(`${active} allows ${today}, but not ${closed.join(' and ')}`, command)
-        : here.warns(
-            `${active} has no rule that allows ${closed.join(' or ')}. Pods may not reach the API and the kubelet of their node`,
-            command,
-          ),
+      withCommands(
+        allows(today)
+          ? here.blocks(`${active} allows ${today}, but not ${closed.join(' and ')}`, fix)
+          : here.warns(
+              `${active} has no rule that allows ${closed.join(' or ')}. Pods may not reach the API and the kubelet of their node`,
+              fix,
+            ),
+        commands,
+      ),
       reload,
     ]
   })
@@ -82,22 +99,28 @@ function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
   const open = `allow ${nameOf(first)} from the other nodes, on every node and in every firewall between them`
   const worst = isVital(first) ? here.unknown : here.unsure
   const failed = paths.filter((path) => !isThrough(path))
-  const {
-    own = [],
-    closed = [],
-    untried = [],
-  } = Object.groupBy(failed, (path) => {
-    if (path.protocol !== 'icmp' && verdictOn(facts, path) === 'closed') return 'own'
-    return path.outcome === 'not-tried' ? 'untried' : 'closed'
+  const { port, protocol } = first
+  const opening = (node: NodeFacts): NodeCommand[] => {
+    const own = failed.filter(({ to }) => to === node.name)
+    if (protocol === 'icmp' || own.length === 0) return []
+    const wanted = { protocol, port, ...(what === "Cilium's tunnel" && { isTunnel: true as const }) }
+    const isClosed =
+      own.some((path) => verdictOn(facts, path) === 'closed') ||
+      otherNodesRefused(facts, node, firewallOf(node), wanted).length > 0
+    return isClosed ? openingToNodes(facts, node, wanted) : []
+  }
+  const closing = Map.groupBy(Object.values(facts.nodes).flatMap(opening), ({ node }) => node)
+  const { closed = [], untried = [] } = Object.groupBy(
+    failed.filter(({ to }) => !closing.has(to)),
+    ({ outcome }) => (outcome === 'not-tried' ? 'untried' : 'closed'),
+  )
+  const findings = [...closing].map(([node, commands]) => {
+    const found = here.on(node)[isVital(first) ? 'blocks' : 'warns']
+    return withCommands(
+      found(`the node's own firewall closes ${nameOf(first)}`, `allow ${nameOf(first)} from the nodes`),
+      commands,
+    )
   })
-  const findings = Object.values(facts.nodes)
-    .filter(({ name }) => own.some(({ to }) => to === name))
-    .map((node) => {
-      const { port, protocol } = first
-      const packets = fromNodes(facts, { port, protocol, device: clusterDevice(facts, node.name)?.name })
-      const found = here.on(node.name)[isVital(first) ? 'blocks' : 'warns']
-      return found(`the node's own firewall closes ${nameOf(first)}`, openingCommands(node, packets))
-    })
   if (closed.length > 0) {
     const found = `${closed.length} of ${paths.length} connections to ${nameOf(first)} failed: ${firstFew(closed.map((path) => `${ends(path)} (${path.outcome})`))}`
     findings.push(isVital(first) ? here.blocks(found, open) : here.warns(found, open))
@@ -154,21 +177,20 @@ export function tunnelOpenInWireguard(facts: Facts, { cilium }: Inventory): Find
   const later = usesWireguard(valuesAsked(cilium)) ? tunnelPortOf(cilium, backend) : undefined
   const port = backend === 'wireguard-native' ? cilium.tunnelPort : later
   if (port === undefined) return []
-  const device = 'cilium_wg0'
-  const all = fromNodes(facts, { port, protocol: 'udp', device })
+  const device = wireguardLink
+  const tunnel = { port, protocol: 'udp', isTunnel: true } as const
   return Object.values(facts.nodes).flatMap((node) => {
     const here = about('ports-open', `${port}/udp is open on cilium_wg0 (Cilium's tunnel)`).on(node.name)
-    const packets = all.filter((_, at) => facts.kube.nodes[at]?.name !== node.name)
-    if (packets.some((packet) => firewallVerdict(node, packet) === 'closed'))
-      return here.blocks("the node's own firewall closes this port", openingCommands(node, all))
-    return denyingInputs(node, '0.0.0.0')
-      .filter(({ rules }) => !packets.every((packet) => rules.some((rule) => mayAccept(rule, packet))))
-      .map(({ ruleset, insert }) =>
-        here.blocks(
-          `INPUT denies by default in ${ruleset}, and no rule accepts this port`,
-          insert(`-i ${device} -p udp --dport ${port}`),
-        ),
-      )
+    const isClosed =
+      facts.kube.nodes.some(
+        ({ name, internalIp: source }) =>
+          name !== node.name && firewallVerdict(node, { ...tunnel, source, device }) === 'closed',
+      ) || otherNodesRefused(facts, node, firewallOf(node), tunnel, device).length > 0
+    if (!isClosed) return []
+    return withCommands(
+      here.blocks("the node's own firewall closes this port", `allow ${port}/udp from the nodes on ${device}`),
+      openingToNodes(facts, node, tunnel, device),
+    )
   })
 }
 
@@ -193,31 +215,18 @@ export function tunnelStaysInTailscale(facts: Facts): Finding[] {
   })
 }
 
-/** An address from DHCPv6 is a /128, and only a route says which network it is in. */
-const isOnLink = (routes: readonly string[], address: string): boolean =>
-  address.includes(':') && routes.some((route) => isInCidr(address, /^(\S+) dev /.exec(route)?.[1] ?? ''))
-
 /**
  * Every node reaches the others without a gateway. autoDirectNodeRoutes makes routes to the nodes' addresses, and the kernel accepts
  * only next hops in the node's own network.
  */
 export function oneSegment(facts: Facts): Finding[] {
   const check = about('one-segment', 'all nodes are in the same network segment')
-  const found = Object.values(facts.nodes).flatMap(({ name, network }) => {
-    const own = network.links
-      .filter((link) => !/^(cilium_|lxc|cni|flannel)/.test(link.name))
-      .flatMap((link) => link.addresses)
-    const far = facts.kube.nodes
-      .filter((other) => other.name !== name)
-      .flatMap((other) =>
-        [other.internalIp, ...(ipv6PodRange(facts) && other.internalIp6 ? [other.internalIp6] : [])]
-          .filter((address) => !own.some((network) => isInCidr(address, network)) && !isOnLink(network.routes, address))
-          .map((address) => `${other.name} (${address})`),
-      )
+  const found = Object.values(facts.nodes).flatMap((node) => {
+    const far = nodesBehindGateway(facts, node)
     return far.length === 0
       ? []
       : check
-          .on(name)
+          .on(node.name)
           .blocks(
             `${firstFew(far)} can be reached only through a gateway`,
             'keep the tunnel. Native routing would need other means, such as BGP, which this runbook does not set up',

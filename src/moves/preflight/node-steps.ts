@@ -146,7 +146,7 @@ export const nodeChecks = {
         ...portsOpen(facts, pathsOfValues(facts, inventory.cilium)),
         ...tunnelOpenInWireguard(facts, inventory),
         ...firewallOpen(facts, inventory),
-        ...nodesAcceptPods(facts, inventory.cilium.move, inventory.accept),
+        ...nodesAcceptPods(facts, inventory),
         ...(backendOf(facts) === 'host-gw' ? nodesAcceptRoutedPods(facts, inventory.cilium.move, planned) : []),
       ],
     }),

@@ -2,7 +2,7 @@
 
 import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
 import { firewallOf } from '../../cluster/firewall/firewall.ts'
-import { howToOpen } from '../../cluster/firewall/how-to-open.ts'
+import { howToOpen, howToTrust } from '../../cluster/firewall/how-to-open.ts'
 import { ruleName } from '../../cluster/firewall/idle-rules.ts'
 import {
   type OwnNodeRules,
@@ -11,20 +11,26 @@ import {
   ownNodeRules,
   ownPorts,
 } from '../../cluster/firewall/own-node.ts'
+import { backendOf } from '../../cluster/flannel/network.ts'
+import { clusterDevice } from '../../cluster/host/cluster-device.ts'
 import { mostListeners } from '../../cluster/host/network.ts'
+import { portsOfValues } from '../../cluster/values/ports.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
+import type { Inventory } from '../../inventory/schema.ts'
 import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about, firstFew, orFine } from '../../model/steps/finding.ts'
-import { denyingInputs } from './netfilter-checks.ts'
+import { about, firstFew, orFine, withCommands } from '../../model/steps/finding.ts'
+import { denyingInput } from './netfilter-checks.ts'
 
 const check = about('own-rules-accept', "the nodes' own rules accept packets of Cilium's pods")
 
 const tcp = (port: number): OwnPort => ({ protocol: 'tcp', port })
-const [api, kubelet] = [tcp(6443), tcp(10_250)]
+/** The API and the kubelet. */
+export const portsOfK3s = ({ unit }: NodeFacts): OwnPort[] =>
+  (unit.role === 'server' ? [6443, 10_250] : [10_250]).map(tcp)
 /** Stands for the ports that no rule names. */
-const anyOther = tcp(9)
+export const anyOther = tcp(9)
 
 const unique = (items: readonly string[]): string[] => [...new Set(items)]
 
@@ -35,57 +41,87 @@ const lossName = ({ protocol, port }: OwnPort, range: string): string =>
 const portText = ({ port, protocol, owner }: OwnPort): string =>
   protocol === 'icmp' ? 'ping' : `${port}/${protocol}${owner ? ` (${owner})` : ''}`
 
-const portsText = (ports: readonly OwnPort[]): string => firstFew(unique(ports.map(portText)))
+const portsText = (ports: readonly OwnPort[], most?: number): string => firstFew(unique(ports.map(portText)), most)
 
 const refusingRules = (ports: readonly OwnPort[], rules: OwnNodeRules): string =>
   firstFew(unique(ports.flatMap(rules.refusals).map(({ rule }) => `"${rule.text.slice(0, 200)}"`)))
 
-function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNodeRules, accepted: readonly string[]) {
+interface Settings {
+  accepted: readonly string[]
+  /** Ports of Cilium that its own pods will call. */
+  coming: readonly OwnPort[]
+}
+
+function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNodeRules, { accepted, coming }: Settings) {
   const here = check.on(node.name)
   const isRefused = (port: OwnPort) => rules.refusals(port).length > 0
   const isLost = (port: OwnPort) => isRefused(port) && rules.isOpenToday(port)
-  const fix = (ports: readonly OwnPort[]) => howToOpen(node, range, ports, rules)
-
-  const needed = (node.unit.role === 'server' ? [api, kubelet] : [kubelet]).filter(isRefused)
-  const [denying] = needed.length === 0 ? [] : denyingInputs(node, range)
-  if (denying !== undefined)
-    return here.blocks(
-      `INPUT denies by default in ${denying.ruleset}, and no rule accepts ${range}: pods would not reach the API and the kubelet of their node`,
-      fix(needed),
-    )
-
-  const { given = [], lost = [] } = Object.groupBy(ownPorts(facts, node).filter(isLost), (port) =>
-    isAccepted(lossName(port, range), accepted) ? 'given' : 'lost',
-  )
-  const loss = (what: string, ports: readonly OwnPort[]) =>
-    `pods on ${node.name} would lose access to ${what}. Only a rule of kube-router, or one for flannel's pods, lets them in today. These rules of yours will refuse them: ${refusingRules(ports, rules)}`
-  if (lost.length > 0)
-    return here.blocks(
-      loss(`${portsText(lost)} of their own node`, lost),
-      `${fix(lost)}. If no pod needs these ports, ${howToAccept(lost.map((port) => lossName(port, range)))}`,
-    )
   const { tcpListeners } = node.network
   const isUnknown = isLost(anyOther) && (tcpListeners === undefined || tcpListeners.length >= mostListeners)
-  if (given.length > 0 && !isUnknown)
-    return here.notes(`${loss(`${portsText(given)} of their own node`, given)} (accepted)`)
-  if (!isLost(anyOther)) return []
-  const others = loss('the ports of their own node that your rules do not open', [anyOther])
-  return isUnknown
-    ? here.harms(
-        rules.refusals(anyOther).map(({ rule }) => ruleName(rule.text)),
-        `${others}. It is not known which programs listen on these ports`,
-        fix([anyOther]),
+  const allow = (ports: readonly OwnPort[]) =>
+    `allow ${range} at ${isUnknown ? 'every port, as today, because it is not known at which ports programs listen' : portsText(ports, ports.length)}`
+  const opening = (finding: Finding, ports: readonly OwnPort[]) =>
+    withCommands(
+      finding,
+      isUnknown
+        ? howToTrust(node, range, anyOther, [anyOther, ...ports].flatMap(rules.refusals))
+        : howToOpen(node, [range], ports, rules.refusals),
+    )
+  const loss = (what: string, ports: readonly OwnPort[]) =>
+    `pods on ${node.name} would lose access to ${what}. Only a rule of kube-router, or one for flannel's pods, lets them in today. These rules of yours will refuse them: ${refusingRules(ports, rules)}`
+
+  const denying = denyingInput(node, range)
+  const needed = denying === undefined ? [] : portsOfK3s(node).filter(isRefused)
+  const isNeeded = (port: OwnPort) => needed.some((one) => lossName(one, range) === lossName(port, range))
+  const { given = [], lost = [] } = Object.groupBy(
+    ownPorts(facts, node).filter((port) => isLost(port) && !isNeeded(port)),
+    (port) => (isAccepted(lossName(port, range), accepted) ? 'given' : 'lost'),
+  )
+  const later = coming.filter(isRefused)
+  const found: Finding[] = []
+  if (needed.length > 0) {
+    const ports = [...needed, ...later]
+    const detail = `INPUT denies by default in ${denying}, and no rule accepts ${range}: pods would not reach the API and the kubelet of their node`
+    found.push(opening(here.blocks(detail, allow(ports)), ports))
+  }
+  if (lost.length > 0) {
+    const ports = [...lost, ...later]
+    const fix = `${allow(ports)}. If no pod needs these ports, ${howToAccept(lost.map((port) => lossName(port, range)))}`
+    found.push(opening(here.blocks(loss(`${portsText(lost)} of their own node`, lost), fix), ports))
+  }
+  if (found.length > 0) return found
+  const others = () => loss('the ports of their own node that your rules do not open', [anyOther])
+  if (isUnknown) {
+    const names = rules.refusals(anyOther).map(({ rule }) => ruleName(rule.text))
+    return opening(here.harms(names, others(), allow([])), [])
+  }
+  if (given.length > 0) return here.notes(`${loss(`${portsText(given)} of their own node`, given)} (accepted)`)
+  if (later.length > 0)
+    return opening(
+      here.warns(`pods on ${node.name} would not reach ${portsText(later)} of their own node`, allow(later)),
+      later,
+    )
+  return isLost(anyOther)
+    ? here.notes(
+        `${others()}. No server is known to listen at such a port now`,
+        `if you later start a server there that pods call, allow ${range} at its port`,
       )
-    : here.warns(`${others}. No server is known to listen at such a port now`, fix([anyOther]))
+    : []
 }
 
-/** @param accepted the inventory's `accept` */
-export function nodesAcceptPods(facts: Facts, move: Move, accepted: readonly string[] = []): Finding[] {
-  const ranges = ciliumPodRanges(facts, move)
+export function nodesAcceptPods(facts: Facts, { cilium, accept }: Inventory): Finding[] {
+  const ranges = ciliumPodRanges(facts, cilium.move)
+  const coming = portsOfValues(cilium, backendOf(facts)).flatMap(({ what, ...port }) =>
+    port.protocol === 'tcp' ? { ...port, owner: what } : [],
+  )
   const found = Object.values(facts.nodes).flatMap((node) => {
     const firewall = firewallOf(node)
     return ranges.flatMap((range) =>
-      findingsOn(facts, node, range, ownNodeRules(facts, node, firewall, { range, ranges }), accepted),
+      findingsOn(facts, node, range, ownNodeRules(facts, node, firewall, { range, ranges }), {
+        accepted: accept,
+        // Hubble's relay calls the nodes' IPv4 addresses.
+        coming: range.includes(':') ? [] : coming,
+      }),
     )
   })
   return orFine(found, check, 'no rule was found that would newly refuse the pods')
@@ -112,11 +148,12 @@ export function nodesAcceptRoutedPods(now: Facts, move: Move, planned: Facts): F
       const rules = otherNodeRules(facts, node, firewall, range)
       const lost = ports.filter((port) => rules.refusals(port).length > 0)
       if (lost.length === 0) return []
-      return check.on(node.name).harms(
+      const harm = check.on(node.name).harms(
         lost.map((port) => lossName(port, range)),
         `pods of other nodes would lose access to ${portsText(lost)} of ${node.name}. Today they arrive with their node's address. With native routing they arrive with their own, which these rules of yours refuse: ${refusingRules(lost, rules)}`,
-        howToOpen(node, range, lost, rules),
+        `allow ${range} at ${portsText(lost, lost.length)}`,
       )
+      return withCommands(harm, howToOpen(node, [range], lost, rules.refusals, clusterDevice(facts, node.name)?.name))
     })
   })
 }

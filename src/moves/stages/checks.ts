@@ -10,7 +10,7 @@ import { kernelHasBtf } from '../../cluster/cilium/kernel-checks.ts'
 import { rehearseFirst } from '../../cluster/cilium/releases.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { setUpOf } from '../../cluster/cilium/tested.ts'
-import { firewallKept } from '../../cluster/firewall/checks.ts'
+import { firewallKept, firewallKeptAfterMove } from '../../cluster/firewall/checks.ts'
 import { ciliumDatapath } from '../../cluster/firewall/datapath.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
 import { localApi } from '../../cluster/k3s/checks.ts'
@@ -292,7 +292,7 @@ export function stagesFit(context: PlanningContext, now: Facts): Finding[] {
     ...policiesStayOn(now, start, end, (path) => whereIs(context, path)),
     ...trafficNotCut(now, valuesAtStart(context), valuesAtEnd(context), (path) => whereIs(context, path)),
     ...balancersGetPorts(context, now, end, (path) => whereIs(context, path)),
-    ...firewallKept(now, inventory, start, end),
+    ...(has('move') ? firewallKeptAfterMove : firewallKept)(now, inventory, start, end),
     ...connectionsKept(stages),
     ...stagesTested(context, stages),
     ...apiAtEnd(context, now),

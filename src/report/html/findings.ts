@@ -1,5 +1,5 @@
 import { duration } from '../../base/duration.ts'
-import { type Finding, isBlocking } from '../../engine/model.ts'
+import { type Finding, isBlocking, wholeFix } from '../../engine/model.ts'
 import type { Diagnoses } from '../../evidence/diagnosis/diagnose.ts'
 import type { Advice, Figure, Point } from '../../evidence/diagnosis/diagnosis.ts'
 import type { WorkloadChange } from '../../evidence/observed/compare.ts'
@@ -109,7 +109,7 @@ function checkTable(caption: string, findings: readonly Finding[]): Markup {
       isBlocking(finding) ? html`<strong class="bad">${finding.level}</strong>` : finding.level,
       finding.target ?? '',
       finding.detail,
-      finding.fix ?? '',
+      wholeFix(finding) ?? '',
     ]),
   )
 }

@@ -7,7 +7,9 @@ import { type OwnNodeRules, type OwnPort, ownNodeRules, type Refusal } from '../
 import { toListener } from '../../cluster/firewall/passages.ts'
 import { dropperOf } from '../../cluster/firewall/rules.ts'
 import { sidesOf } from '../../cluster/firewall/sides.ts'
+import { clusterDevice } from '../../cluster/host/cluster-device.ts'
 import { mostListeners } from '../../cluster/host/network.ts'
+import { commandsText } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { whyPodsOnly } from '../judge/egress-findings.ts'
@@ -92,10 +94,11 @@ export function causeFinder(
     const [refusal] = judge.refusals(port)
     // `nodes` stands for all of them, and this one may never have let the client in.
     if (refusal === undefined || (before && !rulesOf(before).isOpenToday(port))) return null
+    const device = isOwn ? undefined : clusterDevice(facts, node.name)?.name
     return {
       on: 'rule',
       reason: `${node.name} refuses the flow by the rule "${refusal.rule.text.slice(0, 200)}"`,
-      remedy: howToOpen(node, source, [port], judge),
+      remedy: `allow the flow, and save the rule with your other rules. ${commandsText(howToOpen(node, [source], [port], judge.refusals, device))}`,
     }
   }
 

@@ -68,7 +68,9 @@ const firewall: Finder = ({ kind, from, address }, now, before) => {
     ufw:
       ufw?.incoming === 'allow'
         ? []
-        : (ufw?.rules ?? []).flatMap((one) => (/^ALLOW/.test(one.action) ? [one.from] : [])),
+        : (ufw?.rules ?? []).flatMap((one) =>
+            /^ALLOW/.test(one.action) && /^Anywhere/.test(one.to) ? [one.from] : [],
+          ),
     firewalld: (firewalld ?? []).flatMap(({ target, sources }) => (target === 'ACCEPT' ? sources : [])),
   }
   const admits = (ranges: readonly string[], ip: string) => ranges.some((range) => isInCidr(ip, range))

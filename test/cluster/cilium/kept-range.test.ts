@@ -160,12 +160,12 @@ describe('pre-flight with keep', () => {
     const facts = someFacts()
     const withRule = (rule: string) => {
       facts.nodes.s1.netfilter.rulesets['ip-nft'] = `*filter\n:INPUT DROP [0:0]\n-A INPUT ${rule} -j ACCEPT\nCOMMIT\n`
-      return problems([...foreignRules(facts, parseMove('keep')), ...nodesAcceptPods(facts, parseMove('keep'))])
+      return problems([...foreignRules(facts, parseMove('keep')), ...nodesAcceptPods(facts, keepInventory)])
     }
     expect(withRule('-s 10.42.0.0/16')).toEqual([])
     expect(withRule('-i cni0')).toMatchObject([
       { level: 'warns', fix: expect.stringContaining('lxc+') },
-      { level: 'blocks', fix: expect.stringContaining('-s 10.42.0.0/16 -j ACCEPT') },
+      { level: 'blocks', commands: [{ command: 'iptables-nft -I INPUT -s 10.42.0.0/16 -j ACCEPT' }] },
     ])
   })
 

@@ -1,10 +1,13 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { firewallKept } from '../../../src/cluster/firewall/checks.ts'
+import { firewallKept, firewallKeptAfterMove } from '../../../src/cluster/firewall/checks.ts'
+import { isBlocking } from '../../../src/engine/model.ts'
 import { parseValuesFile } from '../../../src/inventory/values-file/parse.ts'
 import { builtin } from '../../../src/library/steps.ts'
+import { withAccepted } from '../../../src/model/steps/finding.ts'
 import { stagesOf } from '../../../src/moves/stages/stages.ts'
 import { foundInPlace, policy } from '../../runbooks/spoiled.ts'
+import { follow } from '../../support/advice.ts'
 import { keepInventory } from '../../support/kept-facts.ts'
 import { closedNodePort, cluster, hostRouting, moved, namesIn, told, withoutKubeProxy, withRules } from './cluster.ts'
 
@@ -74,11 +77,8 @@ test("after flannel's WireGuard, the tunnel's port blocks until every node close
   const open = () =>
     foundInPlace(facts, keepInventory).filter(({ id, level }) => id === 'tunnel-new' && level !== 'fine')
   expect(open()).toMatchObject([{ level: 'blocks', accept: ['outside -> open:nodes:8473/udp'] }])
-  const [, rule] = /iptables -I (.*)$/.exec(open()[0].fix)
-  for (const { netfilter } of Object.values(facts.nodes)) {
-    expect(open()).toHaveLength(1)
-    netfilter.rulesets['ip-nft'] = `*filter\n:INPUT ACCEPT [0:0]\n-A ${rule}\nCOMMIT\n`
-  }
+  follow(open()[0], facts, keepInventory)
+  expect(open()).toEqual([])
   const tunnel = expect.objectContaining({ level: 'blocks', detail: expect.stringContaining('8473') })
   expect(foundInPlace({ ...facts, paths: [] }, keepInventory)).not.toContainEqual(tunnel)
 })
@@ -162,6 +162,35 @@ test.each([
   expect(namesIn(told(facts, moved))).toEqual([opening])
   netfilter.rulesets['ip-nft'] += `*mangle\n:FORWARD ACCEPT [0:0]\n-A FORWARD ${match} -j DROP\nCOMMIT\n`
   expect(told(facts, moved)).toEqual([])
+})
+
+const commandsIn = (findings) => findings.flatMap(({ commands = [] }) => commands.map(({ command }) => command))
+
+test('a rule that can be repeated only with a wider effect gets no command, and the finding says so', () => {
+  const rules = [
+    '-A FORWARD -s 10.42.0.0/16 -p tcp -m tcp --dport 25 -j REJECT',
+    '-A FORWARD -d 203.0.113.0/24 -j mine',
+    '-A mine -s 10.42.0.0/16 -j DROP',
+  ]
+  const found = told(withRules(cluster(), 'filter', ...rules), moved)
+  expect(commandsIn(found)).toEqual([
+    'iptables-nft -t mangle -I FORWARD -s 10.42.0.0/16 -p tcp -m tcp --dport 25 ! -d 10.42.0.0/16 -m conntrack --ctstate NEW -j DROP',
+  ])
+  expect(found[0].fix).toMatch(/^migrate has no command for "[^"]+ -A mine -s 10.42.0.0\/16 -j DROP"\./)
+})
+
+test('the first plan says that the values file would bypass the copy in mangle too', () => {
+  const facts = withRules(cluster(), 'filter', '-A FORWARD -s 10.42.0.0/16 -p tcp -m tcp --dport 25 -j REJECT')
+  const blockers = (values) => firewallKeptAfterMove(facts, keepInventory, moved, values).filter(isBlocking)
+  expect(blockers(hostRouting)).toMatchObject([{ fix: expect.stringContaining('bpf.hostLegacyRouting: true') }])
+  expect(blockers({ ...hostRouting, bpf: { masquerade: true, hostLegacyRouting: true } })).toEqual([])
+})
+
+test('an accepted harm has no commands', () => {
+  const facts = cluster('wireguard-native')
+  const finding = foundInPlace(facts, keepInventory).find(({ id }) => id === 'tunnel-new')
+  expect(finding.commands).toHaveLength(Object.keys(facts.nodes).length)
+  expect(withAccepted(finding, finding.accept)).not.toHaveProperty('commands')
 })
 
 test('a rule or a table that is not understood blocks until it is accepted', () => {

@@ -8,7 +8,9 @@ import { collect } from '../../../src/collect/collect.ts'
 import { foreignRules } from '../../../src/moves/preflight/netfilter-checks.ts'
 import { nodesAcceptPods } from '../../../src/moves/preflight/pods-accepted.ts'
 import { machine, nodeJs } from '../../collect/machine.ts'
+import { keepInventory } from '../../support/kept-facts.ts'
 import { cluster, hostRouting, moved, namesIn, told, withoutKubeProxy } from './cluster.ts'
+import { dropped, ofKubeRouter, uplink, wired } from './wired.ts'
 
 vi.setConfig({ testTimeout: 60_000 })
 
@@ -28,7 +30,6 @@ const [nodePort, tunnel] = ['outside -> open:nodes:30080/tcp', 'outside -> open:
 /** Who closes flannel's port to strangers hears of all ports that Cilium opens. */
 const ofCilium = [tunnel, ...[4240, 4244, 9963, 9964].map((port) => `outside -> open:nodes:${port}/tcp`)]
 const [egress, direct] = ['pods -> open:outside/any', 'outside -> open:pods/any']
-const uplink = 'ip link add eth0 type veth peer name far'
 
 test.each([
   ['iptables-nft -t raw -A PREROUTING -p tcp --dport 30080 -j DROP', withoutKubeProxy, [nodePort]],
@@ -97,27 +98,6 @@ test("what is not understood, and what accepts only flannel's pods, is named", a
   ])
   expect(foreignRules(facts, { kind: 'in-place' })[0].detail).toContain('nft inet mine base: iifname "cni0" accept')
 })
-
-/** A neighbour behind eth0, and a pod behind lxc0. */
-const wired = `${uplink}
-ip link add lxc0 type veth peer name pod
-wire() {
-  ip netns add $2; ip link set $2 netns $2; ip addr add $3/24 dev $1; ip link set $1 up
-  printf 'addr add %s/24 dev %s\\nlink set %s up\\nroute add default via %s\\n' $4 $2 $2 $3 | ip -n $2 -batch -
-}
-wire eth0 far 192.168.77.11 192.168.77.254
-wire lxc0 pod 10.42.0.1 10.42.0.9
-echo 1 >/proc/sys/net/ipv4/ip_forward`
-
-/** Nothing listens, so a port that the rules let through refuses. */
-async function dropped(setup: string, from: string, address: string, ports: number[]): Promise<number[]> {
-  const code = `for (const port of [${ports}]) net.connect({ port, host: '${address}', timeout: 3000 }).on('error', (error) => assert.equal(error.code, 'ECONNREFUSED')).on('timeout', function () { console.log(String(port)); this.destroy() })`
-  // The node's namespace lives only as long as a process is in it.
-  const argv = ['sh', '-c', '"$@"; exit', 'sh', 'ip', 'netns', 'exec', from, nodeJs, '-e', code]
-  const outcome = await machine('s1', { setup: `${wired}\n${setup}` }).run({ argv })
-  expect(outcome).toMatchObject({ code: 0, stderr: '' })
-  return ports.filter((port) => outcome.stdout.split('\n').includes(`${port}`))
-}
 
 test.each([
   [
@@ -192,11 +172,6 @@ setImmediate(() => child_process.execFileSync('ss', process.argv.slice(1), { std
   ])
 })
 
-/** Every pod's chain of kube-router sets the mark. */
-const ofKubeRouter = `iptables-nft -I INPUT -m mark --mark 0x20000/0x20000 -j ACCEPT
-iptables-nft -N KUBE-ROUTER-INPUT; iptables-nft -I INPUT -j KUBE-ROUTER-INPUT
-iptables-nft -A KUBE-ROUTER-INPUT -s 10.42.0.9 -j MARK --set-xmark 0x20000/0x20000`
-
 test('the port that the plan names is the one that a pod loses with kube-router, and the command keeps it', async () => {
   const own =
     'iptables-nft -A INPUT -p tcp -m multiport --dports 22,6443,10250 -j ACCEPT; iptables-nft -A INPUT -j DROP'
@@ -204,14 +179,14 @@ test('the port that the plan names is the one that a pod loses with kube-router,
   const judged = async (setup: string) => {
     const facts = await read(setup)
     facts.nodes.s1.network.tcpListeners = ports.map((port) => ({ address: '*', port }))
-    return nodesAcceptPods(facts, { kind: 'in-place' })
+    return nodesAcceptPods(facts, keepInventory)
   }
   const lost = (setup: string) => dropped(setup, 'pod', '192.168.77.11', ports)
   const today = `${own}\n${ofKubeRouter}`
   expect([await lost(today), await lost(own)]).toEqual([[], [9100]])
   const [finding] = await judged(today)
   expect(finding).toMatchObject({ level: 'blocks', detail: expect.stringContaining('lose access to 9100/tcp of') })
-  const [command] = /iptables-nft .*? ACCEPT/.exec(finding.fix)
-  expect(await lost(`${own}\n${command}`)).toEqual([])
-  expect(await judged(`${today}\n${command}`)).toMatchObject([{ level: 'fine' }])
+  const [{ command }] = finding.commands
+  expect(await lost(`${today}\n${command}\niptables-nft -F KUBE-ROUTER-INPUT`)).toEqual([])
+  expect(await judged(`${today}\n${command}`)).toMatchObject([{ kind: 'note' }])
 })

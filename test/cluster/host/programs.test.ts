@@ -42,7 +42,7 @@ eachIsTold([
       node.host.bundled = { 'iptables-nft': '/var/lib/rancher/k3s/data/current/bin/aux/iptables-nft' }
     }),
     'blocks',
-    /on s1: \/var\/lib\/rancher\/k3s\/data\/current\/bin\/aux\/iptables-nft -I INPUT/,
+    /On s1: \/var\/lib\/rancher\/k3s\/data\/current\/bin\/aux\/iptables-nft -I INPUT/,
   ],
   [
     'no BTF for Cilium 1.20 without kube-proxy',

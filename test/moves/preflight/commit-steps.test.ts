@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { wholeFix } from '../../../src/engine/model.ts'
 import { commitChecks } from '../../../src/moves/preflight/commit-steps.ts'
 import { policy } from '../../runbooks/spoiled.ts'
 import { keepInventory, trialFacts } from '../../support/kept-facts.ts'
@@ -39,7 +40,7 @@ function said({ isStrict, flows = [], change = (_now) => {} }) {
   return step
     .check(now)
     .filter(({ id, level }) => ['commit-changes', 'own-rules-accept'].includes(id) && level !== 'fine')
-    .map(({ level, detail, fix }) => `${level}: ${detail}. ${fix}`)
+    .map((one) => `${one.level}: ${one.detail}. ${wholeFix(one)}`)
 }
 
 const withExporter = (rules: string) => (now) => {
@@ -60,7 +61,7 @@ describe('a trial that an earlier release began', () => {
   test('does not commit while pods would lose a port of their node', () => {
     expect(said({ isStrict: false, change: withExporter(firewall()) })).toEqual([
       expect.stringMatching(
-        /^blocks: pods on a1 would lose access to 9100\/tcp.* -I INPUT -s 10\.42\.0\.0\/16 -j ACCEPT/,
+        /^blocks: pods on a1 would lose access to 9100\/tcp.* -I INPUT 2 -s 10\.42\.0\.0\/16 -p tcp --dport 9100 -j ACCEPT/,
       ),
     ])
   })

@@ -102,6 +102,21 @@ describe("Cilium's pod range", () => {
     expect(levels({ firewalld: [zone({ target: 'ACCEPT', sources: ['10.42.0.0/16'] })] })).toEqual(['blocks', 'warns'])
     expect(levels(ufw())).toEqual(['warns', 'warns'])
   })
+
+  test("needs firewalld's trust too, although the ports of K3s are open to all", () => {
+    const firewalld = [
+      zone({ ports: ['6443/tcp', '10250/tcp'] }),
+      zone({ target: 'ACCEPT', sources: ['10.42.0.0/16'] }),
+    ]
+    expect(levels({ firewalld })).toEqual(['blocks', 'warns'])
+  })
+
+  test('is allowed only at the ports of K3s where the old one is not trusted', () => {
+    const [{ commands }] = firewallOpen(withFirewall(ufw()), someInventory)
+    expect(commands.map(({ command }) => command)).toEqual(
+      [6443, 10_250].map((port) => `ufw allow proto tcp from 10.52.0.0/16 to any port ${port}`),
+    )
+  })
 })
 
 describe('with dual-stack, a rule for the IPv4 range alone blocks:', () => {
@@ -112,15 +127,16 @@ describe('with dual-stack, a rule for the IPv4 range alone blocks:', () => {
       { firewalld: [zone({ name: 'trusted', target: 'ACCEPT', sources: ['10.42.0.0/16'] })] },
       'firewall-cmd --zone=trusted --add-source=fd00:42::/56 && firewall-cmd --permanent --zone=trusted --add-source=fd00:42::/56',
     ],
-  ])('%j', (firewall, fix) => {
-    expect(firewallOpen(dual(firewall), keepInventory)[0]).toMatchObject({ level: 'blocks', fix })
+  ])('%j', (firewall, command) => {
+    expect(firewallOpen(dual(firewall), keepInventory)[0]).toMatchObject({ level: 'blocks', commands: [{ command }] })
   })
 
   test('ip6tables', () => {
     const facts = dual({})
     Object.assign(facts.nodes.s1?.netfilter.rulesets ?? {}, { 'ip6-nft': '*filter\n:INPUT DROP [0:0]\nCOMMIT\n' })
-    expect(nodesAcceptPods(facts, keepInventory.cilium.move)).toMatchObject([
-      { level: 'blocks', fix: expect.stringContaining('ip6tables-nft -I INPUT -s fd00:42::/56 -j ACCEPT') },
-    ])
+    const commands = [6443, 10_250].map((port) => ({
+      command: `ip6tables-nft -I INPUT -s fd00:42::/56 -p tcp --dport ${port} -j ACCEPT`,
+    }))
+    expect(nodesAcceptPods(facts, keepInventory)).toMatchObject([{ level: 'blocks', commands }])
   })
 })

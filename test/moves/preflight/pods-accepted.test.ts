@@ -32,7 +32,8 @@ function onHostNetwork(facts, protocol: string, port: number) {
   return facts
 }
 
-const told = (facts, accepted: string[] = []) => nodesAcceptPods(facts, keepInventory.cilium.move, accepted)
+const told = (facts, accept: string[] = []) => nodesAcceptPods(facts, { ...keepInventory, accept })
+const commandsIn = (findings) => findings.flatMap(({ commands }) => commands.map(({ command }) => command))
 const fine = [expect.objectContaining({ level: 'fine' })]
 
 test('a port that only kube-router opens blocks, and the command ends that', () => {
@@ -45,11 +46,11 @@ test('a port that only kube-router opens blocks, and the command ends that', () 
       detail: expect.stringMatching(
         /^pods on s1 would lose access to 9100\/tcp \(watch\/exporter\) of .*-A INPUT -j REJECT/,
       ),
-      fix: expect.stringContaining('on s1: iptables-nft -I INPUT -s 10.42.0.0/16 -j ACCEPT.'),
+      commands: [{ node: 's1', command: 'iptables-nft -I INPUT -s 10.42.0.0/16 -p tcp --dport 9100 -j ACCEPT' }],
     },
   ])
   follow(found[0], facts, keepInventory)
-  expect(told(facts)).toEqual(fine)
+  expect(told(facts)).toMatchObject([{ kind: 'note' }])
 })
 
 const pods = '-A INPUT -s 10.42.0.0/16'
@@ -81,12 +82,12 @@ test.each([
   expect(told(facts)).toEqual(fine)
 })
 
-test('without such a listener it only warns, and it blocks if the listeners are not known', () => {
-  const fix = expect.stringContaining('-I INPUT -s 10.42.0.0/16')
-  expect(told(oracle(everywhere(22, 10_250, 31_000)))).toMatchObject([{ level: 'warns', fix }])
-  expect(told(oracle(null))).toMatchObject([
-    { level: 'blocks', accept: [expect.stringMatching(/^firewall-rule:.*REJECT/)], fix },
-  ])
+test('without such a listener it is a note, and it blocks if the listeners are not known', () => {
+  const [note] = told(oracle(everywhere(22, 10_250, 31_000)))
+  expect([note.kind, note.commands]).toEqual(['note', undefined])
+  const found = told(oracle(null))
+  expect(found).toMatchObject([{ level: 'blocks', accept: [expect.stringMatching(/^firewall-rule:.*REJECT/)] }])
+  expect(commandsIn(found)).toEqual(['iptables-nft -I INPUT -s 10.42.0.0/16 -j ACCEPT'])
 })
 
 test('the loss can be accepted by the name that the finding gives', () => {
@@ -105,21 +106,19 @@ test("with ufw, the command is ufw's", () => {
   expect(told(facts)).toEqual(fine)
   netfilter.rulesets['ip-nft'] = trusting.replace('-s 10.42.0.0/16', '-p tcp -m multiport --dports 22,6443,10250')
   firewall.ufw = { incoming: 'deny', rules: [{ to: '22,6443,10250/tcp', action: 'ALLOW IN', from: 'Anywhere' }] }
-  expect(told(facts)).toMatchObject([
-    { level: 'blocks', fix: expect.stringMatching(/^on s1: ufw allow from 10\.42\.0\.0\/16\. /) },
-  ])
+  expect(commandsIn(told(facts))).toEqual(['ufw allow proto tcp from 10.42.0.0/16 to any port 9100'])
 })
 
 test("a table of nftables that accepts only flannel's bridge gets a command for each family", () => {
-  const facts = host([])
+  const facts = host([], everywhere(9100))
   const chain = 'chain in {\n\t\ttype filter hook input priority 0; policy drop;\n\t\tiifname "cni0" accept\n\t}'
   Object.assign(facts.nodes.s1.netfilter, {
     nftTables: ['inet mine'],
     nftListings: { 'inet mine': `table inet mine {\n\t${chain}\n}\n` },
   })
-  expect(told(facts).map(({ fix }) => fix.split('. ')[0])).toEqual([
-    'on s1: nft insert rule inet mine in ip saddr 10.42.0.0/16 accept',
-    'on s1: nft insert rule inet mine in ip6 saddr fd00:42::/56 accept',
+  expect(commandsIn(told(facts))).toEqual([
+    'nft insert rule inet mine in ip saddr 10.42.0.0/16 tcp dport 9100 accept',
+    'nft insert rule inet mine in ip6 saddr fd00:42::/56 tcp dport 9100 accept',
   ])
 })
 

@@ -73,9 +73,13 @@ test("a port that a node's own firewall closes: with the commands that open it",
   expect(byUfw).toMatchObject({
     level: 'blocks',
     target: 's2',
-    fix: expect.stringMatching(
-      /^for node in 192\.168\.77\.11 .*; do ufw allow proto udp from \$node to any port 8473; done/,
-    ),
+    commands: [
+      {
+        command: expect.stringMatching(
+          /^for node in 192\.168\.77\.11 .*; do ufw allow proto udp from \$node to any port 8473; done/,
+        ),
+      },
+    ],
   })
   const zone = {
     name: 'public',
@@ -88,7 +92,16 @@ test("a port that a node's own firewall closes: with the commands that open it",
   }
   Object.assign(firewall, { ufw: null, firewalld: [zone] })
   expect(portsOpen(facts)).toMatchObject([
-    { target: 's2', fix: expect.stringContaining('firewall-cmd --permanent --zone=public --add-port=8473/udp') },
+    {
+      target: 's2',
+      commands: [
+        {
+          command: expect.stringContaining(
+            'firewall-cmd --permanent --zone=public --add-rich-rule="rule family=ipv4 source address=$node port port=8473 protocol=udp accept"',
+          ),
+        },
+      ],
+    },
   ])
 })
 

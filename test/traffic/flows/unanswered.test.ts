@@ -62,7 +62,7 @@ describe('a pod that calls its own node', () => {
         detail: expect.stringMatching(
           `^shop/web -> nodes:9100/tcp is dropped: s1 refuses the flow by the rule .*${rule}`,
         ),
-        fix: expect.stringContaining('-I INPUT -s 10.42.0.0/16 -j ACCEPT'),
+        fix: expect.stringMatching(/-I INPUT -s 10.42.0.0\/16 -p tcp --dport \d+ -j ACCEPT/),
       },
     ])
   })
@@ -109,7 +109,7 @@ describe('a pod that calls another node', () => {
 
   test("is refused with its own node's address", () => {
     expect(findings(toOther, seen, { servers })).toMatchObject([
-      { level: 'blocks', fix: expect.stringMatching(/^on s2: .*-s 192.168.77.11 -j ACCEPT/) },
+      { level: 'blocks', fix: expect.stringMatching(/On s2: .*-s 192.168.77.11 -p tcp --dport 9100 -j ACCEPT/) },
     ])
   })
 

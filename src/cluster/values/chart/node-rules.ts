@@ -9,6 +9,7 @@ import { ciliumPodRanges, k3sPodRange } from '../../cilium/kept-range.ts'
 import { ipv6PodRange } from '../../flannel/network.ts'
 import { clusterDevice } from '../../host/cluster-device.ts'
 import { proxiedPolicies, proxyLosses, proxyLostNames } from '../../host/proxy-users.ts'
+import { nodesBehindGateway } from '../../host/segment.ts'
 import { expiry, relayWillExpire } from '../certificates.ts'
 import { isNamed, wordsAt } from '../devices.ts'
 import { checksOwnEnvoy, noEnvoyCheck } from '../of-parts.ts'
@@ -152,7 +153,9 @@ export function nodeProblems({ facts, inventory }: PlanningContext, values: Valu
   if (unrouted) {
     // bgpControlPlane.enabled alone opens no session, and migrate can't see what a router learns.
     const what = `is native, and Cilium writes no routes between the nodes. No other route leads from ${unrouted} to the pods of all other nodes, so pods on different nodes lose each other, unless your router has a route to each node's pods, as by BGP`
-    const instead = 'write autoDirectNodeRoutes: true, if all nodes are in one network'
+    const instead = nodes.every((node) => nodesBehindGateway(facts, node).length === 0)
+      ? 'write autoDirectNodeRoutes: true'
+      : 'write routingMode: tunnel, because the nodes are not in one network'
     problems.push({ level: 'blocks', path: 'routingMode', what, instead, names: ['pods-unrouted'] })
   }
 
