@@ -9,6 +9,11 @@ export function onNetwork(backend: string, { dualStack = false } = {}, facts = s
     k3s.flags['flannel-backend'] = flag(backend)
     if (dualStack) k3s.flags['cluster-cidr'] = flag('10.42.0.0/16,fd00:42::/56')
   }
+  for (const { network } of backend === 'host-gw' ? Object.values(facts.nodes) : [])
+    network.routes = network.routes.map((route) => {
+      const peer = facts.kube.nodes.find(({ podCidr }) => route.startsWith(`${podCidr} via `))
+      return peer ? `${peer.podCidr} via ${peer.internalIp} dev eth0` : route
+    })
   for (const [at, node] of facts.kube.nodes.entries()) {
     node.annotations['flannel.alpha.coreos.com/backend-type'] = backend.replace('-native', '')
     if (dualStack)
