@@ -43,7 +43,9 @@ export function traitProblems(history: History, trait: TracedTrait): string[] {
     from ? containing([...begun.named, ...begun.unnamed]) : -1n,
     containing([...ended.named, ...ended.unnamed]),
   ]
-  const wrong = history.releases.filter(({ version, bit }) => trait(version) !== Boolean(since & ~gone & bit))
+  // A range can't tell +k3s1 from +k3s2, so the later one counts.
+  const byVersion = new Map(history.releases.map((one) => [one.version, one]))
+  const wrong = [...byVersion.values()].filter(({ version, bit }) => trait(version) !== Boolean(since & ~gone & bit))
   const { lacks = [], has = [] } = Object.groupBy(wrong, ({ version }) => (trait(version) ? 'lacks' : 'has'))
   const known = [...begun.named, ...ended.named]
   // The commit on the main branch is in no release until the next minor one, so one backport is enough.

@@ -45,7 +45,8 @@ const fix = commit(fault, `Clear the flag\n\nFixes: ${fault.slice(0, 12)} ("Save
   'go.mod': 'router v2\nother v2\n',
 })
 const backport = commit(start, `[v1.1] Save stack\n\n[ upstream commit ${fault} ]`, ['v1.1.1'])
-commit(backport, 'Release', ['v1.1.2'])
+const release = commit(backport, 'Release', ['v1.1.2'])
+const rebuild = commit(release, 'Rebuild', ['v1.1.2+k3s2'])
 
 const checked = (more: Partial<Project>, sources = {}) =>
   check(
@@ -67,6 +68,10 @@ test('a backport that the table does not know is found, and so are its releases'
     'table: hole: add to its range: 1.1.1 to 1.1.2',
     'table: hole: remove from its range: 1.2.1',
   ])
+})
+
+test('of two tags with one version, the later one counts', () => {
+  expect(problemsOf('1.1.2', { from: [rebuild] })).toEqual([])
 })
 
 test('a backport leads to its original', () => {

@@ -322,11 +322,6 @@ test("with host-gw, a pod's recorded call to a NodePort with Local may get no an
     spoil(facts) {
       facts.kube.policies = []
       onNetwork(backend, {}, facts)
-      for (const { podCidr, internalIp } of backend === 'host-gw' ? facts.kube.nodes : [])
-        for (const { network } of Object.values(facts.nodes))
-          network.routes = network.routes.map((route) =>
-            route.startsWith(`${podCidr} via `) ? `${podCidr} via ${internalIp} dev eth0` : route,
-          )
       const server = facts.kube.nodes.find(({ name }) => name === 's1')
       server.annotations['k3s.io/node-args'] = JSON.stringify(['server', '--flannel-backend', backend])
       const [{ nodePort }] = Object.assign(traefik(facts), { localOnly }).ports
