@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import semver from 'semver'
 import { rehearseFirst } from '../../cluster/cilium/releases.ts'
-import { setUpOf, testedBuilds } from '../../cluster/cilium/tested.ts'
+import { type Proof, setUpOf, testedBuilds } from '../../cluster/cilium/tested.ts'
 import { backendOf, unusualNetwork } from '../../cluster/flannel/network.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { encryptionOverrides, likeFlannel } from '../../cluster/values/like-flannel.ts'
@@ -23,9 +23,13 @@ const orRestart = (facts: Facts): string =>
     : ''
 
 /** Never a refusal: the step `release-tried` tries on the cluster what a list of releases could only claim. */
-export function releaseProved({ cilium: { version, values } }: Inventory, facts: Facts): Finding {
+export function releaseProved(
+  { cilium: { version, values } }: Inventory,
+  facts: Facts,
+  known?: { proofs: readonly Proof[] },
+): Finding {
   const here = about('handover-release', 'the move without pod restarts is tested with this release of Cilium')
-  const tested = testedBuilds('move', version, facts)
+  const tested = testedBuilds('move', version, facts, known)
   if (tested === undefined)
     return here.untried(
       `the move is not tested with ${setUpOf(version, facts)}. Before the switch to Cilium, the run tests the features that it needs of this release, and stops if one fails`,

@@ -6,6 +6,8 @@ import { someFacts } from '../../support/some-facts.ts'
 
 const inventoryWith = (cilium: object) => ({ ...keepInventory, cilium: { ...keepInventory.cilium, ...cilium } })
 
+const known = { proofs: [{ cilium: '1.19.4', builds: 'some builds', network: [], stages: ['move'], forms: [] }] }
+
 test.each([
   ['1.19.4', 'fine'],
   ['1.19.0', 'fine'],
@@ -14,12 +16,12 @@ test.each([
   ['1.20.5', 'warns'],
   ['1.23.1', 'warns'],
 ])('Cilium %s: %s', (version, level) => {
-  expect(releaseProved(inventoryWith({ version }), someFacts()).level).toBe(level)
+  expect(releaseProved(inventoryWith({ version }), someFacts(), known).level).toBe(level)
 })
 
 test("the gate's pass does not count for a move that installs Envoy", () => {
   const inventory = inventoryWith({ version: '1.19.11', values: { envoy: { enabled: true } } })
-  expect(releaseProved(inventory, someFacts())).toMatchObject({
+  expect(releaseProved(inventory, someFacts(), known)).toMatchObject({
     level: 'warns',
     detail: expect.stringContaining('Envoy'),
   })
