@@ -65,12 +65,14 @@ export const inPlace = [
     builtin['fresh-etcd-snapshot'](), // with etcd: take another snapshot, because the trial may have lasted for days
     builtin['fresh-sqlite-backup'](), // with SQLite: copy the database again
     builtin['measure-commit'](), // start the probes again, to measure what the restarts interrupt
+    builtin['cronjobs-paused'](), // suspend CronJobs, because each restart of K3s waits until no Job runs on its node
     builtin['services-kept'](), // let Services keep their endpoints while a restarted kubelet calls its pods not ready
     onRollback['commit-agents-back'](), // restart K3s on the agents, with flannel
     onRollback['commit-servers-back'](), // restart K3s on the servers, with flannel
     builtin['commit-flags'](), // set flannel-backend: none and disable-network-policy in the servers' configuration
     builtin['commit-servers'](), // restart K3s on the servers, one at a time
     builtin['commit-agents'](), // restart K3s on the agents, a few at a time
+    builtin['cronjobs-resumed'](), // end what `cronjobs-paused` began
   ]),
   phase('clean', 'Clean', [
     builtin['kube-router-rules'](), // remove kube-router's iptables rules and ipsets

@@ -57,6 +57,7 @@ jobs:
           - real/hosts
           - real/hosts-wireguard
           - real/in-place-faults
+          - real/jobs
           - real/left-closed
           - real/living
           - real/metallb

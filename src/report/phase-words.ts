@@ -25,6 +25,7 @@ export const stepWords: Readonly<Record<string, string>> = {
   trial: 'verify the traffic, while flannel is still ready to take over',
   'fresh-etcd-snapshot': 'take another etcd snapshot',
   'fresh-sqlite-backup': "copy SQLite's database again",
+  'cronjobs-paused': 'suspend CronJobs',
   'commit-servers': 'restart K3s without flannel and kube-router',
   'policies-off-servers': 'restart K3s without kube-router',
   'flannel-off-servers': 'restart K3s without flannel',

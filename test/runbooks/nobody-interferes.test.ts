@@ -78,13 +78,13 @@ eachIsTold([
   ],
 ])
 
-test('a move in place says that it pauses nothing, and lets Fleet go on', () => {
+test('a move in place says that only its commit pauses something, and lets Fleet go on', () => {
   const facts = runningOn('vxlan', { dualStack: false })
   pod({ namespace: 'cattle-fleet-system', name: 'fleet-agent-0', owner: 'StatefulSet/fleet-agent' })(facts)
   const found = foundInPlace(facts, keepInventory).filter(({ id }) => id === 'gitops' || id === 'jobs-paused')
   expect(found).toMatchObject([
     { level: 'fine' },
-    { level: 'fine', detail: expect.stringMatching(/^nothing is paused/) },
+    { level: 'fine', detail: expect.stringMatching(/keep running, except that the commit suspends CronJobs$/) },
   ])
 })
 

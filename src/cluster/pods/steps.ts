@@ -1,6 +1,7 @@
 import { bind } from '../../engine/model.ts'
 import type { StepTable } from '../../model/steps/declare.ts'
 import { type ChangeBody, minutes, onCluster } from '../../model/steps/step.ts'
+import { cronJobsPaused, cronJobsResumed, resumingCronJobs } from './cronjobs-paused.ts'
 import { cronJobsAndFluxSuspended, harmlessToResume } from './suspended.ts'
 
 const quiet: ChangeBody = {
@@ -22,5 +23,26 @@ export const quietSteps = {
     why: 'migrate resumes only the objects that have its annotation. Others stay as they are.',
     operation: bind(cronJobsAndFluxSuspended, () => ({ suspend: false })),
     risk: 'none',
+  },
+
+  'cronjobs-paused': {
+    ...onCluster,
+    title: 'Suspend CronJobs while K3s restarts',
+    why: 'A Job that ends while K3s restarts on its node counts as failed. So each restart waits until no Job runs there.',
+    operation: bind(cronJobsPaused, () => undefined),
+    risk: 'of the Jobs that are due meanwhile, each CronJob starts only the last, and late',
+    timeoutMs: minutes(2),
+    skippable: 'the restarts still wait for Jobs, but a new Job may start before the last one has ended',
+    undoWhileDown: 'goes-on',
+    whenStopped: resumingCronJobs,
+  },
+
+  'cronjobs-resumed': {
+    ...onCluster,
+    title: 'Resume the CronJobs that this run suspended',
+    why: 'migrate resumes only the CronJobs that have its annotation. Others stay as they are.',
+    operation: bind(cronJobsResumed, () => undefined),
+    risk: 'none',
+    timeoutMs: minutes(2),
   },
 } satisfies StepTable

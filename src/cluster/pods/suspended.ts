@@ -38,7 +38,14 @@ async function setSuspended(
   await kube.patch({ apiVersion, kind }, name, namespace, suspendingPatch(mark))
 }
 
-interface SuspendChange {
+/** The names of the operations that make a `SuspendChange`. */
+export const suspendingOperations = {
+  quiet: 'kube.quiet',
+  pause: 'kube.cronjobs-paused',
+  resume: 'kube.cronjobs-resumed',
+}
+
+export interface SuspendChange {
   suspend: boolean
   items: Suspendable[]
 }
@@ -73,7 +80,7 @@ const storedChange = z.object({
 /** What the run has suspended and not resumed, by its journal: `Kind namespace/name`. */
 export function stillSuspended({ steps }: Plan, state: RunState): string[] {
   const intents = steps
-    .filter(({ operation }) => operation === cronJobsAndFluxSuspended.name)
+    .filter(({ operation = '' }) => Object.values(suspendingOperations).includes(operation))
     .flatMap(({ stepId }) => [...(state.steps.get(stepId)?.tasks.values() ?? [])].flatMap(notUndone))
   const titles = new Set<string>()
   for (const { change, outcome } of intents.toSorted((a, b) => a.seq - b.seq)) {
@@ -96,7 +103,7 @@ export async function setAllSuspended(
 
 /** Suspends all CronJobs and Flux objects and marks them, or resumes exactly the marked ones. */
 export const cronJobsAndFluxSuspended: Operation<Facts, World, { suspend: boolean }, SuspendChange> = {
-  name: 'kube.quiet',
+  name: suspendingOperations.quiet,
   reads: ['kube'],
   diff({ kube }, _target, { suspend }) {
     const items = itemsLeft(kube, suspend)

@@ -2,7 +2,7 @@
  * Other nodes learn of a new pod from the API, and their policies refuse it until then. So while K3s or Cilium's agents
  * restart, our CNI plugin holds each new pod back: hold.ts.
  */
-import type { KubeFacts } from '../../access/kube/facts.ts'
+import type { KubeFacts, KubePod } from '../../access/kube/facts.ts'
 import { duration } from '../../base/duration.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import type { JournalEntry } from '../../engine/records.ts'
@@ -41,6 +41,14 @@ export function withoutPausedPods(world: World, kube: KubeFacts): KubeFacts {
   if (!shared.get(world)?.hold.areRolloutsPaused) return kube
   const paused = new Set(successors(kube))
   return { ...kube, pods: kube.pods.filter((pod) => !paused.has(pod)) }
+}
+
+/** Nor with the pods that wait beside them: a node tells the pods that it holds apart only by their namespaces. */
+export function withoutHeldPods(world: World, kube: KubeFacts): KubeFacts {
+  if (!shared.get(world)?.hold.areRolloutsPaused) return kube
+  const placeOf = ({ node, namespace }: KubePod) => `${node}/${namespace}`
+  const places = new Set(successors(kube).map(placeOf))
+  return { ...kube, pods: kube.pods.filter((pod) => pod.ip !== null || !places.has(placeOf(pod))) }
 }
 
 const noteNotHeld = (task: TaskContext, node: string, why: string): Promise<void> =>

@@ -15,6 +15,7 @@ import { type ChangeBody, minutes, nodesOfRole, onNodes } from '../../model/step
 import { holdingNewPods } from '../gentle-restart/new-pods.ts'
 import { servicesKept, servicesReleased } from '../gentle-restart/services-kept.ts'
 import { inWaves } from '../waves/in-waves.ts'
+import { betweenJobs } from './between-jobs.ts'
 import { k3sRestartedOnRollback } from './on-rollback.ts'
 import { k3sRestarted } from './stop-start-restart.ts'
 
@@ -77,11 +78,13 @@ const inTurn = ({ flags }: Rolling, role: Role, context: PlanningContext) =>
     why: 'K3s reads flags only when it starts.',
     targets: (facts: Facts) => nodesOfRole(facts, role, context.inventory.lifeboat),
     order: 'serial',
-    waves: inWaves(context.inventory, {
-      isChecked: true,
-      followsRestarts: role === 'agent',
-      limit: isPlannedWithoutWaves(context) ? 1 : undefined,
-    }),
+    waves: betweenJobs(
+      inWaves(context.inventory, {
+        isChecked: true,
+        followsRestarts: role === 'agent',
+        limit: isPlannedWithoutWaves(context) ? 1 : undefined,
+      }),
+    ),
     timeoutMs: minutes(10),
     // A second plan may find the flags set and in force: then no node is restarted.
     when: (facts: Facts) => nodesOfRole(facts, 'server').some((name) => k3sFlags.diff(facts, name, { flags }) !== null),

@@ -17,6 +17,7 @@ import { together } from '../../model/steps/shared-reads.ts'
 import { waitFor } from '../../model/steps/wait-for.ts'
 import type { World } from '../../model/steps/world.ts'
 import { keepServices, losesBackends, releaseServices } from '../gentle-restart/services-kept.ts'
+import { untilJobsEnd } from './between-jobs.ts'
 
 /*
  * After a restart, a Node's Ready and the old process's leases still look fresh. Timed on one server, in s: 11 the API
@@ -223,6 +224,8 @@ export async function restartAlone(
   await waitFor(world, task, 'the datastore to be healthy before the restart', async () =>
     datastoreProblem(only(await together(world, task).look(['etcd'], serversOf(world)), serversOf(world))),
   )
+  // Without K3s, containerd is down already, and the API learns of no Job's end.
+  if (change.mainPid !== 0) await untilJobsEnd(world, [target], task, true)
   await keepServices(world, target, task)
   await restart(world, target, change.unit)
 }
@@ -330,6 +333,7 @@ export const k3sRestarted: Operation<Facts, World, Omit<RestartChange, 'unit' | 
     summary: `systemctl restart ${unit}, once the datastore is healthy; then wait until the cluster is healthy`,
     notes: [
       'pods keep running, and still talk to each other',
+      'the restart waits until no Job runs on the node',
       ...(leavesPoliciesToCilium ? ["delete the jump from FORWARD to kube-router's chains"] : []),
     ],
   }),

@@ -6,6 +6,7 @@ import { noStrayMembers } from '../../cluster/datastore/checks.ts'
 import { containersSurviveStop, inventoryComplete } from '../../cluster/k3s/checks.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
 import { restartChangesNothingElse, restartReads } from '../../cluster/k3s/restart-checks.ts'
+import { jobsRepeated, longJobPods } from '../../cluster/pods/running-jobs.ts'
 import { isBlocking } from '../../engine/model.ts'
 import type { StepTable } from '../../model/steps/declare.ts'
 import { minutes } from '../../model/steps/step.ts'
@@ -35,6 +36,7 @@ export const commitChecks = {
         ...(Object.keys(nodes).length > 0 ? nodesAcceptPods({ ...facts, nodes }, inventory) : []),
         ...commitChanges(facts),
         ...restartChangesNothingElse(facts, 'plain', 'blocks', ['disable-kube-proxy', 'cluster-cidr', 'service-cidr']),
+        ...jobsRepeated(longJobPods(facts.kube)),
         ...containersSurviveStop(facts).filter(isBlocking),
         ...servicesStillKept(facts),
       ]

@@ -254,7 +254,7 @@ export function jobsSkipped({ kube }: Facts): Finding[] {
 }
 
 /**
- * A run suspends Flux and CronJobs itself. It cannot suspend Argo CD and Fleet. A move in place lets all go on.
+ * A run suspends Flux and CronJobs itself. It cannot suspend Argo CD and Fleet. A move in place only suspends CronJobs, in its commit.
  * @param from where the run suspends them
  */
 export function gitopsPaused(facts: Facts, from: 'the start' | 'the stages' | 'never'): Finding[] {
@@ -298,8 +298,8 @@ export function gitopsPaused(facts: Facts, from: 'the start' | 'the stages' | 'n
   const both = `${active} objects of Flux and ${jobs} CronJobs`
   const said = {
     'the start': `the run suspends and resumes ${both}`,
-    'the stages': `${both} keep running during the move. The run suspends them for the stages after the move`,
-    never: `nothing is paused: ${both} keep running`,
+    'the stages': `${both} keep running until the commit, which suspends CronJobs. The run suspends both for the stages after the move`,
+    never: `${both} keep running, except that the commit suspends CronJobs`,
   }
   return [
     ...orFine(

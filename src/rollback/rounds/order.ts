@@ -246,6 +246,7 @@ const end: readonly Part[] = [
     isNeeded: ({ kube }, { isOpen }) => kube?.services.some((one) => one.publishesUnready === 'ours') ?? isOpen,
     isSafe: hasApi,
   },
+  { title: 'resume CronJobs', has: named('cronjobs-paused'), isSafe: hasApi },
   {
     title: 'stop measuring',
     has: startsProbes,
