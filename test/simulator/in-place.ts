@@ -21,6 +21,7 @@ export const ownSteps = [
   'adopt',
   'switch',
   'commit',
+  'cronjobs-paused',
   'services-kept',
   'keeper-gone',
   'decision-gone',

@@ -149,3 +149,13 @@ test.each([
   expect(suspended(site)).toEqual(['asleep'])
   expect(site.state.objects['CronJob shop/report'].metadata.annotations ?? {}).toEqual({})
 })
+
+test('so does another machine that takes over a rollback which has undone the commit', async () => {
+  const site = killed.fork()
+  killAt(site.simulation, 'task.afterUndo:switch')
+  expect([await site.type('rollback'), suspended(site)]).toEqual(['killed', ['report', 'asleep']])
+  await site.simulation.idle(120_000)
+  site.runs = []
+  expect(await site.type('rollback')).toBeNull()
+  expect(suspended(site)).toEqual(['asleep'])
+})
