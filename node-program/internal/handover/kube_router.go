@@ -61,10 +61,12 @@ type catchUp struct {
 	allowsAllSince map[exposure]time.Time
 	// foreign has the chain that the address had before kube-router could know the pod. It is that of a pod that has ended.
 	foreign map[exposure]string
+	// unbornAt has the last time at which the pod had not started.
+	unbornAt map[exposure]time.Time
 }
 
 func (node *Node) catchUp() catchUp {
-	return catchUp{node, map[exposure]time.Time{}, map[exposure]string{}}
+	return catchUp{node, map[exposure]time.Time{}, map[exposure]string{}, map[exposure]time.Time{}}
 }
 
 // waiting is an exposure that lasts.
@@ -99,12 +101,16 @@ func (up catchUp) judge(all []exposure, running []pods.Pod, areUnborn bool) (lef
 			entry.pod = running[at]
 			lasts = up.lasts(&entry, rules[one.address.Is6()], api)
 		}
+		if entry.isUnborn {
+			up.unbornAt[one] = time.Now()
+		}
 		if lasts || err != nil {
 			left = append(left, entry)
 		} else {
 			ended = append(ended, one)
 			delete(up.allowsAllSince, one)
 			delete(up.foreign, one)
+			delete(up.unbornAt, one)
 		}
 		return err
 	})
@@ -198,7 +204,8 @@ func (up catchUp) round() (left []waiting, err error) {
 	}
 	var names []string
 	for _, one := range left {
-		if !one.isUnborn {
+		// kube-router has not had its time for a pod that has just started. That one starts on flannel as any pod does.
+		if time.Since(up.unbornAt[one.exposure]) >= nextSync {
 			names = append(names, one.pod.String())
 		}
 	}

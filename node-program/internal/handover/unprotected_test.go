@@ -199,6 +199,20 @@ func TestAPodOpensInTimeAndIsNamedIfTheRulesCannotBeRead(t *testing.T) {
 	}
 }
 
+func TestAPodThatHasJustStartedIsOpenedWithoutAnAlarm(t *testing.T) {
+	withPolicy(t, `"Ingress"`, func(node testNode, api *httptest.Server) {
+		start, up := answerAsUnborn(api), node.catchUp()
+		nettest.Must(t, errors.Join(node.propose(requests.Flannel, 0, longMs), node.protectNew(web)))
+		_, unbornErr := up.round()
+		start()
+		node.age()
+		_, err := up.round()
+		if nettest.Must(t, errors.Join(unbornErr, err)); node.isClosed() || node.opened() != "" {
+			t.Fatalf("the pod is still closed, or it names %q", node.opened())
+		}
+	})
+}
+
 func TestTheWayBackIsProvedOnlyByRulesThatRestrictThePod(t *testing.T) {
 	withPolicy(t, `"Ingress"`, func(node testNode, api *httptest.Server) {
 		start := answerAsUnborn(api)
