@@ -22,7 +22,7 @@ var (
 	comment = regexp.MustCompile(` -m comment --comment ("(\\.|[^"\\])*"|\S+)`)
 
 	startRule = regexp.MustCompile(`^-A FORWARD -j KUBE-ROUTER-FORWARD$`)
-	// Up to 2.6.3, a sync on a node without pods writes only this.
+	// acceptRule is all that a sync writes on a node without pods, up to 2.6.3.
 	acceptRule  = regexp.MustCompile(`^-A (INPUT|FORWARD|OUTPUT) -m mark --mark 0x20000/0x20000 -j ACCEPT$`)
 	podJumpRule = regexp.MustCompile(`^-A KUBE-ROUTER-FORWARD -d (\S+)/\d+ -j (KUBE-POD-FW-\w+)$`)
 	policyRule  = regexp.MustCompile(`^-A (KUBE-POD-FW-\w+)(?: (-[ds]) \S+)? -j KUBE-NWPLCY-[A-Z2-7]{16}$`)
