@@ -162,7 +162,9 @@ test('a namespace with a corrected policy can be deleted', async () => {
 
 test('after-update forgets the policies without corrections, and a rollback removes the rest', async () => {
   const admission = (format: string) =>
-    shell(`kubectl get validatingadmissionpolicies,validatingadmissionpolicybindings -o ${format}`)
+    shell(
+      `kubectl get validatingadmissionpolicies,validatingadmissionpolicybindings -l app.kubernetes.io/managed-by=cni-migrate -o ${format}`,
+    )
   await mustMigrate(lab, 'run', '--runbook', 'after-update', '--yes')
   expect(await admission(`jsonpath='{..validations[*].expression}'`)).toBe('variables.policy != "own/edited"')
 
