@@ -252,6 +252,7 @@ func TestANodeThatMissedTheRollbackWaitsForFlannelAndKubeRouter(t *testing.T) {
 		nettest.Must(t, errors.Join(store.Put(origin, `{"hadKubeRouter":false}`, 0o600), node.requireFormerK3s(), store.Remove(origin)))
 
 		nettest.Sh(t, "iptables -N KUBE-ROUTER-FORWARD; iptables -A FORWARD -j KUBE-ROUTER-FORWARD")
+		node.sync("A", byDefault)
 		node.followRollback(context.Background())
 		nettest.Must(t, errors.Join(node.state.Decide(requests.Flannel), node.converge()))
 		node.expectOn("flannel")

@@ -44,7 +44,8 @@ function settings(node: NodeState): { values: Record<string, string>; args: stri
   const all = [...fromFiles, ...fromWords]
   return {
     values: Object.fromEntries(all),
-    args: [node.role, ...all.flatMap(([key, value]) => [`--${key}`, value])],
+    // A key that ends in + appends to a list, and is no part of the flag's name.
+    args: [node.role, ...all.flatMap(([key, value]) => [`--${key.replace(/\+$/, '')}`, value])],
   }
 }
 

@@ -74,6 +74,10 @@ export async function makeNode(number: 0 | 1, lan: Host, built: string, uplinkPe
   await lan.plugIn(host, own.name, uplinkPeer)
   await host.sh(`ip address add ${own.address}/24 dev eth0 && ip link set eth0 up && ip route add default via ${lanAddress}
     ${flannelUp(own, other)}`)
+  // Those rules cover the whole range at once, so no pod must wait for a chain of its own. The program's own tests have such chains.
+  await host.sh(
+    `mkdir -p -m 700 /var/lib/cni-migrate; echo '{"hadKubeRouter":false}' > /var/lib/cni-migrate/origin.json`,
+  )
 
   // The second node runs the build with the race detector. Tests that repeat a request many times use the first.
   const withBuild = number === 1 ? withRaceDetector : (one) => one
