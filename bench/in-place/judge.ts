@@ -64,7 +64,10 @@ export function noticed(figures: Figures): string[] {
   ]
 }
 
-/** Every allowed connection works again within 2 s, none that is open ends, and no forbidden one opens. */
+/**
+ * Every allowed connection between lasting ends works again within 2 s, none that is open ends, and no forbidden one opens.
+ * A pod that has just started may wait longer: at a switch back, it is closed until kube-router knows it.
+ */
 export const staysOpen = (figures: Figures): string[] => [
   ...breaches(figures),
   ...gapsOver(figures, () => stageGapMs),
