@@ -35,7 +35,10 @@ Still suspended until the run is finished or rolled back: CronJob shop/report
   expect(said(atOnce, { backAt: 'cni-seed' })).toMatch(/^Still suspended .*\n$/)
 })
 
-test('the move in place can be left at every checkpoint', () => {
+test('the move in place can be left at every checkpoint, and says where CronJobs then stay suspended', () => {
   const plan = planOf('k3s-flannel-to-cilium-in-place', {}, someFacts(), keepInventory)
-  expect(plan.steps.filter(({ stepId }) => said(plan, { through: stepId }) !== '')).toEqual([])
+  const ids = plan.steps.map(({ stepId }) => stepId)
+  const paused = ids.slice(ids.indexOf('cronjobs-paused'), ids.indexOf('cronjobs-resumed'))
+  const suspended = 'Still suspended until the run is finished or rolled back: CronJob shop/report\n'
+  expect(ids.map((through) => said(plan, { through }))).toEqual(ids.map((id) => (paused.includes(id) ? suspended : '')))
 })
