@@ -81,7 +81,10 @@ describeOnNodes('the way to Cilium and back', () => {
     await cluster.finish()
     await useAll(held)
     expect(await carriers()).toEqual(thrice('cilium'))
-    expect((await nodeState(n1)).filter((line) => /cni-migrate|197/.test(line))).toEqual([])
+    // The test has written that file, as the step origin-kept does. It is not the program's to remove.
+    expect((await nodeState(n1)).filter((line) => /cni-migrate|197/.test(line))).toEqual([
+      '/var/lib/cni-migrate/origin.json',
+    ])
     // Only the first node has masqueraded a connection to flannel's address.
     expect(await cluster.onAll(addressesOfLoopback)).toEqual([['10.42.0.0'], []])
 
