@@ -79,7 +79,9 @@ async function walkOnce(): Promise<Walk> {
   const expectToReach: Walk['expectToReach'] = async (one, way, stepId, when) => {
     expect(await go(one, way, stepId), when).toBe('arrived')
     await settle(one)
-    const different = differences(endStateOf(at(stepId).state), endStateOf(one.state))
+    // A rollback leaves no CronJob suspended: src/engine/let-go.ts
+    const like = way === 'back' && stepId === 'cronjobs-paused' ? before(stepId) : stepId
+    const different = differences(endStateOf(at(like).state), endStateOf(one.state))
     expect(
       different.filter((line) => !isOfLock(line) && !(stepId === before('adopt') && isIdlePlugin(line))),
       when,

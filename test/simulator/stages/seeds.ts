@@ -1,7 +1,8 @@
 /** Nodes reboot, die, join and leave while stages are applied and undone, and commands are repeated. A seed draws all of it. */
-import { parseYaml, sameValues } from '../../../src/base/yaml-text.ts'
+import { parseYaml, sameValues, yamlText } from '../../../src/base/yaml-text.ts'
 import { differences } from '../../../src/cluster/values/paths.ts'
 import { isAtRest } from '../../../src/engine/state.ts'
+import { Marks } from '../../../src/inventory/marks.ts'
 import { powerOff, powerOn, reconcile } from '../cluster/evolve.ts'
 import { hasQuorum } from '../cluster/schedule.ts'
 import { deleteNode } from '../cluster/workloads.ts'
@@ -108,6 +109,10 @@ export async function playSeed(
     await simulation.idle(90_000)
   }
 
+  /** A plan has marks in place of the values that it hides. */
+  const atStart = parseYaml(state.cilium.release.values)
+  const unmarked = (values: string) => yamlText(new Marks([valueSets[kind]]).restore(parseYaml(values), [atStart]))
+
   /** What a command that has ended with 0 says the cluster has. */
   function claimOf(line: string): string {
     const { plan, facts } = site.runs[0].of
@@ -151,7 +156,7 @@ export async function playSeed(
       line.startsWith('resume') && direction === 'rollback'
         ? `rollback${rollbackTo ? ` --to ${rollbackTo}` : ''}`
         : line
-    if (code === 0) await judge(line, claimOf(meant))
+    if (code === 0) await judge(line, unmarked(claimOf(meant)))
     return code
   }
 
