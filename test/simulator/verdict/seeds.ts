@@ -110,6 +110,9 @@ export async function playSeed(parts, seed: number, alter: Alter = unaltered): P
 
   const hasChurn = happens(0.6)
   let [lookedMs, wholeMs, churnMs, checkMs] = [0, 0, state.nowMs, state.nowMs]
+  // While the client's pod is being replaced, its broken path is not seen. It is broken all the same.
+  const hasClient = () => state.pods.some(({ labels, ready, deleted }) => labels.app === 'client' && ready && !deleted)
+  let whileClientRan: RegExp[] = []
   simulation.onInstant = () => {
     if (hasChurn && state.nowMs >= churnMs) {
       churn(site, dice)
@@ -117,7 +120,9 @@ export async function playSeed(parts, seed: number, alter: Alter = unaltered): P
     }
     if (state.nowMs - lookedMs < 250) return
     lookedMs = state.nowMs
-    if (brokenIn(state, meant).length === 0) wholeMs = state.nowMs
+    const broken = brokenIn(state, meant)
+    if (broken.length === 0) wholeMs = state.nowMs
+    if (hasClient()) whileClientRan = broken
   }
   const emit = (event) => {
     if (event.kind === 'gate-waiting' || event.kind === 'step-started') checkMs = state.nowMs
@@ -130,7 +135,8 @@ export async function playSeed(parts, seed: number, alter: Alter = unaltered): P
     const isMissed = alarm === null && broken.length > 0 && wholeMs < checkMs
     played.wasBroken ||= broken.length > 0
     if (isMissed) played.wrong.push(`${what} missed ${broken}`)
-    if (alarm !== null && !broken.some((text) => text.test(alarm))) played.wrong.push(`${what} falsely said: ${alarm}`)
+    const real = hasClient() ? broken : [...broken, ...whileClientRan]
+    if (alarm !== null && !real.some((text) => text.test(alarm))) played.wrong.push(`${what} falsely said: ${alarm}`)
   }
 
   const { code, error } = await site.exit(`resume --until ${until}`)
