@@ -78,7 +78,8 @@ export function roundsOf(run: RunOnWorld, goal: Goal, state: RunState, emit: Emi
     const questionOf = (one: Work) => openQuestion(one, agreed, inventory.accept)
     const notes = now().notes.slice(state.notes.length)
     const changes = notes.flatMap(({ stepId, message }) => (stepId === 'cordon-left-behind' ? message : []))
-    const decision = decide(work, questionOf) ?? ending(run, goal, { observed, work }, { beganMs: startMs, tries, changes, toFlannel })
+    const decision =
+      decide(work, questionOf) ?? ending(run, goal, { observed, work }, { beganMs: startMs, tries, changes, toFlannel })
     return decision.kind === 'end' && decision.left !== null && !isLastChance
       ? await round(now, reach, down, true)
       : decision

@@ -82,7 +82,7 @@ test('every flag and variable that a check reads stays readable', () => {
   for (const [show, lines] of texts) expect(show(lines.join(''))).toBe(lines.join(''))
 })
 
-test('under any name, a secret leaves no trace', () => {
+test('under any name, a secret leaves no trace', async () => {
   const shown = (name: string, secret: string) => {
     const [NAME, url] = [name.toUpperCase(), `https://bob@corp.example:${secret}@a.lan/${secret.replace('@', '')}`]
     const words = [`--${name}`, secret, `--${name}=${secret}`, '--etcd-arg', `${name}=${secret}`, '--server', url]
@@ -101,7 +101,7 @@ test('under any name, a secret leaves no trace', () => {
       annotation(JSON.stringify(['server', ...words])),
     ].join('\n')
   }
-  fc.assert(
+  await fc.assert(
     fc.property(randomSecrets(1), ([{ name, value, other }]) => {
       expect(partsIn(shown(name, value), [value])).toEqual([])
       expect(shown(name, value)).toBe(shown(name, other))
