@@ -1,37 +1,19 @@
 /** What Cilium would do with each recorded flow, with the values of every stage. Pure. */
 
 import type { KubePod } from '../../access/kube/facts.ts'
-import {
-  hasExtendedProtocols,
-  servesBalancersBesideKubeProxy,
-  tellsHostPortFromBalancer,
-} from '../../cluster/cilium/release-table.ts'
+import { hasExtendedProtocols } from '../../cluster/cilium/release-table.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { afterMove } from '../../cluster/policies/corrections.ts'
-import { ciliumOn } from '../../cluster/policies/enforcers.ts'
 import { servesServices } from '../../cluster/values/datapath.ts'
-import { isNative } from '../../cluster/values/ends.ts'
-import type { Values } from '../../cluster/values/paths.ts'
-import { isOn } from '../../cluster/values/paths.ts'
+import { isOn, type Values } from '../../cluster/values/paths.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { firstFew } from '../../model/steps/finding.ts'
-import {
-  balancerLossFinder,
-  type Cause,
-  furtherAddressLossFinder,
-  nodePortLossFinder,
-  openLossFinder,
-  policyLossFinder,
-  recordAgain,
-  routedLossFinder,
-  serviceLbLossFinder,
-  trialLossFinder,
-} from './by-policies.ts'
+import { type Cause, lossFinder, recordAgain } from './by-policies.ts'
 import type { FlowEnd, Flows, RecordedFlow } from './facts.ts'
 
 /** What Cilium runs with after one stage. */
@@ -159,7 +141,7 @@ export function suspectFinder(kube: Facts['kube'], pods: ReadonlyMap<string, rea
 export const routersOf = ({ client, server }: RecordedFlow): string[] =>
   [client, server].flatMap((end) => (end.kind === 'network' && end.behind) || [])
 
-const ownersOf = ({ client, server }: RecordedFlow): string[] =>
+export const ownersOf = ({ client, server }: RecordedFlow): string[] =>
   [client, server].flatMap((end: FlowEnd) =>
     end.kind === 'workload' ? end.name : (end.kind === 'network' && end.behind) || [],
   )
@@ -177,21 +159,8 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
   const end = stages.at(-1)?.values ?? {}
   const podsOf = (workload: string) => pods.get(workload) ?? []
   const sets = stages.map((set) => {
-    const cilium = ciliumOn(facts, { version: set.version, move: settings.move, values: set.values })
-    const [version, isAlone] = [set.version, servesServices(set.values)]
-    const hasTrial = set.stage === 'move' && settings.move.kind === 'in-place' && !isMigrated(facts)
-    const finders = [
-      policyLossFinder(facts, cilium, podsOf, settings.correctPolicies),
-      furtherAddressLossFinder(facts, cilium, podsOf, settings.correctPolicies),
-      !isAlone && nodePortLossFinder(facts, cilium, podsOf),
-      !isAlone && !servesBalancersBesideKubeProxy(version) && balancerLossFinder(facts, cilium, podsOf),
-      isAlone && !tellsHostPortFromBalancer(version) && serviceLbLossFinder(facts, cilium, podsOf),
-      isOn(set.values, 'bpf.masquerade') && !isNative(set.values) && routedLossFinder(facts),
-      hasTrial && trialLossFinder(facts, cilium, podsOf),
-    ].filter((one) => one !== false)
-    const byPolicies = (flow: RecordedFlow) =>
-      finders.reduce<Cause | null>((cause, finder) => cause ?? finder(flow), null)
-    return { set, cilium, byPolicies }
+    const isTrial = set.stage === 'move' && settings.move.kind === 'in-place' && !isMigrated(facts)
+    return { set, ...lossFinder(facts, settings, { ...set, isTrial }, podsOf) }
   })
   const suspectsOf = suspectFinder(facts.kube, pods)
 
@@ -224,12 +193,12 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
   const ofRecording = recorded.flows
     .filter((flow) => mayHaveWorked(flow) && !hasLeft(flow))
     .flatMap((flow) => {
-      for (const { set, byPolicies } of sets) {
+      for (const { set, ofRecorded } of sets) {
         const cause =
           byPodRange(flow, context) ??
           byDatapath(flow, set) ??
           byHealthPort(flow, set, end) ??
-          byPolicies(flow) ??
+          ofRecorded(flow) ??
           throughRouter(flow, set)
         if (cause !== null) return [{ flow, stage: set.stage, ...doubtOf(flow), ...cause, fix: withIdle(flow, cause) }]
       }
@@ -237,9 +206,9 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
     })
   const [first] = sets
   if (first === undefined || recorded.open === undefined) return ofRecording
-  const cutOf = openLossFinder(facts, first.cilium)
+
   const cut = recorded.open.flatMap((flow) => {
-    const cause = cutOf(flow)
+    const cause = first.ofOpen(flow)
     return cause === null ? [] : { flow, stage: first.set.stage, ...cause }
   })
   return [...ofRecording, ...cut]

@@ -11,7 +11,7 @@ import { type JudgedFlow, type JudgedFlows, judgedFlowSchema } from '../judge/fl
 import { connectionFinder, refusalFinder } from './by-policies.ts'
 import { dropWeigher } from './drop-weight.ts'
 import type { Flows, RecordedFlow, SeenFlow, Traffic } from './facts.ts'
-import { lossesOf, mayHaveWorked, noGroups, podsByWorkload, type StageValues } from './foresee.ts'
+import { lossesOf, mayHaveWorked, noGroups, ownersOf, podsByWorkload, type StageValues } from './foresee.ts'
 import { flowName } from './names.ts'
 import { type Blame, causeFinder, isUnaccepted } from './unanswered.ts'
 
@@ -110,9 +110,6 @@ function withoutStrangers(flows: readonly SeenFlow[]): SeenFlow[] {
   return flows.filter((flow) => !isStranger(flow))
 }
 
-const workloadsOf = ({ client, server }: RecordedFlow): string[] =>
-  [client, server].flatMap((end) => (end.kind === 'workload' ? end.name : (end.kind === 'network' && end.behind) || []))
-
 /** Whether a flow may be one of our probes. Behind a Service, it has another port than the probe tried. */
 function probeFinder({ services, pods }: Facts['kube'], { probed }: Traffic): (flow: RecordedFlow) => boolean {
   const named = Map.groupBy(
@@ -165,7 +162,7 @@ export function judgeFlows(
       accepted: isAccepted(name, context.inventory.accept),
       beforeMs,
       remedy: now.remedy ?? (now.state === 'dropped' ? (remedies?.get(name) ?? null) : null),
-      unwell: traffic.unwell.filter(({ workload }) => workloadsOf(flow).includes(workload)).map(({ text }) => text),
+      unwell: traffic.unwell.filter(({ workload }) => ownersOf(flow).includes(workload)).map(({ text }) => text),
     }
   }
 
@@ -177,7 +174,7 @@ export function judgeFlows(
     wasEnforced && flow.client.kind === 'workload' && flow.server.kind === 'workload' && wasForbidden(flow)
   // A workload that is gone loses nothing.
   const worked = before.flows.filter(
-    (flow) => flow.answered && workloadsOf(flow).every((name) => pods.has(name)) && !hasSlipped(flow),
+    (flow) => flow.answered && ownersOf(flow).every((name) => pods.has(name)) && !hasSlipped(flow),
   )
   const weightOf = dropWeigher(context.facts.kube, podsBefore, wasEnforced)
   const closedBy = closedSince(context.facts, { ...context.facts, kube })
@@ -197,7 +194,7 @@ export function judgeFlows(
   const isNew = ({ owner, startedMs }: KubePod) =>
     owner?.startsWith('Job/') || untilMs - (startedMs ?? untilMs) < 2 * lastingMs
   const starting = new Set([...Object.keys(before.cronJobs), ...kube.pods.filter(isNew).map(flowNameOf)])
-  const isSettled = (flow: RecordedFlow) => !workloadsOf(flow).some((name) => starting.has(name))
+  const isSettled = (flow: RecordedFlow) => !ownersOf(flow).some((name) => starting.has(name))
   const known = [...Map.groupBy(worked, flowName).values()].flatMap((ways) => {
     const flow = latest(ways)
     if (flow === undefined) return []

@@ -1,11 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import { objectOf } from '../../../src/cluster/policies/correction.ts'
 import { afterMove, ciliumCorrections } from '../../../src/cluster/policies/corrections.ts'
-import { ciliumOn } from '../../../src/cluster/policies/enforcers.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { translatedPortsSame } from '../../../src/cluster/policies/translated-ports.ts'
 import { evaluatorOf } from '../../../src/cluster/policies/verdict.ts'
-import { nodePortLossFinder, policyLossFinder } from '../../../src/traffic/flows/by-policies.ts'
+import { lossFinder } from '../../../src/traffic/flows/by-policies.ts'
 import { someInventory } from '../../support/some-facts.ts'
 import { cluster, recorded } from '../../traffic/flows/shop.ts'
 
@@ -73,8 +72,9 @@ describe("an egress rule for the nodes, at other nodes' NodePorts and host ports
     const podsOf = (name: string) => facts.kube.pods.filter(({ labels }) => name === `shop/${labels.app}`)
     const [call] = recorded(['pod:shop/web at:192.168.77.12 6 30432 - 1 0'], given).flows
     const own = { ...call, server: { kind: 'workload', name: 'shop/db' }, port: 8443, via: 'node', service: 'shop/db' }
-    expect(policyLossFinder(facts, ciliumOn(facts, cilium), podsOf, true)(call)).toBeNull()
-    expect(nodePortLossFinder(facts, ciliumOn(facts, cilium), podsOf)(own)).not.toBeNull()
+    const { ofRecorded } = lossFinder(facts, cilium, { ...cilium, isTrial: false }, podsOf)
+    expect(ofRecorded(call)).toBeNull()
+    expect(ofRecorded(own)?.why).toContain('calls a port of a node')
   })
 
   test('blocks if it names only some nodes', () => {
