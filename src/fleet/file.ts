@@ -9,7 +9,7 @@ import { refuseOthers } from '../engine/own-file.ts'
 import { MigrateError, openCluster, runbooks, z } from '../index.ts'
 import { describe, fromIssues, type KeySchema, type Problem } from '../inventory/problems.ts'
 import { type Member, refusal, type Settings } from './model.ts'
-import { clockOf, openings } from './windows.ts'
+import { openings, zoneOf } from './windows.ts'
 
 const path = z.string().min(1).max(4096)
 export const namePattern = /^[A-Za-z0-9][\w.-]{0,62}$/
@@ -52,7 +52,7 @@ const schema = z.strictObject({
         worker: word.optional(),
         timeZone: z
           .string()
-          .refine((name) => clockOf(name) !== null, 'a time zone')
+          .refine((name) => zoneOf(name) !== '', 'a time zone')
           .optional()
           .meta({ examples: ['Europe/Berlin'] }),
         windows: z

@@ -63,7 +63,7 @@ export async function claimPlans(tables: Tables, control: Control, names: readon
   return jobsOf(await tables.members(`name = any($1) and action = 'plan'`, names))
 }
 
-/** Short enough to notice a new approval, and a change of daylight saving time. */
+/** Short enough to notice a new approval. */
 const longestWaitMs = 300_000
 
 export type Decision = { jobs: Job[] } | { waitMs: number } | 'end'

@@ -1,5 +1,7 @@
 /** Maintenance windows: `Mon-Fri 22:00-05:00`, by the clock on the wall of a time zone. */
 
+import { cached } from '../base/cached.ts'
+
 const days = ['Mon', 'Tue', 'Wed', 'Thu', 'Fri', 'Sat', 'Sun']
 const dayMinutes = 24 * 60
 const weekMinutes = 7 * dayMinutes
@@ -26,34 +28,32 @@ export function openings(window: string): { start: number; length: number }[] | 
   return Array.from({ length: count }, (_, at) => ({ start: ((first + at) % 7) * dayMinutes + from, length }))
 }
 
-const clocks = new Map<string, Intl.DateTimeFormat>()
-
-/** null: there is no such time zone. */
-export function clockOf(timeZone: string): Intl.DateTimeFormat | null {
-  const shown = { weekday: 'short', hour: 'numeric', minute: 'numeric', hourCycle: 'h23' } as const
+/** Intl knows more names than Temporal, such as PST. '': there is no such time zone. */
+export const zoneOf = cached((timeZone) => {
   try {
-    const clock = clocks.get(timeZone) ?? new Intl.DateTimeFormat('en-US', { timeZone, ...shown })
-    clocks.set(timeZone, clock)
-    return clock
+    return new Intl.DateTimeFormat('en', { timeZone }).resolvedOptions().timeZone
   } catch {
-    return null
+    return ''
   }
-}
+})
 
-/** 0 while a window is open. Across a change of daylight saving time it is an hour off, so ask again before then. */
+/** 0 while a window is open. */
 export function untilOpenMs(hours: Hours | null, nowMs: number): number {
   if (hours === null) return 0
-  const parts = clockOf(hours.timeZone)?.formatToParts(nowMs)
-  if (parts === undefined) return Number.POSITIVE_INFINITY
-  const part = (name: string): string => parts.find(({ type }) => type === name)?.value ?? ''
-  const now = days.indexOf(part('weekday')) * dayMinutes + Number(part('hour')) * 60 + Number(part('minute'))
+  const zone = zoneOf(hours.timeZone)
+  if (zone === '') return Number.POSITIVE_INFINITY
+  const now = Temporal.Instant.fromEpochMilliseconds(Math.floor(nowMs)).toZonedDateTimeISO(zone)
+  const minute = (now.dayOfWeek - 1) * dayMinutes + now.hour * 60 + now.minute
   const waits = hours.windows
     .flatMap((window) => openings(window) ?? [])
     .map(({ start, length }) => {
-      const since = (now - start + weekMinutes) % weekMinutes
+      const since = (minute - start + weekMinutes) % weekMinutes
       return since < length ? 0 : (weekMinutes - since) * 60_000 - (nowMs % 60_000)
     })
-  return Math.min(...waits)
+  const waitMs = Math.min(...waits)
+  // When daylight saving time begins or ends, the clock jumps into a window, over it, or back.
+  const jumpMs = now.getTimeZoneTransition('next')?.epochMilliseconds
+  return jumpMs === undefined || nowMs + waitMs < jumpMs ? waitMs : jumpMs - nowMs + untilOpenMs(hours, jumpMs)
 }
 
 export const hoursText = ({ windows, timeZone }: Hours): string => `${windows.join(', ')} ${timeZone}`

@@ -39,6 +39,7 @@ const forFleet = [
   'src/fleet/',
   'src/index.ts',
   'src/base/files/',
+  'src/base/cached.ts',
   'src/base/duration.ts',
   'src/base/user.ts',
   'src/inventory/problems.ts',
