@@ -52,7 +52,7 @@ interface PlannedStage extends Omit<Stage, 'id' | 'before' | 'sharesWith'> {
 }
 
 export interface StageDefinition {
-  /** The ids of its steps begin with it. step-ids.txt lists them. */
+  /** The ids of its steps begin with it. The step STAGE-NAME is declared as `stage-NAME`. */
   id: string
   /** Pure. null: the stage is not needed. */
   plan(context: StageContext): PlannedStage | null
