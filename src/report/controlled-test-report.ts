@@ -1,11 +1,10 @@
-import { createColors } from 'picocolors'
 import { z } from 'zod'
 import { visible } from '../base/visible.ts'
 import { type Compared, comparePeriods } from '../evidence/baseline/compare-periods.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
 import { cronJobShares, reconcileCauses } from '../evidence/diagnosis/coincidence.ts'
 import type { TestResult, TestStage } from '../evidence/diagnosis/controlled-test.ts'
-import { indentedTable, type TextOptions, wrap } from './table.ts'
+import { coloursOf, indentedTable, type TextOptions, wrap } from './table.ts'
 
 const rateSchema = z.object({
   before: z.number(),
@@ -104,7 +103,7 @@ export function stageText({ stage, names }: TestStage): string {
 
 /** The result of the test, in numbers and one sentence. */
 export function controlledTestText(result: TestResult, options: TextOptions): string[] {
-  const { bold } = createColors(options.colour)
+  const { bold } = coloursOf(options.colour)
   const { failures, rejects, ...report } = controlledTestReport(result)
   const figure = (value: number, [low, high]: readonly [number, number], unit: string) =>
     `${value.toLocaleString('en')}${unit} (${low.toLocaleString('en')} to ${high.toLocaleString('en')})`

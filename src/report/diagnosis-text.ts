@@ -1,4 +1,3 @@
-import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible, visibleLines } from '../base/visible.ts'
 import type { Diagnoses } from '../evidence/diagnosis/diagnose.ts'
@@ -6,15 +5,14 @@ import type { Advice, Detail, Figure, Point } from '../evidence/diagnosis/diagno
 import { firstFew } from '../model/steps/finding.ts'
 import { failuresText, moveText, verdictText } from './failures-text.ts'
 import { mostNamed } from './findings-text.ts'
-import { type Cell, type TextOptions, table, wrap } from './table.ts'
+import { type Cell, type Colours, coloursOf, type TextOptions, table, wrap } from './table.ts'
 
 type Diagnosis = Diagnoses['diagnoses'][number]
-type Colours = ReturnType<typeof createColors>
 
 /** What has failed, then the causes, and then what was not measured. */
 export function diagnosisText(found: Diagnoses, options: TextOptions): string[] {
   const { colour, width } = options
-  const colours = createColors(colour)
+  const colours = coloursOf(colour)
   const missing = table(
     found.notMeasured.map((what) => ['-', visible(what)]),
     width - 2,

@@ -1,8 +1,7 @@
-import { createColors } from 'picocolors'
 import { visible } from '../base/visible.ts'
 import { CLUSTER, commandsByNode, type Finding, isBlocking } from '../engine/model.ts'
 import { firstFew, otherId } from '../model/steps/finding.ts'
-import { counted, firstSentence, paragraph, type TextOptions, wrap } from './table.ts'
+import { coloursOf, counted, firstSentence, paragraph, type TextOptions, wrap } from './table.ts'
 
 interface FindingsOptions extends TextOptions {
   /** Lists the notes and the checks that passed, and gives every finding its check. Otherwise they are counted. */
@@ -123,7 +122,7 @@ function commandLines(findings: readonly Finding[], { colour, width }: FindingsO
   const ofNodes = commandsByNode(findings.flatMap(({ commands = [] }) => commands))
   if (ofNodes.length === 0) return []
   return [
-    createColors(colour).bold('Firewall commands for these findings'),
+    coloursOf(colour).bold('Firewall commands for these findings'),
     ...paragraph(
       'Run them as root. Save those of iptables and nft with your other rules, so that they survive a reboot.',
       width,
@@ -139,7 +138,7 @@ function commandLines(findings: readonly Finding[], { colour, width }: FindingsO
 /** What blocks comes first, what passed comes last. Groups are separated by an empty line. */
 export function findingsText(findings: readonly Finding[], options: FindingsOptions): string[] {
   const { colour, width, verbose, afterRun } = options
-  const { bold, dim, green, magenta, red, reset, yellow } = createColors(colour)
+  const { bold, dim, green, magenta, red, reset, yellow } = coloursOf(colour)
   const most = verbose ? findings.length : mostNamed
   const those = (isWanted: (finding: Finding) => boolean) => alike(findings.filter(isWanted), most)
   const notes = those(({ kind, accept }) => kind === 'note' && accept === undefined)
@@ -182,7 +181,7 @@ function passedChecks(findings: readonly Finding[]): string[] {
 /** What `migrate preflight` prints. Its last line says whether a run can begin. */
 export function preflightText(findings: readonly Finding[], options: FindingsOptions): string[] {
   if (findings.length === 0) return ['Nothing to check: the cluster is already as the runbook wants it.']
-  const { bold } = createColors(options.colour)
+  const { bold } = coloursOf(options.colour)
   return [...findingsText(findings, options), '', ...wrap(verdict(findings), options.width).map((line) => bold(line))]
 }
 

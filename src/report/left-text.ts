@@ -1,12 +1,11 @@
-import { createColors } from 'picocolors'
 import { visible } from '../base/visible.ts'
 import type { Left } from '../evidence/diagnosis/left-by-run.ts'
-import { paragraph, type TextOptions } from './table.ts'
+import { coloursOf, paragraph, type TextOptions } from './table.ts'
 
 /** What a run has left that hurts, followed by an empty line. Neighbours share their command, which is not wrapped. */
 export function leftText(left: readonly Left[], { colour, width }: TextOptions): string[] {
   if (left.length === 0) return []
-  const { bold, red } = createColors(colour)
+  const { bold, red } = coloursOf(colour)
   const lines = left.flatMap(({ detail, command }, at) => [
     ...paragraph(visible(detail), width, '  - '),
     ...(left[at + 1]?.command === command ? [] : [`    To fix it: ${visible(command)}`]),

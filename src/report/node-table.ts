@@ -1,7 +1,6 @@
-import { createColors } from 'picocolors'
 import { visible } from '../base/visible.ts'
 import type { NodeRow } from '../engine/operator.ts'
-import { paragraph, type TextOptions, table } from './table.ts'
+import { coloursOf, paragraph, type TextOptions, table } from './table.ts'
 
 /** Where each node stands in a rollback. It is the last thing on the screen. @param changes sentences that go before it */
 export function nodeTable(
@@ -9,7 +8,7 @@ export function nodeTable(
   { colour, width }: TextOptions,
   changes: readonly string[] = [],
 ): string {
-  const { bold, yellow } = createColors(colour)
+  const { bold, yellow } = coloursOf(colour)
   const head = ['node', 'network', 'K3s', 'starts pods', 'left to do'].map((text) => ({ text, style: bold }))
   const rows = nodes.map(({ name, network, k3s, startsPods, toDo }) => [
     visible(name),

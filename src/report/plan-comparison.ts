@@ -1,10 +1,9 @@
-import { createColors } from 'picocolors'
 import stringWidth from 'string-width'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
 import { estimateText, type PlanSummary, summarise } from './plan-summary.ts'
-import { type Cell, type TextOptions, table } from './table.ts'
+import { type Cell, coloursOf, type TextOptions, table } from './table.ts'
 
 /** What matters when choosing between plans. */
 interface PlanOutline
@@ -56,7 +55,7 @@ export function comparisonText(
   podCidrs: readonly string[],
   { colour, width }: TextOptions,
 ): string {
-  const { bold } = createColors(colour)
+  const { bold } = coloursOf(colour)
   const outlines = plans.map(outlineOf)
   /** Each item of a cell has its own line. */
   const rows: [name: string, items: (outline: PlanOutline) => string[], ifNone?: string][] = [

@@ -1,4 +1,3 @@
-import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
@@ -6,7 +5,7 @@ import { isOfStage } from '../model/earlier-releases/stages.ts'
 import { decisionsOf } from './decisions.ts'
 import { phaseWords } from './phase-words.ts'
 import { listedSteps, roughly, takesMs } from './plan-summary.ts'
-import { counted, paragraph, type TextOptions } from './table.ts'
+import { coloursOf, counted, paragraph, type TextOptions } from './table.ts'
 
 /** `500 ms at switch: packets between nodes` */
 export const outageTexts = (steps: readonly PlannedStep[]): string[] =>
@@ -14,7 +13,7 @@ export const outageTexts = (steps: readonly PlannedStep[]): string[] =>
 
 /** Each phase with what it does, its decisions and what it interrupts. */
 export function phaseLines(plan: Plan, { colour, width }: TextOptions): string[] {
-  const { bold, cyan, yellow } = createColors(colour)
+  const { bold, cyan, yellow } = coloursOf(colour)
   const listed = listedSteps(plan)
   const decisions = decisionsOf(plan)
   const phases = [...Map.groupBy(listed, ({ phaseId }) => phaseId).values()].flatMap((steps) => {

@@ -1,4 +1,3 @@
-import { createColors } from 'picocolors'
 import stringWidth from 'string-width'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
@@ -25,14 +24,22 @@ import {
   undoText,
   unreadText,
 } from './plan-summary.ts'
-import { firstSentence, indentedTable, padded, paragraph, shorten, type TextOptions, wrap } from './table.ts'
+import {
+  type Colours,
+  coloursOf,
+  firstSentence,
+  indentedTable,
+  padded,
+  paragraph,
+  shorten,
+  type TextOptions,
+  wrap,
+} from './table.ts'
 
 interface DiffOptions extends TextOptions {
   /** A diff with more lines is cut, and says by how many; Infinity shows all. */
   maxDiffLines: number
 }
-
-type Colours = ReturnType<typeof createColors>
 
 /** So many steps fit on a screen. */
 const mostListedSteps = 15
@@ -46,7 +53,7 @@ interface PlanOptions extends TextOptions {
 /** What matters before a run: what will happen, how long, what is interrupted, what needs a decision; then the steps. */
 export function planText(plan: Plan, options: PlanOptions): string {
   const { width, verbose } = options
-  const colours = createColors(options.colour)
+  const colours = coloursOf(options.colour)
   const head = [colours.bold(visible(`Plan ${plan.id} for the cluster ${plan.cluster}`))]
   const isWhole = verbose || listedSteps(plan).length <= mostListedSteps
   // The runbook does not start from where the cluster stands, so only the reason matters.
@@ -197,7 +204,7 @@ export const digestsText = (plan: Plan): string =>
 
 /** One step with all its changes: with --diff, and on request before the step runs. */
 export function stepText(plan: Plan, step: PlannedStep, options: DiffOptions): string[] {
-  const colours = createColors(options.colour)
+  const colours = coloursOf(options.colour)
   const place = isEffective(step) ? `${placeText(plan, step.stepId)} ` : ''
   const about = [
     ['why', step.why],

@@ -1,4 +1,3 @@
-import { createColors } from 'picocolors'
 import { z } from 'zod'
 import { visible } from '../base/visible.ts'
 import { whyDifferent } from '../cluster/policies/checks.ts'
@@ -8,7 +7,7 @@ import type { Corrected } from '../cluster/policies/corrections.ts'
 import type { Finding } from '../engine/model.ts'
 import { printedFindingSchema } from '../engine/records.ts'
 import { findingsText } from './findings-text.ts'
-import { type TextOptions, wrap } from './table.ts'
+import { coloursOf, type TextOptions, wrap } from './table.ts'
 
 /** What `migrate policies --json` prints. See schema/policies.json. */
 export const policiesSchema = z.object({
@@ -76,7 +75,7 @@ const mostConnections = 3
 
 /** What opens comes first: it is the most dangerous, and nobody notices it. */
 export function policiesText(compared: Compared, { colour, width }: TextOptions): string[] {
-  const { bold, red, yellow, green } = createColors(colour)
+  const { bold, red, yellow, green } = coloursOf(colour)
   const of = (effect: PolicyDifference['effect']) => compared.differences.filter((one) => one.effect === effect)
   const section = (heading: string, list: readonly PolicyDifference[]) =>
     list.length === 0 ? [] : ['', heading, ...list.flatMap((one) => differenceText(one, width))]

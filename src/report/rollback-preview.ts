@@ -1,5 +1,5 @@
 /** The preview of a rollback that works in rounds: what is broken now, what will happen, what that interrupts, and how long it takes. */
-import { createColors } from 'picocolors'
+
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
@@ -21,7 +21,7 @@ import { findingsText } from './findings-text.ts'
 import { roughly, undoText } from './plan-summary.ts'
 import { breaksAtSwitch } from './rollback-breaks.ts'
 import { rollbackEffects } from './rollback-effects.ts'
-import { firstSentence, indentedTable, paragraph, type TextOptions } from './table.ts'
+import { coloursOf, firstSentence, indentedTable, paragraph, type TextOptions } from './table.ts'
 
 export interface Preview {
   runId: string
@@ -129,7 +129,7 @@ function takesMs({ step: { stepId, operation, waves }, targets, isOfStages }: Ex
 
 export function previewText(preview: Preview, { colour, width, verbose }: TextOptions & { verbose: boolean }): string {
   const { runId, state, goal, to, outlook, findings } = preview
-  const { bold, yellow } = createColors(colour)
+  const { bold, yellow } = coloursOf(colour)
   const expected = expectedSteps(preview)
   const broken = outlook
     ? [...notRestartedText(outlook), ...whatIsBroken(outlook.observed), ...deadMembersText(outlook.observed)]

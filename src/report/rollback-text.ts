@@ -1,4 +1,3 @@
-import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
@@ -9,7 +8,7 @@ import { furtherText, type NothingToUndo } from '../run/rollback-runs.ts'
 import { findingsText } from './findings-text.ts'
 import { roughly, undoText } from './plan-summary.ts'
 import { type RollbackEffects, rollbackEffects } from './rollback-effects.ts'
-import { indentedTable, paragraph, type TextOptions, wrap } from './table.ts'
+import { coloursOf, indentedTable, paragraph, type TextOptions, wrap } from './table.ts'
 
 interface Rollback {
   runId: string
@@ -29,7 +28,7 @@ export function rollbackText(
 ): string {
   const title = visible(`Rollback of run ${runId}${to === null ? '' : ` to ${checkpointName(to)}`}`)
   if (steps.length === 0) return `${wrap(`${title}: there is nothing to undo.`, width).join('\n')}\n`
-  const colours = createColors(colour)
+  const colours = coloursOf(colour)
   const effects = effectRows(rollbackEffects(plan, state, steps)).map(([name, text]) => [
     name,
     { text: visible(text), style: colours.yellow },

@@ -1,3 +1,4 @@
+import { styleText } from 'node:util'
 import sliceAnsi from 'slice-ansi'
 import stringWidth from 'string-width'
 import wrapAnsi from 'wrap-ansi'
@@ -8,6 +9,18 @@ export interface TextOptions {
   /** Characters in a line. */
   width: number
 }
+
+const styles = ['bold', 'dim', 'reset', 'red', 'green', 'yellow', 'magenta', 'cyan'] as const
+export type Colours = Record<(typeof styles)[number], (text: string) => string>
+
+/** The caller has decided whether there is colour, so Node.js must not ask the terminal again. */
+export const coloursOf = (colour: boolean): Colours =>
+  Object.fromEntries(
+    styles.map((style) => [
+      style,
+      (text: string) => (colour ? styleText(style, text, { validateStream: false }) : text),
+    ]),
+  ) as Colours
 
 /** Plain text of one or more lines. Its style is applied after the layout, because colour codes have no width. */
 export interface Cell {

@@ -1,4 +1,3 @@
-import { createColors } from 'picocolors'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { isBlocking } from '../engine/model.ts'
@@ -16,7 +15,7 @@ import { flowsText } from './flows-text.ts'
 import type { Verified } from './json-reports.ts'
 import { leftText } from './left-text.ts'
 import { timeText } from './status-text.ts'
-import { type Cell, counted, indentedTable, paragraph, type TextOptions, table } from './table.ts'
+import { type Cell, coloursOf, counted, indentedTable, paragraph, type TextOptions, table } from './table.ts'
 
 /** `unknown`: a check that could block had no answer. */
 export function verdictOf({ findings }: Pick<Verified, 'findings'>): 'worse' | 'unknown' | 'same' {
@@ -25,7 +24,7 @@ export function verdictOf({ findings }: Pick<Verified, 'findings'>): 'worse' | '
 }
 
 function verdictText(verified: Verified, { colour, width }: TextOptions): string[] {
-  const { bold, green, magenta, red } = createColors(colour)
+  const { bold, green, magenta, red } = coloursOf(colour)
   const open =
     warningsOf(verified.findings).length + alike(verified.findings.filter(({ level }) => level === 'unknown')).length
   const read = open === 0 ? '' : ` Read the ${open === 1 ? 'finding' : `${open} findings`} below.`
@@ -176,7 +175,7 @@ function periodsText(compared: PeriodsCompared, options: TextOptions & { verbose
 }
 
 function figures({ failures, rejects, newPods }: PeriodsCompared, { colour, width }: TextOptions) {
-  const colours = createColors(colour)
+  const colours = coloursOf(colour)
   const style: Record<Change, (text: string) => string> = {
     fixed: colours.green,
     better: colours.green,
@@ -206,7 +205,7 @@ function section(
 ) {
   const most = verbose ? mostListed.verbose : mostListed.brief
   if (pairs.length === 0) return []
-  const colours = createColors(colour)
+  const colours = coloursOf(colour)
   const rows = pairs
     .slice(0, most)
     .map((one) => [

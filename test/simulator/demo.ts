@@ -2,7 +2,7 @@
  * `npm run demo`: the move in place on a simulated cluster, with a rollback, a kill and a resume.
  * Exits with 1 if the move fails, or breaks a promise.
  */
-import { createColors } from 'picocolors'
+
 import { duration } from '../../src/base/duration.ts'
 import { FailedError, InputError } from '../../src/base/errors.ts'
 import { failureOf, failureText } from '../../src/cli/failure.ts'
@@ -11,7 +11,7 @@ import type { EngineEvent } from '../../src/engine/operator.ts'
 import { eventText } from '../../src/report/event-text.ts'
 import { planText } from '../../src/report/plan-text.ts'
 import { stepHeadings } from '../../src/report/step-headings.ts'
-import { paragraph, table } from '../../src/report/table.ts'
+import { coloursOf, paragraph, table } from '../../src/report/table.ts'
 import { type Base, prepare } from './base.ts'
 import { inPlace } from './campaign.ts'
 import { runningSandboxes } from './cluster/handover.ts'
@@ -81,7 +81,7 @@ const whatIsReal = [
 ]
 
 const { colour, width } = terminalOf(process, process.env, true)
-const { bold, cyan } = createColors(colour)
+const { bold, cyan } = coloursOf(colour)
 const say = (lines: readonly string[]): void => console.log(lines.join('\n'))
 const heading = (title: string): void => say(['', ...paragraph(title, width).map(bold)])
 const showCommand = (command: string): void => say([`On your cluster: ${cyan(command)}`, ''])
