@@ -1,6 +1,8 @@
 /** What a program drives a cluster with. It prints nothing, asks nobody, and handles no signal of the process. */
+
 import { join, resolve } from 'node:path'
 import { InputError, messageOf } from '../base/errors.ts'
+import { unlessAborted } from '../base/within.ts'
 import { type Finding, isBlocking, type Plan, type PlannedStep } from '../engine/model.ts'
 import { type EngineEvent, type StepAnswer, StoppedError } from '../engine/operator.ts'
 import { loadInventory, openInventory } from '../inventory/load.ts'
@@ -210,17 +212,10 @@ async function drive(job: Job, person: Person, options: RunOptions): Promise<Run
 /** A stop ends the wait for an answer. The engine would take any word that it does not know for `go`. */
 async function answerOf(ask: () => unknown, stop: AbortSignal): Promise<StepAnswer> {
   if (stop.aborted) return 'stop'
-  const stopped = Promise.withResolvers<StepAnswer>()
-  const onStop = (): void => stopped.resolve('stop')
-  stop.addEventListener('abort', onStop)
-  try {
-    const answer = await Promise.race([ask(), stopped.promise])
-    const known = (['go', 'skip', 'stop', 'rollback'] as const).find((word) => word === answer)
-    if (known !== undefined) return known
-    throw new InputError(`confirm answered ${String(answer)}`, {
-      next: "Make confirm return 'go', 'skip', 'stop' or 'rollback', then resume",
-    })
-  } finally {
-    stop.removeEventListener('abort', onStop)
-  }
+  const answer = await unlessAborted(stop, ask(), () => 'stop')
+  const known = (['go', 'skip', 'stop', 'rollback'] as const).find((word) => word === answer)
+  if (known !== undefined) return known
+  throw new InputError(`confirm answered ${String(answer)}`, {
+    next: "Make confirm return 'go', 'skip', 'stop' or 'rollback', then resume",
+  })
 }

@@ -86,3 +86,7 @@ export function unlessThrown<T>(read: () => T): T | undefined {
 /** For `catch`, where a read that fails is an answer too. A bug is still thrown. */
 export const nullIfFailed = (error: unknown): null | Promise<never> =>
   error instanceof MigrateError ? null : Promise.reject(error)
+
+/** For `catch`, where a file or folder may not exist. */
+export const nullIfMissing = (error: unknown): null | Promise<never> =>
+  hasErrno(error, 'ENOENT') ? null : Promise.reject(error)

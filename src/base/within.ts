@@ -1,3 +1,5 @@
+import { addAbortListener } from 'node:events'
+
 interface Sleeper {
   sleep(ms: number, signal?: AbortSignal): Promise<void>
 }
@@ -10,4 +12,15 @@ export async function within<T>(clock: Sleeper, limitMs: number, work: Promise<T
   } finally {
     over.abort()
   }
+}
+
+/** After the signal, it does not wait for the work, and ends as `instead` does. The work is not cancelled. */
+export async function unlessAborted<T, Instead>(
+  signal: AbortSignal | undefined,
+  work: Promise<T> | T,
+  instead: () => Instead,
+): Promise<T | Instead> {
+  const aborted = Promise.withResolvers<unknown>()
+  using _listener = signal && addAbortListener(signal, aborted.resolve)
+  return await Promise.race([work, aborted.promise.then(instead)])
 }

@@ -1,5 +1,5 @@
 /** The program stays on a node from one command of an evening to the next. Each command that uses it restarts its timer. */
-import { MigrateError } from '../../base/errors.ts'
+import { nullIfFailed } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Node } from '../ssh/node.ts'
 import { script } from '../ssh/run.ts'
@@ -19,9 +19,7 @@ export function staying(node: Node): Node {
       const outcome = await node.run(command)
       if (isRenewed || !command.needsProgram || outcome.kind !== 'exited' || outcome.code !== 0) return outcome
       isRenewed = true
-      node.run({ ...script('stay', stayScript, []), mode: 'read', timeoutMs: stayingMs }).catch((error: unknown) => {
-        if (!(error instanceof MigrateError)) throw error
-      })
+      node.run({ ...script('stay', stayScript, []), mode: 'read', timeoutMs: stayingMs }).catch(nullIfFailed)
       return outcome
     },
   }

@@ -1,5 +1,5 @@
 /** A node gets the program when a command first needs it, and keeps it until the move has ended, or for some hours. */
-import { MigrateError } from '../../base/errors.ts'
+import { nullIfFailed } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { UnreachableError } from '../ssh/errors.ts'
 import type { Command, Node, Nodes, Outcome } from '../ssh/node.ts'
@@ -72,12 +72,9 @@ function visit(node: Node, builds: Builds, uploads: ReturnType<typeof stopwatch>
     async leave() {
       // Closing must not wait for a node that is down. One that has not needed the program may have it from an earlier command.
       if (!isAnswering) return
-      try {
-        await node.run({ ...script('leave', leaveScript, []), mode: 'read', timeoutMs: leavingMs, isUrgent: true })
-      } catch (error) {
-        // The program removes itself.
-        if (!(error instanceof MigrateError)) throw error
-      }
+      const leave = script('leave', leaveScript, [])
+      // If this fails, the program removes itself.
+      await node.run({ ...leave, mode: 'read', timeoutMs: leavingMs, isUrgent: true }).catch(nullIfFailed)
     },
   }
 }
@@ -89,11 +86,7 @@ export function withProgram(nodes: Nodes, builds: Builds): Nodes {
   return {
     names: nodes.names,
     programSendingMs: uploads.totalMs,
-    get(name) {
-      const known = visits.get(name) ?? visit(nodes.get(name), builds, uploads)
-      visits.set(name, known)
-      return known
-    },
+    get: (name) => visits.getOrInsertComputed(name, () => visit(nodes.get(name), builds, uploads)),
     async close(program = 'goes') {
       if (program === 'goes') await Promise.all([...visits.values()].map((one) => one.leave()))
       await nodes.close()

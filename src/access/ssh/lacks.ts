@@ -1,17 +1,15 @@
 /** What a person's SSH may need, and node-ssh lacks. */
+
 import { existsSync, readFileSync } from 'node:fs'
+import { unlessThrown } from '../../base/errors.ts'
 import { run } from '../../base/program.ts'
 import type { Endpoint } from './ssh-config.ts'
 
 /** Its type stands in clear text in the public key, and also in a private key that has a passphrase. */
 function isHardwareKey(path: string): boolean {
-  try {
-    const text = readFileSync(path, 'latin1')
-    const decoded = Buffer.from(text.replace(/-----.*-----/g, ''), 'base64').toString('latin1')
-    return text.startsWith('sk-') || /sk-[a-z0-9-]+@openssh\.com/.test(decoded)
-  } catch {
-    return false
-  }
+  const text = unlessThrown(() => readFileSync(path, 'latin1')) ?? ''
+  const decoded = Buffer.from(text.replace(/-----.*-----/g, ''), 'base64').toString('latin1')
+  return text.startsWith('sk-') || /sk-[a-z0-9-]+@openssh\.com/.test(decoded)
 }
 
 /** Whether ssh itself talks to a device, which serves one login at a time. */

@@ -1,7 +1,7 @@
 import { link, readdir, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
-import { hasErrno, InputError, messageOf } from '../../base/errors.ts'
+import { hasErrno, InputError, messageOf, nullIfMissing } from '../../base/errors.ts'
 import { readSaved } from '../../base/files/read.ts'
 import { textOf } from '../../base/files/text.ts'
 import { parseJson, untilFirstIssue } from '../../base/nesting.ts'
@@ -40,10 +40,7 @@ export function openBaselines(stateDir: string, cluster: string): Baselines {
   const folder = join(stateDir, cluster, 'baselines')
   const all = async () => {
     await refuseWritableByOthers(folder)
-    const names = await readdir(folder).catch((error: unknown) => {
-      if (hasErrno(error, 'ENOENT')) return []
-      throw error
-    })
+    const names = (await readdir(folder).catch(nullIfMissing)) ?? []
     return names.sort().flatMap((name) => {
       const kind = kindOf(name)
       return kind === null ? [] : [{ file: join(folder, name), kind }]

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { type Change, changes } from '../../access/kube/watch.ts'
+import { nullIfFailed } from '../../base/errors.ts'
 import type { Churn } from './evidence.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
 
@@ -115,12 +116,7 @@ class Owners {
   }
 
   private async cronJobOf(namespace: string, job: string): Promise<string | null> {
-    const found = await this.kube
-      .get({ apiVersion: 'batch/v1', kind: 'Job' }, job, namespace)
-      .catch((error: unknown) => {
-        messageOf(error)
-        return null
-      })
+    const found = await this.kube.get({ apiVersion: 'batch/v1', kind: 'Job' }, job, namespace).catch(nullIfFailed)
     const owner = found && ownerReference(found)
     if (owner) return `${owner.kind}/${owner.name}`
     // The Job is already deleted. Its name is its CronJob's, with the minute when it was due.

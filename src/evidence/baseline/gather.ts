@@ -1,6 +1,7 @@
 import type { KubeApi } from '../../access/kube/api.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
-import { FailedError } from '../../base/errors.ts'
+import { FailedError, nullIfFailed } from '../../base/errors.ts'
+import { unlessAborted } from '../../base/within.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import type { Clock } from '../../engine/model.ts'
 import type { Interrupts } from '../../engine/operator.ts'
@@ -27,7 +28,7 @@ import { watchSignals } from './node-signals.ts'
 import { watchFailingPods } from './pod-networks.ts'
 import { type RejectProgress, sampleRejects } from './reject-sampler.ts'
 import { removeAbandoned, thisOwner, watchName } from './watch-owner.ts'
-import { messageOf, pause, type WatchTime } from './watch-time.ts'
+import { pause, type WatchTime } from './watch-time.ts'
 
 interface GatherOptions {
   cluster: string
@@ -89,21 +90,15 @@ export async function gather(options: GatherOptions): Promise<Evidence> {
   try {
     // Before the facts are read, so that no pod ends unnoticed.
     const pods = watchPods(options.kube, options.clock, over.signal)
-    return await Promise.race([watch(options, pods), whenAborted(options.interrupts.abort, over.signal)])
+    // An abort does not wait for attempts that take seconds to end.
+    return await unlessAborted(options.interrupts.abort, watch(options, pods), () => {
+      throw new FailedError('stopped at once: nothing was saved', {
+        next: 'To keep the results, press Ctrl-C only once. The probes on the nodes stop by themselves. When you run this command again, it removes their files.',
+      })
+    })
   } finally {
     over.abort()
   }
-}
-
-/** Rejects on an abort, without waiting for attempts that take seconds to end. `over` releases it. */
-function whenAborted(abort: AbortSignal, over: AbortSignal): Promise<never> {
-  const next =
-    'To keep the results, press Ctrl-C only once. The probes on the nodes stop by themselves. When you run this command again, it removes their files.'
-  return new Promise((_, reject) => {
-    const end = () => reject(new FailedError('stopped at once: nothing was saved', { next }))
-    if (abort.aborted) end()
-    else abort.addEventListener('abort', end, { once: true, signal: over })
-  })
 }
 
 async function watch(options: GatherOptions, pods: PodWatch): Promise<Evidence> {
@@ -182,12 +177,11 @@ async function watch(options: GatherOptions, pods: PodWatch): Promise<Evidence> 
       if (looks) {
         hasMoved = false
         lookedMs = clock.nowMs()
-        known = (await lookIfPossible(options, known)) ?? known
+        const now = await options.look(known).catch(nullIfFailed)
+        // Otherwise the watch goes on with the facts it has.
+        if (now?.kube.reachable) known = now
       }
-      open = await point(open).catch((error: unknown) => {
-        messageOf(error)
-        return open
-      })
+      open = (await point(open).catch(nullIfFailed)) ?? open
     }
     const endedMs = clock.nowMs()
     const { seen, problems } = await connections.end()
@@ -256,15 +250,6 @@ async function readClusterId(kube: KubeApi): Promise<string> {
   const uid = (await kube.get({ apiVersion: 'v1', kind: 'Namespace' }, 'kube-system'))?.metadata.uid
   if (uid === undefined || uid === '') throw new FailedError('the namespace kube-system has no uid')
   return uid
-}
-
-/** null: not possible now. The watch goes on with the facts it has. */
-async function lookIfPossible({ look }: GatherOptions, known: Facts): Promise<Facts | null> {
-  const facts = await look(known).catch((error: unknown) => {
-    messageOf(error)
-    return null
-  })
-  return facts?.kube.reachable ? facts : null
 }
 
 type Pods = Facts['kube']['pods']

@@ -2,6 +2,7 @@ import type { z } from 'zod'
 import { UnknownOutcomeError, UnreachableError } from '../../access/ssh/errors.ts'
 import type { Node } from '../../access/ssh/node.ts'
 import { shellFile } from '../../base/shell-file.ts'
+import { unlessAborted } from '../../base/within.ts'
 import { clockOffsetMs } from '../../model/facts/family.ts'
 import type { RejectSamples } from './evidence.ts'
 import { type Difference, difference, parseSamples, type RejectSample } from './reject-samples.ts'
@@ -59,8 +60,10 @@ export async function sampleRejects(node: Node, options: SampleRejectsOptions): 
     const pace = { lengthMs: Math.min(sliceMs, untilMs - sentMs), spentMs, sinceMs: sentMs - startedMs }
     const how = { mode: 'read', timeoutMs: pace.lengthMs + slackMs, maxOutputBytes: 8 * 1024 ** 2 } as const
     try {
-      const slice = await unlessAborted(askBaseline(node, 'sample-rejects', { ...pace, ...readingRules }, how), signal)
-      if (slice === null) break
+      const asked = askBaseline(node, 'sample-rejects', { ...pace, ...readingRules }, how)
+      // The request on the node ends by itself.
+      const slice = await unlessAborted(signal, asked, () => null)
+      if (slice === null || signal?.aborted) break
       cpuMs += slice.cpuMs
       tally.add(slice, sentMs, clock.nowMs())
       options.onSample?.(tally.progress)
@@ -76,20 +79,6 @@ export async function sampleRejects(node: Node, options: SampleRejectsOptions): 
     }
   }
   return tally.result(cpuMs / Math.max(clock.nowMs() - startedMs, 1), options.podAt)
-}
-
-/** After an abort, it does not wait for the node. The request there ends by itself. */
-async function unlessAborted(running: Promise<Slice>, signal?: AbortSignal): Promise<Slice | null> {
-  const { promise: aborted, resolve } = Promise.withResolvers<null>()
-  const stop = () => resolve(null)
-  signal?.addEventListener('abort', stop, { once: true })
-  if (signal?.aborted) stop()
-  try {
-    return await Promise.race([aborted, running])
-  } finally {
-    signal?.removeEventListener('abort', stop)
-    running.catch(() => {})
-  }
 }
 
 /** Puts all slices of one node together, and converts times to the operator's clock. */

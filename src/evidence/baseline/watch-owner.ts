@@ -2,6 +2,7 @@ import { z } from 'zod'
 import type { Node } from '../../access/ssh/node.ts'
 import { mustRun, script, scriptWithInput } from '../../access/ssh/run.ts'
 import { runFolder, stateFolder } from '../../access/ssh/state-folder.ts'
+import { unlessThrown } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { mayBeAlive, thisProcess } from '../../engine/local-lock.ts'
 import { forgetProbe, stopProbe } from '../../traffic/probes/continuous.ts'
@@ -69,10 +70,4 @@ export async function removeAbandoned(node: Node, self: WatchOwner, nowMs: numbe
 }
 
 /** null: there is no owner, or it was only partly written. */
-function ownerOf(text: string): WatchOwner | null {
-  try {
-    return ownerSchema.parse(JSON.parse(text))
-  } catch {
-    return null
-  }
-}
+const ownerOf = (text: string): WatchOwner | null => unlessThrown(() => ownerSchema.parse(JSON.parse(text))) ?? null

@@ -1,7 +1,7 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { LabelSelector, PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
 import { isFlannelTunnel } from '../../cluster/flannel/names.ts'
-import { additionTo, manifestOf } from '../../cluster/policies/manifests.ts'
+import { additionTo, ciliumNetworkPolicy, manifestOf, metadataBeside } from '../../cluster/policies/manifests.ts'
 import type { Policy } from '../../cluster/policies/verdict.ts'
 import { matches, policiesOf } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -83,13 +83,8 @@ function ciliumPolicy({ policy, ports }: HostNetworkRule): string {
     port === null ? [] : [{ port: String(port), protocol, ...(endPort === null ? {} : { endPort }) }],
   )
   return manifestOf({
-    apiVersion: 'cilium.io/v2',
-    kind: 'CiliumNetworkPolicy',
-    metadata: {
-      name: `${policy.name.slice(0, 230)}-host-network`,
-      namespace: policy.namespace,
-      labels: { 'app.kubernetes.io/managed-by': 'cni-migrate' },
-    },
+    ...ciliumNetworkPolicy,
+    metadata: metadataBeside(policy, 'host-network'),
     spec: {
       endpointSelector: policy.spec.podSelector,
       ingress: [

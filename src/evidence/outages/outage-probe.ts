@@ -1,8 +1,9 @@
-import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises'
+import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Nodes } from '../../access/ssh/node.ts'
-import { FailedError, hasErrno, MigrateError } from '../../base/errors.ts'
+import { FailedError, MigrateError, nullIfFailed, nullIfMissing } from '../../base/errors.ts'
 import { probePaceOf } from '../../cluster/host/pace.ts'
+import { makeFolder, writeDurably } from '../../engine/durable-file.ts'
 import type { Clock, Operation } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { mustAnswer, type World } from '../../model/steps/world.ts'
@@ -139,7 +140,10 @@ export function outageProbe(options: OutageProbeOptions) {
     async start(runId: string, facts: Facts): Promise<void> {
       const known = await readPairs(pairsFile(runId))
       const pairs = known?.filter((pair) => !isRemoved(pair, facts)) ?? (await workingPairs(facts))
-      if (pairs.length !== known?.length) await savePairs(folder(runId), pairsFile(runId), pairs)
+      if (pairs.length !== known?.length) {
+        await makeFolder(folder(runId))
+        await writeDurably(pairsFile(runId), JSON.stringify(pairs, null, 1))
+      }
       await sendTargets(runId, pairs, facts, 'start')
     },
 
@@ -147,12 +151,11 @@ export function outageProbe(options: OutageProbeOptions) {
     async follow(runId: string, facts: Facts, moving?: string): Promise<void> {
       const pairs = await readPairs(pairsFile(runId))
       if (pairs === null || !facts.kube.reachable) return
-      try {
-        if (moving !== undefined) attachments.set(moving, await readAttachments(nodes.get(moving)))
-      } catch (error) {
-        if (!(error instanceof MigrateError) || moving === undefined) throw error
+      if (moving !== undefined) {
+        const now = await readAttachments(nodes.get(moving)).catch(nullIfFailed)
         // The facts may be newer by now.
-        attachments.delete(moving)
+        if (now === null) attachments.delete(moving)
+        else attachments.set(moving, now)
       }
       await sendTargets(runId, pairs, withAttachments(facts, attachments), 'follow')
     },
@@ -162,13 +165,13 @@ export function outageProbe(options: OutageProbeOptions) {
      * @throws FailedError if a node could not be reached, after the others are done
      */
     async stop(runId: string, { kube }: Facts): Promise<void> {
-      await mkdir(folder(runId), { recursive: true, mode: 0o700 })
+      await makeFolder(folder(runId))
       const results = await Promise.allSettled(
         nodes.names.map(async (name) => {
           const file = resultsFile(runId, name)
           await collectProbe(nodes.get(name), runId, file)
-          const text = kube.reachable ? await unlessMissing(readFile(file, 'utf8')) : null
-          if (text !== null) await writeWhole(file, withoutReplaced(text, kube))
+          const text = kube.reachable ? await readFile(file, 'utf8').catch(nullIfMissing) : null
+          if (text !== null) await writeDurably(file, withoutReplaced(text, kube))
           await forgetProbe(nodes.get(name), runId)
         }),
       )
@@ -192,33 +195,13 @@ interface RecordedAttempts {
 
 /** Reads the results of a run's probe from `runs/<id>/probe`. Attempts that were saved twice count once. */
 export async function readRecordedAttempts(folder: string): Promise<RecordedAttempts> {
-  const names = ((await unlessMissing(readdir(folder))) ?? []).filter((name) => name.endsWith('.tsv')).sort()
+  const names = ((await readdir(folder).catch(nullIfMissing)) ?? []).filter((name) => name.endsWith('.tsv')).sort()
   const parsed = await Promise.all(names.map(async (name) => parseAttempts(await readFile(join(folder, name), 'utf8'))))
   const attempts = new Map(parsed.flatMap((one) => one.attempts).map((one) => [`${one.id} ${one.atMs}`, one]))
   return { attempts: [...attempts.values()], broken: parsed.reduce((sum, one) => sum + one.broken, 0) }
 }
 
 async function readPairs(path: string): Promise<Pair[] | null> {
-  const text = await unlessMissing(readFile(path, 'utf8'))
+  const text = await readFile(path, 'utf8').catch(nullIfMissing)
   return text === null ? null : pairSchema.array().parse(JSON.parse(text))
-}
-
-async function savePairs(folder: string, path: string, pairs: readonly Pair[]): Promise<void> {
-  await mkdir(folder, { recursive: true, mode: 0o700 })
-  await writeWhole(path, JSON.stringify(pairs, null, 1))
-}
-
-async function writeWhole(path: string, text: string): Promise<void> {
-  await writeFile(`${path}.new`, text, { mode: 0o600 })
-  await rename(`${path}.new`, path)
-}
-
-/** null: there is no such file or folder. */
-async function unlessMissing<T>(reading: Promise<T>): Promise<T | null> {
-  try {
-    return await reading
-  } catch (error) {
-    if (hasErrno(error, 'ENOENT')) return null
-    throw error
-  }
 }

@@ -1,7 +1,8 @@
 /** Starts, reads and ends the watchers on the nodes. */
+
 import { z } from 'zod'
 import type { KubeFacts } from '../../access/kube/facts.ts'
-import { MigrateError } from '../../base/errors.ts'
+import { nullIfFailed } from '../../base/errors.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import type { Operation } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
@@ -114,12 +115,8 @@ async function tryUnanswered(cluster: Cluster, facts: Facts, flows: readonly See
   if (unanswered.length === 0) return []
   const { done } = await onEach([...new Set(unanswered.map(({ node }) => node))], readNode)
   const fresh = { ...facts, nodes: { ...facts.nodes, ...Object.fromEntries(done.map((node) => [node.name, node])) } }
-  try {
-    return await readEgress(cluster.nodes, fresh, egressOfFlows(fresh, unanswered, facts.flows))
-  } catch (error) {
-    if (error instanceof MigrateError) return []
-    throw error
-  }
+  const egress = egressOfFlows(fresh, unanswered, facts.flows)
+  return (await readEgress(cluster.nodes, fresh, egress).catch(nullIfFailed)) ?? []
 }
 
 /**

@@ -1,7 +1,8 @@
 /** What Cilium's agents drop, and why, as `cilium-dbg monitor` tells it. */
+
 import { randomBytes } from 'node:crypto'
 import type { Node, Nodes } from '../../access/ssh/node.ts'
-import { MigrateError } from '../../base/errors.ts'
+import { nullIfFailed } from '../../base/errors.ts'
 import { askProbe } from './requests.ts'
 
 /** A megabyte grows as JSON. */
@@ -47,12 +48,8 @@ export async function watchingDrops<Result>(nodes: Nodes, work: () => Promise<Re
   const token = randomBytes(6).toString('hex')
   async function onNodes<Answer>(names: readonly string[], ask: (node: Node) => Promise<Answer>) {
     const answers = names.map(async (node) => {
-      try {
-        return [{ node, ...(await ask(nodes.get(node))) }]
-      } catch (error) {
-        if (error instanceof MigrateError) return []
-        throw error
-      }
+      const answer = await ask(nodes.get(node)).catch(nullIfFailed)
+      return answer === null ? [] : [{ node, ...answer }]
     })
     return (await Promise.all(answers)).flat()
   }
