@@ -7,6 +7,5 @@ const known = new WeakMap<z.ZodType, z.ZodType>()
  * It is compiled at its first use, so that no command pays for that at its start.
  */
 export function compiled<S extends z.ZodType>(schema: S): S {
-  if (!known.has(schema)) known.set(schema, z.compile(schema))
-  return known.get(schema) as S
+  return known.getOrInsertComputed(schema, () => z.compile(schema)) as S
 }

@@ -12,13 +12,11 @@ const texts = new Map<string, string>()
  */
 export function shellFile(caller: string, path: string): string {
   const { href } = new URL(path, caller)
-  const known = texts.get(href)
-  if (known !== undefined) return known
-  const text = readFileSync(new URL(href), 'utf8')
-    .replace(/^(#(?!!).*\n)+\n/, '')
-    .replace(/^\. (\.\S+)$/gm, (_line, other: string) => shellFile(href, other))
-    .replace(/"\$\(cat (\.[^\s)]+)\)"/g, (_word, other: string) => quote(shellFile(href, other)))
-    .trimEnd()
-  texts.set(href, text)
-  return text
+  return texts.getOrInsertComputed(href, () =>
+    readFileSync(new URL(href), 'utf8')
+      .replace(/^(#(?!!).*\n)+\n/, '')
+      .replace(/^\. (\.\S+)$/gm, (_line, other: string) => shellFile(href, other))
+      .replace(/"\$\(cat (\.[^\s)]+)\)"/g, (_word, other: string) => quote(shellFile(href, other)))
+      .trimEnd(),
+  )
 }

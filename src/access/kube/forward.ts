@@ -1,4 +1,4 @@
-import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { mkdtempDisposable, writeFile } from 'node:fs/promises'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -20,15 +20,11 @@ export async function withKubeconfig<T>(
   // This fails early when no server answers.
   const { stream, credentials } = await api.open()
   stream.destroy()
-  const folder = await mkdtemp(join(tmpdir(), 'migrate-kube-'))
-  try {
-    await using forward = await listen(api)
-    const file = join(folder, 'config')
-    await writeFile(file, kubeconfig(forward.port, credentials), { mode: 0o600, flag: 'wx' })
-    return await work(file)
-  } finally {
-    await rm(folder, { recursive: true, force: true })
-  }
+  await using folder = await mkdtempDisposable(join(tmpdir(), 'migrate-kube-'))
+  await using forward = await listen(api)
+  const file = join(folder.path, 'config')
+  await writeFile(file, kubeconfig(forward.port, credentials), { mode: 0o600, flag: 'wx' })
+  return await work(file)
 }
 
 /** A port on 127.0.0.1, chosen by the kernel. */

@@ -1,6 +1,7 @@
 /** The nodes' program, whose source is node-program/. A release carries both builds. A clone makes one when it is needed. */
+
 import { createHash } from 'node:crypto'
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempDisposableSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { getAsset, isSea } from 'node:sea'
@@ -41,20 +42,16 @@ export const cachedAt = (digest: string): string => join(cacheFolder(), `node-pr
 /** Builds the source as it is now, and keeps the result. @returns its SHA-256 */
 export async function compile(architecture: Architecture, say: (line: string) => void): Promise<string> {
   const go = await findGo(say)
-  const work = mkdtempSync(join(tmpdir(), 'node-program-'))
-  try {
-    const env = { ...goEnvironment, GOOS: 'linux', GOARCH: architecture }
-    await mustRun([go, 'build', '-ldflags=-s -w -buildid=', '-o', join(work, 'built')], { cwd: sourceFolder(), env })
-    const built = readFileSync(join(work, 'built'))
-    const digest = createHash('sha256').update(built).digest('hex')
-    const fresh = `${cachedAt(digest)}.${process.pid}`
-    mkdirSync(dirname(fresh), { recursive: true })
-    writeFileSync(fresh, gzipSync(built))
-    renameSync(fresh, cachedAt(digest))
-    return digest
-  } finally {
-    rmSync(work, { recursive: true })
-  }
+  using work = mkdtempDisposableSync(join(tmpdir(), 'node-program-'))
+  const env = { ...goEnvironment, GOOS: 'linux', GOARCH: architecture }
+  await mustRun([go, 'build', '-ldflags=-s -w -buildid=', '-o', join(work.path, 'built')], { cwd: sourceFolder(), env })
+  const built = readFileSync(join(work.path, 'built'))
+  const digest = createHash('sha256').update(built).digest('hex')
+  const fresh = `${cachedAt(digest)}.${process.pid}`
+  mkdirSync(dirname(fresh), { recursive: true })
+  writeFileSync(fresh, gzipSync(built))
+  renameSync(fresh, cachedAt(digest))
+  return digest
 }
 
 async function find(architecture: Architecture, say: (line: string) => void): Promise<Uint8Array> {
@@ -82,9 +79,6 @@ async function find(architecture: Architecture, say: (line: string) => void): Pr
 export type Builds = (architecture: Architecture) => Promise<Uint8Array>
 
 export function openBuilds(say: (line: string) => void): Builds {
-  const begun: Partial<Record<Architecture, Promise<Uint8Array>>> = {}
-  return (architecture) => {
-    begun[architecture] ??= find(architecture, say)
-    return begun[architecture]
-  }
+  const begun = new Map<Architecture, Promise<Uint8Array>>()
+  return (architecture) => begun.getOrInsertComputed(architecture, () => find(architecture, say))
 }

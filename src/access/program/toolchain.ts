@@ -1,6 +1,7 @@
 /** The one release of Go that builds the nodes' program. Another would give other digests. */
+
 import { createHash } from 'node:crypto'
-import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempDisposableSync, renameSync, writeFileSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { FailedError } from '../../base/errors.ts'
@@ -37,18 +38,14 @@ export async function unpack(zip: Uint8Array, checksum: string, into: string): P
   const files = unzipSync(zip, { filter: fits })
   if (checksumOf(files) !== checksum) throw new FailedError(`the download of ${goVersion} has a wrong checksum`)
   mkdirSync(dirname(into), { recursive: true })
-  const fresh = mkdtempSync(`${into}.`)
-  try {
-    for (const [name, bytes] of Object.entries(files)) {
-      const path = name.replace(/^[^@]*@[^/]*\//, '')
-      mkdirSync(dirname(join(fresh, path)), { recursive: true })
-      writeFileSync(join(fresh, path), bytes, { mode: /^(bin|pkg\/tool)\//.test(path) ? 0o755 : 0o644 })
-    }
-    // Another process may have been faster.
-    if (!existsSync(into)) renameSync(fresh, into)
-  } finally {
-    rmSync(fresh, { recursive: true, force: true })
+  using fresh = mkdtempDisposableSync(`${into}.`)
+  for (const [name, bytes] of Object.entries(files)) {
+    const path = name.replace(/^[^@]*@[^/]*\//, '')
+    mkdirSync(dirname(join(fresh.path, path)), { recursive: true })
+    writeFileSync(join(fresh.path, path), bytes, { mode: /^(bin|pkg\/tool)\//.test(path) ? 0o755 : 0o644 })
   }
+  // Another process may have been faster.
+  if (!existsSync(into)) renameSync(fresh.path, into)
 }
 
 async function download(into: string): Promise<void> {

@@ -31,21 +31,21 @@ export async function watchChurn(
   const signal = options.signal ? AbortSignal.any([options.signal, stop.signal]) : stop.signal
   const churn: Churn[] = []
   const problems = new Set<string>()
-  const owners = new Owners(kube)
+  const note = (error: unknown) => void problems.add(messageOf(error))
+  const ownerOf = ownerFinder(kube, (await kube.list({ apiVersion: 'batch/v1', kind: 'CronJob' }).catch(note)) ?? [])
   const watchKind = async (ref: (typeof kinds)[number]) => {
     const watch = { signal, sleep: clock.sleep.bind(clock), onTrouble: (why: string) => void problems.add(why) }
     for await (const change of changes(kube, ref, watch)) {
       const atMs = clock.nowMs()
       if (!isRelevant(ref.kind, change)) continue
       const { namespace, name } = change.object.metadata
-      const owner = await owners.of(change.object)
+      const owner = await ownerOf(change.object)
       const one = { atMs, kind: ref.kind, verb: change.verb, namespace: namespace ?? '', name, owner }
       churn.push(one)
       options.onChurn?.(one)
     }
   }
-  await owners.learnCronJobs().catch((error: unknown) => problems.add(messageOf(error)))
-  const watching = kinds.map((ref) => watchKind(ref).catch((error: unknown) => problems.add(messageOf(error))))
+  const watching = kinds.map((ref) => watchKind(ref).catch(note))
   await pause(clock, options.durationMs, signal)
   stop.abort()
   await Promise.all(watching)
@@ -89,38 +89,23 @@ const owned = z.object({
 const ownerReference = (object: KubeObject) => owned.safeParse(object).data?.metadata.ownerReferences?.[0]
 
 /** Finds an object's owner. For the pod of a Job, that is the Job's CronJob. */
-class Owners {
-  private readonly kube: KubeApi
-  private readonly jobs = new Map<string, Promise<string | null>>()
-  private readonly cronJobs = new Set<string>()
-
-  constructor(kube: KubeApi) {
-    this.kube = kube
+function ownerFinder(kube: KubeApi, cronJobs: readonly KubeObject[]): (object: KubeObject) => Promise<string | null> {
+  const jobs = new Map<string, Promise<string | null>>()
+  async function cronJobOf(namespace: string, job: string): Promise<string | null> {
+    const found = await kube.get({ apiVersion: 'batch/v1', kind: 'Job' }, job, namespace).catch(nullIfFailed)
+    const owner = found && ownerReference(found)
+    if (owner) return `${owner.kind}/${owner.name}`
+    // The Job is already deleted. Its name is its CronJob's, with the minute when it was due.
+    const name = /^(.+)-\d{8,}$/.exec(job)?.[1]
+    const exists = cronJobs.some(({ metadata }) => metadata.namespace === namespace && metadata.name === name)
+    return exists ? `CronJob/${name}` : null
   }
-
-  async learnCronJobs(): Promise<void> {
-    for (const { metadata } of await this.kube.list({ apiVersion: 'batch/v1', kind: 'CronJob' }))
-      this.cronJobs.add(`${metadata.namespace}/${metadata.name}`)
-  }
-
-  async of(object: KubeObject): Promise<string | null> {
+  return async (object) => {
     const owner = ownerReference(object)
     if (!owner) return null
     const own = `${owner.kind}/${owner.name}`
     if (owner.kind !== 'Job') return own
     const namespace = object.metadata.namespace ?? ''
-    const key = `${namespace}/${owner.name}`
-    const cronJob = this.jobs.get(key) ?? this.cronJobOf(namespace, owner.name)
-    this.jobs.set(key, cronJob)
-    return (await cronJob) ?? own
-  }
-
-  private async cronJobOf(namespace: string, job: string): Promise<string | null> {
-    const found = await this.kube.get({ apiVersion: 'batch/v1', kind: 'Job' }, job, namespace).catch(nullIfFailed)
-    const owner = found && ownerReference(found)
-    if (owner) return `${owner.kind}/${owner.name}`
-    // The Job is already deleted. Its name is its CronJob's, with the minute when it was due.
-    const name = /^(.+)-\d{8,}$/.exec(job)?.[1]
-    return name !== undefined && this.cronJobs.has(`${namespace}/${name}`) ? `CronJob/${name}` : null
+    return (await jobs.getOrInsertComputed(`${namespace}/${owner.name}`, () => cronJobOf(namespace, owner.name))) ?? own
   }
 }

@@ -144,8 +144,7 @@ class Seen {
     this.exists = true
     this.sockets = sockets
     for (const { destination, kind } of routes) {
-      const route = this.routes.get(destination) ?? { asked: 0, unicast: 0, answers: new Set() }
-      this.routes.set(destination, route)
+      const route = this.routes.getOrInsert(destination, { asked: 0, unicast: 0, answers: new Set() })
       route.asked += 1
       if (kind === 'unicast') route.unicast += 1
       route.answers.add(`netlink: ${kind}`)

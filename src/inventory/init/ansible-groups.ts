@@ -23,8 +23,7 @@ function collection(file: string) {
   const groups = new Map<string, Group>()
   let entries = 0
   function group(name: string): Group {
-    const known = groups.get(name) ?? { hosts: new Map(), children: new Set(), vars: Object.create(null) }
-    groups.set(name, known)
+    const known = groups.getOrInsert(name, { hosts: new Map(), children: new Set(), vars: Object.create(null) })
     refusePast(limits.groups, groups.size, file)
     return known
   }
@@ -40,11 +39,7 @@ function collection(file: string) {
       [''],
     )
     if (!names.every(isHostName)) return 'expected a host: a name or an address, perhaps with :port'
-    for (const name of names)
-      hosts
-        .set(name, hosts.get(name) ?? [])
-        .get(name)
-        ?.push(vars)
+    for (const name of names) hosts.getOrInsert(name, []).push(vars)
     return null
   }
   return { groups, group, addHosts }

@@ -50,10 +50,8 @@ export function ansibleHosts(file: string, groups: Groups, varsFile: (path: stri
   const lineOf = linesOfDescent(groups)
   const inInventory = new Map([...groups].map(([group, { vars }]) => [group, aboutSsh(vars)]))
   const inFiles = new Map<string, Vars>()
-  const fileOf = (group: string): Vars => {
-    if (!inFiles.has(group)) inFiles.set(group, aboutSsh(varsFile(`group_vars/${group}`)))
-    return inFiles.get(group) ?? {}
-  }
+  const fileOf = (group: string): Vars =>
+    inFiles.getOrInsertComputed(group, () => aboutSsh(varsFile(`group_vars/${group}`)))
   let memberships = 0
   const found = [...Map.groupBy(entries, ({ name }) => name)].map(([name, listed]) => {
     const all = listed.flatMap(({ group }) => {
