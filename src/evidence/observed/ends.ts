@@ -1,4 +1,5 @@
 /** Who had an address, and what the policies say of a connection between two such ends. Pure. */
+
 import { isIPv6 } from 'node:net'
 import ipaddr from 'ipaddr.js'
 import type { KubePod } from '../../access/kube/facts.ts'
@@ -8,8 +9,8 @@ import { isUnderRules } from '../../cluster/policies/cilium-rules.ts'
 import { type End, evaluatorOf, type Flow, policiesOf } from '../../cluster/policies/verdict.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { apiBackends, enforcerOf } from '../../traffic/probes/candidates.ts'
-import { type Backend, backendsOf } from '../../traffic/probes/pair-policies.ts'
+import { enforcerOf } from '../../traffic/probes/candidates.ts'
+import { apiBackends, type Backend, backendsOf } from '../../traffic/probes/pair-policies.ts'
 import { hostNetworkRules, opensPort } from '../diagnosis/host-network-policies.ts'
 import { isLongGone, type PodLife, workloadName } from './pod-lives.ts'
 import type { Connection } from './schema.ts'

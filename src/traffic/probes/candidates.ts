@@ -3,14 +3,13 @@
 import { isIP } from 'node:net'
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
-import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { type End, evaluatorOf, type Flow, type Verdict } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
-import { type Backend, backendsOf, commonVerdict, hostEnd, nodeEnd } from './pair-policies.ts'
+import { apiBackends, backendsOf, commonVerdict, hostEnd, nodeEnd } from './pair-policies.ts'
 import {
   destinationText,
   externalEnd,
@@ -279,13 +278,5 @@ export function enforcerOf(facts: Facts): Enforcer {
 
 /** The name of no node. Policies then see a node without pods. */
 const withoutPods = ''
-
-/** The Service of the API leads to the servers themselves. */
-export function apiBackends(facts: Facts): Backend[] {
-  return serversOf(facts).map((node) => ({
-    end: hostEnd(node.name, facts),
-    port: Number(node.k3s.flags['https-listen-port']?.value ?? 6443),
-  }))
-}
 
 const nodeOf = (end: End) => (end.kind === 'pod' ? end.pod.node : end.kind === 'node' ? end.name : null)

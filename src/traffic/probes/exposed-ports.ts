@@ -3,6 +3,7 @@ import { podsBehind } from '../../access/kube/services.ts'
 import type { Connect } from '../../access/tcp.ts'
 import { virtualApiAddresses } from '../../cluster/k3s/virtual-address.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { hasEnded } from '../../cluster/pods/readiness.ts'
 import { withPathFields } from '../../model/earlier-releases/paths.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { ExposedPortsFacts, TrafficPath } from './facts.ts'
@@ -59,8 +60,7 @@ export function exposedPortsOf(facts: Facts): ExposedPort[] {
   })
   // Also of pods that are not ready: a port must not count as removed because its pod fails.
   const ofPods = facts.kube.pods.flatMap((pod) => {
-    const hasEnded = pod.phase === 'Succeeded' || pod.phase === 'Failed'
-    const address = pod.hostNetwork || hasEnded ? null : nodeAddress(pod.node ?? '', facts)
+    const address = pod.hostNetwork || hasEnded(pod) ? null : nodeAddress(pod.node ?? '', facts)
     return address === null ? [] : pod.hostPorts.map((port) => of('host-port', pod, address, port))
   })
   const ofApi = virtualApiAddresses(facts).map(({ address }) =>

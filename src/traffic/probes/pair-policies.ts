@@ -2,6 +2,7 @@ import { isIPv6 } from 'node:net'
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import { isFlannelTunnel } from '../../cluster/flannel/names.ts'
+import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { decidersOf } from '../../cluster/policies/compare.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../../cluster/policies/enforcers.ts'
@@ -46,14 +47,17 @@ export function isWitness(facts: Facts, pair: Path): boolean {
   })
 }
 
-/** The API's Service has no pods: the servers answer. */
+/** The Service of the API leads to the servers themselves. */
+export function apiBackends(facts: Facts): Backend[] {
+  return serversOf(facts).map((node) => ({
+    end: hostEnd(node.name, facts),
+    port: Number(node.k3s.flags['https-listen-port']?.value ?? 6443),
+  }))
+}
+
 function flowsToApi(facts: Facts, { from, to }: Path): Flow[] {
   const source = to === 'service:default/kubernetes' ? sourceOf(facts, from) : null
-  const servers = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server')
-  return servers.flatMap(({ name, k3s }) => {
-    const port = Number(k3s.flags['https-listen-port']?.value ?? 6443)
-    return source ? { from: source, to: hostEnd(name, facts), port, protocol: 'TCP' as const } : []
-  })
+  return source ? apiBackends(facts).map(({ end, port }) => ({ from: source, to: end, port, protocol: 'TCP' })) : []
 }
 
 /** Policies that allow a pair under kube-router, and not under Cilium. Empty: both decide alike. */

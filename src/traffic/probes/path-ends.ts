@@ -6,10 +6,9 @@ import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { hasEnded } from '../../cluster/pods/readiness.ts'
 import type { End, Flow } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { apiBackends } from './candidates.ts'
 import { outside } from './exposed-ports.ts'
 import type { TrafficPath } from './facts.ts'
-import { type Backend, backendsOf, nodeEnd, sourceOf } from './pair-policies.ts'
+import { apiBackends, type Backend, backendsOf, nodeEnd, sourceOf } from './pair-policies.ts'
 import { nodeAt, type Path, podOf } from './pairs.ts'
 
 type Service = Facts['kube']['services'][number]
