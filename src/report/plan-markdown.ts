@@ -44,7 +44,7 @@ export function planMarkdown(plan: Plan, tested?: string): string {
           `${plain(what)}: ${duration(expectedMs)}`,
         ]),
         ...summary.open.map(({ from, to, what, lastsMs }) => [
-          `Unprotected from ${code(from)} to ${to === null ? 'the end' : code(to)}`,
+          `Unprotected from ${code(from)} to ${code(to)}`,
           plain(`${what}: about ${duration(lastsMs)}`),
         ]),
         ...summary.pointsOfNoReturn.map(({ from, why }) => [`Rollback from ${code(from)} on`, plain(why)]),

@@ -31,7 +31,7 @@ export interface PlanSummary {
   /** Steps with changes that cannot be rolled back. */
   oneWay: PlannedStep[]
   /** What is unprotected between two steps, and for how long. `to` null: until the end. */
-  open: { from: string; to: string | null; what: string; lastsMs: number }[]
+  open: { from: string; to: string; what: string; lastsMs: number }[]
   /** Steps after which a rollback costs more, and why. */
   pointsOfNoReturn: { from: string; why: string }[]
   /** Without errors and without the time for answers. */
@@ -80,14 +80,9 @@ export function takesMs(steps: readonly PlannedStep[]): number {
 /** An exposure lasts until a step states the next one. The last one is the final state, so it is left out. */
 function openSpans(steps: readonly PlannedStep[]): PlanSummary['open'] {
   const stated = steps.flatMap(({ stepId, exposure }, at) => (exposure === undefined ? [] : [{ stepId, exposure, at }]))
-  return stated.slice(0, -1).map(({ stepId, exposure, at }, index) => {
+  return stated.flatMap(({ stepId, exposure, at }, index) => {
     const next = stated[index + 1]
-    return {
-      from: stepId,
-      to: next?.stepId ?? null,
-      what: exposure,
-      lastsMs: takesMs(steps.slice(at, next && next.at + 1)),
-    }
+    return next ? { from: stepId, to: next.stepId, what: exposure, lastsMs: takesMs(steps.slice(at, next.at + 1)) } : []
   })
 }
 

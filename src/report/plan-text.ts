@@ -96,8 +96,7 @@ function totals(plan: Plan, colours: Colours, { width, tested }: PlanOptions, is
   const moreOutages = isWhole ? 0 : outages.length - shownOutages
   const changes = `${summary.changes || 'none'} ${where.join(' and ')}`.trim()
   const open = summary.open.map(
-    ({ from, to, what, lastsMs }) =>
-      `${what}, from ${from} ${to === null ? 'on' : `to ${to}, about ${duration(lastsMs)}`}`,
+    ({ from, to, what, lastsMs }) => `${what}, from ${from} to ${to}, about ${duration(lastsMs)}`,
   )
   return indentedTable(
     [
