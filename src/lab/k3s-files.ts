@@ -6,11 +6,11 @@ import type { OwnFile } from './own-file.ts'
 import type { PodNetwork } from './pod-network.ts'
 
 /**
- * Where the flags of K3s are. `execstart` and `config.yaml`: all of them there, with flannel-backend and
+ * Where the flags of K3s are. `execstart`: all of them there, with flannel-backend and
  * disable-network-policy. `default`: `--cluster-init` or `--server` in ExecStart, the others in config.yaml, and
  * nothing about flannel and policies.
  */
-export type K3sConfigPlace = 'default' | 'execstart' | 'config.yaml'
+export type K3sConfigPlace = 'default' | 'execstart'
 
 /** Flags that a node has besides those it needs to join, by where they are. */
 export interface OwnFlags {
@@ -65,8 +65,8 @@ export function k3sFiles(settings: K3sSettings): NodeFile[] {
   if (isServer && settings.disable.length > 0) common.push(['disable', settings.disable])
 
   const all = isServer ? [...joining, ...common, ...network] : common
-  const inExecStart = [...(place === 'default' ? joining : place === 'execstart' ? all : []), ...(own?.execStart ?? [])]
-  const inConfig = [...(place === 'default' ? common : place === 'config.yaml' ? all : []), ...(own?.config ?? [])]
+  const inExecStart = [...(place === 'default' ? joining : all), ...(own?.execStart ?? [])]
+  const inConfig = [...(place === 'default' ? common : []), ...(own?.config ?? [])]
   const config = '/etc/rancher/k3s/config.yaml'
   const yaml = (path: string, flags: readonly Setting[]): NodeFile[] =>
     flags.length === 0 ? [] : [{ path, content: yamlText(Object.fromEntries(flags)), mode: 0o600 }]

@@ -7,10 +7,9 @@ import { bootMachines, machineOf } from './boot.ts'
 import { removeCgroups } from './cgroups.ts'
 import { applyWorkload, startCluster, waitForKubeRouter } from './cluster.ts'
 import { type Component, chooseComponents } from './components.ts'
-import type { LabDatastore } from './datastores.ts'
 import { type Fault, type FaultName, mishaps } from './faults.ts'
 import { prepareHost } from './host.ts'
-import { checkHosts, type HostChoice } from './hosts/choice.ts'
+import { checkHosts } from './hosts/choice.ts'
 import type { HostKind } from './hosts/kinds.ts'
 import { prepareHosts } from './hosts/prepare.ts'
 import type { K3sConfigPlace } from './k3s-files.ts'
@@ -32,33 +31,22 @@ import type { RealK3s } from './real-k3s.ts'
 import { ensureRootfs } from './rootfs.ts'
 import type { Scenario } from './scenarios/scenario.ts'
 import { type ScenarioName, scenarios } from './scenarios/scenarios.ts'
-import { serversAndDatastore } from './shape.ts'
+import { type Shape, serversAndDatastore } from './shape.ts'
 import { checkLabExists, checkNameIsFree, type LabState, labNames, readState, writeState } from './state.ts'
-import type { VmChoice } from './vm/choice.ts'
 import { checkVms, prepareVms } from './vm/prepare.ts'
 import { isEmulated } from './vm/qemu.ts'
 
-export interface LabOptions extends PodNetwork {
+export interface LabOptions extends PodNetwork, Shape {
   /** Default `lab`. */
   name?: string
-  /** Default 3; with SQLite 1. */
-  servers?: number
-  /** Default: sqlite for one server, where its K3s has that; else etcd. */
-  datastore?: LabDatastore
+
   /** Packaged components that K3s must not run. */
   disabled?: readonly Component[]
   /** Default `healthy`. */
   scenario?: ScenarioName
   /** A copy of another cluster, instead of a scenario. */
   twin?: Scenario
-  /** Default: the scenario's number, or 1. */
-  agents?: number
-  /** The backend of `iptables` on the nodes. Default: the scenario's, or nft. */
-  iptables?: 'nft' | 'legacy'
-  /** The nodes that are virtual machines. Default: none. */
-  vm?: VmChoice | undefined
-  /** The nodes that have the habits of another system. Default: none. */
-  host?: HostChoice | undefined
+
   k3sConfig?: K3sConfigPlace
   /** Default: the project's kit. A function is called when the other options are checked. */
   k3s?: LabK3s | (() => Promise<RealK3s>)

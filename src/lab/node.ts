@@ -12,7 +12,7 @@ import {
 } from 'node:fs'
 import { dirname } from 'node:path'
 import { FailedError } from '../base/errors.ts'
-import { type Ended, type ProgramOptions, run, startInBackground } from '../base/program.ts'
+import { type Ended, mustRun, type ProgramOptions, run, startInBackground } from '../base/program.ts'
 import { shellFile } from '../base/shell-file.ts'
 import { createCgroups, removeCgroups } from './cgroups.ts'
 import { waitUntil } from './host.ts'
@@ -54,9 +54,7 @@ export async function createMachine(
   ]
   for (const file of [...own, ...files]) writeOwnFile(machine, file)
   createOwnFolder(machine, '/etc/ssh')
-  const made = await run(['ssh-keygen', '-A', '-f', `${dir}/upper`])
-  if (made.code !== 0)
-    throw new FailedError(`ssh-keygen for ${machine.name} failed with exit code ${made.code}: ${made.stderr}`)
+  await mustRun(['ssh-keygen', '-A', '-f', `${dir}/upper`])
 }
 
 /** Writes into the node's layer of the overlay file system. The node must be off. */

@@ -5,10 +5,12 @@ import type { VmChoice } from './vm/choice.ts'
 
 /** The machines of a lab, as far as they were asked for. */
 export interface Shape {
+  /** Default 3; with SQLite 1. */
   servers?: number | undefined
+  /** Default: the scenario's number, or 1. */
   agents?: number | undefined
   datastore?: LabDatastore | undefined
-  /** The backend of `iptables` on the nodes. */
+  /** The backend of `iptables` on the nodes. Default: the scenario's, or nft. */
   iptables?: 'nft' | 'legacy' | undefined
   vm?: VmChoice | undefined
   host?: HostChoice | undefined

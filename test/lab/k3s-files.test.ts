@@ -79,18 +79,7 @@ describe('where flags are', () => {
     )
   })
 
-  test('config.yaml: all flags there, and no arguments', () => {
-    expect(unitOf(s2, 'config.yaml')).toContain('    server \\\n\n')
-    expect(parse(configOf(s2, 'config.yaml') ?? '')).toEqual({
-      server: 'https://192.168.77.11:6443',
-      'node-ip': '192.168.77.12',
-      disable: ['traefik', 'coredns'],
-      'flannel-backend': 'vxlan',
-      'disable-network-policy': false,
-    })
-  })
-
-  test.each(['default', 'execstart', 'config.yaml'] as const)('%s: an agent gets no server-only flag', (place) => {
+  test.each(['default', 'execstart'] as const)('%s: an agent gets no server-only flag', (place) => {
     const files = filesOf(a1, place)
     const all = Object.values(files).map((file) => file.content)
     expect(all.join('')).not.toMatch(/flannel|disable|cluster-init/)
@@ -101,12 +90,9 @@ describe('where flags are', () => {
     })
   })
 
-  test.each(['default', 'execstart', 'config.yaml'] as const)(
-    '%s: only the environment file has the token',
-    (place) => {
-      for (const [path, file] of Object.entries(filesOf(s1, place))) {
-        expect(file.content.includes('secret')).toBe(path.endsWith('.env'))
-      }
-    },
-  )
+  test.each(['default', 'execstart'] as const)('%s: only the environment file has the token', (place) => {
+    for (const [path, file] of Object.entries(filesOf(s1, place))) {
+      expect(file.content.includes('secret')).toBe(path.endsWith('.env'))
+    }
+  })
 })

@@ -5,7 +5,7 @@ export const networkPolicy = { apiVersion: 'networking.k8s.io/v1', kind: 'Networ
 export const ciliumNetworkPolicy = { apiVersion: 'cilium.io/v2', kind: 'CiliumNetworkPolicy' }
 
 /** Facts name every key. The API leaves out empty ones, and so do the manifests. */
-function trimmed(value: unknown): unknown {
+export function trimmed(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(trimmed)
   if (typeof value !== 'object' || value === null) return value
   const entries = Object.entries(value).filter(([key, one]) => {

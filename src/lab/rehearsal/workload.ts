@@ -1,6 +1,8 @@
 import type { KubeFacts, KubePod } from '../../access/kube/facts.ts'
 import type { PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
+import { hasEnded } from '../../cluster/pods/readiness.ts'
 import { workloadOf, workloadTitle } from '../../cluster/pods/workload.ts'
+import { networkPolicy, trimmed } from '../../cluster/policies/manifests.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import { type Component, isMadeBy } from '../components.ts'
 import type { Images } from '../images.ts'
@@ -31,7 +33,6 @@ interface Copied {
   hostNetwork: boolean
 }
 
-const isOver = ({ phase }: KubePod) => phase === 'Succeeded' || phase === 'Failed'
 const isDns = ({ namespace, labels }: KubePod) => namespace === 'kube-system' && labels['k8s-app'] === 'kube-dns'
 const ownLabels = (labels: Labels): Labels =>
   Object.fromEntries(Object.entries(labels).filter(([key]) => !perPod.test(key)))
@@ -48,7 +49,7 @@ export function placeholdersFor(
   const isOwn = (object: { namespace: string; name: string }) => !isMadeBy(packaged, object)
   const running = kube.pods
     .filter(isOwn)
-    .filter((pod) => !isOver(pod) && !isDns(pod) && !/^(Job|Node)\//.test(pod.owner ?? ''))
+    .filter((pod) => !hasEnded(pod) && !isDns(pod) && !/^(Job|Node)\//.test(pod.owner ?? ''))
   const groups = Map.groupBy(running, workloadTitle)
   const all = [...groups.values()].flatMap(copyOf)
   // Those that most policies could be about: a namespace with policies comes first.
@@ -194,30 +195,13 @@ const serviceOf = (
 })
 
 function policyOf(namespace: string, name: string, spec: PolicySpec, { ofRange }: Addresses): Manifest {
-  const peer = ({ podSelector, namespaceSelector, ipBlock }: PolicyPeer) => ({
-    ...(podSelector === null ? {} : { podSelector }),
-    ...(namespaceSelector === null ? {} : { namespaceSelector }),
-    ...(ipBlock === null ? {} : { ipBlock: blockOf(ipBlock) }),
-  })
+  const peer = (one: PolicyPeer) => ({ ...one, ipBlock: one.ipBlock && blockOf(one.ipBlock) })
   const blockOf = ({ cidr, except }: NonNullable<PolicyPeer['ipBlock']>) => {
     const range = ofRange(cidr)
     // The API refuses an exception that is not in the range.
     return { cidr: range, except: except.map(ofRange).filter((one) => one !== range && isInCidr(one, range)) }
   }
-  const port = ({ protocol, port, endPort }: PolicySpec['ingress'][number]['ports'][number]) => ({
-    protocol,
-    ...(port === null ? {} : { port }),
-    ...(endPort === null ? {} : { endPort }),
-  })
-  return {
-    apiVersion: 'networking.k8s.io/v1',
-    kind: 'NetworkPolicy',
-    metadata: { name, namespace },
-    spec: {
-      podSelector: spec.podSelector,
-      ...(spec.policyTypes === null ? {} : { policyTypes: spec.policyTypes }),
-      ingress: spec.ingress.map(({ from, ports }) => ({ from: from.map(peer), ports: ports.map(port) })),
-      egress: spec.egress.map(({ to, ports }) => ({ to: to.map(peer), ports: ports.map(port) })),
-    },
-  }
+  const ingress = spec.ingress.map(({ from, ports }) => ({ from: from.map(peer), ports }))
+  const egress = spec.egress.map(({ to, ports }) => ({ to: to.map(peer), ports }))
+  return { ...networkPolicy, metadata: { name, namespace }, spec: Object(trimmed({ ...spec, ingress, egress })) }
 }
