@@ -28,7 +28,7 @@ export const ciliumToFlannel = defineRunbook({
     phase('checks', 'Checks', [
       builtin['inventory-complete']({ goal }),
       builtin['control-plane-whole']({ goal }),
-      builtin['k3s-as-expected']({ goal, restart: 'held' }),
+      builtin['k3s-as-expected']({ goal }),
       builtin['cilium-removable'](),
       builtin['rule-sets']({ goal }),
       builtin['nobody-interferes']({ goal }),

@@ -17,7 +17,7 @@ export const kubeProxyReplacement = defineRunbook({
     phase('checks', 'Checks', [
       builtin['inventory-complete']({ goal }),
       builtin['cluster-whole']({ goal }),
-      builtin['k3s-as-expected']({ goal, restart: 'held' }),
+      builtin['k3s-as-expected']({ goal }),
       builtin['release-fits']({ values }),
       builtin['kernels-fit']({ goal }),
       builtin['nobody-interferes']({ goal }),

@@ -58,7 +58,7 @@ export const moveChecks = ({
 }) => [
   builtin['inventory-complete'](), // the inventory lists exactly the cluster's nodes
   builtin['cluster-whole'](), // the cluster is healthy
-  builtin['k3s-as-expected']({ restart: 'held' }), // migrate understands K3s' flags, and can edit them
+  builtin['k3s-as-expected'](), // migrate understands K3s' flags, and can edit them
   builtin['api-found'](), // Cilium's agent will reach the API from every node
   builtin['rule-sets']({ besideFlannel }), // migrate understands the nodes' firewall rules
   builtin['ranges-free']({ besideFlannel }), // Cilium's pod range and tunnel port are free, and the MTU fits

@@ -50,7 +50,7 @@ const withoutMove = (stages: Stage[]): Phase[] => [
   ...begin([
     builtin['inventory-complete']({ goal }),
     builtin['cluster-whole']({ goal }),
-    builtin['k3s-as-expected']({ goal, restart: restartsK3s(stages) ? 'held' : 'none' }),
+    builtin['k3s-as-expected']({ goal }),
     builtin['nobody-interferes']({ goal }),
     builtin['writes-allowed']({ restartsK3s: restartsK3s(stages) }),
     builtin['agents-can-start'](),

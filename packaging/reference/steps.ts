@@ -92,7 +92,7 @@ function rowsOf(steps: readonly [string, Declaration][], isMerged: boolean): str
 export function stepTables(): string {
   const phases = runbookOf(inPlaceRunbook, inventory).phases({}, facts)
   const order = phases.flatMap(({ steps }) => steps.map(({ id }) => id))
-  const all = tables.flatMap((one: StepTable) => Object.entries(one))
+  const all = tables.flatMap((one: StepTable) => Object.entries(one)).filter(([, one]) => bodyOf(one).title !== '')
   const head = ['step (options)', 'what it does or checks']
   return [
     '## The move in place\n',

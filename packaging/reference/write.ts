@@ -3,6 +3,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { readResults } from '../../bench/gate/result.ts'
 import { toolVersion } from '../../src/base/version.ts'
+import { catalogueText } from './catalogue.ts'
 import { commandTables } from './commands.ts'
 import { findingTable } from './findings.ts'
 import { figureTables, newestRelease, ofMinor, proofsOf, triedTable } from './gate.ts'
@@ -13,6 +14,7 @@ import { jsonSchemas } from './json-schemas.ts'
 import { withGenerated } from './markdown.ts'
 import { pictureWithCaption, readPictured } from './pictured.ts'
 import { releaseTable } from './releases.ts'
+import { rulesPage } from './rules.ts'
 import { describedRunbooks } from './runbooks.ts'
 import { ranOnBuilds, roundTripProofs, slowResults, slowTestTables } from './slow-tests.ts'
 import { stepTables } from './steps.ts'
@@ -33,6 +35,8 @@ const newestResults = () => ofMinor(newestRelease(readResults()), readResults())
 const ranNow = () => ranOnBuilds(slowResults(), toolVersion())
 
 export const generatedFiles = async (): Promise<Generated[]> => [
+  ['src/library/catalogue.ts', catalogueText()],
+  ['docs/reference/rules.md', rulesPage()],
   ['src/cli/runbooks.json', `${JSON.stringify(describedRunbooks(), null, 2)}\n`],
   ['node-program/internal/requests/generated.go', goRequests()],
   ['inventory/schema.json', jsonSchemaText()],

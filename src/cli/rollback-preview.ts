@@ -1,15 +1,17 @@
+import { within } from '../base/within.ts'
+import { openHarms, refuseRollback } from '../engine/harms.ts'
 import { joinedPlan, joinedState } from '../engine/joined-runs.ts'
 import type { Plan } from '../engine/model.ts'
+import { rollbackTowards } from '../engine/next-commands.ts'
 import { rollbackSteps } from '../engine/rollback.ts'
 import type { RunContext } from '../engine/session.ts'
 import type { RunState } from '../engine/state.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import type { World } from '../model/steps/world.ts'
 import { costsOf, previewText } from '../report/rollback-preview.ts'
-import { rollbackText } from '../report/rollback-text.ts'
+import { harmsText, rollbackText } from '../report/rollback-text.ts'
 import type { TextOptions } from '../report/table.ts'
 import { isUrgent, outlookOf, urgentLookMs } from '../rollback/rounds/rounds.ts'
-import { beginsWithSwitch } from '../run/look-first.ts'
 import { goalOfRun } from '../run/rollback-runs.ts'
 
 interface ToPreview {
@@ -42,15 +44,20 @@ export async function previewOf(
     : null
   // If no node has answered in so short a time, that says more about this machine than about the nodes.
   const outlook = isHurried && seen?.observed.nodes.length === 0 ? null : seen
-  // A switch back waits for no node. The rollback checks the cluster in any case, once it has the locks.
   const undone = steps.flatMap(({ intents }) => intents)
-  const down = outlook && [...outlook.observed.silent.keys()]
+  const down = [...(outlook?.observed.silent.keys() ?? [])]
   // If no node answers, the rollback says why when it tries to lock them.
-  const isChecked = !beginsWithSwitch(state) && outlook?.observed.nodes.length !== 0
-  const findings = (isChecked && (await checkRollback?.(state, undone, down, to))) || []
-  if (goal === null) return { text: rollbackText({ runId, plan, state, steps, to, findings }, options), costs: [] }
-  return {
-    text: previewText({ runId, plan, state, goal, to, outlook, findings, offersFlannel }, options),
-    costs: costsOf({ outlook }),
-  }
+  const isChecked = checkRollback && (goal === null || (outlook?.observed.nodes.length ?? 0) > 0)
+  const checking = isChecked ? checkRollback(state, undone, down, to) : Promise.resolve([])
+  // A switch back waits for nothing. The rollback checks the cluster in any case, once it has made it.
+  const findings = (await (isHurried ? within(world.clock, urgentLookMs, checking) : checking)) ?? []
+  if (!isHurried) refuseRollback(findings, options.isAsked, rollbackTowards(to))
+  const harms = openHarms(findings)
+  const shown = { runId, plan, state, to, findings: findings.filter((one) => !harms.includes(one)) }
+  const costs = [...harms.map(({ detail }) => detail), ...costsOf({ outlook })]
+  const text =
+    goal === null
+      ? rollbackText({ ...shown, steps }, options)
+      : previewText({ ...shown, goal, outlook, offersFlannel }, options)
+  return { text: text + harmsText(harms, options), costs }
 }

@@ -109,6 +109,7 @@ async function runWaves<Facts, World>(
     isRollback: false,
   }
   for await (const wave of wavesOf(session, isNote ? { ...step, waves: undefined } : step, start)) {
+    await checkEffects(session, step, wave.targets)
     if (!isNote) await readFacts(session, step, wave.targets)
     const jobs: Job[] = []
     for (const target of wave.targets) {
@@ -121,6 +122,18 @@ async function runWaves<Facts, World>(
     )
     await endOnTrouble(session, step.id, planned.title, ends.filter(isTrouble))
   }
+}
+
+/** A change that was interrupted is finished first. */
+async function checkEffects<Facts, World>(
+  session: Session<Facts, World>,
+  { id: stepId, title, effects }: ChangeStep<Facts, World>,
+  targets: readonly Target[],
+): Promise<void> {
+  const [{ checkStep }, [target]] = [session.context, targets]
+  if (!checkStep || !effects || !target || targets.some((one) => hasBegun(taskOf(session, stepId, one)))) return
+  const check = { stepId, title, target, timeoutMs: checkLimitMs, what: 'the check of the rules' }
+  await checkWithin(session, check, (task) => checkStep(session.state(), { stepId, targets }, task))
 }
 
 const isTrouble = (end: { target: Target; trouble: Trouble | null }): end is TaskTrouble => end.trouble !== null

@@ -91,7 +91,8 @@ async function goForward<Facts, World>(session: Session<Facts, World>, until: st
   let phaseId: string | null = null
   for (const [index, planned] of wanted.entries()) {
     // A step that was reopened has a checkpoint, and has still to end.
-    if (state.checkpoints.includes(planned.stepId) && state.steps.get(planned.stepId)?.status !== 'started') continue
+    const isPassed = state.checkpoints.includes(planned.stepId) && state.steps.get(planned.stepId)?.status !== 'started'
+    if (isPassed && !isReliedOn(session, index)) continue
     // The run was past this place before the runbook gained the step.
     if (planned.gained && index < reached) continue
     if (planned.stage && lastStageAt !== -1 && index > lastStageAt) continue
@@ -121,6 +122,17 @@ async function goForward<Facts, World>(session: Session<Facts, World>, until: st
   await journal.append({ kind: 'run-finished' })
   context.emit({ kind: 'run-finished' })
   return 'finished'
+}
+
+/** Whether this step is a precondition of a change that has not begun. What it saw for an earlier command may be days old. */
+function isReliedOn<Facts, World>({ context: { plan }, steps, state }: Session<Facts, World>, at: number): boolean {
+  const gate = steps.get(plan.steps[at]?.stepId ?? '')
+  if (gate?.kind !== 'gate' || !gate.isPrecondition) return false
+  const next = plan.steps
+    .slice(at)
+    .map(({ stepId }) => steps.get(stepId))
+    .find((step) => step?.kind === 'change' && step.effects)
+  return next !== undefined && !isInForce(state(), next.id) && !state().checkpoints.includes(next.id)
 }
 
 const actsOnlyOnRollback = <Facts, World>(step: Step<Facts, World> | undefined): boolean =>

@@ -58,7 +58,7 @@ async function undoCanary<Facts, World>(
     // The question may have waited for hours, and another machine may have gone on.
     await session.locks.mustHold()
     await note(session, { stepId, target: CLUSTER }, `trial ${session.journal.entries.length}`, announcement)
-    await undoSteps(session, to)
+    await undoSteps(session, to, { isAutomatic: true })
     // A whole rollback has made its own check.
     const isChecked = to === null || (await checkAgain(session, checkId))
     return { lines: [isChecked ? `${undone}, and the traffic works as before.` : `${undone}.`], next }

@@ -183,6 +183,11 @@ export function bind<Facts, World, Wanted, Change>(
   return { ...operation, diff: (facts, target) => operation.diff(facts, target, wanted(facts, target)) }
 }
 
+/** What steps can do to a cluster, by name. src/model/rules/effects.ts adds them. */
+// biome-ignore lint/suspicious/noEmptyInterface: it is filled by declaration merging
+export interface Effects {}
+export type Effect = keyof Effects
+
 export type Level = 'fine' | 'warns' | 'blocks' | 'unknown'
 
 /** What a check found. Something that could not be checked is `unknown` and says why, never `fine`. */
@@ -273,6 +278,10 @@ interface StepBase {
 export interface ChangeStep<Facts, World> extends StepBase {
   readonly kind: 'change'
   readonly operation: BoundOperation<Facts, World>
+  /** The rules about these are checked in pre-flight, and again just before the step. */
+  readonly effects?: readonly Effect[]
+  /** Of the undo of one of its changes. A rollback checks the rules about these. */
+  undoEffects?(change: unknown): readonly Effect[]
   /** Resolved when planning, from the facts predicted for this step. */
   targets(facts: Facts): readonly Target[]
   readonly order: 'parallel' | 'serial'
@@ -357,6 +366,8 @@ export interface GateStep<Facts> extends StepBase {
   readonly isLimitFixed?: true
   /** What to type next, when the run was asked to stop here. Absent: resume or rollback. */
   readonly nextCommand?: string
+  /** The next step with effects relies on it. Until that step has begun, each command checks it again. */
+  readonly isPrecondition?: true
   /** Also checked when planning: this is what `migrate preflight` shows. */
   readonly preflight?: boolean
   when?(initial: Facts): boolean

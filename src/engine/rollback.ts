@@ -1,15 +1,17 @@
 import { BlockedError, InputError, messageOf } from '../base/errors.ts'
 import { checkpointName } from './checkpoint-name.ts'
 import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
+import { agreedHarms } from './harms.ts'
 import { idInRun, joinedPlan } from './joined-runs.ts'
 import { letGo } from './let-go.ts'
-import { type Plan, type PlannedStep, undoNote } from './model.ts'
+import { CLUSTER, type Plan, type PlannedStep, undoNote } from './model.ts'
 import { nextCommandText, reachableCheckpoints, rollbackTowards, toListCheckpoints } from './next-commands.ts'
 import { inReverseOrder } from './reverse-order.ts'
 import { inRounds } from './rounds.ts'
 import type { Down } from './rounds-model.ts'
 import { awaitLocks, changeStep, type RunContext, type Session, stateOfAll, stopRun, withSession } from './session.ts'
 import { type IntentState, nextTaskId, notUndone, type RunState } from './state.ts'
+import { note } from './task.ts'
 import { countAsUndone, type RollbackStep, targetsOf } from './undo.ts'
 
 /** A move has about a hundred checkpoints, and `status` knows which of them matter. */
@@ -78,7 +80,7 @@ async function recordMissed<Facts, World>(
  * Undoes the run's changes: in rounds if the context has them, and else in reverse order. Continues a rollback that was interrupted.
  * While nodes are down, it undoes what is safe without them, and stops.
  * @param to id of the step whose checkpoint is kept; null undoes everything
- * @throws BlockedError: one of the changes can't be undone, or the context's check refuses. Nothing was undone
+ * @throws BlockedError: one of the changes can't be undone, or a harm is not accepted. Only what was urgent was undone
  * @throws WorseError: the rollback has finished, and the cluster is worse off than before the run
  * @throws StoppedError, FailedError, InputError as execute
  */
@@ -86,8 +88,12 @@ export async function rollback<Facts, World>(context: RunContext<Facts, World>, 
   await withSession(context, (session) => undoSteps(session, to), { inHurry: true })
 }
 
-/** As rollback, within a session. */
-export async function undoSteps<Facts, World>(session: Session<Facts, World>, to: string | null): Promise<void> {
+/** As rollback, within a session. @param isAutomatic it takes back what has just failed, so no finding stops it */
+export async function undoSteps<Facts, World>(
+  session: Session<Facts, World>,
+  to: string | null,
+  { isAutomatic = false } = {},
+): Promise<void> {
   const { context, journal, locks } = session
   const state = session.state()
   if (state.finished === 'rolled-back') return
@@ -109,7 +115,12 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
     const down = await awaitLocks(session)
     await renew(session, (target) => slow.includes(target) && !locks.unlocked.includes(target), 'note')
     await noteUnrenewed(session, [...down.keys()])
-    await context.checkRollback?.(stateOfAll(session), undone, [...down.keys()], to)
+    const findings = (await context.checkRollback?.(stateOfAll(session), undone, [...down.keys()], to)) ?? []
+    const agreed = isAutomatic ? [] : await agreedHarms(findings, context.operator, command)
+    await context.goAheadDespite?.(findings, agreed)
+    for (const { accept, detail } of findings)
+      if (accept)
+        await note(session, { stepId: idInRun(wanted[0]?.stepId ?? ''), target: CLUSTER }, `harm ${detail}`, detail)
     return new Map([...down].map(([name, error]) => [name, messageOf(error.cause ?? error)]))
   }
   const begin = async (): Promise<void> => {
@@ -128,8 +139,6 @@ export async function undoSteps<Facts, World>(session: Session<Facts, World>, to
   }
   if (rounds) {
     const down = rounds.urgent(slow) === null ? await lookAround() : undefined
-    // What is urgent has waited for a slow node once already.
-    if (down === undefined && slow.length === 0) await context.checkRollback?.(stateOfAll(session), undone, null, to)
     await begin()
     await inRounds(session, rounds, command, async () => down ?? (await lookAround()))
     // The rounds have seen their goal. What is left needs no undo, or has gone with the undo of another step.

@@ -60,17 +60,20 @@ export interface RunContext<Facts, World> {
   canBeTakenOver?(state: RunState): boolean
   /** Called under the locks, before the run begins or goes on. It refuses by throwing. */
   checkWayForward?(state: RunState): Promise<void>
+  /** The same just before a step with effects changes these targets. */
+  checkStep?(state: RunState, next: { stepId: string; targets: readonly Target[] }, task: TaskContext): Promise<void>
   /**
-   * The same before a rollback.
-   * @param undone what it would undo
-   * @param down nodes that do not answer. null: urgent steps come before that is known, and then it is called again
+   * What a rollback would harm, and what makes it impossible. It changes nothing.
+   * @param down nodes that do not answer
    */
   checkRollback?(
     state: RunState,
     undone: readonly IntentState[],
-    down: readonly Target[] | null,
+    down: readonly Target[],
     to: string | null,
   ): Promise<readonly Finding[]>
+  /** The rollback goes ahead despite these findings. @param agreed the names of the harms to which the operator has agreed */
+  goAheadDespite?(findings: readonly Finding[], agreed: readonly string[]): Promise<void>
   /** For a rollback that has a goal. null: it undoes the steps in reverse order, and a failure ends it. */
   rounds?(plan: Plan, state: RunState, to: string | null, emit: Emit): Rounds | null
   /** Called just before a step that makes a rollback slower. @throws FindingsError */

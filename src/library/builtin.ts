@@ -42,8 +42,10 @@ import { originSteps } from '../rollback/take-over/steps.ts'
 import { baselineSteps } from '../traffic/judge/baseline.ts'
 import { parseDefinition } from './definition.ts'
 import { mistake, placeOf } from './place.ts'
+import { ruleSteps } from './rule-steps.ts'
 
 export const tables = [
+  ruleSteps,
   clusterChecks,
   nodeChecks,
   ciliumChecks,

@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { FailedError } from '../base/errors.ts'
 import { CLUSTER, type Finding, type GateStep, type Target } from '../engine/model.ts'
 import type { Facts } from '../model/facts/facts.ts'
-import { about, otherId } from '../model/steps/finding.ts'
+import { findingsOf, otherId } from '../model/steps/finding.ts'
 import { type Asking, answerOf, familyOf } from './answers.ts'
 import { id, isFunction, parseDefinition, text } from './definition.ts'
 import { placeOf } from './place.ts'
@@ -63,7 +63,7 @@ export function check(definition: CheckDefinition): Step {
   const targets = (facts: Facts): Target[] => targetsOf(on, facts, place)
   const finding = (facts: Facts, target: Target): Finding => {
     const problem = answerOf(facts, id, target)
-    const here = about(otherId, title).on(target === CLUSTER ? undefined : target)
+    const here = findingsOf(otherId, title, target === CLUSTER ? undefined : target)
     return problem === null ? here.fine('the check passed') : here.blocks(String(problem), fix)
   }
   const made: GateStep<Facts> & Asking = {

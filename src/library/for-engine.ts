@@ -8,7 +8,16 @@ import { type Asking, isAsking } from './answers.ts'
 import { seeManual } from './definition.ts'
 import { parseOptions } from './options.ts'
 import { calling, mistake } from './place.ts'
-import { type Insertion, partsOf, type Runbook, type RunbookContext, type RunbookParts, type Step } from './runbook.ts'
+import { isPlace, places, withRules } from './rule-steps.ts'
+import {
+  type Insertion,
+  type Phase,
+  partsOf,
+  type Runbook,
+  type RunbookContext,
+  type RunbookParts,
+  type Step,
+} from './runbook.ts'
 import { startingFrom } from './start-states.ts'
 
 export type EngineRunbook = engine.Runbook<Facts, World, unknown> & Pick<RunbookParts, 'startsFrom'>
@@ -60,16 +69,32 @@ function phasesOf(parts: RunbookParts, context: RunbookContext): engine.Phase<Fa
   }
   if (!Array.isArray(written as unknown) || !written.every(isPhase))
     throw mistake(parts.place, 'defineRunbook: phases: expected a list of phase(id, title, [steps])', seeManual)
-  const lists = written.map(({ steps }) => listed(steps, context, parts.place))
+  const isIncident = parts.unsettled !== undefined
+  const phases = written[0]?.id === checks.id ? written : [checks, ...written]
+  const lists = phases.map(({ steps }, at) =>
+    listed([at === 0 && !isIncident ? places : [], steps], context, parts.place),
+  )
   for (const insertion of parts.insertions) insert(lists, insertion, context, parts.name)
-  refuseRepeated(lists.flat(), parts)
-  return written.map(({ id, title, stage }, at) => ({
-    id,
-    title,
-    ...(stage && { stage }),
-    steps: (lists[at] ?? []).map(({ step }) => accepting(step, context.inventory)),
-  }))
+  const all = lists.flat().map(({ step }) => step)
+  const judging = (one: Listed): Listed[] => {
+    if (!isPlace(one.step)) return [{ ...one, step: accepting(one.step, context.inventory) }]
+    const isFirst = all.find((step) => isPlace(step) && step.id === one.step.id) === one.step
+    const step = isFirst ? withRules(one.step, all, context, isIncident) : null
+    return step ? [{ ...one, step }] : []
+  }
+  const kept = lists.map((list) => list.flatMap(judging))
+  refuseRepeated(kept.flat(), parts)
+  return phases
+    .map(({ id, title, stage }, at) => ({
+      id,
+      title,
+      ...(stage && { stage }),
+      steps: (kept[at] ?? []).map(({ step }) => step),
+    }))
+    .filter(({ id, steps }) => id !== checks.id || steps.length > 0)
 }
+
+const checks: Phase = { id: 'checks', title: 'Checks', steps: [] }
 
 const accepting = (step: EngineStep, { accept }: Inventory): EngineStep =>
   step.kind === 'gate'

@@ -49,6 +49,13 @@ export function rollbackText(
   ].join('\n')}\n`
 }
 
+/** The harms that a "yes" covers. */
+export const harmsText = (harms: readonly Finding[], { colour, width }: TextOptions): string =>
+  harms
+    .flatMap(({ detail }) => paragraph(visible(`${detail}.`), width, 'Harm: ', '  '))
+    .map((line) => `${createColors(colour).yellow(line)}\n`)
+    .join('')
+
 const afterwards = 'until you resume the run or roll back further'
 
 function effectRows({ outages, lasting, open }: RollbackEffects): [string, string][] {

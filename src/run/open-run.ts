@@ -6,11 +6,9 @@ import type { Connect } from '../access/tcp.ts'
 import { tryTcp } from '../access/tcp.ts'
 import { MigrateError } from '../base/errors.ts'
 import { guardMsOf, networkGuards } from '../changes/guard/network-guards.ts'
-import { saveOwnersValues } from '../changes/release/real-values.ts'
 import { isInTrial, isMigrated } from '../cluster/cilium/standing.ts'
 import { type FactsSources, factsReader } from '../collect/reader.ts'
 import { clusterFamilies, nodeFamilies } from '../collect/schema.ts'
-import { joinedPlan } from '../engine/joined-runs.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
 import type { Clock, FactsReader, Plan, ReadTargets } from '../engine/model.ts'
@@ -27,7 +25,6 @@ import type { OutageProbe, World } from '../model/steps/world.ts'
 import { safeWayBack } from '../moves/in-place/checkpoints.ts'
 import { aboutFailedStage } from '../moves/stages/failed.ts'
 import { tryWrites } from '../moves/writes/facts.ts'
-import { promisesValues } from '../rollback/drift/checks.ts'
 import { roundsOf } from '../rollback/rounds/rounds.ts'
 import { egressOfFlows } from '../traffic/flows/egress.ts'
 import type { Flows } from '../traffic/flows/facts.ts'
@@ -49,8 +46,9 @@ import { readTrafficPaths } from '../traffic/probes/traffic-paths.ts'
 import { lastCheck } from '../traffic/waiting.ts'
 import { checking } from './checking.ts'
 import { runbookOfRun } from './chosen-runbook.ts'
-import { checkRollback, checkWayForward } from './look-first.ts'
+import { checkStep, checkWayForward, runOnCluster } from './look-first.ts'
 import { deletionLookout, joinedBeforeK3sChanges, newcomerLookout } from './node-changes.ts'
+import { checkRollback, saveFor } from './rollback-checks.ts'
 import { goalOfRun, toFlannel } from './rollback-runs.ts'
 import type { RunbookFile } from './runbook-file.ts'
 
@@ -239,7 +237,7 @@ export function looking(reader: FactsReader<Facts>, planned: Facts, { nodes }: P
 /** Everything that the engine needs for one run. */
 export function openRun(parts: RunParts): Context {
   const {
-    inventory,
+    inventory: written,
     nodes,
     kube,
     clock,
@@ -253,6 +251,8 @@ export function openRun(parts: RunParts): Context {
     keepFlows,
     ...rest
   } = parts
+  // The harms to which the operator agrees in a rollback count for this command.
+  const inventory = { ...written, accept: [...written.accept] }
   const entries = () => readJournal(journalToRead())
   const runbook = runbookOfRun(parts.plan, inventory, own)
   const asking = askingSteps(runbook, runbook.parseParams(parts.plan.params), parts.initialFacts)
@@ -267,7 +267,7 @@ export function openRun(parts: RunParts): Context {
   const deletedNodes = deletionLookout(cluster)
   const newcomers = isInPlace(parts.plan) ? newcomerLookout(cluster) : undefined
   const records = loadedOnce(parts.records)
-  const run = { ...cluster, plan: parts.plan, facts: parts.initialFacts }
+  const run = runOnCluster({ ...parts, runbook, reader }, inventory)
   const world: World = {
     inventory,
     nodes,
@@ -296,7 +296,11 @@ export function openRun(parts: RunParts): Context {
   return {
     ...rest,
     records,
-    checkWayForward: (state) => checkWayForward(run, state, runbook.startsFrom),
+    // A runbook for an incident waits for nobody. It has its checks where it names them.
+    ...(!runbook.unsettled && {
+      checkWayForward: (state) => checkWayForward(run, state, runbook.startsFrom),
+      checkStep: (...given) => checkStep(run, ...given),
+    }),
     aboutFailure: (...given) =>
       aboutFailedStage(
         { inventory: inventoryWithoutSecrets(inventory), facts: parts.initialFacts, begun: parts.plan },
@@ -305,18 +309,10 @@ export function openRun(parts: RunParts): Context {
       ),
     // On a thin line that takes minutes, in whichever task needs the program first.
     excusedMs: () => nodes.programSendingMs?.() ?? 0,
-    async checkRollback(state, undone, down, to) {
-      const plan = joinedPlan(parts.plan, parts.later ?? [])
-      const findings = await checkRollback(
-        { ...run, plan, isJoined: (parts.later ?? []).length > 0 },
-        state,
-        undone,
-        down,
-        to,
-      )
-      // A switch back waits for nothing, and another check follows it.
-      if (down !== null && findings.some(promisesValues)) await saveOwnersValues(world)
-      return findings
+    checkRollback: (...given) => checkRollback(run, ...given),
+    async goAheadDespite(findings, agreed) {
+      inventory.accept.push(...agreed)
+      await saveFor(world, findings)
     },
     goneTargets: Object.keys(parts.initialFacts.nodes).filter((name) => !nodes.names.includes(name)),
     rounds(plan, state, to, emit) {

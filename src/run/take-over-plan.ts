@@ -40,8 +40,9 @@ import { type Origin, originOf } from '../rollback/take-over/origin.ts'
 import { type Progress, progressOf } from '../rollback/take-over/progress.ts'
 import type { Flows } from '../traffic/flows/facts.ts'
 import type { Connections } from './connections.ts'
-import { checkCatchUp } from './look-first.ts'
+import { runOnCluster } from './look-first.ts'
 import { inventoryDigest } from './plan-check.ts'
+import { checkCatchUp } from './rollback-checks.ts'
 
 /** In which the run's inventory differs from the person's. */
 export interface AsFound {
@@ -186,8 +187,7 @@ export async function resumeMove(
   until: string | undefined,
 ): Promise<RunEnd> {
   if (catchesUp(state)) {
-    const { world, plan, initialFacts: facts, reader, clock } = context
-    await checkCatchUp({ inventory: world.inventory, plan, facts, reader, clock }, state)
+    await checkCatchUp(runOnCluster(context, context.world.inventory), state)
     await rollback(context, 'proved')
   }
   return await resume(context, until)

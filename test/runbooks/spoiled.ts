@@ -1,27 +1,26 @@
 import { expect, test } from 'vitest'
-import { inPlaceChecks } from '../../runbooks/k3s-flannel-to-cilium-in-place.ts'
-import { moveChecks } from '../../runbooks/shared.ts'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import { type Finding, wholeFix } from '../../src/engine/model.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../src/model/facts/facts.ts'
 import { follow, isNoEdit } from '../support/advice.ts'
+import { preflightOf } from '../support/rules.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 /** What all gates find that is not fine, when the cluster is as it should be but for this. Without the one that needs helm's answer. */
 export function found(spoil: (facts: Facts, inventory: Inventory) => void, order = 'staged'): Finding[] {
   const [facts, inventory] = [structuredClone(someFacts()), structuredClone(someInventory)]
   spoil(facts, inventory)
-  return moveChecks({ besideFlannel: order === 'staged' })
-    .map((gate) => gate({ inventory, facts }))
-    .filter(({ id }) => id !== 'values-fit')
-    .flatMap((gate) => gate.check(facts, {}, {}))
-    .filter(({ level }) => level !== 'fine')
+  const name = inventory.cilium.move.kind === 'in-place' ? 'k3s-flannel-to-cilium-in-place' : 'k3s-flannel-to-cilium'
+  return preflightOf(name, { inventory, facts }, name.endsWith('place') ? {} : { order }, [
+    'values-fit',
+    'handover-fits',
+  ]).filter(({ level }) => level !== 'fine')
 }
 
 /** All that the checks of the default move find. */
 export const foundInPlace = (facts: Facts, inventory: Inventory): Finding[] =>
-  inPlaceChecks.flat().flatMap((gate) => gate({ inventory, facts }).check(facts, {}, {}))
+  preflightOf('k3s-flannel-to-cilium-in-place', { inventory, facts })
 
 export const on = (name: string, spoil: (node: Required<NodeFacts>) => void) => (facts: Facts) => {
   const node = facts.nodes[name]

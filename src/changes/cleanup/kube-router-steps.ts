@@ -14,6 +14,7 @@ const everywhere = {
   why: 'Nothing updates these rules any more, so they refuse every new pod address. From this step until the step policies-on, no NetworkPolicy is enforced.',
   risk: 'every pod is open to every other until the step policies-on',
   exposure: announcements['policies-open'],
+  effects: ['removes-rules', 'pauses-policies'] as const,
 }
 
 /** With closed policies, when all pods of a wave are on Cilium, which enforces their policies. */
@@ -35,6 +36,7 @@ export const kubeRouterSteps = {
   'kube-router-rules': withOptions({ wave: wave.optional() }, (given) =>
     guardedRules({
       ...onNodes(nodesFor(given)),
+      effects: ['removes-rules'],
       ...(given.inventory.cilium.move.kind === 'in-place' ? inPlace : given.wave ? inWave : everywhere),
       operation: bind({ ...netfilterPurged, reads: readsOf(owners['kube-router']) }, () => ({
         owner: 'kube-router' as const,
@@ -50,6 +52,7 @@ export const kubeRouterSteps = {
     title: "Remove kube-router's stale rules and ipsets",
     why: 'Nothing updates these rules any more, so they refuse every new pod address.',
     operation: bind(frozenRulesPurged, () => undefined),
+    effects: ['removes-rules', 'purges-frozen-rules'],
     undoWhileDown: 'goes-on',
     targets: all,
     order: 'serial',

@@ -34,6 +34,7 @@ export const loadBalancerSteps = {
     title: 'Add the labels and annotations that Cilium needs to the Services',
     why: 'Cilium has its own annotations for an address and for sharing it, and selects Services by label.',
     operation: bind(servicesMarked, (facts) => layoutOf(facts, inventory)),
+    effects: ['moves-addresses'],
     risk: 'none: nothing reads these labels and annotations yet',
     checkedAgainBy: 'addresses-claimed',
   }),
@@ -90,6 +91,7 @@ export const loadBalancerSteps = {
       layout: layoutOf(facts, context.inventory),
       version: chartVersionOf(context.facts) ?? context.inventory.cilium.version,
     })),
+    undoEffects: () => ['deletes-pools'],
     risk: "if migrate is killed, Cilium's operator stays off until you resume. Pods run and start without it",
     takesMs: 30_000,
     ...(!hasMetalLb(context) && {

@@ -10,8 +10,9 @@ import {
   sameRouting,
 } from '../../cluster/values/routing-values.ts'
 import type { Json } from '../../engine/json.ts'
-import type { Operation, TaskContext } from '../../engine/model.ts'
+import type { Effect, Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { ChangeBody } from '../../model/steps/step.ts'
 import { watchFor } from '../../model/steps/wait-for.ts'
 import { mustAnswer, readKube, type World } from '../../model/steps/world.ts'
 import { isHelmJob, isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
@@ -151,3 +152,9 @@ const linesOf = (config: Readonly<Record<string, string | null>>): string =>
   Object.entries(config)
     .map(([key, value]) => (value === null ? '' : `${key}: ${value}\n`))
     .join('')
+
+/** The effects of a step that gives the installed release other values. */
+export const changesValues = (...more: Effect[]): Pick<ChangeBody, 'effects' | 'undoEffects'> => ({
+  effects: ['writes-values', ...more],
+  undoEffects: () => ['restores-values'],
+})

@@ -2,8 +2,8 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about, orFine } from '../../model/steps/finding.ts'
+import { runningVersion } from '../k3s/identity-checks.ts'
 import { sparesOtherChains } from '../k3s/release-table.ts'
-import { runningVersion } from '../k3s/restart-checks.ts'
 import type { IptablesProgram } from '../netfilter/facts.ts'
 
 /*

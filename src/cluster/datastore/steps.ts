@@ -35,6 +35,7 @@ const onOneServer = ({ lifeboat }: Inventory, datastore: Datastore) =>
     kind: 'change',
     why: 'This backup is the last resort. The backup restores API objects, not the network of the nodes.',
     targets: () => [lifeboat],
+    effects: ['backs-up-datastore'],
     undoWhileDown: 'goes-on',
     order: 'serial',
     risk: 'none, but a large database takes a while',

@@ -6,8 +6,8 @@ import { apiAddress, type Inventory, isLoopback } from '../../inventory/schema.t
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew, onEachNode, orFine, readAgain } from '../../model/steps/finding.ts'
 import { awaitsRestart, onServers } from './flag-checks.ts'
+import { runningVersion } from './identity-checks.ts'
 import { knownK3sFaults } from './known-faults.ts'
-import { runningVersion } from './restart-checks.ts'
 import { isStopped } from './unit.ts'
 import { virtualAddressShared, virtualHolders } from './virtual-address.ts'
 
@@ -74,28 +74,6 @@ export function k3sRunning(facts: Facts): Finding[] {
       ),
   )
   return orFine(findings, check, 'yes')
-}
-
-/** The move stops K3s, and pods must go on meanwhile. */
-export function containersSurviveStop(facts: Facts): Finding[] {
-  return Object.values(facts.nodes).map(({ name, unit }) => {
-    const here = about('k3s-stop-keeps-containers', 'containers keep running when K3s stops').on(name)
-    const { killMode, killers = [] } = unit
-    if (killMode === undefined)
-      return here.unsure(`the saved facts of ${name} lack KillMode of ${unit.name}`, readAgain)
-    const dropIn = `/etc/systemd/system/${unit.name}.service.d/10-kill-mode.conf`
-    if (killMode !== 'process')
-      return here.blocks(
-        `${unit.name} on ${name} has KillMode=${killMode}: systemd would ${killMode === 'none' ? 'not stop K3s' : 'kill every container with K3s'}`,
-        `write "[Service]" and "KillMode=process" on two lines into ${dropIn}, then: systemctl daemon-reload`,
-      )
-    return killers.length === 0
-      ? here.fine('KillMode=process')
-      : here.blocks(
-          `when ${unit.name} on ${name} stops, systemd runs ${killers.join(' and ')}, which kills every container`,
-          `remove ExecStop and ExecStopPost from the unit on ${name}, then: systemctl daemon-reload`,
-        )
-  })
 }
 
 export function k3sVersion(facts: Facts): Finding[] {

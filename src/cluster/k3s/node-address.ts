@@ -3,13 +3,14 @@ import ipaddr from 'ipaddr.js'
 import type { Finding } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { atStart } from './flag-checks.ts'
 import { defaultConfig } from './flag-edits.ts'
-import { type Level, stops } from './identity-checks.ts'
+import { isActive } from './unit.ts'
 
-const check = about('k3s-node-address', 'K3s will keep the address of its node')
+export const addressSame = about('k3s-node-address', 'K3s will keep the address of its node')
 
 const ipv4Of = ({ network }: NodeFacts, device: string | undefined): string[] | undefined =>
   network.links.find(({ name }) => name === device)?.addresses.filter((one) => ipaddr.IPv4.isValidCIDR(one))
@@ -55,24 +56,24 @@ function howToKeep(facts: Facts, node: NodeFacts): string {
 }
 
 /** "multiple global unicast addresses defined": GetIPFromInterface in K3s' pkg/util/net.go. */
-function startFails(facts: Facts, node: NodeFacts, level: Level): Finding | null {
+export function startFails(facts: Facts, node: NodeFacts): Finding | null {
   const device = node.k3s.flags['flannel-iface']?.value
   const addresses = globalOf(node, device)
   if (node.k3s.flags['node-ip'] || addresses.length < 2) return null
-  return stops(
-    check.on(node.name),
-    level,
-    [`k3s-start-fails:${node.name}`],
-    `K3s would not start again on ${node.name}, because node-ip is not set, and ${device}, which flannel-iface names, has several addresses: ${firstFew(addresses)}`,
-    howToKeep(facts, node),
-  )
+  return addressSame
+    .on(node.name)
+    .harms(
+      [`k3s-start-fails:${node.name}`],
+      `K3s would not start again on ${node.name}, because node-ip is not set, and ${device}, which flannel-iface names, has several addresses: ${firstFew(addresses)}`,
+      howToKeep(facts, node),
+    )
 }
 
 function addressChanges(facts: Facts, node: NodeFacts): Finding | null {
   const [known, next] = [objectOf(facts, node)?.internalIp, chosenAtStart(node)]
   if (node.k3s.flags['node-ip'] || !known || !next || next.address === known || isSetByOthers(facts, node)) return null
   if (hasCiliumAddress(facts, node)) return null
-  return check
+  return addressSame
     .on(node.name)
     .harms(
       [`node-address-changes:${node.name}`],
@@ -81,21 +82,41 @@ function addressChanges(facts: Facts, node: NodeFacts): Finding | null {
     )
 }
 
-/** For a run that restarts K3s. Says nothing of a node that keeps its address. */
-export const sameNodeAddresses = (facts: Facts, level: Level): Finding[] =>
-  Object.values(facts.nodes).flatMap((node) => startFails(facts, node, level) ?? addressChanges(facts, node) ?? [])
+export const addressKept: Rule = {
+  checks: [addressSame],
+  accepts: { 'node-address-changes:NODE': 'that node gets another address when K3s restarts' },
+  about: ['restarts-k3s', 'restores-flags'],
+  step: 'restart-harmless',
+  reads: ['unit', 'k3s', 'network', 'kube'],
+  // A K3s that is down has nothing to lose by a restart.
+  find: (now) =>
+    Object.values(now.nodes).flatMap(
+      (node) => (isActive(node.unit) && !startFails(now, node) && addressChanges(now, node)) || [],
+    ),
+  reason:
+    'Without `node-ip`, K3s takes the address of `flannel-iface` at each start, or else the first one of the interface with the default route.',
+  remedy: "Set `node-ip` to the Node's present address.",
+  restsOn: { source: 'K3s v1.37.4, GetHostnameAndIPs in pkg/util/net.go' },
+  examples: [
+    {
+      in: 'trial',
+      fires: { 'a1.k3s.flags.node-ip': undefined, 'kube.nodes.1.internalIp': '192.168.77.99' },
+      remedy: { 'a1.k3s.flags.node-ip': { value: '192.168.77.99', from: 'config.yaml' } },
+    },
+  ],
+}
 
 /**
- * The risk that remains beside `sameNodeAddresses`: a K3s that starts beside Cilium may take the address of cilium_host for its
+ * The risk that remains beside `addressKept`: a K3s that starts beside Cilium may take the address of cilium_host for its
  * own. With only one address on the uplink there is nothing to confuse.
  */
 export function nodeIpSet(facts: Facts): Finding[] {
   return Object.values(facts.nodes).flatMap((node) => {
     const { name, k3s } = node
-    const here = check.on(name)
+    const here = addressSame.on(name)
     const set = k3s.flags['node-ip']
     if (set) return here.fine(`node-ip is ${set.value}`)
-    if (startFails(facts, node, 'blocks') || addressChanges(facts, node)) return []
+    if (startFails(facts, node) || addressChanges(facts, node)) return []
     if (hasCiliumAddress(facts, node))
       return here.warns(
         `node-ip is not set on ${name}, and K3s has taken an address of the pods' network for the node. That can happen again when K3s restarts`,

@@ -3,14 +3,15 @@ import { unlessThrown } from '../../base/errors.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { hasMarks, isMark } from '../../model/facts/secrets.ts'
+import type { Rule, Situation } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { datastoreOf } from '../datastore/kind.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import type { Flags } from './effective-flags.ts'
 import { atStart, type Started, startedWith } from './flag-checks.ts'
-import { isOwnDropIn } from './flag-edits.ts'
+import { argumentIn, isOwnDropIn } from './flag-edits.ts'
 import { isConfig } from './flags.ts'
-import type { Level } from './identity-checks.ts'
+import { flagsSetBy } from './flags-set.ts'
 import { compared, passingOn, supported } from './known-flags.ts'
 import { isActive } from './unit.ts'
 
@@ -186,19 +187,30 @@ function datastoreChanges({ k3s, etcd }: NodeFacts, started: Started): Pending[]
 
 const check = about('k3s-flags-applied', 'K3s runs with the flags in its files')
 
+/** Those that a run may edit in K3s' unit. Pre-flight compares them in `flagsInForce`. */
+const networkFlags = ['flannel-backend', 'disable-network-policy', 'disable-kube-proxy', 'cluster-cidr', 'service-cidr']
+
+/** A run or its rollback may have been interrupted between its edit of the unit and the reload. */
+function isOwnEdit({ name, k3s: { files, flags } }: NodeFacts, path: string, { facts, made }: Situation): boolean {
+  const text = files[path]?.text ?? ''
+  const isRestored = text === facts.nodes[name]?.k3s.files[path]?.text
+  return (
+    made.length > 0 &&
+    networkFlags.some((key) => flags[key]?.from === path && (isRestored || argumentIn(text, key) !== flags[key].value))
+  )
+}
+
 /** The flags are read from what systemd has loaded, and a run makes systemd reload. */
-export const unitsLoaded = ({ nodes }: Facts, level: Level): Finding[] =>
-  Object.values(nodes).flatMap(({ name, k3s: { unloadedFiles = [] } }) => {
-    if (unloadedFiles.length === 0) return []
-    const detail = `systemd on ${name} has not loaded an edit of ${firstFew(unloadedFiles)}, so it is not known with which flags K3s would restart`
-    const [here, fix] = [check.on(name), `on ${name}: systemctl daemon-reload`]
-    return level === 'harms'
-      ? here.harms(namesOf('file-applied', unloadedFiles), detail, fix)
-      : here.unknown(detail, fix)
+const unitsLoaded = ({ nodes }: Facts, run: Situation): Finding[] =>
+  Object.values(nodes).flatMap((node) => {
+    const paths = node.k3s.unloadedFiles?.filter((path) => !isOwnEdit(node, path, run)) ?? []
+    if (paths.length === 0) return []
+    const detail = `systemd on ${node.name} has not loaded an edit of ${firstFew(paths)}, so it is not known with which flags K3s would restart`
+    return check.on(node.name).harms(namesOf('file-applied', paths), detail, `on ${node.name}: systemctl daemon-reload`)
   })
 
 /** Without the annotation, `nothingPending` finds no edit of a flag. K3s writes it only if its node-config-hash differs. */
-export const startsKnown = (facts: Facts): Finding[] =>
+const startsKnown = (facts: Facts): Finding[] =>
   Object.values(facts.nodes)
     .filter(
       ({ name, unit }) =>
@@ -214,8 +226,7 @@ export const startsKnown = (facts: Facts): Finding[] =>
         ),
     )
 
-/** @param more flags that pre-flight compares in `flagsInForce`, and that the run does not change from here on */
-export const nothingPending = (facts: Facts, more: readonly string[] = []): Finding[] =>
+const nothingPending = (facts: Facts, more: readonly string[]): Finding[] =>
   Object.values(facts.nodes).flatMap((node) => {
     const here = check.on(node.name)
     const started = atStart(facts, node.name)
@@ -236,3 +247,48 @@ export const nothingPending = (facts: Facts, more: readonly string[] = []): Find
       ...filesChanged(node).map(harm(`make sure that the file says what you want, and ${restart}`)),
     ]
   })
+
+/** Unless the owner's own file had disabled ServiceLB, the run or its rollback brings it back on purpose. */
+function isMeant({ accept, target = '' }: Finding, { facts, made }: Situation): boolean {
+  const from = facts.nodes[target]?.k3s.flags['disable+']?.from
+  return made.length > 0 && accept?.[0] === 'flag-applied:disable' && (from === undefined || isOwnDropIn(from))
+}
+
+/** The network's flags that are not the run's own business. A rollback has a rule for those that it restores. */
+function steadyIn({ made, undone }: Situation): string[] {
+  const own = flagsSetBy(made).map(({ key }) => key)
+  return made.length === 0
+    ? []
+    : networkFlags.filter((key) => key.endsWith('-cidr') || (undone.length === 0 && !own.includes(key)))
+}
+
+export const noEditPending: Rule = {
+  checks: [check],
+  accepts: {
+    'flag-applied:FLAG': 'a restart of K3s applies your edit of this flag',
+    'flag-applied:FLAG/KEY': 'it applies your edit of this entry of a flag such as `kubelet-arg` or `node-label`',
+    'add-on-removed:NAME': 'it applies a newer `disable`, and removes this add-on',
+    'file-applied:FILE': 'it applies this file, which was written or deleted since K3s started',
+    'flags-unknown:NODE': 'K3s restarts although that Node lacks `k3s.io/node-args`, so an edit may take effect',
+  },
+  about: ['restarts-k3s', 'restores-flags'],
+  step: 'restart-harmless',
+  reads: ['unit', 'k3s', 'host', 'network', 'etcd', 'kube'],
+  find: (now, run) => [
+    ...(run.isIncident ? [] : startsKnown(now)),
+    ...unitsLoaded(now, run),
+    ...nothingPending(now, steadyIn(run)).filter((one) => !isMeant(one, run)),
+  ],
+  reason:
+    "A restart applies every edit since K3s' last start: of its flags and variables, its unit, `registries.yaml`, containerd's templates and the kubelet's configuration. A file counts by its modification time. Of an entry of a flag, only the key is shown, because the value may be a secret.",
+  remedy: 'Undo the edit, or restart K3s yourself first.',
+  restsOn: { source: 'K3s v1.37.4, pkg/configfilearg/parser.go and pkg/nodeconfig/nodeconfig.go' },
+  examples: [
+    { fires: { 's1.k3s.disabled': [{ value: 'traefik', from: 'config.yaml' }] }, remedy: 'undo' },
+    {
+      in: 'trial',
+      fires: { 's1.k3s.flags.disable-kube-proxy': { value: 'true', from: 'config.yaml' } },
+      remedy: 'undo',
+    },
+  ],
+}

@@ -1,14 +1,12 @@
-/** A restart of K3s applies all that has piled up since its last start. A trial can't show that, and no rollback undoes it. */
+/** At each start, K3s applies its manifests again, and imports its image archives. */
 
 import { basename } from 'node:path'
 import type { Finding } from '../../engine/model.ts'
-import type { Facts, FamilyName, NodeFacts } from '../../model/facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 import { serversOf } from './flag-checks.ts'
-import { type Level, sameNodeNames, sameTokens, stops, tokensKnown } from './identity-checks.ts'
 import { addonOf, mostManifests, packaged, skipOf } from './manifests.ts'
-import { sameNodeAddresses } from './node-address.ts'
-import { nothingPending, startsKnown, unitsLoaded } from './pending-flags.ts'
 import {
   appliedBy,
   beyondHolding,
@@ -25,32 +23,7 @@ import {
 
 const folder = '/var/lib/rancher/k3s/server/manifests'
 
-/** The release that the node's kubelet last reported. `k3s.version` is that of the program on disk. */
-export const runningVersion = ({ kube }: Facts, { name, k3s }: NodeFacts): string =>
-  kube.nodes.find((node) => node.name === name)?.kubeletVersion ?? k3s.version
-
-export function sameProgram(facts: Facts, level: Level): Finding[] {
-  const check = about('k3s-program-on-disk', 'a restart of K3s starts the release that runs now')
-  const others = Object.values(facts.nodes).filter((node) => runningVersion(facts, node) !== node.k3s.version)
-  const [first] = others
-  if (first === undefined) return [check.fine('yes')]
-  const running = runningVersion(facts, first)
-  const names = others.map(({ name }) => name)
-  return [
-    stops(
-      check,
-      level,
-      namesOf('k3s-release-changes', names),
-      `a restart would change the release of K3s on ${firstFew(names)}, and no rollback undoes that. ${first.name} runs ${running}, but has ${first.k3s.version} on disk`,
-      `finish that upgrade first: restart K3s on those nodes one at a time, servers first. Or put the program of ${running} back`,
-    ),
-  ]
-}
-
 const manifestsKept = about('k3s-manifests', 'a restart of K3s overwrites nothing with its manifests')
-
-/** `plain`: K3s restarts as it is. `held`: the step start-held comes before that. `none`: the run does not restart K3s. */
-export type Restart = 'plain' | 'held' | 'none'
 
 function copiesDiffer(pairs: readonly (readonly [OnServer, OnServer])[]): Finding[] {
   if (pairs.length === 0) return []
@@ -122,7 +95,7 @@ const editLost = (path: string, { done, toKeep }: Edit): Finding =>
   )
 
 /** For a rollback, which holds the same manifests as its run. @param planned the facts of that run's plan */
-export function editsSinceKept(planned: Facts, now: Facts): Finding[] {
+function editsSinceKept(planned: Facts, now: Facts): Finding[] {
   const held = [
     ...serversOf(planned).flatMap((node) => holdNeeded(planned, node)?.manifests ?? []),
     ...serversOf(now).flatMap(heldBy),
@@ -130,17 +103,15 @@ export function editsSinceKept(planned: Facts, now: Facts): Finding[] {
   return [...editsOf(now)].flatMap(([path, edited]) => (held.includes(basename(path)) ? [] : editLost(path, edited)))
 }
 
-export const copiesAgree = (facts: Facts): Finding[] => copiesDiffer(differingCopies(manifestFiles(facts)))
-
-function nothingOverwritten(facts: Facts, restart: Restart): Finding[] {
+/** @param willHold the step start-held is still to come */
+function nothingOverwritten(facts: Facts, willHold: boolean): Finding[] {
   const servers = serversOf(facts)
   if (facts.obstacles?.editedObjects === undefined || servers.some(({ manifests }) => manifests === undefined))
     return [manifestsKept.unsure("the saved facts lack K3s' manifests", readAgain)]
   const [edits, differing] = [editsOf(facts), differingCopies(manifestFiles(facts))]
   const isHeldNow = (path: string) =>
     servers.every((node) => !appliedBy(node).includes(path) || heldBy(node).includes(basename(path)))
-  const isKept = (path: string) =>
-    !beyondHolding(facts).includes(addonOf(path)) && (restart === 'held' || isHeldNow(path))
+  const isKept = (path: string) => !beyondHolding(facts).includes(addonOf(path)) && (willHold || isHeldNow(path))
   const ofEdits = [...edits].map(([path, edited]) =>
     isKept(path)
       ? manifestsKept.warns(
@@ -174,56 +145,64 @@ function nothingOverwritten(facts: Facts, restart: Restart): Finding[] {
   return orFine(found, manifestsKept, 'yes')
 }
 
-/** Says nothing of nodes without large archives. */
-function nothingImported({ nodes }: Facts, restart: Restart): Finding[] {
-  const check = about('k3s-image-imports', 'K3s restarts without importing its images again')
-  const importing = Object.values(nodes).filter(importsAtStart)
-  if (importing.length === 0) return []
-  const slow = importing.filter((node) => restart !== 'held' || !canCacheImports(node)).map(({ name }) => name)
-  if (slow.length === 0) return [check.fine('the step start-held lets K3s remember its archives')]
-  return [
-    check.harms(
+export const manifestsOverwriteNothing: Rule = {
+  checks: [manifestsKept],
+  accepts: {
+    'manifest-applied:FILE': 'a restart of K3s applies this manifest, and undoes an edit or a deletion',
+    'manifests-unread:NODE': "a restart may undo an edit, because that server's manifests could not be read",
+    'manifests-unread:KIND': 'a restart may undo an edit, because the objects of that kind could not be read',
+  },
+  about: ['restarts-k3s', 'restores-flags'],
+  step: 'restart-harmless',
+  reads: ['unit', 'k3s', 'manifests', 'obstacles'],
+  find: (now, { facts, effects, undone }) =>
+    undone.length > 0
+      ? [...editsSinceKept(facts, now), ...copiesDiffer(differingCopies(manifestFiles(now)))]
+      : nothingOverwritten(now, effects.has('holds-manifests')),
+  reason:
+    "K3s writes its own manifests again at each start, and applies all manifests. That undoes edits such as those of the Corefile. If the servers' copies differ, the last one wins. The step `start-held` keeps the edits that the plan has found, for as long as the run lasts.",
+  remedy: 'Move the edit into the manifest, `coredns-custom` or a HelmChartConfig, or make K3s skip that manifest.',
+  restsOn: { source: 'K3s v1.37.4, pkg/deploy/stage.go and pkg/deploy/controller.go' },
+  examples: [
+    {
+      in: 'trial',
+      fires: {
+        'obstacles.editedObjects.found+': { addon: 'coredns', what: 'ConfigMap coredns', fields: ['Corefile'] },
+      },
+      remedy: { 's1.manifests+': { path: 'coredns.yaml.skip', sha256: '', modifiedMs: 0 } },
+    },
+  ],
+}
+
+export const imagesNotImported: Rule = {
+  checks: [about('k3s-image-imports', 'K3s restarts without importing its images again')],
+  accepts: { 'image-import:NODE': 'that node may count as down while K3s imports its image archives' },
+  about: ['restarts-k3s'],
+  step: 'restart-harmless',
+  reads: ['k3s', 'archives'],
+  // In an incident, the pods are down already.
+  when: ({ isIncident }) => !isIncident,
+  find({ nodes }, { effects }, here) {
+    const importing = Object.values(nodes).filter(importsAtStart)
+    const slow = importing
+      .filter((node) => !effects.has('holds-manifests') || !canCacheImports(node))
+      .map(({ name }) => name)
+    if (slow.length === 0)
+      return importing.length === 0 ? [] : here.fine('the step start-held lets K3s remember its archives')
+    return here.harms(
       namesOf('image-import', slow),
       `when K3s restarts on ${firstFew(slow)}, it first imports its image archives again. If that takes 40 s, the node counts as down, and Services lose its pods`,
       'move the archives out of /var/lib/rancher/k3s/agent/images until the run is done. Their images stay on the node',
-    ),
-  ]
-}
-
-/** What `restartChangesNothingElse` reads. */
-export const restartReads: readonly FamilyName[] = [
-  'unit',
-  'k3s',
-  'host',
-  'network',
-  'manifests',
-  'archives',
-  'logins',
-  'kube',
-  'obstacles',
-]
-
-export function restartChangesNothingElse(
-  facts: Facts,
-  restart: Restart = 'plain',
-  level: Level = 'blocks',
-  moreFlags: readonly string[] = [],
-): Finding[] {
-  return [
-    ...sameProgram(facts, level),
-    ...sameNodeNames(facts, level),
-    ...sameTokens(facts, level),
-    ...(restart === 'none'
-      ? []
-      : [
-          ...nothingOverwritten(facts, restart),
-          ...tokensKnown(facts),
-          ...startsKnown(facts),
-          ...unitsLoaded(facts, level),
-          ...nothingPending(facts, moreFlags),
-          ...sameNodeAddresses(facts, level),
-        ]),
-    // In an incident, the pods are down already.
-    ...(restart === 'none' || level === 'harms' ? [] : nothingImported(facts, restart)),
-  ]
+    )
+  },
+  reason:
+    'K3s imports the archives in `agent/images` before its kubelet starts. With 50 MiB or more, that can take longer than a node may be silent. Where K3s honours `.cache.json`, the step `start-held` creates that file.',
+  remedy: 'Move the archives away until the run is done.',
+  restsOn: { source: 'K3s v1.37.4, pkg/agent/containerd/watcher.go' },
+  examples: [
+    {
+      fires: { 'a1.archives': { sizeBytes: 2 ** 30, isCached: false, isHeld: false } },
+      remedy: { 'a1.archives.sizeBytes': 0 },
+    },
+  ],
 }

@@ -15,7 +15,7 @@ const quiet: ChangeBody = {
 }
 
 export const quietSteps = {
-  quiet: { ...quiet, undoWhileDown: 'goes-on', whenStopped: harmlessToResume },
+  quiet: { ...quiet, effects: ['suspends-cronjobs'], undoWhileDown: 'goes-on', whenStopped: harmlessToResume },
 
   unquiet: {
     ...quiet,

@@ -36,7 +36,7 @@ export const outageSteps = {
     saveAs: 'before',
   },
 
-  measure,
+  measure: { ...measure, effects: ['measures-traffic'] },
   measured,
 
   /** A trial may last for days. Its rollback must switch back first, so it is not measured. */

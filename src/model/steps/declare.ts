@@ -42,7 +42,10 @@ export const rollbackOnly = <Note>({
   title,
   operation,
   ...rest
-}: Pick<Change, 'title' | 'why' | 'targets' | 'order' | 'waves' | 'timeoutMs' | 'when' | 'undoWhileDown'> & {
+}: Pick<
+  Change,
+  'title' | 'why' | 'targets' | 'order' | 'waves' | 'timeoutMs' | 'when' | 'undoWhileDown' | 'undoEffects'
+> & {
   operation: Operation<Facts, World, undefined, Note> & { actsOnlyOnRollback: true }
 }): RollbackBody => ({
   ...rest,

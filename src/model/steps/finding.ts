@@ -2,22 +2,30 @@ import type { Finding, NodeCommand, Target } from '../../engine/model.ts'
 import { howToAccept, isAccepted } from '../facts/accepted.ts'
 import type { Facts, NodeFacts } from '../facts/facts.ts'
 
+/** The title of each check that a loaded module has named, by its id. The manual lists them. */
+export const titles = new Map<string, string>()
+
 /**
- * Names a check, and makes its findings. Write both as literals: the manual's table is made from these calls.
+ * Names a check, and makes its findings. Call it when the module loads.
  * @param id in kebab-case. Programs rely on it, so it never changes.
  * @param title what should be true
  */
-export const about = (id: string, title: string) => ({
-  ...findingsOf(id, title),
+export function about(id: string, title: string): Check {
+  titles.set(id, title)
+  return { id, title, ...findingsOf(id, title), on: (target) => findingsOf(id, title, target) }
+}
+
+export interface Check extends About {
+  id: string
+  title: string
   /** The findings of one node. Without this, they are of the whole cluster. */
-  on: (target: Target | undefined): About => findingsOf(id, title, target),
-})
-export type Check = ReturnType<typeof about>
+  on(target: Target | undefined): About
+}
 
 /** The id of findings that are not from one of our checks. */
 export const otherId = 'other'
 
-function findingsOf(id: string, title: string, target?: Target) {
+export function findingsOf(id: string, title: string, target?: Target) {
   const found = (level: Finding['level'], detail: string, fix?: string): Finding => ({
     id,
     level,
@@ -83,8 +91,8 @@ export const withCommands = (finding: Finding, commands: readonly NodeCommand[])
 export const onlyWarning = ({ accept: _, ...finding }: Finding): Finding => ({ ...finding, level: 'warns' })
 
 /**
- * A harm becomes a note once all its names are accepted. Until then, it says which names are missing. Every check of a runbook
- * passes through here (src/library/for-engine.ts), so no check reads the list itself.
+ * A harm becomes a note once all its names are accepted. Until then, it says which names are missing. Every rule and every gate
+ * passes through here, so no check reads the list itself.
  */
 export function withAccepted(finding: Finding, accepted: readonly string[]): Finding {
   const { accept: names = [], fix, commands: _, ...rest } = finding

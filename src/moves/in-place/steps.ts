@@ -105,6 +105,7 @@ export const handoverSteps = {
     title: 'Give every running pod a Cilium endpoint',
     why: 'Cilium then knows each pod and its policies. All pods still use flannel.',
     operation: bind(podsAdopted, () => undefined),
+    effects: ['adopts-pods'],
     risk: "with Linux before 6.2, each pod's interface is down for a millisecond",
     timeoutMs: minutes(10),
     takesMs: 10_000,
@@ -124,6 +125,7 @@ export const handoverSteps = {
     kind: 'gate',
     title: 'Cilium is ready to take over every pod',
     why: 'Endpoints, policy maps and tunnels are checked before a packet depends on them.',
+    isPrecondition: true,
     reads: ['kube', 'network', 'endpoints', 'handover', 'moved'],
     check: (facts) => [
       ...agentsHealthy(facts, inventory.cilium.tunnelPort),
@@ -142,6 +144,8 @@ export const handoverSteps = {
     title: 'Switch all nodes to Cilium at the same moment',
     why: 'flannel and kube-router stay ready as a fallback, and K3s is not touched. A rollback switches back in seconds.',
     operation: bind(switched, () => undefined),
+    effects: ['switches-pods'],
+    undoEffects: () => ['switches-back'],
     risk: "if Cilium drops traffic that worked on flannel, that traffic is lost until migrate's probes notice and the nodes switch back",
     outage: {
       what: 'packets between nodes. Open TCP connections survive, except those through a Service or NodePort that are less than a second old, and those of a pod to itself through a Service, or to a NodePort with externalTrafficPolicy: Local',
@@ -163,6 +167,8 @@ export const handoverSteps = {
     title: 'End the trial: the nodes stay on Cilium',
     why: 'The next steps remove flannel. To test Cilium for longer, stop here.',
     operation: bind(committed(facts), () => undefined),
+    effects: ['ends-trial'],
+    undoEffects: () => ['undoes-commit'],
     risk: 'you can no longer switch back to flannel within seconds',
     pointOfNoReturn: 'a rollback takes minutes and restarts K3s on every node, but no pod',
     timeoutMs: minutes(10),

@@ -2,9 +2,10 @@
 
 import { ciliumRollback, formerCniAbsent } from '../../changes/cleanup/cilium.ts'
 import { guardedAgents, guardedInstall } from '../../changes/release/guarded-steps.ts'
-import { ciliumInstalled } from '../../changes/release/installed.ts'
+import { ciliumInstalled, isUninstalledByUndo } from '../../changes/release/installed.ts'
 import { plannedChart } from '../../changes/release/installers.ts'
 import { jobImagesOn } from '../../changes/release/job-image.ts'
+import { changesValues } from '../../changes/release/values-set.ts'
 import { podsOnCilium } from '../../cluster/cilium/carried-pods.ts'
 import { flannelRuns } from '../../cluster/flannel/flags.ts'
 import { cniPortmap, cniSeeded } from '../../cluster/host/cni-files.ts'
@@ -21,7 +22,7 @@ import {
   usesPortmap,
   valuesText,
 } from '../../cluster/values/values.ts'
-import { bind, CLUSTER } from '../../engine/model.ts'
+import { bind, CLUSTER, type Effect } from '../../engine/model.ts'
 import { canaryText, hasCanary } from '../../inventory/roles.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isPlannedWithoutWaves } from '../../model/earlier-releases/waves.ts'
@@ -35,7 +36,7 @@ import {
   type StepTable,
   withOptions,
 } from '../../model/steps/declare.ts'
-import { all, minutes, onCluster, onEveryNode } from '../../model/steps/step.ts'
+import { all, type ChangeBody, minutes, onCluster, onEveryNode } from '../../model/steps/step.ts'
 import { holdingNewPods } from '../gentle-restart/new-pods.ts'
 import { ciliumNodeConfig } from '../pod-restart/node-config.ts'
 import { rangeChange } from '../preflight/old-range.ts'
@@ -66,6 +67,11 @@ const ciliumAtEnd = (context: PlanningContext) =>
     const release = releaseWith(context.inventory, values)
     return isPaced ? release : { ...release, meanwhile: { values: restartingOneByOne(release.values) } }
   })
+
+const installs = (...more: Effect[]): Pick<ChangeBody, 'effects' | 'undoEffects'> => ({
+  effects: ['installs-cilium', 'writes-values', ...more],
+  undoEffects: (change) => [isUninstalledByUndo(change) ? 'uninstalls-cilium' : 'restores-values'],
+})
 
 /** Agents restart one after the other. Each needs about ten seconds. */
 const agentsInTurn = ({ nodes }: Inventory) => ({
@@ -121,6 +127,7 @@ export const installSteps = {
         policies,
       ),
       afterwards: (facts) => rangeChange(facts, inventory),
+      ...installs('runs-beside-flannel'),
       // The release runs agents only on nodes with the label, so the others can be cleaned while it stays.
       undoWhileDown: 'waits',
       risk: 'a Cilium agent that crashes could cut its node off the network',
@@ -159,6 +166,7 @@ export const installSteps = {
       title: `Install Cilium${hasCanary(inventory) ? ', first' : ''} on ${canaryText(inventory)}`,
       why: 'Nodes stay NotReady until they have a CNI.',
       operation: ciliumAt(inventory, 'carrying'),
+      ...installs(),
       afterwards: (facts) => rangeChange(facts, inventory),
       risk: 'no pod can start before Cilium runs; a Cilium agent that crashes could cut its node off the network',
       timeoutMs: minutes(10),
@@ -177,6 +185,7 @@ export const installSteps = {
       title: 'Let Cilium write its CNI configuration where containerd looks without flannel',
       why: 'Without that configuration, nodes come back NotReady, and no pod can start.',
       operation: ciliumAt(inventory, 'carrying', policies),
+      ...changesValues(),
       risk: "Cilium's agents restart one after the other; pods stay connected meanwhile",
       ...agentsInTurn(inventory),
       when: flannelRuns,
@@ -205,6 +214,7 @@ export const installSteps = {
       title: 'Log what NetworkPolicies would drop, and drop nothing yet',
       why: 'Look at the log before the next step, which cuts these connections off. With hubble: true in the inventory, run for each Cilium pod: kubectl -n kube-system exec POD -c cilium-agent -- hubble observe --verdict AUDIT',
       operation: ciliumAt(context.inventory, 'auditing'),
+      ...changesValues(),
       risk: 'none for connections: nothing is dropped yet',
       ...agentsInTurn(context.inventory),
       // If they are enforced already, there is nothing to look at first.
@@ -217,6 +227,7 @@ export const installSteps = {
       title: 'Enforce NetworkPolicies with Cilium',
       why: 'From here on a denied connection times out. With kube-router it was refused at once.',
       operation: ciliumAtEnd(given),
+      ...changesValues(),
       risk: 'policies that name addresses of pods or nodes mean something else under Cilium',
       exposure: policiesHold,
       ...agentsInTurn(given.inventory),
@@ -230,6 +241,7 @@ export const installSteps = {
       title: 'Give Cilium its final values, without the settings that it needed beside flannel',
       why: 'The cluster then works like one that was installed with Cilium, also for nodes that join later.',
       operation: ciliumAtEnd(context),
+      ...changesValues(),
       risk: "Cilium's agents restart, a few nodes at a time. Pods stay connected, and policies stay enforced",
     }
     const isInTurn = isPlannedWithoutWaves(context) || context.inventory.nodes.length === 1

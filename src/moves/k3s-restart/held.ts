@@ -107,6 +107,7 @@ export const heldSteps = {
     title: 'Keep K3s from undoing your edits, and from importing its images again, when it restarts',
     why: 'At each start, K3s applies its manifests again. It also imports its image archives, and its node counts as down meanwhile.',
     operation: bind(startHeld, () => undefined),
+    effects: ['holds-manifests'],
     risk: 'until the run ends, K3s ignores changes of these manifests. A K3s from before July 2026 does not protect the images of cached archives from garbage collection',
     timeoutMs: minutes(3),
     when: needsHold,

@@ -5,7 +5,7 @@ import { belowQuorum } from '../../cluster/datastore/quorum.ts'
 import { withoutFlannel } from '../../cluster/flannel/flags.ts'
 import { k3sFlags } from '../../cluster/k3s/flags.ts'
 import { kubeProxyRuns, serviceLbRuns, withoutKubeProxy, withoutServiceLb } from '../../cluster/k3s/service-flags.ts'
-import { bind, CLUSTER, type Outage } from '../../engine/model.ts'
+import { bind, CLUSTER, type Effect, type Outage } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isPlannedWithoutWaves } from '../../model/earlier-releases/waves.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -25,6 +25,8 @@ interface Rolling {
   flags: Readonly<Record<string, string>>
   /** Whether K3s runs flannel afterwards. */
   flannel: boolean
+  /** Of the new flags. */
+  effects: readonly Effect[]
   /** An earlier step of this run edits the same files. */
   again?: true
   pointOfNoReturn?: string
@@ -36,11 +38,13 @@ const policiesOff: Rolling = {
   title: 'Switch the policy controller off in K3s',
   flags: { 'disable-network-policy': 'true' },
   flannel: true,
+  effects: ['pauses-policies'],
 }
 
 const flannelOff: Rolling = {
   title: 'Switch flannel off in K3s',
   flags: { 'flannel-backend': 'none' },
+  effects: ['ends-flannel'],
   flannel: false,
   again: true,
   dropsNewPods: true,
@@ -51,12 +55,14 @@ const flannelOff: Rolling = {
 const commit: Rolling = {
   title: 'Switch flannel and the policy controller off in K3s',
   flags: withoutFlannel,
+  effects: ['ends-flannel'],
   flannel: false,
 }
 
 const kubeProxyOff: Rolling = {
   title: 'Switch kube-proxy off in K3s',
   flags: withoutKubeProxy,
+  effects: ['ends-kube-proxy'],
   flannel: false,
   dropsNewPods: true,
 }
@@ -64,6 +70,7 @@ const kubeProxyOff: Rolling = {
 const serviceLbOff: Rolling = {
   title: 'Switch ServiceLB off in K3s',
   flags: withoutServiceLb,
+  effects: [],
   flannel: false,
   again: true,
   dropsNewPods: true,
@@ -98,12 +105,14 @@ const restartOnRollback = (rolling: Rolling, role: Role) => (context: PlanningCo
   })
 
 const setFlags =
-  ({ title, flags, again, pointOfNoReturn }: Rolling) =>
+  ({ title, flags, effects, again, pointOfNoReturn }: Rolling) =>
   ({ inventory }: PlanningContext): ChangeBody => ({
     ...onNodes((facts) => nodesOfRole(facts, 'server', inventory.lifeboat)),
     title,
     why: 'Flags go into a drop-in file, which takes precedence; an argument of K3s is edited in the unit. Agents need no change.',
     operation: bind(k3sFlags, () => ({ flags, ...(again ? { again } : {}) })),
+    effects: ['edits-flags', ...effects],
+    undoEffects: () => ['restores-flags', 'restarts-k3s'],
     risk: 'none until K3s restarts',
     timeoutMs: minutes(2),
     checksFirst: true,
@@ -125,6 +134,7 @@ const restart = (rolling: Rolling, role: Role, context: PlanningContext) =>
       // Only in the commit is it sure that kube-proxy goes on serving Services afterwards.
       ...(rolling === commit && goesLast(facts, role) && { isLast: true as const }),
     })),
+    effects: ['restarts-k3s'],
     takesMs: restartMs,
   }) as const
 

@@ -59,6 +59,7 @@ export const k3sSteps = {
     title: 'Stop K3s on the agents',
     why: 'K3s agents read the new flags only when they start.',
     operation: bind(k3sStopped, () => undefined),
+    effects: ['stops-k3s', 'restarts-k3s'],
     undoWhileDown: 'goes-on',
     risk: 'pods keep running; no new pod starts there',
     timeoutMs: minutes(3),
@@ -74,6 +75,7 @@ export const k3sSteps = {
       : 'Stop K3s on the servers, one after the other, the lifeboat last',
     why: 'Flannel and kube-router run inside the k3s process. Both can be switched on or off only for the whole cluster.',
     operation: bind(k3sStopped, () => undefined),
+    effects: ['stops-k3s', 'restarts-k3s'],
     undoWhileDown: 'goes-on',
     targets: () => serversOf(inventory),
     order: 'serial',
@@ -95,11 +97,13 @@ export const k3sSteps = {
     availability: membersUp((count) => `0 of ${count} at its end (announced outage)`),
   })),
 
-  flags: withOptions({ flannel }, ({ inventory, flannel: { title, wanted } }) => ({
+  flags: withOptions({ flannel }, ({ inventory, flannel: { title, wanted, flannel } }) => ({
     ...onNodes(() => serversOf(inventory)),
     title,
     why: 'Flags go into a drop-in file, which takes precedence; an argument of K3s is edited in the unit. Agents need no change.',
     operation: bind(k3sFlags, (facts, server) => ({ flags: wanted(facts, server) })),
+    effects: ['edits-flags', flannel ? 'starts-flannel' : 'ends-flannel'],
+    undoEffects: () => ['restores-flags', 'restarts-k3s'],
     // An agent takes its flags from the servers when it returns. A server would start with the new ones.
     undoWhileDown: 'all-or-none',
     risk: 'none until K3s starts',

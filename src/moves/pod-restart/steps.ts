@@ -43,6 +43,7 @@ const toCilium = ({ cilium: { move } }: Inventory, networks: Networks) => ({
   ...inPlace,
   title: 'Recreate every pod, node by node, DNS first',
   operation: bind(networks === 'connected' ? podsRecreated : podsRecreatedApart, () => ({ move })),
+  effects: ['switches-pods', 'restarts-pods'] as const,
   risk: `${inPlace.risk}. The network of the nodes themselves does not change`,
   takesMs: 7_000,
   outage: { what: 'each pod, while it restarts', expectedMs: networks === 'connected' ? restartMs : restartApartMs },
@@ -64,6 +65,7 @@ const toFlannel = {
   ...inPlace,
   title: 'Recreate every pod on flannel, node by node, DNS first',
   operation: bind(podsOnFlannel, () => undefined),
+  effects: ['restarts-pods'] as const,
 }
 
 export const podSteps = {
@@ -71,6 +73,7 @@ export const podSteps = {
     kind: 'gate',
     title: 'No pod that runs now would fail at its restart',
     why: "A pod whose restartPolicy is Never does not start again. It may have started since the run's first checks.",
+    isPrecondition: true,
     reads: ['kube'],
     check: (now) =>
       now.kube.reachable
@@ -104,6 +107,7 @@ export const podSteps = {
       title: 'move the pods back to flannel',
       why: 'A pod keeps the network that its sandbox was created with.',
       operation: podsToFlannelOnRollback,
+      undoEffects: () => ['restarts-pods-back'],
       targets: nodesFor(given),
       order: 'serial',
       timeoutMs: minutes(20),

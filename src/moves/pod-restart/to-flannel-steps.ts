@@ -13,6 +13,7 @@ export const toFlannelSteps = {
     title: 'Uninstall Cilium',
     why: "Cilium's agents would create again what the next steps remove, and they occupy what flannel needs.",
     operation: bind(ciliumUninstalled, () => undefined),
+    effects: ['removes-cilium'],
     risk: "running pods still talk to each other, but none can start until flannel runs. From this step on, the run can't be rolled back",
     timeoutMs: minutes(10),
     outage: { what: 'new pods, until flannel runs', expectedMs: 120_000 },

@@ -72,6 +72,7 @@ export const waveSteps = {
         title: 'Switch the nodes of this wave to Cilium for new pods',
         why: "Cilium's agent restarts and writes the CNI configuration that new pods use.",
         operation: bind(nodeOnCilium, () => undefined),
+        effects: ['moves-node-by-node'],
         risk: 'none for running pods; a Cilium agent that crashes could cut its node off the network',
         timeoutMs: minutes(10),
         takesMs: 15_000,

@@ -1,11 +1,9 @@
-import { z } from 'zod'
 import { standingOf } from '../../cluster/cilium/standing.ts'
 import { nodesAgree, noMoveInPlace } from '../../cluster/cilium/standing-checks.ts'
 import { datastoreReady, oneDatastore } from '../../cluster/datastore/checks.ts'
 import { flannelOn, withoutFlannel } from '../../cluster/flannel/flags.ts'
 import {
   containerdOwn,
-  containersSurviveStop,
   dataDirDefault,
   egressSelector,
   inventoryComplete,
@@ -27,14 +25,12 @@ import {
 } from '../../cluster/k3s/flag-checks.ts'
 import { controllerOff } from '../../cluster/k3s/kube-router-checks.ts'
 import { nodeIpSet } from '../../cluster/k3s/node-address.ts'
-import { type Restart, restartChangesNothingElse, restartReads } from '../../cluster/k3s/restart-checks.ts'
 import { withoutKubeProxy } from '../../cluster/k3s/service-flags.ts'
-import { needsHold } from '../../cluster/k3s/start-effects.ts'
 import { noPolicyOpensWithRules } from '../../cluster/policies/checks.ts'
 import { isBlocking } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { type PlanningContext, type StepTable, withOptions } from '../../model/steps/declare.ts'
+import { type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { type Gate, preflightGate } from '../../model/steps/step.ts'
 import { backendKnown, familiesKnown } from './flannel-checks.ts'
 import { apiPaths, type Goal, goal, goalAmong, timed } from './goal.ts'
@@ -53,26 +49,13 @@ const ifLeftOut: Record<Goal, string> = {
     "Pods on a node that the inventory lacks are not touched. Take a node that doesn't answer out of the inventory: every node in the inventory must answer.",
 }
 
-const k3sCanStop = (facts: Facts) => [oneDatastore(facts), ...dataDirDefault(facts), ...containersSurviveStop(facts)]
+const k3sCanStop = (facts: Facts) => [oneDatastore(facts), ...dataDirDefault(facts)]
 const flagsSettled = (facts: Facts) => [...serverFlagsAgree(facts), ...flagsInForce(facts), ...agentFlags(facts)]
 
-const restart = z
-  .enum(['plain', 'held', 'none'])
-  .default('plain')
-  .describe(
-    'How your runbook restarts K3s. `held`: between the steps `start-held` and `start-released`. `plain`: without them, so an edit that the restart would undo blocks the run. `none`: not at all.',
-  )
-
-/** The step start-held is only in a plan whose facts asked for it, and in no plan of an earlier release. */
-const asPlanned = (wanted: Restart, { facts, begun }: PlanningContext): Restart =>
-  wanted === 'held' && !(begun?.steps.some(({ stepId }) => stepId === 'start-held') ?? needsHold(facts))
-    ? 'plain'
-    : wanted
-
-const k3sFor = (inventory: Inventory, restart: Restart) =>
+const k3sFor = (inventory: Inventory) =>
   ({
     cilium: {
-      reads: [...restartReads, 'containerd', 'etcd'],
+      reads: ['unit', 'k3s', 'host', 'network', 'kube', 'containerd', 'etcd'],
       check: (facts) => [
         ...k3sCanStop(facts),
         ...flagsSupported(facts, [...inventory.k3s.harmlessFlags, ...idleFlags(facts)]),
@@ -86,41 +69,35 @@ const k3sFor = (inventory: Inventory, restart: Restart) =>
         ...containerdUsesK3sFolders(facts),
         ...egressSelector(facts),
         ...k3sVersion(facts),
-        ...restartChangesNothingElse(facts, restart),
       ],
     },
     flannel: {
-      reads: [...restartReads, 'containerd', 'etcd'],
+      reads: ['unit', 'k3s', 'host', 'network', 'kube', 'containerd', 'etcd'],
       check: (facts) => [
         ...k3sCanStop(facts),
         ...flagsEditable(facts, (server) => flannelOn.wanted(facts, server)),
         ...flagsSettled(facts),
         ...containerdOwn(facts),
         ...containerdCanReturn(facts),
-        ...restartChangesNothingElse(facts, restart),
       ],
     },
     services: {
-      reads: [...restartReads, 'etcd'],
+      reads: ['unit', 'k3s', 'host', 'network', 'kube', 'etcd'],
       check: (facts) => [
         ...k3sCanStop(facts),
         ...flagsSupported(facts, [...inventory.k3s.harmlessFlags, ...idleFlags(facts)]),
         ...flagsEditable(facts, () => withoutKubeProxy),
         ...kubeProxyMode(facts),
         ...flagsSettled(facts),
-        ...restartChangesNothingElse(facts, restart),
       ],
     },
     recovery: {
-      reads: [...restartReads, 'etcd'],
+      reads: ['unit', 'k3s', 'host', 'network', 'kube', 'etcd'],
       check: (facts) => [
         oneDatastore(facts),
         ...dataDirDefault(facts),
         ...serverFlagsAgree(facts),
         ...agentFlags(facts),
-        ...(restart === 'none'
-          ? []
-          : [...containersSurviveStop(facts), ...restartChangesNothingElse(facts, restart, 'harms')]),
       ],
     },
   }) satisfies Partial<Record<Goal, Pick<Gate, 'reads' | 'check'>>>
@@ -174,14 +151,14 @@ export const clusterChecks = {
   ),
 
   'k3s-as-expected': withOptions(
-    { goal: goalAmong(['cilium', 'flannel', 'services', 'recovery']).default('cilium'), restart },
+    { goal: goalAmong(['cilium', 'flannel', 'services', 'recovery']).default('cilium') },
     (given) =>
       timed(
         given.goal,
         preflightGate({
           title: 'K3s is set up as this runbook expects',
           why: 'For each flag, the run edits the file whose value K3s uses.',
-          ...k3sFor(given.inventory, asPlanned(given.restart, given))[given.goal],
+          ...k3sFor(given.inventory)[given.goal],
         }),
       ),
   ),

@@ -3,11 +3,9 @@
 import { agentsHealthy } from '../../cluster/cilium/agent-checks.ts'
 import { firewallsNotBypassed } from '../../cluster/cilium/old-iptables.ts'
 import { noStrayMembers } from '../../cluster/datastore/checks.ts'
-import { containersSurviveStop, inventoryComplete } from '../../cluster/k3s/checks.ts'
+import { inventoryComplete } from '../../cluster/k3s/checks.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
-import { restartChangesNothingElse, restartReads } from '../../cluster/k3s/restart-checks.ts'
 import { jobsRepeated, longJobPods } from '../../cluster/pods/running-jobs.ts'
-import { isBlocking } from '../../engine/model.ts'
 import type { StepTable } from '../../model/steps/declare.ts'
 import { minutes } from '../../model/steps/step.ts'
 import { commitChanges, stillUsesFlannelInTrial } from '../in-place/commit-changes.ts'
@@ -20,7 +18,8 @@ export const commitChecks = {
     kind: 'gate',
     title: 'The cluster is still on Cilium, and healthy',
     why: 'The trial of Cilium may have lasted for days.',
-    reads: [...restartReads, 'etcd', 'netfilter', 'firewall', 'handover', 'writes'],
+    isPrecondition: true,
+    reads: ['unit', 'k3s', 'host', 'network', 'kube', 'etcd', 'netfilter', 'firewall', 'handover', 'writes'],
     check(now) {
       const facts = { ...now, ...(flows && { flows }) }
       // On the other nodes, the owner's rules judge the pods already.
@@ -35,9 +34,7 @@ export const commitChecks = {
         ...firewallsNotBypassed(facts, 'warns'),
         ...(Object.keys(nodes).length > 0 ? nodesAcceptPods({ ...facts, nodes }, inventory) : []),
         ...commitChanges(facts),
-        ...restartChangesNothingElse(facts, 'plain', 'blocks', ['disable-kube-proxy', 'cluster-cidr', 'service-cidr']),
         ...jobsRepeated(longJobPods(facts.kube)),
-        ...containersSurviveStop(facts).filter(isBlocking),
         ...servicesStillKept(facts),
       ]
     },

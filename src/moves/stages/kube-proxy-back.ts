@@ -1,7 +1,8 @@
 /** A node that has joined without kube-proxy gets it only when its K3s starts again. No step of the plan has that node. */
 import { FailedError, MigrateError } from '../../base/errors.ts'
 import { purgeOf } from '../../changes/cleanup/purge.ts'
-import { editApplied, restartFamilies, restartHarm } from '../../cluster/k3s/restart-harm.ts'
+import { noEditPending } from '../../cluster/k3s/pending-flags.ts'
+import { restartFamilies, restartHarm } from '../../cluster/k3s/restart-harm.ts'
 import { type TaskContext, toDo } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { waitFor } from '../../model/steps/wait-for.ts'
@@ -18,8 +19,8 @@ const hasKubeProxy = (node: NodeFacts): boolean => purgeOf(node, 'kube-proxy') !
 async function restartWithKubeProxy(world: World, name: string, kube: Facts['kube'], task: TaskContext): Promise<void> {
   const node = await world.lookAtAdded([...restartFamilies, 'network', 'netfilter'], name)
   if (hasKubeProxy(node)) return
-  const { accept } = world.inventory
-  const harm = restartHarm(node, kube, accept) ?? editApplied(node, kube, accept)
+  // No check before the rollback has read this node.
+  const harm = restartHarm(node, kube, world.inventory, [noEditPending])
   if (harm) throw new FailedError(`${harm.detail}. To repair that, ${harm.fix}`)
   await keepServices(world, name, task)
   const problem = async () =>

@@ -3,7 +3,7 @@
 import { sameValues } from '../../base/yaml-text.ts'
 import { guardedAgents } from '../../changes/release/guarded-steps.ts'
 import { releaseOf } from '../../changes/release/release-change.ts'
-import { type ReleaseRef, setValues, valuesInForce } from '../../changes/release/values-set.ts'
+import { changesValues, type ReleaseRef, setValues, valuesInForce } from '../../changes/release/values-set.ts'
 import { withCilium } from '../../cluster/cilium/predicted.ts'
 import { dropsOtherPorts } from '../../cluster/cilium/release-table.ts'
 import { lackingValues } from '../../cluster/values/node-addresses.ts'
@@ -77,6 +77,7 @@ export const nodesReachableSteps = {
       title: 'Let pods reach the nodes whose addresses ServiceLB publishes',
       why: `From ${dropsOtherPorts.first} on, Cilium drops packets to a load balancer's address on every port that no Service uses.`,
       operation: bind(nodesReachable, () => releaseOf(context)),
+      ...changesValues('restarts-agents'),
       risk: "Cilium's agents restart. Pods stay connected, and policies stay enforced",
       afterwards: () => "Cilium's own pools give addresses only to Services with one of its loadBalancerClasses",
       timeoutMs: minutes(10) + context.inventory.nodes.length * 30_000,

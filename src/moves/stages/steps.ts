@@ -6,7 +6,7 @@ import { purgedForGood } from '../../changes/cleanup/purge.ts'
 import { sysctlsRollback } from '../../changes/cleanup/sysctls.ts'
 import { guardedAgents } from '../../changes/release/guarded-steps.ts'
 import { releaseOf } from '../../changes/release/release-change.ts'
-import { ciliumValuesSet } from '../../changes/release/values-set.ts'
+import { changesValues, ciliumValuesSet } from '../../changes/release/values-set.ts'
 import { k3sValues, valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
 import { differences } from '../../cluster/values/paths.ts'
 import { heldBack } from '../../cluster/values/routing-values.ts'
@@ -87,6 +87,7 @@ export function strategyRestored(given: PlanningContext & { stage: Stage }): Cha
       },
       () => ({ ...releaseOf(given), values, back: values }),
     ),
+    effects: ['writes-values'],
     risk: 'none',
     timeoutMs: minutes(5),
     takesMs: 10_000,
@@ -139,6 +140,7 @@ export const stageSteps = {
       title: "restart Cilium's operator and agents with their former values",
       why: 'The operator and the agents read their values only when they start, so the former values must be back first.',
       operation: agentsRollback(given),
+      undoEffects: () => ['restores-values'],
       targets: () => [CLUSTER],
       order: 'serial',
       timeoutMs: minutes(10) + given.inventory.nodes.length * 30_000,
@@ -156,6 +158,7 @@ export const stageSteps = {
       values: valuesMeanwhile(given),
       back: heldValues(given.stage.values, kube.cilium.chart?.values ?? '', `before-${given.stage.id}`),
     })),
+    ...changesValues('applies-your-values'),
     risk: given.stage.isAtOnce
       ? 'if a Cilium agent restarts before the others, after a crash or a reboot, the pods on its node reach no pod of another node'
       : 'none: if a Cilium agent restarts early with the new values, it still works with the others',
@@ -184,6 +187,7 @@ export const stageSteps = {
           ? 'The first agent shows that it can start with the new values. Nodes with the old and the new values exchange no pod packets, so the others change together.'
           : 'The agent reads the new values when it starts, and so does its Envoy. Pods stay connected, and policies stay enforced.',
         operation: bind(agentRestarted(given.stage), () => undefined),
+        effects: ['restarts-agents'],
         risk: 'a Cilium agent that crashes could cut its node off the network. While an agent is down, policies on its node refuse pods that start on other nodes',
         timeoutMs: minutes(10),
         takesMs: agentRestartMs,

@@ -2,44 +2,40 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { MigrateError } from '../../base/errors.ts'
-import { installedValues } from '../../cluster/cilium/standing.ts'
+import { installedValues, isMigrated } from '../../cluster/cilium/standing.ts'
 import { flannelPortClosed, rulesOutliveCilium } from '../../cluster/firewall/checks.ts'
 import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { hasEnded } from '../../cluster/pods/readiness.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
-import { kubeRouterEnforces, policiesSame } from '../../cluster/policies/checks.ts'
+import { kubeRouterEnforces } from '../../cluster/policies/checks.ts'
 import { afterMove } from '../../cluster/policies/corrections.ts'
-import { callersStayAdmitted } from '../../cluster/policies/node-port-calls.ts'
-import { nodePortsSame } from '../../cluster/policies/node-ports.ts'
-import { translatedPortsSame } from '../../cluster/policies/translated-ports.ts'
 import type { Policy } from '../../cluster/policies/verdict.ts'
 import { isOn } from '../../cluster/values/paths.ts'
 import { writtenValues } from '../../cluster/values/written.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule, Situation } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf, newSince } from '../../model/steps/finding.ts'
 import { hasBandwidthLimit } from '../../moves/in-place/network-needs.ts'
 import { differencesOnFlannel, functionsEnd, policiesDiffer } from '../../moves/preflight/without-cilium.ts'
 import { keepsTunnel } from '../../moves/stages/native-routing.ts'
 import { watchNamespace } from '../../traffic/probes/representatives.ts'
-import { newAddressesEnd } from './addresses.ts'
-import { nodesWhosePodsRestart, type RunChange } from './changes.ts'
+import { nodesWhosePodsRestart } from './changes.ts'
 import { flagsBeforeMove } from './move-start.ts'
-import type { KnownRun } from './release.ts'
 
 function notAmong(policies: readonly Policy[], known: readonly Policy[]): Policy[] {
   const specs = new Map(known.map((one) => [namespacedName(one), one.spec]))
   return policies.filter((one) => !isDeepStrictEqual(one.spec, specs.get(namespacedName(one))))
 }
 
-const checked = about('rollback-checked', 'the rollback still fits the cluster')
+const checked = about('added-since', 'nothing that you have added since the move ends with Cilium')
 
 const ownPolicies = ({ kube }: Facts): Policy[] =>
   kube.policies.filter(({ isCorrection, namespace }) => !isCorrection && namespace !== watchNamespace)
 
 /** The names of the policies that the owner has written or edited since the run was planned. */
-function policiesAdded({ facts, inventory }: KnownRun, now: Facts): string[] {
+function policiesAdded({ facts, inventory }: Situation, now: Facts): string[] {
   const changed = notAmong(ownPolicies(now), facts.kube.policies)
   if (changed.length === 0) return []
   // The run may have edited some itself.
@@ -47,7 +43,7 @@ function policiesAdded({ facts, inventory }: KnownRun, now: Facts): string[] {
 }
 
 /** The blockers of a check that only the owner's newer policies cause. */
-export function dueToNewPolicies(run: KnownRun, now: Facts, check: (facts: Facts) => Finding[]): Finding[] {
+export function dueToNewPolicies(run: Situation, now: Facts, check: (facts: Facts) => Finding[]): Finding[] {
   const added = policiesAdded(run, now)
   if (added.length === 0) return []
   const isAdded = (one: Policy) => added.includes(namespacedName(one))
@@ -56,12 +52,12 @@ export function dueToNewPolicies(run: KnownRun, now: Facts, check: (facts: Facts
 }
 
 /** A take-over is planned when the rules are gone, so it goes by the servers' record, and without one by the former flag alone. */
-const kubeRouterComesBack = ({ facts }: KnownRun): boolean =>
+const kubeRouterComesBack = ({ facts }: Situation): boolean =>
   serversOf(facts).some(({ name }) => flagsBeforeMove(facts, name)['disable-network-policy'] !== 'true') &&
   (Object.values(facts.nodes).some(kubeRouterEnforces) ||
     (facts.moveStart !== undefined && !Object.values(facts.moveStart).some(({ unenforced }) => unenforced)))
 
-function differOnFlannel(run: KnownRun, now: Facts, names: readonly string[]): Finding[] {
+function differOnFlannel(run: Situation, now: Facts, names: readonly string[]): Finding[] {
   if (names.length === 0) return []
   if (kubeRouterComesBack(run))
     return policiesDiffer(differencesOnFlannel(now).filter(({ policy }) => names.includes(policy)))
@@ -78,30 +74,10 @@ function differOnFlannel(run: KnownRun, now: Facts, names: readonly string[]): F
 }
 
 /** A take-over is planned from the present facts. It can't tell what is older than the move, and so excuses nothing. */
-const factsBeforeMove = ({ facts }: KnownRun): Facts | undefined => (facts.moveStart === undefined ? facts : undefined)
+const factsBeforeMove = ({ facts }: Situation): Facts | undefined => (facts.moveStart === undefined ? facts : undefined)
 
-export const newPoliciesDiffer = (run: KnownRun, now: Facts): Finding[] =>
+const newPoliciesDiffer = (run: Situation, now: Facts): Finding[] =>
   differOnFlannel(run, now, factsBeforeMove(run) ? policiesAdded(run, now) : ownPolicies(now).map(namespacedName))
-
-/** For a run that has rested before its switch. It has made its corrections, and makes no more. */
-export function newPoliciesFitCilium(run: KnownRun, now: Facts): Finding[] {
-  const names = policiesAdded(run, now).flatMap((name) => [`policy-opens:${name}`, `policy-closes:${name}`])
-  if (names.length === 0) return []
-  const fix = 'this policy is newer than the run. To have it corrected, run migrate rollback, and make a new plan'
-  const inventory = { ...run.inventory, cilium: { ...run.inventory.cilium, correctPolicies: false } }
-  // The pods are still on flannel, which is what these checks mean by a cluster without Cilium's configuration.
-  const onFlannel = { ...now, kube: { ...now.kube, cilium: { ...now.kube.cilium, config: null } } }
-  return [
-    ...policiesSame(now, inventory)
-      .filter(({ accept }) => accept?.some((name) => names.includes(name)))
-      .map((one) => ({ ...one, fix })),
-    ...dueToNewPolicies(run, onFlannel, (facts) => [
-      ...translatedPortsSame(facts, inventory),
-      ...callersStayAdmitted(facts, inventory),
-      ...nodePortsSame(facts),
-    ]),
-  ]
-}
 
 /** Rules that can't be parsed never stop a rollback. */
 export function ifRulesAreRead(where: string, judge: () => Finding[]): Finding[] {
@@ -113,7 +89,7 @@ export function ifRulesAreRead(where: string, judge: () => Finding[]): Finding[]
   }
 }
 
-function firewallsHold(run: KnownRun, now: Facts): Finding[] {
+function firewallsHold(run: Situation, now: Facts): Finding[] {
   const closing = Object.values(run.facts.moveStart ?? {}).flatMap(({ closingFlannelPort = [] }) => closingFlannelPort)
   return ifRulesAreRead('on flannel', () => [
     ...flannelPortClosed(now, installedValues(now), run.facts, closing),
@@ -126,10 +102,10 @@ const networkOf = (pod: Facts['kube']['pods'][number], { nodes }: Facts): string
   `${namespacedName(pod)} ${pod.startedMs} ${nodes[pod.node ?? '']?.host.bootId}`
 
 /** flannel's plugin limits a pod only from that pod's start. */
-function bandwidthLimitsEnd(run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
+function bandwidthLimitsEnd(run: Situation, now: Facts): Finding[] {
   const facts = factsBeforeMove(run)
   const before = new Set(facts?.kube.pods.map((pod) => networkOf(pod, facts)))
-  const restarted = nodesWhosePodsRestart(undone)
+  const restarted = nodesWhosePodsRestart(run.undone)
   const pods = now.kube.pods.filter(
     (pod) =>
       hasBandwidthLimit(pod) &&
@@ -148,16 +124,37 @@ function bandwidthLimitsEnd(run: KnownRun, now: Facts, undone: readonly RunChang
 }
 
 /** A Cilium without a ready agent has no function to lose. The stage `native-routing` sets the egress gateway's flag for itself. */
-function workingFunctionsEnd({ inventory }: KnownRun, now: Facts): Finding[] {
+function workingFunctionsEnd({ inventory }: Situation, now: Facts): Finding[] {
   if (!now.kube.cilium.agents.some(({ ready }) => ready)) return []
   const isOwners = isOn(writtenValues(inventory.cilium), keepsTunnel)
   return functionsEnd(now).filter(({ accept }) => isOwners || !accept?.includes(`value-dropped:${keepsTunnel}`))
 }
 
-export const addedSinceKept = (run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] => [
-  ...newPoliciesDiffer(run, now),
-  ...newAddressesEnd(run, now, undone),
-  ...firewallsHold(run, now),
-  ...bandwidthLimitsEnd(run, now, undone),
-  ...workingFunctionsEnd(run, now),
-]
+/** Whether the pods leave a Cilium that they were committed to. The commit may have begun, and not yet changed K3s' flags. */
+export const leavesCilium = (now: Facts, { effects }: Situation): boolean =>
+  (effects.has('switches-back') || effects.has('restarts-pods-back')) &&
+  (isMigrated(now) || (effects.has('undoes-commit') && now.installation?.decision === 'cilium'))
+
+export const addedSinceKept: Rule = {
+  checks: [checked],
+  accepts: {
+    'policy-opens:NAMESPACE/NAME': 'that NetworkPolicy allows more on flannel, or everything if K3s has no kube-router',
+    'policy-closes:NAMESPACE/NAME': 'that NetworkPolicy allows less on flannel',
+    'firewall-rule:RULE': "this rule of a host's firewall matches only Cilium's pods, and stops working",
+    'bandwidth-limit:NAMESPACE/WORKLOAD': 'those pods have no bandwidth limits until you recreate them',
+    'encryption-ends': "Cilium's encryption ends",
+  },
+  about: ['switches-back', 'restarts-pods-back'],
+  reads: ['kube', 'installation', 'balancers', 'k3s', 'unit', 'host', 'network', 'netfilter', 'firewall'],
+  find: (now, run) =>
+    leavesCilium(now, run)
+      ? [newPoliciesDiffer, firewallsHold, bandwidthLimitsEnd, workingFunctionsEnd].flatMap((check) => check(run, now))
+      : run.effects.has('switches-back')
+        ? newPoliciesDiffer(run, now)
+        : [],
+  reason:
+    'What was so before the move only comes back. But a newer policy, firewall rule or feature may work only on Cilium. A rollback that cannot read the firewall rules only warns.',
+  remedy: 'Write the policy or rule so that it works on both networks, or replace the feature.',
+  restsOn: { own: 'the rules of the runbook cilium-to-flannel' },
+  examples: [{ in: 'rollback', fires: { 'kube.cilium.config.enable-wireguard': 'true' }, remedy: 'undo' }],
+}

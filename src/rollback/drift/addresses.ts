@@ -3,17 +3,20 @@
 import type { BalancedService, MetalLb } from '../../changes/load-balancer/facts.ts'
 import { holdsAddressOf } from '../../changes/load-balancer/from-metallb.ts'
 import { metalLbOff } from '../../changes/load-balancer/metallb-off.ts'
+import { formerAnnotation } from '../../changes/load-balancer/names.ts'
+import { isOwnDropIn } from '../../cluster/k3s/flag-edits.ts'
+import { flagsSetBy } from '../../cluster/k3s/flags-set.ts'
 import { serviceLbRuns, withoutServiceLb } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule, Situation } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { addressesEnd } from '../../moves/preflight/without-cilium.ts'
-import { flagsSetBy, type RunChange } from './changes.ts'
-import type { KnownRun } from './release.ts'
+import { leavesCilium } from './added-since.ts'
 
-const checked = about('rollback-checked', 'the rollback still fits the cluster')
+const checked = about('addresses-back', 'LoadBalancer Services keep an address')
 
 const harm = (
   kind: 'address-ends' | 'address-moves',
@@ -57,7 +60,7 @@ const underMetalLb = ({ pools }: MetalLb, newer: readonly BalancedService[]): Fi
     'add their addresses to an IPAddressPool of MetalLB',
   )
 
-export function newAddressesEnd({ facts }: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
+function newAddressesEnd({ facts, undone }: Situation, now: Facts): Finding[] {
   const { balancers, kube } = now
   if (balancers === undefined) return []
   if (balancers.error !== null)
@@ -85,4 +88,71 @@ export function newAddressesEnd({ facts }: KnownRun, now: Facts, undone: readonl
       : []),
     ...(metalLb ? underMetalLb(metalLb, facts.moveStart ? served : newer) : []),
   ]
+}
+
+const serviceLbBack = about('servicelb-back', 'ServiceLB serves its Services again')
+const metalLbBack = about('metallb-back', 'MetalLB serves its Services again')
+
+/** Only the journal of the run that has switched ServiceLB off can switch it on again. */
+function serviceLbComesBack({ undone }: Situation, { nodes, kube }: Facts): Finding[] {
+  const [file] = Object.values(nodes)
+    .flatMap(({ k3s }) => k3s.flags['disable+']?.from ?? [])
+    .filter((from) => isOwnDropIn(from) && !flagsSetBy(undone).some(({ path }) => path === from))
+  const names = kube.services.filter(({ type }) => type === 'LoadBalancer').map(namespacedName)
+  if (file === undefined || names.length === 0) return []
+  return [
+    serviceLbBack.harms(
+      namesOf('address-ends', names),
+      `another machine's run has switched ServiceLB off. Without Cilium, these Services have no working address until you delete ${file} on the servers, and restart K3s there: ${firstFew(names)}`,
+      'roll back from the machine that has that run',
+    ),
+  ]
+}
+
+/** A take-over does not know in which order the first machine has moved the addresses, and so leaves MetalLB as it is. */
+function metalLbComesBack({ facts, undone }: Situation, { balancers }: Facts): Finding[] {
+  const { metalLb, services = [] } = balancers ?? {}
+  const isUndone = undone.some(({ operation }) => operation === metalLbOff.name)
+  if (facts.moveStart === undefined || !metalLb || isUndone) return []
+  const off = [metalLb.speaker, metalLb.controller ?? [], metalLb.advertisements].flat().filter(({ isOff }) => isOff)
+  const names = services.filter((one) => one.class === metalLb.class && one.addresses.length > 0).map(namespacedName)
+  if (off.length === 0 || names.length === 0) return []
+  return [
+    metalLbBack.harms(
+      namesOf('address-ends', names),
+      `another machine's run has switched off MetalLB's ${firstFew(off.map(({ name }) => name))}. Without Cilium, these Services have no working address: ${firstFew(names)}`,
+      `roll back from the machine that has that run. Or switch these objects on yourself: their annotation ${formerAnnotation} has the former replicas or node selector`,
+    ),
+  ]
+}
+
+export const addressesComeBack: Rule = {
+  checks: [checked, serviceLbBack, metalLbBack],
+  accepts: {
+    'address-ends:NAMESPACE/SERVICE': 'that Service loses an address that Cilium announces',
+    'address-moves:NAMESPACE/SERVICE':
+      "that Service gets the nodes' addresses, and its present address stops answering",
+  },
+  about: ['deletes-pools', 'undoes-commit', 'restarts-pods-back', 'uninstalls-cilium'],
+  reads: ['kube', 'balancers', 'k3s', 'unit', 'installation'],
+  find: (now, run) => [
+    ...(run.effects.has('deletes-pools') || leavesCilium(now, run) ? newAddressesEnd(run, now) : []),
+    ...(run.effects.has('uninstalls-cilium') ? [...serviceLbComesBack(run, now), ...metalLbComesBack(run, now)] : []),
+  ],
+  reason:
+    "A rollback gives each Service that the run has moved the address of the former load balancer. A newer Service has no such address, and a take-over can't switch on what another machine's run has switched off.",
+  remedy: 'Give these Services another load balancer first, or roll back from the machine that has the run.',
+  restsOn: { source: 'K3s v1.37.4, pkg/cloudprovider/servicelb.go' },
+  examples: [
+    {
+      in: 'rollback',
+      fires: {
+        's1.k3s.flags': {
+          'disable+': { value: 'servicelb', from: '/etc/rancher/k3s/config.yaml.d/zz-cni-migrate.yaml' },
+        },
+        'kube.services.0.type': 'LoadBalancer',
+      },
+      remedy: 'undo',
+    },
+  ],
 }

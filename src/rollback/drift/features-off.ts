@@ -1,4 +1,5 @@
 /** What the owner has built since a run on a feature that the undo of its stages switches off. Pure. */
+
 import { installedValues } from '../../cluster/cilium/standing.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import type { Problem } from '../../cluster/values/chart/agent-rules.ts'
@@ -9,14 +10,15 @@ import { isOn, type Values } from '../../cluster/values/paths.ts'
 import { writtenValues } from '../../cluster/values/written.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule, Situation } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { hasBandwidthLimit, networkedPods } from '../../moves/in-place/network-needs.ts'
 import { featuresLost } from '../../moves/stages/installed-values.ts'
 import { keepsTunnel } from '../../moves/stages/native-routing.ts'
-import { type RunChange, restoredValues } from './changes.ts'
-import type { KnownRun } from './release.ts'
+import { restoredValues } from './changes.ts'
+import { clientsStaySeen, tunnelComesBack } from './tunnel-back.ts'
 
-const checked = about('rollback-checked', 'the rollback still fits the cluster')
+const checked = about('stages-undone', 'nothing that you have built on a stage ends with it')
 
 const effects: Readonly<Record<string, string>> = {
   'gateway-unreachable': "these Services of Cilium's ingress or gateways stop answering",
@@ -56,7 +58,7 @@ function lost(facts: Facts, present: Values, former: Values): string[] {
 /** The facts lack the objects of these features, so each counts as used. */
 const unseen = ['bgpControlPlane', 'egressGateway', 'hostFirewall', 'clustermesh.config']
 
-function featuresEnd({ inventory }: KnownRun, present: Values, former: Values): Finding[] {
+function featuresEnd({ inventory }: Situation, present: Values, former: Values): Finding[] {
   // The stage `native-routing` sets the egress gateway's flag for itself.
   const isOwners = (path: string) => path !== keepsTunnel || isOn(writtenValues(inventory.cilium), keepsTunnel)
   return featuresLost(present, former)
@@ -71,8 +73,8 @@ function featuresEnd({ inventory }: KnownRun, present: Values, former: Values): 
 }
 
 /** For a rollback that keeps Cilium. What was so before the run only comes back. */
-export function builtSinceKept(run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
-  const [present, former] = [installedValues(now), restoredValues(undone)]
+function builtSinceKept(run: Situation, now: Facts): Finding[] {
+  const [present, former] = [installedValues(now), restoredValues(run.undone)]
   if (former === undefined) return []
   const { pods, services, cilium } = run.facts.kube
   const before = { ...now, kube: { ...now.kube, pods, services, cilium } }
@@ -88,4 +90,24 @@ export function builtSinceKept(run: KnownRun, now: Facts, undone: readonly RunCh
     )
   })
   return [...ofObjects, ...featuresEnd(run, present, former)]
+}
+
+export const stagesCanGo: Rule = {
+  checks: [checked],
+  accepts: {
+    'gateway-unreachable:NAMESPACE/SERVICE': "that Service of Cilium's ingress or of a gateway stops answering",
+    'proxy-unreachable:NAMESPACE/NAME': 'pods lose what this policy allows on layer 7 or by DNS name',
+    'bandwidth-limit:NAMESPACE/WORKLOAD': "the pods' bandwidth limits are no longer enforced",
+    'value-dropped:KEY': 'the rollback switches off BGP, the egress gateway, the host firewall or a mesh',
+  },
+  about: ['restores-values'],
+  reads: ['kube', 'k3s', 'unit', 'host', 'network', 'netfilter', 'firewall', 'obstacles'],
+  // The undo of a failed stage waits for nothing.
+  when: ({ isAtRest, effects }) => isAtRest && !effects.has('switches-back') && !effects.has('uninstalls-cilium'),
+  find: (now, run) => [tunnelComesBack, clientsStaySeen, builtSinceKept].flatMap((check) => check(run, now)),
+  reason:
+    'The undo of a stage switches its feature off. What was so before the run only comes back, so this rule looks at the objects, policies and firewall rules that are newer. It is not checked after a failed step.',
+  remedy: 'Make these objects work without that feature, or delete them.',
+  restsOn: { own: 'the rules that check the same change of values on the way forward' },
+  examples: [{ in: 'rollback-of-stages', fires: { 'installed.bgpControlPlane.enabled': true }, remedy: 'undo' }],
 }

@@ -3,10 +3,13 @@
 import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { isOwnDropIn } from '../../cluster/k3s/flag-edits.ts'
 import { flagsWithout } from '../../cluster/k3s/flags.ts'
-import type { Finding } from '../../engine/model.ts'
-import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { type FlagSet, flagsSetBy } from '../../cluster/k3s/flags-set.ts'
+import { servesServices } from '../../cluster/values/datapath.ts'
+import type { NodeFacts } from '../../model/facts/facts.ts'
+import { parsedYaml } from '../../model/facts/secrets.ts'
+import type { Rule, Situation } from '../../model/rules/rule.ts'
 import { about } from '../../model/steps/finding.ts'
-import type { FlagSet } from './changes.ts'
+import { releasesIn } from './changes.ts'
 import { flagsBeforeMove } from './move-start.ts'
 
 type K3s = NodeFacts['k3s']
@@ -26,32 +29,40 @@ function afterUndo(now: K3s, former: K3s, key: string, undone: readonly FlagSet[
   return isOwnDropIn(from) && former.flags[key]?.from !== from ? flagsWithout(now, from)[key] : former.flags[key]
 }
 
-/**
- * @param planned the facts before the run
- * @param keys the flags that this rollback relies on
- */
-export function flagsComeBack(
-  planned: Facts,
-  now: Facts,
-  undone: readonly FlagSet[],
-  keys: readonly string[],
-): Finding[] {
-  return serversOf(now).flatMap(({ name, k3s }) => {
-    const former = planned.nodes[name]?.k3s ?? k3s
-    const before = flagsBeforeMove(planned, name)
-    const own = undone.filter(({ target }) => target === name)
-    return [...new Set(keys)].flatMap((key) => {
-      const [flag, wanted] = [afterUndo(k3s, former, key, own), before[key]]
-      const harm = flag && wanted !== undefined && flag.value !== wanted && harms[key]?.(flag.value)
-      if (!harm) return []
-      return about('k3s-flags-come-back', 'K3s gets its former network back')
-        .on(name)
-        .blocks(
-          `${key} is ${flag.value} in ${flag.from}. This run did not write that flag, so the rollback does not undo it. After the rollback, ${harm}`,
-          `on ${name}, set ${key}: ${wanted} in ${flag.from}${flag === k3s.flags[key] ? `. If K3s has started with the value ${flag.value}, restart K3s on the servers, then on the agents` : ''}`,
-        )
-    })
-  })
+/** The flags that this rollback relies on. */
+function keysOf({ effects, undone }: Situation): string[] {
+  if (effects.has('uninstalls-cilium')) return Object.keys(harms)
+  const needsKubeProxy = releasesIn(undone).some(({ values }) => values && !servesServices(Object(parsedYaml(values))))
+  return [...new Set([...flagsSetBy(undone).map(({ key }) => key), ...(needsKubeProxy ? ['disable-kube-proxy'] : [])])]
 }
 
-export const networkFlags: readonly string[] = Object.keys(harms)
+export const flagsComeBack: Rule = {
+  checks: [about('k3s-flags-come-back', 'K3s gets its former network back')],
+  accepts: { 'policies-off': 'nothing enforces NetworkPolicies after the rollback' },
+  about: ['restores-flags', 'restores-values', 'uninstalls-cilium'],
+  reads: ['unit', 'k3s'],
+  final: true,
+  find: (now, run, check) =>
+    serversOf(now).flatMap(({ name, k3s }) => {
+      const former = run.facts.nodes[name]?.k3s ?? k3s
+      const before = flagsBeforeMove(run.facts, name)
+      const own = flagsSetBy(run.undone).filter(({ target }) => target === name)
+      return keysOf(run).flatMap((key) => {
+        const [flag, wanted] = [afterUndo(k3s, former, key, own), before[key]]
+        const harm = flag && wanted !== undefined && flag.value !== wanted && harms[key]?.(flag.value)
+        if (!harm) return []
+        const detail = `${key} is ${flag.value} in ${flag.from}. This run did not write that flag, so the rollback does not undo it. After the rollback, ${harm}`
+        const fix = `on ${name}, set ${key}: ${wanted} in ${flag.from}${flag === k3s.flags[key] ? `. If K3s has started with the value ${flag.value}, restart K3s on the servers, then on the agents` : ''}`
+        return key === 'disable-network-policy'
+          ? check.on(name).harms(['policies-off'], detail, fix)
+          : check.on(name).blocks(detail, fix)
+      })
+    }),
+  reason:
+    "A rollback takes back only its run's own edits. If you have copied such a flag into a file of yours, K3s keeps it.",
+  remedy: 'Give the flag its former value in your file.',
+  restsOn: { source: 'K3s v1.37.4, pkg/configfilearg/parser.go' },
+  examples: [
+    { in: 'rollback', fires: { 's1.k3s.flags.flannel-backend.from': '/etc/rancher/k3s/config.yaml' }, remedy: 'undo' },
+  ],
+}

@@ -1,4 +1,5 @@
 /** What the owner has done to Cilium's release since a run was planned. The run's next write would undo it. Pure. */
+
 import semver from 'semver'
 import { isSetBy, theChartConfig } from '../../cluster/cilium/chart-config.ts'
 import { stageOf } from '../../cluster/cilium/health.ts'
@@ -9,31 +10,22 @@ import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { ChartSource } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { isMark, parsedYaml } from '../../model/facts/secrets.ts'
+import type { Situation } from '../../model/rules/rule.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { about, type Check, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { featuresLost } from '../../moves/stages/installed-values.ts'
 import { beyondSettings } from '../../moves/stages/settings.ts'
-import { type RunChange, releasesIn } from './changes.ts'
+import { releasesIn } from './changes.ts'
 import { type MoveRelease, mergedRelease } from './move-start.ts'
 
-/** A run, with the facts that it was planned from. */
-export interface KnownRun extends PlanningContext {
-  /** All of its plan and of its journal. */
-  changes: readonly RunChange[]
-  /** It has finished, or stands at a checkpoint. */
-  isAtRest?: boolean
-  /** It has the changes of later runs too. */
-  isJoined?: boolean
-}
-
-const here = about('cilium-unchanged', "Cilium's release is as the run left it")
+export const unchanged: Check = about('cilium-unchanged', "Cilium's release is as the run left it")
 
 /** A chart's file has its own version, whatever the inventory calls it. */
 export const versionOfChartFile = (chart: ChartSource): string | null =>
   'path' in chart ? semver.valid(chart.images?.image?.tag ?? null) : null
 
 /** All that the run has found or set. The last version is the one that it installs. */
-function releaseOfRun({ inventory: { cilium }, facts, changes }: KnownRun): MoveRelease {
+function releaseOfRun({ inventory: { cilium }, facts, changes }: Situation): MoveRelease {
   const found = [facts.kube.cilium.chart, facts.installation?.declared, facts.installation?.deployed]
   const releases: ReturnType<typeof releasesIn> = [...found.flatMap((one) => one ?? []), ...releasesIn(changes)]
   const versions = releases.flatMap(({ version }) => version || [])
@@ -60,22 +52,6 @@ export function valuesChangedSince(planned: Facts, now: Facts): string[] {
   return differences(then, today)
 }
 
-function installerSame({ install }: MoveRelease, { kube }: Facts): Finding[] {
-  const by = kube.cilium.chart?.by ?? install
-  if (by === install) return []
-  return [
-    by === 'helm'
-      ? here.blocks(
-          "the run manages Cilium through K3s' HelmChart object kube-system/cilium, and that object no longer exists",
-          'give the release back to K3s: run migrate export FOLDER, then kubectl apply -f FOLDER/helmchart.yaml',
-        )
-      : here.blocks(
-          "the run manages Cilium with helm, but K3s' HelmChart object kube-system/cilium now manages it too, and would undo the run's changes",
-          'take the release away from K3s: run migrate export FOLDER, then the commands that it prints',
-        ),
-  ]
-}
-
 function otherVersion({ versions, valueSets }: MoveRelease, { installation }: Facts): string | undefined {
   const isKnown = (version: string) =>
     versions.includes(version) || valueSets.some((set) => set.includes(`v${version}`))
@@ -87,7 +63,7 @@ function versionSame(known: MoveRelease, now: Facts): Finding[] {
   const [other, ours] = [otherVersion(known, now), known.versions.at(-1)]
   if (other === undefined) return []
   return [
-    here.blocks(
+    unchanged.blocks(
       `Cilium is now ${other}, but the run was planned for ${ours}. The run would restart Cilium's agents with the planned version, or with values made for that version`,
       `bring Cilium back to ${ours} with the tool that changed it, one minor version at a time`,
     ),
@@ -134,11 +110,11 @@ function ownersValues(
   })
 }
 
-/** No acceptance lifts it. */
+/** It has no name of its own. */
 const isRefusal = (finding: Finding): boolean => isBlocking(finding) && finding.accept === undefined
 
 /** @param writes the run still writes Cilium's values. Otherwise it only uninstalls Cilium, so no agent restarts with other values */
-function valuesSame(run: KnownRun, now: Facts, changes: readonly OwnersValues[], writes: boolean): Finding[] {
+function valuesSame(run: Situation, now: Facts, changes: readonly OwnersValues[], writes: boolean): Finding[] {
   const found = changes.map(({ paths, present, former }) => {
     const effects = featuresLost(present, former).map(({ feature, effect }) => `. Without ${feature}, ${effect}`)
     const changesTraffic = writes && beyondSettings(run, present, former).some((path) => !isUnder(path, ['hubble']))
@@ -147,10 +123,13 @@ function valuesSame(run: KnownRun, now: Facts, changes: readonly OwnersValues[],
       ? `${theChartConfig} has set these values of Cilium since the run was planned`
       : 'these values of Cilium were changed outside the run, and the change would be lost'
     const detail = `${what}: ${firstFew(paths, 10)}${effects.join('')}`
+    const restore = 'restore the former values first, with the tool that changed them'
     if (effects.length > 0 || changesTraffic)
-      return here.blocks(detail, 'restore the former values first, with the tool that changed them')
+      return run.isIncident
+        ? unchanged.harms(namesOf('value-dropped', paths), detail, restore)
+        : unchanged.blocks(detail, restore)
     const toSave = 'if you will need these values again, save them: helm get values cilium -n kube-system'
-    return isKept ? here.notes(detail) : here.harms(namesOf('value-dropped', paths), detail, toSave)
+    return isKept ? unchanged.notes(detail) : unchanged.harms(namesOf('value-dropped', paths), detail, toSave)
   })
   return [found.find(isRefusal) ?? found.find(isBlocking) ?? found.slice(0, 1)].flat()
 }
@@ -159,12 +138,11 @@ function valuesSame(run: KnownRun, now: Facts, changes: readonly OwnersValues[],
  * What the owner has changed since the run was planned.
  * @param writes as for `valuesSame`
  */
-export function releaseSame(run: KnownRun, now: Facts, writes: boolean): Finding[] {
+export function releaseSame(run: Situation, now: Facts, writes: boolean): Finding[] {
   const known = releaseOfRun(run)
   return [
-    ...installerSame(known, now),
     ...(writes ? versionSame(known, now) : []),
-    ...valuesSame(run, now, ownersValues(known, run.facts, now, { isOfOtherRuns: run.isJoined === true }), writes),
+    ...valuesSame(run, now, ownersValues(known, run.facts, now, { isOfOtherRuns: run.isJoined }), writes),
   ]
 }
 
@@ -176,14 +154,14 @@ export const isReleaseOfMove = (ofMove: MoveRelease, { inventory, facts }: Plann
   ownersValues(ofMove, facts, facts, { isOfOtherRuns: true }).length === 0
 
 /** As `releaseSame`, and also what the owner had changed before this run took the move over. */
-export function releaseSameSinceMoveBegan(run: KnownRun, now: Facts, writes: boolean): Finding[] {
+export function releaseSameSinceMoveBegan(run: Situation, now: Facts, writes: boolean): Finding[] {
   const since = releaseSame(run, now, writes)
   const { moveStart, installation } = run.facts
   if (moveStart === undefined || (!installation?.declared && !installation?.error)) return since
   const ofMove = mergedRelease(Object.values(moveStart).flatMap(({ release }) => release ?? []))
   if (ofMove === undefined || !installation.declared)
     return [
-      here.unsure(
+      unchanged.unsure(
         'this run took the move over from another run, and could not find out which version and values of Cilium the move had installed. So the rollback cannot tell whether somebody has changed them since',
         'if somebody has upgraded Cilium or changed its values, undo that before the rollback. To see the values: helm get values cilium -n kube-system',
       ),
@@ -195,20 +173,17 @@ export function releaseSameSinceMoveBegan(run: KnownRun, now: Facts, writes: boo
   const restarts = writes && !isAdopted
   const foundValues = ownersValues(ofMove, run.facts, run.facts, { isOfOtherRuns: true })
   const foundPaths = foundValues.flatMap(({ paths }) => paths)
-  const hadOtherInstaller = !isAdopted && run.inventory.cilium.install !== ofMove.install
   const hadOtherVersion = restarts && otherVersion(ofMove, run.facts) !== undefined
   const stillThere = [
-    ...(hadOtherInstaller ? installerSame(ofMove, now) : []),
     ...(hadOtherVersion ? versionSame(ofMove, now) : []),
     ...valuesSame(run, now, ownersValues(ofMove, run.facts, now, { only: foundPaths, isOfOtherRuns: true }), restarts),
   ]
   if (stillThere.some(isRefusal)) return stillThere
-  const wasRefused =
-    hadOtherInstaller || hadOtherVersion || valuesSame(run, run.facts, foundValues, restarts).some(isRefusal)
+  const wasRefused = hadOtherVersion || valuesSame(run, run.facts, foundValues, restarts).some(isRefusal)
   // The owner has done as the refusal said. This run's plan still has their change, and would bring it back.
   if (wasRefused && since.some(isRefusal))
     return [
-      here.blocks(
+      unchanged.blocks(
         "this run took the move over from another run while Cilium's release had a change that has been undone since. The run's plan still has the undone change of Cilium's release, so its rollback no longer fits the release",
         `if the move has not finished, take it over again: delete the folder runs/${run.begun?.id} in migrate's state folder (.migrate/${run.inventory.cluster.name} by default)`,
       ),

@@ -1,4 +1,5 @@
 /** What the return of the tunnel or of kube-proxy would open or cut, of what the owner has changed since its run. Pure. */
+
 import { installedValues } from '../../cluster/cilium/standing.ts'
 import { firewallKept } from '../../cluster/firewall/checks.ts'
 import { clientsMasqueraded } from '../../cluster/policies/node-ports.ts'
@@ -7,13 +8,13 @@ import { isOn, type Values } from '../../cluster/values/paths.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { parsedYaml } from '../../model/facts/secrets.ts'
+import type { Situation } from '../../model/rules/rule.ts'
 import { newSince } from '../../model/steps/finding.ts'
 import { dueToNewPolicies, ifRulesAreRead } from './added-since.ts'
-import { type RunChange, releasesIn, restoredValues } from './changes.ts'
-import type { KnownRun } from './release.ts'
+import { releasesIn, restoredValues } from './changes.ts'
 
 /** For a rollback that keeps Cilium. What was so before the run only comes back. */
-export function tunnelComesBack({ facts, inventory }: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
+export function tunnelComesBack({ facts, inventory, undone }: Situation, now: Facts): Finding[] {
   const present = installedValues(now)
   const former = releasesIn(undone)
     .flatMap(({ values }): Values[] => (values ? [Object(parsedYaml(values))] : []))
@@ -27,8 +28,8 @@ export function tunnelComesBack({ facts, inventory }: KnownRun, now: Facts, undo
 const seesClients = (values: Values): boolean => isNative(values) || isOn(values, 'kubeProxyReplacement')
 
 /** For the same rollback. */
-export function clientsStaySeen(run: KnownRun, now: Facts, undone: readonly RunChange[]): Finding[] {
-  const former = restoredValues(undone)
+export function clientsStaySeen(run: Situation, now: Facts): Finding[] {
+  const former = restoredValues(run.undone)
   const hides = former !== undefined && !seesClients(former) && seesClients(installedValues(now))
   return hides ? dueToNewPolicies(run, now, clientsMasqueraded) : []
 }

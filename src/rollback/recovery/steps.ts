@@ -57,6 +57,7 @@ export const recoverySteps = {
     title: "Remove Cilium's agents as soon as the API answers",
     why: "Cilium's agents would cut off every node that comes back.",
     operation: bind(ciliumAgentsRemoved, () => ({ limitMinutes: patienceMinutes })),
+    effects: ['removes-cilium'],
     risk: "pods on Cilium keep their network, but no new pod can start. From this step on, the run can't be rolled back",
     timeoutMs: minutes(patienceMinutes),
   },

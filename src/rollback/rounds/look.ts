@@ -128,7 +128,7 @@ export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyNa
         const harm =
           isActive(unit) &&
           read?.unit.mainPid === unit.mainPid &&
-          restartHarm({ ...read, network }, api ?? unreachable(''), inventory.accept)
+          restartHarm({ ...read, network }, api ?? unreachable(''), inventory)
         return harm ? [[name, harm] as const] : []
       }),
     )

@@ -11,7 +11,7 @@ import type { Goal } from './goal.ts'
 import { isRestart } from './kinds.ts'
 import { lookout, type Outlook, type RunOnWorld } from './look.ts'
 import { isHealthy } from './observed.ts'
-import { isOwn, order } from './order.ts'
+import { order } from './order.ts'
 import { openQuestion } from './questions.ts'
 import { mayRepeat, type Try } from './tries.ts'
 
@@ -23,10 +23,13 @@ export const urgentLookMs = 2_000
 const awayMs = 600_000
 
 /** Whether the switch back is the first thing to do. It then waits for no look. */
-export const isUrgent = (goal: Goal, state: RunState): boolean =>
-  goal.steps.find((step) => isInForce(state, step.stepId) && !isOwn(step, goal))?.stepId === 'switch' &&
+export function isUrgent(goal: Goal, state: RunState): boolean {
+  const commit = state.steps.get('commit')
   // After a commit, only a look shows whether the nodes have flannel again.
-  (state.steps.get('commit')?.status ?? 'undone') === 'undone'
+  const wasCommitted =
+    commit?.status !== 'undone' && [...(commit?.tasks.values() ?? [])].some(({ intents }) => intents.length > 0)
+  return goal.isFlannel && isInForce(state, 'switch') && !wasCommitted
+}
 
 export const partsOf = (goal: Goal) =>
   order.map((part) => ({ part, steps: goal.steps.filter((step) => part.has(step, goal)) }))

@@ -1,13 +1,12 @@
 import { expect, test } from 'vitest'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { nodeIpSet } from '../../../src/cluster/k3s/node-address.ts'
-import { restartChangesNothingElse } from '../../../src/cluster/k3s/restart-checks.ts'
-import { editApplied, restartHarm } from '../../../src/cluster/k3s/restart-harm.ts'
+import { noEditPending } from '../../../src/cluster/k3s/pending-flags.ts'
+import { restartHarm } from '../../../src/cluster/k3s/restart-harm.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { factsWithoutSecrets } from '../../../src/model/facts/secrets.ts'
-import { commitChecks } from '../../../src/moves/preflight/commit-steps.ts'
-import { k3sStaysTheSame, manifestsKept } from '../../../src/rollback/drift/checks.ts'
 import { keepInventory, trialFacts } from '../../support/kept-facts.ts'
+import { beforeRestart, beforeRestartBack, judged } from '../../support/rules.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 /** A node that was started with these arguments, and has this text in its file now. ADDRESS stands for its own. */
@@ -67,20 +66,20 @@ test.each([
   ['a1', ['--kubelet-arg', '--max-pods', '200', '--debug'], 'kubelet-arg: --max-pods=200', []],
   ['a1', ['--kubelet-arg', '--a', '--kubelet-arg', '--b', '-1'], 'kubelet-arg: [--a, --b=-1]', []],
 ])('%s, started with %j, now has %j', (name, started, text, blockers) => {
-  expect(names(restartChangesNothingElse(edited(name, started, text)))).toEqual(blockers)
+  expect(names(beforeRestart(edited(name, started, text)))).toEqual(blockers)
 })
 
 test('a rollback may bring ServiceLB back only if it ran before the run', () => {
   const now = edited('s1', ['--disable', 'servicelb'], '')
-  expect(names(manifestsKept(edited('s1', [], ''), now))).toEqual([])
+  expect(names(beforeRestartBack(edited('s1', [], ''), now))).toEqual([])
   const planned = edited('s1', ['--disable', 'servicelb'], 'disable: [servicelb]')
-  expect(names(manifestsKept(planned, now))).toEqual(['flag-applied:disable'])
+  expect(names(beforeRestartBack(planned, now))).toEqual(['flag-applied:disable'])
 })
 
 test('a new cluster-init would turn SQLite into etcd', () => {
   const facts = edited('s1', [], 'cluster-init: true')
   for (const node of Object.values(facts.nodes)) node.etcd = null
-  expect(names(restartChangesNothingElse(facts))).toEqual(['flag-applied:cluster-init'])
+  expect(names(beforeRestart(facts))).toEqual(['flag-applied:cluster-init'])
 })
 
 test.each([
@@ -89,7 +88,7 @@ test.each([
 ])('a datastore that node-args lacks, in %s', (from, blockers) => {
   const facts = edited('s1', [], '')
   facts.nodes.s1.k3s.flags['datastore-endpoint'] = { value: '***', from }
-  expect(names(restartChangesNothingElse(facts))).toEqual(blockers)
+  expect(names(beforeRestart(facts))).toEqual(blockers)
 })
 
 test.each(['disable-kube-proxy: true', 'service-cidr: 10.99.0.0/16'])(
@@ -99,27 +98,21 @@ test.each(['disable-kube-proxy: true', 'service-cidr: 10.99.0.0/16'])(
     const key = line.split(':')[0]
     const files = [{ path: 'config.yaml', text: line }]
     facts.nodes.s1.k3s.flags[key] = effectiveFlags({ role: 'server', args: [], env: [], files }).flags[key]
-    const step = commitChecks['trial-holds']({ inventory: keepInventory, facts: someFacts() })
-    expect(names(step.check(facts))).toEqual([`flag-applied:${key}`])
+    const made = [{ operation: 'handover.switched', target: 'cluster', change: {} }]
+    expect(names(judged(['restarts-k3s'], facts, { made }))).toEqual([`flag-applied:${key}`])
   },
 )
-
-test('a rollback does not compare the flags of a node that it could not read', () => {
-  const planned = edited('a1', ['--snapshotter', 'native'], '')
-  expect(names(manifestsKept(planned, structuredClone(planned)))).toEqual(['flag-applied:snapshotter'])
-  expect(names(manifestsKept(planned, { ...planned }))).toEqual([])
-})
 
 test.each([
   ['["my-password=***"]', []],
   ['[max-pods=10, "my-password=***"]', ['flag-applied:kubelet-arg/max-pods']],
 ])('a secret that is masked in two ways is no edit: %s', (entries, blockers) => {
   const facts = edited('a1', ['--kubelet-arg', 'my-password=hunter2'], `kubelet-arg: ${entries}`)
-  expect(names(restartChangesNothingElse(factsWithoutSecrets(facts)))).toEqual(blockers)
+  expect(names(beforeRestart(factsWithoutSecrets(facts)))).toEqual(blockers)
 })
 
 test('no value of an argument is shown', () => {
-  const found = restartChangesNothingElse(edited('a1', ['--kubelet-arg', 'a=former'], 'kubelet-arg: a=hunter2'))
+  const found = beforeRestart(edited('a1', ['--kubelet-arg', 'a=former'], 'kubelet-arg: a=hunter2'))
   expect(names(found)).toHaveLength(1)
   expect(JSON.stringify(found)).not.toMatch(/former|hunter2/)
 })
@@ -127,26 +120,25 @@ test('no value of an argument is shown', () => {
 test('what the facts of an older version lack is not compared', () => {
   const facts = edited('a1', [], '')
   facts.nodes.a1.k3s.flags['lb-server-port'] = { value: '7444', from: '/etc/systemd/system/k3s-agent.service.env' }
-  expect(names(restartChangesNothingElse(facts))).toEqual([])
+  expect(names(beforeRestart(facts))).toEqual([])
   const older = edited('s1', ['--kubelet-arg', 'a=1', '--write-kubeconfig-mode', '644', '--flannel-iface', 'x'], '')
   delete older.nodes.s1.k3s.passedOn
-  expect(names(restartChangesNothingElse(older))).toEqual([])
+  expect(names(beforeRestart(older))).toEqual([])
 })
 
 test('an edit of the unit that systemd has not loaded blocks a run and a rollback', () => {
   const facts = edited('a1', [], '')
   facts.nodes.a1.k3s.unloadedFiles = ['/etc/systemd/system/k3s-agent.service']
-  expect(restartChangesNothingElse(facts).filter(isBlocking)).toMatchObject([{ fix: 'on a1: systemctl daemon-reload' }])
-  expect(names(manifestsKept(edited('a1', [], ''), facts))).toEqual([
+  expect(beforeRestart(facts).filter(isBlocking)).toMatchObject([{ fix: 'on a1: systemctl daemon-reload' }])
+  expect(names(beforeRestartBack(edited('a1', [], ''), facts))).toEqual([
     'file-applied:/etc/systemd/system/k3s-agent.service',
   ])
-  expect(manifestsKept(facts, { ...facts })).toEqual([])
 })
 
 test('a file that was written since K3s started blocks', () => {
   const facts = edited('a1', [], '')
   facts.nodes.a1.k3s.newerFiles = ['/etc/rancher/k3s/registries.yaml']
-  expect(names(restartChangesNothingElse(facts))).toEqual(['file-applied:/etc/rancher/k3s/registries.yaml'])
+  expect(names(beforeRestart(facts))).toEqual(['file-applied:/etc/rancher/k3s/registries.yaml'])
 })
 
 test.each([
@@ -162,8 +154,7 @@ test.each([
   const { network } = facts.nodes.a1
   network.links.push({ ...network.links[0], name: 'eth1', addresses: ['169.254.0.9/16', '203.0.113.9/24'] })
   network.routes.unshift(...routes)
-  expect(names(restartChangesNothingElse(facts)).includes('node-address-changes:a1')).toBe(changes)
-  expect(names(restartChangesNothingElse(facts, 'none'))).toEqual([])
+  expect(names(beforeRestart(facts)).includes('node-address-changes:a1')).toBe(changes)
 })
 
 test.each([
@@ -181,7 +172,7 @@ test.each([
   }
   const now = withUnit(loaded, args)
   now.nodes.s1.k3s.unloadedFiles = [path]
-  expect(names(manifestsKept(withUnit('vxlan', '--flannel-backend=vxlan'), now))).toEqual(
+  expect(names(beforeRestartBack(withUnit('vxlan', '--flannel-backend=vxlan'), now))).toEqual(
     blocks ? [`file-applied:${path}`] : [],
   )
 })
@@ -192,18 +183,12 @@ test('K3s does not start with two addresses on flannel-iface, unless it has node
     facts.nodes.a1.network.links.find(({ name }) => name === 'eth0').addresses.push('192.168.77.200/32')
     return facts
   }
-  expect(restartChangesNothingElse(withSecond('flannel-iface: eth0\nnode-ip: ADDRESS')).filter(isBlocking)).toEqual([])
+  expect(beforeRestart(withSecond('flannel-iface: eth0\nnode-ip: ADDRESS')).filter(isBlocking)).toEqual([])
   const [facts, name] = [withSecond('flannel-iface: eth0'), 'k3s-start-fails:a1']
-  expect(restartChangesNothingElse(facts).filter(isBlocking)).toMatchObject([
-    { detail: expect.stringMatching(/not start again/) },
-  ])
-  expect(names(manifestsKept(someFacts(), facts))).toEqual([name])
-  expect(restartHarm(facts.nodes.a1, facts.kube)?.accept).toEqual([name])
-  expect(restartHarm(facts.nodes.a1, facts.kube, [name])).toBeUndefined()
-  const unread = { ...facts.nodes.a1, k3s: someFacts().nodes.a1.k3s }
-  expect(manifestsKept({ ...facts, nodes: { ...facts.nodes, a1: unread } }, facts)).toEqual([])
-  facts.nodes.a1.unit.activeState = 'activating'
-  expect(manifestsKept(someFacts(), facts)).toEqual([])
+  expect(beforeRestart(facts).filter(isBlocking)).toMatchObject([{ detail: expect.stringMatching(/not start again/) }])
+  expect(names(beforeRestartBack(someFacts(), facts))).toEqual([name])
+  expect(restartHarm(facts.nodes.a1, facts.kube, keepInventory)?.accept).toEqual([name])
+  expect(restartHarm(facts.nodes.a1, facts.kube, { ...keepInventory, accept: [name] })).toBeUndefined()
 })
 
 const url = 'https://a:6443'
@@ -230,7 +215,7 @@ test.each([
   const env = Object.entries(variables).map(([name, value]) => ({ name, value, from }))
   Object.assign(k3s, effectiveFlags({ role: unit.role, args: words.map((text) => ({ text, from })), env, files: [] }))
   facts.kube.nodes.find((one) => one.name === name).annotations['k3s.io/node-env'] = JSON.stringify(started)
-  expect(names(restartChangesNothingElse(factsWithoutSecrets(facts)))).toEqual(blockers)
+  expect(names(beforeRestart(factsWithoutSecrets(facts)))).toEqual(blockers)
 })
 
 test("no secret among K3s' variables reaches the facts", () => {
@@ -245,7 +230,7 @@ test("no secret among K3s' variables reaches the facts", () => {
 test('a new server would turn SQLite into etcd', () => {
   const facts = edited('s1', [], `server: ${url}`)
   for (const node of Object.values(facts.nodes)) node.etcd = null
-  expect(names(restartChangesNothingElse(facts))).toEqual(['flag-applied:server'])
+  expect(names(beforeRestart(facts))).toEqual(['flag-applied:server'])
 })
 
 test.each([
@@ -263,15 +248,16 @@ test.each([
 ])('what could not be read blocks a restart, but no rollback: %s', (name, spoil) => {
   const facts = someFacts()
   spoil(facts)
-  expect(names(restartChangesNothingElse(facts))).toEqual([name])
-  expect(names(restartChangesNothingElse(facts, 'none'))).toEqual([])
-  expect([...manifestsKept(someFacts(), facts), ...k3sStaysTheSame(facts)]).toEqual([])
+  expect(names(beforeRestart(facts))).toEqual([name])
+  expect(beforeRestartBack(someFacts(), facts).filter(isBlocking)).toEqual([])
 })
 
 test('an edit on a node that has joined can be accepted', () => {
   const { nodes, kube } = edited('a1', [], 'snapshotter: native')
-  expect(editApplied(nodes.a1, kube, [])?.accept).toEqual(['flag-applied:snapshotter'])
-  expect(editApplied(nodes.a1, kube, ['flag-applied:snapshotter'])).toBeUndefined()
+  expect(restartHarm(nodes.a1, kube, keepInventory, [noEditPending])?.accept).toEqual(['flag-applied:snapshotter'])
+  expect(
+    restartHarm(nodes.a1, kube, { ...keepInventory, accept: ['flag-applied:snapshotter'] }, [noEditPending]),
+  ).toBeUndefined()
 })
 
 test.each([
@@ -283,7 +269,7 @@ test.each([
 ])('node-label is %s, and the Node has %j', (text, labels, blockers) => {
   const facts = edited('a1', ['--node-label', 'a=b'], `node-label: ${text}`)
   Object.assign(facts.kube.nodes.find(({ name }) => name === 'a1').labels, labels)
-  expect(names(restartChangesNothingElse(factsWithoutSecrets(facts)))).toEqual(blockers)
+  expect(names(beforeRestart(factsWithoutSecrets(facts)))).toEqual(blockers)
 })
 
 test("a restart may take cilium_host's address from a Node, and no advice keeps it", () => {
@@ -293,7 +279,7 @@ test("a restart may take cilium_host's address from a Node, and no advice keeps 
   network.routes.unshift('default via 192.168.77.1 dev eth0')
   network.links.push({ ...network.links[0], name: 'cilium_host', addresses: ['10.52.3.7/32'] })
   object.internalIp = '10.52.3.7'
-  expect(restartHarm(facts.nodes.a1, facts.kube)).toBeUndefined()
+  expect(restartHarm(facts.nodes.a1, facts.kube, keepInventory)).toBeUndefined()
   expect(nodeIpSet(facts).find(({ target }) => target === 'a1').fix).toContain(`node-ip: ${own}`)
 })
 
@@ -301,7 +287,7 @@ test("an empty datastore's variable is an edit only on a server without a datast
   const facts = edited('s1', [], '')
   facts.nodes.s1.k3s.files['/etc/k3s.env'] = { text: 'K3S_DATASTORE_ENDPOINT=***\n' }
   facts.kube.nodes.find(({ name }) => name === 's1').annotations['k3s.io/node-env'] = '{"K3S_DATASTORE_ENDPOINT":"***"}'
-  expect(names(restartChangesNothingElse(facts))).toEqual([])
+  expect(names(beforeRestart(facts))).toEqual([])
   facts.nodes.s1.etcd = null
-  expect(names(restartChangesNothingElse(facts))).toEqual(['flag-applied:datastore-endpoint'])
+  expect(names(beforeRestart(facts))).toEqual(['flag-applied:datastore-endpoint'])
 })

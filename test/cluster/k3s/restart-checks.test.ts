@@ -1,11 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import { k3sVersion } from '../../../src/cluster/k3s/checks.ts'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
-import { restartChangesNothingElse } from '../../../src/cluster/k3s/restart-checks.ts'
 import { holdNeeded } from '../../../src/cluster/k3s/start-effects.ts'
-import { commitChecks } from '../../../src/moves/preflight/commit-steps.ts'
 import { foundInPlace } from '../../runbooks/spoiled.ts'
-import { keepInventory, trialFacts } from '../../support/kept-facts.ts'
+import { keepInventory } from '../../support/kept-facts.ts'
+import { beforeRestart } from '../../support/rules.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 const file = (path: string, sha256 = 'same', modifiedMs = 1_000) => ({ path, sha256, modifiedMs })
@@ -26,7 +25,7 @@ const lines = (findings) =>
         ['k3s-manifests', 'k3s-program-on-disk', 'k3s-node-name', 'k3s-tokens'].includes(id) && level !== 'fine',
     )
     .map(({ level, detail, fix }) => `${level}: ${detail} => ${fix}`)
-const said = (facts) => lines(restartChangesNothingElse(facts))
+const said = (facts) => lines(beforeRestart(facts))
 const corefile = { what: 'ConfigMap kube-system/coredns', addon: 'coredns', fields: ['data.Corefile'] }
 
 test('nothing is said of servers whose manifests agree, or that one server alone has', () => {
@@ -44,11 +43,6 @@ describe('another release on disk', () => {
     const facts = upgraded(cluster())
     expect(lines(foundInPlace(facts, keepInventory))).toEqual([blocker])
     expect(k3sVersion(facts)[0]).toMatchObject({ level: 'fine', detail: 'v1.32.9+k3s1' })
-  })
-
-  test('blocks the commit, if it came during the trial', () => {
-    const step = commitChecks['trial-holds']({ inventory: keepInventory, facts: someFacts() })
-    expect(lines(step.check(upgraded(trialFacts())))).toEqual([blocker])
   })
 })
 
@@ -130,10 +124,9 @@ test.each([
 })
 
 test('a hold keeps an edit, unless the servers would apply different copies when it ends', () => {
-  const held = (facts) => lines(restartChangesNothingElse(facts, 'held'))
+  const held = (facts) => lines(beforeRestart(facts, ['restarts-k3s', 'holds-manifests']))
   const facts = cluster({}, [corefile])
   expect(held(facts)).toEqual([expect.stringMatching(/^warns: .*This run keeps that edit/)])
-  expect(lines(restartChangesNothingElse(facts, 'none'))).toEqual([])
   facts.nodes.s2.manifests[0].sha256 = 'other'
   expect(held(facts)).toEqual([expect.stringMatching(/^blocks: .*coredns/)])
 })
@@ -144,7 +137,7 @@ describe('what somebody has deleted', () => {
     facts.obstacles.editedObjects.owned = [{ addon, kind, count }]
     return facts
   }
-  const held = (facts) => lines(restartChangesNothingElse(facts, 'held'))
+  const held = (facts) => lines(beforeRestart(facts, ['restarts-k3s', 'holds-manifests']))
 
   test('stays away, also where its file is gone', () => {
     const facts = without('traefik', 'HelmChart')

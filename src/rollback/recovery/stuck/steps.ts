@@ -15,6 +15,7 @@ const stuckPods: ChangeBody = {
   title: 'Delete stuck pods that a controller recreates',
   why: 'The kubelet never finishes deleting these pods, so their controller does not replace them.',
   operation: bind(stuckPodsDeleted, () => ({ owned: true })),
+  effects: ['frees-stuck-objects'],
   targets: all,
   order: 'serial',
   risk: "the pods' nodes report that none of their containers runs. What the pods left on a node stays until its kubelet cleans up",

@@ -1,0 +1,50 @@
+/** docs/reference/rules.md */
+import { rules } from '../../src/library/rule-steps.ts'
+import { effects } from '../../src/model/rules/effects.ts'
+import type { Rule } from '../../src/model/rules/rule.ts'
+import { code, table } from './markdown.ts'
+
+const grounds = { seen: 'Seen on a cluster', report: 'Reported', source: 'In the source', own: 'Needed by `migrate`' }
+
+function entry({ checks, accepts = {}, about, step, onlyAtStart, final, reason, remedy, restsOn }: Rule): string {
+  const [{ id, title }, ...others] = checks
+  const items = [
+    `**Remedy:** ${remedy}`,
+    ...Object.entries(accepts).map(([name, text]) => `With ${code(name)}, you accept that ${text}.`),
+    ...others.map((one) => `Its finding ${code(one.id)} checks that ${one.title}.`),
+    [
+      `It is about ${about.map(code).join(', ')}.`,
+      step && `Pre-flight shows it in the step ${code(step)}.`,
+      onlyAtStart && 'It is checked only before the first change.',
+      final && 'A rollback cannot get past it.',
+    ]
+      .filter(Boolean)
+      .join(' '),
+    ...Object.entries(restsOn).map(([kind, text]) => `${grounds[kind as keyof typeof grounds]}: ${text}.`),
+  ]
+  return `### ${id}\n\nChecks that ${title}. ${reason}\n\n${items.map((item) => `- ${item}\n`).join('')}`
+}
+
+export function rulesPage(): string {
+  const sorted = rules.toSorted((a, b) => a.checks[0].id.localeCompare(b.checks[0].id, 'en'))
+  const uses = sorted.flatMap(({ checks: [{ id }], accepts = {} }) =>
+    Object.keys(accepts).map((name) => ({ name, id })),
+  )
+  const names = [...Map.groupBy(uses, ({ name }) => name)]
+    .toSorted(([a], [b]) => a.localeCompare(b, 'en'))
+    .map(([name, own]) => [code(name), own.map(({ id }) => `[${id}](#${id})`).join(', ')])
+  return [
+    '# Rules\n',
+    '<!-- Written by npm run schema -->\n',
+    'Each step of a run has *effects*, and each rule is about some of them. [Findings](../findings.md) says when the rules are checked, and how to accept a harm.\n',
+    '## Names to accept\n',
+    table(['name', 'rule'], names),
+    '## All rules\n',
+    ...sorted.map(entry),
+    '## Effects\n',
+    table(
+      ['effect', 'of a step that'],
+      Object.entries(effects).map(([name, text]) => [code(name), text]),
+    ),
+  ].join('\n')
+}

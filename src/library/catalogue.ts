@@ -1,0 +1,12 @@
+// Every rule. npm run schema writes this file.
+export { k3sStartsAgain, sameK3sStarts } from '../cluster/k3s/identity-checks.ts'
+export { addressKept } from '../cluster/k3s/node-address.ts'
+export { noEditPending } from '../cluster/k3s/pending-flags.ts'
+export { imagesNotImported, manifestsOverwriteNothing } from '../cluster/k3s/restart-checks.ts'
+export { addedSinceKept } from '../rollback/drift/added-since.ts'
+export { addressesComeBack } from '../rollback/drift/addresses.ts'
+export { everyNodeComesBack, kubeRouterSparesCilium, podsSurviveWayBack, rollbackSeesCluster } from '../rollback/drift/checks.ts'
+export { ciliumPoliciesEnd } from '../rollback/drift/cilium-policies.ts'
+export { stagesCanGo } from '../rollback/drift/features-off.ts'
+export { flagsComeBack } from '../rollback/drift/flags.ts'
+export { releaseStillThere, releaseUnchanged } from '../rollback/drift/release-rules.ts'
