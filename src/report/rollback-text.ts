@@ -53,7 +53,7 @@ export function rollbackText(
 export const harmsText = (harms: readonly Finding[], { colour, width }: TextOptions): string =>
   harms
     .flatMap(({ detail }) => paragraph(visible(`${detail}.`), width, 'Harm: ', '  '))
-    .map((line) => `${createColors(colour).yellow(line)}\n`)
+    .map((line) => `${coloursOf(colour).yellow(line)}\n`)
     .join('')
 
 const afterwards = 'until you resume the run or roll back further'

@@ -101,7 +101,7 @@ export const stagesCanGo: Rule = {
     'value-dropped:KEY': 'the rollback switches off BGP, the egress gateway, the host firewall or a mesh',
   },
   about: ['restores-values'],
-  reads: ['kube', 'k3s', 'unit', 'host', 'network', 'netfilter', 'firewall', 'obstacles'],
+  reads: ['kube', 'installation', 'k3s', 'unit', 'host', 'network', 'netfilter', 'firewall', 'obstacles'],
   // The undo of a failed stage waits for nothing.
   when: ({ isAtRest, effects }) => isAtRest && !effects.has('switches-back') && !effects.has('uninstalls-cilium'),
   find: (now, run) => [tunnelComesBack, clientsStaySeen, builtSinceKept].flatMap((check) => check(run, now)),

@@ -59,7 +59,7 @@ test("an edit of K3s' own file is one finding, although the copies now differ to
 
 test.each([
   [corefile, /coredns \(data.Corefile\).* => .*coredns-custom/],
-  [{ what: 'StorageClass local-path', addon: 'local-storage', fields: ['a'] }, /touch .*local-storage.yaml.skip$/],
+  [{ what: 'StorageClass local-path', addon: 'local-storage', fields: ['a'] }, /touch .*local-storage.yaml.skip\. Or, if you accept/],
   [{ what: 'NetworkPolicy shop/db', addon: 'apps', fields: ['spec.ingress'] }, /make it in .*manifests\/apps.yaml too/],
 ])('an edited object is named with a way to keep the edit: $what', (edited, warning) => {
   expect(said(cluster({ s3: [file('apps.yaml')] }, [edited]))).toEqual([expect.stringMatching(warning)])
@@ -75,7 +75,7 @@ test("an edit is safe only when every server skips K3s' own manifest", () => {
 
 test.each([
   ['coredns', [expect.stringMatching(/applies the manifest coredns.yaml again/)]],
-  ['metrics-server-deployment', [expect.stringMatching(/touch .*manifests\/metrics-server-deployment.yaml.skip$/)]],
+  ['metrics-server-deployment', [expect.stringMatching(/touch .*manifests\/metrics-server-deployment.yaml.skip\. Or, if you accept/)]],
   ['apps', []],
 ])('if the folder was emptied, K3s still applies its own manifests, and no others: %s', (addon, warnings) => {
   const facts = cluster({}, [{ ...corefile, addon }])
@@ -146,7 +146,7 @@ describe('what somebody has deleted', () => {
     expect(held(facts)).toEqual([
       expect.stringMatching(/^warns: .*deleted objects of traefik .HelmChart.. This run keeps/),
     ])
-    expect(said(facts)).toEqual([expect.stringMatching(/^blocks: .* => .*touch .*traefik.yaml.skip$/)])
+    expect(said(facts)).toEqual([expect.stringMatching(/^blocks: .* => .*touch .*traefik.yaml.skip\. Or, if you accept/)])
   })
 
   test('is found beside other objects of its kind, and manifests of the owner are held anyway', () => {
