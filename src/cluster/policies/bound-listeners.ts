@@ -49,7 +49,7 @@ export const boundListeners = (facts: Facts, later: Enforcer): BoundListener[] =
 
 /** One port for all that the egress policies with ranges can't tell apart. */
 function portsToGuess(facts: Facts, protocol: BoundListener['protocol']): Port[] {
-  const portsAt = portFinder(facts)
+  const portsAt = portFinder(facts).at
   const ports = facts.kube.policies
     .filter((policy) => policy.spec.egress.length > 0 && blocksOf(policy).length > 0)
     .flatMap((policy) => portsAt({ kind: 'address', address: '' }, policy))

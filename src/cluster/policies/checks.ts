@@ -1,5 +1,4 @@
 import { z } from 'zod'
-import type { KubePod } from '../../access/kube/facts.ts'
 import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
@@ -23,7 +22,8 @@ import { ciliumWith, type Enforcer } from './enforcers.ts'
 import { contestedIn } from './exceptions.ts'
 import { correctionsCanBeProtected } from './protection.ts'
 import { familiesOf, namesSome, placedRules } from './ranges.ts'
-import { matches, type Policy, policiesOf } from './verdict.ts'
+import { podFinder } from './selectors.ts'
+import { evaluatorOf, type Policy, policiesOf } from './verdict.ts'
 import { onceSelecting, withoutPods } from './waiting.ts'
 
 /** Why kube-router and Cilium differ, and what to do where the run has no correction. docs/policies.md#differences */
@@ -163,20 +163,6 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
   )
 }
 
-/** The pods that a peer's selectors match by their labels, including those on the host network. */
-export function labelled(
-  facts: Facts,
-  namespace: string,
-  { podSelector, namespaceSelector, ipBlock }: PolicyPeer,
-): KubePod[] {
-  if (ipBlock !== null) return []
-  return facts.kube.pods.filter((pod) => {
-    const labels = facts.kube.namespaces.find(({ name }) => name === pod.namespace)?.labels ?? {}
-    const inNamespace = namespaceSelector === null ? pod.namespace === namespace : matches(namespaceSelector, labels)
-    return inNamespace && (podSelector === null || matches(podSelector, pod.labels))
-  })
-}
-
 /** Whether a peer names certain pods, rather than all pods of a namespace. */
 const namesPods = ({ podSelector }: PolicyPeer) =>
   podSelector !== null && Object.keys(podSelector.matchLabels).length + podSelector.matchExpressions.length > 0
@@ -187,10 +173,11 @@ const namesPods = ({ podSelector }: PolicyPeer) =>
  */
 export function hostNetworkPeers(facts: Facts): Finding[] {
   const check = about('policies-host-network', 'no policy selects pods on the host network')
+  const labelled = podFinder(facts.kube.namespaces, facts.kube.pods)
   const found = facts.kube.policies.flatMap(({ namespace, name, spec }) => {
     const peers = [...spec.ingress.flatMap(({ from }) => from), ...spec.egress.flatMap(({ to }) => to)]
     const meant = peers.flatMap((peer) => {
-      const pods = labelled(facts, namespace, peer)
+      const pods = labelled(namespace, peer)
       const onHost = pods.filter((pod) => pod.hostNetwork)
       return onHost.length > 0 && (namesPods(peer) || onHost.length === pods.length) ? onHost : []
     })
@@ -234,7 +221,8 @@ export function sctpGetsThrough({ kube }: Facts, { cilium }: Inventory): Finding
  */
 export function pingUnderPolicies(facts: Facts): Finding {
   const here = about('policies-denial', 'denied connections look the same under Cilium')
-  const selected = facts.kube.pods.filter((pod) => policiesOf(facts.kube.policies, pod, 'Ingress').length > 0)
+  const { selecting } = evaluatorOf(facts.kube)
+  const selected = facts.kube.pods.filter((pod) => selecting(pod, 'Ingress').length > 0)
   if (selected.length === 0) return here.fine('no policy restricts ingress')
   const namespaces = [...new Set(selected.map(({ namespace }) => namespace))].sort()
   return here.notes(

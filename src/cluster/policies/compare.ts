@@ -1,9 +1,19 @@
-import type { KubePod } from '../../access/kube/facts.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
 import { type BoundListener, boundListeners } from './bound-listeners.ts'
-import { blocksOf, endsOf, flowText, type Port, peersOf, podLabelKeys, portFinder } from './ends.ts'
+import { doubtfulPeers } from './doubtful-peers.ts'
+import {
+  blocksOf,
+  endsOf,
+  flowText,
+  type Port,
+  type PortFinder,
+  peersOf,
+  podLabelKeys,
+  portFinder,
+  portKey,
+} from './ends.ts'
 import { type Enforcer, kubeRouter } from './enforcers.ts'
 import { triedExceptions } from './exceptions.ts'
 import { apiServers } from './node-addresses.ts'
@@ -39,7 +49,7 @@ export interface PolicyComparison {
 }
 
 /**
- * Judging a connection takes a step for each policy. So many steps of one namespace take some seconds: its owner could
+ * Judging a connection takes a step for each policy that may open its port. So many steps of one namespace take some seconds: its owner could
  * create pods and policies that take hours.
  */
 const mostSteps = 3_000_000
@@ -80,13 +90,13 @@ export function comparePolicies(facts: Facts, later: Enforcer): PolicyComparison
 function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
   const { policies } = facts.kube
   const exceptions = triedExceptions(facts)
-  const [ends, portsAt, servers] = [endsOf(facts, exceptions.addresses), portFinder(facts), apiServers(facts)]
+  const [ends, ports, servers] = [endsOf(facts, exceptions.addresses), portFinder(facts), apiServers(facts)]
   const evaluators = { today: evaluatorOf(facts.kube, kubeRouter), later: evaluatorOf(facts.kube, later) }
   const reasonOf = reasonFinder(facts, later)
   const steps = new Map<string, number>()
   const tried = new Set<string>()
   const found = new Map<string, PolicyDifference & { seen: Set<string> }>()
-  let unchanged = 0
+  let [alike, unlike] = [0, 0]
 
   const isToApi = ({ to, port, protocol }: Flow) =>
     to.kind === 'node' && protocol === 'TCP' && servers.some((one) => one.name === to.name && one.port === port)
@@ -109,17 +119,13 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
     }
   }
 
-  const suspects = new Set(policies.filter((policy) => isSuspect(policy, later)))
+  const sides = sidesOf(facts, ends, evaluators)
   for (const policy of policies) {
-    for (const { flow, key } of flowsOf(policy, ends, portsAt, evaluators)) {
+    for (const { flow, key } of flowsOf(policy, sides.byPolicy.get(policy) ?? [], ends, ports)) {
       if (tried.has(key)) continue
       tried.add(key)
-      const selecting = selectingEnds(evaluators, flow)
-      if (!selecting.some((one) => suspects.has(one.policy))) {
-        unchanged++
-        continue
-      }
-      const spent = (steps.get(policy.namespace) ?? 0) + 2 * selecting.length
+      const weight = Math.max(1, involvedIn(evaluators, flow).length)
+      const spent = (steps.get(policy.namespace) ?? 0) + 2 * weight
       steps.set(policy.namespace, spent)
       if (spent > mostSteps) break
       const [today, then] = [evaluators.today.verdict(flow).allowed, evaluators.later.verdict(flow).allowed]
@@ -128,10 +134,11 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
           ? servers.filter(({ name }) => flow.to.kind === 'node' && name === flow.to.name)
           : []
       // It is the same program at the same server, whichever address is called.
-      if (today === then || allowingApi(flow, called).length > 0) unchanged++
+      if (today === then || allowingApi(flow, called).length > 0) alike++
       else {
+        unlike++
         // To find the reason, each habit is tried.
-        steps.set(policy.namespace, spent + 12 * selecting.length)
+        steps.set(policy.namespace, spent + 12 * weight)
         const opens = then === true
         const text = flowText(flow, isToApi(flow))
         const ofApi = called.length > 0 ? allowingApi(flow, servers) : []
@@ -140,18 +147,19 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
       }
     }
   }
+  let atListeners = 0
   const listeners = boundListeners(facts, later)
   for (const from of ends.Egress) {
     if (from.kind !== 'pod') continue
-    const selecting = evaluators.later.selecting(from.pod, 'Egress')
-    const withRanges = selecting.filter((policy) => blocksOf(policy).length > 0)
+    const withRanges = evaluators.later.selecting(from.pod, 'Egress').filter((policy) => blocksOf(policy).length > 0)
     if (withRanges.length === 0) continue
     for (const listener of listeners) {
-      const spent = (steps.get(from.pod.namespace) ?? 0) + 4 * selecting.length
+      const { length } = evaluators.later.opening(from.pod, 'Egress', listener.port)
+      const spent = (steps.get(from.pod.namespace) ?? 0) + 4 * Math.max(1, length)
       steps.set(from.pod.namespace, spent)
       if (spent > mostSteps) break
       const differing = atListener(evaluators, from, listener, withRanges)
-      if (differing === null) unchanged++
+      if (differing === null) atListeners++
       else note(differing)
     }
   }
@@ -160,7 +168,8 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
     differences: [...found.values()]
       .map(({ seen, ...one }) => ({ ...one, connections: [...seen].sort() }))
       .sort((a, b) => (a.effect === b.effect ? (a.policy < b.policy ? -1 : 1) : a.effect === 'opens' ? -1 : 1)),
-    unchanged,
+    // What was cut off is not known to be unchanged.
+    unchanged: atListeners + (tooLarge.length > 0 ? alike : countFlows(sides.all, ends, ports) - unlike),
     incomplete: [...new Set([...tooLarge, ...exceptions.incomplete])],
   }
 }
@@ -211,27 +220,27 @@ export interface Evaluators {
   later: Evaluator
 }
 
-/** The policies that select the ends of a connection, for either program. */
-function selectingEnds({ today, later }: Evaluators, { from, to }: Flow): { policy: Policy; direction: Direction }[] {
-  const of = (end: End, direction: Direction) =>
-    end.kind !== 'pod'
-      ? []
-      : [...new Set([...today.selecting(end.pod, direction), ...later.selecting(end.pod, direction)])].map(
-          (policy) => ({
-            policy,
-            direction,
-          }),
-        )
+/** The policies that select the ends of a connection for either program, without those that can't matter at its port. */
+function involvedIn(
+  { today, later }: Evaluators,
+  { from, to, port }: Flow,
+): { policy: Policy; direction: Direction }[] {
+  const of = (end: End, direction: Direction) => {
+    if (end.kind !== 'pod') return []
+    const [one, other] = [today.selecting(end.pod, direction), later.selecting(end.pod, direction)]
+    const isSame = one.length === other.length && one.every((policy, at) => policy === other[at])
+    const policies = isSame ? today.opening(end.pod, direction, port) : [...new Set([...one, ...other])]
+    return policies.map((policy) => ({ policy, direction }))
+  }
   return [...of(from, 'Egress'), ...of(to, 'Ingress')]
 }
 
 /** The policies because of which the two decide differently. */
 export function decidersOf(evaluators: Evaluators, flow: Flow): Set<Policy> {
   const { today, later } = evaluators
-  const deciding = selectingEnds(evaluators, flow).filter(({ policy, direction }) => {
+  const deciding = involvedIn(evaluators, flow).filter(({ policy, direction }) => {
     const end = direction === 'Ingress' ? flow.to : flow.from
-    const selects = (evaluator: Evaluator) =>
-      end.kind === 'pod' && evaluator.selecting(end.pod, direction).includes(policy)
+    const selects = (evaluator: Evaluator) => end.kind === 'pod' && evaluator.selects(policy, end.pod, direction)
     return (
       selects(today) !== selects(later) ||
       today.admits(policy, direction, flow) !== later.admits(policy, direction, flow)
@@ -240,29 +249,71 @@ export function decidersOf(evaluators: Evaluators, flow: Flow): Set<Policy> {
   return new Set(deciding.map(({ policy }) => policy))
 }
 
-/** Connections to and from the pods that a policy selects, for either program. */
+/** A pod that policies select in one direction, for either program. Places are those in the list of ends. */
+interface Side {
+  place: number
+  direction: Direction
+  policies: Policy[]
+  /** The places of the peers that are worth judging. */
+  peers(): number[]
+}
+
+function sidesOf({ kube }: Facts, ends: Record<Direction, readonly End[]>, { today, later }: Evaluators) {
+  const common = ends.Ingress.filter(({ kind }) => kind !== 'node')
+  const doubtful = doubtfulPeers(kube, common, [today, later])
+  const suspects = new Set(kube.policies.filter((policy) => isSuspect(policy, later.enforcer)))
+  const all = directions.flatMap((direction) => {
+    const nodes = [...ends[direction].keys()].slice(common.length)
+    return common.flatMap((end, place): Side[] => {
+      if (end.kind !== 'pod') return []
+      const policies = [...new Set([...today.selecting(end.pod, direction), ...later.selecting(end.pod, direction)])]
+      const ofNodes = policies.some((policy) => suspects.has(policy)) ? nodes : []
+      const peers = () => [...doubtful(place, direction), ...ofNodes]
+      return policies.length === 0 ? [] : [{ place, direction, policies, peers }]
+    })
+  })
+  const byPolicy = new Map<Policy, Side[]>()
+  for (const side of all) for (const policy of side.policies) byPolicy.getOrInsert(policy, []).push(side)
+  return { all, byPolicy }
+}
+
+/** The connections of a policy's pods that are worth judging. */
 function* flowsOf(
   policy: Policy,
+  sides: readonly Side[],
   ends: Record<Direction, readonly End[]>,
-  portsAt: ReturnType<typeof portFinder>,
-  { today, later }: Evaluators,
+  ports: PortFinder,
 ): Generator<{ flow: Flow & Port; key: string }> {
-  const selects = (pod: KubePod, direction: Direction) =>
-    pod.namespace === policy.namespace &&
-    (today.selecting(pod, direction).includes(policy) || later.selecting(pod, direction).includes(policy))
-  for (const direction of directions) {
-    if (!typesOf(policy.spec).includes(direction)) continue
-    for (const [at, own] of ends[direction].entries()) {
-      if (own.kind !== 'pod' || !selects(own.pod, direction)) continue
-      for (const [other, peer] of ends[direction].entries()) {
-        if (other === at) continue
-        const [from, to] = direction === 'Ingress' ? [peer, own] : [own, peer]
-        const pair = direction === 'Ingress' ? `${other} ${at}` : `${at} ${other}`
-        for (const port of portsAt(to, policy))
-          yield { flow: { from, to, ...port }, key: `${pair} ${port.port}${port.protocol}` }
-      }
+  for (const { place, direction, peers } of sides) {
+    for (const peer of peers()) {
+      const pair = direction === 'Ingress' ? [peer, place] : [place, peer]
+      const [from, to] = pair.map((one) => ends[direction][one])
+      if (from === undefined || to === undefined) continue
+      for (const port of ports.at(to, policy)) yield { flow: { from, to, ...port }, key: `${pair} ${portKey(port)}` }
     }
   }
+}
+
+/** How many connections `flowsOf` would make with all peers. Each has a port of its receiver, or of its sender's policies. */
+function countFlows(sides: readonly Side[], ends: Record<Direction, readonly End[]>, ports: PortFinder): number {
+  const portsOf = (direction: Direction) =>
+    new Map(
+      sides
+        .filter((side) => side.direction === direction)
+        .map(({ place, policies }) => [place, new Set(policies.flatMap(ports.ofPolicy).map(portKey))]),
+    )
+  const [receivers, senders] = [portsOf('Ingress'), portsOf('Egress')]
+  const called = [...senders.values()].flatMap((some) => [...some])
+  const callers = Map.groupBy(called, (port) => port)
+  let count = 0
+  for (const [place, to] of ends.Egress.entries()) {
+    const own = new Set([...ports.servedBy(to).map(portKey), ...(receivers.get(place) ?? [])])
+    count += own.size * (receivers.has(place) ? ends.Ingress.length - 1 : senders.size - Number(senders.has(place)))
+    const notAgain = to.kind === 'node' ? own.union(ports.translated) : own
+    count += called.length - (senders.get(place)?.difference(own).size ?? 0)
+    for (const port of notAgain) count -= callers.get(port)?.length ?? 0
+  }
+  return count
 }
 
 /** Finds the one habit that makes the difference: today's program with only this habit of the other. */

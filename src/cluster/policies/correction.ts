@@ -1,12 +1,11 @@
 /** A correction, and what it does to the facts. Pure. */
 import { isDeepStrictEqual } from 'node:util'
-import { parse } from 'yaml'
 import type { KubeObject } from '../../access/kube/api.ts'
 import { ciliumCorrection, correctionLabel } from '../../access/kube/correction.ts'
 import { policySpecSchema } from '../../access/kube/policy-spec.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
-import { ciliumNetworkPolicy, manifestOf, metadataBeside, networkPolicy } from './manifests.ts'
+import { ciliumNetworkPolicy, manifestOf, metadataBeside, networkPolicy, parseManifest } from './manifests.ts'
 import type { Policy } from './verdict.ts'
 
 /** One object with which a policy means to Cilium what it means to kube-router. It changes nothing under kube-router. */
@@ -23,8 +22,7 @@ export interface Correction {
 
 type Manifest = KubeObject & { metadata: { namespace: string }; spec: object }
 
-/** This program wrote it: see manifests.ts. */
-export const objectOf = (manifest: string): Manifest => parse(manifest) as Manifest
+export const objectOf = (manifest: string): Manifest => parseManifest(manifest) as Manifest
 const isOfCilium = ({ kind }: KubeObject): boolean => kind === ciliumNetworkPolicy.kind
 
 /** As the facts have it. */
@@ -35,8 +33,8 @@ export const specOf = (object: KubeObject): unknown =>
 export function stateOf({ kube }: Facts, object: Manifest): 'there' | 'absent' | 'taken' {
   const { namespace, name } = object.metadata
   const { corrections = [], rules = [] } = kube.cilium
-  const all = isOfCilium(object) ? [...corrections, ...rules] : kube.policies
-  const now = all.find((one) => one.namespace === namespace && one.name === name)
+  const isIt = (one: { namespace?: string | null; name: string }) => one.name === name && one.namespace === namespace
+  const now = isOfCilium(object) ? (corrections.find(isIt) ?? rules.find(isIt)) : kube.policies.find(isIt)
   if (now === undefined) return 'absent'
   return 'spec' in now && isDeepStrictEqual(now.spec, specOf(object)) ? 'there' : 'taken'
 }

@@ -1,5 +1,7 @@
 /** The corrections that keep exactly what a policy means today. What has none is left to the owner: see checks.ts. Pure. */
+import { hash } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
+import { LRUCache } from 'lru-cache'
 import { correctionLabel } from '../../access/kube/correction.ts'
 import type { LabelSelector, PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
@@ -10,7 +12,7 @@ import { added, type Correction, withCorrections } from './correction.ts'
 import { type CiliumSettings, ciliumOn, ciliumWith } from './enforcers.ts'
 import { policyManifest } from './manifests.ts'
 import { namesAllPods, nodesInRanges, type PlacedRule, placedRules } from './ranges.ts'
-import { hasUnknownPorts, matches, type Policy, receiversOf, typesOf } from './verdict.ts'
+import { matches, opposite, ownPods, type Policy, type Receivers, receiversIn, typesOf } from './verdict.ts'
 import { possibleDifferences } from './waiting.ts'
 
 export interface Corrected {
@@ -25,22 +27,23 @@ export interface Corrected {
 /** One difference can hide another, so the policies are compared again after each round. */
 const mostRounds = 3
 
-export function corrected(given: Facts, settings: CiliumSettings): Corrected {
+function correct(given: Facts, settings: CiliumSettings): Omit<Corrected, 'facts'> {
   const corrections: Correction[] = []
   let facts = given
+  const receivers = receiversIn(given.kube)
   const add = (some: readonly Correction[]) => {
     corrections.push(...some)
     facts = withCorrections(facts, some)
   }
   // Also of policies that select no pod now, such as those of a CronJob.
-  add(given.kube.policies.flatMap((policy) => podsInRanges(given, policy)))
+  add(given.kube.policies.flatMap((policy) => podsInRanges(given, receivers, policy)))
   add(ciliumCorrections(given, settings))
   const compare = (then: Facts) => comparePolicies(then, ciliumOn(then, settings))
-  add(ofDifferences(facts, possibleDifferences(facts, compare)))
+  add(ofDifferences(facts, receivers, possibleDifferences(facts, compare)))
   for (let round = 1; ; round++) {
     const comparison = compare(facts)
-    const more = round > mostRounds ? [] : ofDifferences(facts, comparison.differences)
-    if (more.length === 0) return { corrections, facts, comparison }
+    const more = round > mostRounds ? [] : ofDifferences(facts, receivers, comparison.differences)
+    if (more.length === 0) return { corrections, comparison }
     add(more)
   }
 }
@@ -51,20 +54,44 @@ export function ciliumCorrections(facts: Facts, settings: CiliumSettings): Corre
   return facts.kube.policies.flatMap((policy) => nodesInRanges(facts, policy, later))
 }
 
-/** The policies as a move with these settings leaves them. */
-export const afterMove = (facts: Facts, settings: CiliumSettings & { correctPolicies: boolean }): Corrected =>
-  settings.correctPolicies
-    ? corrected(facts, settings)
-    : { corrections: [], facts, comparison: comparePolicies(facts, ciliumOn(facts, settings)) }
+/** Several checks and a step ask about the same cluster, and a run asks again on fresh facts. */
+const results = new LRUCache<string, Omit<Corrected, 'facts'>>({ max: 4 })
 
-function ofDifferences(facts: Facts, differences: readonly PolicyDifference[]): Correction[] {
+/** All that a comparison and its corrections depend on. */
+function keyOf({ kube, nodes }: Facts, { version, move, values, correctPolicies }: MoveSettings): string {
+  const { policies, pods, namespaces, services, cilium } = kube
+  const ofNodes = Object.values(nodes).map(({ name, unit, k3s, network, host }) =>
+    hash('sha256', JSON.stringify([name, unit.role, k3s.flags, k3s.settings, network, host.commands])),
+  )
+  const ofKube = [policies, pods, namespaces, services, kube.nodes, cilium.corrections, cilium.rules]
+  return hash('sha256', JSON.stringify([ofKube, ofNodes, version, move, values, correctPolicies]))
+}
+
+type MoveSettings = CiliumSettings & { correctPolicies: boolean }
+
+/** The policies as a move with these settings leaves them. */
+export function afterMove(facts: Facts, settings: MoveSettings): Corrected {
+  const key = keyOf(facts, settings)
+  const { corrections, comparison } =
+    results.get(key) ??
+    (settings.correctPolicies
+      ? correct(facts, settings)
+      : { corrections: [], comparison: comparePolicies(facts, ciliumOn(facts, settings)) })
+  results.set(key, { corrections, comparison })
+  return { corrections, comparison, facts: withCorrections(facts, corrections) }
+}
+
+export const corrected = (facts: Facts, settings: CiliumSettings): Corrected =>
+  afterMove(facts, { ...settings, correctPolicies: true })
+
+function ofDifferences(facts: Facts, receivers: Receivers, differences: readonly PolicyDifference[]): Correction[] {
   const byPolicy = Map.groupBy(differences, ({ policy }) => policy)
   return facts.kube.policies.flatMap((policy) => {
     const has = (wanted: Reason) =>
       byPolicy.get(namespacedName(policy))?.some(({ reason }) => reason === wanted || reason === 'several')
     return [
-      ...(has('bothWays') ? otherWay(facts, policy) : []),
-      ...(has('unknownPortOpens') ? allPorts(facts, policy) : []),
+      ...(has('bothWays') ? otherWay(facts, receivers, policy) : []),
+      ...(has('unknownPortOpens') ? allPorts(facts, receivers, policy) : []),
       ...(has('narrowestDecides') ? exceptionsEverywhere(policy) : []),
     ]
   })
@@ -77,6 +104,7 @@ function ofDifferences(facts: Facts, differences: readonly PolicyDifference[]): 
  */
 const addition = (
   facts: Facts,
+  receivers: Receivers,
   policy: Policy,
   suffix: string,
   rules: readonly PlacedRule[],
@@ -84,10 +112,7 @@ const addition = (
 ): Correction[] =>
   (['Ingress', 'Egress'] as const).flatMap((direction) => {
     const own = rules
-      .filter(
-        (one) =>
-          one.direction === direction && (isWaiting || !hasUnknownPorts(facts.kube, policy, direction, one.rule)),
-      )
+      .filter((one) => one.direction === direction && (isWaiting || !receivers.lackPorts(policy, direction, one.rule)))
       .map(({ rule: { peers, ports } }) => ({ [direction === 'Ingress' ? 'from' : 'to']: peers, ports }))
     if (own.length === 0) return []
     const spec = { podSelector: policy.spec.podSelector, policyTypes: [direction], [direction.toLowerCase()]: own }
@@ -98,36 +123,36 @@ const everything: LabelSelector = { matchLabels: {}, matchExpressions: [] }
 const allPods: PolicyPeer = { podSelector: null, namespaceSelector: everything, ipBlock: null }
 
 /** Rules that name all pods by their addresses, with a selector instead. */
-function podsInRanges(facts: Facts, policy: Policy): Correction[] {
+function podsInRanges(facts: Facts, receivers: Receivers, policy: Policy): Correction[] {
   const rules = placedRules(policy)
     .filter(({ rule }) => namesAllPods(facts, rule) && !rule.peers.some((peer) => isDeepStrictEqual(peer, allPods)))
     .map(({ direction, rule }) => ({ direction, rule: { ...rule, peers: [allPods] } }))
-  return addition(facts, policy, 'pods', rules)
+  return addition(facts, receivers, policy, 'pods', rules)
 }
 
 /**
  * kube-router also applies an egress rule to packets that come in, where the policy selects both ends, and the reverse. The
  * same as a rule of its own, for the pods that the rule names among those of the policy.
  */
-function otherWay(facts: Facts, policy: Policy): Correction[] {
+function otherWay(facts: Facts, receivers: Receivers, policy: Policy): Correction[] {
   if (typesOf(policy.spec).length < 2) return []
   const labels = facts.kube.namespaces.find(({ name }) => name === policy.namespace)?.labels ?? {}
   const { podSelector } = policy.spec
-  const opposite = { Ingress: 'Egress', Egress: 'Ingress' } as const
   return placedRules(policy).flatMap(({ direction, rule }, at) => {
     const peers = rule.peers.length === 0 || namesAllPods(facts, rule) ? [allPods] : rule.peers
-    const ports = opensAllPorts(facts, policy, { direction, rule }) && peers === rule.peers ? [] : rule.ports
-    const isWaiting = receiversOf(facts.kube, policy, direction, { ...rule, peers }).length === 0
+    const ports = opensAllPorts(receivers, policy, { direction, rule }) && peers === rule.peers ? [] : rule.ports
+    const isWaiting = receivers.of(policy, direction, { ...rule, peers }).length === 0
     return peers.flatMap((peer, nth) => {
       const isOwn =
         peer.ipBlock === null && (peer.namespaceSelector === null || matches(peer.namespaceSelector, labels))
       const both = isOwn ? intersection(podSelector, peer.podSelector ?? everything) : null
       if (both === null) return []
       const spec: PolicySpec = { ...policy.spec, podSelector: both }
-      const reverse = { peers: [{ podSelector, namespaceSelector: null, ipBlock: null }], ports }
+      const reverse = { peers: [ownPods(policy)], ports }
       const suffix = `rule-${at + 1}${peers.length > 1 ? `-${nth + 1}` : ''}`
       return addition(
         facts,
+        receivers,
         { ...policy, spec },
         suffix,
         [{ direction: opposite[direction], rule: reverse }],
@@ -150,16 +175,16 @@ function intersection(one: LabelSelector, other: LabelSelector): LabelSelector |
 }
 
 /** Without any pod that receives, the name may be right, and its pods only scaled down. */
-const opensAllPorts = ({ kube }: Facts, policy: Policy, { direction, rule }: PlacedRule): boolean =>
-  hasUnknownPorts(kube, policy, direction, rule) && receiversOf(kube, policy, direction, rule).length > 0
+const opensAllPorts = (receivers: Receivers, policy: Policy, { direction, rule }: PlacedRule): boolean =>
+  receivers.lackPorts(policy, direction, rule) && receivers.of(policy, direction, rule).length > 0
 
 /** Rules whose port names no pod has: kube-router opens all ports to the pods that they select. */
-function allPorts(facts: Facts, policy: Policy): Correction[] {
+function allPorts(facts: Facts, receivers: Receivers, policy: Policy): Correction[] {
   const open = placedRules(policy).flatMap((placed) => {
     const peers = placed.rule.peers.filter(({ ipBlock }) => ipBlock === null)
-    return peers.length > 0 && opensAllPorts(facts, policy, placed) ? { ...placed, rule: { peers, ports: [] } } : []
+    return peers.length > 0 && opensAllPorts(receivers, policy, placed) ? { ...placed, rule: { peers, ports: [] } } : []
   })
-  return addition(facts, policy, 'all-ports', open)
+  return addition(facts, receivers, policy, 'all-ports', open)
 }
 
 /** Every exception of a rule also for its other ranges, as kube-router applies it. */

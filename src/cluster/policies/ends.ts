@@ -1,11 +1,11 @@
 import { isIP } from 'node:net'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
-import { isInCidr } from '../../model/facts/cidr.ts'
+import { rangeFinder } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { workloadTitle } from '../pods/workload.ts'
 import { apiServers, externalIpsOf, gatewayOf, senderAddress, translatedPorts } from './node-addresses.ts'
-import { type Direction, type End, type Flow, type Policy, policiesOf } from './verdict.ts'
+import { type Direction, type End, evaluatorOf, type Flow, type Policy } from './verdict.ts'
 
 /** The ends of connections that a comparison of policies tries: one for everything that no policy can tell apart. */
 
@@ -20,6 +20,10 @@ export const peersOf = ({ ingress, egress }: PolicySpec): PolicyPeer[] => [
 export const blocksOf = ({ spec }: Policy): NonNullable<PolicyPeer['ipBlock']>[] =>
   peersOf(spec).flatMap(({ ipBlock }) => (ipBlock ? [ipBlock] : []))
 
+export const rangesOf = (policies: readonly Policy[]): string[] => [
+  ...new Set(policies.flatMap(blocksOf).flatMap(({ cidr, except }) => [cidr, ...except])),
+]
+
 const selectorKeys = ({ matchLabels, matchExpressions }: PolicySpec['podSelector']): string[] => [
   ...Object.keys(matchLabels),
   ...matchExpressions.map(({ key }) => key),
@@ -33,21 +37,24 @@ export const podLabelKeys = (spec: PolicySpec): string[] =>
  * Two pods of each group that no policy can tell apart: same namespace and ports, in the same ranges, selected by the same
  * policies, with the same values of every label that a rule uses. Two, because pods of one group may talk to each other.
  */
-export function representatives({ policies, pods }: Facts['kube']): KubePod[] {
+export function representatives(kube: Facts['kube']): KubePod[] {
+  const { policies, pods } = kube
   const keys = new Set(
     policies.flatMap(({ spec }) =>
       peersOf(spec).flatMap(({ podSelector }) => (podSelector === null ? [] : selectorKeys(podSelector))),
     ),
   )
-  const ranges = [...new Set(policies.flatMap(blocksOf).flatMap(({ cidr, except }) => [cidr, ...except]))]
+  const [rangesWith, { selecting }] = [rangeFinder(rangesOf(policies)), evaluatorOf(kube)]
   const keyOf = (pod: KubePod) =>
     JSON.stringify([
       pod.namespace,
-      [...keys].map((key) => pod.labels[key] ?? null),
+      Object.keys(pod.labels)
+        .sort()
+        .flatMap((key) => (keys.has(key) ? [key, pod.labels[key]] : [])),
       pod.containerPorts ?? pod.ports,
-      ranges.map((cidr) => Number(isInCidr(pod.ip, cidr))).join(''),
-      policiesOf(policies, pod, 'Ingress').map(({ name }) => name),
-      policiesOf(policies, pod, 'Egress').map(({ name }) => name),
+      rangesWith(pod.ip),
+      selecting(pod, 'Ingress').map(({ name }) => name),
+      selecting(pod, 'Egress').map(({ name }) => name),
     ])
   return [...Map.groupBy(pods.filter(isAlive), keyOf).values()].flatMap((alike) => alike.slice(0, 2))
 }
@@ -100,13 +107,24 @@ const isProtocol = (text: string): text is Flow['protocol'] => ['TCP', 'UDP', 'S
 const portsIn = ({ spec }: Policy) => [...spec.ingress, ...spec.egress].flatMap(({ ports }) => ports)
 const declaredBy = (pod: KubePod) => pod.containerPorts ?? pod.ports.map((port) => ({ port, protocol: 'TCP' }))
 
+export const portKey = ({ port, protocol }: { port: number; protocol: string }): string => `${port}${protocol}`
+
+export interface PortFinder {
+  at(to: End, policy: Policy): Port[]
+  /** The parts of that. */
+  servedBy(to: End): Port[]
+  ofPolicy(policy: Policy): Port[]
+  /** Those that are not tried at a node for a policy, by `portKey`. */
+  translated: ReadonlySet<string>
+}
+
 /**
  * Finds the ports to try at an end: those that it is known to serve, those that a policy names, and one for each stretch of other
  * ports that the policy's ranges mark off. A pod need not declare a port to listen on it.
  */
-export function portFinder(facts: Facts): (to: End, policy: Policy) => Port[] {
+export function portFinder(facts: Facts): PortFinder {
   const [servers, translated] = [apiServers(facts), translatedPorts(facts.kube)]
-  const isTranslated = new Set(translated.map(({ port, protocol }) => `${port}${protocol}`))
+  const isTranslated = new Set(translated.map(portKey))
   const named = new Set([
     ...[...facts.kube.policies.flatMap(portsIn), ...facts.kube.pods.flatMap(declaredBy), ...servers, ...translated].map(
       ({ port }) => port,
@@ -120,7 +138,7 @@ export function portFinder(facts: Facts): (to: End, policy: Policy) => Port[] {
   const other = unnamedFrom(1)
   const known = new Map<Policy, Port[]>()
 
-  function ofPolicy(policy: Policy): Port[] {
+  function namedBy(policy: Policy): Port[] {
     const ports = portsIn(policy).flatMap(({ port, endPort, protocol }): Port[] => {
       if (!isProtocol(protocol) || typeof port === 'string') return []
       if (port === null) return [{ port: other, protocol, isOther: true }]
@@ -135,18 +153,19 @@ export function portFinder(facts: Facts): (to: End, policy: Policy) => Port[] {
     const others = (['TCP', 'UDP'] as const).map((protocol): Port => ({ port: other, protocol, isOther: true }))
     return [...others, ...ports.filter(({ port }) => port <= 65_535)]
   }
-  function servedBy(to: End): { port: number; protocol: string }[] {
-    if (to.kind === 'pod') return declaredBy(to.pod)
+  function servedBy(to: End): Port[] {
+    if (to.kind === 'pod')
+      return declaredBy(to.pod).flatMap(({ port, protocol }) => (isProtocol(protocol) ? { port, protocol } : []))
     const ports =
       to.kind === 'node' ? [10250, ...servers.flatMap((one) => (one.name === to.name ? one.port : []))] : [443]
     return ports.map((port) => ({ port, protocol: 'TCP' }))
   }
-  return (to, policy) => {
-    const all = known.get(policy) ?? ofPolicy(policy)
-    known.set(policy, all)
-    const own = to.kind === 'node' ? all.filter(({ port, protocol }) => !isTranslated.has(`${port}${protocol}`)) : all
-    return [...servedBy(to).flatMap(({ port, protocol }) => (isProtocol(protocol) ? { port, protocol } : [])), ...own]
-  }
+  const ofPolicy = (policy: Policy) => known.getOrInsertComputed(policy, namedBy)
+  const at = (to: End, policy: Policy) => [
+    ...servedBy(to),
+    ...ofPolicy(policy).filter((one) => to.kind !== 'node' || !isTranslated.has(portKey(one))),
+  ]
+  return { at, servedBy, ofPolicy, translated: isTranslated }
 }
 
 /** Pods are named by their owner, as their own names change. */

@@ -1,3 +1,5 @@
+import { LRUCache } from 'lru-cache'
+import { parse } from 'yaml'
 import { yamlText } from '../../base/yaml-text.ts'
 import { type Policy, typesOf } from './verdict.ts'
 
@@ -17,7 +19,24 @@ export function trimmed(value: unknown): unknown {
   return Object.fromEntries(entries.map(([key, one]) => [key, trimmed(one)]))
 }
 
-export const manifestOf = (object: object): string => yamlText(trimmed(object))
+/** Manifests by their JSON, and the reverse. A plan needs each many times, and YAML takes longer than the rest of a correction. */
+const cacheOf = () => new LRUCache<string, string>({ maxSize: 10_000_000, sizeCalculation: (text) => text.length })
+const [manifests, objects] = [cacheOf(), cacheOf()]
+
+export function manifestOf(object: object): string {
+  const json = JSON.stringify(trimmed(object))
+  const manifest = manifests.get(json) ?? yamlText(JSON.parse(json))
+  manifests.set(json, manifest)
+  objects.set(manifest, json)
+  return manifest
+}
+
+/** @param manifest this program wrote it */
+export function parseManifest(manifest: string): unknown {
+  const json = objects.get(manifest) ?? JSON.stringify(parse(manifest))
+  objects.set(manifest, json)
+  return JSON.parse(json)
+}
 
 /** A NetworkPolicy as it is, to put it back later. */
 export function policyManifest({ namespace, name, spec }: Policy, labels?: Record<string, string>): string {

@@ -10,10 +10,10 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { announcements } from '../../model/steps/announcements.ts'
 import { about, firstFew, namesOf, orFine, unlessUnused, unrecorded } from '../../model/steps/finding.ts'
-import { labelled } from './checks.ts'
 import { kubeRouter } from './enforcers.ts'
 import { callsPortOfNode } from './node-port-calls.ts'
 import { admitsAsNode, admitsByAddress, exceptingByAddress, outsideClientsOf } from './outside-clients.ts'
+import { podFinder } from './selectors.ts'
 import { type Flow, isPort, policiesOf, type Rule, rulesOf } from './verdict.ts'
 
 const nameOf = ({ namespace, name }: { namespace: string; name: string }) => `${namespace}/${name}`
@@ -68,13 +68,13 @@ function allowingByLabel(facts: Facts): string[] {
   const portsOf = new Map<KubePod, Entry['ports']>()
   for (const { pods, ports } of firewalledPortsOf(facts))
     for (const pod of pods) portsOf.set(pod, [...(portsOf.get(pod) ?? []), ...ports])
-  const among = { ...facts, kube: { ...facts.kube, pods: [...portsOf.keys()] } }
+  const labelled = podFinder(facts.kube.namespaces, [...portsOf.keys()])
   const allows = (rule: Rule, pod: KubePod) =>
     portsOf.get(pod)?.some((one) => one.port === undefined || opens(rule, pod, one))
   return facts.kube.policies
     .filter((policy) =>
       rulesOf(policy, 'Egress').some((rule) =>
-        rule.peers.some((peer) => labelled(among, policy.namespace, peer).some((pod) => allows(rule, pod))),
+        rule.peers.some((peer) => labelled(policy.namespace, peer).some((pod) => allows(rule, pod))),
       ),
     )
     .map(nameOf)

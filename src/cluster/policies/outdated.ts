@@ -48,7 +48,7 @@ export function correctionsUpToDate(given: Facts): Finding[] {
   const cilium = ciliumOf(facts)
   const { forNodes: _, ...uncorrected } = cilium
   const [meant, plain, now] = [evaluatorOf(owners), evaluatorOf(owners, uncorrected), evaluatorOf(kube, cilium)]
-  const [ends, portsAt] = [endsOf(facts, []), portFinder(facts)]
+  const [ends, portsAt] = [endsOf(facts, []), portFinder(facts).at]
   const isOpened = (flow: Flow) =>
     [meant, plain].every((judge) => judge.verdict(flow).allowed === false) && now.verdict(flow).allowed === true
   const selected = (namespace: string, selector: LabelSelector) => {

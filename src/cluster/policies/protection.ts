@@ -47,10 +47,14 @@ export function correctedPolicies({ policies, cilium }: KubeFacts): ProtectedPol
     ...policies.filter((one) => one.isCorrection).map((one) => ({ ...one, kind: 'networkpolicy', ending: podSuffix })),
     ...(cilium.corrections ?? []).map((one) => ({ ...one, kind: 'ciliumnetworkpolicy', ending: nodeSuffix(one) })),
   ].map(({ namespace, name, kind, ending }) => ({ namespace, name, kind, suffix: ending.exec(name)?.[1] }))
-  const byNamespace = Map.groupBy(corrections, ({ namespace }) => namespace)
+  // A long name is cut off to make room for the suffix.
+  const stemOf = (namespace: string, name: string) => `${namespace}/${name.slice(0, 100)}`
+  const byStem = Map.groupBy(corrections, ({ namespace, name, suffix = '' }) =>
+    stemOf(namespace, name.slice(0, -suffix.length - 1)),
+  )
   return policies
     .flatMap((policy) => {
-      const own = (byNamespace.get(policy.namespace) ?? [])
+      const own = (byStem.get(stemOf(policy.namespace, policy.name)) ?? [])
         .filter(({ name, suffix }) => suffix !== undefined && metadataBeside(policy, suffix).name === name)
         .map(({ kind, name }) => `${kind}/${name}`)
       if (policy.isCorrection || own.length === 0) return []

@@ -1,8 +1,11 @@
 import type { Entity } from '../../access/kube/correction.ts'
 import type { KubePod } from '../../access/kube/facts.ts'
-import type { LabelSelector, PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
+import type { PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { type Enforcer, kubeRouter } from './enforcers.ts'
+import { isSelected, matches, namespaceLabels, podFinder, policyFinder } from './selectors.ts'
+
+export { matches }
 
 export type Policy = Facts['kube']['policies'][number]
 export type Direction = 'Ingress' | 'Egress'
@@ -39,9 +42,13 @@ export const policyVerdict = (kube: Kube, flow: Flow, enforcer: Enforcer = kubeR
   evaluatorOf(kube, enforcer).verdict(flow)
 
 export interface Evaluator {
+  enforcer: Enforcer
   verdict(flow: Flow): Verdict
   /** The policies that select a pod in one direction. No policy selects a pod on the host network. */
   selecting(pod: KubePod, direction: Direction): readonly Policy[]
+  selects(policy: Policy, pod: KubePod, direction: Direction): boolean
+  /** Those that select the pod, and may open this port. */
+  opening(pod: KubePod, direction: Direction, port: number): readonly Policy[]
   /** Whether this policy alone lets the selected end of a connection talk to the other. null: as in Verdict. */
   admits(policy: Policy, direction: Direction, flow: Flow): boolean | null
 }
@@ -53,21 +60,28 @@ export interface Evaluator {
  */
 export function evaluatorOf(kube: Kube, enforcer: Enforcer = kubeRouter): Evaluator {
   const selected = { Ingress: new Map<KubePod, Policy[]>(), Egress: new Map<KubePod, Policy[]>() }
-  const selecting = (pod: KubePod, direction: Direction): Policy[] => {
-    const known = selected[direction].get(pod)
-    if (known !== undefined) return known
-    const found = policiesOf(kube.policies, pod, direction, enforcer)
-    selected[direction].set(pod, found)
-    return found
-  }
+  let candidates: ((pod: KubePod) => Policy[]) | undefined
+  const selecting = (pod: KubePod, direction: Direction): Policy[] =>
+    selected[direction].getOrInsertComputed(pod, () => {
+      // An index repays only those who ask about many pods.
+      if (selected[direction].size > 8) candidates ??= policyFinder(kube.policies)
+      return policiesOf(candidates?.(pod) ?? kube.policies, pod, direction, enforcer)
+    })
+  const sets = new Map<readonly Policy[], Set<Policy>>()
+  const selects = (policy: Policy, pod: KubePod, direction: Direction): boolean =>
+    sets.getOrInsertComputed(selecting(pod, direction), (policies) => new Set(policies)).has(policy)
+  const indexes = new Map<readonly Policy[], (port: number) => Policy[]>()
+  const opening = (pod: KubePod, direction: Direction, port: number): Policy[] =>
+    indexes.getOrInsertComputed(selecting(pod, direction), (policies) => byPort(policies, portsOfPolicy))(port)
   const rules = ruleReader(kube, enforcer)
+  const admitsNode = correctionReader(enforcer)
 
   /** A rule for the other direction counts too, where one chain is used for both and the policy selects the peer. */
   const admitsSeen = (policy: Policy, direction: Direction, own: KubePod, peer: End, seen: Aspect, flow: Flow) =>
     rules.admit(policy, direction, seen, flow) ||
     (enforcer.bothWays &&
       peer.kind === 'pod' &&
-      selecting(peer.pod, opposite[direction]).includes(policy) &&
+      selects(policy, peer.pod, opposite[direction]) &&
       aspects({ kind: 'pod', pod: own }).some((one) => rules.admit(policy, opposite[direction], one, flow)))
 
   const evaluator = (
@@ -77,19 +91,22 @@ export function evaluatorOf(kube: Kube, enforcer: Enforcer = kubeRouter): Evalua
   ): { selected: boolean; allowed: boolean | null } => {
     const [own, peer] = direction === 'Ingress' ? [flow.to, flow.from] : [flow.from, flow.to]
     if (own.kind !== 'pod') return { selected: false, allowed: true }
-    const by = only === undefined ? selecting(own.pod, direction) : [only]
-    if (by.length === 0) return { selected: false, allowed: true }
+    if (only === undefined && selecting(own.pod, direction).length === 0) return { selected: false, allowed: true }
     if (direction === 'Ingress' && peer.kind === 'node' && peer.name === own.pod.node)
       return { selected: true, allowed: true }
+    const by = only === undefined ? opening(own.pod, direction, flow.port) : [only]
     const answers = aspects(peer).map(
       (seen) =>
         by.some((policy) => admitsSeen(policy, direction, own.pod, peer, seen, flow)) ||
-        (only === undefined && admitsNode(enforcer, direction, own.pod, seen, flow)),
+        (only === undefined && admitsNode(direction, own.pod, seen, flow)),
     )
     return { selected: true, allowed: unanimous(answers) }
   }
   return {
+    enforcer,
     selecting,
+    selects,
+    opening,
     verdict(flow) {
       const [egress, ingress] = [evaluator('Egress', flow), evaluator('Ingress', flow)]
       return {
@@ -102,40 +119,67 @@ export function evaluatorOf(kube: Kube, enforcer: Enforcer = kubeRouter): Evalua
   }
 }
 
-/** Whether a correction of Cilium's own kind lets this pod talk to a node. */
-function admitsNode(enforcer: Enforcer, direction: Direction, own: KubePod, peer: Aspect, flow: Flow): boolean {
+/** Finds the items that may open a port, in their order. null among an item's ports: it may open any. */
+function byPort<Item>(items: readonly Item[], portsOf: (item: Item) => (number | null)[]): (port: number) => Item[] {
+  const all = items.flatMap((item, place) => [...new Set(portsOf(item))].map((port) => ({ item, place, port })))
+  const [index, found] = [Map.groupBy(all, ({ port }) => port), new Map<number | null, Item[]>()]
+  return (port) =>
+    found.getOrInsertComputed(index.has(port) ? port : null, () => {
+      const some = [...(index.get(port) ?? []), ...(index.get(null) ?? [])].sort((a, b) => a.place - b.place)
+      return [...new Set(some.map(({ item }) => item))]
+    })
+}
+
+const singlePorts = (ports: Ports): (number | null)[] =>
+  ports.length === 0
+    ? [null]
+    : ports.map(({ port, endPort }) => (typeof port === 'number' && endPort === null ? port : null))
+
+const portsOfPolicy = ({ spec }: Policy) => [...spec.ingress, ...spec.egress].flatMap(({ ports }) => singlePorts(ports))
+
+/** Finds whether a correction of Cilium's own kind lets a pod talk to a node. */
+function correctionReader(enforcer: Enforcer) {
   const { forNodes, seesLabel } = enforcer
-  if (forNodes === undefined || peer.pod !== null || !peer.isNode) return false
-  const end = direction === 'Ingress' ? flow.from : flow.to
-  // A node with a name may be the pod's own, now or when the pod starts next.
-  const isRemote = end.kind === 'node' && end.name === ''
-  const isMeant = (entities: readonly Entity[]) =>
-    (entities.includes('remote-node') && (isRemote || entities.includes('host'))) ||
-    (entities.includes('kube-apiserver') && forNodes.apiAddresses.includes(peer.address))
-  const isOpen = ({ port, endPort, protocol }: { port: string; endPort?: number; protocol: string }) =>
-    isPort(
-      { protocol, port: /^\d+$/.test(port) ? Number(port) || null : port, endPort: endPort ?? null },
-      flow,
-      enforcer,
+  const byNamespace = Map.groupBy(forNodes?.policies ?? [], ({ namespace }) => namespace)
+  const rulesOver = (pod: KubePod, direction: Direction) =>
+    (byNamespace.get(pod.namespace) ?? [])
+      .filter(({ spec }) => matches(spec.endpointSelector, pod.labels, seesLabel))
+      .flatMap(({ spec }) => [...(direction === 'Ingress' ? spec.ingress : spec.egress)])
+      .map((rule) => ({
+        entities: 'toEntities' in rule ? rule.toEntities : rule.fromEntities,
+        ports: rule.toPorts
+          ?.flatMap(({ ports }) => ports)
+          .map(({ port, endPort = null, protocol }) => ({
+            protocol,
+            port: /^\d+$/.test(port) ? Number(port) || null : port,
+            endPort,
+          })),
+      }))
+  type Finder = (port: number) => ReturnType<typeof rulesOver>
+  const known = { Ingress: new Map<KubePod, Finder>(), Egress: new Map<KubePod, Finder>() }
+
+  return (direction: Direction, own: KubePod, peer: Aspect, flow: Flow): boolean => {
+    if (forNodes === undefined || peer.pod !== null || !peer.isNode) return false
+    const end = direction === 'Ingress' ? flow.from : flow.to
+    // A node with a name may be the pod's own, now or when the pod starts next.
+    const isRemote = end.kind === 'node' && end.name === ''
+    const isMeant = (entities: readonly Entity[]) =>
+      (entities.includes('remote-node') && (isRemote || entities.includes('host'))) ||
+      (entities.includes('kube-apiserver') && forNodes.apiAddresses.includes(peer.address))
+    const rulesAt = known[direction].getOrInsertComputed(own, () =>
+      byPort(rulesOver(own, direction), ({ ports = [] }) => singlePorts(ports)),
     )
-  return forNodes.policies
-    .filter(
-      ({ namespace, spec }) => namespace === own.namespace && matches(spec.endpointSelector, own.labels, seesLabel),
+    return rulesAt(flow.port).some(
+      ({ entities, ports }) => isMeant(entities) && (ports?.some((one) => isPort(one, flow, enforcer)) ?? true),
     )
-    .some(({ spec }) =>
-      (direction === 'Ingress' ? spec.ingress : spec.egress).some(
-        (rule) =>
-          isMeant('toEntities' in rule ? rule.toEntities : rule.fromEntities) &&
-          (rule.toPorts?.some(({ ports }) => ports.some(isOpen)) ?? true),
-      ),
-    )
+  }
 }
 
 /** What a pod sends to its own address never leaves it, whatever policies say. Measured with both. */
 const isItself = ({ from, to }: Flow): boolean =>
   from.kind === 'pod' && to.kind === 'pod' && from.pod.name === to.pod.name && from.pod.namespace === to.pod.namespace
 
-const opposite = { Ingress: 'Egress', Egress: 'Ingress' } as const
+export const opposite = { Ingress: 'Egress', Egress: 'Ingress' } as const
 
 /** The policies that select a pod in one direction. No policy selects a pod on the host network. */
 export function policiesOf(
@@ -183,58 +227,42 @@ export const rulesOf = ({ spec }: Policy, direction: Direction): Rule[] =>
     ? spec.ingress.map(({ from, ports }) => ({ peers: from, ports }))
     : spec.egress.map(({ to, ports }) => ({ peers: to, ports }))
 
-type SeesLabel = Enforcer['seesLabel']
-
-/** Whether a peer's selectors match a pod. No namespaceSelector: the policy's own namespace. Without a podSelector: all pods. */
-function isSelected(
-  { namespaces }: Kube,
-  { podSelector, namespaceSelector }: PolicyPeer,
-  policyNamespace: string,
-  pod: KubePod,
-  seesLabel: SeesLabel,
-): boolean {
-  const inNamespace =
-    namespaceSelector === null
-      ? pod.namespace === policyNamespace
-      : matches(namespaceSelector, namespaces.find(({ name }) => name === pod.namespace)?.labels ?? {})
-  return (
-    inNamespace && (podSelector === null ? namespaceSelector !== null : matches(podSelector, pod.labels, seesLabel))
-  )
+export interface Receivers {
+  /** The pods that receive what a rule allows: those of the policy, or the peers. */
+  of(policy: Policy, direction: Direction, rule: Rule): KubePod[]
+  /** Whether a rule has only port names, and none of the pods that receive has one of them. */
+  lackPorts(policy: Policy, direction: Direction, rule: Rule): boolean
 }
 
-/** The pods that receive what a rule allows: those of the policy, or the peers. */
-export const receiversOf = (
-  kube: Kube,
-  policy: Policy,
-  direction: Direction,
-  { peers }: Rule,
-  seesLabel: SeesLabel = kubeRouter.seesLabel,
-): KubePod[] =>
-  kube.pods.filter((pod) =>
-    direction === 'Ingress'
-      ? pod.namespace === policy.namespace && matches(policy.spec.podSelector, pod.labels, seesLabel)
-      : peers.some((peer) => peer.ipBlock === null && isSelected(kube, peer, policy.namespace, pod, seesLabel)),
-  )
-
-/** Whether a rule has only port names, and none of the pods that receive has one of them. */
-export function hasUnknownPorts(
-  kube: Kube,
-  policy: Policy,
-  direction: Direction,
-  rule: Rule,
-  seesLabel: SeesLabel = kubeRouter.seesLabel,
-): boolean {
-  const { ports } = rule
-  if (ports.length === 0 || ports.some(({ port }) => typeof port !== 'string')) return false
-  return !receiversOf(kube, policy, direction, rule, seesLabel).some((pod) =>
-    pod.containerPorts?.some((one) =>
-      ports.some(({ port, protocol }) => one.name === port && one.protocol === protocol),
-    ),
-  )
+export function receiversIn({ namespaces, pods }: Kube, { seesLabel }: Enforcer = kubeRouter): Receivers {
+  let podsOf: ReturnType<typeof podFinder> | undefined
+  const of: Receivers['of'] = (policy, direction, { peers }) =>
+    (direction === 'Ingress' ? [ownPods(policy)] : peers).flatMap((peer) => {
+      podsOf ??= podFinder(namespaces, pods, seesLabel)
+      return podsOf(policy.namespace, peer)
+    })
+  const lackPorts: Receivers['lackPorts'] = (policy, direction, rule) => {
+    const { ports } = rule
+    if (ports.length === 0 || ports.some(({ port }) => typeof port !== 'string')) return false
+    return !of(policy, direction, rule).some((pod) =>
+      pod.containerPorts?.some((one) =>
+        ports.some(({ port, protocol }) => one.name === port && one.protocol === protocol),
+      ),
+    )
+  }
+  return { of, lackPorts }
 }
+
+/** The pods that a policy selects, as a peer of its own. */
+export const ownPods = ({ spec }: Policy): PolicyPeer => ({
+  podSelector: spec.podSelector,
+  namespaceSelector: null,
+  ipBlock: null,
+})
 
 function ruleReader(kube: Kube, enforcer: Enforcer) {
   const { seesLabel, inRange } = enforcer
+  const [labelsOf, receivers] = [namespaceLabels(kube.namespaces), receiversIn(kube, enforcer)]
   const read = new Map<Policy, Record<Direction, { rule: Rule; opensAll: boolean }[]>>()
 
   const rulesIn = (policy: Policy, direction: Direction) => {
@@ -243,7 +271,7 @@ function ruleReader(kube: Kube, enforcer: Enforcer) {
     const of = (one: Direction) =>
       rulesOf(policy, one).map((rule) => ({
         rule,
-        opensAll: enforcer.unknownPortOpens && hasUnknownPorts(kube, policy, one, rule, seesLabel),
+        opensAll: enforcer.unknownPortOpens && receivers.lackPorts(policy, one, rule),
       }))
     const made = { Ingress: of('Ingress'), Egress: of('Egress') }
     read.set(policy, made)
@@ -264,7 +292,7 @@ function ruleReader(kube: Kube, enforcer: Enforcer) {
         const { pod } = peer
         const bySelector =
           pod !== null &&
-          peers.some((one) => one.ipBlock === null && isSelected(kube, one, policy.namespace, pod, seesLabel))
+          peers.some((one) => one.ipBlock === null && isSelected(one, policy.namespace, pod, labelsOf, seesLabel))
         if (bySelector && (isPortOpen || opensAll)) return true
         return (
           isPortOpen &&
@@ -306,25 +334,6 @@ export function isPort(rule: Ports[number], asked: Omit<Flow, 'from'>, { sctp }:
   const ports = asked.to.pod.containerPorts ?? []
   return ports.some(
     ({ name, port, protocol }) => name === rule.port && port === asked.port && protocol === asked.protocol,
-  )
-}
-
-/** Labels and expressions must all match. An empty selector matches everything. */
-export function matches(
-  { matchLabels, matchExpressions }: LabelSelector,
-  labels: Record<string, string>,
-  seesLabel: (key: string) => boolean = () => true,
-): boolean {
-  const own = (key: string) => (Object.hasOwn(labels, key) && seesLabel(key) ? labels[key] : undefined)
-  return (
-    Object.entries(matchLabels).every(([key, value]) => own(key) === value) &&
-    matchExpressions.every(({ key, operator, values }) => {
-      const value = own(key)
-      if (operator === 'In') return value !== undefined && values.includes(value)
-      if (operator === 'NotIn') return value === undefined || !values.includes(value)
-      if (operator === 'Exists') return value !== undefined
-      return operator === 'DoesNotExist' && value === undefined
-    })
   )
 }
 

@@ -7,13 +7,12 @@ import type { PolicyComparison, PolicyDifference, Reason } from './compare.ts'
 import { isAlive, peersOf } from './ends.ts'
 import { contestedIn } from './exceptions.ts'
 import { placedRules } from './ranges.ts'
-import { matches, type Policy, typesOf } from './verdict.ts'
+import { podFinder } from './selectors.ts'
+import { matches, ownPods, type Policy, typesOf } from './verdict.ts'
 
 export function withoutPods({ kube }: Facts, policies: readonly Policy[]): Policy[] {
-  const pods = Map.groupBy(kube.pods.filter(isAlive), ({ namespace }) => namespace)
-  return policies.filter(
-    ({ namespace, spec }) => !pods.get(namespace)?.some((pod) => matches(spec.podSelector, pod.labels)),
-  )
+  const podsOf = podFinder(kube.namespaces, kube.pods.filter(isAlive))
+  return policies.filter((policy) => podsOf(policy.namespace, ownPods(policy)).length === 0)
 }
 
 type Labels = Record<string, string>

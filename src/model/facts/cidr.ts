@@ -5,13 +5,7 @@ type Range = [ipaddr.IPv4 | ipaddr.IPv6, number]
 const known = new Map<string, Range | null>()
 
 /** An address is a range of one. Remembered, because the same few thousand texts are compared again and again. */
-function rangeOf(text: string): Range | null {
-  const found = known.get(text)
-  if (found !== undefined) return found
-  const range = parse(text)
-  known.set(text, range)
-  return range
-}
+const rangeOf = (text: string): Range | null => known.getOrInsertComputed(text, parse)
 
 function parse(text: string): Range | null {
   // Without a slash, ipaddr.js throws and catches two errors, which takes long for 20,000 pods.
@@ -29,6 +23,25 @@ export function isInCidr(inner: string | null, cidr: string): boolean {
 }
 
 const numberOf = (bytes: readonly number[]): bigint => bytes.reduce((sum, byte) => sum * 256n + BigInt(byte), 0n)
+
+/** Finds the ranges that have an address, with one look-up for each length of prefix. */
+export function rangeFinder(cidrs: readonly string[]): (address: string | null) => string[] {
+  const prefixOf = ([address]: Range, length: number): string => {
+    const bytes = address.toByteArray()
+    return `${bytes.length} ${length} ${numberOf(bytes) >> BigInt(bytes.length * 8 - length)}`
+  }
+  const all = cidrs.flatMap((cidr) => {
+    const range = rangeOf(cidr)
+    return range === null ? [] : { cidr, length: range[1], prefix: prefixOf(range, range[1]) }
+  })
+  const [index, lengths] = [Map.groupBy(all, ({ prefix }) => prefix), [...new Set(all.map(({ length }) => length))]]
+  return (address) => {
+    const range = address === null ? null : rangeOf(address)
+    if (range === null) return []
+    const found = lengths.flatMap((length) => (length > range[1] ? [] : (index.get(prefixOf(range, length)) ?? [])))
+    return found.map(({ cidr }) => cidr)
+  }
+}
 
 /** The first address of a range, or with `blocks` 1 the one that follows its last. */
 function startOf([address, length]: Range, blocks: bigint): string {

@@ -8,7 +8,9 @@ import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { policiesSame } from '../../../src/cluster/policies/checks.ts'
 import { comparePolicies } from '../../../src/cluster/policies/compare.ts'
 import { corrected } from '../../../src/cluster/policies/corrections.ts'
+import { endsOf, flowText, portFinder } from '../../../src/cluster/policies/ends.ts'
 import { cilium, ciliumOn, ciliumWith, kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
+import { triedExceptions } from '../../../src/cluster/policies/exceptions.ts'
 import { gatewayOf, senderAddress } from '../../../src/cluster/policies/node-addresses.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { type End, evaluatorOf, type Flow } from '../../../src/cluster/policies/verdict.ts'
@@ -385,6 +387,46 @@ describe('corrections', () => {
         expect(commitChanges(inTrial)).toMatchObject([{ level: 'fine' }])
       }),
     )
+  })
+
+  /** Judges every peer of every selected pod, and skips none as surely alike. */
+  function plainComparison(facts: Facts) {
+    const [ends, ports] = [endsOf(facts, triedExceptions(facts).addresses), portFinder(facts)]
+    const [today, later] = [evaluatorOf(facts.kube, kubeRouter), evaluatorOf(facts.kube, cilium)]
+    const flows = (['Ingress', 'Egress'] as const).flatMap((way) =>
+      ends[way].flatMap((own) =>
+        ends[way].flatMap((peer) => {
+          const [from, to] = way === 'Ingress' ? [peer, own] : [own, peer]
+          const policies = own.kind === 'pod' && own !== peer ? today.selecting(own.pod, way) : []
+          return policies.flatMap((one) => ports.at(to, one).map((port) => ({ from, to, ...port })))
+        }),
+      ),
+    )
+    const distinct = [...new Map(flows.map((flow) => [JSON.stringify(flow), flow])).values()]
+    const differing = distinct.filter((flow) => today.verdict(flow).allowed !== later.verdict(flow).allowed)
+    const texts = differing.map((flow) => flowText(flow, flow.to.kind === 'node' && flow.port === 6443))
+    return { unchanged: distinct.length - differing.length, connections: new Set(texts) }
+  }
+
+  test('rest on a comparison that finds and counts what judging every pair does', async () => {
+    await fc.assert(
+      fc.property(fc.array(spec, { minLength: 1, maxLength: 3 }), (specs) => {
+        const facts = shop(...specs)
+        const { unchanged, differences } = comparePolicies(facts, cilium)
+        const connections = new Set(differences.flatMap((one) => one.connections))
+        expect({ unchanged, connections }).toEqual(plainComparison(facts))
+      }),
+    )
+  })
+
+  test('are found once for facts that say the same, and again when a policy changes', () => {
+    const facts = shop(from(block('10.42.0.0/16')))
+    const { comparison } = corrected(facts, asDefault)
+    const later = { ...structuredClone(facts), readAt: 'later' }
+    expect(corrected(later, asDefault).comparison).toBe(comparison)
+    expect(corrected(later, asDefault).facts.readAt).toBe('later')
+    later.kube.policies = shop(from(block('10.42.0.6/32'))).kube.policies
+    expect(corrected(later, asDefault).comparison.differences).toMatchObject([{ reason: 'inRange' }])
   })
 })
 
