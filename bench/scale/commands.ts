@@ -1,7 +1,8 @@
 /**
  * `npx node bench/scale/commands.ts` installs the package, and prints the CPU time of each command that can work from saved facts.
- * The facts are those of examples/home, with copies of its agent and that agent's pods, or of its policy. A copy has no routes to the
- * other copies, so the input is linear. main.ts measures a run, which needs the simulator in its own process.
+ * The facts are those of examples/home, with copies of its agent and that agent's pods, or with many policies or values. A copy has no routes to the
+ * other copies, so the input is linear. It exits with 1 if the time grows too fast with the policies or values.
+ * main.ts measures a run, which needs the simulator in its own process.
  */
 import { spawnSync } from 'node:child_process'
 import { mkdtempDisposableSync, mkdtempSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'
@@ -12,6 +13,7 @@ import type { Facts } from '../../src/model/facts/facts.ts'
 import { table } from '../../src/report/table.ts'
 import { peersOf } from '../../src/traffic/probes/node-paths.ts'
 import { installPackage } from '../../test/lab/support/npm.ts'
+import { shapes, withPolicies } from './policies.ts'
 
 const inClone = (path: string): string => fileURLToPath(new URL(`../../${path}`, import.meta.url))
 
@@ -58,16 +60,6 @@ function factsOf(count: number): Facts {
   return facts
 }
 
-/** Each selects one of the two apps of the original, and opens another port. */
-function withPolicies(facts: Facts, count: number): Facts {
-  const [policy] = facts.kube.policies
-  for (let number = facts.kube.policies.length; number < count; number++) {
-    const text = JSON.stringify({ ...policy, name: `copy-${number}` }).replace('"port":8080', `"port":${8080 + number}`)
-    facts.kube.policies.push(JSON.parse(number % 2 === 0 ? text : text.replace('"app":"db"', '"app":"shop"')))
-  }
-  return facts
-}
-
 const printsCpu = `data:text/javascript,process.on('exit', () => console.error('CPU', Object.values(process.cpuUsage()).reduce((a, b) => a + b)))`
 
 const commands = [
@@ -81,23 +73,53 @@ const commands = [
 using folder = mkdtempDisposableSync(join(tmpdir(), 'commands-'))
 const program = realpathSync(join(await installPackage(folder.path), 'migrate'))
 
-function cpuSeconds(facts: Facts): string[] {
+/** @param values what the values file has, if there is one */
+function cpuSeconds(facts: Facts, some: readonly string[], values?: object): number[] {
   const nodes = Object.values(facts.nodes).map(({ name, address, unit }) => ({ name, address, role: unit.role }))
-  const inventory = { cluster: { name: facts.cluster }, nodes, cilium: { version: '1.19.4', podCidr: 'keep' } }
+  const cilium = { version: '1.19.4', podCidr: 'keep', ...(values && { valuesFile: 'values.yaml' }) }
+  const files = {
+    'inventory.yaml': { cluster: { name: facts.cluster }, nodes, cilium },
+    'facts.json': facts,
+    'values.yaml': values ?? {},
+  }
   const cwd = mkdtempSync(join(folder.path, 'cluster-'))
-  writeFileSync(join(cwd, 'inventory.yaml'), JSON.stringify(inventory), { mode: 0o600 })
-  writeFileSync(join(cwd, 'facts.json'), JSON.stringify(facts), { mode: 0o600 })
-  return commands.map((command) => {
+  for (const [name, content] of Object.entries(files))
+    writeFileSync(join(cwd, name), JSON.stringify(content), { mode: 0o600 })
+  return some.map((command) => {
     const args = ['--import', printsCpu, program, ...command.split(' '), '-i', 'inventory.yaml']
     const { status, stdout, stderr } = spawnSync(process.execPath, args, { cwd, encoding: 'utf8', maxBuffer: 2 ** 29 })
     if (status !== 0) throw new Error(`${command} has ended with ${status}:\n${stdout.slice(-2_000)}\n${stderr}`)
-    return (Number(/^CPU (\d+)/m.exec(stderr)?.[1]) / 1e6).toFixed(1)
+    return Number(/^CPU (\d+)/m.exec(stderr)?.[1]) / 1e6
   })
 }
 
-const columns = [
-  ...[4, 100, 1_000].map((count) => [`${count} nodes`, ...cpuSeconds(factsOf(count))]),
-  ['4 nodes, 1000 policies', ...cpuSeconds(withPolicies(factsOf(4), 1_000))],
-]
+// The first start fills Node's compile cache.
+cpuSeconds(factsOf(4), commands)
+
+const columns = [4, 100, 1_000].map((count) => [
+  `${count} nodes`,
+  ...cpuSeconds(factsOf(count), commands).map((one) => one.toFixed(1)),
+])
 const rows = ['s of CPU', ...commands].map((title, at) => [title, ...columns.map((column) => column[at] ?? '')])
 console.log(table(rows, 120).join('\n'))
+
+/** Ten times the input may take so many times as long. */
+const mostGrowth = 6
+
+function growth(title: string, count: number, plan: (count: number) => number[]): string[] {
+  const [few = 0, many = 0] = [count, 10 * count].flatMap(plan)
+  if (many > mostGrowth * few) process.exitCode = 1
+  return [`${count} ${title}`, few.toFixed(1), many.toFixed(1), (many / few).toFixed(1)]
+}
+
+const onlyPlan = commands.slice(0, 1)
+const keys = (count: number) =>
+  Object.fromEntries(Array.from({ length: count }, (_, at) => [`key-${at}`, `text ${at}`]))
+const grown = [
+  ['plan, s of CPU', 'so many', '10 times as many', 'ratio'],
+  ...Object.entries(shapes).map(([name, shape]) =>
+    growth(`policies ${name}`, 100, (count) => cpuSeconds(withPolicies(factsOf(4), count, shape), onlyPlan)),
+  ),
+  growth('keys under extraConfig', 300, (count) => cpuSeconds(factsOf(4), onlyPlan, { extraConfig: keys(count) })),
+]
+console.log(`\n${table(grown, 120).join('\n')}`)

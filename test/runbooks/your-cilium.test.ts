@@ -240,7 +240,7 @@ test('what the chart ignores or has by default is no change, if the chart was as
   const { unread, ...rest } = keysOnTheWay(context, keys, new Marks([]))
   expect(idsOf(context)).toEqual(['move', 'settings', 'unproved'])
   expect(unread).toContain('mtu')
-  context.facts.chart = { renderings: {}, problems: [], keys: { ...rest, unread: ['mtu'] } }
+  context.facts = { ...context.facts, chart: { renderings: {}, problems: [], keys: { ...rest, unread: ['mtu'] } } }
   expect(idsOf(context)).toEqual(['move', 'settings'])
   expect(stagesOf(context).at(-1)?.values).toEqual(stagesOf(wanting({ ...plain, mtu: 1400 })).at(-1)?.values)
   expect(idsOf(wanting({ ...plain, mtu: 1400, bpf: { tproxy: true } }, context.facts))).toContain('unproved')

@@ -55,7 +55,7 @@ export function differences(a: Values, b: Values): string[] {
 }
 
 export const isUnder = (path: string, paths: readonly string[]): boolean =>
-  paths.some((one) => path === one || path.startsWith(`${one}.`))
+  paths.some((one) => path.startsWith(one) && (path.length === one.length || path[one.length] === '.'))
 
 /** The chart's schema refuses a text at these keys. People quote them, as K3s' HelmChart and templates make them do. */
 const numbers = ['MTU', 'tunnelPort', 'cluster.id', 'operator.replicas', 'ipam.operator.clusterPoolIPv4MaskSize']

@@ -2,6 +2,7 @@
  * What holds where a key is absent, from 1.16 to 1.20. A chart that was read tells its own defaults. These also serve
  * where it was not, as with saved facts. `bench/large-values.ts` compares them with a chart.
  */
+import { cached } from '../../base/cached.ts'
 import { formerMark } from '../../inventory/earlier-releases/marks.ts'
 import type { Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
@@ -104,10 +105,12 @@ const defaults: Values = {
   tunnelSourcePortRange: '0-0',
 }
 
+const markOf = cached(formerMark)
+
 export function inForce(values: Values, path: string): unknown {
   const [value, usual] = [valueAt(values, path), defaults[path]]
   // Runs of earlier releases have a mark for a key such as cni.configMapKey.
-  return String(value).startsWith('***') && value === formerMark(String(usual ?? '')) ? usual : (value ?? usual)
+  return typeof value === 'string' && value === markOf(String(usual ?? '')) ? usual : (value ?? usual)
 }
 
 /** Outside the features that are on, all other keys of the chart are off or empty by default. */

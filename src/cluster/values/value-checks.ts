@@ -1,3 +1,4 @@
+import { cached } from '../../base/cached.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isValues } from '../../inventory/values-file/wanted.ts'
@@ -167,7 +168,10 @@ export function dangersIn(
     )
 }
 
-export const valueAt = (values: unknown, path: string): unknown =>
-  path
-    .split('.')
-    .reduce((value, key) => (isValues(value) && Object.hasOwn(value, key) ? value[key] : undefined), values)
+const keysOf = cached((path) => path.split('.'))
+
+export function valueAt(values: unknown, path: string): unknown {
+  let value = values
+  for (const key of keysOf(path)) value = isValues(value) && Object.hasOwn(value, key) ? value[key] : undefined
+  return value
+}

@@ -107,30 +107,36 @@ function deviceSettings(now: Values, end: Values): string[] {
     : []
 }
 
-/** The paths at which `now` can become `end` without a change for any packet. */
-function settingsBetween(context: PlanningContext, now: Values, end: Values): string[] {
+/** Finds whether `now` can become `end` at a path without a change for any packet. */
+function settingFinder(context: PlanningContext, now: Values, end: Values): (path: string) => boolean {
   const plain = [...harmless, ...deviceSettings(now, end)]
   const isChartRead = keysKnown(context) !== undefined
-  return changesRead(context, now, end).filter(
-    (path) =>
-      isUnder(path, plain) ||
-      (isUnder(path, ofTheMove) && valueAt(end, path) === undefined) ||
-      (path === 'extraInitContainers' && differOnlyInLink(now, end)) ||
-      isSameValue(inForce(now, path), inForce(end, path)) ||
-      isIdle(path, now, end) ||
-      (!isChartRead && [now, end].every((values) => isUsuallyOff(values, path))),
-  )
+  return (path) =>
+    isUnder(path, plain) ||
+    (isUnder(path, ofTheMove) && valueAt(end, path) === undefined) ||
+    (path === 'extraInitContainers' && differOnlyInLink(now, end)) ||
+    isSameValue(inForce(now, path), inForce(end, path)) ||
+    isIdle(path, now, end) ||
+    (!isChartRead && [now, end].every((values) => isUsuallyOff(values, path)))
 }
 
 /** The paths at which the two differ in more than a setting. */
 export function beyondSettings(context: PlanningContext, now: Values, end: Values): string[] {
-  const plain = new Set(settingsBetween(context, now, end))
-  return changesRead(context, now, end).filter((path) => !plain.has(path))
+  const isSetting = settingFinder(context, now, end)
+  return changesRead(context, now, end).filter((path) => !isSetting(path))
 }
 
 /** Whether these keys still need more than a setting. */
-export const changesUnder = (context: StageContext, paths: readonly string[]): boolean =>
-  beyondSettings(context, context.now, context.end).some((path) => isUnder(path, paths))
+export function changesUnder(context: StageContext, paths: readonly string[]): boolean {
+  const { now, end } = context
+  // Each stage asks, so the other keys are not even compared.
+  const ownOf = (values: Values) =>
+    Object.fromEntries(
+      Object.entries(values).filter(([key]) => paths.some((path) => isUnder(path, [key]) || isUnder(key, [path]))),
+    )
+  const isSetting = settingFinder(context, now, end)
+  return changesRead(context, ownOf(now), ownOf(end)).some((path) => isUnder(path, paths) && !isSetting(path))
+}
 
 /** Whether this restart has no change yet that needs care while old and new programs are mixed. */
 export const isOnlySettings = ({ id, before, values }: Stage): boolean =>
@@ -160,7 +166,7 @@ export const settings: StageDefinition = {
     // Before any node routes natively, so that none masquerades packets between pods.
     const range = !isNative(now) && routesDirectly(end) ? rangePaths : []
     const paths = [
-      ...settingsBetween(context, now, end),
+      ...changesRead(context, now, end).filter(settingFinder(context, now, end)),
       ...differences(now, end).filter((path) => range.includes(path)),
     ]
     const isAtConnect = hangsConnections(now, end)

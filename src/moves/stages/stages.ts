@@ -120,7 +120,18 @@ function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
  * The stages that are left, in their order. Where flannel still runs, the first is `move`. The last has `valuesAtEnd`.
  * Empty: the cluster has the person's values, as far as its chart reads them.
  */
-export function stagesOf(context: PlanningContext): Stage[] {
+export function stagesOf({ inventory, facts, begun }: PlanningContext): Stage[] {
+  // Each step of each stage asks, and facts never change.
+  if (newest?.inventory !== inventory || newest.facts !== facts || newest.begun !== begun) {
+    const context = { inventory, facts, ...(begun && { begun }) }
+    newest = { ...context, stages: findStages(context) }
+  }
+  return [...newest.stages]
+}
+
+let newest: (PlanningContext & { stages: Stage[] }) | undefined
+
+function findStages(context: PlanningContext): Stage[] {
   const [start, end] = [valuesAtStart(context), valuesAtEnd(context)]
   const move = { id: 'move', title: 'From flannel to Cilium', before: {}, values: start, isTested: true }
   const later = (context.begun && stagesBegun(context.begun, start)) ?? afterTheMove({ ...context, start, end })
