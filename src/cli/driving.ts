@@ -40,15 +40,14 @@ export async function drive(
   using interrupts = processInterrupts(process)
   let glance: ProbeGlance | undefined
   let lastTable = ''
-  let rollbackPreview = async () => ''
+  let rollbackPreview = async () => ({ text: '', costs: [] as string[] })
   const renderer = rendererFor(json, terminal, { until: job.until, verbose, probes: () => glance?.text() ?? null })
   const work: Job['work'] = async (context, person) => {
     await using own = probeGlance(context.world.nodes, context.idOnNodes ?? context.runId, Date.now)
     glance = own
     rollbackPreview = async () => {
       const rollback = { plan: job.plan, state: foldState(await readJournal(run.journal)), to: null }
-      return (await previewOf(context, rollback, { ...terminal, verbose: false, isAsked: true }).catch(refusalText))
-        .text
+      return await previewOf(context, rollback, { ...terminal, verbose: false, isAsked: true }).catch(refusalText)
     }
     return await job.work(context, person)
   }
@@ -95,8 +94,8 @@ function keepWaits({ logDir }: RunFiles, findings: readonly Finding[]): void {
 }
 
 /** At a run's question, a rollback that would refuse must not end the run. */
-const refusalText = (error: unknown): Promise<never> | { text: string } =>
-  error instanceof BlockedError ? { text: `${visibleLines(error.message)}\n` } : Promise.reject(error)
+const refusalText = (error: unknown): Promise<never> | { text: string; costs: string[] } =>
+  error instanceof BlockedError ? { text: `${visibleLines(error.message)}\n`, costs: [] } : Promise.reject(error)
 
 function rendererFor(json: boolean, terminal: Terminal, live: Live): Renderer {
   const write = (text: string) => process.stdout.write(text)

@@ -1,8 +1,8 @@
 import type { Command } from 'commander'
 import { lastStep, resumeJob, supersedeEnded } from '../run/jobs.ts'
 import { refuseUnjudged } from '../run/timed-trial.ts'
+import { driveAsking } from './accepting.ts'
 import { commonOptions, inventoryOfRuns, requireAnswers } from './call.ts'
-import { drive } from './driving.ts'
 import { confirmTakeOver } from './taking-over.ts'
 import { personAt } from './terminal.ts'
 import { driveThroughTrial, type TrialFlags } from './timed-trial.ts'
@@ -17,5 +17,5 @@ export async function resumeRun(given: TrialFlags, self: Command): Promise<void>
   if (trialFor !== undefined && until !== undefined) lastStep(job.plan, until)
   refuseUnjudged(job.plan, given)
   const flags = await confirmTakeOver(job, options, given, { until })
-  await (trialFor === undefined ? drive(job, options, flags) : driveThroughTrial(job, options, flags, trialFor))
+  await (trialFor === undefined ? driveAsking(job, options, flags) : driveThroughTrial(job, options, flags, trialFor))
 }

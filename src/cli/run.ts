@@ -8,6 +8,7 @@ import { admit, makeWayJob, refuseUnsaved, runJob, storeOf, supersedeEnded } fro
 import { choose, type Planned, planNow, readPlan } from '../run/planning.ts'
 import { testedLine } from '../run/tested-line.ts'
 import { refuseUnjudged } from '../run/timed-trial.ts'
+import { acceptAll, driveAsking } from './accepting.ts'
 import { adviseRollback } from './advise-rollback.ts'
 import { commonOptions, inventoryOf, inventoryOfRuns, printResult, requireAnswers } from './call.ts'
 import { drive } from './driving.ts'
@@ -35,6 +36,10 @@ export async function run(planPath: string | undefined, flags: RunFlags, self: C
       : await readPlan(planPath, inventory, flags.runbook)
   refuseOtherOptions(planned, inventory, optionsOf(self))
   const { plan, facts } = planned
+  const head = 'The run would do harm that the inventory does not accept. Nothing was changed yet.'
+  // The questions may have taken long, so the cluster is read again.
+  if (planPath === undefined && (await acceptAll(head, plan.findings, options, flags)))
+    return await run(planPath, flags, self)
 
   const approvers = await admit(inventory, plan, planPath, flags.until)
   if (plan.steps.length > 0) refuseUnjudged(plan, flags)
@@ -53,7 +58,7 @@ export async function run(planPath: string | undefined, flags: RunFlags, self: C
   if (plan.steps.length === 0) return
   if (flags.trialFor !== undefined)
     return await driveThroughTrial(await runJob(inventory, planned, 'trial'), options, flags, flags.trialFor)
-  const end = await drive(await runJob(inventory, planned, flags.until), options, flags)
+  const end = await driveAsking(await runJob(inventory, planned, flags.until), options, flags)
   // The cluster works, but it was not migrated. A script must not go on.
   if (end === 'rolled-back') process.exitCode = exitCodes.failed
 }

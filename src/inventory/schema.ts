@@ -356,7 +356,7 @@ export const inventorySchema = z.strictObject({
     .max(10_000)
     .default([])
     .describe(
-      'The harms that the run may do. Copy each name from the message that blocks the run. A name covers only the object or the connection that it names. As the client of a connection, `*` stands for every client. You can edit this list while a run is stopped.',
+      'The harms that the run may do. In a terminal, a run offers to add each name. The message that blocks a run has them too. A name covers only the object or the connection that it names. As the client of a connection, `*` stands for every client. You can edit this list while a run is stopped.',
     )
     .meta({ examples: [['policies-off', 'home/assistant -> 224.0.0.251:5353/udp']] }),
   flows: z

@@ -1,9 +1,10 @@
 import { maskKnownPatterns } from '../access/ssh/secrets.ts'
 import { visible, visibleLines } from '../base/visible.ts'
 import type { Difference } from '../engine/json.ts'
-import type { Plan, PlannedStep, Target } from '../engine/model.ts'
+import { type Finding, type Plan, type PlannedStep, type Target, wholeFix } from '../engine/model.ts'
 import type { Operator, StepAnswer, StepInfo } from '../engine/operator.ts'
 import { isOfStage } from '../model/earlier-releases/stages.ts'
+import { firstFew, withoutHowToAccept } from '../model/steps/finding.ts'
 import { stretchAfter } from './decisions.ts'
 import { movedText } from './event-text.ts'
 import { outageTexts } from './plan-phases.ts'
@@ -31,7 +32,7 @@ export function guidedOperator(options: {
   plan: Plan
   text: TextOptions
   /** What a rollback of everything would do now. */
-  rollbackPreview: () => Promise<string>
+  rollbackPreview: () => Promise<{ text: string; costs: readonly string[] }>
 }): Operator {
   const { ask, write, renderer, plan, text, rollbackPreview } = options
   const paused = async <T>(question: () => Promise<T>): Promise<T> => {
@@ -44,11 +45,13 @@ export function guidedOperator(options: {
   }
   /** The steps that the last answer covers. */
   let agreed: readonly string[] = []
+  /** The harms that the preview of a rollback has named. */
+  let costs: readonly string[] = []
   return {
     confirm: async (step, info) => (agreed.includes(step.stepId) ? 'go' : await paused(() => askStep(step, info))),
     mayStop: true,
     drift: (step, target, moved) => paused(() => askDrift(step, target, moved)),
-    goOnWithout: (cost) => paused(() => askWithout(cost)),
+    goOnWithout: async (cost) => costs.includes(cost) || (await paused(() => askWithout(cost))),
     undoCanary: (failure, question) => paused(() => askUndo(failure, question)),
   }
 
@@ -65,7 +68,9 @@ export function guidedOperator(options: {
         return 'go'
       }
       if (answer === 'rollback') {
-        write(`\n${await rollbackPreview()}\n`)
+        const preview = await rollbackPreview()
+        write(`\n${preview.text}\n`)
+        costs = preview.costs
         if (await confirmsRollback(ask, 'Roll back?')) return answer
         continue
       }
@@ -101,6 +106,27 @@ export function guidedOperator(options: {
     ])
     return answer ?? 'stop'
   }
+}
+
+/** One question for each harm. The first "no" ends them, and Ctrl-C is a no. */
+export async function acceptsHarms(
+  harms: readonly Finding[],
+  { ask, write, file, text }: { ask: Ask; write: (text: string) => void; file: string; text: TextOptions },
+): Promise<boolean> {
+  for (const [at, harm] of harms.entries()) {
+    const row = (label: string, words: string) => paragraph(visible(words), text.width, label, '    ')
+    const lines = [
+      ...row(harms.length === 1 ? 'Harm: ' : `Harm ${at + 1} of ${harms.length}: `, `${harm.detail}.`),
+      ...row('  To avoid it: ', `${wholeFix({ ...harm, fix: withoutHowToAccept(harm.fix ?? '') })}.`),
+    ]
+    write(`\n${lines.join('\n')}\n`)
+    const answer = await ask.select('Accept this harm?', [
+      { value: 'stop', name: 'No, stop here' },
+      { value: 'go', name: visible(`Yes, and add to accept in ${file}: ${firstFew(harm.accept ?? [])}`) },
+    ])
+    if (answer !== 'go') return false
+  }
+  return true
 }
 
 /** The question below the preview of a rollback. Ctrl-C is a no. */

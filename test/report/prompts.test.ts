@@ -40,7 +40,7 @@ function scripted(answers: (string | null)[], plan = planFixture) {
       resume: async () => void log.push('<resume>'),
     },
     plan,
-    rollbackPreview: async () => 'what a rollback does',
+    rollbackPreview: async () => ({ text: 'what a rollback does', costs: ['a harm of the preview'] }),
     text: { colour: false, width: 120 },
   })
   return { operator, log, offered, named }

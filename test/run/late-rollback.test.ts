@@ -6,71 +6,64 @@ import { poolsCreated } from '../../src/changes/load-balancer/pools.ts'
 import { ciliumInstalled } from '../../src/changes/release/installed.ts'
 import { ciliumValuesSet } from '../../src/changes/release/values-set.ts'
 import { k3sFlags } from '../../src/cluster/k3s/flags.ts'
+import { linesOf } from '../../src/engine/gate-step.ts'
+import { type Effect, isBlocking } from '../../src/engine/model.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
-import { newPoliciesFitCilium } from '../../src/rollback/drift/added-since.ts'
-import { releaseStillOurs } from '../../src/rollback/drift/checks.ts'
 import { moveStartToKeep } from '../../src/rollback/take-over/move-start.ts'
-import { checkRollback, checkWayForward } from '../../src/run/look-first.ts'
+import { checkRollback } from '../../src/run/rollback-checks.ts'
 import { watchNamespace } from '../../src/traffic/probes/representatives.ts'
 import { pod, policy } from '../runbooks/spoiled.ts'
 import { onCilium, onFlannel } from '../support/hosts.ts'
+import { judged } from '../support/rules.ts'
 import { someInventory } from '../support/some-facts.ts'
 
 type Edit = (facts: Facts) => unknown
 const nothing: Edit = () => {}
-const inTrial = ['handover.switched']
-const committed = [...inTrial, 'handover.committed']
+const inTrial: Effect[] = ['switches-back']
+const committed: Effect[] = [...inTrial, 'undoes-commit']
 
-/** The refusal. Empty: there is none. */
+/** What the undo of these operations does. */
+const undoEffects = {
+  [poolsCreated.name]: ['deletes-pools'],
+  [k3sFlags.name]: ['restores-flags', 'restarts-k3s'],
+  [ciliumInstalled.name]: ['uninstalls-cilium'],
+  [ciliumValuesSet.name]: ['restores-values'],
+  'pods.way-back': ['restarts-pods-back'],
+}
+
+/** What blocks the rollback, with its names. Empty: nothing. @param move operations, or effects */
 async function refusal(
   before: Edit,
   since: Edit,
-  {
-    finished = 'done',
-    move = committed,
-    to = null,
-    checkpoints = [],
-    accept = [],
-    more = [],
-    change = {},
-    down = [],
-    begun = [],
-  } = {},
+  { finished = 'done', hasFailed = false, move = committed, accept = [], more = [], change = {}, down = [] } = {},
 ): Promise<string> {
   const [facts, now] = [onFlannel(), onCilium({ tunnelPort: 8473 })]
   before(facts)
   since(now)
-  const steps = [...move, ...more].map((operation) => ({
-    stepId: operation === 'handover.switched' ? 'switch' : operation,
-    operation,
-    tasks: [],
-  }))
+  const operations = [...move, ...more]
   const reader = {
     read: async (families, _, known) => ({
       ...known,
-      kube: now.kube,
-      installation: now.installation,
-      ...(families.some((one) => ['netfilter', 'manifests'].includes(one)) && { nodes: now.nodes }),
-      ...(!families.includes('host') &&
-        families.includes('netfilter') && {
-          nodes: Object.fromEntries(
-            Object.entries(now.nodes).map(([name, node]) => [
-              name,
-              { ...node, host: known.nodes[name]?.host ?? node.host },
-            ]),
-          ),
-        }),
-      ...(families.includes('balancers') && { balancers: now.balancers }),
+      ...Object.fromEntries(families.flatMap((one) => (one in now ? [[one, now[one]]] : []))),
+      nodes: now.nodes,
     }),
   }
-  const run = { inventory: { ...someInventory, accept }, plan: { steps }, facts, reader, clock: { nowMs: () => 0 } }
-  const switched = { tasks: new Map([['cluster', { intents: [{ stepId: 'switch' }] }]]) }
-  const inForce = move === inTrial ? [['switch', switched]] : begun.map((id) => [id, { tasks: new Map() }])
-  const intents = steps.map(({ stepId }) => ({ stepId, target: stepId === 'pods.way-back' ? 's1' : 'cluster', change }))
-  return await checkRollback(run, { finished, checkpoints, steps: new Map(inForce) }, intents, down, to).then(
-    () => '',
-    String,
-  )
+  const run = {
+    inventory: { ...someInventory, accept },
+    plan: { steps: operations.map((operation) => ({ stepId: operation, operation, tasks: [] })) },
+    declared: (id) => ({ undoEffects: () => undoEffects[id] ?? [id] }),
+    facts,
+    reader,
+    clock: { nowMs: () => 0 },
+  }
+  const intents = operations.map((stepId) => ({
+    stepId,
+    target: stepId === 'pods.way-back' ? 's1' : 'cluster',
+    change,
+  }))
+  const steps = new Map([['last', { tasks: new Map([['cluster', { intents }]]) }]])
+  const state = { finished, direction: 'forward', checkpoints: hasFailed ? [] : ['last'], steps }
+  return linesOf((await checkRollback(run, state, intents, down, null)).filter(isBlocking)).join('\n')
 }
 
 const toAnywhere = policy({
@@ -115,11 +108,14 @@ describe.each<[string, Edit, Edit]>([
     expect(await refusal(before, since, { accept: [name] })).toBe('')
   })
 
-  test('blocks the rollback of an unfinished move after the commit, and in the trial if it is a policy', async () => {
+  test('blocks the rollback of an unfinished move after the commit, but not in the trial', async () => {
     expect(await refusal(before, since, { finished: null })).toContain(name)
     const early = { finished: null, move: inTrial, more: [ciliumInstalled.name], change: { before: null } }
-    expect(await refusal(before, since, early)).toMatch(since === toAnywhere ? name : /^$/)
-    expect(await refusal(before, since, { ...early, accept: [name] })).toBe('')
+    const onTrial: Edit = (facts) => {
+      since(facts)
+      facts.nodes = onFlannel().nodes
+    }
+    expect(await refusal(before, onTrial, early)).toBe('')
   })
 })
 
@@ -330,7 +326,12 @@ test('the rollback of a move that has restarted pods blocks for a CronJob that w
       kube.cronJobs = [{ namespace: 'shop', name: 'report', suspended: false, ...more }]
     }
   const said = (before: Edit, finished: string | null = 'done') =>
-    refusal(before, job({ hasDeadline: true }), { move: ['pods.way-back'], ...restarting, finished })
+    refusal(before, job({ hasDeadline: true }), {
+      move: ['pods.way-back'],
+      ...restarting,
+      finished,
+      hasFailed: !finished,
+    })
   expect(await said(job())).toContain('job-skipped:shop/report')
   expect(await said(job(), null)).not.toContain('job-skipped')
   expect(await said(job({ name: 'other' }))).not.toContain('job-skipped')
@@ -360,14 +361,13 @@ const restarting = {
   change: { files: [{ path: '/etc/rancher/k3s/config.yaml', edits: [{ key: 'flannel-backend', value: 'none' }] }] },
 }
 
-test('a restart into another release of K3s blocks a rollback in reverse order. The rounds spare that node', async () => {
+test('a restart into another release of K3s blocks a rollback in reverse order', async () => {
   const name = 'k3s-release-changes:s1'
   const upgraded: Edit = ({ nodes }) => {
     nodes.s1.k3s.version = 'v1.99.0+k3s1'
   }
   for (const finished of ['done', null])
     expect(await refusal(nothing, upgraded, { ...restarting, move: [], finished })).toContain(name)
-  expect(await refusal(nothing, upgraded, restarting)).not.toContain(name)
 })
 
 test("the undo of a pool blocks for a Service that has got the pool's address since, also if Cilium stays", async () => {
@@ -397,20 +397,18 @@ const managed: Edit = (facts) => {
   facts.installation = { error: null, policies: [], ...facts.installation, manager }
 }
 
-test('a manifest that would install Cilium again blocks a rollback, but not one that begins with the switch back', async () => {
+test('a manifest that would install Cilium again blocks its uninstall', async () => {
   const name = 'manifest-applied:cilium.yaml'
   const told = (more = {}) =>
     refusal(nothing, managed, { more: [ciliumInstalled.name], change: { before: null }, ...more })
   for (const finished of ['done', null]) expect(await told({ finished })).toContain(name)
-  for (const more of [{ accept: [name] }, { finished: null, move: inTrial }])
-    expect(await told(more)).not.toContain(name)
+  expect(await told({ accept: [name] })).not.toContain(name)
 })
 
 test('a manifest that manages Cilium blocks a run that has values to set, and the undo of a stage', async () => {
   const now = onCilium({})
   managed(now)
-  const run = { inventory: someInventory, facts: now, changes: [] }
-  expect(releaseStillOurs(run, now).flatMap(({ accept = [] }) => accept)).toEqual(['manifest-applied:cilium.yaml'])
+  expect(judged(['writes-values'], now).flatMap(({ accept = [] }) => accept)).toEqual(['manifest-applied:cilium.yaml'])
   const stage = { move: [], more: [ciliumValuesSet.name] }
   expect(await refusal(nothing, managed, stage)).toContain('manifest-applied:cilium.yaml')
 })
@@ -424,25 +422,23 @@ test('a unit that would kill the containers blocks a rollback in reverse order',
 
 test('the rollback of a move that restarts pods blocks for a pod that would end', async () => {
   const once = (more = {}) => pod({ name: 'once', owner: null, restartPolicy: 'Never', node: 's1', ...more })
-  const unfinished = { move: ['pods.way-back'], ...restarting, finished: null }
+  const unfinished = { move: ['pods.way-back'], ...restarting, finished: null, hasFailed: true }
   expect(await refusal(nothing, once(), unfinished)).toContain('pod-ends:')
   expect(await refusal(nothing, once({ node: 'a1' }), unfinished)).not.toContain('pod-ends:')
   expect(await refusal(nothing, once({ phase: 'Pending' }), unfinished)).not.toContain('pod-ends:')
 })
 
-test('it checks the pause of the policies once all moved pods have worked', async () => {
-  const said = (more: object) =>
-    refusal(nothing, toAnywhere, { move: ['pods.way-back'], ...restarting, finished: null, ...more })
-  const resting = { begun: ['pods-way-back-1'], checkpoints: ['moved-1'] }
-  expect(await said({})).not.toContain('policies-paused')
-  expect(await said({ checkpoints: ['connectivity-kept'] })).toContain('policies-paused')
-  expect(await said(resting)).toContain('policies-paused')
-  expect(await said({ ...resting, begun: ['pods-way-back-1', 'pods-way-back-2'] })).not.toContain('policies-paused')
+test('it checks the pause of the policies, unless a step has failed', async () => {
+  const said = (hasFailed: boolean) =>
+    refusal(nothing, toAnywhere, { move: ['pods.way-back'], ...restarting, finished: null, hasFailed })
+  expect(await said(true)).not.toContain('policies-paused')
+  expect(await said(false)).toContain('policies-paused')
 })
 
 test('a new policy blocks also while the commit has not changed the flags of K3s', async () => {
   const early: Edit = (facts) => {
     facts.nodes = onFlannel().nodes
+    facts.installation = { ...facts.installation, policies: [], decision: 'cilium' }
     toAnywhere(facts)
   }
   expect(await refusal(nothing, early, { finished: null })).toContain('policy-opens:shop/p')
@@ -456,24 +452,11 @@ test('the undo of values blocks before it overwrites a hand edit of cilium-confi
 
 test('a resume blocks for an edit of cilium-config that is newer than the plan', () => {
   const [facts, now] = [onCilium(), onCilium()]
-  const names = () =>
-    releaseStillOurs({ inventory: someInventory, facts, changes: [] }, now).flatMap(({ accept = [] }) => accept)
+  const names = () => judged(['writes-values'], now, { facts, made: [{}] }).flatMap(({ accept = [] }) => accept)
   Object.assign(now.kube.cilium, { editedKeys: ['debug'], config: { ...now.kube.cilium.config, debug: 'true' } })
   expect(names()).toEqual(['value-dropped:cilium-config/debug'])
   facts.kube.cilium.config = now.kube.cilium.config
   expect(names()).toEqual([])
-})
-
-test('a resume that will restart K3s after the commit checks the restart again', async () => {
-  const [facts, now] = [onCilium(), onCilium()]
-  now.nodes.s1.unit.killMode = 'control-group'
-  const { change } = restarting
-  const steps = [{ stepId: 'kube-proxy-off-flags', operation: k3sFlags.name, tasks: [{ target: 's1', change }] }]
-  const run = { inventory: someInventory, plan: { steps }, facts, reader: { read: async () => now } }
-  const begun = new Map([['backup', { tasks: new Map([['s1', { intents: [{ stepId: 'backup' }] }]]) }]])
-  const resume = (checkpoints: string[]) => checkWayForward(run, { checkpoints, steps: begun }, ['cilium'])
-  await expect(resume([])).rejects.toThrow('KillMode=control-group')
-  await expect(resume(['kube-proxy-off-flags'])).resolves.toBeUndefined()
 })
 
 test("the rollback to flannel ends Cilium's encryption only by its name", async () => {
@@ -482,7 +465,7 @@ test("the rollback to flannel ends Cilium's encryption only by its name", async 
   }
   expect(await refusal(nothing, encrypted)).toContain('"encryption-ends"')
   expect(await refusal(nothing, encrypted, { accept: ['encryption-ends'] })).toBe('')
-  expect(await refusal(nothing, encrypted, { finished: null, checkpoints: ['earlier'] })).toContain('encryption-ends')
+  expect(await refusal(nothing, encrypted, { finished: null, hasFailed: true })).toContain('encryption-ends')
 })
 
 test("neither a dead Cilium nor a stage's own flag for the egress gateway stops the rollback", async () => {
@@ -515,7 +498,7 @@ test("the undo of native routing stops if the tunnel's port is no longer closed,
   expect(await refusal(closed, native(open), stage)).toContain(named)
   expect(await refusal(closed, native(closed), stage)).not.toContain(named)
   expect(await refusal(open, native(open), stage)).not.toContain(named)
-  const failed = { ...stage, finished: null, checkpoints: ['earlier'] }
+  const failed = { ...stage, finished: null, hasFailed: true }
   expect(await refusal(closed, native(open), failed)).not.toContain(named)
 })
 
@@ -567,7 +550,7 @@ describe('the undo of a stage that has switched a feature on', () => {
   ])('stops for %s, back to %j', async (name, former, present, built) => {
     expect(await said(former, present, nothing, built)).toContain(`"${name}"`)
     expect(await said(former, present, nothing, built, { accept: [name] })).toBe('')
-    expect(await said(former, present, nothing, built, { finished: null, checkpoints: ['earlier'] })).toBe('')
+    expect(await said(former, present, nothing, built, { finished: null, hasFailed: true })).toBe('')
     expect(await said(former, present, nothing, nothing)).toBe('')
     expect(await said(former, present, built, built)).toBe('')
     expect(await said(present, present, nothing, built)).toBe('')
@@ -609,16 +592,5 @@ describe('a newer policy that admits the LAN to a NodePort by ipBlock', () => {
     const stage = { move: [], more: [ciliumValuesSet.name], change: { before: former, after: { values: present } } }
     expect((await refusal(served, since, stage)).includes(name)).toBe(stops)
     expect(await refusal(guarded, since, stage)).not.toContain(name)
-  })
-
-  test('stops a resume before the switch', () => {
-    const names = (before: Edit) => {
-      const [facts, now] = [onFlannel(), onCilium({ tunnelPort: 8473 })]
-      before(facts)
-      guarded(now)
-      return newPoliciesFitCilium({ facts, inventory: someInventory }, now).flatMap(({ accept = [] }) => accept)
-    }
-    expect(names(served)).toContain(name)
-    expect(names(guarded)).toEqual([])
   })
 })

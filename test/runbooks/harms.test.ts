@@ -22,7 +22,6 @@ import { isBlocking } from '../../src/engine/model.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { alike, warningsOf } from '../../src/report/findings-text.ts'
-import { rollbackFits } from '../../src/rollback/drift/checks.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { admit } from '../../src/run/jobs.ts'
 import { cluster } from '../cluster/firewall/cluster.ts'
@@ -30,6 +29,7 @@ import { homePlan } from '../support/home-plan.ts'
 import { onCilium } from '../support/hosts.ts'
 import { keepInventory, keptFacts } from '../support/kept-facts.ts'
 import { onNetwork } from '../support/on-network.ts'
+import { inRollback, judged } from '../support/rules.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 import { policy } from './spoiled.ts'
 
@@ -193,9 +193,7 @@ describe('a restart of K3s', () => {
       { operation: k3sFlags.name, target: 's1', change: k3sFlags.diff(someFacts(), 's1', { flags: withoutFlannel }) },
     ]
     const names = (facts: Facts) =>
-      rollbackFits({ inventory: someInventory, facts, changes: [] }, edited(), undone).flatMap(
-        ({ accept = [] }) => accept,
-      )
+      judged(['restores-flags'], edited(), inRollback(facts, undone)).flatMap(({ accept = [] }) => accept)
     expect([names(someFacts()), names(edited())]).toEqual([['manifest-applied:coredns.yaml'], []])
   })
 

@@ -2,8 +2,8 @@
 import { describe, expect, test } from 'vitest'
 import { parseFacts } from '../../src/collect/schema.ts'
 import { plannedChanges } from '../../src/rollback/drift/changes.ts'
-import { rollbackFits } from '../../src/rollback/drift/checks.ts'
 import { originFile } from '../../src/rollback/take-over/origin.ts'
+import { inRollback, judged } from '../support/rules.ts'
 import { inventoryOf } from './base.ts'
 import { configFile } from './cluster/k3s.ts'
 import { makeCluster } from './cluster/make.ts'
@@ -221,12 +221,16 @@ test('a node of the run that the inventory lacks stops the rollback, until it is
   const withoutA1 = <Node extends { name: string }>(nodes: Node[]) => nodes.filter(({ name }) => name !== 'a1')
   const run = { inventory: { ...inventory, nodes: withoutA1(inventory.nodes) }, facts, changes }
   const found = (nodes) =>
-    rollbackFits(run, { ...facts, kube: { ...facts.kube, nodes } }, changes).filter(({ id }) => id === 'nodes-of-run')
+    judged(
+      ['uninstalls-cilium'],
+      { ...facts, kube: { ...facts.kube, nodes } },
+      { ...inRollback(facts, changes), ...run },
+    ).filter(({ id }) => id === 'nodes-of-run')
   expect(found(facts.kube.nodes)).toMatchObject([
     {
       level: 'blocks',
       detail: expect.stringMatching(/^a1 is missing from the inventory/),
-      fix: expect.stringMatching(/^put a1 back .* kubectl delete node a1$/),
+      fix: expect.stringMatching(/^put a1 back .* kubectl delete node a1\. .*"node-left-behind:a1"$/),
     },
   ])
   expect(found(withoutA1(facts.kube.nodes))).toEqual([])

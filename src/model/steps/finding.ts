@@ -99,8 +99,12 @@ export function withAccepted(finding: Finding, accepted: readonly string[]): Fin
   if (names.length === 0 || finding.level !== 'blocks') return finding
   const missing = names.filter((name) => !isAccepted(name, accepted))
   if (missing.length === 0) return { ...rest, level: 'warns', kind: 'note', accept: names }
-  return { ...finding, fix: `${fix}. Or, if you accept this harm, ${howToAccept(missing)}`, accept: missing }
+  return { ...finding, fix: `${fix}${orAccept}${howToAccept(missing)}`, accept: missing }
 }
+
+const orAccept = '. Or, if you accept this harm, '
+
+export const withoutHowToAccept = (fix: string): string => fix.split(orAccept)[0] ?? fix
 
 /**
  * What to do when saved facts (`--facts FILE`) lack what a check needs: an older version saved them, or another

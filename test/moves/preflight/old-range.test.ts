@@ -5,8 +5,8 @@ import { readRangeHolders } from '../../../src/cluster/pods/range-holders.ts'
 import { plan } from '../../../src/engine/planner.ts'
 import { ciliumRangeUnused, oldRangeUnused } from '../../../src/moves/preflight/old-range.ts'
 import { planText } from '../../../src/report/plan-text.ts'
-import { restartsHarmNothing } from '../../../src/rollback/drift/checks.ts'
 import { runbookOf } from '../../../src/run/chosen-runbook.ts'
+import { inRollback, judged } from '../../support/rules.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 type Kinds = Record<string, object[] | Error>
@@ -152,7 +152,7 @@ test.each(['10.52.0.0/16', '10.0.0.0/8'])(
       { level: 'blocks', accept: ['old-range:ConfigMap/home/proxy'] },
       { level: 'warns' },
     ])
-    expect(restartsHarmNothing(facts, facts).map(({ accept }) => accept)).toContainEqual([
+    expect(judged(['restarts-pods-back'], facts, inRollback(facts)).map(({ accept }) => accept)).toContainEqual([
       'old-range:ConfigMap/home/proxy',
     ])
     const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '1', cluster: 'lab', inventoryDigest: 'x' }
