@@ -26,7 +26,7 @@ func (node *Node) Commit(nothing) (nothing, error) {
 		}
 		return errors.Join(store.Put(node.state.Committed, "", 0o600), store.Remove(node.state.Uncommitted))
 	}
-	return node.withKeeper(plugInBehindCilium, func() error { return node.state.Switching.During(note) }, node.dropUnusedFlannelAddress, func() error {
+	return node.withKeeper(plugInBehindCilium, func() error { return node.state.Switching.During(note) }, func() error {
 		errs.Warn(muteAPIPort())
 		// No pod can hold the commit back. The last gate names one that keeps a route of flannel.
 		errs.Warn(pods.RepairAll(node.state))
@@ -68,11 +68,15 @@ func (node *Node) Uncommit(nothing) (nothing, error) {
 		node.restoreHostPorts,
 		node.prepareFlannel,
 		pods.PutAllBehind,
-		node.shareFlannelAddress,
 		node.unplugBehindCilium,
 		func() error {
-			// The keeper may do the same just now.
-			return errs.Ignore(os.Rename(node.state.Committed, node.state.Uncommitted), fs.ErrNotExist)
+			// Under the lock, or the keeper could drop the address in between.
+			return node.state.Switching.During(func() error {
+				return errs.InOrder(node.shareFlannelAddress, func() error {
+					// The keeper may do the same just now.
+					return errs.Ignore(os.Rename(node.state.Committed, node.state.Uncommitted), fs.ErrNotExist)
+				})
+			})
 		},
 		func() error { return store.Sync(node.state.Folder) },
 		func() error { _, err := node.keepWayBackRules(false); return err },

@@ -1,14 +1,18 @@
 package handover
 
 import (
+	"errors"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/vishvananda/netlink"
 
+	"cni-migrate/node-program/internal/cilium"
 	"cni-migrate/node-program/internal/errs"
 	"cni-migrate/node-program/internal/kernel"
 	"cni-migrate/node-program/internal/requests"
+	"cni-migrate/node-program/internal/store"
 )
 
 /*
@@ -50,11 +54,38 @@ func (node *Node) dropFlannelAddress(connections ...kernel.Tracked) error {
 	})
 }
 
-// dropUnusedFlannelAddress is part of the commit. An address that is in use stays until the next boot.
+// dropUnusedFlannelAddress leaves an address that is in use. That one stays until the next boot.
 func (node *Node) dropUnusedFlannelAddress() error {
 	tracked, err := kernel.ListTracked()
 	if err != nil {
 		return err
 	}
 	return node.dropFlannelAddress(tracked...)
+}
+
+// dropAddressAtRestart drops the address after the commit, while Cilium's agent is down. An agent that runs would compile and load
+// all its programs again, and no pod starts meanwhile: the loopback's address is part of their hash (pkg/datapath/loader/hash.go).
+func (node *Node) dropAddressAtRestart(committed bell) {
+	isCommitted := func() bool {
+		isThere, err := store.Exists(node.state.Committed)
+		errs.Warn(err)
+		return isThere
+	}
+	isAgentDown := func() bool {
+		_, err := cilium.ReadMTUs()
+		return errors.Is(err, cilium.ErrSilent)
+	}
+	for ; ; <-committed {
+		// The init containers of a new agent take longer than this.
+		for isCommitted() && !isAgentDown() {
+			time.Sleep(2 * time.Second)
+		}
+		errs.Warn(node.state.Switching.During(func() error {
+			// A rollback may have taken the commit back.
+			if !isCommitted() {
+				return nil
+			}
+			return node.dropUnusedFlannelAddress()
+		}))
+	}
 }

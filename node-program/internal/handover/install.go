@@ -196,6 +196,8 @@ func (node *Node) unpin(request requests.StandDown) error {
 		if err := errors.Join(restoreFlannel(request.Routes), node.dropFlannelAddress()); err != nil {
 			return err
 		}
+	} else if err := node.dropUnusedFlannelAddress(); err != nil {
+		return err
 	}
 	routes, err := node.state.Routes(requests.Flannel)
 	return errors.Join(err, kernel.Unroute(routes))

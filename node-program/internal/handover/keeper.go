@@ -55,8 +55,9 @@ func (b bell) ring() {
 // It sleeps until something changes, and ends only if it can't hear of changes any more.
 func (node *Node) Keep() error {
 	changed, told, decided, noted, deaf := make(bell, 1), make(bell, 1), make(bell, 1), make(bell, 1), make(chan error, 3)
+	committed := make(bell, 1)
 	failed := func(err error) { deaf <- err }
-	if err := errors.Join(kernel.WatchNetwork(changed.ring, failed), node.watchFiles(changed, told, decided, noted, failed)); err != nil {
+	if err := errors.Join(kernel.WatchNetwork(changed.ring, failed), node.watchFiles(changed, told, decided, noted, committed, failed)); err != nil {
 		return err
 	}
 	// A kernel may lack nftables. Then the keeper polls its rules.
@@ -65,6 +66,7 @@ func (node *Node) Keep() error {
 	go node.repairAdopted()
 	go taintJoiners(decided)
 	go node.followKubeRouter(noted)
+	go node.dropAddressAtRestart(committed)
 
 	last := node.readLastError()
 	for wasOnFlannel := false; ; {
@@ -123,7 +125,7 @@ func (node *Node) repair(hearsRules bool) (network requests.Network, isPolled bo
 
 // watchFiles rings when the node's files change. Requests and the CNI plugin are other processes, and speak through those.
 // told: the API must be asked again. noted: a pod may be unprotected.
-func (node *Node) watchFiles(changed, told, decided, noted bell, failed func(error)) error {
+func (node *Node) watchFiles(changed, told, decided, noted, committed bell, failed func(error)) error {
 	watcher, err := fsnotify.NewWatcher()
 	if err != nil {
 		return fmt.Errorf("watching the node's files: %w", err)
@@ -134,6 +136,9 @@ func (node *Node) watchFiles(changed, told, decided, noted bell, failed func(err
 			case event := <-watcher.Events:
 				if event.Name == node.state.Decision {
 					decided.ring()
+				}
+				if event.Name == node.state.Committed {
+					committed.ring()
 				}
 				if strings.HasPrefix(event.Name, node.state.Unprotected) || event.Name == node.state.Closing || event.Name == node.state.Committed {
 					noted.ring()

@@ -71,6 +71,17 @@ describeOnNodes('the way to Cilium and back', () => {
     expect(await state()).toEqual(before)
   })
 
+  test("flannel's address leaves the loopback only while the agent is down, and comes back with a rollback", async () => {
+    const { cluster, n1 } = await shop()
+    await cluster.adopt()
+    await cluster.switchTo('cilium')
+    await cluster.tellAll('commit')
+    await n1.agent.stop()
+    await expect.poll(() => cluster.onAll(addressesOfLoopback)).toEqual([['10.42.0.0'], []])
+    await cluster.tellAll('uncommit')
+    expect(await cluster.onAll(addressesOfLoopback)).toEqual([['10.42.0.0'], ['10.42.1.0']])
+  })
+
   test("past the commit: connections stay open, and flannel takes over the pods that Cilium's plugin started", async () => {
     const { cluster, n0, n1, client, near, far, openAll, carriers } = await shop()
     const gone = await startPod(n0, 'gone')
