@@ -245,12 +245,44 @@ test('an agent that cuts its node off after a kill and a reboot is stopped, and 
   expect(guardsKept.broken({ simulation })).toEqual([])
 })
 
-test('no guard is armed while helm gives the final values, which restarts no agent', async () => {
+test('no guard is armed while helm gives the final values. It restores the strategy while the last agent starts', async () => {
   const simulation = beforeCilium.fork()
   const whileHelmWorks: string[][] = []
   const onInstant = () => 'helm' in simulation.state.pending && whileHelmWorks.push(guardedNodes(simulation))
-  expect((await go(simulation, 'forward', undefined, { onInstant })).ended).toBe('arrived')
-  expect(new Set(whileHelmWorks.map(String))).toEqual(new Set(['']))
+  const { ended, cilium } = await go(simulation, 'forward', undefined, { onInstant })
+  expect([ended, cilium]).toEqual(['arrived', 'a1 | a2 a3 | a4 | s1'])
+  expect([...new Set(whileHelmWorks.map(String))]).toEqual(['', 's1'])
+})
+
+test.each([
+  { name: 'gets its network', ageMs: 30_000, startsAfterMs: 12_000, waitsMs: [12_000, 15_000] },
+  { name: 'never starts', ageMs: 30_000, startsAfterMs: Number.POSITIVE_INFINITY, waitsMs: [20_000, 35_000] },
+  { name: 'has only just come', ageMs: 0, startsAfterMs: Number.POSITIVE_INFINITY, waitsMs: [0, 11_000] },
+  { name: 'was stuck before', ageMs: 600_000, startsAfterMs: Number.POSITIVE_INFINITY, waitsMs: [0, 11_000] },
+])('the next wave does not make a pod wait for a second restart: one that $name', async (given) => {
+  const simulation = beforeCilium.fork()
+  const { state } = simulation
+  let [backMs, nextMs] = [0, 0]
+  const onInstant = () => {
+    if (state.cilium.agents.a1?.ready && state.cilium.agents.a1.stage !== 'trial') backMs ||= state.nowMs
+    if (guardedNodes(simulation).includes('a2')) nextMs ||= state.nowMs
+  }
+  const alter: Alter = (context) => ({
+    ...context,
+    world: {
+      ...context.world,
+      async look(families, names) {
+        const facts = await context.world.look(families, names)
+        if (backMs === 0 || state.nowMs - backMs > given.startsAfterMs) return facts
+        const web = facts.kube.pods.find(({ name }) => name === 'web-a1')
+        const waiting = { ...web, name: 'new', uid: 'new', ip: null, phase: 'Pending', startedMs: backMs - given.ageMs }
+        return { ...facts, kube: { ...facts.kube, pods: [...facts.kube.pods, waiting] } }
+      },
+    },
+  })
+  expect((await go(simulation, 'forward', 'cilium-alone', { alter, onInstant })).ended).toBe('arrived')
+  expect(nextMs - backMs).toBeGreaterThanOrEqual(given.waitsMs[0])
+  expect(nextMs - backMs).toBeLessThan(given.waitsMs[1])
 })
 
 test('a rollback that waits for K3s on one node arms no guard until the pods use flannel', async () => {

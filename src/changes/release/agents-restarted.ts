@@ -70,10 +70,16 @@ const agentsReplaced = (
   })
 
 /** An agent reads its settings, and the CiliumNodeConfig, only when its pod is created. */
-export async function recreateAgents(world: World, nodes: readonly string[], task: TaskContext): Promise<void> {
+export async function recreateAgents(
+  world: World,
+  nodes: readonly string[],
+  task: TaskContext,
+  whenDeleted?: () => void,
+): Promise<void> {
   const { agents } = (await readKube(together(world, task))).cilium
   const old = agents.filter(({ node }) => nodes.includes(node)).map(({ name }) => name)
   await deleteAgents(world, old)
+  whenDeleted?.()
   const problemOn = ({ kube }: Facts, node: string) => {
     const own = kube.cilium.agents.filter((agent) => agent.node === node)
     if (own.some(({ name }) => old.includes(name))) return 'the old agent still runs'

@@ -41,9 +41,21 @@ const holdWith = (
 
 async function giveValues(world: World, { after }: CiliumChange, task: TaskContext): Promise<void> {
   await holdWith(world, after, heldForWaves(after.values), task)
-  await rollOut(world, task, { waves: inWaves(world.inventory, { isChecked: true }), under: underGuard })
-  // Only the DaemonSet's strategy changes, which restarts nothing.
-  await installerOf(world, after.install).apply(after, task)
+  // Only the DaemonSet's strategy changes. That restarts nothing once no old agent is left, so helm works while the last ones start.
+  const release = () => installerOf(world, after.install).apply(after, task)
+  let releasing: Promise<void> | undefined
+  function whenLastDeleted(): void {
+    releasing ??= release()
+    // Its failure is thrown below, when the wave's guards are disarmed.
+    releasing.catch(() => undefined)
+  }
+  const waves = inWaves(world.inventory, { isChecked: true })
+  try {
+    await rollOut(world, task, { waves, under: underGuard, whenLastDeleted })
+  } finally {
+    await Promise.allSettled([releasing])
+  }
+  await (releasing ?? release())
 }
 
 /** `back`: the former values, as a rollback holds them. */

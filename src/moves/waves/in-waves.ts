@@ -6,6 +6,7 @@ import { minutes } from '../../model/steps/step.ts'
 import { allWaves, nextWave, serviceHosts, waveRule } from '../../model/steps/waves.ts'
 import type { World } from '../../model/steps/world.ts'
 import { trafficBlockers, untilNothingBlocks } from '../../traffic/waiting.ts'
+import { letWaitingPodsStart } from '../gentle-restart/waiting-pods.ts'
 
 type Kube = Facts['kube']
 
@@ -35,7 +36,10 @@ export function inWaves(inventory: Inventory, pace: Pace): Waves<Facts, World> {
       const { left, begun, doneCount, isRollback } = progress
       // A wave that was interrupted is finished first. The check would wait for its nodes.
       const isDue = !isRollback && begun.length === 0 && (doneCount > 0 || pace.followsRestarts)
-      if (isDue && pace.isChecked) await untilFit(world, progress, task)
+      if (isDue && pace.isChecked) {
+        await untilFit(world, progress, task)
+        await letWaitingPodsStart(world, task)
+      }
       if (left.length === 1) return left
       // After the probes, which take seconds.
       const { kube } = await world.look(['kube'])

@@ -25,6 +25,8 @@ export interface RollOut {
   waves: Waves<Facts, World> | null
   /** Gives each wave guards of its own, so that a failure concerns no other node. Absent: the caller has the guards. */
   under?: typeof underGuard
+  /** Called when the last outdated agents are deleted, and the new ones still start. */
+  whenLastDeleted?: () => void
 }
 
 export const agentScope = { agent: true, tables: [] }
@@ -36,7 +38,7 @@ export const agentScope = { agent: true, tables: [] }
 export async function rollOut(
   world: World,
   task: TaskContext,
-  { nodes = world.nodes.names, withJoined = true, waves, under }: RollOut,
+  { nodes = world.nodes.names, withJoined = true, waves, under, whenLastDeleted }: RollOut,
 ): Promise<string[]> {
   const [listed, wanted, restarted] = [new Set(world.nodes.names), new Set(nodes), new Set<string>()]
   const isWanted = (node: string) => !restarted.has(node) && (listed.has(node) ? wanted.has(node) : withJoined)
@@ -61,7 +63,7 @@ export async function rollOut(
     const [own, joined] = [wave.filter(({ node }) => listed.has(node)), wave.filter(({ node }) => !listed.has(node))]
     const work = async (within: TaskContext) => {
       const old = await deleteOnJoined(world, joined)
-      await restart(world, own, within)
+      await restart(world, own, within, wave.length === outdated.length ? whenLastDeleted : undefined)
       await joinedAreBack(world, namesOf(joined), old, within)
     }
     last = namesOf(own)
@@ -76,7 +78,12 @@ const isOn = (nodes: readonly string[]) => (pod: KubePod) => pod.node !== null &
 const isAgent = ({ labels }: KubePod): boolean => labels['k8s-app'] === 'cilium'
 
 /** Envoy gets its configuration from its node's agent, so both restart together. */
-async function restart(world: World, wave: readonly Outdated[], task: TaskContext): Promise<void> {
+async function restart(
+  world: World,
+  wave: readonly Outdated[],
+  task: TaskContext,
+  whenDeleted?: () => void,
+): Promise<void> {
   if (wave.length === 0) return
   const list = () => readTogether(world, task, 'system pods', () => readPods(world.kube, 'kube-system'))
   const envoys = (await list()).filter(isEnvoy).filter(isOn(namesOf(wave)))
@@ -84,7 +91,7 @@ async function restart(world: World, wave: readonly Outdated[], task: TaskContex
   const oldNames = old.map(({ name }) => name)
   await deleteAgents(world, oldNames)
   const agents = namesOf(wave.filter(({ needsAgent }) => needsAgent))
-  if (agents.length > 0) await recreateAgents(world, agents, task)
+  if (agents.length > 0) await recreateAgents(world, agents, task, whenDeleted)
 
   // Also an Envoy that the stage has just added must start, before the next node depends on one.
   const awaited = task.isRollback ? old : envoys.filter((pod) => old.includes(pod) || !pod.terminating)
