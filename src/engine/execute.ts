@@ -6,7 +6,7 @@ import { afterFailure } from './failure.ts'
 import { faultPoint } from './fault-point.ts'
 import { loadRecords, runGate } from './gate-step.ts'
 import { letGo } from './let-go.ts'
-import { type ChangeStep, CLUSTER, type PlannedStep, type RecordStep, type Step } from './model.ts'
+import { type ChangeStep, CLUSTER, type GateStep, type PlannedStep, type RecordStep, type Step } from './model.ts'
 import { rollbackTowards } from './next-commands.ts'
 import { undoSteps } from './rollback.ts'
 import { awaitLocks, lostStep, type RunContext, type Session, stopRun, withSession } from './session.ts'
@@ -184,10 +184,23 @@ async function runRecord<Facts, World>(session: Session<Facts, World>, step: Rec
   const { context, journal } = session
   // It tries the same paths as the records before it, but not as one that it replaces.
   const { [step.saveAs]: _replaced, ...earlier } = await loadRecords(session)
-  session.facts = await context.reader.read(step.reads, 'all', session.facts, earlier)
+  const gate = gateThatCovers(session, step)
+  session.facts = await context.reader.read(gate?.reads ?? step.reads, 'all', session.facts, earlier)
   faultPoint('record.beforeSave', step.id)
   const { file, sha256 } = await context.records.save(step.saveAs, session.facts)
   faultPoint('record.afterSave', step.id)
   await journal.append({ kind: 'recorded', stepId: step.id, name: step.saveAs, file, sha256 })
   context.emit({ kind: 'recorded', stepId: step.id, name: step.saveAs, file })
+  session.readFor = gate ? [gate.id] : []
+}
+
+/** The next step, if it is a gate that would read all of the record again. One reading serves both. */
+function gateThatCovers<Facts, World>(
+  { context, steps }: Session<Facts, World>,
+  { id, reads }: RecordStep<Facts>,
+): GateStep<Facts> | null {
+  const planned = context.plan.steps
+  const next = steps.get(planned[planned.findIndex(({ stepId }) => stepId === id) + 1]?.stepId ?? '')
+  const isPlain = next?.kind === 'gate' && next.targets === undefined && next.preflight !== true
+  return isPlain && reads.every((one) => next.reads.includes(one)) ? next : null
 }

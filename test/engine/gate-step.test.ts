@@ -155,3 +155,26 @@ test('pre-flight gates in a row judge one reading, which is made during the run'
 test('after a gate has waited, the next ones do not judge what was read before', async () => {
   expect(await readingsOf({ a: {}, b: { blocksTimes: 2 }, c: {}, d: {} })).toEqual(['abcd', 'b', 'b', 'cd'])
 })
+
+test.each([
+  { ofGate: ['a', 'b'], blocksTimes: 0, wanted: ['ab'] },
+  { ofGate: ['a', 'b'], blocksTimes: 1, wanted: ['ab', 'ab'] },
+  { ofGate: ['b'], blocksTimes: 0, wanted: ['a', 'b'] },
+])('a record and the gate after it share a reading, if the gate reads it all: $wanted', async (given) => {
+  let left = given.blocksTimes
+  const check = (): Finding[] => (left-- > 0 ? [{ level: 'blocks', title: 'late', detail: '' }] : [])
+  const about = { title: 'it', why: 'because' }
+  const machine = new ToyMachine(
+    toyRunbook([
+      { ...about, kind: 'record', id: 'record', reads: ['a'], saveAs: 'after' },
+      { ...about, kind: 'gate', id: 'gate', reads: given.ofGate, timeoutMs: 60_000, check },
+    ]),
+  )
+  const readings: string[] = []
+  const read = async (families: readonly string[]) => {
+    readings.push(families.join(''))
+    return machine.initial
+  }
+  await machine.run({ reader: { ...machine.context().reader, read } })
+  expect(readings).toEqual(given.wanted)
+})
