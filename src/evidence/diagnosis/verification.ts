@@ -31,10 +31,12 @@ import { isHopeless } from '../../traffic/waiting.ts'
 
 /** What `verification` needs of the cluster as it is now. */
 export const verifiedFamilies = (changed: readonly string[] = []): FamilyName[] => [
-  ...checkReads(changed),
+  ...checkReads(changed).filter((family) => family !== 'handover'),
   'installation',
   'cni',
   'endpoints',
+  // A node reads them in this order. So a pod that ends meanwhile, and lacks its endpoint, also lacks its interface.
+  'handover',
   'agent',
   'host',
   'moved',
