@@ -60,6 +60,14 @@ function flowsToApi(facts: Facts, { from, to }: Path): Flow[] {
   return source ? apiBackends(facts).map(({ end, port }) => ({ from: source, to: end, port, protocol: 'TCP' })) : []
 }
 
+/** Whether this is a pair to the API that policies forbid, on both networks and to every server. */
+export const isApiForbidden = (facts: Facts, pair: Path): boolean =>
+  commonVerdict(
+    flowsToApi(facts, pair).flatMap((flow) =>
+      [kubeRouter, ciliumOf(facts)].map((enforcer) => policyVerdict(facts.kube, flow, enforcer)),
+    ),
+  ).allowed === false
+
 /** Policies that allow a pair under kube-router, and not under Cilium. Empty: both decide alike. */
 export function policiesThatDiffer(facts: Facts, pair: Path, later: Enforcer): string[] {
   const judges = { today: evaluatorOf(facts.kube, kubeRouter), later: evaluatorOf(facts.kube, later) }

@@ -2,7 +2,7 @@ import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { enforcerOf } from './candidates.ts'
 import type { ReachabilityFacts } from './facts.ts'
-import { judgedByCilium, pairAllowed } from './pair-policies.ts'
+import { isApiForbidden, judgedByCilium, pairAllowed } from './pair-policies.ts'
 import type { Pair } from './pairs.ts'
 import { measureConfirmed } from './reachability.ts'
 
@@ -11,7 +11,7 @@ export function readPairs(nodes: Nodes, facts: Facts, pairs: readonly Pair[]): P
   const enforcer = enforcerOf(facts)
   const asked = judgedByCilium(facts, pairs).map((one) => ({
     ...one,
-    isForbidden: pairAllowed(facts, one, enforcer) === false,
+    isForbidden: pairAllowed(facts, one, enforcer) === false || isApiForbidden(facts, one),
   }))
   return measureConfirmed(nodes, asked, facts)
 }
