@@ -1,8 +1,8 @@
 /**
- * Measures a move in place beside the same changes in a script (docs/measurements.md), on a real practice cluster of a server and an
- * agent that is on flannel. First `migrate` goes to the trial and back while nothing else happens, which also warms the caches for
- * both. Then it moves and rolls back. The script comes last: it leaves the cluster on Cilium, with no way back.
- * Run it as root: npx node bench/in-place/speed.ts LAB
+ * Measures a move in place beside the same changes in a script (docs/measurements.md). It makes a real practice cluster of a server
+ * and an agent, and removes it at the end. First `migrate` goes to the trial and back while nothing else happens, which also warms the
+ * caches for both. Then it moves and rolls back. The script comes last, because it has no way back. Exit code 1: an aim was missed.
+ * Run it as root, with the variables of docs/testing.md#a-real-k3s: npx node bench/in-place/speed.ts
  */
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -13,23 +13,36 @@ import { exitCodes } from '../../src/base/errors.ts'
 import { helmChartObject } from '../../src/changes/release/installers.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
-import { find } from '../../src/lab/lab.ts'
+import { namespace } from '../../src/lab/scenarios/manifests.ts'
 import { adoptingConflist } from '../../src/moves/in-place/adopted.ts'
 import { decisionObjects } from '../../src/moves/in-place/decision.ts'
 import { layoutSchema, standByRequest } from '../../src/moves/in-place/layout.ts'
 import { table } from '../../src/report/table.ts'
 import { operatorOf } from '../../test/lab/support/default-k3s/operator.ts'
+import { freshLab, realK3s, takeDown } from '../../test/lab/support/fresh-lab.ts'
 import { say, sshConfig } from '../support/bench-lab.ts'
 import { sideBySide } from '../support/side-by-side.ts'
+import { isProven } from './figures.ts'
 import { observe } from './observe.ts'
 import { show } from './show.ts'
 import { stepsOf } from './steps.ts'
 import { addWorkload } from './workload.ts'
 
-const lab = find(process.argv[2])
+const labName = 'bench-speed'
+await using cleanUp = new AsyncDisposableStack()
+cleanUp.defer(() => takeDown(labName))
+const lab = await freshLab({
+  name: labName,
+  k3s: await realK3s(),
+  servers: 1,
+  agents: 1,
+  disabled: ['traefik', 'metrics-server', 'local-storage'],
+  twin: { summary: 'no pods', minNodes: 2, workload: () => ({ pods: 0, objects: [namespace('empty')] }) },
+  say,
+})
 await addWorkload(lab)
 const operator = await operatorOf(lab)
-if (!operator.hasInventory()) await operator.init({ podCidr: 'keep' })
+await operator.init({ podCidr: 'keep' })
 const folder = join(lab.stateDir, 'by-hand')
 
 const planFile = join(folder, 'plan.json')
@@ -62,6 +75,13 @@ async function writeFiles(): Promise<void> {
 async function observedMs(what: string, work: () => Promise<unknown>): Promise<number> {
   const figures = await observe(lab, work)
   say(`${what}\n${show(figures)}`)
+  // Cilium carries no multicast.
+  const gaps = figures.paths.flatMap(({ name, longestGap }) => (name.startsWith('multicast') ? [] : longestGap.ms))
+  const lost = figures.held.flatMap((one) => one.lost).length
+  const starts = figures.newcomers.map((pod) => pod.startedAfterMs ?? (isProven(pod) ? 0 : Number.POSITIVE_INFINITY))
+  process.stdout.write(
+    `${what}: longest gap ${Math.max(...gaps)} ms, ${lost} open connections lost, slowest start of a pod ${seconds(Math.max(...starts))} s\n`,
+  )
   return figures.tookMs
 }
 
@@ -74,7 +94,7 @@ async function script(): Promise<void> {
 }
 
 async function backToFlannel(): Promise<void> {
-  await observedMs('the rollback', () => operator.must('rollback', '--yes'))
+  await observedMs('the rollback', () => operator.must('rollback', '--to', 'flannel', '--yes'))
   await writeFiles()
 }
 
@@ -110,6 +130,6 @@ await operator.must('rollback', '--yes')
 await sideBySide(
   'a move in place',
   { name: 'migrate', prepare: plan, run: () => observedMs('migrate', move) },
-  [{ name: 'script', prepare: backToFlannel, run: () => observedMs('the script', script), most: 1.4 }],
+  [{ name: 'script', prepare: backToFlannel, run: () => observedMs('the script', script), most: 1.3 }],
   { times: 1 },
 )
