@@ -217,6 +217,12 @@ test.each([
     isMiddle: ({ state }: Simulation) => !state.cilium.agents.a2,
     due: ['a2', 'a3'],
   },
+  {
+    of: 'the last agent, while helm works',
+    from: beforeCilium,
+    isMiddle: ({ state }: Simulation) => 'helm' in state.pending && !state.cilium.agents.s1?.ready,
+    due: ['s1'],
+  },
 ])('killed in the middle of a wave of $of, it resumes and rolls back', async ({ from, isMiddle, due }) => {
   const simulation = from.fork()
   const onInstant = (process: OperatorProcess) => isMiddle(simulation) && process.die()
