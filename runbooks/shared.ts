@@ -70,7 +70,6 @@ export const moveChecks = ({
   builtin['nobody-interferes'](), // no upgrade or GitOps tool will change the cluster during the run
   builtin['writes-allowed']({ nodeByNode }), // the API accepts a dry run of each write that the run will make
   builtin['pods-can-move']({ waveAtOnce }), // no pod needs something that it would lose on Cilium
-  builtin['policies-same'](), // the NetworkPolicies mean the same under Cilium
   builtin['flows-kept'](), // the connections that `migrate baseline` recorded would work on Cilium
   builtin['baseline-holds'](), // the paths that worked in that baseline still work
 ]

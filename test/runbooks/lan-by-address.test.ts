@@ -1,4 +1,5 @@
 /** A database behind MetalLB, whose policy admits the LAN by ipBlock. All checks of one plan must agree on what to do. */
+
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import { isBlocking } from '../../src/engine/model.ts'
@@ -11,6 +12,7 @@ import { factsWith, usual } from '../changes/load-balancer/cluster.ts'
 import { follow } from '../support/advice.ts'
 import { keepInventory } from '../support/kept-facts.ts'
 import { announcedBySpeaker, balanced } from '../support/metallb-objects.ts'
+import { judgedIn, moveInPlace } from '../support/rules.ts'
 
 const address = '192.168.77.240'
 const fromLan: RecordedFlow = {
@@ -36,7 +38,10 @@ async function cluster({ localOnly = false, cidr = '192.168.77.0/24', values = p
   return { facts, inventory }
 }
 
-const checks = [builtin['policies-same'](), builtin['flows-kept'](), builtin['addresses-can-move']()]
+const policiesSame = (context) => ({
+  check: (facts: Facts) => judgedIn('policies-same', moveInPlace, facts, context),
+})
+const checks = [policiesSame, builtin['flows-kept'](), builtin['addresses-can-move']()]
 const findings = (context: { facts: Facts; inventory: Inventory }, gates = checks) =>
   gates
     .map((gate) => gate(context))

@@ -121,3 +121,39 @@ test('a forbidden packet that passes in the dry run stops the run before the swi
   expect(await site.type('resume --until switch')).toBeNull()
   expect(nodes.map(({ handover }) => handover.network)).toEqual(nodes.map(() => 'cilium'))
 })
+
+describe('an edit of a corrected policy during the run', async () => {
+  const selector = { podSelector: { matchLabels: { app: 'nightly' } }, policyTypes: ['Egress'] }
+  const to = (...blocks: object[]) => ({ ...selector, egress: [{ to: blocks.map((ipBlock) => ({ ipBlock })) }] })
+  const key = 'NetworkPolicy shop/by-address'
+  const spec = to({ cidr: '0.0.0.0/0', except: ['198.51.100.0/24'] }, { cidr: '198.51.0.0/16' })
+  const prepared = siteWith(structuredClone(spec))
+  expect(await prepared.type('run --until proved')).toBeNull()
+  const networks = ({ state }: Site) => Object.values(state.nodes).map(({ handover }) => handover?.network)
+
+  test.each([
+    ['applies it again', 'policy-opens', ({ state }: Site) => Object.assign(state.objects[key], { spec })],
+    [
+      'prunes its corrections',
+      'policy-closes',
+      (site: Site) => corrections(site).map((one) => delete site.state.objects[one]),
+    ],
+  ])('a pipeline that %s stops the switch, and the advice helps', async (_, harm, pipeline) => {
+    const site = prepared.fork()
+    pipeline(site)
+    expect(await site.type('resume')).toMatch(new RegExp(`rollback, and make a new plan.*"${harm}:shop/by-address"`))
+    expect(networks(site)).toEqual(['flannel', 'flannel'])
+    expect(await site.type('rollback')).toBeNull()
+    await rest(site)
+    expect(await site.type('run --until trial')).toBeNull()
+  })
+
+  test('a policy that is tightened after the last gate of the trial stops the commit', async () => {
+    const site = prepared.fork()
+    expect(await site.type('resume --until trial-holds')).toBeNull()
+    site.state.objects[key].spec = to({ cidr: '203.0.113.0/24' })
+    expect(await site.type('resume')).toContain('"policy-opens:shop/by-address-pods-out"')
+    for (const one of corrections(site)) delete site.state.objects[one]
+    expect(await site.type('resume --until commit')).toBeNull()
+  })
+})

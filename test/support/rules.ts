@@ -11,6 +11,18 @@ export function judged(effects, now, run = {}) {
   return judge(rulesFor(rules, situation), now, situation)
 }
 
+/** The rules of one step of pre-flight. */
+export function judgedIn(step, effects, now, run = {}) {
+  const situation = { ...atStart({ inventory: someInventory, facts: now }, effects), ...run }
+  return judge(
+    rulesFor(rules, situation).filter((rule) => rule.step === step),
+    now,
+    situation,
+  )
+}
+
+export const moveInPlace = ['corrects-policies', 'installs-cilium', 'adopts-pods', 'switches-pods', 'ends-trial']
+
 const someChange = { operation: 'backup.taken', target: 's1', change: {} }
 
 /** A rollback of a run that was planned from these facts. */

@@ -1,9 +1,8 @@
-import { z } from 'zod'
 import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { type About, about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
+import { type About, about, type Check, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
 import { isMigrated } from '../cilium/standing.ts'
 import { managerText } from '../cilium/standing-checks.ts'
 import { mostListeners } from '../host/network.ts'
@@ -76,6 +75,8 @@ const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
 }
 export const whyDifferent = (reason: Reason): { why: string; fix: string } => reasons[reason]
 
+export const sameConnections: Check = about('policies-same', 'policies allow the same connections under Cilium')
+
 export const letRunCorrect = 'remove correctPolicies: false from the inventory, so that the run corrects the policy'
 
 /** Policies that select no pod yet, and may mean something else when they do, although the run corrects what it can. */
@@ -109,7 +110,7 @@ function editsUndone({ kube }: Facts, corrections: readonly Correction[], check:
 
 /** Each policy that means something else under Cilium even with the run's corrections, with the connections that open or close. */
 export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
-  const check = about('policies-same', 'policies allow the same connections under Cilium')
+  const check = sameConnections
   const { comparison, corrections } = afterMove(facts, cilium)
   const { unchanged, incomplete } = comparison
   const later = ciliumWith(cilium)
@@ -121,9 +122,10 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
     ? uncorrectable
     : onceSelecting(facts, withoutPods(facts, facts.kube.policies), (then) => afterMove(then, cilium).comparison)
   const differences = [...comparison.differences, ...coming]
-  const lasting = cilium.correctPolicies
-    ? differences
-    : [...corrected(facts, cilium).comparison.differences, ...uncorrectable]
+  const lasting =
+    cilium.correctPolicies || differences.length === 0
+      ? differences
+      : [...corrected(facts, cilium).comparison.differences, ...uncorrectable]
   const found = differences.map(({ policy, effect, reason, connections }) => {
     const { why, fix } = reasons[reason]
     const what =
@@ -167,12 +169,13 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
 const namesPods = ({ podSelector }: PolicyPeer) =>
   podSelector !== null && Object.keys(podSelector.matchLabels).length + podSelector.matchExpressions.length > 0
 
+export const noHostNetworkPeer: Check = about('policies-host-network', 'no policy selects pods on the host network')
+
 /**
  * Notes policies that try to select pods on the host network. No selector matches these, under kube-router or
  * under Cilium (docs/policies.md#pods-on-the-host-network). Pods on the same node are allowed anyway.
  */
 export function hostNetworkPeers(facts: Facts): Finding[] {
-  const check = about('policies-host-network', 'no policy selects pods on the host network')
   const labelled = podFinder(facts.kube.namespaces, facts.kube.pods)
   const found = facts.kube.policies.flatMap(({ namespace, name, spec }) => {
     const peers = [...spec.ingress.flatMap(({ from }) => from), ...spec.egress.flatMap(({ to }) => to)]
@@ -183,49 +186,26 @@ export function hostNetworkPeers(facts: Facts): Finding[] {
     })
     if (meant.length === 0) return []
     const pods = [...new Set(meant.map(workloadTitle))]
-    return check.notes(
+    return noHostNetworkPeer.notes(
       `${namespace}/${name} selects ${firstFew(pods)}, which use the host network. No selector matches pods on the host network, today or under Cilium. Connections of these pods to or from other nodes are refused today and will time out under Cilium`,
       'if you want these connections, allow the entities host and remote-node in a CiliumNetworkPolicy after the move',
     )
   })
-  return orFine(found, check, `policies checked: ${facts.kube.policies.length}`)
+  return orFine(found, noHostNetworkPeer, `policies checked: ${facts.kube.policies.length}`)
 }
 
-const sctpEnabled = z.object({ sctp: z.object({ enabled: z.literal(true) }) })
-
-/** Without `sctp.enabled`, Cilium lets no SCTP through, with or without a policy (docs/policies.md#differences). */
-export function sctpGetsThrough({ kube }: Facts, { cilium }: Inventory): Finding[] {
-  const here = about('policies-sctp', 'Cilium lets SCTP through where pods need it')
-  if (sctpEnabled.safeParse(cilium.values).success) return [here.fine('sctp.enabled is set')]
-  const names = (those: readonly { namespace: string; name: string }[]) =>
-    firstFew(those.map(({ namespace, name }) => `${namespace}/${name}`))
-  const fix = 'set sctp.enabled: true (beta) under cilium.values in the inventory'
-  const pods = kube.pods.filter(({ containerPorts = [] }) => containerPorts.some(({ protocol }) => protocol === 'SCTP'))
-  // A pod need not declare its ports.
-  const services = kube.services.filter(({ ports }) => ports.some(({ protocol }) => protocol === 'SCTP'))
-  const users = pods.length > 0 ? pods : services
-  if (users.length > 0) return [here.blocks(`${names(users)} would lose SCTP: Cilium drops it by default`, fix)]
-  const policies = kube.policies.filter(({ spec }) =>
-    [...spec.ingress, ...spec.egress].some(({ ports }) => ports.some(({ protocol }) => protocol === 'SCTP')),
-  )
-  // Where such a policy selects pods, `policiesSame` blocks.
-  if (policies.length > 0) return [here.notes(`${names(policies)} allow SCTP, which Cilium drops by default`, fix)]
-  return kube.pods.some(({ containerPorts }) => containerPorts === undefined)
-    ? [here.unsure("the saved facts do not have the pods' ports", readAgain)]
-    : [here.fine('no pod, Service or policy names an SCTP port')]
-}
+export const deniedAlike: Check = about('policies-denial', 'denied connections look the same under Cilium')
 
 /**
  * Denied connections look different under Cilium: kube-router refuses them at once and answers ping since
  * 2.6, Cilium drops both (docs/policies.md#differences).
  */
 export function pingUnderPolicies(facts: Facts): Finding {
-  const here = about('policies-denial', 'denied connections look the same under Cilium')
   const { selecting } = evaluatorOf(facts.kube)
   const selected = facts.kube.pods.filter((pod) => selecting(pod, 'Ingress').length > 0)
-  if (selected.length === 0) return here.fine('no policy restricts ingress')
+  if (selected.length === 0) return deniedAlike.fine('no policy restricts ingress')
   const namespaces = [...new Set(selected.map(({ namespace }) => namespace))].sort()
-  return here.notes(
+  return deniedAlike.notes(
     `policies restrict ingress to ${selected.length === 1 ? 'a pod' : `${selected.length} pods`} in ${firstFew(namespaces)}. Denied connections are refused at once today and will time out under Cilium. Ping will be denied too`,
     'let monitoring check a port instead of ping; shorten the timeouts of clients that expect a refusal',
   )

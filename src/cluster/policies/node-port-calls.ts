@@ -2,13 +2,14 @@
  * Pods' recorded calls of NodePorts. The client's node records a flow, and kube-proxy translates only that node's own NodePorts.
  * So a call of another node's NodePort is stored as a direct flow to a node, without a Service. Pure.
  */
+
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { firstFew } from '../../model/steps/finding.ts'
 import { balancesNodePortsAtClient } from '../cilium/release-table.ts'
 import { backendOf } from '../flannel/network.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
@@ -23,7 +24,7 @@ import { afterMove } from './corrections.ts'
 import { isAlive } from './ends.ts'
 import { ciliumOf, ciliumOn } from './enforcers.ts'
 import { senderAddress, translatedPorts } from './node-addresses.ts'
-import { refusingPolicies } from './outside-clients.ts'
+import { refusingPolicies, sameClients } from './outside-clients.ts'
 import { familiesOf } from './ranges.ts'
 import { type Direction, type Evaluator, evaluatorOf, type Flow } from './verdict.ts'
 
@@ -148,8 +149,6 @@ const from = (name: string, address: string, { behind }: Server): Flow => ({
   from: { kind: 'node', name, addresses: [address] },
 })
 
-const check = about('policies-node-ports', 'policies see the same clients behind NodePorts')
-
 /** Each call of another node's port that got an answer, with each of these servers that is behind that port. */
 const callsOf = (recorded: Facts['flows'], servers: readonly Server[]) =>
   (recorded?.flows ?? [])
@@ -190,7 +189,7 @@ export function routedCallersAdmitted(facts: Facts, { cilium }: Inventory, recor
   })
   return [...Map.groupBy(cut, ({ server }) => server.name)].map(([name, calls]) => {
     const isUnsure = calls.every(({ server }) => hasRules(server))
-    return check.harms(
+    return sameClients.harms(
       [`node-port-callers:${name}`],
       `${firstFew([...new Set(calls.map(({ call }) => call.client.name))])} was recorded calling ${name} at a port of another node. With native routing, the policies of ${name} will see the calling pod instead of its node, and ${isUnsure ? 'may ' : ''}refuse it`,
       `allow the caller in a NetworkPolicy, by its labels and at the port of the server's pods. Or keep the tunnel${isUnsure ? `. ${notJudged}` : ''}`,
@@ -254,7 +253,7 @@ export function callersStayAdmitted(facts: Facts, { cilium }: Inventory): Findin
     const localFirst = facts.kube.services.some((one) => namespacedName(one) === name && !one.localOnly)
       ? `first set externalTrafficPolicy: Local on ${name}, or the next edit admits every client that another node masquerades. Then `
       : ''
-    return check.harms(
+    return sameClients.harms(
       [`node-port-callers:${name}`],
       `${who.join('. Also, ')}. ${firstFew(policies) || 'Its policy'} admits the address of the caller's node, which no ipBlock matches under Cilium`,
       forNodes.has(name)

@@ -9,10 +9,10 @@ import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { announcements } from '../../model/steps/announcements.ts'
-import { about, firstFew, namesOf, orFine, unlessUnused, unrecorded } from '../../model/steps/finding.ts'
+import { firstFew, namesOf, orFine, unlessUnused, unrecorded } from '../../model/steps/finding.ts'
 import { kubeRouter } from './enforcers.ts'
 import { callsPortOfNode } from './node-port-calls.ts'
-import { admitsAsNode, admitsByAddress, exceptingByAddress, outsideClientsOf } from './outside-clients.ts'
+import { admitsAsNode, admitsByAddress, exceptingByAddress, outsideClientsOf, sameClients } from './outside-clients.ts'
 import { podFinder } from './selectors.ts'
 import { type Flow, isPort, policiesOf, type Rule, rulesOf } from './verdict.ts'
 
@@ -80,8 +80,6 @@ function allowingByLabel(facts: Facts): string[] {
     .map(nameOf)
 }
 
-const check = about('policies-node-ports', 'policies see the same clients behind NodePorts')
-
 type Services = Facts['kube']['services']
 
 const hidingClients = (facts: Facts, guarded: readonly string[]): Services =>
@@ -93,14 +91,14 @@ const local = (services: Services) => `set externalTrafficPolicy: Local on ${ser
 
 function clientsCut(cut: Services): Finding[] {
   const lost = `clients outside the cluster would lose ${firstFew(cut.map(nameOf))}: a policy admits them by ipBlock, and Cilium will see the node that masquerades them`
-  return cut.length > 0 ? [check.harms(cut.map(outsideClientsOf), lost, local(cut))] : []
+  return cut.length > 0 ? [sameClients.harms(cut.map(outsideClientsOf), lost, local(cut))] : []
 }
 
 function masqueradedCut(facts: Facts, among: Services): Finding[] {
   const cut = among.filter((service) => !service.localOnly && admitsAsNode(facts, service))
   if (cut.length === 0) return []
   return [
-    check.harms(
+    sameClients.harms(
       cut.map(outsideClientsOf),
       `clients outside the cluster would lose ${firstFew(cut.map(nameOf))}: a policy admits only the node that masquerades them, and Cilium will see a client from outside`,
       `add an ipBlock for these clients to the policy, and ${local(cut)}`,
@@ -117,7 +115,7 @@ function clientsLetIn(facts: Facts): Finding[] {
   if (opening.length === 0) return []
   const [services, policies] = [opening.map((one) => one.service), [...new Set(opening.flatMap((one) => one.policies))]]
   return [
-    check.harms(
+    sameClients.harms(
       namesOf('policy-opens', policies),
       `the clients that the except of ${firstFew(policies)} refuses would reach ${firstFew(services.map(nameOf))}, because Cilium will see the node that masquerades them`,
       local(services),
@@ -141,7 +139,7 @@ export function clientsKeptInTunnel(facts: Facts): Finding[] {
 /** For a move, and for a change of the routing or of who serves Services. */
 export function nodePortsSame(facts: Facts): Finding[] {
   if (facts.kube.cilium.config?.['kube-proxy-replacement'] === 'true')
-    return [check.fine('Cilium serves Services: policies see the IP of the client pod')]
+    return [sameClients.fine('Cilium serves Services: policies see the IP of the client pod')]
   const [guarded, allowing] = [guardedPorts(facts), facts.kube.cilium.config === null ? allowingByLabel(facts) : []]
   const hiding = hidingClients(facts, guarded)
   const cut = facts.kube.cilium.config === null ? hiding : []
@@ -152,7 +150,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
       unlessUnused(
         facts,
         (flow) => flow.via === 'node' || flow.via === 'external-address' || callsPortOfNode(facts, flow),
-        check.warns(
+        sameClients.warns(
           `${announcements['other-source']}: ${firstFew(guarded)}`,
           `let pods use the Service's own name${others.length > 0 ? `. For clients outside, ${local(others)}` : ''}. ${unrecorded}`,
         ),
@@ -161,7 +159,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
       unlessUnused(
         facts,
         (flow) => (flow.client.kind === 'workload' && flow.via === 'external-address') || callsPortOfNode(facts, flow),
-        check.warns(
+        sameClients.warns(
           `on Cilium, ${announcements['egress-to-node-ports']}: ${firstFew(allowing)}`,
           `let these pods use the Service's own name. ${unrecorded}`,
         ),
@@ -176,7 +174,7 @@ export function nodePortsSame(facts: Facts): Finding[] {
       ...(facts.kube.cilium.config === null ? [...masqueradedCut(facts, rest), ...clientsLetIn(facts)] : []),
       ...(isOne ? [{ ...first, detail: `${first.detail}. Also, ${second.detail}` }] : risks),
     ],
-    check,
+    sameClients,
     'no policy behind a NodePort or host port filters by source',
   )
 }

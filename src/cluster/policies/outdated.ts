@@ -1,10 +1,13 @@
 /** Corrections that allow or forbid what their owner's policies no longer do. A correction does not follow an edit of its policy. Pure. */
+
 import type { NodePolicy } from '../../access/kube/correction.ts'
 import type { LabelSelector } from '../../access/kube/policy-spec.ts'
 import type { Finding } from '../../engine/model.ts'
 import { freeAddressIn, isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf, withAccepted } from '../../model/steps/finding.ts'
+import { trialRuns } from '../cilium/before-move.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { endsOf, type Port, portFinder } from './ends.ts'
 import { ciliumOf } from './enforcers.ts'
@@ -37,6 +40,8 @@ function inFlannelRanges(facts: Facts): Facts {
   })
   return { ...facts, kube: { ...facts.kube, pods } }
 }
+
+const check = about('corrections-current', "the run's corrections still fit your policies")
 
 /** When it is made, a correction allows only what kube-router allows without it. */
 export function correctionsUpToDate(given: Facts): Finding[] {
@@ -108,7 +113,7 @@ export function correctionsUpToDate(given: Facts): Finding[] {
   const harm = (name: string, those: readonly string[], effect: string) =>
     those.length === 0
       ? []
-      : about('corrections-current', "the run's corrections still fit your policies").harms(
+      : check.harms(
           namesOf(name, those),
           `these corrections, which the run has added, ${effect}: ${firstFew(those)}`,
           'tighten or delete them, as you did your policies. To list them: kubectl get networkpolicies,ciliumnetworkpolicies -A -l cni-migrate.io/correction',
@@ -124,3 +129,22 @@ export const correctionFindings = (facts: Facts, accepted: readonly string[]): F
   ...correctionsUpToDate(facts).map((one) => withAccepted(one, accepted)),
   ...correctionsAreProtected(facts.kube),
 ]
+
+export const correctionsStillFit: Rule = {
+  checks: [check],
+  accepts: {
+    'policy-opens:NAMESPACE/NAME': 'that correction allows pods or nodes that your own policies forbid',
+    'policy-closes:NAMESPACE/NAME': 'that correction isolates a pod that none of your policies isolates',
+  },
+  about: ['ends-trial'],
+  reads: ['kube', 'unit', 'k3s', 'host', 'network'],
+  when: trialRuns,
+  find: correctionsUpToDate,
+  reason:
+    'A correction does not follow an edit of its policy, so it [goes on allowing](../policies.md#corrections-that-no-longer-fit) what you have closed in the trial.',
+  remedy: 'Tighten or delete the correction too.',
+  restsOn: {
+    seen: 'an egress policy was narrowed from `0.0.0.0/0` to one network, and its pod still reached other pods',
+  },
+  examples: [{ in: 'trial', fires: { 'kube.policies.*.isCorrection': true }, remedy: 'undo' }],
+}

@@ -2,11 +2,13 @@
  * Services whose policies admit or refuse clients outside the cluster by their address. A node that masquerades such a client hides that
  * address from Cilium (docs/load-balancer.md#a-policy-that-admits-clients-by-ipblock). Pure.
  */
+
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf } from '../../model/facts/ipv6.ts'
+import { about, type Check } from '../../model/steps/finding.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { blocksOf } from './ends.ts'
 import { senderAddress } from './node-addresses.ts'
@@ -130,3 +132,5 @@ export const admitsOnlyAs = (facts: Facts, service: Service, proxies: readonly K
   targetsOf(facts, service).some(
     ({ admits }) => !admits(stranger) && proxies.some((pod) => admits({ kind: 'pod', pod })),
   )
+
+export const sameClients: Check = about('policies-node-ports', 'policies see the same clients behind NodePorts')

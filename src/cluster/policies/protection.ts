@@ -19,7 +19,7 @@ import {
 } from '../../access/kube/protection.ts'
 import { readableCommand } from '../../base/quote.ts'
 import type { Finding } from '../../engine/model.ts'
-import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { about, type Check, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import type { Correction } from './correction.ts'
 import { metadataBeside } from './manifests.ts'
@@ -117,7 +117,10 @@ export function protectionObjects(all: readonly ProtectedPolicy[]): [policy: Kub
   ]
 }
 
-const check = about('corrections-protected', 'a policy that has corrections is not changed without them')
+export const changedTogether: Check = about(
+  'corrections-protected',
+  'a policy that has corrections is not changed without them',
+)
 
 const staysOpen = (policies: readonly string[]): string =>
   `if you tighten or delete one of these policies, nothing tells you that its corrections go on allowing what it allows today: ${firstFew(policies)}`
@@ -127,7 +130,7 @@ export function correctionsCanBeProtected(kube: KubeFacts, corrections: readonly
   const policies = [...new Set(corrections.flatMap(({ policy, replaces }) => (replaces === null ? policy : [])))]
   if (policies.length === 0 || canProtect(kube)) return []
   return [
-    check.harms(
+    changedTogether.harms(
       namesOf('correction-unprotected', policies),
       `K3s before ${firstRelease} has no admission policies. So ${staysOpen(policies)}`,
       `upgrade K3s to ${firstRelease} or later before the move`,
@@ -144,6 +147,9 @@ export function correctionsAreProtected(kube: KubeFacts): Finding[] {
   if (lacking.length === 0) return []
   const upgrade = canProtect(kube) ? '' : `upgrade K3s to ${firstRelease} or later. Then, `
   return [
-    check.warns(staysOpen(lacking), `${upgrade}once the move has finished, run: migrate run --runbook after-update`),
+    changedTogether.warns(
+      staysOpen(lacking),
+      `${upgrade}once the move has finished, run: migrate run --runbook after-update`,
+    ),
   ]
 }

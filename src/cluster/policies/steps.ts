@@ -8,7 +8,7 @@ import { correctedPolicies } from './protection.ts'
 
 const risk = 'a correction does not follow later edits of your policy. migrate export writes the corrections for Git'
 
-/** The plan of a move has them even if it corrects nothing. The checks count on them, also for a policy that is newer than the plan. */
+/** The plan of a move has them even if it corrects nothing. A policy may be newer than the plan. */
 export const policySteps = {
   'policies-corrected': ({ inventory: { cilium } }) => ({
     ...onCluster,

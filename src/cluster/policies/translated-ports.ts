@@ -7,12 +7,12 @@ import { podsBehind } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { firstFew } from '../../model/steps/finding.ts'
 import { servesBalancersBesideKubeProxy } from '../cilium/release-table.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
 import { flowNameOf } from '../pods/workload.ts'
-import { letRunCorrect } from './checks.ts'
+import { letRunCorrect, sameConnections } from './checks.ts'
 import { afterMove } from './corrections.ts'
 import { isAlive, representatives } from './ends.ts'
 import { ciliumOn } from './enforcers.ts'
@@ -198,10 +198,9 @@ export function translatedPortsSame(facts: Facts, { cilium }: Inventory): Findin
         ({ policy }) => policy,
       ),
     ].map(([policy, some]) => [policy, firstFew([...new Set(some.map(({ name }) => name))]), some] as const)
-  const check = about('policies-same', 'policies allow the same connections under Cilium')
   return [
     ...portsByPolicy(true).map(([policy, ports, opened]) =>
-      check.harms(
+      sameConnections.harms(
         [`policy-opens:${policy}`],
         `${policy}: beside kube-proxy, Cilium ${cilium.version} judges a call of a load balancer, NodePort or host port by its address and port, which this policy allows. Today it refuses the pods behind them: ${ports}`,
         howToKeepClosed(opened),
@@ -211,7 +210,7 @@ export function translatedPortsSame(facts: Facts, { cilium }: Inventory): Findin
     ...portsByPolicy(false)
       .filter(([policy]) => !comparison.differences.some((one) => one.policy === policy && one.reason === 'toNodes'))
       .map(([policy, ports]) =>
-        check.harms(
+        sameConnections.harms(
           [`policy-closes:${policy}`],
           `${policy} allows these ports of other nodes by ipBlock, which matches no node under Cilium: ${ports}`,
           cilium.correctPolicies ? 'let the ranges cover all nodes, in each IP family of the cluster' : letRunCorrect,

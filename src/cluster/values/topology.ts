@@ -1,9 +1,11 @@
 /** kube-proxy follows a Service's topology hints by default, and Cilium does not. Pure. */
+
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
-import { prefersSameNode } from '../cilium/release-table.ts'
+import { alwaysKeepsSessions, prefersSameNode } from '../cilium/release-table.ts'
 import { chartVersionOf, isMigrated } from '../cilium/standing.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
@@ -33,15 +35,25 @@ function unknownToRelease({ kube }: Facts, version: string, clients: string): Fi
   ]
 }
 
-/** For a move. */
-export const distributionKept = (facts: Facts, { cilium }: Inventory): Finding[] =>
-  unknownToRelease(facts, cilium.version, 'pods')
+const affinityKept = about('affinity-kept', 'Services keep their sessionAffinity')
+
+function affinityEnds({ kube }: Facts, { cilium }: Inventory): Finding[] {
+  const sticky = kube.services.filter((one) => one.sticky).map(namespacedName)
+  if (sticky.length === 0 || alwaysKeepsSessions(cilium.version) || isOn(cilium.values, 'sessionAffinity')) return []
+  return [
+    affinityKept.harms(
+      namesOf('affinity-ends', sticky),
+      `beside kube-proxy, Cilium ${cilium.version} ignores the sessionAffinity of these Services for pods: ${firstFew(sticky)}`,
+      'set sessionAffinity: true under cilium.values in the inventory',
+    ),
+  ]
+}
 
 /** Beside Cilium, kube-proxy still follows the hints for nodes and for clients outside. */
 export function distributionOutlivesKubeProxy(facts: Facts, { cilium }: Inventory, values: Values): Finding[] {
   if (!usesTopology(facts) || !kubeProxyRuns(facts)) return []
   const clients = 'nodes and clients outside the cluster'
-  // Before the move, `distributionKept` names those that the release ignores.
+  // Before the move, `servicesChooseAlike` names those that the release ignores.
   if (isOn(values, serviceTopology))
     return isMigrated(facts) ? unknownToRelease(facts, chartVersionOf(facts) ?? cilium.version, clients) : []
   const hinted = facts.kube.services.filter(({ distribution }) => distribution !== undefined).map(namespacedName)
@@ -52,4 +64,29 @@ export function distributionOutlivesKubeProxy(facts: Facts, { cilium }: Inventor
       `write ${serviceTopology}: true in Cilium's values`,
     ),
   ]
+}
+
+export const servicesChooseAlike: Rule = {
+  checks: [affinityKept, check],
+  accepts: {
+    'affinity-ends:NAMESPACE/SERVICE': "pods' calls of that Service lose its `sessionAffinity`",
+    'distribution-ends:NAMESPACE/SERVICE': "pods' calls of that Service lose its `PreferSameZone` or `PreferSameNode`",
+  },
+  about: ['switches-pods'],
+  step: 'policies-same',
+  reads: ['kube'],
+  find: (now, { inventory }) => [
+    ...affinityEnds(now, inventory),
+    ...unknownToRelease(now, inventory.cilium.version, 'pods'),
+  ],
+  reason:
+    'Beside kube-proxy too, Cilium chooses the pod behind a ClusterIP that a pod calls. Before 1.19, it ignores `sessionAffinity` by default. Before 1.20, it ignores `PreferSameZone` and `PreferSameNode`.',
+  remedy: 'Set `sessionAffinity: true` under `cilium.values`, write `PreferClose`, or take a later release.',
+  restsOn: { source: 'Cilium v1.19.6, pkg/loadbalancer/writer/writer.go' },
+  examples: [
+    {
+      fires: { 'kube.services.3.distribution': 'PreferSameZone' },
+      remedy: { 'kube.services.3.distribution': 'PreferClose' },
+    },
+  ],
 }

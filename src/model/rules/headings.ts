@@ -5,6 +5,10 @@ export const headings = {
     title: 'A restart of K3s changes nothing else',
     why: "K3s applies all that has changed since its last start. The trial can't show that, and no rollback undoes it.",
   },
+  'policies-same': {
+    title: 'Policies will mean what they mean today',
+    why: 'Cilium interprets ipBlock differently, and silently drops the connections that kube-router rejects.',
+  },
 } as const
 
 export type Heading = keyof typeof headings

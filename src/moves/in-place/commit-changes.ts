@@ -3,7 +3,6 @@
 import { rulesetNames } from '../../cluster/netfilter/facts.ts'
 import { isVpnClient } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
-import { correctionsUpToDate } from '../../cluster/policies/outdated.ts'
 import { policiesOf } from '../../cluster/policies/verdict.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
@@ -94,12 +93,7 @@ function ofSubnetRoute({ flows }: Facts): Finding[] {
 /** Only what concerns this cluster's pods and recorded flows. */
 export const commitChanges = (facts: Facts): Finding[] =>
   orFine(
-    [
-      ...ofNodesStillUsingFlannel(facts),
-      ...ofIdentityMark(facts),
-      ...ofSubnetRoute(facts),
-      ...correctionsUpToDate(facts),
-    ],
+    [...ofNodesStillUsingFlannel(facts), ...ofIdentityMark(facts), ...ofSubnetRoute(facts)],
     check,
     "the commit (flannel's removal) makes no known change to this cluster's pods or recorded flows",
   )

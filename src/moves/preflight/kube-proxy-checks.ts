@@ -1,9 +1,7 @@
 import { z } from 'zod'
 import { parseYaml } from '../../base/yaml-text.ts'
-import { alwaysKeepsSessions } from '../../cluster/cilium/release-table.ts'
 import { localApi } from '../../cluster/k3s/checks.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
-import { isOn } from '../../cluster/values/paths.ts'
 import { dangerousWithTunnel } from '../../cluster/values/routing-checks.ts'
 import { routingOf } from '../../cluster/values/routing-values.ts'
 import { alwaysDangerous, dangersIn } from '../../cluster/values/value-checks.ts'
@@ -11,7 +9,7 @@ import type { Finding } from '../../engine/model.ts'
 import { apiAddress, type Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { announcements } from '../../model/steps/announcements.ts'
-import { about, firstFew, namesOf, onEachNode, orFine, readAgain, unlessUnused } from '../../model/steps/finding.ts'
+import { about, firstFew, onEachNode, orFine, readAgain, unlessUnused } from '../../model/steps/finding.ts'
 import { lacksPodOnSomeNode, localAddressNames } from './local-addresses.ts'
 
 const apiValues = z.looseObject({
@@ -70,19 +68,6 @@ export function firewalldLetsCiliumServe(facts: Facts): Finding[] {
             'switch firewalld off on this node first, or be ready to roll back',
           ),
   )
-}
-
-/** For a move. Beside kube-proxy too, Cilium translates the ClusterIPs that pods call. */
-export function affinityKept({ kube }: Facts, { cilium }: Inventory): Finding[] {
-  const sticky = kube.services.filter((one) => one.sticky).map(namespacedName)
-  if (sticky.length === 0 || alwaysKeepsSessions(cilium.version) || isOn(cilium.values, 'sessionAffinity')) return []
-  return [
-    about('affinity-kept', 'Services keep their sessionAffinity').harms(
-      namesOf('affinity-ends', sticky),
-      `beside kube-proxy, Cilium ${cilium.version} ignores the sessionAffinity of these Services for pods: ${firstFew(sticky)}`,
-      'set sessionAffinity: true under cilium.values in the inventory',
-    ),
-  ]
 }
 
 /** kube-proxy and Cilium do not know each other's clients. */

@@ -1,9 +1,5 @@
 import { z } from 'zod'
-import { hostNetworkPeers, pingUnderPolicies, policiesSame, sctpGetsThrough } from '../../cluster/policies/checks.ts'
-import { callersStayAdmitted } from '../../cluster/policies/node-port-calls.ts'
 import { nodePortsSame } from '../../cluster/policies/node-ports.ts'
-import { translatedPortsSame } from '../../cluster/policies/translated-ports.ts'
-import { distributionKept } from '../../cluster/values/topology.ts'
 import { type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { preflightGate } from '../../model/steps/step.ts'
 import { networkNeedsMet } from '../in-place/network-needs.ts'
@@ -11,7 +7,7 @@ import { ciliumPodsAdmitted } from './cilium-webhooks.ts'
 import { cniFolderReady, noOtherPlugins } from './cni-checks.ts'
 import { goalAmong } from './goal.ts'
 import { hostPorts } from './host-ports.ts'
-import { affinityKept, stickyServices } from './kube-proxy-checks.ts'
+import { stickyServices } from './kube-proxy-checks.ts'
 import { podsCanRestart, podsKeepRunning } from './move-checks.ts'
 import { ciliumRangeUnused, oldRangeUnused } from './old-range.ts'
 import { dnsCaches, webhooksStayReachable } from './pod-checks.ts'
@@ -67,24 +63,6 @@ export const podChecks = {
       ...nodePortsSame(facts),
     ],
   }),
-
-  'policies-same': ({ inventory }) =>
-    preflightGate({
-      title: 'Policies will mean what they mean today',
-      why: 'Cilium interprets ipBlock differently, and silently drops the connections that kube-router rejects.',
-      reads: ['kube', 'k3s', 'host', 'network'],
-      check: (facts) => [
-        ...policiesSame(facts, inventory),
-        ...translatedPortsSame(facts, inventory),
-        ...callersStayAdmitted(facts, inventory),
-        ...hostNetworkPeers(facts),
-        ...nodePortsSame(facts),
-        ...sctpGetsThrough(facts, inventory),
-        ...affinityKept(facts, inventory),
-        ...distributionKept(facts, inventory),
-        pingUnderPolicies(facts),
-      ],
-    }),
 
   'clients-known': preflightGate({
     title: 'Policies see the same client addresses',

@@ -5,12 +5,6 @@ import { homePlan } from '../../support/home-plan.ts'
 
 eachIsTold([
   [
-    'SCTP without sctp.enabled',
-    policy({ ingress: [{ ports: [{ protocol: 'SCTP', port: 1 }] }], podSelector: { matchLabels: { app: 'none' } } }),
-    'warns',
-    /SCTP/,
-  ],
-  [
     'a pod with an SCTP port, without sctp.enabled',
     pod({ name: 'amf', containerPorts: [{ name: null, port: 38412, protocol: 'SCTP', hostPort: null }] }),
     'blocks',

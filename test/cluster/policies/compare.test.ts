@@ -13,10 +13,10 @@ import { cilium, ciliumOn, ciliumWith, kubeRouter } from '../../../src/cluster/p
 import { triedExceptions } from '../../../src/cluster/policies/exceptions.ts'
 import { gatewayOf, senderAddress } from '../../../src/cluster/policies/node-addresses.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
+import { correctionsUpToDate } from '../../../src/cluster/policies/outdated.ts'
 import { type End, evaluatorOf, type Flow } from '../../../src/cluster/policies/verdict.ts'
 import { withPodCidr } from '../../../src/inventory/move.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
-import { commitChanges } from '../../../src/moves/in-place/commit-changes.ts'
 import { runningOn } from '../../support/on-network.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
@@ -384,7 +384,7 @@ describe('corrections', () => {
         })
         expect(wrong).toEqual([])
         const inTrial = { ...after, kube: { ...after.kube, cilium: { ...after.kube.cilium, config: {} } } }
-        expect(commitChanges(inTrial)).toMatchObject([{ level: 'fine' }])
+        expect(correctionsUpToDate(inTrial)).toEqual([])
       }),
     )
   })
@@ -742,7 +742,7 @@ describe('the check before the commit', () => {
     const { facts } = corrected(shop(spec), asDefault)
     facts.kube.cilium.config = {}
     if (edit) facts.kube.policies.splice(0, 1, ...shop(edit).kube.policies)
-    return commitChanges(facts).flatMap(({ accept = [] }) => accept)
+    return correctionsUpToDate(facts).flatMap(({ accept = [] }) => accept)
   }
   const [pods, lan] = [block('10.42.0.0/16'), block('192.168.77.0/24')]
   const own = { podSelector: { matchLabels: { app: 'web' } } }
@@ -768,7 +768,7 @@ describe('the check before the commit', () => {
     const { facts } = corrected(shop(from(pods)), asDefault)
     facts.kube.cilium.config = {}
     facts.kube.policies.shift()
-    expect(commitChanges(facts).flatMap(({ accept = [] }) => accept)).toEqual([
+    expect(correctionsUpToDate(facts).flatMap(({ accept = [] }) => accept)).toEqual([
       'policy-closes:shop/p0-pods-in',
       'policy-closes:shop/p0-nodes',
     ])

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { service, serviceFacts } from '../../../src/access/kube/objects.ts'
 import { valuesAtEnd } from '../../../src/cluster/values/ends.ts'
-import { distributionKept, serviceTopology } from '../../../src/cluster/values/topology.ts'
+import { servicesChooseAlike, serviceTopology } from '../../../src/cluster/values/topology.ts'
 import { valueAt } from '../../../src/cluster/values/value-checks.ts'
 import { ciliumValues } from '../../../src/cluster/values/values.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
@@ -53,7 +53,7 @@ test('PreferSameNode blocks the move before Cilium 1.20', async () => {
   expect(findings.filter(isBlocking).map(({ accept }) => accept)).toEqual([['distribution-ends:shop/near']])
   const facts = someFacts()
   spoil(facts)
-  expect(distributionKept(facts, { cilium: { version: '1.20.0' } })).toEqual([])
+  expect(servicesChooseAlike.find(facts, { inventory: { cilium: { version: '1.20.0' } } })).toEqual([])
 })
 
 const atEndOfKubeProxy = (context) =>
