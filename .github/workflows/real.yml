@@ -67,6 +67,7 @@ jobs:
           - real/piled-up
           - real/policies
           - real/power-off
+          - real/quick-undo
           - real/quiet-trial
           - real/rehearse
           - real/repairs

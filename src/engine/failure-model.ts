@@ -16,6 +16,8 @@ export interface FailedCanary {
   to: string | null
   /** The gate that tells afterwards whether that has helped. */
   checkId: string
+  /** The error begins with it. */
+  cause: string
   question: string
   /** Said before the undo, and after it. */
   announcement: string

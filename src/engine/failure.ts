@@ -36,6 +36,7 @@ async function agreedCanary<Facts, World>(
 ): Promise<FailedCanary | null> {
   const trial = context.interrupts.stop.aborted ? null : await about.failedCanary()
   if (trial === null) return null
+  error.message = [visible(trial.cause), error.message].join('\n')
   const agrees = await context.operator.undoCanary?.([error.message, about.change].join('\n'), trial.question)
   return agrees === false ? null : trial
 }

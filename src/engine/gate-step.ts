@@ -12,13 +12,12 @@ import {
 } from './model.ts'
 import { nextCommandText } from './next-commands.ts'
 import { untilStopped, WaitStopped } from './operator.ts'
-import { limitAfterProgress, newFindings } from './patience.ts'
-import { pauses } from './pause.ts'
+import { awaiting, isUnexplained, limitAfterProgress, newFindings, retries } from './patience.ts'
 import { deletion, refuseObstacle, type Session, stopRun } from './session.ts'
 
 /**
  * Checks until nothing blocks. Pre-flight gates in a row judge one reading, as they do in a plan, until one of them has to wait.
- * @throws BlockedError with what still blocks after `timeoutMs`, or later if there is progress
+ * @throws BlockedError with what blocks and is not in progress, or with what still blocks when the time is up
  */
 export async function runGate<Facts, World>(
   session: Session<Facts, World>,
@@ -26,12 +25,12 @@ export async function runGate<Facts, World>(
   step: GateStep<Facts>,
 ): Promise<void> {
   const { context, journal } = session
-  const { clock, interrupts } = context
+  const { clock, interrupts, inProgress } = context
   const beganMs = clock.nowMs()
   let limitMs = step.timeoutMs
   const isNew = newFindings()
   const records = await loadRecords(session)
-  const pauseMs = pauses(clock)
+  const retry = retries(clock)
   const isRead = session.readFor.includes(step.id)
   const following = gatesAfter(session, step)
   const together = [...new Set([step, ...following].flatMap(({ reads }) => reads))]
@@ -40,19 +39,27 @@ export async function runGate<Facts, World>(
     error instanceof WaitStopped
       ? stopRun(session, `stopped while waiting: ${planned.title}`, planned.stepId)
       : Promise.reject(error)
-  let earlier: readonly Finding[] = []
+  let families: readonly string[] = together
+  let firstFailed: string | undefined
   for (let isFirst = true; ; isFirst = false) {
-    const reading = () => read(session, step, isFirst ? together : step.reads, records)
+    const lookBeganMs = clock.nowMs()
+    const reading = () => read(session, step, families, records)
     const unread = isFirst && isRead ? null : await untilStopped(interrupts.stop, reading).catch(ifStopped)
     if (unread === null && step.preflight !== true) await refuseObstacle(session, step.id)
     const findings = unread === null ? step.check(session.facts, records, notesOf(session)) : [unread]
-    const blockers = findings.filter(isBlocking)
-    if (blockers.length === 0) {
+    const found = findings.filter(isBlocking)
+    if (found.length === 0) {
       await journal.append({ kind: 'gate-passed', stepId: step.id, findings: [...findings] })
       context.emit({ kind: 'gate-passed', stepId: step.id, findings })
       session.readFor = [...(isFirst ? following : []), ...alsoReadFor(session, step)].map(({ id }) => id)
       return
     }
+    firstFailed ??= new Date(clock.nowMs()).toISOString()
+    const why = step.isLimitFixed
+      ? 'your check has time left'
+      : (step.inProgress ?? inProgress?.find)?.(session.facts, families)
+    const explained = awaiting(why, findings)
+    const blockers = explained.filter(isBlocking)
     const deleted = await deletion(session)
     if (deleted !== null) {
       await journal.append({ kind: 'stopped', reason: `blocked: ${deleted.message}` })
@@ -61,18 +68,21 @@ export async function runGate<Facts, World>(
     const waitedMs = clock.nowMs() - beganMs
     if (isNew(linesOf(blockers).join()) && !step.isLimitFixed) limitMs = limitAfterProgress(step.timeoutMs, waitedMs)
     const remainingMs = limitMs - waitedMs
-    if (remainingMs <= 0 || (unread === null && step.isHopeless?.(session.facts, blockers, earlier))) {
+    const pauseMs = retry(blockers, lookBeganMs)
+    if (remainingMs <= 0 || pauseMs === null) {
       const reopened = await reopenSteps(session, step.id)
       await journal.append({
         kind: 'stopped',
         reason: `blocked: the check "${planned.title}" failed`,
         findings: blockers,
+        firstFailed,
       })
       throw blocked(session, planned, blockers, reopened)
     }
-    earlier = blockers
-    context.emit({ kind: 'gate-waiting', stepId: step.id, remainingMs, findings })
-    await untilStopped(interrupts.stop, () => clock.sleep(Math.min(pauseMs(), remainingMs), interrupts.stop)).catch(
+    const more = !step.isLimitFixed && found.some(isUnexplained) ? (inProgress?.reads ?? []) : []
+    families = [...new Set([...step.reads, ...more])]
+    context.emit({ kind: 'gate-waiting', stepId: step.id, remainingMs, findings: explained })
+    await untilStopped(interrupts.stop, () => clock.sleep(Math.min(pauseMs, remainingMs), interrupts.stop)).catch(
       ifStopped,
     )
   }
@@ -122,7 +132,8 @@ async function read<Facts, World>(
     if (!(error instanceof MigrateError) || ends) throw error
     const { host } = error.context
     const target = host === undefined ? {} : { target: host }
-    return { id: 'facts-read', title: 'the cluster can be read', level: 'unknown', detail: messageOf(error), ...target }
+    const unread = { id: 'facts-read', title: 'the cluster can be read', level: 'unknown' } as const
+    return { ...unread, detail: messageOf(error), ...target, inProgress: 'migrate is trying to read it again' }
   }
 }
 

@@ -208,6 +208,8 @@ export interface Finding {
   accept?: string[]
   /** The firewall commands that carry out `fix`. */
   commands?: NodeCommand[]
+  /** What is still going on, and may clear it. A check waits only for a blocker that has this: patience.ts. */
+  inProgress?: string
 }
 
 /** One line for root's shell on a node. It does not depend on the order in which such lines run. */
@@ -345,7 +347,7 @@ export interface ChangeStep<Facts, World> extends StepBase {
  */
 export type UndoWhileDown = 'goes-on' | 'all-or-none' | 'waits'
 
-/** Checks something. Waits up to `timeoutMs` until nothing blocks, then the run goes on. */
+/** Checks something. While what blocks is in progress, it waits up to `timeoutMs`. */
 export interface GateStep<Facts> extends StepBase {
   readonly kind: 'gate'
   readonly reads: readonly string[]
@@ -357,12 +359,9 @@ export interface GateStep<Facts> extends StepBase {
    */
   check(facts: Facts, records: Records<Facts>, notes: Readonly<Record<string, string>>): readonly Finding[]
   readonly timeoutMs: number
-  /**
-   * Whether no wait would help.
-   * @param earlier what has blocked at the reading before
-   */
-  isHopeless?(facts: Facts, blockers: readonly Finding[], earlier: readonly Finding[]): boolean
-  /** `timeoutMs` is a person's own: progress does not extend it. */
+  /** Takes the place of the run's own `inProgress.find`. */
+  inProgress?(facts: Facts, read: readonly string[]): string | undefined
+  /** `timeoutMs` is a person's own: the gate waits that long for any blocker, and progress does not extend it. */
   readonly isLimitFixed?: true
   /** What to type next, when the run was asked to stop here. Absent: resume or rollback. */
   readonly nextCommand?: string

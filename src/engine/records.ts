@@ -31,6 +31,7 @@ export const findingSchema = z.strictObject({
   kind: z.enum(['note', 'untried']).exactOptional(),
   accept: z.array(z.string()).exactOptional(),
   commands: z.array(z.strictObject({ node: z.string(), command: z.string() })).exactOptional(),
+  inProgress: z.string().exactOptional(),
 })
 
 /** What a check found to be wrong. Absent: no check has failed, or an earlier release wrote the record. */
@@ -109,7 +110,13 @@ const recordSchema = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('gate-passed'), stepId, findings: z.array(findingSchema) }),
   z.strictObject({ kind: z.literal('checkpoint'), stepId }),
   z.strictObject({ kind: z.literal('stop-requested') }),
-  z.strictObject({ kind: z.literal('stopped'), reason: z.string(), findings: failed }),
+  z.strictObject({
+    kind: z.literal('stopped'),
+    reason: z.string(),
+    findings: failed,
+    /** When a gate first found a blocker. The time until this record went into waiting and confirming. */
+    firstFailed: z.iso.datetime().exactOptional(),
+  }),
   z.strictObject({ kind: z.literal('run-finished') }),
   /** `to`: the checkpoint to keep. null: everything is undone. */
   z.strictObject({

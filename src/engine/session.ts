@@ -78,6 +78,13 @@ export interface RunContext<Facts, World> {
   rounds?(plan: Plan, state: RunState, to: string | null, emit: Emit): Rounds | null
   /** Called just before a step that makes a rollback slower. @throws FindingsError */
   lastCheck?(task: TaskContext): Promise<void>
+  /** What is going on in the whole cluster, and may clear any blocker. */
+  inProgress?: {
+    /** A gate reads these too before it gives up. */
+    reads: readonly string[]
+    /** @param read the families that were just read */
+    find(facts: Facts, read: readonly string[]): string | undefined
+  }
   /** What to do first when a check has failed, as a sentence. null: nothing is safer than to stay. */
   safeWayBack?(state: RunState): string | null
   /** What stops the way forward at once, whichever step has read these facts. */

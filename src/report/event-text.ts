@@ -13,8 +13,10 @@ import { summarise } from './plan-summary.ts'
 export const waitsFor = (findings: readonly Finding[]): string[] =>
   findings
     .filter(isBlocking)
-    .map(({ target, title, detail }) =>
-      visible(`${title}. Now${target === undefined ? '' : ` on ${target}`}: ${detail}`),
+    .map(({ target, title, detail, inProgress }) =>
+      visible(
+        `${title}. Now${target === undefined ? '' : ` on ${target}`}: ${detail}${inProgress ? `. In progress: ${inProgress}` : ''}`,
+      ),
     )
 
 /** File in the run's log folder with all that a gate waits for, when it is more than the screen shows. */

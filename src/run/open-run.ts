@@ -28,6 +28,7 @@ import { tryWrites } from '../moves/writes/facts.ts'
 import { roundsOf } from '../rollback/rounds/rounds.ts'
 import { egressOfFlows } from '../traffic/flows/egress.ts'
 import type { Flows } from '../traffic/flows/facts.ts'
+import { clusterInProgress, inProgressReads } from '../traffic/in-progress.ts'
 import { sinceBaseline } from '../traffic/judge/baseline.ts'
 import type { JudgedFlows } from '../traffic/judge/flows.ts'
 import { expectedSilences, northSouthToTry } from '../traffic/judge/list.ts'
@@ -334,6 +335,7 @@ export function openRun(parts: RunParts): Context {
     clock,
     world,
     lastCheck: (task) => lastCheck(world, task),
+    inProgress: { reads: inProgressReads, find: clusterInProgress },
     safeWayBack,
     locks: { ...lockOptions, places: lockPlaces(parts, local, runbook.unsettled !== undefined) },
   }

@@ -1,6 +1,8 @@
 /** The one check of the traffic: docs/diagnose-and-verify.md#the-check. Every caller reads and judges by these two functions. Pure. */
 
+import { isInTrial, isMigrated } from '../cluster/cilium/standing.ts'
 import type { Finding } from '../engine/model.ts'
+import { awaiting } from '../engine/patience.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts, FamilyName } from '../model/facts/facts.ts'
 import { about, withAccepted } from '../model/steps/finding.ts'
@@ -12,7 +14,8 @@ import { dropLines } from './judge/drop-lines.ts'
 import { egressFindings } from './judge/egress-findings.ts'
 import { firewallFindings } from './judge/firewall-findings.ts'
 import { flowFindings } from './judge/flow-findings.ts'
-import { isBroken, judge, ofSort } from './judge/judge.ts'
+import { inProgressOn } from './judge/in-progress.ts'
+import { isBroken, type Judged, judge, ofSort } from './judge/judge.ts'
 import { causesIn } from './judge/known-causes.ts'
 import { largeFindings, newPodFindings } from './judge/node-findings.ts'
 import { beyondLimits, northSouthFindings, unrecordedNorthSouth } from './judge/north-south-findings.ts'
@@ -55,7 +58,7 @@ const withoutProbes = ({ format, cluster, readAt, nodes, kube }: Facts): Facts =
 /**
  * @param record undefined: a take-over has none
  * @param read with `checkReads`
- * @param waits whether the caller asks again. Then it also waits for pods that are coming back, and for a drop to settle
+ * @param waits whether the caller asks again. Then pods that are coming back and a drop that has yet to settle block too, and each blocker says what is in progress
  */
 export function checkTraffic(
   { cilium }: Pick<Inventory, 'cilium'>,
@@ -74,9 +77,14 @@ export function checkTraffic(
   const now = read.probed || before.reachability ? read : withDnsOfPairs(read)
   const [judged, explain] = [judge(before, now), causesIn(cilium.version, before, now)]
   const [ways, dns, opened] = [ofSort(judged, 'north-south'), ofSort(judged, 'dns'), openedByPolicies(judged, now)]
+  const inProgress = (paths: readonly Judged[]) => (waits ? inProgressOn(paths, before, now) : undefined)
+  const isOnCilium = isInTrial(now) || isMigrated(now)
   return [
-    ...openedFindings(opened, before, now),
-    ...brokenFindings(judged, now, explain),
+    ...awaiting(
+      waits && !isOnCilium ? 'kube-router is writing its rules' : inProgress(opened),
+      openedFindings(opened, before, now),
+    ),
+    ...brokenFindings(judged, now, explain, inProgress),
     ...firewallFindings([
       ...ofSort(judged, 'firewalled'),
       ...ways.filter((one) => one.from === outside && !opened.includes(one)),
@@ -91,13 +99,19 @@ export function checkTraffic(
       : [pairsKept.unsure(`it was not recorded which pods can connect ${before.reachability ? 'now' : 'before'}`)]),
     ...datagramFindings(ofSort(judged, 'datagram')),
     ...policyFindings([...ofSort(judged, 'policy'), ...dns, ...ofSort(judged, 'host-port')]),
-    ...(now.probed ? (dns.length === 0 && waits ? askerAwaited(now) : dnsFindings(dns)) : []),
+    ...(now.probed
+      ? dns.length === 0 && waits
+        ? awaiting('a pod is starting', askerAwaited(now))
+        : dnsFindings(dns)
+      : []),
     ...hostPortFindings(ofSort(judged, 'host-port')),
     ...largeFindings(ofSort(judged, 'large'), judged.some(isBroken)),
     ...newPodFindings(ofSort(judged, 'new-pod')),
     ...(now.judgedFlows ? flowFindings(judged, now.judgedFlows, waits) : []),
     // With a broken path, they may be its victims.
-    ...(waits && !judged.some(isBroken) ? podsAwaited(judged, before, now) : []),
+    ...(waits && !judged.some(isBroken)
+      ? awaiting('these pods are coming back', podsAwaited(judged, before, now))
+      : []),
   ].map((one) => withAccepted(one, now.accepted ?? []))
 }
 

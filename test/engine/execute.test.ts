@@ -239,6 +239,7 @@ test('a gate waits until nothing blocks, and shows what it waits for and how muc
     level: nowMs - startMs > 5000 ? 'fine' : 'unknown',
     title: 'time',
     detail: '',
+    inProgress: 'time passes',
   })
   expect(await machine.run()).toBe('finished')
   const waits = machine.events.filter((event) => event.kind === 'gate-waiting')

@@ -10,6 +10,7 @@ async function waited(
   kind: 'gate' | 'change' | 'own check',
   problem: Problem,
   excusedS = 0,
+  inProgress: (waitedS: number) => object = () => (kind === 'gate' ? { inProgress: 'pods start' } : {}),
 ): Promise<[string, number]> {
   const waitedS = () => (machine.clock.nowMs() - beganMs) / 1000
   const change = toySteps.find((step) => step.kind === 'change')
@@ -30,7 +31,7 @@ async function waited(
           ...(kind === 'own check' && { isLimitFixed: true }),
           check() {
             const detail = problem(waitedS())
-            return detail === null ? [] : [{ level: 'blocks', title: 'pods run', detail }]
+            return detail === null ? [] : [{ level: 'blocks', title: 'pods run', detail, ...inProgress(waitedS()) }]
           },
         }
   const machine: ToyMachine = new ToyMachine(toyRunbook([step]))
@@ -55,6 +56,15 @@ for (const kind of ['gate', 'change'] as const)
   test.each(cases)(`the wait of a ${kind} %s`, async (_what, problem, end) => {
     expect(await waited(kind, problem)).toEqual(end)
   })
+
+test.each([
+  ['nothing is in progress', 0, Number.POSITIVE_INFINITY, ['failed', 5]],
+  ['what was in progress has ended', 20, Number.POSITIVE_INFINITY, ['failed', 25]],
+  ['the blocker goes before it is confirmed', 20, 24, ['finished', 24]],
+])('a gate confirms a blocker for 5 s if %s', async (_when, progressS, blocksS, end) => {
+  const inProgress = (waitedS: number) => (waitedS < progressS ? { inProgress: 'pods start' } : {})
+  expect(await waited('gate', (waitedS) => (waitedS < blocksS ? 'not ready' : null), 0, inProgress)).toEqual(end)
+})
 
 test("a person's own check keeps its limit", async () => {
   expect(await waited('own check', onePodIn20s(6))).toEqual(['failed', 60])

@@ -45,6 +45,7 @@ async function failed(site: Site, how: BadValues['how'], line = 'resume'): Promi
   site.state.cilium.badValues = { word: 'poison', how }
   const { code, error } = await site.exit(line)
   expect(code, error).toBe(1)
+  expect(error).toMatch(/^the values of the stage \w+ have failed on a1\n/)
   expect(error).toContain('Only a1 got these values. It has the former ones again, and the traffic works as before.')
   expect(Object.values(agentsOf(site)).map(({ ready }) => ready)).toEqual([true, true])
   expect(site.state.cilium.release.values).not.toMatch(/poison|OnDelete|held-for/)

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import { exitCodes } from '../../src/base/errors.ts'
 import { isBlocking } from '../../src/engine/model.ts'
+import { waitingFor } from '../../src/report/event-text.ts'
 import { readerOf } from './operator/context.ts'
 import { moved, shopOnFlannel } from './verdict/shop.ts'
 import { dnsAddress, nodePort } from './verdict/truth.ts'
@@ -86,6 +87,43 @@ test('a first node whose pods are cut off is undone at once, and is the one find
   expect(findingsIn(error)).toEqual([expect.stringContaining(`The pods of ${first} are cut off`)])
   expect(error).toContain(`Only ${first} got these values`)
   expect(undoMs - beganMs).toBeLessThan(15_000)
+})
+
+test('a first node whose pods lose only DNS is undone at once too, and the values get the blame', async () => {
+  const site = tuned.fork()
+  const first = site.runs[0].of.plan.steps.find(({ stepId }) => stepId === 'unproved-agents-1').targets[0]
+  expect(await site.type('resume --until unproved-agents-1')).toBeNull()
+  site.state.lan.cuts = [{ from: `pods of ${first}`, to: dnsAddress }]
+  const beganMs = site.state.nowMs
+  let undoMs: number
+  const emit = ({ kind }) => {
+    if (kind === 'rollback-started') [undoMs, site.state.lan.cuts] = [site.state.nowMs, []]
+  }
+  site.mistake = { context: (context) => ({ ...context, emit }) }
+  const error = await site.type('resume')
+  expect(error.split('\n')[0]).toBe(`the values of the stage unproved have failed on ${first}`)
+  expect(error).not.toMatch(/ipBlock|accept/)
+  expect(undoMs - beganMs).toBeLessThan(20_000)
+})
+
+test('a broken path is waited for while its pod is new, and the screen says so', async () => {
+  const site = shopOnFlannel()
+  expect(await site.type('run --until switch')).toBeNull()
+  await site.simulation.idle(180_000)
+  site.state.lan.cuts = [{ from: 'pods of a1', to: dnsAddress }]
+  const reasons = []
+  const emit = ({ kind, findings }) => {
+    if (kind !== 'gate-waiting') return
+    reasons.push(waitingFor(findings))
+    if (site.state.nowMs - beganMs > 40_000) site.state.lan.cuts = []
+  }
+  const beganMs = site.state.nowMs
+  const dns = site.state.pods.filter(({ labels }) => labels['k8s-app'] === 'kube-dns').map(({ name }) => name)
+  const sandboxes = Object.values(site.state.nodes).flatMap((node) => node.sandboxes)
+  for (const one of sandboxes) if (dns.some((name) => one.pod.endsWith(name))) one.createdMs = beganMs
+  site.mistake = { context: (context) => ({ ...context, emit }) }
+  expect(await site.type('resume --until trial')).toBeNull()
+  expect(reasons.at(-1)).toMatch(/In progress: the pod kube-system\/coredns\S* has just started/)
 })
 
 test('a path that has first worked at a check of this run must go on working', async () => {

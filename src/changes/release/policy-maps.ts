@@ -65,6 +65,13 @@ function problemOf(facts: Facts, nodes: readonly string[]): Problem | null {
   return { text, nodes: [...new Set(wrong.map(({ node }) => node))] }
 }
 
+/** Why an agent that is ready has not loaded all its programs and policies yet. It is ready before it has compiled them. */
+export function policiesLoading(facts: Facts): string | undefined {
+  const nodes = facts.kube.cilium.agents.flatMap(({ node, ready }) => (ready && node in facts.nodes ? node : []))
+  const problem = problemOf(facts, nodes)
+  return problem?.nodes.length === 0 ? problem.text : undefined
+}
+
 const silentAgents = (facts: Facts, nodes: readonly string[]): string[] =>
   nodes.filter((node) => facts.nodes[node]?.endpoints == null)
 

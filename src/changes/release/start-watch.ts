@@ -1,10 +1,10 @@
-/** Ends a wait for Cilium's pods when they can't start. cilium/hopeless.ts decides that. */
+/** Ends a wait for Cilium's pods when they can't start. cilium/start-failure.ts decides that. */
 import type { KubePod } from '../../access/kube/facts.ts'
 import { type PodFailures, readPodFailures } from '../../access/kube/pod-failures.ts'
 import { nullIfFailed } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import { keepAgentLog, whereAgentLog } from '../../cluster/cilium/agent-logs.ts'
-import { type Hopeless, whyHopeless } from '../../cluster/cilium/hopeless.ts'
+import { type StartFailure, startFailure } from '../../cluster/cilium/start-failure.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import { readTogether } from '../../model/steps/shared-reads.ts'
 import { HopelessError } from '../../model/steps/wait-for.ts'
@@ -47,7 +47,7 @@ export function startWatch(world: World, task: TaskContext): (needed: readonly K
     const found = late.flatMap(({ pod, seen }) => {
       const now = failures.get(pod.name)
       const watched = { forMs: nowMs - seen.sinceMs, restarts: pod.restarts - seen.restarts, before: seen.before }
-      const why = now && whyHopeless(now, watched)
+      const why = now && startFailure(now, watched)
       // Operators fail at different moments, so the verdict on one must last until the others have theirs.
       if (!why) seen.before = now
       return why ? { pod, why } : []
@@ -60,7 +60,7 @@ export function startWatch(world: World, task: TaskContext): (needed: readonly K
 }
 
 /** helm's log may quote the secrets in the values, so it stays in the cluster. */
-const helmFails = ({ name, node }: Placed, { because }: Hopeless): HopelessError =>
+const helmFails = ({ name, node }: Placed, { because }: StartFailure): HopelessError =>
   new HopelessError(visible(`K3s' helm Job fails: ${name} on ${node}. ${because}`), {
     host: node,
     next: 'repair the cause. If helm has run, its log says why it failed: kubectl -n kube-system logs job/helm-install-cilium',
@@ -70,7 +70,7 @@ const helmFails = ({ name, node }: Placed, { because }: Hopeless): HopelessError
 export async function cannotStart(
   world: World,
   pod: Pick<Placed, 'name' | 'node'>,
-  { because, log }: Hopeless,
+  { because, log }: StartFailure,
 ): Promise<HopelessError> {
   const { name, node } = pod
   const isOfAgent = log !== undefined && !/^cilium-(operator|envoy)-./.test(name)

@@ -32,3 +32,9 @@ export function apiAskedMs({ kube, nodes, readAt }: Facts): number {
   const answers = Object.values(nodes).map(({ host }) => host.epochMs - host.clockOffsetMs)
   return Date.parse(readAt) - (answers.length === 0 ? 0 : Math.max(...answers) - Math.min(...answers))
 }
+
+/** Whether a moment by this node's clock is less than `withinMs` ago. A slow node gets more. */
+export function isRecent(facts: Facts, node: string, atMs: number | null | undefined, withinMs: number): boolean {
+  const nodeTimeMs = apiAskedMs(facts) + (facts.nodes[node]?.host.clockOffsetMs ?? 0)
+  return atMs != null && Math.abs(nodeTimeMs - atMs) < withinMs * paceOf(facts, node)
+}

@@ -26,6 +26,8 @@ export const unitSchema = z.object({
   execStart: z.array(z.string()),
   fragmentPath: z.string(),
   mainPid: z.number(),
+  /** When it last became active, by its node's clock. Absent: not since the boot, or facts of an older version. */
+  startedMs: z.number().exactOptional(),
   /** Which processes systemd ends when it stops K3s. This and the next are absent in facts of an older version. */
   killMode: z.string().exactOptional(),
   /** Commands that systemd runs at a stop, and that end other processes too, such as k3s-killall.sh. */
@@ -72,6 +74,8 @@ export function parseUnit(unit: string, show: string, other: string): UnitFacts 
   const role = words[1]
   if (role !== 'server' && role !== 'agent')
     throw new FailedError(`${name}: expected "server" or "agent" as the first argument, got ${role}`)
+  const [, day, time] = / (\S+) (\S+) UTC$/.exec(property(show, 'ActiveEnterTimestamp') ?? '') ?? []
+  const startedMs = Date.parse(`${day}T${time}Z`)
   const killMode = property(show, 'KillMode')
   const atStop = [...show.matchAll(/^ExecStop(?:Post)?=.* argv\[\]=(.*?) ; ignore_errors=/gm)]
   const killers = atStop.flatMap(([, command = '']) =>
@@ -87,6 +91,7 @@ export function parseUnit(unit: string, show: string, other: string): UnitFacts 
     execStart: words,
     fragmentPath: property(show, 'FragmentPath') ?? '',
     mainPid: Number(property(show, 'MainPID') ?? ''),
+    ...(Number.isNaN(startedMs) ? {} : { startedMs }),
     ...(killMode === null ? {} : { killMode, killers }),
   }
 }

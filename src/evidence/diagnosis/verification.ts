@@ -10,11 +10,13 @@ import { isInTrial, isMigrated } from '../../cluster/cilium/standing.ts'
 import { firewallKept } from '../../cluster/firewall/checks.ts'
 import { roomLeft } from '../../cluster/host/disk-room.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
+import { podGettingReady, whilePodsChange } from '../../cluster/pods/starting.ts'
 import { correctionFindings } from '../../cluster/policies/outdated.ts'
 import { valuesAtEnd } from '../../cluster/values/ends.ts'
 import { tunnelPortOf, valuesKept } from '../../cluster/values/lost-values.ts'
 import { nodesSparedNow } from '../../cluster/values/node-addresses.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
+import { awaiting } from '../../engine/patience.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, FamilyName } from '../../model/facts/facts.ts'
 import { type PlanningContext, type StepTable, withOptions } from '../../model/steps/declare.ts'
@@ -27,7 +29,6 @@ import { everyPodHasEndpoint, trialFinding } from '../../moves/in-place/trial.ts
 import { chartPodsReady } from '../../moves/stages/checks.ts'
 import { type Stage, stage } from '../../moves/stages/stage.ts'
 import { checkReads, checkTraffic } from '../../traffic/check.ts'
-import { isHopeless } from '../../traffic/waiting.ts'
 
 /** What `verification` needs of the cluster as it is now. */
 export const verifiedFamilies = (changed: readonly string[] = []): FamilyName[] => [
@@ -62,11 +63,11 @@ function stateOf({ cilium }: Inventory, now: Facts): Finding[] {
 const besideTraffic = (inventory: Inventory, before: Facts, now: Facts): Finding[] =>
   now.kube.reachable
     ? [
-        ...virtualAddressKept(before, now),
+        ...whilePodsChange(now, virtualAddressKept(before, now)),
         ...keepersWork(now),
         ...firewallsNotBypassed(now, 'blocks'),
         ...(isInTrial(now) || isMigrated(now) ? newcomers(now, inventory) : []),
-        ...stateOf(inventory, now),
+        ...whilePodsChange(now, stateOf(inventory, now)),
       ]
     : []
 
@@ -94,13 +95,11 @@ function forRun(findings: readonly Finding[], atStart: readonly Finding[], now: 
   })
 }
 
-/** It waits for what comes back slowly, such as metrics-server. */
 export const verified = (inventory: Inventory): GateBody => ({
   kind: 'gate',
   title: 'Verify: what worked before works now, unless the plan named it',
   why: 'Every traffic path into and out of the cluster is tested, as migrate verify does.',
   reads: verifiedFamilies(inventory.nodes.map(({ name }) => name)),
-  isHopeless,
   check(now, { before }) {
     if (before === undefined)
       return [
@@ -121,6 +120,11 @@ export const verified = (inventory: Inventory): GateBody => ({
 /** A trial may last for days, in which the owner writes rules that the plan has not seen. */
 const openedByLaterStages = (given: PlanningContext & { stage: Stage }, now: Facts): Finding[] =>
   firewallKept(now, given.inventory, given.stage.values, valuesAtEnd(given)).filter(isBlocking)
+
+const chartPodsAwaited = (now: Facts): Finding[] =>
+  awaiting(podGettingReady(now.kube.pods.filter(({ labels }) => labels['app.kubernetes.io/part-of'] === 'cilium')), [
+    chartPodsReady(now),
+  ])
 
 export const verificationSteps = {
   /** The last gate of a run. */
@@ -144,12 +148,16 @@ export const verificationSteps = {
         title: `Check this stage, which was applied together with ${sharesWith}`,
         why: `The checks of ${sharesWith} have covered this stage of Helm value changes too. A rollback undoes both stages together.`,
         reads: ['kube'],
-        check: (now) => [chartPodsReady(now)],
+        check: (now) => chartPodsAwaited(now),
       }
     return {
       ...gate,
       why: 'Every traffic path is tested, as migrate verify does. You can stop here, or roll back to here.',
-      check: (now, ...rest) => [...gate.check(now, ...rest), chartPodsReady(now), ...openedByLaterStages(given, now)],
+      check: (now, ...rest) => [
+        ...gate.check(now, ...rest),
+        ...chartPodsAwaited(now),
+        ...openedByLaterStages(given, now),
+      ],
     }
   }),
 } satisfies StepTable

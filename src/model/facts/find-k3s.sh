@@ -15,7 +15,8 @@ property() {
 }
 k3s_unit='' k3s_role='' k3s_other='' k3s_env=''
 look_at_unit() {
-  shown=$(systemctl show "$1" -p ActiveState -p SubState -p Result -p UnitFileState -p FragmentPath -p DropInPaths \
+  shown=$(TZ=UTC systemctl show "$1" -p ActiveEnterTimestamp \
+    -p ActiveState -p SubState -p Result -p UnitFileState -p FragmentPath -p DropInPaths \
     -p MainPID -p Environment -p EnvironmentFiles -p ExecStart -p KillMode -p ExecStop -p ExecStopPost 2>/dev/null)
   property ExecStart "$shown"
   role=${value#*'argv[]='} && role=${role#* } && role=${role%% *}

@@ -17,10 +17,13 @@ export function roomForFlannel({ nodes, kube }: Facts): Finding[] {
     const here = about('handover-room', 'Cilium will handle no packet before the switch').on(name)
     const priority = handover?.filterPriority
     if (priority === undefined)
-      return here.blocks(
-        "Cilium has no tc filter on cilium_host yet. Cilium's agent may still be compiling, or it ignores bpf.enableTCX: false",
-        `if clang still runs on ${name}, wait and then run migrate resume. If the filter never appears: ${otherRelease}`,
-      )
+      return {
+        ...here.blocks(
+          "Cilium has no tc filter on cilium_host yet. Cilium's agent may still be compiling, or it ignores bpf.enableTCX: false",
+          `if clang still runs on ${name}, wait and then run migrate resume. If the filter never appears: ${otherRelease}`,
+        ),
+        inProgress: "Cilium's agent compiles its programs",
+      }
     if (priority < 2)
       return here.blocks(
         `Cilium's tc filter has priority ${priority}, so the filter of migrate can't run before it`,

@@ -4,6 +4,7 @@ import { keepingLast } from '../../base/cached.ts'
 import { agentsHealthy } from '../../cluster/cilium/agent-checks.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { ipv6PodRange } from '../../cluster/flannel/network.ts'
+import { whilePodsChange } from '../../cluster/pods/starting.ts'
 import { isEarlierRelease } from '../../engine/formats.ts'
 import { bind } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -128,13 +129,16 @@ export const handoverSteps = {
     isPrecondition: true,
     reads: ['kube', 'network', 'endpoints', 'handover', 'moved'],
     check: (facts) => [
-      ...agentsHealthy(facts, inventory.cilium.tunnelPort),
-      ...keepersWork(facts),
-      ...endpointsReady(facts),
-      ...movedPodsAlike(facts),
-      policyMapsAgree(facts),
+      ...whilePodsChange(facts, [
+        ...agentsHealthy(facts, inventory.cilium.tunnelPort),
+        ...keepersWork(facts),
+        ...endpointsReady(facts),
+        ...movedPodsAlike(facts),
+        policyMapsAgree(facts),
+      ]),
+      // The nodes have saved these results, so no wait changes them.
       ...releaseSupportsSwitch(facts),
-      ...tunnelsPassLargePackets(facts, inventory.cilium.tunnelPort),
+      ...whilePodsChange(facts, tunnelsPassLargePackets(facts, inventory.cilium.tunnelPort)),
     ],
     timeoutMs: minutes(5),
   }),

@@ -5,6 +5,7 @@ import { noPodOnCilium } from '../../cluster/cilium/carried-pods.ts'
 import { admittedLabel, onCiliumLabel } from '../../cluster/cilium/labels.ts'
 import { flannelRuns } from '../../cluster/flannel/flags.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
+import { whilePodsChange } from '../../cluster/pods/starting.ts'
 import { bind } from '../../engine/model.ts'
 import { canaryText, hasCanary, lifeboatText } from '../../inventory/roles.ts'
 import type { Inventory } from '../../inventory/schema.ts'
@@ -36,7 +37,7 @@ const healthy = (
   why: 'Cilium must be healthy here before the next step.',
   reads: ['kube', 'network', 'etcd', 'sandboxes'],
   check: (facts) => [
-    ...agentsHealthy(facts, cilium.tunnelPort),
+    ...whilePodsChange(facts, agentsHealthy(facts, cilium.tunnelPort)),
     ...(besideFlannel ? [...noPodOnCilium(facts, cilium.move), ...clusterHealthy(facts)] : []),
   ],
   timeoutMs: minutes(5),

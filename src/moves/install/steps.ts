@@ -11,6 +11,7 @@ import { flannelRuns } from '../../cluster/flannel/flags.ts'
 import { cniPortmap, cniSeeded } from '../../cluster/host/cni-files.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
 import { imagesPresent } from '../../cluster/pods/images-present.ts'
+import { whilePodsChange } from '../../cluster/pods/starting.ts'
 import { valuesAfterMove } from '../../cluster/values/ordinary.ts'
 import type { Values } from '../../cluster/values/paths.ts'
 import { restartingOneByOne } from '../../cluster/values/routing-values.ts'
@@ -271,7 +272,7 @@ export const installSteps = {
     title: 'Every pod is on Cilium, every tunnel is up, the cluster is healthy',
     why: "The run checks each pod's sandbox, address and Cilium endpoint.",
     reads: ['kube', 'sandboxes', 'network', 'etcd', 'handover'],
-    check: (facts) => [...podsOnCilium(facts, move, tunnelPort), ...clusterHealthy(facts)],
+    check: (facts) => [...whilePodsChange(facts, podsOnCilium(facts, move, tunnelPort)), ...clusterHealthy(facts)],
     timeoutMs: minutes(5),
   }),
 } satisfies StepTable

@@ -1,7 +1,9 @@
 /** A node restarts K3s only while no Job runs on it: cluster/pods/running-jobs.ts says why. A rollback waits for no Job. */
+
 import { duration } from '../../base/duration.ts'
 import { jobPatienceMs, jobPods, jobsEnded, jobsRepeated } from '../../cluster/pods/running-jobs.ts'
 import { isBlocking, type TaskContext, type Waves } from '../../engine/model.ts'
+import { awaiting } from '../../engine/patience.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew, withAccepted } from '../../model/steps/finding.ts'
 import { together } from '../../model/steps/shared-reads.ts'
@@ -32,7 +34,8 @@ export async function untilJobsEnd(
       needsApi && !now.kube.reachable
         ? [jobsEnded.unknown(`the API does not answer: ${now.kube.error}`, 'bring the API back')]
         : jobsRepeated(jobPods(withoutHeldPods(world, now.kube), nodes))
-    return { now, blockers: found.map((one) => withAccepted(one, world.inventory.accept)).filter(isBlocking) }
+    const blockers = found.map((one) => withAccepted(one, world.inventory.accept)).filter(isBlocking)
+    return { now, blockers: awaiting(now.kube.reachable ? 'a Job is running' : 'the API is coming back', blockers) }
   })
 }
 

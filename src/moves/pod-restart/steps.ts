@@ -2,6 +2,7 @@ import { z } from 'zod'
 import { flannelRuns } from '../../cluster/flannel/flags.ts'
 import { jobPods, jobsRepeated } from '../../cluster/pods/running-jobs.ts'
 import { bind } from '../../engine/model.ts'
+import { awaiting } from '../../engine/patience.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import {
   includeUnreachable,
@@ -77,13 +78,13 @@ export const podSteps = {
     reads: ['kube'],
     check: (now) =>
       now.kube.reachable
-        ? [
+        ? awaiting('these pods are running, and may end', [
             ...podsStartAgain(now, wave?.nodes ?? inventory.nodes.map(({ name }) => name)),
             // Without waves, K3s stops next. The other Jobs are named above.
             ...(wave
               ? []
               : jobsRepeated(jobPods(now.kube).filter((pod) => pod.hostNetwork || pod.restartPolicy !== 'Never'))),
-          ]
+          ])
         : [
             about('pods-restart', 'every pod starts again after its sandbox was stopped').unknown(
               'the Kubernetes API does not answer',

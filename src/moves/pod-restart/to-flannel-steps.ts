@@ -2,6 +2,7 @@ import { ciliumAbsent } from '../../changes/cleanup/cilium.ts'
 import { guardedLeftovers } from '../../changes/release/guarded-steps.ts'
 import { ciliumUninstalled } from '../../changes/release/uninstalled.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
+import { whilePodsChange } from '../../cluster/pods/starting.ts'
 import { bind } from '../../engine/model.ts'
 import { includeUnreachable, nodesFor, type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { minutes, onCluster, onNodes } from '../../model/steps/step.ts'
@@ -36,7 +37,7 @@ export const toFlannelSteps = {
     title: 'Every pod is on flannel, nothing of Cilium is left, the cluster is healthy',
     why: 'The run reads every pod, interface, rule and file again.',
     reads: ['kube', 'sandboxes', 'cni', 'network', 'netfilter', 'k3s', 'etcd'],
-    check: (facts) => [...podsOnFlannel(facts), ...clusterHealthy(facts)],
+    check: (facts) => [...whilePodsChange(facts, podsOnFlannel(facts)), ...clusterHealthy(facts)],
     timeoutMs: minutes(5),
   },
 } satisfies StepTable

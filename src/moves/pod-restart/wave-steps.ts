@@ -5,6 +5,7 @@ import { podsOnCilium } from '../../cluster/cilium/carried-pods.ts'
 import { flannelRuns } from '../../cluster/flannel/flags.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
 import { nodeCordoned } from '../../cluster/pods/node-cordoned.ts'
+import { whilePodsChange } from '../../cluster/pods/starting.ts'
 import { bind } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { announcements } from '../../model/steps/announcements.ts'
@@ -105,7 +106,7 @@ export const waveSteps = {
       why: 'Each pod is checked, and new connections are opened both ways from inside pods.',
       reads: [...gate.reads, 'etcd'],
       check: (facts, ...rest) => [
-        ...podsOnCilium(facts, move, tunnelPort, wave.nodes),
+        ...whilePodsChange(facts, podsOnCilium(facts, move, tunnelPort, wave.nodes)),
         ...clusterHealthy(facts),
         ...gate.check(facts, ...rest),
       ],

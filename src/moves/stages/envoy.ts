@@ -2,11 +2,13 @@
 
 import { isEnvoy } from '../../changes/release/start-watch.ts'
 import { proxiedPolicies, proxyLostNames, redirectsByNetfilter } from '../../cluster/host/proxy-users.ts'
+import { podGettingReady } from '../../cluster/pods/starting.ts'
 import { valuesAtEnd } from '../../cluster/values/ends.ts'
 import { isOn, taken, type Values } from '../../cluster/values/paths.ts'
 import { inForce } from '../../cluster/values/usual-defaults.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding, Outage } from '../../engine/model.ts'
+import { awaiting } from '../../engine/patience.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { type PlanningContext, type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { about, firstFew, orFine } from '../../model/steps/finding.ts'
@@ -111,7 +113,7 @@ export const envoySteps = {
       title: 'Envoy is ready on every node',
       why: 'Envoy is ready only when the Cilium agent of its node serves it. This check sends no request through Envoy.',
       reads: ['kube'],
-      check: (facts) => envoyEverywhere(facts, values),
+      check: (facts) => awaiting(podGettingReady(facts.kube.pods.filter(isEnvoy)), envoyEverywhere(facts, values)),
       timeoutMs: minutes(5),
       when: () => hasEnvoyPods(values),
     }),

@@ -61,6 +61,7 @@ function canaryOf({ id, to, restarted }: FailedStage, others: readonly string[])
   return {
     to,
     checkId: `${id}-served-1`,
+    cause: `the values of the stage ${id} have failed on ${who}`,
     question: `Give ${who} ${its} former values back?`,
     announcement: `the stage ${id} has failed, so ${who} ${gets} ${its} former values back`,
     undone: `${others.length > 0 ? 'Only ' : ''}${who} got these values. ${has} the former ones again`,

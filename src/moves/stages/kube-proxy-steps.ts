@@ -8,7 +8,7 @@ import { flannelRuns } from '../../cluster/flannel/flags.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
 import { flagsInForce } from '../../cluster/k3s/flag-checks.ts'
 import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
-import { bind } from '../../engine/model.ts'
+import { bind, type Finding, isBlocking } from '../../engine/model.ts'
 import {
   includeUnreachable,
   nodesFor,
@@ -20,7 +20,8 @@ import {
 } from '../../model/steps/declare.ts'
 import { about } from '../../model/steps/finding.ts'
 import { all, type ChangeBody, type GateBody, isDone, minutes, onEveryNode } from '../../model/steps/step.ts'
-import { isHopeless, trafficGate } from '../../traffic/waiting.ts'
+import { stillStarting } from '../../traffic/in-progress.ts'
+import { trafficGate } from '../../traffic/waiting.ts'
 import { joinedNodes } from './joined.ts'
 
 /** From here on nothing reads these rules. */
@@ -46,12 +47,15 @@ const staleRefusals = {
 /** After the agents of a wave have got new values. */
 export function servedAsBefore({ inventory, wave }: PlanningContext & { wave: Wave }): GateBody {
   const gate = trafficGate(inventory, wave.nodes)
-  const tried = wave.number === 1 && wave.nodes.length === 1 ? wave.nodes[0] : undefined
+  // The paths worked before the first node got the values. So advice about policies, or about accepting the loss, would mislead.
+  const advised = ({ fix, ...bare }: Finding): Finding =>
+    fix === undefined || (wave.number === 1 && isBlocking(bare) && !bare.accept) ? bare : { ...bare, fix }
   return {
     ...gate,
     reads: [...gate.reads, 'etcd'],
-    check: (facts, ...rest) => [...clusterHealthy(facts), ...gate.check(facts, ...rest)],
-    isHopeless: (...given) => isHopeless(...given, tried),
+    check: (facts, ...rest) => [...clusterHealthy(facts), ...gate.check(facts, ...rest).map(advised)],
+    // The check before the stage has shown that an earlier restart of K3s is over.
+    inProgress: stillStarting,
   }
 }
 

@@ -1,7 +1,7 @@
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
 import { isBlocking, type TaskContext, type WaveProgress, type Waves } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import type { Facts } from '../../model/facts/facts.ts'
+import type { Facts, FamilyName } from '../../model/facts/facts.ts'
 import { minutes } from '../../model/steps/step.ts'
 import { allWaves, nextWave, serviceHosts, waveRule } from '../../model/steps/waves.ts'
 import type { World } from '../../model/steps/world.ts'
@@ -68,11 +68,11 @@ const isDown = ({ nodes, cilium }: Kube, node: string): boolean =>
 function untilFit(world: World, { left, doneCount, last }: WaveProgress, task: TaskContext): Promise<void> {
   const what = 'the check before the next group of nodes'
   const failed = `${what} failed. ${doneCount} of ${doneCount + left.length} nodes are done, and the others are untouched`
-  return untilNothingBlocks(world, task, { what, patienceMs, failed }, async () => {
-    const now = await world.look(['kube', 'etcd'])
+  return untilNothingBlocks(world, task, { what, patienceMs, failed }, async (more) => {
+    const now = await world.look([...new Set<FamilyName>(['kube', 'etcd', ...more])])
     const blockers = clusterHealthy(now).filter(isBlocking)
     const changed = last ?? world.nodes.names.filter((name) => !left.includes(name))
-    return blockers.length > 0 ? { now, blockers } : await trafficBlockers(world, changed)
+    return blockers.length > 0 ? { now, blockers } : await trafficBlockers(world, changed, more)
   })
 }
 

@@ -9,6 +9,7 @@ import { k3sRunning } from '../../cluster/k3s/checks.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { bind, CLUSTER } from '../../engine/model.ts'
+import { awaiting } from '../../engine/patience.ts'
 import {
   includeUnreachable,
   nodesFor,
@@ -68,7 +69,7 @@ export const recoverySteps = {
     why: 'A node that still has Cilium would stay cut off.',
     reads: ['unit'],
     targets: 'answering',
-    check: nodesAnswer,
+    check: (facts) => awaiting('you are bringing the node back', nodesAnswer(facts)),
     timeoutMs: minutes(patienceMinutes),
   },
 
@@ -100,7 +101,6 @@ export const recoverySteps = {
         ...(pods.length > 0 ? volumesSafe(ofPods) : []),
       ]
     },
-    isHopeless: () => true,
     timeoutMs: minutes(1),
   }),
 

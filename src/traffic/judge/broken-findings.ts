@@ -2,6 +2,7 @@
 
 import { readAgentLog } from '../../cluster/cilium/agent-checks.ts'
 import type { Finding } from '../../engine/model.ts'
+import { awaiting } from '../../engine/patience.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, type Check, firstFew } from '../../model/steps/finding.ts'
 import { hopsOf, podsOn } from '../probes/path-ends.ts'
@@ -19,9 +20,9 @@ import { countOf, pathLines, pathsText } from './path-text.ts'
 import { allowedWork, dnsAnswers, hostPorts } from './policy-findings.ts'
 import { orAccept } from './wording.ts'
 
-export const tunnelOpen = about('tunnel-open', "the nodes receive each other's packets at the port of Cilium's tunnel")
+const tunnelOpen = about('tunnel-open', "the nodes receive each other's packets at the port of Cilium's tunnel")
 const nodesConnected = about('nodes-connected', 'pods reach the pods of every other node')
-export const nodeCarries = about('node-carries', 'the pods of every node have their network')
+const nodeCarries = about('node-carries', 'the pods of every node have their network')
 
 const seeDrops = (now: Facts, where: string): string =>
   now.kube.cilium.config === null
@@ -137,7 +138,12 @@ function findingOf({ what, names, cause, paths: all }: Group, now: Facts): Findi
   }
 }
 
-export function brokenFindings(judged: readonly Judged[], now: Facts, explain: Explain): Finding[] {
+export function brokenFindings(
+  judged: readonly Judged[],
+  now: Facts,
+  explain: Explain,
+  inProgress: (paths: readonly Judged[]) => string | undefined,
+): Finding[] {
   const { groups, rest } = groupsOf(judged, now, explain)
   const others =
     rest.length === 0
@@ -148,5 +154,8 @@ export function brokenFindings(judged: readonly Judged[], now: Facts, explain: E
             'repair the others first, and test again: migrate verify',
           ),
         ]
-  return [...groups.flatMap((group) => findingOf(group, now)), ...others]
+  return [
+    ...groups.flatMap((group) => awaiting(inProgress(group.paths), findingOf(group, now))),
+    ...awaiting(inProgress(rest), others),
+  ]
 }

@@ -1,8 +1,11 @@
 /** The findings about the recorded flows. Pure. */
+
 import { type Finding, isBlocking } from '../../engine/model.ts'
+import { awaiting } from '../../engine/patience.ts'
 import { howToAccept } from '../../model/facts/accepted.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import { flowCounts, isFailing, type JudgedFlow, type JudgedFlows } from './flows.ts'
+import { nextAttempt } from './in-progress.ts'
 import { isBroken, type Judged, ofSort } from './judge.ts'
 
 /** A pod's owner can make thousands. */
@@ -24,14 +27,19 @@ export function flowFindings(judged: readonly Judged[], all: JudgedFlows, waits:
   const open = (state: JudgedFlow['state']) =>
     flows.filter(({ seen, verdict }) => seen.state === state && verdict !== 'as-planned')
   const dropped = [
-    ...open('just-dropped').map(({ name, seen }) =>
-      (waits ? flowsHold.unknown : flowsHold.unsure)(
-        `${name} was dropped just now: ${seen.reason}`,
-        'wait half a minute',
-      ),
+    ...open('just-dropped').flatMap(({ name, seen }) =>
+      awaiting('the nodes watch whether the flow recovers', [
+        (waits ? flowsHold.unknown : flowsHold.unsure)(
+          `${name} was dropped just now: ${seen.reason}`,
+          'wait half a minute',
+        ),
+      ]),
     ),
-    ...[...open('partly-dropped'), ...open('unanswered').filter(({ name }) => !named.has(name))].map(({ text, seen }) =>
-      (waits && seen.isLasting ? flowsHold.blocks : flowsHold.warns)(text, repairOf(seen)),
+    ...[...open('partly-dropped'), ...open('unanswered').filter(({ name }) => !named.has(name))].flatMap(
+      ({ text, seen }) =>
+        awaiting(nextAttempt(seen, all.untilMs), [
+          (waits && seen.isLasting ? flowsHold.blocks : flowsHold.warns)(text, repairOf(seen)),
+        ]),
     ),
     ...flows
       .filter(

@@ -21,8 +21,11 @@ const dropIns = (node: NodeState) => Object.keys(node.files).filter((path) => pa
 function shown(node: NodeState): string {
   const { unit } = node
   const [active, sub] = states[unit.phase]
+  // A cluster has run for a while when it is made.
+  const startedMs = unit.sinceMs - (unit.starts > 1 ? 0 : 3_600_000)
   return [
     `MainPID=${hasProcess(node) ? 100 + unit.starts : 0}`,
+    `ActiveEnterTimestamp=Day ${new Date(startedMs).toISOString().slice(0, 19).replace('T', ' ')} UTC`,
     `Result=${unit.lastResult}`,
     `ExecStart={ path=/usr/local/bin/k3s ; argv[]=${unit.words.join(' ')} ; ignore_errors=no ; start_time=[n/a] ; stop_time=[n/a] ; pid=1 ; code=(null) ; status=0/0 }`,
     `ActiveState=${active}`,

@@ -1,6 +1,6 @@
 /**
- * Whether more time can't help a pod of Cilium to start. Pure. To stop a healthy cluster that is slow is worse than to wait, so
- * only known failures count, and only if they have repeated and still happen.
+ * Whether a pod of Cilium is still starting. Pure. It is, until the kubelet has repeated a failed attempt. To stop a healthy cluster
+ * that is slow is worse than to wait, so a failure that is itself a sign of work in progress does not count.
  */
 import { timeMs } from '../../access/kube/objects.ts'
 import type { PodFailures } from '../../access/kube/pod-failures.ts'
@@ -17,7 +17,7 @@ export interface Watched {
 }
 
 /** Secrets are masked in it. */
-export interface Hopeless {
+export interface StartFailure {
   because: string
   /** The lines that say why its container ended. Absent: no container has crashed. */
   log?: string[]
@@ -37,22 +37,20 @@ const mostChars = 400
 const quoted = (text: string): string => createRedactor().mask(text).slice(0, mostChars)
 
 /**
- * By the reason of the kubelet's event, the messages that time does not heal. Not among them: `failed to sync secret cache` after
- * a restart of the API, `failed to copy` from a pull that breaks off and keeps its layers, and the timeouts of a busy containerd.
+ * The kubelet's messages while something else is in progress: its caches fill after a restart of the API, containerd is busy, or a
+ * pull has broken off and keeps its layers.
  */
-const lasting: ReadonlyMap<string, RegExp> = new Map([
-  ['FailedMount', /" not found|references non-existent|hostPath type check failed/],
-  ['Failed', /" not found|couldn't find key|failed to resolve (reference|image)|no match for platform/],
-  ['ErrImageNeverPull', /is not present/],
-  ['InspectFailed', /couldn't parse image/],
-])
+const inProgress = /timed out|deadline exceeded|not registered|failed to (sync|fetch token|copy|reserve)/i
 
+/** Warnings such as `Unhealthy` are no attempts to start the pod. Nor is `Error: ImagePullBackOff`, which only repeats a state. */
 const lastingOf = ({ warnings }: PodFailures) =>
-  warnings.filter(({ reason, message }) => lasting.get(reason)?.test(message))
+  warnings.filter(
+    ({ reason, message }) => /Failed|^Err/.test(reason) && !inProgress.test(message) && !/^Error: \w+$/.test(message),
+  )
 
 const attemptsIn = (warnings: PodFailures['warnings']): number => warnings.reduce((sum, { count }) => sum + count, 0)
 
-function refusal(now: PodFailures, { before }: Watched): Hopeless | null {
+function refusal(now: PodFailures, { before }: Watched): StartFailure | null {
   const all = lastingOf(now)
   // An event stays for an hour after its cause is repaired.
   if (before === undefined || attemptsIn(all) <= attemptsIn(lastingOf(before))) return null
@@ -70,7 +68,7 @@ const killed = [137, 143]
 /** The kubelet reports the end of a log: at most 2048 bytes, so the first line may have lost the name of a secret. */
 const wholeLines = (tail: string): string => (Buffer.byteLength(tail) < 2_000 ? tail : tail.replace(/^.*/, ''))
 
-function crash({ ended }: PodFailures, watched: Watched): Hopeless | null {
+function crash({ ended }: PodFailures, watched: Watched): StartFailure | null {
   const last = ended.find(
     ({ restarts, exitCode, reason }) =>
       Math.min(restarts, watched.restarts) + 1 >= leastAttempts &&
@@ -86,5 +84,5 @@ function crash({ ended }: PodFailures, watched: Watched): Hopeless | null {
 }
 
 /** For a pod that is not ready. null: it may still start. */
-export const whyHopeless = (now: PodFailures, watched: Watched): Hopeless | null =>
+export const startFailure = (now: PodFailures, watched: Watched): StartFailure | null =>
   crash(now, watched) ?? refusal(now, watched)

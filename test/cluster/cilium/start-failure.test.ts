@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { PodFailures } from '../../../src/access/kube/pod-failures.ts'
-import { whyHopeless } from '../../../src/cluster/cilium/hopeless.ts'
+import { startFailure } from '../../../src/cluster/cilium/start-failure.ts'
 
 const at = (seconds: number) => new Date(seconds * 1000).toISOString()
 const warned = (reason: string, message: string, count: number, seconds: number): PodFailures => ({
@@ -9,7 +9,7 @@ const warned = (reason: string, message: string, count: number, seconds: number)
 })
 /** The verdict when the last of these attempts is new. */
 const after = (reason: string, message: string, count = 7, seconds = 32) =>
-  whyHopeless(warned(reason, message, count, seconds), {
+  startFailure(warned(reason, message, count, seconds), {
     forMs: 40_000,
     restarts: 0,
     before: warned(reason, message, count - 1, 0),
@@ -24,8 +24,9 @@ test.each([
   ['Failed', 'Error: configmap "x" not found'],
   ['Failed', "Error: couldn't find key x in Secret kube-system/x"],
   ['Failed', `${pull} failed to resolve reference "a.test/b:1": a.test/b:1: not found`],
+  ['FailedCreatePodSandBox', 'Failed to create pod sandbox: no runtime for "x" is configured'],
   ['ErrImageNeverPull', 'Container image "b" is not present with pull policy of Never'],
-])('%s is hopeless when it repeats: %s', (reason, message) => {
+])('%s ends the wait when it repeats: %s', (reason, message) => {
   expect(after(reason, message)?.because).toBe(`Kubernetes has tried 7 times, and says: ${message}`)
   expect(after(reason, message, 2, 300)).toBeNull()
   expect(after(reason, message, 6, 16)).toBeNull()
@@ -36,6 +37,7 @@ test.each([
   ['FailedMount', 'MountVolume.SetUp failed for volume "x" : object "kube-system"/"x" not registered'],
   ['Failed', `${pull} failed to copy: unexpected EOF`],
   ['Failed', 'Error: context deadline exceeded'],
+  ['Failed', 'Error: ImagePullBackOff'],
   ['Unhealthy', 'Startup probe failed: connection refused'],
   ['constructor', noSecret],
 ])('%s may pass, however often it repeats: %s', (reason, message) => {
@@ -44,16 +46,16 @@ test.each([
 
 test('an event that no longer repeats may be of a cause that is repaired', () => {
   const now = warned('FailedMount', noSecret, 9, 128)
-  for (const before of [undefined, now]) expect(whyHopeless(now, { forMs: 90_000, restarts: 0, before })).toBeNull()
+  for (const before of [undefined, now]) expect(startFailure(now, { forMs: 90_000, restarts: 0, before })).toBeNull()
 })
 
 const ended = (end: object, watched = {}) =>
-  whyHopeless(
+  startFailure(
     { ended: [{ container: 'agent', restarts: 2, exitCode: 1, reason: 'Error', message: '', ...end }], warnings: [] },
     { forMs: 30_000, restarts: 2, ...watched },
   )
 
-test('the third crash is hopeless, and comes with the errors of its log', () => {
+test('the third crash ends the wait, and comes with the errors of its log', () => {
   expect(ended({ message: 'level=info msg=a\nlevel=fatal msg=b password=hunter2\nlevel=info msg=c\n' })).toEqual({
     because: 'Its container agent has ended 3 times (Error, exit code 1)',
     log: ['level=fatal msg=b password=***'],
