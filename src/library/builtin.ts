@@ -9,11 +9,15 @@ import { backupSteps } from '../cluster/datastore/steps.ts'
 import { hostSteps } from '../cluster/host/needs.ts'
 import { quietSteps } from '../cluster/pods/steps.ts'
 import { policySteps } from '../cluster/policies/steps.ts'
+import { idInRun } from '../engine/joined-runs.ts'
+import type { PlannedStep } from '../engine/model.ts'
 import { trafficAfterRollbackSteps } from '../evidence/diagnosis/traffic-after-rollback.ts'
 import { verificationSteps } from '../evidence/diagnosis/verification.ts'
 import { outageSteps } from '../evidence/outages/steps.ts'
+import { isOfStage } from '../model/earlier-releases/stages.ts'
 import type { Declaration, PlanningContext, RollbackBody, StepBody, StepTable, Wave } from '../model/steps/declare.ts'
 import { isDone as areDone, type Change, type Gate, type Recording } from '../model/steps/step.ts'
+import type { Traits } from '../model/steps/traits.ts'
 import { flowSteps } from '../moves/flows/steps.ts'
 import { handoverSteps } from '../moves/in-place/steps.ts'
 import { admissionSteps } from '../moves/install/admission-steps.ts'
@@ -86,6 +90,18 @@ export const tables = [
 ] as const
 
 const declarations = new Map(tables.flatMap((table: StepTable) => Object.entries(table)))
+
+/** What a stage's steps have after its id: `-values`. */
+const stageEndings = [...declarations.keys()].flatMap((id) => /^stage(-.+)/.exec(id)?.[1] ?? [])
+
+/** Today's traits of a step of any plan: also of an earlier release, of a later run, or of a runbook that is not loaded. */
+export function traitsOf(step: PlannedStep): Traits {
+  if (step.operation?.startsWith('own.')) return {}
+  const id = idInRun(step.stepId).replace(/-\d+$/, '')
+  const ending = stageEndings.find((one) => id.endsWith(one))
+  const isRenamed = !declarations.has(id) || (isOfStage(step) && id === `${idInRun(step.phaseId)}${ending}`)
+  return Object(declarations.get(isRenamed ? `stage${ending}` : id))
+}
 
 type Merged<List> = List extends readonly [infer First, ...infer Rest] ? First & Merged<Rest> : unknown
 type Declared = Merged<typeof tables>

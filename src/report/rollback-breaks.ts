@@ -1,9 +1,7 @@
 /** What the way to flannel interrupts because it skips the stages. It goes by the values that Cilium runs with. Pure. */
 
 import { duration } from '../base/duration.ts'
-import type { PlannedStep } from '../engine/model.ts'
-import type { Goal } from '../rollback/rounds/goal.ts'
-import { isOfAddresses, replacesServiceLb } from '../rollback/rounds/kinds.ts'
+import { type Goal, isIn, type Placed, restartsAgents } from '../rollback/rounds/goal.ts'
 import type { Outlook } from '../rollback/rounds/look.ts'
 
 /** By the entry of Cilium's ConfigMap with which only Cilium knows these connections, so that the kernel can't continue them. */
@@ -20,16 +18,16 @@ const untilMetalLbMs = 2_000
 /** @param steps those that the rollback would undo */
 export function breaksAtSwitch(
   { goal, outlook }: { goal: Goal; outlook: Outlook | null },
-  steps: readonly PlannedStep[],
+  steps: readonly Placed[],
 ): string[] {
-  const hasStages = goal.steps.some(({ operation }) => operation === 'stage.agents-way-back')
-  if (outlook === null || !steps.some(({ stepId }) => stepId === 'switch')) return []
+  const hasStages = goal.steps.some(restartsAgents)
+  if (outlook === null || !steps.some(isIn('switch'))) return []
   const config = outlook.observed.kube?.cilium.config
   const ended = knownOnlyToCilium.filter(([key, value]) => (config ? config[key] === value : hasStages))
   const addresses = steps
-    .filter(isOfAddresses)
+    .filter(isIn('addresses', 'pool'))
     .map((step) =>
-      replacesServiceLb(step, goal)
+      step.place === 'pool'
         ? `LoadBalancer Services, until ServiceLB is back: ${duration(untilServiceLbMs)}`
         : `LoadBalancer addresses, for clients that must ask with ARP: ${duration(untilMetalLbMs)}`,
     )

@@ -4,17 +4,15 @@ import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
 import { laterRunOf } from '../engine/joined-runs.ts'
-import type { Finding, Plan, PlannedStep, Target } from '../engine/model.ts'
+import type { Finding, Plan, Target } from '../engine/model.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
 import { firstFew } from '../model/steps/finding.ts'
 import { restsInTrial } from '../moves/in-place/checkpoints.ts'
 import { targetOf, type Work, wouldHarm } from '../rollback/rounds/decide.ts'
-import type { Goal } from '../rollback/rounds/goal.ts'
+import { type Goal, isIn, isOwn, isRestart, type Place, type Placed, restartsAgents } from '../rollback/rounds/goal.ts'
 import { deadMembersText, notRestartedText, whatIsBroken, whereThePodsAre } from '../rollback/rounds/in-words.ts'
-import { isOfAddresses } from '../rollback/rounds/kinds.ts'
 import type { Outlook } from '../rollback/rounds/look.ts'
 import { switchedTo } from '../rollback/rounds/observed.ts'
-import { isOwn } from '../rollback/rounds/order.ts'
 import { questionsAbout } from '../rollback/rounds/questions.ts'
 import { isUrgent, partsOf, urgentLookMs } from '../rollback/rounds/rounds.ts'
 import { findingsText } from './findings-text.ts'
@@ -38,9 +36,8 @@ export interface Preview {
 }
 
 interface Expected {
-  step: PlannedStep
+  step: Placed
   targets: Target[]
-  isOfStages: boolean
 }
 
 /** Rounded from runs of the programs that docs/measurements.md#a-rollback-after-the-end names. */
@@ -48,12 +45,12 @@ const usualMs = { restart: 35_000, stage: 60_000, uninstall: 30_000, step: 2_000
 
 /** A journal can still have the switch open, as after a take-over. To repeat it changes nothing. */
 const changesNothing = ({ step, round }: Work): boolean =>
-  step.stepId === 'switch' &&
+  step.place === 'switch' &&
   round.nodes.length > 0 &&
   round.nodes.every((node) => switchedTo(round, node) === 'flannel')
 
 function expectedSteps({ goal, state, outlook }: Preview): Expected[] {
-  const open = ({ stepId }: PlannedStep) => [...(state.steps.get(stepId)?.tasks.values() ?? [])].flatMap(notUndone)
+  const open = ({ stepId }: Placed) => [...(state.steps.get(stepId)?.tasks.values() ?? [])].flatMap(notUndone)
   const all = outlook
     ? // What needs every node is left out while one is sick.
       outlook.work
@@ -69,7 +66,6 @@ function expectedSteps({ goal, state, outlook }: Preview): Expected[] {
   return [...Map.groupBy(all, ({ step }) => step)]
     .map(([step, alike]) => ({ step, targets: [...new Set(alike.flatMap(({ targets }) => targets))] }))
     .filter(({ targets }) => targets.length > 0)
-    .map((one) => ({ ...one, isOfStages: one.step.operation === 'stage.agents-way-back' }))
 }
 
 /** What the rollback would ask about on its way, if the cluster stays as it is. */
@@ -80,24 +76,21 @@ export const costsOf = ({ outlook }: Pick<Preview, 'outlook'>): string[] => [
 function whatHappens(expected: readonly Expected[], { goal, outlook }: Preview): string[] {
   const { removesCilium, isFlannel } = goal
   const skipsStages = !isFlannel && outlook?.work.some(({ part, ready }) => part.needs === 'all' && ready.length === 0)
-  const has = (id: string) => expected.some(({ step }) => step.stepId === id)
-  const restarted = [
-    ...new Set(expected.flatMap(({ step, targets }) => (step.operation === 'k3s.restart-way-back' ? targets : []))),
-  ]
+  const has = (...places: Place[]) => expected.some(({ step }) => isIn(...places)(step))
+  const restarted = [...new Set(expected.flatMap(({ step, targets }) => (isRestart(step) ? targets : [])))]
   const own = expected.filter(({ step }) => isOwn(step, goal)).map(({ step }) => step.title)
-  const removes = removesCilium && ['cilium-beside', 'cilium-way-back', 'keeper'].some(has)
+  const removes = removesCilium && has('release', 'nodes')
   const lines = [
     skipsStages === true && 'No stage can be undone until every node is healthy.',
-    expected.some(({ isOfStages }) => isOfStages) &&
+    expected.some(({ step }) => restartsAgents(step)) &&
       "Give Cilium its former values, stage by stage. Cilium's agents restart.",
     own.length > 0 && `Undo your own steps: ${firstFew(own, 3)}.`,
     restarted.length > 0 && `Restart K3s with its former flags on ${firstFew(restarted, 4)}.`,
     has('switch') && 'Switch the pods to flannel. No pod restarts.',
-    isFlannel && expected.some(({ step }) => isOfAddresses(step)) && 'Give the LoadBalancer addresses back.',
-    has('cilium-alone') && 'Keep Cilium installed, with the values of the trial.',
+    isFlannel && has('addresses', 'pool') && 'Give the LoadBalancer addresses back.',
+    has('trial-values') && 'Keep Cilium installed, with the values of the trial.',
     removes && 'Remove Cilium.',
-    has('traffic-way-back') &&
-      `${removes || !isFlannel ? 'Test' : 'Remove what the run has left, and test'} the traffic.`,
+    has('traffic') && `${removes || !isFlannel ? 'Test' : 'Remove what the run has left, and test'} the traffic.`,
   ].filter((line) => line !== false)
   const rest = removesCilium ? 'Remove what the run has left.' : 'Finish the earlier rollback. Cilium stays installed.'
   return lines.length > 0 ? lines : [expected.length > 0 ? rest : 'Check every node.']
@@ -120,11 +113,10 @@ function interruptions(preview: Preview, expected: readonly Expected[]): string[
   return lines.length === 0 ? ['no traffic'] : [...new Set(lines)]
 }
 
-function takesMs({ step: { stepId, operation, waves }, targets, isOfStages }: Expected): number {
-  if (operation === 'k3s.restart-way-back')
-    return Math.min(targets.length, waves?.length ?? targets.length) * usualMs.restart
-  if (isOfStages || stepId === 'cilium-alone') return usualMs.stage
-  return stepId === 'cilium-beside' ? usualMs.uninstall : usualMs.step
+function takesMs({ step, targets }: Expected): number {
+  if (isRestart(step)) return Math.min(targets.length, step.waves?.length ?? targets.length) * usualMs.restart
+  if (restartsAgents(step) || step.place === 'trial-values') return usualMs.stage
+  return step.place === 'release' ? usualMs.uninstall : usualMs.step
 }
 
 export function previewText(preview: Preview, { colour, width, verbose }: TextOptions & { verbose: boolean }): string {

@@ -1,4 +1,5 @@
 /** Which runs a rollback undoes, and where it leads. */
+
 import { BlockedError, InputError } from '../base/errors.ts'
 import { ciliumUninstalled } from '../changes/release/uninstalled.ts'
 import { parseFacts } from '../collect/schema.ts'
@@ -6,6 +7,7 @@ import type { Plan } from '../engine/model.ts'
 import { beforeRun, lastInForce, rollbackCommand, rollbackTowards } from '../engine/next-commands.ts'
 import type { RunStore, RunSummary } from '../engine/run-store.ts'
 import { hasNoChanges, type RunState } from '../engine/state.ts'
+import { traitsOf } from '../library/builtin.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { type Goal, goalOf } from '../rollback/rounds/goal.ts'
 import { isSecondMove } from './earlier-releases/second-move.ts'
@@ -22,7 +24,7 @@ export interface PlannedRun {
 
 /** null: the run is undone in reverse order. */
 export const goalOfRun = (run: Pick<PlannedRun, 'plan' | 'facts'>, to: string | null): Goal | null =>
-  isSecondMove(run) ? null : goalOf(run.plan, to)
+  isSecondMove(run) ? null : goalOf(run.plan, to, traitsOf)
 
 export async function plannedRun(store: RunStore, { runId, state }: RunSummary): Promise<PlannedRun> {
   const { plan, facts } = await (await store.openRun(runId)).plan()

@@ -10,6 +10,7 @@ import { openRunStore, type RunFiles, type RunStore, type RunSummary } from '../
 import { isInForce, type RunState } from '../engine/state.ts'
 import { type OpenedInventory, packedChart } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { traitsOf } from '../library/builtin.ts'
 import { beforeSwitch, stepNamed } from '../moves/in-place/checkpoints.ts'
 import { lacksKeeper } from '../moves/in-place/newcomers.ts'
 import { goalOf } from '../rollback/rounds/goal.ts'
@@ -106,7 +107,7 @@ export async function runToGoOn(
 /** The nodes of the plan that the inventory no longer has, if the rollback can do without them. It asks the API whether they are gone. */
 function nodesGone({ nodes }: Inventory, file: PlanFile, to: string | null): string[] {
   const gone = plannedNodes(file).flatMap(({ name }) => (nodes.some((node) => node.name === name) ? [] : name))
-  return gone.length > 0 && goalOf(file.plan, to && stepNamed(file.plan.steps, to)) !== null ? gone : []
+  return gone.length > 0 && goalOf(file.plan, to && stepNamed(file.plan.steps, to), traitsOf) !== null ? gone : []
 }
 
 function afterEdit(run: RunFiles, state: RunState, keys: readonly string[], canGoBack: boolean): string {

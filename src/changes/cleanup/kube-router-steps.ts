@@ -33,7 +33,7 @@ const inPlace = {
 const onEveryNode = { targets: all, order: 'parallel', timeoutMs: minutes(2), when: flannelRuns } as const
 
 export const kubeRouterSteps = {
-  'kube-router-rules': withOptions({ wave: wave.optional() }, (given) =>
+  'kube-router-rules': withOptions({ wave: wave.optional() }, { undoneIn: 'guards' }, (given) =>
     guardedRules({
       ...onNodes(nodesFor(given)),
       effects: ['removes-rules'],

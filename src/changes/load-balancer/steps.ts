@@ -3,7 +3,7 @@
 import { chartVersionOf } from '../../cluster/cilium/standing.ts'
 import { serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { bind, CLUSTER } from '../../engine/model.ts'
-import type { PlanningContext, StepTable } from '../../model/steps/declare.ts'
+import { type PlanningContext, type StepTable, withTraits } from '../../model/steps/declare.ts'
 import { minutes, preflightGate } from '../../model/steps/step.ts'
 import { addressesAnnounced } from './announced.ts'
 import { addressesCanMove, readyForAddresses, servicesReady, wantsAnnouncements } from './checks.ts'
@@ -29,7 +29,7 @@ export const loadBalancerSteps = {
     when: () => wantsAnnouncements(context.inventory) || context.inventory.cilium.loadBalancerPool !== undefined,
   }),
 
-  'addresses-marked': ({ inventory }) => ({
+  'addresses-marked': withTraits({ undoneIn: 'addresses' }, ({ inventory }) => ({
     ...onCluster,
     title: 'Add the labels and annotations that Cilium needs to the Services',
     why: 'Cilium has its own annotations for an address and for sharing it, and selects Services by label.',
@@ -37,7 +37,7 @@ export const loadBalancerSteps = {
     effects: ['moves-addresses'],
     risk: 'none: nothing reads these labels and annotations yet',
     checkedAgainBy: 'addresses-claimed',
-  }),
+  })),
 
   'addresses-ready': ({ inventory }) => ({
     kind: 'gate',
@@ -48,7 +48,7 @@ export const loadBalancerSteps = {
     timeoutMs: minutes(1),
   }),
 
-  'addresses-announced': (context) => ({
+  'addresses-announced': withTraits({ undoneIn: 'addresses' }, (context) => ({
     ...onCluster,
     title: hasMetalLb(context)
       ? 'Let Cilium announce the addresses instead of MetalLB'
@@ -61,13 +61,14 @@ export const loadBalancerSteps = {
     ...(hasMetalLb(context) && {
       outage: { what: 'LoadBalancer addresses, for clients that must ask with ARP', expectedMs: 2_000 },
     }),
-  }),
+  })),
 
   'metallb-off': {
     ...onCluster,
     title: 'Switch MetalLB off',
     why: "Only one program may give addresses to Services. MetalLB's objects stay for a rollback.",
     operation: bind(metalLbOff, () => undefined),
+    undoneIn: 'addresses',
     checksFirst: true,
     risk: 'a new Service gets no address until the next step',
     afterwards: () =>
@@ -83,7 +84,7 @@ export const loadBalancerSteps = {
     timeoutMs: 10_000,
   }),
 
-  'address-pools': (context) => ({
+  'address-pools': withTraits({ undoneIn: 'addresses' }, (context) => ({
     ...onCluster,
     title: "Create Cilium's address pools",
     why: "Cilium's operator is stopped meanwhile, so that it sees all pools at once.",
@@ -100,5 +101,5 @@ export const loadBalancerSteps = {
       afterwards: () =>
         `LoadBalancer Services have new addresses from ${context.inventory.cilium.loadBalancerPool}. ServiceLB is off`,
     }),
-  }),
+  })),
 } satisfies StepTable

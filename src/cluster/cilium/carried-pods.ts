@@ -2,7 +2,7 @@
 
 import type { Finding } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
-import type { Facts } from '../../model/facts/facts.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { type About, about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import type { Sandbox } from '../pods/containerd.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
@@ -160,3 +160,7 @@ export function noPodOnCilium({ nodes }: Facts, move: Move): Finding[] {
         ),
   ]
 }
+
+export const hasEndpoint = (link: string): boolean => /^lxc[0-9a-f]{12}$/.test(link)
+
+export const hasCiliumPods = ({ network }: NodeFacts): boolean => network.links.some(({ name }) => hasEndpoint(name))

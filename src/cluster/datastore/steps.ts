@@ -1,7 +1,7 @@
 import { bind, type Operation } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { includeUnreachable, nodesFor, type StepTable, withOptions } from '../../model/steps/declare.ts'
+import { includeUnreachable, nodesFor, type StepTable, withOptions, withTraits } from '../../model/steps/declare.ts'
 import { minutes, onNodes, preflightGate } from '../../model/steps/step.ts'
 import type { World } from '../../model/steps/world.ts'
 import { backupTaken } from './backup-taken.ts'
@@ -60,11 +60,11 @@ export const backupSteps = {
     operation: bind(etcdSnapshot, () => ({ name: 'cni-migrate' })),
   }),
 
-  'sqlite-backup': ({ inventory }) => ({
+  'sqlite-backup': withTraits({ inLaterRun: 'leftovers' }, ({ inventory }) => ({
     ...onOneServer(inventory, 'sqlite'),
     title: "Copy SQLite's database to this machine with the server token, and check it",
     operation: bind(sqliteBackup, () => ({})),
-  }),
+  })),
 
   /** The first backup may be days old by the end of a trial. It is kept. */
   'fresh-etcd-snapshot': ({ inventory }) => ({
@@ -73,11 +73,11 @@ export const backupSteps = {
     operation: bind(etcdSnapshot, () => ({ name: 'cni-migrate-commit' })),
   }),
 
-  'fresh-sqlite-backup': ({ inventory }) => ({
+  'fresh-sqlite-backup': withTraits({ undoneIn: 'leftovers' }, ({ inventory }) => ({
     ...onOneServer(inventory, 'sqlite'),
     title: "Copy SQLite's database to this machine again, and check it",
     operation: bind(sqliteBackup, () => ({ atCommit: true as const })),
-  }),
+  })),
 
   'database-confirmed': ({ inventory }) => ({
     ...preflightGate({

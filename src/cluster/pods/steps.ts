@@ -9,6 +9,7 @@ const quiet: ChangeBody = {
   title: 'Suspend CronJobs and Flux',
   why: 'New pods would start on a network that is being removed, and Flux would undo changes.',
   operation: bind(cronJobsAndFluxSuspended, () => ({ suspend: true })),
+  undoneIn: 'leftovers',
   risk: 'jobs that are due during the run do not run',
   timeoutMs: minutes(2),
   skippable: 'the move works without this step, but jobs that start meanwhile may fail',
@@ -22,6 +23,8 @@ export const quietSteps = {
     title: 'Resume the CronJobs and Flux objects that this run suspended',
     why: 'migrate resumes only the objects that have its annotation. Others stay as they are.',
     operation: bind(cronJobsAndFluxSuspended, () => ({ suspend: false })),
+    // On the way to flannel, what it has resumed must keep running.
+    undoneIn: 'stages',
     risk: 'none',
   },
 
@@ -30,6 +33,7 @@ export const quietSteps = {
     title: 'Suspend CronJobs while K3s restarts',
     why: 'A Job that ends while K3s restarts on its node counts as failed. So each restart waits until no Job runs there.',
     operation: bind(cronJobsPaused, () => undefined),
+    undoneIn: 'cronjobs',
     risk: 'of the Jobs that are due meanwhile, each CronJob starts only the last, and late',
     timeoutMs: minutes(2),
     skippable: 'the restarts still wait for Jobs, but a new Job may start before the last one has ended',

@@ -99,6 +99,8 @@ export const trafficAfterRollbackSteps = {
       how: 'test the traffic paths that worked before the run, as migrate verify does',
       run: (world, _target, _note, task) => trafficWorks(world, task),
     }),
+    undoneIn: 'traffic',
+    inLaterRun: 'stages',
     undoWhileDown: 'waits',
     timeoutMs: 2 * longestMs,
   }),

@@ -9,6 +9,7 @@ const measure: ChangeBody = {
   title: 'Probe chosen pairs of pods until the end',
   why: 'The run measures for how long each probed pod is unreachable.',
   operation: bind(measuring, () => ({ running: true })),
+  undoNeeds: 'all-nodes',
   undoWhileDown: 'waits',
   targets: () => [CLUSTER],
   order: 'serial',
@@ -36,8 +37,8 @@ export const outageSteps = {
     saveAs: 'before',
   },
 
-  measure: { ...measure, effects: ['measures-traffic'] },
-  measured,
+  measure: { ...measure, effects: ['measures-traffic'], undoneIn: 'probes' },
+  measured: { ...measured, undoneIn: 'measuring', inLaterRun: 'stages' },
 
   /** A trial may last for days. Its rollback must switch back first, so it is not measured. */
   'switch-measured': {
@@ -45,7 +46,7 @@ export const outageSteps = {
     operation: { ...measured.operation, undo: { notNeeded: 'the results are kept' } },
   },
 
-  'measure-commit': measure,
+  'measure-commit': { ...measure, undoneIn: 'leftovers' },
 
   'evidence-after': {
     kind: 'record',

@@ -2,11 +2,13 @@
  * How our own steps are declared: in a table, under their id. A runbook names a step by that id too, so the id is its only
  * name.
  */
+
 import { z } from 'zod'
 import { bind, type Operation, type Plan } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
-import type { Change, ChangeBody, GateBody, Recording } from './step.ts'
+import type { ChangeBody, GateBody, Recording } from './step.ts'
+import type { Traits } from './traits.ts'
 import type { World } from './world.ts'
 
 export interface PlanningContext {
@@ -19,7 +21,7 @@ export interface PlanningContext {
 
 export type StepBody = ChangeBody | GateBody | Omit<Recording, 'id'>
 
-export interface WithOptions<Shape extends z.ZodRawShape, Body> {
+export interface WithOptions<Shape extends z.ZodRawShape, Body> extends Traits {
   options: z.ZodObject<Shape, z.core.$strict>
   body(given: PlanningContext & z.output<z.ZodObject<Shape>>): Body
 }
@@ -30,10 +32,19 @@ export type Declaration =
 export type StepTable = Readonly<Record<string, Declaration>>
 
 /** Options have a schema because Node runs a person's runbook without checking its types. */
-export const withOptions = <Shape extends z.ZodRawShape, Body extends StepBody>(
+export function withOptions<Shape extends z.ZodRawShape, Body extends StepBody>(
   shape: Shape,
-  body: WithOptions<Shape, Body>['body'],
-): WithOptions<Shape, Body> => ({ options: z.strictObject(shape), body })
+  ...rest: [body: WithOptions<Shape, Body>['body']] | [traits: Traits, body: WithOptions<Shape, Body>['body']]
+): WithOptions<Shape, Body> {
+  const [traits, body] = rest.length === 1 ? [{}, ...rest] : rest
+  return { ...traits, options: z.strictObject(shape), body }
+}
+
+/** Traits are read without a context, so they can't stand in what a function returns. */
+export const withTraits = <Body extends StepBody>(
+  traits: Traits,
+  body: (context: PlanningContext) => Body,
+): ((context: PlanningContext) => Body) => Object.assign((context: PlanningContext) => body(context), traits)
 
 export type RollbackBody = ChangeBody & { operation: { actsOnlyOnRollback: true } }
 
@@ -43,8 +54,17 @@ export const rollbackOnly = <Note>({
   operation,
   ...rest
 }: Pick<
-  Change,
-  'title' | 'why' | 'targets' | 'order' | 'waves' | 'timeoutMs' | 'when' | 'undoWhileDown' | 'undoEffects'
+  ChangeBody,
+  | 'title'
+  | 'why'
+  | 'targets'
+  | 'order'
+  | 'waves'
+  | 'timeoutMs'
+  | 'when'
+  | 'undoWhileDown'
+  | 'undoEffects'
+  | keyof Traits
 > & {
   operation: Operation<Facts, World, undefined, Note> & { actsOnlyOnRollback: true }
 }): RollbackBody => ({

@@ -1,5 +1,6 @@
 import { type ChangeStep, CLUSTER, type GateStep, type RecordStep } from '../../engine/model.ts'
 import type { Facts } from '../facts/facts.ts'
+import type { Traits } from './traits.ts'
 import type { World } from './world.ts'
 
 export type Change = ChangeStep<Facts, World>
@@ -7,7 +8,7 @@ export type Gate = GateStep<Facts>
 export type Recording = RecordStep<Facts>
 
 /** A step without the id, which is its key in a table of steps. */
-export type ChangeBody = Omit<Change, 'id'>
+export type ChangeBody = Omit<Change, 'id'> & Traits
 export type GateBody = Omit<Gate, 'id'>
 
 export const all = (facts: Facts): string[] => Object.keys(facts.nodes)

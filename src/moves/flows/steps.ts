@@ -1,5 +1,5 @@
 import { bind } from '../../engine/model.ts'
-import type { StepTable } from '../../model/steps/declare.ts'
+import { type StepTable, withTraits } from '../../model/steps/declare.ts'
 import { minutes, onEveryNode, preflightGate } from '../../model/steps/step.ts'
 import { recordingEnded } from '../../traffic/flows/recorder.ts'
 import { unwatched, watched } from '../../traffic/flows/watcher.ts'
@@ -37,7 +37,7 @@ export const flowSteps = {
     when: () => context.facts.flows !== undefined,
   }),
 
-  'flows-watched': (context) => ({
+  'flows-watched': withTraits({ undoneIn: 'leftovers' }, (context) => ({
     ...onEveryNode,
     title: 'Record which flows work on Cilium, and which it drops',
     why: "migrate verify and the check before the commit (flannel's removal) use this record. The nodes keep recording while your machine is off.",
@@ -46,11 +46,11 @@ export const flowSteps = {
     risk: "the recording uses a few percent of a CPU core on each node, partly in Cilium's agent",
     timeoutMs: minutes(2),
     when: () => watchesFlows(context),
-  }),
+  })),
 
   'flows-hold': (context) => ({ ...trafficGate(context.inventory, []), when: () => watchesFlows(context) }),
 
-  'flows-unwatched': (context) => ({
+  'flows-unwatched': withTraits({ undoneIn: 'marks', undoNeeds: 'api' }, (context) => ({
     ...onEveryNode,
     title: 'Stop recording flows',
     why: 'The move leaves nothing on the nodes. migrate report still shows the last result.',
@@ -58,5 +58,5 @@ export const flowSteps = {
     risk: 'none',
     timeoutMs: minutes(2),
     when: () => watchesFlows(context),
-  }),
+  })),
 } satisfies StepTable

@@ -8,7 +8,7 @@ import { whilePodsChange } from '../../cluster/pods/starting.ts'
 import { isEarlierRelease } from '../../engine/formats.ts'
 import { bind } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import type { PlanningContext, StepTable } from '../../model/steps/declare.ts'
+import { type PlanningContext, type StepTable, withTraits } from '../../model/steps/declare.ts'
 import { all, minutes, onCluster, onEveryNode, preflightGate } from '../../model/steps/step.ts'
 import { podsAdopted } from './adopted.ts'
 import {
@@ -74,13 +74,14 @@ export const handoverSteps = {
     title: 'Record in the cluster that the pods use flannel',
     why: 'Every node reads from this record which network to use, even if your machine is disconnected.',
     operation: bind(decisionMade, () => undefined),
+    undoneIn: 'decision',
     // A node that returns learns from it that flannel carries the pods.
     undoWhileDown: 'waits',
     risk: 'none',
     timeoutMs: minutes(1),
   },
 
-  keeper: (context) => ({
+  keeper: withTraits({ remains: ({ handover }) => Boolean(handover) }, (context) => ({
     ...onEveryNode,
     title: "Start a service on each node that keeps the pods' routes on flannel",
     why: "Cilium's agent writes routes for the same addresses. If migrate does not confirm the switch to Cilium, the service also switches its node back to flannel.",
@@ -89,7 +90,7 @@ export const handoverSteps = {
     risk: 'none: packets take the same routes as before',
     // Each node may be sent the program, all through this machine's line.
     timeoutMs: minutes(10),
-  }),
+  })),
 
   'room-for-flannel': {
     kind: 'gate',
@@ -148,6 +149,7 @@ export const handoverSteps = {
     title: 'Switch all nodes to Cilium at the same moment',
     why: 'flannel and kube-router stay ready as a fallback, and K3s is not touched. A rollback switches back in seconds.',
     operation: bind(switched, () => undefined),
+    undoneIn: 'switch',
     effects: ['switches-pods'],
     undoEffects: () => ['switches-back'],
     risk: "if Cilium drops traffic that worked on flannel, that traffic is lost until migrate's probes notice and the nodes switch back",
@@ -166,7 +168,7 @@ export const handoverSteps = {
     takesMs: 5_000,
   },
 
-  commit: ({ facts }) => ({
+  commit: withTraits({ undoneIn: 'commit', remains: ({ handover }) => handover?.committed }, ({ facts }) => ({
     ...onEveryNode,
     title: 'End the trial: the nodes stay on Cilium',
     why: 'The next steps remove flannel. To test Cilium for longer, stop here.',
@@ -176,9 +178,9 @@ export const handoverSteps = {
     risk: 'you can no longer switch back to flannel within seconds',
     pointOfNoReturn: 'a rollback takes minutes and restarts K3s on every node, but no pod',
     timeoutMs: minutes(10),
-  }),
+  })),
 
-  'keeper-gone': (context) => ({
+  'keeper-gone': withTraits({ undoneIn: 'keeper' }, (context) => ({
     ...onEveryNode,
     title: "Remove the service cni-migrate-handover, which maintained the pods' routes, and its files",
     why: "Cilium's own routes now do the same job.",
@@ -186,13 +188,15 @@ export const handoverSteps = {
     risk: 'none',
     // Its undo sends the program again.
     timeoutMs: minutes(10),
-  }),
+  })),
 
   'decision-gone': {
     ...onCluster,
     title: 'Remove the record of which network the pods use',
     why: 'No node reads that record any more.',
     operation: bind(decisionGone, () => undefined),
+    undoneIn: 'marks',
+    undoNeeds: 'api',
     risk: 'none',
     timeoutMs: minutes(1),
   },

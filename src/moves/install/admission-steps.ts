@@ -96,6 +96,8 @@ export const admissionSteps = {
     title: 'Remove the labels that allowed Cilium on some nodes only',
     why: 'Cilium runs on every node now, also on nodes that join later.',
     operation: bind(nodeLabelsAbsent, () => ({ ...admittedLabel, ...onCiliumLabel })),
+    undoneIn: 'trial-marks',
+    undoNeeds: 'api',
     risk: 'none',
     timeoutMs: minutes(2),
   },

@@ -6,7 +6,7 @@ import { ciliumInstalled, isUninstalledByUndo } from '../../changes/release/inst
 import { plannedChart } from '../../changes/release/installers.ts'
 import { jobImagesOn } from '../../changes/release/job-image.ts'
 import { changesValues } from '../../changes/release/values-set.ts'
-import { podsOnCilium } from '../../cluster/cilium/carried-pods.ts'
+import { hasCiliumPods, podsOnCilium } from '../../cluster/cilium/carried-pods.ts'
 import { flannelRuns } from '../../cluster/flannel/flags.ts'
 import { cniPortmap, cniSeeded } from '../../cluster/host/cni-files.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
@@ -36,6 +36,7 @@ import {
   rollbackOnly,
   type StepTable,
   withOptions,
+  withTraits,
 } from '../../model/steps/declare.ts'
 import { all, type ChangeBody, minutes, onCluster, onEveryNode } from '../../model/steps/step.ts'
 import { holdingNewPods } from '../gentle-restart/new-pods.ts'
@@ -88,7 +89,7 @@ const nodeConfig = (inventory: Inventory, { there }: { there: boolean }) => ({
 })
 
 export const installSteps = {
-  images: (context) => ({
+  images: withTraits({ undoneIn: 'images' }, (context) => ({
     ...onEveryNode,
     title: "Pull Cilium's images on every node",
     why: 'No image can be pulled while the pod network is down.',
@@ -103,12 +104,13 @@ export const installSteps = {
     takesMs: 60_000,
     skippable: 'Cilium then pulls its images when it starts, which takes longer',
     when: flannelRuns,
-  }),
+  })),
 
   'cilium-way-back': rollbackOnly({
     title: 'remove what Cilium left on the nodes',
     why: "Cilium's interfaces, rules and files stay on the nodes after Cilium is uninstalled.",
     operation: ciliumRollback,
+    remains: hasCiliumPods,
     undoWhileDown: 'goes-on',
     targets: all,
     order: 'parallel',
@@ -117,25 +119,28 @@ export const installSteps = {
   }),
 
   /** `nodeByNode`: both networks carry pods for a while. */
-  'cilium-beside': withOptions({ nodeByNode, policies }, ({ inventory, nodeByNode, policies }) =>
-    guardedInstall({
-      ...onCluster,
-      title: `Install Cilium beside flannel on ${canaryText(inventory)}, while all pods stay on flannel`,
-      why: 'If Cilium cannot start, you find out now, while everything still runs on flannel.',
-      operation: ciliumAt(
-        inventory,
-        inventory.cilium.move.kind === 'in-place' ? 'trial' : nodeByNode ? 'node-by-node' : 'beside',
-        policies,
-      ),
-      afterwards: (facts) => rangeChange(facts, inventory),
-      ...installs('runs-beside-flannel'),
-      // The release runs agents only on nodes with the label, so the others can be cleaned while it stays.
-      undoWhileDown: 'waits',
-      risk: 'a Cilium agent that crashes could cut its node off the network',
-      timeoutMs: minutes(10),
-      takesMs: 20_000,
-      when: flannelRuns,
-    }),
+  'cilium-beside': withOptions(
+    { nodeByNode, policies },
+    { undoneIn: 'release' },
+    ({ inventory, nodeByNode, policies }) =>
+      guardedInstall({
+        ...onCluster,
+        title: `Install Cilium beside flannel on ${canaryText(inventory)}, while all pods stay on flannel`,
+        why: 'If Cilium cannot start, you find out now, while everything still runs on flannel.',
+        operation: ciliumAt(
+          inventory,
+          inventory.cilium.move.kind === 'in-place' ? 'trial' : nodeByNode ? 'node-by-node' : 'beside',
+          policies,
+        ),
+        afterwards: (facts) => rangeChange(facts, inventory),
+        ...installs('runs-beside-flannel'),
+        // The release runs agents only on nodes with the label, so the others can be cleaned while it stays.
+        undoWhileDown: 'waits',
+        risk: 'a Cilium agent that crashes could cut its node off the network',
+        timeoutMs: minutes(10),
+        takesMs: 20_000,
+        when: flannelRuns,
+      }),
   ),
 
   'cni-seed': ({ inventory }) => ({
@@ -236,7 +241,7 @@ export const installSteps = {
   ),
 
   /** After a move in place, in which policies were enforced from the start. */
-  'cilium-alone': (context) => {
+  'cilium-alone': withTraits({ undoneIn: 'trial-values' }, (context) => {
     const step = {
       ...onCluster,
       title: 'Give Cilium its final values, without the settings that it needed beside flannel',
@@ -250,7 +255,7 @@ export const installSteps = {
       isInTurn ? guardedAgents({ ...step, ...agentsInTurn(context.inventory) }) : installedInWaves(context, step),
       'agents',
     )
-  },
+  }),
 
   /** Only after a move node by node, in which Cilium used K3s' own CNI directories. */
   'former-cni': {

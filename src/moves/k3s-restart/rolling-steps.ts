@@ -1,8 +1,10 @@
 import { z } from 'zod'
+import { purgeOf } from '../../changes/cleanup/purge.ts'
 import { addressesAway } from '../../changes/load-balancer/outage.ts'
 import { membersUp, needsEveryMember } from '../../cluster/datastore/health.ts'
 import { belowQuorum } from '../../cluster/datastore/quorum.ts'
-import { withoutFlannel } from '../../cluster/flannel/flags.ts'
+import { switchesFlannelOff, withoutFlannel } from '../../cluster/flannel/flags.ts'
+import { runsFlannel } from '../../cluster/k3s/facts.ts'
 import { k3sFlags } from '../../cluster/k3s/flags.ts'
 import { kubeProxyRuns, serviceLbRuns, withoutKubeProxy, withoutServiceLb } from '../../cluster/k3s/service-flags.ts'
 import { bind, CLUSTER, type Effect, type Outage } from '../../engine/model.ts'
@@ -10,8 +12,16 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { isPlannedWithoutWaves } from '../../model/earlier-releases/waves.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { announcements } from '../../model/steps/announcements.ts'
-import { type PlanningContext, policies, rollbackOnly, type StepTable, withOptions } from '../../model/steps/declare.ts'
+import {
+  type PlanningContext,
+  policies,
+  rollbackOnly,
+  type StepTable,
+  withOptions,
+  withTraits,
+} from '../../model/steps/declare.ts'
 import { type ChangeBody, minutes, nodesOfRole, onNodes } from '../../model/steps/step.ts'
+import type { Traits } from '../../model/steps/traits.ts'
 import { holdingNewPods } from '../gentle-restart/new-pods.ts'
 import { servicesKept, servicesReleased } from '../gentle-restart/services-kept.ts'
 import { inWaves } from '../waves/in-waves.ts'
@@ -186,10 +196,14 @@ function restartWithoutServiceLb(context: PlanningContext): ChangeBody {
   }
 }
 
-const holding =
-  <Step extends ChangeBody>(step: (context: PlanningContext) => Step) =>
-  (context: PlanningContext): Step =>
-    holdingNewPods(step(context), 'K3s')
+/** On the way to flannel, the commit's restart serves the stages too. */
+const ofCommit = <Step extends ChangeBody>(step: (context: PlanningContext) => Step) =>
+  withTraits({ undoneIn: 'restarts', remains: (node) => !runsFlannel(node) }, (context) =>
+    holdingNewPods(step(context), 'K3s'),
+  )
+
+/** Of a stage's flags, only kube-proxy's rules show anything. */
+const withKubeProxy: Traits = { undoneIn: 'stage-restarts', remains: (node) => purgeOf(node, 'kube-proxy') === null }
 
 const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial', timeoutMs: minutes(3) } as const
 
@@ -198,6 +212,7 @@ const keepServices: ChangeBody = {
   title: 'Let Services keep their pods while K3s restarts',
   why: 'Up to Kubernetes 1.34, a restarted kubelet reports pods as not ready until it has probed them. A Service with no pod on another node would refuse its clients.',
   operation: bind(servicesKept, () => undefined),
+  undoneIn: 'services',
   risk: 'during the restart of its node, a Service whose pods are all on that node also sends clients to a pod that fails',
 }
 
@@ -206,6 +221,8 @@ const releaseServices: ChangeBody = {
   title: 'Let Services drop pods that are not ready again',
   why: 'Each restart of K3s also removes publishNotReadyAddresses from the Services again, unless the restart was interrupted.',
   operation: bind(servicesReleased, () => undefined),
+  // Plans of earlier releases name an undo for it.
+  undoneIn: 'stages',
   risk: 'none',
 }
 
@@ -218,9 +235,9 @@ export const rollingSteps = {
   'services-kept': keepServices,
   'services-released': releaseServices,
 
-  'policies-off-agents-back': restartOnRollback(policiesOff, 'agent'),
-  'policies-off-servers-back': restartOnRollback(policiesOff, 'server'),
-  'policies-off-flags': setFlags(policiesOff),
+  'policies-off-agents-back': withTraits({ undoneIn: 'stage-restarts' }, restartOnRollback(policiesOff, 'agent')),
+  'policies-off-servers-back': withTraits({ undoneIn: 'stage-restarts' }, restartOnRollback(policiesOff, 'server')),
+  'policies-off-flags': withTraits({ undoneIn: 'flags' }, setFlags(policiesOff)),
   'policies-off-servers': withOptions({ policies }, (given) => ({
     ...restartServers(policiesOff)(given),
     risk: `a server may not come up again. The run then stops. Until its rules are removed, ${announcements['stale-refusals']}`,
@@ -228,24 +245,24 @@ export const rollingSteps = {
   })),
   'policies-off-agents': restartAgents(policiesOff),
 
-  'flannel-off-agents-back': restartOnRollback(flannelOff, 'agent'),
-  'flannel-off-servers-back': restartOnRollback(flannelOff, 'server'),
-  'flannel-off-flags': setFlags(flannelOff),
+  'flannel-off-agents-back': withTraits({ undoneIn: 'stage-restarts' }, restartOnRollback(flannelOff, 'agent')),
+  'flannel-off-servers-back': withTraits({ undoneIn: 'stage-restarts' }, restartOnRollback(flannelOff, 'server')),
+  'flannel-off-flags': withTraits({ undoneIn: 'flags' }, setFlags(flannelOff)),
   'flannel-off-servers': restartServers(flannelOff),
   'flannel-off-agents': restartAgents(flannelOff),
 
-  'commit-agents-back': holding(restartOnRollback(commit, 'agent')),
-  'commit-servers-back': holding(restartOnRollback(commit, 'server')),
-  'commit-flags': setFlags(commit),
-  'commit-servers': holding(restartServers(commit)),
-  'commit-agents': holding(restartAgents(commit)),
+  'commit-agents-back': ofCommit(restartOnRollback(commit, 'agent')),
+  'commit-servers-back': ofCommit(restartOnRollback(commit, 'server')),
+  'commit-flags': withTraits({ undoneIn: 'flags', remains: switchesFlannelOff }, setFlags(commit)),
+  'commit-servers': ofCommit(restartServers(commit)),
+  'commit-agents': ofCommit(restartAgents(commit)),
 
   'kube-proxy-off-kept': { ...keepServices, when: kubeProxyRuns },
   'kube-proxy-off-released': { ...releaseServices, when: kubeProxyRuns },
-  'kube-proxy-off-agents-back': restartOnRollback(kubeProxyOff, 'agent'),
-  'kube-proxy-off-servers-back': restartOnRollback(kubeProxyOff, 'server'),
+  'kube-proxy-off-agents-back': withTraits(withKubeProxy, restartOnRollback(kubeProxyOff, 'agent')),
+  'kube-proxy-off-servers-back': withTraits(withKubeProxy, restartOnRollback(kubeProxyOff, 'server')),
   /** `again`: an earlier step of the run has edited the same files. */
-  'kube-proxy-off-flags': withOptions({ again }, (given) =>
+  'kube-proxy-off-flags': withOptions({ again }, { undoneIn: 'flags' }, (given) =>
     setFlags({ ...kubeProxyOff, ...(given.again && { again: true }) })(given),
   ),
   'kube-proxy-off-servers': restartServers(kubeProxyOff),
@@ -253,7 +270,7 @@ export const rollingSteps = {
 
   'servicelb-off-kept': { ...keepServices, when: serviceLbRuns },
   'servicelb-off-released': { ...releaseServices, when: serviceLbRuns },
-  'servicelb-off-servers-back': restartOnRollback(serviceLbOff, 'server'),
-  'servicelb-off-flags': setFlags(serviceLbOff),
+  'servicelb-off-servers-back': withTraits({ undoneIn: 'servicelb' }, restartOnRollback(serviceLbOff, 'server')),
+  'servicelb-off-flags': withTraits({ undoneIn: 'servicelb' }, setFlags(serviceLbOff)),
   'servicelb-off-servers': restartWithoutServiceLb,
 } satisfies StepTable

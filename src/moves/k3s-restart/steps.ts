@@ -97,7 +97,7 @@ export const k3sSteps = {
     availability: membersUp((count) => `0 of ${count} at its end (announced outage)`),
   })),
 
-  flags: withOptions({ flannel }, ({ inventory, flannel: { title, wanted, flannel } }) => ({
+  flags: withOptions({ flannel }, { undoneIn: 'flags' }, ({ inventory, flannel: { title, wanted, flannel } }) => ({
     ...onNodes(() => serversOf(inventory)),
     title,
     why: 'Flags go into a drop-in file, which takes precedence; an argument of K3s is edited in the unit. Agents need no change.',

@@ -2,7 +2,7 @@ import { jobImagesOn } from '../../changes/release/job-image.ts'
 import { flannelRuns } from '../../cluster/flannel/flags.ts'
 import { imagesPresent } from '../../cluster/pods/images-present.ts'
 import { bind } from '../../engine/model.ts'
-import { type StepTable, withOptions } from '../../model/steps/declare.ts'
+import { type StepTable, withOptions, withTraits } from '../../model/steps/declare.ts'
 import { minutes, onEveryNode, preflightGate } from '../../model/steps/step.ts'
 import { valuesFit } from './chart-checks.ts'
 import { objectsThere } from './chart-needs.ts'
@@ -35,7 +35,7 @@ export const chartSteps = {
     }
   }),
 
-  'stage-images': (context) => ({
+  'stage-images': withTraits({ undoneIn: 'images' }, (context) => ({
     ...onEveryNode,
     title: 'Pull the images that your values add, on every node',
     why: 'A registry that is down must not stop the run half-way.',
@@ -48,5 +48,5 @@ export const chartSteps = {
     timeoutMs: minutes(15),
     takesMs: 60_000,
     skippable: 'the images are then pulled when their pods start',
-  }),
+  })),
 } satisfies StepTable

@@ -30,6 +30,7 @@ const kubeProxyRules: ChangeBody = guardedRules({
   title: "Remove kube-proxy's rules",
   why: 'K3s leaves these rules behind, and nothing updates them. The stale rules would send connections from the node to pods that are gone.',
   operation: purgedForGood('kube-proxy', 'kube-proxy writes its rules again when the rollback restarts K3s with it'),
+  undoneIn: 'guards',
   risk: 'none: Cilium serves every Service by now',
   timeoutMs: minutes(2),
 })

@@ -108,13 +108,13 @@ function masqueradeRule({ inventory, facts, stage }: PlanningContext & { stage: 
 }
 
 export const masqueradingSteps = {
-  'stage-rule-added': withOptions({ stage }, (given) => ({
+  'stage-rule-added': withOptions({ stage }, { undoneIn: 'leftovers' }, (given) => ({
     ...masqueradeRule(given, true),
     title: "Add a temporary rule that masquerades the pods' packets",
     why: 'A Cilium agent removes its own iptables rule seconds before its eBPF programs start to masquerade.',
   })),
 
-  'stage-rule-gone': withOptions({ stage }, (given) => ({
+  'stage-rule-gone': withOptions({ stage }, { undoneIn: 'leftovers' }, (given) => ({
     ...masqueradeRule(given, false),
     title: 'Delete the temporary masquerading rule',
     why: "Cilium's programs masquerade on every node now.",

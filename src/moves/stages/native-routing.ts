@@ -102,7 +102,7 @@ const routesCopy = ({ stage }: PlanningContext & { stage: Stage }, what: 'add' |
   }) as const
 
 export const nativeRoutingSteps = {
-  'stage-routes-copied': withOptions({ stage }, (given) =>
+  'stage-routes-copied': withOptions({ stage }, { undoneIn: 'stages' }, (given) =>
     rollbackOnly({
       ...routesCopy(given, 'add'),
       title: "keep the routes to other nodes' pods while the agents restart",
@@ -110,7 +110,7 @@ export const nativeRoutingSteps = {
     }),
   ),
 
-  'stage-routes-gone': withOptions({ stage }, (given) =>
+  'stage-routes-gone': withOptions({ stage }, { undoneIn: 'routes' }, (given) =>
     rollbackOnly({
       ...routesCopy(given, 'delete'),
       title: "delete the temporary copy of the routes to other nodes' pods",

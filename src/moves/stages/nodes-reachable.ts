@@ -10,7 +10,7 @@ import { lackingValues } from '../../cluster/values/node-addresses.ts'
 import { edited, markedFor, markOf } from '../../cluster/values/routing-values.ts'
 import { bind, type Operation, type TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import type { StepTable } from '../../model/steps/declare.ts'
+import { type StepTable, withTraits } from '../../model/steps/declare.ts'
 import { minutes, onCluster, preflightGate } from '../../model/steps/step.ts'
 import { readKube, type World } from '../../model/steps/world.ts'
 import { agentRestartMs } from '../waves/agents.ts'
@@ -71,7 +71,7 @@ export const nodesReachableSteps = {
       check: (facts) => configEditsKept(facts),
     }),
 
-  'nodes-reachable': (context) =>
+  'nodes-reachable': withTraits({ undoneIn: 'stages' }, (context) =>
     guardedAgents({
       ...onCluster,
       title: 'Let pods reach the nodes whose addresses ServiceLB publishes',
@@ -83,4 +83,5 @@ export const nodesReachableSteps = {
       timeoutMs: minutes(10) + context.inventory.nodes.length * 30_000,
       takesMs: 20_000 + wavesTakeMs(inWaves(context.inventory, { isChecked: false }), context.facts, agentRestartMs),
     }),
+  ),
 } satisfies StepTable

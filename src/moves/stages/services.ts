@@ -123,7 +123,7 @@ export const servicesSteps = {
     timeoutMs: 10_000,
   }),
 
-  'stage-devices-freed': withOptions({ stage }, (given) =>
+  'stage-devices-freed': withOptions({ stage }, { undoneIn: 'stages' }, (given) =>
     rollbackOnly({
       title: "let kube-proxy serve external clients before Cilium's agents restart",
       why: 'When a Cilium agent restarts, it stops translating replies seconds before it stops forwarding requests.',

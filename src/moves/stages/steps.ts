@@ -121,7 +121,7 @@ export const stageSteps = {
       check: (now) => [...stagesFit(context, now), ...fileSafeAlone(context)],
     }),
 
-  'stage-portmap-back': withOptions({ stage }, (given) =>
+  'stage-portmap-back': withOptions({ stage }, { undoneIn: 'host-ports' }, (given) =>
     rollbackOnly({
       title: 'let portmap serve host ports again',
       why: 'While kube-proxy runs, Cilium serves no host ports.',
@@ -133,9 +133,11 @@ export const stageSteps = {
     }),
   ),
 
-  'stage-sysctls-back': withOptions({ stage }, ({ stage }) => sysctlsRollback(stage.before, stage.values)),
+  'stage-sysctls-back': withOptions({ stage }, { undoneIn: 'leftovers' }, ({ stage }) =>
+    sysctlsRollback(stage.before, stage.values),
+  ),
 
-  'stage-agents-back': withOptions({ stage }, (given) =>
+  'stage-agents-back': withOptions({ stage }, { undoneIn: 'stages' }, (given) =>
     rollbackOnly({
       title: "restart Cilium's operator and agents with their former values",
       why: 'The operator and the agents read their values only when they start, so the former values must be back first.',
@@ -147,7 +149,7 @@ export const stageSteps = {
     }),
   ),
 
-  'stage-values': withOptions({ stage }, (given) => ({
+  'stage-values': withOptions({ stage }, { undoneIn: 'stages' }, (given) => ({
     ...onCluster,
     title: "Change the release's values without restarting its agents",
     why: given.stage.isTested
@@ -176,7 +178,7 @@ export const stageSteps = {
     takesMs: 10_000,
   })),
 
-  'stage-agents': withOptions({ stage, wave }, (given) =>
+  'stage-agents': withOptions({ stage, wave }, { undoneIn: 'guards' }, (given) =>
     guardedAgents(
       {
         ...onNodes(nodesFor(given)),
@@ -203,7 +205,7 @@ export const stageSteps = {
 
   'stage-served': withOptions({ stage, wave }, servedAsBefore),
 
-  'stage-portmap': withOptions({ stage }, (given) =>
+  'stage-portmap': withOptions({ stage }, { undoneIn: 'guards' }, (given) =>
     guardedRules({
       ...onEveryNode,
       title: "Remove portmap's rules",

@@ -1,18 +1,17 @@
 /** What each node still lacks, and which actions are safe now. order.ts has the order. Pure. */
-import { CLUSTER, type Finding, type PlannedStep } from '../../engine/model.ts'
+import { CLUSTER, type Finding } from '../../engine/model.ts'
 import type { Action, Decision, Question } from '../../engine/rounds-model.ts'
 import { isInForce, notUndone, type RunState } from '../../engine/state.ts'
-import type { Goal } from './goal.ts'
-import { isRestart } from './kinds.ts'
+import { type Goal, isOwn, isRestart, type Placed } from './goal.ts'
 import { isHealthy, type Observed } from './observed.ts'
-import { isOwn, order, type Part } from './order.ts'
+import { order, type Part } from './order.ts'
 import { leftBehind, type Round, type Task } from './round.ts'
 
 /** How long the rollback waits for one thing before it continues without it. */
 export const patienceMs = 120_000
 
 /** What a step has done since the last rollback that finished, on the cluster and on the nodes that answer. */
-function tasksOf({ nodes }: Observed, state: RunState, step: PlannedStep): Task[] {
+function tasksOf({ nodes }: Observed, state: RunState, step: Placed): Task[] {
   const own = state.steps.get(step.stepId)
   if (own === undefined || (own.status === 'undone' && !isInForce(state, step.stepId))) return []
   return [...own.tasks.values()].flatMap(({ target, intents }) => {
@@ -28,7 +27,7 @@ export const wouldHarm = ({ noRestart }: Observed, task: Task): Finding | undefi
   isRestart(task.step) ? noRestart.get(targetOf(task)) : undefined
 
 /** A step that a round still needs. `ready`: the tasks that it may do now. */
-export type Work = { part: Part; step: PlannedStep; needed: Task[]; ready: Task[]; round: Round }
+export type Work = { part: Part; step: Placed; needed: Task[]; ready: Task[]; round: Round }
 
 export interface Memory {
   /** The step that this command has undone last, if that worked. */
@@ -45,10 +44,13 @@ function waitsForOwnStep({ goal, state, stuck, silent }: Round, { step, node }: 
   const isOpenOn = (stepId: string, target: string): boolean =>
     notUndone(state.steps.get(stepId)?.tasks.get(target) ?? { intents: [] }).length > 0
   const later = goal.steps.slice(0, goal.steps.indexOf(step)).filter((one) => isOwn(one, goal))
-  return later.some(
-    ({ stepId }) => stuck.has(stepId) || (!node && [...silent.keys()].some((name) => isOpenOn(stepId, name))),
-  )
+  return later.some((one) => stuck.has(one) || (!node && silent.keys().some((name) => isOpenOn(one.stepId, name))))
 }
+
+const isLeft = (_round: Round, { step, node, isOpen }: Task) => isOpen || (node && step.traits.remains?.(node))
+
+const hasItsNeeds = ({ kube, silent }: Round, { step: { traits } }: Task): boolean =>
+  traits.undoNeeds === undefined || (traits.undoNeeds === 'api' ? kube !== null : silent.size === 0)
 
 /** Walks the order from top to bottom. Once it has met work that is ready, the rest is only a forecast. */
 export function* survey(
@@ -59,21 +61,21 @@ export function* survey(
 ): Generator<Work> {
   let round: Round = { ...observed, goal, state, behind: new Set(), stuck: new Set(), lastUndone }
   for (const part of order) {
-    const { isNeeded = (_round, { isOpen }) => isOpen, isSafe = () => true } = part
+    const { isNeeded = isLeft, isSafe = () => true } = part
     const isLeftOut = (task: Task): boolean => part.needs === 'node' && round.behind.has(targetOf(task))
     let isHalted = false
     for (const step of goal.steps.filter((one) => part.has(one, goal))) {
       const needed = tasksOf(observed, state, step).filter((task) => isNeeded(round, task))
       const ready = needed
         .filter((task) => !isHalted && !isLeftOut(task) && !waitsForOwnStep(round, task) && !wouldHarm(round, task))
-        .filter((task) => mayTry(step.stepId, targetOf(task)) && isSafe(round, task))
+        .filter((task) => mayTry(step.stepId, targetOf(task)) && hasItsNeeds(round, task) && isSafe(round, task))
       if (needed.length > 0) yield { part, step, needed, ready, round }
       if (ready.length === needed.length) continue
 
       isHalted = part.needs === 'all'
       const holdsNodes = part.needs === 'node' && !isOwn(step, goal)
       const behind = needed.flatMap((task) => (holdsNodes && !ready.includes(task) && task.node?.name) || [])
-      round = { ...round, behind: new Set([...round.behind, ...behind]), stuck: new Set([...round.stuck, step.stepId]) }
+      round = { ...round, behind: new Set([...round.behind, ...behind]), stuck: new Set([...round.stuck, step]) }
     }
   }
 }

@@ -9,7 +9,7 @@ import { firstFew } from '../../model/steps/finding.ts'
 import { openedText } from '../../moves/in-place/facts.ts'
 import { cordonedText } from './cordon.ts'
 import { targetOf } from './decide.ts'
-import type { Goal } from './goal.ts'
+import { type Goal, isIn } from './goal.ts'
 import { cordoned, isListed, mostLines, nodeRows, notRestartedText, whatIsBroken, whereThePodsAre } from './in-words.ts'
 import type { Outlook, RunOnWorld } from './look.ts'
 import { hasStrayPods, hasSwitched, isHealthy, isReady, isServer, type Observed, unknownNodes } from './observed.ts'
@@ -20,8 +20,9 @@ import type { Try } from './tries.ts'
 const settleMs = 60_000
 
 /** An agent has no flags of its own to look at. */
-function staleServers(observed: Observed, tries: readonly Try[]): string[] {
-  const isRestarted = (name: string) => tries.some((one) => one.target === name && one.stepId === 'commit-agents-back')
+function staleServers(goal: Goal, observed: Observed, tries: readonly Try[]): string[] {
+  const restarts = goal.steps.filter(isIn('restarts')).map(({ stepId }) => stepId)
+  const isRestarted = (name: string) => tries.some((one) => one.target === name && restarts.includes(one.stepId))
   const agents = observed.nodes.filter(
     (node) => !isServer(node) && isHealthy(node) && !runsFlannel(node) && isRestarted(node.name),
   )
@@ -108,8 +109,8 @@ export function ending(
     needed.flatMap((task) => {
       const { error } = tries.findLast((one) => one.stepId === step.stepId && one.target === targetOf(task)) ?? {}
       // Lost traffic is judged only on a healthy cluster.
-      const isShown = error && !(step.stepId === 'traffic-way-back' && broken.length > 0)
-      return isShown ? { title: part.title, stepId: step.stepId, target: targetOf(task), error } : []
+      const isShown = error && !(step.place === 'traffic' && broken.length > 0)
+      return isShown ? { title: part.title, step, target: targetOf(task), error } : []
     }),
   )
   const failed = [...Map.groupBy(failures, ({ title }) => title)].slice(0, mostLines).map(([title, alike]) => {
@@ -120,13 +121,11 @@ export function ending(
   const standing = staysOnCilium
     ? `The ${observed.nodes.some(hasStrayPods) ? 'other ' : ''}pods stay on Cilium, which keeps running, because not every healthy node can get flannel now`
     : `${whereThePodsAre(observed)}, but the rollback is not finished`
-  const reason = [...broken, ...staleServers(observed, tries), ...failed, standing]
+  const reason = [...broken, ...staleServers(goal, observed, tries), ...failed, standing]
     .map((line) => `${line.replace(/\.$/, '')}.`)
     .join('\n')
   // The pods may not stay where they are, or they have lost traffic.
-  const isFailure = failures.some(
-    ({ stepId, error }) => ['switch', 'traffic-way-back'].includes(stepId) && error instanceof FailedError,
-  )
+  const isFailure = failures.some(({ step, error }) => isIn('switch', 'traffic')(step) && error instanceof FailedError)
   const instead = !goal.isFlannel && toFlannel && { instead: `To go back to flannel instead, run: ${toFlannel}` }
   return { kind: 'end', nodes, changes, left: { reason, next: beforeRepeating(observed), isFailure, ...instead } }
 }

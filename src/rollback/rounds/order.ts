@@ -1,36 +1,14 @@
 /**
  * The order of the rollback of a move in place, and of its stages. Each round does the first part from the top that is needed and safe
- * now. A step for which no part has a rule gets its own undo, unless kinds.ts says that it needs none. Pure.
+ * now. Each step declares its place: src/model/steps/traits.ts. Pure.
  */
 
-import { purgeOf } from '../../changes/cleanup/purge.ts'
-import { switchesFlannelOff } from '../../cluster/flannel/flags.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
 import { isActive, isComing } from '../../cluster/k3s/unit.ts'
 import { isInForce } from '../../engine/state.ts'
 import { cordonChanges } from './cordon.ts'
-import {
-  between,
-  hasOwnPlace,
-  isGuard,
-  isLastRestart,
-  isLateBackup,
-  isMark,
-  isOfAddresses,
-  isOfStage,
-  isOfTraffic,
-  isOnHost,
-  isRestart,
-  isWrittenByUser,
-  type Kind,
-  named,
-  needsNoUndo,
-  replacesServiceLb,
-  serviceLbOffBeside,
-  startsProbes,
-  suspends,
-} from './kinds.ts'
-import { canGetFlannel, fullDisks, hasCiliumPods, hasSwitched, isCutOff, isHealthy, isServer } from './observed.ts'
+import { type Goal, isIn, isRestart, type Place, type Placed } from './goal.ts'
+import { canGetFlannel, fullDisks, hasSwitched, isCutOff, isHealthy, isServer } from './observed.ts'
 import {
   allAreHealthy,
   hasApi,
@@ -46,8 +24,8 @@ import { withoutPodNetwork } from './stranded.ts'
 
 export interface Part {
   title: string
-  has: Kind
-  /** Default: the task is open. */
+  has(step: Placed, goal: Goal): boolean
+  /** Default: the task is open, or its step's change remains on the node. */
   isNeeded?(round: Round, task: Task): boolean | undefined
   isSafe?(round: Round, task: Task): boolean | undefined
   /** Each step needs those before it: on the same `node`, which is else left behind, or on `all` targets. */
@@ -58,70 +36,62 @@ export interface Part {
   down?(round: Round): string[]
 }
 
-/** A K3s that runs flannel has none of the run's flags. Of a stage's flags, only kube-proxy's rules show anything. */
-function needsRestart({ step: { stepId }, node, isOpen }: Task): boolean {
-  if (node === undefined || !isActive(node.unit)) return true
-  if (stepId.startsWith('commit-')) return !runsFlannel(node)
-  return isOpen || (stepId.startsWith('kube-proxy-') && purgeOf(node, 'kube-proxy') === null)
+/** A K3s that runs flannel has none of the run's flags, whatever the journal says. */
+const needsRestart = ({ step, node, isOpen }: Task): boolean | undefined =>
+  node === undefined || !isActive(node.unit) || (isOpen && step.place !== 'restarts') || step.traits.remains?.(node)
+
+function onlyToFlannel(...places: Place[]): Part['has'] {
+  return (step, { isFlannel }) => isFlannel && places.includes(step.place)
 }
 
-/** They may have taken away what flannel needs, so they come early. */
-const addedAfterCommit: Part = {
-  title: 'undo your own steps after the commit',
-  has: (step, goal) => goal.at(step.stepId) > goal.at('commit') && hasNoRule(step, goal),
-}
+/** The restart after which K3s has all its former flags. */
+const isLastRestart: Part['has'] = (step, { isFlannel }) => step.place === (isFlannel ? 'restarts' : 'stage-restarts')
 
-const addedInTrial: Part = {
-  title: 'undo your own steps of the trial',
-  has: (step, goal) => goal.at(step.stepId) < goal.at('commit') && hasNoRule(step, goal),
-  isSafe: (round) => isPast(round, 'switch'),
-}
+const hasOwnPart = isIn('ready', 'guards', 'measuring', 'marks', 'trial-marks', 'keeper', 'probes', 'traffic')
 
 const beginning: readonly Part[] = [
   {
     title: 'get each node ready for the rollback',
-    has: (step, { at }) =>
-      named('commit-way-back', 'k3s.start-released')(step) || (isGuard(step) && at(step.stepId) > at('switch')),
+    has: isIn('ready', 'guards'),
     isNeeded: (_round, { step, node, isOpen }) =>
-      isGuard(step) ? isOpen && node?.guards?.runs.length !== 0 : isOpen || (node && fullDisks(node).length > 0),
+      step.place === 'guards'
+        ? isOpen && node?.guards?.runs.length !== 0
+        : isOpen || (node && fullDisks(node).length > 0),
   },
   {
     title: 'start measuring the traffic',
-    has: named('measured'),
+    has: isIn('measuring'),
     isNeeded: (round, { isOpen }) => isOpen && !isUnderWay(round),
     isSafe: allAreHealthy,
   },
   {
     title: "undo the stages that changed Cilium's values",
-    has: (step, goal) => !goal.isFlannel && isOfStage(step, goal),
+    has: (step, { isFlannel }) => !isFlannel && !hasOwnPart(step),
     isNeeded: (_round, task) => (isRestart(task.step) ? needsRestart(task) : task.isOpen),
     isSafe: allAreHealthy,
     needs: 'all',
     waits: true,
   },
-  addedAfterCommit,
+  // They may have taken away what flannel needs, so they come early.
+  { title: 'undo your own steps after the commit', has: onlyToFlannel('after-commit') },
   {
     // On the way to flannel, each node's keeper gives the host ports back.
     title: 'give back host ports and LoadBalancer addresses',
-    has: (step, goal) =>
-      isOfAddresses(step) ? !replacesServiceLb(step, goal) : !goal.isFlannel && named('stage.portmap-way-back')(step),
+    has: ({ place }, { isFlannel }) => place === 'addresses' || (place === 'host-ports' && !isFlannel),
     isSafe: (round, { node }) => node !== undefined || hasApi(round),
   },
   {
     // Another machine needs these marks to take the rollback over.
     title: 'mark the move as unfinished again',
-    has: isMark,
+    has: isIn('marks', 'trial-marks'),
     isNeeded: (round, { isOpen }) => isOpen && !hasSwitched(round),
-    isSafe: (round, { step }) => hasApi(round) || step.stepId === 'origin-gone',
   },
 ]
 
 const formerK3s: readonly Part[] = [
   {
     title: "start the service that switches each node, and restore K3s' flags",
-    has: (step, goal) => named('keeper-gone', 'k3s.flags')(step) && !replacesServiceLb(step, goal),
-    isNeeded: (_round, { step, node, isOpen }) =>
-      isOpen || (step.stepId === 'commit-flags' && node && switchesFlannelOff(node)),
+    has: isIn('keeper', 'flags'),
     needs: 'node',
   },
   {
@@ -152,15 +122,14 @@ const formerK3s: readonly Part[] = [
 const toFlannel: readonly Part[] = [
   {
     title: 'get flannel ready for the running pods',
-    has: (step, { isFlannel }) => isFlannel && named('commit', 'stage.routes-delete')(step),
-    isNeeded: (_round, { step, node, isOpen }) => isOpen || (step.stepId === 'commit' && node?.handover?.committed),
+    has: onlyToFlannel('commit', 'routes'),
     isSafe: (_round, { node }) => node && runsFlannel(node) && (isHealthy(node) || !isComing(node.unit)),
     needs: 'node',
   },
   {
     // All healthy nodes or none (P30). While no server works, no node that answers is to blame.
     title: 'switch the pods to flannel',
-    has: named('switch'),
+    has: isIn('switch'),
     isNeeded: ({ nodes, behind }, { isOpen }) =>
       isOpen || nodes.some(({ name, handover }) => handover && handover.network !== 'flannel' && !behind.has(name)),
     isSafe(round) {
@@ -171,17 +140,17 @@ const toFlannel: readonly Part[] = [
   },
   {
     title: 'cordon the nodes that stay on Cilium, and uncordon those that are back',
-    has: named('cordon-left-behind'),
+    has: isIn('cordon'),
     isNeeded: (round) =>
       round.kube !== null &&
       isPast(round, 'switch') &&
       cordonChanges(round.kube, withoutPodNetwork(round)).flat().length > 0,
     down: withoutPodNetwork,
   },
-  addedInTrial,
+  { title: 'undo your own steps of the trial', has: isIn('trial'), isSafe: (round) => isPast(round, 'switch') },
   {
     title: "remove Cilium's LoadBalancer addresses",
-    has: (step, goal) => goal.isFlannel && isOfAddresses(step) && replacesServiceLb(step, goal),
+    has: onlyToFlannel('pool'),
     isSafe: (round) => hasApi(round) && isPast(round, 'switch'),
   },
 ]
@@ -189,52 +158,45 @@ const toFlannel: readonly Part[] = [
 const withoutCilium: readonly Part[] = [
   {
     title: "give Cilium the trial's values again",
-    has: (step, { isFlannel, removesCilium }) =>
-      isFlannel && !removesCilium && named('cilium-alone', 'admission-ends', 'origin-gone')(step),
+    has: (step, goal) => goal.isFlannel && !goal.removesCilium && isIn('trial-values', 'trial-marks')(step),
     isSafe: (round) => mayChangeCilium(round) && allAreHealthy(round),
     needs: 'all',
   },
   {
     // Soon after the switch, because an agent that runs keeps attaching its programs in front of flannel.
     title: 'stop Cilium',
-    has: named('cilium-stop-way-back'),
+    has: isIn('agents'),
     isSafe: (round) =>
       mayChangeCilium(round) && !round.nodes.some((one) => canGetFlannel(round, one) && round.behind.has(one.name)),
   },
   {
     title: 'stop recording traffic, and remove rules and routes of the move',
-    has: (step, goal) =>
-      goal.isFlannel &&
-      [isOnHost, suspends, isLateBackup, named('measure-commit', 'flows-watched')].some((is) => is(step, goal)),
-    isSafe: (round, { step }) =>
-      isPast(round, 'switch') && (round.silent.size === 0 || step.stepId !== 'measure-commit'),
+    has: onlyToFlannel('leftovers'),
+    isSafe: (round) => isPast(round, 'switch'),
   },
   {
     title: 'remove Cilium from the nodes',
-    has: (step, goal) => between('decision', 'switch')(step, goal) && !hasOwnPlace(step),
-    isNeeded: (_round, { step: { stepId }, node, isOpen }) =>
-      isOpen || (stepId === 'keeper' ? !!node?.handover : stepId === 'cilium-way-back' && node && hasCiliumPods(node)),
-    isSafe: (round) => isPast(round, 'switch', 'cilium-stop-way-back'),
+    has: isIn('nodes'),
+    isSafe: (round) => isPast(round, 'switch', 'agents'),
     needs: 'node',
   },
   {
     // Not sooner: ServiceLB publishes the nodes' own addresses, and a Cilium that serves Services drops all other traffic to those.
     title: 'switch ServiceLB on again',
-    has: (step, goal) =>
-      goal.isFlannel && replacesServiceLb(step, goal) && (isRestart(step) || named('k3s.flags')(step)),
-    isNeeded({ goal, state }, { step, isOpen }) {
-      const flags = state.steps.get(serviceLbOffBeside(step, goal)?.stepId ?? '')
-      return isOpen && flags !== undefined && (flags.status !== 'undone' || isInForce(state, flags.stepId))
-    },
-    isSafe: (round, { node }) =>
-      isPast(round, 'switch', 'cilium-alone', 'cilium-stop-way-back') && node && isHealthy(node),
+    has: onlyToFlannel('servicelb'),
+    isNeeded: ({ goal, state }, { step, isOpen }) =>
+      isOpen &&
+      goal.steps
+        .filter((one) => one.place === step.place && one.phaseId === step.phaseId && !isRestart(one))
+        .some(({ stepId }) => (state.steps.get(stepId)?.status ?? 'undone') !== 'undone' || isInForce(state, stepId)),
+    isSafe: (round, { node }) => isPast(round, 'switch', 'trial-values', 'agents') && node && isHealthy(node),
     needs: 'node',
     waits: true,
   },
   {
     title: "uninstall Cilium's Helm release",
-    has: named('cilium-beside'),
-    isSafe: (round) => hasApi(round) && isPast(round, 'switch', 'cilium-stop-way-back'),
+    has: isIn('release'),
+    isSafe: (round) => hasApi(round) && isPast(round, 'switch', 'agents'),
   },
 ]
 
@@ -242,40 +204,29 @@ const end: readonly Part[] = [
   {
     // After every restart of K3s, because each sets it for a moment.
     title: 'remove publishNotReadyAddresses from Services',
-    has: named('kube.services-kept'),
+    has: isIn('services'),
     isNeeded: ({ kube }, { isOpen }) => kube?.services.some((one) => one.publishesUnready === 'ours') ?? isOpen,
     isSafe: hasApi,
   },
-  { title: 'resume CronJobs', has: named('cronjobs-paused'), isSafe: hasApi },
+  { title: 'resume CronJobs', has: isIn('cronjobs'), isSafe: hasApi },
   {
     title: 'stop measuring',
-    has: startsProbes,
-    isSafe: (round) => round.silent.size === 0 && isPast(round, 'measured'),
+    has: isIn('probes'),
+    isSafe: (round) => isPast(round, 'measuring'),
   },
   {
     // Last, because it removes the marks by which another machine finds the move.
     title: 'remove what else the move has left',
-    has: (step, { isFlannel, removesCilium, at }) =>
-      isFlannel &&
-      !isOfTraffic(step) &&
-      (at(step.stepId) <= at('decision') ||
-        named('k3s.start-held')(step) ||
-        (removesCilium && named('images.present')(step))),
-    isSafe: (round) => leftBehind(round).length === 0 && isPast(round, 'switch', 'cilium-beside'),
+    has: (step, goal) =>
+      onlyToFlannel('decision', 'rest')(step, goal) || (goal.removesCilium && step.place === 'images'),
+    isSafe: (round) => leftBehind(round).length === 0 && isPast(round, 'switch', 'release'),
   },
   {
     title: 'test the traffic that worked before',
-    has: named('traffic-way-back'),
-    isNeeded: ({ lastUndone }) => lastUndone !== 'traffic-way-back',
+    has: isIn('traffic'),
+    isNeeded: ({ lastUndone }, { step }) => lastUndone !== step.stepId,
     isSafe: (round) => allAreHealthy(round) && round.stuck.size === 0 && round.allStartPods,
   },
 ]
 
 export const order: readonly Part[] = [...beginning, ...formerK3s, ...toFlannel, ...withoutCilium, ...end]
-
-const rules = order.filter((part) => part !== addedAfterCommit && part !== addedInTrial)
-
-const hasNoRule: Kind = (step, goal) => !needsNoUndo(step, goal) && !rules.some(({ has }) => has(step, goal))
-
-/** A step that the user has written, or a built-in one in a place where the rollback has no rule for it. */
-export const isOwn: Kind = (step, goal) => isWrittenByUser(step) || hasNoRule(step, goal)

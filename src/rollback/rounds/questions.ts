@@ -6,7 +6,7 @@ import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { firstFew, namesOf } from '../../model/steps/finding.ts'
 import type { Work } from './decide.ts'
-import { isRestart, named } from './kinds.ts'
+import { isIn, isOwn, isRestart, type Placed } from './goal.ts'
 import {
   canGetFlannel,
   deadMembers,
@@ -17,8 +17,7 @@ import {
   isServer,
   whyNotRestarted,
 } from './observed.ts'
-import { isOwn } from './order.ts'
-import type { Round, Task } from './round.ts'
+import { isPast, type Round, type Task } from './round.ts'
 
 /** P4. With one server, the preview says that the API will be down. */
 function lostQuorum(round: Round, { step, node }: Task): string | null {
@@ -44,7 +43,7 @@ function nodesLeftBehind(round: Round, { step }: Task): string | null {
   const { nodes, silent, servers } = round
   const isInTrial = nodes.some(({ handover }) => handover && !handover.committed && !handover.uncommitted)
   const sick = [...silent.keys(), ...leftBehind(round).map(({ name }) => name)]
-  if (step.stepId !== 'switch' || sick.length === 0 || isInTrial || hasSwitched(round)) return null
+  if (step.place !== 'switch' || sick.length === 0 || isInTrial || hasSwitched(round)) return null
   const [verb, its] = sick.length === 1 ? ['recovers', 'its'] : ['recover', 'their']
   const agents = servers.some((name) => silent.has(name))
     ? ' Until then, an agent that restarts K3s can lose flannel, because it takes its flags from any server. In the rollback, that keeps all pods on Cilium.'
@@ -52,18 +51,16 @@ function nodesLeftBehind(round: Round, { step }: Task): string | null {
   return `Unless ${firstFew(sick)} ${verb} first, ${its} pods stay on Cilium, and reach no other node until you repeat the rollback.${agents}`
 }
 
-const isValues = named('cilium.values-set', 'cilium.nodes-reachable', 'stage.agents-way-back', 'stage.routes-add')
-const changesK3s = named('keeper-gone', 'k3s.flags')
+const changesK3s = (step: Placed): boolean => isIn('keeper', 'flags', 'servicelb')(step) && !isRestart(step)
 
-function skippedStages({ goal, stuck }: Round, { step }: Task): string | null {
-  if (goal.isFlannel || !changesK3s(step)) return null
-  return goal.steps.some((one) => isValues(one) && stuck.has(one.stepId))
+function skippedStages(round: Round, { step }: Task): string | null {
+  return !round.goal.isFlannel && changesK3s(step) && !isPast(round, 'stages')
     ? "Cilium can't be given its former values now. If the rollback continues, it restores only K3s' flags, and with them kube-proxy."
     : null
 }
 
 function skippedOwnStep({ goal, stuck }: Round, { step }: Task): string | null {
-  const own = changesK3s(step) ? goal.steps.find((one) => stuck.has(one.stepId) && isOwn(one, goal)) : undefined
+  const own = changesK3s(step) ? goal.steps.find((one) => stuck.has(one) && isOwn(one, goal)) : undefined
   return own
     ? `Your step "${own.title}" can't be undone now. If the rollback continues, K3s restarts without that undo.`
     : null

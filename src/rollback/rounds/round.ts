@@ -1,10 +1,9 @@
 /** What the parts of the order look at, and the conditions that several of them share. Pure. */
 
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
-import type { PlannedStep } from '../../engine/model.ts'
 import type { RunState } from '../../engine/state.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
-import type { Goal } from './goal.ts'
+import type { Goal, Place, Placed } from './goal.ts'
 import { isHealthy, isServer, type Observed, unknownNodes } from './observed.ts'
 
 /** A round, as far as the earlier parts of the order have decided it. */
@@ -14,13 +13,13 @@ export interface Round extends Observed {
   /** The nodes that answer, and can't do a part that they need. */
   behind: ReadonlySet<string>
   /** The steps that are needed, and can't be undone now. */
-  stuck: ReadonlySet<string>
+  stuck: ReadonlySet<Placed>
   lastUndone: string | undefined
 }
 
 /** One step on one node, or on the cluster. */
 export interface Task {
-  step: PlannedStep
+  step: Placed
   /** Absent: its target is the cluster. */
   node?: NodeFacts
   /** The journal has a change there that is not undone. */
@@ -40,8 +39,9 @@ export const healthyServers = ({ nodes }: Round): NodeFacts[] => nodes.filter(is
 export const isUnderWay = ({ goal, nodes }: Round): boolean =>
   goal.isFlannel && nodes.some((node) => node.handover || runsFlannel(node))
 
-/** Whether these steps are undone, or will be by the time that a later part acts. */
-export const isPast = ({ stuck }: Round, ...stepIds: string[]): boolean => !stepIds.some((id) => stuck.has(id))
+/** Whether the steps in these places are undone, or will be by the time that a later part acts. */
+export const isPast = ({ stuck }: Round, ...places: Place[]): boolean =>
+  !stuck.values().some(({ place }) => places.includes(place))
 
 export const mayChangeCilium = (round: Round): boolean =>
   hasApi(round) && isPast(round, 'switch') && unknownNodes(round).length === 0

@@ -7,8 +7,7 @@ import type { Decision, Down, Rounds } from '../../engine/rounds-model.ts'
 import { isInForce, type RunState } from '../../engine/state.ts'
 import { decide, survey, type Work } from './decide.ts'
 import { ending } from './ending.ts'
-import type { Goal } from './goal.ts'
-import { isRestart } from './kinds.ts'
+import { type Goal, isIn, isRestart } from './goal.ts'
 import { lookout, type Outlook, type RunOnWorld } from './look.ts'
 import { isHealthy } from './observed.ts'
 import { order } from './order.ts'
@@ -23,19 +22,19 @@ export const urgentLookMs = 2_000
 const awayMs = 600_000
 
 /** Whether the switch back is the first thing to do. It then waits for no look. */
-export function isUrgent(goal: Goal, state: RunState): boolean {
-  const commit = state.steps.get('commit')
+export function isUrgent({ steps }: Goal, state: RunState): boolean {
+  const commit = state.steps.get(steps.find(isIn('commit'))?.stepId ?? '')
   // After a commit, only a look shows whether the nodes have flannel again.
   const wasCommitted =
     commit?.status !== 'undone' && [...(commit?.tasks.values() ?? [])].some(({ intents }) => intents.length > 0)
-  return goal.isFlannel && isInForce(state, 'switch') && !wasCommitted
+  return steps.filter(isIn('switch')).some(({ stepId }) => isInForce(state, stepId)) && !wasCommitted
 }
 
 export const partsOf = (goal: Goal) =>
   order.map((part) => ({ part, steps: goal.steps.filter((step) => part.has(step, goal)) }))
 
 function lookoutOf({ world, facts }: RunOnWorld, goal: Goal, state: RunState) {
-  const readsRules = !goal.isFlannel && goal.steps.some(({ stepId }) => stepId === 'kube-proxy-off-flags')
+  const readsRules = !goal.isFlannel && goal.steps.some((step) => isRestart(step) && step.traits.remains)
   const mayRestart = goal.steps.some((step) => isRestart(step) && state.steps.has(step.stepId))
   return lookout(world, clusterPace(facts), readsRules ? ['iptables'] : [], mayRestart)
 }
@@ -80,7 +79,8 @@ export function roundsOf(run: RunOnWorld, goal: Goal, state: RunState, emit: Emi
     const work = [...survey(goal, observed, now(), { mayTry, lastUndone })]
     const questionOf = (one: Work) => openQuestion(one, agreed, inventory.accept)
     const notes = now().notes.slice(state.notes.length)
-    const changes = notes.flatMap(({ stepId, message }) => (stepId === 'cordon-left-behind' ? message : []))
+    const cordon = goal.steps.find(isIn('cordon'))
+    const changes = notes.flatMap(({ stepId, message }) => (stepId === cordon?.stepId ? message : []))
     const decision =
       decide(work, questionOf) ?? ending(run, goal, { observed, work }, { beganMs: startMs, tries, changes, toFlannel })
     return decision.kind === 'end' && decision.left !== null && !isLastChance
@@ -91,8 +91,8 @@ export function roundsOf(run: RunOnWorld, goal: Goal, state: RunState, emit: Emi
   return {
     order: [...new Set(parts.flatMap(({ steps }) => steps.map(({ stepId }) => stepId)))],
     urgent(down) {
-      const { part } = parts.find(({ steps }) => steps.some(({ stepId }) => stepId === 'switch')) ?? {}
-      const actions = [{ stepId: 'switch', targets: [CLUSTER], down, patienceMs: oneTryMs }]
+      const { part, steps = [] } = parts.find(({ steps }) => steps.some(isIn('switch'))) ?? {}
+      const actions = steps.map(({ stepId }) => ({ stepId, targets: [CLUSTER], down, patienceMs: oneTryMs }))
       return part && isUrgent(goal, state) ? { kind: 'act', title: part.title, actions } : null
     },
     next: (now, reach, down) => round(now, reach, down, false),

@@ -1,4 +1,4 @@
-/** Steps that only the rollbacks of a move in place have. order.ts gives them their places. */
+/** Steps that only the rollbacks of a move in place have. */
 
 import { underGuardsLeft, undoUnderGuard } from '../../changes/guard/under-guard.ts'
 import { stopCilium } from '../../changes/release/uninstalled.ts'
@@ -44,6 +44,7 @@ export const rollbackOnlySteps = {
     title: 'get each node ready for flannel',
     why: "A timer that restores the node's network would undo what the rollback does, and K3s needs some space to start.",
     operation: nodesReady,
+    undoneIn: 'ready',
     targets: all,
     order: 'parallel',
     timeoutMs: minutes(2),
@@ -53,6 +54,7 @@ export const rollbackOnlySteps = {
     title: 'cordon the nodes that stay on Cilium, and move CoreDNS off them',
     why: 'A node that stays on Cilium can come back Ready, but without a pod network.',
     operation: cordonLeftBehind,
+    undoneIn: 'cordon',
     targets: () => [CLUSTER],
     order: 'serial',
     timeoutMs: minutes(2),
@@ -66,6 +68,7 @@ export const rollbackOnlySteps = {
       how: "begin the uninstall, and delete Cilium's operator and the agents' DaemonSet",
       run: (world, _target, _note, task) => stopCilium(world, task),
     }),
+    undoneIn: 'agents',
     targets: () => [CLUSTER],
     order: 'serial',
     timeoutMs: minutes(10),

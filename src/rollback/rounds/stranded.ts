@@ -3,19 +3,21 @@
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
 import { notUndone } from '../../engine/state.ts'
 import { hasOurCordon } from './cordon.ts'
+import { isIn, isRestart, type Placed } from './goal.ts'
 import { switchedTo } from './observed.ts'
 import type { Round } from './round.ts'
 
 /** A node whose K3s has flannel follows the switch by itself. */
-function lacksFlannel({ lastSeen, servers, state }: Round, name: string): boolean {
+function lacksFlannel({ goal, lastSeen, servers, state }: Round, name: string): boolean {
   const node = lastSeen.get(name)
   if (node !== undefined) return !runsFlannel(node)
-  const taskOf = (stepId: string) => state.steps.get(stepId)?.tasks.get(name) ?? { intents: [] }
-  const [off, back] = servers.includes(name)
-    ? ['commit-flags', 'commit-servers-back']
-    : ['commit-agents', 'commit-agents-back']
-  const wasSwitchedOff = taskOf(off).intents.length > 0 && state.steps.get(off)?.status !== 'undone'
-  return wasSwitchedOff && ['commit', back].every((stepId) => notUndone(taskOf(stepId)).length > 0)
+  const taskOf = ({ stepId }: Placed) => state.steps.get(stepId)?.tasks.get(name) ?? { intents: [] }
+  const hasActed = (step: Placed) =>
+    taskOf(step).intents.length > 0 && state.steps.get(step.stepId)?.status !== 'undone'
+  const open = goal.steps.filter((step) => notUndone(taskOf(step)).length > 0)
+  // An agent has no flags of its own.
+  const off = goal.all.filter(isIn(servers.includes(name) ? 'flags' : 'restarts')).filter((step) => !isRestart(step))
+  return off.some(hasActed) && open.some(isIn('commit')) && open.some(isIn('restarts'))
 }
 
 export function withoutPodNetwork(round: Round): string[] {

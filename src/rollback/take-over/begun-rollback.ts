@@ -1,5 +1,6 @@
 /** What is left to undo of a rollback that another machine began. Its nodes stand at different places, so each is judged alone. Pure. */
 
+import { hasCiliumPods } from '../../cluster/cilium/carried-pods.ts'
 import { stageOf } from '../../cluster/cilium/health.ts'
 import { hasLastValues, keepsLastValues, standingOf } from '../../cluster/cilium/standing.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
@@ -7,7 +8,6 @@ import type { FoundStep } from '../../engine/inherit.ts'
 import type { Plan, Target } from '../../engine/model.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { hasOurCordon } from '../rounds/cordon.ts'
-import { hasCiliumPods } from '../rounds/observed.ts'
 import { editedFlags, kubeProxyOffIn } from './former-flags.ts'
 import type { Progress, Sighting } from './progress.ts'
 

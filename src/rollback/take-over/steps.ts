@@ -1,6 +1,6 @@
 import { bind } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import type { PlanningContext, StepTable } from '../../model/steps/declare.ts'
+import { type PlanningContext, type StepTable, withTraits } from '../../model/steps/declare.ts'
 import { minutes, onEveryNode } from '../../model/steps/step.ts'
 import { kubeRouterWorks } from '../../moves/in-place/kube-router-works.ts'
 import { imagesToPull } from '../../moves/stages/value-sets.ts'
@@ -41,12 +41,12 @@ export const originSteps = {
     timeoutMs: minutes(2),
   }),
 
-  'origin-gone': (context) => ({
+  'origin-gone': withTraits({ undoneIn: 'trial-marks' }, (context) => ({
     ...onEveryNode,
     title: 'Remove the saved former state from the nodes',
     why: "The move is over. From here on, a rollback needs the run's folder.",
     operation: bind(originGone(othersFor(context)), planned(context)),
     risk: 'none',
     timeoutMs: minutes(2),
-  }),
+  })),
 } satisfies StepTable

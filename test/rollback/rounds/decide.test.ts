@@ -1,8 +1,10 @@
 /** Facts, and the next action that they must give. The cluster has the servers s1 to s3, and the agent a1. */
+
 import { expect, test } from 'vitest'
 import { CLUSTER, type Plan, type PlannedStep } from '../../../src/engine/model.ts'
 import type { JournalEntry } from '../../../src/engine/records.ts'
 import { foldState } from '../../../src/engine/state.ts'
+import { traitsOf } from '../../../src/library/builtin.ts'
 import type { NodeFacts } from '../../../src/model/facts/facts.ts'
 import { decide, survey } from '../../../src/rollback/rounds/decide.ts'
 import { goalOf } from '../../../src/rollback/rounds/goal.ts'
@@ -35,7 +37,8 @@ const steps: [string, string, string[]][] = [
 const planned = steps.map(([stepId, operation]) => ({
   stepId,
   operation,
-  phaseId: 'all',
+  phaseId: stepId.startsWith('services-') ? 'services' : 'move',
+  ...(stepId.startsWith('services-') && { stage: {} }),
   undo: ['k3s.restarted', 'none'].includes(operation) ? { notNeeded: '' } : { how: '' },
 }))
 const plan = { steps: planned as PlannedStep[] } as Plan
@@ -112,7 +115,9 @@ function next({
     allStartPods: true,
     noRestart: new Map(),
   }
-  const work = [...survey(goalOf(plan, to), observed, state, { mayTry: (stepId) => !failed.includes(stepId) })]
+  const work = [
+    ...survey(goalOf(plan, to, traitsOf), observed, state, { mayTry: (stepId) => !failed.includes(stepId) }),
+  ]
   const decision = decide(work, (one) => (isAgreed ? undefined : openQuestion(one, [], [])))
   if (decision === null) return 'nothing'
   if (decision.kind !== 'act') return `${decision.kind}: ${Object(decision).text}`

@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest'
 import { joinedPlan } from '../../../src/engine/joined-runs.ts'
-import { goalOf } from '../../../src/rollback/rounds/goal.ts'
-import { isOwn } from '../../../src/rollback/rounds/order.ts'
+import type { Plan } from '../../../src/engine/model.ts'
+import { traitsOf } from '../../../src/library/builtin.ts'
+import { isOwn, goalOf as placedGoal } from '../../../src/rollback/rounds/goal.ts'
 import { partsOf } from '../../../src/rollback/rounds/rounds.ts'
 import { planOf } from '../../report/course.ts'
 import { homePlan } from '../../support/home-plan.ts'
@@ -9,6 +10,8 @@ import { keepInventory } from '../../support/kept-facts.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 const plan = planOf('k3s-flannel-to-cilium-in-place', {}, someFacts(), keepInventory)
+
+const goalOf = (plan: Plan, to: string | null) => placedGoal(plan, to, traitsOf)
 
 const order = (to: string | null) => [
   ...new Set(partsOf(goalOf(plan, to)).flatMap(({ steps }) => steps.map(({ stepId }) => stepId))),
