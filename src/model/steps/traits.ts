@@ -29,7 +29,7 @@ export type UndoneIn =
   | 'cronjobs'
   | 'probes'
   | 'decision'
-  | 'images'
+  | 'images' // they stay as long as Cilium does
   | 'rest'
   | 'traffic'
 

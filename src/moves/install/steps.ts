@@ -89,7 +89,7 @@ const nodeConfig = (inventory: Inventory, { there }: { there: boolean }) => ({
 })
 
 export const installSteps = {
-  images: withTraits({ undoneIn: 'images' }, (context) => ({
+  images: withTraits({ undoneIn: 'rest', inLaterRun: 'images' }, (context) => ({
     ...onEveryNode,
     title: "Pull Cilium's images on every node",
     why: 'No image can be pulled while the pod network is down.',

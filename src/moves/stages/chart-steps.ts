@@ -35,7 +35,7 @@ export const chartSteps = {
     }
   }),
 
-  'stage-images': withTraits({ undoneIn: 'images' }, (context) => ({
+  'stage-images': withTraits({ undoneIn: 'rest', inLaterRun: 'images' }, (context) => ({
     ...onEveryNode,
     title: 'Pull the images that your values add, on every node',
     why: 'A registry that is down must not stop the run half-way.',

@@ -36,13 +36,12 @@ export const isOwn = (step: Placed, { isFlannel }: Goal): boolean =>
 const placesAfter: Partial<Record<Place, Place>> = { decision: 'nodes', switch: 'trial', commit: 'after-commit' }
 
 function placed({ steps }: Plan, traitsOf: TraitsOf): Placed[] {
-  const ofServiceLb = steps.filter((step) => traitsOf(step).undoneIn === 'servicelb').map(({ phaseId }) => phaseId)
   let usual: Place = 'rest'
   return steps.map((step) => {
     const traits = traitsOf(step)
     const place = (laterRunOf(step.stepId) && traits.inLaterRun) || (traits.undoneIn ?? usual)
     usual = placesAfter[place] ?? usual
-    return { ...step, traits, place: place === 'addresses' && ofServiceLb.includes(step.phaseId) ? 'pool' : place }
+    return { ...step, traits, place }
   })
 }
 
@@ -52,6 +51,10 @@ export function goalOf(plan: Plan, to: string | null, traitsOf: TraitsOf): Goal 
   const undone = all.slice(all.findIndex(({ stepId }) => stepId === to) + 1)
   const isFlannel = undone.some(isIn('switch'))
   if (!isFlannel && (!all.some(restartsAgents) || undone.some(isIn('release', 'trial-values')))) return null
-  const steps = undone.filter(({ undo }) => undo !== undefined && 'how' in undo).toReversed()
-  return { isFlannel, removesCilium: undone.some(isIn('agents')), steps, all }
+  const ofServiceLb = undone.filter(isIn('servicelb')).map(({ phaseId }) => phaseId)
+  const isPool = ({ place, phaseId }: Placed) => place === 'addresses' && ofServiceLb.includes(phaseId)
+  const steps = undone
+    .filter(({ undo }) => undo !== undefined && 'how' in undo)
+    .map((step): Placed => (isPool(step) ? { ...step, place: 'pool' } : step))
+  return { isFlannel, removesCilium: undone.some(isIn('agents')), steps: steps.toReversed(), all }
 }
