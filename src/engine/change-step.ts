@@ -109,8 +109,8 @@ async function runWaves<Facts, World>(
     isRollback: false,
   }
   for await (const wave of wavesOf(session, isNote ? { ...step, waves: undefined } : step, start)) {
-    await checkEffects(session, step, wave.targets)
     if (!isNote) await readFacts(session, step, wave.targets)
+    await checkEffects(session, step, wave.targets)
     const jobs: Job[] = []
     for (const target of wave.targets) {
       const job = await findJob(session, planned, step, target)
@@ -124,16 +124,17 @@ async function runWaves<Facts, World>(
   }
 }
 
-/** A change that was interrupted is finished first. */
 async function checkEffects<Facts, World>(
   session: Session<Facts, World>,
-  { id: stepId, title, effects }: ChangeStep<Facts, World>,
+  { id: stepId, title, effects, operation }: ChangeStep<Facts, World>,
   targets: readonly Target[],
 ): Promise<void> {
-  const [{ checkStep }, [target]] = [session.context, targets]
-  if (!checkStep || !effects || !target || targets.some((one) => hasBegun(taskOf(session, stepId, one)))) return
+  const { checkStep } = session.context
+  const target = effects && targets.find((one) => operation.diff(session.facts, one) !== null)
+  if (!checkStep || !target) return
+  const isInDoubt = targets.some((one) => hasBegun(taskOf(session, stepId, one)))
   const check = { stepId, title, target, timeoutMs: checkLimitMs, what: 'the check of the rules' }
-  await checkWithin(session, check, (task) => checkStep(session.state(), { stepId, targets }, task))
+  await checkWithin(session, check, (task) => checkStep(session.state(), { stepId, targets, isInDoubt }, task))
 }
 
 const isTrouble = (end: { target: Target; trouble: Trouble | null }): end is TaskTrouble => end.trouble !== null

@@ -33,6 +33,14 @@ export interface RecordFiles {
   load(file: string, sha256: string): Promise<unknown>
 }
 
+/** A step, or its next wave. */
+export interface NextChange {
+  stepId: string
+  targets: readonly Target[]
+  /** An earlier command has begun it. */
+  isInDoubt: boolean
+}
+
 /** Everything that a run needs. All its effects go through these. */
 export interface RunContext<Facts, World> {
   runId: string
@@ -61,7 +69,7 @@ export interface RunContext<Facts, World> {
   /** Called under the locks, before the run begins or goes on. It refuses by throwing. */
   checkWayForward?(state: RunState): Promise<void>
   /** The same just before a step with effects changes these targets. */
-  checkStep?(state: RunState, next: { stepId: string; targets: readonly Target[] }, task: TaskContext): Promise<void>
+  checkStep?(state: RunState, next: NextChange, task: TaskContext): Promise<void>
   /**
    * What a rollback would harm, and what makes it impossible. It changes nothing.
    * @param down nodes that do not answer

@@ -7,16 +7,9 @@ import { standingText } from '../cluster/cilium/standing-checks.ts'
 import { undoerOf } from '../engine/earlier-releases/steps.ts'
 import { FindingsError } from '../engine/gate-step.ts'
 import { idInRun, joinedPlan, laterRunOf } from '../engine/joined-runs.ts'
-import {
-  type Clock,
-  type Effect,
-  type FactsReader,
-  isBlocking,
-  type Target,
-  type TaskContext,
-} from '../engine/model.ts'
+import { type Clock, type Effect, type FactsReader, isBlocking, type TaskContext } from '../engine/model.ts'
 import { stepsById } from '../engine/planner.ts'
-import type { RunContext } from '../engine/session.ts'
+import type { NextChange, RunContext } from '../engine/session.ts'
 import { hasNoChanges, isInForce, type RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { rules } from '../library/rule-steps.ts'
@@ -99,7 +92,7 @@ export async function checkWayForward(
 export async function checkStep(
   run: RunOnCluster,
   state: RunState,
-  { stepId, targets }: { stepId: string; targets: readonly Target[] },
+  { stepId, targets, isInDoubt }: NextChange,
   task: TaskContext,
 ): Promise<void> {
   const toCome = stepsToCome(run, state)
@@ -115,6 +108,8 @@ export async function checkStep(
   let isConfirming = false
   await waitFor(run, task, 'a look at what this step would harm', async () => {
     const now = await read(run, readsOf(due, situation), names)
+    // The interrupted change may be why the API is silent.
+    if (isInDoubt && !now.kube.reachable) return null
     mustAnswer(now.kube)
     const blockers = judge(due, now, situation).filter(isBlocking)
     if (blockers.length > 0 && isConfirming) throw new FindingsError(misfit, blockers)

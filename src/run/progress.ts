@@ -4,7 +4,7 @@ import { hasNoChanges, type IntentState, isAtRest, isInForce, notUndone, type Ru
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
-import { beginOutage } from '../model/rules/effects.ts'
+import { allOrNothing, beginOutage } from '../model/rules/effects.ts'
 import type { RunChange, Situation } from '../model/rules/rule.ts'
 import type { World } from '../model/steps/world.ts'
 import { plannedChanges } from '../rollback/drift/changes.ts'
@@ -44,9 +44,10 @@ export function situationOf(run: PlannedRun, state: RunState, effects: Iterable<
   }
 }
 
-/** A step that has begun must be finished. Only one that goes in waves can still spare a node. */
+/** A step that is half done must be finished. Only one that goes in waves can still spare a node. */
 function isToCome(run: PlannedRun, state: RunState, { stepId, targets = [] }: PlannedStep): boolean {
   if (state.checkpoints.includes(stepId)) return false
+  if (run.declared(stepId)?.effects?.some((one) => allOrNothing.includes(one))) return targets.length > 0
   const isUntouched = (target: string) =>
     notUndone(state.steps.get(stepId)?.tasks.get(target) ?? { intents: [] }).length === 0
   return run.declared(stepId)?.waves ? targets.some(isUntouched) : targets.length > 0 && targets.every(isUntouched)

@@ -294,7 +294,7 @@ export interface NodeState {
   /** A guard that fired keeps Cilium's agent from starting. */
   agentHeld: boolean
   /** What K3s would start with, if the owner has changed that since its last start. */
-  onDisk?: { version: string; token: 'changed' }
+  onDisk?: { version: string; token?: 'changed' }
   handover?: HandoverState
 }
 

@@ -32,7 +32,7 @@ export async function rest({ simulation }: Site): Promise<void> {
   await simulation.idle(20_000)
 }
 
-function setChart({ state }: Site, { version, values } = deployed(state)) {
+export function setChart({ state }: Site, { version, values } = deployed(state)) {
   const metadata = { name: 'cilium', namespace: 'kube-system' }
   const spec = { ...state.objects[chartKey]?.spec, version, valuesContent: yamlText(values) }
   state.objects[chartKey] = { apiVersion: 'helm.cattle.io/v1', kind: 'HelmChart', metadata, spec }

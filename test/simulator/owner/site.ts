@@ -49,6 +49,7 @@ export class Site {
   /** Cilium's values before the owner first changed them. */
   valuesLeft: object | undefined
   mistake: Mistake = {}
+  operator = unattended('stop')
   /** What the last command threw, also if it only stopped as asked. */
   thrown: unknown
   /** What the last `rollback` said, if it had nothing to undo. */
@@ -195,7 +196,7 @@ export class Site {
     const { simulation, mistake } = this
     return this.#process((process) => {
       const open = ({ of, disk, alter }: Run, others?) => {
-        const context = contextOf(process, of, disk, unattended('stop'), undefined, others)
+        const context = contextOf(process, of, disk, this.operator, undefined, others)
         return (mistake.context ?? unaltered)(alter(context, simulation), simulation)
       }
       return work(open(run, { later: later.map((one) => open(one)), offersFlannel }))
