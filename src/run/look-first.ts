@@ -14,6 +14,7 @@ import { hasNoChanges, isInForce, type RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { rules } from '../library/rule-steps.ts'
 import type { Facts } from '../model/facts/facts.ts'
+import { beginOutage } from '../model/rules/effects.ts'
 import { judge, readsOf, rulesFor } from '../model/rules/judge.ts'
 import { firstFew } from '../model/steps/finding.ts'
 import { waitFor } from '../model/steps/wait-for.ts'
@@ -86,7 +87,7 @@ export async function checkWayForward(
 }
 
 /**
- * Just before a step or its next wave: the rules about its own effects. Before a point of no return: about all that are to come.
+ * Just before a step or its next wave: the rules about its own effects. Before a point of no return or an outage: about all that are to come.
  * @throws FindingsError
  */
 export async function checkStep(
@@ -99,7 +100,9 @@ export async function checkStep(
   const step = toCome.find((one) => one.stepId === stepId)
   if (step === undefined) return
   const situation = situationOf(run, state, effectsOf(run, toCome))
-  const due = rulesFor(rules, situation, step.pointOfNoReturn ? situation.effects : effectsOf(run, [step]))
+  const own = effectsOf(run, [step])
+  const isLastChance = step.pointOfNoReturn !== undefined || beginOutage.some((one) => own.has(one))
+  const due = rulesFor(rules, situation, isLastChance ? situation.effects : own)
   if (due.length === 0) return
   // Some rules compare the servers with each other.
   const names = run.inventory.nodes

@@ -14,7 +14,7 @@ import { findingsOf } from '../model/steps/finding.ts'
 import type { World } from '../model/steps/world.ts'
 import { apiRead } from '../rollback/drift/checks.ts'
 import { needsCilium, saveCiliumPolicies } from '../rollback/drift/cilium-policies.ts'
-import { valuesSaved } from '../rollback/drift/release-rules.ts'
+import { unchanged, valuesSaved } from '../rollback/drift/release.ts'
 import { partsOf } from '../rollback/rounds/rounds.ts'
 import { isSecondMove } from './earlier-releases/second-move.ts'
 import { type RunOnCluster, requireApi } from './look-first.ts'
@@ -107,7 +107,8 @@ export async function checkRollback(
 
 /** Copies what these findings say is saved. */
 export async function saveFor(world: World, findings: readonly Finding[]): Promise<void> {
-  if (findings.some(({ id }) => id === valuesSaved.id)) await saveOwnersValues(world)
+  if (findings.some(({ id, accept }) => id === valuesSaved.id || (id === unchanged.id && accept)))
+    await saveOwnersValues(world)
   if (findings.some(({ id }) => id === needsCilium.id)) await saveCiliumPolicies(world)
 }
 

@@ -33,7 +33,7 @@ test('a rollback keeps what people have changed since the run', async () => {
   expect(edited).not.toEqual([])
 
   expect(await play(simulation, base, 'back', 'stop', unaltered)).toEqual({
-    error: expect.stringContaining('the traffic that these forbid: shop/own'),
+    error: expect.stringContaining('"cilium-policy-ends:shop/own"'),
   })
   // Such a policy only allows what kube-router allows.
   Object.assign(policy.metadata, { labels: { 'app.kubernetes.io/managed-by': 'cni-migrate' } })
@@ -90,17 +90,11 @@ test('the rollback of a finished move names what its restarts would harm, and th
 
   const refusal = await rollBack(finished, [])
   const names = [...refusal.matchAll(/add to accept in the inventory: "(.*)"/g)].map(([, name]) => name)
-  expect(names, refusal).toEqual([
-    'k3s-release-changes:s1',
-    'node-renamed:s1',
-    'token-changed:s1',
-    'pod-ends:shop/once',
-    'budget-ignored:shop/db',
-    'policies-paused',
-    'volume-fails:data',
-  ])
+  const ofK3s = ['k3s-release-changes:s1', 'node-renamed:s1', 'token-changed:s1']
+  const ofPods = ['pod-ends:shop/once', 'budget-ignored:shop/db', 'policies-paused', 'volume-fails:data']
+  expect(new Set(names), refusal).toEqual(new Set([...ofK3s, ...ofPods]))
   expect((await runState(finished)).finished).toBe('done')
   expect(await rollBack(finished, names)).toBe('arrived')
   expect(await rollBack(unfinished, [])).toContain('k3s-release-changes:s1')
-  expect(await rollBack(unfinished, names.slice(0, 3))).toBe('arrived')
+  expect(await rollBack(unfinished, ofK3s)).toBe('arrived')
 })

@@ -139,7 +139,8 @@ test('one that joins is not brought along unasked while policies from the trial 
   // A site keeps the run of a take-over that has refused, which the command line drops.
   const refused = site.fork()
   const { code, error } = await refused.exit('resume --until trial')
-  expect([code, error]).toEqual([3, expect.stringMatching(/forbid: shop\/own\n.*"policy-opens:shop\/newer"/s)])
+  expect([code, error]).toEqual([3, expect.stringContaining('"policy-opens:shop/newer"')])
+  expect(error).toMatch('"cilium-policy-ends:shop/own"')
   expect(error).not.toMatch('shop/corrected')
   expect(differences(endStateOf(site.state), endStateOf(refused.state))).toEqual([])
 

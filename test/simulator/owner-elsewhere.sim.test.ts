@@ -8,7 +8,7 @@ import { inventoryOf } from './base.ts'
 import { configFile } from './cluster/k3s.ts'
 import { makeCluster } from './cluster/make.ts'
 import { differences, endStateOf } from './end-state.ts'
-import { deeds, deployed, policyKey, repairs, rest, shapeWith } from './owner/deeds.ts'
+import { deeds, deployed, repairs, rest, shapeWith } from './owner/deeds.ts'
 import { Site } from './owner/site.ts'
 import { Simulation } from './simulation.ts'
 import { remove } from './spare-node.ts'
@@ -73,33 +73,33 @@ const ofEarlierRelease = (site: Site) => editOrigin(site.fork(), ({ moveStart: _
 class Checked extends Error {}
 
 /** What the checks of a rollback say, without the rollback. */
-async function checked(site: Site): Promise<string> {
+async function checked(site: Site, command = 'rollback'): Promise<string> {
   const lines: string[] = []
   const context = (given) => ({
     ...given,
     async checkRollback(...args) {
-      for (const { level, detail } of await given.checkRollback(...args)) lines.push(`${level}: ${detail}`)
+      for (const { level, detail, fix } of await given.checkRollback(...args)) lines.push(`${level}: ${detail}; ${fix}`)
       throw new Checked()
     },
   })
-  const ending = Object.assign(site, { mistake: { context } }).type('rollback')
+  const ending = Object.assign(site, { mistake: { context } }).type(command)
   const refusal = await ending.catch((error) => (error instanceof Checked ? null : Promise.reject(error)))
   site.mistake = {}
   return refusal?.replace(/\nnext: .*/, '') ?? lines.join('\n')
 }
 
-const refused = /^the rollback does not fit/
+const refused = /^blocks: /m
+const keepingCilium = 'rollback --to before-switch'
 const always = Object.keys(moments)
-const refusals: [deed: string, words: string, moments: string[]][] = [
-  ['upgrades Cilium', 'Cilium is now 1.20.5, but the run was planned for 1.19.6', ['lastValues']],
-  ["upgrades Cilium with helm, past K3s' object", 'Cilium is now 1.20.5', ['lastValues']],
+const refusals: [deed: string, words: string, moments: string[], command?: string][] = [
+  ['upgrades Cilium', 'Cilium is now 1.20.5, but the run was planned for 1.19.6', ['lastValues'], keepingCilium],
+  ["upgrades Cilium with helm, past K3s' object", 'Cilium is now 1.20.5', ['lastValues'], keepingCilium],
   ['switches WireGuard on', 'unencrypted', always],
   ['gives Flux a HelmRelease', 'flux suspend', always],
-  ['deletes the HelmChart object', 'give the release back to K3s', always],
   ['switches kube-proxy off', 'set disable-kube-proxy: false', always],
   ['switches the policy controller off', 'set disable-network-policy: false', always],
   ['switches flannel off', 'set flannel-backend: vxlan', always],
-  ['writes a CiliumNetworkPolicy', 'these forbid: shop/own\n', always],
+  ['writes a CiliumNetworkPolicy', '"cilium-policy-ends:shop/own"', ['commit', 'lastValues']],
   // Simulated nodes lack flannel's annotations, so in the trial too the new one counts as a node without flannel.
   ['adds a node', 'a2 joined the cluster', always],
 ]
@@ -109,15 +109,21 @@ describe.each(always)('%s: another machine says what the first one says', (momen
     expect(await checked(elsewhere(moments[moment]))).toBe('')
   })
 
-  test.each(refusals)('if the owner %s', async (deed, words, when) => {
+  test.each(refusals)('if the owner %s', async (deed, words, when, command = 'rollback') => {
     const site = await changed(moments[moment], deed)
     const other = elsewhere(site)
-    const first = await checked(site)
+    const first = await checked(site, command)
     if (when.includes(moment))
       expect([first, first]).toEqual([expect.stringMatching(refused), expect.stringContaining(words)])
     else expect(first).not.toMatch(refused)
-    expect(await checked(other)).toBe(first)
+    expect(await checked(other, command)).toBe(first)
   })
+})
+
+test('without the HelmChart object, only another machine can roll back, because it plans with helm', async () => {
+  const site = await changed(trial, 'deletes the HelmChart object')
+  expect(await checked(elsewhere(site))).toBe('')
+  expect(await checked(site)).toMatch(/^blocks: .*give the release back to K3s/)
 })
 
 test("a node that has joined with Cilium is refused also if the other machine's inventory lists it", async () => {
@@ -128,7 +134,7 @@ test("a node that has joined with Cilium is refused also if the other machine's 
 test('the switch back in the trial is not refused, and the rest of the rollback is', async () => {
   const site = elsewhere(await changed(await changed(trial, 'switches WireGuard on'), 'writes a CiliumNetworkPolicy'))
   expect(await site.type('rollback --to before-switch')).toBeNull()
-  expect(await site.type('rollback')).toMatch(/unencrypted.*shop\/own/s)
+  expect(await site.type('rollback')).toMatch('unencrypted')
 })
 
 test('a take-over that prepares the nodes again does not take the changes for its own', async () => {
@@ -138,7 +144,8 @@ test('a take-over that prepares the nodes again does not take the changes for it
   const kept = third.state.nodes.s1.files[originFile].text
   expect(await third.type('resume --until proved')).toBeNull()
   expect(third.state.nodes.s1.files[originFile].text).not.toBe(kept)
-  expect(await checked(elsewhere(third))).toMatch(/unencrypted.*shop\/own/s)
+  expect(await third.type('resume --until trial')).toBeNull()
+  expect(await checked(elsewhere(third))).toMatch(/shop\/own.*unencrypted/s)
 })
 
 test('a take-over that has finished the move with an upgraded Cilium can roll it back', async () => {
@@ -162,11 +169,11 @@ test('the advice leads to a rollback that does not bring the upgrade back', asyn
 })
 
 describe('a move that an earlier release began', () => {
-  test('is refused for any CiliumNetworkPolicy, and then rolled back with a warning', async () => {
+  test('is told of every CiliumNetworkPolicy, and rolled back with a warning', async () => {
     const site = elsewhere(ofEarlierRelease(await changed(trial, 'writes a CiliumNetworkPolicy')))
-    expect(await site.type('rollback')).toMatch('these forbid: shop/old, shop/own')
-    for (const key of [policyKey, 'CiliumNetworkPolicy shop/old']) delete site.state.objects[key]
-    expect(await checked(site)).toMatch(/^unknown: .*cannot tell whether somebody has changed them/)
+    const said = await checked(site)
+    expect(said).toMatch(/policy shop\/old.*policy shop\/own/s)
+    expect(said).toMatch(/^unknown: .*cannot tell whether somebody has changed them/m)
     expect(await site.type('rollback')).toBeNull()
   })
 
@@ -180,7 +187,7 @@ describe('a move that an earlier release began', () => {
   test('is compared with the earlier run, if this machine has it', async () => {
     const site = ofEarlierRelease(await changed(lastValues, 'upgrades Cilium'))
     const { run, go } = await takeOver(site.simulation, { run: site.runs[0].of }, site.inventory, true)
-    const refusal = await go(site.simulation, 'back')
+    const refusal = await go(site.simulation, 'back', 'proved')
     expect(refusal).toMatch('the run was planned for 1.19.6')
     expect(refusal).not.toMatch('shop/old')
     expect(parseFacts(JSON.parse(JSON.stringify(run.facts)), '', '').moveStart).toEqual(run.facts.moveStart)

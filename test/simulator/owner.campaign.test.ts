@@ -25,7 +25,7 @@ const secondRun = ['moved', 'adds a value to the inventory', 'run']
 /** The move is planned and run wherever the cluster stands, as up to 0.17.2. */
 const noStartStates = {
   choice: (choice, inventory) => ({ options: {}, runbook: fromAnyState(runbooks[choice.runbook.name], inventory) }),
-  context: ({ checkWayForward: _, ...context }) => context,
+  context: ({ checkWayForward: _, checkStep: _step, ...context }) => context,
 }
 const noPreflight = { context: ({ checkRollback: _, ...context }) => context }
 

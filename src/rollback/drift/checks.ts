@@ -65,7 +65,7 @@ function leftOnCilium({ kube: { nodes, cilium } }: Facts, joined: readonly strin
     .map((first) =>
       here.harms(
         namesOf('node-left-behind', left),
-        `${firstFew(left)} joined the cluster after this run began. The rollback does not change such a node, so its pods reach no other node until you remove K3s from it and install K3s again`,
+        `${firstFew(left)} joined the cluster after this run began. The rollback can only cordon such a node. Its pods reach no other node until you delete the node, and let it join again`,
         `take each such node out of the cluster first: run kubectl drain ${first} --ignore-daemonsets, remove K3s from it (docs/after-the-move.md#stop-or-remove-a-node), then run kubectl delete node ${first}`,
       ),
     )

@@ -3,11 +3,10 @@ import { failureKeepsCilium } from '../../changes/release/failure-policy.ts'
 import { managerKeptAway } from '../../changes/release/ownership.ts'
 import { isMigrated, standingFamilies, standingOf } from '../../cluster/cilium/standing.ts'
 import { standingText } from '../../cluster/cilium/standing-checks.ts'
-import type { Finding } from '../../engine/model.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, type Check, firstFew } from '../../model/steps/finding.ts'
+import { about } from '../../model/steps/finding.ts'
 import { configEditsKept, newConfigEditsKept } from '../../moves/stages/config-edits.ts'
-import { releaseSame, releaseSameSinceMoveBegan, unchanged } from './release.ts'
+import { releaseSame, releaseSameSinceMoveBegan, unchanged, valuesSaved } from './release.ts'
 
 export const releaseStillThere: Rule = {
   checks: [about('cilium-still-installed', "Cilium's release still exists, and the same tool manages it")],
@@ -40,18 +39,6 @@ export const releaseStillThere: Rule = {
   examples: [{ in: 'rollback', fires: { 'kube.cilium.chart.by': 'helm' }, remedy: 'undo' }],
 }
 
-export const valuesSaved: Check = about('values-saved', 'your newer values of Cilium are saved')
-
-/** Without Cilium, its values do nothing. So a copy keeps all that the owner could lose. */
-const savedInstead = (names: readonly string[]): Finding =>
-  valuesSaved.warns(
-    `these values of Cilium were changed outside the run: ${firstFew(
-      names.map((name) => name.replace('value-dropped:', '')),
-      10,
-    )}. Before the rollback uninstalls Cilium, it saves them in the run's folder, as backups/cluster/values-*.yaml`,
-    'if a later move should have these values, copy them to your values file',
-  )
-
 export const releaseUnchanged: Rule = {
   checks: [unchanged, valuesSaved],
   accepts: {
@@ -72,9 +59,7 @@ export const releaseUnchanged: Rule = {
     const removes = effects.has('uninstalls-cilium')
     return [
       ...managerKeptAway(now, removes ? 'remove' : 'change'),
-      ...releaseSameSinceMoveBegan(run, now, effects.has('restores-values')).map((one) =>
-        removes && one.accept ? savedInstead(one.accept) : one,
-      ),
+      ...releaseSameSinceMoveBegan(run, now, effects.has('restores-values')),
       // On the way to flannel, a rollback can do without its changes of values.
       ...(removes || effects.has('switches-back')
         ? []
@@ -82,7 +67,7 @@ export const releaseUnchanged: Rule = {
     ]
   },
   reason:
-    'Each write of the release sets the version and all values that the plan has. That undoes an upgrade or a value of yours, and a tool that manages Cilium would undo the write. A rollback that uninstalls Cilium saves your values, and does not stop for them.',
+    'Each write of the release sets the version and all values that the plan has. That undoes an upgrade or a value of yours, and a tool that manages Cilium would undo the write. A rollback that uninstalls Cilium saves your values, and stops only for those that change the traffic.',
   remedy: 'Restore the former version or values with the tool that changed them, and pause that tool.',
   restsOn: { own: 'src/changes/release/values-set.ts' },
   examples: [

@@ -19,6 +19,7 @@ import { releasesIn } from './changes.ts'
 import { type MoveRelease, mergedRelease } from './move-start.ts'
 
 export const unchanged: Check = about('cilium-unchanged', "Cilium's release is as the run left it")
+export const valuesSaved: Check = about('values-saved', 'your newer values of Cilium are saved')
 
 /** A chart's file has its own version, whatever the inventory calls it. */
 export const versionOfChartFile = (chart: ChartSource): string | null =>
@@ -128,6 +129,12 @@ function valuesSame(run: Situation, now: Facts, changes: readonly OwnersValues[]
       return run.isIncident
         ? unchanged.harms(namesOf('value-dropped', paths), detail, restore)
         : unchanged.blocks(detail, restore)
+    // Without Cilium, its values do nothing. So a copy keeps all that the owner could lose.
+    if (!isKept && run.effects.has('uninstalls-cilium'))
+      return valuesSaved.warns(
+        `these values of Cilium were changed outside the run: ${firstFew(paths, 10)}. Before the rollback uninstalls Cilium, it saves them in the run's folder, as backups/cluster/values-*.yaml`,
+        'if a later move should have these values, copy them to your values file',
+      )
     const toSave = 'if you will need these values again, save them: helm get values cilium -n kube-system'
     return isKept ? unchanged.notes(detail) : unchanged.harms(namesOf('value-dropped', paths), detail, toSave)
   })

@@ -88,7 +88,7 @@ export function ending(
     return { kind: 'wait', text: `${firstFew(passing)} to ${isOnlyClosed ? 'open new pods' : 'start pods'}` }
 
   const unlisted = Object.keys(facts.nodes).filter(
-    (name) => !names.includes(name) && observed.kube && isListed(observed, name),
+    (name) => !names.includes(name) && !observed.givenUp.includes(name) && observed.kube && isListed(observed, name),
   )
   const broken = [
     ...notRestartedText({ observed, work }),

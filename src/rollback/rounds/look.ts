@@ -6,6 +6,7 @@ import { within } from '../../base/within.ts'
 import { restartFamilies, restartHarm } from '../../cluster/k3s/restart-harm.ts'
 import { isActive, isComing } from '../../cluster/k3s/unit.ts'
 import type { Plan } from '../../engine/model.ts'
+import { isAccepted } from '../../model/facts/accepted.ts'
 import type { Facts, FamilyName, NodeFacts } from '../../model/facts/facts.ts'
 import { readKube, type World } from '../../model/steps/world.ts'
 import { patienceMs, type Work } from './decide.ts'
@@ -132,7 +133,10 @@ export function lookout(world: RunOnWorld['world'], pace: number, more: FamilyNa
         return harm ? [[name, harm] as const] : []
       }),
     )
-    const seen = { nowMs, pace, nodes, silent, lastSeen, servers, kube: api, noRestart }
+    const givenUp = (api?.nodes ?? []).flatMap(({ name }) =>
+      !names.includes(name) && isAccepted(`node-left-behind:${name}`, inventory.accept) ? name : [],
+    )
+    const seen = { nowMs, pace, nodes, silent, lastSeen, servers, kube: api, noRestart, givenUp }
     const observed = { ...seen, recovering: [], allStartPods: false }
     const mayRecover = (node: NodeFacts) => {
       const sinceMs = Math.max(unhealthySinceMs.get(node.name) ?? 0, how.restartedMs?.(node.name) ?? 0)

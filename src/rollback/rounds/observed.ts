@@ -29,6 +29,8 @@ export interface Observed {
   allStartPods: boolean
   /** The nodes whose K3s runs and must not be restarted, with why. */
   noRestart: ReadonlyMap<string, Finding>
+  /** Nodes that the inventory lacks, and whose loss the owner has accepted. */
+  givenUp: readonly string[]
 }
 
 export const isServer = ({ unit }: NodeFacts): boolean => unit.role === 'server'
@@ -79,11 +81,11 @@ export function switchedTo({ kube }: Observed, node: NodeFacts): NodeRow['networ
   return node.handover ? (node.handover.network ?? 'unknown') : 'cilium'
 }
 
-/** The nodes that run Cilium, and that the inventory lacks. A rollback can't clean them, so it must not take their agent away. */
-export const unknownNodes = ({ kube, nodes, silent }: Observed): string[] =>
+/** The nodes that run Cilium, and that the inventory lacks. A rollback can't clean them, so it must not take their agent away unasked. */
+export const unknownNodes = ({ kube, nodes, silent, givenUp }: Observed): string[] =>
   (kube?.nodes ?? [])
     .map(({ name }) => name)
-    .filter((name) => !silent.has(name) && !nodes.some((node) => node.name === name))
+    .filter((name) => !silent.has(name) && !givenUp.includes(name) && !nodes.some((node) => node.name === name))
     .filter((name) => kube?.cilium.agents.some(({ node }) => node === name))
 
 export const hasSwitched = (observed: Observed): boolean =>

@@ -27,5 +27,5 @@ export function withoutPodNetwork(round: Round): string[] {
   const behind = round.nodes.filter(
     (node) => round.behind.has(node.name) && !(runsFlannel(node) && switchedTo(round, node) === 'flannel'),
   )
-  return [...silent, ...behind.map(({ name }) => name)]
+  return [...silent, ...round.givenUp, ...behind.map(({ name }) => name)]
 }

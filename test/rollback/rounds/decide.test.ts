@@ -114,6 +114,7 @@ function next({
     recovering: names.filter((name) => conditionOf(name) === 'starting'),
     allStartPods: true,
     noRestart: new Map(),
+    givenUp: [],
   }
   const work = [
     ...survey(goalOf(plan, to, traitsOf), observed, state, { mayTry: (stepId) => !failed.includes(stepId) }),

@@ -25,6 +25,11 @@ export function rawAnswer(state: ClusterState, path: string): Answer {
     const { kinds } = state.cilium
     return kinds.length === 0 ? nothing : said({ resources: kinds.map((name) => ({ name })) })
   }
+  const policy =
+    state.objects[
+      path.replace(/^\/apis\/cilium.io\/v2\/namespaces\/(.+)\/ciliumnetworkpolicies\//, 'CiliumNetworkPolicy $1/')
+    ]
+  if (policy) return said(policy)
   const [found, namespace, plural, name] =
     /^\/api\/v1\/namespaces\/([^/]+)(?:\/([^/]+)(?:\/([^/]+))?)?$/.exec(path) ?? []
   if (found === undefined) return nothing

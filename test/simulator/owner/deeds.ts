@@ -152,7 +152,7 @@ export const repairs: [RegExp, (site: Site, ...named: string[]) => unknown][] = 
     },
   ],
   [/would be lost: ((?:[\w.-]*\w(?:, )?)+).*\n.*restore the former values/, takeValuesBack],
-  [/save a copy of the CiliumNetworkPolicies/, ({ state }) => delete state.objects[policyKey]],
+  [/write a NetworkPolicy for it, and then delete it/, ({ state }) => delete state.objects[policyKey]],
   [/take it over again: delete the folder/, deeds["loses the runs' folder"]],
   [/add (it|the node) under "nodes"/, listNodes],
   [/kubectl delete node a2/, (site) => remove(site.simulation) && listNodes(site)],

@@ -446,7 +446,7 @@ class Judge implements Verdict {
 /** @param hear gets each line that `migrate` says */
 export async function playCase(one: Case, alter: Alter = unaltered, hear?: Story['hear']): Promise<Verdict> {
   const site = await siteOf(one)
-  const story = Object.assign(new Story(site), { alter, hear })
+  const story = Object.assign(new Story(site), { alter, hear, isAsked: !one.deed })
   const judge = new Judge(story, one)
   if (one.deed) {
     await deeds[one.deed](site)

@@ -37,6 +37,8 @@ export class Story {
   /** Called when a command ends, before anything else happens. */
   atExit: (exit: Exit) => void = () => undefined
   /** A mistake that a test plants. */
+  /** false: as with `--yes`. */
+  isAsked = true
   alter: Alter = unaltered
   #answerMs = 0
 
@@ -153,7 +155,7 @@ export class Story {
       if (this.#answerMs > 0) await clock.sleep(this.#answerMs)
       return (await operator.goOnWithout?.(text)) ?? true
     }
-    return { ...context, operator: { ...operator, goOnWithout } }
+    return this.isAsked ? { ...context, operator: { ...operator, goOnWithout } } : context
   }
 }
 
