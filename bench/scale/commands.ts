@@ -1,5 +1,5 @@
 /**
- * `npx node bench/scale/commands.ts` installs the package, and prints the CPU time of each command that can work from saved facts.
+ * `npx node bench/scale/commands.ts [INSTALLED_PROGRAM]` installs the package, and prints the CPU time of each command that can work from saved facts.
  * The facts are those of examples/home, with copies of its agent and that agent's pods, or with many policies or values. A copy has no routes to the
  * other copies, so the input is linear. It exits with 1 if the time grows too fast with the policies or values.
  * main.ts measures a run, which needs the simulator in its own process.
@@ -71,7 +71,7 @@ const commands = [
 ]
 
 using folder = mkdtempDisposableSync(join(tmpdir(), 'commands-'))
-const program = realpathSync(join(await installPackage(folder.path), 'migrate'))
+const program = realpathSync(process.argv[2] ?? join(await installPackage(folder.path), 'migrate'))
 
 /** @param values what the values file has, if there is one */
 function cpuSeconds(facts: Facts, some: readonly string[], values?: object): number[] {

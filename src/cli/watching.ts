@@ -7,6 +7,7 @@ import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { watchLine } from '../report/watch-line.ts'
 import { systemClock } from '../run/connections.ts'
+import { probeFamilies } from '../traffic/judge/paths.ts'
 import type { CommonOptions } from './call.ts'
 import type { WatchFlags } from './options.ts'
 import { openForProbing } from './session.ts'
@@ -39,15 +40,21 @@ export async function watch(
   const everything = [...nodeFamilies, ...clusterFamilies].filter(
     (family) => !['reachability', 'probed', 'writes'].includes(family),
   )
+  const isProbe = (family: string) => [...probeFamilies, 'paths', 'traffic'].includes(family)
+  const [probed, plain] = [everything.filter(isProbe), everything.filter((family) => !isProbe(family))]
   const recorded = await storedFlows(inventory)
-  const watched = () =>
+  const watched = (recording?: Promise<unknown>) =>
     gather({
       cluster: inventory.cluster.name,
       nodes: cluster.nodes,
       kube: cluster.kube,
       clock: systemClock,
-      look: (previous: Facts | null) =>
-        cluster.reader.read(previous === null ? everything : ['kube', 'sandboxes'], 'all', previous),
+      async look(previous: Facts | null) {
+        const families = previous === null ? plain : ['kube', 'sandboxes']
+        const [facts] = await Promise.all([cluster.reader.read(families, 'all', previous), recording])
+        return facts
+      },
+      probe: (facts) => cluster.reader.read(probed, [], facts),
       externalTargets: inventory.probes.externalTargets,
       again,
       isLight,

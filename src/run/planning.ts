@@ -109,23 +109,29 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
   const required = choice.runbook.unsettled === undefined ? 'all' : 'answering'
   const read = await withChart(await readForPlan(cluster.reader, required), inventory, choice, cluster)
   const { newestFlows, storedFlows } = await import('../evidence/baseline/flows.ts')
+  const { withPresentWorkloads } = await import('../traffic/flows/recorder.ts')
   const isOnCilium = isMoved(read)
   const isJudged = !isOnCilium && stepsOf(choice, read).some(({ id }) => id === 'flows-kept')
-  const flows = isJudged ? await newestFlows(inventory, { ...cluster, clock: systemClock }, read.kube) : undefined
   const stepIds = stepsOf(fitting(choice, read, inventory), read).map(({ id }) => id)
   const isTried = stepIds.includes('writes-allowed')
-  const asked = [...(isTried ? ['writes'] : []), ...(stepIds.includes('baseline-holds') ? ['baseline'] : [])]
-  const { writes, baseline } = await cluster.reader.read(asked, [], read)
   const changesRelease = isTried || stepIds.includes('release-fits')
-  const stored = isOnCilium && changesRelease ? await storedFlows(inventory) : undefined
-  const { withPresentWorkloads } = await import('../traffic/flows/recorder.ts')
-  const formerFlows = stored && (await withPresentWorkloads(stored, cluster.kube, read.kube))
-  const repository = changesRelease ? await askRepository(cluster.nodes, read, inventory.cilium) : undefined
-  const poolAnswers = stepIds.includes('address-pools')
-    ? await askPool(cluster.nodes, read, inventory.cilium)
-    : undefined
   const pullsImages = stepIds.some((id) => ['images', 'stage-images'].includes(id))
-  const jobImages = pullsImages ? await askJobImages(cluster.nodes, read, inventory.cilium) : undefined
+  async function ofTraffic() {
+    const flows = isJudged ? await newestFlows(inventory, { ...cluster, clock: systemClock }, read.kube) : undefined
+    // Only then, or these probes would count as flows.
+    const { baseline } = await cluster.reader.read(stepIds.includes('baseline-holds') ? ['baseline'] : [], [], read)
+    return { flows, baseline }
+  }
+  const [{ flows, baseline }, { writes }, formerFlows, poolAnswers, repository, jobImages] = await Promise.all([
+    ofTraffic(),
+    cluster.reader.read(isTried ? ['writes'] : [], [], read),
+    isOnCilium &&
+      changesRelease &&
+      storedFlows(inventory).then((stored) => stored && withPresentWorkloads(stored, cluster.kube, read.kube)),
+    stepIds.includes('address-pools') && askPool(cluster.nodes, read, inventory.cilium),
+    changesRelease && askRepository(cluster.nodes, read, inventory.cilium),
+    pullsImages && askJobImages(cluster.nodes, read, inventory.cilium),
+  ])
   const facts = {
     ...read,
     ...(flows && { flows }),

@@ -26,20 +26,20 @@ const graceMs = 20 * 60_000
 
 /**
  * Records flows while `watch` runs. If that fails, the recorders end by themselves.
+ * @param watch must make no probe before `recording`, because a probe tells only a recorder that runs what to leave out
  * @param forMs how long the nodes go on by themselves. Absent: they end with the watch
  */
 export async function withFlows(
   cluster: Cluster,
   { watchMs, forMs }: { watchMs: number; forMs?: number | undefined },
-  watch: () => Promise<Evidence>,
+  watch: (recording: Promise<unknown>) => Promise<Evidence>,
 ): Promise<Evidence> {
   const time =
     forMs === undefined
       ? { forMs: watchMs + graceMs, isKept: false }
       : { forMs: Math.max(forMs, watchMs), isKept: true }
-  // Before the first probe, which tells only a recorder that runs what to leave out.
-  const started = await startRecording(cluster, mustAnswer(await readKube(cluster.kube)), time)
-  const evidence = await watch()
+  const recording = readKube(cluster.kube).then((kube) => startRecording(cluster, mustAnswer(kube), time))
+  const [started, evidence] = await Promise.all([recording, watch(recording)])
   const without = (problems: readonly string[]) => ({
     ...evidence,
     notMeasured: [...evidence.notMeasured, ...problems.map((problem) => `flows: ${problem}`)],

@@ -3,6 +3,7 @@ import type { Nodes } from '../../access/ssh/node.ts'
 import { FailedError, nullIfFailed } from '../../base/errors.ts'
 import { unlessAborted } from '../../base/within.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { kubeRouterEnforces } from '../../cluster/policies/checks.ts'
 import type { Clock } from '../../engine/model.ts'
 import type { Interrupts } from '../../engine/operator.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -35,8 +36,10 @@ interface GatherOptions {
   nodes: Nodes
   kube: KubeApi
   clock: Clock
-  /** Reads all facts (`null`), or only where the pods are now, and takes the rest from earlier facts. */
+  /** Reads all facts that need no probe (`null`), or only where the pods are now, and takes the rest from earlier facts. */
   look(previous: Facts | null): Promise<Facts>
+  /** Adds what the check of the traffic tries once. */
+  probe(facts: Facts): Promise<Facts>
   externalTargets: readonly string[]
   /** Pairs of an earlier time, to watch those again. Absent: pairs are chosen. */
   again?: readonly Series[]
@@ -68,8 +71,9 @@ export interface GatherProgress {
 
 /** An attempt that takes longer has failed. A proxy that waits for a dead backend may take five seconds. */
 const attemptMs = 7_000
-/** Denied pairs are tried so often, all before anything is counted: each attempt adds to kube-router's REJECT counters. */
+/** Denied pairs are tried so often. */
 const deniedRounds = { compared: 10, light: 3 }
+const deniedEveryMs = 500
 /** After this share of the time, it is clear which pods need a closer look. */
 const beforePods = 0.25
 /** Each reading is a command on every node. */
@@ -115,29 +119,40 @@ async function watch(options: GatherOptions, pods: PodWatch): Promise<Evidence> 
   const collected = collectAttempts(matrix, facts)
   let known = facts
   /** Returns the pairs, with the pods that now stand for their workloads. */
-  async function point(wanted: readonly ChosenPair[]): Promise<ChosenPair[]> {
+  async function point(wanted: readonly ChosenPair[], probe = connections): Promise<ChosenPair[]> {
     const living = withoutEnded(known, pods.lives())
     const pairs = withSuccessors(wanted, facts, living)
     const located = locate(pairs, living)
     collected.include(pairs)
     collected.pointed(located)
-    await connections.point(located)
+    await probe.point(located)
     return pairs
   }
 
   const ending = new AbortController()
   const stopped = AbortSignal.any([signal, ending.signal])
-  const deniedMs = deniedRounds[options.isLight ? 'light' : 'compared'] * options.intervalMs
+  const deniedMs = deniedRounds[options.isLight ? 'light' : 'compared'] * deniedEveryMs
+  /** With a probe of their own, whose end tells when their last attempt is over. Returns its problems. */
+  async function tryDenied(pairs: readonly ChosenPair[]): Promise<string[]> {
+    const probe = watchConnections(nodes, `${name}-denied`, owner, { intervalMs: deniedEveryMs, attemptMs, lifetimeMs })
+    try {
+      await point(pairs, probe)
+      await pause(clock, deniedMs, stopped)
+      const { seen, problems } = await probe.end()
+      collected.add(seen)
+      return problems
+    } finally {
+      await probe.end()
+    }
+  }
   const listenedFromMs = clock.nowMs()
   const endListening = await listen(nodes, facts, lifetimeMs + deniedMs + graceMs)
+  const denied = matrix.filter(({ allowed }) => allowed === false)
+  const deniedTried = denied.length > 0 ? tryDenied(denied) : Promise.resolve([])
+  deniedTried.catch(() => {})
   try {
-    const denied = matrix.filter(({ allowed }) => allowed === false)
-    if (denied.length > 0) {
-      await point(denied)
-      await pause(clock, deniedMs, signal)
-      await point([])
-      await pause(clock, attemptMs, signal)
-    }
+    // Each of these attempts adds to kube-router's REJECT counters, so they end before anything is counted.
+    if (denied.length > 0 && Object.values(facts.nodes).some(kubeRouterEnforces)) await deniedTried
     const fromMs = clock.nowMs()
     const untilMs = fromMs + options.durationMs
     let [hasMoved, hasEnded] = [false, false]
@@ -184,7 +199,7 @@ async function watch(options: GatherOptions, pods: PodWatch): Promise<Evidence> 
       open = (await point(open).catch(nullIfFailed)) ?? open
     }
     const endedMs = clock.nowMs()
-    const { seen, problems } = await connections.end()
+    const [{ seen, problems }, ofDenied] = await Promise.all([connections.end(), deniedTried])
     collected.add(seen)
     const listened = { fromMs: listenedFromMs, untilMs: clock.nowMs() }
     const [{ notMeasured, ...rest }, ofPods, { freshPods, problem }, heard] = await Promise.all([
@@ -216,7 +231,7 @@ async function watch(options: GatherOptions, pods: PodWatch): Promise<Evidence> 
       notMeasured: [
         ...heard.notMeasured,
         ...pods.problems().map((problem) => `pods: ${problem}`),
-        ...problems.map((problem) => `connections: ${problem}`),
+        ...[...new Set([...ofDenied, ...problems])].map((problem) => `connections: ${problem}`),
         ...collected.problems(),
         ...large.notMeasured,
         ...silentPorts(answering),
@@ -228,22 +243,26 @@ async function watch(options: GatherOptions, pods: PodWatch): Promise<Evidence> 
     }
   } finally {
     ending.abort()
-    await Promise.all([connections.end(), endListening()])
+    await Promise.all([connections.end(), endListening(), Promise.allSettled([deniedTried])])
   }
 }
 
 /** Reads the facts, finds out what answers, and chooses the pairs. */
-async function prepare({ nodes, kube, look, externalTargets, again }: GatherOptions, pods: PodWatch) {
-  const facts = await look(null)
-  if (!facts.kube.reachable) throw new FailedError(`the Kubernetes API does not answer: ${facts.kube.error}`)
-  const clusterId = await readClusterId(kube)
-  pods.add(facts.kube.pods)
-  const living = withoutEnded(facts, pods.lives())
-  const answering = await findAnswering(nodes, living)
-  const matrix = chooseMatrix(living, answering, externalTargets, again)
-  const open = matrix.filter(({ kind, allowed }) => kind === 'http' && allowed !== false)
-  const [measured, large] = await Promise.all([measure(nodes, open, living), loseLargePackets(nodes, matrix, living)])
-  return { facts, clusterId, answering, matrix, sources: sourcesSeen(measured), large }
+async function prepare({ nodes, kube, look, probe, externalTargets, again }: GatherOptions, pods: PodWatch) {
+  const read = await look(null)
+  if (!read.kube.reachable) throw new FailedError(`the Kubernetes API does not answer: ${read.kube.error}`)
+  pods.add(read.kube.pods)
+  async function choose() {
+    const living = withoutEnded(read, pods.lives())
+    const answering = await findAnswering(nodes, living)
+    const matrix = chooseMatrix(living, answering, externalTargets, again)
+    const open = matrix.filter(({ kind, allowed }) => kind === 'http' && allowed !== false)
+    const [measured, large] = await Promise.all([measure(nodes, open, living), loseLargePackets(nodes, matrix, living)])
+    return { answering, matrix, sources: sourcesSeen(measured), large }
+  }
+  // Together, because both wait for attempts that time out.
+  const [facts, chosen, clusterId] = await Promise.all([probe(read), choose(), readClusterId(kube)])
+  return { facts, clusterId, ...chosen }
 }
 
 async function readClusterId(kube: KubeApi): Promise<string> {

@@ -64,18 +64,17 @@ export async function watchSignals(node: Node, options: WatchSignalsOptions): Pr
   const watchedMs = Math.max(clock.nowMs() - startedMs, 1)
   // By the node's clock, which its logs use.
   const fromMs = (last?.atMs ?? clock.nowMs()) - watchedMs
-  const sections = await readAtEnd(node, fromMs).catch(problem)
+  const how = { mode: 'read', timeoutMs, maxOutputBytes: 8 * 1024 ** 2 } as const
+  const ofRules = { address: options.address, nodeNames: [], clock, wholeRules: true }
+  const [sections, containers, collected, read] = await Promise.all([
+    readAtEnd(node, fromMs).catch(problem),
+    askBaseline(node, 'read-containers', { sinceMs: fromMs }, how).catch(problem),
+    collect(node, ['netfilter'], ofRules).catch(problem),
+    options.pods().catch(problem),
+  ])
   if (sections && sections.optional('signals.lock-journal') === null)
     problems.push(`${node.name}: the journal cannot be read`)
-  const how = { mode: 'read', timeoutMs, maxOutputBytes: 8 * 1024 ** 2 } as const
-  const containers = await askBaseline(node, 'read-containers', { sinceMs: fromMs }, how).catch(problem)
-  const collected = await collect(node, ['netfilter'], {
-    address: options.address,
-    nodeNames: [],
-    clock,
-    wholeRules: true,
-  }).catch(problem)
-  const pods = (await options.pods().catch(problem)) ?? []
+  const pods = read ?? []
   return {
     kubeProxy: first && last && first.metrics.length > 0 ? kubeProxyOf(first, last, pendingChanges) : null,
     xtablesLock: sections && lockOf(sections, containers?.lockMessages ?? [], watchedMs),

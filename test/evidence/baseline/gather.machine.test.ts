@@ -5,8 +5,10 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { KubeApi } from '../../../src/access/kube/api.ts'
 import { KubeUnreachableError } from '../../../src/access/kube/errors.ts'
+import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { UnreachableError } from '../../../src/access/ssh/errors.ts'
 import { FailedError } from '../../../src/base/errors.ts'
+import { rulesetNames } from '../../../src/cluster/netfilter/facts.ts'
 import { type GatherProgress, gather } from '../../../src/evidence/baseline/gather.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
 import { type LocalNode, localNode } from '../../access/ssh/local-node.ts'
@@ -81,6 +83,7 @@ const watching = (durationMs: number, over: Partial<Parameters<typeof gather>[0]
     intervalMs: 200,
     nodes: { names: ['n1'], get: () => node, close: async () => {} },
     look: async () => facts,
+    probe: async (read) => read,
     interrupts: { stop: new AbortController().signal, abort: new AbortController().signal },
     onProgress: () => {},
     ...over,
@@ -104,6 +107,20 @@ test('it tries the pairs again and again, lists what was not measured, and leave
   expect(evidence.notMeasured).toContain('your own connections on n1: no packet sockets')
   expect(reported[0]?.leftMs).toBeNull()
   expect(reported.at(-1)).toMatchObject({ leftMs: 0, pairs: 4, failures: 0 })
+  expect(await clean()).toBe(true)
+})
+
+test.each([
+  ['before', '-A FORWARD -j KUBE-ROUTER-FORWARD\n'],
+  ['during', ''],
+])("denied pairs are tried %s the watch, by whether kube-router's counters would count them", async (when, rules) => {
+  const spec = policySpecSchema.parse({ podSelector: {}, policyTypes: ['Ingress'] })
+  facts.kube.policies = [{ namespace: 'a', name: 'closed', spec }]
+  Object.assign(facts.nodes.n1 ?? {}, { netfilter: { rulesets: { [rulesetNames[0]]: `*filter\n${rules}COMMIT\n` } } })
+  const { series, fromMs } = await watching(2_000, { isLight: true })
+  const times = series.flatMap(({ allowed, attempts }) => (allowed === false ? attempts : [])).map(([atMs]) => atMs)
+  expect(times).not.toEqual([])
+  expect(times.every((atMs) => atMs <= fromMs)).toBe(when === 'before')
   expect(await clean()).toBe(true)
 })
 
