@@ -55,7 +55,7 @@ export interface ClusterVersions {
 
 export const versionsOf = ({ kube, nodes }: Facts): ClusterVersions => ({
   kubernetes: kube.version,
-  kernels: Object.values(nodes).map(({ host }) => host.kernel),
+  kernels: [...new Set(Object.values(nodes).map(({ host }) => host.kernel))],
   lacksBtf: Object.values(nodes).some(({ kernel }) => kernel?.btf === false),
   hasIpv6: ipv6PodRange({ nodes }) !== undefined,
 })

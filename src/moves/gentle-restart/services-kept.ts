@@ -37,11 +37,15 @@ function forgetsReadiness({ nodes }: KubeFacts, node: string): boolean {
 }
 
 /** Not those with a pod that starts, ends or is truly not ready. */
-export const servicesAtRisk = (kube: KubeFacts, node: string): Service[] =>
-  kube.services.filter((service) => {
-    const pods = service.publishesUnready === 'theirs' || !forgetsReadiness(kube, node) ? [] : podsOf(kube, service)
-    return pods.length > 0 && pods.every((pod) => pod.node === node && pod.ready && !pod.terminating)
-  })
+export function servicesAtRisk(kube: KubeFacts, node: string): Service[] {
+  const own = forgetsReadiness(kube, node) ? kube.pods.filter((pod) => pod.node === node && !hasEnded(pod)) : []
+  return kube.services.filter(
+    (service) =>
+      service.publishesUnready !== 'theirs' &&
+      podsBehind(own, service).length > 0 &&
+      podsOf(kube, service).every((pod) => pod.node === node && pod.ready && !pod.terminating),
+  )
+}
 
 const keptByUs = ({ services }: KubeFacts): Service[] => services.filter((one) => one.publishesUnready === 'ours')
 
