@@ -4,14 +4,15 @@ import { printedJson } from '../base/visible.ts'
 import type { Correction } from '../cluster/policies/correction.ts'
 import { afterMove, corrected } from '../cluster/policies/corrections.ts'
 import { correctionFindings } from '../cluster/policies/outdated.ts'
+import { nodeFamilies } from '../collect/schema.ts'
 import { makeFolder, writeDurably } from '../engine/durable-file.ts'
+import type { Inventory } from '../inventory/schema.ts'
+import type { Facts } from '../model/facts/facts.ts'
 import { unifiedDiff } from '../report/file-diff.ts'
 import { policiesJson, policiesText } from '../report/policies-text.ts'
-import { moveOf } from '../run/moves.ts'
-import { choose, readFacts } from '../run/planning.ts'
 import { commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, writeNamed } from './files.ts'
-import { personAt } from './terminal.ts'
+import type { Terminal } from './terminal.ts'
 
 interface PoliciesFlags {
   facts?: string
@@ -22,10 +23,7 @@ export async function policies({ facts: file, output }: PoliciesFlags, self: Com
   const options = commonOptions(self)
   const { json, terminal } = options
   const inventory = inventoryOf(options, file === undefined)
-  const facts =
-    file === undefined
-      ? await readFacts(inventory, personAt(terminal), await choose(inventory, moveOf(inventory), {}))
-      : await loadFacts(file, inventory)
+  const facts = await (file === undefined ? readNow(inventory, terminal) : loadFacts(file, inventory))
   const { correctPolicies } = inventory.cilium
   const after = afterMove(facts, inventory.cilium)
   const { comparison } = after
@@ -44,6 +42,13 @@ export async function policies({ facts: file, output }: PoliciesFlags, self: Com
     const lines = [...policiesText(compared, terminal), ...nextSteps(corrections, output, correctPolicies)]
     process.stdout.write(`${lines.join('\n')}\n`)
   }
+}
+
+/** The nodes and the API, without the probes and dry runs of a plan. */
+async function readNow(inventory: Inventory, terminal: Terminal): Promise<Facts> {
+  const { openForReading } = await import('./session.ts')
+  await using cluster = openForReading(inventory, terminal)
+  return await cluster.reader.read(nodeFamilies, 'all', null)
 }
 
 /** Names come from the API, or from a file of facts. */

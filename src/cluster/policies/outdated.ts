@@ -9,6 +9,7 @@ import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf, withAccepted } from '../../model/steps/finding.ts'
 import { trialRuns } from '../cilium/before-move.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
+import { doubtfulPeers } from './doubtful-peers.ts'
 import { endsOf, type Port, portFinder } from './ends.ts'
 import { ciliumOf } from './enforcers.ts'
 import { gatewayOf } from './node-addresses.ts'
@@ -65,14 +66,19 @@ export function correctionsUpToDate(given: Facts): Finding[] {
       : podFor(facts, namespace, selector).map((pod) => ({ kind: 'pod', pod }) as const)
   }
 
+  const ownOf = new Map(added.map((policy) => [policy, selected(policy.namespace, policy.spec.podSelector)]))
+  const pods = ends.Egress.filter(({ kind }) => kind === 'pod')
+  const places = new Map([...new Set([...pods, ...[...ownOf.values()].flat()])].map((end, place) => [end, place]))
+  const doubtful = doubtfulPeers(kube, [...places.keys()], [meant, now])
   const opensPods = (policy: Policy) =>
-    selected(policy.namespace, policy.spec.podSelector).some((own) =>
+    ownOf.get(policy)?.some((own) =>
       directions.some(
         (direction) =>
           typesOf(policy.spec).includes(direction) &&
-          ends[direction].some((peer) => {
+          doubtful(places.get(own) ?? 0, direction).some((place) => {
+            const peer = pods[place]
             // A pod that does not run may show an address that it has lost, and will get one of the range.
-            if (peer.kind !== 'pod' || peer === own || peer.pod.phase !== 'Running') return false
+            if (peer?.kind !== 'pod' || peer.pod.phase !== 'Running') return false
             const pair = between(own, peer, direction)
             const flows = portsAt(pair.to, policy).map((port) => ({ ...pair, ...port }))
             return flows.some((flow) => now.admits(policy, direction, flow) && isOpened(flow))

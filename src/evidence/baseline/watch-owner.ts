@@ -41,9 +41,8 @@ export async function claimWatch(node: Node, watch: string, owner: WatchOwner): 
   await mustRun(node, { ...command, mode: 'write', timeoutMs })
 }
 
-/** Removes everything of a watch from a node, with its results. */
+/** Removes everything of a watch whose probe has stopped, with its results. */
 export async function removeWatch(node: Node, watch: string): Promise<void> {
-  await stopProbe(node, watch)
   await forgetProbe(node, watch)
   await mustRun(node, {
     ...script('disclaim-watch', disclaimScript, [runFolder(watch)]),
@@ -65,7 +64,10 @@ export async function removeAbandoned(node: Node, self: WatchOwner, nowMs: numbe
     const owner = ownerOf(Buffer.from(text, 'base64').toString('utf8'))
     return owner && owner.untilMs > nowMs && mayBeAlive(owner, self) ? [] : [name]
   })
-  for (const name of abandoned) await removeWatch(node, name)
+  for (const name of abandoned) {
+    await stopProbe(node, name)
+    await removeWatch(node, name)
+  }
   return abandoned
 }
 
