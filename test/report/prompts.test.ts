@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { PlannedStep } from '../../src/engine/model.ts'
 import type { StepInfo } from '../../src/engine/operator.ts'
 import { mayChange } from '../../src/report/plan-summary.ts'
-import { type Choice, guidedOperator, unattendedOperator } from '../../src/report/prompts.ts'
+import { acceptsHarms, type Choice, guidedOperator, unattendedOperator } from '../../src/report/prompts.ts'
 import { homePlan } from '../support/home-plan.ts'
 import { planFixture } from './plan-fixture.ts'
 
@@ -151,4 +151,37 @@ test('a difference from the plan is asked about all the same', async () => {
   const step = (await homePlan()).steps.find(mayChange) as PlannedStep
   await operator.confirm(step, infoOf(step))
   expect(await operator.drift(step, 'a1', [])).toBe('stop')
+})
+
+test('the yes below the preview of a rollback covers the harms that it has named, and no other', async () => {
+  const { operator, offered } = scripted(['rollback', 'go', 'stop'])
+  const step = planFixture.steps.find(({ kind }) => kind === 'change')
+  expect(await operator.confirm(step, infoOf(step))).toBe('rollback')
+  expect([await operator.goOnWithout('a harm of the preview'), offered.length]).toEqual([true, 2])
+  expect([await operator.goOnWithout('a newer harm'), offered.length]).toEqual([false, 3])
+})
+
+test.each([
+  [['go', 'go'], true],
+  [['go', 'stop'], false],
+  [[null], false],
+])('each harm has its own question, which shows the names: %j', async (answers, isAccepted) => {
+  const harms = ['a', 'b'].map((name) => ({
+    level: 'blocks',
+    detail: `${name} ends`,
+    fix: `move ${name}`,
+    accept: [`pod-ends:shop/${name}`],
+  }))
+  const shown: string[] = []
+  const left = [...answers]
+  const select = async (_question, choices) => {
+    shown.push(choices.at(-1).name)
+    return left.shift()
+  }
+  const options = { ask: { select }, write: (text) => shown.push(text), file: 'i.yaml', text: { width: 80 } }
+  expect([await acceptsHarms(harms, options), left]).toEqual([isAccepted, []])
+  expect(shown.slice(0, 2)).toEqual([
+    '\nHarm 1 of 2: a ends.\n  To avoid it: move a.\n',
+    'Yes, and add to accept in i.yaml: pod-ends:shop/a',
+  ])
 })
