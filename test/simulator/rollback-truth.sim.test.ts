@@ -8,7 +8,7 @@ import { inventoryOf } from './base.ts'
 import { inPlace } from './campaign.ts'
 import { makeCluster } from './cluster/make.ts'
 import { Site } from './owner/site.ts'
-import { carriersOf } from './sick/new-pods.ts'
+import { carriersOf, runningPodFaults } from './sick/new-pods.ts'
 import { flannelSite } from './sick/sites.ts'
 import { Story } from './sick/story.ts'
 import { Simulation } from './simulation.ts'
@@ -41,9 +41,31 @@ const moved = new Site(new Simulation(makeCluster(scenario, 1)), inventoryOf(sce
 moved.simulation.tracesWrites = false
 expect(await moved.type('run')).toBeNull()
 
-test('the table says flannel for a node that has booted with flannel while the others stay on Cilium', async () => {
+/** Without SSH, s1 keeps a1 from flannel, and so all nodes on Cilium. a2 misses that rollback, and boots with flannel. */
+async function withFlannelOnOneNode(): Promise<Story> {
   const story = await play(new Story(moved.fork()), 'agents dial s1', 'no-ssh:s1', 'down:a2', 'rollback')
   await play(story, 'agents dial s2', 'heal down:a2', 'wait 120s', 'agents dial s1')
+  expect(networks(story)).toEqual(['cilium', 'cilium', 'cilium', 'cilium', 'flannel'])
+  return story
+}
+
+test('the pods of a node that has booted with flannel join the others, if those must stay on Cilium', async () => {
+  const story = await withFlannelOnOneNode()
+  const { state } = story.site
+  const sandboxes = () => state.nodes.a2.sandboxes.filter(({ ready }) => ready).map(({ id }) => id)
+  const before = sandboxes()
+  const text = await screen(story)
+  expect(networks(story), text).toEqual(Array(5).fill('cilium'))
+  expect(runningPodFaults(state, Object.values(state.nodes))).toEqual([])
+  expect(sandboxes()).toEqual(before)
+  expect(text.slice(text.lastIndexOf('The pods stay on Cilium'))).toMatch(/^a1 +Cilium .*\na2 +Cilium /m)
+  await play(story, 'heal', 'wait 60s')
+  expect(await story.play('rollback')).toMatchObject({ code: done })
+  expect(networks(story)).toEqual(Array(5).fill('flannel'))
+})
+
+test("the table says flannel for such a node while Cilium's agent crashes there", async () => {
+  const story = await play(await withFlannelOnOneNode(), 'agent-crashes:a2')
   const text = await screen(story)
   expect(networks(story), text).toEqual(['cilium', 'cilium', 'cilium', 'cilium', 'flannel'])
   const last = text.slice(text.lastIndexOf('Pods on a2'))

@@ -161,6 +161,13 @@ export function noPodOnCilium({ nodes }: Facts, move: Move): Finding[] {
   ]
 }
 
-export const hasEndpoint = (link: string): boolean => /^lxc[0-9a-f]{12}$/.test(link)
+const hasEndpoint = (link: string): boolean => /^lxc[0-9a-f]{12}$/.test(link)
 
 export const hasCiliumPods = ({ network }: NodeFacts): boolean => network.links.some(({ name }) => hasEndpoint(name))
+
+/**
+ * The node has booted with flannel, and its new keeper has followed the cluster to Cilium, which moves no pod without an endpoint. A
+ * pod that starts in the trial looks the same for a moment.
+ */
+export const hasStrayPods = ({ handover }: NodeFacts): boolean =>
+  handover?.network === 'cilium' && !handover.committed && !handover.bridged.every(hasEndpoint)

@@ -1,4 +1,6 @@
 /** The keeper of a node: a systemd service that holds the routes, and switches back when nobody confirms a switch. */
+import { switchAgain } from './switch-together.ts'
+import { hasCiliumPods, hasStrayPods } from '../../cluster/cilium/carried-pods.ts'
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { programDigests } from '../../access/program/builds.ts'
@@ -14,7 +16,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { readTogether } from '../../model/steps/shared-reads.ts'
 import { waitFor } from '../../model/steps/wait-for.ts'
 import type { World } from '../../model/steps/world.ts'
-import { adoptingConflist } from './adopted.ts'
+import { adoptingConflist, adoptAll } from './adopted.ts'
 import { handoverOf, type Network, withHandover } from './facts.ts'
 import { joinerKey } from './joiner-taint.ts'
 import {
@@ -151,8 +153,6 @@ export const standingByWithoutFlannel: typeof standingBy = {
   },
 }
 
-const isOfPod = (link: string): boolean => /^lxc[0-9a-f]{12}$/.test(link)
-
 export const stoodDown: Operation<Facts, World, Layout | null, Keeper> = {
   name: 'handover.stood-down',
   reads: ['handover', 'kube'],
@@ -181,15 +181,22 @@ export const stoodDown: Operation<Facts, World, Layout | null, Keeper> = {
   undo: {
     how: 'install the service and its CNI plugin again, and pin the routes to Cilium',
     async run(world, target, layout, task) {
-      const node = (await world.look(['network', 'cni-dirs'], [target])).nodes[target]
+      const node = (await world.look(['network', 'cni-dirs', 'handover'], [target])).nodes[target]
+      const isAstray = node !== undefined && hasStrayPods(node)
       // One that was down has booted with flannel since.
-      const isBack = node !== undefined && runsFlannel(node) && !node.network.links.some(({ name }) => isOfPod(name))
+      const isBack = node !== undefined && runsFlannel(node) && !hasCiliumPods(node) && !isAstray
       const standing = standByRequest(layout, isBack ? 'flannel' : 'cilium', layout.tried)
       const ciliumRoutes = asRoutedNow(standing.ciliumRoutes, layout, node?.network.routes ?? [])
       const trial = !isDeepStrictEqual(ciliumRoutes, standing.ciliumRoutes) && { trialRoutes: standing.ciliumRoutes }
       await tell(world, target, 'stand-by', { ...standing, ciliumRoutes, ...trial }, task.remainingMs())
       const request = { pluginFolder: layout.pluginFolder, configuration: adoptingConflist }
       await tell(world, target, 'plug-in', request, timeoutMs)
+      if (!isAstray) return
+      await waitFor(world, task, `every pod of ${target} to have its endpoint`, async () => {
+        const waiting = await adoptAll(world, target, 'adopt', task)
+        await switchAgain(world, target)
+        return waiting
+      })
     },
   },
 }

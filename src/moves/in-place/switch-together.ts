@@ -173,6 +173,13 @@ export async function switchToCilium(
   await noteSlowest(task, `switched at ${world.clock.nowMs()}`, switched)
 }
 
+/** For a node whose routes lead to Cilium already. Only a switch moves the pods that it has adopted since. */
+export async function switchAgain(world: Switching, node: string): Promise<void> {
+  const clocks = await Promise.all(readClocks(world, [node], () => patienceMs))
+  const paces = await Promise.all(rehearse(world, clocks, 'cilium'))
+  await Promise.all(propose(world, paces, 'cilium', timingOf(paces, 'cilium')))
+}
+
 const backText = (missing: readonly string[]): string =>
   missing.length === 0
     ? 'the pods are back on flannel'

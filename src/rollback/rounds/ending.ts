@@ -1,4 +1,5 @@
 /** What a rollback says when it can do nothing more: whether its goal is reached, and else what is wrong and who must repair it. Pure. */
+import { hasStrayPods } from '../../cluster/cilium/carried-pods.ts'
 import { KubeUnreachableError } from '../../access/kube/errors.ts'
 import { FailedError, messageOf } from '../../base/errors.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
@@ -12,7 +13,7 @@ import { targetOf } from './decide.ts'
 import { type Goal, isIn } from './goal.ts'
 import { cordoned, isListed, mostLines, nodeRows, notRestartedText, whatIsBroken, whereThePodsAre } from './in-words.ts'
 import type { Outlook, RunOnWorld } from './look.ts'
-import { hasStrayPods, hasSwitched, isHealthy, isReady, isServer, type Observed, unknownNodes } from './observed.ts'
+import { hasSwitched, isHealthy, isReady, isServer, type Observed, unknownNodes } from './observed.ts'
 import { areText, problemOf } from './problems.ts'
 import type { Try } from './tries.ts'
 

@@ -1,5 +1,6 @@
 /** What one look at the cluster shows, in the sentences and rows that the preview, the rollback's end and `status` share. Pure. */
 
+import { hasStrayPods } from '../../cluster/cilium/carried-pods.ts'
 import { deadMember } from '../../cluster/datastore/quorum.ts'
 import { isActive, isComing, isStopped } from '../../cluster/k3s/unit.ts'
 import type { Finding } from '../../engine/model.ts'
@@ -11,7 +12,6 @@ import { targetOf, wouldHarm } from './decide.ts'
 import type { Outlook } from './look.ts'
 import {
   deadMembers,
-  hasStrayPods,
   isReady,
   lacksQuorum,
   networkOf,

@@ -1,7 +1,7 @@
 /** What one round of a rollback has read, and what follows from it for each node. Pure. */
 
 import type { KubeFacts } from '../../access/kube/facts.ts'
-import { hasCiliumPods, hasEndpoint } from '../../cluster/cilium/carried-pods.ts'
+import { hasCiliumPods, hasStrayPods } from '../../cluster/cilium/carried-pods.ts'
 import type { Member } from '../../cluster/datastore/members.ts'
 import { type EtcdState, etcdState, isMember, votes } from '../../cluster/datastore/quorum.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
@@ -62,13 +62,6 @@ export function deadMembers(observed: Observed): Member[] {
 /** Also of a node that does not answer over SSH. For 40 s, that includes one that has lost its power. */
 export const isReady = ({ kube }: Observed, name: string): boolean =>
   kube?.nodes.some((node) => node.name === name && node.ready) === true
-
-/**
- * The node has booted with flannel, and its new keeper has followed the cluster to Cilium, which moves no pod without an endpoint. A
- * pod that starts in the trial looks the same for a moment.
- */
-export const hasStrayPods = ({ handover }: NodeFacts): boolean =>
-  handover?.network === 'cilium' && !handover.committed && !handover.bridged.every(hasEndpoint)
 
 /** What carries the pods. */
 export const networkOf = (observed: Observed, node: NodeFacts): NodeRow['network'] =>

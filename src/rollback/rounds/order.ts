@@ -3,6 +3,7 @@
  * now. Each step declares its place: src/model/steps/traits.ts. Pure.
  */
 
+import { hasStrayPods } from '../../cluster/cilium/carried-pods.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
 import { isActive, isComing } from '../../cluster/k3s/unit.ts'
 import { isInForce } from '../../engine/state.ts'
@@ -137,6 +138,13 @@ const toFlannel: readonly Part[] = [
       const needed = able.some(isServer) ? able : round.nodes
       return hasSwitched(round) || needed.every((node) => runsFlannel(node) && !round.behind.has(node.name))
     },
+  },
+  {
+    // P30 also holds if the others can't get flannel.
+    title: 'give Cilium the pods that have started on flannel',
+    has: onlyToFlannel('keeper'),
+    isNeeded: (round, { node }) => !isPast(round, 'switch') && node && hasStrayPods(node),
+    isSafe: ({ kube }, { node }) => kube?.cilium.agents.some((agent) => agent.node === node?.name && agent.ready),
   },
   {
     title: 'cordon the nodes that stay on Cilium, and uncordon those that are back',
