@@ -11,6 +11,7 @@ import { rehearsedLine } from '../lab/rehearsal/page.ts'
 import { changedSince, outlineOf as outlineOfNow, rehearsalOf } from '../lab/rehearsal/rehearsal.ts'
 import { withFindingIds } from '../model/earlier-releases/findings.ts'
 import type { Facts } from '../model/facts/facts.ts'
+import { trialStep } from '../moves/in-place/checkpoints.ts'
 import { comparisonText, outlineOf } from '../report/plan-comparison.ts'
 import { planMarkdown } from '../report/plan-markdown.ts'
 import { isBlocked, mayChange } from '../report/plan-summary.ts'
@@ -85,7 +86,7 @@ export async function plan(flags: PlanFlags, self: Command): Promise<void> {
     )
   if (output !== undefined) {
     await writeNamed(output, () => writePlanFile(output, { plan, facts }))
-    const until = plan.steps.some(({ stepId }) => stepId === 'trial') ? ' --until trial' : ''
+    const until = plan.steps.some(({ stepId }) => stepId === trialStep) ? ' --until trial' : ''
     const next = plan.findings.some(isBlocking)
       ? "It is blocked, so it can't be run. Fix what blocks it, and plan again"
       : `To run it: migrate run ${output}${namedAgain(flags)}${until}`

@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { trialStep } from '../moves/in-place/checkpoints.ts'
 import { lastStep, resumeJob, supersedeEnded } from '../run/jobs.ts'
 import { refuseUnjudged } from '../run/timed-trial.ts'
 import { driveAsking } from './accepting.ts'
@@ -13,7 +14,7 @@ export async function resumeRun(given: TrialFlags, self: Command): Promise<void>
   requireAnswers(given, options, 'resume')
   const [inventory, person] = [inventoryOfRuns(options, true), personAt(options.terminal)]
   const { trialFor, until } = given
-  const job = await resumeJob(inventory, person, trialFor === undefined ? given : { ...given, until: 'trial' })
+  const job = await resumeJob(inventory, person, trialFor === undefined ? given : { ...given, until: trialStep })
   if (trialFor !== undefined && until !== undefined) lastStep(job.plan, until)
   refuseUnjudged(job.plan, given)
   const flags = await confirmTakeOver(job, options, given, { until })

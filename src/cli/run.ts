@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Command } from 'commander'
 import { exitCodes, InputError } from '../base/errors.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { trialStep } from '../moves/in-place/checkpoints.ts'
 import { planText } from '../report/plan-text.ts'
 import { runbookOfPlan } from '../run/chosen-runbook.ts'
 import { admit, makeWayJob, refuseUnsaved, runJob, storeOf, supersedeEnded } from '../run/jobs.ts'
@@ -57,7 +58,7 @@ export async function run(planPath: string | undefined, flags: RunFlags, self: C
   if (earlier !== null) await supersedeEnded(options.inventoryFile, options, 'run')
   if (plan.steps.length === 0) return
   if (flags.trialFor !== undefined)
-    return await driveThroughTrial(await runJob(inventory, planned, 'trial'), options, flags, flags.trialFor)
+    return await driveThroughTrial(await runJob(inventory, planned, trialStep), options, flags, flags.trialFor)
   const end = await driveAsking(await runJob(inventory, planned, flags.until), options, flags)
   // The cluster works, but it was not migrated. A script must not go on.
   if (end === 'rolled-back') process.exitCode = exitCodes.failed

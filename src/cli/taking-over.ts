@@ -1,7 +1,7 @@
 import { StoppedError } from '../engine/operator.ts'
+import { catchesUp } from '../moves/in-place/checkpoints.ts'
 import { takeOverText } from '../report/take-over-text.ts'
 import type { Job } from '../run/jobs.ts'
-import { catchesUp } from '../run/take-over-plan.ts'
 import type { CommonOptions } from './call.ts'
 import type { DriveFlags } from './options.ts'
 import { promptAsk } from './terminal.ts'

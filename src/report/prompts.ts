@@ -3,6 +3,7 @@ import { visible, visibleLines } from '../base/visible.ts'
 import type { Difference } from '../engine/json.ts'
 import { type Finding, type Plan, type PlannedStep, type Target, wholeFix } from '../engine/model.ts'
 import type { Operator, StepAnswer, StepInfo } from '../engine/operator.ts'
+import { traitsOf } from '../library/builtin.ts'
 import { isOfStage } from '../model/earlier-releases/stages.ts'
 import { firstFew, withoutHowToAccept } from '../model/steps/finding.ts'
 import { stretchAfter } from './decisions.ts'
@@ -172,7 +173,7 @@ function stepChoices(
   const rollBack = { value: 'rollback' as const, name: 'Roll back everything that this run changed' }
   // Enter takes the first choice, and must not end the trial out of habit.
   const endsTrial =
-    step.stepId === 'commit' &&
+    traitsOf(step).undoneIn === 'commit' &&
     step.pointOfNoReturn !== undefined &&
     info.tasks.every(({ status }) => status === 'pending' || status === 'undone')
   const stop = {

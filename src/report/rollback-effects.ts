@@ -2,8 +2,10 @@
  * What a rollback interrupts and leaves unprotected. It follows from the operations that are undone and from how far the run came.
  * Names of operations and ids of steps never change, so this also holds for plans of earlier releases.
  */
+
 import type { Outage, Plan, PlannedStep, Target } from '../engine/model.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
+import { isRestart, restartsAgents } from '../rollback/rounds/goal.ts'
 import { usualStepMs } from './plan-summary.ts'
 
 export interface RollbackEffects {
@@ -83,9 +85,9 @@ function apiOutages({ plan, undone }: Situation): Outage[] {
     what: 'the Kubernetes API',
     expectedMs: measuredMs.apiAway,
   }
-  const restarts = doing(undone, 'k3s.restart-way-back').flatMap(
-    ({ stepId }) => named(plan.steps, stepId.replace(/-back$/, ''))?.outage ?? [],
-  )
+  const restarts = undone
+    .filter(isRestart)
+    .flatMap(({ stepId }) => named(plan.steps, stepId.replace(/-back$/, ''))?.outage ?? [])
   return [...(named(undone, 'stop-servers') ? [stop] : []), ...restarts]
 }
 
@@ -137,16 +139,15 @@ const fromMaglev: Outage = {
 /** The stage `maglev` may share the restart of the one before it. */
 function takesMaglevBack({ steps }: Plan, { stepId }: PlannedStep): boolean {
   const before = steps.slice(0, steps.findIndex((step) => step.stepId === 'maglev') + 1)
-  return doing(before, 'stage.agents-way-back').at(-1)?.stepId === stepId
+  return before.findLast(restartsAgents)?.stepId === stepId
 }
 
 /** Agents that have restarted with a stage's values restart with the former ones, and that interrupts the same. */
 function agentOutages({ plan, state, undone }: Situation): Outage[] {
   return doing(undone, 'stage.agents-way-back', 'cilium.agents-way-back').flatMap((rollbackStep) => {
-    const restarts =
-      rollbackStep.operation === 'stage.agents-way-back'
-        ? doing(plan.steps, 'stage.agent-restarted').filter(({ phaseId }) => phaseId === rollbackStep.phaseId)
-        : doing(plan.steps, 'cilium.agents-restarted', 'cilium.agent-recreated')
+    const restarts = restartsAgents(rollbackStep)
+      ? doing(plan.steps, 'stage.agent-restarted').filter(({ phaseId }) => phaseId === rollbackStep.phaseId)
+      : doing(plan.steps, 'cilium.agents-restarted', 'cilium.agent-recreated')
     if (actedSince(state, rollbackStep, restarts).length === 0) return []
     // A restart may name several, and several restarts the same.
     const alike = restarts.flatMap(({ outage }) => outage?.what.split('; ').map((what) => ({ ...outage, what })) ?? [])

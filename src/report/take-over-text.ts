@@ -1,9 +1,12 @@
 /** What a person reads before this machine takes a move over. */
+
 import { visible } from '../base/visible.ts'
 import { standingOf } from '../cluster/cilium/standing.ts'
 import { standingText } from '../cluster/cilium/standing-checks.ts'
 import type { FoundStep } from '../engine/inherit.ts'
 import type { Plan } from '../engine/model.ts'
+import { traitsOf } from '../library/builtin.ts'
+import { beforeSwitch } from '../moves/in-place/checkpoints.ts'
 import type { FoundMove } from '../rollback/take-over/find-move.ts'
 import { findingsText } from './findings-text.ts'
 import { listedSteps } from './plan-summary.ts'
@@ -29,7 +32,8 @@ interface Shown {
 
 export function takeOverText({ move, plan, found, isOwn, isRollback, forward }: Shown, options: TextOptions): string {
   const { holder, newNodes, withoutOrigin } = move
-  const isCommitted = found.some(({ stepId }) => stepId === 'commit')
+  const commit = plan.steps.find((step) => traitsOf(step).undoneIn === 'commit')
+  const isCommitted = found.some(({ stepId }) => stepId === commit?.stepId)
   const rows = [
     ['the move is', isRollback ? 'partly rolled back' : moveStanding(move)],
     holder &&
@@ -64,7 +68,7 @@ function stepsLeft(
   const last = until === undefined ? ids.length : ids.indexOf(until)
   const isPassed = (id: string) =>
     found.some(({ stepId, place }) => stepId === id && place === 'passed') &&
-    !(catchesUp && ids.indexOf(id) > ids.indexOf('proved'))
+    !(catchesUp && ids.indexOf(id) > ids.indexOf(beforeSwitch.stepId))
   return listedSteps(plan)
     .map(({ stepId }) => stepId)
     .filter((id) => ids.indexOf(id) <= last && !isPassed(id))

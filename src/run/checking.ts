@@ -1,18 +1,16 @@
 /** What a check knows because it is part of a run: the run's flows, and the paths that have worked at its earlier checks. */
+
 import { z } from 'zod'
 import { CLUSTER, type FactsReader } from '../engine/model.ts'
 import type { JournalEntry } from '../engine/records.ts'
-import { foldState, isInForce, type RunState } from '../engine/state.ts'
+import { foldState } from '../engine/state.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import type { PlanningContext } from '../model/steps/declare.ts'
 import type { Backups } from '../model/steps/world.ts'
 import { judgedNow, watchesFlows } from '../moves/flows/held.ts'
+import { isWatched } from '../moves/in-place/checkpoints.ts'
 import type { JudgedFlows } from '../traffic/judge/flows.ts'
 import { newlyWorking } from '../traffic/judge/newly-working.ts'
-
-/** Whether the nodes note flows for this run now. */
-export const isWatched = (state: RunState): boolean =>
-  !state.isTakenOver && isInForce(state, 'flows-watched') && !isInForce(state, 'flows-unwatched')
 
 /** Any change may break a flow. One that can't only makes the flows count as not seen for a while. */
 export function withLastChange(entries: readonly JournalEntry[], now: Facts): Facts {

@@ -16,9 +16,10 @@ import type { Facts } from '../model/facts/facts.ts'
 import { about } from '../model/steps/finding.ts'
 import { mustAnswer } from '../model/steps/world.ts'
 import { judgedNow } from '../moves/flows/held.ts'
+import { isWatched } from '../moves/in-place/checkpoints.ts'
 import type { Flows } from '../traffic/flows/facts.ts'
 import { type JudgedFlows, judgedFlowsSchema } from '../traffic/judge/flows.ts'
-import { isWatched, withLastChange } from './checking.ts'
+import { withLastChange } from './checking.ts'
 
 const fileOf = ({ dir }: Pick<RunFiles, 'dir'>): string => join(dir, 'flows.json')
 const savedSchema = judgedFlowsSchema.extend({ format: z.literal(1) })

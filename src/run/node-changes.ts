@@ -1,12 +1,15 @@
 /** Notices nodes that come or go during a run. Waiting would neither bring one along nor back. */
+
 import type { KubeApi, KubeObject } from '../access/kube/api.ts'
 import { BlockedError, MigrateError } from '../base/errors.ts'
 import { within } from '../base/within.ts'
 import { type Clock, type FactsReader, isBlocking, type Plan } from '../engine/model.ts'
-import { isInForce, type RunState } from '../engine/state.ts'
+import type { RunState } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
+import { traitsOf } from '../library/builtin.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { firstFew } from '../model/steps/finding.ts'
+import { haveKeepers } from '../moves/in-place/checkpoints.ts'
 import { newcomers } from '../moves/in-place/newcomers.ts'
 import { stageAtRest } from '../moves/stages/failed.ts'
 import { changeOfK3sAhead } from '../moves/stages/joined.ts'
@@ -48,9 +51,6 @@ export function deletionLookout(cluster: Cluster): () => Promise<string[]> {
   }
 }
 
-const haveKeepers = (state: RunState): boolean =>
-  state.steps.get('keeper')?.status === 'done' && !isInForce(state, 'keeper-gone')
-
 /** Few steps read the API or the keepers, so it reads them itself when the list of nodes gives a reason. */
 export function newcomerLookout(cluster: Cluster): (known: Facts, state: RunState) => Promise<BlockedError | null> {
   const { inventory, reader } = cluster
@@ -79,7 +79,7 @@ export async function joinedBeforeK3sChanges(
 ): Promise<BlockedError | null> {
   const ofK3s = changeOfK3sAhead(plan, state, stepId)
   if (ofK3s === null) return null
-  const onlyServers = ofK3s.stepId === 'servicelb-off-flags'
+  const onlyServers = traitsOf(ofK3s).undoneIn === 'servicelb'
   const joined = ((await listNodes(cluster)) ?? [])
     .filter(({ labels }) => !onlyServers || labels?.['node-role.kubernetes.io/control-plane'] !== undefined)
     .map(({ name }) => name)

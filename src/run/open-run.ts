@@ -14,7 +14,7 @@ import type { LockOptions, LockPlace } from '../engine/lock.ts'
 import type { Clock, FactsReader, Plan, ReadTargets } from '../engine/model.ts'
 import { rollbackTowards } from '../engine/next-commands.ts'
 import type { RecordFiles, RunContext } from '../engine/session.ts'
-import { foldState, isInForce, type RunState } from '../engine/state.ts'
+import { foldState } from '../engine/state.ts'
 import { pairsToFollow } from '../evidence/outages/outage-probe.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { withAnswers } from '../library/answers.ts'
@@ -22,7 +22,7 @@ import { askingSteps } from '../library/for-engine.ts'
 import type { Facts, NodeFacts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import type { OutageProbe, World } from '../model/steps/world.ts'
-import { safeWayBack } from '../moves/in-place/checkpoints.ts'
+import { isInPlace, isUnderWay, safeWayBack } from '../moves/in-place/checkpoints.ts'
 import { aboutFailedStage } from '../moves/stages/failed.ts'
 import { tryWrites } from '../moves/writes/facts.ts'
 import { roundsOf } from '../rollback/rounds/rounds.ts'
@@ -207,20 +207,6 @@ function loadedOnce(files: RecordFiles): RecordFiles {
       return loaded.get(file)?.content
     },
   }
-}
-
-export const isInPlace = ({ steps }: Plan): boolean => steps.some(({ stepId }) => stepId === 'keeper')
-
-/** Whether the nodes show that the run is in the middle of a move in place. Up to 0.14.0, only their keepers did. */
-export function isUnderWay(state: RunState): boolean {
-  const [first, last] = state.steps.has('origin-kept') ? ['origin-kept', 'origin-gone'] : ['keeper', 'keeper-gone']
-  // A rollback can't undo `last` on a node that is down.
-  const isRollingBack = [...(state.steps.get(last)?.tasks.values() ?? [])].some(({ status }) => status === 'undone')
-  return (
-    state.finished === null &&
-    isInForce(state, first) &&
-    (!isInForce(state, last) || (state.direction === 'rollback' && isRollingBack))
-  )
 }
 
 /** A look at some families returns the others as last read: at first from the plan, without the nodes that have left since. */

@@ -7,11 +7,11 @@ import { isBlocking, type Plan } from '../engine/model.ts'
 import { rollbackCommand, rollbackTowards } from '../engine/next-commands.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import { openRunStore, type RunFiles, type RunStore, type RunSummary } from '../engine/run-store.ts'
-import { isInForce, type RunState } from '../engine/state.ts'
+import type { RunState } from '../engine/state.ts'
 import { type OpenedInventory, packedChart } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { traitsOf } from '../library/builtin.ts'
-import { beforeSwitch, stepNamed } from '../moves/in-place/checkpoints.ts'
+import { beforeSwitch, isInPlace, isOnlySwitched, isUnderWay, stepNamed } from '../moves/in-place/checkpoints.ts'
 import { lacksKeeper } from '../moves/in-place/newcomers.ts'
 import { goalOf } from '../rollback/rounds/goal.ts'
 import { fileOfRun } from './chosen-runbook.ts'
@@ -20,7 +20,6 @@ import { withSpellingsOf } from './earlier-releases/spellings.ts'
 import { changedKeys, isOfNodes, missingNodes, plannedNodes, withPlannedNodes } from './inventory-edits.ts'
 import { inventoryCopyOf, inventoryToGoOn, unlessUnreadable } from './kept-files.ts'
 import { buildForTakeOver } from './needed-builds.ts'
-import { isInPlace, isUnderWay } from './open-run.ts'
 import { continuedPlan, otherInventory } from './plan-check.ts'
 import { withSettingsOfRun } from './rollback-inventory.ts'
 import type { RunbookFile } from './runbook-file.ts'
@@ -112,8 +111,7 @@ function nodesGone({ nodes }: Inventory, file: PlanFile, to: string | null): str
 
 function afterEdit(run: RunFiles, state: RunState, keys: readonly string[], canGoBack: boolean): string {
   const copy = inventoryCopyOf(run)
-  const isInTrial = isInForce(state, 'switch') && !isInForce(state, 'commit')
-  const back = canGoBack && (isInTrial ? rollbackTowards(beforeSwitch.name) : rollbackCommand(state))
+  const back = canGoBack && (isOnlySwitched(state) ? rollbackTowards(beforeSwitch.name) : rollbackCommand(state))
   return [
     'Undo your edit until the run has ended, and repeat the command',
     existsSync(copy) && `The run's copy of the inventory is ${copy}`,

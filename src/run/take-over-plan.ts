@@ -15,16 +15,19 @@ import type { Plan } from '../engine/model.ts'
 import { plan as makePlan, planStep } from '../engine/planner.ts'
 import { rollback } from '../engine/rollback.ts'
 import type { RunContext } from '../engine/session.ts'
-import { isInForce, type RunState } from '../engine/state.ts'
+import type { RunState } from '../engine/state.ts'
 import { chartOfBytes } from '../inventory/load.ts'
 import { inPlaceRunbook } from '../inventory/runbook-name.ts'
 import type { ChartSource, Inventory } from '../inventory/schema.ts'
+import { traitsOf } from '../library/builtin.ts'
 import { fromAnyState } from '../library/for-engine.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { withAccepted } from '../model/steps/finding.ts'
 import { nodesOfRole } from '../model/steps/step.ts'
 import type { World } from '../model/steps/world.ts'
+import { beforeSwitch, catchesUp } from '../moves/in-place/checkpoints.ts'
 import { podsAdoptable } from '../moves/in-place/checks.ts'
+import { isIn, placed } from '../rollback/rounds/goal.ts'
 import { canOnlyGoBack, hasRollbackBegun, progressOfRollback } from '../rollback/take-over/begun-rollback.ts'
 import { type FoundMove, findMove } from '../rollback/take-over/find-move.ts'
 import { withFoundChanges } from '../rollback/take-over/found-changes.ts'
@@ -40,6 +43,7 @@ import { type Origin, originOf } from '../rollback/take-over/origin.ts'
 import { type Progress, progressOf } from '../rollback/take-over/progress.ts'
 import type { Flows } from '../traffic/flows/facts.ts'
 import type { Connections } from './connections.ts'
+import { progressOfSecondMove } from './earlier-releases/second-move.ts'
 import { runOnCluster } from './look-first.ts'
 import { inventoryDigest } from './plan-check.ts'
 import { checkCatchUp } from './rollback-checks.ts'
@@ -136,15 +140,16 @@ export async function planTakeOver(
   const meta = { id, createdAt, toolVersion: toolVersion(), cluster: inventory.cluster.name }
   const runbook = { ...fromAnyState(runbooks[inPlaceRunbook], inventory), finished: () => false }
   const planned = makePlan(runbook, {}, facts, { ...meta, inventoryDigest: inventoryDigest(written) })
-  const progress = isRollback
-    ? progressOfRollback(planned, move)
-    : progressOf(planned, move, earlier?.hasRecord === true)
-  const installs = progress.found.every(({ stepId, place }) => stepId !== 'cilium-beside' || place !== 'passed')
+  const all = placed(planned, traitsOf)
+  const ofMove = () => (isRollback ? progressOfRollback(all, move) : progressOf(all, move, earlier?.hasRecord === true))
+  const progress = move.isSecondMove ? progressOfSecondMove(planned, move) : ofMove()
+  const install = all.find(isIn('release'))
+  const installs = progress.found.every(({ stepId, place }) => stepId !== install?.stepId || place !== 'passed')
 
   const steps = planned.steps.map((step) => {
     // The release may lack values that this release of migrate would install. That is no drift.
     const isAhead = !isRollback && !installs && progress.found.every(({ stepId }) => stepId !== step.stepId)
-    if (step.stepId !== 'cilium-alone' || !isAhead) return withFoundChanges(step, move)
+    if (traitsOf(step).undoneIn !== 'trial-values' || !isAhead) return withFoundChanges(step, move)
     const phase = runbook.phases({}, facts).find(({ id }) => id === step.phaseId)
     const own = phase?.steps.find(({ id }) => id === step.stepId)
     return phase && own ? planStep(phase, own, { ...facts, kube: move.facts.kube }, []).planned : step
@@ -188,10 +193,7 @@ export async function resumeMove(
 ): Promise<RunEnd> {
   if (catchesUp(state)) {
     await checkCatchUp(runOnCluster(context, context.world.inventory), state)
-    await rollback(context, 'proved')
+    await rollback(context, beforeSwitch.stepId)
   }
   return await resume(context, until)
 }
-
-export const catchesUp = (state: RunState): boolean =>
-  state.direction === 'forward' && state.steps.get('keeper')?.status === 'started' && isInForce(state, 'switch')

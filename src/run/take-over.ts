@@ -1,4 +1,5 @@
 /** Makes a run of a take-over: its folder, and the journal that opens with what was found. */
+
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
@@ -22,6 +23,7 @@ import type { Inventory } from '../inventory/schema.ts'
 import { runIdSchema } from '../model/facts/names.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { fileBackups } from '../model/steps/backups.ts'
+import { trialStep } from '../moves/in-place/checkpoints.ts'
 import { installedSchema } from '../rollback/take-over/installed-settings.ts'
 import { connect, type Person, systemClock } from './connections.ts'
 import { chartCopyIn, chartName, keepFiles } from './kept-files.ts'
@@ -106,7 +108,7 @@ export async function inheritedRun(
     ...(earlier ? [{ kind: 'lock-broken', nonce: '', runId: earlier.runId, user: username } as const] : []),
     ...(isRollback ? addressNotes(move) : []),
     ...(written.cilium.wanted && !isRollback
-      ? [{ kind: 'noted', stepId: 'trial', target: CLUSTER, key: `${toDo}stages`, message: stages } as const]
+      ? [{ kind: 'noted', stepId: trialStep, target: CLUSTER, key: `${toDo}stages`, message: stages } as const]
       : []),
   ]
   const operator = `${username}@${hostname()}`

@@ -6,7 +6,7 @@ import { StoppedError } from '../engine/operator.ts'
 import type { RunStore } from '../engine/run-store.ts'
 import type { RunState } from '../engine/state.ts'
 import type { Facts } from '../model/facts/facts.ts'
-import { restsInTrial, safeWayBack, stepNamed } from '../moves/in-place/checkpoints.ts'
+import { restsInTrial, safeWayBack, stepNamed, trialStep } from '../moves/in-place/checkpoints.ts'
 import { newcomers } from '../moves/in-place/newcomers.ts'
 import { brokenKeys, checkReads, checkTraffic } from '../traffic/check.ts'
 import { isDropped, type JudgedFlows } from '../traffic/judge/flows.ts'
@@ -15,7 +15,6 @@ import { readFlows } from './flows.ts'
 import { type Job, storeOf } from './jobs.ts'
 import { recordIn, withWorked } from './verify.ts'
 
-export const trialStep = 'trial'
 /** Nodes add to their tables this often. */
 const everyMs = 10_000
 const afterStop = 'To commit to Cilium: migrate resume. To switch back to flannel: migrate rollback --to before-switch'

@@ -66,14 +66,14 @@ export const backupSteps = {
     operation: bind(sqliteBackup, () => ({})),
   })),
 
-  /** The first backup may be days old by the end of a trial. It is kept. */
-  'fresh-etcd-snapshot': ({ inventory }) => ({
+  /** The first backup may be days old by the end of a trial. It is kept. After a take-over, both are on the other machine. */
+  'fresh-etcd-snapshot': withTraits({ inTakeOver: 'again' }, ({ inventory }) => ({
     ...onOneServer(inventory, 'etcd'),
     title: 'Take a fresh etcd snapshot, check it, and copy it to this machine',
     operation: bind(etcdSnapshot, () => ({ name: 'cni-migrate-commit' })),
-  }),
+  })),
 
-  'fresh-sqlite-backup': withTraits({ undoneIn: 'leftovers' }, ({ inventory }) => ({
+  'fresh-sqlite-backup': withTraits({ undoneIn: 'leftovers', inTakeOver: 'again' }, ({ inventory }) => ({
     ...onOneServer(inventory, 'sqlite'),
     title: "Copy SQLite's database to this machine again, and check it",
     operation: bind(sqliteBackup, () => ({ atCommit: true as const })),

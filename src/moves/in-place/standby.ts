@@ -1,6 +1,5 @@
 /** The keeper of a node: a systemd service that holds the routes, and switches back when nobody confirms a switch. */
-import { switchAgain } from './switch-together.ts'
-import { hasCiliumPods, hasStrayPods } from '../../cluster/cilium/carried-pods.ts'
+
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { programDigests } from '../../access/program/builds.ts'
@@ -9,6 +8,7 @@ import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { flannelAbsent } from '../../changes/cleanup/flannel.ts'
 import { recreateAgent } from '../../changes/release/agents-restarted.ts'
+import { hasCiliumPods, hasStrayPods } from '../../cluster/cilium/carried-pods.ts'
 import { routingProblem } from '../../cluster/cilium/health.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
@@ -16,7 +16,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { readTogether } from '../../model/steps/shared-reads.ts'
 import { waitFor } from '../../model/steps/wait-for.ts'
 import type { World } from '../../model/steps/world.ts'
-import { adoptingConflist, adoptAll } from './adopted.ts'
+import { adoptAll, adoptingConflist } from './adopted.ts'
 import { handoverOf, type Network, withHandover } from './facts.ts'
 import { joinerKey } from './joiner-taint.ts'
 import {
@@ -30,6 +30,7 @@ import {
 } from './layout.ts'
 import { type Telling, tell } from './program.ts'
 import type { Given } from './requests.ts'
+import { switchAgain } from './switch-together.ts'
 import { unlikeFlannel } from './way-back-tried.ts'
 
 /*

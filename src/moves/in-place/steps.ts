@@ -3,6 +3,7 @@
 import { keepingLast } from '../../base/cached.ts'
 import { agentsHealthy } from '../../cluster/cilium/agent-checks.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
+import { keeperGone, lacksKeeper, ofKeeper, onNode } from '../../cluster/cilium/traces.ts'
 import { ipv6PodRange } from '../../cluster/flannel/network.ts'
 import { whilePodsChange } from '../../cluster/pods/starting.ts'
 import { isEarlierRelease } from '../../engine/formats.ts'
@@ -10,6 +11,7 @@ import { bind } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { type PlanningContext, type StepTable, withTraits } from '../../model/steps/declare.ts'
 import { all, minutes, onCluster, onEveryNode, preflightGate } from '../../model/steps/step.ts'
+import type { Traits } from '../../model/steps/traits.ts'
 import { podsAdopted } from './adopted.ts'
 import {
   addressesInReach,
@@ -49,6 +51,24 @@ const differencesOfIpv6 = [
   'UDP to a host port at ::1 reaches its pod',
 ]
 
+const needsKeeper = onNode((node) => Boolean(node.handover) || lacksKeeper(node))
+const hasSwitched = ofKeeper((one) => one.committed || [one.network, one.decision].includes('cilium'))
+
+const ofKeeperStep: Traits = {
+  remains: ({ handover }) => Boolean(handover),
+  trace: ofKeeper(() => true),
+  traceInRollback: needsKeeper,
+}
+
+const ofCommit: Traits = {
+  undoneIn: 'commit',
+  remains: ({ handover }) => handover?.committed,
+  trace: ofKeeper(({ committed }) => committed),
+  traceInRollback: onNode((node) => node.handover?.committed || lacksKeeper(node)),
+}
+
+const ofKeeperGone: Traits = { undoneIn: 'keeper', trace: keeperGone, traceInRollback: onNode(lacksKeeper) }
+
 export const handoverSteps = {
   'handover-fits': ({ inventory, begun }) =>
     preflightGate({
@@ -81,7 +101,7 @@ export const handoverSteps = {
     timeoutMs: minutes(1),
   },
 
-  keeper: withTraits({ remains: ({ handover }) => Boolean(handover) }, (context) => ({
+  keeper: withTraits(ofKeeperStep, (context) => ({
     ...onEveryNode,
     title: "Start a service on each node that keeps the pods' routes on flannel",
     why: "Cilium's agent writes routes for the same addresses. If migrate does not confirm the switch to Cilium, the service also switches its node back to flannel.",
@@ -108,6 +128,11 @@ export const handoverSteps = {
     why: 'Cilium then knows each pod and its policies. All pods still use flannel.',
     operation: bind(podsAdopted, () => undefined),
     effects: ['adopts-pods'],
+    trace: ofKeeper(
+      ({ adoptsPods, committed, unbridged, bridged }) =>
+        adoptsPods || committed || unbridged !== undefined || bridged.some((link) => link.startsWith('lxc')),
+    ),
+    traceInRollback: needsKeeper,
     risk: "with Linux before 6.2, each pod's interface is down for a millisecond",
     timeoutMs: minutes(10),
     takesMs: 10_000,
@@ -150,6 +175,7 @@ export const handoverSteps = {
     why: 'flannel and kube-router stay ready as a fallback, and K3s is not touched. A rollback switches back in seconds.',
     operation: bind(switched, () => undefined),
     undoneIn: 'switch',
+    trace: (seen) => all(seen.facts).some((name) => hasSwitched(seen, name)),
     effects: ['switches-pods'],
     undoEffects: () => ['switches-back'],
     risk: "if Cilium drops traffic that worked on flannel, that traffic is lost until migrate's probes notice and the nodes switch back",
@@ -168,7 +194,7 @@ export const handoverSteps = {
     takesMs: 5_000,
   },
 
-  commit: withTraits({ undoneIn: 'commit', remains: ({ handover }) => handover?.committed }, ({ facts }) => ({
+  commit: withTraits(ofCommit, ({ facts }) => ({
     ...onEveryNode,
     title: 'End the trial: the nodes stay on Cilium',
     why: 'The next steps remove flannel. To test Cilium for longer, stop here.',
@@ -180,7 +206,7 @@ export const handoverSteps = {
     timeoutMs: minutes(10),
   })),
 
-  'keeper-gone': withTraits({ undoneIn: 'keeper' }, (context) => ({
+  'keeper-gone': withTraits(ofKeeperGone, (context) => ({
     ...onEveryNode,
     title: "Remove the service cni-migrate-handover, which maintained the pods' routes, and its files",
     why: "Cilium's own routes now do the same job.",
@@ -196,6 +222,7 @@ export const handoverSteps = {
     why: 'No node reads that record any more.',
     operation: bind(decisionGone, () => undefined),
     undoneIn: 'marks',
+    traceInRollback: ({ facts }) => facts.installation?.decision === null,
     undoNeeds: 'api',
     risk: 'none',
     timeoutMs: minutes(1),

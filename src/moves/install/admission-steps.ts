@@ -2,7 +2,8 @@ import { ciliumAdmitted, nodeLabelsAbsent } from '../../changes/release/admissio
 import { guardedAgents } from '../../changes/release/guarded-steps.ts'
 import { agentsHealthy } from '../../cluster/cilium/agent-checks.ts'
 import { noPodOnCilium } from '../../cluster/cilium/carried-pods.ts'
-import { admittedLabel, onCiliumLabel } from '../../cluster/cilium/labels.ts'
+import { admittedLabel, hasLabels, labelsOf, onCiliumLabel } from '../../cluster/cilium/labels.ts'
+import { keeperGone } from '../../cluster/cilium/traces.ts'
 import { flannelRuns } from '../../cluster/flannel/flags.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
 import { whilePodsChange } from '../../cluster/pods/starting.ts'
@@ -10,8 +11,12 @@ import { bind } from '../../engine/model.ts'
 import { canaryText, hasCanary, lifeboatText } from '../../inventory/roles.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { besideFlannel, type StepTable, withOptions } from '../../model/steps/declare.ts'
+import { besideFlannel, type StepTable, withOptions, withTraits } from '../../model/steps/declare.ts'
 import { all, type Change, type ChangeBody, type GateBody, minutes, onEveryNode } from '../../model/steps/step.ts'
+import type { Trace } from '../../model/steps/traits.ts'
+
+const hasLabel: Trace = ({ facts }, target) => hasLabels(labelsOf(facts, target), admittedLabel)
+const trace: Trace = (...given) => hasLabel(...given) || keeperGone(...given)
 
 const admit = (step: Pick<Change, 'title' | 'why' | 'targets' | 'risk'>): ChangeBody => ({
   kind: 'change',
@@ -45,7 +50,8 @@ const healthy = (
 })
 
 export const admissionSteps = {
-  canary: ({ inventory }) =>
+  /** In doubt, it would wait for an agent that a guard has stopped. The next step lets that start. */
+  canary: withTraits({ trace, inTakeOver: 'done' }, ({ inventory }) =>
     admit({
       title: `Allow Cilium on ${canaryText(inventory)}${hasCanary(inventory) ? ' only' : ''}`,
       why: hasCanary(inventory)
@@ -54,6 +60,7 @@ export const admissionSteps = {
       targets: () => [inventory.canary],
       risk: 'none: nothing is installed yet',
     }),
+  ),
 
   'canary-healthy': withOptions({ besideFlannel }, (given) => ({
     ...healthy(canaryText(given.inventory), given),
@@ -61,7 +68,7 @@ export const admissionSteps = {
     when: (facts) => flannelRuns(facts) && (hasCanary(given.inventory) || !given.besideFlannel),
   })),
 
-  'cilium-on-the-rest': ({ inventory }) =>
+  'cilium-on-the-rest': withTraits({ trace }, ({ inventory }) =>
     guardedAgents(
       admit({
         title: `Start Cilium on the other nodes, but not on ${lifeboatText(inventory)}`,
@@ -71,6 +78,7 @@ export const admissionSteps = {
       }),
       () => 'taken-away',
     ),
+  ),
 
   'rest-healthy': withOptions({ besideFlannel }, (given) => ({
     ...healthy(`all nodes except ${given.inventory.lifeboat}`, given),
@@ -78,7 +86,7 @@ export const admissionSteps = {
     when: (facts) => flannelRuns(facts) && restOf(given.inventory, facts).length > 0,
   })),
 
-  'cilium-on-the-lifeboat': ({ inventory }) =>
+  'cilium-on-the-lifeboat': withTraits({ trace }, ({ inventory }) =>
     guardedAgents(
       admit({
         title: `Start Cilium on ${lifeboatText(inventory)}`,
@@ -88,6 +96,7 @@ export const admissionSteps = {
       }),
       () => 'taken-away',
     ),
+  ),
 
   'cilium-carries-nothing': ({ inventory }) => healthy('every node', { inventory, besideFlannel: true }),
 
@@ -98,6 +107,7 @@ export const admissionSteps = {
     operation: bind(nodeLabelsAbsent, () => ({ ...admittedLabel, ...onCiliumLabel })),
     undoneIn: 'trial-marks',
     undoNeeds: 'api',
+    trace: (...given) => keeperGone(...given) && !hasLabel(...given),
     risk: 'none',
     timeoutMs: minutes(2),
   },

@@ -7,6 +7,7 @@ import { plannedChart } from '../../changes/release/installers.ts'
 import { jobImagesOn } from '../../changes/release/job-image.ts'
 import { changesValues } from '../../changes/release/values-set.ts'
 import { hasCiliumPods, podsOnCilium } from '../../cluster/cilium/carried-pods.ts'
+import { hasLastValues } from '../../cluster/cilium/standing.ts'
 import { flannelRuns } from '../../cluster/flannel/flags.ts'
 import { cniPortmap, cniSeeded } from '../../cluster/host/cni-files.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
@@ -14,7 +15,7 @@ import { imagesPresent } from '../../cluster/pods/images-present.ts'
 import { whilePodsChange } from '../../cluster/pods/starting.ts'
 import { valuesAfterMove } from '../../cluster/values/ordinary.ts'
 import type { Values } from '../../cluster/values/paths.ts'
-import { restartingOneByOne } from '../../cluster/values/routing-values.ts'
+import { isHeldForWaves, restartingOneByOne } from '../../cluster/values/routing-values.ts'
 import { safeguardKeys } from '../../cluster/values/safeguards.ts'
 import {
   type CiliumStage,
@@ -39,6 +40,7 @@ import {
   withTraits,
 } from '../../model/steps/declare.ts'
 import { all, type ChangeBody, minutes, onCluster, onEveryNode } from '../../model/steps/step.ts'
+import type { Trace } from '../../model/steps/traits.ts'
 import { holdingNewPods } from '../gentle-restart/new-pods.ts'
 import { ciliumNodeConfig } from '../pod-restart/node-config.ts'
 import { rangeChange } from '../preflight/old-range.ts'
@@ -88,6 +90,12 @@ const nodeConfig = (inventory: Inventory, { there }: { there: boolean }) => ({
   when: flannelRuns,
 })
 
+const hasRelease: Trace = ({ facts: { kube } }) =>
+  kube.cilium.chart !== null || kube.cilium.daemonSet !== null || kube.cilium.nodes.length > 0
+
+/** A rollback that keeps Cilium restores the values first, and then restarts the agents. */
+const isAlone: Trace = ({ facts }) => hasLastValues(facts) || isHeldForWaves(facts.kube.cilium.chart?.values ?? '')
+
 export const installSteps = {
   images: withTraits({ undoneIn: 'rest', inLaterRun: 'images' }, (context) => ({
     ...onEveryNode,
@@ -121,7 +129,7 @@ export const installSteps = {
   /** `nodeByNode`: both networks carry pods for a while. */
   'cilium-beside': withOptions(
     { nodeByNode, policies },
-    { undoneIn: 'release' },
+    { undoneIn: 'release', trace: hasRelease },
     ({ inventory, nodeByNode, policies }) =>
       guardedInstall({
         ...onCluster,
@@ -241,7 +249,7 @@ export const installSteps = {
   ),
 
   /** After a move in place, in which policies were enforced from the start. */
-  'cilium-alone': withTraits({ undoneIn: 'trial-values' }, (context) => {
+  'cilium-alone': withTraits({ undoneIn: 'trial-values', trace: isAlone }, (context) => {
     const step = {
       ...onCluster,
       title: 'Give Cilium its final values, without the settings that it needed beside flannel',

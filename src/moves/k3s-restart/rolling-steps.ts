@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { purgeOf } from '../../changes/cleanup/purge.ts'
 import { addressesAway } from '../../changes/load-balancer/outage.ts'
+import { isCommitted, onNode } from '../../cluster/cilium/traces.ts'
 import { membersUp, needsEveryMember } from '../../cluster/datastore/health.ts'
 import { belowQuorum } from '../../cluster/datastore/quorum.ts'
 import { switchesFlannelOff, withoutFlannel } from '../../cluster/flannel/flags.ts'
@@ -197,10 +198,24 @@ function restartWithoutServiceLb(context: PlanningContext): ChangeBody {
 }
 
 /** On the way to flannel, the commit's restart serves the stages too. */
-const ofCommit = <Step extends ChangeBody>(step: (context: PlanningContext) => Step) =>
-  withTraits({ undoneIn: 'restarts', remains: (node) => !runsFlannel(node) }, (context) =>
-    holdingNewPods(step(context), 'K3s'),
-  )
+const backToFlannel: Traits = { undoneIn: 'restarts', remains: (node) => !runsFlannel(node) }
+
+const restarted: Traits = {
+  undoneIn: 'restarts',
+  trace: onNode((node, facts) => isCommitted(facts) && !runsFlannel(node)),
+}
+
+const holding = <Step extends ChangeBody>(traits: Traits, step: (context: PlanningContext) => Step) =>
+  withTraits(traits, (context) => holdingNewPods(step(context), 'K3s'))
+
+const flagsOfCommit: Traits = {
+  undoneIn: 'flags',
+  remains: switchesFlannelOff,
+  trace: ({ facts, withEditedFlags }, node) => isCommitted(facts) && withEditedFlags.includes(node),
+  traceInRollback: ({ withEditedFlags }, node) => withEditedFlags.includes(node),
+  // It writes several files, and one of them is its trace.
+  inTakeOver: 'in-doubt',
+}
 
 /** Of a stage's flags, only kube-proxy's rules show anything. */
 const withKubeProxy: Traits = { undoneIn: 'stage-restarts', remains: (node) => purgeOf(node, 'kube-proxy') === null }
@@ -251,11 +266,11 @@ export const rollingSteps = {
   'flannel-off-servers': restartServers(flannelOff),
   'flannel-off-agents': restartAgents(flannelOff),
 
-  'commit-agents-back': ofCommit(restartOnRollback(commit, 'agent')),
-  'commit-servers-back': ofCommit(restartOnRollback(commit, 'server')),
-  'commit-flags': withTraits({ undoneIn: 'flags', remains: switchesFlannelOff }, setFlags(commit)),
-  'commit-servers': ofCommit(restartServers(commit)),
-  'commit-agents': ofCommit(restartAgents(commit)),
+  'commit-agents-back': holding(backToFlannel, restartOnRollback(commit, 'agent')),
+  'commit-servers-back': holding(backToFlannel, restartOnRollback(commit, 'server')),
+  'commit-flags': withTraits(flagsOfCommit, setFlags(commit)),
+  'commit-servers': holding(restarted, restartServers(commit)),
+  'commit-agents': holding(restarted, restartAgents(commit)),
 
   'kube-proxy-off-kept': { ...keepServices, when: kubeProxyRuns },
   'kube-proxy-off-released': { ...releaseServices, when: kubeProxyRuns },

@@ -1,16 +1,19 @@
 /** How a run goes on if the user's values make a stage fail. A run never changes its plan, so corrected values need a new one. */
+
 import { nullIfFailed } from '../../base/errors.ts'
 import { isEnvoy, isOperator } from '../../changes/release/start-watch.ts'
+import { ciliumValuesSet } from '../../changes/release/values-set.ts'
 import { k3sProblem } from '../../cluster/k3s/cluster-health.ts'
 import { changesRead } from '../../cluster/values/ignored-keys.ts'
 import type { AboutFailure, FailedCanary } from '../../engine/failure-model.ts'
 import type { Plan } from '../../engine/model.ts'
 import { rollbackTowards } from '../../engine/next-commands.ts'
-import { notUndone, type RunState } from '../../engine/state.ts'
+import { isInForce, notUndone, type RunState } from '../../engine/state.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import type { World } from '../../model/steps/world.ts'
+import { operatorRestarted } from './agents.ts'
 import { stagesOf } from './stages.ts'
 
 /** The targets that a step has changed, or may have. */
@@ -33,6 +36,8 @@ interface FailedStage {
   /** The stage before it. null: there is none. */
   to: string | null
   stepId: string
+  /** The steps of its trial: they restart the operator, restart the first wave, and check that wave. */
+  trial: Record<'operator' | 'agents' | 'check', string | undefined>
   /** The nodes whose agents have got its values. */
   restarted: readonly string[]
 }
@@ -41,11 +46,11 @@ interface FailedStage {
  * Whether the values may be to blame for the failure of a step of the stage's trial, and a rollback can work. A lost connection
  * needs only a resume, and a sick K3s needs a person.
  */
-function isOfValues({ id, stepId, restarted }: FailedStage, { notes }: RunState, facts: Facts): boolean {
+function isOfValues({ trial, stepId, restarted }: FailedStage, { notes }: RunState, facts: Facts): boolean {
   if (k3sProblem(facts) !== null) return false
   const { pods, cilium } = facts.kube
-  if (stepId === `${id}-operator`) return !pods.some((pod) => isOperator(pod) && pod.ready && !pod.terminating)
-  if (stepId === `${id}-served-1`) return true
+  if (stepId === trial.operator) return !pods.some((pod) => isOperator(pod) && pod.ready && !pod.terminating)
+  if (stepId === trial.check) return true
   const wasCutOff = notes.some((note) => note.stepId === stepId && note.key.startsWith('guard '))
   const isDown = (node: string) =>
     !cilium.agents.some((agent) => agent.node === node && agent.ready) ||
@@ -53,14 +58,14 @@ function isOfValues({ id, stepId, restarted }: FailedStage, { notes }: RunState,
   return wasCutOff || restarted.some(isDown)
 }
 
-function canaryOf({ id, to, restarted }: FailedStage, others: readonly string[]): FailedCanary {
+function canaryOf({ id, trial, to, restarted }: FailedStage, others: readonly string[]): FailedCanary {
   const who = restarted.length === 0 ? "Cilium's operator" : firstFew(restarted)
   const isOne = restarted.length <= 1
   const [its, gets, has] = isOne ? ['its', 'gets', 'It has'] : ['their', 'get', 'They have']
   const otherwise = to === null ? 'run it again' : 'run: migrate resume'
   return {
     to,
-    checkId: `${id}-served-1`,
+    checkId: trial.check ?? '',
     cause: `the values of the stage ${id} have failed on ${who}`,
     question: `Give ${who} ${its} former values back?`,
     announcement: `the stage ${id} has failed, so ${who} ${gets} ${its} former values back`,
@@ -86,13 +91,16 @@ export function aboutFailedStage(
   const id = takesOver ? step.phaseId : sharesWith
   const at = stages.findIndex((one) => one.id === id)
   const stage = stages[at]
-  if (stage === undefined || changedBy(state, `${id}-values`).length === 0) return null
+  const own = plan.steps.filter(({ phaseId }) => phaseId === id)
+  const doing = (name: string) => own.flatMap(({ operation, stepId }) => (operation === name ? stepId : []))
+  if (stage === undefined || !doing(ciliumValuesSet.name).some((one) => isInForce(state, one))) return null
 
-  const restarted = plan.steps
-    .filter(({ phaseId, operation }) => phaseId === id && operation === 'stage.agent-restarted')
-    .flatMap((one) => changedBy(state, one.stepId))
+  const [[operator], waves] = [doing(operatorRestarted.name), doing('stage.agent-restarted')]
+  const check = own.slice(own.findIndex((one) => one.stepId === waves[0])).find(({ kind }) => kind === 'gate')
+  const trial = { operator, agents: waves[0], check: check?.stepId }
+  const restarted = waves.flatMap((one) => changedBy(state, one))
   const others = inventory.nodes.map(({ name }) => name).filter((name) => !restarted.includes(name))
-  const failed = { id, to: stages[at - 1]?.id ?? null, stepId, restarted }
+  const failed = { id, to: stages[at - 1]?.id ?? null, stepId, trial, restarted }
   return {
     change: `The stage ${id} changes these Helm values: ${firstFew(changesRead(context, stage.before, stage.values), mostKeys)}`,
     inForce:
@@ -101,7 +109,7 @@ export function aboutFailedStage(
         : `It has restarted Cilium's agent on ${others.length === 0 ? 'every node' : `${firstFew(restarted)}, and not on ${firstFew(others)}`}`,
     instead: `If your values are the cause, undo this stage: ${rollbackTowards(failed.to)}. Then correct them, and run: migrate run`,
     async failedCanary() {
-      if (!['operator', 'agents-1', 'served-1'].some((name) => stepId === `${id}-${name}`)) return null
+      if (!Object.values(trial).includes(stepId)) return null
       const facts = await look(['kube', 'etcd', 'unit']).catch(nullIfFailed)
       return facts && isOfValues(failed, state, facts) ? canaryOf(failed, others) : null
     },

@@ -1,7 +1,8 @@
 /** What a rollback says when it can do nothing more: whether its goal is reached, and else what is wrong and who must repair it. Pure. */
-import { hasStrayPods } from '../../cluster/cilium/carried-pods.ts'
+
 import { KubeUnreachableError } from '../../access/kube/errors.ts'
 import { FailedError, messageOf } from '../../base/errors.ts'
+import { hasStrayPods } from '../../cluster/cilium/carried-pods.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
 import { goneForGoodPage } from '../../engine/lock.ts'
 import { CLUSTER } from '../../engine/model.ts'

@@ -35,7 +35,7 @@ export const isOwn = (step: Placed, { isFlannel }: Goal): boolean =>
 /** The place of the steps that declare none, from each of these steps on. */
 const placesAfter: Partial<Record<Place, Place>> = { decision: 'nodes', switch: 'trial', commit: 'after-commit' }
 
-function placed({ steps }: Plan, traitsOf: TraitsOf): Placed[] {
+export function placed({ steps }: Plan, traitsOf: TraitsOf): Placed[] {
   let usual: Place = 'rest'
   return steps.map((step) => {
     const traits = traitsOf(step)

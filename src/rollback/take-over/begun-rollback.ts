@@ -1,14 +1,13 @@
 /** What is left to undo of a rollback that another machine began. Its nodes stand at different places, so each is judged alone. Pure. */
 
-import { hasCiliumPods } from '../../cluster/cilium/carried-pods.ts'
 import { stageOf } from '../../cluster/cilium/health.ts'
 import { hasLastValues, keepsLastValues, standingOf } from '../../cluster/cilium/standing.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
 import type { FoundStep } from '../../engine/inherit.ts'
-import type { Plan, Target } from '../../engine/model.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { hasOurCordon } from '../rounds/cordon.ts'
-import { editedFlags, kubeProxyOffIn } from './former-flags.ts'
+import { isIn, type Placed } from '../rounds/goal.ts'
+import { kubeProxyOffIn } from './former-flags.ts'
 import type { Progress, Sighting } from './progress.ts'
 
 const hasTrialValues = ({ facts }: Sighting): boolean => stageOf(facts.kube.cilium.chart?.values ?? '') === 'trial'
@@ -36,33 +35,19 @@ export function hasRollbackBegun(sighting: Sighting): boolean {
 }
 
 /** Their undo leads back into the move, or compares with what only the first machine has. */
-const leftOut = ['cilium-alone', 'admission-ends', 'origin-gone', 'flows-unwatched', 'measured']
+const isLeftOut = isIn('trial-values', 'trial-marks', 'marks', 'measuring')
 
 /**
  * Every change counts as in force, unless the cluster shows that it is not. An undo that finds nothing changes nothing.
- * @param plan from the facts without the move
+ * @param steps planned from the facts without the move
  */
-export function progressOfRollback({ steps }: Plan, { facts, origins }: Sighting): Progress {
-  const lacksKeeper = (node: NodeFacts): boolean =>
-    runsFlannel(node) ? !node.handover && hasCiliumPods(node) : !node.handover?.adoptsPods
-  const needsKeeper = (node: NodeFacts): boolean => Boolean(node.handover) || lacksKeeper(node)
-  const onNodes: Readonly<Record<string, (node: NodeFacts) => boolean | undefined>> = {
-    keeper: needsKeeper,
-    adopt: needsKeeper,
-    commit: (node) => node.handover?.committed || lacksKeeper(node),
-    'commit-flags': ({ name, k3s }) => origins[name] && editedFlags(k3s, origins[name]).length > 0,
-    'keeper-gone': lacksKeeper,
-  }
-  const isInForce = (stepId: string, target: Target): boolean | undefined => {
-    if (stepId === 'decision-gone') return facts.installation?.decision === null
-    const node = facts.nodes[target]
-    return node && onNodes[stepId] ? onNodes[stepId](node) : !leftOut.includes(stepId)
-  }
+export function progressOfRollback(steps: readonly Placed[], sighting: Sighting): Progress {
   const found = steps
     .filter(({ undo }) => undo !== undefined && 'how' in undo)
-    .map(({ stepId, tasks }): FoundStep => {
-      const open = tasks.filter(({ target }) => isInForce(stepId, target))
-      return { stepId, tasks: open.map(({ target }) => ({ target, isInDoubt: true })), place: 'ahead' }
+    .map((step): FoundStep => {
+      const { traceInRollback = () => !isLeftOut(step) } = step.traits
+      const open = step.tasks.filter(({ target }) => traceInRollback(sighting, target))
+      return { stepId: step.stepId, tasks: open.map(({ target }) => ({ target, isInDoubt: true })), place: 'ahead' }
     })
     .filter(({ tasks }) => tasks.length > 0)
   return { reached: found.at(-1)?.stepId ?? '', found, isRollback: true }

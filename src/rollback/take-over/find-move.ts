@@ -12,7 +12,7 @@ import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { runIdSchema } from '../../model/facts/names.ts'
 import { nodesOfRole } from '../../model/steps/step.ts'
 import { mustAnswer } from '../../model/steps/world.ts'
-import { formerFlags } from './former-flags.ts'
+import { editedFlags, formerFlags } from './former-flags.ts'
 import { type Origin, readOrigin } from './origin.ts'
 import type { Sighting } from './progress.ts'
 import { isTouched, likelyOrigin, unmovedKube, unmovedNode } from './unmoved.ts'
@@ -94,6 +94,7 @@ export async function findMove(
     facts,
     origins: byName(moving, originOf),
     keepingOrigin: [...kept.keys()],
+    withEditedFlags: moving.flatMap((node) => (editedFlags(node.k3s, originOf(node)).length > 0 ? node.name : [])),
     isSecondMove,
     unmoved: isSecondMove
       ? facts

@@ -7,23 +7,23 @@ import type { PlannedStep, Target } from '../../engine/model.ts'
 import type { FoundMove } from './find-move.ts'
 import { kubeProxyOffIn } from './former-flags.ts'
 
-/** By step. undefined: the planned change stays. */
+/** By the operation whose change it is. undefined: the planned change stays. */
 const corrections: Readonly<Record<string, (move: FoundMove, target: Target) => unknown>> = {
   // kube-router's rules may be gone by now.
-  commit: ({ origins }, target) => ({ hadKubeRouter: origins[target]?.hadKubeRouter ?? true }),
+  'handover.committed': ({ origins }, target) => ({ hadKubeRouter: origins[target]?.hadKubeRouter ?? true }),
 
-  'commit-flags'({ facts, unmoved }, target) {
+  [k3sFlags.name]({ facts, unmoved }, target) {
     const node = facts.nodes[target]
     const flags = { ...withoutFlannel, ...withoutKubeProxy }
     return node && kubeProxyOffIn(node.k3s) ? k3sFlags.diff(unmoved, target, { flags }) : undefined
   },
 
-  'take-over-way-back': ({ holder, idOnNodes }) =>
+  'take-over.way-back': ({ holder, idOnNodes }) =>
     holder && holder.runId !== idOnNodes ? { remember: holder.runId } : undefined,
 }
 
 export function withFoundChanges(step: PlannedStep, move: FoundMove): PlannedStep {
-  const correct = corrections[step.stepId]
+  const correct = corrections[step.operation ?? '']
   if (correct === undefined) return step
   return { ...step, tasks: step.tasks.map((task) => ({ ...task, change: correct(move, task.target) ?? task.change })) }
 }

@@ -31,7 +31,7 @@ function othersFor(context: PlanningContext) {
 }
 
 export const originSteps = {
-  'origin-kept': (context) => ({
+  'origin-kept': withTraits({ trace: (seen, node) => seen.keepingOrigin.includes(node) }, (context) => ({
     ...onEveryNode,
     title: 'Save on each node the former state that a rollback needs',
     why: 'With that state, any machine that reaches the nodes can finish the move or roll it back.',
@@ -39,7 +39,7 @@ export const originSteps = {
     undoWhileDown: 'goes-on',
     risk: 'none',
     timeoutMs: minutes(2),
-  }),
+  })),
 
   'origin-gone': withTraits({ undoneIn: 'trial-marks' }, (context) => ({
     ...onEveryNode,
