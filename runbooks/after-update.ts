@@ -29,7 +29,6 @@ export const afterUpdate = defineRunbook({
     phase('checks', 'Checks', [
       builtin['inventory-complete']({ goal }),
       builtin['cluster-whole']({ goal }),
-      isDone(context, [builtin['nodes-reachable']()]) ? [] : builtin['config-unedited'](),
       hasLeftovers(context) ? [builtin['rule-sets']({ goal: 'purge' }), builtin['pods-carried']()] : [],
     ]),
     evidenceBefore,

@@ -9,7 +9,7 @@
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'
 import { builtin, isRouted } from '../src/library/steps.ts'
-import { changeRouting, evidenceBefore, quiet, safety, verification } from './shared.ts'
+import { changeRouting, checkRouting, evidenceBefore, quiet, safety, verification } from './shared.ts'
 
 const goal = 'routing'
 
@@ -22,13 +22,13 @@ export const ciliumRevertToVxlan = defineRunbook({
       builtin['inventory-complete']({ goal }),
       builtin['control-plane-whole']({ goal }),
       builtin['flags-known'](),
-      builtin['release-fits']({ values: 'repaired' }),
       builtin['nobody-interferes']({ goal }),
     ]),
     evidenceBefore,
     safety,
     quiet,
-    ...changeRouting('repaired'),
+    changeRouting('repaired'),
+    checkRouting('repaired'),
     phase('validate', 'Validate', [builtin.unquiet(), verification]),
   ],
   finished: (context) => isRouted(context, 'repaired'),

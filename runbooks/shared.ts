@@ -63,7 +63,6 @@ export const moveChecks = ({
   builtin['rule-sets']({ besideFlannel }), // migrate understands the nodes' firewall rules
   builtin['ranges-free']({ besideFlannel }), // Cilium's pod range and tunnel port are free, and the MTU fits
   builtin['installer-ready'](), // K3s' Helm controller, or helm, can install Cilium
-  builtin['values-fit'](), // Cilium's chart and agents accept the Helm values
   builtin['hosts-fit'](), // the nodes have enough disk space, matching clocks and the needed programs
   builtin['kernels-fit'](), // the kernels have what Cilium needs
   builtin['network-open'](), // no firewall between the nodes drops Cilium's packets
@@ -138,14 +137,15 @@ export const kubeProxyOff = ({ again }: { again: boolean }) => [
 // From one routing mode to another
 
 /** `values` is the new routing mode. `repaired` is a tunnel, and lets Cilium replace kube-proxy if K3s runs without it. */
-export const changeRouting = (values: 'native' | 'tunnel' | 'repaired') => [
+export const changeRouting = (values: 'native' | 'tunnel' | 'repaired') =>
   phase('routing', 'Change the routing', [
     onRollback['agents-way-back']({ values }), // restart Cilium's agents in their former mode
     builtin['routing-values']({ values }), // change the Helm values, without restarting Cilium's agents
     builtin.agents({ values }), // restart all of Cilium's agents at once
     builtin.strategy({ values }), // restore the update strategy of the agents' DaemonSet
-  ]),
+  ])
+
+export const checkRouting = (values: 'native' | 'tunnel' | 'repaired') =>
   phase('proof', 'Check the routing', [
     builtin['routing-in-force']({ values }), // check that every node routes in the new mode
-  ]),
-]
+  ])

@@ -48,7 +48,7 @@ const mayMasquerade = (stage: Stage): Step => [
 /** Cilium takes over the announcements first, while MetalLB still assigns the addresses. So neither has to start during a gap. */
 const fromMetalLb = [
   builtin['addresses-marked'](), // add the labels and annotations that Cilium needs to the LoadBalancer Services
-  builtin['addresses-ready'](), // check that Cilium is ready to announce their addresses
+  builtin['addresses-ready'](), // check that Cilium's L2 announcements are on
   builtin['addresses-announced'](), // let Cilium announce the addresses instead of MetalLB
   builtin['metallb-off'](), // stop MetalLB
   builtin['addresses-claimed'](), // check that Cilium can give every Service its address
@@ -57,7 +57,7 @@ const fromMetalLb = [
 
 /** Cilium announces last, because the Services have the nodes' own addresses until Cilium has its pool. */
 const fromServiceLb = [
-  builtin['addresses-ready'](), // check that Cilium is ready to announce addresses
+  builtin['addresses-ready'](), // check that Cilium's L2 announcements are on
   builtin['servicelb-off-kept'](), // let Services keep their endpoints while K3s restarts
   onRollback['servicelb-off-servers-back'](), // restart K3s on the servers, with ServiceLB
   builtin['servicelb-off-flags'](), // disable ServiceLB in K3s' configuration
@@ -73,11 +73,10 @@ const fromServiceLb = [
 const stepsOf: Record<string, (stage: Stage) => Step> = {
   move: () => moved, // the move has its own phases, so this stage only checks the result
   services: (stage) => [
-    builtin['services-still-fit'](), // look again for what would stop working without kube-proxy
     restore(stage),
     onRollback['stage-devices-freed']({ stage }), // let kube-proxy serve outside clients before the agents restart
     rollOut(stage, { checksLastWave: true }), // check that Cilium serves on every node before kube-proxy is stopped
-    (context) => kubeProxyOff({ again: stagesOf(context)[0]?.id === 'move' }), // restart K3s without kube-proxy
+    (context) => kubeProxyOff({ again: !stage.presetText && stagesOf(context)[0]?.id === 'move' }), // restart K3s without it
     finish(stage),
   ],
   settings: mayMasquerade,
@@ -103,7 +102,7 @@ const stepsOf: Record<string, (stage: Stage) => Step> = {
 export const stagePhase = (stage: Stage): Phase => ({
   ...phase(stage.id, `Stage ${stage.id}: ${stage.title}${stage.isTested ? '' : ' (not tested)'}`, [
     // A stage that shares the restart of an earlier stage has no values to apply.
-    stage.sharesWith ? [] : [builtin['stage-needs']({ stage }), (stepsOf[stage.id] ?? usualSteps)(stage)],
+    stage.sharesWith ? [] : (stepsOf[stage.id] ?? usualSteps)(stage),
     stage.takesOver === 'MetalLB' ? fromMetalLb : [],
     stage.takesOver === 'ServiceLB' ? fromServiceLb : [],
     builtin.stage({ stage }), // check that every connection that worked before still works

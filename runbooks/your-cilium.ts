@@ -13,7 +13,7 @@ import { stagePhase } from './stages.ts'
 const goal = 'services'
 
 const begin = (checks: Step): Phase[] => [
-  phase('checks', 'Checks', [checks, builtin['stages-fit'](), builtin['addresses-can-move']()]),
+  phase('checks', 'Checks', [checks]),
   evidenceBefore,
   phase('safety', 'Safety', [backupsAndProbes, builtin['stage-images']()]),
 ]
@@ -54,7 +54,6 @@ const withoutMove = (stages: Stage[]): Phase[] => [
     builtin['nobody-interferes']({ goal }),
     builtin['writes-allowed']({ restartsK3s: restartsK3s(stages) }),
     builtin['agents-can-start'](),
-    builtin['values-fit'](),
     builtin['flows-kept'](),
     builtin['baseline-holds'](),
   ]),

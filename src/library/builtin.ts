@@ -33,10 +33,10 @@ import { clusterChecks } from '../moves/preflight/cluster-steps.ts'
 import { commitChecks } from '../moves/preflight/commit-steps.ts'
 import { nodeChecks } from '../moves/preflight/node-steps.ts'
 import { podChecks } from '../moves/preflight/pod-steps.ts'
-import { chartSteps } from '../moves/stages/chart-steps.ts'
+import { formerServicesSteps } from '../moves/stages/earlier-releases/services-steps.ts'
 import { kubeProxySteps } from '../moves/stages/kube-proxy-steps.ts'
 import { nodesReachableSteps } from '../moves/stages/nodes-reachable.ts'
-import { singleStageSteps } from '../moves/stages/single.ts'
+import { routingRepairSteps } from '../moves/stages/routing-repair.ts'
 import { stageSteps } from '../moves/stages/steps.ts'
 import { writeChecks } from '../moves/writes/steps.ts'
 import { recoverySteps } from '../rollback/recovery/steps.ts'
@@ -54,7 +54,6 @@ export const tables = [
   nodeChecks,
   ciliumChecks,
   writeChecks,
-  chartSteps,
   podChecks,
   flowSteps,
   baselineSteps,
@@ -79,7 +78,8 @@ export const tables = [
   flannelSteps,
   verificationSteps,
   trafficAfterRollbackSteps,
-  singleStageSteps,
+  routingRepairSteps,
+  formerServicesSteps,
   nodesReachableSteps,
   kubeProxySteps,
   loadBalancerSteps,

@@ -4,6 +4,7 @@ import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { withAccepted } from '../model/steps/finding.ts'
 import type { World } from '../model/steps/world.ts'
+import { idAmong } from '../moves/stages/earlier-releases/former-ids.ts'
 import { type Asking, isAsking } from './answers.ts'
 import { seeManual } from './definition.ts'
 import { parseOptions } from './options.ts'
@@ -111,11 +112,12 @@ function listed(step: Step, context: RunbookContext, place: string | undefined):
 }
 
 function insert(lists: Listed[][], insertion: Insertion, context: RunbookContext, runbook: string): void {
-  const { side, stepId, place } = insertion
+  const { side, place } = insertion
+  const ids = lists.flat().map(({ step }) => step.id)
+  const stepId = idAmong(ids, insertion.stepId)
   const isAnchor = ({ step }: Listed): boolean => step.id === stepId
   const list = lists.find((one) => one.some(isAnchor))
   const anchor = list?.find(isAnchor)
-  const ids = lists.flat().map(({ step }) => step.id)
   if (list === undefined || anchor === undefined) {
     const verb = side === 'instead' ? 'remove or replace' : `insert ${side}`
     throw mistake(place, `${runbook} has no step "${stepId}" to ${verb}`, `Name one of its steps: ${ids.join(', ')}`)

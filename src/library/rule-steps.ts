@@ -5,7 +5,7 @@ import type { Facts } from '../model/facts/facts.ts'
 import { emptyHeadings, type Heading, headings } from '../model/rules/headings.ts'
 import { atStart, isAbout, judge, readsOf, rulesFor } from '../model/rules/judge.ts'
 import type { Rule } from '../model/rules/rule.ts'
-import type { PlanningContext } from '../model/steps/declare.ts'
+import { type PlanningContext, presetIn } from '../model/steps/declare.ts'
 import { type Gate, type GateBody, minutes } from '../model/steps/step.ts'
 import type { World } from '../model/steps/world.ts'
 import * as catalogue from './catalogue.ts'
@@ -52,7 +52,7 @@ export function withRules(
   const effects = changes(all.slice(at)).flatMap((one) =>
     one.effects && one.when?.(context.facts) !== false ? one.effects : [],
   )
-  const run = { ...atStart(context, effects), isIncident }
+  const run = { ...atStart(context, effects), ...presetIn(all), isIncident }
   const shown = rules.filter((rule) => rule.step === step.id && isAbout(rule, run.effects))
   const due = rulesFor(shown, run)
   if (shown.length === 0) return null

@@ -13,11 +13,11 @@ const spans = [
     to: 'policies-on',
     what: 'NetworkPolicies may not be enforced',
   },
-  {
+  ...['agents', 'routing-agents-1'].map((to) => ({
     from: ['routing-values'],
-    to: 'agents',
+    to,
     what: 'If a Cilium agent restarts, the pods on its node lose their network',
-  },
+  })),
   { from: ['cilium-uninstalled'], to: 'services-served', what: 'Pods may fail to start, or to reach each other' },
 ]
 

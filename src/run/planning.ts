@@ -94,8 +94,8 @@ export async function withChart(
   choice: Choice,
   cluster?: Connections,
 ): Promise<Facts> {
-  if (!stepsOf(fitting(choice, facts, inventory), facts).some(({ id, when }) => id === 'values-fit' && when?.(facts)))
-    return facts
+  const steps = stepsOf(fitting(choice, facts, inventory), facts)
+  if (!steps.some((step) => step.kind === 'gate' && step.reads.includes('needed'))) return facts
   const { withNeeded, withRenderings } = await import('../moves/stages/render.ts')
   const rendered = await withRenderings(facts, inventory, cluster)
   return cluster ? await withNeeded(rendered, inventory, cluster.kube) : rendered

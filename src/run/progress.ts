@@ -6,6 +6,7 @@ import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { allOrNothing, beginOutage } from '../model/rules/effects.ts'
 import type { RunChange, Situation } from '../model/rules/rule.ts'
+import { presetIn } from '../model/steps/declare.ts'
 import type { World } from '../model/steps/world.ts'
 import { plannedChanges } from '../rollback/drift/changes.ts'
 
@@ -32,6 +33,7 @@ export function situationOf(run: PlannedRun, state: RunState, effects: Iterable<
     inventory: inventoryWithoutSecrets(run.inventory),
     facts: run.facts,
     begun: run.plan,
+    ...presetIn(run.isJoined ? [] : run.plan.steps.map(({ stepId }) => run.declared(stepId))),
     effects: new Set(effects),
     allEffects: effectsOf(run, run.plan.steps),
     changes: [...plannedChanges(run.plan.steps), ...made],

@@ -1,5 +1,6 @@
 /** The interface that the manual and `--help` show, and the operations that journals name, one line for each part. As a program: adds new parts to held.txt. */
 
+import { idAmong } from '../../src/moves/stages/earlier-releases/former-ids.ts'
 import { globSync, readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import type { Command } from 'commander'
@@ -79,6 +80,9 @@ function stepParts(name: string): string[] {
       const steps = runbook.phases(runbook.parseParams(params), someFacts()).flatMap((phase) => phase.steps)
       // The manual names a stage, and not each of its steps. A wave's number depends on the cluster.
       const shown = steps.map(({ id }) => id.replace(/-\d+$/, '')).filter((id) => manual.includes(`\`${id}\``))
+      const ids = steps.map(({ id }) => id)
+      const former = ['sysctls-way-back', 'agents-way-back', 'services-1', 'served-1', 'agents', 'strategy', 'clients-served']
+      if (name !== 'your-cilium') shown.push(...former.filter((id) => idAmong(ids, id) !== id).map((id) => id.replace('-1', '')))
       return [
         ...shown.map((id) => `step ${name} ${id}`),
         ...steps.flatMap((step) => (step.kind === 'change' ? `operation ${step.operation.name}` : [])),

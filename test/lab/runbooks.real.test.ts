@@ -55,7 +55,7 @@ const proxyRules = () =>
 test('kube-proxy-replacement is killed and resumed, and Services answer all the while', async () => {
   const run = ['run', '--yes', '--runbook', 'kube-proxy-replacement']
   const away = await awayWhile(async () => {
-    await migrateUntil(lab, 'task.afterApply:services-1', ...run)
+    await migrateUntil(lab, 'task.afterApply:services-agents-1', ...run)
     await mustMigrate(lab, 'resume', '--yes')
   })
   expect(tooLong(away)).toEqual([])
@@ -78,7 +78,7 @@ test('a rollback brings kube-proxy back, and Services answer all the while', asy
 
 test('routing-mode-change is killed and resumed, and cilium-revert-to-vxlan takes it back', async () => {
   const native = ['--runbook', 'routing-mode-change', '--to', 'native']
-  await migrateUntil(lab, 'task.afterApply:agents', 'run', '--yes', ...native)
+  await migrateUntil(lab, 'task.afterApply:routing-agents-1', 'run', '--yes', ...native)
   await mustMigrate(lab, 'resume', '--yes')
   expect(await reach()).toEqual(onCilium)
   expect(await mustMigrate(lab, 'plan', ...native)).toMatch(/Nothing to do/)

@@ -15,7 +15,7 @@ test.each([
   [/K3s is stopped/, atOnce, 'stop-agents', 'start-agents'],
   [/NetworkPolicies/, atOnce, 'stop-agents', 'policies-on'],
   [/NetworkPolicies/, live, 'policies-off-flags', 'policies-on'],
-  [/If a Cilium agent restarts/, routing, 'routing-values', 'agents'],
+  [/If a Cilium agent restarts/, routing, 'routing-values', 'routing-agents-1'],
   [/Pods may fail to start/, back, 'cilium-uninstalled', 'services-served'],
 ])('a run says %s at every checkpoint of that span, and at no other', (harm, plan, from, to) => {
   const ids = plan.steps.map(({ stepId }) => stepId)

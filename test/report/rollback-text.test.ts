@@ -96,7 +96,7 @@ describe('node by node', () => {
 
 test("a change of Cilium's values interrupts on the way back only if agents have restarted", () => {
   const routing = planOf('routing-mode-change', { to: 'native' }, routedFacts('tunnel'))
-  expect(effects(routing)).toEqual(['interrupted  30 s: pods on different nodes'])
+  expect(effects(routing)).toEqual(['interrupted  1 min: pods on different nodes'])
   expect(effects(routing, { through: 'routing-values' })).toEqual([])
   expect(effects(planOf('kube-proxy-replacement', {}, routedFacts('tunnel'))).join()).toMatch(
     /connections to the API.*from outside the cluster/,

@@ -1,4 +1,5 @@
 /** The clusters and runs on which the rules' examples are tried. Each has a server s1 and an agent a1. */
+
 import { readFileSync } from 'node:fs'
 import { expect } from 'vitest'
 import { keepingLast } from '../../src/base/cached.ts'
@@ -6,6 +7,7 @@ import { rollbackSteps } from '../../src/engine/rollback.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import { atStart } from '../../src/model/rules/judge.ts'
+import { presetIn } from '../../src/model/steps/declare.ts'
 import { runbookOf, runbookOfRun } from '../../src/run/chosen-runbook.ts'
 import { runOnCluster } from '../../src/run/look-first.ts'
 import { readForPlan } from '../../src/run/open-run.ts'
@@ -29,6 +31,26 @@ const home = once(() => ({
 }))
 
 const ownRange = { 'inventory.cilium': withPodCidr('10.52.0.0/16'), 'inventory.accept+': 'policies-paused' }
+
+const withPool = {
+  values: { kubeProxyReplacement: true, l2announcements: { enabled: true } },
+  'inventory.cilium.loadBalancerPool': '192.168.77.240/29',
+  'balancers.services': [
+    {
+      namespace: 'shop',
+      name: 'lb',
+      labels: {},
+      class: null,
+      addresses: [],
+      specAddress: null,
+      asksForAddress: false,
+      asksForPool: false,
+      sharedAs: null,
+      marks: {},
+      hasCleanupFinalizer: false,
+    },
+  ],
+}
 
 const simulated = once(() => new Site(new Simulation(makeCluster(shapeWith(1), 1)), inventoryOf(shapeWith(1))))
 
@@ -63,7 +85,11 @@ const before = (cluster, name, { options = {}, edit = {} } = {}) =>
       )
       const steps = runbook.phases(runbook.parseParams(options), facts).flatMap((phase) => phase.steps)
       const effects = steps.flatMap((step) => (step.effects && step.when?.(facts) !== false ? step.effects : []))
-      return { ...atStart({ inventory, facts }, effects), isIncident: runbook.unsettled !== undefined }
+      return {
+        ...atStart({ inventory, facts }, effects),
+        ...presetIn(steps),
+        isIncident: runbook.unsettled !== undefined,
+      }
     },
   }))
 
@@ -92,6 +118,10 @@ export const scenes = {
   restarts: before(home, 'k3s-flannel-to-cilium', { edit: ownRange }),
   live: before(home, 'k3s-flannel-to-cilium-live', { edit: ownRange, options: { policies: 'open' } }),
   stages: before(onCilium, 'your-cilium', { edit: { 'values.hubble.enabled': true } }),
+  pool: before(onCilium, 'your-cilium', { edit: withPool }),
+  routing: before(onCilium, 'routing-mode-change', { options: { to: 'native' } }),
+  'to-tunnel': before(onCilium, 'routing-mode-change', { options: { to: 'tunnel' } }),
+  revert: before(onCilium, 'cilium-revert-to-vxlan'),
   'to-flannel': before(onCilium, 'cilium-to-flannel'),
   purge: before(onCilium, 'kube-router-purge'),
   stuck: before(home, 'stuck-pods'),

@@ -1,5 +1,6 @@
 /** A run on a cluster that has Cilium already names its harms too. */
 
+import { begun, situationIn, stagesFit } from '../support/stage-rules.ts'
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import { effectiveFlags } from '../../src/cluster/k3s/effective-flags.ts'
@@ -220,10 +221,11 @@ test("just before a node's pods restart, even a CronJob's new pod blocks", () =>
 
 test('the stage services blocks for a Service that is newer than the plan', () => {
   const [planned, now] = [serving(), serving()]
-  const step = builtin['services-still-fit']()(wanting(null, planned, { kubeProxyReplacement: true }))
-  expect(step.check(now, {}, {})).toEqual([])
+  const context = wanting(null, planned, { kubeProxyReplacement: true })
+  const check = () => stagesFit(context, now, begun(situationIn(context))).filter(isBlocking)
+  expect(check()).toEqual([])
   now.kube.services.at(-1).externalIps = ['192.0.2.10']
-  expect(namesIn(step.check(now, {}, {}))).toEqual(['external-ip:shop/web'])
+  expect(namesIn(check())).toEqual(['external-ip:shop/web'])
 })
 
 test('a restart that would apply a newer disable blocks', () => {

@@ -1,5 +1,6 @@
 /** With default settings, a known harm does not happen, or the run is refused before its first change. */
 
+import { presetFits } from '../support/stage-rules.ts'
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { usualValues } from '../../bench/gate/destinations.ts'
@@ -22,7 +23,6 @@ import { isBlocking } from '../../src/engine/model.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { alike, warningsOf } from '../../src/report/findings-text.ts'
-import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { admit } from '../../src/run/jobs.ts'
 import { cluster } from '../cluster/firewall/cluster.ts'
 import { homePlan } from '../support/home-plan.ts'
@@ -449,14 +449,10 @@ describe('native routing beside kube-proxy', () => {
     ['native', 'true', []],
     ['tunnel', 'false', []],
   ])('routing-mode-change to %s, with kube-proxy-replacement %s', (to, replacement, names) => {
-    const facts = Object.assign(onCilium({}), { formerFlows: flows })
-    facts.kube.cilium.config = { ...facts.kube.cilium.config, 'kube-proxy-replacement': replacement }
+    const facts = Object.assign(onCilium({ kubeProxyReplacement: replacement === 'true' }), { formerFlows: flows })
     const ports = [{ protocol: 'TCP', port: 80, nodePort: 30_080 }]
     facts.kube.services.push({ namespace: 'kube-system', name: 'traefik', selector: {}, localOnly: true, ports })
-    const steps = runbookOf('routing-mode-change', someInventory)
-      .phases({ to }, facts)
-      .flatMap(({ steps }) => steps)
-    const found = steps.find(({ id }) => id === 'release-fits').check(facts, {}, {})
+    const found = presetFits({ inventory: someInventory, facts }, 'routing-mode-change', { to })
     expect(found.flatMap(({ accept = [] }) => accept)).toEqual(names)
   })
 })

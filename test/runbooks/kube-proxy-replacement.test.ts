@@ -53,16 +53,16 @@ test('it has the steps of the stage services, in their order', () => {
     plan(runbookOf(name, inventory), {}, facts, meta)
       .steps.filter(({ phaseId }) => phases.test(phaseId))
       .map(({ title, targets, undo, outage }) => ({ title, targets, undo, outage }))
-  const beforeVerify = stepsOf('your-cilium', /^services$/).slice(0, -1)
-  expect(beforeVerify.length).toBeGreaterThan(20)
-  expect(stepsOf('kube-proxy-replacement', /values|services|kube-proxy/)).toEqual(beforeVerify)
+  const ofStage = stepsOf('your-cilium', /^services$/)
+  expect(ofStage.length).toBeGreaterThan(20)
+  expect(stepsOf('kube-proxy-replacement', /^services$/)).toEqual(ofStage)
 })
 
 test("Cilium serves Services wave by wave, and only kube-proxy's rules go", () => {
   const facts = moved()
   expect(blockers(facts)).toEqual([])
   const changes = planned(facts).steps.filter(({ kind, tasks }) => kind === 'change' && tasks.length > 0)
-  const waves = changes.filter(({ stepId }) => /^services-\d/.test(stepId))
+  const waves = changes.filter(({ stepId }) => /^services-agents-\d/.test(stepId))
   expect(waves.map(({ targets }) => targets)).toEqual([['a1'], ['s1'], ['s2'], ['s3']])
   const [values, rules] = ['services-values', 'kube-proxy-rules'].map(
     (id) => changes.find(({ stepId }) => stepId === id)?.tasks[0]?.rendering.diffs?.[0]?.after,
@@ -99,10 +99,10 @@ test('when all of it is done, nothing is left to do', () => {
 })
 
 test('what would leave the cluster without Services blocks the run', () => {
-  expect(blockers(moved({ k8sServiceHost: '' }))[0]).toMatch(/no k8sServiceHost/)
-  expect(blockers(moved({ k8sServiceHost: '10.43.0.1', k8sServicePort: 443 }))[0]).toMatch(/the nodes tested 127/)
+  expect(blockers(moved({ k8sServiceHost: '' }))[0]).toMatch(/no address of the API/)
+  expect(blockers(moved({ k8sServiceHost: '10.43.0.1', k8sServicePort: 443 })).join()).toMatch(/was not tested/)
   expect(blockers(moved({ loadBalancer: { mode: 'dsr' } }))[0]).toMatch(/loadBalancer\.mode is "dsr"/)
-  expect(blockers(routedFacts('tunnel')).join()).toMatch(/no k8sServiceHost/)
+  expect(blockers(routedFacts('tunnel')).join()).toMatch(/no address of the API/)
 })
 
 test('warns of what clients may notice', () => {

@@ -1,5 +1,6 @@
 /** A database behind MetalLB, whose policy admits the LAN by ipBlock. All checks of one plan must agree on what to do. */
 
+import { addressesCanMove } from '../support/stage-rules.ts'
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import { isBlocking } from '../../src/engine/model.ts'
@@ -41,7 +42,8 @@ async function cluster({ localOnly = false, cidr = '192.168.77.0/24', values = p
 const policiesSame = (context) => ({
   check: (facts: Facts) => judgedIn('policies-same', moveInPlace, facts, context),
 })
-const checks = [policiesSame, builtin['flows-kept'](), builtin['addresses-can-move']()]
+const addresses = ({ inventory }) => ({ check: (facts: Facts) => addressesCanMove(facts, inventory) })
+const checks = [policiesSame, builtin['flows-kept'](), addresses]
 const findings = (context: { facts: Facts; inventory: Inventory }, gates = checks) =>
   gates
     .map((gate) => gate(context))

@@ -1,9 +1,8 @@
 /** What the end of the tunnel cuts is named, whichever stage ends it. */
 
+import { stagesFit, valuesFit } from '../support/stage-rules.ts'
 import { expect, test } from 'vitest'
 import { isBlocking } from '../../src/engine/model.ts'
-import { valuesFit } from '../../src/moves/stages/chart-checks.ts'
-import { stagesFit } from '../../src/moves/stages/checks.ts'
 import { cluster, withRules } from '../cluster/firewall/cluster.ts'
 import { onCilium, onFlannel, wanting } from '../support/hosts.ts'
 

@@ -19,7 +19,7 @@ function withAddresses(facts: Facts): Facts {
   return facts
 }
 
-test('values first, with the agents held back; then all agents at once, under guards; then the strategy', () => {
+test('values first, with the agents held back; then one agent and all others, under guards; then the strategy', () => {
   const { steps, findings } = planned(withAddresses(routedFacts('tunnel')), { to: 'native' })
   expect(findings.filter(isBlocking)).toEqual([])
   const changes = steps.filter(({ kind, tasks }) => kind === 'change' && tasks.length > 0)
@@ -29,21 +29,22 @@ test('values first, with the agents held back; then all agents at once, under gu
     'traffic-way-back',
     'measure',
     'quiet',
-    'agents-way-back',
+    'routing-agents-back',
     'routing-values',
-    'agents',
-    'strategy',
+    'routing-operator',
+    'routing-agents-1',
+    'routing-strategy',
     'unquiet',
     'measured',
   ])
   const after = (stepId: string) =>
     parse(changes.find((step) => step.stepId === stepId)?.tasks[0]?.rendering.diffs?.[0]?.after ?? '')
   expect(after('routing-values')).toMatchObject({ routingMode: 'native', updateStrategy: { type: 'OnDelete' } })
-  expect(after('strategy')).toEqual(parse(someValues('native')))
-  const agents = changes.find(({ stepId }) => stepId === 'agents')
+  expect(after('routing-strategy')).toEqual(parse(someValues('native')))
+  const agents = changes.find(({ stepId }) => stepId === 'routing-agents-1')
   expect(agents?.guard?.targets).toEqual(['s1', 's2', 's3', 'a1'])
   expect(agents?.outage).toMatchObject({ what: 'pods on different nodes' })
-  expect(agents?.tasks[0]?.rendering.summary).toMatch(/restart all 4 agents at once/)
+  expect(agents?.waves).toEqual([1, 3])
   expect(changes.every(({ undo }) => undo !== undefined && !('impossible' in undo))).toBe(true)
 })
 
@@ -51,7 +52,7 @@ test('back to the tunnel, what native routing needed goes, and only its open por
   const facts = routedFacts('native')
   const { steps, findings } = planned(withAddresses(facts), { to: 'tunnel' })
   expect(findings.filter(isBlocking)).toMatchObject([{ accept: [expect.stringMatching(/^outside -> open:.*\/udp$/)] }])
-  const strategy = steps.find(({ stepId }) => stepId === 'strategy')
+  const strategy = steps.find(({ stepId }) => stepId === 'routing-strategy')
   expect(parse(strategy?.tasks[0]?.rendering.diffs?.[0]?.after ?? '')).toEqual(parse(someValues('tunnel')))
 })
 
@@ -60,8 +61,8 @@ test('where every node routes so there is nothing to do; where one does not, all
   expect(planned(routedFacts('tunnel'), { to: 'tunnel' }).steps).toEqual([])
   const facts = routedFacts('native')
   route(facts, 'a1', 'tunnel')
-  const agents = planned(facts, { to: 'native' }).steps.find(({ stepId }) => stepId === 'agents')
-  expect(agents?.tasks).toHaveLength(1)
+  const agents = planned(facts, { to: 'native' }).steps.find(({ stepId }) => stepId === 'routing-agents-1')
+  expect(agents?.targets).toContain('a1')
 })
 
 test('there is no rolling change to ask for, and no change without a mode', () => {

@@ -1,4 +1,5 @@
 /** People's files on the cluster of examples/home, planned from saved facts: nothing is rendered. */
+import { valuesFit } from '../support/stage-rules.ts'
 import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { bestRelease, versionsOf } from '../../src/cluster/cilium/releases.ts'
@@ -6,7 +7,6 @@ import { valuesAtEnd } from '../../src/cluster/values/ends.ts'
 import { isBlocking, wholeFix } from '../../src/engine/model.ts'
 import { loadInventory } from '../../src/inventory/load.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
-import { stagesFit } from '../../src/moves/stages/checks.ts'
 import { startsCold } from '../../src/moves/stages/cold-start.ts'
 import { stagesOf } from '../../src/moves/stages/stages.ts'
 import { valueSets } from '../../src/moves/stages/value-sets.ts'
@@ -206,7 +206,7 @@ describe('ports that only the values need', () => {
   test('on a cluster that has moved, those that are not in use yet', () => {
     const facts = onCilium({ hubble: { relay: { enabled: true } } })
     withUfw('8473/udp')(facts)
-    const found = stagesFit(contextWith(text, {}, facts), facts).filter(({ id }) => id === 'ports-open')
+    const found = valuesFit(contextWith(text, {}, facts)).filter(({ id }) => id === 'ports-open')
     expect(new Set(found.map(({ detail }) => detail))).toEqual(new Set(["the node's own firewall closes 51871/udp"]))
   })
 })
@@ -252,7 +252,7 @@ describe('a kernel without BTF', () => {
     const facts = onCilium({}, ({ kernel }) => Object.assign(kernel, { btf: false }))
     facts.kube.cilium.chart.version = '1.19.12'
     const levels = (text: string) =>
-      stagesFit(contextWith(text, {}, facts), facts).flatMap(({ id, level }) => (id === 'kernel-btf' ? level : []))
+      valuesFit(contextWith(text, {}, facts)).flatMap(({ id, level }) => (id === 'kernel-btf' ? level : []))
     expect([new Set(levels(replaced)), levels('debug: {enabled: true}')]).toEqual([new Set(['blocks']), []])
   })
 })

@@ -1,8 +1,8 @@
+import { stagesFit } from '../support/stage-rules.ts'
 import { describe, expect, test } from 'vitest'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { serviceLbBypassed } from '../../src/moves/preflight/local-addresses.ts'
-import { services } from '../../src/moves/stages/services.ts'
 import { stagesOf } from '../../src/moves/stages/stages.ts'
 import { type Change, noKubeProxy, onCilium, onFlannel, only, tailscale, told, wanting } from '../support/hosts.ts'
 import { flag, obstacles, type Pod, pod, policy } from './spoiled.ts'
@@ -167,8 +167,7 @@ test('a plan that replaces ServiceLB does not advise to replace it', () => {
       version: '1.19.6',
       ...cilium,
     })
-    return services
-      .check?.(context, facts)
+    return stagesFit(context)
       .filter(({ id }) => id === 'servicelb-bypassed')
       .map(({ kind, fix }) => kind ?? fix)
   }

@@ -1,3 +1,5 @@
+import { found } from '../support/stage-rules.ts'
+import { atStart } from '../../src/model/rules/judge.ts'
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { testedBuilds } from '../../src/cluster/cilium/tested.ts'
@@ -20,6 +22,8 @@ import { defaultRunbookOf } from '../../src/run/moves.ts'
 import { exposedPortsOf } from '../../src/traffic/probes/exposed-ports.ts'
 import { routedFacts } from '../support/routed-facts.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
+
+const reachable = (context) => found([valuesReachable], context.facts, atStart(context, ['prepares-stages']))
 
 const usual = {
   kubeProxyReplacement: true,
@@ -268,13 +272,13 @@ test.each([
   [{ tunnelPort: 8472 }, 'values.yaml:1: tunnelPort is 8472'],
   [{ cleanState: true }, 'cleanState is true'],
 ])('%j is refused with its line', (values, begins) => {
-  const blockers = valuesReachable(wanting(values)).filter(isBlocking)
+  const blockers = reachable(wanting(values)).filter(isBlocking)
   expect(blockers.map(({ detail }) => detail.slice(0, begins.length))).toEqual([begins])
 })
 
 test("no advice leads to a range that the file's own pool is against", () => {
   const advice = (range: string) =>
-    valuesReachable(wanting({ ipam: { mode: 'cluster-pool', operator: { clusterPoolIPv4PodCIDRList: [range] } } }))[0]
+    reachable(wanting({ ipam: { mode: 'cluster-pool', operator: { clusterPoolIPv4PodCIDRList: [range] } } }))[0]
       ?.fix
   expect(advice('10.42.0.0/16')).toBeUndefined()
   expect(advice('10.69.0.0/16')).toContain('cilium.podCidr in the inventory to 10.69.0.0/16')
@@ -299,13 +303,10 @@ test('the plan announces dropped packets of new pods where K3s restarts and no k
   expect(announcing.map(({ stepId }) => stepId)).toEqual(['kube-proxy-off-servers'])
 })
 
-test("the API's virtual address is tried, the plan says when it moves, and its loss blocks", () => {
+test("the API's virtual address is tried, and its loss blocks", () => {
   const facts = someFacts()
   facts.nodes.s2?.network.links.find(({ name }) => name === 'eth0')?.addresses.push('192.168.77.5/32')
   expect(exposedPortsOf(facts)).toContainEqual(expect.objectContaining({ address: '192.168.77.5', port: 6443 }))
-  expect(planned(wanting(usual, facts)).findings.map(({ detail }) => detail)).toContainEqual(
-    expect.stringMatching(/^192.168.77.5 is on s2. It may move .* in the move and the step kube-proxy-off-servers/),
-  )
   expect([facts, someFacts()].flatMap((now) => virtualAddressKept(facts, now)).map(({ level }) => level)).toEqual([
     'fine',
     'blocks',

@@ -92,7 +92,7 @@ test('a rollback from before any change restores the former mode, also if it is 
   const start = await moved()
   const origin = endStateOf(start.simulation.state)
   const { simulation, base } = await toNative(start)
-  for (const step of ['routing-values', 'agents', 'strategy', 'unquiet', 'measured']) {
+  for (const step of ['routing-values', 'routing-agents-1', 'routing-strategy', 'unquiet', 'measured']) {
     const one = simulation.fork()
     const confirm = async ({ stepId }: { stepId: string }) => (stepId === step ? ('stop' as const) : ('go' as const))
     await play(one, base, 'forward', 'stop', (context) => ({ ...context, operator: { ...context.operator, confirm } }))

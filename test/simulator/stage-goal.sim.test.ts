@@ -1,4 +1,5 @@
 /** A stage and its undo bring every node to their values, whatever the nodes have done meanwhile. */
+import { routingAsFormerly } from '../support/former-presets.ts'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { runbooks } from '../../runbooks/runbooks.ts'
@@ -206,7 +207,8 @@ test.each([
       },
     }),
   }
-  await must(site, 'run --runbook routing-mode-change --to native')
+  site.own = { file: '/ours.ts', texts: {}, runbook: routingAsFormerly }
+  await must(site, 'run')
   expect(nodesWithOther(site.state, installed(origin))).toHaveLength(3)
   await must(site, 'rollback')
   expectEverywhere(site, installed(origin))

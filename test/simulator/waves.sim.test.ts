@@ -142,7 +142,7 @@ test('a stage splits a numbered wave that has all hosts of a Service. kube-proxy
   expect((await go(simulation, 'forward')).ended).toBe('arrived')
   simulation.disk = emptyDisk()
   const run = { ...(await planNow(simulation, base.run.inventory, 'kube-proxy-replacement', {})), runId: 'stage' }
-  expect(run.plan.steps.find(({ stepId }) => stepId === 'services-2')).toMatchObject({
+  expect(run.plan.steps.find(({ stepId }) => stepId === 'services-agents-2')).toMatchObject({
     targets: ['a2', 'a3'],
     waves: [2],
   })

@@ -8,16 +8,19 @@ import { CLUSTER, type Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, readAgain } from '../../model/steps/finding.ts'
 import type { Balancers } from './facts.ts'
 import { ifAny, kept, movable, readyPodsOf } from './findings.ts'
-import { metalLbStaysOff } from './keepers.ts'
+import { metalLbStaysOff, staysOffCheck } from './keepers.ts'
 import { type Layout, type Placed, policiesFor } from './layout.ts'
 import { leasesRenewed } from './leases.ts'
 import { servicesMarked } from './marked.ts'
-import { differences, metalLbAddressesKept, metalLbMovable } from './metallb-checks.ts'
+import { alike, differences, metalLbAddressesKept, metalLbMovable } from './metallb-checks.ts'
 import { titleOf } from './names.ts'
-import { addressesToMove, layoutOf } from './origin.ts'
+import { announcingSafe, needApiCheck } from './new-risks.ts'
+import { addressesToMove, isAnnouncing, layoutOf } from './origin.ts'
+import { poolCheck } from './pool-answers.ts'
 import { poolFits } from './pool-checks.ts'
 
 const reached = about('addresses-reached', 'clients reach the node that announces an address')
@@ -142,7 +145,7 @@ const namesIn = (value: unknown): string[] =>
     .split(/[\s,]+/)
     .filter(Boolean)
 
-export const wantsAnnouncements = (inventory: Inventory): boolean =>
+const wantsAnnouncements = (inventory: Inventory): boolean =>
   isOn(writtenValues(inventory.cilium), 'l2announcements.enabled')
 
 /** Without the setting, Cilium takes every interface with an address. */
@@ -166,23 +169,6 @@ function presentSettings({ kube }: Facts): Settings {
   }
 }
 
-/** What can change between the plan and the move. */
-function nothingInTheWay(facts: Facts, balancers: Balancers, layout: Layout, settings: Settings): Finding[] {
-  return [
-    ...(settings.isIpamOn
-      ? []
-      : [
-          movable.blocks(
-            'with these values Cilium gives Services no address',
-            'remove enableLBIPAM and defaultLBServiceIPAM from your values',
-          ),
-        ]),
-    ...nobodyElse(balancers),
-    ...(layout.from === 'MetalLB' ? metalLbAddressesKept(layout) : []),
-    ...announcersFit(facts, layout, settings),
-  ]
-}
-
 function nothingMoves(facts: Facts, { pools }: Balancers): Finding {
   if (pools.length > 0 && !serviceLbRuns(facts)) return movable.fine('Cilium has its pools already')
   const stays = serviceLbRuns(facts)
@@ -194,48 +180,103 @@ function nothingMoves(facts: Facts, { pools }: Balancers): Finding {
   )
 }
 
-/** Whether the addresses can move to Cilium, and what is different afterwards. */
-export function addressesCanMove(facts: Facts, inventory: Inventory): Finding[] {
-  const { balancers } = facts
-  if (!wantsAnnouncements(inventory))
-    return [
-      movable.blocks(
+export const addressesCanMove: Rule = {
+  checks: [movable, alike, staysOffCheck, poolCheck, needApiCheck],
+  accepts: {
+    'addresses-need-api':
+      'LoadBalancer addresses stop answering whenever K3s is down on the only server, or on one of two',
+    'address-taken:ADDRESS': 'Cilium may give a Service an address of the pool at which a machine answers',
+    'leases-lost':
+      "Cilium's agents may be unable to renew the leases of so many Services, whose addresses then stop answering",
+    'manifest-applied:FILE': 'a restart of K3s applies this manifest, and starts MetalLB again',
+  },
+  about: ['prepares-stages', 'moves-addresses'],
+  step: 'addresses-can-move',
+  reads: ['balancers', 'kube', 'obstacles', 'k3s', 'unit', 'manifests'],
+  when: ({ inventory }) => wantsAnnouncements(inventory) || inventory.cilium.loadBalancerPool !== undefined,
+  onlyAtStart: true,
+  find(now, run) {
+    const [{ inventory }, { balancers }] = [run, now]
+    if (!wantsAnnouncements(inventory))
+      return movable.blocks(
         'the inventory names a pool, but nothing would announce its addresses',
         'write l2announcements.enabled: true in your values, or remove cilium.loadBalancerPool',
-      ),
+      )
+    if (balancers === undefined) return movable.unknown('the saved facts lack the load balancers', readAgain)
+    if (balancers.error !== null)
+      return movable.unknown(`the load balancers could not be read: ${balancers.error}`, 'correct that, and plan again')
+    const layout = addressesToMove({ facts: now, inventory }) === null ? null : layoutOf(now, inventory)
+    if (layout === null) return nothingMoves(now, balancers)
+    const { metalLb } = balancers
+    const announced = layout.placed.filter((one) => policiesFor(one, layout.policies).length > 0)
+    return [
+      ...(metalLb === null
+        ? []
+        : [
+            ...metalLbMovable(now, metalLb, layout, inventory),
+            ...differences(metalLb, layout),
+            ...metalLbStaysOff(now, metalLb.keepers),
+          ]),
+      ...leasesRenewed(announced.length, writtenValues(inventory.cilium)),
+      ...announcingSafe(run),
     ]
-  if (balancers === undefined) return [movable.unknown('the saved facts lack the load balancers', readAgain)]
-  if (balancers.error !== null)
-    return [movable.unknown(`the load balancers could not be read: ${balancers.error}`, 'correct that, and plan again')]
-  const layout = addressesToMove({ facts, inventory }) === null ? null : layoutOf(facts, inventory)
-  if (layout === null) return [nothingMoves(facts, balancers)]
-  const { metalLb } = balancers
-  const announced = layout.placed.filter((one) => policiesFor(one, layout.policies).length > 0)
-  return [
-    ...(metalLb === null
-      ? poolFits(facts, layout)
-      : [
-          ...metalLbMovable(facts, metalLb, layout, inventory),
-          ...differences(metalLb, layout),
-          ...metalLbStaysOff(facts, metalLb.keepers),
-        ]),
-    ...nothingInTheWay(facts, balancers, layout, wantedSettings(inventory)),
-    ...leasesRenewed(announced.length, writtenValues(inventory.cilium)),
-  ]
+  },
+  reason:
+    "Cilium can [replace](../load-balancer.md) MetalLB's layer 2 mode, or ServiceLB with a pool of free addresses. Nothing may switch MetalLB on again. A node announces an address only while it can renew a lease in the API.",
+  remedy: 'Change what the finding names, or remove `l2announcements` from your values, and your load balancer stays.',
+  restsOn: { source: 'Cilium v1.19.6, Documentation/network/l2-announcements.rst', report: 'cilium#40735' },
+  examples: [{ fires: { values: {}, 'inventory.cilium.loadBalancerPool': '192.168.77.200/29' }, remedy: 'undo' }],
 }
 
-/** Just before the move, with the values that Cilium has now. The plan has shown the warnings. */
-export function readyForAddresses(facts: Facts, inventory: Inventory): Finding[] {
-  const here = about('addresses-movable', 'Cilium is ready to take over the LoadBalancer addresses')
-  const layout = layoutOf(facts, inventory)
-  if (facts.balancers === undefined || layout === null)
-    return [here.blocks('MetalLB has been removed since the plan was made', 'migrate rollback, then plan again')]
-  return [
-    ...nothingInTheWay(facts, facts.balancers, layout, presentSettings(facts)).filter(({ level }) => level !== 'warns'),
-    facts.kube.cilium.config?.['enable-l2-announcements'] === 'true'
-      ? here.fine("Cilium's L2 announcements are on")
-      : here.blocks("Cilium's L2 announcements are off", "set l2announcements.enabled: true in Cilium's values"),
-  ]
+export const addressesAreKept: Rule = {
+  checks: [kept, reached],
+  accepts: {
+    'address-moves:NAMESPACE/SERVICE':
+      'that Service [gets an address of the pool](../load-balancer.md#from-servicelb-to-a-pool), and its present addresses stop answering',
+    'address-unreachable:NAMESPACE/SERVICE':
+      'that Service gets an address of the pool that is in no network of the nodes',
+    'address-stays-on-node:NAMESPACE/SERVICE':
+      'that `Local` Service drops clients while its pod on the announcing node restarts',
+    'outside-clients:NAMESPACE/SERVICE':
+      'clients that [a policy admits by `ipBlock`](../load-balancer.md#a-policy-that-admits-clients-by-ipblock) lose that Service',
+  },
+  about: ['moves-addresses'],
+  step: 'addresses-can-move',
+  reads: ['balancers', 'kube', 'k3s', 'unit', 'network'],
+  find(now, run) {
+    const [{ inventory }, { balancers }] = [run, now]
+    if (balancers === undefined || addressesToMove(run) === null) return []
+    if (balancers.error !== null)
+      return kept.unknown(`the load balancers could not be read: ${balancers.error}`, 'run the command again')
+    const layout = layoutOf(now, inventory)
+    if (layout === null)
+      return kept.blocks('MetalLB has been removed since the plan was made', 'migrate rollback, then plan again')
+    const settings =
+      run.made.length > 0 && isAnnouncing(now) && !isAnnouncing(run.facts)
+        ? presentSettings(now)
+        : wantedSettings(inventory)
+    const noAddress = 'with these values Cilium gives Services no address'
+    return [
+      ...(layout.from === 'MetalLB' ? metalLbAddressesKept(layout) : poolFits(now, layout)),
+      ...(settings.isIpamOn
+        ? []
+        : [movable.blocks(noAddress, 'remove enableLBIPAM and defaultLBServiceIPAM from your values')]),
+      ...nobodyElse(balancers),
+      ...announcersFit(now, layout, settings),
+    ]
+  },
+  reason:
+    'Cilium gives a Service only an address of its pools. It announces that address from any node, whether the node has a pod of the Service or not.',
+  remedy:
+    "Choose a pool in the nodes' network that has room for every Service, and set `externalTrafficPolicy: Cluster`.",
+  restsOn: { source: 'Cilium v1.19.6, operator/pkg/lbipam/lbipam.go and Documentation/network/l2-announcements.rst' },
+  examples: [
+    {
+      in: 'pool',
+      fires: { 'balancers.services.0.specAddress': '192.168.77.99' },
+      remedy: { 'inventory.cilium.loadBalancerPool': '192.168.77.96/29' },
+    },
+  ],
 }
 
 /** When nobody gives addresses any more, and before Cilium does. */

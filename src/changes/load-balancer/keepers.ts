@@ -38,7 +38,7 @@ export function removalOf({ kind, namespace, name }: Keeper): string {
   return removals[kind]
 }
 
-const check = about('metallb-stays-off', 'nothing switches MetalLB on again')
+export const staysOffCheck = about('metallb-stays-off', 'nothing switches MetalLB on again')
 
 /** K3s applies no file that `disable` names, by its folder or by its name without the extension. */
 const isDisabled = ({ k3s }: NodeFacts, path: string): boolean =>
@@ -51,7 +51,7 @@ function judged(facts: Facts, keeper: Keeper): Finding[] {
   const twice = 'would switch MetalLB on again, and every address would be announced twice'
   if (kind === 'MetalLB')
     return [
-      check.blocks(
+      staysOffCheck.blocks(
         `MetalLB's operator ${twice}`,
         `delete the operator's Deployment, and keep the MetalLB object ${name}`,
       ),
@@ -61,9 +61,10 @@ function judged(facts: Facts, keeper: Keeper): Finding[] {
     const what = `Flux's ${kind} ${titleOf(keeper)}`
     if (object === undefined) return []
     // At its end, a run resumes what it has suspended itself.
-    if (object.suspended && !object.ours) return [check.warns(`${what} is suspended. Once resumed, it ${twice}`, later)]
+    if (object.suspended && !object.ours)
+      return [staysOffCheck.warns(`${what} is suspended. Once resumed, it ${twice}`, later)]
     return [
-      check.blocks(
+      staysOffCheck.blocks(
         `${what} ${twice}`,
         `before the run: flux suspend ${kind.toLowerCase()} ${name} -n ${namespace}. ${later}`,
       ),
@@ -74,15 +75,15 @@ function judged(facts: Facts, keeper: Keeper): Finding[] {
     const what = `Argo CD's Application ${name}`
     if (obstacles === undefined || obstacles.unread.Application !== undefined)
       return [
-        check.unknown(
+        staysOffCheck.unknown(
           `migrate could not read whether ${what} syncs by itself`,
           'plan again when Applications can be read',
         ),
       ]
     return [
       syncing === undefined
-        ? check.warns(`if you sync ${what} or apply its manifests, that ${twice}`, later)
-        : check.blocks(
+        ? staysOffCheck.warns(`if you sync ${what} or apply its manifests, that ${twice}`, later)
+        : staysOffCheck.blocks(
             `${what} syncs by itself. It ${twice}`,
             `before the run: remove syncPolicy.automated from the Application, in Git if the Application comes from there. ${later}`,
           ),
@@ -90,15 +91,15 @@ function judged(facts: Facts, keeper: Keeper): Finding[] {
   }
   // Also for a HelmChart of K3s: a start of K3s that leaves it as it is upgrades nothing.
   if (kind === 'Helm')
-    return [check.warns(`an upgrade of the Helm release ${titleOf(keeper)} can switch MetalLB on again`, later)]
+    return [staysOffCheck.warns(`an upgrade of the Helm release ${titleOf(keeper)} can switch MetalLB on again`, later)]
   // Nobody has to apply a manifest of K3s: each start of K3s does.
   const path = serversOf(facts)
     .flatMap((server) => appliedBy(server).filter((one) => !isDisabled(server, one)))
     .find((one) => addonOf(one) === name)
   if (path === undefined)
-    return [check.warns(`if K3s applies its manifest ${name} again, that can switch MetalLB on`, later)]
+    return [staysOffCheck.warns(`if K3s applies its manifest ${name} again, that can switch MetalLB on`, later)]
   return [
-    check.harms(
+    staysOffCheck.harms(
       [`manifest-applied:${path}`],
       `each start of K3s applies the manifest ${path}, which can switch MetalLB on again. Then MetalLB and Cilium would both assign the addresses`,
       `make K3s ignore that manifest. On every server, run: touch /var/lib/rancher/k3s/server/manifests/${skipOf(path)}. ${later}`,
@@ -109,6 +110,6 @@ function judged(facts: Facts, keeper: Keeper): Finding[] {
 export const metalLbStaysOff = (facts: Facts, keepers: readonly Keeper[]): Finding[] =>
   orFine(
     keepers.flatMap((keeper) => judged(facts, keeper)),
-    check,
+    staysOffCheck,
     'no object of MetalLB names Flux, Argo CD, Helm or a manifest of K3s',
   )

@@ -8,7 +8,7 @@ import { classless, ifAny, isInPools, kept, movable, readyPodsOf, titles } from 
 import { type Layout, policiesFor } from './layout.ts'
 import { marks } from './names.ts'
 
-const alike = about('new-addresses-alike', 'new Services get addresses as before')
+export const alike = about('new-addresses-alike', 'new Services get addresses as before')
 const stay = 'or remove l2announcements from your values, and MetalLB stays'
 
 export function metalLbMovable(facts: Facts, metalLb: MetalLb, layout: Layout, { cilium }: Inventory): Finding[] {

@@ -15,14 +15,15 @@ export function layoutOf(facts: Facts, { cilium }: Inventory): Layout | null {
   return cilium.loadBalancerPool === undefined ? null : layoutOfPool(facts, cilium.loadBalancerPool)
 }
 
+export const isAnnouncing = ({ kube }: Facts): boolean => kube.cilium.config?.['enable-l2-announcements'] === 'true'
+
 /**
  * Whose addresses are still to move. Once they have, the pools and policies are the person's, whatever they say by now. So are those
  * of a Cilium that announced without us.
  */
 export function addressesToMove({ facts, inventory }: PlanningContext): Layout['from'] | null {
   const { metalLb, pools = [], policies = [], isOperatorOff } = facts.balancers ?? {}
-  const announces = facts.kube.cilium.config?.['enable-l2-announcements'] === 'true'
-  if (announces && pools.some(({ ours }) => !ours)) return null
+  if (isAnnouncing(facts) && pools.some(({ ours }) => !ours)) return null
   const isFormerOff = metalLb ? isStopped(metalLb) : !serviceLbRuns(facts)
   if (isFormerOff && pools.length > 0 && policies.length > 0 && !isOperatorOff) return null
   return layoutOf(facts, inventory)?.from ?? null

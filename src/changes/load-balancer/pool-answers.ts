@@ -67,19 +67,20 @@ export async function askPool(nodes: Nodes, facts: Facts, cilium: CiliumSettings
   return { pool, node: node.name, askedCount: addresses.length, taken }
 }
 
+export const poolCheck = about('pool-free', "the pool's addresses are free")
+
 export function poolFree({ poolAnswers }: Facts, pool: string): Finding {
-  const here = about('pool-free', "the pool's addresses are free")
-  if (poolAnswers?.pool !== pool) return here.unsure('the saved facts have no answers from the network', readAgain)
+  if (poolAnswers?.pool !== pool) return poolCheck.unsure('the saved facts have no answers from the network', readAgain)
   const { node, askedCount, taken } = poolAnswers
   const outOfDhcp = 'keep the pool out of the range of your DHCP server'
   if (taken === null)
-    return here.unsure(`${node} could not ping them`, `make sure that they are free, and ${outOfDhcp}`)
+    return poolCheck.unsure(`${node} could not ping them`, `make sure that they are free, and ${outOfDhcp}`)
   if (taken.length === 0)
-    return here.notes(
+    return poolCheck.notes(
       `no machine answers ${node} at ${askedCount} addresses of the pool. One that is off would not answer either`,
       outOfDhcp,
     )
-  return here.harms(
+  return poolCheck.harms(
     namesOf('address-taken', taken),
     `a machine answers ${node} at ${firstFew(taken)}, in the pool. Cilium would give its address to a Service, and both would lose clients`,
     'change cilium.loadBalancerPool in the inventory',

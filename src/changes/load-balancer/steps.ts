@@ -4,13 +4,13 @@ import { chartVersionOf } from '../../cluster/cilium/standing.ts'
 import { serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { type PlanningContext, type StepTable, withTraits } from '../../model/steps/declare.ts'
-import { minutes, preflightGate } from '../../model/steps/step.ts'
+import { minutes } from '../../model/steps/step.ts'
 import { addressesAnnounced } from './announced.ts'
-import { addressesCanMove, readyForAddresses, servicesReady, wantsAnnouncements } from './checks.ts'
+import { servicesReady } from './checks.ts'
+import { movable } from './findings.ts'
 import { servicesMarked } from './marked.ts'
 import { metalLbOff } from './metallb-off.ts'
-import { announcingSafe } from './new-risks.ts'
-import { layoutOf } from './origin.ts'
+import { isAnnouncing, layoutOf } from './origin.ts'
 import { addressesAway } from './outage.ts'
 import { poolsCreated } from './pools.ts'
 
@@ -19,34 +19,30 @@ const onCluster = { kind: 'change', targets: () => [CLUSTER], order: 'serial', t
 const hasMetalLb = ({ facts }: PlanningContext): boolean => Boolean(facts.balancers?.metalLb)
 
 export const loadBalancerSteps = {
-  'addresses-can-move': (context) => ({
-    ...preflightGate({
-      title: 'LoadBalancer addresses can move to Cilium',
-      why: 'As soon as Cilium has an address pool, it takes over every LoadBalancer Service that has no loadBalancerClass.',
-      reads: ['balancers', 'kube', 'obstacles', 'k3s', 'manifests', 'network'],
-      check: (facts) => [...addressesCanMove(facts, context.inventory), ...announcingSafe(context)],
-    }),
-    when: () => wantsAnnouncements(context.inventory) || context.inventory.cilium.loadBalancerPool !== undefined,
-  }),
-
-  'addresses-marked': withTraits({ undoneIn: 'addresses' }, ({ inventory }) => ({
+  'addresses-marked': withTraits({ undoneIn: 'addresses' }, ({ inventory, facts: planned }) => ({
     ...onCluster,
     title: 'Add the labels and annotations that Cilium needs to the Services',
     why: 'Cilium has its own annotations for an address and for sharing it, and selects Services by label.',
     operation: bind(servicesMarked, (facts) => layoutOf(facts, inventory)),
-    effects: ['moves-addresses'],
+    // By then, a stop would leave the Services of ServiceLB without any address.
+    effects: serviceLbRuns(planned) ? [] : ['moves-addresses'],
     risk: 'none: nothing reads these labels and annotations yet',
     checkedAgainBy: 'addresses-claimed',
   })),
 
-  'addresses-ready': ({ inventory }) => ({
+  'addresses-ready': {
     kind: 'gate',
     title: 'Cilium is ready to take over the LoadBalancer addresses',
-    why: 'Services may have changed since the plan, and Cilium has other values now.',
-    reads: ['balancers', 'kube', 'network'],
-    check: (facts) => readyForAddresses(facts, inventory),
+    why: 'Cilium announces no address without its L2 announcements.',
+    reads: ['kube'],
+    check: (facts) => [
+      movable.blocksIf(
+        isAnnouncing(facts) ? null : "Cilium's L2 announcements are off",
+        "set l2announcements.enabled: true in Cilium's values",
+      ),
+    ],
     timeoutMs: minutes(1),
-  }),
+  },
 
   'addresses-announced': withTraits({ undoneIn: 'addresses' }, (context) => ({
     ...onCluster,
@@ -59,6 +55,7 @@ export const loadBalancerSteps = {
       ? 'if Cilium does not announce the addresses, MetalLB announces them again after some seconds. If migrate is killed during this step, nothing may announce them until you run migrate resume'
       : 'another machine may have one of the addresses',
     ...(hasMetalLb(context) && {
+      effects: ['moves-addresses'],
       outage: { what: 'LoadBalancer addresses, for clients that must ask with ARP', expectedMs: 2_000 },
     }),
   })),

@@ -116,14 +116,15 @@ function agentsUnderstood(version: string): Finding {
 
 const noRelease = 'there is no HelmChart object and no helm release named kube-system/cilium'
 
+export const writableCheck = about('values-writable', "the values of Cilium's release can be changed")
+
 /** Whether the release's values can be changed, and nothing else changes with them. */
 export function releaseChangeable(facts: Facts, cilium: CiliumSettings): Finding[] {
   const { install, chart: source, version } = cilium
-  const here = about('values-writable', "the values of Cilium's release can be changed")
   const { chart } = facts.kube.cilium
   if (!chart)
     return [
-      here.blocks(
+      writableCheck.blocks(
         noRelease,
         'change the values with the tool that installed Cilium. Restart all agents at the same time',
       ),
@@ -132,11 +133,11 @@ export function releaseChangeable(facts: Facts, cilium: CiliumSettings): Finding
   const changesVersion = install === 'helm' && 'path' in source && chart.version !== version
   return [
     changesVersion
-      ? here.blocks(
+      ? writableCheck.blocks(
           `Cilium ${chart.version} is installed, but the inventory's chart is ${version}: the version would change too`,
           'set cilium.version and cilium.chart in the inventory to what is installed',
         )
-      : here.fine(`version ${chartVersionOf(facts) ?? 'unknown'}, installed by ${chart.by}`),
+      : writableCheck.fine(`version ${chartVersionOf(facts) ?? 'unknown'}, installed by ${chart.by}`),
     agentsUnderstood(chartVersionOf(facts) ?? version),
     ...managerKeptAway(facts, 'change'),
     ...versionAsDeclared(facts),

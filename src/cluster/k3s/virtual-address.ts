@@ -54,21 +54,6 @@ export const virtualAddressShared = (facts: Facts): Finding[] =>
       ),
     )
 
-/** @param restarts ids of the steps that restart K3s on the servers */
-export function virtualAddressMoves(facts: Facts, restarts: readonly string[]): Finding[] {
-  const isAlone = Object.values(facts.nodes).filter(({ unit }) => unit.role === 'server').length === 1
-  return [...virtualHolders(facts)].map(([address, holders]) =>
-    restarts.length === 0
-      ? check.fine(
-          `${address} stays on ${holders.join(' and ')}: K3s does not restart. The run tests that address after every stage`,
-        )
-      : check.notes(
-          `${address} is on ${holders.join(' and ')}. It ${isAlone ? 'does not answer' : 'may move to another server'} while K3s restarts there, in ${restarts.join(' and ')}. The run tests that address after every stage`,
-          'expect open connections to that address, such as those of kubectl, to break when K3s restarts',
-        ),
-  )
-}
-
 /** Whether each one is still on a server, and on no more servers than before. Whether it answers is tried with the other traffic paths. */
 export function virtualAddressKept(before: Facts, now: Facts): Finding[] {
   return [...virtualHolders(before)].map(([address, former]) => {

@@ -21,11 +21,11 @@ import { valueAt } from './value-checks.ts'
 import { mergeValues, servicesByCilium, withServingDevices } from './values.ts'
 import { keysKnown, withoutDefaults, withoutHarmfulBlanks, writtenValues } from './written.ts'
 
+export const hasMove = ({ facts, preset }: PlanningContext): boolean => preset === undefined && !isMigrated(facts)
+
 /** The values of the installed Cilium, or those with which the move will end. */
 export const valuesAtStart = (context: PlanningContext): Values =>
-  isMigrated(context.facts)
-    ? (parseYaml(context.facts.kube.cilium.chart?.values ?? '') ?? {})
-    : valuesAfterMove(context)
+  hasMove(context) ? valuesAfterMove(context) : (parseYaml(context.facts.kube.cilium.chart?.values ?? '') ?? {})
 
 /** The person's values, as far as they say something. */
 export function ownValues(context: PlanningContext): Values {
@@ -131,6 +131,7 @@ function withInventorySettings(context: PlanningContext): Values {
 
 /** What is installed when the last stage is done. */
 export const valuesAtEnd = (context: PlanningContext): Values =>
-  context.inventory.cilium.wanted === undefined
+  context.preset?.values ??
+  (context.inventory.cilium.wanted === undefined
     ? withInventorySettings(context)
-    : withNeeded(ownValues(context), k3sValues(context))
+    : withNeeded(ownValues(context), k3sValues(context)))

@@ -58,6 +58,8 @@ function inClearText(values: Values): { path: string; what: string } | null {
     : { path, what: 'it overrides enable-wireguard or routing-mode, so packets may travel between nodes unencrypted' }
 }
 
+export const encryptionCheck = about('encryption-kept', 'what is encrypted stays encrypted')
+
 /** Says nothing unless packets are encrypted today, and Cilium has WireGuard at the start. @param placeOf where a key was set */
 export function encryptionKept(
   { facts, inventory }: { facts: Facts; inventory: Inventory },
@@ -68,14 +70,13 @@ export function encryptionKept(
   const isEncrypted =
     backendOf(facts) === 'wireguard-native' || facts.kube.cilium.config?.['enable-wireguard'] === 'true'
   if (!isEncrypted || inClearText(start) !== null) return []
-  const here = about('encryption-kept', 'what is encrypted stays encrypted')
   const cause = inClearText(end)
-  if (cause === null) return [here.fine("Cilium's tunnel goes through its WireGuard")]
+  if (cause === null) return [encryptionCheck.fine("Cilium's tunnel goes through its WireGuard")]
   const detail = `${placeOf(cause.path)}: ${cause.path}: ${cause.what}`
   return [
     inventory.cilium.allowClearText
-      ? here.notes(`${detail}. You allowed that with cilium.allowClearText`)
-      : here.blocks(
+      ? encryptionCheck.notes(`${detail}. You allowed that with cilium.allowClearText`)
+      : encryptionCheck.blocks(
           detail,
           'keep the tunnel, and encryption with the type wireguard. To accept unencrypted traffic, set cilium.allowClearText: true in the inventory',
         ),

@@ -2,7 +2,6 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
-import { changesMtuOfRunningPods } from '../cilium/release-table.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { isNamed } from './devices.ts'
@@ -75,21 +74,4 @@ function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
         'if the nodes are in one network, give their interfaces the same MTU',
       )
     : here.fine(ofPods === mtu ? `${mtu}` : `${mtu}, and ${ofPods} for pods inside the tunnel`)
-}
-
-export function runningPodsFitTunnel({ kube: { cilium } }: Facts): Finding {
-  const here = about('pod-mtu', 'the MTU of running pods fits the tunnel')
-  const version = cilium.chart?.version ?? null
-  if (version !== null && changesMtuOfRunningPods(version))
-    return here.fine(`Cilium ${version} changes the MTU of running pods`)
-  return version !== null && cilium.config?.['routing-mode'] === 'native'
-    ? here.harms(
-        ['large-packets-lost'],
-        `Cilium ${version} does not change the MTU of running pods. Their largest packets will not fit into the tunnel until you recreate them`,
-        `upgrade Cilium to ${changesMtuOfRunningPods.first} or later first`,
-      )
-    : here.warns(
-        `Cilium ${version ?? 'of unknown version'} may not change the MTU of running pods. Their largest packets would then not fit into the tunnel`,
-        'after the change, run migrate verify, which sends large packets. Recreate the pods that fail',
-      )
 }

@@ -7,27 +7,25 @@ import { podsOnCilium } from '../../cluster/cilium/carried-pods.ts'
 import { agentsWhole } from '../../cluster/cilium/degraded.ts'
 import { firewallsNotBypassed } from '../../cluster/cilium/old-iptables.ts'
 import { isInTrial, isMigrated } from '../../cluster/cilium/standing.ts'
-import { firewallKept } from '../../cluster/firewall/checks.ts'
 import { roomLeft } from '../../cluster/host/disk-room.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
 import { podGettingReady, whilePodsChange } from '../../cluster/pods/starting.ts'
 import { correctionFindings } from '../../cluster/policies/outdated.ts'
-import { valuesAtEnd } from '../../cluster/values/ends.ts'
 import { tunnelPortOf, valuesKept } from '../../cluster/values/lost-values.ts'
 import { nodesSparedNow } from '../../cluster/values/node-addresses.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import { awaiting } from '../../engine/patience.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, FamilyName } from '../../model/facts/facts.ts'
-import { type PlanningContext, type StepTable, withOptions } from '../../model/steps/declare.ts'
+import { type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { about } from '../../model/steps/finding.ts'
 import { type GateBody, minutes } from '../../model/steps/step.ts'
 import { movedPodsAlike } from '../../moves/in-place/moved-pods.ts'
 import { newcomers } from '../../moves/in-place/newcomers.ts'
 import { keepersWork } from '../../moves/in-place/proof.ts'
 import { everyPodHasEndpoint, trialFinding } from '../../moves/in-place/trial.ts'
-import { chartPodsReady } from '../../moves/stages/checks.ts'
-import { type Stage, stage } from '../../moves/stages/stage.ts'
+import { chartPodsReady } from '../../moves/stages/chart-pods.ts'
+import { stage } from '../../moves/stages/stage.ts'
 import { checkReads, checkTraffic } from '../../traffic/check.ts'
 
 /** What `verification` needs of the cluster as it is now. */
@@ -117,10 +115,6 @@ export const verified = (inventory: Inventory): GateBody => ({
   timeoutMs: minutes(5),
 })
 
-/** A trial may last for days, in which the owner writes rules that the plan has not seen. */
-const openedByLaterStages = (given: PlanningContext & { stage: Stage }, now: Facts): Finding[] =>
-  firewallKept(now, given.inventory, given.stage.values, valuesAtEnd(given)).filter(isBlocking)
-
 const chartPodsAwaited = (now: Facts): Finding[] =>
   awaiting(podGettingReady(now.kube.pods.filter(({ labels }) => labels['app.kubernetes.io/part-of'] === 'cilium')), [
     chartPodsReady(now),
@@ -153,11 +147,7 @@ export const verificationSteps = {
     return {
       ...gate,
       why: 'Every traffic path is tested, as migrate verify does. You can stop here, or roll back to here.',
-      check: (now, ...rest) => [
-        ...gate.check(now, ...rest),
-        ...chartPodsAwaited(now),
-        ...openedByLaterStages(given, now),
-      ],
+      check: (now, ...rest) => [...gate.check(now, ...rest), ...chartPodsAwaited(now)],
     }
   }),
 } satisfies StepTable

@@ -7,7 +7,7 @@ import { z } from 'zod'
 import { bind, type Operation, type Plan } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../facts/facts.ts'
-import type { ChangeBody, GateBody, Recording } from './step.ts'
+import type { Change, ChangeBody, GateBody, Preset, Recording } from './step.ts'
 import type { Traits } from './traits.ts'
 import type { World } from './world.ts'
 
@@ -17,6 +17,13 @@ export interface PlanningContext {
   facts: Facts
   /** The plan of the run that is being continued. Absent while a plan is made or checked. */
   begun?: Plan
+  preset?: Preset
+}
+
+/** What these steps add to the context of their rules. */
+export function presetIn(steps: readonly (object | undefined)[]): Pick<PlanningContext, 'preset'> {
+  const preset = steps.map((step?: Pick<Change, 'preset'>) => step?.preset).find(Boolean)
+  return preset ? { preset } : {}
 }
 
 export type StepBody = ChangeBody | GateBody | Omit<Recording, 'id'>

@@ -3,7 +3,16 @@ import type { Facts } from '../facts/facts.ts'
 import type { Traits } from './traits.ts'
 import type { World } from './world.ts'
 
-export type Change = ChangeStep<Facts, World>
+/** The only stage of a run that makes one change to the installed release. The inventory's values then do not count. */
+export interface Preset {
+  id: string
+  title: string
+  before: Record<string, unknown>
+  values: Record<string, unknown>
+  isTested: boolean
+}
+
+export type Change = ChangeStep<Facts, World> & { preset?: Preset }
 export type Gate = GateStep<Facts>
 export type Recording = RecordStep<Facts>
 

@@ -2,6 +2,7 @@
 import { checkpointName } from '../../engine/checkpoint-name.ts'
 import type { Plan, PlannedStep } from '../../engine/model.ts'
 import { isInForce, notUndone, type RunState } from '../../engine/state.ts'
+import { idAmong } from '../stages/earlier-releases/former-ids.ts'
 
 export const trialStep = 'trial'
 
@@ -10,8 +11,9 @@ export const beforeSwitch = { name: checkpointName('proved'), stepId: 'proved' }
 
 /** The step that `--until` and `rollback --to` mean. A runbook's own step `before-switch` keeps its name. */
 export function stepNamed(steps: readonly Pick<PlannedStep, 'stepId'>[], id: string): string {
-  const isPlanned = (wanted: string) => steps.some(({ stepId }) => stepId === wanted)
-  return id === beforeSwitch.name && !isPlanned(id) && isPlanned(beforeSwitch.stepId) ? beforeSwitch.stepId : id
+  const ids = steps.map(({ stepId }) => stepId)
+  const isSwitchBack = id === beforeSwitch.name && !ids.includes(id) && ids.includes(beforeSwitch.stepId)
+  return isSwitchBack ? beforeSwitch.stepId : idAmong(ids, id)
 }
 
 /** Whether a move in place has switched, and its commit has not begun. */

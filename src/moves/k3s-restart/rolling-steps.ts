@@ -81,7 +81,7 @@ const kubeProxyOff: Rolling = {
 const serviceLbOff: Rolling = {
   title: 'Switch ServiceLB off in K3s',
   flags: withoutServiceLb,
-  effects: [],
+  effects: ['moves-addresses'],
   flannel: false,
   again: true,
   dropsNewPods: true,

@@ -7,13 +7,12 @@ import { nodeAddresses, type OwnPort, otherNodesRefused } from '../../cluster/fi
 import { flannelBridge, flannelVxlan } from '../../cluster/flannel/names.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
 import { clusterDevice } from '../../cluster/host/cluster-device.ts'
-import { nodesBehindGateway } from '../../cluster/host/segment.ts'
 import { usesWireguard } from '../../cluster/values/chart/agent-flags.ts'
 import { tunnelPortOf, valuesAsked } from '../../cluster/values/ports.ts'
 import type { Finding, NodeCommand } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { type About, about, firstFew, onEachNode, orFine, readAgain, withCommands } from '../../model/steps/finding.ts'
+import { type About, about, firstFew, onEachNode, readAgain, withCommands } from '../../model/steps/finding.ts'
 import { anyOther, portsOfK3s } from './pods-accepted.ts'
 import { otherTunnelEnds } from './uplink.ts'
 
@@ -213,24 +212,4 @@ export function tunnelStaysInTailscale(facts: Facts): Finding[] {
           `on ${name}, now and at every boot: ip rule add fwmark 0x400/0xf00 lookup 52 priority ${Math.min(bypass - 1, 5199)}`,
         )
   })
-}
-
-/**
- * Every node reaches the others without a gateway. autoDirectNodeRoutes makes routes to the nodes' addresses, and the kernel accepts
- * only next hops in the node's own network.
- */
-export function oneSegment(facts: Facts): Finding[] {
-  const check = about('one-segment', 'all nodes are in the same network segment')
-  const found = Object.values(facts.nodes).flatMap((node) => {
-    const far = nodesBehindGateway(facts, node)
-    return far.length === 0
-      ? []
-      : check
-          .on(node.name)
-          .blocks(
-            `${firstFew(far)} can be reached only through a gateway`,
-            'keep the tunnel. Native routing would need other means, such as BGP, which this runbook does not set up',
-          )
-  })
-  return orFine(found, check, 'no node needs a gateway to reach another')
 }

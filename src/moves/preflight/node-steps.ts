@@ -11,7 +11,7 @@ import { btfNeed } from '../../cluster/values/btf.ts'
 import { devicesFit } from '../../cluster/values/device-checks.ts'
 import { mtuFits } from '../../cluster/values/mtu-checks.ts'
 import { nodePortsFit } from '../../cluster/values/node-ports.ts'
-import { podsInRange, rangeLargeEnough, rangesFree } from '../../cluster/values/pod-range-checks.ts'
+import { rangeLargeEnough, rangesFree } from '../../cluster/values/pod-range-checks.ts'
 import { ciliumValues } from '../../cluster/values/values.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
@@ -22,11 +22,11 @@ import { pathsOfValues } from '../../traffic/probes/node-paths.ts'
 import { checksumOffload } from './card-checks.ts'
 import { goal, goalAmong, timed } from './goal.ts'
 import { clocksAgree, diskSpaceFree, namesResolve } from './host-checks.ts'
-import { firewalldLetsCiliumServe, localServices } from './kube-proxy-checks.ts'
+import { localServices } from './kube-proxy-checks.ts'
 import { limitsWithoutKubeProxy } from './kube-proxy-limits.ts'
 import { localAddressesReached, serviceLbBypassed } from './local-addresses.ts'
 import { foreignRules, oneIptablesBackend, rulesOfIptablesOnly } from './netfilter-checks.ts'
-import { firewallOpen, oneSegment, portsOpen, tunnelOpenInWireguard, tunnelStaysInTailscale } from './network-checks.ts'
+import { firewallOpen, portsOpen, tunnelOpenInWireguard, tunnelStaysInTailscale } from './network-checks.ts'
 import { nodesAcceptPods, nodesAcceptRoutedPods } from './pods-accepted.ts'
 import { sameUplink } from './uplink.ts'
 
@@ -127,11 +127,7 @@ export const nodeChecks = {
           title: 'The nodes have what Cilium needs for Services',
           why: "Cilium translates a Service's address in the kernel when a program connects.",
           reads: ['kernel', 'host', 'firewall'],
-          check: (facts) => [
-            ...kernelVersion(facts, inventory),
-            ...cgroupV2(facts),
-            ...firewalldLetsCiliumServe(facts),
-          ],
+          check: (facts) => [...kernelVersion(facts, inventory), ...cgroupV2(facts)],
         }),
   ),
 
@@ -149,13 +145,5 @@ export const nodeChecks = {
         ...nodesAcceptPods(facts, inventory),
         ...(backendOf(facts) === 'host-gw' ? nodesAcceptRoutedPods(facts, inventory.cilium.move, planned) : []),
       ],
-    }),
-
-  'network-fits': ({ inventory }) =>
-    preflightGate({
-      title: 'Every node reaches every other directly',
-      why: 'Without a tunnel, a route sends pod packets straight to the other node.',
-      reads: ['network', 'kube', 'k3s'],
-      check: (facts) => [...oneSegment(facts), ...podsInRange(facts, inventory.cilium.move)],
     }),
 } satisfies StepTable

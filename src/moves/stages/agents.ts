@@ -83,18 +83,24 @@ function routedAsIn(world: World, values: string, task: TaskContext): Promise<vo
 }
 
 /** The agents go back in the reverse order of the stage, before the operator. But they can't read slices that nobody writes yet. */
-async function restartWithFormerValues(world: World, stage: Stage, values: string, task: TaskContext): Promise<void> {
+async function restartWithFormerValues(
+  world: World,
+  { stage, values, isOnlyAgents }: { stage: Stage; values: string; isOnlyAgents: boolean },
+  task: TaskContext,
+): Promise<void> {
   const isOperatorFirst = hasSlices(parseYaml(values) ?? {}) && !hasSlices(stage.values)
   if (isOperatorFirst) await restartOperator(world, task)
   const restarted = await rollOut(world, task, { waves: wavesOf(world, stage, false), under: undoUnderGuard })
-  // A change of the routing alone is also for an emergency, so it needs no operator. The routes show whether it is undone.
-  if (stage.id !== 'routing') {
+  if (!isOnlyAgents) {
     if (!isOperatorFirst) await restartOperator(world, task)
   } else if (restarted.length > 0) await routedAsIn(world, values, task)
 }
 
-/** It stands before a stage, so a rollback does this when the former values are back, with the strategy `OnDelete`. */
-export const agentsRollback = ({ stage, ...context }: PlanningContext & { stage: Stage }) =>
+/**
+ * It stands before a stage, so a rollback does this when the former values are back, with the strategy `OnDelete`.
+ * @param isOnlyAgents an emergency must not need the operator. The nodes' routes then show whether the change is undone
+ */
+export const agentsRollback = ({ stage, ...context }: PlanningContext & { stage: Stage }, isOnlyAgents = false) =>
   onRollback<{ values?: string }>({
     name: 'stage.agents-way-back',
     reads: ['kube'],
@@ -111,7 +117,7 @@ export const agentsRollback = ({ stage, ...context }: PlanningContext & { stage:
       if (!isRestored || routingOf(values).strategy === 'OnDelete') {
         if (servesServices(stage.values) && !servesServices(stage.before))
           await giveKubeProxyToJoined(world, kube, task)
-        await restartWithFormerValues(world, stage, values, task)
+        await restartWithFormerValues(world, { stage, values, isOnlyAgents }, task)
       }
       await setValues(world, { ...releaseOf(context), values }, task)
       await valuesInForce(world, values, task)

@@ -6,6 +6,7 @@ import { devicesOf } from '../../cluster/values/devices.ts'
 import { isOn, taken, type Values } from '../../cluster/values/paths.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { type PlanningContext, type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { about, firstFew, namesOf, onEachNode, readAgain } from '../../model/steps/finding.ts'
 import { type GateBody, minutes } from '../../model/steps/step.ts'
@@ -23,10 +24,11 @@ const enabled = 'bandwidthManager.enabled'
 /** An agent sets it to fq. One that can't read it, as in a container, runs without the manager. */
 const queue = 'net.core.default_qdisc'
 
+const kernelCheck = about('bandwidth-kernel', 'the kernel has what the bandwidth manager needs')
+
 function kernelsFit(facts: Facts, values: Values): Finding[] {
-  const check = about('bandwidth-kernel', 'the kernel has what the bandwidth manager needs')
   const needed = ['NET_SCH_FQ', ...(isOn(values, 'bandwidthManager.bbr') ? ['TCP_CONG_BBR'] : [])]
-  return onEachNode(facts, 'kernel', check, ({ config, sysctls }, here, { name }) => {
+  return onEachNode(facts, 'kernel', kernelCheck, ({ config, sysctls }, here, { name }) => {
     // Every kernel that runs Cilium has NET_SCHED. Facts of earlier releases have none of these options.
     if (config?.options.NET_SCHED === undefined)
       return here.unsure("the kernel's options are not known", config === null ? undefined : readAgain)
@@ -45,6 +47,8 @@ function kernelsFit(facts: Facts, values: Values): Finding[] {
   })
 }
 
+const congestionCheck = about('congestion-kept', "the nodes keep TCP's congestion control")
+
 /** An agent with the manager sets it to bbr or cubic, for all programs of its node: Cilium's bandwidth.go. */
 const congestion = 'net.ipv4.tcp_congestion_control'
 
@@ -53,7 +57,7 @@ function congestionKept({ nodes }: Facts, start: Values, end: Values): Finding[]
   if (isOn(end, 'bandwidthManager.bbr') || isOn(start, enabled)) return []
   const others = Object.values(nodes).filter(({ kernel }) => (kernel?.sysctls[congestion] ?? next) !== next)
   return others.map(({ name, kernel }) =>
-    about('congestion-kept', "the nodes keep TCP's congestion control")
+    congestionCheck
       .on(name)
       .harms(
         namesOf('congestion-control', [name]),
@@ -62,6 +66,8 @@ function congestionKept({ nodes }: Facts, start: Values, end: Values): Finding[]
       ),
   )
 }
+
+const queueCheck = about('queue-kept', 'the nodes keep their queue discipline')
 
 /** An agent replaces the default queue, and all queues of each of its devices: Cilium's bandwidth/ops.go. */
 function queuesKept({ nodes }: Facts, start: Values, end: Values): Finding[] {
@@ -75,7 +81,7 @@ function queuesKept({ nodes }: Facts, start: Values, end: Values): Finding[] {
       ),
     ]
     if (lost.length === 0) return []
-    return about('queue-kept', 'the nodes keep their queue discipline')
+    return queueCheck
       .on(node.name)
       .harms(
         namesOf('queue-replaced', [node.name]),
@@ -85,13 +91,15 @@ function queuesKept({ nodes }: Facts, start: Values, end: Values): Finding[] {
   })
 }
 
+const limitsCheck = about('bandwidth-limits', 'the bandwidth limits of pods stay enforced')
+
 /** On flannel, the move's own check names the limits that end. */
 function limitsEnd(context: PlanningContext, facts: Facts): Finding[] {
   const wasOn = isMoved(context.facts) && isOn(runAtStart(context), enabled)
   const limited = wasOn ? [...new Set(networkedPods(facts).filter(hasBandwidthLimit).map(flowNameOf))] : []
   if (limited.length === 0) return []
   return [
-    about('bandwidth-limits', 'the bandwidth limits of pods stay enforced').harms(
+    limitsCheck.harms(
       namesOf('bandwidth-limit', limited),
       `without Cilium's bandwidth manager, nothing enforces the bandwidth limits of ${firstFew(limited)}`,
       `write ${enabled}: true`,
@@ -107,15 +115,37 @@ export const bandwidth: StageDefinition = {
     const values = taken(context.now, context.end, ['bandwidthManager'])
     return { title: `The bandwidth manager${isOn(values, enabled) ? '' : ' is switched off'}`, values, isTested: false }
   },
-  check: (context, facts) =>
-    isOn(runAtEnd(context), enabled)
-      ? [
-          ...kernelsFit(facts, runAtEnd(context)),
-          ...congestionKept(facts, runAtStart(context), runAtEnd(context)),
-          ...queuesKept(facts, runAtStart(context), runAtEnd(context)),
-        ]
-      : limitsEnd(context, facts),
+  effects: ['changes-bandwidth'],
 }
+
+export const bandwidthManagerFits: Rule = {
+  checks: [kernelCheck, congestionCheck, queueCheck, limitsCheck],
+  accepts: {
+    'congestion-control:NODE': "TCP's congestion control on that node changes to `cubic`",
+    'queue-replaced:NODE': "`fq` replaces that node's queue discipline",
+    'bandwidth-limit:NAMESPACE/WORKLOAD': "the pods' bandwidth limits are no longer enforced",
+  },
+  about: ['changes-bandwidth'],
+  step: 'stages-fit',
+  reads: ['kube', 'host', 'kernel', 'network'],
+  find(now, run) {
+    const [start, end] = [runAtStart(run), runAtEnd(run)]
+    if (!isOn(end, enabled)) return limitsEnd(run, now)
+    return [...kernelsFit(now, end), ...congestionKept(now, start, end), ...queuesKept(now, start, end)]
+  },
+  reason:
+    "An agent with [the bandwidth manager](../values.md#bandwidth-limits) exits without `fq`, and sets the node's queues and congestion control. Without the manager, nothing enforces the pods' limits.",
+  remedy: 'Leave `bandwidthManager` as it is, or boot a kernel that has the options.',
+  restsOn: { source: 'Cilium v1.19.6, pkg/datapath/linux/bandwidth/bandwidth.go and ops.go' },
+  examples: [
+    {
+      fires: { 'values.bandwidthManager.enabled': true, 's1.kernel.sysctls': { [congestion]: 'bbr' } },
+      remedy: { 'values.bandwidthManager': undefined },
+    },
+  ],
+}
+
+const managerCheck = about('bandwidth-manager', 'the bandwidth manager runs')
 
 export const bandwidthSteps = {
   'stage-paced': withOptions(
@@ -126,7 +156,7 @@ export const bandwidthSteps = {
       why: 'If a Cilium agent cannot use the bandwidth manager, it only logs that, and enforces no limit.',
       reads: ['kernel'],
       check: (facts) =>
-        onEachNode(facts, 'kernel', about('bandwidth-manager', 'the bandwidth manager runs'), ({ sysctls }, here) =>
+        onEachNode(facts, 'kernel', managerCheck, ({ sysctls }, here) =>
           sysctls[queue] === 'fq'
             ? here.fine(`${queue} is fq`)
             : here[sysctls[queue] === undefined ? 'warns' : 'blocks'](

@@ -8,6 +8,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
+import { runAtEnd, whereIs } from './as-run.ts'
 
 interface Balancer {
   /** The key that turns it on. */
@@ -39,17 +40,12 @@ function balancersOf(values: Values): Balancer[] {
   ].filter((one) => one !== false)
 }
 
-/** @param whereIs the file and line of a key */
-export function balancersGetPorts(
-  { inventory }: PlanningContext,
-  now: Facts,
-  end: Values,
-  whereIs: (path: string) => string,
-): Finding[] {
-  if (!serviceLbRuns(now) || inventory.cilium.loadBalancerPool !== undefined) return []
-  const check = about('chart-balancers', "the chart's LoadBalancer Services get an address")
+export const balancersCheck = about('chart-balancers', "the chart's LoadBalancer Services get an address")
+
+export function balancersGetPorts(context: PlanningContext, now: Facts): Finding[] {
+  if (!serviceLbRuns(now) || context.inventory.cilium.loadBalancerPool !== undefined) return []
   const balanced = now.kube.services.filter(({ type }) => type === 'LoadBalancer')
-  const fresh = balancersOf(end).filter(
+  const fresh = balancersOf(runAtEnd(context)).filter(
     ({ name }) => !balanced.some((one) => namespacedName(one) === `kube-system/${name}`),
   )
   return fresh.flatMap(({ path, name, ports }, index) => {
@@ -61,8 +57,8 @@ export function balancersGetPorts(
     ]
     if (holders.length === 0) return []
     const them = ports.length === 1 ? `the port ${ports[0]}` : `the ports ${ports.join(' and ')}`
-    return check.blocks(
-      `${whereIs(path)}: with ${path}, the Service ${name} needs ${them} of the nodes, where ServiceLB serves ${firstFew(holders)}. So ${name} would get no address, or take the place of that Service after a restart`,
+    return balancersCheck.blocks(
+      `${whereIs(context, path)}: with ${path}, the Service ${name} needs ${them} of the nodes, where ServiceLB serves ${firstFew(holders)}. So ${name} would get no address, or take the place of that Service after a restart`,
       `remove ${path}, or the other Service. Or give each Service an address of its own, with cilium.loadBalancerPool in the inventory`,
     )
   })

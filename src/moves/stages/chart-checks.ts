@@ -1,7 +1,12 @@
 /** What the chart, Cilium and the nodes say to the person's values. Pure. */
 
 import { isDeepStrictEqual } from 'node:util'
-import { flagsAgainst } from '../../cluster/values/chart/agent-flags.ts'
+import { releaseOf } from '../../changes/release/release-change.ts'
+import { kernelHasBtf } from '../../cluster/cilium/kernel-checks.ts'
+import { isMigrated } from '../../cluster/cilium/standing.ts'
+import { ciliumDatapath } from '../../cluster/firewall/datapath.ts'
+import { btfNeededFor } from '../../cluster/values/btf.ts'
+import { flagsAgainst, usesWireguard } from '../../cluster/values/chart/agent-flags.ts'
 import { agentRules, type Problem } from '../../cluster/values/chart/agent-rules.ts'
 import { nodeProblems } from '../../cluster/values/chart/node-rules.ts'
 import { ownValues } from '../../cluster/values/ends.ts'
@@ -14,16 +19,13 @@ import type { Finding } from '../../engine/model.ts'
 import { isValues } from '../../inventory/values-file/wanted.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { isMark } from '../../model/facts/secrets.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, type Check, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
-import { isMoved, runAtStart } from './as-run.ts'
-import { objectsThere, portsFree } from './chart-needs.ts'
-import { whereIs } from './checks.ts'
-import { startsCold } from './cold-start.ts'
-import { fileFits } from './file-checks.ts'
-import { gatewayCrdsFit } from './gateway-crds.ts'
-import { masqueradingKept } from './unmasqueraded.ts'
-import { type ValueSet, valueSets } from './value-sets.ts'
+import { pathsOfValues } from '../../traffic/probes/node-paths.ts'
+import { portsOpen, tunnelOpenInWireguard } from '../preflight/network-checks.ts'
+import { checkedValues, isMoved, runAtEnd, runAtStart, whereIs, yourValues } from './as-run.ts'
+import { hasOwnValues, type ValueSet, valueSets } from './value-sets.ts'
 
 /** Keys of the person's values that this chart has lost. One that the chart refuses is reported also without helm. */
 function retiredIn(context: PlanningContext, version: string): Problem[] {
@@ -89,12 +91,13 @@ function adviceFor(words: string, path: string | undefined, own: Values): string
   return `change ${path ?? 'your values'} as the chart says`
 }
 
+const chartCheck = about('values-chart', "Cilium's chart accepts the values of every stage")
+
 function chartAccepts(context: PlanningContext, sets: readonly ValueSet[], retired: readonly Problem[]): Finding[] {
   const {
     inventory: { cilium },
     facts,
   } = context
-  const here = about('values-chart', "Cilium's chart accepts the values of every stage")
   if (sets.some(({ rendering }) => rendering === undefined)) {
     const problems = facts.chart?.problems ?? []
     const fix =
@@ -102,12 +105,12 @@ function chartAccepts(context: PlanningContext, sets: readonly ValueSet[], retir
         ? `install helm, and name the chart's file as cilium.chart.path. To get it: helm pull cilium --repo ${cilium.chart.repo} --version ${sets[0]?.version}`
         : 'install helm on this machine, and plan again'
     if (problems.length === 0)
-      return [here.unsure("not checked: the saved facts lack helm's output for them", readAgain)]
-    return [here.unsure(`not checked: ${problems.join('; ')}`, fix)]
+      return [chartCheck.unsure("not checked: the saved facts lack helm's output for them", readAgain)]
+    return [chartCheck.unsure(`not checked: ${problems.join('; ')}`, fix)]
   }
   const refused = sets.findLast(({ rendering }) => rendering?.refusal !== null)
   if (refused === undefined)
-    return [here.fine(`helm on ${facts.chart?.renderedOn} rendered ${sets.length} sets of values`)]
+    return [chartCheck.fine(`helm on ${facts.chart?.renderedOn} rendered ${sets.length} sets of values`)]
   const words = refused.rendering?.refusal ?? ''
   // The schema lists all that it refuses. A template stops at the first.
   const listed = /^values don't meet/.test(words) ? words.split('\n').filter((line) => line.startsWith('- ')) : []
@@ -117,7 +120,7 @@ function chartAccepts(context: PlanningContext, sets: readonly ValueSet[], retir
     const path = keyNamedIn(said, own)
     const known = retired.find((one) => one.level === 'blocks' && one.path === path)
     const place = whereIs(context, path ?? '')
-    return here.blocks(`${place}: the chart says${stage}: ${said}`, known?.instead ?? adviceFor(said, path, own))
+    return chartCheck.blocks(`${place}: the chart says${stage}: ${said}`, known?.instead ?? adviceFor(said, path, own))
   })
 }
 
@@ -125,6 +128,8 @@ function findingOf(check: Check, context: PlanningContext, { path, level, what, 
   const detail = `${whereIs(context, path)}: ${path} ${what}`
   return names === undefined ? check[level](detail, instead) : check.harms(names, detail, instead)
 }
+
+const keysCheck = about('values-keys', "Cilium's chart reads every key of your values")
 
 /** @param reported the retired keys that the chart has not refused by itself */
 function keysRead(
@@ -134,7 +139,6 @@ function keysRead(
   retired: readonly Problem[],
 ): Finding[] {
   const { cilium } = context.inventory
-  const check = about('values-keys', "Cilium's chart reads every key of your values")
   const own = ownValues(context)
   const isRetired = (path: string) => retired.some((one) => `${one.path}.`.startsWith(`${path}.`))
   const unread = (last.rendering?.unread ?? [])
@@ -151,14 +155,14 @@ function keysRead(
   if (keys.length > 0 && keys.every((key) => unread.some(({ path }) => path === key))) {
     const detail = `${whereIs(context, keys[0] ?? '')}: the chart has none of this file's keys: ${firstFew(keys)}`
     return [
-      check.blocks(
+      keysCheck.blocks(
         detail,
         "name a file with Cilium's values as cilium.valuesFile. docs/values.md lists the kinds of files that migrate reads",
       ),
     ]
   }
-  const found = [...reported, ...unread].map((problem) => findingOf(check, context, problem))
-  return last.rendering === undefined ? found : orFine(found, check, 'yes')
+  const found = [...reported, ...unread].map((problem) => findingOf(keysCheck, context, problem))
+  return last.rendering === undefined ? found : orFine(found, keysCheck, 'yes')
 }
 
 /** Keys of the person that the agent does not get as they are written. */
@@ -226,8 +230,9 @@ function askedFor(kind: string, own: Values): [path: string | undefined, fix: st
   return [undefined, 'install the missing CRD first, or switch off the value that asks for it']
 }
 
+const crdsCheck = about('values-crds', 'the cluster has the CRDs that your values need')
+
 function kindsServed(context: PlanningContext, sets: readonly ValueSet[]): Finding[] {
-  const here = about('values-crds', 'the cluster has the CRDs that your values need')
   const served = context.facts.chart?.apiVersions
   const isMissing = (apiVersion: string) => served?.includes(apiVersion) !== true
   const own = ownValues(context)
@@ -238,36 +243,68 @@ function kindsServed(context: PlanningContext, sets: readonly ValueSet[]): Findi
   if (served === undefined)
     return kinds.length === 0
       ? []
-      : [here.unsure(`the cluster's APIs were not read. Your values need ${firstFew(kinds)}`, readAgain)]
+      : [crdsCheck.unsure(`the cluster's APIs were not read. Your values need ${firstFew(kinds)}`, readAgain)]
   return kinds.map((kind) => {
     const [path = '', fix] = askedFor(kind, own)
-    return here.blocks(
+    return crdsCheck.blocks(
       `${whereIs(context, path)}: the chart would create a ${kind}, and the cluster has no such kind`,
       fix,
     )
   })
 }
 
-/** @param now the latest facts. Objects and ports may have come or gone since the plan. */
-export function valuesFit(context: PlanningContext, now: Facts = context.facts): Finding[] {
-  const sets = valueSets(context)
-  const last = sets.at(-1)
-  if (last === undefined) return []
-  const retired = retiredIn(context, last.version)
-  const ofChart = chartAccepts(context, sets, retired)
-  const unreported = retired.filter(({ instead }) => !ofChart.some(({ fix }) => fix === instead))
-  // Until these are rewritten, it is not known what the rest means.
-  const isUnclear = retired.some(
-    ({ path, level }) => level === 'blocks' && ['tunnel', 'kubeProxyReplacement'].includes(path),
-  )
-  const ofAgent = (set: ValueSet) => [
-    ...agentRules
-      .filter(({ holdsIn, isBroken }) => holdsIn?.(set.version) !== false && isBroken(set.asRun))
-      .map((rule) => ({ ...rule, what: `${rule.what} (${rule.source})` })),
-    ...overridden(context, set),
-    ...notJudged(set),
-  ]
-  // A harm that the installed values have already is not of this run.
+export const chartTakesValues: Rule = {
+  checks: [chartCheck, keysCheck, crdsCheck],
+  about: ['installs-cilium', ...yourValues],
+  step: 'values-fit',
+  reads: [],
+  when: hasOwnValues,
+  onlyAtStart: true,
+  find(_now, run) {
+    const sets = valueSets(run)
+    const last = sets.at(-1)
+    if (last === undefined) return []
+    const retired = retiredIn(run, last.version)
+    const ofChart = chartAccepts(run, sets, retired)
+    const unreported = retired.filter(({ instead }) => !ofChart.some(({ fix }) => fix === instead))
+    return [...ofChart, ...keysRead(run, last, unreported, retired), ...kindsServed(run, sets)]
+  },
+  reason:
+    'helm renders the chart with the values of every stage before the run begins. A value that the chart refuses, or an object of a kind that the cluster lacks, would stop the run half-way. A key that the chart does not read does nothing.',
+  remedy: 'Change the value as the finding says, or install the missing CRD.',
+  restsOn: { source: 'Cilium v1.19.6, install/kubernetes/cilium/templates/validate.yaml' },
+  examples: [{ fires: { 'values.tunnel': 'vxlan' }, remedy: 'undo' }],
+}
+
+export const agentsTakeValues: Rule = {
+  checks: [about('values-agents', "Cilium's agents work with your values")],
+  about: ['installs-cilium', ...yourValues],
+  step: 'values-fit',
+  reads: [],
+  when: hasOwnValues,
+  onlyAtStart: true,
+  find(_now, run, here) {
+    // Until these are rewritten, it is not known what the rest means.
+    const isUnclear = retiredIn(run, checkedValues(run, {}).version).some(
+      ({ path, level }) => level === 'blocks' && ['tunnel', 'kubeProxyReplacement'].includes(path),
+    )
+    const problemsOf = (set: ValueSet) => [
+      ...agentRules
+        .filter(({ holdsIn, isBroken }) => holdsIn?.(set.version) !== false && isBroken(set.asRun))
+        .map((rule) => ({ ...rule, what: `${rule.what} (${rule.source})` })),
+      ...overridden(run, set),
+      ...notJudged(set),
+    ]
+    return isUnclear ? [] : brokenIn(run, valueSets(run), here, problemsOf)
+  },
+  reason: "Cilium's agent exits with some combinations of values that the chart accepts, and ignores others.",
+  remedy: 'Add the value that the feature needs, or do without the feature.',
+  restsOn: { source: 'Cilium v1.19.6, daemon/cmd/daemon_main.go, and the file that each finding names' },
+  examples: [{ fires: { 'values.autoDirectNodeRoutes': true }, remedy: { 'values.routingMode': 'native' } }],
+}
+
+/** A harm that the installed values have already is not of this run. */
+function newOnNodes(context: PlanningContext): (set: ValueSet) => Problem[] {
   const installed = isMoved(context.facts) ? nodeProblems(context, runAtStart(context)) : []
   const isInstalled = (name: string, node?: string) =>
     installed.some(
@@ -275,24 +312,55 @@ export function valuesFit(context: PlanningContext, now: Facts = context.facts):
     )
   const isNew = ({ losses }: Problem, name: string) =>
     losses?.some((one) => one.name === name && !isInstalled(name, one.node)) ?? !isInstalled(name)
-  const ofNodes = ({ asRun }: ValueSet) =>
+  return ({ asRun }) =>
     nodeProblems(context, asRun).flatMap((problem) => {
       const names = problem.names?.filter((name) => isNew(problem, name))
       return names === undefined ? problem : names.length > 0 ? { ...problem, names } : []
     })
+}
+
+/** The rules of a move ask this of the values at the end. What runs already is not judged again. */
+function newNeedsMet(context: PlanningContext, now: Facts): Finding[] {
+  const { inventory } = context
+  const [start, { version }] = [runAtStart(context), releaseOf(context)]
+  const isInUse = ({ port, what }: { port: number; what: string }) =>
+    what === 'Hubble'
+      ? isOn(start, 'hubble.relay.enabled')
+      : ciliumDatapath(start, []).listeners.some((one) => one.port === port)
+  const paths = pathsOfValues(now, inventory.cilium).filter((path) => !isInUse(path))
+  const cause = btfNeededFor(version, start) ? null : btfNeededFor(version, runAtEnd(context))
   return [
-    ...fileFits(context, last),
-    ...ofChart,
-    ...keysRead(context, last, unreported, retired),
-    ...(isUnclear
-      ? []
-      : brokenIn(context, sets, about('values-agents', "Cilium's agents work with your values"), ofAgent)),
-    ...brokenIn(context, sets, about('values-nodes', "the nodes' kernels and network support your values"), ofNodes),
-    ...kindsServed(context, sets),
-    ...gatewayCrdsFit(context, sets, now),
-    ...objectsThere(context, sets, now),
-    ...portsFree(context, sets, now),
-    ...masqueradingKept(context, last.asRun),
-    ...startsCold(context, sets),
+    ...(paths.length === 0 ? [] : portsOpen({ ...now, paths })),
+    ...(usesWireguard(start) ? [] : tunnelOpenInWireguard(now, inventory)),
+    ...(cause === null ? [] : kernelHasBtf(now, { version, cause, instead: 'do without that feature' })),
   ]
+}
+
+export const nodesTakeValues: Rule = {
+  checks: [about('values-nodes', "the nodes' kernels and network support your values")],
+  accepts: {
+    'pods-unrouted':
+      'Cilium routes natively and writes no routes, so pods on different nodes need routes of your router',
+    'gateway-unreachable:NAMESPACE/SERVICE':
+      "that Service of Cilium's ingress or of a gateway stops answering on nodes that lose Envoy",
+    'proxy-unreachable:NAMESPACE/NAME':
+      'pods lose what this policy of Cilium allows on layer 7 or by DNS name. A clusterwide policy has no namespace',
+  },
+  about: ['installs-cilium', ...yourValues],
+  step: 'values-fit',
+  reads: ['kube', 'k3s', 'unit', 'host', 'kernel', 'network', 'firewall', 'netfilter'],
+  when: (run) => hasOwnValues(run) || (isMigrated(run.facts) && !run.preset),
+  onlyAtStart: true,
+  find: (now, run, here) => [
+    ...(hasOwnValues(run) ? brokenIn(run, valueSets(run), here, newOnNodes(run)) : []),
+    ...(isMigrated(run.facts) ? newNeedsMet(run, now) : []),
+  ],
+  reason:
+    'Some values need a newer kernel, BTF, an open port between the nodes, a network with their MTU, or routes to the pods of other nodes.',
+  remedy: 'Give the nodes what the finding names, or remove the value.',
+  restsOn: {
+    source: 'Cilium v1.19.6, Documentation/operations/system_requirements.rst and performance/tuning.rst',
+    report: 'cilium#47591, cilium/proxy#1027',
+  },
+  examples: [{ fires: { 'values.MTU': 9000 }, remedy: 'undo' }],
 }

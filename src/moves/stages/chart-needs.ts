@@ -1,4 +1,5 @@
 /** Whether the cluster has the objects and the free ports that the rendered chart counts on. Pure. */
+
 import { parseYaml } from '../../base/yaml-text.ts'
 import { ciliumDatapath } from '../../cluster/firewall/datapath.ts'
 import { nodePortsOf } from '../../cluster/k3s/service-flags.ts'
@@ -13,13 +14,15 @@ import {
 import type { Values } from '../../cluster/values/paths.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
-import { whereIs } from './checks.ts'
+import { whereIs, yourValues } from './as-run.ts'
+import { balancersCheck, balancersGetPorts } from './chart-balancers.ts'
 import { apiAddressOf } from './cold-start.ts'
-import { gatewayCrdsOf } from './gateway-crds.ts'
+import { gatewayCheck, gatewayCrdsFit, gatewayCrdsOf } from './gateway-crds.ts'
 import { ownMasqueradeList } from './unmasqueraded.ts'
-import type { ValueSet } from './value-sets.ts'
+import { hasOwnValues, type ValueSet, valueSets } from './value-sets.ts'
 
 const referencesOf = (sets: readonly ValueSet[]): Reference[] =>
   onceEach(sets.flatMap(({ rendering }) => rendering?.references ?? []))
@@ -38,23 +41,24 @@ export const toLookUp = (sets: readonly ValueSet[]): LookUp[] => [
 const needing = (context: PlanningContext, { by, path }: Reference | Port): string =>
   `${whereIs(context, path ?? '')}: ${by} needs`
 
-export function objectsThere(context: PlanningContext, sets: readonly ValueSet[], { needed }: Facts): Finding[] {
-  const check = about('values-objects', "the cluster has the objects that Cilium's chart refers to")
+const objectsCheck = about('values-objects', "the cluster has the objects that Cilium's chart refers to")
+
+function objectsThere(context: PlanningContext, sets: readonly ValueSet[], { needed }: Facts): Finding[] {
   // `values-chart` says why there are no manifests.
   if (sets.some(({ rendering }) => rendering?.refusal !== null)) return []
   if (sets.some(({ rendering }) => rendering?.references === undefined))
-    return [check.unsure('the saved facts do not say which objects the chart refers to', readAgain)]
+    return [objectsCheck.unsure('the saved facts do not say which objects the chart refers to', readAgain)]
   const references = referencesOf(sets)
   const findings = references.flatMap((reference) => {
     const { object, entries, path, isDispensable } = reference
     const answer = answerTo(needed, reference)
     const found = answer?.found
     const needs = `${needing(context, reference)} the ${titleOf(object)}`
-    const report = isDispensable ? check.warns : check.blocks
+    const report = isDispensable ? objectsCheck.warns : objectsCheck.blocks
     const orChange = `${path === undefined ? '' : `change ${path}, or `}remove the values that ask for it`
     const keys = (names: readonly string[]) => `the ${names.length === 1 ? 'key' : 'keys'} ${firstFew(names, 5)}`
     if (found === undefined)
-      return (isDispensable ? check.unsure : check.unknown)(
+      return (isDispensable ? objectsCheck.unsure : objectsCheck.unknown)(
         `${needs}, which was not read`,
         answer === undefined ? readAgain : `make sure that the API answers for that ${object.kind}, and plan again`,
       )
@@ -71,7 +75,11 @@ export function objectsThere(context: PlanningContext, sets: readonly ValueSet[]
     if (found.lacks.length === 0) return []
     return report(`${needs}, which lacks ${keys(found.lacks)}`, `add ${keys(found.lacks)}. Or ${orChange}`)
   })
-  return orFine(findings, check, firstFew(references.map(({ object }) => titleOf(object))) || 'it refers to none')
+  return orFine(
+    findings,
+    objectsCheck,
+    firstFew(references.map(({ object }) => titleOf(object))) || 'it refers to none',
+  )
 }
 
 const usualPorts = (values: Values): Port[] =>
@@ -111,9 +119,10 @@ function nodePortProblem({ port, by }: Port, now: Facts): string | undefined {
   return holder && !isOwn ? `it is taken by the Service ${holder.namespace}/${holder.name}` : undefined
 }
 
+const portsCheck = about('values-ports', "the ports that Cilium's chart takes on the nodes are free")
+
 /** Without manifests, it judges the ports that the chart is known to open. */
-export function portsFree(context: PlanningContext, sets: readonly ValueSet[], now: Facts): Finding[] {
-  const check = about('values-ports', "the ports that Cilium's chart takes on the nodes are free")
+function portsFree(context: PlanningContext, sets: readonly ValueSet[], now: Facts): Finding[] {
   const all = sets.flatMap(({ rendering, asRun }) => rendering?.ports ?? usualPorts(asRun))
   const ports = all.filter(
     (one, at) => at === all.findIndex(({ kind, port }) => kind === one.kind && port === one.port),
@@ -123,10 +132,49 @@ export function portsFree(context: PlanningContext, sets: readonly ValueSet[], n
     const holders = kind === 'host port' ? firstFew(holdersOf(port, now)) : ''
     const problem = kind === 'NodePort' ? nodePortProblem(one, now) : holders && `it is taken by ${holders}`
     if (!problem) return []
-    return check.blocks(
+    return portsCheck.blocks(
       `${needing(context, one)} the ${kind} ${port}, but ${problem}`,
       `write another ${path ?? 'port'} in your values`,
     )
   })
-  return orFine(findings, check, ports.map(({ port }) => port).join(', ') || 'it takes none')
+  return orFine(findings, portsCheck, ports.map(({ port }) => port).join(', ') || 'it takes none')
+}
+
+export const chartFindsObjects: Rule = {
+  checks: [objectsCheck, gatewayCheck],
+  about: ['installs-cilium', ...yourValues],
+  step: 'values-fit',
+  reads: ['needed'],
+  when: hasOwnValues,
+  find(now, run) {
+    if (run.made.length === 0)
+      return [...gatewayCrdsFit(run, valueSets(run), now), ...objectsThere(run, valueSets(run), now)]
+    // The chart of a later stage may have created what an earlier one referred to.
+    const sets = run.effects.has('applies-your-values') ? valueSets(run).slice(-1) : []
+    return [...gatewayCrdsFit(run, sets, now), ...objectsThere(run, sets, now)]
+  },
+  reason:
+    "A Cilium agent does not start without a Secret or a ConfigMap that its pod refers to. Cilium's operator crashes, or starts no gateway, with other CRDs of the Gateway API than its release needs.",
+  remedy: 'Create the object or install the CRDs, or remove the values that ask for them.',
+  restsOn: {
+    source: 'Cilium v1.19.6, install/kubernetes/cilium/templates/cilium-agent/daemonset.yaml',
+    report: 'cilium#44920',
+  },
+  examples: [{ fires: { 'values.gatewayAPI.enabled': true }, remedy: 'undo' }],
+}
+
+export const chartFindsPorts: Rule = {
+  checks: [portsCheck, balancersCheck],
+  about: ['installs-cilium', ...yourValues],
+  step: 'values-fit',
+  reads: ['kube', 'k3s', 'unit', 'network'],
+  when: hasOwnValues,
+  onlyAtStart: true,
+  find: (now, run) => [...portsFree(run, valueSets(run), now), ...balancersGetPorts(run, now)],
+  reason:
+    'A pod of the chart does not start where its host port is taken. ServiceLB serves a LoadBalancer Service with host ports, so two such Services cannot have the same port.',
+  remedy:
+    'Write another port in your values, or give each Service an address of its own with `cilium.loadBalancerPool`.',
+  restsOn: { source: 'Cilium v1.19.6, install/kubernetes/cilium/templates/cilium-agent/daemonset.yaml' },
+  examples: [{ fires: { 'values.ingressController.enabled': true }, remedy: 'undo' }],
 }

@@ -1,9 +1,7 @@
-/**
- * After a power cut no program of Cilium is left, and no pod has a network until an agent runs. So what an agent needs to
- * start must not need Cilium: its way to the API, the names on that way, and its images. A run can't show that, because
- * the old programs serve while an agent restarts. Pure.
- */
+/** What an agent needs to start must not need Cilium. Pure. */
+
 import ipaddr from 'ipaddr.js'
+import { localApi as apiReached } from '../../cluster/k3s/checks.ts'
 import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
 import { virtualApiAddresses } from '../../cluster/k3s/virtual-address.ts'
@@ -11,17 +9,20 @@ import { alwaysPulledIn } from '../../cluster/values/chart/manifests.ts'
 import { answerTo, type LookUp, settingIn } from '../../cluster/values/chart/objects.ts'
 import { servesServices } from '../../cluster/values/datapath.ts'
 import { wordsAt } from '../../cluster/values/devices.ts'
+import { hasMove } from '../../cluster/values/ends.ts'
 import { ciliumImages } from '../../cluster/values/images.ts'
 import type { Values } from '../../cluster/values/paths.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
 import { isLoopback } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, firstFew, orFine } from '../../model/steps/finding.ts'
-import { whereIs } from './checks.ts'
+import { apisToTry } from '../../traffic/probes/node-paths.ts'
+import { runAtEnd, whereIs, yourValues } from './as-run.ts'
 import { needOfCilium } from './in-cluster.ts'
-import type { ValueSet } from './value-sets.ts'
+import { hasOwnValues, type ValueSet, valueSets } from './value-sets.ts'
 
 const check = about('cold-start', 'Cilium starts after a power cut')
 const dead = 'After a power cut, no Cilium agent would start'
@@ -146,4 +147,55 @@ export function startsCold(context: PlanningContext, sets: readonly ValueSet[]):
       if (!found.has(finding.detail)) found.set(finding.detail, { ...finding, detail: finding.detail + stage })
     }
   return orFine([...found.values()], check, 'Cilium needs no pod and no Service to reach the API or to get its images')
+}
+
+const apiCheck = about('api-without-kube-proxy', "Cilium's agents find the API without kube-proxy")
+
+/** Whether every node reaches the API at the address that Cilium has at the end. */
+function apiAtEnd(context: PlanningContext, now: Facts): Finding[] {
+  const { inventory } = context
+  const { k8sServiceHost, k8sServicePort } = runAtEnd(context)
+  if (typeof k8sServiceHost !== 'string' || k8sServiceHost === '') return []
+  const values = { k8sServiceHost, k8sServicePort: Number(k8sServicePort) }
+  const fix = `in ${whereIs(context, 'k8sServiceHost')}, write k8sServiceHost: 127.0.0.1 and k8sServicePort: 6444`
+  if (!k8sServicePort) return [apiCheck.blocks('k8sServicePort is missing', fix)]
+  // No node tries a name. `wayToApi` judges it.
+  if (k8sServiceHost !== 'auto' && !isLoopback(k8sServiceHost) && !ipaddr.isValid(k8sServiceHost)) return []
+  return apiReached(now, { ...inventory, cilium: { ...inventory.cilium, values } }).map((finding) => {
+    // The nodes try only the inventory's address.
+    const toTry = context.preset ? 'write that address under cilium.values in the inventory too' : finding.fix
+    if (finding.level === 'unknown') return { ...finding, fix: `${toTry}. Or, ${fix}` }
+    return finding.level === 'blocks' ? { ...finding, fix } : finding
+  })
+}
+
+export const ciliumStartsCold: Rule = {
+  checks: [check, apiCheck],
+  about: ['installs-cilium', ...yourValues],
+  step: 'values-fit',
+  reads: (run) => [
+    'kube',
+    'k3s',
+    'unit',
+    'host',
+    'network',
+    ...(apisToTry(run.inventory.cilium).length > 0 ? (['paths'] as const) : []),
+  ],
+  when: (run) => (run.preset ? run.effects.has('serves-services') : hasOwnValues(run) || !hasMove(run)),
+  onlyAtStart: true,
+  find: (now, run) => [
+    ...(run.preset || hasOwnValues(run) ? startsCold(run, valueSets(run)) : []),
+    ...(yourValues.some((one) => run.effects.has(one)) ? apiAtEnd(run, now) : []),
+  ],
+  reason:
+    "After a power cut, no pod has a network until an agent runs. So the agent's way to the API, the names on that way and its images must not need Cilium. A run cannot show that, because the old programs serve while an agent restarts.",
+  remedy: 'Write `k8sServiceHost: 127.0.0.1` and `k8sServicePort: 6444`, and the pull policy `IfNotPresent`.',
+  restsOn: { source: 'Cilium v1.19.6, Documentation/network/kubernetes/kubeproxy-free.rst' },
+  examples: [
+    {
+      in: 'stages',
+      fires: { values: { kubeProxyReplacement: true, k8sServiceHost: 'kubernetes.default', k8sServicePort: 443 } },
+      remedy: { values: { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444 } },
+    },
+  ],
 }

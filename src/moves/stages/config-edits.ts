@@ -7,6 +7,8 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { isMark } from '../../model/facts/secrets.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 
+export const droppedCheck = about('values-dropped', 'the installed values stay, unless your file changes them')
+
 /** @param rendering of the values that helm will get. Absent: the chart was not asked */
 export function configEditsKept({ kube }: Facts, rendering?: Rendering): Finding[] {
   // migrate patches the keys of the routing itself, and compares them with the release.
@@ -15,7 +17,7 @@ export function configEditsKept({ kube }: Facts, rendering?: Rendering): Finding
   if (lost.length === 0) return []
   const names = lost.map((key) => `cilium-config/${key}`)
   return [
-    about('values-dropped', 'the installed values stay, unless your file changes them').harms(
+    droppedCheck.harms(
       namesOf('value-dropped', names),
       `these keys of the ConfigMap cilium-config were set by hand, and helm ${rendering ? 'will' : 'may'} overwrite them: ${firstFew(lost)}`,
       rendering

@@ -3,15 +3,17 @@
 import { isEnvoy } from '../../changes/release/start-watch.ts'
 import { proxiedPolicies, proxyLostNames, redirectsByNetfilter } from '../../cluster/host/proxy-users.ts'
 import { podGettingReady } from '../../cluster/pods/starting.ts'
-import { valuesAtEnd } from '../../cluster/values/ends.ts'
+import { proxyRemoved } from '../../cluster/values/chart/node-rules.ts'
+import { valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
 import { isOn, taken, type Values } from '../../cluster/values/paths.ts'
 import { inForce } from '../../cluster/values/usual-defaults.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding, Outage } from '../../engine/model.ts'
 import { awaiting } from '../../engine/patience.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { type PlanningContext, type StepTable, withOptions } from '../../model/steps/declare.ts'
-import { about, firstFew, orFine } from '../../model/steps/finding.ts'
+import type { Rule } from '../../model/rules/rule.ts'
+import { type StepTable, withOptions } from '../../model/steps/declare.ts'
+import { about, type Check, firstFew, orFine } from '../../model/steps/finding.ts'
 import { type GateBody, minutes } from '../../model/steps/step.ts'
 import { changesUnder } from './settings.ts'
 import { type StageDefinition, stage } from './stage.ts'
@@ -39,9 +41,7 @@ const podConnectionsMayEnd: Outage = {
 const redirecting = ['NETFILTER_XT_TARGET_TPROXY', 'NETFILTER_XT_MATCH_SOCKET']
 
 /** `values-nodes` has the kernels on which Envoy crashes, and `values-ports` its port. */
-function nodesFitEnvoy(context: PlanningContext, facts: Facts): Finding[] {
-  const check = about('envoy-nodes', 'every node can run Envoy')
-  const values = valuesAtEnd(context)
+function kernelsRedirect(facts: Facts, values: Values, check: Check): Finding[] {
   const found = Object.values(facts.nodes).flatMap(({ name, kernel }) => {
     const here = check.on(name)
     const options = kernel?.config?.options
@@ -63,6 +63,38 @@ function nodesFitEnvoy(context: PlanningContext, facts: Facts): Finding[] {
   return orFine(found, check, 'no obstacle is known')
 }
 
+export const nodesFitEnvoy: Rule = {
+  checks: [about('envoy-nodes', 'every node can run Envoy')],
+  accepts: {
+    'proxy-unreachable:NAMESPACE/NAME':
+      'pods lose what this policy of Cilium allows on layer 7 or by DNS name, because [no proxy gets their packets](../values.md#envoy)',
+    'gateway-unreachable:NAMESPACE/SERVICE':
+      'that Service of a gateway, which you have added during the run, stops answering',
+  },
+  about: ['changes-envoy'],
+  step: 'stages-fit',
+  reads: ['kube', 'kernel'],
+  find(now, run, here) {
+    // `values-nodes` has judged those of the plan.
+    const added = run.made.length > 0 && hasProxy(valuesAtStart(run)) ? proxyRemoved(now, valuesAtEnd(run)) : []
+    return [
+      ...kernelsRedirect(now, valuesAtEnd(run), here),
+      ...added.flatMap(({ path, what, instead, names }) =>
+        names ? here.harms(names, `${path} ${what}`, instead) : [],
+      ),
+    ]
+  },
+  reason: "Without `bpf.tproxy`, Cilium needs netfilter's TPROXY and socket match to send packets to Envoy.",
+  remedy: 'Boot a kernel that has these options.',
+  restsOn: { source: 'Cilium v1.19.6, Documentation/operations/system_requirements.rst' },
+  examples: [
+    {
+      fires: { 'values.envoy.enabled': true, 's1.kernel.config.options.NETFILTER_XT_TARGET_TPROXY': undefined },
+      remedy: { 'values.bpf.tproxy': true },
+    },
+  ],
+}
+
 export const envoy: StageDefinition = {
   id: 'envoy',
   plan(context) {
@@ -81,28 +113,29 @@ export const envoy: StageDefinition = {
       ...(had !== has && { outage: podConnectionsMayEnd }),
     }
   },
-  check: nodesFitEnvoy,
+  effects: ['changes-envoy'],
   notTried: 'migrate was never tested with a running Envoy, and no step sends a request through Envoy',
 }
 
+const podsCheck = about('envoy-pods', 'Envoy is ready on every node')
+
 export function envoyEverywhere({ kube }: Facts, values: Values): Finding[] {
-  const check = about('envoy-pods', 'Envoy is ready on every node')
   const pods = kube.pods.filter(isEnvoy)
   const isPlaced = ['envoy.nodeSelector', 'envoy.affinity', 'envoy.tolerations'].some((path) => valueAt(values, path))
   const without = kube.nodes.filter(({ name }) => !pods.some(({ node }) => node === name)).map(({ name }) => name)
   const unready = pods
     .filter(({ ready }) => !ready)
     .map(({ name, node, waiting }) =>
-      check
+      podsCheck
         .on(node ?? undefined)
         .blocks(`${name} is not ready${waiting ? `: ${waiting}` : ''}`, `kubectl -n kube-system describe pod ${name}`),
     )
   // The person's values may keep it off some nodes. `values-nodes` has blocked beforehand if a policy needs it there.
-  const absent = check[isPlaced && pods.length > 0 ? 'warns' : 'blocks'](
+  const absent = podsCheck[isPlaced && pods.length > 0 ? 'warns' : 'blocks'](
     `no pod of Envoy runs on ${firstFew(without)}, so HTTP policies and gateways would drop packets there`,
     'kubectl -n kube-system describe daemonset cilium-envoy',
   )
-  return orFine([...unready, ...(without.length > 0 ? [absent] : [])], check, `${pods.length} pods`)
+  return orFine([...unready, ...(without.length > 0 ? [absent] : [])], podsCheck, `${pods.length} pods`)
 }
 
 export const envoySteps = {

@@ -9,10 +9,11 @@ import type { Finding } from '../../engine/model.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about } from '../../model/steps/finding.ts'
 
+export const aloneCheck = about('values-alone', 'your values file can be applied as it is')
+
 export function fileSafeAlone(context: PlanningContext): Finding[] {
   const { wanted } = context.inventory.cilium
   if (wanted === undefined) return []
-  const here = about('values-alone', 'your values file can be applied as it is')
   const [end, added] = [valuesAtEnd(context), k3sValues(context).map(({ path }) => path)]
   // `cilium.values` may give it, too.
   const isLacking = (path: string) =>
@@ -23,7 +24,7 @@ export function fileSafeAlone(context: PlanningContext): Finding[] {
       .filter((path) => path !== 'defaultLBServiceIPAM' || publishesNodes(context.facts))
       .filter((path) => isOn(end, 'kubeProxyReplacement') || !path.startsWith('k8sService')),
   )
-  if (harm === '') return [here.fine('it lacks no value that the cluster needs')]
+  if (harm === '') return [aloneCheck.fine('it lacks no value that the cluster needs')]
   const { kube, obstacles } = context.facts
   // K3s' Job does not read the file, so nothing applies it unless the owner has one of these tools.
   const mayBeApplied =
@@ -32,7 +33,7 @@ export function fileSafeAlone(context: PlanningContext): Finding[] {
     kube.flux.length > 0 ||
     (obstacles?.argo.length ?? 0) > 0
   return [
-    here[mayBeApplied ? 'warns' : 'notes'](
+    aloneCheck[mayBeApplied ? 'warns' : 'notes'](
       `${wanted.file} would harm the cluster if helm, Flux or Argo CD applied it as it is: ${harm}. The run adds these values to the release, not to your file`,
       'keep your tool from applying that file. After the run, migrate export FOLDER writes a complete copy',
     ),

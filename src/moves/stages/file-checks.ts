@@ -1,25 +1,28 @@
 /** What the values file says beside the settings of Cilium. Pure. */
+
 import semver from 'semver'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, namesOf } from '../../model/steps/finding.ts'
-import { isMoved } from './as-run.ts'
-import { whereIs } from './checks.ts'
-import type { ValueSet } from './value-sets.ts'
+import { isMoved, whereIs, yourValues } from './as-run.ts'
+import { aloneCheck, fileSafeAlone } from './file-alone.ts'
+import { hasOwnValues, type ValueSet, valueSets } from './value-sets.ts'
+
+const releaseCheck = about('values-release', 'your file describes the release that is installed')
 
 /** Whether Flux, Argo CD or K3s would take this release over as it is. */
 function releaseSame({ wanted }: CiliumSettings, version: string): Finding[] {
   if (wanted === undefined) return []
-  const here = about('values-release', 'your file describes the release that is installed')
   const { version: range, name, namespace, storage } = wanted.release
   const at = ({ line }: { line: number }) => `${wanted.file}:${line}`
   const second = (what: string, stated: typeof name, ours: string) =>
     stated === undefined || stated.text === ours
       ? []
       : [
-          here.warns(
+          releaseCheck.warns(
             `${at(stated)}: the release's ${what} is ${stated.text}${stated.absentKey ? ` without ${stated.absentKey}` : ''}, and migrate's is ${ours}. If you applied this file, it would install a second Cilium`,
             stated.absentKey ? `add ${stated.absentKey}: ${ours}` : `write ${ours} there`,
           ),
@@ -29,13 +32,13 @@ function releaseSame({ wanted }: CiliumSettings, version: string): Finding[] {
     const fix = `write ${version} there`
     return semver.validRange(range.text) === null
       ? [
-          here.unsure(
+          releaseCheck.unsure(
             `${at(range)}: the chart's version is ${range.text}, which can't be compared with ${version}`,
             fix,
           ),
         ]
       : [
-          here.blocks(
+          releaseCheck.blocks(
             `${at(range)}: these values are for Cilium ${range.text}, and the cluster gets ${version}`,
             `${fix}, or change cilium.version in the inventory before the move`,
           ),
@@ -49,6 +52,8 @@ function releaseSame({ wanted }: CiliumSettings, version: string): Finding[] {
   ]
 }
 
+const imagesCheck = about('values-images', "your values name the images of the chart's release")
+
 /** A copy of a chart's values.yaml names the images of its own release. Other checks go by the chart's version. */
 function imagesSame(context: PlanningContext, { values, version }: ValueSet): Finding[] {
   const others = ['image', 'operator.image'].flatMap((image) => {
@@ -58,14 +63,13 @@ function imagesSame(context: PlanningContext, { values, version }: ValueSet): Fi
   })
   const path = others[0]?.path
   if (path === undefined) return []
-  const check = about('values-images', "your values name the images of the chart's release")
   const detail = `${whereIs(context, path)}: ${path} is ${valueAt(values, path)}, and the chart and all checks are for ${version}`
   const fix = 'remove the tags and digests of the images, and any override, so that the chart chooses the images'
   // After the move, `cilium-version-kept` blocks a change.
-  if (isMoved(context.facts)) return [check.warns(detail, fix)]
+  if (isMoved(context.facts)) return [imagesCheck.warns(detail, fix)]
   const names = namesOf('image-release', [...new Set(others.map(({ release }) => release))])
   return [
-    check.harms(
+    imagesCheck.harms(
       names,
       `${detail}. So no check looks for the known faults of that image`,
       `${fix}. If you want that release, set cilium.version in the inventory to it`,
@@ -73,16 +77,37 @@ function imagesSame(context: PlanningContext, { values, version }: ValueSet): Fi
   ]
 }
 
+const repeatedCheck = about('values-repeated', 'no key appears twice in your values')
+
 const keysOnce = ({ wanted }: CiliumSettings): Finding[] =>
   (wanted?.repeated ?? []).map(({ text, line }) =>
-    about('values-repeated', 'no key appears twice in your values').warns(
+    repeatedCheck.warns(
       `${wanted?.file}:${line}: ${text} appears twice. helm uses only this later one, and ignores all of the earlier one`,
       'merge the two entries',
     ),
   )
 
-export const fileFits = (context: PlanningContext, last: ValueSet): Finding[] => [
-  ...releaseSame(context.inventory.cilium, last.version),
-  ...imagesSame(context, last),
-  ...keysOnce(context.inventory.cilium),
-]
+export const fileDescribesRelease: Rule = {
+  checks: [releaseCheck, imagesCheck, repeatedCheck, aloneCheck],
+  accepts: {
+    'image-release:VERSION':
+      'a move installs an image of this release, although the chart and all checks are for another',
+  },
+  about: ['installs-cilium', ...yourValues],
+  step: 'values-fit',
+  reads: [],
+  when: hasOwnValues,
+  onlyAtStart: true,
+  find(_now, run) {
+    const last = valueSets(run).at(-1)
+    if (last === undefined) return []
+    const { cilium } = run.inventory
+    return [...releaseSame(cilium, last.version), ...imagesSame(run, last), ...keysOnce(cilium), ...(run.effects.has('prepares-stages') ? fileSafeAlone(run) : [])]
+  },
+  reason:
+    'Your own tool applies the values file after the run. It must find the same release and version there, and the values that `migrate` has added for K3s.',
+  remedy:
+    'Correct the line that the finding names. After the run, `migrate export` writes a complete copy of the file.',
+  restsOn: { own: 'src/changes/release/exported.ts' },
+  examples: [{ fires: { 'values.image.tag': 'v1.18.2' }, remedy: 'undo' }],
+}

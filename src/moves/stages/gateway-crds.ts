@@ -8,7 +8,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
-import { whereIs } from './checks.ts'
+import { whereIs } from './as-run.ts'
 import type { ValueSet } from './value-sets.ts'
 
 const crdOf = (plural: string): ObjectRef => ({
@@ -26,15 +26,16 @@ export function gatewayCrdsOf(sets: readonly ValueSet[]): ObjectRef[] {
   return Object.keys({ ...required, ...optional }).map(crdOf)
 }
 
+export const gatewayCheck = about('gateway-crds', "the Gateway API's CRDs fit this release of Cilium")
+
 export function gatewayCrdsFit(context: PlanningContext, sets: readonly ValueSet[], { needed }: Facts): Finding[] {
   const set = withGateways(sets)
   if (set === undefined) return []
-  const check = about('gateway-crds', "the Gateway API's CRDs fit this release of Cilium")
   const [place, cilium] = [whereIs(context, 'gatewayAPI.enabled'), `Cilium ${minorOf(set.version)}`]
   const wanted = seriesOf(set.version)?.gatewayApi
   if (wanted === undefined)
     return [
-      check.unsure(
+      gatewayCheck.unsure(
         `migrate does not know which Gateway API ${cilium} needs`,
         `compare your CRDs with "Gateway API Support" in the documentation of ${cilium}`,
       ),
@@ -50,14 +51,14 @@ export function gatewayCrdsFit(context: PlanningContext, sets: readonly ValueSet
     // Plans that an earlier release saved must stay usable.
     return [
       crds.some(({ answer }) => answer === undefined)
-        ? check.unsure(detail, readAgain)
-        : check.unknown(detail, 'plan again'),
+        ? gatewayCheck.unsure(detail, readAgain)
+        : gatewayCheck.unknown(detail, 'plan again'),
     ]
   }
   const install = `install the CRDs of the Gateway API ${wanted.release} before the run`
   if (crds.every(({ found }) => found === null))
     return [
-      check.warns(
+      gatewayCheck.warns(
         `${place}: gatewayAPI.enabled does nothing without the CRDs of the Gateway API`,
         `${install}: Cilium's operator looks for them when it starts`,
       ),
@@ -75,16 +76,16 @@ export function gatewayCrdsFit(context: PlanningContext, sets: readonly ValueSet
   const unserved = crds.filter(({ listed }) => listed?.served === false)
   const findings = [
     lacking.length > 0 &&
-      check.blocks(
+      gatewayCheck.blocks(
         `${place}: ${cilium} would start no gateway, because the cluster lacks ${named(lacking)}`,
         `${install}. ${orElse}`,
       ),
     lacking.length === 0 &&
       unserved.length > 0 &&
-      check.blocks(
+      gatewayCheck.blocks(
         `${place}: the operator of ${cilium} would crash, because the cluster lists ${named(unserved)}, but does not serve it`,
         `${install}, or take that CRD from a channel that serves this version, such as the experimental one. ${orElse}`,
       ),
   ].filter((one) => one !== false)
-  return orFine(findings, check, `as ${cilium} needs them`)
+  return orFine(findings, gatewayCheck, `as ${cilium} needs them`)
 }

@@ -1,28 +1,14 @@
 /** From the tunnel to native routing. */
 
 import { askHost } from '../../cluster/host/requests.ts'
-import { routedCallersAdmitted } from '../../cluster/policies/node-port-calls.ts'
-import { isNative, valuesAtEnd } from '../../cluster/values/ends.ts'
+import { isNative } from '../../cluster/values/ends.ts'
 import { isOn, taken, withValue } from '../../cluster/values/paths.ts'
-import { nativeRoutingRisks } from '../../cluster/values/routing-checks.ts'
-import type { Finding, Outage } from '../../engine/model.ts'
-import type { Facts } from '../../model/facts/facts.ts'
+import type { Outage } from '../../engine/model.ts'
 import { type PlanningContext, rollbackOnly, type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
 import { all, minutes } from '../../model/steps/step.ts'
-import { localNodePortsLost } from '../preflight/local-addresses.ts'
-import { oneSegment } from '../preflight/network-checks.ts'
-import { nodesAcceptRoutedPods } from '../preflight/pods-accepted.ts'
 import { rangePaths } from './settings.ts'
-import {
-  atOnce,
-  routesDirectly,
-  routesInBpf,
-  type Stage,
-  type StageDefinition,
-  servesServices,
-  stage,
-} from './stage.ts'
+import { atOnce, routesDirectly, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
 
 /*
  * A node with a tunnel accepts native packets, but one that routes natively deletes its tunnel. With
@@ -56,18 +42,7 @@ export const nativeRouting: StageDefinition = {
       ? { ...stage, values: withValue(stage.values, keepsTunnel, true), isTested: true, outage: forwardedEnd }
       : { ...stage, isTested: false, ...atOnce }
   },
-  check: (_context, facts) => oneSegment(facts),
 }
-
-/** For every run from a tunnel to native routing, whichever stage makes that change. */
-export const tunnelCanEnd = (context: PlanningContext, facts: Facts): Finding[] => [
-  ...nodesAcceptRoutedPods(facts, context.inventory.cilium.move, context.facts),
-  ...nativeRoutingRisks(facts, context.inventory),
-  ...routedCallersAdmitted(facts, context.inventory, context.facts.flows ?? context.facts.formerFlows),
-  ...(servesServices(valuesAtEnd(context))
-    ? []
-    : localNodePortsLost(facts, context.facts.flows ?? context.facts.formerFlows)),
-]
 
 export const tunnelOff: StageDefinition = {
   id: 'tunnel-off',

@@ -8,15 +8,14 @@ import { withCilium } from '../../cluster/cilium/predicted.ts'
 import { dropsOtherPorts } from '../../cluster/cilium/release-table.ts'
 import { lackingValues } from '../../cluster/values/node-addresses.ts'
 import { edited, markedFor, markOf } from '../../cluster/values/routing-values.ts'
-import { bind, type Operation, type TaskContext } from '../../engine/model.ts'
+import { bind, CLUSTER, type Operation, type TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { type StepTable, withTraits } from '../../model/steps/declare.ts'
-import { minutes, onCluster, preflightGate } from '../../model/steps/step.ts'
+import { minutes, onCluster } from '../../model/steps/step.ts'
 import { readKube, type World } from '../../model/steps/world.ts'
 import { agentRestartMs } from '../waves/agents.ts'
 import { inWaves, wavesTakeMs } from '../waves/in-waves.ts'
 import { rollOut } from '../waves/roll-out.ts'
-import { configEditsKept } from './config-edits.ts'
 
 interface Change {
   release: ReleaseRef
@@ -63,21 +62,13 @@ const nodesReachable: Operation<Facts, World, ReleaseRef, Change> = {
 }
 
 export const nodesReachableSteps = {
-  'config-unedited': () =>
-    preflightGate({
-      title: 'Nobody has edited the ConfigMap cilium-config by hand',
-      why: 'helm overwrites such edits whenever the values change.',
-      reads: ['kube'],
-      check: (facts) => configEditsKept(facts),
-    }),
-
   'nodes-reachable': withTraits({ undoneIn: 'stages' }, (context) =>
     guardedAgents({
       ...onCluster,
       title: 'Let pods reach the nodes whose addresses ServiceLB publishes',
       why: `From ${dropsOtherPorts.first} on, Cilium drops packets to a load balancer's address on every port that no Service uses.`,
       operation: bind(nodesReachable, () => releaseOf(context)),
-      ...changesValues('restarts-agents'),
+      ...(nodesReachable.diff(context.facts, CLUSTER, releaseOf(context)) && changesValues('restarts-agents')),
       risk: "Cilium's agents restart. Pods stay connected, and policies stay enforced",
       afterwards: () => "Cilium's own pools give addresses only to Services with one of its loadBalancerClasses",
       timeoutMs: minutes(10) + context.inventory.nodes.length * 30_000,

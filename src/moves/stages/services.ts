@@ -1,27 +1,15 @@
 /** Cilium takes over Services wave by wave, beside kube-proxy. kube-proxy-steps.ts then removes what that leaves. */
 
-import { addressesToMove } from '../../changes/load-balancer/origin.ts'
 import { askHost } from '../../cluster/host/requests.ts'
-import { flagsEditable } from '../../cluster/k3s/flag-checks.ts'
-import { kubeProxyRuns, withoutKubeProxy } from '../../cluster/k3s/service-flags.ts'
+import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
 import { needsDevices } from '../../cluster/values/devices.ts'
-import { ciliumNodePorts } from '../../cluster/values/node-ports.ts'
 import { differences, isOn, taken, type Values } from '../../cluster/values/paths.ts'
-import { distributionOutlivesKubeProxy } from '../../cluster/values/topology.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import { mergeValues } from '../../cluster/values/values.ts'
-import type { Finding, Outage } from '../../engine/model.ts'
-import type { Inventory } from '../../inventory/schema.ts'
-import type { Facts } from '../../model/facts/facts.ts'
-import { type PlanningContext, rollbackOnly, type StepTable, withOptions } from '../../model/steps/declare.ts'
+import type { Outage } from '../../engine/model.ts'
+import { rollbackOnly, type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
 import { all, minutes } from '../../model/steps/step.ts'
-import { hostPorts } from '../preflight/host-ports.ts'
-import { firewalldLetsCiliumServe, stickyServices } from '../preflight/kube-proxy-checks.ts'
-import { limitsWithoutKubeProxy } from '../preflight/kube-proxy-limits.ts'
-import { serviceLbBypassed } from '../preflight/local-addresses.ts'
-import { nfsThroughServices } from '../preflight/volume-checks.ts'
-import { runAtEnd } from './as-run.ts'
 import { devicePaths } from './settings.ts'
 import { type StageDefinition, servesServices, stage } from './stage.ts'
 
@@ -39,28 +27,6 @@ export const outsideConnectionsEnd: Outage = {
   what: 'open connections from outside the cluster to Services and host ports. These connections break',
   expectedMs: 1_000,
 }
-
-/**
- * Whether Cilium, with these values, serves all that kube-proxy serves.
- * @param isReplaced a later stage of this plan replaces ServiceLB
- */
-export function servedWithoutKubeProxy(
-  facts: Facts,
-  inventory: Inventory,
-  values: Values,
-  isReplaced = false,
-): Finding[] {
-  const withoutProxy = { ...inventory, cilium: { ...inventory.cilium, kubeProxyReplacement: true } }
-  return [
-    ...limitsWithoutKubeProxy(facts, values, inventory.cilium.version),
-    ...distributionOutlivesKubeProxy(facts, inventory, values),
-    ...serviceLbBypassed(facts, inventory.cilium, isReplaced),
-    ...hostPorts(facts, withoutProxy, ciliumNodePorts(values) ?? undefined),
-  ]
-}
-
-const replacesServiceLb = (context: PlanningContext): boolean =>
-  isOn(runAtEnd(context), 'l2announcements.enabled') && addressesToMove(context) === 'ServiceLB'
 
 export const services: StageDefinition = {
   id: 'services',
@@ -81,14 +47,7 @@ export const services: StageDefinition = {
       outage: outsideConnectionsEnd,
     }
   },
-  check: (context, facts) => [
-    ...flagsEditable(facts, () => withoutKubeProxy),
-    ...firewalldLetsCiliumServe(facts),
-    ...servedWithoutKubeProxy(facts, context.inventory, runAtEnd(context), replacesServiceLb(context)),
-    ...nfsThroughServices(facts),
-    stickyServices(facts),
-  ],
-  changesSourceIps: true,
+  effects: ['serves-services'],
 }
 
 const devicesFreed = onRollback({
@@ -111,18 +70,6 @@ function canFreeDevices(values: Values): boolean {
 }
 
 export const servicesSteps = {
-  'services-still-fit': (context) => ({
-    kind: 'gate',
-    title: 'Nothing that you have added stops working without kube-proxy',
-    why: "The run's first checks may be days old by now.",
-    reads: ['kube', 'k3s', 'host', 'kernel', 'network'],
-    check: (now) =>
-      servedWithoutKubeProxy(now, context.inventory, runAtEnd(context), replacesServiceLb(context)).filter(
-        ({ accept }) => accept !== undefined,
-      ),
-    timeoutMs: 10_000,
-  }),
-
   'stage-devices-freed': withOptions({ stage }, { undoneIn: 'stages' }, (given) =>
     rollbackOnly({
       title: "let kube-proxy serve external clients before Cilium's agents restart",

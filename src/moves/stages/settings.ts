@@ -7,9 +7,7 @@ import { differOnlyInLink } from '../../cluster/values/portmap-link.ts'
 import { inForce, isUsuallyOff } from '../../cluster/values/usual-defaults.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import { keysKnown } from '../../cluster/values/written.ts'
-import type { Finding } from '../../engine/model.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { about } from '../../model/steps/finding.ts'
 import { routesDirectly, type Stage, type StageContext, type StageDefinition, servesServices } from './stage.ts'
 
 /** How the chart's pods are run and watched, and what the move sets and Cilium then finds by itself. */
@@ -143,19 +141,8 @@ export const isOnlySettings = ({ id, before, values }: Stage): boolean =>
   id === 'settings' && isOn(before, 'socketLB.hostNamespaceOnly') === isOn(values, 'socketLB.hostNamespaceOnly')
 
 /** The agents then forget how they have translated the pods' open connections, and reset none. */
-const hangsConnections = (before: Values, after: Values): boolean =>
+export const hangsConnections = (before: Values, after: Values): boolean =>
   servesServices(before) && isOn(before, 'socketLB.hostNamespaceOnly') && !isOn(after, 'socketLB.hostNamespaceOnly')
-
-export const connectionsKept = (stages: readonly Stage[]): Finding[] =>
-  stages.some(({ before, values }) => hangsConnections(before, values) && servesServices(values))
-    ? [
-        about('service-connections-kept', "the pods' open connections to Services go on").harms(
-          ['connections-hang'],
-          "without socketLB.hostNamespaceOnly, the pods' open connections to Services hang, such as those to a database. Nothing resets them, so you must restart those pods",
-          'write socketLB.hostNamespaceOnly: true in your values',
-        ),
-      ]
-    : []
 
 export const rangePaths = ['ipv4NativeRoutingCIDR', 'ipv6NativeRoutingCIDR']
 

@@ -3,9 +3,8 @@
 import { z } from 'zod'
 import { isNative } from '../../cluster/values/ends.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
-import type { Finding, Outage } from '../../engine/model.ts'
+import type { Effect, Outage } from '../../engine/model.ts'
 import { isPlannedWithoutWaves } from '../../model/earlier-releases/waves.ts'
-import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext, Wave } from '../../model/steps/declare.ts'
 import { numberedWaves, waveRule, waves } from '../../model/steps/waves.ts'
 import { firstNode } from './first-node.ts'
@@ -18,8 +17,8 @@ export interface Stage {
   before: Values
   /** All values of the chart when the stage is done. */
   values: Values
-  /** The same as YAML, where the release keeps its comments and their order. */
-  text?: string
+  /** Of a preset: the same as YAML, because the release keeps its comments and their order. */
+  presetText?: string
   /** Whether the gate has passed with it, this series of Cilium and this network. Of a definition: whether it has a usual form. */
   isTested: boolean
   /** It has a usual form, and is not tested only because no gate has passed with it here. */
@@ -56,12 +55,10 @@ export interface StageDefinition {
   id: string
   /** Pure. null: the stage is not needed. */
   plan(context: StageContext): PlannedStage | null
-  /** Part of the pre-flight step `stages-fit`, if the stage is needed. `facts` are the latest. */
-  check?(context: PlanningContext, facts: Facts): Finding[]
+  /** Of the step that writes its values. Rules are about them. */
+  effects?: readonly Effect[]
   /** What the warning adds, if the stage is not tested. */
   notTried?: string
-  /** Policies may then see other clients behind a NodePort. */
-  changesSourceIps?: true
 }
 
 export const stage = z

@@ -6,6 +6,7 @@ import { testedBuilds } from '../../cluster/cilium/tested.ts'
 import { isNative, valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
 import { differences, isOn, type Values } from '../../cluster/values/paths.ts'
 import { inForce } from '../../cluster/values/usual-defaults.ts'
+import { isOfStage } from '../../model/earlier-releases/stages.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { addresses, addressesAlone, nodeAddresses } from './addresses.ts'
 import { bandwidth } from './bandwidth.ts'
@@ -120,7 +121,8 @@ function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
  * The stages that are left, in their order. Where flannel still runs, the first is `move`. The last has `valuesAtEnd`.
  * Empty: the cluster has the person's values, as far as its chart reads them.
  */
-export function stagesOf({ inventory, facts, begun }: PlanningContext): Stage[] {
+export function stagesOf({ inventory, facts, begun, preset }: PlanningContext): Stage[] {
+  if (preset) return [preset]
   // Each step of each stage asks, and facts never change.
   if (newest?.inventory !== inventory || newest.facts !== facts || newest.begun !== begun) {
     const context = { inventory, facts, ...(begun && { begun }) }
@@ -135,5 +137,7 @@ function findStages(context: PlanningContext): Stage[] {
   const [start, end] = [valuesAtStart(context), valuesAtEnd(context)]
   const move = { id: 'move', title: 'From flannel to Cilium', before: {}, values: start, isTested: true }
   const later = (context.begun && stagesBegun(context.begun, start)) ?? afterTheMove({ ...context, start, end })
-  return isMigrated(context.facts) ? later : [move, ...later]
+  // A preset also runs beside flannel.
+  const first = context.begun?.steps.find(isOfStage)?.phaseId ?? 'move'
+  return isMigrated(context.facts) || first !== 'move' ? later : [move, ...later]
 }

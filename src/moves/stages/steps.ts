@@ -5,13 +5,16 @@ import { guardedRules } from '../../changes/cleanup/guarded-steps.ts'
 import { purgedForGood } from '../../changes/cleanup/purge.ts'
 import { sysctlsRollback } from '../../changes/cleanup/sysctls.ts'
 import { guardedAgents } from '../../changes/release/guarded-steps.ts'
+import { jobImagesOn } from '../../changes/release/job-image.ts'
 import { releaseOf } from '../../changes/release/release-change.ts'
 import { changesValues, ciliumValuesSet } from '../../changes/release/values-set.ts'
-import { k3sValues, valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
+import { flannelRuns } from '../../cluster/flannel/flags.ts'
+import { imagesPresent } from '../../cluster/pods/images-present.ts'
+import { isNative, k3sValues, valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
 import { differences } from '../../cluster/values/paths.ts'
 import { heldBack } from '../../cluster/values/routing-values.ts'
 import { valuesText } from '../../cluster/values/values.ts'
-import { bind, CLUSTER } from '../../engine/model.ts'
+import { bind, CLUSTER, type Effect } from '../../engine/model.ts'
 import { inYaml } from '../../inventory/problems.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import {
@@ -21,26 +24,16 @@ import {
   type StepTable,
   wave,
   withOptions,
+  withTraits,
 } from '../../model/steps/declare.ts'
 import { firstFew } from '../../model/steps/finding.ts'
-import {
-  all,
-  type ChangeBody,
-  minutes,
-  onCluster,
-  onEveryNode,
-  onNodes,
-  preflightGate,
-} from '../../model/steps/step.ts'
-import { apiPaths } from '../preflight/goal.ts'
+import { all, type ChangeBody, minutes, onCluster, onEveryNode, onNodes } from '../../model/steps/step.ts'
 import { agentRestartMs } from '../waves/agents.ts'
 import { inWaves, oneThenAll } from '../waves/in-waves.ts'
 import { agentRestarted, agentsRollback, operatorRestarted } from './agents.ts'
 import { bandwidthSteps } from './bandwidth.ts'
 import { valuesSetBy } from './begun.ts'
-import { stagesFit } from './checks.ts'
 import { envoySteps } from './envoy.ts'
-import { fileSafeAlone } from './file-alone.ts'
 import { heldValues } from './held.ts'
 import { hasPortmap, portmapRollback } from './host-ports.ts'
 import { servedAsBefore } from './kube-proxy-steps.ts'
@@ -48,7 +41,8 @@ import { masqueradingSteps } from './masquerading.ts'
 import { nativeRoutingSteps } from './native-routing.ts'
 import { servicesSteps } from './services.ts'
 import { type Stage, stage, withOwnRestart } from './stage.ts'
-import { stagesOf } from './stages.ts'
+import { stageOrder, stagesOf } from './stages.ts'
+import { imagesToPull } from './value-sets.ts'
 
 const dropsPortmap = ({ before, values }: Stage) => hasPortmap(before) && !hasPortmap(values)
 
@@ -65,7 +59,19 @@ function addedValues(context: PlanningContext): string {
     : `Cilium has your values and ${added.length} more, which migrate export adds to a copy of your file. They are ${added.join('; ')}`
 }
 
-const textOf = ({ text, values }: Stage): string => text ?? valuesText(values)
+const textOf = ({ presetText, values }: Stage): string => presetText ?? valuesText(values)
+
+/** Also those of the stages that share its restart. */
+function effectsOf({ stage, ...context }: PlanningContext & { stage: Stage }): Effect[] {
+  const { id, before, values, presetText } = stage
+  const guests = presetText ? [] : stagesOf(context).filter(({ sharesWith }) => sharesWith === id)
+  const own = stageOrder.filter((one) => one.id === id || guests.some((guest) => guest.id === one.id))
+  const ofRouting = isNative(values) ? 'ends-tunnel' : 'starts-tunnel'
+  return [
+    ...own.flatMap(({ effects = [] }) => effects),
+    ...(isNative(before) === isNative(values) ? [] : ([ofRouting] as const)),
+  ]
+}
 
 /** Up to 0.28.0, a stage held only the agents back. A run sets the values that its plan has shown. */
 function valuesMeanwhile({ begun, stage }: PlanningContext & { stage: Stage }): string {
@@ -101,25 +107,21 @@ export const stageSteps = {
   ...bandwidthSteps,
   ...envoySteps,
 
-  'stages-fit': (context) =>
-    preflightGate({
-      title: 'Your values can be applied in stages after the move',
-      why: 'A problem with your values would otherwise show only after the move.',
-      reads: [
-        'kube',
-        'k3s',
-        'unit',
-        'host',
-        'kernel',
-        'network',
-        'firewall',
-        'netfilter',
-        'obstacles',
-        'operator',
-        ...apiPaths(context.inventory),
-      ],
-      check: (now) => [...stagesFit(context, now), ...fileSafeAlone(context)],
-    }),
+  'stage-images': withTraits({ undoneIn: 'rest', inLaterRun: 'images' }, (context) => ({
+    ...onEveryNode,
+    title: 'Pull the images that your values add, on every node',
+    why: 'A registry that is down must not stop the run half-way.',
+    operation: bind(imagesPresent, (_facts, node) => [
+      ...imagesToPull(context, 'stages'),
+      // Where the plan has a move, the step images pulls it.
+      ...(flannelRuns(context.facts) ? [] : jobImagesOn(context.facts, context.inventory.cilium, node)),
+    ]),
+    effects: ['prepares-stages'],
+    risk: 'the images use disk space and bandwidth',
+    timeoutMs: minutes(15),
+    takesMs: 60_000,
+    skippable: 'the images are then pulled when their pods start',
+  })),
 
   'stage-portmap-back': withOptions({ stage }, { undoneIn: 'host-ports' }, (given) =>
     rollbackOnly({
@@ -160,7 +162,8 @@ export const stageSteps = {
       values: valuesMeanwhile(given),
       back: heldValues(given.stage.values, kube.cilium.chart?.values ?? '', `before-${given.stage.id}`),
     })),
-    ...changesValues('applies-your-values'),
+    ...changesValues('applies-your-values', ...effectsOf(given)),
+    ...(given.stage.presetText && { preset: given.stage }),
     risk: given.stage.isAtOnce
       ? 'if a Cilium agent restarts before the others, after a crash or a reboot, the pods on its node reach no pod of another node'
       : 'none: if a Cilium agent restarts early with the new values, it still works with the others',
@@ -221,7 +224,7 @@ export const stageSteps = {
   ),
 
   'stage-strategy': withOptions({ stage }, (given) => {
-    const restarts = withOwnRestart(stagesOf(given)).map(({ id }) => id)
+    const restarts = withOwnRestart(given.stage.presetText ? [] : stagesOf(given)).map(({ id }) => id)
     const at = restarts.indexOf(given.stage.id)
     const next = restarts[at + 1]
     if (at === -1) return strategyRestored(given)

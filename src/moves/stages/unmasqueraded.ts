@@ -1,4 +1,5 @@
 /** Networks that see a node's address today, and would see the pods' own with the person's values. Pure. */
+
 import ipaddr from 'ipaddr.js'
 import { z } from 'zod'
 import { parseYaml } from '../../base/yaml-text.ts'
@@ -13,10 +14,11 @@ import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { about, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
-import { isMoved, runAtStart } from './as-run.ts'
-import { whereIs } from './checks.ts'
+import { about, type Check, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
+import { isMoved, runAtEnd, runAtStart, whereIs, yourValues } from './as-run.ts'
+import { hasOwnValues, valueSets } from './value-sets.ts'
 
 /** A key that ends masquerading for some ranges. */
 interface Exemption {
@@ -110,10 +112,9 @@ function nodeNetworks(facts: Facts, podRange: string): string[] {
 
 const familyOf = (range: string): 4 | 6 => (range.includes(':') ? 6 : 4)
 
-/** A router may have routes to the pods, and nothing on the nodes shows that. Its owner then accepts the network. */
-export function masqueradingKept(context: PlanningContext, end: Values): Finding[] {
+function networksUnmasqueraded(context: PlanningContext, check: Check): Finding[] {
   const { facts, inventory } = context
-  const check = about('masquerading-kept', "networks outside the cluster go on seeing the nodes' addresses")
+  const end = valueSets(context).at(-1)?.asRun ?? runAtEnd(context)
   const start = isMoved(facts) ? runAtStart(context) : { enableIPv6Masquerade: masqueradesIpv6(facts) }
   if (ownRanges(facts, end) === null && !isOn(start, 'ipMasqAgent.enabled'))
     return [
@@ -157,4 +158,20 @@ export function masqueradingKept(context: PlanningContext, end: Values): Finding
     })
   })
   return orFine(findings, check, "your values end masquerading neither for the nodes' network nor for a recorded flow")
+}
+
+export const masqueradingKept: Rule = {
+  checks: [about('masquerading-kept', "networks outside the cluster go on seeing the nodes' addresses")],
+  accepts: { 'unmasqueraded:NETWORK': "this network sees the pods' own addresses, and needs a route to them" },
+  about: ['installs-cilium', ...yourValues],
+  step: 'values-fit',
+  reads: [],
+  when: hasOwnValues,
+  onlyAtStart: true,
+  find: (_now, run, here) => networksUnmasqueraded(run, here),
+  reason:
+    'Cilium does not masquerade packets to the range for native routing, or to those that the ip-masq-agent spares. Machines there can answer only if they have a route to the pods, and nothing on the nodes shows whether they do.',
+  remedy: "Spare only the pods' own range.",
+  restsOn: { source: 'Cilium v1.19.6, pkg/ipmasq/ipmasq.go' },
+  examples: [{ fires: { 'values.enableIPv4Masquerade': false }, remedy: 'undo' }],
 }

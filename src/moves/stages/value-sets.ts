@@ -15,8 +15,8 @@ export interface ValueSet extends CheckedValues {
   stage: string
 }
 
-export const hasOwnValues = ({ wanted, values }: CiliumSettings): boolean =>
-  wanted !== undefined || Object.keys(values).length > 0
+export const hasOwnValues = ({ inventory: { cilium }, preset }: PlanningContext): boolean =>
+  preset === undefined && (cilium.wanted !== undefined || Object.keys(cilium.values).length > 0)
 
 const stagesOfMove = (cilium: CiliumSettings): CiliumStage[] =>
   cilium.move.kind === 'in-place'
@@ -25,7 +25,8 @@ const stagesOfMove = (cilium: CiliumSettings): CiliumStage[] =>
 
 /** In the order of the run. */
 export function valueSets(context: PlanningContext): ValueSet[] {
-  const { inventory, facts } = context
+  const { inventory, facts, preset } = context
+  if (preset) return [{ stage: preset.id, ...checkedValues(context, preset.values) }]
   const { cilium } = inventory
   const ofMove = (isMoved(facts) ? [] : stagesOfMove(cilium)).map((stage) => ({
     id: 'move',

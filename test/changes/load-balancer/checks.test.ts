@@ -1,5 +1,5 @@
+import { addressesCanMove } from '../../support/stage-rules.ts'
 import { expect, test } from 'vitest'
-import { addressesCanMove, readyForAddresses } from '../../../src/changes/load-balancer/checks.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import {
   addressPool,
@@ -47,7 +47,7 @@ test('the usual MetalLB moves without a warning', async () => {
 })
 
 test('a MetalLB that was removed since the plan blocks the stage', async () => {
-  const found = readyForAddresses(await factsWith(web), inventoryWith())
+  const found = addressesCanMove(await factsWith(...usual, web), inventoryWith(), await factsWith(web))
   expect(said(found.filter(isBlocking))).toBe(
     'MetalLB has been removed since the plan was made. migrate rollback, then plan again',
   )

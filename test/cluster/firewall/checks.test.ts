@@ -1,11 +1,10 @@
+import { begun, situationIn, stagesFit } from '../../support/stage-rules.ts'
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { firewallKept, firewallKeptAfterMove } from '../../../src/cluster/firewall/checks.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { parseValuesFile } from '../../../src/inventory/values-file/parse.ts'
-import { builtin } from '../../../src/library/steps.ts'
 import { withAccepted } from '../../../src/model/steps/finding.ts'
-import { stagesOf } from '../../../src/moves/stages/stages.ts'
 import { foundInPlace, policy } from '../../runbooks/spoiled.ts'
 import { follow } from '../../support/advice.ts'
 import { keepInventory } from '../../support/kept-facts.ts'
@@ -83,12 +82,12 @@ test("after flannel's WireGuard, the tunnel's port blocks until every node close
   expect(foundInPlace({ ...facts, paths: [] }, keepInventory)).not.toContainEqual(tunnel)
 })
 
-test('the stages are judged in the plan, and again after the move, for a rule that was written since', () => {
+test('the stages are judged in the plan, and again during the run, for a rule that was written since', () => {
   const inventory = structuredClone(keepInventory)
   inventory.cilium.wanted = parseValuesFile(Buffer.from('kubeProxyReplacement: true'), 'v.yaml')
   const context = { inventory, facts: cluster() }
-  for (const step of [builtin['stages-fit'](), builtin.stage({ stage: stagesOf(context)[0] })])
-    expect(namesIn(step(context).check(closed(), {}, {}))).toEqual([name])
+  for (const run of [situationIn(context), begun(situationIn(context))])
+    expect(namesIn(stagesFit(context, closed(), run))).toEqual([name])
 })
 
 /** As iptables 1.8.9 and nft 1.0.6 printed them. Both firewalls deny by default, and trust the pods. */

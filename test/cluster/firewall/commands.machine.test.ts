@@ -1,9 +1,9 @@
 /** The firewall commands of a plan run as printed, in a network namespace of their own. The next plan reads the kernel's rules. */
+import { stagesFit } from '../../support/stage-rules.ts'
 import { expect, test, vi } from 'vitest'
 import { collect } from '../../../src/collect/collect.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { parseValuesFile } from '../../../src/inventory/values-file/parse.ts'
-import { builtin } from '../../../src/library/steps.ts'
 import { findingsText } from '../../../src/report/findings-text.ts'
 import { choosePaths } from '../../../src/traffic/probes/node-paths.ts'
 import { machine } from '../../collect/machine.ts'
@@ -39,7 +39,7 @@ async function plan(setup: string, { backend = 'vxlan', dualStack = false, value
     listening: true,
     why: null,
   }))
-  const ofStages = values ? builtin['stages-fit']()({ inventory, facts }).check(facts, {}, {}) : []
+  const ofStages = values ? stagesFit({ inventory, facts }) : []
   return [...foundInPlace(facts, inventory), ...ofStages].filter(({ id }) => ofFirewalls.test(id))
 }
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { virtualAddresses } from '../../../src/cluster/k3s/checks.ts'
-import { virtualAddressKept, virtualAddressMoves } from '../../../src/cluster/k3s/virtual-address.ts'
+import { virtualAddressKept } from '../../../src/cluster/k3s/virtual-address.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 function heldBy(...servers: string[]) {
@@ -14,7 +14,6 @@ const both = expect.stringMatching(/^s1 and s3 have the address 192.168.77.200 a
 test('an address on two servers is one finding that names both', () => {
   expect(details(virtualAddresses(heldBy('s1')))).toEqual([expect.stringMatching(/^s1 has the additional address/)])
   expect(details(virtualAddresses(heldBy('s1', 's3')))).toEqual([both])
-  expect(details(virtualAddressMoves(heldBy('s1', 's3'), ['restart']))).toEqual([expect.stringMatching(/on s1 and s3/)])
 })
 
 test('it is found also if the agents join through that address', () => {

@@ -1,3 +1,4 @@
+import { stagesFit } from '../../support/stage-rules.ts'
 import { describe, expect, test } from 'vitest'
 import { policiesSame } from '../../../src/cluster/policies/checks.ts'
 import { corrected } from '../../../src/cluster/policies/corrections.ts'
@@ -7,8 +8,6 @@ import { formerFlowsKept } from '../../../src/moves/flows/checks.ts'
 import { limitsWithoutKubeProxy } from '../../../src/moves/preflight/kube-proxy-limits.ts'
 import { localNodePortsLost } from '../../../src/moves/preflight/local-addresses.ts'
 import { checkedValues } from '../../../src/moves/stages/as-run.ts'
-import { stagesFit } from '../../../src/moves/stages/checks.ts'
-import { tunnelCanEnd } from '../../../src/moves/stages/native-routing.ts'
 import { withPresentWorkloads } from '../../../src/traffic/flows/recorder.ts'
 import { flag } from '../../runbooks/spoiled.ts'
 import { noKubeProxy, onCilium, wanting } from '../../support/hosts.ts'
@@ -178,7 +177,7 @@ test('the end of the tunnel blocks for such a call, until a policy that admits t
   const nodes = cluster().kube.nodes.map(({ podCidr }) => ({ ipBlock: { cidr: podCidr.replace('/24', '/32') } }))
   const names = (row: string, ...from: object[]) => {
     const facts = afterDay(row, admitting(...from), false)
-    return tunnelCanEnd(wanting({ routingMode: 'native' }, facts), facts)
+    return stagesFit(wanting({ routingMode: 'native' }, facts), facts)
       .flatMap(({ accept = [] }) => accept)
       .filter((name) => name.startsWith('node-port-callers'))
   }

@@ -1,5 +1,6 @@
+import { presetFits } from '../../support/stage-rules.ts'
 import { describe, expect, test } from 'vitest'
-import { routedByTunnel, routingInForce, routingValuesSafe } from '../../../src/cluster/values/routing-checks.ts'
+import { routedByTunnel, routingInForce } from '../../../src/cluster/values/routing-checks.ts'
 import type { Finding } from '../../../src/engine/model.ts'
 import { route, routedFacts, someValues } from '../../support/routed-facts.ts'
 import { someInventory } from '../../support/some-facts.ts'
@@ -27,7 +28,10 @@ test('routingInForce blocks when a node or the ConfigMap is in another mode', ()
   ])
 })
 
-describe('routingValuesSafe', () => {
+describe("the release's own values in a change of the routing", () => {
+  const ofValues = /^(values-routing|routing-pod-addresses|pod-mtu)$/
+  const judged = (facts, to: string) =>
+    presetFits({ facts, inventory: someInventory }, 'routing-mode-change', { to }).filter(({ id }) => ofValues.test(id))
   const problems = (findings: readonly Finding[]) => findings.filter(({ level }) => level !== 'fine')
 
   test.each([
@@ -38,7 +42,7 @@ describe('routingValuesSafe', () => {
   ] as const)('blocks a change to %s with %o', (mode, over, detail) => {
     const facts = routedFacts('native')
     facts.kube.cilium.chart = { by: 'helm', version: '1.17.6', values: someValues('native', over) }
-    const found = routingValuesSafe(facts, someInventory, mode).filter(({ level }) => level === 'blocks')
+    const found = judged(facts, mode).filter(({ level }) => level === 'blocks')
     expect(found).toMatchObject([
       { detail: expect.stringMatching(detail), fix: expect.stringMatching(/release's values/) },
     ])
@@ -51,19 +55,19 @@ describe('routingValuesSafe', () => {
       version: '1.17.6',
       values: someValues('tunnel', { loadBalancer: { mode: 'dsr' } }),
     }
-    expect(problems(routingValuesSafe(facts, someInventory, 'native'))).toMatchObject([
+    expect(problems(judged(facts, 'native'))).toMatchObject([
       { level: 'warns', detail: expect.stringMatching(/Clouds drop packets with pod addresses/) },
     ])
   })
 
   test('blocks because agents before 1.17 do not change the MTU of running pods', () => {
     const facts = routedFacts('native')
-    expect(problems(routingValuesSafe(facts, someInventory, 'tunnel'))).toEqual([])
+    expect(problems(judged(facts, 'tunnel'))).toEqual([])
     facts.kube.cilium.chart = { by: 'helm', version: '1.16.8', values: someValues('native') }
-    expect(problems(routingValuesSafe(facts, someInventory, 'tunnel'))).toMatchObject([
+    expect(problems(judged(facts, 'tunnel'))).toMatchObject([
       { accept: ['large-packets-lost'] },
     ])
     facts.kube.cilium.chart.version = null
-    expect(levels(problems(routingValuesSafe(facts, someInventory, 'tunnel')))).toEqual(['warns'])
+    expect(levels(problems(judged(facts, 'tunnel')))).toEqual(['warns'])
   })
 })

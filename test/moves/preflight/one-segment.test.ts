@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { podsInRange } from '../../../src/cluster/values/pod-range-checks.ts'
 import type { Finding } from '../../../src/engine/model.ts'
-import { oneSegment } from '../../../src/moves/preflight/network-checks.ts'
+import { oneSegment } from '../../../src/moves/stages/routing-rules.ts'
 import { keepInventory } from '../../support/kept-facts.ts'
 import { onNetwork } from '../../support/on-network.ts'
 import { routedFacts } from '../../support/routed-facts.ts'

@@ -1,5 +1,7 @@
 /** What the values need of the cluster: objects, ports, the Gateway API, and masquerading. */
 
+import { chartFindsObjects } from '../../../src/moves/stages/chart-needs.ts'
+import { begun, found, situationIn, valuesFit } from '../../support/stage-rules.ts'
 import { describe, expect, test } from 'vitest'
 import { KubeError } from '../../../src/access/kube/errors.ts'
 import type { Rendering } from '../../../src/cluster/values/chart/facts.ts'
@@ -9,8 +11,6 @@ import { isBlocking } from '../../../src/engine/model.ts'
 import { withPodCidr } from '../../../src/inventory/move.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
 import type { PlanningContext } from '../../../src/model/steps/declare.ts'
-import { valuesFit } from '../../../src/moves/stages/chart-checks.ts'
-import { chartSteps } from '../../../src/moves/stages/chart-steps.ts'
 import { withNeeded } from '../../../src/moves/stages/render.ts'
 import { valueSets } from '../../../src/moves/stages/value-sets.ts'
 import { contextWith } from '../../cluster/values/chart/context.ts'
@@ -81,9 +81,8 @@ describe('objects', () => {
 
   test('the latest facts count, and not those of the plan', async () => {
     const [planned, now] = [await withSecret({ data }), await withSecret()]
-    const step = chartSteps['values-fit'](planned)
-    expect(step.reads).toContain('needed')
-    expect([planned, now].map(({ facts }) => step.check(facts, {}, {}).filter(isBlocking).length)).toEqual([0, 1])
+    for (const run of [situationIn(planned), begun(situationIn(planned))])
+      expect([planned, now].map(({ facts }) => found([chartFindsObjects], facts, run).filter(isBlocking).length)).toEqual([0, 1])
   })
 
   test('an answer for other keys is none', async () => {

@@ -1,7 +1,7 @@
+import { preflightOf } from '../../support/rules.ts'
 import { describe, expect, test } from 'vitest'
 import { flowNameOf } from '../../../src/cluster/pods/workload.ts'
 import { flowsKept } from '../../../src/moves/flows/checks.ts'
-import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { flowsSchema } from '../../../src/traffic/flows/facts.ts'
 import { continued, flowsOf } from '../../../src/traffic/flows/flows.ts'
 import { flowName } from '../../../src/traffic/flows/names.ts'
@@ -328,10 +328,7 @@ test('routing-mode-change names the recorded flows that a tunnel would lose', ()
     formerFlows: recorded(['net:192.168.1.0/24 at:10.42.1.5 6 80 - 1 1']),
   }
   Object.assign(facts.kube, { pods: kube.pods, policies: kube.policies })
-  const steps = runbookOf('routing-mode-change', someInventory)
-    .phases({ to: 'tunnel' }, facts)
-    .flatMap(({ steps }) => steps)
-  const found = steps.find(({ id }) => id === 'release-fits').check(facts, {}, {})
+  const found = preflightOf('routing-mode-change', { inventory: someInventory, facts }, { to: 'tunnel' })
   expect(found.filter(({ id }) => id === 'flows-kept')).toMatchObject([
     { level: 'blocks', detail: expect.stringContaining('routed through another') },
   ])

@@ -1,5 +1,5 @@
+import { valuesFit } from '../../../support/stage-rules.ts'
 import { expect, test } from 'vitest'
-import { valuesFit } from '../../../../src/moves/stages/chart-checks.ts'
 import { someFacts } from '../../../support/some-facts.ts'
 import { contextWith } from './context.ts'
 
