@@ -1,5 +1,6 @@
 // Every rule. npm run schema writes this file.
 export { addressesAreKept, addressesCanMove } from '../changes/load-balancer/checks.ts'
+export { ownClassInPool } from '../changes/load-balancer/own-class.ts'
 export { k3sStartsAgain, sameK3sStarts } from '../cluster/k3s/identity-checks.ts'
 export { addressKept } from '../cluster/k3s/node-address.ts'
 export { noEditPending } from '../cluster/k3s/pending-flags.ts'
