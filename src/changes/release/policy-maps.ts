@@ -29,6 +29,12 @@ const noApi = 'the Kubernetes API does not answer, so it is not known which agen
 
 const startingMs = 30_000
 
+/**
+ * A rewrite opens a node's pods for a moment. A move that restarts pods has had them open anyway. Elsewhere, a difference must first
+ * outlast an agent's own update: a stage or the owner may have had policies off.
+ */
+const lastingMs = 10_000
+
 /** Also a pod that the API did not list: it has just ended, or started since. */
 function isStarting(facts: Facts, node: string, name: string | null): boolean {
   if (name === null) return false
@@ -80,6 +86,7 @@ const silentAgents = (facts: Facts, nodes: readonly string[]): string[] =>
  * or on those `among` them. Compares rules for every port. Where they differ, the agent writes all of them again.
  */
 export async function settlePolicyMaps(world: World, task: TaskContext, among?: readonly string[]): Promise<void> {
+  const firstSeenMs = new Map<string, number>()
   await waitFor(world, task, 'the policies of each pod', async () => {
     const { kube } = await together(world, task).look(['kube'])
     if (!kube.reachable) return noApi
@@ -87,8 +94,11 @@ export async function settlePolicyMaps(world: World, task: TaskContext, among?: 
     const asked = world.inventory.nodes.map(({ name }) => name).filter((name) => among?.includes(name) ?? true)
     const nodes = kube.cilium.agents.flatMap(({ node, ready }) => (ready && asked.includes(node) ? [node] : []))
     const problem = problemOf(await world.look(['endpoints'], nodes), nodes)
-    // That opens pods for a moment. Where the range is kept, policies were never off, so there are no old entries.
-    const again = world.inventory.cilium.move.kind === 'in-place' ? [] : (problem?.nodes ?? [])
+    for (const node of firstSeenMs.keys()) if (!problem?.nodes.includes(node)) firstSeenMs.delete(node)
+    const nowMs = world.clock.nowMs()
+    const patienceMs = world.inventory.cilium.move.kind === 'in-place' ? lastingMs : 0
+    const again = (problem?.nodes ?? []).filter((node) => nowMs - firstSeenMs.getOrInsert(node, nowMs) >= patienceMs)
+    for (const node of again) firstSeenMs.delete(node)
     const how = { mode: 'write', timeoutMs: 180_000 } as const
     await Promise.all(again.map((node) => askHost(world.nodes.get(node), 'apply-policies-again', {}, how)))
     return problem?.text ?? null
