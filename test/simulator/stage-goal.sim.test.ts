@@ -1,4 +1,5 @@
 /** A stage and its undo bring every node to their values, whatever the nodes have done meanwhile. */
+import { endStateOf } from './end-state.ts'
 import { routingAsFormerly } from '../support/former-presets.ts'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
@@ -166,14 +167,53 @@ test('a move that restarts pods stops before K3s does, if a node has joined', as
   expect(Object.values(site.state.nodes).map(({ unit }) => unit.starts)).toEqual([1, 1, 1, 1])
 })
 
-test('another machine finishes a stage, and restarts only the agents that lack its values', async () => {
-  const site = afterSettings.fork()
-  await must(site, 'resume --until unproved-served-1')
-  const before = agentsOf(site)
+function loseMachine(site: Site): void {
   site.runs = []
   for (const { files } of Object.values(site.state.nodes))
     for (const path of Object.keys(files)) if (path.includes('/lock')) delete files[path]
   for (const key of Object.keys(site.state.objects)) if (key.startsWith('Lease ')) delete site.state.objects[key]
+}
+
+test("another machine's corrected values repair the node that bad ones crash, and reach no other node uncorrected", async () => {
+  const site = wanting({ ...twoStages, extraConfig: { option: 'poison' } })
+  await must(site, 'run --until unproved-operator')
+  const { simulation } = site
+  const { serial } = site.state.cilium.agents.a1
+  simulation.onInstant = () => {
+    if (site.state.cilium.agents.a1?.serial > serial && simulation.faults.length === 0)
+      simulation.faults = [{ at: simulation.instants + 1, kind: 'kill', chance: 0 }]
+  }
+  expect(await site.type('resume')).toBe('killed')
+  const down = new Set<string>()
+  simulation.onInstant = () => {
+    for (const [node, { stuck }] of Object.entries(site.state.cilium.agents))
+      if (stuck) down.add(node)
+  }
+  await simulation.idle(600_000)
+  expect(nodesWithoutAgent(site.state)).toEqual(['a1'])
+  loseMachine(site)
+  const corrected = { ...twoStages, extraConfig: { option: 'good' } }
+  const { plan } = await withValues(site, corrected).plan()
+  expect(plan.steps.find(({ stage }) => stage)).toMatchObject({ phaseId: 'unproved' })
+  await must(site, 'run')
+  expect(parse(installed(site))).toMatchObject(corrected)
+  expectEverywhere(site, installed(site))
+  expect([...down]).toEqual(['a1'])
+})
+
+test('the rollback of an accepted policyAuditMode closes the pods again', async () => {
+  const site = wanting({ ...plain, policyAuditMode: true })
+  site.inventory = { ...site.inventory, accept: ['policies-off'] }
+  await must(site, 'run', 'rollback')
+  expectEverywhere(site, installed(origin))
+  expect(endStateOf(site.state).reach).toEqual(endStateOf(origin.state).reach)
+})
+
+test('another machine finishes a stage, and restarts only the agents that lack its values', async () => {
+  const site = afterSettings.fork()
+  await must(site, 'resume --until unproved-served-1')
+  const before = agentsOf(site)
+  loseMachine(site)
   const back = site.fork()
   await must(site, 'run')
   expectEverywhere(site, installed(site))

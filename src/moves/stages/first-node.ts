@@ -31,6 +31,9 @@ export function firstNode({ inventory, facts, begun }: PlanningContext): string 
     const restarts = begun.steps.filter(({ operation }) => operation === 'stage.agent-restarted')
     return restarts.find(({ targets }) => targets?.length === 1)?.targets?.[0] ?? canary
   }
+  // It has nothing to lose, and the check after any other node would fail for its sake.
+  const down = facts.kube.cilium.agents.find(({ node, ready }) => !ready && node !== lifeboat && node in facts.nodes)
+  if (down !== undefined) return down.node
   if (!isCanaryDefault) return canary
   const kinds = nodesWithTraffic(facts)
   const [best] = nodes

@@ -1,10 +1,11 @@
 /** The stages from the cluster as it is to the person's values. Pure. */
 
+import { markOf } from '../../cluster/values/routing-values.ts'
 import { releaseOf } from '../../changes/release/release-change.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { testedBuilds } from '../../cluster/cilium/tested.ts'
 import { isNative, valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
-import { differences, isOn, type Values } from '../../cluster/values/paths.ts'
+import { differences, isOn, taken, type Values } from '../../cluster/values/paths.ts'
 import { inForce } from '../../cluster/values/usual-defaults.ts'
 import { isOfStage } from '../../model/earlier-releases/stages.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
@@ -105,16 +106,32 @@ function inOrder(order: readonly StageDefinition[], context: Omit<StageContext, 
 }
 
 /**
+ * A run that died in a stage has left values in the release that only some nodes have got. If an agent is down, they may be why.
+ * Every earlier stage would give them to all nodes, so the stage that corrects them comes first.
+ */
+function correctionFirst(context: Omit<StageContext, 'now'>): readonly StageDefinition[] {
+  const { chart, agents } = context.facts.kube.cilium
+  const mark = agents.every(({ ready }) => ready) ? undefined : markOf(chart?.values ?? '')
+  const stages = mark === undefined ? [] : inOrder(stageOrder, context)
+  const failed = stages.find(({ id }) => id === mark) ?? stages.find(({ id }) => id === unproved.id)
+  if (failed === undefined || failed.takesOver || (failed.sharesWith ?? failed.id) === stages[0]?.id) return stageOrder
+  const values = taken(context.start, failed.values, differences(failed.before, failed.values))
+  const plan = () => ({ title: 'Your corrected values', values, isTested: false, ...(failed.isAtOnce && atOnce) })
+  return [{ id: failed.id, plan }, ...stageOrder.filter(({ id }) => id !== failed.id)]
+}
+
+/**
  * `addresses-alone` needs a restart after the addresses have moved. So they move before the last restart of the other stages, and
  * it shares that one. Either way, one restart interrupts their announcement.
  */
 function afterTheMove(context: Omit<StageContext, 'now'>): Stage[] {
-  const stages = inOrder(stageOrder, context)
+  const order = correctionFirst(context)
+  const stages = inOrder(order, context)
   if (!stages.some(({ id }) => id === addressesAlone.id)) return stages
   const host = stages.find(({ id }) => id === addresses.id)?.sharesWith
-  const at = stageOrder.findIndex(({ id }) => id === host)
-  if (at <= stageOrder.indexOf(services)) return stages
-  return inOrder(stageOrder.filter((one) => one !== addresses).toSpliced(at, 0, addresses), context)
+  const at = order.findIndex(({ id }) => id === host)
+  if (at <= order.indexOf(services)) return stages
+  return inOrder(order.filter((one) => one !== addresses).toSpliced(at, 0, addresses), context)
 }
 
 /**

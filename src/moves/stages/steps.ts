@@ -12,7 +12,7 @@ import { flannelRuns } from '../../cluster/flannel/flags.ts'
 import { imagesPresent } from '../../cluster/pods/images-present.ts'
 import { isNative, k3sValues, valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
 import { differences } from '../../cluster/values/paths.ts'
-import { heldBack } from '../../cluster/values/routing-values.ts'
+import { heldBack, markOf } from '../../cluster/values/routing-values.ts'
 import { valuesText } from '../../cluster/values/values.ts'
 import { bind, CLUSTER, type Effect } from '../../engine/model.ts'
 import { inYaml } from '../../inventory/problems.ts'
@@ -77,7 +77,10 @@ function effectsOf({ stage, ...context }: PlanningContext & { stage: Stage }): E
 function valuesMeanwhile({ begun, stage }: PlanningContext & { stage: Stage }): string {
   const planned = begun && valuesSetBy(begun.steps, `${stage.id}-values`)
   const agentsOnly = heldBack(textOf(stage), stage.id)
-  return planned && sameValues(planned, agentsOnly) ? agentsOnly : heldValues(stage.before, textOf(stage), stage.id)
+  if (planned && sameValues(planned, agentsOnly)) return agentsOnly
+  // Only a new mark shows when helm has applied the values. A run that died in this stage has left its own.
+  const mark = markOf(valuesText(stage.before)) === stage.id ? `${stage.id}-again` : stage.id
+  return heldValues(stage.before, textOf(stage), planned && markOf(planned) === stage.id ? stage.id : mark)
 }
 
 export function strategyRestored(given: PlanningContext & { stage: Stage }): ChangeBody {
